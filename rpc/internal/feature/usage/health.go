@@ -57,6 +57,9 @@ func (u *Service) compare(ctx context.Context, req *pb.PeriodRequest, fn func(*c
 		if err := c.begin(st, both, nil); err != nil {
 			return err
 		}
+		if err := c.listIfCheaper(wholeRange); err != nil {
+			return err
+		}
 		c.previous = span{c.Time.From, c.current.from}
 		return fn(c)
 	})

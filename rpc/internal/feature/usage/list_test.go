@@ -69,12 +69,17 @@ type scoreHistory struct {
 func pick[T any](r *rand.Rand, all ...T) T { return all[r.IntN(len(all))] }
 
 func putSession(tx graph.Tx, user string) graph.Position {
-	at, created := tx.NextPosition(), timestamppb.New(monthStart)
-	session := &pb.Session{Id: fmt.Sprint(at), CreatedAt: created, Metadata: map[string]string{"user_id": user}}
+	at := tx.NextPosition()
+	putSessionAt(tx, at, fmt.Sprint(at), user)
+	return at
+}
+
+func putSessionAt(tx graph.Tx, at graph.Position, id, user string) {
+	created := timestamppb.New(monthStart)
+	session := &pb.Session{Id: id, CreatedAt: created, Metadata: map[string]string{"user_id": user}}
 	tx.PutNode(graph.NodeRecord{Position: at, Session: at},
 		&pb.Node{Id: session.Id, Type: sessionType, CreatedAt: created, NodeData: &pb.Node_Session{Session: session}})
 	tx.PutSession(graph.SessionRecord{Position: at, State: graph.SessionActive})
-	return at
 }
 
 // write adds, replaces or removes a call or a score.

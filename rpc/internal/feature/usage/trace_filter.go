@@ -12,7 +12,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
 var stepClasses = []class{callClass, toolClass, otherFailureClass}
@@ -23,10 +22,7 @@ func (s *traceSearch) stepMargin() (int64, error) {
 	const maxMs = (math.MaxInt64 - day) / millisecond
 	var longestMs int64
 	var t totals
-	rows := derived.Range{
-		Kind: kindTraceHour, From: appendOrdered(nil, bucketOf(s.from.Time, hour)), To: appendOrdered(nil, bucketOf(s.to.Time, hour)+1),
-	}
-	err := s.Rows.Scan(rows, func(_, value []byte) (bool, error) {
+	err := s.Rows.Scan(s.traceHours(), func(_, value []byte) (bool, error) {
 		err := t.decode(value)
 		if t.counters[outOfRange] > 0 {
 			longestMs = maxMs
@@ -111,6 +107,11 @@ func (l *traceListing) filterBySteps(probeBudget int64) error {
 	if probeBudget > 0 && !l.readsWholeRange() {
 		return l.startProbe(filters, scores, probeBudget)
 	}
+	if len(filters)+len(scores) > 0 && l.readsWholeRange() {
+		if err := l.raiseListLimit(wholeRange); err != nil {
+			return err
+		}
+	}
 	for _, matches := range filters {
 		traces := map[traceKey]bool{}
 		err := l.eachOfTraces(stepClasses, func(e *entry) error {
@@ -136,7 +137,7 @@ func (l *traceListing) readsWholeRange() bool {
 
 func (l *traceListing) require(traces map[traceKey]bool) {
 	l.required = append(l.required, traces)
-	if len(traces) <= maxListedTraces {
+	if len(traces) <= l.listLimit {
 		l.traces = traces
 	}
 }

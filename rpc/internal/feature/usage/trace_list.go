@@ -18,6 +18,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
+// maxTraceIDs bounds the field trace_ids.
+const maxTraceIDs = 1000
+
 // ListTraces returns a page of traces.
 func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*pb.ListTracesResponse, error) {
 	limit, order, err := checkPage(req.GetLimit(), req.GetOrderBy(), "duration", "cost")
@@ -27,8 +30,8 @@ func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*p
 	if order != "time" && req.OldestFirst {
 		return nil, graph.Invalidf("oldest_first", "needs the order by time, not by %s", order)
 	}
-	if n := len(req.GetTraceIds()); n > maxListedTraces {
-		return nil, graph.Invalidf("trace_ids", "has %d entries, at most %d", n, maxListedTraces)
+	if n := len(req.GetTraceIds()); n > maxTraceIDs {
+		return nil, graph.Invalidf("trace_ids", "has %d entries, at most %d", n, maxTraceIDs)
 	}
 	if err := checkOutcome(req.GetOutcome()); err != nil {
 		return nil, err
@@ -53,6 +56,11 @@ func (r *Reader) listTraces(ctx context.Context, req *pb.ListTracesRequest, limi
 	}
 	if err := l.begin(r.state, req, req.TraceIds); err != nil {
 		return nil, err
+	}
+	if l.readsWholeRange() || req.WithGraph && l.cursor == nil {
+		if err := l.listIfCheaper(wholeRange); err != nil {
+			return nil, err
+		}
 	}
 	if err := l.filterBySteps(budget); err != nil {
 		return nil, err
@@ -137,16 +145,14 @@ func (l *traceListing) find() error {
 	if l.isRanked() {
 		return l.findRanked()
 	}
-	if l.traces == nil {
-		return l.scan(kindTraceTime, nil, func(value []byte) (bool, error) {
-			row, err := decodeTraceRow(value)
-			if err != nil {
-				return false, err
-			}
-			return l.matches(&row)
-		})
+	matches := func(value []byte) (bool, error) {
+		row, err := decodeTraceRow(value)
+		if err != nil {
+			return false, err
+		}
+		return l.matches(&row)
 	}
-	return l.eachListed(func(row *traceRow) error {
+	return l.findByTime(kindTraceTime, matches, func(row *traceRow) error {
 		ok, err := l.matches(row)
 		if ok && txn.ComparePlaces(l.from, row.Place) <= 0 && txn.ComparePlaces(row.Place, l.to) < 0 {
 			l.count()
@@ -156,8 +162,11 @@ func (l *traceListing) find() error {
 	})
 }
 
-// maxMovedWarnings bounds the traces that the warnings of one page name.
-const maxMovedWarnings = 10
+// maxMovedWarnings bounds the traces that the warnings of one page name, and maxMovedRead those that are tested.
+const (
+	maxMovedWarnings = 10
+	maxMovedRead     = 1000
+)
 
 // movedWarnings names the traces that may have moved back across the cursor: they span it, and their root has arrived since
 // the previous page.
@@ -184,7 +193,7 @@ func (l *traceListing) movedWarnings() (warnings []string, err error) {
 			warnings = append(warnings, "trace "+d.traceID(row.Position, root)+" was still arriving at the previous page, and "+effect)
 			err = d.err
 		}
-		return read < maxListedTraces && len(warnings) < maxMovedWarnings, err
+		return read < maxMovedRead && len(warnings) < maxMovedWarnings, err
 	})
 	return warnings, err
 }

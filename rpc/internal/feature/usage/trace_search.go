@@ -3,8 +3,10 @@ package usage
 // This file finds a page of traces or of their steps.
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -18,9 +20,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
-
-// maxListedTraces is the most traces that are read one by one. For more, it is cheaper to filter the time index.
-const maxListedTraces = 1000
 
 // A traceRequest is a ListTracesRequest or a ListSpansRequest.
 type traceRequest interface {
@@ -42,6 +41,8 @@ type traceSearch struct {
 	// inScope reports whether a session is selected. traces, unless it is nil, has all traces that can match.
 	inScope func(graph.Position) (bool, error)
 	traces  map[traceKey]bool
+	// listLimit is the most sessions and traces that are read one by one. For more, it is cheaper to filter the time index.
+	listLimit int
 	// The page lies in [from, to), after offset matches.
 	from, to      graph.Place
 	offset, limit int
@@ -102,7 +103,10 @@ func (s *traceSearch) begin(st *txn.Snapshot, req traceRequest, ids []string) (e
 		}
 		s.traces[row.trace] = true
 	}
-	return s.findScope(st)
+	s.lookup = *st.NewLookup()
+	s.inScope = selection.NewScope(st.Graph, &s.lookup, s.Metadata).Contains
+	s.listLimit = minListLimit
+	return s.findScope()
 }
 
 func (s *traceSearch) isRanked() bool { return s.starts != nil }
@@ -149,53 +153,6 @@ func (r *Reader) findTrace(id string) (traceRow, error) {
 		return row, err
 	}
 	return r.traceRow(traceKeyOf(strings.ToLower(id)))
-}
-
-func (s *traceSearch) findScope(st *txn.Snapshot) error {
-	s.lookup = *st.NewLookup()
-	s.inScope = selection.NewScope(st.Graph, &s.lookup, s.Metadata).Contains
-	if s.SessionID != "" {
-		_, at, err := s.sessionByID(s.SessionID)
-		if err != nil {
-			return err
-		}
-		if ok, err := s.inScope(at); err != nil || !ok {
-			return cmp.Or(err, s.setSessions())
-		}
-		return s.setSessions(at)
-	}
-	if len(s.Metadata) == 0 || s.traces != nil {
-		return nil
-	}
-	sessions, complete, err := s.listSessions(s.ctx, s.Metadata, allTime)
-	if err != nil || !complete {
-		return err
-	}
-	return s.setSessions(sessions...)
-}
-
-// setSessions restricts the search to some sessions, and to their traces if those are few.
-func (s *traceSearch) setSessions(sessions ...graph.Position) error {
-	slices.Sort(sessions)
-	s.inScope = func(at graph.Position) (bool, error) {
-		_, found := slices.BinarySearch(sessions, at)
-		return found, nil
-	}
-	if s.traces != nil {
-		return nil
-	}
-	traces := map[traceKey]bool{}
-	for _, at := range sessions {
-		err := s.eachTraceOf(at, func(trace traceKey) bool {
-			traces[trace] = true
-			return len(traces) <= maxListedTraces
-		})
-		if err != nil || len(traces) > maxListedTraces {
-			return err
-		}
-	}
-	s.traces = traces
-	return nil
 }
 
 // eachTraceOf visits the traces that have a step in a session.
@@ -252,9 +209,9 @@ func (s *traceSearch) hasLabels(row *traceRow) (bool, error) {
 	return s.hasService(services), err
 }
 
-// eachListed visits the rows of s.traces.
+// eachListed visits the rows of s.traces, in the order of their keys, so that no block is read twice.
 func (s *traceSearch) eachListed(visit func(*traceRow) error) error {
-	for key := range s.traces {
+	for _, key := range slices.SortedFunc(maps.Keys(s.traces), func(a, b traceKey) int { return bytes.Compare(a[:], b[:]) }) {
 		row, err := s.traceRow(key)
 		if err == nil && row.Position != 0 {
 			err = visit(&row)

@@ -28,6 +28,11 @@ func (r *Reader) ListSteps(ctx context.Context, st *txn.Snapshot, req *pb.ListSp
 	if err := l.begin(st, req, ids); err != nil {
 		return nil, explainTimeout(err)
 	}
+	if l.total != nil {
+		if err := l.listIfCheaper(wholeRange); err != nil {
+			return nil, explainTimeout(err)
+		}
+	}
 	total, err := l.takeTotal()
 	if err != nil {
 		return nil, explainTimeout(err)
@@ -65,10 +70,7 @@ type stepListing struct {
 }
 
 func (l *stepListing) find() error {
-	if l.traces == nil {
-		return l.scan(kindStepTime, nil, l.matches)
-	}
-	return l.eachListed(func(row *traceRow) error {
+	return l.findByTime(kindStepTime, l.matches, func(row *traceRow) error {
 		if err := l.scan(kindTracePart, row.trace.part(partSpans), l.matches); err != nil {
 			return err
 		}

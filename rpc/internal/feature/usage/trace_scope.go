@@ -1,0 +1,136 @@
+package usage
+
+// This file decides whether a search reads its traces one by one, or filters a time index.
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+const (
+	// minListLimit is the listLimit with which a search begins.
+	minListLimit = 1000
+	// A scan for a page estimates its length after firstEstimate rows, and again whenever they have grown by estimateFactor.
+	firstEstimate  = 2000
+	estimateFactor = 4
+	// wholeRange is the length of a scan that does not end with its page.
+	wholeRange = math.MaxInt64
+)
+
+var errListed = errors.New("the search has listed its traces, and needs no scan")
+
+// findScope lists the selected sessions and their traces, as far as listLimit allows.
+func (s *traceSearch) findScope() error {
+	if s.SessionID != "" {
+		_, at, err := s.sessionByID(s.SessionID)
+		if err != nil {
+			return err
+		}
+		if ok, err := s.inScope(at); err != nil || !ok {
+			return cmp.Or(err, s.setSessions())
+		}
+		return s.setSessions(at)
+	}
+	if len(s.Metadata) == 0 || s.traces != nil {
+		return nil
+	}
+	var sessions []graph.Position
+	filter := &SessionFilter{metadata: s.Metadata, started: allTime, active: allTime}
+	err := s.eachIndexedSession(s.ctx, filter, nil, func(place graph.Place) (bool, error) {
+		ok, err := s.inScope(place.Position) // it remembers the result for a scan, or for another attempt
+		if ok {
+			sessions = append(sessions, place.Position)
+		}
+		return len(sessions) <= s.listLimit, err
+	})
+	if err != nil || len(sessions) > s.listLimit {
+		return err
+	}
+	return s.setSessions(sessions...)
+}
+
+// setSessions restricts the search to some sessions, and to their traces if those are few.
+func (s *traceSearch) setSessions(sessions ...graph.Position) error {
+	slices.Sort(sessions)
+	s.inScope = func(at graph.Position) (bool, error) {
+		_, found := slices.BinarySearch(sessions, at)
+		return found, nil
+	}
+	if s.traces != nil {
+		return nil
+	}
+	traces := map[traceKey]bool{}
+	for _, at := range sessions {
+		err := s.eachTraceOf(at, func(trace traceKey) bool {
+			traces[trace] = true
+			return len(traces) <= s.listLimit
+		})
+		if err != nil || len(traces) > s.listLimit {
+			return err
+		}
+	}
+	s.traces = traces
+	return nil
+}
+
+// raiseListLimit lets the search list as many traces as cost the same as a scan of some rows of its range.
+func (s *traceSearch) raiseListLimit(rows int64) error {
+	var traces int64
+	var t totals
+	err := s.Rows.Scan(s.traceHours(), func(_, value []byte) (bool, error) {
+		err := t.decode(value)
+		traces += t.counters[count]
+		return traces < rows, err
+	})
+	s.listLimit = max(s.listLimit, int(min(traces, rows)/traceRowCost))
+	return err
+}
+
+// traceHours returns the rollups of the hours that the search's range touches.
+func (s *traceSearch) traceHours() derived.Range {
+	return derived.Range{
+		Kind: kindTraceHour, From: appendOrdered(nil, bucketOf(s.from.Time, hour)), To: appendOrdered(nil, bucketOf(s.to.Time, hour)+1),
+	}
+}
+
+// listIfCheaper lists the traces of the selected sessions, if reading them costs less than a scan of some rows.
+func (s *traceSearch) listIfCheaper(rows int64) error {
+	if s.traces != nil || s.hasRollups() {
+		return nil
+	}
+	tried := s.listLimit
+	if err := s.raiseListLimit(rows); err != nil || s.listLimit == tried {
+		return err
+	}
+	return s.findScope()
+}
+
+// findByTime scans a time index, or visits the listed traces. A scan whose page fills too slowly changes to the latter.
+func (s *traceSearch) findByTime(kind byte, matches func(value []byte) (bool, error), visit func(*traceRow) error) error {
+	if s.traces != nil {
+		return s.eachListed(visit)
+	}
+	var read int64
+	estimateAt := int64(firstEstimate)
+	err := s.scan(kind, nil, func(value []byte) (bool, error) {
+		read++
+		if read == estimateAt && s.total == nil {
+			estimateAt *= estimateFactor
+			rowsPerMatch := read / int64(len(s.found)+1)
+			if err := s.listIfCheaper(rowsPerMatch * int64(s.offset+s.limit+1)); err != nil || s.traces != nil {
+				return false, cmp.Or(err, errListed)
+			}
+		}
+		return matches(value)
+	})
+	if !errors.Is(err, errListed) {
+		return err
+	}
+	s.found = nil
+	return s.eachListed(visit)
+}
