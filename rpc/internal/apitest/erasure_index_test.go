@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+	"google.golang.org/protobuf/testing/protocmp"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
@@ -54,7 +55,28 @@ func (r *rig) compareWithScan(key, value string) (found subjectSearch, indexed b
 	if diff := cmp.Diff(searchSubject(r.t, st, ownership.Scan(st), key, value), found); diff != "" {
 		r.t.Errorf("subject %q=%q (-scan +index):\n%s", key, value, diff)
 	}
+	r.compareExportedWithScan(st, must[ownership.Subject](r.t)(ownership.Named(source, key, value)))
 	return found, source.Indexed()
+}
+
+// compareExportedWithScan requires that the findings list for an export what a scan selects, in the same order.
+func (r *rig) compareExportedWithScan(st *txn.Snapshot, s ownership.Subject) {
+	r.t.Helper()
+	found := must[*ownership.Findings](r.t)(ownership.Find(st, s))
+	for _, t := range append(stored.TypesOf(stored.Standalone), stored.SessionType) {
+		var got, want []string
+		for n, err := range found.Exported(t) {
+			got = append(got, must[stored.Node](r.t)(n, err).Id)
+		}
+		for n, err := range stored.Walk(st.Graph, graph.Walk{Type: t, OldestFirst: true}) {
+			if found.ByID[must[stored.Node](r.t)(n, err).Id].Exported() {
+				want = append(want, n.Id)
+			}
+		}
+		if !slices.Equal(got, want) {
+			r.t.Errorf("exported records of %v: got %v, want %v", t, got, want)
+		}
+	}
 }
 
 func (r *rig) updateIndexes() {
@@ -177,9 +199,8 @@ func TestAnOlderSessionThatGainsTheSubjectDuringItsErasureIsErased(t *testing.T)
 	}
 }
 
-//test:norace
-func TestFindingASubjectTakesTheSameReadsAtTenTimesTheSessions(t *testing.T) {
-	t.Parallel()
+// startCountingReads starts a server that masks, on a store that counts its reads.
+func startCountingReads(t *testing.T) *forgetful {
 	rows := must[*store.Store](t)(store.OpenPebble(t.TempDir(), store.Options{CacheBytes: 1 << 20, MemTableBytes: 4 << 20}))
 	log := &fixture.Log{Machine: fsm.New(rows), Stamp: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC).UnixNano()}
 	t.Cleanup(func() { must[int](t)(0, log.Machine.Close()) })
@@ -187,6 +208,13 @@ func TestFindingASubjectTakesTheSameReadsAtTenTimesTheSessions(t *testing.T) {
 	log.Apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: boot}})))
 	f := &forgetful{archiveRig: startArchiveRigOn(t, log)}
 	f.usePlugins(maskingHost(t))
+	return f
+}
+
+//test:norace
+func TestFindingASubjectTakesTheSameReadsAtTenTimesTheSessions(t *testing.T) {
+	t.Parallel()
+	f := startCountingReads(t)
 	var users byte
 	growTo := func(total byte) {
 		for users < total {
@@ -234,4 +262,45 @@ func (r *rig) readsToFind(user string) (indexed, scanned uint64) {
 	}
 	indexed = count(func(st *txn.Snapshot) *ownership.Source { return must[*ownership.Source](r.t)(ownership.Open(st)) })
 	return indexed, count(ownership.Scan)
+}
+
+//test:norace
+func TestTheExportOfAUserIgnoresTheSessionsOfOthers(t *testing.T) {
+	t.Parallel()
+	f := startCountingReads(t)
+	f.archiveNow(f.runOf(erasedUser, "archived").SessionId)
+	f.putStoreItem(1, nil, f.runOf(erasedUser, "writer").SessionId)
+	f.runOf(erasedUser, "reader")
+	f.readStoreItem(1, "reader")
+	rows := f.log.Machine.Store()
+	exportAfter := func(others int) ([]*pb.ImportRequest, uint64) {
+		for i := range others {
+			call := f.runOf(otherUser, fmt.Sprint("other-", others, "-", i))
+			must[*pb.Score](t)(f.tryScore(&pb.Score{ResponseId: call.ResponseId}))
+			if i%2 == 0 {
+				f.archiveNow(call.SessionId)
+			}
+		}
+		f.updateIndexes()
+		defer rows.LockDerived()() // the indexer's reads would count too
+		before := must[store.Operations](t)(rows.Operations())
+		chunks, _ := f.exportAs(&pb.ExportRequest{User: erasedUser})
+		after := must[store.Operations](t)(rows.Operations())
+		return chunks, after.PointReads + after.Seeks - before.PointReads - before.Seeks
+	}
+	want, reads := exportAfter(4)
+	got, readsLater := exportAfter(36)
+	if reads == 0 || readsLater > reads {
+		t.Errorf("%d reads behind 40 sessions, want %d as behind 4", readsLater, reads)
+	}
+	if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
+		t.Errorf("the export changed (-before +after):\n%s", diff)
+	}
+	kinds := map[pb.NodeType]int{}
+	for _, n := range got[0].Nodes {
+		kinds[n.Type]++
+	}
+	if kinds[stored.SessionType] != 3 || kinds[stored.MemoryType] != 1 {
+		t.Errorf("the export has %v, want three sessions and a store item", kinds)
+	}
 }

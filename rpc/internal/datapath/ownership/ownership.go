@@ -130,9 +130,31 @@ type Findings struct {
 	FirstTraced time.Time
 	// Incomplete is true if an archive could not be read.
 	Incomplete bool
+	// Source is the source of the search. It is valid while its snapshot is open.
+	Source *Source
 
 	// archivedTemplates has the ids of the templates in the archives that were read, which may lack their facts.
 	archivedTemplates []string
+}
+
+// Exported yields the records of some types that the subject's export has, oldest first within each type. The snapshot
+// must still be open.
+func (f *Findings) Exported(types ...pb.NodeType) iter.Seq2[stored.Node, error] {
+	positions := map[pb.NodeType][]graph.Position{}
+	for _, found := range f.All {
+		if found.Exported() {
+			positions[found.Type] = append(positions[found.Type], found.Position)
+		}
+	}
+	return stored.At(f.Source.st.Graph, func(yield func(graph.Position, error) bool) {
+		for _, t := range types {
+			for at, err := range f.Source.oldestFirst(positions[t]) {
+				if !yield(at, err) {
+					return
+				}
+			}
+		}
+	})
 }
 
 // RecordMark returns the mark of a record outside sessions.
@@ -193,6 +215,7 @@ func Find(st *txn.Snapshot, s Subject) (_ *Findings, err error) {
 		}
 	}
 	f := newFinder(st, s)
+	f.Source = s.source
 	for _, id := range s.Deleted {
 		f.ByID[id] = &Finding{ID: id, Action: Erase}
 	}

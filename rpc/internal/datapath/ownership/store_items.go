@@ -102,8 +102,12 @@ func (f *finder) byThread(sessions iter.Seq2[stored.Node, error]) map[string][]s
 
 // SharedItems returns a test for the store items that others than their last writer's user wrote or read. An export
 // states that, because it lacks the digests that show it.
-func SharedItems(st *txn.Snapshot) func(*pb.Node) (bool, error) {
+// It uses the index of owned, which is nil unless a subject was searched in the snapshot.
+func SharedItems(st *txn.Snapshot, owned *Findings) func(*pb.Node) (bool, error) {
 	f := newFinder(st, Subject{source: Scan(st)})
+	if owned != nil {
+		f.source = owned.Source
+	}
 	return func(n *pb.Node) (bool, error) {
 		m := stored.Memory(n)
 		if !stored.IsStoreItem(n) || len(m.SessionIds) == 0 {

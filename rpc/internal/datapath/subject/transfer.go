@@ -4,6 +4,7 @@ package subject
 // so that a cluster that imports a record knows that it cannot match it.
 
 import (
+	"iter"
 	"maps"
 	"slices"
 
@@ -23,7 +24,9 @@ type Exporter struct {
 	// Exported reports whether the export has a session, and MayName whether it may show the user with a digest.
 	Exported func(graph.Position) bool
 	MayName  func(digest string) bool
-	// names has the unmasked users of all sessions by their digests. It is nil until one is needed.
+	// Sessions yields at least the sessions whose metadata shows a user that MayName allows.
+	Sessions iter.Seq2[stored.Node, error]
+	// names has the unmasked users of those sessions by their digests. It is nil until one is needed.
 	names map[string]string
 }
 
@@ -39,7 +42,7 @@ func (d *Exporter) nameOf(n *pb.Node, digest string) (string, error) {
 	}
 	if d.names == nil {
 		d.names = map[string]string{}
-		for session, err := range stored.Walk(d.View, graph.Walk{Type: stored.SessionType}) {
+		for session, err := range d.Sessions {
 			if err != nil {
 				return "", err
 			}

@@ -43,8 +43,10 @@ func (s *Service) Export(req *pb.ExportRequest, stream grpc.ServerStreamingServe
 	}
 	ex.selects = filter.selectStandalone()
 	ex.owned = filter.owned
-	ex.subjects = &subject.Exporter{Digester: st.Digester(), View: st.Graph, Exported: ex.has, MayName: filter.mayName}
-	ex.isSharedItem = ownership.SharedItems(st)
+	ex.subjects = &subject.Exporter{
+		Digester: st.Digester(), View: st.Graph, Exported: ex.has, MayName: filter.mayName, Sessions: filter.namingSessions,
+	}
+	ex.isSharedItem = ownership.SharedItems(st, filter.owned)
 	ex.spans = &stored.SpanReader{Read: stored.In(st.Graph)}
 	if req.GetArchivedFacts() {
 		ex.facts = recorded.WithFacts(st.Graph)
@@ -132,7 +134,7 @@ func (ex *export) choose(ids []string, fits func(graph.Position) (bool, error)) 
 		}
 	}
 	if len(ids) == 0 {
-		if err := ex.walk(graph.Walk{Type: stored.SessionType}, take); err != nil {
+		if err := ex.candidateSessions(take); err != nil {
 			return err
 		}
 	}
@@ -457,11 +459,15 @@ func (ex *export) standalone() error {
 	if ex.selects == nil {
 		return nil
 	}
-	for s, err := range stored.OutsideSessions(ex.view, func(k *stored.Kind) bool { return k.Owner == stored.Standalone }) {
+	records := stored.OutsideSessions(ex.view, func(k *stored.Kind) bool { return k.Owner == stored.Standalone })
+	if ex.owned != nil {
+		records = ex.owned.Exported(stored.TypesOf(stored.Standalone)...)
+	}
+	for s, err := range records {
 		if err != nil {
 			return err
 		}
-		if !ex.selects(s.Node) {
+		if s.Record.Session != 0 || !ex.selects(s.Node) {
 			continue
 		}
 		if err := ex.node(s.Record.Position); err != nil {

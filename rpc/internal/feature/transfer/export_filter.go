@@ -114,6 +114,31 @@ func (f *exportFilter) mayName(digest string) bool {
 	return f.matcher == nil || f.matcher.IsIn(nil, []string{digest})
 }
 
+// namingSessions yields at least the sessions whose metadata shows a user that mayName allows.
+func (f *exportFilter) namingSessions(yield func(stored.Node, error) bool) {
+	sessions := stored.Walk(f.view, graph.Walk{Type: stored.SessionType})
+	if f.owned != nil {
+		sessions = f.owned.Source.SessionsWith(f.matcher.Terms())
+	}
+	sessions(yield)
+}
+
+// candidateSessions visits the sessions that the export may have.
+func (ex *export) candidateSessions(visit func(graph.Position) error) error {
+	if ex.owned == nil {
+		return ex.walk(graph.Walk{Type: stored.SessionType}, visit)
+	}
+	for n, err := range ex.owned.Exported(stored.SessionType) {
+		if err != nil {
+			return err
+		}
+		if err := visit(n.Record.Position); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // withholds reports whether a member of an exported session holds the content of other users.
 func (ex *export) withholds(id string) bool {
 	return ex.owned != nil && ex.owned.ByID[id] != nil && !ex.owned.ByID[id].Exported()
