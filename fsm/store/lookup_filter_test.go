@@ -54,11 +54,11 @@ func TestTheLookupFilterIsFilledWithoutFurtherCommits(t *testing.T) {
 			duringFill(f)
 			f.must(withPebble(f.s, func(e *pebbleEngine) error {
 				e.background.Wait()
-				if !e.lookups.complete.Load() {
+				if !e.lookups.Load().complete.Load() {
 					t.Error("the filter is incomplete")
 				}
 				for i := range rows {
-					if e.lookups.excludes(testLookupPrefix(i)) {
+					if e.lookups.Load().excludes(testLookupPrefix(i)) {
 						return fmt.Errorf("the filter excludes the stored key %d", i)
 					}
 				}
@@ -101,7 +101,7 @@ func TestTheLookupFilterExcludesOnlyAbsentKeys(t *testing.T) {
 	f.must(withPebble(f.s, func(e *pebbleEngine) error {
 		e.background.Wait()
 		for i := range 1000 {
-			if !e.lookups.excludes(prefix(2*rows + i)) {
+			if !e.lookups.Load().excludes(prefix(2*rows + i)) {
 				sought++
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -43,7 +44,7 @@ type pebbleEngine struct {
 	fs         vfs.FS
 	o          pebbleOptions
 	unflushed  unflushedIDs // used only by the writer
-	lookups    *lookupFilter
+	lookups    atomic.Pointer[lookupFilter]
 	counters   operationCounters
 	dir        string
 	purge      purgeProgress
@@ -85,10 +86,12 @@ func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngi
 		endService()
 		return nil, fmt.Errorf("generation in %s: %w", dir, err)
 	}
-	return &pebbleEngine{
-		db: db, fs: fs, o: o, unflushed: newUnflushedIDs(), lookups: newLookupFilter(o.CacheBytes), dir: dir,
+	e := &pebbleEngine{
+		db: db, fs: fs, o: o, unflushed: newUnflushedIDs(), dir: dir,
 		boundaries: boundaries, inService: inService, endService: endService,
-	}, nil
+	}
+	e.lookups.Store(newLookupFilter(o, e.estimateLookupKeys()))
+	return e, nil
 }
 
 // wrongOptions checks a database's OPTIONS file. The file has no checksum, but the settings that Pebble checks for
@@ -197,12 +200,13 @@ func kindOf(err error) error {
 }
 
 func (e *pebbleEngine) snapshot() (snapshot, error) {
+	lookups := e.lookups.Load() // first, because a new filter lacks the keys that only older snapshots have
 	s := e.db.NewSnapshot()
-	return &pebbleReader{o: &e.o.Options, from: s, closer: s, lookups: e.lookups, counters: &e.counters}, nil
+	return &pebbleReader{o: &e.o.Options, from: s, closer: s, lookups: lookups, counters: &e.counters}, nil
 }
 
 func (e *pebbleEngine) live() snapshot {
-	return &pebbleReader{o: &e.o.Options, from: e.db, unflushed: &e.unflushed, lookups: e.lookups, counters: &e.counters}
+	return &pebbleReader{o: &e.o.Options, from: e.db, unflushed: &e.unflushed, lookups: e.lookups.Load(), counters: &e.counters}
 }
 
 func (e *pebbleEngine) apply(writes iter.Seq[*write]) (err error) {
@@ -226,7 +230,7 @@ func (e *pebbleEngine) apply(writes iter.Seq[*write]) (err error) {
 			return err
 		}
 		e.unflushed.add(w.key)
-		e.lookups.add(w.key)
+		e.lookups.Load().add(w.key)
 		if bytes.Equal(w.key, systemKey) {
 			system = w.value
 		}
@@ -281,6 +285,7 @@ func (e *pebbleEngine) flush() error { return e.db.Flush() }
 func (e *pebbleEngine) close() error {
 	e.endService()
 	e.background.Wait()
+	e.lookups.Load().retire()
 	return e.db.Close()
 }
 
