@@ -44,6 +44,7 @@ func (c *Controller) Admit(ctx context.Context, streaming bool) (context.Context
 	}
 	t := &Ticket{Reservation: Reservation{budget: c.budget}, controller: c}
 	if !streaming {
+		c.unaryCalls.Add(1)
 		timeout := c.cfg.RequestTimeout
 		if left, set := TimeLeft(ctx); set {
 			timeout = min(left, maxUnaryTime)
@@ -74,6 +75,7 @@ func (t *Ticket) End() {
 	if t.cancel != nil {
 		t.cancel()
 		t.Close()
+		t.controller.unaryCalls.Add(-1)
 	}
 	t.controller.calls.Add(-1)
 }

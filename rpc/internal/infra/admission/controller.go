@@ -42,6 +42,8 @@ type Controller struct {
 	processors *workQueue
 	// calls counts the admitted calls, and snapshots those of them that hold a store snapshot while they send.
 	calls, snapshots atomic.Int64
+	// unaryCalls counts the admitted calls without the streams, which mostly wait.
+	unaryCalls atomic.Int64
 	// lastUnreadScan is when closeUnread last scanned the connections, in Unix nanoseconds.
 	lastUnreadScan atomic.Int64
 }

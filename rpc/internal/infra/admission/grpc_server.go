@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"runtime"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/tap"
@@ -28,6 +29,8 @@ type GRPCServer struct {
 	// streaming has an entry for each registered method, by full name: whether it is a stream. It is read-only once the
 	// server serves.
 	streaming map[string]bool
+	// busyArrivals counts the calls that arrived while the server was busy.
+	busyArrivals atomic.Uint32
 }
 
 // streamWorkers is the number of goroutines that are reused for calls; further concurrent calls each get a new one. Growing
@@ -60,6 +63,9 @@ func (c *Controller) NewGRPCServer(refuse func(method string, err error) error, 
 //
 // It needs gRPC 1.86 or later. Earlier versions keep the deadline timer of a call that a tap refuses until it fires.
 func (s *GRPCServer) admit(ctx context.Context, info *tap.Info) (context.Context, error) {
+	if s.shouldYield() {
+		runtime.Gosched()
+	}
 	streaming, known := s.streaming[info.FullMethodName]
 	admitted, t, err := s.controller.Admit(ctx, streaming)
 	if err != nil {

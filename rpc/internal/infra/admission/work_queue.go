@@ -37,6 +37,13 @@ type workQueue struct {
 	roundTrips        []time.Duration
 }
 
+// isIdle reports whether no turn is running.
+func (q *workQueue) isIdle() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.running == 0
+}
+
 // tenantWork is one tenant's part of a queue. running and waitingCost are sums of costs.
 type tenantWork struct {
 	name                               string
