@@ -9,7 +9,7 @@ import (
 const (
 	// nearPositions is the largest distance between positions for which a cursor is used. nearSteps is how many rows
 	// the cursor steps over before it seeks. A prompt takes four positions, but edge rows are in another key range.
-	nearPositions = 256
+	nearPositions = 32
 	nearSteps     = 8
 )
 
