@@ -70,8 +70,8 @@ func (l *logAdapter) Health() (read, write, indexes error) {
 
 // LogError translates a [*cluster.Error] into an [*rpc.LogError]. It returns any other error, and nil, unchanged.
 func LogError(err error) error {
-	var failed *cluster.Error
-	if !errors.As(err, &failed) {
+	failed, ok := errors.AsType[*cluster.Error](err)
+	if !ok {
 		return err
 	}
 	if failed.Kind == cluster.Interrupted {

@@ -88,8 +88,8 @@ func (e *Engine) RetryUntilLeader(ctx context.Context, op func(context.Context) 
 		}
 		timedOut := attempt.Err() != nil
 		cancel()
-		var log *LogError
-		if !errors.As(err, &log) {
+		log, isLogError := errors.AsType[*LogError](err)
+		if !isLogError {
 			return err
 		}
 		notProposed = notProposed && log.NotProposed
