@@ -116,6 +116,7 @@ func TestHTTPRefusalsNameTheirCause(t *testing.T) {
 		{"GET /v1/nodes?after.seconds=1", ``, 400, "after.seconds", "after=VALUE"},
 		{"GET /v1/nodes?limit=1&limit=2", ``, 400, "limit", "2 times"},
 		{"GET /v1/nodes?filters=x", ``, 400, "filters", "filters[KEY]=VALUE"},
+		{"GET /v1/retention/due?proposed_policy[name]=x", ``, 400, "proposed_policy[name]", "proposed_policy.FIELD=VALUE"},
 		{"GET /v1/nodes?filters[model]=%ff", ``, 400, "filters", "UTF-8"},
 		{"GET /v1/nodes?a=%zz", ``, 400, "", "malformed"},
 		{"GET /v1/events?from_beginning=maybe", ``, 400, "from_beginning", "true or false"},

@@ -271,6 +271,10 @@ func parameterForm(f protoreflect.FieldDescriptor) string {
 	if f.IsMap() {
 		return string(f.Name()) + "[KEY]=VALUE"
 	}
+	hasFields := f.Message() != nil && !isWellKnown(f.Message())
+	if hasFields && !f.IsList() {
+		return string(f.Name()) + ".FIELD=VALUE"
+	}
 	return string(f.Name()) + "=VALUE"
 }
 
