@@ -98,19 +98,29 @@ func queryOf(m proto.Message) (string, error) {
 		return "", err
 	}
 	query := url.Values{}
+	addParameters(query, "", m.ProtoReflect().Descriptor(), fields)
+	return query.Encode(), nil
+}
+
+// addParameters adds the fields of a message in their JSON form. Those of a nested message have dotted names.
+func addParameters(query url.Values, prefix string, d protoreflect.MessageDescriptor, fields map[string]any) {
 	for name, value := range fields {
+		path := prefix + name
 		switch v := value.(type) {
 		case []any:
 			for _, element := range v {
-				query.Add(name, fmt.Sprint(element))
+				query.Add(path, fmt.Sprint(element))
 			}
 		case map[string]any:
+			if f := d.Fields().ByName(protoreflect.Name(name)); !f.IsMap() {
+				addParameters(query, path+".", f.Message(), v)
+				continue
+			}
 			for key, entry := range v {
-				query.Add(name+"["+key+"]", fmt.Sprint(entry))
+				query.Add(path+"["+key+"]", fmt.Sprint(entry))
 			}
 		default:
-			query.Add(name, fmt.Sprint(v))
+			query.Add(path, fmt.Sprint(v))
 		}
 	}
-	return query.Encode(), nil
 }
