@@ -179,6 +179,9 @@ func (r *run) whileFull(ctx context.Context) error {
 	if err := r.start(ctx); err != nil {
 		return err
 	}
+	if err := r.refill(); err != nil {
+		return err
+	}
 	if err := r.shows(ctx, true); err != nil {
 		return err
 	}
@@ -346,12 +349,21 @@ func (r *run) fill(left uint64) error {
 	if free < left {
 		return fmt.Errorf("only %d bytes are free before anything is filled, want %d: the file system is too small", free, left)
 	}
-	f, err := os.Create(r.filler())
+	f, err := os.OpenFile(r.filler(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
 	_, err = io.CopyN(f, zeros{}, int64(free-left))
 	return errors.Join(err, f.Close())
+}
+
+// refill fills the disk again if a restart has freed the reserve, as it may by deleting the files of an unfinished flush.
+func (r *run) refill() error {
+	free, err := r.config.Free()
+	if err != nil || free < r.config.Reserve {
+		return err
+	}
+	return r.fill(r.config.Reserve / 4 * 3)
 }
 
 // zeros are as many as are read.
