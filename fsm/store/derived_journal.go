@@ -141,6 +141,18 @@ func (d *DerivedBatch) Reflects(sn *Snapshot) (bool, error) {
 	return d.state.drained >= head, err
 }
 
+// factsWeight is how many bytes of ordinary nodes cost an index about as much as one byte of archived facts. A block of
+// facts packs the nodes and edges of a session without their texts, and the consumers write rows for each of them.
+const factsWeight = 16
+
+// indexingCost returns how much a row counts toward the byte limit of a step. n is the node in the row, or nil.
+func indexingCost(n *NodeVersion, value []byte) int {
+	if n != nil && n.Type == pb.NodeType_NODE_TYPE_ARCHIVED_FACTS {
+		return factsWeight * len(value)
+	}
+	return len(value)
+}
+
 // TakeChanges removes about maxBytes of entries from the journal, and returns their changes by tenant and position.
 func (d *DerivedBatch) TakeChanges(maxBytes int) (changes []NodeChange, err error) {
 	if drained, err := d.Reflects(d.sn); err != nil || drained {
@@ -168,7 +180,7 @@ func (d *DerivedBatch) TakeChanges(maxBytes int) (changes []NodeChange, err erro
 		default:
 			oldest = append(oldest, e)
 		}
-		maxBytes -= rowOverheadBytes + len(value)
+		maxBytes -= rowOverheadBytes + indexingCost(e.node, value)
 		d.Delete(key)
 		return true, nil
 	})
@@ -239,7 +251,8 @@ func (sn *Snapshot) Created(after graph.Position, maxBytes int) (changes []NodeC
 			}
 			n, err := v.version(r, typ)
 			changes = append(changes, NodeChange{Tenant: t, Position: r.Position, New: n})
-			if maxBytes -= len(value); maxBytes <= 0 {
+			maxBytes -= indexingCost(n, value)
+			if maxBytes <= 0 {
 				upTo = r.Position
 			}
 			return maxBytes > 0, err
