@@ -67,7 +67,7 @@ func oneModule(limit float64) func(*session) (string, verdict, error) {
 		if err != nil {
 			return "", open, err
 		}
-		defer os.RemoveAll(folder)
+		defer os.RemoveAll(folder) //nolint:errcheck // a temporary directory that remains does not change the figure
 		s.commands = append(s.commands, "memory-graph plugin bench "+measured)
 		out, err := exec.CommandContext(s.ctx, s.bench.binary, "plugin", "bench", filepath.Join(folder, measured+"_0"), "--calls", "100000", "-o", "json").Output()
 		if err != nil {
