@@ -1,8 +1,9 @@
 package admission
 
 const (
-	// busyCalls is the number of unary calls in flight from which the readers of connections are paced.
-	busyCalls = 32
+	// busyCalls is the number of unary calls in flight from which the readers of connections are paced. A server
+	// that keeps up should rarely reach it, because pacing then raises the p95.
+	busyCalls = 128
 	// callsPerYield is how many calls the readers then start before one of them yields.
 	callsPerYield = 8
 )
