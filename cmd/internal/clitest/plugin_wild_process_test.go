@@ -75,11 +75,14 @@ var (
 	held [][]byte
 )
 
+// deeper has a large frame, because copying a stack of a million small ones can outlast the timeout.
 func deeper(n int) error {
+	var frame [512]int
+	frame[n%len(frame)] = n
 	if err := deeper(n + 1); err != nil {
 		return err
 	}
-	runs += n
+	runs += frame[runs%len(frame)]
 	return nil
 }
 `
@@ -90,7 +93,9 @@ func wildPlugins(t *testing.T, binary string) {
 		t.Skip("slow: make test-long runs it")
 	}
 	// A hook may take long here, so that none of the others is cut off on a busy machine.
-	n := startProcess(t, server.Options{Binary: binary, DataDir: t.TempDir(), Args: []string{"--plugin-timeout", "5s"}})
+	// The other clients' writes fill the store's caches, which by default are larger than the leak that this test allows.
+	args := []string{"--plugin-timeout", "5s", "--memory", "256MiB"}
+	n := startProcess(t, server.Options{Binary: binary, DataDir: t.TempDir(), Args: args})
 	folder := filepath.Join(t.TempDir(), "wild")
 	if err := administer.WriteStarter(folder, "wild"); err != nil {
 		t.Fatal(err)
