@@ -183,14 +183,19 @@ func (s *soak) restart(t *testing.T, node *cluster.Node) {
 }
 
 // finalize repeats the command, because the leader may not know yet which level a restarted member supports.
+// The last release may already have the current level.
 func (s *soak) finalize(t *testing.T) {
 	node := s.cluster.Nodes[0]
 	level := func() uint32 { return must(s.cluster.Status(t.Context(), node))(t).FeatureLevel }
 	before := level()
+	var supported uint32
+	for _, member := range must(s.cluster.Status(t.Context(), node))(t).Members {
+		supported = max(supported, member.MaxFeatureLevel)
+	}
 	eventually(t, func() error {
 		out, err := s.cluster.Command(t.Context(), node, "cluster", "finalize")
-		if err == nil && level() == before {
-			return fmt.Errorf("the feature level is still %d: %s", before, out)
+		if err == nil && level() != supported {
+			return fmt.Errorf("the feature level is %d, want %d: %s", level(), supported, out)
 		}
 		return err
 	})
