@@ -186,8 +186,11 @@ func (l Ledger) Against(server string) (wrong []Cell) {
 // NoiseForm is a run of cells whose servers have pauses between their statements. It is not of the released program, and says nothing of times.
 const NoiseForm = "noise"
 
-// tellsOfTimes: nothing else had the processors.
-func (r Run) tellsOfTimes() bool { return r.Together <= 1 && r.Form != NoiseForm }
+// hasValidTiming reports whether the cells had the machine to themselves, and no pauses in their servers' code.
+func (r Run) hasValidTiming() bool {
+	ranAlone := r.Together <= 1 && r.Beside == ""
+	return ranAlone && r.Form != NoiseForm
+}
 
 // matrixForm is the command that runs every fault with a seed, runForm that of one cell.
 const matrixForm, runForm = "matrix", "run"

@@ -81,7 +81,7 @@ func (p *page) sums() {
 		p.printf("| %s | %s | %s |\n", row.name, row.of(pass), row.of(all))
 	}
 	p.printf(`
-The last row covers only runs of one cell at a time, and only seconds with a connected majority and no election due.
+The last row covers only cells that ran alone, and only seconds with a connected majority and no election due.
 
 The latest fully tested version can be older than this checkout. "All versions" adds earlier versions of the server and
 of the harness, so it is weaker evidence about the current code. It covers only recorded runs, and most runs that found

@@ -90,7 +90,7 @@ func (t *totals) add(r Run, c Cell) {
 		t.Unknown++
 	}
 	// Availability is meaningless for a cell that shared the processors or failed.
-	if r.tellsOfTimes() && !c.failed() {
+	if r.hasValidTiming() && !c.failed() {
 		t.Windows += c.Windows
 		t.Written += c.Written
 	}
@@ -170,7 +170,7 @@ func (s *summary) addSoak(soak latest[soakResult]) {
 
 // gaps returns the write pauses by fault, from cells that had the machine to themselves and ran all workloads.
 func (r Run) gaps() map[string][]int64 {
-	if !r.tellsOfTimes() || r.Form == soakForm {
+	if !r.hasValidTiming() || r.Form == soakForm {
 		return nil
 	}
 	gaps := map[string][]int64{}

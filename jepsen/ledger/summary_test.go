@@ -81,6 +81,32 @@ func TestSupersededRunsAreReducedToSums(t *testing.T) {
 	}
 }
 
+func TestTimingComesOnlyFromCellsThatRanAlone(t *testing.T) {
+	for name, test := range map[string]struct {
+		run             Run
+		seconds, pauses int
+	}{
+		"alone":             {run: Run{Form: matrixForm}, seconds: 30, pauses: 3},
+		"beside other work": {run: Run{Form: matrixForm, Beside: "a build"}},
+		"with other cells":  {run: Run{Form: matrixForm, Together: 3}},
+		"with noise":        {run: Run{Form: NoiseForm}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			test.run.Cells = []Cell{full("cut")}
+			got := summary{}.with([]Run{test.run})
+			if got.Totals.Windows != test.seconds {
+				t.Errorf("%d seconds count for availability, want %d", got.Totals.Windows, test.seconds)
+			}
+			if pauses := got.Gaps["cut"].Result.Rounds; pauses != test.pauses {
+				t.Errorf("%d write pauses count, want %d", pauses, test.pauses)
+			}
+			if got.Totals.Counted != 1 {
+				t.Errorf("%d cells count for correctness, want 1", got.Totals.Counted)
+			}
+		})
+	}
+}
+
 func TestANewFullPassReplacesTheLastOne(t *testing.T) {
 	began := time.Now().AddDate(0, 0, -10)
 	var runs []Run
