@@ -45,3 +45,20 @@ func TestReadersArePacedOnlyAmongManySmallCalls(t *testing.T) {
 	last.End()
 	wantYields("a call has ended", 0)
 }
+
+// Pacing raises the p95 of a server that keeps up, and lowers that of a saturated one.
+func TestPacingBeginsBetweenModerateLoadAndSaturation(t *testing.T) {
+	for calls, want := range map[int64]bool{64: false, 256: true} {
+		s := &GRPCServer{controller: New(Config{})}
+		s.controller.unaryCalls.Store(calls)
+		paced := false
+		for range callsPerYield {
+			if s.shouldYield() {
+				paced = true
+			}
+		}
+		if paced != want {
+			t.Errorf("%d calls in flight: paced is %v, want %v", calls, paced, want)
+		}
+	}
+}
