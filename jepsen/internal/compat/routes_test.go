@@ -26,7 +26,7 @@ var apiRoutes = []string{
 	"GET /ui/scores", "GET /ui/quarantines", "GET /ui/cache", "GET /ui/calls", "GET /ui/tool-calls", "GET /ui/prompts",
 	"GET /ui/datasets", "GET /ui/dataset-runs", "GET /ui/health", "GET /ui/changes", "GET /ui/traces", "GET /ui/review",
 	"GET /ui/senders", "POST /v1/metrics", "GET /ui/graph",
-	"GET /ui/settings", "GET /ui/erasures", "GET /ui/download/calls?format=csv",
+	"GET /ui/settings", "GET /ui/erasures", "GET /ui/download/calls?format=csv", "GET /ui/judge", "GET /ui/new-judge",
 }
 
 // langfuseRoutes are those below /api/public.
