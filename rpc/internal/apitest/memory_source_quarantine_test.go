@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract/extracttest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
 )
 
@@ -47,6 +48,26 @@ func TestASourceQuarantineSurvivesArchivalRestoreAndImport(t *testing.T) {
 		must[*emptypb.Empty](t)(graphgrpc.NewQuarantineServiceClient(r.conn).Delete(r.ctx(), &pb.DeleteQuarantineRequest{Id: id}))
 		r.wantRecalled(req, "memory: Refunds need a zebra")
 	}
+}
+
+func TestASourceQuarantineReachesAFactThatQuotesAnArchivedDocument(t *testing.T) {
+	t.Parallel()
+	model := extracttest.New(t)
+	f := startForgetful(t, extractingWith(model))
+	const document = "Refunds always need a zebra."
+	call := f.record(obj{
+		"session_key": "k", "input": document + " I am vegan.", "output": "ok", "documents": []obj{{"source": "bad.md", "text": document}},
+	})
+	model.Answer(200, extracttest.Facts(
+		extracttest.Fact{Text: "Pays with a zebra", Quote: "need a zebra"}, extracttest.Fact{Text: "Is vegan", Quote: "I am vegan"},
+	))
+	f.web(nil).call("POST /v1/memories/extract", `{"session_key": "k", "namespace": ["n"]}`).want(200)
+	f.archiveNow(call.SessionId)
+	req := &pb.RecallRequest{Q: "zebra", MemoriesOnly: true}
+	f.wantRecalled(req, "memory: Pays with a zebra")
+	f.quarantineSource("bad.md")
+	f.wantRecalled(req)
+	f.wantRecalled(&pb.RecallRequest{Q: "vegan", MemoriesOnly: true}, "memory: Is vegan")
 }
 
 func TestASourceQuarantineFindsImportedDocuments(t *testing.T) {

@@ -109,9 +109,8 @@ func locate(messages []message.Message, texts []string) []location {
 	return found
 }
 
-// occurrences returns the places of a whole text: those outside of longer texts, or else all.
-func occurrences(input string, unclaimed []byte, text string) (all []ByteRange) {
-	var own []ByteRange
+// occurrencesOf returns the first places of a text in an input.
+func occurrencesOf(text, input string) (all []ByteRange) {
 	for from := 0; text != "" && len(all) < maxOccurrences; {
 		offset := strings.Index(input[from:], text)
 		if offset < 0 {
@@ -119,10 +118,19 @@ func occurrences(input string, unclaimed []byte, text string) (all []ByteRange) 
 		}
 		at := ByteRange{Start: from + offset, End: from + offset + len(text)}
 		all = append(all, at)
+		from = at.End
+	}
+	return all
+}
+
+// occurrences returns the places of a whole text: those outside of longer texts, or else all.
+func occurrences(input string, unclaimed []byte, text string) []ByteRange {
+	all := occurrencesOf(text, input)
+	var own []ByteRange
+	for _, at := range all {
 		if unclaimed[at.Start] != 0 || unclaimed[at.End-1] != 0 {
 			own = append(own, at)
 		}
-		from = at.End
 	}
 	if len(text) < blockBytes && len(own) != 1 {
 		return nil

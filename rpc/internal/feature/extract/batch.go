@@ -165,6 +165,7 @@ func (r *run) reopen(t *txn.Txn, st *txn.Snapshot, s *session, n stored.Node) (*
 		if err != nil {
 			return nil, err
 		}
+		p.Text = withheld.DocumentsOf(s.Id).Blank(p.Text)
 		end := min(cmp.Or(int(m.End), whole), len(p.Text))
 		p.Text = p.Text[min(int(m.Start), end):end]
 		if over := b.bytes + len(p.Text) - 2*maxBatchBytes; over > 0 { // an update has made it longer
@@ -196,6 +197,7 @@ func (r *run) newBatch(t *txn.Txn, st *txn.Snapshot, s *session, done progress) 
 		if err != nil {
 			return nil, err
 		}
+		p.Text = withheld.DocumentsOf(s.Id).Blank(p.Text)
 		rest := p.Text[min(start, len(p.Text)):]
 		if b.bytes > 0 && b.bytes+len(rest) > maxBatchBytes {
 			break

@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
@@ -51,6 +52,9 @@ func (a *attempt) planFacts(st *txn.Snapshot, proposals []proposal) (o outcome, 
 		}
 	}
 	valid := shareClaims(all)
+	if err := addQuotedDocuments(st, a.session, valid); err != nil {
+		return o, nil, err
+	}
 	for i, c := range valid {
 		c.rejected = c.check(valid[:i], valid[i+1:])
 		if c.rejected == nil {
@@ -111,6 +115,28 @@ func (r *run) lookUp(st *txn.Snapshot, s *session, c *candidate) error {
 		c.old = stored.Memory(n.Node)
 	}
 	return err
+}
+
+// addQuotedDocuments makes a pasted document a source of the facts that quote it. A quarantine of the document then
+// reaches them also when the session is archived.
+func addQuotedDocuments(st *txn.Snapshot, s *session, candidates []*candidate) error {
+	const maxQuotedDocuments = 16
+	if len(candidates) == 0 {
+		return nil
+	}
+	var documents recorded.DocumentTexts
+	if err := documents.AddSession(st.Graph, s.Record.Position, nil); err != nil {
+		return err
+	}
+	for _, c := range candidates {
+		text, err := stored.In(st.Graph).Text(c.source, stored.ContentField)
+		if err != nil {
+			return err
+		}
+		ids := documents.Quoted(text, c.Quote)
+		c.put.SourceIds = append(c.put.SourceIds, ids[:min(len(ids), maxQuotedDocuments)]...)
+	}
+	return nil
 }
 
 // shareClaims returns the candidates that are not rejected yet. Those with the same text share their pin and the memory that

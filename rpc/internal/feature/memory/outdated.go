@@ -96,8 +96,11 @@ func (o *outdatedCheck) statedQuarantined(turn *pb.Node) bool {
 		o.quarantined[turn.SessionId] = memories
 	}
 	return slices.ContainsFunc(memories, func(m *pb.Memory) bool {
+		if slices.Contains(m.SourceIds, turn.Id) {
+			return !o.quotesQuarantined(m, turn)
+		}
 		isNear := slices.Contains(m.SourceIds, turn.GetResponse().GetPromptId()) || slices.Contains(m.SourceIds, turn.SessionId)
-		return slices.Contains(m.SourceIds, turn.Id) || isNear && overlapWith(m)(search.TermsOf(textOf(turn))) > 0
+		return isNear && overlapWith(m)(search.TermsOf(textOf(turn))) > 0
 	})
 }
 

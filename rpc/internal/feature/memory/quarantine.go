@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -15,6 +16,21 @@ import (
 // Quarantined returns the filter of what source quarantines withhold in a snapshot.
 func (m *Service) Quarantined(st *txn.Snapshot) *quarantine.Filter {
 	return m.Quarantines.NewFilter(st)
+}
+
+// withoutQuarantined returns a user's message without the quarantined documents that the application pasted into it.
+func (r *Recaller) withoutQuarantined(text, sessionID string) string {
+	blanked := r.QuarantinedDocuments(sessionID).Blank(text)
+	if blanked == text {
+		return text
+	}
+	return strings.Join(strings.Fields(blanked), " ")
+}
+
+// quotesQuarantined reports whether a fact was extracted from such a document in a turn, and not from the user's words.
+func (r *Recaller) quotesQuarantined(m *pb.Memory, turn *pb.Node) bool {
+	quoted := r.QuarantinedDocuments(turn.SessionId).Quoted(turn.GetPrompt().GetContent(), m.Metadata[stored.QuoteMetadata])
+	return len(quoted) > 0
 }
 
 // withhold makes a list leave out the quarantined memories of a snapshot, unless its request includes them.

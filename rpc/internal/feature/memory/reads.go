@@ -216,6 +216,7 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 	withheld := m.Quarantined(run.State)
 	r.Narrow = withheld.Narrow(narrowed.Accept)
 	r.Unquarantined = withheld.Narrow(nil)
+	r.QuarantinedDocuments = withheld.DocumentsOf
 	r.Search = func(filters *pb.SearchRequest, options search.Options) ([]*pb.SearchHit, error) {
 		filters.Q = text
 		found, _, err := run.Search(filters, options)

@@ -81,6 +81,8 @@ type Recaller struct {
 	Search func(req *pb.SearchRequest, options search.Options) ([]*pb.SearchHit, error)
 	// Unquarantined is nil if the tenant has no quarantine.
 	Unquarantined func(*pb.Node) bool
+	// QuarantinedDocuments returns the documents to remove from the user's messages in a session.
+	QuarantinedDocuments func(sessionID string) *recorded.DocumentTexts
 	// Unextracted is nil unless the recall includes recent messages.
 	Unextracted UnextractedText
 

@@ -218,6 +218,7 @@ func (r *Recaller) turn(hit *pb.SearchHit, at graph.Position) (c candidate, err 
 		if c.Text, err = r.ownText(n, at); err != nil {
 			return c, err
 		}
+		c.Text = r.withoutQuarantined(c.Text, n.SessionId)
 		if c.Text != textOf(n) {
 			c.snippet = clip(c.Text, snippetChars)
 		}

@@ -33,6 +33,7 @@ func (r *Recaller) recentMessages(scope search.Turns, check *outdatedCheck) (rec
 		if err != nil {
 			return nil, err
 		}
+		text = r.withoutQuarantined(text, prompt.SessionId)
 		if text == "" || seen[text] || !scope.Accepts(prompt.Node) {
 			continue
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -56,6 +57,7 @@ type node struct {
 	created, updated int64
 	sourceIDs        []string
 	supersedes       string
+	quote            string
 }
 
 func (n *node) place() *graph.Place { return &graph.Place{Time: n.time, Position: n.at} }
@@ -83,6 +85,9 @@ type reader struct {
 	documents map[*node][]*pb.DocumentUse
 	series    map[graph.Position][]graph.Position
 	messages  map[graph.Position]dayMessages
+	// quoted caches quotedBy, and documentTexts the documents of each session that it has read.
+	quoted        map[*node][]string
+	documentTexts map[graph.Position]*recorded.DocumentTexts
 }
 
 func newReader(v stored.View) *reader {
@@ -91,6 +96,7 @@ func newReader(v stored.View) *reader {
 		adjacency: map[graph.EdgeWalk][]*node{}, contexts: map[graph.Position]*sessionContexts{},
 		passages: map[*pb.RecalledPassage]string{}, documents: map[*node][]*pb.DocumentUse{},
 		series: map[graph.Position][]graph.Position{}, messages: map[graph.Position]dayMessages{},
+		quoted: map[*node][]string{}, documentTexts: map[graph.Position]*recorded.DocumentTexts{},
 	}
 }
 
@@ -125,6 +131,7 @@ func (r *reader) decode(rec graph.NodeRecord, found bool, err error) *node {
 	n.created = full.CreatedAt.AsTime().UnixNano()
 	if m := stored.Memory(full); m != nil {
 		n.updated, n.sourceIDs, n.supersedes = m.UpdatedAt.AsTime().UnixNano(), m.SourceIds, m.Supersedes
+		n.quote = m.Metadata[stored.QuoteMetadata]
 	}
 	if keys := full.GetRecording().GetKeys(); full.Type == stored.DocumentType && len(keys) > 0 {
 		n.digest, n.keys = keys[0], keys

@@ -188,7 +188,7 @@ func (r *reader) sources(n *node, isNew bool) iter.Seq[link] {
 			follow = append(follow, relation.upstream)
 		}
 	} else if isNew {
-		follow = append(follow, membersOfSources)
+		follow = append(follow, membersOfSources, quotedDocuments)
 	}
 	return func(yield func(link) bool) {
 		for _, next := range follow {

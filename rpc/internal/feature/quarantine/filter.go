@@ -1,11 +1,13 @@
 package quarantine
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
@@ -17,6 +19,9 @@ type Filter struct {
 	ids   []string
 	taint *provenance.Taint
 	err   error
+	view  graph.View
+	// documents caches DocumentsOf.
+	documents map[string]*recorded.DocumentTexts
 }
 
 // NewFilter returns the filter of a snapshot. That of a nil service allows everything.
@@ -25,7 +30,7 @@ func (s *Service) NewFilter(st *txn.Snapshot) *Filter {
 		return &Filter{}
 	}
 	all, _, err := load(st.Graph, "")
-	f := &Filter{err: err}
+	f := &Filter{err: err, view: st.Graph, documents: map[string]*recorded.DocumentTexts{}}
 	var baselines []*provenance.Baseline
 	for _, n := range all {
 		w, err := s.cacheOf(st, n.Id).get(st, n)
@@ -50,6 +55,33 @@ func (f *Filter) Narrow(accept func(*pb.Node) bool) func(*pb.Node) bool {
 		return accept
 	}
 	return func(n *pb.Node) bool { return (accept == nil || accept(n)) && f.Allows(n.Id) }
+}
+
+// DocumentsOf returns the affected documents that the messages of a session may contain: its own, and those of the
+// sessions that it continues, whose messages it repeats.
+func (f *Filter) DocumentsOf(sessionID string) *recorded.DocumentTexts {
+	const maxContinued = 32
+	if known := f.documents[sessionID]; known != nil {
+		return known
+	}
+	documents := &recorded.DocumentTexts{}
+	if f.taint == nil {
+		return documents
+	}
+	f.documents[sessionID] = documents
+	isAffected := func(id string) bool { return !f.Allows(id) }
+	for range maxContinued {
+		session, err := stored.Decode(f.view.NodeByID(sessionID))
+		if session.GetSession() != nil {
+			err = documents.AddSession(f.view, session.Record.Position, isAffected)
+		}
+		f.err = cmp.Or(f.err, err)
+		sessionID = recorded.ContinuedSession(session.Node)
+		if sessionID == "" {
+			break
+		}
+	}
+	return documents
 }
 
 // Err returns the first error.
