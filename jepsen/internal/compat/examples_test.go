@@ -14,7 +14,7 @@ import (
 // values.txt. The sample covers the two weeks before now, so a default time range finds records on any date.
 func recordExamples(t *testing.T, release program, dir string) map[string]any {
 	createVault(t, dir)
-	args := slices.Concat(vaultArgs(dir), expiryArgs, extractionArgs(t), evaluationArgs(t), []string{"--sample"})
+	args := slices.Concat(vaultArgs(dir), expiryArgs, forgettingArgs(t), evaluationArgs(t), []string{"--sample"})
 	node := release.startNode(t, dir+"/node", args...)
 	client := release.at(node.Address())
 	a := api{address: node.Address()}
@@ -42,6 +42,8 @@ func recordExamples(t *testing.T, release program, dir string) map[string]any {
 	live.recordLab()
 	recordKioskSettings(t, client)
 	live.recordKiosk()
+	live.recordHotel()
+	live.recordForgetting()
 	client.run(t, "cluster", "jobs", "pause", "evaluation") // each copy would store its own progress
 	setScoreRule(t, a, 0.5)
 	archived := shop{t, a, "archived"}

@@ -46,7 +46,7 @@ func TestWriteFixtures(t *testing.T) {
 func recordNode(t *testing.T, p program, f fixture) {
 	writeFile(t, f.dir+"/archive.key", strings.Repeat("0123456789abcdef", 4))
 	must(t, os.Mkdir(f.dir+"/vault", 0o700))
-	endpoints := slices.Concat(embeddingArgs(t, true), extractionArgs(t), evaluationArgs(t))
+	endpoints := slices.Concat(embeddingArgs(t, true), forgettingArgs(t), evaluationArgs(t))
 	node := p.startNode(t, f.dir+"/node", slices.Concat(vaultArgs(f.dir), expiryArgs, endpoints)...)
 	client := p.at(node.Address())
 	backup := func() { client.run(t, "backup", "follow", "--once", "--dir", f.dir+"/backup") }
@@ -63,6 +63,9 @@ func recordNode(t *testing.T, p program, f fixture) {
 	paths = slices.Concat(paths, shop{t, application, "ada"}.recordLab(), recordFoldedCall(t, client))
 	recordKioskSettings(t, client)
 	paths = append(paths, shop{t, application, "ada"}.recordKiosk()...)
+	paths = append(paths, shop{t, application, "ada"}.recordHotel()...)
+	shop{t, application, "ada"}.recordForgetting()
+	shop{t, application, "ada"}.callHostedTool()
 	startScoreRule(t, application)
 	awaitScoreRule(t, application)
 	populate(t, node.Address(), "erased")
@@ -83,7 +86,9 @@ func recordNode(t *testing.T, p program, f fixture) {
 	recordThread(t, application, "bob")
 	awaitVector(t, application, "bob")
 	bob := shop{t, application, "bob"}
-	paths = slices.Concat(paths, bob.record(), bob.recordLab(), bob.recordKiosk())
+	paths = slices.Concat(paths, bob.record(), bob.recordLab(), bob.recordKiosk(), bob.recordHotel())
+	bob.recordForgetting()
+	bob.callHostedTool()
 	client.run(t, "archive", "policy", "set", "support", "--days", "36525")
 	client.run(t, "archive", "hold", last.session, "--reason", "case 12")
 	backup()
@@ -148,6 +153,7 @@ func recordCluster(t *testing.T, p program, f fixture) {
 	paths = append(paths, shop{t, api{address: c.Nodes[0].Address()}, "ada"}.recordLab()...)
 	recordKioskSettings(t, p.at(c.Addresses()...))
 	paths = append(paths, shop{t, api{address: c.Nodes[0].Address()}, "ada"}.recordKiosk()...)
+	paths = append(paths, shop{t, api{address: c.Nodes[0].Address()}, "ada"}.recordHotel()...)
 	must(t, c.AwaitSameDigest(bounded(t)))
 	for _, node := range c.Nodes[:2] {
 		_, err := c.Snapshot(t.Context(), node)
@@ -179,7 +185,7 @@ func recordEncrypted(t *testing.T, p program, f fixture) {
 	recordPriceTiers(t, admin)
 	paths := slices.Concat(recordDeskSettings(t, admin), shop{t, tenant, "ada"}.record(), shop{t, tenant, "ada"}.recordLab())
 	recordKioskSettings(t, admin)
-	paths = append(paths, shop{t, tenant, "ada"}.recordKiosk()...)
+	paths = slices.Concat(paths, shop{t, tenant, "ada"}.recordKiosk(), shop{t, tenant, "ada"}.recordHotel())
 	awaitVector(t, tenant, "ada")
 	operator.run(t, "cluster", "snapshot")
 	backup()

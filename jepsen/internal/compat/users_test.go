@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -154,16 +155,27 @@ func embeddingArgs(t *testing.T, recording bool) []string {
 
 // extractionArgs starts a fake chat endpoint that ignores the request and always answers with the same fact.
 func extractionArgs(t *testing.T) []string {
-	const facts = `{"facts": [{"text": "Owns a kettle", "quote": "I bought a kettle", "supersedes": null, "pinned": false}]}`
-	return []string{"--extraction-url", startModel(t, facts), "--extraction-model", "fake"}
+	return []string{"--extraction-url", startModel(t, kettleFacts), "--extraction-model", "fake"}
 }
+
+const kettleFacts = `{"facts": [{"text": "Owns a kettle", "quote": "I bought a kettle", "supersedes": null, "pinned": false}]}`
 
 // startModel starts a fake chat endpoint with one answer, and returns its URL.
 func startModel(t *testing.T, answer string) string {
-	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	return startModelWith(t, func(string) string { return answer })
+}
+
+// startModelWith is startModel for an answer that depends on the request's body.
+func startModelWith(t *testing.T, answer func(request string) string) string {
+	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprintf(w, `{"choices": [{"finish_reason": "stop", "message": {"role": "assistant", "content": %q}}],
-			"usage": {"prompt_tokens": 90, "completion_tokens": 10}}`, answer)
+			"usage": {"prompt_tokens": 90, "completion_tokens": 10}}`, answer(string(body)))
 	}))
 	t.Cleanup(endpoint.Close)
 	return endpoint.URL

@@ -17,6 +17,7 @@ var recordingCases = map[string]writeCase{
 	"shop":                 writeShop,
 	"lab":                  writeLab,
 	"kiosk":                writeKiosk,
+	"hotel":                writeHotel,
 	"hung-provider":        writeHungProvider,
 	"unanswered-call":      writeUnansweredCall,
 	"score-rules":          writeScoreRules,
@@ -112,6 +113,14 @@ func writeKiosk(w *writer) {
 	recordKioskSettings(w.t, w.server.client)
 	paths := w.recordKiosk()
 	w.continueKiosk()
+	w.read(strings.Join(paths, " "))
+	w.readAll()
+}
+
+// writeHotel covers a chain of Gemini's interactions, a usage with only a cost, and a put that replaces a sourced text.
+func writeHotel(w *writer) {
+	paths := w.recordHotel()
+	w.continueHotel()
 	w.read(strings.Join(paths, " "))
 	w.readAll()
 }

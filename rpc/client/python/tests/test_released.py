@@ -27,13 +27,13 @@ def serve(release: str, data: str, directory: Path) -> Iterator[str]:
         yield address
 
 
-@pytest.fixture(scope="module", params=["6c8e0beb", "c65036f9", "3b05c07a", "67b3b85f", "a38c40fb"])
+@pytest.fixture(scope="module", params=["6c8e0beb", "c65036f9", "3b05c07a", "67b3b85f", "a38c40fb", "f8cbc6dc"])
 def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     with serve(request.param, "node", tmp_path_factory.mktemp("released")) as address:
         yield address
 
 
-@pytest.mark.parametrize("release", ["c65036f9", "3b05c07a", "67b3b85f", "a38c40fb"])
+@pytest.mark.parametrize("release", ["c65036f9", "3b05c07a", "67b3b85f", "a38c40fb", "f8cbc6dc"])
 def test_texts_in_pieces_are_read(release: str, tmp_path: Path) -> None:
     with serve(release, "pieces", tmp_path) as address:
         items = asyncio.run(MemoryGraphSession("large", address).get_items())
