@@ -85,6 +85,7 @@ func All() []Fault {
 		exclusive(alone("N1", 0, harm{"all-killed", everyone, true, kill})),
 		inTurn("N1", 0, harm{"each-killed", nil, true, kill}),
 		one("N2", 0, harm{"leader-paused", theLeader, true, stopProcesses}),
+		one("N2", 0, harm{"follower-paused", aFollower, true, stopProcesses}),
 		alone("N2", 0, harm{"majority-paused", aMajority, true, stopProcesses}),
 		one("N3", Ways, harm{"leader-isolated", theLeader, true, cut(apart)}),
 		one("N3", Ways, harm{"follower-isolated", aFollower, true, cut(apart)}),

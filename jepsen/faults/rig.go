@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"time"
 
@@ -235,6 +236,12 @@ func (r *Rig) To(address string) (graphgrpc.MemoryGraphServiceClient, error) {
 func (r *Rig) Connect(address string) (grpc.ClientConnInterface, error) {
 	return r.reading.Connect(address)
 }
+
+// Security returns the nodes' secrets, or nil unless the configuration is Secure.
+func (r *Rig) Security() *cluster.Security { return r.security }
+
+// StartClient starts a command in the clients' network, from which it reaches the nodes.
+func (r *Rig) StartClient(cmd *exec.Cmd) error { return r.network.Start(cmd, cluster.Client) }
 
 // Reopen closes the load and opens another, which has a history of its own.
 func (r *Rig) Reopen(ctx context.Context, into *history.Recorder, open func(context.Context, *Rig) (Load, error)) error {
