@@ -86,17 +86,23 @@ func awaitListener(t *testing.T, address string) {
 	})
 }
 
-// startNginx runs the shipped configuration with other ports and directories, and with p.edits. A request that
+// launchNginx runs the shipped configuration with other ports and directories, and with p.edits. A request that
 // needs a temporary file fails, because a file has the name of their directory.
-func (p *proxied) startNginx(t *testing.T, nodes ...string) {
-	front := freeAddress(t)
+func (p *proxied) launchNginx(t *testing.T, launch launcher, nodes ...string) (front string) {
+	front = freeAddress(t)
 	p.url = "https://" + front + "/graph"
 	site := strings.NewReplacer("127.0.0.1:50051", strings.Join(nodes, "; server "), "listen 443", "listen "+front,
 		"/etc/nginx/tls", p.dir, "/var/log/nginx", p.dir).Replace(readFile(t, "../../../deploy/nginx/memory-graph.conf"))
 	site = strings.NewReplacer(p.edits...).Replace(site)
 	check(t, os.WriteFile(filepath.Join(p.dir, "nginx.conf"), fmt.Appendf(nil, nginxMain, site), 0o600))
 	check(t, os.WriteFile(filepath.Join(p.dir, "tmp"), nil, 0o600))
-	start(t, p.dir, "nginx", "-p", p.dir, "-c", "nginx.conf", "-e", "stderr")
+	startWith(t, launch, p.dir, "nginx", "-p", p.dir, "-c", "nginx.conf", "-e", "stderr")
+	return front
+}
+
+// startNginx launches nginx on loopback, and connects p's clients to it.
+func (p *proxied) startNginx(t *testing.T, nodes ...string) {
+	front := p.launchNginx(t, (*exec.Cmd).Start, nodes...)
 	awaitListener(t, front)
 
 	config := must(client.TLSFiles{CA: filepath.Join(p.dir, "ca.pem")}.Load())(t)

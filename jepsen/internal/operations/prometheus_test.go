@@ -51,11 +51,18 @@ func freeAddress(t *testing.T) string {
 
 // start runs a program until the test ends.
 func start(t *testing.T, dir, program string, args ...string) {
+	startWith(t, (*exec.Cmd).Start, dir, program, args...)
+}
+
+// A launcher starts a command, possibly in another network namespace.
+type launcher func(*exec.Cmd) error
+
+func startWith(t *testing.T, launch launcher, dir, program string, args ...string) {
 	var out strings.Builder
 	cmd := exec.CommandContext(t.Context(), program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	check(t, cmd.Start())
+	check(t, launch(cmd))
 	t.Cleanup(func() {
 		if err := cmd.Wait(); t.Failed() {
 			t.Logf("%s: %v\n%s", program, err, &out)

@@ -23,8 +23,6 @@ const (
 	minLevelRun    = 20 * time.Minute
 	maxGrowth      = 1.15
 	sampleInterval = 30 * time.Second
-	// minAcknowledged is a share of a sender's calls. An exporter drops a batch after ten seconds of retries.
-	minAcknowledged = 0.9
 )
 
 // checkMemory compares the medians of two consecutive periods at the base load. The garbage collector holds resident
@@ -75,20 +73,13 @@ func liveHeapMiB(t *testing.T, node *cluster.Node) float64 {
 
 func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
-func (s *soak) checkSenders(t *testing.T) {
-	for _, sender := range senders {
-		var sent, acknowledged int
-		for _, session := range s.traffic.sessions {
-			if session.Way == sender && !s.traffic.retired[session.User] {
-				sent += len(session.Calls())
-				acknowledged += len(session.acknowledged)
-			}
-		}
-		if float64(acknowledged) < minAcknowledged*float64(sent) {
-			t.Errorf("%s: only %d of %d calls were acknowledged", sender, acknowledged, sent)
-		}
-		s.row(t, "%s: %d of %d calls acknowledged, erased users aside", sender, acknowledged, sent)
+// checkStored fails for every call that a node lacks.
+func (s *soak) checkStored(t *testing.T) {
+	result := s.traffic.audit(t, s.cluster, s.phases, s.dir)
+	for _, l := range result.losses() {
+		t.Error(result.explain(l))
 	}
+	s.audited = result.String()
 }
 
 func (s *soak) checkDigests(t *testing.T) {
@@ -109,9 +100,9 @@ func totalsOf(rows ...*pb.UsageRow) (sum story.Totals) {
 	return sum
 }
 
-// checkCalls compares a node's list of calls, its usage by conversation and its rollups with what was sent.
-func (s *soak) checkCalls(t *testing.T, node *cluster.Node) {
-	usage := graphgrpc.NewUsageServiceClient(dial(t, node))
+// checkCalls compares a node's list of calls, its usage by conversation and its rollups with what was sent. It returns
+// the calls that the node lacks, and fails for any other difference.
+func (tr *traffic) checkCalls(t *testing.T, usage graphgrpc.UsageServiceClient) (missing []callID) {
 	const sessionKey = "metadata.session_key"
 	bySession := must(usage.Usage(bounded(t), &pb.UsageRequest{GroupBy: []string{"session", sessionKey}, Limit: 100_000}))(t)
 	rollup := must(usage.Usage(bounded(t), &pb.UsageRequest{}))(t)
@@ -134,22 +125,27 @@ func (s *soak) checkCalls(t *testing.T, node *cluster.Node) {
 		for _, call := range page.Calls {
 			key := keys[call.SessionId]
 			listed[key] = append(listed[key], int(call.CompletionTokens))
-			if s.traffic.sessions[key] == nil {
+			if tr.sessions[key] == nil {
 				found.add("calls outside the conversations", "%v", call)
 			}
 		}
 	}
-	for key, session := range s.traffic.sessions {
-		if !s.traffic.retired[session.User] {
+	for key, session := range tr.sessions {
+		if !tr.retired[session.User] {
 			found.compare(session, listed[key], totalsOf(rows[key]...))
 		} else if len(rows[key]) > 0 {
 			found.add("conversations of erased users", "%s of %s by %s", key, session.User, session.Way)
 		}
 	}
+	for _, call := range tr.calls() {
+		if !slices.Contains(listed[call.Key], call.Tokens) {
+			missing = append(missing, call)
+		}
+	}
 	for kind, all := range found {
 		t.Errorf("%d %s, such as %q", len(all), kind, all[:min(len(all), 5)])
 	}
-	s.row(t, "%d counted, %d kinds of error", rollup.Total.GetCalls(), len(found))
+	return missing
 }
 
 // findings has the instances of each kind of error.
@@ -159,14 +155,12 @@ func (f findings) add(kind, format string, args ...any) {
 	f[kind] = append(f[kind], fmt.Sprintf(format, args...))
 }
 
-// compare takes the completion tokens of a conversation's listed calls. A call that was not acknowledged may be absent.
+// compare takes the completion tokens of a conversation's listed calls, and checks only those.
 func (f findings) compare(session *sentSession, listed []int, got story.Totals) {
 	var stored []*story.Call
 	for _, call := range session.Calls() {
 		if slices.Contains(listed, call.Completion) {
 			stored = append(stored, call)
-		} else if session.acknowledged[call.Completion] {
-			f.add("lost calls of "+session.Way, "%s/%d", session.Key, call.Completion)
 		}
 	}
 	if len(listed) > len(stored) {

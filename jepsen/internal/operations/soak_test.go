@@ -3,12 +3,14 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -22,26 +24,33 @@ import (
 )
 
 var (
-	soakFor  = flag.Duration("soak", 0, "duration of the soak test's load; 0 skips the test")
-	soakPace = flag.Duration("soak-pace", 2*time.Second, "time between two conversations of one sender at the base load")
-	soakDir  = flag.String("soak-dir", "", "directory in which a failed soak test keeps its data")
-	released = flag.String("released", "", "binary on which the soak test starts")
-	python   = flag.String("python", "", "Python with the packages of ../otlp/testdata/requirements.txt")
+	soakFor   = flag.Duration("soak", 0, "duration of the soak test's load; 0 skips the test")
+	soakPace  = flag.Duration("soak-pace", 2*time.Second, "time between two conversations of one sender at the base load")
+	soakBurst = flag.Float64("soak-burst", 0, "the burst as a multiple of the base load; 0 derives it from the capacity")
+	soakDir   = flag.String("soak-dir", "", "directory in which a failed soak or uptime test keeps its data")
+	released  = flag.String("released", "", "binary on which the soak test starts")
+	python    = flag.String("python", "", "Python with the packages of ../otlp/testdata/requirements.txt")
 )
 
 const (
-	burstFactor = 10
-	stepTimeout = 5 * time.Minute
+	// The burst is maxBurstFactor times the base load, or burstShare of the measured capacity if that is less.
+	maxBurstFactor = 10
+	burstShare     = 0.7
+	stepTimeout    = 5 * time.Minute
 )
 
 // soak is one run of TestSoak.
 type soak struct {
 	*proxied
-	cluster        *cluster.Cluster
-	security       *cluster.Security
-	traffic        *traffic
+	cluster  *cluster.Cluster
+	security *cluster.Security
+	traffic  *traffic
+	phases   phases
+	// burstFactor is the burst as a multiple of the base load.
+	burstFactor    float64
 	erasedSessions []string
 	table          strings.Builder
+	audited        string
 }
 
 // scaled converts minutes of a 30-minute run to the duration of this one.
@@ -67,23 +76,22 @@ func TestSoak(t *testing.T) {
 		{9, "finalize", s.finalize},
 		{9, "erasure after finalize", s.erase(2, "--user", userName(2))},
 		{11, "killed leader", s.killLeader},
-		{13, "burst", s.burst},
+		{13, "capacity", s.measureCapacity},
+		{14, "burst", s.burst},
 		{15, "erasure after the burst", s.erase(3, "--user", userName(3))},
 		{18, "memory", s.checkMemory},
 		{30, "archival in all", s.countArchives},
 	} {
 		<-time.After(time.Until(began.Add(scaled(event.minute))))
+		s.phases.begin(t, event.name)
 		t.Run(event.name, event.run)
 	}
 	s.traffic.stop()
-	t.Run("senders", s.checkSenders)
 	t.Run("digests", s.checkDigests)
-	for _, node := range s.cluster.Nodes {
-		t.Run("calls on "+node.Name(), func(t *testing.T) { s.checkCalls(t, node) })
-	}
+	t.Run("calls", s.checkStored)
 	t.Run("shutdown", func(t *testing.T) { check(t, s.cluster.Stop(t.Context())) })
 	t.Run("disks", s.checkDisks)
-	fmt.Printf("\n%s\n", &s.table)
+	fmt.Printf("\n%s\n%s\n", &s.table, s.audited)
 }
 
 // row adds a line to the table, under the name of the subtest.
@@ -91,8 +99,8 @@ func (s *soak) row(t *testing.T, format string, args ...any) {
 	fmt.Fprintf(&s.table, "%-30s%s\n", strings.ReplaceAll(filepath.Base(t.Name()), "_", " "), fmt.Sprintf(format, args...))
 }
 
-// startSoak returns when the cluster has acknowledged a call.
-func startSoak(t *testing.T) *soak {
+// runDir returns a new directory, which a failed test keeps.
+func runDir(t *testing.T) string {
 	check(t, os.MkdirAll(*soakDir, 0o700))
 	dir := must(os.MkdirTemp(*soakDir, "run"))(t)
 	t.Cleanup(func() {
@@ -102,6 +110,12 @@ func startSoak(t *testing.T) *soak {
 		}
 		check(t, os.RemoveAll(dir))
 	})
+	return dir
+}
+
+// startSoak returns when the cluster has acknowledged a call of each sender.
+func startSoak(t *testing.T) *soak {
+	dir := runDir(t)
 	s := &soak{proxied: &proxied{binary: binary(t), dir: dir}, security: must(cluster.NewSecurity(dir))(t)}
 	s.security.APIKey = proxiedKey
 	s.createKeys(t)
@@ -119,15 +133,9 @@ func startSoak(t *testing.T) *soak {
 	}))(t)
 	t.Cleanup(func() { check(t, errors.Join(s.cluster.Kill(), s.cluster.KeepLogs())) })
 	check(t, s.cluster.Found(bounded(t)))
-	s.edits = []string{dir + "/ca.pem", s.security.CertFile, "localhost", s.security.ClientTLS().ServerName}
-	s.startNginx(t, s.cluster.Addresses()...)
-	s.traffic = startTraffic(t, s.proxied)
-	eventually(t, func() error {
-		if s.traffic.acknowledgedCalls.Load() == 0 {
-			return errors.New("no call was acknowledged")
-		}
-		return nil
-	})
+	s.phases.begin(t, "last release")
+	via := route{security: s.security, launch: (*exec.Cmd).Start, nodes: s.cluster.Addresses()}
+	s.traffic = startTraffic(t, s.proxied, via, *soakPace)
 	return s
 }
 
@@ -138,14 +146,14 @@ func bounded(t *testing.T) context.Context {
 }
 
 // dial connects to a node without nginx.
-func dial(t *testing.T, node *cluster.Node) *grpc.ClientConn {
-	conn := must(node.Dial(grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64 << 20))))(t)
+func dial(t *testing.T, c *cluster.Cluster, node *cluster.Node) *grpc.ClientConn {
+	conn := must(c.Dial(node.Addresses().API, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20))))(t)
 	t.Cleanup(func() { check(t, conn.Close()) })
 	return conn
 }
 
 func (s *soak) countArchives(t *testing.T) {
-	archives := graphgrpc.NewArchiveServiceClient(dial(t, s.cluster.Nodes[0]))
+	archives := graphgrpc.NewArchiveServiceClient(dial(t, s.cluster, s.cluster.Nodes[0]))
 	count := 0
 	eventually(t, func() error {
 		request := &pb.ListArchivesRequest{Limit: 1000}
@@ -229,15 +237,27 @@ func (s *soak) killLeader(t *testing.T) {
 	<-time.After(scaled(1))
 }
 
-// burst reports the rate that the senders reached, which a busy machine can keep below burstFactor.
+// rateAt runs a multiple of the base load for a while, and returns the calls a second that the senders played.
+func (s *soak) rateAt(factor float64, duration time.Duration) float64 {
+	defer s.traffic.pace.Store(int64(*soakPace))
+	s.traffic.pace.Store(int64(float64(*soakPace) / factor))
+	before := s.traffic.playedCalls.Load()
+	<-time.After(duration)
+	return float64(s.traffic.playedCalls.Load()-before) / duration.Seconds()
+}
+
+// measureCapacity offers the load that would allow the full burst, to senders that wait for their acknowledgements.
+// A burst above the capacity must lose calls, because an exporter's queue and retries are bounded.
+func (s *soak) measureCapacity(t *testing.T) {
+	base := float64(s.traffic.playedCalls.Load()) / time.Since(s.phases[0].began).Seconds()
+	s.traffic.flushing.Store(true)
+	defer s.traffic.flushing.Store(false)
+	capacity := s.rateAt(maxBurstFactor/burstShare, scaled(0.5))
+	s.burstFactor = min(max(burstShare*capacity/base, 1), maxBurstFactor)
+	s.row(t, "%.0f calls/s; the base load is %.1f", capacity, base)
+}
+
 func (s *soak) burst(t *testing.T) {
-	defer s.traffic.factor.Store(1)
-	rateAt := func(factor int64) float64 {
-		s.traffic.factor.Store(factor)
-		before := s.traffic.playedCalls.Load()
-		<-time.After(scaled(1))
-		return float64(s.traffic.playedCalls.Load()-before) / scaled(1).Seconds()
-	}
-	base := rateAt(1)
-	s.row(t, "from %.0f to %.0f calls/s for %v", base, rateAt(burstFactor), scaled(1))
+	factor := cmp.Or(*soakBurst, s.burstFactor)
+	s.row(t, "%.0f calls/s for %v, at %.1f times the base load", s.rateAt(factor, scaled(1)), scaled(1), factor)
 }

@@ -64,7 +64,7 @@ var notInCheckLong = []string{
 	// It needs llama.cpp and a model.
 	"test-llama",
 	// Endurance runs, which need the machine to themselves.
-	"soak", "jepsen-long", "jepsen-soak", "sim",
+	"soak", "uptime", "jepsen-long", "jepsen-soak", "sim",
 }
 
 func TestCheckLongRunsEverySuite(t *testing.T) {

@@ -1,20 +1,26 @@
 """Plays conversations of the story through OpenAI's client, against a scripted model in this process.
 
-The arguments are the sender (sdk, otlp-http or otlp-grpc) and the server's URL. Each input line is a story.Session.
-The output has "played KEY 0" for each conversation, and "acknowledged KEY N" for its call with N completion tokens.
+The arguments are the sender (sdk, otlp-http or otlp-grpc) and the server's URL; the SDK takes several, with commas.
+Each input line is a story.Session, or "flush" to wait until the queued calls are delivered.
+Each output line is a report, as soak_traffic_test.go declares it.
 """
 
 import contextlib
+import dataclasses
 import json
+import logging
 import os
+import ssl
 import sys
-from collections import deque
-from collections.abc import Iterator, Sequence
+import threading
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import UTC, datetime
 from typing import Any
 
 import httpx2
 import memory_graph
 import openai
+from memory_graph._queue import Entry
 from openinference.instrumentation import using_attributes
 from openinference.instrumentation.openai import OpenAIInstrumentor
 from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter as GRPCExporter
@@ -27,15 +33,40 @@ Object = dict[str, Any]
 KIND = "openinference.span.kind"
 
 
-def report(event: str, key: object, tokens: object = 0) -> None:
-    os.write(sys.stdout.fileno(), f"{event} {key} {tokens}\n".encode())  # one write, because two threads report
+class Reporter(logging.Handler):
+    """Writes the reports. A delivery gets the warnings that the libraries have logged since the previous one."""
+
+    def __init__(self) -> None:
+        super().__init__(logging.WARNING)
+        self.warnings: list[str] = []
+        self.output_lock = threading.Lock()
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self.warnings.append(record.getMessage())
+
+    def write(self, report: Object) -> None:
+        with self.output_lock:
+            print(json.dumps(report), flush=True)
+
+    def delivered(self, calls: list[Object], began: datetime, acknowledged: bool) -> None:
+        warnings = self.warnings
+        self.warnings = []
+        times = {"Began": began.isoformat(), "Ended": datetime.now(UTC).isoformat()}
+        self.write({"Delivery": {"Calls": calls, "Acknowledged": acknowledged, "Warnings": warnings, **times}})
 
 
-def sessions() -> Iterator[Object]:
+reporter = Reporter()
+
+
+def sessions(flush: Callable[[], object]) -> Iterator[Object]:
     for line in sys.stdin.buffer:
+        if line == b"flush\n":
+            flush()
+            continue
         session = json.loads(line)
         yield session
-        report("played", session["Key"])
+        reporter.write({"Played": session["Key"]})
+    flush()
 
 
 def chat_message(message: Object) -> Any:
@@ -85,43 +116,52 @@ class Model:
                 list(reply)
 
 
-def run_sdk(url: str) -> None:
+class ReportingRecorder(memory_graph.Recorder):
+    """Reports each call when the real recorder has sent or dropped it. Its time in the queue counts as waiting."""
+
+    current_call: Object
+
+    def _submit(self, entry: Entry) -> None:
+        call = self.current_call
+        began = datetime.now(UTC)
+
+        def done(fields: Object, reply: Mapping[str, Any] | None) -> None:
+            entry.done(fields, reply)
+            reporter.delivered([call], began, acknowledged=reply is not None)
+
+        super()._submit(dataclasses.replace(entry, done=done) if entry.is_call else entry)
+
+
+def run_sdk(urls: str) -> None:
+    tls = ssl.create_default_context(cafile=os.environ["MEMORY_GRAPH_TLS_CA"])
+    tls.check_hostname = False  # the nodes share a certificate without their addresses
     model = Model()
-    recorder = memory_graph.Recorder(memory_graph.Client(url))
+    recorder = ReportingRecorder(memory_graph.Client(urls, tls=tls))
     memory_graph.wrap(model.client, recorder)
-    queued: deque[tuple[str, int]] = deque()
-    sent = 0
-
-    def report_recorded() -> None:
-        # The recorder sends in order. It may drop only the calls of an erased user, so the test expects all others.
-        while sent - len(queued) < recorder.recorded + recorder.dropped:
-            report("acknowledged", *queued.popleft())
-
-    for session in sessions():
+    for session in sessions(lambda: recorder.flush(120)):
         for turn in session["Traces"]:
             found: Any = [{"source": r["Source"], "text": r["Text"]} for r in turn["Retrievals"] or [] if r["Text"]]
             with memory_graph.session(session["Key"], metadata={"user_id": session["User"]}, documents=found):
                 for call in turn["Calls"]:
+                    recorder.current_call = {"Key": session["Key"], "Tokens": call["Completion"]}
                     model.ask(session["Model"], call)
-                    queued.append((session["Key"], call["Completion"]))
-                    sent += 1
-        report_recorded()
-    recorder.flush(120)
-    report_recorded()
 
 
 class ReportingExporter(SpanExporter):
-    """Reports the model calls of each batch that the real exporter has delivered."""
+    """Reports the model calls of each batch when the real exporter has sent or dropped it."""
 
     def __init__(self, exporter: SpanExporter) -> None:
         self.exporter = exporter
 
     def export(self, spans: Sequence[ReadableSpan]) -> SpanExportResult:
+        began = datetime.now(UTC)
         result = self.exporter.export(spans)
-        for span in spans:
-            attributes = span.attributes or {}
-            if result is SpanExportResult.SUCCESS and attributes[KIND] == "LLM":
-                report("acknowledged", attributes["session.id"], attributes.get("llm.token_count.completion", 0))
+        calls = [
+            {"Key": attributes["session.id"], "Tokens": attributes.get("llm.token_count.completion", 0)}
+            for span in spans
+            if (attributes := span.attributes) and attributes[KIND] == "LLM"
+        ]
+        reporter.delivered(calls, began, acknowledged=result is SpanExportResult.SUCCESS)
         return result
 
 
@@ -150,7 +190,7 @@ def run_exporter(exporter: SpanExporter) -> None:
     OpenAIInstrumentor().instrument(tracer_provider=provider)  # type: ignore[no-untyped-call]
     tracer = provider.get_tracer("ferry")
     model = Model()
-    for session in sessions():
+    for session in sessions(provider.force_flush):
         with using_attributes(session_id=session["Key"], user_id=session["User"]):
             for turn in session["Traces"]:
                 trace_turn(tracer, model, session, turn)
@@ -158,9 +198,11 @@ def run_exporter(exporter: SpanExporter) -> None:
 
 
 if __name__ == "__main__":
+    logging.basicConfig(format="%(asctime)s %(message)s", handlers=[logging.StreamHandler(), reporter])
+    logging.getLogger("opentelemetry.exporter.otlp.proto.grpc.exporter").filters.clear()  # it hides a repeated error
     match sys.argv[1:]:
-        case ["sdk", url]:
-            run_sdk(url)
+        case ["sdk", urls]:
+            run_sdk(urls)
         case ["otlp-http", url]:
             run_exporter(HTTPExporter(url + "/v1/traces"))
         case ["otlp-grpc", url]:
