@@ -289,11 +289,15 @@ func TestTransportExampleIsTheCompiledOne(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, body, _ := strings.Cut(string(source), "func Example()")
-	block := strings.ReplaceAll("```go\n"+strings.Split(body, "\n\n")[1]+"\n```", "\n\t", "\n")
-	for _, page := range []string{"../../README.md", "../../docs/record/go.md"} {
-		if text, err := os.ReadFile(page); err != nil || !strings.Contains(string(text), block) {
-			t.Errorf("%s does not show this (%v):\n%s", page, err, block)
+	for _, shown := range []struct{ page, example string }{
+		{"../../README.md", "func Example()"},
+		{"../../docs/record/go.md", "func Example()"},
+		{"../../docs/record/go.md", "func Example_timeout()"},
+	} {
+		_, body, _ := strings.Cut(string(source), shown.example)
+		block := strings.ReplaceAll("```go\n"+strings.Split(body, "\n\n")[1]+"\n```", "\n\t", "\n")
+		if text, err := os.ReadFile(shown.page); err != nil || !strings.Contains(string(text), block) {
+			t.Errorf("%s does not show this (%v):\n%s", shown.page, err, block)
 		}
 	}
 }

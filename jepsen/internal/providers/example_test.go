@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log"
 	"net/http"
+	"time"
 
 	"github.com/openai/openai-go/v3"
 	"github.com/openai/openai-go/v3/option"
@@ -28,4 +29,19 @@ func Example() {
 		Model:    "gpt-4o",
 		Messages: []openai.ChatCompletionMessageParamUnion{openai.UserMessage("Is it raining?")},
 	}))
+}
+
+// This is compiled and never run. The Go guide shows its second paragraph.
+func Example_timeout() {
+	graph, err := client.Dial("localhost:50051")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer graph.Close()
+
+	base := http.DefaultTransport.(*http.Transport).Clone()
+	base.ResponseHeaderTimeout = 10 * time.Minute // it does not limit the length of a stream
+	llm := openai.NewClient(option.WithHTTPClient(&http.Client{Transport: graph.Transport(base)}))
+
+	fmt.Println(llm.Models.List(context.Background()))
 }
