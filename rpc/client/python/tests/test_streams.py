@@ -1,25 +1,30 @@
 """Streams that outlive their session block, with the providers' real SDKs, a scripted model and a real server."""
 
 import asyncio
+import copy
 import inspect
 import json
+import pickle
 import re
 from collections.abc import AsyncIterator
 from contextlib import nullcontext
 from typing import Any
+from unittest import mock
 
 import agents
 import fastapi.responses
 import httpx2
 import pytest
 import test_wrap_memory
+from google import genai
+from langchain_core.language_models import BaseChatModel, GenericFakeChatModel
 from langchain_core.output_parsers import StrOutputParser
 from langchain_openai import ChatOpenAI
 from langgraph.graph import START, MessagesState, StateGraph
 from test_wrap import STREAMS, both, message, respond, sdk
 from test_wrap_memory import FACT, nodes, remembering, seen
 
-from memory_graph import Client, session
+from memory_graph import Client, session, wrap
 
 assistant = test_wrap_memory.assistant
 fact = test_wrap_memory.fact
@@ -165,3 +170,22 @@ def test_fifty_users_of_streamed_routes_get_their_own_facts(listening: str, grap
     asyncio.run(main())
     got = {re.findall(r"q-(\w+)", text)[0]: re.findall(r"The code is (\w+)", text) for text in map(json.dumps, seen)}
     assert got == {name: [name] if name in names else [] for name in callers}
+
+
+def test_stream_methods_remain_functions(graph: Client, model: str) -> None:
+    wrap(sdk("google", model), graph)
+
+    class Aliasing(GenericFakeChatModel):
+        stream = BaseChatModel.stream
+
+    with session("functions"):
+        assert [chunk.content for chunk in Aliasing(messages=iter(["Hello"])).stream("Hi")] == ["Hello"]
+    fake = GenericFakeChatModel(messages=iter([]))
+    with mock.patch.object(BaseChatModel, "stream", autospec=True) as stream:
+        fake.stream("Hi")
+    stream.assert_called_once_with(fake, "Hi")
+    assert inspect.isgeneratorfunction(fake.stream) and inspect.isasyncgenfunction(BaseChatModel.astream)
+    for method in (BaseChatModel.stream, genai.models.Models.generate_content_stream):
+        assert inspect.isfunction(method) and method.__code__ is method.__wrapped__.__code__
+        assert inspect.signature(method, follow_wrapped=False) == inspect.signature(method)
+        assert pickle.loads(pickle.dumps(method)) is copy.deepcopy(method) is method

@@ -9,7 +9,7 @@ import inspect
 import sys
 from collections.abc import AsyncGenerator, Callable, Generator
 from contextlib import aclosing, closing, suppress
-from types import MethodType
+from types import FunctionType, MethodType
 from typing import Any
 
 from . import _blocks, _decorate
@@ -55,20 +55,37 @@ def _bind(stream: Any, lease: Lease) -> Any:
     return _resolve(stream, lease) if inspect.iscoroutine(stream) else stream
 
 
-class _StreamMethod(functools.partial[Any]):
-    """It is a partial so that `inspect` still finds a generator function: frameworks choose by that how to call it."""
+class _StreamMethod:
+    """Passes for the function that it replaces, which a generator function cannot do: it would run only when read.
+
+    Frameworks ask `inspect` how to call a method, and pydantic and `mock` treat only a function as one.
+    """
+
+    __wrapped__: Callable[..., Any]
+
+    def __init__(self, inner: Callable[..., Any]) -> None:
+        functools.update_wrapper(self, inner)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> Any:
+        return FunctionType
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.__wrapped__, name)
+
+    def __reduce__(self) -> str:
+        return self.__wrapped__.__qualname__
 
     def __get__(self, instance: Any, _owner: Any = None) -> Any:
         return self if instance is None else MethodType(self, instance)
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
-        return _bind(self.func(*args, **kwargs), Lease(_blocks.current()))
+        return _bind(self.__wrapped__(*args, **kwargs), Lease(_blocks.current()))
 
 
 def _patch_methods(owner: Any) -> None:
     for name in vars(owner).keys() & _STREAM_METHODS:
-        inner = getattr(owner, name)
-        setattr(owner, name, functools.update_wrapper(_StreamMethod(inner), inner))
+        setattr(owner, name, _StreamMethod(getattr(owner, name)))
 
 
 def _after_init(owner: Any, action: Callable[[Any, Lease], None]) -> None:
