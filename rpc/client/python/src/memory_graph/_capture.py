@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Literal, TypeVar
 
-from . import _assemble, _frameworks, _run, _scope, _sse
+from . import _assemble, _credentials, _frameworks, _run, _scope, _sse
 from ._queue import Entry
 from ._recorder import Recorder, unfinished
 from ._variables import with_variables
@@ -66,6 +66,8 @@ class Exchange:
     chunks: list[bytes] = field(default_factory=list)
     error: str = ""
     exhausted: bool = False
+    # Returns those of the request. Google obtains its access token only while it sends.
+    credentials: Callable[[], list[str]] = list
 
     def call(self) -> dict[str, Any]:
         """Return the fields of RecordCall."""
@@ -89,13 +91,15 @@ class Exchange:
             call["output"], complete, error = _load(body), True, ""
         except ValueError:
             call["output"], complete, error = _assemble.assemble(_events(body))
+        if b'"error' in body:
+            call["output"] = _credentials.redact_errors(call["output"], self.credentials())
         if self.kind == "compaction" and isinstance(output := call["output"], dict):  # it repeats the user's messages
             output["output"] = [item for item in output.get("output") or [] if item.get("type") == "compaction"]
         if isinstance(output := call["output"], dict) and "blockReason" in output.get("promptFeedback", {}):
             output.setdefault("candidates", [])
             error = f"the prompt was blocked: {output['promptFeedback']['blockReason']}"
         if error or not complete and (self.error or self.exhausted):
-            call["error"] = (error or self.error or "the response ended before it was complete")[:4096]
+            call["error"] = self._error_text(error or self.error or "the response ended before it was complete")
             call["finish_reason"] = "error"
         elif not complete:
             call["finish_reason"] = "abandoned"
@@ -106,8 +110,11 @@ class Exchange:
         times = {"start_time": self.start, "end_time": self.end}
         fields: dict[str, Any] = {name: datetime.fromtimestamp(value, UTC) for name, value in times.items()}
         if self.status >= 300:
-            fields["error"] = f"HTTP {self.status}: {b''.join(self.chunks)[:4096].decode(errors='replace')}"
+            fields["error"] = f"HTTP {self.status}: {self._error_text(b''.join(self.chunks).decode(errors='replace'))}"
         return fields
+
+    def _error_text(self, text: str) -> str:
+        return _credentials.redact(text, self.credentials())[:4096]
 
     def _embedding(self, model: str | None) -> dict[str, Any]:
         """Return an embedding call, without its texts and vectors."""
@@ -119,7 +126,7 @@ class Exchange:
         trace = self.fields.get("trace_id", trace)
         call |= {"embedding": True, "model": model, "trace_id": trace, "span_id": span_id, **self._outcome()}
         if self.error:
-            call["error"] = self.error[:4096]
+            call["error"] = self._error_text(self.error)
         elif self.exhausted and self.status < 300:
             reply = _load(b"".join(self.chunks))
             usage = reply.get("usage") or {}

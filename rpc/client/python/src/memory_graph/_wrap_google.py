@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
-from . import _json, _memory
+from . import _credentials, _json, _memory
 from ._capture import Capture, Kind, Target
 from ._recorder import log
 from ._targets import Targets
@@ -27,8 +27,7 @@ def attach(client: Any, target: Target) -> None:
     if isinstance(recording := getattr(api.request, "__self__", None), _Recording):
         recording.targets.add(target)
         return
-    base_url = getattr(getattr(api, "_http_options", None), "base_url", None) or ""
-    recording = _Recording({name: getattr(api, name) for name in _METHODS}, target, urlsplit(base_url).hostname)
+    recording = _Recording(api, target)
     for name in _METHODS:
         setattr(api, name, getattr(recording, name))
     for owner in (client, getattr(client, "aio", client)):
@@ -89,14 +88,30 @@ def _with_body(args: tuple[Any, ...], kwargs: Json, body: Json | None) -> tuple[
     return (*args[:2], body, *args[3:]), kwargs
 
 
+def _credentials_of(api: Any, http_options: Any) -> list[str]:
+    """Return the credentials of a client and of one request's options."""
+    parameters = [("token", getattr(getattr(api, "_credentials", None), "token", None))]
+    for options in (getattr(api, "_http_options", None), http_options):
+        headers = options.get("headers") if isinstance(options, dict) else getattr(options, "headers", None)
+        parameters += (headers or {}).items()
+    return _credentials.among(parameters)
+
+
 class _Recording:
-    def __init__(self, inner: dict[str, Any], target: Target, host: str | None) -> None:
-        self.inner = inner
+    def __init__(self, api: Any, target: Target) -> None:
+        self.api = api
+        self.inner = {name: getattr(api, name) for name in _METHODS}
         self.targets = Targets(target)
-        self.host = host
+        self.host = urlsplit(getattr(getattr(api, "_http_options", None), "base_url", None) or "").hostname
 
     def _begin(
-        self, http_method: str = "", path: str = "", request_dict: Any = None, *_: Any, **__: Any
+        self,
+        http_method: str = "",
+        path: str = "",
+        request_dict: Any = None,
+        http_options: Any = None,
+        *_: Any,
+        **__: Any,
     ) -> Capture | None:
         try:
             match = _MODEL_CALL.search(path)
@@ -105,7 +120,9 @@ class _Recording:
                     self.targets.current().warn_unrecorded("predict requests" if other[1] else "batches")
                 return None
             kind: Kind = "embedding" if match[2] else "chat"
-            return Capture(self.targets.current(), _json.encode(request_dict), match[1], kind, self.host)
+            capture = Capture(self.targets.current(), _json.encode(request_dict), match[1], kind, self.host)
+            capture.exchange.credentials = functools.partial(_credentials_of, self.api, http_options)
+            return capture
         except Exception:
             log.warning("memory_graph: dropped a call whose request cannot be read", exc_info=True)
             return None

@@ -8,7 +8,7 @@ import weakref
 from collections.abc import Callable
 from typing import Any
 
-from . import _json, _memory
+from . import _credentials, _json, _memory
 from ._capture import Capture, Kind, Target
 from ._recorder import log
 from ._targets import Targets
@@ -102,7 +102,10 @@ class _Recording:
                         self._target().warn_unrecorded(what)
                 return None
             kind: Kind = "embedding" if match["embedding"] else "compaction" if match["compaction"] else "chat"
-            return Capture(self._target(), request.content, match["model"], kind, request.url.host)
+            credentials = _credentials.among([*request.headers.multi_items(), *request.url.params.multi_items()])
+            capture = Capture(self._target(), request.content, match["model"], kind, request.url.host)
+            capture.exchange.credentials = lambda: credentials
+            return capture
         except Exception:
             log.warning("memory_graph: dropped a call whose request cannot be read", exc_info=True)
             return None
