@@ -5,7 +5,8 @@ export const unrecorded = Object.entries({
   batches: /(\/batches|:batchGenerateContent|:asyncBatchEmbedContent|\/batchPredictionJobs)$/,
   "predict requests": /:predict\w*$/,
   "legacy completions": /\/(completions|complete)$/,
-  "Bedrock calls": /\/invoke(-with-response-stream)?$/,
+  "Bedrock calls": /\/(invoke(-with-response-stream)?|model\/.+\/converse(-stream)?)$/,
+  "calls through Vercel's AI Gateway": /\/(language|embedding|image|video|speech|transcription|reranking)-model$/,
   "image, audio and video calls": /\/(images\/\w+|audio\/(speech|transcriptions|translations)|videos(\/.+)?)$/,
   "the runs of hosted agents": /\/(threads\/([^/]+\/)?runs|sessions\/[^/]+\/events)$/,
 });

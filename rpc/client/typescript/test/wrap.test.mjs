@@ -7,7 +7,7 @@ import { promisify } from "node:util";
 import Anthropic from "@anthropic-ai/sdk";
 import OpenAI from "openai";
 import { ResponsesWSBase } from "openai/resources/responses/ws-base";
-import { Client, flush, Recorder, session, wrap } from "llm-memory-graph";
+import { Client, flush, Recorder, session, wrap, wrapFetch } from "llm-memory-graph";
 import { apiKey, listen, startModel, startServer } from "./servers.mjs";
 
 let server, url, graph, model, openai, anthropic;
@@ -245,6 +245,24 @@ test("a call that wrap does not record is logged", async () => {
   await client.beta.threads.runs.create("t", { assistant_id: "a" });
   await client.post("/model/m/invoke");
   assert.deepEqual(logged.slice(3), ["image, audio and video calls", "the runs of hosted agents", "Bedrock calls"]);
+});
+
+test("wrapFetch logs the calls of Vercel's AI SDK that it does not record", async () => {
+  const bedrock = "https://bedrock-runtime.us-east-1.amazonaws.com/model/us.amazon.nova-pro-v1%3A0";
+  const gateway = "https://ai-gateway.vercel.sh/v3/ai";
+  const cases = {
+    [`${bedrock}/converse`]: ["Bedrock calls"],
+    [`${bedrock}/converse-stream`]: ["Bedrock calls"],
+    [`${gateway}/language-model`]: ["calls through Vercel's AI Gateway"],
+    [`${gateway}/embedding-model`]: ["calls through Vercel's AI Gateway"],
+    "https://shop.example/brands/converse": [],
+  };
+  for (const [address, expected] of Object.entries(cases)) {
+    const logged = [];
+    const recorder = new Recorder(graph, { warn: (line) => logged.push(/does not record (.+), so usage/.exec(line)[1]) });
+    assert.equal(await wrapFetch(async () => "passed on", recorder)(address, { method: "POST", body: "{}" }), "passed on");
+    assert.deepEqual(logged, expected, address);
+  }
 });
 
 test("a WebSocket is logged only if its client is wrapped", async () => {
