@@ -1,5 +1,6 @@
 // One model call in progress. The application's call only collects bytes; they are parsed when the call is sent.
 import { assemble } from "./assemble.js";
+import { redact, redactErrors } from "./credentials.js";
 import { isObject, type Json, object, objects, parse, randomHex, wellFormed } from "./json.js";
 import { type Queue, unfinished } from "./queue.js";
 import type { Call } from "./session.js";
@@ -12,6 +13,8 @@ export interface ModelRequest {
   /** The URL without its query. */
   path: string;
   body: string;
+  /** They are masked where an error quotes them. */
+  credentials: string[];
   /** The model that the URL names. */
   model?: string;
   fields: Call;
@@ -96,10 +99,11 @@ export class Capture {
     const { previous_message_id } = object(input.thread);
     if (typeof previous_message_id === "string") call.previous_call_id = previous_message_id;
     if (!input.messages && !input.contents) input.input ??= []; // it is optional in the Responses API
-    if (this.status >= 300) return { ...call, error: clip(`HTTP ${this.status}: ${text}`) };
-    if (kind === "embedding") return { ...call, error: clip(this.#error) };
+    if (this.status >= 300) return { ...call, error: this.#errorText(`HTTP ${this.status}: ${text}`) };
+    if (kind === "embedding") return { ...call, error: this.#errorText(this.#error) };
     const whole = parse(text);
-    const { body, complete, error } = isObject(whole) ? { body: whole, complete: true, error: "" } : assemble(text);
+    const reply = isObject(whole) ? { body: whole, complete: true, error: "" } : assemble(text);
+    const { body, complete, error } = redactErrors(reply, this.request.credentials);
     if (input.background && (body?.status === "queued" || body?.status === "in_progress")) {
       this.queue.warnUnrecorded("the results of background responses");
     }
@@ -109,13 +113,17 @@ export class Capture {
     }
     const { blockReason } = object(body?.promptFeedback);
     if (typeof blockReason === "string") {
-      return { ...call, output: { candidates: [], ...body }, error: clip(`the prompt was blocked: ${blockReason}`), finish_reason: "error" };
+      return { ...call, output: { candidates: [], ...body }, error: this.#errorText(`the prompt was blocked: ${blockReason}`), finish_reason: "error" };
     }
     if (error || (!complete && (this.#error || this.#exhausted))) {
       const cause = error || this.#error || "the response ended before it was complete";
-      return { ...call, output: body, error: clip(cause), finish_reason: "error" };
+      return { ...call, output: body, error: this.#errorText(cause), finish_reason: "error" };
     }
     return complete ? { ...call, output: body } : { ...call, output: body ?? "", finish_reason: "abandoned" };
+  }
+
+  #errorText(text: string): string {
+    return wellFormed(redact(text, this.request.credentials).slice(0, maxErrorChars));
   }
 
   /** Returns an embedding call, without its texts and vectors. */
@@ -150,10 +158,6 @@ function sharedTrace(start: Date, metadata: unknown): string {
   const id = sharedTraces.ids.get(name) ?? randomHex(16);
   sharedTraces.ids.set(name, id);
   return id;
-}
-
-function clip(text: string): string {
-  return wellFormed(text.slice(0, maxErrorChars));
 }
 
 /** Node.js gives the reason of a failed fetch as its cause. */

@@ -2,7 +2,7 @@
 
 export interface Storage<T> {
   getStore(): T | undefined;
-  run<R>(store: T, body: () => R): R;
+  run<R>(store: T, body: (...args: unknown[]) => R, ...args: unknown[]): R;
   enterWith(store: T): void;
 }
 
@@ -14,12 +14,14 @@ interface AsyncHooks {
 interface Builtins {
   "node:async_hooks": AsyncHooks;
   "node:diagnostics_channel": { subscribe(name: string, listener: () => void): void };
+  "node:module": { createRequire(path: string): { cache?: Record<string, { exports?: { default?: unknown } }> } };
   "node:stream": { finished(stream: object, listener: () => void): void };
   "node:worker_threads": { isMainThread: boolean; Worker: new (source: string, options: object) => { terminate(): Promise<number> } };
 }
 
 interface Process {
   env?: Record<string, string | undefined>;
+  execPath: string;
   pid: number;
   on?(event: string, listener: (detail: unknown) => void): void;
   off(event: string, listener: () => void): void;

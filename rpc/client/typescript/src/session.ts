@@ -31,6 +31,12 @@ export interface SessionOptions extends Labels {
 let storage: Storage<Call> | undefined;
 /** For the fields of each session, the state of the session that named their user. */
 const owners = new WeakMap<Call, Lease>();
+let prepare: (() => void) | undefined;
+
+/** Sets the function that runs before each session. */
+export function beforeSessions(run: () => void): void {
+  prepare = run;
+}
 
 /**
  * Runs `body` and returns its result. The calls of wrapped clients that begin in it, or in asynchronous work that it
@@ -45,6 +51,7 @@ export function session<T>(options: string | number | SessionOptions, body: () =
 export function withFields<T>(inner: Call, body: () => T): T {
   const current = (storage ??= newStorage<Call>());
   if (!current) throw new TypeError("session needs AsyncLocalStorage (Node.js 20.16 or later); pass sessionKey to wrap");
+  prepare?.();
   const outer = current.getStore() ?? {};
   const fields = nest(outer, inner);
   const state: Lease = { ended: false, run: (step) => current.run(fields, step) };

@@ -2,12 +2,13 @@
 // and a Google GenAI client at the method that calls fetch.
 import { Capture, type Kind, type ModelRequest } from "./capture.js";
 import { Client } from "./client.js";
+import { credentialsOf } from "./credentials.js";
 import { recordedFetch } from "./fetch.js";
-import { isUnboundLangChain } from "./langchain.js";
+import { guardQueued, watchLangChain } from "./langchain.js";
 import { addMemory, type MemoryOptions, recallOptions } from "./memory.js";
 import { active, Queue, type RecorderOptions } from "./queue.js";
 import { nodeProcess } from "./runtime.js";
-import { currentFields, type Labels, outsideSessions, toFields, users } from "./session.js";
+import { currentFields, type Labels, toFields, users } from "./session.js";
 import { type Target, Targets } from "./targets.js";
 import { observeLive, observeWebSockets, unrecorded } from "./unrecorded.js";
 
@@ -52,6 +53,8 @@ export async function flush(timeoutMs = 30_000): Promise<boolean> {
 const recordings = new WeakMap<object, { original: typeof fetch; queue: Queue }>();
 /** The wraps of each client, and its own fetch function unless the application has replaced that since. */
 const wrapped = new WeakMap<object, { targets: Targets; original?: typeof fetch }>();
+/** Marks the options of a request that a wrapped client or its copy makes. A framework may borrow the client's `fetch`. */
+const ownRequest = Symbol("request of a wrapped client");
 
 /**
  * Records the model calls of an OpenAI, Anthropic or Google GenAI client in the background, and returns the client.
@@ -61,7 +64,7 @@ const wrapped = new WeakMap<object, { targets: Targets; original?: typeof fetch 
  * concurrent requests that wrap one client each keep their own.
  */
 export function wrap<T extends object>(client: T, to?: string | string[] | Client | Recorder, options: WrapOptions = {}): T {
-  const sdk = client as { fetch?: typeof fetch; fetchWithTimeout?: unknown; apiClient?: GoogleApi };
+  const sdk = client as { fetch?: typeof fetch; fetchWithTimeout?: unknown; fetchOptions?: object; apiClient?: GoogleApi };
   if (typeof sdk.apiClient?.apiCall === "function") {
     wrapGoogle(client, sdk.apiClient, targetOf(to, options));
     return client;
@@ -85,13 +88,14 @@ export function wrap<T extends object>(client: T, to?: string | string[] | Clien
       Object.defineProperty(client, "fetch", { value, writable: true });
     },
   });
+  sdk.fetchOptions = { ...sdk.fetchOptions, [ownRequest]: true };
   observeWebSockets(client, warnOfWebSocket);
   return client;
 }
 
 /**
  * Returns a fetch function that treats model calls as `wrap` does, and passes other requests on. It is for frameworks
- * that take one, such as Vercel's AI SDK and LangChain.js, which also needs `bindLangChain`.
+ * that take one, such as Vercel's AI SDK and LangChain.js.
  */
 export function wrapFetch(inner: typeof fetch, to?: string | string[] | Client | Recorder, options: WrapOptions = {}): typeof fetch {
   if (typeof inner !== "function") throw new TypeError("wrapFetch takes a fetch function as its first argument");
@@ -109,10 +113,7 @@ function recordingAnyRequest(inner: typeof fetch, target: Target): typeof fetch 
     new Headers(init?.headers ?? request?.headers).forEach((value, name) => (headers[name] = value));
     delete headers["content-length"]; // a block changes it
     const body = init?.body ?? (await request?.clone().text());
-    const send = (): Promise<Response> => record(input, { ...init, method, signal, headers, body });
-    if (!isUnboundLangChain(headers["user-agent"])) return send();
-    target.queue.warnRarely("langchain", "calls get no session and no memory until you pass your LangChain.js model to bindLangChain");
-    return outsideSessions(send);
+    return record(input, { ...init, method, signal, headers, body });
   };
   recordings.set(normalized, recordings.get(record)!);
   return normalized;
@@ -121,6 +122,7 @@ function recordingAnyRequest(inner: typeof fetch, target: Target): typeof fetch 
 function targetOf(to: string | string[] | Client | Recorder | undefined, options: WrapOptions): Target {
   const { memory, memoryTimeoutMs = 2000 } = options;
   if (!(memoryTimeoutMs > 0)) throw new TypeError("memoryTimeoutMs must be positive");
+  watchLangChain();
   const fields = toFields({ ...options, key: options.sessionKey });
   const memoryOptions = recallOptions(memory && typeof memory === "object" ? memory : {});
   return { queue: queues.get(recorderOf(to))!, fields, memoryOptions, memoryTimeoutMs: memory ? memoryTimeoutMs : undefined };
@@ -138,7 +140,7 @@ function wrapGoogle(client: object, api: GoogleApi, target: Target): void {
   const inner = api.apiCall.bind(api);
   api.apiCall = (url, init, ...rest) => {
     const signal = init?.signal ?? rest.find((value) => value instanceof AbortSignal);
-    return recording((to, sent) => inner(to, sent, ...rest), targets.current())(url, { ...init, signal });
+    return recording((to, sent) => inner(to, sent, ...rest), targets.current())(url, asOwn({ ...init, signal }));
   };
   observeLive(client, () => targets.current().queue.warnUnrecorded("WebSocket calls"));
   wrapInteractions(client, targets);
@@ -162,14 +164,24 @@ function wrapInteractions({ interactions }: { interactions?: GoogleInteractions 
     } else if (!wrapped.has(http)) {
       const { fetcher } = http;
       wrapped.set(http, { targets });
-      http.fetcher = (input, init) => recordingAnyRequest(fetcher, targets.current())(input, init);
+      http.fetcher = (input, init) => recordingAnyRequest(fetcher, targets.current())(input, asOwn(init));
     }
     return sdk;
   };
 }
 
+function asOwn(init?: RequestInit): RequestInit {
+  return { ...init, [ownRequest]: true } as RequestInit;
+}
+
+const unbound = "calls get no session and no memory until you pass your LangChain.js model to bindLangChain";
+
 function recording(original: typeof fetch, target: Target): typeof fetch {
-  const record: typeof fetch = async (url, init) => {
+  const record: typeof fetch = (url, init) => {
+    if (init?.method?.toUpperCase() !== "POST" || !matchCall(pathOf(url))) return send(url, init);
+    return guardQueued(init, ownRequest in init, () => send(url, init), () => target.queue.warnRarely("langchain", unbound));
+  };
+  const send: typeof fetch = async (url, init) => {
     const request = begin(target, url, init);
     if (!request) return original(url, init);
     const start = performance.now();
@@ -232,10 +244,13 @@ function isInteraction(body: unknown): boolean {
   return typeof body === "string" && /"(model|agent)"\s*:/.test(body) && /"(input|previous_interaction_id)"\s*:/.test(body);
 }
 
+function addressOf(url: RequestInfo | URL): string {
+  return typeof url === "object" && "url" in url ? url.url : String(url);
+}
+
 /** Returns a URL without its query. */
 function pathOf(url: RequestInfo | URL): string {
-  const address = typeof url === "object" && "url" in url ? url.url : String(url);
-  return address.replace(/[?#].*/s, "");
+  return addressOf(url).replace(/[?#].*/s, "");
 }
 
 const ambiguous = "concurrent requests wrap one client, and the call may be any one's; wrap it in the function that calls";
@@ -264,7 +279,8 @@ function begin(target: Target, url: RequestInfo | URL, init?: RequestInit): Mode
   Queue.watchSignals();
   const { embedding, compaction, model } = match.groups ?? {};
   const kind: Kind = embedding ? "embedding" : compaction ? "compaction" : "chat";
-  return { kind, path, body: init.body, model, fields: { ...fields, host: hostOf(path) } };
+  const credentials = credentialsOf(addressOf(url), init.headers);
+  return { kind, path, body: init.body, credentials, model, fields: { ...fields, host: hostOf(path) } };
 }
 
 const defaultHosts = ["api.openai.com", "api.anthropic.com", "generativelanguage.googleapis.com"];
