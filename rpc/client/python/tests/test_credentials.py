@@ -1,6 +1,7 @@
 """The providers' real SDKs, against a model whose errors quote the request's credentials."""
 
 import json
+import uuid
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
@@ -34,8 +35,9 @@ class Quoting(servers.Model):
         elif "q-long" in body:
             status, reply = 401, "x" * 4086 + KEY
         elif is_stream and "/responses" in self.path:
-            failed = servers.responses("failed")[0] | {"status": "failed", "error": error}
-            reply = f"data: {json.dumps({'type': 'response.failed', 'response': failed})}\n\n"
+            whole, first, _ = servers.responses(uuid.uuid4().hex)
+            failed = {"type": "response.failed", "response": whole | {"status": "failed", "error": error}}
+            reply = "".join(f"data: {json.dumps(event)}\n\n" for event in [*first, failed])
         elif is_stream:
             reply = ("event: error\n" if "/messages" in self.path else "") + f"data: {reply}\n\n"
         self.send_response(status)
