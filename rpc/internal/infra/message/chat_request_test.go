@@ -1,6 +1,7 @@
 package message
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -48,6 +49,51 @@ func TestRequestsBecomeOpenAIChat(t *testing.T) {
 		}
 		if got != expand(c.want) {
 			t.Errorf("%s:\n got %s\nwant %s", name, got, expand(c.want))
+		}
+	}
+}
+
+func TestTheFormatAndToolChoiceOfAnInteractionAreTranslated(t *testing.T) {
+	const schema = `{"type":"object","properties":{"z":{},"a":{}}}`
+	const asJSON = `{"type":"text","mime_type":"application/json","schema":` + schema + `}`
+	const translated = `{"type":"json_schema","json_schema":{"name":"response","schema":` + schema + `}}`
+	const openAIs = `{"type":"allowed_tools","allowed_tools":{"mode":"auto","tools":[{"type":"function","function":{"name":"f"}}]}}`
+	for _, c := range []struct{ setting, sent, want, dropped string }{
+		{"response_format", asJSON, translated, ""},
+		{"response_format", schema, translated, ""},
+		{"response_format", `{"type":"text","schema":` + schema + `}`, translated, ""},
+		{"response_format", `{"type":"text","mime_type":"application/json"}`, `{"type":"json_object"}`, ""},
+		{"response_format", `{"type":"text","mime_type":"text/plain","schema":` + schema + `}`, `{"type":"text"}`, ""},
+		{"response_format", `{"type":"text"}`, `{"type":"text"}`, ""},
+		{"response_format", `{"type":"text","mime_type":"text/x.enum"}`, "", "response_format"},
+		{"response_format", `{"type":"image","mime_type":"image/png"}`, "", "response_format"},
+		{"response_format", `[` + asJSON + `]`, translated, ""},
+		{"response_format", `[{"type":"audio"},` + asJSON + `,{"type":"text"}]`, translated, "response_format[0] response_format[2]"},
+		{"response_format", `[{"type":"video"}]`, "", "response_format[0]"},
+		{"tool_choice", `"any"`, `"required"`, ""},
+		{"tool_choice", `"validated"`, "", "generation_config.tool_choice"},
+		{"tool_choice", `{"allowed_tools":{"mode":"any","tools":["f"]}}`, `{"type":"function","function":{"name":"f"}}`, ""},
+		{"tool_choice", `{"allowed_tools":{"mode":"any","tools":["f","g"]}}`, `"required"`, "allowed_tools"},
+		{"tool_choice", `{"allowed_tools":{"tools":["f"]}}`, `"auto"`, "allowed_tools"},
+		{"tool_choice", `{"allowed_tools":{"mode":"none"}}`, `"none"`, ""},
+		{"tool_choice", openAIs, openAIs, ""},
+	} {
+		member := fmt.Sprintf("%q:%s", c.setting, c.sent)
+		if c.setting == "tool_choice" {
+			member = `"generation_config":{` + member + `}`
+		}
+		r, err := ParseRequest(json.RawMessage(`{"input":"Hi","tools":[{"type":"function","name":"f"}],` + member + `}`))
+		if err != nil {
+			t.Fatal(c.sent, err)
+		}
+		body, dropped, err := r.Chat()
+		if err != nil {
+			t.Fatal(c.sent, err)
+		}
+		chat, _ := asObject(json.RawMessage(body))
+		got, _ := json.Marshal(chat[c.setting])
+		if string(got) != cmp.Or(c.want, "null") || strings.Join(dropped, " ") != c.dropped {
+			t.Errorf("%s gives %s without %q, want %s without %q", c.sent, got, dropped, c.want, c.dropped)
 		}
 	}
 }

@@ -5,6 +5,7 @@ package message
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -57,6 +58,10 @@ func (t *translation) addSetting(name string, value any) bool {
 	case "response_schema", "response_json_schema":
 		return t.addSetting("response_format", map[string]any{"schema": value})
 	case "response_format":
+		if formats, ok := asList(value); ok {
+			t.addFormats(formats)
+			return true
+		}
 		value = responseFormat(value)
 	case "tool_choice":
 		value = t.toolChoice(value)
@@ -80,13 +85,41 @@ func (t *translation) addSetting(name string, value any) bool {
 	return true
 }
 
+// addFormats takes the first format of a Gemini interaction that has an equivalent, and drops the others.
+func (t *translation) addFormats(formats []any) {
+	var chosen any
+	for i, format := range formats {
+		if translated := responseFormat(format); translated != nil && chosen == nil {
+			chosen = translated
+			t.body["response_format"] = chosen
+		} else {
+			t.drop(fmt.Sprintf("response_format[%d]", i))
+		}
+	}
+}
+
+// textFormat translates a format of the type text, which in a Gemini interaction also stands for JSON.
+func textFormat(o object) any {
+	switch mimeType := o.text("mime_type"); {
+	case mimeType == "text/plain", mimeType == "" && o["schema"] == nil:
+		return ordered("type", "text")
+	case mimeType != "" && mimeType != "application/json":
+		return nil
+	case o["schema"] == nil:
+		return responseFormat("json")
+	}
+	return responseFormat(map[string]any{"schema": o["schema"]})
+}
+
 // responseFormat returns nil for an unknown format.
 func responseFormat(v any) any {
 	o, _ := asObject(v)
 	kind := cmp.Or(o.text("type"), JSONText(v))
 	switch {
-	case o["json_schema"] != nil, o["type"] == "text", o["type"] == "json_object":
+	case o["json_schema"] != nil, o["type"] == "json_object":
 		return v
+	case o["type"] == "text":
+		return textFormat(o)
 	case o.object("schema") != nil:
 		return typed("json_schema", ordered(
 			"name", cmp.Or(o.text("name"), "response"), "description", o["description"], "schema", jsonSchema(o["schema"]), "strict", o["strict"]))
@@ -104,13 +137,18 @@ func (t *translation) toolChoice(v any) any {
 	if o.isTrue("disable_parallel_tool_use") {
 		t.body["parallel_tool_calls"] = false
 	}
+	listName := "allowedFunctionNames"
+	if inner := o.object("allowed_tools"); inner != nil && o["type"] == nil { // a Gemini interaction
+		o = object{"mode": cmp.Or(inner.text("mode"), "auto"), listName: inner["tools"]}
+		listName = "allowed_tools"
+	}
 	mode := strings.ToLower(cmp.Or(o.text("type", "mode"), firstMember(o, "auto", "any"), JSONText(v)))
 	name := cmp.Or(o.text("name", "toolName"), o.object("tool").text("name"))
 	allowed, _ := asList(o.value("allowedFunctionNames", "allowed_function_names"))
 	if len(allowed) == 1 && mode == "any" {
 		name = JSONText(allowed[0])
 	} else if len(allowed) > 0 {
-		t.drop("allowedFunctionNames")
+		t.drop(listName)
 	}
 	switch {
 	case o.object("function", "custom", "allowed_tools") != nil:
