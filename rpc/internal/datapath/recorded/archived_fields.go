@@ -73,7 +73,7 @@ func KeptNode(n *pb.Node) *pb.Node {
 		t := n.GetToolInvocation()
 		kept.NodeData = &pb.Node_ToolInvocation{ToolInvocation: &pb.ToolInvocationNode{
 			ResponseId: t.ResponseId, ToolName: t.ToolName, Status: t.Status, DurationMs: t.DurationMs, Timestamp: t.Timestamp,
-			Error: new(keptError(stored.ToolError(n))),
+			Error: new(keptError(stored.ToolError(n))), RetryCount: t.RetryCount,
 		}}
 	case stored.EntryType:
 		kept.Recording.Entry = &pb.ContextEntry{

@@ -111,10 +111,14 @@ func (s *changeSearch) addTrace(row *traceRow) error {
 	if len(s.byKey) == maxComparedTraces {
 		return graph.Invalidf("after", "selects more than %d traces in the two periods; shorten the period, or filter", maxComparedTraces)
 	}
+	duration, err := s.duration(row)
+	if err != nil {
+		return err
+	}
 	t := &comparedTrace{root: row.Position, services: row.services, Trace: changes.Trace{
 		Digest: row.trace, Session: int64(row.session), Start: row.Time, IsCurrent: s.current.contains(row.Time),
 		Failed: row.failure != 0, Abandoned: row.outcome() == stored.Abandoned,
-		Milliseconds: float64(amount(row.durationMs())), Factors: make([]*changes.Factor, 0, 6),
+		Milliseconds: float64(amount(duration.Milliseconds())), Factors: make([]*changes.Factor, 0, 6),
 	}}
 	s.addFactor(t, changes.Key{Kind: "release", Name: row.release})
 	s.addFactor(t, changes.Key{Kind: "environment", Name: row.environment})

@@ -222,10 +222,21 @@ func (l *traceListing) matches(row *traceRow) (bool, error) {
 	if err != nil || session == 0 {
 		return false, err
 	}
+	if ok, err := l.hasMinDuration(row); err != nil || !ok {
+		return false, err
+	}
 	if ok, err := l.hasEdges(row); !ok || l.req.Source == "" {
 		return ok, err
 	}
 	return l.hasSource(row)
+}
+
+func (l *traceListing) hasMinDuration(row *traceRow) (bool, error) {
+	if l.req.MinDurationMs == 0 {
+		return true, nil
+	}
+	duration, err := l.duration(row)
+	return duration.Milliseconds() >= l.req.MinDurationMs, err
 }
 
 // allows reports whether a filter is empty or equals a value.
@@ -251,9 +262,13 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 	if err != nil {
 		return nil, err
 	}
+	duration, err := l.duration(&row)
+	if err != nil {
+		return nil, err
+	}
 	t := &pb.TraceSummary{
 		TraceId: trace.ID, Name: row.name, SessionId: session.GetId(), SessionKey: metadata[stored.SessionKeyMetadata],
-		User: l.userOf(&row, resolved), StartTime: graph.Timestamp(row.Time), DurationMs: row.durationMs(), DurationUnknown: !row.hasDuration(),
+		User: l.userOf(&row, resolved), StartTime: graph.Timestamp(row.Time), DurationMs: duration.Milliseconds(), DurationUnknown: duration == 0,
 		Failed: row.failure != 0, Outcome: row.outcome(), Environment: row.environment, Release: row.release, IsPublic: row.isPublic,
 		PromptId: asked.GetResponse().GetPromptId(), ResponseId: exchange.Answer.GetId(), RootSpanId: stored.Span(root).GetSpanId(),
 		Archived: stored.IsArchived(root) || stored.IsArchived(exchange.Answer.Node), ArrivedAt: graph.Timestamp(row.arrived),

@@ -3,6 +3,8 @@ package usage
 // This file finds the traces on either side of one in a list.
 
 import (
+	"time"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -56,9 +58,12 @@ func (l *traceListing) findNeighbors() (previous, next string, err error) {
 }
 
 func (l *traceListing) findRankedNeighbors(row *traceRow) (err error) {
-	l.neighbors.of.Time = row.durationMs()
 	if l.req.OrderBy == "cost" {
 		l.neighbors.of.Time, err = l.traceCostRank(row.trace)
+	} else {
+		var duration time.Duration
+		duration, err = l.duration(row)
+		l.neighbors.of.Time = duration.Milliseconds()
 	}
 	if err != nil {
 		return err

@@ -30,8 +30,7 @@ func (l *traceListing) findRanked() error {
 		}
 		l.count()
 		if l.req.OrderBy == "duration" {
-			l.addRanked(row.Place, row.durationMs())
-			return nil
+			return l.rankByDuration(row)
 		}
 		unpriced = append(unpriced, rankedTrace{key: row.trace, start: row.Place})
 		if len(unpriced) == maxUnpriced {
@@ -44,6 +43,15 @@ func (l *traceListing) findRanked() error {
 		return err
 	}
 	return l.rankByCost(unpriced)
+}
+
+func (l *traceListing) rankByDuration(row *traceRow) error {
+	if l.lowest != nil && row.durationMs() < l.lowest.Time { // too short for the page even with its pauses
+		return nil
+	}
+	duration, err := l.duration(row)
+	l.addRanked(row.Place, duration.Milliseconds())
+	return err
 }
 
 // rankByCost prices traces in the order of their keys, so that each read continues where the previous one ended.

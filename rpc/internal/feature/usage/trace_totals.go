@@ -12,7 +12,7 @@ import (
 
 func (t *traceRow) hasDuration() bool { return t.isTimed && t.latest > t.earliest }
 
-// durationMs returns 0 if the duration is unknown.
+// durationMs includes pauses, as the hourly totals do. It returns 0 if the duration is unknown.
 func (t *traceRow) durationMs() int64 {
 	if !t.hasDuration() {
 		return 0

@@ -93,8 +93,11 @@ func (a *API) addSpanColumns(r *request, t object, summary *pb.TraceSummary, vis
 			}
 		}
 	}
-	if summary.DurationUnknown {
-		latency = 0
+	// The summary leaves out the pauses between calls, but also fractions of a millisecond.
+	listed := float64(summary.DurationMs) / 1000
+	hasPauses := summary.RootSpanId == "" && latency-listed > 0.001
+	if summary.DurationUnknown || hasPauses {
+		latency = listed
 	}
 	maps.Copy(metadata, stated)
 	maps.Copy(t, object{"metadata": metadata, "latency": latency, "totalCost": cost})

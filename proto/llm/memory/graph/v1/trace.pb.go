@@ -773,7 +773,7 @@ type TraceSummary struct {
 	User string `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`
 	// The start of its root span, or else of its first step.
 	StartTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
-	// From the earliest start of a step to the latest end.
+	// From the earliest start of a step to the latest end, without the pauses of a trace that has no spans or stated id.
 	DurationMs int64 `protobuf:"varint,7,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
 	// A step of any kind failed. error has the first 200 characters of the earliest failure.
 	Failed bool   `protobuf:"varint,8,opt,name=failed,proto3" json:"failed,omitempty"`
