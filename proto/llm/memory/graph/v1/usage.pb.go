@@ -3820,10 +3820,10 @@ type ChangeFinding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// rise: worse than in the period before. shift: the same, but because the traffic changed. canary: a new version or source is
 	// worse than the rest. regression: a known source or model is worse than in the period before, and the rest did not follow.
-	// runaway: a few traces used far more than the others. traffic: far more or fewer traces.
+	// runaway: a few traces used far more than the others. traffic: far more or fewer traces, or a silence.
 	// Kinds and measures may be added: show `title` and `detail` for an unknown one.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	// failures, abandoned, latency, cost, tokens, low_scores, mean_score or traces.
+	// failures, abandoned, latency, cost, tokens, low_scores, mean_score, traces or silence.
 	Measure string `protobuf:"bytes,2,opt,name=measure,proto3" json:"measure,omitempty"`
 	// As in Rise. A mean_score has no condition.
 	Score     string `protobuf:"bytes,3,opt,name=score,proto3" json:"score,omitempty"`
