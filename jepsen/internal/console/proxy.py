@@ -63,7 +63,7 @@ def start_nginx(stack: ExitStack, work: Path, nodes: list[str]) -> str:
     front = f"127.0.0.1:{free_port()}"
     site = (ROOT / "deploy/nginx/memory-graph.conf").read_text()
     edits = {
-        "server 127.0.0.1:50051;": " ".join(f"server {node};" for node in nodes),
+        "server 127.0.0.1:50051 max_fails=0;": " ".join(f"server {node} max_fails=0;" for node in nodes),
         "listen 443": f"listen {front}",
         "/etc/nginx/tls": str(work),
         "/var/log/nginx": str(work),

@@ -91,7 +91,7 @@ func awaitListener(t *testing.T, address string) {
 func (p *proxied) launchNginx(t *testing.T, launch launcher, nodes ...string) (front string) {
 	front = freeAddress(t)
 	p.url = "https://" + front + "/graph"
-	site := strings.NewReplacer("127.0.0.1:50051", strings.Join(nodes, "; server "), "listen 443", "listen "+front,
+	site := strings.NewReplacer("127.0.0.1:50051", strings.Join(nodes, " max_fails=0; server "), "listen 443", "listen "+front,
 		"/etc/nginx/tls", p.dir, "/var/log/nginx", p.dir).Replace(readFile(t, "../../../deploy/nginx/memory-graph.conf"))
 	site = strings.NewReplacer(p.edits...).Replace(site)
 	check(t, os.WriteFile(filepath.Join(p.dir, "nginx.conf"), fmt.Appendf(nil, nginxMain, site), 0o600))
