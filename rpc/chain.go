@@ -41,6 +41,7 @@ func (s *Server) newChain() chain {
 		{"metadata", parseMetadata},
 		{"work", s.scheduleWork},
 		{"messages", accountMessages},
+		{"export", s.finishExport},
 		{"availability", s.checkAvailability},
 		{"revocation", s.checkRevocation},
 		{"tenant", s.enterTenant},

@@ -57,7 +57,8 @@ func TestChainOrder(t *testing.T) {
 	want := []string{
 		"metrics", "refusals", "senders", "status", "recover",
 		"admission", "identity",
-		"headers", "metadata", "work", "messages", "availability", "revocation", "tenant", "audit", "snapshot", "redirect", "handler",
+		"headers", "metadata", "work", "messages", "export", "availability",
+		"revocation", "tenant", "audit", "snapshot", "redirect", "handler",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got stages %v, want %v", got, want)

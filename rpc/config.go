@@ -56,7 +56,7 @@ type Config struct {
 	// that have held the most for the longest are closed.
 	PartialBudget int64
 	// RequestTimeout is the deadline of unary calls whose caller set none, and of the first message and the first read of a
-	// stream.
+	// stream. An export that has begun may run this long even if its caller leaves or has an earlier deadline.
 	RequestTimeout time.Duration
 	// LeaderTimeout is how long a call waits for a leader before it fails with NO_LEADER.
 	LeaderTimeout time.Duration

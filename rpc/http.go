@@ -65,7 +65,7 @@ func (s *Server) newGateway() (*gateway.Gateway, error) {
 	cfg := gateway.Config{
 		Chain: gateway.Chain{
 			Unary: s.serveUnary, Stream: s.serveStream, Refuse: s.refuseGRPC, Failed: s.countUnrouted,
-			Status: func(err error) error { st, _ := toStatus(err); return st },
+			Status: func(err error) error { st, _ := toStatus(err); return st }, DetachExport: s.detachExport,
 		},
 		Admission: s.admission, MessageLimit: messageLimit, BasePath: s.cfg.HTTP.basePath(),
 		StallTimeout: s.cfg.StallTimeout, Guard: s.cfg.guard(), RedocURL: s.cfg.HTTP.RedocURL,

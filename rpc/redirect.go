@@ -131,7 +131,8 @@ func newReply(fullMethod string) (proto.Message, error) {
 
 // followerStages are the stages that a redirected request has passed on its follower, and skips on the leader.
 var followerStages = []string{
-	"metrics", "refusals", "senders", "identity", "headers", "metadata", "work", "messages", "revocation", "tenant", "audit", "redirect",
+	"metrics", "refusals", "senders", "identity", "headers", "metadata", "work", "messages", "export",
+	"revocation", "tenant", "audit", "redirect",
 }
 
 // peerHandler serves the requests of other members.

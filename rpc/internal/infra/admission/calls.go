@@ -26,6 +26,11 @@ type Ticket struct {
 	claimed atomic.Bool
 	// hasDeadline is true if the caller of a unary call has set one.
 	hasDeadline bool
+	// detachedDeadline is the deadline that [Ticket.Detach] sets.
+	detachedDeadline time.Time
+	// transport is the context of a gRPC call, whose end ends the ticket unless stopEnd prevents that.
+	transport context.Context
+	stopEnd   func() bool
 	// work is nil unless the call is scheduled.
 	work *work
 }
@@ -50,7 +55,9 @@ func (c *Controller) Admit(ctx context.Context, streaming bool) (context.Context
 			timeout = min(left, maxUnaryTime)
 			t.hasDeadline = true
 		}
-		ctx, t.cancel = context.WithTimeout(ctx, timeout)
+		now := time.Now()
+		t.detachedDeadline = now.Add(max(timeout, c.cfg.RequestTimeout))
+		ctx, t.cancel = context.WithDeadline(ctx, now.Add(timeout))
 	}
 	return context.WithValue(ctx, ticketKey{}, t), t, nil
 }
@@ -67,6 +74,21 @@ func Claim(ctx context.Context) *Ticket {
 func ticketOf(ctx context.Context) *Ticket {
 	t, _ := ctx.Value(ticketKey{}).(*Ticket)
 	return t
+}
+
+// Detach returns a context for the rest of a scheduled unary call, which the caller's departure does not cancel. It ends
+// at the caller's deadline or Config.RequestTimeout after admission, whichever is later. The call keeps its slot, its
+// memory and its turn until its handler returns.
+func (t *Ticket) Detach(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	ctx, stopTimer := context.WithDeadline(ctx, t.detachedDeadline)
+	if t.work != nil {
+		t.work.ctx = ctx // otherwise an abandoned batch would not wait for a processor
+	}
+	return ctx, func(cause error) {
+		cancel(cause)
+		stopTimer()
+	}
 }
 
 // End frees the call's slot and, for a unary call, its deadline and its reservation. Call it once. The handler of a

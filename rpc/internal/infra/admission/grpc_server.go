@@ -76,7 +76,8 @@ func (s *GRPCServer) admit(ctx context.Context, info *tap.Info) (context.Context
 		return ctx, s.refuse(info.FullMethodName, err)
 	}
 	t.viaCodec = true
-	context.AfterFunc(ctx, t.End)
+	t.transport = ctx
+	t.stopEnd = context.AfterFunc(ctx, t.End)
 	return admitted, nil
 }
 
@@ -106,9 +107,13 @@ func (s *GRPCServer) readRequest(method string, handler grpc.MethodHandler) grpc
 			}
 		}
 		t := ticketOf(ctx)
+		isQueued := s.IsQueued != nil && s.IsQueued(method)
+		if isQueued && t.stopEnd() { // the handler may outlive its caller: see Ticket.Detach
+			defer context.AfterFunc(t.transport, t.End)
+		}
 		reply, err := handler(srv, ctx, func(v any) error {
 			into := v
-			if s.IsQueued != nil && s.IsQueued(method) {
+			if isQueued {
 				deferred := &deferredRequest{ticket: t, message: v}
 				t.DecodeWith(deferred.decode)
 				into = deferred

@@ -32,6 +32,8 @@ type Chain struct {
 	Status func(error) error
 	// Failed, if not nil, gets the status of such a request before it is sent. ctx has the request's incoming metadata.
 	Failed func(ctx context.Context, r *http.Request, err error)
+	// DetachExport implements [Request.DetachExport].
+	DetachExport func(ctx context.Context, ticket *admission.Ticket) (_ context.Context, done func())
 }
 
 // Config configures a Gateway.

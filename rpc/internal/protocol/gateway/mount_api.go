@@ -86,10 +86,21 @@ func IsTimeout(err error) bool {
 	return runtime.HTTPStatusFromCode(status.Code(err)) == http.StatusGatewayTimeout
 }
 
+// IsUnavailable reports whether a call on [Gateway.Conn] ended with UNAVAILABLE.
+func IsUnavailable(err error) bool {
+	return runtime.HTTPStatusFromCode(status.Code(err)) == http.StatusServiceUnavailable
+}
+
 // ScheduleBatch makes the read of the body wait for the tenant's turn, which then covers all calls with the returned
 // context. The handler must call done.
 func (r *Request) ScheduleBatch(tenant string) (_ context.Context, done func()) {
 	return r.x.ticket.Schedule(r.Context(), tenant, admission.Batch)
+}
+
+// DetachExport returns a context whose calls together are treated like an OTLP export: they continue if the sender
+// leaves. The body must have been read, and a repeated request must change nothing. The handler must call done.
+func (r *Request) DetachExport(ctx context.Context) (_ context.Context, done func()) {
+	return r.x.gateway.cfg.Chain.DetachExport(ctx, r.x.ticket)
 }
 
 // ReadJSON returns a body of at most limit bytes after decompression, within the limits on the shape of JSON.

@@ -55,6 +55,9 @@ func (a *API) ingest(r *request) (any, error) {
 	if body.Batch == nil || len(body.Batch) > maxEvents {
 		return nil, graph.Invalidf("batch", "must be a list of at most %d events", maxEvents)
 	}
+	ctx, done := r.sent.DetachExport(r.ctx)
+	defer done()
+	r.ctx = ctx
 	var events, traced, scores []*event
 	for _, raw := range body.Batch {
 		e := a.readEvent(raw)

@@ -14,6 +14,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/gateway"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
 
@@ -77,6 +78,9 @@ func (a *API) putScores(r *request, events []*event) error {
 		req, sent := &pb.BatchScoresRequest{}, []*event{}
 		for _, e := range some {
 			s, err := a.scoreOf(r, e)
+			if gateway.IsUnavailable(err) { // SDKs repeat a failed batch, but not a failed event
+				return err
+			}
 			if err == nil && s != nil {
 				req.Scores, sent = append(req.Scores, s), append(sent, e)
 			}
