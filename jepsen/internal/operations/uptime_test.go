@@ -8,6 +8,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -28,8 +29,12 @@ var (
 		"the faults that take turns")
 )
 
-// faultPause follows each fault, once the cluster is whole again.
-const faultPause = 5 * time.Second
+// A pause follows each fault, once the cluster is whole again. It varies by an exporter's period, or every fault could
+// fall between two exports.
+const (
+	minFaultPause = 3 * time.Second
+	exportPeriod  = 5 * time.Second
+)
 
 // silencingFaults leave a request on their node without an answer, so an exporter may not get to retry it.
 var silencingFaults = []string{"leader-paused", "follower-paused", "leader-isolated", "follower-isolated"}
@@ -62,7 +67,7 @@ func TestUptime(t *testing.T) {
 		fault := turns[turn%len(turns)]
 		run.begin(t, fault.Name)
 		must(fault.Hurt(t.Context(), rig))(t)
-		<-time.After(faultPause)
+		<-time.After(minFaultPause + rand.N(exportPeriod))
 	}
 	load.traffic.stop()
 	elapsed := time.Since(run[0].began)
