@@ -16,6 +16,7 @@ from typing import Any
 
 from forms import use_the_forms
 from loop import close_the_loop
+from outage import watch_an_outage
 from playwright.sync_api import expect, sync_playwright
 from proxy import proxied_cluster
 from screenshots import take_screenshots
@@ -73,6 +74,7 @@ def visit_pages(tour: Tour) -> None:
     tour.click("Why did checkout slow down?")
     expect(page.locator(".media img")).to_have_js_property("naturalWidth", 368)
     tour.click("Cluster")
+    page.get_by_role("button", name="Live").click()  # an update would replace what is being inspected
     tour.inspect("cluster", "no backup repository")
     tour.click("Audit log")
     tour.inspect("audit", "UpdatePrices")
@@ -240,6 +242,8 @@ def main() -> None:
                 loop.problems = tour.problems
                 close_the_loop(loop, PAYLOADS)
                 loop.page.close()
+            if not args.short:
+                tour.problems += watch_an_outage(browser, args.binary.resolve(), args.axe, args.pictures)
         finally:
             print(*tour.problems, sep="\n")
     if tour.problems:

@@ -46,7 +46,7 @@ def free_port() -> int:
         return int(listener.getsockname()[1])
 
 
-def start(stack: ExitStack, log: Path, ready: str, command: list[str], env: dict[str, str]) -> None:
+def start(stack: ExitStack, log: Path, ready: str, command: list[str], env: dict[str, str]) -> subprocess.Popen[bytes]:
     """Runs a server until the stack closes, and waits for a text in its log."""
     with log.open("w") as output:
         process = stack.enter_context(subprocess.Popen(command, stdout=output, stderr=output, env=env))
@@ -55,6 +55,7 @@ def start(stack: ExitStack, log: Path, ready: str, command: list[str], env: dict
     while ready not in log.read_text():
         assert process.poll() is None and time.monotonic() < deadline, log.read_text()
         time.sleep(0.1)
+    return process
 
 
 def start_provider(stack: ExitStack, root: Path, work: Path) -> str:

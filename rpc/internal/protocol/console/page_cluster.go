@@ -1,7 +1,12 @@
 package console
 
 import (
+	"cmp"
+	"context"
 	"slices"
+	"strings"
+	"sync"
+	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -9,36 +14,78 @@ import (
 
 const auditRecordsPerPage = 50
 
-// clusterPage shows what it can: without a leader the members are known, but jobs and plugins may not be.
-func (c *console) clusterPage(v *visit) (err error) {
+// leaderWait bounds what the Cluster page asks of the leader, so that it still reports a leader that hangs.
+const leaderWait = 4 * time.Second
+
+// A clusterView has what is known: without a leader the members are, but jobs and plugins may not be.
+type clusterView struct {
+	Status                      *pb.ClusterStatusResponse
+	Health                      *pb.ClusterHealthResponse
+	Jobs                        []*pb.ClusterJob
+	Backups                     *pb.ClusterJob
+	Plugins                     []*pb.Plugin
+	JobsProblem, PluginsProblem string
+}
+
+func (c *console) clusterPage(v *visit) error {
 	v.Section = "cluster"
 	cluster := graphgrpc.NewClusterServiceClient(c.cfg.Conn)
-	var view struct {
-		Status                      *pb.ClusterStatusResponse
-		Health                      *pb.ClusterHealthResponse
-		Jobs                        []*pb.ClusterJob
-		Backups                     *pb.ClusterJob
-		Plugins                     []*pb.Plugin
-		JobsProblem, PluginsProblem string
-	}
-	if view.Status, err = cluster.Status(v.ctx, &pb.ClusterStatusRequest{}); err != nil {
-		return err
-	}
-	if view.Health, err = cluster.Health(v.ctx, &pb.ClusterHealthRequest{}); err != nil {
+	view := &clusterView{}
+	var statusErr, healthErr error
+	var asking sync.WaitGroup // each request waits for a member that hangs
+	asking.Go(func() { view.Status, statusErr = cluster.Status(v.ctx, &pb.ClusterStatusRequest{}) })
+	view.Health, healthErr = cluster.Health(v.ctx, &pb.ClusterHealthRequest{})
+	asking.Wait()
+	if err := cmp.Or(statusErr, healthErr); err != nil {
 		return err
 	}
 	if view.Status.GetLeader() == "" {
-		view.JobsProblem, view.PluginsProblem = "Unknown while there is no leader.", "Unknown while there is no leader."
-		return v.show("cluster", "Cluster", view)
+		view.JobsProblem = "Unknown while there is no leader."
+		view.PluginsProblem = view.JobsProblem
+	} else {
+		c.askLeader(v.ctx, view)
 	}
-	jobs, err := cluster.Jobs(v.ctx, &pb.ClusterJobsRequest{})
-	view.Jobs, view.JobsProblem = jobs.GetJobs(), problem(err)
+	if v.unchanged(digestOf(view)) {
+		return nil
+	}
+	return v.show("cluster", "Cluster", view)
+}
+
+func (c *console) askLeader(ctx context.Context, view *clusterView) {
+	ctx, cancel := context.WithTimeout(ctx, leaderWait)
+	defer cancel()
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	asking.Go(func() {
+		plugins, err := graphgrpc.NewPluginServiceClient(c.cfg.Conn).List(ctx, &pb.ListPluginsRequest{})
+		view.Plugins = plugins.GetPlugins()
+		view.PluginsProblem = problem(err)
+	})
+	jobs, err := graphgrpc.NewClusterServiceClient(c.cfg.Conn).Jobs(ctx, &pb.ClusterJobsRequest{})
+	view.Jobs = jobs.GetJobs()
+	view.JobsProblem = problem(err)
 	if i := slices.IndexFunc(view.Jobs, func(j *pb.ClusterJob) bool { return j.GetName() == "backups" }); i >= 0 {
 		view.Backups = view.Jobs[i]
 	}
-	plugins, err := graphgrpc.NewPluginServiceClient(c.cfg.Conn).List(v.ctx, &pb.ListPluginsRequest{})
-	view.Plugins, view.PluginsProblem = plugins.GetPlugins(), problem(err)
-	return v.show("cluster", "Cluster", view)
+}
+
+// StateOf returns the state of a job in a word. The API gives a job that is not configured the mode running, and either no
+// node or a detail that names the missing flag.
+func (*clusterView) StateOf(job *pb.ClusterJob) string {
+	lacksSettings := job.NodeId == "" || strings.Contains(job.Detail, "; set --")
+	switch {
+	case job.Failure != "":
+		return "failing"
+	case job.Mode == pb.ClusterJob_MODE_PAUSED:
+		return "paused"
+	case job.Mode == pb.ClusterJob_MODE_OFF, lacksSettings:
+		return "off"
+	case job.Mode == pb.ClusterJob_MODE_RUNNING:
+		return "enabled"
+	case job.Due:
+		return "due"
+	}
+	return "idle"
 }
 
 func (c *console) auditPage(v *visit) error {

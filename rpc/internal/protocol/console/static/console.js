@@ -3,6 +3,9 @@
 "use strict";
 
 const pollMs = 2000;
+// A live page says that it is out of date when a request has taken lateMs, and repeats the request after giveUpMs.
+const lateMs = 8000;
+const giveUpMs = 30000;
 const textFields = "input:not([type=radio], [type=checkbox]), select, textarea";
 const root = document.documentElement;
 
@@ -44,10 +47,10 @@ function replace(current, fresh) {
   const owner = focused && current.contains(focused) ? focused.closest("[id]") : null;
   const position = owner instanceof HTMLElement && focused ? items(owner).indexOf(focused) : -1;
   const open = new Map([...current.querySelectorAll("details")].map((d) => [d.id, d.open]));
-  const scrolled = current.querySelector(".timeline")?.scrollTop ?? 0;
+  const { scrollLeft = 0, scrollTop = 0 } = current.querySelector(".timeline, #members") ?? {};
   for (const details of fresh.querySelectorAll("details")) details.open = open.get(details.id) ?? details.open;
   current.replaceWith(fresh);
-  fresh.querySelector(".timeline")?.scrollTo(0, scrolled);
+  fresh.querySelector(".timeline, #members")?.scrollTo(scrollLeft, scrollTop);
   const again = owner && document.getElementById(owner.id);
   const target = again && (items(again)[position] ?? again);
   if (target instanceof HTMLElement) target.focus({ preventScroll: true });
@@ -62,7 +65,8 @@ function isBeingEdited(region) {
 
 /** @param {HTMLElement} main */
 async function refresh(main) {
-  const reply = await fetch(location.href, { headers: { "Console-Version": main.dataset.version ?? "" } });
+  const headers = { "Console-Version": main.dataset.version ?? "" };
+  const reply = await fetch(location.href, { headers, signal: AbortSignal.timeout(giveUpMs) });
   if (reply.redirected) location.reload(); // to the sign-in page
   if (!reply.ok) throw new Error(reply.statusText);
   if (reply.status !== 200) return;
@@ -84,11 +88,21 @@ function followUpdates() {
     button.ariaPressed = String(live);
     button.textContent = live ? "Live" : "Paused";
   });
+  let updated = new Date();
+  const report = (/** @type {boolean} */ reached) => {
+    if (reached) updated = new Date();
+    button.classList.toggle("lost", !reached);
+    if (live) button.textContent = reached ? "Live" : "Not updating";
+    document.querySelector("#outdated time")?.replaceChildren(updated.toLocaleString());
+    document.getElementById("outdated")?.toggleAttribute("hidden", reached);
+  };
   const poll = async () => {
-    if (live && !document.hidden && !getSelection()?.toString()) {
-      const reached = await refresh(main).then(() => true, () => false);
-      button.classList.toggle("lost", !reached);
-      if (live) button.textContent = reached ? "Live" : "Not updating";
+    if (getSelection()?.toString()) {
+      button.textContent = "Paused";
+    } else if (live && !document.hidden) {
+      const late = setTimeout(report, lateMs, false);
+      report(await refresh(main).then(() => true, () => false));
+      clearTimeout(late);
     }
     setTimeout(poll, pollMs);
   };
