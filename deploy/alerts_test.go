@@ -19,7 +19,9 @@ func TestAlertsGoOffWhenTheyShould(t *testing.T) {
 	if err != nil {
 		t.Skip("promtool is not installed: ", err)
 	}
-	args := []string{"test", "rules", "prometheus/alerts.test.yaml", "prometheus/usage-alerts.test.yaml"}
+	args := []string{
+		"test", "rules", "prometheus/alerts.test.yaml", "prometheus/usage-alerts.test.yaml", "prometheus/usage-alerts-week.test.yaml",
+	}
 	if out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

@@ -21,6 +21,16 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.model }} were abandoned in the last 10 minutes."
           runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#model-calls-are-abandoned
+      # It needs a week of samples. Six windows of ten minutes make an hour.
+      - alert: RecordingHasStopped
+        expr: >-
+          max by (job, namespace, tenant) (max_over_time(memory_graph_usage_application_calls[1h])) == 0
+          and 6 * max by (job, namespace, tenant) (avg_over_time(memory_graph_usage_application_calls[1h] offset 1w)) >= 20
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The tenant {{ $labels.tenant }} has recorded no call for an hour, unlike a week ago."
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#recording-has-stopped
       - alert: DailyCostIsHigh
         expr: >-
           sum without (model) (max by (job, namespace, tenant, currency, model) (memory_graph_usage_cost{window="today"})) > 100

@@ -41,3 +41,23 @@ func TestChangesCheckFailsOnAFinding(t *testing.T) {
 		}
 	}
 }
+
+func TestStoppedRecordingFailsOnlyTheCheckThatRequiresEvidence(t *testing.T) {
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
+	var calls []string
+	for i := range 11 * 24 {
+		calls = append(calls, fmt.Sprintf(`{"session_key": "s%d", "input": "q", "output": "a", "end_time": "2025-03-%02dT%02d:00:00Z"}`,
+			i, 1+i/24, i%24))
+	}
+	reply, err := http.Post("http://"+s.api+"/v1/calls:batch", "application/json", strings.NewReader(`{"calls": [`+strings.Join(calls, ",")+`]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	reply.Body.Close()
+	for flag, code := range map[string]int{"--check": exitOK, "--require-evidence": exitFailed} {
+		r := execute(t, "", "changes", "--before", "2025-03-15T00:00:00Z", flag, "--address", s.api)
+		if r.code != code || !strings.HasPrefix(r.out, "recording has stopped; before that, no clear rise") {
+			t.Errorf("%s: got %d, want %d:\n%s%s", flag, r.code, code, r.out, r.err)
+		}
+	}
+}

@@ -11,8 +11,20 @@ import (
 
 const overlapNote = "A trace can have several causes, so the shares can add up to more than 100%."
 
+// HasRecordingStopped reports whether a comparison found a silence at the end of its period.
+func HasRecordingStopped(reply *pb.ListChangesResponse) bool {
+	return slices.ContainsFunc(reply.Findings, func(f *pb.ChangeFinding) bool { return f.Measure == "silence" })
+}
+
 // ChangesVerdict returns the verdict of a comparison of two periods in words.
 func ChangesVerdict(reply *pb.ListChangesResponse) string {
+	if HasRecordingStopped(reply) {
+		return "recording has stopped; before that, " + verdictOfMeasures(reply)
+	}
+	return verdictOfMeasures(reply)
+}
+
+func verdictOfMeasures(reply *pb.ListChangesResponse) string {
 	switch reply.Verdict {
 	case "worse":
 		return "something got worse"

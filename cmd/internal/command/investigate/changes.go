@@ -23,6 +23,7 @@ func newChangesCommand(p *cli.Program) *cobra.Command {
 		Use: "changes", Short: "Explain what got worse: failures, latency, cost or scores", Args: cobra.NoArgs,
 		Long: `Compare the traces of a period, by default the last 7 days, with those of the equally long period before it.
 Each new release, prompt version, model or source is also compared with the rest, and each known model or source with its own past.
+It also reports if recording has stopped, which fails --require-evidence but not --check.
 The environment experiment is left out unless --environment names it.`,
 		Example: `  memory-graph changes
   memory-graph changes --after 24h --low-score 'toxicity>0.8'
@@ -79,7 +80,7 @@ func (k changesCheck) show(c *cli.Call, reply *pb.ListChangesResponse) error {
 	gaps := unreliableScores(reply)
 	c.PrintWarnings(gaps)
 	var failure error
-	lacksEvidence := k.requireEvidence && reply.Verdict == "too_little_data"
+	lacksEvidence := k.requireEvidence && (reply.Verdict == "too_little_data" || render.HasRecordingStopped(reply))
 	if lacksEvidence || isOn && reply.Verdict == "worse" {
 		failure = errors.New("check failed: " + render.ChangesVerdict(reply))
 	} else if k.requireEvidence && len(gaps) > 0 {

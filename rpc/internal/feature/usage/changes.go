@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -57,6 +58,7 @@ func (u *Service) ListChanges(ctx context.Context, req *pb.PeriodRequest) (reply
 	err = u.compare(ctx, req, func(c *comparison) error {
 		s := &changeSearch{comparison: c, byKey: map[traceKey]*comparedTrace{}, ratings: map[ratedName][]comparedRating{}}
 		s.periods = changes.Periods{PreviousStart: c.previous.from, Start: c.current.from, Currency: c.prices().currency, ID: s.idOf}
+		s.periods.Recording = c.recording(time.Now())
 		if err := s.collect(); err != nil {
 			return err
 		}

@@ -89,6 +89,9 @@ func windowGauges(tenant string, w Window) (gauges []prometheus.Metric) {
 	if w.Unswept {
 		add("unswept", "1 while records that await a sweep still count", 1)
 	}
+	if w.ApplicationCalls != nil {
+		add("application_calls", "Model calls outside experiments, replays, judges and extraction", float64(*w.ApplicationCalls))
+	}
 	for model, row := range w.Models {
 		add("calls", "Model calls", float64(row.Calls), "model", model)
 		add("failed_calls", "Failed model calls", float64(row.FailedCalls), "model", model)

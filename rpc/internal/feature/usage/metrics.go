@@ -9,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -29,7 +30,9 @@ type Window struct {
 	Models map[string]*pb.UsageRow
 	// Requested has the same by requested model. Only the last ten minutes have it, because alerts need no more.
 	Requested map[string]*pb.UsageRow
-	Scores    map[string]*pb.ScoreSummary
+	// ApplicationCalls leaves out experiments and asides. Only the last ten minutes have it.
+	ApplicationCalls *int64
+	Scores           map[string]*pb.ScoreSummary
 	// Unswept is true if the totals include records under a tombstone.
 	Unswept bool
 }
@@ -64,6 +67,10 @@ func (u *Service) Windows(ctx context.Context, now time.Time) (windows []Window,
 				return nil, err
 			}
 			w.Requested = requested.Models
+			w.ApplicationCalls, err = r.applicationCalls(ctx, start)
+			if err != nil {
+				return nil, err
+			}
 		}
 		w.Name = name
 		w.Unswept = !excluded
@@ -83,6 +90,15 @@ func (r *Reader) window(ctx context.Context, dimension string, start *timestampp
 		return Window{}, err
 	}
 	return newWindow(dimension, reply), nil
+}
+
+func (r *Reader) applicationCalls(ctx context.Context, start *timestamppb.Timestamp) (*int64, error) {
+	query, err := NewQuery(&pb.UsageRequest{After: start, ExcludeAsides: true, ExcludeEnvironment: stored.ExperimentEnvironment})
+	if err != nil {
+		return nil, err
+	}
+	reply, err := r.Usage(ctx, query)
+	return new(reply.GetTotal().GetCalls()), err
 }
 
 // maxScrapeHidden bounds the records under tombstones that a scrape subtracts. More could outlast it.

@@ -30,10 +30,12 @@ type healthView struct {
 	Days int
 	// IsPast says that the period ends with the latest trace, because the last days have none.
 	IsPast bool
-	Charts []*trend
-	Marks  []trendMark
-	Latest []*pb.TraceSummary
-	Judges *judgesPanel
+	// LastStart is that of the latest trace, if IsPast is set.
+	LastStart *timestamppb.Timestamp
+	Charts    []*trend
+	Marks     []trendMark
+	Latest    []*pb.TraceSummary
+	Judges    *judgesPanel
 	// Changes is nil if they are loaded separately, or if there is a Problem.
 	Changes *pb.ListChangesResponse
 	Problem string
@@ -78,7 +80,8 @@ func (c *console) newHealthView(v *visit) (*healthView, error) {
 		view.IsPast = len(latest.Traces) > 0 && latest.Traces[0].StartTime.AsTime().Before(end.Add(-length))
 		if view.IsPast {
 			view.Days = 0
-			end = v.startOf(v.dateOf(latest.Traces[0].StartTime.AsTime()).AddDate(0, 0, 1))
+			view.LastStart = latest.Traces[0].StartTime
+			end = v.startOf(v.dateOf(view.LastStart.AsTime()).AddDate(0, 0, 1))
 		}
 	}
 	period.Before = cmp.Or(period.Before, timestamppb.New(end))
@@ -149,6 +152,16 @@ func (h *healthView) ChangesLink() string {
 	f := h.Whole()
 	f.filters["low_score"] = h.Period.LowScore
 	return f.To("changes")
+}
+
+// Silence returns the finding that recording has stopped, or nil.
+func (h *healthView) Silence() *pb.ChangeFinding {
+	for _, finding := range h.Changes.GetFindings() {
+		if finding.Measure == "silence" {
+			return finding
+		}
+	}
+	return nil
 }
 
 // IsOfOneCause reports whether the figures of a finding are those of its only cause.

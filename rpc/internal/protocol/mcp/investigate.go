@@ -34,7 +34,8 @@ var investigationReads = []read{{
 	name: "changes", method: graphgrpc.UsageService_ListChanges_FullMethodName,
 	request: &pb.PeriodRequest{}, reply: &pb.ListChangesResponse{},
 	description: "Find what got worse in a period (by default the last 7 days) against the one before, and the models, prompt " +
-		"versions, releases, tools or document sources behind it. The environment experiment is left out unless you select it.",
+		"versions, releases, tools or document sources behind it. It also reports if recording has stopped. " +
+		"The environment experiment is left out unless you select it.",
 }, {
 	name: "traces", method: graphgrpc.TraceService_ListTraces_FullMethodName,
 	request: &pb.ListTracesRequest{Limit: 10}, reply: &pb.ListTracesResponse{},

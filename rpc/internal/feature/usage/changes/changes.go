@@ -103,6 +103,8 @@ type Periods struct {
 	// Sources reads the sources of a trace, and is nil if none has any. ID reads its id.
 	Sources func(*Trace) ([]string, error)
 	ID      func(*Trace) (string, error)
+	// Recording is nil if a silence is no finding.
+	Recording *Recording
 
 	factors []*Factor
 	byKey   map[Key]*Factor
@@ -161,8 +163,9 @@ func (p *Periods) Compare(ctx context.Context) (*pb.ListChangesResponse, error) 
 	if slices.ContainsFunc(reply.Findings, func(f *pb.ChangeFinding) bool { return f.Kind != "traffic" }) {
 		reply.Verdict = "worse"
 	}
-	reply.Findings = append(reply.Findings, p.traffic()...)
-	return reply, nil
+	silence, err := p.Recording.silence()
+	reply.Findings = slices.Concat(reply.Findings, p.traffic(), silence)
+	return reply, err
 }
 
 // addFinding adds a finding unless it repeats another, and adds it to Changes too if that field can express it.

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -35,7 +37,10 @@ type simulation struct {
 	dailyNoise float64
 	// cancelled is the share of calls that users cancel.
 	cancelled float64
-	edit      func(*session)
+	// With an office, nights and weekends have no traffic, and neither has the final stretch of silence.
+	office  *office
+	silence time.Duration
+	edit    func(*session)
 }
 
 func (s simulation) run(t testing.TB, seed int) *pb.ListChangesResponse {
@@ -115,7 +120,26 @@ func (s simulation) draw(r *rand.Rand) *Periods {
 			rate(2, p.Traces[len(p.Traces)-1], indicator(r.IntN(4) > 0))
 		}
 	}
+	if s.office != nil {
+		s.moveToOfficeHours(r, p)
+	}
 	return p
+}
+
+func (s simulation) moveToOfficeHours(r *rand.Rand, p *Periods) {
+	p.Start = int64(7 * 24 * time.Hour)
+	end := time.Unix(0, 2*p.Start).UTC()
+	byWeek := s.office.starts(r, s.sessions)
+	starts := slices.Concat(byWeek[:]...)
+	for _, t := range p.Traces {
+		t.Start = starts[t.Session]
+	}
+	isLost := func(t *Trace) bool { return t.Start >= end.Add(-s.silence).UnixNano() }
+	p.Traces = slices.DeleteFunc(p.Traces, isLost)
+	for _, score := range p.Scores {
+		score.Values = slices.DeleteFunc(score.Values, func(v ScoreValue) bool { return isLost(v.Trace) })
+	}
+	p.Recording = recordingOf(p.Traces, end)
 }
 
 // drawCancellation gives a trace its requested model, and may abandon it there, early and without token counts.
@@ -160,6 +184,8 @@ func TestUnchangedWeeksRarelyRaiseAnAlarm(t *testing.T) {
 		"daily releases":  {sessions: [2]int{1000, 1000}, dailyNoise: 0.1, edit: releaseDaily},
 		"cancellations":   {sessions: [2]int{1000, 1000}, cancelled: 0.1},
 		"impatient users": {sessions: [2]int{250, 250}, longTails: true, cancelled: 0.1},
+		"office hours":    {sessions: [2]int{1000, 1000}, office: &office{variation: 15 * time.Minute}},
+		"a small office":  {sessions: [2]int{250, 250}, longTails: true, office: &office{variation: time.Hour}},
 	} {
 		var alarms []string
 		for seed := range fortnights {
