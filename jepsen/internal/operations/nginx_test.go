@@ -16,6 +16,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -207,6 +208,67 @@ func TestNginxKeepsNodesInService(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// TestNginxLeavesOutASilentNode that accepts connections and never answers, also while no other node is ready, as during
+// an election. The other nodes are fakes. A request that reaches the silent node hangs in the TLS handshake, and fails.
+func TestNginxLeavesOutASilentNode(t *testing.T) {
+	p := newProxied(t)
+	certificate := must(tls.LoadX509KeyPair(filepath.Join(p.dir, "server.pem"), filepath.Join(p.dir, "server.key")))(t)
+	for shipped, edited := range map[string]string{
+		// On a busy machine the fakes can need more than a second.
+		"proxy_connect_timeout      1s;": "proxy_connect_timeout 5s;",
+		"proxy_read_timeout         1s;": "proxy_read_timeout 5s;",
+		// nginx cannot repeat a request that it has sent on a connection that was open.
+		"proxy_connect_timeout 3s;": "proxy_next_upstream off;",
+		"grpc_connect_timeout  3s;": "grpc_next_upstream off;",
+	} {
+		wantPart(t, readFile(t, "../../../deploy/nginx/memory-graph.conf"), shipped)
+		p.edits = append(p.edits, shipped, edited)
+	}
+	silent := must(net.Listen("tcp", "127.0.0.1:0"))(t)
+	t.Cleanup(func() { check(t, silent.Close()) })
+	nodes := []string{silent.Addr().String()}
+	var probeStatus atomic.Int64
+	for range 2 {
+		node := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			switch {
+			case r.URL.Path == "/v1/ready":
+				w.WriteHeader(int(probeStatus.Load()))
+			case r.ProtoMajor == 2:
+				w.Header().Set("Content-Type", "application/grpc")
+				w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
+				_, _ = w.Write(make([]byte, 5)) // an empty message
+				_ = http.NewResponseController(w).Flush()
+			}
+		}))
+		node.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}, NextProtos: []string{"h2", "http/1.1"}}
+		node.EnableHTTP2 = true
+		node.StartTLS()
+		t.Cleanup(node.Close)
+		nodes = append(nodes, node.Listener.Addr().String())
+	}
+	p.startNginx(t, nodes...)
+	// The second round follows the first failures, after which a pool with max_fails would skip the node.
+	for _, status := range []int64{http.StatusNoContent, http.StatusNoContent, http.StatusForbidden} {
+		probeStatus.Store(status)
+		var senders sync.WaitGroup
+		for range 12 {
+			senders.Go(func() {
+				if _, err := p.graph.CreateSession(t.Context(), &pb.CreateSessionRequest{}); err != nil {
+					t.Errorf("probes get %d: gRPC: %v", status, err)
+				}
+			})
+			senders.Go(func() {
+				reply, err := p.web.Post(p.url+"/v1/traces", "application/json", strings.NewReader("{}"))
+				if err != nil || reply.Body.Close() != nil || reply.StatusCode != http.StatusOK {
+					t.Errorf("probes get %d: HTTP: %v, %v", status, reply, err)
+				}
+			})
+		}
+		senders.Wait()
 	}
 }
 
