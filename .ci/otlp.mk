@@ -24,5 +24,5 @@ bench-otlp: build $(RELEASE_BIN) $(if $(PHOENIX),$(PHOENIX_VENV)/installed) ## m
 bench-calls: build $(RELEASE_BIN) ## measure RecordCall and AddPrompt on real conversations against the last release: CPU and allocations per call
 	$(INGEST_BENCH) -bench '$(or $(ROWS),ReplayCalls|ReplayPrompts)' ./jepsen/internal/otlp
 
-bench-overload: build ## measure throughput, memory and the p99 of reads and small writes when idle, at capacity and at ten times that: about two minutes (ARGS='-phase 1m')
+bench-overload: build ## measure throughput, memory and the p99 of reads and small writes when idle, at capacity and at ten times that, also with senders that give up early: about three minutes (ARGS='-phase 1m')
 	$(INGEST_BENCH) -bench Overload ./jepsen/internal/otlp $(ARGS)

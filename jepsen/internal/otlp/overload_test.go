@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/overload"
@@ -23,27 +24,30 @@ import (
 var phase = flag.Duration("phase", 20*time.Second, "how long each row of BenchmarkOverload lasts")
 
 // BenchmarkOverload measures a new server when idle, at two loads near its capacity, and at ten times the better of them.
-// offered/s counts attempts, and failed the batches that were neither acknowledged nor refused.
+// The last row repeats that with exporters that give up after a second. batches/s counts acknowledgements, nodes/s what
+// is stored (also of a batch that is stored in part), offered/s attempts, and failed the batches that were neither
+// acknowledged nor refused.
 func BenchmarkOverload(b *testing.B) {
 	binary := must[string](b)(cluster.Binary(b.Context(), b.TempDir()))
 	best := 0.0
 	for _, exporters := range []int{0, runtime.NumCPU(), 2 * runtime.NumCPU()} {
-		b.Run(fmt.Sprint("exporters=", exporters), func(b *testing.B) { best = max(best, measureLoad(b, binary, exporters)) })
+		b.Run(fmt.Sprint("exporters=", exporters), func(b *testing.B) { best = max(best, measureLoad(b, binary, exporters, 0)) })
 	}
 	b.Run("tenfold", func(b *testing.B) {
 		// A refused exporter tries once a second. Three seconds' worth of exporters are waiting or being served.
-		rate := measureLoad(b, binary, int(math.Ceil((10+3)*best)))
+		rate := measureLoad(b, binary, int(math.Ceil((10+3)*best)), 0)
 		b.ReportMetric(100*rate/best, "%-of-best")
 	})
+	b.Run("impatient", func(b *testing.B) { measureLoad(b, binary, int(math.Ceil(10*best)), time.Second) })
 }
 
 // measureLoad returns the acknowledged batches per second.
-func measureLoad(b *testing.B, binary string, count int) float64 {
+func measureLoad(b *testing.B, binary string, count int, timeout time.Duration) float64 {
 	ctx := b.Context()
 	server := startBenchServer(b, binary, false)
 	client := graphgrpc.NewMemoryGraphServiceClient(server.conn)
 	session := must[*pb.Session](b)(client.CreateSession(ctx, &pb.CreateSessionRequest{}))
-	exporters := &overload.Exporters{Traces: 170} // 510 spans; an exporter's full batch has 512
+	exporters := &overload.Exporters{Traces: 170, Timeout: timeout} // 510 spans; an exporter's full batch has 512
 	start := time.Now()
 	for range count {
 		conn := must[*grpc.ClientConn](b)(server.node.Dial())
@@ -59,10 +63,13 @@ func measureLoad(b *testing.B, binary string, count int) float64 {
 	})
 	read = probe(b, func() (any, error) { return client.GetSession(ctx, &pb.GetSessionRequest{SessionId: session.Id}) })
 	probes.Wait()
+	nodes := must[*pb.MetricsResponse](b)(client.GetMetrics(ctx, &emptypb.Empty{})).TotalNodes
 	seconds := time.Since(start).Seconds()
+	b.ReportMetric(float64(nodes)/seconds, "nodes/s")
 	rate := float64(exporters.Counts[overload.Acknowledged].Load()) / seconds
 	b.ReportMetric(rate, "batches/s")
-	b.ReportMetric(rate+float64(exporters.Refusals.Load())/seconds, "offered/s")
+	unanswered := exporters.Refusals.Load() + exporters.Counts[overload.Failed].Load()
+	b.ReportMetric(rate+float64(unanswered)/seconds, "offered/s")
 	b.ReportMetric(read, "read-p99-ms")
 	b.ReportMetric(write, "write-p99-ms")
 	metrics := must[[]byte](b)(get(ctx, "http://"+server.node.MetricsAddress()+"/metrics"))

@@ -4,6 +4,7 @@
 package overload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -41,6 +42,8 @@ const (
 type Exporters struct {
 	// Traces is the number of traces in a batch.
 	Traces int
+	// Timeout is how long an exporter tries a batch; 0 for OpenTelemetry's default.
+	Timeout time.Duration
 	// Refusals counts the refused attempts, and Counts the batches by their outcome.
 	Refusals atomic.Int64
 	Counts   [Failed + 1]atomic.Int64
@@ -70,7 +73,7 @@ func (e *Exporters) Stop() {
 }
 
 func (e *Exporters) send(ctx context.Context, conn *grpc.ClientConn, batch *collector.ExportTraceServiceRequest) Outcome {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(e.Timeout, timeout))
 	defer cancel()
 	for range maxAttempts {
 		_, err := collector.NewTraceServiceClient(conn).Export(ctx, batch, grpc.WaitForReady(true))
