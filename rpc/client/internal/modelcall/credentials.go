@@ -3,19 +3,13 @@ package modelcall
 import (
 	"encoding/json"
 	"net/http"
-	"slices"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // minCredentialBytes excludes placeholders such as "none", which are also ordinary words.
 const minCredentialBytes = 8
-
-var (
-	// credentialMembers let a provider call a hosted tool, such as an MCP server.
-	credentialMembers = []string{"authorization", "authorization_token", "headers", "domain_secrets", "api_key", "apiKey", "apiAuth", "authConfig"}
-	// schemaMembers have the application's own names, which may be the same.
-	schemaMembers = []string{"parameters", "input_schema", "output_schema", "input_examples", "functionDeclarations", "function_declarations"}
-)
 
 // credentialsOf returns the credentials in the URL and the headers of a request.
 func credentialsOf(req *http.Request) []string {
@@ -34,31 +28,40 @@ func redact(text string, credentials []string) string {
 	for _, credential := range credentials {
 		withoutScheme := credential[strings.LastIndexByte(credential, ' ')+1:]
 		if len(withoutScheme) >= minCredentialBytes {
-			text = strings.ReplaceAll(text, withoutScheme, "[credential]")
+			text = strings.ReplaceAll(text, withoutScheme, message.MaskedCredential)
 		}
 	}
 	return text
 }
 
-// withoutToolCredentials returns the text of a request without the credentials of its hosted tools.
+// withoutToolCredentials returns the text of a request without the credentials of its hosted tools. Those in its input are
+// left to the server, which recognizes a resent message by its text.
 func withoutToolCredentials(sent []byte, request object) ([]byte, error) {
-	if !deleteCredentials([]any{request["tools"], request["mcp_servers"]}) {
+	if !removeCredentials([]any{request["tools"], request["mcp_servers"]}, message.InTools) {
 		return sent, nil
 	}
 	return json.Marshal(request)
 }
 
-func deleteCredentials(v any) (found bool) {
+// removeCredentials drops or masks the credentials in a decoded value, and reports whether it had any.
+func removeCredentials(v any, at message.Place) (found bool) {
 	for _, item := range member[[]any](v) {
-		found = deleteCredentials(item) || found
+		found = removeCredentials(item, at) || found
 	}
 	o := member[object](v)
 	for name, value := range o {
-		if slices.Contains(credentialMembers, name) {
+		below := at.Below(name)
+		text, isText := value.(string)
+		switch {
+		case message.IsDropped(name):
 			delete(o, name)
 			found = true
-		} else if !slices.Contains(schemaMembers, name) {
-			found = deleteCredentials(value) || found
+		case below == message.InContent:
+		case isText:
+			o[name] = message.MaskCredentials(text, below)
+			found = found || o[name] != text
+		default:
+			found = removeCredentials(value, below) || found
 		}
 	}
 	return found

@@ -307,7 +307,7 @@ func (c *callChain) label(call *pb.RecordCallRequest, t *records.Turn) {
 
 // chatSettings returns a request with only the tool definitions and the parameters among the members beside a chat's messages.
 func chatSettings(f jsonvalue.Fields) *pb.RecordCallRequest {
-	body := configOf(f).Without(secretKeys...).Without(SystemKeys...).Without("role", "type")
+	body := withoutDropped(configOf(f)).Without(SystemKeys...).Without("role", "type")
 	for _, key := range []string{"parameters", "settings"} {
 		maps.Copy(body, f.Object(key))
 	}

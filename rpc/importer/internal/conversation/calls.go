@@ -140,7 +140,7 @@ func logCalls(s *records.Session, name string, steps []step) {
 
 // requestBody returns the request as it was logged if RecordCall finds the same text in it, and else in OpenAI chat form.
 func requestBody(c *Conversation, call modelCall) json.RawMessage {
-	body := c.rest.Without(secretKeys...).Without("role", "type", "messages", "contents", "input")
+	body := withoutDropped(c.rest).Without("role", "type", "messages", "contents", "input")
 	body = body.With("tools", body.Object("toolConfig")["tools"]).With("tools", jsonvalue.Embedded(body["tools"]))
 	logged := body.With("messages", jsonvalue.Embedded(c.request[c.key])).Encode()
 	parsed, err := message.ParseRequest(logged)

@@ -204,9 +204,32 @@ func (c *Conversation) exportID(f string) string {
 	return c.rest.FirstText("conversation_id", "conversationId", "uuid", "id")
 }
 
-// metadata returns the members that describe the session.
+// metadata returns the members that describe the session, with the credentials of the request masked.
 func (c *Conversation) metadata() jsonvalue.Fields {
-	return c.rest.Without(slices.Concat(SystemKeys, secretKeys, []string{"trajectory", "tools", "functions", "toolConfig"})...)
+	f := withoutDropped(c.rest).Without(SystemKeys...).Without("trajectory", "tools", "functions", "toolConfig")
+	for name, raw := range f {
+		place := message.InSettings.Below(name)
+		text, isText := f.Text(name)
+		if !isText {
+			text = string(raw)
+		}
+		masked := message.MaskCredentials(text, place)
+		switch {
+		case masked == text:
+		case isText:
+			f[name] = jsonvalue.Quote(masked)
+		case raw[0] == '{' || raw[0] == '[':
+			f[name] = json.RawMessage(masked)
+		}
+	}
+	return f
+}
+
+// withoutDropped returns a copy of a request without its own key and headers.
+func withoutDropped(request jsonvalue.Fields) jsonvalue.Fields {
+	f := request.Without()
+	maps.DeleteFunc(f, func(name string, _ json.RawMessage) bool { return message.IsDropped(name) })
+	return f
 }
 
 // configOf returns the members of a request, with those of the objects that group its settings.

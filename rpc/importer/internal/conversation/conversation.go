@@ -60,8 +60,6 @@ var (
 		"output_text", "chunks", "response_chunks", "stream", "events", "chosen", "rejected", "responses", "completions",
 		"model_output", "model_response", "llm_output", "llm_response", "preferred_output", "non_preferred_output", "solution"}
 	SystemKeys = []string{"system", "instructions", "systemInstruction", "system_instruction", "system_prompt", "promptPrefix"}
-	// secretKeys are members of a logged request that may hold credentials.
-	secretKeys = []string{"headers", "extra_headers", "request_headers", "api_key", "apiKey", "authorization"}
 )
 
 // MaxEnvelopes is how many objects may enclose a request or an answer.

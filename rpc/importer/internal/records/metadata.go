@@ -8,6 +8,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // Limits of imported metadata.
@@ -77,7 +78,8 @@ func AddMetadata(m map[string]string, pairs []Pair) {
 	FitMetadata(m, pairs, graph.MaxMetadataEntries, graph.MaxMetadataBytes)
 }
 
-// FitMetadata adds pairs to m within the limits, and notes in m what it truncated or omitted.
+// FitMetadata adds pairs to m within the limits, and notes in m what it truncated or omitted. It masks the credentials
+// of the tool definitions and the settings among them.
 func FitMetadata(m map[string]string, pairs []Pair, maxEntries, maxBytes int) {
 	size := reservedBytes
 	for k, v := range m {
@@ -86,7 +88,7 @@ func FitMetadata(m map[string]string, pairs []Pair, maxEntries, maxBytes int) {
 	cut, left := 0, 0
 	for _, p := range pairs {
 		p.Key = strings.ToValidUTF8(p.Key, "\ufffd")
-		p.Value = strings.ToValidUTF8(p.Value, "\ufffd")
+		p.Value = message.MaskCredentials(strings.ToValidUTF8(p.Value, "\ufffd"), message.InData.Below(p.Key))
 		value := CutText(p.Value, MaxValueBytes)
 		_, taken := m[p.Key]
 		grown := size + len(p.Key) + len(value)

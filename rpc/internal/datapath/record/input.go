@@ -158,7 +158,8 @@ func (w *callWriter) ownOrder(entry *pb.Node, order message.Order) []byte {
 	return order
 }
 
-// settingEntry is sideEntry for tool definitions or parameters. A new entry gets their order.
+// settingEntry is sideEntry for tool definitions or parameters. A new entry gets their order, and the digest of their
+// text before its credentials are masked.
 func (w *callWriter) settingEntry(role message.Role, value any, order message.Order) *pb.Node {
 	last := w.settings[role]
 	if !reflect.DeepEqual(value, last.value) {
@@ -169,7 +170,8 @@ func (w *callWriter) settingEntry(role message.Role, value any, order message.Or
 	if e := w.tree.Child("", last.digest); e != nil {
 		return e
 	}
-	e := w.putEntry(last.message, last.digest, "", w.storeMessage(last.message, string(role)))
+	masked := message.NewText(role, message.MaskCredentials(last.message.Text(), recorded.PlaceOf(role)))
+	e := w.putEntry(masked, last.digest, "", w.storeMessage(masked, string(role)))
 	stored.Entry(e).Order = w.ownOrder(e, order)
 	return e
 }

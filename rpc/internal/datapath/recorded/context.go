@@ -92,7 +92,7 @@ func (c *Context) Settings() (tools []any, parameters map[string]any, err error)
 	call := c.Response.GetRecording().GetCall()
 	for id, into := range map[string]any{call.GetToolsEntryId(): &tools, call.GetParametersEntryId(): &parameters} {
 		if id != "" {
-			_ = json.Unmarshal(exactJSON(ItemOf(c.Cache, stored.Entry(c.Node(id))).Text()), into)
+			_ = json.Unmarshal(exactJSON(shownItem(c.Cache, stored.Entry(c.Node(id))).Text()), into)
 		}
 	}
 	return tools, parameters, c.Err

@@ -115,7 +115,7 @@ func importedCallID(tool stored.Node) string {
 
 // message is item, with what an import keeps in other places than a recorded call does.
 func (c *Context) message(e *pb.ContextEntry) Item {
-	it := ItemOf(c.Cache, e)
+	it := shownItem(c.Cache, e)
 	if !c.Inferred || stored.Call(c.Response) != nil {
 		return it
 	}

@@ -40,7 +40,7 @@ func (c *Context) setting(entryID string, order message.Order) Setting {
 		return Setting{}
 	}
 	e := stored.Entry(c.Node(entryID))
-	it := ItemOf(c.Cache, e)
+	it := shownItem(c.Cache, e)
 	sorted := exactJSON(it.Text())
 	if !json.Valid(sorted) {
 		return Setting{lost: true}

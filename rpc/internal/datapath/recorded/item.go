@@ -7,6 +7,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -46,10 +47,35 @@ func exactJSON(text string) []byte {
 	return []byte(text)
 }
 
-// ReadItem returns the message of an entry, with its reasoning.
+// PlaceOf returns where the text of a stored message with a role stood in its request.
+func PlaceOf(role message.Role) message.Place {
+	switch role {
+	case keyed.ToolsRole:
+		return message.InTools
+	case keyed.ParametersRole:
+		return message.InSettings
+	}
+	return message.InContent
+}
+
+// shownItem is ItemOf for a reader. It masks the credentials that releases before 0.8.0 stored.
+func shownItem(r *stored.Cache, e *pb.ContextEntry) Item {
+	it := ItemOf(r, e)
+	place := PlaceOf(it.Role)
+	// Those releases kept a span's item additional_tools as the text of a developer message.
+	textMayHaveTools := place != message.InContent || it.Role == message.Developer
+	for i, p := range it.Parts {
+		if p.Kind == message.Other || textMayHaveTools {
+			it.Parts[i].Text = message.MaskCredentials(p.Text, place)
+		}
+	}
+	return it
+}
+
+// ReadItem returns the message of an entry for a reader, with its reasoning.
 func ReadItem(v graph.View, e *pb.ContextEntry) (Item, error) {
 	r := stored.NewCache(v)
-	it := ItemOf(r, e)
+	it := shownItem(r, e)
 	return it, r.Err
 }
 

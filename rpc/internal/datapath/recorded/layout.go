@@ -27,7 +27,7 @@ type handoff struct {
 	Index int `json:"index"`
 }
 
-// LayoutOf returns the layout of a message, or nil if its text says everything.
+// LayoutOf returns the layout of a message, or nil if its text says everything. It has no credential of a tool.
 func LayoutOf(m message.Message) *Layout {
 	l := &Layout{Screened: m.Screened}
 	for i, c := range m.ToolCalls {
@@ -44,7 +44,7 @@ func LayoutOf(m message.Message) *Layout {
 		if p.Kind == message.Text {
 			l.Parts = append(l.Parts, layoutPart{message.Part{Kind: message.Text}, len(p.Text)})
 		} else {
-			l.Parts = append(l.Parts, layoutPart{Part: p})
+			l.Parts = append(l.Parts, layoutPart{Part: p.WithoutCredentials()})
 		}
 	}
 	return l

@@ -97,7 +97,8 @@ func messageDifference(was, is recorded.Item) *pb.CacheDifference {
 	if before == after || before == "" || after == "" { // tool calls, media, reasoning or the role differ
 		before, after = wholeText(was, is), wholeText(is, was)
 	}
-	if before == after && (was.Changed || is.Changed) {
+	isMasked := was.Changed || is.Changed || strings.Contains(before, message.MaskedCredential)
+	if before == after && isMasked {
 		return &pb.CacheDifference{Kind: kindMasked}
 	}
 	return textDifference(before, after)

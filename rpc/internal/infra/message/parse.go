@@ -168,6 +168,8 @@ func parseObject(o object, fallback Role) ([]Message, *Error) {
 	hasOwnRole := name != "" && !known
 	hasItemType := kind != "" && kind != "message"
 	switch {
+	case name != "" && !hasContent && slices.Contains(toolItems, kind):
+		return []Message{{Role: cmp.Or(role, Developer), Parts: []Part{{Kind: Other, Text: JSONText(map[string]any(o))}}}}, nil
 	case hasOwnRole && (!hasContent || len(name) > maxNameBytes):
 		return nil, errorf(".role", "%.40q is not a role; use system, developer, user, assistant or tool", name)
 	case hasOwnRole:

@@ -31,7 +31,7 @@ var (
 	// inertMembers do not shape an answer.
 	inertMembers = strings.Fields(`model model_id model_name stream streaming stream_options user safety_identifier metadata store
 		service_tier include background prompt_cache_key prompt_cache_retention cache_control anthropic_version keep_alive labels
-		request_metadata timeout max_retries api_key authorization headers extra_headers extra_query http_options base_url api_base _type`)
+		request_metadata timeout max_retries extra_query http_options base_url api_base _type`)
 )
 
 // maxOmitted bounds the names of the omitted members of a request.
@@ -47,7 +47,7 @@ func Parameters(request map[string]any) (parameters map[string]any, omitted []st
 	add = func(o object, group string) {
 		for name, value := range o {
 			switch plain := snakeCase(name); {
-			case value == nil, slices.Contains(inertMembers, plain), group == "" && slices.Contains(contentMembers, plain):
+			case value == nil, IsDropped(plain), slices.Contains(inertMembers, plain), group == "" && slices.Contains(contentMembers, plain):
 			case slices.Contains(keptSettings, plain):
 				if group != "" || parameters[name] == nil { // extra_body takes precedence in the providers' SDKs
 					parameters[name] = value

@@ -48,6 +48,7 @@ func (s *span) call() *request.Call {
 	c.PromptName, c.PromptVersion = s.managedPrompt(asked, sent.whole)
 	c.ServiceTier = s.serviceTier(reply, asked)
 	s.readContent(c, sent, reply)
+	s.checkTools(c.Tools)
 	s.decideCall(c)
 	s.checkADKReasoning(c.Usage)
 	c.Host = s.host(asked)

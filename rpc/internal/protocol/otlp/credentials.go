@@ -1,7 +1,9 @@
 package otlp
 
-// This file removes the credentials that instrumentations copy from a client's settings into a span. It does not look
-// into messages, tool arguments or documents: those are the users' text, which plugins mask.
+// This file removes the credentials that instrumentations copy from a client's settings into a span. Those that are
+// attributes, or members of settings, are dropped before the call is read. All others are masked in what the span keeps,
+// and later in what its call stores, because digests cover them. Messages, tool arguments and documents are the users'
+// text, which plugins mask.
 
 import (
 	"maps"
@@ -14,11 +16,6 @@ import (
 
 // Names are compared by their end, in lower case and without separators.
 var (
-	credentialNames = []string{
-		"authorization", "cookie", "cookies", "apikey", "password", "secret", "secretkey", "accesskey", "privatekey",
-		"subscriptionkey", "virtualkey", "accesstoken", "refreshtoken", "authtoken", "sessiontoken", "securitytoken",
-		"apitoken", "bearertoken", "azureadtoken", "credentials",
-	}
 	// credentialHeaders are credentials only among headers. Elsewhere a token is a piece of text.
 	credentialHeaders = []string{"token", "auth"}
 	// settingsNames are those of the objects that hold settings.
@@ -30,34 +27,18 @@ var (
 
 var (
 	urlKeys = []string{"url.full", "url.query", "http.url", "http.target", "gen_ai.openai.api_base", "llm.openai.api_base"}
-	// urlCredential matches the user of a URL, or a query parameter with a credential.
-	urlCredential = regexp.MustCompile(`(?i)(://)[^/?#@]+@|((?:^|[?&])(?:[\w-]*(?:key|token|secret|password|signature|credential)|sig)=)[^&#]+`)
 	// quotedMember matches a member with a string, in JSON that is cut off or in Python's form of a dictionary.
 	quotedMember = regexp.MustCompile(`(['"]([\w.-]+)['"]\s*:\s*\[?['"])([^'"]+)`)
-	maskedValue  = regexp.MustCompile(`(?i)^(none|\*+|\W*_*redacted_*\W*|\[scrubbed due to .*)?$`)
 )
 
-// endsWith reports whether a name has one of the endings. It runs for every attribute, so it does not allocate.
-func endsWith(name string, endings ...string) bool {
-	var buffer [24]byte
-	at := len(buffer)
-	for i := len(name) - 1; i >= 0 && at > 0; i-- {
-		if c := name[i]; c != '-' && c != '_' && c != '.' {
-			at--
-			buffer[at] = c | 0x20
-		}
-	}
-	for _, ending := range endings {
-		if start := len(buffer) - len(ending); start >= at && string(buffer[start:]) == ending {
-			return true
-		}
-	}
-	return false
-}
+// settingPrefixes begin the attributes that each hold one member of a request.
+var settingPrefixes = []string{"gen_ai.request.", "ai.request.", "ai.settings.", "llm."}
+
+func endsWith(name string, endings ...string) bool { return message.NameEndsWith(name, endings...) }
 
 func isCredential(name string, inHeaders bool) bool {
-	if endsWith(name, credentialNames...) {
-		return !endsWith(name, "userapikey") // LiteLLM's digest of the caller's key
+	if message.IsCredential(name) {
+		return true
 	}
 	return endsWith(name, credentialHeaders...) && (inHeaders || strings.Contains(name, "header"))
 }
@@ -65,7 +46,7 @@ func isCredential(name string, inHeaders bool) bool {
 // hasSecret reports whether a value has a string that its sender did not mask.
 func hasSecret(v any) bool {
 	text, isText := v.(string)
-	return isText && !maskedValue.MatchString(text) || slices.ContainsFunc(asList(v), hasSecret)
+	return isText && !message.IsHidden(text) || slices.ContainsFunc(asList(v), hasSecret)
 }
 
 // dropCredentials removes the credentials from the attributes of a span, an event or a link, and returns the attributes.
@@ -77,7 +58,7 @@ func (s *span) dropCredentials(a object, isCall bool) object {
 		dropped := false
 		text, isText := v.(string)
 		if isText && slices.Contains(urlKeys, key) {
-			a[key] = urlCredential.ReplaceAllString(text, "$1$2")
+			a[key] = message.WithoutURLCredentials(text)
 			dropped = a[key] != text
 		} else {
 			var clean any
@@ -91,11 +72,82 @@ func (s *span) dropCredentials(a object, isCall bool) object {
 			changed = append(changed, key)
 		}
 	}
-	slices.Sort(changed)
-	for _, key := range changed {
+	s.warnOfCredentials(changed...)
+	return a
+}
+
+func (s *span) warnOfCredentials(keys ...string) {
+	slices.Sort(keys)
+	for _, key := range keys {
 		s.warn(credential, "a credential in %.100s was not stored; keep it out of the span", key)
 	}
-	return a
+}
+
+// checkTools warns of the credentials that the recording of a call will mask in its hosted tools.
+func (s *span) checkTools(tools []any) {
+	hasCredential := func(tool any) bool {
+		if definesFunction(asObject(tool)) {
+			return false
+		}
+		text := message.JSONText(tool)
+		return message.MaskCredentials(text, message.InTools) != text
+	}
+	if slices.ContainsFunc(tools, hasCredential) {
+		s.warnOfCredentials("a tool definition")
+	}
+}
+
+// maskCredentials masks the credentials in the attributes that a span of a kind keeps, and in those of its events and links.
+func (s *span) maskCredentials(a object, keptKind string) {
+	var changed []string
+	for key, v := range a {
+		if key == eventsKey || key == linksKey {
+			for _, item := range asList(v) {
+				s.maskCredentials(asObject(asObject(item)["attributes"]), keptKind)
+			}
+			continue
+		}
+		text, isText := v.(string)
+		isPlain := isScalar(v) || isText && !looksLikeJSON(text)
+		if isPlain && (!isText || !hasSettingPrefix(key)) {
+			continue
+		}
+		text = message.JSONText(v)
+		masked := message.MaskCredentials(text, placeOf(key, keptKind))
+		if masked == text {
+			continue
+		}
+		a[key] = masked
+		if !isText {
+			a[key] = decoded(masked)
+		}
+		changed = append(changed, key)
+	}
+	s.warnOfCredentials(changed...)
+}
+
+func hasSettingPrefix(key string) bool {
+	return slices.ContainsFunc(settingPrefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
+}
+
+// placeOf returns where the value of an attribute stood in a request.
+func placeOf(key, keptKind string) message.Place {
+	isBody := slices.Contains(bodyKeys, key) || slices.Contains(inputKeys, key) || slices.Contains(outputKeys, key)
+	switch {
+	case isBody && (keptKind == "tool" || keptKind == "retriever"):
+		return message.InContent
+	case slices.Contains(keysOf[rawRequest], key) && slices.Contains([]string{"llm", "embedding", "reranker"}, keptKind):
+		return message.InSettings
+	case isBody:
+		return message.InData
+	case strings.HasPrefix(key, "llm.request.functions."):
+		return message.InTools.Below(key)
+	case strings.Contains(key, "header") && !strings.Contains(key, "tools"): // dropCredentials has judged each by its name
+		return message.InContent
+	case hasSettingPrefix(key):
+		return message.InSettings.Below(key)
+	}
+	return message.InData.Below(key)
 }
 
 // mayBeRawRequest reports whether an attribute of a call may hold the request as it was sent to the provider.

@@ -130,7 +130,9 @@ func (s *span) kept(l *ingest.Link, c *request.Call, raw *tracepb.Span, withCont
 	rest := s.attributes
 	if withContent {
 		s.unread = s.residue(raw, c, kept.Documents)
-		s.keepContent(kept.StoredSpan, maps.Clone(s.unread))
+		content := maps.Clone(s.unread)
+		s.maskCredentials(content, l.Kind)
+		s.keepContent(kept.StoredSpan, content)
 		rest = s.unread
 	}
 	if c != nil {

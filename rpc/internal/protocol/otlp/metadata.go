@@ -80,7 +80,7 @@ func (s *span) metadata() map[string]string {
 	for _, source := range metadataSources {
 		own := s.metadataOf(source)
 		for _, key := range s.metadataKeys(own) {
-			value := own.text(key)
+			value := message.MaskCredentials(own.text(key), message.InData.Below(key))
 			attribute := source + "." + key
 			switch _, replaces := kept[key]; {
 			case slices.Contains(sessionKeys, attribute), slices.Contains(userKeys, attribute):

@@ -93,7 +93,8 @@ func (t Tree) Reindex() {
 			continue
 		}
 		item := recorded.ItemOf(t.draft.Cache, stored.Entry(n))
-		s.LacksText = s.LacksText || item.NodeID == "" || mask.In(item.Text())
+		isMasked := mask.In(item.Text()) || item.HasMaskedCredential()
+		s.LacksText = s.LacksText || item.NodeID == "" || isMasked
 		if item.NodeID != "" {
 			stored.Entry(n).Digest = t.draft.Digests().Message(item.Message)
 			t.draft.Remember(n)

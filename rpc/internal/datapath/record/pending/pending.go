@@ -262,9 +262,10 @@ func put(d *txn.Draft, aead cipher.AEAD, g *Entry) {
 }
 
 // Screen passes the texts of messages and executions that are about to wait to the plugins, and changes them in
-// place. A message keeps its digest, so that it still matches. A refused text is dropped.
+// place. It also masks credentials. A message keeps its digest, so that it still matches. A refused text is dropped.
 func Screen(t *txn.Txn, messages []*message.Message, executions []*request.Execution) error {
-	if len(messages)+len(executions) == 0 || !t.HasPlugins() {
+	mayChange := t.HasPlugins() || slices.ContainsFunc(messages, func(m *message.Message) bool { return m.Has(message.Other) })
+	if len(messages)+len(executions) == 0 || !mayChange {
 		return nil
 	}
 	return txn.RunDraft(t, func(d *txn.Draft) {
@@ -272,7 +273,7 @@ func Screen(t *txn.Txn, messages []*message.Message, executions []*request.Execu
 		var changed, refused bool
 		screen := func(text *string) {
 			before := *text
-			if !screening.For(d, &request.Notes{}).Text(owner, "pending", "pending", text) {
+			if t.HasPlugins() && !screening.For(d, &request.Notes{}).Text(owner, "pending", "pending", text) {
 				*text = ""
 				refused = true
 			}
@@ -283,7 +284,9 @@ func Screen(t *txn.Txn, messages []*message.Message, executions []*request.Execu
 			changed = false
 			refused = false
 			screen(&m.Name)
-			for i := range m.Parts {
+			for i, p := range m.Parts {
+				m.Parts[i] = p.WithoutCredentials()
+				changed = changed || m.Parts[i] != p
 				if m.Role == message.Tool {
 					message.EditEmbedded(&m.Parts[i].Text, screen)
 				}

@@ -1,0 +1,185 @@
+//test:norace-file
+
+package apitest
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+func (w *webClient) sendThrough(way wayIn) {
+	w.t.Helper()
+	switch way.route {
+	case viaImport, viaImportAsCalls:
+		chatRig{w.rig}.importChats(way.body+"\n", importer.Options{AsCalls: way.route == viaImportAsCalls})
+	case viaTransport:
+		w.sendThroughTransport(way.body)
+	default:
+		if reply := w.call("POST "+way.route, way.body, "Content-Type", "application/json"); reply.StatusCode >= 300 {
+			w.t.Errorf("%s: %s", way.name, reply.text)
+		}
+	}
+}
+
+func (w *webClient) sendThroughTransport(body string) {
+	provider := httptest.NewServer(http.HandlerFunc(func(reply http.ResponseWriter, _ *http.Request) {
+		reply.WriteHeader(http.StatusUnauthorized)
+		_, _ = io.WriteString(reply, "wrong key secret-of-the-request-01")
+	}))
+	defer provider.Close()
+	config := client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(withoutCallTimes)}}
+	c := must[*client.Client](w.t)(config.Dial(strings.TrimPrefix(w.base, "http://")))
+	defer c.Close()
+	req := must[*http.Request](w.t)(http.NewRequestWithContext(w.t.Context(), http.MethodPost, provider.URL+"/v1/responses", strings.NewReader(body)))
+	req.Header.Set("Authorization", "Bearer secret-of-the-request-01")
+	reply := must[*http.Response](w.t)(c.Transport(provider.Client().Transport).RoundTrip(req))
+	w.read(reply)
+	_ = reply.Body.Close()
+	if err := c.Flush(w.t.Context()); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// withoutCallTimes leaves the times of calls to the server, whose clock is behind that of the transport.
+func withoutCallTimes(
+	ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	batch, _ := req.(*pb.RecordCallsRequest)
+	for _, call := range batch.GetCalls() {
+		call.StartTime = nil
+		call.EndTime = nil
+	}
+	return next(ctx, method, req, reply, conn, options...)
+}
+
+// readsOfContexts returns each call's context through the API and the console, and the dataset items that are made of them.
+func (w *webClient) readsOfContexts() string {
+	w.t.Helper()
+	var reads strings.Builder
+	var ids []string
+	for _, n := range w.nodesOf(stored.ResponseType) {
+		ids = append(ids, n.Id)
+		reads.WriteString(w.call("GET /v1/responses/"+n.Id+"/context?chat_request=true", "").want(200).text)
+		reads.WriteString(w.call("GET /ui/context/"+n.Id, "").want(200).text)
+	}
+	w.call("POST /v1/datasets", `{"name":"d"}`).want(200)
+	w.call("POST /v1/datasets/d/items", message.JSONText(obj{"ids": ids})).want(200)
+	return reads.String() + w.call("GET /v1/dataset-items?dataset=d&limit=100", "").want(200, "server_label").text
+}
+
+func wantNoSecret(t *testing.T, where, text string) {
+	t.Helper()
+	if found := plantedSecret.FindAllString(text, -1); found != nil {
+		t.Errorf("%s: %v", where, found)
+	}
+}
+
+func TestNoWayInStoresACredential(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	w := f.browser()
+	events, _ := f.events(&pb.StreamEventsRequest{})
+	for _, way := range waysIn() {
+		w.sendThrough(way)
+		export := strings.Join(f.lines(), "\n")
+		values := plantedValue.FindAllString(way.body, -1)
+		if way.name == "file-items" { // the import reports the item as skipped, and keeps only the conversation
+			values = []string{values[1], values[len(values)-1]}
+		}
+		for _, value := range values {
+			if !strings.Contains(export, value) {
+				t.Errorf("%s is lost", value)
+			}
+		}
+	}
+	wantNoSecret(t, "reads", w.readsOfContexts())
+	wantNoSecret(t, "the export", strings.Join(f.lines(), "\n"))
+	last := f.session()
+	for event := ""; !strings.Contains(event, last.Id); {
+		event = take(t, events, 1)[0].String()
+		wantNoSecret(t, "an event", event)
+	}
+	for _, id := range f.archiveEverySession() {
+		f.restoreNow(id)
+	}
+	wantNoSecret(t, "the restored archives", strings.Join(f.lines(), "\n"))
+	if rows, entries := f.remains("secret-"), f.logged("secret-"); rows != nil || entries > 0 {
+		t.Errorf("credentials are in the rows %v, and %d times in the log", rows, entries)
+	}
+}
+
+func TestWhatRelease070StoredIsMaskedAndCountsOnce(t *testing.T) {
+	t.Parallel()
+	f, _ := restoreWith(t, must[[]byte](t)(os.ReadFile("testdata/credentials/0.7.0.mgb")), nil)
+	w := f.browser()
+	before := f.lines()
+	if !plantedSecret.MatchString(strings.Join(before, "\n")) {
+		t.Fatal("the backup has lost its credentials")
+	}
+	wantListedByTheUpgradeNotes(t, before)
+	copied := startOtherCluster(t, f.log.Machine.Store().System().FeatureLevel)
+	copied.importFrom(f.rig)
+	if got, want := secretsIn(copied.lines()), secretsIn(before); got != want {
+		t.Errorf("an import of the export has %d credentials, want %d", got, want)
+	}
+	counts := func() (all [3]int) {
+		for i, kind := range []pb.NodeType{stored.SessionType, stored.ResponseType, stored.MessageType} {
+			all[i] = len(f.nodesOf(kind))
+		}
+		return all
+	}
+	for _, way := range waysIn() {
+		if way.name == "added" || way.route == viaTransport { // that release refused the first, and the second has no id
+			continue
+		}
+		want := counts()
+		w.sendThrough(way)
+		if got := counts(); got != want {
+			t.Errorf("%s: sessions, responses and messages went from %v to %v", way.name, want, got)
+		}
+	}
+	wantNoSecret(t, "reads", w.readsOfContexts())
+}
+
+func secretsIn(lines []string) int {
+	return len(plantedSecret.FindAllString(strings.Join(lines, "\n"), -1))
+}
+
+// wantListedByTheUpgradeNotes requires that their command lists each line of an export that has a credential, and not all.
+func wantListedByTheUpgradeNotes(t *testing.T, export []string) {
+	t.Helper()
+	if _, err := exec.LookPath("jq"); err != nil {
+		t.Log("NOT TESTED: the command of the upgrade notes needs jq")
+		return
+	}
+	notes := string(must[[]byte](t)(os.ReadFile("../../../docs/reference/upgrade-notes.md")))
+	_, filter, _ := strings.Cut(notes, "memory-graph export | jq -r '")
+	filter, _, _ = strings.Cut(filter, "' | sort -u")
+	cmd := exec.CommandContext(t.Context(), "jq", "-r", filter)
+	cmd.Stdin = strings.NewReader(strings.Join(export, "\n"))
+	listed := strings.Fields(string(must[[]byte](t)(cmd.Output())))
+	for _, line := range export {
+		isListed := slices.ContainsFunc(listed, func(id string) bool { return strings.Contains(line, id) })
+		if plantedSecret.MatchString(line) && !isListed {
+			t.Errorf("the command misses %.300s", line)
+		}
+	}
+	if len(listed) > len(export)/2 {
+		t.Errorf("the command lists %d of %d records", len(listed), len(export))
+	}
+}

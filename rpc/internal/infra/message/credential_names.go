@@ -1,0 +1,166 @@
+package message
+
+// This file says where requests have credentials. Names are compared in lower case and without separators.
+
+import (
+	"slices"
+	"strings"
+)
+
+// A Place is where a value stands, which decides what is a credential in it.
+type Place uint8
+
+const (
+	// InData is an application's own data. Only tool definitions and known groups of settings in it have credentials.
+	InData Place = iota
+	// InSettings is a request, or a part of its settings.
+	InSettings
+	// InTools is a tool definition, or a list of them.
+	InTools
+	// InContent is messages, arguments, results and schemas. Only the items of [toolItems] in it have credentials.
+	InContent
+	inURL
+	inCredential
+)
+
+var (
+	// credentialEndings end the names that are credentials among the attributes of a span too.
+	credentialEndings = strings.Fields(`authorization cookie cookies apikey password secret secretkey accesskey privatekey
+		subscriptionkey virtualkey accesstoken refreshtoken authtoken sessiontoken securitytoken apitoken bearertoken
+		azureadtoken credentials`)
+	// settingEndings end those that are credentials only in settings and tools, or hold nothing else there.
+	settingEndings = strings.Fields(`authorizationtoken identitytoken hftoken apikeystring accesskeyid embeddingkey secretvalue
+		connectionstring authentication authconfig apiauth secrets headers`)
+	// droppedMembers are left out of a request and, by the Go transport, of its tools, where all others are masked.
+	droppedMembers = strings.Fields(`authorization authorization_token api_key apiKey apiAuth authConfig domain_secrets
+		headers extra_headers request_headers`)
+
+	// toolItems are the types of the input items that define tools.
+	toolItems = []string{"tool_search_output", "additional_tools"}
+	// groupEndings end the names of tool definitions and of settings wherever they stand.
+	groupEndings = [...][]string{
+		InTools: strings.Fields(`tools tooldefinitions tooljsonschema mcpservers`),
+		InSettings: strings.Fields(`invocationparameters invocationparams modelparameters modelkwargs modelargs litellmparams llmconfig
+			generateconfig httpoptions extrabody datasources`),
+		inCredential: strings.Fields(`extraheaders defaultheaders`),
+	}
+
+	// contentNames hold users' text, or names that the application chose. So does a name that ends in "schema".
+	contentNames = setOf(`messages inputmessages outputmessages message contents content parts input output prompt prompts
+		system instructions systeminstruction choices candidates arguments toolcalls functioncall variables prediction imageurl
+		description properties $defs responseformat format guidedjson structuredoutputs
+		chattemplatekwargs`)
+	// schemaNames are content too in a tool definition.
+	schemaNames = setOf(`parameters parameterdefinitions inputs inputexamples functiondeclarations`)
+	// dataNames hold what an application or a log added. So does a name that ends in "metadata".
+	dataNames = setOf(`labels tags args response responseheaders additionalheaders`)
+	urlNames  = setOf(`url serverurl baseurl apibase openaiapibase endpoint azureendpoint`)
+	// toolSecretNames hold only credentials in a tool definition, and are ordinary names elsewhere.
+	toolSecretNames = setOf(`auth env transform`)
+	// labelNames describe a credential, or are headers that never have one.
+	labelNames = setOf(`type name domain authtype httpelementlocation contenttype accept useragent anthropicbeta anthropicversion`)
+)
+
+func setOf(names string) map[string]bool {
+	set := map[string]bool{}
+	for name := range strings.FieldsSeq(names) {
+		set[name] = true
+	}
+	return set
+}
+
+// A plainName is the end of a name, in lower case and without separators. Making one does not allocate.
+type plainName []byte
+
+func plainNameOf(name string, buffer *[24]byte) plainName {
+	at := len(buffer)
+	for i := len(name) - 1; i >= 0 && at > 0; i-- {
+		if c := name[i]; c != '-' && c != '_' && c != '.' {
+			at--
+			buffer[at] = c | 0x20
+		}
+	}
+	return buffer[at:]
+}
+
+func (n plainName) endsWith(endings ...string) bool {
+	for _, ending := range endings {
+		if start := len(n) - len(ending); start >= 0 && string(n[start:]) == ending {
+			return true
+		}
+	}
+	return false
+}
+
+// NameEndsWith reports whether a name has one of the endings, which are in lower case and without separators.
+func NameEndsWith(name string, endings ...string) bool {
+	return plainNameOf(name, &[24]byte{}).endsWith(endings...)
+}
+
+// IsCredential reports whether a name is that of a credential wherever a library has copied it to.
+func IsCredential(name string) bool { return plainNameOf(name, &[24]byte{}).isCredential() }
+
+func (n plainName) isCredential() bool {
+	return n.endsWith(credentialEndings...) && !n.endsWith("userapikey") // LiteLLM's digest of the caller's key
+}
+
+// IsDropped reports whether a member of a request is left out of what is recorded, because it may have a credential.
+func IsDropped(name string) bool { return slices.Contains(droppedMembers, name) }
+
+// Below returns the place of a member's value. The name may be a path with dots.
+func (p Place) Below(path string) Place {
+	if p == InContent {
+		return p
+	}
+	if p != inCredential && strings.Contains(path, ".") {
+		if group, ok := plainNameOf(path, &[24]byte{}).group(); ok { // as in "ai.prompt.tools"
+			return group
+		}
+		if NameEndsWith(path, "inputvalue", "outputvalue") { // an attribute that may be a raw request or reply
+			return InData
+		}
+	}
+	for name := range strings.SplitSeq(path, ".") {
+		p = p.belowName(plainNameOf(name, &[24]byte{}))
+	}
+	return p
+}
+
+func (p Place) belowName(n plainName) Place {
+	switch {
+	case p == InContent, p == inCredential && labelNames[string(n)]:
+		return InContent
+	case p == inCredential:
+		return p
+	case contentNames[string(n)], n.endsWith("schema"), p == InTools && schemaNames[string(n)]:
+		return InContent
+	}
+	if group, ok := n.group(); ok {
+		return group
+	}
+	isToolSettings := p == InTools && string(n) == "args" // a provider's tool in the Vercel AI SDK
+	switch {
+	case p == InData, isToolSettings:
+		return p
+	case dataNames[string(n)], n.endsWith("metadata"):
+		return InData
+	case n.isCredential(), n.endsWith(settingEndings...), string(n) == "token", p == InTools && toolSecretNames[string(n)]:
+		return inCredential
+	case string(n) == "environment": // the sandbox of an interaction
+		return InTools
+	case urlNames[string(n)]:
+		return inURL
+	case p == inURL:
+		return InSettings
+	}
+	return p
+}
+
+func (n plainName) group() (Place, bool) {
+	for p, endings := range &groupEndings {
+		if n.endsWith(endings...) {
+			return Place(p), true // #nosec G115 -- the index is a Place
+		}
+	}
+	return InData, false
+}

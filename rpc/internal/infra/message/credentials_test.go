@@ -1,0 +1,115 @@
+package message
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+)
+
+// wantMasked requires that each SECRET of a text is masked, and that no other byte changes.
+func wantMasked(t *testing.T, text string, at Place) {
+	t.Helper()
+	want := strings.ReplaceAll(text, "SECRET", MaskedCredential)
+	if got := MaskCredentials(text, at); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+	if again := MaskCredentials(want, at); again != want {
+		t.Errorf("masked twice: %s", again)
+	}
+}
+
+func TestNamesOfCredentials(t *testing.T) {
+	for name := range strings.FieldsSeq(`api_key apiKey x-api-key openai_api_key authorization authorization_token token hf_token
+		azure_ad_token azure_password client_secret vertex_credentials aws_access_key_id aws_secret_access_key aws_session_token
+		aws_web_identity_token s3_secret_access_key apiKeyString accessToken refresh_token secret_value connection_string
+		Ocp-Apim-Subscription-Key cookie`) {
+		wantMasked(t, `{"`+name+`":"SECRET"}`, InSettings)
+		wantMasked(t, `[{"`+name+`":"SECRET"}]`, InTools)
+		wantMasked(t, `{"`+name+`":"kept"}`, InData)
+		wantMasked(t, `{"`+name+`":"kept","type":"additional_tools"}`, InContent)
+	}
+}
+
+func TestOrdinaryNamesStay(t *testing.T) {
+	for name := range strings.FieldsSeq(`max_tokens max_output_tokens budget_tokens tokens token_type stop_token eos_token page_token
+		continuation_token prompt_cache_key session_key idempotency_key routing_key key keywords user_api_key user_api_key_alias
+		user_api_key_hash user_api_key_user_id api_key_id credential_id secret_name litellm_credential_name author authority user
+		safety_identifier aws_region_name client_id tenant_id api_version api_base server_label signature environment env auth`) {
+		wantMasked(t, `{"`+name+`":"kept"}`, InSettings)
+	}
+}
+
+func TestCredentialsOfTools(t *testing.T) {
+	for _, tool := range []string{
+		`{"type":"mcp","server_url":"https://h.test/mcp?v=2&api_key=SECRET#a","authorization":"SECRET","headers":{"X-Pass":"SECRET"}}`,
+		`{"type":"mcp","url":"https://SECRET@h.test/a@b","authorization":null,"headers":{"Accept":"*/*","X":""}}`,
+		`{"type":"shell","environment":{"network_policy":{"domain_secrets":[{"domain":"h.test","name":"PASS","value":"SECRET"}]}}}`,
+		`{"mcpServers":[{"name":"shop","streamableHttpTransport":{"url":"https://h.test","headers":{"X":"SECRET"}}}]}`,
+		`{"retrieval":{"externalApi":{"apiAuth":{"apiKeyConfig":{"apiKeyString":"SECRET"}},"endpoint":"https://h.test"}}}`,
+		`{"googleMaps":{"authConfig":{"authType":"OAUTH","oauthConfig":{"accessToken":"SECRET"}}}}`,
+		`{"type":"provider","id":"openai.mcp","args":{"serverUrl":"https://h.test?token=SECRET","authorization":"SECRET"}}`,
+		`"{\"type\":\"mcp\",\"authorization\":\"SECRET\",\"server_label\":\"a\\\"b\"}"`,
+		`{"function":{"name":"f","description":"{\"password\":\"x\"}","parameters":{"api_key":"string","headers":{"type":"object"}}}}`,
+		`{"name":"f","input_schema":{"properties":{"password":{"default":"x"}}},"input_examples":[{"password":"x"}]}`,
+		`{"functionDeclarations":[{"name":"f","response":{"example":{"secret":"x"}}}]}`,
+	} {
+		wantMasked(t, "["+tool+"]", InTools)
+		wantMasked(t, `{"tools": [`+tool+`]}`, InSettings)
+		wantMasked(t, `{"kwargs":{"tools":[`+tool+`]}}`, InData)
+		wantMasked(t, `{"tools":[`+tool+`],"type":"tool_search_output"}`, InContent)
+		wantMasked(t, `{"input":[{"type":"additional_tools","tools":[`+tool+`]},{"arguments":{"tools":[{"secret":"x"}]}}]}`, InSettings)
+	}
+}
+
+func TestCredentialsOfSettings(t *testing.T) {
+	for _, text := range []string{
+		`{"data_sources":[{"parameters":{"index_name":"i","authentication":{"type":"api_key","key":"SECRET"}}}]}`,
+		`{"config":{"http_options":{"headers":{"X":"SECRET"},"base_url":"https://h.test?key=SECRET"}}}`,
+		`{"environment":{"network":{"allowlist":[{"domain":"h.test","transform":[{"X":"SECRET"}]}]}}}`,
+		`{"vertex_credentials":{"type":"service_account","private_key":"SECRET"},"n":1}`,
+		`{"metadata":{"password":"x","headers":{"a":"b"}},"prompt":{"id":"p","variables":{"api_key":"x"}}}`,
+		`{"response_format":{"secret":"x"},"text":{"format":{"secret":"x"}},"logit_bias":{"password":-100}}`,
+		`{"messages":[{"content":[{"image_url":{"url":"https://h.test?sig=x"}},{"input":{"password":"x"}}]}]}`,
+		`{"response_headers":{"x-request-id":"x"},"api_key":"***","password":"<redacted>"}`,
+		`{'mcp_servers': [{'name': "Ada's", 'authorization_token': 'SECRET'}]}`,
+		`{"tools":[{"authorization":"SECRET`,
+	} {
+		wantMasked(t, text, InSettings)
+	}
+	const escaped = `{"url":"https://h.test?a=1\u0026key=b\/c","api_key":"{a\"b"}`
+	if got := MaskCredentials(escaped, InSettings); got != `{"url":"https://h.test?a=1&key=[credential]","api_key":"[credential]"}` {
+		t.Errorf("got %s", got)
+	}
+}
+
+func FuzzMaskingKeepsJSONValid(f *testing.F) {
+	f.Add(`{"tools":["{\"headers\":{\"a\":\"b\\\\\"}}"],"url":"h?key=\\"}`)
+	f.Add(`]]}{"tools":{"secret":'a\`)
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, at := range []Place{InData, InSettings, InTools, InContent} {
+			if masked := MaskCredentials(text, at); json.Valid([]byte(text)) && !json.Valid([]byte(masked)) {
+				t.Errorf("%s became %s", text, masked)
+			}
+		}
+	})
+}
+
+func TestAnItemThatAddsToolsIsAPart(t *testing.T) {
+	for role, want := range map[string]Role{"developer": Developer, "user": User, "critic": Developer} {
+		item := `{"role":"` + role + `","tools":[{"name":"f"}],"type":"additional_tools"}`
+		got, err := Parse(json.RawMessage(item), User)
+		if err != nil || got[0].Role != want || got[0].Parts[0] != (Part{Kind: Other, Text: item}) {
+			t.Errorf("%s: %+v, %v", role, got, err)
+		}
+	}
+}
+
+func BenchmarkMaskCredentials(b *testing.B) {
+	const tool = `{"function":{"description":"Finds the orders of a customer, newest first.","name":"find_orders","parameters":` +
+		`{"properties":{"customer":{"description":"The customer's id.","type":"string"}},"type":"object"}},"type":"function"}`
+	tools := "[" + strings.Repeat(tool+",", 19) + tool + "]"
+	b.SetBytes(int64(len(tools)))
+	for b.Loop() {
+		MaskCredentials(tools, InTools)
+	}
+}
