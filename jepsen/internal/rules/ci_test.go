@@ -61,8 +61,8 @@ var notInCheckLong = []string{
 	"compat-baselines", "compat-fixtures", "version",
 	// Subsets of cover and lint.
 	"test-long", "test-unit", "test-integration", "test-npm", "datasets", "check-compat",
-	// It needs llama.cpp and a model.
-	"test-llama",
+	// They need llama.cpp and a model.
+	"test-llama", "test-llama-extraction",
 	// Endurance runs, which need the machine to themselves.
 	"soak", "uptime", "jepsen-long", "jepsen-soak", "sim",
 }
