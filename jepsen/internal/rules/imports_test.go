@@ -181,7 +181,7 @@ var layers = []layer{
 		dir: "rpc/internal/feature/dataset", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/feature/score", "rpc/internal/feature/usage"),
 		modules: []string{protobuf, otelProto},
 	},
-	{dir: "rpc/internal/feature/prompt", dirs: feature("rpc/internal/infra/message"), modules: []string{protobuf, uuid}},
+	{dir: "rpc/internal/feature/prompt", dirs: feature(), modules: []string{protobuf, uuid}},
 	{dir: "rpc/internal/protocol/traffic", dirs: feature("rpc/internal/datapath/ingest", "rpc/internal/protocol/otlp", "rpc/internal/datapath/record"), modules: []string{protobuf, otelProto}},
 	{dir: "rpc/importer/internal/binarytable", modules: []string{uuid, "github.com/xuri/excelize/v2", "github.com/parquet-go/parquet-go"}},
 	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/datapath/record/dedup", "rpc/internal/datapath/subject", "rpc/internal/infra/mask", "rpc/internal/datapath/ingest", "rpc/internal/feature/score", "rpc/internal/infra/python", "rpc/internal/protocol/traffic", "rpc/internal/protocol/mcp", "rpc/internal/datapath/txn", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/infra/message", "rpc/internal/protocol/otlp", "rpc/internal/infra/rawjson", "rpc/internal/datapath/recorded", "rpc/internal/datapath/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress, otelProto}},

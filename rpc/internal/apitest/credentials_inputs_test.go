@@ -94,7 +94,6 @@ func waysIn() []wayIn {
 			"gen_ai.request.api_key", "SECRET", "gen_ai.response.id", "KEPT")},
 		{"langfuse", "/api/public/ingestion",
 			`{"batch":[{"id":"e","type":"generation-create","timestamp":"2026-03-01T09:00:01Z","body":{` + plantedGeneration + `}}]}`},
-		{"prompt", "/api/public/v2/prompts", `{"name":"p","prompt":"KEPT","config":{"tools":` + plantedTools + `,` + plantedSettings + `}}`},
 		{"file-log", viaImport, logged + `,"litellm_params":{"api_key":"SECRET","user_api_key":"KEPT"},"metadata":{"password":"KEPT"}}`},
 		{"file-log-calls", viaImportAsCalls, logged + `}`},
 		{"file-items", viaImport, `{"request":` + plantedRequest + `,"response":` + plantedReply + `}`},

@@ -15,7 +15,6 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // Limits of a prompt.
@@ -78,7 +77,6 @@ func newVersion(req *pb.Prompt) (*pb.Node, error) {
 	if req.Config != nil {
 		v.Config = jsonText(req.Config.AsInterface())
 	}
-	v.Config = message.MaskCredentials(v.Config, message.InSettings)
 	switch {
 	case req.Type != "" && req.Type != typeName(v.Chat):
 		return nil, graph.Invalidf("type", "must be text, or chat for a prompt with messages")
