@@ -87,13 +87,13 @@ func TestRecentMessagesPassTheFiltersOfTurns(t *testing.T) {
 
 func TestRecentMessagesKeepToTheirSpace(t *testing.T) {
 	h := start(t)
-	for i := range 20 {
+	for i := range 60 {
 		h.say(fmt.Sprintf("Message %d.", i))
 	}
 	h.say(strings.Repeat("pasted ", 500))
 	h.say("I am vegan.")
 	text := h.recallRecent(recentOf("ada")).Text
-	if len(text) > 650 || !strings.Contains(text, "Message 19.") || !strings.HasSuffix(text, "vegan.\n"+graph.RecalledClose) {
+	if len(text) > 1550 || !strings.Contains(text, "Message 59.") || !strings.HasSuffix(text, "vegan.\n"+graph.RecalledClose) {
 		t.Errorf("got %s", text)
 	}
 	h.put(&pb.PutMemoryRequest{User: "ada", Text: "Rows"})
@@ -102,4 +102,24 @@ func TestRecentMessagesKeepToTheirSpace(t *testing.T) {
 	req.Limit = 2
 	req.MaxChars = 200
 	h.wantRecent(req, "Sails", "I am vegan.")
+}
+
+func TestRecentMessagesHoldAConversationAndLeaveFactsTheirHalf(t *testing.T) {
+	h := start(t)
+	for i := range 100 {
+		h.put(&pb.PutMemoryRequest{User: "ada", Text: fmt.Sprint("Has the fact number ", i)})
+	}
+	facts := strings.Count(h.recallRecent(recentOf("ada")).Text, "Has the fact")
+	h.say("I am allergic to peanuts.")
+	for i := range 10 {
+		h.say(fmt.Sprint("Can you help me write a short note to my landlord about the heating, which is broken since day ", i))
+	}
+	if text := h.recallRecent(recentOf("ada")).Text; !strings.Contains(text, "peanuts") || strings.Count(text, "Has the fact") != facts {
+		t.Errorf("got %s, want the allergy and %d facts", text, facts)
+	}
+	req := recentOf("ada")
+	req.MaxChars = 1600
+	if lines := strings.Count(h.recallRecent(req).Text, "landlord"); lines == 0 || lines > 600/100 {
+		t.Errorf("a block of 1,600 characters has %d recent messages", lines)
+	}
 }

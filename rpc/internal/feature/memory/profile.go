@@ -92,7 +92,7 @@ func (r *Recaller) addProfile(b *block, ranked []candidate, turns foundTurns, sc
 	}
 	memories = slices.DeleteFunc(memories, func(c candidate) bool { return c.Pinned })
 	reserved := min(b.left, b.budget/2)
-	recent := newestThatFit(turns.recent, min(reserved, recentChars), (b.limit-len(b.ids))/2)
+	recent := newestThatFit(turns.recent, min(reserved*3/4, recentChars), (b.limit-len(b.ids))/2)
 	b.addLeaving(memories, reserved, len(recent))
 	b.addTurns(turns.matching, recent)
 	return nil

@@ -13,7 +13,7 @@ import (
 
 // Limits of the recent messages.
 const (
-	recentChars = 600
+	recentChars = 1500
 	recentAge   = 24 * time.Hour
 	// maxRecentRead bounds the prompts that are read to find them.
 	maxRecentRead = 300

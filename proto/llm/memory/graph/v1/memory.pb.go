@@ -1151,7 +1151,7 @@ type RecallRequest struct {
 	// facts that were extracted from them, are left out. It needs a user or a namespace.
 	Profile bool `protobuf:"varint,660,opt,name=profile,proto3" json:"profile,omitempty"`
 	// With `profile`: also the user's newest messages of the last day that an extraction rule has yet to read, whatever their
-	// relevance, in about 600 of max_chars. There are none with memories_only, or if the rule has its own instructions.
+	// relevance, in up to 1500 of max_chars. There are none with memories_only, or if the rule has its own instructions.
 	RecentMessages bool `protobuf:"varint,950,opt,name=recent_messages,json=recentMessages,proto3" json:"recent_messages,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
