@@ -39,6 +39,7 @@ func (s *Server) connectExtractor() {
 	}
 	s.extractor.Dependencies = extract.Dependencies{
 		Graph: s.engine, Memories: s.memories, Clock: s.cfg.Clock, Logger: s.logger.Named("extraction"), Stop: s.stop,
+		Sessions:  s.sessionIndex,
 		GetPrompt: (&prompt.Service{Graph: s.engine}).GetPrompt,
 		Count:     func(event string, n int) { counts.WithLabelValues(event).Add(float64(n)) },
 	}

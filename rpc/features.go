@@ -104,7 +104,6 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	recorder := &calls.Service{Graph: e, Pipeline: s.pipeline, Cache: cache, CallError: callError, AddTemplate: dataset.AddTemplate}
 	graphgrpc.RegisterCallServiceServer(services, s.registerSenders(services, recorder))
 	graphgrpc.RegisterCheckpointServiceServer(services, &checkpoint.Service{Graph: e, Restore: s.restoreThread})
-	s.connectExtractor()
 	graphgrpc.RegisterMemoryServiceServer(services, memoryService{s.memories, s.extractor})
 	graphgrpc.RegisterSearchServiceServer(services, searches)
 	graphgrpc.RegisterProvenanceServiceServer(services, &provenance.Service{Graph: e})
@@ -116,6 +115,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	s.usageGauges = &usage.Collector{Engine: e, Service: totals}
 	s.metrics.Registry().MustRegister(s.usageGauges)
 	s.sessionIndex = totals.OpenSessions
+	s.connectExtractor()
 	s.erasures.CallsWithValue = totals.CallsWithValue
 	s.scoreRules = s.newScoreRules()
 	graphgrpc.RegisterScoreServiceServer(services, scoreService{&score.Service{Graph: e, Sessions: s.sessionIndex, Index: totals}, s.scoreRules})

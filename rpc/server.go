@@ -287,6 +287,7 @@ func (s *Server) Close() error {
 	s.engine.CancelDeferred()
 	s.tls.watching.Wait()
 	s.authenticator.Close()
+	s.extractor.Close()
 	s.audit.Close()
 	return nil
 }

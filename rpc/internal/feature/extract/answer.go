@@ -68,8 +68,19 @@ func forgetMember(text string) string {
 
 // A fact is what the model proposes.
 type fact struct {
-	Text, Quote, Supersedes string
-	Pinned                  bool
+	Text, Quote string
+	Supersedes  memoryID
+	Pinned      bool
+}
+
+// A memoryID is what an answer gives as the id of a memory. A value that is no string is an unknown id, and spoils no other fact.
+type memoryID string
+
+func (id *memoryID) UnmarshalJSON(value []byte) error {
+	if json.Unmarshal(value, (*string)(id)) != nil {
+		*id = memoryID(value)
+	}
+	return nil
 }
 
 // A forgetRequest is a user's request to forget, as the model reports it.

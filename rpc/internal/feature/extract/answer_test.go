@@ -34,10 +34,7 @@ func TestTheModelIsAskedAgainWithTheMemoriesNearItsFacts(t *testing.T) {
 		texts = append(texts, h.put(&pb.PutMemoryRequest{Text: fmt.Sprint("Filler ", i)}).Text)
 	}
 	h.model.Script(func(r modelRequest) (int, string) {
-		f := testFact{Text: texts[0], Quote: "We moved to Oslo"}
-		if strings.Contains(r.Body, home.Id) {
-			f.Supersedes = home.Id
-		}
+		f := testFact{Text: texts[0], Quote: "We moved to Oslo", Supersedes: shownID(r, home.Text)}
 		return http.StatusOK, extracttest.Facts(f)
 	})
 	h.say("We moved to Oslo")

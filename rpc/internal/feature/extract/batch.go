@@ -96,7 +96,9 @@ type passage struct {
 	Date    string `json:"date"`
 	Speaker string `json:"speaker,omitempty"`
 	Text    string `json:"text"`
-	prompt  *pb.Node
+	// FromAnotherChat marks a later request to forget, which is no message of the batch.
+	FromAnotherChat bool `json:"from_another_chat,omitempty"`
+	prompt          *pb.Node
 }
 
 // A batch is the messages of one model call.
@@ -107,7 +109,8 @@ type batch struct {
 	digest   []byte
 	siblings int64
 	passages []passage
-	bytes    int
+	// bytes counts the batch's own passages, and requestBytes the others.
+	bytes, requestBytes int
 	// skipped says which of its messages are not read in full, and why.
 	skipped []string
 }

@@ -223,14 +223,15 @@ func TestAFactSupersedesOnlyAnOlderMemoryThatWasShown(t *testing.T) {
 	later := h.put(&pb.PutMemoryRequest{Text: "Left Rome", User: "ada"})
 	facts := []testFact{{Text: "Lives in Rome", Supersedes: home.Id}, {Text: "lives in rome"}, {Text: "Left Rome"}, {Text: "Is in Rome", Supersedes: later.Id}, {}}
 	for _, m := range hidden {
-		facts, filler = append(facts, testFact{Text: "Wipes " + m.Id, Supersedes: m.Id}), append(filler, graph.MemoryValue(m))
+		facts = append(facts, testFact{Text: "Stands beside " + m.Id, Supersedes: m.Id})
+		filler = append(filler, graph.MemoryValue(m), "Stands beside "+m.Id)
 	}
 	for i := range facts {
 		facts[i].Quote = "left Paris for Rome"
 	}
 	h.model.Answer(http.StatusOK, extracttest.Facts(facts...))
 	reply := h.extract()
-	h.wantRejected(reply, "known", "known", "outdated", "invalid", "not_shown", "not_shown", "not_shown", "not_shown")
+	h.wantRejected(reply, "known", "known", "outdated", "invalid")
 	h.want(1, append(filler, "Lives in Rome", "Left Rome")...)
 	if m := reply.Memories[0]; m.Supersedes != home.Id || m.Key != "home" || len(h.model.Requests()[0].Memories) != maxInputBytes/(shownOverhead+len("Filler 00")) {
 		t.Errorf("got %v after the model saw %v", m, h.model.Requests()[0].Memories)

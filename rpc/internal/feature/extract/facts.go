@@ -27,7 +27,7 @@ const (
 	maxFactBytes = 1000
 	// Limits of the memories that the model sees, and of the candidates for that from each source.
 	maxShown, maxCandidates = 100, 100
-	// maxInputBytes bounds the messages, the memories and a team's instructions together. A memory's id and date take as many
+	// maxInputBytes bounds the messages, the memories and a team's instructions together. A memory's id and date take at most as many
 	// tokens as shownOverhead bytes of text.
 	maxInputBytes, shownOverhead = 13_000, 140
 	// The memories nearest to the facts of an answer are found by up to maxFactQueries recalls, nearPerFact for each fact.
@@ -114,7 +114,7 @@ func (r *run) nearest(ctx context.Context, text string, floor float64) (ids []st
 
 // nearFacts returns the ids of the memories that an output names, or that its facts resemble. A fact is worded like the memory that it
 // replaces, which its message need not be.
-func (r *run) nearFacts(ctx context.Context, out output) (ids []string, err error) {
+func (r *run) nearFacts(ctx context.Context, out output, shown []string) (ids []string, err error) {
 	for _, request := range out.requests {
 		if request.MemoryID != "" {
 			ids = appendNew(ids, request.MemoryID)
@@ -122,8 +122,8 @@ func (r *run) nearFacts(ctx context.Context, out output) (ids []string, err erro
 	}
 	var texts []string
 	for _, f := range out.facts {
-		if f.Supersedes != "" {
-			ids = appendNew(ids, f.Supersedes)
+		if slices.Contains(shown, string(f.Supersedes)) {
+			ids = appendNew(ids, string(f.Supersedes))
 		} else if len(f.Text) <= maxFactBytes {
 			texts = append(texts, f.Text)
 		}
@@ -148,7 +148,7 @@ func refused(err error) bool {
 // them: one sentence cannot replace those.
 func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string) (shown []shownMemory, err error) {
 	err = r.view(t, func(st *txn.Snapshot, s *session) error {
-		left := maxInputBytes - min(b.bytes, maxBatchBytes) - len(r.addedInstructions())
+		left := maxInputBytes - min(b.bytes, maxBatchBytes) - b.requestBytes - len(r.addedInstructions())
 		for _, id := range ids {
 			n, err := stored.Decode(st.Graph.NodeByID(id))
 			text := stored.Memory(n.Node).GetText()
@@ -191,14 +191,15 @@ func (f fact) reject(reason, message string) *pb.RejectedFact {
 // propose checks a fact against what the model saw, and passes its memory to the plugins.
 func (r *run) propose(t *txn.Txn, s *session, f fact, b *batch, shown []string) (proposal, error) {
 	f.Text, f.Quote = strings.TrimSpace(graph.WithoutRecalled(f.Text)), strings.TrimSpace(f.Quote)
-	p, source := proposal{fact: f}, quoted(b.passages, f.Quote)
+	p, source := proposal{fact: f}, quoted(b.ownPassages(), f.Quote)
 	switch {
 	case f.Text == "" || len(f.Text) > maxFactBytes || len(f.Quote) > maxBatchBytes:
 		p.rejected = f.reject("invalid", fmt.Sprintf("its text must have 1 to %d bytes, and its quote at most %d", maxFactBytes, maxBatchBytes))
 	case source == nil:
 		p.rejected = f.reject("quote_not_found", "its quote is in no message of the user, or is too short")
-	case f.Supersedes != "" && !slices.Contains(shown, f.Supersedes):
-		p.rejected = f.reject("not_shown", "it would supersede a memory that the model was not shown")
+	case f.Supersedes != "" && !slices.Contains(shown, string(f.Supersedes)):
+		p.Supersedes = ""
+		r.warn("a fact from message " + source.prompt.Id + " replaces no memory, because it names one that the model was not shown")
 	}
 	if p.rejected != nil {
 		return p, nil

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -30,6 +31,11 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 	}
 	for _, request := range a.requests {
 		source := quoted(a.passages, request.Quote)
+		if source != nil && a.isAlsoFact(request) {
+			o.warnings = append(o.warnings, "a request to forget is ignored, because the model lists the same words of message "+
+				source.prompt.Id+" as a fact")
+			continue
+		}
 		rejected, err := a.checkRequest(st, request, source)
 		if err != nil {
 			return nil, err
@@ -39,21 +45,37 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 			continue
 		}
 		w := withdrawal{quote: request.Quote, passages: a.passages[:slices.Index(a.passages, *source)+1]}
-		w.Withdrawal = memory.Withdrawal{Request: source.prompt, MemoryID: request.MemoryID}
+		w.Withdrawal = memory.Withdrawal{
+			Request: source.prompt, IsRepeated: source.FromAnotherChat, MemoryID: request.MemoryID,
+			LaterSessions: updatedAfter(a.otherChats, graph.Time(source.prompt)),
+		}
 		for _, p := range w.passages {
-			if quoted([]passage{p}, request.Statement) != nil {
+			if !p.FromAnotherChat && quoted([]passage{p}, request.Statement) != nil {
 				w.Statement = request.Statement
 				w.StatementIDs = append(w.StatementIDs, p.prompt.Id)
 			}
 		}
-		if w.MemoryID != "" {
+		switch {
+		case w.MemoryID != "":
 			o.forgotten = appendNew(o.forgotten, w.MemoryID)
-		} else if w.Statement == "" {
+		case w.Statement == "" && w.IsRepeated:
+			continue
+		case w.Statement == "":
 			o.warnings = append(o.warnings, "message "+source.prompt.Id+" asks to forget, but the model named no memory or statement")
 		}
+		o.hasNewRequest = o.hasNewRequest || !w.IsRepeated
 		accepted = append(accepted, w)
 	}
 	return accepted, nil
+}
+
+// isAlsoFact reports whether the answer gives the very words of a request as the quote of a fact. Small models do that with a
+// plain statement.
+func (a *attempt) isAlsoFact(request forgetRequest) bool {
+	words := func(quote string) string {
+		return strings.TrimFunc(normalize(quote), func(r rune) bool { return unicode.IsPunct(r) || unicode.IsSpace(r) })
+	}
+	return slices.ContainsFunc(a.facts, func(f fact) bool { return words(f.Quote) == words(request.Quote) })
 }
 
 // checkRequest returns why a request is rejected, or nil. source is the passage with its quote, or nil.
@@ -111,7 +133,8 @@ func (w withdrawal) covers(c *candidate) bool {
 	restates := c.known != nil && c.known.Id == w.MemoryID
 	correctedBefore := c.old != nil && c.old.Id == w.MemoryID && c.message < last
 	text := normalize(w.passages[c.message].Text)
-	return restates || correctedBefore || overlapIn(text, c.Quote, w.Statement) || overlapIn(text, c.Quote, w.quote)
+	isNamed := overlapIn(text, c.Quote, w.Statement) || overlapIn(text, c.Quote, w.quote)
+	return restates || correctedBefore || isNamed
 }
 
 // applyWithdrawals rejects a fact that is to be forgotten. To any other, the forgotten memories are no longer current.

@@ -48,7 +48,12 @@ func (r *run) loadInstructions(ctx context.Context) error {
 }
 
 // systemPrompt returns the built-in instructions, followed by the tenant's.
-func (r *run) systemPrompt() string { return instructions + r.addedInstructions() }
+func (a *attempt) systemPrompt() string {
+	if a.hasLaterRequests() {
+		return instructions + forgetInstructions + laterRequestInstructions + a.ownInstructions
+	}
+	return instructions + a.addedInstructions()
+}
 
 // addedInstructions returns the part of the system prompt that depends on the settings.
 func (r *run) addedInstructions() string {

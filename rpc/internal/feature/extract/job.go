@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,6 +48,10 @@ type Job struct {
 	failing map[graph.Tenant]bool
 	// nearMisses has the warnings about rules that were logged since the last full sweep began.
 	nearMisses map[string]bool
+	// suspects has the sessions during whose call the endpoint seemed unavailable, each with the number of that incident. A model
+	// that serves one request at a time seems so after a chat that is too slow for it. Suspects go last in a sweep.
+	suspects  map[string]int
+	incidents int
 }
 
 // Run sweeps until ctx is done. It returns at once if there is no rule.
@@ -86,32 +91,59 @@ func (j *Job) Sweep(ctx context.Context) (facts int, failure error) {
 	if now := j.Clock(); now.Sub(j.fullSweep) >= fullSweepInterval {
 		j.swept, j.exhausted, j.fullSweep = map[graph.Tenant]int64{}, map[graph.Tenant]bool{}, now
 		j.nearMisses = map[string]bool{}
+		j.suspects = map[string]int{}
 	}
 	tenants, err := j.Tenants()
 	failed := j.failing
 	j.failing = map[graph.Tenant]bool{}
-	for _, row := range tenants {
-		s := &sweep{Job: j, tenant: row, until: j.Clock().Add(-j.config.Idle).UnixNano()}
-		if err := s.run(txn.ForTenant(ctx, graph.Tenant(row.Id))); err != nil {
-			s.fail(&s.failure, err)
-		}
+	for _, s := range j.sweepTenants(ctx, tenants) {
+		id := graph.Tenant(s.tenant.Id)
 		if txn.HasReason(s.failure, reasonBudget) {
-			j.exhausted[graph.Tenant(row.Id)] = true
+			j.exhausted[id] = true
 		}
-		id := graph.Tenant(row.Id)
-		failing := txn.HasReason(s.failure, reasonFailed) || j.exhausted[id] || failed[id] && !s.succeeded
-		if failing && row.State < logpb.TenantState_TENANT_STATE_SUSPENDED {
+		stillFails := failed[id] && !s.succeeded
+		failing := txn.HasReason(s.failure, reasonFailed) || j.exhausted[id] || stillFails
+		if failing && s.tenant.State < logpb.TenantState_TENANT_STATE_SUSPENDED {
 			j.failing[id] = true
 		}
 		facts += s.facts
 		if s.failure != nil {
-			j.fail(&failure, jobfailure.OfTenant(row.Name, s.failure))
-		}
-		if txn.HasReason(s.failure, reasonUnavailable) || ctx.Err() != nil {
-			break
+			j.fail(&failure, jobfailure.OfTenant(s.tenant.Name, s.failure))
 		}
 	}
 	return facts, errors.Join(err, failure)
+}
+
+// sweepTenants returns the sweeps that it has begun. The suspects of all tenants follow, the longest waiting first.
+func (j *Job) sweepTenants(ctx context.Context, tenants []*logpb.Tenant) (sweeps []*sweep) {
+	var suspects []suspect
+	for _, row := range tenants {
+		s := &sweep{Job: j, tenant: row, until: j.Clock().Add(-j.config.Idle).UnixNano(), unusablePrompts: map[string]bool{}}
+		sweeps = append(sweeps, s)
+		err := s.run(txn.ForTenant(ctx, graph.Tenant(row.Id)))
+		if s.endsAll(ctx, err) {
+			return sweeps
+		}
+		if err == nil {
+			suspects = append(suspects, s.postponed...)
+		}
+	}
+	slices.SortStableFunc(suspects, func(a, b suspect) int { return j.suspects[a.id] - j.suspects[b.id] })
+	for _, d := range suspects {
+		err := d.sweep.take(txn.ForTenant(ctx, graph.Tenant(d.sweep.tenant.Id)), d.dueSession)
+		if d.sweep.endsAll(ctx, err) {
+			break
+		}
+	}
+	return sweeps
+}
+
+// endsAll notes an error that ended the work for a tenant, and reports whether other tenants must wait too.
+func (s *sweep) endsAll(ctx context.Context, err error) bool {
+	if err != nil && !errors.Is(err, errNotNow) {
+		s.fail(&s.failure, err)
+	}
+	return txn.HasReason(err, reasonUnavailable) || ctx.Err() != nil
 }
 
 // fail replaces the last failure. It logs the one before, which may never be reported again.
@@ -130,56 +162,93 @@ type sweep struct {
 	until int64
 	from  *graph.Place
 	facts int
+	// settled is the updated_at up to which no session needs more work.
+	settled   int64
+	postponed []suspect
+	// unusablePrompts has the names of the instructions that could not be read.
+	unusablePrompts map[string]bool
 	// failure is the last error that concerned one session alone.
 	failure error
 	// succeeded is true once a batch was extracted.
 	succeeded bool
 }
 
-// A dueSession is idle, matches a rule, and may have new messages.
+// A dueSession matches a rule, and may have new messages. It is idle, unless its user has asked to forget in another session.
 type dueSession struct {
 	id      string
 	updated int64
 	rule    *rule
+	// onlyBeforeRequests is true in the latter case.
+	onlyBeforeRequests bool
+}
+
+// A suspect is a session that waits for the end of all sweeps.
+type suspect struct {
+	dueSession
+	sweep *sweep
 }
 
 func (s *sweep) run(ctx context.Context) error {
-	settled := s.until
-	unusablePrompts := map[string]bool{}
+	s.settled = s.until
 	for first := true; first || s.from != nil; first = false {
 		due, err := s.scan(ctx)
-		if errors.Is(err, errNotNow) {
-			return nil
-		} else if err != nil {
+		if err != nil {
 			return err
 		}
-		for _, d := range due {
-			if unusablePrompts[d.rule.promptName] {
-				settled = min(settled, d.updated-1)
-				continue
-			}
-			switch err := s.extract(ctx, d); {
-			case errors.Is(err, errNotNow):
-				return nil
-			case txn.HasReason(err, reasonUnavailable, reasonBudget), ctx.Err() != nil:
-				return err
-			case err == nil, errors.Is(err, graph.NotFound), txn.HasReason(err, graph.ReasonHeld, graph.ReasonSessionArchived):
-			case txn.HasReason(err, reasonInProgress):
-				settled = min(settled, d.updated-1)
-			case txn.HasReason(err, reasonInstructions):
-				s.fail(&s.failure, err)
-				unusablePrompts[d.rule.promptName] = true
-				settled = min(settled, d.updated-1)
-			default:
-				s.fail(&s.failure, fmt.Errorf("session %s: %w", d.id, err))
-				if !refused(err) { // a failed model call has moved updated_at, and any other refusal would recur
-					settled = min(settled, d.updated-1)
-				}
-			}
+		if err := s.takeOrPostpone(ctx, due); err != nil {
+			return err
 		}
 	}
-	s.swept[txn.TenantOf(ctx)] = settled
+	s.swept[txn.TenantOf(ctx)] = s.settled
 	return nil
+}
+
+func (s *sweep) takeOrPostpone(ctx context.Context, due []dueSession) error {
+	for _, d := range due {
+		if s.suspects[d.id] > 0 {
+			s.postponed = append(s.postponed, suspect{d, s})
+			s.keepDue(d)
+		} else if err := s.take(ctx, d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keepDue makes the next sweep find a session again.
+func (s *sweep) keepDue(d dueSession) { s.settled = min(s.settled, d.updated-1) }
+
+// take extracts a session, and then the chats that its requests to forget concern. It returns an error that ends the sweep.
+func (s *sweep) take(ctx context.Context, d dueSession) error {
+	if s.unusablePrompts[d.rule.promptName] {
+		s.keepDue(d)
+		return nil
+	}
+	r := s.runOf(ctx, s.tenant.Name, d)
+	r.byJob = true
+	r.isSuspect = s.suspects[d.id] > 0
+	switch err := s.extract(ctx, r); {
+	case txn.HasReason(err, reasonUnavailable):
+		s.incidents++
+		s.suspects[d.id] = s.incidents
+		return err
+	case errors.Is(err, errNotNow), txn.HasReason(err, reasonBudget), ctx.Err() != nil:
+		return err
+	case err == nil, errors.Is(err, graph.NotFound), txn.HasReason(err, graph.ReasonHeld, graph.ReasonSessionArchived):
+		delete(s.suspects, d.id)
+	case txn.HasReason(err, reasonInProgress):
+		s.keepDue(d)
+	case txn.HasReason(err, reasonInstructions):
+		s.fail(&s.failure, err)
+		s.unusablePrompts[d.rule.promptName] = true
+		s.keepDue(d)
+	default:
+		s.fail(&s.failure, fmt.Errorf("session %s: %w", d.id, err))
+		if !refused(err) { // a failed model call has moved updated_at, and any other refusal would recur
+			s.keepDue(d)
+		}
+	}
+	return s.takeOrPostpone(ctx, r.chatsToRead)
 }
 
 var errNotNow = errors.New("the tenant is not active or has no tokens left, or the cluster's feature level is too low")
@@ -216,7 +285,7 @@ func (s *sweep) scan(ctx context.Context) (due []dueSession, err error) {
 			}
 			matching, nearMiss := ruleFor(s.rules, s.tenant.Name, st, metadata)
 			if matching != nil {
-				due = append(due, dueSession{n.GetId(), state.Updated, matching})
+				due = append(due, dueSession{id: n.GetId(), updated: state.Updated, rule: matching})
 			}
 			if nearMiss != "" && !s.nearMisses[nearMiss] {
 				s.nearMisses[nearMiss] = true
@@ -239,13 +308,10 @@ func isActive(st *txn.Snapshot) (bool, error) {
 }
 
 // extract reads a session to its end, unless its tenant is suspended meanwhile.
-func (s *sweep) extract(ctx context.Context, d dueSession) error {
-	r := s.newRun(ctx, d.id, d.rule.namespace)
-	r.promptName = d.rule.promptName
-	r.byJob = true
+func (s *sweep) extract(ctx context.Context, r *run) error {
 	defer func() {
 		if len(r.reply.Warnings) > 0 {
-			s.Logger.Warn("extraction has warnings", "session", d.id, "warnings", strings.Join(r.reply.Warnings, "; "))
+			s.Logger.Warn("extraction has warnings", "session", r.reply.SessionId, "warnings", strings.Join(r.reply.Warnings, "; "))
 		}
 	}()
 	for more := true; more && ctx.Err() == nil; {

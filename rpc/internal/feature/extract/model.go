@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -61,19 +62,27 @@ func responseFormat(forget bool) json.RawMessage {
 // inputPrefix begins every input. A gateway in front of the model may report the call to this server as a user's.
 const inputPrefix = `{"user_messages":`
 
-// input returns the user message of a model call. withMemories is false for the recorded copy, which has only their ids:
-// a memory may come from another session, and must be gone once that is erased.
-func input(passages []passage, memories []shownMemory, withMemories bool) string {
-	memories = append([]shownMemory{}, memories...)
-	for i := range memories {
-		if !withMemories {
-			memories[i].Text = ""
-		}
-	}
+// input returns the user message of a model call.
+func input(passages []passage, memories []shownMemory) string {
 	return message.JSONText(struct {
 		Messages []passage     `json:"user_messages"`
 		Memories []shownMemory `json:"memories"`
-	}{passages, memories})
+	}{passages, append([]shownMemory{}, memories...)})
+}
+
+// recordedInput is input without the texts that come from other sessions, which must be gone once those are erased.
+func recordedInput(passages []passage, memories []shownMemory) string {
+	passages = slices.Clone(passages)
+	for i := range passages {
+		if passages[i].FromAnotherChat {
+			passages[i].Text = ""
+		}
+	}
+	memories = slices.Clone(memories)
+	for i := range memories {
+		memories[i].Text = ""
+	}
+	return input(passages, memories)
 }
 
 // A model calls one chat endpoint. It does not retry, because every attempt is counted before it is made.
@@ -111,10 +120,13 @@ func (m *model) complete(ctx context.Context, system, input string, maxTokens in
 }
 
 // probe sends a request without messages, to find out whether a failure was caused by the batch or by the endpoint.
-func (m *model) probe(ctx context.Context) (tokens int64, works bool) {
+func (m *model) probe(ctx context.Context) (tokens int64, failure error) {
 	const probeTokens = 16
 	ctx, cancel := context.WithTimeout(ctx, commitTime*2/3)
 	defer cancel()
-	a, err := m.complete(ctx, instructions, input([]passage{}, nil, false), probeTokens, false)
-	return a.tokens(), err == nil || chat.IsBadRequest(err) // a reasoning model may refuse so few tokens
+	a, err := m.complete(ctx, instructions, input([]passage{}, nil), probeTokens, false)
+	if chat.IsBadRequest(err) { // a reasoning model may refuse so few tokens
+		return a.tokens(), nil
+	}
+	return a.tokens(), err
 }

@@ -24,6 +24,8 @@ type outcome struct {
 	warnings []string
 	// forgotten has the ids of the memories that the user asked to forget.
 	forgotten []string
+	// hasNewRequest is true if a message of the batch asks to forget.
+	hasNewRequest bool
 }
 
 // A candidate is a proposal within one plan.
@@ -110,8 +112,12 @@ func (r *run) lookUp(st *txn.Snapshot, s *session, c *candidate) error {
 			break
 		}
 	}
-	n, err := stored.Decode(st.Graph.NodeByID(c.Supersedes))
-	if err == nil && r.inScope(st, s, n.Node) {
+	n, err := stored.Decode(st.Graph.NodeByID(string(c.Supersedes)))
+	if err != nil || !r.inScope(st, s, n.Node) {
+		return err
+	}
+	owner, err := soleUser(st, n.Node)
+	if !owner.Differ(user) {
 		c.old = stored.Memory(n.Node)
 	}
 	return err

@@ -7,9 +7,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math"
-	"net/http"
 	"slices"
 	"time"
 
@@ -28,7 +26,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -44,6 +41,13 @@ type run struct {
 	// stop interrupts a model call. The caller's deadline does not: the call would be paid for, and its answer lost.
 	stop                               context.Context
 	dryRun, byJob, includesExperiments bool
+	tenantName                         string
+	// onlyBeforeRequests ends the run at the first batch that no request to forget follows.
+	onlyBeforeRequests bool
+	// chatsToRead are the user's other chats that a rule matches, once a batch has had a request to forget.
+	chatsToRead []dueSession
+	// isSuspect is true if the endpoint has seemed unavailable during an earlier call for this session.
+	isSuspect bool
 	// template is the namespace before its placeholders are filled.
 	template []string
 	// promptName names the managed prompt with a team's instructions, and ownInstructions has them once they are read.
@@ -106,8 +110,14 @@ func (r *run) step(ctx context.Context, peek bool) (more bool, err error) {
 		r.reply.More = a.batch != nil
 		return false, err
 	}
+	if r.onlyBeforeRequests && len(a.passages) > 0 && !a.hasLaterRequests() {
+		return false, nil
+	}
 	if len(a.passages) > 0 && a.facts == nil {
 		err = a.ask(ctx)
+	}
+	if err == nil && r.config.Forget && len(a.requests) > 0 {
+		a.otherChats, err = a.findOtherChats(ctx)
 	}
 	if err == nil {
 		err = a.commit()
@@ -131,6 +141,8 @@ type attempt struct {
 	// output is empty until a valid answer is recorded, and shown has the ids of the memories that it saw.
 	output
 	shown []string
+	// otherChats are those of the user, if the output has a request to forget.
+	otherChats []dueSession
 	// claimed is true once the batch is leased. correction is the difference of the tokens used to those reserved.
 	claimed    bool
 	correction budget.Charge
@@ -152,7 +164,11 @@ func (a *attempt) read(st *txn.Snapshot, s *session) (err error) {
 	if a.batch, err = a.nextBatch(a.t, st, s); a.batch == nil {
 		return err
 	}
-	a.inputDigest = st.Digester().Sum("extraction", append([]string{a.model.name + a.addedInstructions(), input(a.passages, nil, false)}, a.reply.Namespace...)...)
+	if err := a.addLaterRequests(st); err != nil {
+		return err
+	}
+	asked := []string{a.model.name + a.addedInstructions(), input(a.passages, nil)}
+	a.inputDigest = st.Digester().Sum("extraction", append(asked, a.reply.Namespace...)...)
 	if !bytes.Equal(a.inputDigest, a.InputDigest) {
 		return nil
 	}
@@ -177,7 +193,7 @@ func (a *attempt) ask(ctx context.Context) error {
 	if err != nil || len(memories) == len(ids) {
 		return err
 	}
-	near, err := a.nearFacts(ctx, a.output)
+	near, err := a.nearFacts(ctx, a.output, a.shown)
 	if err != nil {
 		return err
 	}
@@ -194,7 +210,7 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	for _, m := range memories {
 		a.shown = append(a.shown, m.ID)
 	}
-	text := input(a.passages, memories, true)
+	text := input(a.passages, withShortIDs(memories))
 	reserved := estimateTokens(a.systemPrompt(), text)
 	if err := a.claim(reserved); err != nil {
 		return err
@@ -203,17 +219,18 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(a.stop, cancel)()
+	if err := a.probeIfSuspect(ctx); err != nil {
+		a.correction.Tokens -= reserved
+		return err
+	}
 	start := a.Clock()
 	answer, err := a.model.complete(ctx, a.systemPrompt(), text, maxOutputTokens, a.Failures > 1) // the claim has counted this call
 	unprocessed := chat.IsOutage(err) || chat.IsBadRequest(err)
 	a.logOnce(answer.warnings)
-	if err != nil && !unprocessed || isForbidden(err) {
-		tokens, works := a.model.probe(ctx)
-		a.correction.Tokens += tokens
-		if !works {
-			a.probeFailed = true
-			_, unprocessed = errors.AsType[*outbound.StatusError](err)
-		}
+	hasUnknownCause := err != nil && !unprocessed || isForbidden(err)
+	// A suspect's probe came first. A second one would wait behind the request that timed out.
+	if hasUnknownCause && !a.isSuspect && a.probe(ctx) != nil {
+		_, unprocessed = errors.AsType[*outbound.StatusError](err)
 	}
 	switch {
 	case answer.tokens() > 0:
@@ -223,18 +240,21 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	case err == nil:
 		a.correction.Tokens += int64(len(answer.text))/3 - maxOutputTokens
 	}
-	answer.text = answer.withoutReasoning()
+	answer.text = withStoredIDs(answer.withoutReasoning(), a.shown)
 	var parsed output
 	if err == nil {
 		parsed, err = parseOutput(answer.text)
 	}
-	if err := a.record(ctx, input(a.passages, memories, false), start, answer, err); err != nil {
+	if err := a.record(ctx, recordedInput(a.passages, memories), start, answer, err); err != nil {
 		return err
 	}
 	if err != nil {
 		return a.modelError(err, answer)
 	}
 	a.output = parsed
+	a.facts = slices.DeleteFunc(a.facts, func(f fact) bool { // those of another chat's request are stored already
+		return quoted(a.passages, f.Quote) != nil && quoted(a.ownPassages(), f.Quote) == nil
+	})
 	return nil
 }
 
@@ -293,18 +313,18 @@ func (a *attempt) record(ctx context.Context, input string, start time.Time, ans
 	call := &request.Call{
 		Aside: true, SessionID: a.reply.SessionId, CallID: a.CallId, Service: stored.ExtractionService, Agent: stored.ExtractionService,
 		Input:     []message.Message{message.NewText(message.System, a.systemPrompt()), message.NewText(message.User, input)},
-		MemoryIDs: a.shown, Incomplete: len(a.shown) > 0,
+		MemoryIDs: a.shown, Incomplete: len(a.shown) > 0 || a.hasLaterRequests(),
 		Model: a.model.name, FinishReason: answer.finishReason[:cutAt(answer.finishReason, graph.MaxNameBytes)], Usage: answer.usage,
 		Start: start, End: a.Clock(),
 	}
-	if answer.text != "" {
+	if answer.text != "" && !a.hasLaterRequests() { // it would quote another session
 		call.Output = []message.Message{message.NewText(message.Assistant, answer.text)}
 	}
 	if failure != nil {
 		call.Error = describe(failure, answer)
 	}
 	// The text of a refusal may quote the request, so only the session keeps it. That of an outage may describe the key.
-	if status, ok := errors.AsType[*outbound.StatusError](failure); ok && !chat.IsOutage(failure) {
+	if status, ok := errors.AsType[*outbound.StatusError](failure); ok && !chat.IsOutage(failure) && !a.hasLaterRequests() {
 		call.Error += ": " + status.Text
 	}
 	results, err := ingest.Pipeline{}.Store(ctx, a.t, &ingest.Batch{Items: record.Batch{Calls: []*request.Call{call}}})
@@ -321,42 +341,6 @@ func (a *attempt) logOnce(warnings []string) {
 			a.Logger.Warn("adapted the request of extraction", "change", warning)
 		}
 	}
-}
-
-// isForbidden is true for status 403, which may concern the key, or one input that moderation has flagged.
-func isForbidden(err error) bool {
-	status, ok := errors.AsType[*outbound.StatusError](err)
-	return ok && status.Status == http.StatusForbidden
-}
-
-// describe says why a model call failed, without text of the endpoint.
-func describe(err error, answer answer) string {
-	status, isStatus := errors.AsType[*outbound.StatusError](err)
-	switch {
-	case errors.Is(err, errInvalidOutput) && answer.finishReason == "length":
-		return fmt.Sprintf("the model's output was cut off, at %d tokens or at the end of its context", maxOutputTokens)
-	case errors.Is(err, errInvalidOutput):
-		return err.Error()
-	case isStatus:
-		return fmt.Sprintf("the extraction endpoint answered %d %s", status.Status, http.StatusText(status.Status))
-	case chat.IsOutage(err):
-		return "the extraction endpoint cannot be reached"
-	}
-	return "the extraction endpoint gave no valid reply within EXTRACTION_TIMEOUT"
-}
-
-func (a *attempt) modelError(err error, answer answer) error {
-	a.Count(eventCallFailed, 1)
-	if _, isStatus := errors.AsType[*outbound.StatusError](err); !isStatus && !errors.Is(err, errInvalidOutput) {
-		a.Logger.Warn("a call of the extraction endpoint failed", "error", err)
-	}
-	refusal := &graph.Error{Kind: graph.Precondition, Reason: reasonFailed, Message: fmt.Sprintf(
-		"%s; no memory has changed, and the call is recorded as %s", describe(err, answer), a.CallId)}
-	flagged := isForbidden(err) && !a.probeFailed
-	if chat.IsOutage(err) && !flagged || a.probeFailed && a.byJob { // a request keeps the released reason
-		refusal.Reason = reasonUnavailable
-	}
-	return jobfailure.WithCodeOf(refusal, err)
 }
 
 // settle adds the end of the attempt to a plan: the batch without its lease, and the tokens that were really used.
@@ -411,6 +395,9 @@ func (a *attempt) commit() error {
 		a.reply.Memories = append(a.reply.Memories, stored.Memory(n))
 	}
 	a.committed = true
+	if o.hasNewRequest {
+		a.chatsToRead = slices.DeleteFunc(a.otherChats, func(chat dueSession) bool { return chat.rule == nil })
+	}
 	a.Count(eventFactStored, len(o.puts))
 	a.Count(eventFactRejected, len(o.rejected))
 	a.Count(eventMessageSkipped, len(a.skipped))

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	hclog "github.com/hashicorp/go-hclog"
@@ -14,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
@@ -62,6 +64,7 @@ func Events() []string {
 type Graph interface {
 	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
 	OpenCurrentSnapshot(context.Context) (*txn.Snapshot, error)
+	selection.Snapshots
 }
 
 // Memories finds the memories that the model sees.
@@ -75,6 +78,8 @@ type Memories interface {
 type Dependencies struct {
 	Graph    Graph
 	Memories Memories
+	// Sessions finds those of a user. It may be nil.
+	Sessions selection.Index
 	// GetPrompt reads a managed prompt of the context's tenant.
 	GetPrompt func(context.Context, *pb.PromptRequest) (*pb.Prompt, error)
 	Clock     func() time.Time
@@ -92,6 +97,8 @@ type Extractor struct {
 	rules  []rule
 	// model is nil if no endpoint is configured.
 	model *model
+	// background has the work that outlives a request. It ends soon after Stop.
+	background sync.WaitGroup
 }
 
 // New returns an extractor. Without a URL, it refuses every request. Set its Dependencies before the first.
@@ -110,8 +117,9 @@ func New(c Config) (x *Extractor, err error) {
 	return x, err
 }
 
-// Close closes idle connections.
+// Close waits for the work in the background, and closes idle connections.
 func (x *Extractor) Close() {
+	x.background.Wait()
 	if x.model != nil {
 		x.model.client.Close()
 	}
@@ -141,6 +149,7 @@ func (x *Extractor) Extract(ctx context.Context, req *pb.ExtractMemoriesRequest)
 		return nil, err
 	}
 	start, r := time.Now(), x.newRun(x.Stop, strings.ToLower(req.SessionId), req.Namespace)
+	r.tenantName = txn.CallOf(ctx).TenantName
 	r.dryRun = req.DryRun
 	r.promptName = req.InstructionsPrompt
 	r.includesExperiments = req.IncludeExperiments
@@ -154,7 +163,7 @@ func (x *Extractor) Extract(ctx context.Context, req *pb.ExtractMemoriesRequest)
 	if err := t.RequireLevel(featureLevel, action); err != nil {
 		return nil, err
 	}
-	if err := t.View(func(st *txn.Snapshot) error { return r.find(st, req.SessionKey, txn.CallOf(ctx).TenantName) }); err != nil {
+	if err := t.View(func(st *txn.Snapshot) error { return r.find(st, req.SessionKey) }); err != nil {
 		return nil, err
 	}
 	unlock, err := t.Lock(action + r.reply.SessionId)
@@ -175,11 +184,12 @@ func (x *Extractor) Extract(ctx context.Context, req *pb.ExtractMemoriesRequest)
 			}
 		}
 	}
+	r.awaitOtherChats(ctx)
 	return r.finish(ctx, req, err)
 }
 
 // find sets the session and the namespace template of a request, and the prompt of its rule.
-func (r *run) find(st *txn.Snapshot, key, tenant string) (err error) {
+func (r *run) find(st *txn.Snapshot, key string) (err error) {
 	if key != "" {
 		if r.reply.SessionId, err = routing.SessionOfKey(st, key); err != nil {
 			return err
@@ -190,7 +200,7 @@ func (r *run) find(st *txn.Snapshot, key, tenant string) (err error) {
 		return err
 	}
 	const noRule = "is required, because no extraction rule matches the session"
-	matching, nearMiss := ruleFor(r.rules, tenant, st, s.metadata)
+	matching, nearMiss := ruleFor(r.rules, r.tenantName, st, s.metadata)
 	switch {
 	case matching == nil && nearMiss == "":
 		return graph.Invalidf("namespace", noRule)

@@ -3,37 +3,87 @@ package memory
 // This file plans a user's request to forget.
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // A Withdrawal hides a user's request to forget, and what it names, from recall. It deletes nothing.
 type Withdrawal struct {
 	// Request is the prompt that asks to forget.
 	Request *pb.Node
+	// IsRepeated is true if the request was accepted before, and now applies to older messages that were not extracted then.
+	IsRepeated bool
+	// LaterSessions are other sessions of the user, in which the user may have stated the fact again.
+	LaterSessions []string
 	// MemoryID names a current memory, or is empty. That memory becomes superseded by itself.
 	MemoryID string
-	// Statement has the words to forget, if any, and StatementIDs the prompts of the request's session that have them.
+	// Statement has the words to forget, if any, and StatementIDs the prompts that have them.
 	Statement    string
 	StatementIDs []string
+}
+
+// requestKeys returns the lookup keys of the tombstones of a user's requests.
+func requestKeys(user subject.Users) (keys [][]byte) {
+	for _, digest := range slices.Sorted(maps.Keys(user)) {
+		keys = append(keys, stored.PlainKey("request to forget", digest))
+	}
+	return keys
+}
+
+// RequestsToForget returns the prompts after a time in which a user's request to forget was accepted, most recently accepted first.
+func RequestsToForget(st *txn.Snapshot, user subject.Users, after int64) (prompts []stored.Node, _ error) {
+	seen := map[string]bool{}
+	for _, key := range requestKeys(user) {
+		for tombstone, err := range stored.Lookup(st.Graph, key) {
+			if err != nil {
+				return nil, err
+			}
+			if graph.Time(tombstone.Node) < after { // a tombstone is newer than its request
+				break
+			}
+			for _, id := range graph.OriginOf(tombstone.Node).GetSourceIds() {
+				prompt, err := stored.Decode(st.Graph.NodeByID(id))
+				if err != nil {
+					return nil, err
+				}
+				if prompt.GetPrompt() != nil && graph.Time(prompt.Node) > after && !seen[id] {
+					seen[id] = true
+					prompts = append(prompts, prompt)
+				}
+			}
+		}
+	}
+	return prompts, nil
 }
 
 // withdraw gives the memory and the request a tombstone each, because an erasure of a session deletes those that derive from it.
 func (p *planner) withdraw(w Withdrawal) {
 	// asked is not stored. It describes the request as a memory, from which a tombstone can be made.
 	asked := &pb.Memory{Id: w.Request.Id, Text: "request", SourceIds: []string{w.Request.Id}}
+	if w.IsRepeated {
+		asked.SourceIds = append(asked.SourceIds, w.StatementIDs...)
+	}
 	request := &pb.Node{Type: Type, Recording: &pb.Recording{Memory: asked}}
 	p.addSources(request, nil, "")
 	asked.Text = w.Statement
 	// The request is marked by its id, because the same words in another chat may ask to forget something else.
 	keys := [][]byte{idKey(w.Request.Id)}
+	if !w.IsRepeated {
+		users, err := usersOf(p.Snap, request)
+		p.OK(err)
+		keys = append(keys, requestKeys(users)...)
+	}
 	for _, id := range w.StatementIDs {
 		keys = append(keys, idKey(id), p.turn(id).key)
 	}
 	keys = append(keys, p.repeatsOf(request)...)
-	sessions := []string{w.Request.SessionId}
+	sessions := slices.Concat(asked.SessionIds, w.LaterSessions)
 	if w.MemoryID != "" {
 		s, m := p.resolve(&pb.MemoryRef{Id: w.MemoryID}, "")
 		if m == nil {
@@ -60,7 +110,11 @@ func (p *planner) exceptLaterPrompts(keys [][]byte, sessions []string, request *
 	isLater := map[string]bool{}
 	var earlier []analyzedTurn
 	for _, id := range sessions {
-		for _, turn := range p.turns.bySession[id] { // as repeatsOf has read them
+		session, err := stored.Decode(p.Snap.Graph.NodeByID(id))
+		if !p.OK(err) || session.Node == nil {
+			continue
+		}
+		for _, turn := range p.turnsOf(session) {
 			if turn.writtenAt > graph.Time(request) {
 				isLater[string(turn.key)] = true
 			} else {

@@ -1,0 +1,73 @@
+package extract
+
+// This file decides whether a failed model call is the fault of its batch or of the endpoint.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/chat"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
+)
+
+// probe sends a request without messages, and returns its failure.
+func (a *attempt) probe(ctx context.Context) error {
+	tokens, err := a.model.probe(ctx)
+	a.correction.Tokens += tokens
+	a.probeFailed = err != nil
+	return err
+}
+
+// probeIfSuspect tests the endpoint before the call for a suspect, so that a failure of that call counts against its batch.
+func (a *attempt) probeIfSuspect(ctx context.Context) error {
+	if !a.isSuspect {
+		return nil
+	}
+	err := a.probe(ctx)
+	if err == nil {
+		return nil
+	}
+	a.Count(eventCallFailed, 1)
+	refusal := &graph.Error{Kind: graph.Precondition, Reason: reasonUnavailable, Message: describe(err, answer{}) + "; no memory has changed"}
+	return jobfailure.WithCodeOf(refusal, err)
+}
+
+// isForbidden is true for status 403, which may concern the key, or one input that moderation has flagged.
+func isForbidden(err error) bool {
+	status, ok := errors.AsType[*outbound.StatusError](err)
+	return ok && status.Status == http.StatusForbidden
+}
+
+// describe says why a model call failed, without text of the endpoint.
+func describe(err error, answer answer) string {
+	status, isStatus := errors.AsType[*outbound.StatusError](err)
+	switch {
+	case errors.Is(err, errInvalidOutput) && answer.finishReason == "length":
+		return fmt.Sprintf("the model's output was cut off, at %d tokens or at the end of its context", maxOutputTokens)
+	case errors.Is(err, errInvalidOutput):
+		return err.Error()
+	case isStatus:
+		return fmt.Sprintf("the extraction endpoint answered %d %s", status.Status, http.StatusText(status.Status))
+	case chat.IsOutage(err):
+		return "the extraction endpoint cannot be reached"
+	}
+	return "the extraction endpoint gave no valid reply within EXTRACTION_TIMEOUT"
+}
+
+func (a *attempt) modelError(err error, answer answer) error {
+	a.Count(eventCallFailed, 1)
+	if _, isStatus := errors.AsType[*outbound.StatusError](err); !isStatus && !errors.Is(err, errInvalidOutput) {
+		a.Logger.Warn("a call of the extraction endpoint failed", "error", err)
+	}
+	refusal := &graph.Error{Kind: graph.Precondition, Reason: reasonFailed, Message: fmt.Sprintf(
+		"%s; no memory has changed, and the call is recorded as %s", describe(err, answer), a.CallId)}
+	flagged := isForbidden(err) && !a.probeFailed
+	if chat.IsOutage(err) && !flagged || a.probeFailed && a.byJob { // a request keeps the released reason
+		refusal.Reason = reasonUnavailable
+	}
+	return jobfailure.WithCodeOf(refusal, err)
+}
