@@ -99,7 +99,11 @@ func (s shop) continueHotel() {
 
 // resendHostedTool repeats a call that the release stored with its credential.
 func (s shop) resendHostedTool() {
-	stored := field(s.get("/v1/responses/booking-USER/context"), "response_id")
+	context := s.get("/v1/responses/booking-USER/context")
+	if text := fmt.Sprint(context); strings.Contains(text, hotelToken) || !strings.Contains(text, "rooms.example.com") {
+		s.t.Errorf("want the hosted tool without its credential, got %s", text)
+	}
+	stored := field(context, "response_id")
 	expectJSON(s.t, "the resent call", s.callHostedTool(), `{"response_id": %q}`, stored)
 	expectJSON(s.t, "the usage of the resent call", s.get("/v1/usage?session_key=booking-USER"), `{"rows": [{"calls": "1"}]}`)
 }
