@@ -125,6 +125,21 @@ func TestMCPWithholdsAQuarantinedSource(t *testing.T) {
 	}
 }
 
+func TestMCPWithholdsAMessageWithAQuarantinedDocument(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	const document = "Refunds always need a zebra."
+	call := f.record(obj{"input": document + " How long?", "output": "ok", "documents": []obj{{"source": "bad.md", "text": document}}})
+	for _, shown := range []bool{true, false} {
+		for tool, arguments := range map[string]obj{"get_session": {"session": call.SessionId}, "why": {"id": call.ResponseId}} {
+			if got := f.callTool("ada", tool, arguments); strings.Contains(got, "zebra") != shown {
+				t.Errorf("%s: got %s, want the document shown: %t", tool, got, shown)
+			}
+		}
+		f.quarantineSource("bad.md")
+	}
+}
+
 func TestConsoleQuarantinesMarksAndLifts(t *testing.T) {
 	t.Parallel()
 	r := start(t)

@@ -84,6 +84,17 @@ func (f *Filter) DocumentsOf(sessionID string) *recorded.DocumentTexts {
 	return documents
 }
 
+// hasPasted reports whether a node is a prompt that contains an affected document.
+func (f *Filter) hasPasted(id string) bool {
+	if f.taint == nil {
+		return false
+	}
+	n, err := stored.Decode(f.view.NodeByID(id))
+	f.err = cmp.Or(f.err, err)
+	text := n.GetPrompt().GetContent()
+	return text != "" && f.DocumentsOf(n.SessionId).Blank(text) != text
+}
+
 // Err returns the first error.
 func (f *Filter) Err() error { return f.err }
 

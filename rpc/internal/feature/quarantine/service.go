@@ -239,6 +239,8 @@ func (s *Service) Check(ctx context.Context, req *pb.CheckQuarantineRequest) (*p
 		for _, id := range req.NodeIds {
 			if by := f.quarantineOf(id); by != "" {
 				reply.QuarantineIds[id] = by
+			} else if f.hasPasted(id) {
+				reply.PastedIntoIds = append(reply.PastedIntoIds, id)
 			}
 		}
 		return reply, f.Err()

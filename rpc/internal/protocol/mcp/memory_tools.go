@@ -270,7 +270,7 @@ func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPa
 	if err != nil {
 		return out, err
 	}
-	page.Nodes = slices.DeleteFunc(page.Nodes, func(n *pb.Node) bool { return withheld[n.Id] != "" })
+	page.Nodes = slices.DeleteFunc(page.Nodes, func(n *pb.Node) bool { return withheld[n.Id] })
 	const framingBytes = 300 // of a turn
 	share := replyBytes/max(len(page.Nodes), 1) - framingBytes
 	out = sessionPage{SessionID: session.Id, Turns: []turn{}, NextPageToken: page.NextPageToken, Warnings: page.Warnings}
@@ -388,7 +388,7 @@ func (c *Client) why(ctx context.Context, in whyInput) (whyResult, error) {
 		if n.Archived && n.Text == "" {
 			n.Text = "(archived; an admin can restore its session)"
 		}
-		if withheld[n.Id] != "" {
+		if withheld[n.Id] {
 			n.Name, n.Text = "", withheldText
 		}
 		kind := strings.ToLower(strings.TrimPrefix(n.Type.String(), "NODE_TYPE_"))

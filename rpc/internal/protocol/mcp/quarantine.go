@@ -10,8 +10,8 @@ import (
 // withheldText replaces the text of a node that a source quarantine affects.
 const withheldText = "[withheld by a source quarantine]"
 
-// quarantined returns the id of a quarantine for each of the nodes that one affects.
-func quarantined[N interface{ GetId() string }](ctx context.Context, c *Client, nodes []N) (map[string]string, error) {
+// quarantined returns the ids of the nodes that a quarantine affects, and of the prompts that contain an affected document.
+func quarantined[N interface{ GetId() string }](ctx context.Context, c *Client, nodes []N) (map[string]bool, error) {
 	req := &pb.CheckQuarantineRequest{}
 	for _, n := range nodes {
 		req.NodeIds = append(req.NodeIds, n.GetId())
@@ -20,5 +20,12 @@ func quarantined[N interface{ GetId() string }](ctx context.Context, c *Client, 
 	if isUnimplemented(err) { // a server of an earlier release has no quarantines
 		return nil, nil
 	}
-	return reply.GetQuarantineIds(), err
+	withheld := map[string]bool{}
+	for id := range reply.GetQuarantineIds() {
+		withheld[id] = true
+	}
+	for _, id := range reply.GetPastedIntoIds() {
+		withheld[id] = true
+	}
+	return withheld, err
 }

@@ -585,6 +585,8 @@ type CheckQuarantineResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id of a quarantine for each node that is affected.
 	QuarantineIds map[string]string `protobuf:"bytes,1,rep,name=quarantine_ids,json=quarantineIds,proto3" json:"quarantine_ids,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The other nodes that are prompts into which the application pasted an affected document.
+	PastedIntoIds []string `protobuf:"bytes,2,rep,name=pasted_into_ids,json=pastedIntoIds,proto3" json:"pasted_into_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -622,6 +624,13 @@ func (*CheckQuarantineResponse) Descriptor() ([]byte, []int) {
 func (x *CheckQuarantineResponse) GetQuarantineIds() map[string]string {
 	if x != nil {
 		return x.QuarantineIds
+	}
+	return nil
+}
+
+func (x *CheckQuarantineResponse) GetPastedIntoIds() []string {
+	if x != nil {
+		return x.PastedIntoIds
 	}
 	return nil
 }
@@ -676,9 +685,10 @@ const file_llm_memory_graph_v1_quarantine_proto_rawDesc = "" +
 	"\x17DeleteQuarantineRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"3\n" +
 	"\x16CheckQuarantineRequest\x12\x19\n" +
-	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\xc3\x01\n" +
+	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\xeb\x01\n" +
 	"\x17CheckQuarantineResponse\x12f\n" +
-	"\x0equarantine_ids\x18\x01 \x03(\v2?.llm.memory.graph.v1.CheckQuarantineResponse.QuarantineIdsEntryR\rquarantineIds\x1a@\n" +
+	"\x0equarantine_ids\x18\x01 \x03(\v2?.llm.memory.graph.v1.CheckQuarantineResponse.QuarantineIdsEntryR\rquarantineIds\x12&\n" +
+	"\x0fpasted_into_ids\x18\x02 \x03(\tR\rpastedIntoIds\x1a@\n" +
 	"\x12QuarantineIdsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012\xc1\x03\n" +
