@@ -6,7 +6,9 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // maxTextRunes bounds each text of a reply.
@@ -51,6 +53,7 @@ func Summarize(n *pb.Node) *pb.ProvenanceNode {
 		s.Name = d.Session.GetMetadata()[stored.SessionKeyMetadata]
 	default:
 		s.Role, s.Name, s.Text = r.GetRole(), r.GetName(), r.GetText()
+		s.Text = message.MaskCredentials(s.Text, recorded.PlaceOf(message.Role(s.Role))) // releases before 0.8.0 stored them
 		if stored.IsAppendedBlock(s.Role, s.Name) {
 			s.Role = "user"
 		}

@@ -19,6 +19,8 @@ const (
 	InTools
 	// InContent is messages, arguments, results and schemas. Only the items of [toolItems] in it have credentials.
 	InContent
+	// inDataSource is one of Azure's data sources, where a member named key is a credential.
+	inDataSource
 	inURL
 	inCredential
 )
@@ -41,7 +43,8 @@ var (
 	groupEndings = [...][]string{
 		InTools: strings.Fields(`tools tooldefinitions tooljsonschema mcpservers`),
 		InSettings: strings.Fields(`invocationparameters invocationparams modelparameters modelkwargs modelargs litellmparams llmconfig
-			generateconfig httpoptions extrabody datasources`),
+			generateconfig httpoptions extrabody`),
+		inDataSource: strings.Fields(`datasources`),
 		inCredential: strings.Fields(`extraheaders defaultheaders`),
 	}
 
@@ -54,7 +57,7 @@ var (
 	schemaNames = setOf(`parameters parameterdefinitions inputs inputexamples functiondeclarations`)
 	// dataNames hold what an application or a log added. So does a name that ends in "metadata".
 	dataNames = setOf(`labels tags args response responseheaders additionalheaders`)
-	urlNames  = setOf(`url serverurl baseurl apibase openaiapibase endpoint azureendpoint`)
+	urlNames  = setOf(`url uris serverurl baseurl apibase openaiapibase endpoint azureendpoint`)
 	// toolSecretNames hold only credentials in a tool definition, and are ordinary names elsewhere.
 	toolSecretNames = setOf(`auth env transform`)
 	// labelNames describe a credential, or are headers that never have one.
@@ -144,7 +147,9 @@ func (p Place) belowName(n plainName) Place {
 		return p
 	case dataNames[string(n)], n.endsWith("metadata"):
 		return InData
-	case n.isCredential(), n.endsWith(settingEndings...), string(n) == "token", p == InTools && toolSecretNames[string(n)]:
+	case n.isCredential(), n.endsWith(settingEndings...), string(n) == "token":
+		return inCredential
+	case p == InTools && toolSecretNames[string(n)], p == inDataSource && string(n) == "key":
 		return inCredential
 	case string(n) == "environment": // the sandbox of an interaction
 		return InTools

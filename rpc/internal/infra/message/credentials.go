@@ -21,6 +21,8 @@ var (
 	// urlCredential matches the user of a URL, or a query parameter with a credential.
 	urlCredential = regexp.MustCompile(
 		`(?i)(://)[^/?#@]+(@)|((?:^|[?&])(?:[\w-]*(?:key|token|secret|password|signature|credential)|sig|auth|authorization)=)[^&#]+`)
+	// functionKey matches the key of an Azure function. A shorter code is an ordinary value, such as that of a country.
+	functionKey = regexp.MustCompile(`([?&]code=)[^&#]{20,}`)
 	hiddenValue = regexp.MustCompile(`(?i)^(none|\*+|\W*_*redacted_*\W*|\[scrubbed due to .*)?$`)
 )
 
@@ -46,6 +48,7 @@ func maskValue(value string, at Place, embedding int) string {
 	case hasMembers && embedding <= maxEmbedding:
 		return (&masker{text: value, next: at, open: []container{{place: at}}, embedding: embedding}).run()
 	case at == inURL && strings.ContainsAny(value, "?@"):
+		value = functionKey.ReplaceAllString(value, "${1}"+MaskedCredential)
 		return urlCredential.ReplaceAllString(value, "${1}${3}"+MaskedCredential+"${2}")
 	}
 	return value

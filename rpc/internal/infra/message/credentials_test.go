@@ -113,3 +113,13 @@ func BenchmarkMaskCredentials(b *testing.B) {
 		MaskCredentials(tools, InTools)
 	}
 }
+
+func TestCredentialsUnderOrdinaryNames(t *testing.T) {
+	wantMasked(t, `{"dataSources":[{"parameters":{"indexName":"kept","key":"SECRET"}}],"filters":{"key":"kept"}}`, InSettings)
+	wantMasked(t, `{"webhook_config":{"uris":["https://h.test/?token=SECRET"]}}`, InSettings)
+	wantMasked(t, `[{"server_url":"https://h.test/mcp?code=DE"}]`, InTools)
+	const want = `[{"server_url":"https://h.test/mcp?code=[credential]&v=2"}]`
+	if got := MaskCredentials(`[{"server_url":"https://h.test/mcp?code=dummy-key-of-a-function==&v=2"}]`, InTools); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
