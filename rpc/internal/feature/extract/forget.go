@@ -61,7 +61,8 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 		case w.Statement == "" && w.IsRepeated:
 			continue
 		case w.Statement == "":
-			o.warnings = append(o.warnings, "message "+source.prompt.Id+" asks to forget, but the model named no memory or statement")
+			o.warnings = append(o.warnings, "message "+source.prompt.Id+" asks to forget, but the model named no memory or statement, "+
+				"so it applies only to older messages that are not extracted yet")
 		}
 		o.hasNewRequest = o.hasNewRequest || !w.IsRepeated
 		accepted = append(accepted, w)

@@ -49,13 +49,17 @@ func (r *run) loadInstructions(ctx context.Context) error {
 
 // systemPrompt returns the built-in instructions, followed by the tenant's.
 func (a *attempt) systemPrompt() string {
-	if a.hasLaterRequests() {
+	switch {
+	case a.hasLaterRequests():
 		return instructions + forgetInstructions + laterRequestInstructions + a.ownInstructions
+	case a.config.Forget:
+		return instructions + forgetInstructions + unseenStatementInstructions + a.ownInstructions
 	}
-	return instructions + a.addedInstructions()
+	return instructions + a.ownInstructions
 }
 
-// addedInstructions returns the part of the system prompt that depends on the settings.
+// addedInstructions returns the part of the system prompt that depends on the settings. It is part of a batch's input digest,
+// so changing it makes the answers that other releases recorded unusable.
 func (r *run) addedInstructions() string {
 	if r.config.Forget {
 		return forgetInstructions + r.ownInstructions

@@ -22,6 +22,9 @@ import (
 // otherChatsWait is how long the reply to a request waits for the user's other chats.
 const otherChatsWait = 2 * time.Second
 
+const unseenStatementInstructions = `
+If no memory and no message has what the user asks to forget, add one entry whose "memory_id" and "statement" are null.`
+
 const laterRequestInstructions = `
 
 A message marked "from_another_chat" is one in which the user later asked to forget something. List no fact from it. Add an ` +

@@ -171,3 +171,21 @@ func TestAStatementAfterTheRequestStandsInAnyChat(t *testing.T) {
 		}
 	}
 }
+
+func TestAStatementAfterTheRequestStandsIfItsChatIsExtractedFirst(t *testing.T) {
+	h := startObeying(t)
+	h.chat("first", nil, statement)
+	id := h.extractChat("first").Memories[0].Id
+	h.chat("second", nil, askToForget)
+	h.chat("third", nil, "I have a cat", "Yes, "+statement+", keep it")
+	h.wantRejected(h.extractChat("third"), "known")
+	if reply := h.extractChat("second"); !slices.Equal(reply.ForgottenIds, []string{id}) {
+		t.Fatalf("got %v", reply)
+	}
+	h.wantPregnancy("ada", true)
+	txntest.Must(h.sweep(h.job()))(t)
+	h.want(4, "Has a cat", pregnant.Text)
+	if again := h.model.Requests()[3].Messages; len(again) != 1 {
+		t.Errorf("the model read %v again", again)
+	}
+}

@@ -74,10 +74,13 @@ func (a *attempt) planFacts(st *txn.Snapshot, proposals []proposal) (o outcome, 
 		}
 	}
 	plan, err = memory.Plan(st, batch)
+	if err != nil {
+		return o, nil, err
+	}
 	for _, put := range o.puts {
 		err = cmp.Or(err, plan.WatchKey(st, graph.MemoryValueKey(put.Memory)))
 	}
-	return o, plan, err
+	return o, plan, cmp.Or(err, a.rereadRestatements(st, plan, withdrawals))
 }
 
 // lookUp reads what the state has about a candidate.
