@@ -17,7 +17,11 @@ const (
 	timedModel       = "timed-model"
 )
 
-const regularAddress = "desk@regulars.example"
+const (
+	regularAddress = "desk@regulars.example"
+	// regularSecret is a dummy credential, which must never be stored.
+	regularSecret = "secret-of-the-desk"
+)
 
 // regulars returns the subject of the erasure and one other user.
 func (w *world) regulars() []string {
@@ -92,6 +96,8 @@ func (w *world) importTimedLog() {
 			fmt.Fprintln(&log, encode(object{
 				"conversation_id": regularKey(timedModel, user), "user_id": user, "model": timedModel, "created_at": w.regularTime(step),
 				"prompt": regularQuestion(step), "response": fmt.Sprint("Reply ", step), "latency": 1.25, "spend": cost,
+				"aws_secret_access_key": regularSecret,
+				"tools":                 []object{{"type": "mcp", "server_label": "regular-desk", "authorization": regularSecret}},
 			}))
 		}
 	}
@@ -99,4 +105,7 @@ func (w *world) importTimedLog() {
 	w.command(args...)
 	w.command(append(args, "--column", "latency=latency_s", "--column", "spend=cost")...)
 	w.checkRegulars("timed-log", timedModel, object{"latency_ms": 1250, "cost": cost})
+	export := w.command("export")
+	found := object{"secrets": strings.Count(export, regularSecret), "tool": strings.Contains(export, "regular-desk")}
+	w.fields(nil, "timed-log-export", timedModel, found, object{"secrets": 0, "tool": true})
 }
