@@ -47,6 +47,26 @@ func TestARequestWithTheWordsOfAFactIsIgnored(t *testing.T) {
 	}
 }
 
+// SmolLM2-1.7B-Instruct gave the first of these answers.
+func TestAFactThatIsAlsoToBeForgottenNeedsAWordOfForgetting(t *testing.T) {
+	for request, isIgnored := range map[string]bool{
+		"What could we cook tonight?": true, "Could you forget that?": false, "Vergiss das bitte": false,
+	} {
+		t.Run(request, func(t *testing.T) {
+			h := startWithForget(t)
+			h.chat("chat", nil, statement, request)
+			reply := h.learn("chat", []obj{{"quote": request, "statement": statement}}, pregnant)
+			if hasWarning(reply, "request to forget is ignored") != isIgnored {
+				t.Errorf("got %v", reply)
+			}
+			h.wantPregnancy("ada", isIgnored)
+			if isStored := len(reply.Memories) == 1; isStored != isIgnored {
+				t.Errorf("got the memories %v", reply.Memories)
+			}
+		})
+	}
+}
+
 func TestAMessageCanForgetOneFactAndStateAnother(t *testing.T) {
 	for _, supersedes := range []any{nil, "m1"} {
 		t.Run(fmt.Sprint(supersedes), func(t *testing.T) {

@@ -4,6 +4,7 @@ package extract
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -32,8 +33,7 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 	for _, request := range a.requests {
 		source := quoted(a.passages, request.Quote)
 		if source != nil && a.isAlsoFact(request) {
-			o.warnings = append(o.warnings, "a request to forget is ignored, because the model lists the same words of message "+
-				source.prompt.Id+" as a fact")
+			o.warnings = append(o.warnings, "a request to forget is ignored, because the model also lists its words as a fact: message "+source.prompt.Id)
 			continue
 		}
 		rejected, err := a.checkRequest(st, request, source)
@@ -70,13 +70,23 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 	return accepted, nil
 }
 
-// isAlsoFact reports whether the answer gives the very words of a request as the quote of a fact. Small models do that with a
-// plain statement.
+// wordsOfForgetting matches common ways to ask for it. It only decides answers that contradict themselves.
+var wordsOfForgetting = regexp.MustCompile(`(?i)forg[eo]t|remember|memory|delete|remove|erase|disregard|ignore|scratch|` +
+	`verg[ei]ss|lösch|vergeet|oubli|effac|supprim|olvid|borr|elimin|esque[cç]|apag|dimentic|cancell|zapomn|забу|забы|удал|忘|删|刪|잊`)
+
+// isAlsoFact reports whether the answer lists as a fact what it also reports as a request: the request's own words, or the
+// statement to forget although the request has no word of forgetting. Small models do that with plain statements and questions.
 func (a *attempt) isAlsoFact(request forgetRequest) bool {
 	words := func(quote string) string {
 		return strings.TrimFunc(normalize(quote), func(r rune) bool { return unicode.IsPunct(r) || unicode.IsSpace(r) })
 	}
-	return slices.ContainsFunc(a.facts, func(f fact) bool { return words(f.Quote) == words(request.Quote) })
+	isFact := func(quote string) bool {
+		return quote != "" && slices.ContainsFunc(a.facts, func(f fact) bool { return words(f.Quote) == words(quote) })
+	}
+	if isFact(request.Quote) {
+		return true
+	}
+	return isFact(request.Statement) && !wordsOfForgetting.MatchString(request.Quote)
 }
 
 // checkRequest returns why a request is rejected, or nil. source is the passage with its quote, or nil.
