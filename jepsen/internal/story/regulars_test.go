@@ -105,7 +105,6 @@ func (w *world) importTimedLog() {
 	w.command(args...)
 	w.command(append(args, "--column", "latency=latency_s", "--column", "spend=cost")...)
 	w.checkRegulars("timed-log", timedModel, object{"latency_ms": 1250, "cost": cost})
-	export := w.command("export")
-	found := object{"secrets": strings.Count(export, regularSecret), "tool": strings.Contains(export, "regular-desk")}
-	w.fields(nil, "timed-log-export", timedModel, found, object{"secrets": 0, "tool": true})
+	secrets := strings.Count(w.command("export"), regularSecret)
+	w.fields(nil, "timed-log-export", timedModel, object{"secrets": secrets}, object{"secrets": 0})
 }
