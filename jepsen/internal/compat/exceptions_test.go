@@ -52,6 +52,7 @@ func (all corrections) unexplained(caseName, request string, found []string) (re
 		if strings.HasPrefix(difference, " ") { // the path of the whole answer is empty
 			difference = "." + difference
 		}
+		difference = strings.ReplaceAll(difference, "|", `\x7c`) // a * matches no separator, but must match any value
 		report := strings.ReplaceAll(caseName+" | "+request+" | "+difference, "\n", `\n`)
 		i := slices.IndexFunc(all, func(c *correction) bool { return c.pattern.MatchString(report) })
 		if i < 0 {
