@@ -264,8 +264,11 @@ func put(d *txn.Draft, aead cipher.AEAD, g *Entry) {
 // Screen passes the texts of messages and executions that are about to wait to the plugins, and changes them in
 // place. It also masks credentials. A message keeps its digest, so that it still matches. A refused text is dropped.
 func Screen(t *txn.Txn, messages []*message.Message, executions []*request.Execution) error {
-	mayChange := t.HasPlugins() || slices.ContainsFunc(messages, func(m *message.Message) bool { return m.Has(message.Other) })
-	if len(messages)+len(executions) == 0 || !mayChange {
+	if len(messages)+len(executions) == 0 {
+		return nil
+	}
+	mayHaveCredential := func(m *message.Message) bool { return m.Has(message.Other) }
+	if !t.HasPlugins() && !slices.ContainsFunc(messages, mayHaveCredential) {
 		return nil
 	}
 	return txn.RunDraft(t, func(d *txn.Draft) {
