@@ -44,7 +44,7 @@ func (w *webClient) sendThroughTransport(body string) {
 	defer provider.Close()
 	config := client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(withoutCallTimes)}}
 	c := must[*client.Client](w.t)(config.Dial(strings.TrimPrefix(w.base, "http://")))
-	defer c.Close()
+	defer func() { _ = c.Close() }() // Flush has reported any failure
 	req := must[*http.Request](w.t)(http.NewRequestWithContext(w.t.Context(), http.MethodPost, provider.URL+"/v1/responses", strings.NewReader(body)))
 	req.Header.Set("Authorization", "Bearer secret-of-the-request-01")
 	reply := must[*http.Response](w.t)(c.Transport(provider.Client().Transport).RoundTrip(req))
