@@ -109,7 +109,7 @@ func (s *GRPCServer) readRequest(method string, handler grpc.MethodHandler) grpc
 		t := ticketOf(ctx)
 		isQueued := s.IsQueued != nil && s.IsQueued(method)
 		if isQueued && t.stopEnd() { // the handler may outlive its caller: see Ticket.Detach
-			defer context.AfterFunc(t.transport, t.End)
+			defer func() { context.AfterFunc(t.transport, t.End) }()
 		}
 		reply, err := handler(srv, ctx, func(v any) error {
 			into := v
