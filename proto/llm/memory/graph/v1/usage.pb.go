@@ -3737,7 +3737,7 @@ type ListChangesResponse struct {
 	// `worse` with any finding except of the kind `traffic`. Otherwise `too_little_data` if no measure could be compared with the
 	// period before, or else `steady`.
 	Verdict string `protobuf:"bytes,5,opt,name=verdict,proto3" json:"verdict,omitempty"`
-	// The measures that could not be compared with the period before.
+	// The measures that could not be compared, or whose comparison is unreliable.
 	Untested      []*UntestedMeasure `protobuf:"bytes,6,rep,name=untested,proto3" json:"untested,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3965,6 +3965,8 @@ func (x *ChangeFinding) GetTraceIds() []string {
 type UntestedMeasure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in ChangeFinding, or `condition` for a low_score that no value can meet, or `range` for values outside a score's range.
+	// `judge`: the score's judge changed its version or model, so findings of that score may be due to the judge.
+	// `canary`: a new version has too few scores to tell whether it is worse.
 	Measure string `protobuf:"bytes,1,opt,name=measure,proto3" json:"measure,omitempty"`
 	Score   string `protobuf:"bytes,2,opt,name=score,proto3" json:"score,omitempty"`
 	// Plain text that names the measure and what it lacks.
