@@ -2033,7 +2033,9 @@ type DatasetVerdict struct {
 	// Why the comparison could not have shown a regression. A gate that requires evidence fails unless this is empty.
 	MissingEvidence []*EvidenceGap `protobuf:"bytes,270,rep,name=missing_evidence,json=missingEvidence,proto3" json:"missing_evidence,omitempty"`
 	// A sentence that names the scores whose direction was assumed, or empty.
-	Assumption    string `protobuf:"bytes,271,opt,name=assumption,proto3" json:"assumption,omitempty"`
+	Assumption string `protobuf:"bytes,271,opt,name=assumption,proto3" json:"assumption,omitempty"`
+	// The number of items whose input, variables or expected output differ between their results in the two runs.
+	EditedItems   int32 `protobuf:"varint,660,opt,name=edited_items,json=editedItems,proto3" json:"edited_items,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2152,11 +2154,19 @@ func (x *DatasetVerdict) GetAssumption() string {
 	return ""
 }
 
+func (x *DatasetVerdict) GetEditedItems() int32 {
+	if x != nil {
+		return x.EditedItems
+	}
+	return 0
+}
+
 // EvidenceGap is a reason why a comparison cannot decide.
 type EvidenceGap struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// unpaired (the baseline lacks most or all of the scores), worst_baseline (no item can get worse), few_items (no drop can
-	// be significant), unscored (many repetitions lack the score) or out_of_range. Later releases may add others.
+	// be significant), unscored (many repetitions lack the score), out_of_range, or edited_items (the runs tested different
+	// versions of items). Later releases may add others.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Empty if it concerns all scores.
 	Score         string `protobuf:"bytes,2,opt,name=score,proto3" json:"score,omitempty"`
@@ -2732,7 +2742,7 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\x05pairs\x18\x03 \x03(\v2#.llm.memory.graph.v1.DatasetRunPairR\x05pairs\x12&\n" +
 	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageToken\x12=\n" +
 	"\averdict\x18d \x01(\v2#.llm.memory.graph.v1.DatasetVerdictR\averdict\x12\x1b\n" +
-	"\bwarnings\x18\xbe\x01 \x03(\tR\bwarnings\"\x9d\x03\n" +
+	"\bwarnings\x18\xbe\x01 \x03(\tR\bwarnings\"\xc1\x03\n" +
 	"\x0eDatasetVerdict\x12\x18\n" +
 	"\aoutcome\x18\x01 \x01(\tR\aoutcome\x12\x18\n" +
 	"\asummary\x18\x02 \x01(\tR\asummary\x12\x14\n" +
@@ -2748,7 +2758,8 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\x10missing_evidence\x18\x8e\x02 \x03(\v2 .llm.memory.graph.v1.EvidenceGapR\x0fmissingEvidence\x12\x1f\n" +
 	"\n" +
 	"assumption\x18\x8f\x02 \x01(\tR\n" +
-	"assumption\"Q\n" +
+	"assumption\x12\"\n" +
+	"\fedited_items\x18\x94\x05 \x01(\x05R\veditedItems\"Q\n" +
 	"\vEvidenceGap\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05score\x18\x02 \x01(\tR\x05score\x12\x18\n" +

@@ -2167,8 +2167,10 @@ type ListSessionSummariesRequest struct {
 	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
 	// Only the sessions with a call that requested this model, as in UsageRequest.
 	RequestedModel *string `protobuf:"bytes,650,opt,name=requested_model,json=requestedModel,proto3,oneof" json:"requested_model,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// As in GetSessionSummaryRequest. It also applies to order_by.
+	ConversationOnly bool `protobuf:"varint,660,opt,name=conversation_only,json=conversationOnly,proto3" json:"conversation_only,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ListSessionSummariesRequest) Reset() {
@@ -2369,6 +2371,13 @@ func (x *ListSessionSummariesRequest) GetRequestedModel() string {
 	return ""
 }
 
+func (x *ListSessionSummariesRequest) GetConversationOnly() bool {
+	if x != nil {
+		return x.ConversationOnly
+	}
+	return false
+}
+
 type ListSessionSummariesResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sessions []*SessionSummary      `protobuf:"bytes,1,rep,name=sessions,proto3" json:"sessions,omitempty"`
@@ -2432,10 +2441,12 @@ func (x *ListSessionSummariesResponse) GetWarnings() []string {
 }
 
 type GetSessionSummaryRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// Leave the calls of judges, replays and tests out of the totals and the names, unless the session has no other calls.
+	ConversationOnly bool `protobuf:"varint,660,opt,name=conversation_only,json=conversationOnly,proto3" json:"conversation_only,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GetSessionSummaryRequest) Reset() {
@@ -2473,6 +2484,13 @@ func (x *GetSessionSummaryRequest) GetSessionId() string {
 		return x.SessionId
 	}
 	return ""
+}
+
+func (x *GetSessionSummaryRequest) GetConversationOnly() bool {
+	if x != nil {
+		return x.ConversationOnly
+	}
+	return false
 }
 
 // SessionSummary has the fields of Session, and the totals of what the session holds now.
@@ -4615,7 +4633,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x06p50_ms\x18\x03 \x01(\x01R\x05p50Ms\x12\x15\n" +
 	"\x06p90_ms\x18\x04 \x01(\x01R\x05p90Ms\x12\x15\n" +
 	"\x06p95_ms\x18\x05 \x01(\x01R\x05p95Ms\x12\x15\n" +
-	"\x06p99_ms\x18\x06 \x01(\x01R\x05p99Ms\"\xcf\b\n" +
+	"\x06p99_ms\x18\x06 \x01(\x01R\x05p99Ms\"\xfd\b\n" +
 	"\x1bListSessionSummariesRequest\x12Z\n" +
 	"\bmetadata\x18\x01 \x03(\v2>.llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntryR\bmetadata\x12\x1f\n" +
 	"\vsession_key\x18\x02 \x01(\tR\n" +
@@ -4645,7 +4663,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12&\n" +
 	"\x0fhas_failed_step\x18y \x01(\bR\rhasFailedStep\x12\x1e\n" +
 	"\aservice\x18\xec\x04 \x01(\tH\x06R\aservice\x88\x01\x01\x12-\n" +
-	"\x0frequested_model\x18\x8a\x05 \x01(\tH\aR\x0erequestedModel\x88\x01\x01\x1a;\n" +
+	"\x0frequested_model\x18\x8a\x05 \x01(\tH\aR\x0erequestedModel\x88\x01\x01\x12,\n" +
+	"\x11conversation_only\x18\x94\x05 \x01(\bR\x10conversationOnly\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
@@ -4662,10 +4681,11 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x1cListSessionSummariesResponse\x12?\n" +
 	"\bsessions\x18\x01 \x03(\v2#.llm.memory.graph.v1.SessionSummaryR\bsessions\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
-	"\bwarnings\x18d \x03(\tR\bwarnings\"9\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"g\n" +
 	"\x18GetSessionSummaryRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xa4\a\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\x12,\n" +
+	"\x11conversation_only\x18\x94\x05 \x01(\bR\x10conversationOnly\"\xa4\a\n" +
 	"\x0eSessionSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x129\n" +
 	"\n" +
