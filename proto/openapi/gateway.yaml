@@ -170,6 +170,7 @@ http:
     - {selector: llm.memory.graph.v1.CheckpointService.Delete, post: "/v1/checkpoints/delete", body: "*"}
 
     - {selector: llm.memory.graph.v1.ProvenanceService.Provenance, get: "/v1/nodes/{node_id}/provenance"}
+    - {selector: llm.memory.graph.v1.ProvenanceService.GetSessionGraph, get: "/v1/sessions/{session_id}/graph"}
 
     - {selector: llm.memory.graph.v1.RegistryService.Status, get: "/v1/registry"}
     - {selector: llm.memory.graph.v1.RegistryService.Model, get: "/v1/registry/models/{model_id}"}

@@ -92,6 +92,7 @@ var kinds = map[string]kind{
 	"/llm.memory.graph.v1.PromptService/LabelPrompt":              writes,
 	"/llm.memory.graph.v1.PromptService/ListPromptVersions":       reads,
 	"/llm.memory.graph.v1.PromptService/ListPrompts":              reads,
+	"/llm.memory.graph.v1.ProvenanceService/GetSessionGraph":      reads,
 	"/llm.memory.graph.v1.ProvenanceService/Provenance":           reads,
 	"/llm.memory.graph.v1.QuarantineService/Check":                reads,
 	"/llm.memory.graph.v1.QuarantineService/Create":               writes,

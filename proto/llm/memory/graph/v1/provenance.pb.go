@@ -469,6 +469,305 @@ func (x *ProvenanceEdge) GetProperties() map[string]string {
 	return nil
 }
 
+type GetSessionGraphRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// The most turns on the page; each prompt begins one. 0 means 10; at most 100. A page also ends after 12 nodes for each
+	// turn of the limit.
+	Limit int32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The next_page_token or previous_page_token of an earlier reply.
+	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Without a page_token, start at the call that has this prompt, response or tool invocation.
+	NodeId        string `protobuf:"bytes,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSessionGraphRequest) Reset() {
+	*x = GetSessionGraphRequest{}
+	mi := &file_llm_memory_graph_v1_provenance_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSessionGraphRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSessionGraphRequest) ProtoMessage() {}
+
+func (x *GetSessionGraphRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_provenance_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSessionGraphRequest.ProtoReflect.Descriptor instead.
+func (*GetSessionGraphRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_provenance_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *GetSessionGraphRequest) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
+}
+
+func (x *GetSessionGraphRequest) GetLimit() int32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *GetSessionGraphRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *GetSessionGraphRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+// SessionGraph is a page of a session's graph. An edge between two pages, and a shared node, is on each page that it concerns.
+type SessionGraph struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The page's own nodes in the order of time, then the others. Each appears once.
+	Nodes []*SessionGraphNode `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Edges between those nodes, without BELONGS_TO.
+	Edges []*SessionGraphEdge `protobuf:"bytes,2,rep,name=edges,proto3" json:"edges,omitempty"`
+	// Empty on the last page.
+	NextPageToken string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// Empty on the first page.
+	PreviousPageToken string `protobuf:"bytes,4,opt,name=previous_page_token,json=previousPageToken,proto3" json:"previous_page_token,omitempty"`
+	// The session is archived, so the graph is empty. ArchiveService.Restore brings it back.
+	Archived      bool `protobuf:"varint,5,opt,name=archived,proto3" json:"archived,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionGraph) Reset() {
+	*x = SessionGraph{}
+	mi := &file_llm_memory_graph_v1_provenance_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionGraph) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionGraph) ProtoMessage() {}
+
+func (x *SessionGraph) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_provenance_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionGraph.ProtoReflect.Descriptor instead.
+func (*SessionGraph) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_provenance_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *SessionGraph) GetNodes() []*SessionGraphNode {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *SessionGraph) GetEdges() []*SessionGraphEdge {
+	if x != nil {
+		return x.Edges
+	}
+	return nil
+}
+
+func (x *SessionGraph) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *SessionGraph) GetPreviousPageToken() string {
+	if x != nil {
+		return x.PreviousPageToken
+	}
+	return ""
+}
+
+func (x *SessionGraph) GetArchived() bool {
+	if x != nil {
+		return x.Archived
+	}
+	return false
+}
+
+type SessionGraphNode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its `truncated` means that the node may have more edges than omitted_edges counts.
+	Node *ProvenanceNode `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// `turn`: a prompt, response or tool invocation of this page. `shared`: an agent, template, system prompt, document or memory,
+	// or the session itself. `other_page` and `other_session`: the far end of an edge that leaves the page.
+	Place string `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"`
+	// The prompt of a response, or the response of a tool invocation. It need not be on the page.
+	ParentId string `protobuf:"bytes,3,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
+	// How many of its edges the page leaves out, because the node has too many.
+	OmittedEdges  int32 `protobuf:"varint,4,opt,name=omitted_edges,json=omittedEdges,proto3" json:"omitted_edges,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionGraphNode) Reset() {
+	*x = SessionGraphNode{}
+	mi := &file_llm_memory_graph_v1_provenance_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionGraphNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionGraphNode) ProtoMessage() {}
+
+func (x *SessionGraphNode) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_provenance_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionGraphNode.ProtoReflect.Descriptor instead.
+func (*SessionGraphNode) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_provenance_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SessionGraphNode) GetNode() *ProvenanceNode {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
+func (x *SessionGraphNode) GetPlace() string {
+	if x != nil {
+		return x.Place
+	}
+	return ""
+}
+
+func (x *SessionGraphNode) GetParentId() string {
+	if x != nil {
+		return x.ParentId
+	}
+	return ""
+}
+
+func (x *SessionGraphNode) GetOmittedEdges() int32 {
+	if x != nil {
+		return x.OmittedEdges
+	}
+	return 0
+}
+
+// SessionGraphEdge is a stored edge, or an id that one record keeps of another.
+type SessionGraphEdge struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of a stored edge. Empty for an id in a record.
+	Id         string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	FromNodeId string `protobuf:"bytes,2,opt,name=from_node_id,json=fromNodeId,proto3" json:"from_node_id,omitempty"`
+	ToNodeId   string `protobuf:"bytes,3,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
+	// Of a stored edge: its type, such as RESPONDS_TO. Otherwise saw, retrieved, recalled, derived_from, responds_to or
+	// invoked_by. Later releases may add others.
+	Relation      string `protobuf:"bytes,4,opt,name=relation,proto3" json:"relation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionGraphEdge) Reset() {
+	*x = SessionGraphEdge{}
+	mi := &file_llm_memory_graph_v1_provenance_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionGraphEdge) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionGraphEdge) ProtoMessage() {}
+
+func (x *SessionGraphEdge) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_provenance_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionGraphEdge.ProtoReflect.Descriptor instead.
+func (*SessionGraphEdge) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_provenance_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SessionGraphEdge) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *SessionGraphEdge) GetFromNodeId() string {
+	if x != nil {
+		return x.FromNodeId
+	}
+	return ""
+}
+
+func (x *SessionGraphEdge) GetToNodeId() string {
+	if x != nil {
+		return x.ToNodeId
+	}
+	return ""
+}
+
+func (x *SessionGraphEdge) GetRelation() string {
+	if x != nil {
+		return x.Relation
+	}
+	return ""
+}
+
 var File_llm_memory_graph_v1_provenance_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_provenance_proto_rawDesc = "" +
@@ -521,10 +820,36 @@ const file_llm_memory_graph_v1_provenance_proto_rawDesc = "" +
 	"properties\x1a=\n" +
 	"\x0fPropertiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012r\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x85\x01\n" +
+	"\x16GetSessionGraphRequest\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x17\n" +
+	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\xfc\x01\n" +
+	"\fSessionGraph\x12;\n" +
+	"\x05nodes\x18\x01 \x03(\v2%.llm.memory.graph.v1.SessionGraphNodeR\x05nodes\x12;\n" +
+	"\x05edges\x18\x02 \x03(\v2%.llm.memory.graph.v1.SessionGraphEdgeR\x05edges\x12&\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12.\n" +
+	"\x13previous_page_token\x18\x04 \x01(\tR\x11previousPageToken\x12\x1a\n" +
+	"\barchived\x18\x05 \x01(\bR\barchived\"\xa3\x01\n" +
+	"\x10SessionGraphNode\x127\n" +
+	"\x04node\x18\x01 \x01(\v2#.llm.memory.graph.v1.ProvenanceNodeR\x04node\x12\x14\n" +
+	"\x05place\x18\x02 \x01(\tR\x05place\x12\x1b\n" +
+	"\tparent_id\x18\x03 \x01(\tR\bparentId\x12#\n" +
+	"\romitted_edges\x18\x04 \x01(\x05R\fomittedEdges\"~\n" +
+	"\x10SessionGraphEdge\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
+	"\ffrom_node_id\x18\x02 \x01(\tR\n" +
+	"fromNodeId\x12\x1c\n" +
+	"\n" +
+	"to_node_id\x18\x03 \x01(\tR\btoNodeId\x12\x1a\n" +
+	"\brelation\x18\x04 \x01(\tR\brelation2\xd5\x01\n" +
 	"\x11ProvenanceService\x12]\n" +
 	"\n" +
-	"Provenance\x12&.llm.memory.graph.v1.ProvenanceRequest\x1a'.llm.memory.graph.v1.ProvenanceResponseBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
+	"Provenance\x12&.llm.memory.graph.v1.ProvenanceRequest\x1a'.llm.memory.graph.v1.ProvenanceResponse\x12a\n" +
+	"\x0fGetSessionGraph\x12+.llm.memory.graph.v1.GetSessionGraphRequest\x1a!.llm.memory.graph.v1.SessionGraphBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
 
 var (
 	file_llm_memory_graph_v1_provenance_proto_rawDescOnce sync.Once
@@ -538,29 +863,38 @@ func file_llm_memory_graph_v1_provenance_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_provenance_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_provenance_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_llm_memory_graph_v1_provenance_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_llm_memory_graph_v1_provenance_proto_goTypes = []any{
-	(*ProvenanceRequest)(nil),     // 0: llm.memory.graph.v1.ProvenanceRequest
-	(*ProvenanceResponse)(nil),    // 1: llm.memory.graph.v1.ProvenanceResponse
-	(*ProvenanceNode)(nil),        // 2: llm.memory.graph.v1.ProvenanceNode
-	(*ProvenanceEdge)(nil),        // 3: llm.memory.graph.v1.ProvenanceEdge
-	nil,                           // 4: llm.memory.graph.v1.ProvenanceEdge.PropertiesEntry
-	(NodeType)(0),                 // 5: llm.memory.graph.v1.NodeType
-	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
+	(*ProvenanceRequest)(nil),      // 0: llm.memory.graph.v1.ProvenanceRequest
+	(*ProvenanceResponse)(nil),     // 1: llm.memory.graph.v1.ProvenanceResponse
+	(*ProvenanceNode)(nil),         // 2: llm.memory.graph.v1.ProvenanceNode
+	(*ProvenanceEdge)(nil),         // 3: llm.memory.graph.v1.ProvenanceEdge
+	(*GetSessionGraphRequest)(nil), // 4: llm.memory.graph.v1.GetSessionGraphRequest
+	(*SessionGraph)(nil),           // 5: llm.memory.graph.v1.SessionGraph
+	(*SessionGraphNode)(nil),       // 6: llm.memory.graph.v1.SessionGraphNode
+	(*SessionGraphEdge)(nil),       // 7: llm.memory.graph.v1.SessionGraphEdge
+	nil,                            // 8: llm.memory.graph.v1.ProvenanceEdge.PropertiesEntry
+	(NodeType)(0),                  // 9: llm.memory.graph.v1.NodeType
+	(*timestamppb.Timestamp)(nil),  // 10: google.protobuf.Timestamp
 }
 var file_llm_memory_graph_v1_provenance_proto_depIdxs = []int32{
-	2, // 0: llm.memory.graph.v1.ProvenanceResponse.nodes:type_name -> llm.memory.graph.v1.ProvenanceNode
-	3, // 1: llm.memory.graph.v1.ProvenanceResponse.edges:type_name -> llm.memory.graph.v1.ProvenanceEdge
-	5, // 2: llm.memory.graph.v1.ProvenanceNode.type:type_name -> llm.memory.graph.v1.NodeType
-	6, // 3: llm.memory.graph.v1.ProvenanceNode.timestamp:type_name -> google.protobuf.Timestamp
-	4, // 4: llm.memory.graph.v1.ProvenanceEdge.properties:type_name -> llm.memory.graph.v1.ProvenanceEdge.PropertiesEntry
-	0, // 5: llm.memory.graph.v1.ProvenanceService.Provenance:input_type -> llm.memory.graph.v1.ProvenanceRequest
-	1, // 6: llm.memory.graph.v1.ProvenanceService.Provenance:output_type -> llm.memory.graph.v1.ProvenanceResponse
-	6, // [6:7] is the sub-list for method output_type
-	5, // [5:6] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	2,  // 0: llm.memory.graph.v1.ProvenanceResponse.nodes:type_name -> llm.memory.graph.v1.ProvenanceNode
+	3,  // 1: llm.memory.graph.v1.ProvenanceResponse.edges:type_name -> llm.memory.graph.v1.ProvenanceEdge
+	9,  // 2: llm.memory.graph.v1.ProvenanceNode.type:type_name -> llm.memory.graph.v1.NodeType
+	10, // 3: llm.memory.graph.v1.ProvenanceNode.timestamp:type_name -> google.protobuf.Timestamp
+	8,  // 4: llm.memory.graph.v1.ProvenanceEdge.properties:type_name -> llm.memory.graph.v1.ProvenanceEdge.PropertiesEntry
+	6,  // 5: llm.memory.graph.v1.SessionGraph.nodes:type_name -> llm.memory.graph.v1.SessionGraphNode
+	7,  // 6: llm.memory.graph.v1.SessionGraph.edges:type_name -> llm.memory.graph.v1.SessionGraphEdge
+	2,  // 7: llm.memory.graph.v1.SessionGraphNode.node:type_name -> llm.memory.graph.v1.ProvenanceNode
+	0,  // 8: llm.memory.graph.v1.ProvenanceService.Provenance:input_type -> llm.memory.graph.v1.ProvenanceRequest
+	4,  // 9: llm.memory.graph.v1.ProvenanceService.GetSessionGraph:input_type -> llm.memory.graph.v1.GetSessionGraphRequest
+	1,  // 10: llm.memory.graph.v1.ProvenanceService.Provenance:output_type -> llm.memory.graph.v1.ProvenanceResponse
+	5,  // 11: llm.memory.graph.v1.ProvenanceService.GetSessionGraph:output_type -> llm.memory.graph.v1.SessionGraph
+	10, // [10:12] is the sub-list for method output_type
+	8,  // [8:10] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_provenance_proto_init() }
@@ -575,7 +909,7 @@ func file_llm_memory_graph_v1_provenance_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_provenance_proto_rawDesc), len(file_llm_memory_graph_v1_provenance_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -20,7 +20,8 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	ProvenanceService_Provenance_FullMethodName = "/llm.memory.graph.v1.ProvenanceService/Provenance"
+	ProvenanceService_Provenance_FullMethodName      = "/llm.memory.graph.v1.ProvenanceService/Provenance"
+	ProvenanceService_GetSessionGraph_FullMethodName = "/llm.memory.graph.v1.ProvenanceService/GetSessionGraph"
 )
 
 // ProvenanceServiceClient is the client API for ProvenanceService service.
@@ -32,6 +33,9 @@ type ProvenanceServiceClient interface {
 	// Provenance returns what is behind a node (upstream), or what later saw it or was made from it (downstream), across
 	// sessions and from one snapshot. NOT_FOUND if there is no such node.
 	Provenance(ctx context.Context, in *v1.ProvenanceRequest, opts ...grpc.CallOption) (*v1.ProvenanceResponse, error)
+	// GetSessionGraph returns a page of a session's turns, oldest first, with their edges and the nodes at the other ends.
+	// Replays and judges' calls are left out. NOT_FOUND if there is no such session.
+	GetSessionGraph(ctx context.Context, in *v1.GetSessionGraphRequest, opts ...grpc.CallOption) (*v1.SessionGraph, error)
 }
 
 type provenanceServiceClient struct {
@@ -52,6 +56,16 @@ func (c *provenanceServiceClient) Provenance(ctx context.Context, in *v1.Provena
 	return out, nil
 }
 
+func (c *provenanceServiceClient) GetSessionGraph(ctx context.Context, in *v1.GetSessionGraphRequest, opts ...grpc.CallOption) (*v1.SessionGraph, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.SessionGraph)
+	err := c.cc.Invoke(ctx, ProvenanceService_GetSessionGraph_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ProvenanceServiceServer is the server API for ProvenanceService service.
 // All implementations must embed UnimplementedProvenanceServiceServer
 // for forward compatibility.
@@ -61,6 +75,9 @@ type ProvenanceServiceServer interface {
 	// Provenance returns what is behind a node (upstream), or what later saw it or was made from it (downstream), across
 	// sessions and from one snapshot. NOT_FOUND if there is no such node.
 	Provenance(context.Context, *v1.ProvenanceRequest) (*v1.ProvenanceResponse, error)
+	// GetSessionGraph returns a page of a session's turns, oldest first, with their edges and the nodes at the other ends.
+	// Replays and judges' calls are left out. NOT_FOUND if there is no such session.
+	GetSessionGraph(context.Context, *v1.GetSessionGraphRequest) (*v1.SessionGraph, error)
 	mustEmbedUnimplementedProvenanceServiceServer()
 }
 
@@ -73,6 +90,9 @@ type UnimplementedProvenanceServiceServer struct{}
 
 func (UnimplementedProvenanceServiceServer) Provenance(context.Context, *v1.ProvenanceRequest) (*v1.ProvenanceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Provenance not implemented")
+}
+func (UnimplementedProvenanceServiceServer) GetSessionGraph(context.Context, *v1.GetSessionGraphRequest) (*v1.SessionGraph, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetSessionGraph not implemented")
 }
 func (UnimplementedProvenanceServiceServer) mustEmbedUnimplementedProvenanceServiceServer() {}
 func (UnimplementedProvenanceServiceServer) testEmbeddedByValue()                           {}
@@ -113,6 +133,24 @@ func _ProvenanceService_Provenance_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ProvenanceService_GetSessionGraph_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.GetSessionGraphRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ProvenanceServiceServer).GetSessionGraph(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ProvenanceService_GetSessionGraph_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ProvenanceServiceServer).GetSessionGraph(ctx, req.(*v1.GetSessionGraphRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ProvenanceService_ServiceDesc is the grpc.ServiceDesc for ProvenanceService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -123,6 +161,10 @@ var ProvenanceService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Provenance",
 			Handler:    _ProvenanceService_Provenance_Handler,
+		},
+		{
+			MethodName: "GetSessionGraph",
+			Handler:    _ProvenanceService_GetSessionGraph_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
