@@ -142,3 +142,54 @@ func TestConsoleSavesTheTriedModel(t *testing.T) {
 	replayServer(s.api).must(t, triedAgentCall, "record")
 	page.open("try?call=agent").press("save=1&name=help&model=small").want(200, `{"top_k":3,"model":"small","seed":1}`)
 }
+
+func TestConsolePicksAFreeNameForARun(t *testing.T) {
+	s, page := startModelChange(t)
+	estimate := func(version, fields string) tryPage {
+		return page.open("run?name=help&dataset=capitals&version=" + version).press("other_judges=tone&" + fields)
+	}
+	for _, suffix := range []string{"", "-2", "-3"} {
+		s.command("prompt", "create", "tone", "--text", "Is {{answer}} kind?"+suffix, "--config-json", `{"model":"m"}`)
+		names := "help-v1-large" + suffix + " help-v2-small" + suffix + " "
+		estimate("2", "").want(200, "compare capitals "+names, "help-v2-small"+suffix+": 7 new results").
+			press("start=1").finish().want(200, `id="verdict"`).without("not comparable")
+	}
+	repeated := estimate("2", "").want(200, "help-v1-large-3: 0 new results", "help-v2-small-3: 0 new results")
+	if sent := s.sentDuring(func() { s.paste(repeated) }); len(sent) > 0 {
+		t.Errorf("the page's commands made %d calls for a complete run", len(sent))
+	}
+	estimate("2", "run=help-v2-small").want(200, "choose another name").without("Start the run")
+
+	s.paste(page.open("run?name=help&version=2&dataset=open"))
+	page.open("run?name=help&version=2&dataset=open").press("").want(200, "help-v2-small: 0 new results")
+
+	s.command("prompt", "label", "help", "2", "production")
+	s.command("prompt", "create", "help", "--text", "Help briefly.", "--config-json", `{"model":"small"}`)
+	estimate("3", "").press("start=1").finish().want(200, "help-v2-small-4", "help-v3-small").without("not comparable")
+}
+
+func TestEditedItemsFailOnlyTheGateThatRequiresEvidence(t *testing.T) {
+	s, page := startModelChange(t)
+	run := func(name, expected string) {
+		replayServer(s.api).must(t, "id,input,expected\n1,a,Paris\n2,b,"+expected+"\n", "dataset", "import", "fees", "-", "--replace")
+		s.command("dataset", "run", "fees", name, "--model", "large", "--judge", "correctness", "--model-url", s.model.URL)
+	}
+	gate := func(flag string, wantCode int, wantWarning bool) {
+		t.Helper()
+		r := execute(t, "", "dataset", "compare", "fees", "before", "after", flag, "--address", s.api)
+		if r.code != wantCode || strings.Contains(r.err, "1 of 2 paired items were edited") != wantWarning {
+			t.Errorf("%s: got %+v", flag, r)
+		}
+	}
+	run("before", "Rome")
+	run("after", "Paris")
+	gate("--check", 0, true)
+	gate("--require-evidence", exitFailed, true)
+	report := s.command("dataset", "compare", "fees", "before", "after", "-o", "json")
+	idOf := func(side string) string { return submatchOf(t, report, `"`+side+`":\s*\{\s*"id":\s*"(.*?)"`) }
+	results := "dataset-results?baseline=" + idOf("baseline") + "&candidate=" + idOf("candidate")
+	page.open(results).want(200, "1 of 2 paired items were edited")
+	run("before", "Paris")
+	gate("--require-evidence", 0, false)
+	page.open(results).want(200).without("were edited")
+}

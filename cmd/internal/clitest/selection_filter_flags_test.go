@@ -23,7 +23,7 @@ var listCommands = map[protoreflect.Name]struct{ command, exceptions string }{
 	"ListCallsRequest":            {"calls", ""},
 	"ListToolInvocationsRequest":  {"tool-calls", ""},
 	"ListTracesRequest":           {"traces", "trace_ids=trace edges=edge offset with_total with_graph neighbors_of without_content whole_texts"},
-	"ListSessionSummariesRequest": {"session list", "has_failure=failed has_failed_step=failed"},
+	"ListSessionSummariesRequest": {"session list", "has_failure=failed has_failed_step=failed conversation_only"},
 	"ListScoresRequest":           {"score list", "response_id=response span_id=span run_id=run"},
 	"ScoreSourcesRequest":         {"score sources", "labels=label name"},
 	"GetCacheReportRequest":       {"cache", ""},

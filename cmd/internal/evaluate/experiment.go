@@ -5,7 +5,9 @@ package evaluate
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -33,7 +35,14 @@ type DatasetOptions struct {
 	JudgeModel  string
 	// DefaultJudgeModel is for the judges that name no model, in place of that of the run.
 	DefaultJudgeModel string
+	// NumbersName appends a number to the name of the run if that has results with other settings.
+	NumbersName bool
 }
+
+// maxRunNumber bounds the search for a free name.
+const maxRunNumber = 200
+
+var errOtherSettings = errors.New("has results with another prompt, model or --var")
 
 type resultKey struct {
 	item       string
@@ -62,7 +71,7 @@ func RunDataset(ctx context.Context, c *cli.Call, flags *spend.Flags, o DatasetO
 	defer caller.Close()
 	e := &experiment{
 		runner: runner{server: c, caller: caller, flags: flags}, DatasetOptions: o,
-		datasets: graphgrpc.NewDatasetServiceClient(c.Conn), stored: map[resultKey]*pb.DatasetRunItem{},
+		datasets: graphgrpc.NewDatasetServiceClient(c.Conn),
 	}
 	if err := e.load(ctx); err != nil {
 		return err
@@ -113,9 +122,18 @@ func (e *experiment) load(ctx context.Context) error {
 	return nil
 }
 
-// open reads the stored results, and creates the run. The run's metadata has digests of its settings, so that a continued run
-// does not mix the results of two experiments.
-func (e *experiment) open(ctx context.Context) error {
+func (e *experiment) taskDigest(variables map[string]string) string {
+	return digest(e.model, e.prompt.GetVersion(), e.prompt.GetText(), e.prompt.GetConfigJson(), variables)
+}
+
+// readRun reads the stored results, and returns the run's new metadata. That has digests of its settings, so that a continued
+// run does not mix the results of two experiments.
+func (e *experiment) readRun(ctx context.Context) (map[string]any, error) {
+	settings := map[string]any{"task": e.taskDigest(e.Variables)}
+	for _, j := range e.judges {
+		settings["judge "+j.Name] = digest(j.model, j.Prompt.Text)
+	}
+	e.stored = map[resultKey]*pb.DatasetRunItem{}
 	metadata := map[string]any{}
 	inUse := map[string]bool{}
 	req := &pb.GetDatasetRunRequest{Dataset: e.Dataset, Run: e.Run, Brief: true, Limit: pageSize}
@@ -124,10 +142,14 @@ func (e *experiment) open(ctx context.Context) error {
 			break
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 		e.Run = page.Run.Name // it may have been an id
 		metadata = page.Run.Metadata.GetStructValue().AsMap()
+		// Stored runs have two digests for no variables: that of nil from the console, and that of an empty map from the command.
+		if task := metadata["task"]; len(e.Variables) == 0 && (task == e.taskDigest(nil) || task == e.taskDigest(map[string]string{})) {
+			settings["task"] = task
+		}
 		for _, result := range page.Items {
 			if result.Output != nil || result.Error == "" {
 				e.stored[resultKey{item: result.ItemId, repetition: result.Repetition}] = result
@@ -137,16 +159,27 @@ func (e *experiment) open(ctx context.Context) error {
 				inUse["judge "+name] = true
 			}
 		}
-	}
-	settings := map[string]string{"task": digest(e.model, e.prompt.GetVersion(), e.prompt.GetText(), e.prompt.GetConfigJson(), e.Variables)}
-	for _, j := range e.judges {
-		settings["judge "+j.Name] = digest(j.model, j.Prompt.Text)
-	}
-	for part, value := range settings {
-		if inUse[part] && metadata[part] != value {
-			return fmt.Errorf("run %q has results with another prompt, model or --var for its %s; choose another name, or delete the run", e.Run, part)
+		for part, value := range settings {
+			if inUse[part] && metadata[part] != value {
+				return nil, fmt.Errorf("run %q %w for its %s; choose another name, or delete the run", e.Run, errOtherSettings, part)
+			}
 		}
-		metadata[part] = value
+	}
+	maps.Copy(metadata, settings)
+	return metadata, nil
+}
+
+// open continues or creates the run.
+func (e *experiment) open(ctx context.Context) error {
+	name := e.Run
+	metadata, err := e.readRun(ctx)
+	for number := 2; e.NumbersName && errors.Is(err, errOtherSettings) && number <= maxRunNumber; number++ {
+		e.Run = fmt.Sprintf("%s-%d", name, number)
+		e.report.Run = e.Run
+		metadata, err = e.readRun(ctx)
+	}
+	if err != nil {
+		return err
 	}
 	if err := e.prepare(ctx, e.judges...); err != nil || e.flags.DryRun {
 		return err

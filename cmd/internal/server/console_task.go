@@ -39,7 +39,7 @@ func runConsoleTask(ctx context.Context, c *cli.Call, task rpc.ConsoleTask) erro
 	if run := task.Run; run != nil {
 		return evaluate.RunDataset(ctx, c, flags, evaluate.DatasetOptions{
 			Dataset: run.Dataset, Run: run.Name, Prompt: run.Prompt, Repetitions: run.Repetitions,
-			Judges: run.Judges, JudgeModel: run.JudgeModel, DefaultJudgeModel: run.DefaultJudgeModel,
+			Judges: run.Judges, JudgeModel: run.JudgeModel, DefaultJudgeModel: run.DefaultJudgeModel, NumbersName: run.NumbersName,
 		})
 	}
 	if task.Score != nil {

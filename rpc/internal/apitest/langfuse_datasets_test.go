@@ -81,3 +81,23 @@ func TestTheLocalItemsOfLangfuse3FormOneRun(t *testing.T) {
 		w.call("GET /api/public/experiments", "").want(200, want)
 	}
 }
+
+func TestExperimentsOnLocalDataAreComparedByTheirExpectedOutputs(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	result := func(run, expected string) obj {
+		return obj{
+			"langfuse.experiment.id": run, "langfuse.experiment.name": run, "langfuse.experiment.item.id": "i",
+			"langfuse.experiment.item.root_observation_id": hex.EncodeToString(testSpan(1, 1, 0, obj{}).SpanId),
+			"langfuse.experiment.item.expected_output":     expected,
+		}
+	}
+	f.ingest(spans(testSpan(1, 1, 0, result("first", "Paris")), testSpan(2, 1, 0, result("second", "Paris")),
+		testSpan(3, 1, 0, result("corrected", "Lyon"))))
+	for candidate, want := range map[string]int32{"second": 0, "corrected": 1} {
+		req := &pb.CompareDatasetRunsRequest{Baseline: "first", Candidate: candidate}
+		if v := must[*pb.CompareDatasetRunsResponse](t)(f.datasets().CompareRuns(f.ctx(), req)).Verdict; v.EditedItems != want {
+			t.Errorf("%s: got %v, want %d edited items", candidate, v, want)
+		}
+	}
+}

@@ -51,7 +51,8 @@ func (s *Service) CompareRuns(ctx context.Context, req *pb.CompareDatasetRunsReq
 		}
 		classifiesAll := isFirst || req.WorseFirst
 		byKey := map[graph.Position]*pair{}
-		for _, p := range r.pairs(reply.Baseline.Id, reply.Candidate.Id) {
+		pairs := r.pairs(reply.Baseline.Id, reply.Candidate.Id)
+		for _, p := range pairs {
 			key := p.position()
 			if classifiesAll {
 				r.classify(c, p)
@@ -64,6 +65,7 @@ func (s *Service) CompareRuns(ctx context.Context, req *pb.CompareDatasetRunsReq
 		if isFirst {
 			r.ok(c.checkNames(reply.Baseline.Summary, reply.Candidate.Summary))
 			reply.Verdict = c.verdict()
+			r.addEditedItems(reply.Verdict, pairs)
 			r.warnings = append(r.warnings, c.judgeWarnings(reply.Baseline, reply.Candidate)...)
 		}
 		r.fits(reply)
@@ -155,6 +157,10 @@ func (r *reader) load(c *comparison, it *comparedItem) {
 			found = r.task(n).outcome()
 		}
 		o.crashed = found.crashed
+		o.itemTime = itemTime(n)
+		if o.itemTime.IsZero() {
+			o.content = found.content
+		}
 		o.scores = c.ratings(found)
 	}
 	it.before = c.average(it.baseline)

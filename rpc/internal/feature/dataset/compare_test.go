@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -215,4 +216,58 @@ func TestBothSidesOfARepeatedPairShowRoundedNumbers(t *testing.T) {
 	for _, side := range []*pb.DatasetRunItem{p.Baseline, p.Candidate} {
 		f.want("0.1 1", side.Scores["risk"].AsInterface(), side.Scores["tone"].AsInterface())
 	}
+}
+
+func TestEditedItemsAreMissingEvidence(t *testing.T) {
+	const original = `"json": {"input": "{\"a\":\"é\",\"n\":9007199254740993}", "expected_output": "25", "variables": "{\"v\":1}"}`
+	for name, c := range map[string]struct {
+		edits []string
+		want  int
+	}{
+		"input":           {[]string{`"input": "other"`}, 1},
+		"a large number":  {[]string{`"json": {"input": "{\"a\":\"é\",\"n\":9007199254740992}"}`}, 1},
+		"variables":       {[]string{`"variables": {"v": 2}`}, 1},
+		"expected output": {[]string{`"expected_output": 30`, `"metadata": {"m": 1}`}, 1},
+		"cleared":         {[]string{`"json": {"expected_output": "null"}`}, 1},
+		"equal row":       {[]string{original}, 0},
+		"other spelling":  {[]string{`"json": {"input": "{\"n\": 9007199254740993, \"a\": \"\\u00e9\"}"}`}, 0},
+		"metadata":        {[]string{`"metadata": {"m": 1}`, `"archived": true`, `"archived": false`}, 0},
+		"undone":          {[]string{`"expected_output": 30`, original}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := start(t)
+			edit := func(fields string) { do(f, f.PutItem, `{"dataset": "d", "id": "0", %s}`, fields) }
+			run := func(name string) {
+				f.putResults(name, `"repetition": 2, "output": 1, `+scored(1))
+				f.putResults(name, slices.Repeat([]string{`"repetition": 1, "output": 1, ` + scored(1)}, 8)...)
+			}
+			verdict := func() *pb.DatasetVerdict { return do(f, f.CompareRuns, `{%s, "limit": 1}`, bothRuns).Verdict }
+			edit(original)
+			run("a")
+			for _, fields := range c.edits {
+				edit(fields)
+			}
+			run("b")
+			edit(`"input": "after both runs"`)
+			v := verdict()
+			f.want(fmt.Sprint("same 8 ", c.want, " ", c.want), v.Outcome, v.Same, v.EditedItems, len(v.MissingEvidence))
+			for _, gap := range v.MissingEvidence {
+				f.want("edited_items true", gap.Kind, strings.Contains(gap.Message, "1 of 8 paired items"))
+			}
+			run("a")
+			f.want("1", verdict().EditedItems)
+			run("b")
+			f.want("0 0", verdict().EditedItems, len(verdict().MissingEvidence))
+		})
+	}
+}
+
+func TestAResultCountsWithTheVersionThatItRead(t *testing.T) {
+	f := start(t)
+	read := do(f, f.PutItem, `{"dataset": "d", "id": "0", "input": "old"}`).UpdatedAt.AsTime().Format(time.RFC3339Nano)
+	f.putResults("a", scored(1))
+	f.g.Now = f.g.Now.Add(time.Minute)
+	do(f, f.PutItem, `{"dataset": "d", "id": "0", "input": "new"}`)
+	f.putResults("b", fmt.Sprintf(`"item_as_of": %q, %s`, read, scored(1)))
+	f.want("0", do(f, f.CompareRuns, `{%s}`, bothRuns).Verdict.EditedItems)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -19,6 +20,9 @@ type outcome struct {
 	scores  map[string]*structpb.Value
 	// labels has the labels of the categorical scores whose values are numbers.
 	labels map[string]string
+	// itemTime is when a result read its stored item, and content what that had.
+	itemTime time.Time
+	content  contentDigest
 	// A mean has the number of its completed results, and their values.
 	completed int
 	values    tally
@@ -50,7 +54,7 @@ func (t *task) outcome() *outcome {
 	for _, name := range t.textScores {
 		delete(scores, name)
 	}
-	return &outcome{crashed: t.Error != "", scores: scores, labels: t.labels}
+	return &outcome{crashed: t.Error != "", scores: scores, labels: t.labels, content: t.statedContent()}
 }
 
 func (o *outcome) hasCrashed() bool { return o.crashed }

@@ -179,7 +179,8 @@ func (c *console) planRun(v *visit) (*plan, error) {
 		}
 	}
 	p.tasks, p.invalid = c.planRuns(v, p, form)
-	p.Command = runCommands(v, p.tasks)
+	tasks := p.tasks
+	p.commandFor = func(reports taskReports) string { return runCommands(v, tasks, reports) }
 	if !v.Submitted("dataset") {
 		p.tasks = nil // an estimate reads the whole dataset
 	}
@@ -249,13 +250,14 @@ func (c *console) baselineModel(v *visit, p *plan, baseline, candidate *pb.Promp
 	return p.chooseModel(typed, p.Model, own)
 }
 
-// newRun returns the task for a version, which may be nil. The default name is that of `dataset run`.
+// newRun returns the task for a version, which may be nil. The default name is that of `dataset run`, with a number if needed.
 func (p *plan) newRun(run RunTask, version *pb.Prompt, model string) Task {
 	name := model
 	if version != nil {
 		run.Prompt = &pb.PromptRequest{Name: version.Name, Version: &version.Version}
 		name = fmt.Sprintf("%s-v%d-%s", version.Name, version.Version, model)
 	}
+	run.NumbersName = run.Name == ""
 	run.Name = cmp.Or(run.Name, name)
 	if own := allowedModel(p.Models, configuredModel(version)); own != "" && own != model {
 		p.warn("Version %d names the model %q, but runs on %.80q.", version.GetVersion(), own, model)
@@ -263,14 +265,19 @@ func (p *plan) newRun(run RunTask, version *pb.Prompt, model string) Task {
 	return Task{Run: &run, Model: model}
 }
 
-// runCommands returns a line for each run, and one that compares two.
-func runCommands(v *visit, tasks []Task) string {
-	var lines []string
-	for _, task := range tasks {
-		lines = append(lines, v.Command(task.Run.words(task.Model)...))
+// runCommands returns a line for each run, and one that compares two. The reports, if any, have the chosen names.
+func runCommands(v *visit, tasks []Task, reports taskReports) string {
+	var lines, names []string
+	for i, task := range tasks {
+		run := *task.Run
+		if i < len(reports) {
+			run.Name = reports[i].Run
+		}
+		names = append(names, run.Name)
+		lines = append(lines, v.Command(run.words(task.Model)...))
 	}
 	if len(tasks) == 2 {
-		lines = append(lines, v.Command("dataset", "compare", tasks[0].Run.Dataset, tasks[0].Run.Name, tasks[1].Run.Name))
+		lines = append(lines, v.Command("dataset", "compare", tasks[0].Run.Dataset, names[0], names[1]))
 	}
 	return strings.Join(lines, "\n")
 }

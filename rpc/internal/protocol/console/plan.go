@@ -38,6 +38,8 @@ type plan struct {
 	invalid error
 	// conclude, if set, sees finished work, and may return a page to show in its place.
 	conclude func(*workState) (next string)
+	// commandFor, if set, gives Command once the reports of the estimate or of the work are known.
+	commandFor func(taskReports) string
 
 	Form    any
 	Command string
@@ -112,7 +114,7 @@ func (c *console) planPage(makePlan planner) func(*visit) error {
 
 func (c *console) showPlan(v *visit, p *plan) error {
 	if !v.Can("writer") || len(p.Models) == 0 {
-		return v.show("no_model", p.title, p)
+		return p.show(v, "no_model")
 	}
 	p.Others = selectWork(c.work.of(v.Who.GetTenant()), func(w *work) bool { return w.isRunning() && w.id != v.Param("work") })
 	if p.invalid != nil {
@@ -120,7 +122,20 @@ func (c *console) showPlan(v *visit, p *plan) error {
 	} else if len(p.tasks) > 0 {
 		p.Estimate = c.estimateCost(v, p)
 	}
-	return v.show(p.template, p.title, p)
+	return p.show(v, p.template)
+}
+
+func (p *plan) show(v *visit, template string) error {
+	var reports taskReports
+	if p.Estimate != nil {
+		reports = p.Estimate.Reports
+	} else if p.Work != nil {
+		reports = p.Work.Reports
+	}
+	if p.commandFor != nil {
+		p.Command = p.commandFor(reports)
+	}
+	return v.show(template, p.title, p)
 }
 
 func (c *console) estimateCost(v *visit, p *plan) *estimate {

@@ -57,6 +57,8 @@ type RunTask struct {
 	Repetitions int32
 	// DefaultJudgeModel is for the judges that name no model, in place of that of the run.
 	DefaultJudgeModel string
+	// NumbersName appends a number to Name if that run has results with other settings. The report has the chosen name.
+	NumbersName bool
 }
 
 // A ScoreTask is `score run` on some traces. Its dry run also counts those that have the score already, unless ExactEstimate is set.

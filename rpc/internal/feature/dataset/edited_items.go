@@ -1,0 +1,116 @@
+package dataset
+
+// This file finds the items of which two runs tested different versions.
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// A contentDigest identifies what a result was tested against. It is zero if that is unknown.
+type contentDigest [sha256.Size]byte
+
+// digestOfContent ignores the spaces, escapes and key order of JSON texts.
+func digestOfContent(texts ...string) contentDigest {
+	values := make([]any, len(texts))
+	for i, text := range texts {
+		decoder := json.NewDecoder(strings.NewReader(text))
+		decoder.UseNumber()
+		if !json.Valid([]byte(text)) || decoder.Decode(&values[i]) != nil {
+			values[i] = text
+		}
+	}
+	encoded, _ := json.Marshal(values) // it takes all decoded JSON
+	return sha256.Sum256(encoded)
+}
+
+// itemTime returns the time at which a result read its item, or zero if the application holds the item.
+func itemTime(n *pb.Node) time.Time {
+	result := resultOf(n)
+	if !slices.Contains(graph.OriginOf(n).GetSourceIds(), stored.ItemNodeID(result.ItemId)) {
+		return time.Time{}
+	}
+	return cmp.Or(result.ItemAsOf, n.GetCreatedAt()).AsTime()
+}
+
+// statedContent identifies the expected output on a task's span, which is all that is known of an item without a dataset.
+func (t *task) statedContent() contentDigest {
+	expected := stored.Span(t.root).GetAttributes()[expectedOutputKey]
+	if expected == "" || stored.IsArchived(t.root) {
+		return contentDigest{}
+	}
+	return digestOfContent(expected)
+}
+
+// findContents sets the content of the results that read a stored item, unless all of them read its current version.
+func (r *reader) findContents(it *comparedItem) {
+	pending := slices.DeleteFunc(slices.Concat(it.baseline, it.candidate), func(o *outcome) bool { return o.itemTime.IsZero() })
+	if len(pending) == 0 {
+		return
+	}
+	slices.SortFunc(pending, func(a, b *outcome) int { return b.itemTime.Compare(a.itemTime) })
+	current := r.node(stored.ItemNodeID(it.id), stored.ItemType).Node
+	since := func(version *pb.Node) time.Time {
+		return cmp.Or(itemOf(version).UpdatedAt, current.GetCreatedAt()).AsTime()
+	}
+	if !since(current).After(pending[len(pending)-1].itemTime) {
+		return
+	}
+	assign := func(version *pb.Node) {
+		item := itemOf(version)
+		content := digestOfContent(item.Input, item.Variables, item.ExpectedOutput)
+		for len(pending) > 0 && !since(version).After(pending[0].itemTime) {
+			pending[0].content = content
+			pending = pending[1:]
+		}
+	}
+	assign(current)
+	for version := range r.lookup(versions.of(current.GetId())) {
+		assign(version)
+		if len(pending) == 0 {
+			break
+		}
+	}
+}
+
+func contentsOf(side []*outcome) map[contentDigest]bool {
+	contents := map[contentDigest]bool{}
+	for _, o := range side {
+		contents[o.content] = true
+	}
+	delete(contents, contentDigest{})
+	return contents
+}
+
+// addEditedItems counts the items that differ between the runs, as missing evidence. The pairs must be classified.
+func (r *reader) addEditedItems(v *pb.DatasetVerdict, pairs []*pair) {
+	paired := map[*comparedItem]bool{}
+	for _, p := range pairs {
+		if len(p.baseline) == 0 || len(p.candidate) == 0 || paired[p.item] {
+			continue
+		}
+		paired[p.item] = true
+		r.findContents(p.item)
+		before := contentsOf(p.item.baseline)
+		after := contentsOf(p.item.candidate)
+		if len(before) > 0 && len(after) > 0 && !maps.Equal(before, after) {
+			v.EditedItems++
+		}
+	}
+	if v.EditedItems > 0 {
+		const format = "the input, variables or expected output of %d of %d paired items were edited between the runs; " +
+			"repeat the older run"
+		gap := &pb.EvidenceGap{Kind: "edited_items", Message: fmt.Sprintf(format, v.EditedItems, len(paired))}
+		v.MissingEvidence = slices.Insert(v.MissingEvidence, 0, gap)
+	}
+}
