@@ -187,3 +187,20 @@ func TestConsoleShowsScoresByNameAndOfConversations(t *testing.T) {
 	page.open("traces?score="+url.QueryEscape(`"a<b"<1`)).want(200, "1 trace", "a<b</bdi> <b>0", "of the conversation", "unsolved")
 	page.open("traces?score=polite").want(200, "3 traces").without("of the conversation")
 }
+
+func TestConsoleLeavesJudgesOutOfAConversation(t *testing.T) {
+	s, page := startModelChange(t)
+	const call = `{"session_key":"ticket","model":"large","input":"Where?","output":"Here.","usage":{"prompt_tokens":300,"completion_tokens":21}}`
+	replayServer(s.api).must(t, call, "record")
+	s.command("score", "run", "relevance", "--model", "m", "--settle", "0s", "--model-url", s.model.URL)
+	s.wantCalls(1)
+	if all := s.command("session", "list", "--totals", "-o", "json"); submatchOf(t, all, `"calls":\s*"?(\d+)`) != "2" {
+		t.Errorf("the API's totals lack the judge's call:\n%s", all)
+	}
+	const tag = `<span class="tag">experiment</span>`
+	page.open("sessions?experiments=1").want(200, tag)
+	list := page.open("sessions?order_by=tokens").want(200, ">321<", "relevance").without(tag)
+	session := page.open("sessions/"+submatchOf(t, list.text, `id="s-(.*?)"`)).want(200, ">321<", "relevance").without("agent=judge")
+	calls := submatchOf(t, session.text, `Model calls</dt><dd><a [^>]*href="([^"]*)"[^>]*>1<`)
+	page.open(html.UnescapeString(calls)).want(200, "Here.").without(">judge<").without("ignored")
+}

@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -28,6 +29,9 @@ type growingStore struct {
 	indexer  *derived.Indexer
 	sessions []graph.Position
 	metadata func(day int) map[string]string
+	// asideShare is the share of new calls that judges make, and conversationOnly how compareOrders lists the sessions.
+	asideShare       float64
+	conversationOnly bool
 }
 
 func newGrowingStore(t *testing.T) *growingStore {
@@ -53,6 +57,10 @@ func (g *growingStore) grow(sessions int) {
 			}
 			n := c.node()
 			n.GetResponse().Metadata.Custom = g.metadata(hours / 24)
+			if g.asideShare > 0 && g.Float64() < g.asideShare {
+				n.Recording.Call.Aside = true
+				n.Recording.Call.Labels = &pb.Labels{Environment: stored.ExperimentEnvironment}
+			}
 			tx.PutNode(graph.NodeRecord{Position: c.at, Session: session}, n)
 		}
 	})
@@ -98,9 +106,9 @@ func (g *growingStore) usage(r *Reader, req *pb.UsageRequest) *pb.UsageResponse 
 func (g *growingStore) compareOrders(r *Reader) {
 	for _, model := range []*string{nil, new("a"), new("rare")} {
 		for i, order := range sessionOrders {
-			want, _ := g.page(r, &pb.ListSessionSummariesRequest{Model: model, Limit: 1000}, nil)
+			want, _ := g.page(r, &pb.ListSessionSummariesRequest{Model: model, Limit: 1000, ConversationOnly: g.conversationOnly}, nil)
 			slices.SortStableFunc(want, func(a, b *pb.SessionSummary) int { return cmp.Compare(ranksOf(b.Usage)[i], ranksOf(a.Usage)[i]) })
-			req := &pb.ListSessionSummariesRequest{Model: model, OrderBy: order, Limit: 40}
+			req := &pb.ListSessionSummariesRequest{Model: model, OrderBy: order, Limit: 40, ConversationOnly: g.conversationOnly}
 			got, next := g.page(r, req, nil)
 			for next != nil {
 				var page []*pb.SessionSummary
@@ -126,11 +134,41 @@ func TestSessionRanksFollowCallsAndPrices(t *testing.T) {
 	g.read(g.compareOrders)
 }
 
+func TestConversationsAreOrderedWithoutTheirJudges(t *testing.T) {
+	g := newGrowingStore(t)
+	g.grow(220)
+	g.asideShare = 0.5
+	g.grow(230)
+	g.grow(230)
+	g.read(g.compareOrders)
+	g.conversationOnly = true
+	g.read(g.compareOrders)
+	g.read(func(r *Reader) {
+		whole, _ := g.page(r, &pb.ListSessionSummariesRequest{Limit: 1000}, nil)
+		own, _ := g.page(r, &pb.ListSessionSummariesRequest{Limit: 1000, ConversationOnly: true}, nil)
+		reduced := 0
+		for i, s := range own {
+			if s.Usage.Calls == 0 || whole[i].Usage.Calls < 2 {
+				t.Errorf("a session has %d calls of %d", s.Usage.Calls, whole[i].Usage.Calls)
+			}
+			if s.Usage.Calls < whole[i].Usage.Calls {
+				reduced++
+			}
+		}
+		if reduced < 100 {
+			t.Errorf("only %d sessions leave out a judge's call", reduced)
+		}
+	})
+}
+
 func TestReadsCostTheSameWithTenTimesTheCalls(t *testing.T) {
 	g := newGrowingStore(t)
 	reads := map[string]func(*Reader){
 		"sessions by cost": func(r *Reader) {
 			g.page(r, &pb.ListSessionSummariesRequest{OrderBy: "cost", Limit: 5, ExcludeEnvironment: "experiment"}, nil)
+		},
+		"conversations by cost": func(r *Reader) {
+			g.page(r, &pb.ListSessionSummariesRequest{OrderBy: "cost", Limit: 5, ConversationOnly: true}, nil)
 		},
 		"usage by call metadata": func(r *Reader) { g.usage(r, &pb.UsageRequest{GroupBy: []string{"call_metadata.team"}}) },
 		"usage of a team":        func(r *Reader) { g.usage(r, &pb.UsageRequest{CallMetadata: map[string]string{"team": "a"}}) },

@@ -132,7 +132,7 @@ func (u *Service) GetSessionSummary(ctx context.Context, req *pb.GetSessionSumma
 		return nil, err
 	}
 	err = u.read(ctx, func(_ *txn.Snapshot, r *Reader) error {
-		reply, err = r.Session(ctx, id)
+		reply, err = r.Session(ctx, id, req.GetConversationOnly())
 		return err
 	})
 	return reply, err

@@ -22,6 +22,7 @@ type SessionFilter struct {
 	metadata                     selection.Metadata
 	started, active              span
 	hasFailure, hasFailedStep    bool
+	conversationOnly             bool
 	excludedEnvironment          string
 	model, tool, agent, template *string
 	service, requestedModel      *string
@@ -67,7 +68,7 @@ func NewSessionFilter(req *pb.ListSessionSummariesRequest) (*SessionFilter, erro
 		sessionID: selected.SessionID, metadata: selected.Metadata,
 		started: started, active: active, hasFailure: req.GetHasFailure(), labels: labels,
 		hasFailedStep: req.GetHasFailedStep(), excludedEnvironment: selected.Labels.ExcludedEnvironment,
-		service: req.Service, requestedModel: req.RequestedModel,
+		service: req.Service, requestedModel: req.RequestedModel, conversationOnly: req.GetConversationOnly(),
 		model: req.Model, tool: req.Tool, agent: req.Agent, template: req.Template, scores: scores, order: order, limit: limit,
 	}, nil
 }

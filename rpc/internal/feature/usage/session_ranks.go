@@ -251,17 +251,24 @@ func (r *Reader) eachListed(ctx context.Context, f *SessionFilter, found *top, v
 }
 
 // eachByRank visits the sessions of a filter from the highest rank down. It gives up if too few of them match.
+// The total of a conversation alone may be lower than its stored rank, so that rank is then only an upper bound.
 func (r *Reader) eachByRank(ctx context.Context, f *SessionFilter, found *top, visit sessionVisitor) (complete bool, err error) {
 	order := slices.Index(sessionOrders[:], f.order)
 	rows := derived.Range{Kind: kindSessionRank, Prefix: append([]byte(r.pricesDigest), byte(order)), Reverse: true}
-	if found.cursor != nil {
+	if found.cursor != nil && !f.conversationOnly {
 		rows.To = sessionRankKey(r.pricesDigest, order, *found.cursor)
 	}
 	budget := max(minCandidates, candidatesPerItem*f.limit)
 	err = r.Rows.Scan(rows, func(key, _ []byte) (bool, error) {
-		err := r.visitIfListed(ctx, *f, lastPosition(key), visit)
-		budget--
-		return budget > 0 && len(found.items) <= f.limit, err
+		d := decoder{rest: key[len(rows.Prefix):]}
+		bound := graph.Place{Time: d.ordered(), Position: lastPosition(key)}
+		if d.err != nil || found.isFullAbove(bound) {
+			return false, d.err
+		}
+		if found.admits(bound) {
+			budget--
+		}
+		return budget > 0, r.visitIfListed(ctx, *f, bound.Position, visit)
 	})
 	return budget > 0, err
 }
@@ -285,12 +292,15 @@ func (r *Reader) visitIfListed(ctx context.Context, f SessionFilter, at graph.Po
 }
 
 // sessionRank returns the total by which eachListed sorts a session.
-func (r *Reader) sessionRank(ctx context.Context, at graph.Position, order string) (int64, error) {
+func (r *Reader) sessionRank(ctx context.Context, at graph.Position, f *SessionFilter) (int64, error) {
 	t, err := readSessionTotal(r.Rows, at)
-	if err == nil && t.prices != r.pricesDigest {
-		var s pb.SessionSummary
-		err = r.addUsage(ctx, &s, at)
+	if err == nil && (t.prices != r.pricesDigest || f.conversationOnly) {
+		s := &pb.SessionSummary{}
+		err = r.addUsage(ctx, s, at, false)
+		if err == nil && f.conversationOnly {
+			s, err = r.withoutAsides(ctx, s, at)
+		}
 		t.ranks = ranksOf(s.Usage)
 	}
-	return t.ranks[slices.Index(sessionOrders[:], order)], err
+	return t.ranks[slices.Index(sessionOrders[:], f.order)], err
 }

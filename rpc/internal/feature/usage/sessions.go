@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
@@ -45,19 +47,19 @@ func (r *Reader) sessionByID(id string) (session *pb.Session, at graph.Position,
 }
 
 // Session returns the summary of the session with a valid id.
-func (r *Reader) Session(ctx context.Context, id string) (*pb.SessionSummary, error) {
+func (r *Reader) Session(ctx context.Context, id string, conversationOnly bool) (*pb.SessionSummary, error) {
 	session, at, err := r.sessionByID(id)
 	if err != nil {
 		return nil, err
 	}
-	return r.summarize(ctx, at, session)
+	return r.summarize(ctx, at, session, conversationOnly)
 }
 
 // Sessions returns the page that follows a cursor, and the cursor of the next page if there is one.
 func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Place) ([]*pb.SessionSummary, *graph.Place, error) {
 	found, byTime := top{limit: f.limit, cursor: after}, f.order == "time"
 	if f.sessionID != "" { // the index is in order of the start, so that finds the session
-		named, err := r.Session(ctx, f.sessionID)
+		named, err := r.Session(ctx, f.sessionID, false)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -86,7 +88,7 @@ func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Pl
 			return true, err
 		}
 		if !byTime {
-			place.Time, err = r.sessionRank(ctx, place.Position, f.order)
+			place.Time, err = r.sessionRank(ctx, place.Position, f)
 		}
 		if found.admits(place) {
 			found.add(ranked{Place: place})
@@ -101,7 +103,7 @@ func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Pl
 		if err != nil {
 			return nil, err
 		}
-		return r.summarize(ctx, item.Position, session)
+		return r.summarize(ctx, item.Position, session, f.conversationOnly)
 	})
 }
 
@@ -116,7 +118,7 @@ func (r *Reader) isActive(ctx context.Context, session graph.Position, s span) (
 	return active, err
 }
 
-func (r *Reader) summarize(ctx context.Context, at graph.Position, session *pb.Session) (*pb.SessionSummary, error) {
+func (r *Reader) summarize(ctx context.Context, at graph.Position, session *pb.Session, conversationOnly bool) (*pb.SessionSummary, error) {
 	state, _, err := r.View.Session(at)
 	turns, otherErr := r.View.CountNodes(at, promptType)
 	s := &pb.SessionSummary{
@@ -124,7 +126,24 @@ func (r *Reader) summarize(ctx context.Context, at graph.Position, session *pb.S
 		WrittenBy: session.WrittenBy, StartedAt: session.CreatedAt, LastActivityAt: session.CreatedAt, Turns: turns,
 		State: map[graph.SessionState]string{graph.SessionActive: "active", graph.SessionClosed: "closed", graph.SessionArchived: "archived"}[state.State],
 	}
-	return s, cmp.Or(err, otherErr, r.addBeginning(s, at), r.addUsage(ctx, s, at), r.addLastActivity(s, at))
+	err = cmp.Or(err, otherErr, r.addBeginning(s, at), r.addUsage(ctx, s, at, false), r.addLastActivity(s, at))
+	if err != nil || !conversationOnly {
+		return s, err
+	}
+	return r.withoutAsides(ctx, s, at)
+}
+
+// withoutAsides returns a summary without the calls of judges, replays and tests, unless it has no others.
+func (r *Reader) withoutAsides(ctx context.Context, whole *pb.SessionSummary, at graph.Position) (*pb.SessionSummary, error) {
+	if !slices.Contains(whole.Environments, stored.ExperimentEnvironment) {
+		return whole, nil
+	}
+	own := proto.CloneOf(whole)
+	err := r.addUsage(ctx, own, at, true)
+	if u := own.Usage; u.Calls+u.ToolCalls+u.EmbeddingCalls+u.RerankCalls == 0 {
+		return whole, err
+	}
+	return own, err
 }
 
 // startOf returns the time of a session's first turn, or of its creation if that is earlier. It skips the removed nodes, and
@@ -217,7 +236,7 @@ func (r *Reader) addLastActivity(s *pb.SessionSummary, at graph.Position) error 
 	return nil
 }
 
-func (r *Reader) addUsage(ctx context.Context, s *pb.SessionSummary, at graph.Position) error {
+func (r *Reader) addUsage(ctx context.Context, s *pb.SessionSummary, at graph.Position, skipsAsides bool) error {
 	var sum tally
 	var t totals
 	models, agents, tools := map[string]bool{}, map[string]bool{}, map[string]bool{}
@@ -229,6 +248,9 @@ func (r *Reader) addUsage(ctx context.Context, s *pb.SessionSummary, at graph.Po
 		agent, err := r.nameAt(c.agent)
 		if err := cmp.Or(err, d.err, t.decode(value), ctx.Err()); err != nil {
 			return false, err
+		}
+		if skipsAsides && c.isClientAside() {
+			return true, nil
 		}
 		sum.of(r.prices().line(c, bucketOf(hourBucket, day/hour))).add(&t, 1)
 		models[c.model], agents[agent.name], tools[c.tool] = true, true, true

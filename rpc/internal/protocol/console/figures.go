@@ -10,6 +10,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 // figures are totals with the filters that select their calls, so that each can link to those.
@@ -18,6 +19,15 @@ type figures struct {
 	filters url.Values
 	// definitions is nil where scores have no colors.
 	definitions definitionReader
+	// withoutAsides is set if the totals have no call of a judge, a replay or extraction.
+	withoutAsides bool
+}
+
+// SessionFigures returns the totals of a session.
+func (v *visit) SessionFigures(s *pb.SessionSummary) figures {
+	f := v.Figures(s.Usage, "session_id", s.Id)
+	f.withoutAsides = !slices.Contains(s.Environments, stored.ExperimentEnvironment) && !slices.Contains(s.Agents, stored.ExtractionService)
+	return f
 }
 
 // Figures returns totals with their filters, given as names and values. Without any, those are the page's selection.
@@ -52,6 +62,9 @@ var repeatedFilters = []string{"tag", "score", "metadata", "call_metadata", "edg
 
 // To returns the URL of a list for these totals, with further parameters.
 func (f figures) To(page string, parameters ...string) string {
+	if f.withoutAsides && page == "calls" {
+		parameters = slices.Concat(parameters, []string{"exclude_asides", "1"})
+	}
 	return page + "?" + f.of(nil, parameters...).filters.Encode()
 }
 

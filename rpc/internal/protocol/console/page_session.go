@@ -54,7 +54,7 @@ type sessionView struct {
 
 func (c *console) sessionPage(v *visit) error {
 	v.Section = "sessions"
-	summary, err := c.usage.GetSessionSummary(v.ctx, &pb.GetSessionSummaryRequest{SessionId: v.r.PathValue("id")})
+	summary, err := c.usage.GetSessionSummary(v.ctx, &pb.GetSessionSummaryRequest{SessionId: v.r.PathValue("id"), ConversationOnly: true})
 	if err != nil || v.unchanged(sessionVersion(summary)) {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 const sessionsPerPage = 50
@@ -40,6 +41,7 @@ func (c *console) sessionFilter(v *visit) (*pb.ListSessionSummariesRequest, erro
 		OrderBy: v.Param("order_by"), Limit: sessionsPerPage, PageToken: v.Param("page"), RequestedModel: v.filter("requested_model"),
 	}, selected)
 	req.After, req.Before = nil, nil // these bound a session's start, but the selection is of its calls
+	req.ConversationOnly = v.Param("experiments") == "" && !stored.IsExperiment(req.GetEnvironment())
 	return req, nil
 }
 
