@@ -1,8 +1,13 @@
 package clitest
 
 import (
+	"encoding/csv"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/xuri/excelize/v2"
 )
 
 const (
@@ -37,7 +42,7 @@ func TestSheetUploadedUnchangedCreatesNoVersion(t *testing.T) {
 
 	u.upload("a.csv", "input,json_columns\n{,input\n").want(400, "line 2", "not valid JSON")
 	u.upload("a.csv", "input,json_columns\n4,inptu\n").want(200, "inptu", "is not a column")
-	u.upload("a.csv", "id,input\nlong,"+strings.Repeat("😀", 16384)).want(200)
+	u.upload("a.csv", "id,input,expected\nlong,q,"+strings.Repeat("😀", 16384)).want(200)
 	u.open(casesAsSheet).want(400, "long", "32768 characters", "JSONL")
 }
 
@@ -94,4 +99,62 @@ func TestSheetsShareIDsAndFillVariables(t *testing.T) {
 			t.Errorf("%s: got %+v, want %q", step.args, r, step.want)
 		}
 	}
+}
+
+func TestSheetShowsAnAgentsQuestionsAndKeepsLongInputs(t *testing.T) {
+	const question, note = "last user message (read only)", "(left out: too long for a cell)"
+	u, _ := startForms(t)
+	long := strings.Repeat("😀", 16384)
+	u.api("calls", `{"call_id":"agent","output":"No.","input":[{"role":"user","content":"Hello"},{"role":"assistant","content":"Yes?"},
+		{"role":"user","content":"=cello()\r\n_x0041_"},{"role":"assistant","tool_calls":[{"id":"c","type":"function","function":{"name":"f","arguments":"{}"}}]},
+		{"role":"tool","tool_call_id":"c","content":"`+long+`"}]}`).want(200)
+	u.api("dataset-items", `{"dataset":"cases","id":"agent","source_response_id":"agent","variables":{"history":"`+long+`"}}`).want(200)
+	u.upload("a.jsonl", `{"id":"text","input":"`+long+`"}
+{"id":"same as the note","input":"`+note+`","last user message":"mine"}
+{"id":"short","input":[{"role":"system","content":"Rules."},{"role":"user","content":[{"type":"text","text":"A bag?"}]}]}`).want(200, "5 items")
+	u.open("download/items?dataset=cases&format=xlsx").want(200, "are left out: 2", "Download anyway")
+
+	sheet := u.open(casesAsSheet).want(200).text
+	book, err := excelize.OpenReader(strings.NewReader(sheet))
+	u.check(err)
+	rows, err := book.GetRows("Sheet1")
+	u.check(err)
+	for i, want := range [][]string{
+		{"id", question, "input"}, {"one", "q", "q"}, {"agent", "=cello()\n x0041_", note}, {"text", long[4:] + "…", note},
+		{"same as the note", note, `"` + note + `"`}, {"short", "A bag?"},
+	} {
+		if !slices.Equal(rows[i][:len(want)], want) {
+			t.Errorf("row %d is %.60q, want %.60q", i, rows[i], want)
+		}
+	}
+	formula, err := book.GetCellFormula("Sheet1", "B3")
+	if err != nil || formula != "" {
+		t.Errorf("a question became the formula %q: %v", formula, err)
+	}
+
+	const all = "dataset-items?as_json=true&include_archived=true"
+	before := u.api(all, "").want(200, `lastusermessage\":\"mine`).text
+	u.upload("a.xlsx", sheet, "replace", "1").want(200, "0 archived")
+	u.upload("a.xlsx", sheet, "dataset", "new").want(400, "row 3", "has no item with the row")
+	u.api("datasets/new", "").want(404)
+	u.api("datasets", `{"name":"other"}`).want(200)
+	u.upload("a.xlsx", sheet, "dataset", "other").want(400, "has no item with the row")
+	u.upload("a.csv", "input,expected\n"+note+",a\n").want(400, "has no item with the row")
+	u.api(all, "").want(200, before)
+
+	var edited strings.Builder
+	rows[2][1] = "ignored"
+	rows[2][3] = "Yes."
+	marks := slices.Index(rows[0], "json_columns")
+	rows[2][marks] = "input"
+	rows[2] = append(rows[2], make([]string, len(rows[0])-len(rows[2]))...)
+	u.check(csv.NewWriter(&edited).WriteAll([][]string{rows[0], rows[2]}))
+	u.upload("a.csv", edited.String(), "replace", "1").want(200)
+	lines := u.open(casesAsLines).want(200, `"expected_output":"Yes."`, `"content":"`+long, fmt.Sprintf(`"variables":{"history":"%s"}`, long))
+	if strings.Contains(lines.text, "ignored") {
+		t.Error("the column of questions was stored")
+	}
+	u.submit("datasets/cases/delete").want(200)
+	u.upload("a.csv", "input\nq\n").want(200)
+	u.upload("a.xlsx", sheet).want(400, "has no item with the row")
 }

@@ -60,6 +60,13 @@ func (e *experiment) newTask(item *pb.DatasetItem) *task {
 	return t
 }
 
+// LastUserMessage returns the text of the user's last message in an item that was read with its chat request, or "".
+func LastUserMessage(item *pb.DatasetItem) string {
+	var messages []*structpb.Struct
+	_ = json.Unmarshal(compose.Members(item.ChatRequest.GetJson())["messages"], &messages) // an input of variables has none
+	return lastQuestion(messages)
+}
+
 func lastQuestion(messages []*structpb.Struct) string {
 	if i := compose.LastUser(messages); i >= 0 {
 		return judge.Text(messages[i])

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"strings"
 	"unicode/utf16"
+	"unicode/utf8"
 
 	"github.com/xuri/excelize/v2"
 )
@@ -22,6 +24,23 @@ const (
 // UnsafeInCell matches what XML forbids, and what spreadsheet programs change or read as an escape.
 var UnsafeInCell = regexp.MustCompile(`[\x00-\x08\x0b-\x1f\x{FDD0}\x{FFFE}\x{FFFF}]|_x[[:xdigit:]]{4}`)
 
+func cellLength(text string) int { return len(utf16.Encode([]rune(text))) }
+
+// FitsCell reports whether a text is short enough for a cell.
+func FitsCell(text string) bool { return cellLength(text) <= excelize.TotalCellChars }
+
+// ReadableCell returns a text for people to read in a cell. It replaces what a cell cannot hold, and cuts a text that is too long.
+func ReadableCell(text string) string {
+	text = UnsafeInCell.ReplaceAllStringFunc(strings.ReplaceAll(text, "\r", ""), func(match string) string {
+		_, size := utf8.DecodeRuneInString(match)
+		return " " + match[size:]
+	})
+	if FitsCell(text) {
+		return text
+	}
+	return string([]rune(text)[:excelize.TotalCellChars/2]) + "…" // a rune may count twice
+}
+
 // WriteWorkbook writes an .xlsx file whose cells are all text, and must not match [UnsafeInCell]. It writes nothing if one
 // is too long. The error then names the row by its first column.
 func WriteWorkbook(w io.Writer, columns []string, rows []map[string]string) (err error) {
@@ -35,7 +54,7 @@ func WriteWorkbook(w io.Writer, columns []string, rows []map[string]string) (err
 	}
 	for y, row := range rows {
 		for x, column := range columns {
-			length := len(utf16.Encode([]rune(row[column])))
+			length := cellLength(row[column])
 			if length == 0 {
 				continue
 			}

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -87,7 +86,7 @@ func newDatasetExportCommand(p *cli.Program) *cobra.Command {
 "tools" that the model saw, with the expected output as the last message.
 
 The format xlsx is a sheet to edit and import again. It holds 32 MiB of items in 1,000,000 cells, each of at most 32,767
-characters. A dataset that exceeds a limit is refused.`,
+characters. A longer input is left out, and an import keeps the stored one. A dataset that exceeds another limit is refused.`,
 		Example: "  memory-graph dataset export support > train.jsonl",
 		Flags: func(cmd *cobra.Command) {
 			cmd.Flags().StringVar(&format, "format", "chat", "chat, or items or xlsx for the id, input, expected_output, metadata, variables and source")
@@ -116,11 +115,11 @@ characters. A dataset that exceeds a limit is refused.`,
 // ExportItems writes the items that a request selects to standard output, in the format chat, items or xlsx.
 func ExportItems(ctx context.Context, c *cli.Call, req *pb.ListDatasetItemsRequest, format string) error {
 	req.AsJson = true
+	req.ChatRequest = format == "xlsx"
 	req.Limit = itemsPerPage
 	out := json.NewEncoder(c.Stdout)
 	out.SetEscapeHTML(false)
-	var sheet []*pb.DatasetItem
-	sheetBytes := 0
+	workbook := &sheet{questions: map[string]string{}}
 	for reply, err := range client.Pages(ctx, datasets(c).ListItems, req) {
 		if err != nil {
 			return err
@@ -130,18 +129,17 @@ func ExportItems(ctx context.Context, c *cli.Call, req *pb.ListDatasetItemsReque
 				fmt.Fprintf(c.Stderr, "warning: item %q lacks a part of what the model saw\n", item.Id)
 			}
 			if format == "xlsx" {
-				sheet = append(sheet, item)
-				sheetBytes += proto.Size(item)
+				workbook.add(item)
 			} else if err := out.Encode(exportedLine(item, format)); err != nil {
 				return fmt.Errorf("write item %q: %w", item.Id, err)
 			}
 		}
-		if sheetBytes > maxSheetBytes {
+		if workbook.size > maxSheetBytes {
 			return cli.Usagef("cannot write .xlsx: the items have more than %d MiB; %s", maxSheetBytes>>20, sheetAlternative)
 		}
 	}
 	if format == "xlsx" {
-		return writeSheet(c.Stdout, sheet)
+		return workbook.write(c)
 	}
 	return nil
 }

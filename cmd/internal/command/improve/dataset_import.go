@@ -15,6 +15,8 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -35,7 +37,7 @@ var (
 	// caseColumns say what an item asks. A file without any of them is a table of variables.
 	caseColumns = slices.Concat(inputColumns, []string{"messages", "tools", "variables"})
 	itemColumns = slices.Concat(caseColumns, expectedColumns, []string{
-		"id", "metadata", marksColumn, "source_response_id", "source_trace_id", "source_span_id",
+		"id", "metadata", marksColumn, questionColumn, "source_response_id", "source_trace_id", "source_span_id",
 	})
 )
 
@@ -88,6 +90,7 @@ func textOf(value json.RawMessage) (text string) {
 // item reads a row. Without an id, its content and its dataset decide the id.
 func (r itemRow) item(dataset string, hasCaseColumn bool) (*pb.DatasetItem, error) {
 	id := textOf(r.take("id"))
+	r.take(questionColumn)
 	item := &pb.DatasetItem{
 		Dataset:          dataset,
 		SourceResponseId: textOf(r.take("source_response_id")),
@@ -141,6 +144,15 @@ type fileItem struct {
 	// isVariables is set if the columns became variables.
 	isVariables bool
 	header      []string
+	// The values that the sheet left out, which the stored item must supply.
+	keepsInput, keepsVariables bool
+}
+
+func (i fileItem) needsStoredItem() bool { return i.keepsInput || i.keepsVariables }
+
+func (i fileItem) lacksStoredItem(dataset string) error {
+	return cli.Usagef("%s: a value of this row was too long for the sheet, and dataset %q has no item with the row's id; "+
+		"import the sheet into its own dataset, remove the row, or %s", i.where, dataset, sheetAlternative)
 }
 
 // An ItemFile is a file of dataset items.
@@ -166,24 +178,35 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 		if len(items) == file.MaxRows {
 			return fmt.Errorf("there are more than %d rows: split the file", file.MaxRows)
 		}
+		read := fileItem{
+			where: row.Where, header: row.Header,
+			keepsInput: itemRow(row).isLeftOut("input"), keepsVariables: itemRow(row).isLeftOut("variables"),
+		}
 		if err := itemRow(row).decodeMarked(unknownMarks); err != nil {
 			return err
 		}
-		isChat := row.Values["messages"] != nil
+		read.isChat = row.Values["messages"] != nil
 		hasCaseColumn = hasCaseColumn || containsAny(row.Header, caseColumns) || containsAny(slices.Collect(maps.Keys(row.Values)), caseColumns)
 		item, err := itemRow(row).item(dataset, hasCaseColumn)
 		if err != nil {
 			return err
 		}
+		if read.keepsInput {
+			item.Json.Input = ""
+		}
+		if read.keepsVariables {
+			item.Json.Variables = ""
+		}
 		size += len(row.JSON)
-		isVariables := !hasCaseColumn && hasCase(item)
-		if isVariables {
+		read.DatasetItem = item
+		read.isVariables = !hasCaseColumn && hasCase(item)
+		if read.isVariables {
 			size += len(item.Json.Variables)
 		}
 		if size > file.MaxBytes {
 			return fmt.Errorf("the rows have more than %d bytes: split the file", file.MaxBytes)
 		}
-		items = append(items, fileItem{item, row.Where, isChat, isVariables, row.Header})
+		items = append(items, read)
 		maps.Copy(others, row.Values)
 		repeats.add(item.Id, row)
 		return nil
@@ -235,6 +258,11 @@ func (r *repeatedIDs) add(id string, row importer.Row) {
 func storeItems(ctx context.Context, c *cli.Call, dataset string, items []fileItem, replace bool) (linked int, err error) {
 	if replace && len(items) == 0 {
 		return 0, cli.Usagef("the file has no rows, so --replace would archive every item")
+	}
+	if i := slices.IndexFunc(items, fileItem.needsStoredItem); i >= 0 { // a refused file must not create the dataset
+		if _, err := datasets(c).GetDataset(ctx, &pb.DatasetRequest{Dataset: dataset}); status.Code(err) == codes.NotFound {
+			return 0, items[i].lacksStoredItem(dataset)
+		}
 	}
 	if _, err := datasets(c).PutDataset(ctx, &pb.Dataset{Name: dataset}); err != nil {
 		return 0, err

@@ -96,6 +96,9 @@ func (m *merge) match(ctx context.Context, rows []fileItem) error {
 			row.Id = derived
 		}
 		old := m.stored[row.Id]
+		if row.needsStoredItem() && old == nil {
+			return row.lacksStoredItem(m.dataset)
+		}
 		if row.isVariables && old != nil && old.input != noValue {
 			return cli.Usagef("%s: item %q has an input, but the file has no such column; --column NAME=input names it", row.where, row.Id)
 		}
@@ -122,7 +125,7 @@ func (m *merge) reduce(row fileItem) (changes bool) {
 	}{
 		{&row.Json.Input, now.input == old.input && !hasNewSource, false}, // with an input, the server does not copy the source
 		{&row.Json.ExpectedOutput, now.expected == old.expected, containsAny(row.header, expectedColumns)},
-		{&row.Json.Variables, now.variables == old.variables, slices.Contains(row.header, "variables")},
+		{&row.Json.Variables, now.variables == old.variables || row.keepsVariables, slices.Contains(row.header, "variables")},
 		{&row.Json.Metadata, now.metadata == old.metadata, slices.ContainsFunc(row.header, isMetadataColumn)},
 	} {
 		isEmptied := *field.value == "" && field.hasColumn

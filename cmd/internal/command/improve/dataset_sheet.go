@@ -5,14 +5,16 @@ package improve
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/tablefile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -20,7 +22,11 @@ import (
 
 const (
 	// marksColumn lists the cells of its row that hold JSON instead of text.
-	marksColumn      = "json_columns"
+	marksColumn = "json_columns"
+	// questionColumn shows what a conversation asks. An import ignores it.
+	questionColumn = "last user message (read only)"
+	// leftOut stands for an input or variables that exceed a cell. It is no JSON, so no stored value equals it.
+	leftOut          = "(left out: too long for a cell)"
 	maxSheetBytes    = 32 << 20
 	maxMemberColumns = 50
 	sheetAlternative = "export JSONL instead (--format items)"
@@ -39,8 +45,8 @@ func membersOf(value string) (members map[string]json.RawMessage) {
 
 // jsonCell returns compact JSON, with escapes for what a cell would not preserve.
 func jsonCell(value string) string {
-	if value == "" {
-		return ""
+	if value == "" || value == leftOut {
+		return value
 	}
 	return tablefile.UnsafeInCell.ReplaceAllStringFunc(render.CompactJSON(json.RawMessage(value)), func(match string) string {
 		first, size := utf8.DecodeRuneInString(match)
@@ -52,10 +58,16 @@ func jsonCell(value string) string {
 func cellOf(value string) (cell string, isJSON bool) {
 	var text string
 	_ = json.Unmarshal([]byte(value), &text) // it stays empty for other values
-	if strings.TrimSpace(text) == "" || tablefile.UnsafeInCell.MatchString(text) {
+	if trimmed := strings.TrimSpace(text); trimmed == "" || trimmed == leftOut || tablefile.UnsafeInCell.MatchString(text) {
 		return jsonCell(value), value != ""
 	}
 	return text, false
+}
+
+// isLeftOut reports whether a cell stands for a stored value that the sheet could not hold.
+func (r itemRow) isLeftOut(column string) bool {
+	mayBe := r.FromCSV && (column == "input" || column == "variables")
+	return mayBe && strings.TrimSpace(textOf(r.Values[column])) == leftOut
 }
 
 // decodeMarked replaces the text of each marked cell with the value that it holds. It adds marks that name no column to unknown.
@@ -68,7 +80,7 @@ func (r itemRow) decodeMarked(unknown map[string]bool) error {
 		if name != "" && !slices.Contains(r.Header, name) {
 			unknown[name] = true
 		}
-		if r.Values[name] == nil {
+		if r.Values[name] == nil || r.isLeftOut(name) {
 			continue
 		}
 		r.Values[name] = []byte(textOf(r.Values[name]))
@@ -151,20 +163,64 @@ func metadataColumns(items []*pb.DatasetItem) []string {
 	return memberColumns(keys)
 }
 
-func writeSheet(w io.Writer, items []*pb.DatasetItem) error {
-	members := variableColumns(items)
+// A sheet collects the items of a workbook.
+type sheet struct {
+	items []*pb.DatasetItem
+	size  int
+	// questions is by the id of an item. They get a column if any is hard to find in its input.
+	questions      map[string]string
+	showsQuestions bool
+	// shortened has the ids of the items with a value that is left out.
+	shortened []string
+}
+
+// add takes an item that was read with its chat request, and removes what the sheet does not hold.
+func (s *sheet) add(item *pb.DatasetItem) {
+	question := tablefile.ReadableCell(evaluate.LastUserMessage(item))
+	item.ChatRequest = nil
+	values := item.Json
+	input, isJSON := cellOf(values.Input)
+	if !tablefile.FitsCell(input) {
+		values.Input = leftOut
+	}
+	if values.Input != "" && !tablefile.FitsCell(jsonCell(values.Variables)) { // those of a collected call repeat its input
+		values.Variables = leftOut
+	}
+	if values.Input == leftOut || values.Variables == leftOut {
+		s.shortened = append(s.shortened, item.Id)
+	}
+	if question != "" && (isJSON || values.Input == leftOut) {
+		s.showsQuestions = true
+		s.size += len(question)
+	}
+	s.questions[item.Id] = question
+	s.items = append(s.items, item)
+	s.size += proto.Size(item)
+}
+
+func (s *sheet) write(c *cli.Call) error {
+	members := variableColumns(s.items)
 	columns := slices.Concat([]string{"id"}, members, []string{"expected_output"})
 	if len(members) == 0 {
-		members = metadataColumns(items)
+		members = metadataColumns(s.items)
 		columns = slices.Concat([]string{"id", "input", "expected_output"}, members, []string{"variables"})
 	}
 	columns = append(columns, "metadata", marksColumn, "source_response_id", "source_trace_id", "source_span_id")
-	var rows []map[string]string
-	for _, item := range items {
-		rows = append(rows, sheetRow(item, members))
+	if s.showsQuestions {
+		columns = slices.Insert(columns, 1, questionColumn)
 	}
-	if err := tablefile.WriteWorkbook(w, columns, rows); err != nil {
+	var rows []map[string]string
+	for _, item := range s.items {
+		row := sheetRow(item, members)
+		row[questionColumn] = s.questions[item.Id]
+		rows = append(rows, row)
+	}
+	if err := tablefile.WriteWorkbook(c.Stdout, columns, rows); err != nil {
 		return cli.Usagef("cannot write .xlsx: %w; %s", err, sheetAlternative)
+	}
+	if len(s.shortened) > 0 {
+		fmt.Fprintf(c.Stderr, "note: items whose input or variables are too long for a cell, and are left out: %d (first: %q); "+
+			"importing their rows into this dataset keeps the stored values\n", len(s.shortened), s.shortened[0])
 	}
 	return nil
 }
