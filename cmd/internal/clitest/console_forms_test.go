@@ -293,3 +293,31 @@ func TestConsoleFormsRefuseReadersOtherTenantsAndOtherSites(t *testing.T) {
 	u.open("datasets/cases").want(200, "1 item", "1 run")
 	u.open("sessions/" + session).want(200)
 }
+
+func TestConsoleFormsCollectAnswersAsExpectedOutputs(t *testing.T) {
+	u, _ := startForms(t)
+	u.open("traces").want(200, `name="expect_answers"`)
+	const lines = "download/items?dataset=good&format=jsonl"
+	u.submit("traces", "dataset", "good").want(200, "Only a correction")
+	if text := u.open(lines).want(200, "=1+1").text; strings.Contains(text, "expected_output") {
+		t.Errorf("an answer is expected by default: %s", text)
+	}
+	u.submit("traces", "dataset", "good", "expect_answers", "on").want(200, "expects its recorded answer")
+	u.open(lines).want(200, `"expected_output":{`, `"content":"two"`)
+}
+
+func TestConsoleOpensAStoredVersionBesideANewerTemplate(t *testing.T) {
+	u, _ := startForms(t)
+	u.api("prompts", `{"name":"help","text":"Stored text."}`).want(200)
+	for _, version := range []string{"1", "7", "beta"} {
+		u.api("calls", `{"input":"q`+version+`","output":"a","template":{"name":"help","version":"`+version+`","text":"Recorded text `+version+`."}}`).want(200)
+	}
+	page := u.open("prompt?name=help&version=1").want(200, "<h2>Version 1</h2>", "Move to version 1", "Its calls count under version 1.")
+	if rows := strings.Count(page.text, `template_version=1">1</a>`); rows != 1 {
+		t.Errorf("%d rows claim the call of version 1", rows)
+	}
+	u.open("prompt?name=help&version="+page.find(`version=([^"&]*)" data-item>Template 1<`)).want(200, "<h2>Template 1</h2>", "Recorded text 1.")
+	u.open("prompt?name=help&version=7").want(200, "<h2>Version 7</h2>")
+	u.open("prompt?name=help&version=beta").want(200, "<h2>Version beta</h2>")
+	u.open("prompt?name=help&version=8").want(404)
+}

@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strconv"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -114,18 +117,35 @@ func (c *console) promptPage(v *visit) (err error) {
 	return v.show("prompt", name, view)
 }
 
-// findVersion returns the version with a number or an id, or for "" the first of the listed ones.
+// SharesCalls reports whether another row shows the calls of a recorded template. Calls are counted by name and version,
+// and a stored version takes precedence.
+func (view promptView) SharesCalls(p *pb.Prompt) bool {
+	return p.Version == 0 && slices.ContainsFunc(view.Versions, func(other *pb.Prompt) bool {
+		return other.Version > 0 && other.TemplateVersion == p.TemplateVersion
+	})
+}
+
+// findVersion returns the version with a number or an id, or for "" the first of the listed ones. A number means the stored
+// version, and only without one a recorded template.
 func (c *console) findVersion(v *visit, listed []*pb.Prompt, version string) (*pb.Prompt, error) {
+	var template *pb.Prompt
 	for _, p := range listed {
-		if version == "" || version == p.TemplateVersion || version == p.Id {
+		switch {
+		case version == "", version == p.Id, version == p.TemplateVersion && p.Version > 0:
 			return p, nil
+		case version == p.TemplateVersion:
+			template = cmp.Or(template, p)
 		}
 	}
 	req := &pb.PromptRequest{Id: version}
 	if number, err := strconv.ParseInt(version, 10, 32); err == nil {
 		req = &pb.PromptRequest{Name: v.Param("name"), Version: new(int32(number))}
 	}
-	return c.prompts().GetPrompt(v.ctx, req)
+	found, err := c.prompts().GetPrompt(v.ctx, req)
+	if template != nil && (status.Code(err) == codes.NotFound || status.Code(err) == codes.InvalidArgument) {
+		return template, nil
+	}
+	return found, err
 }
 
 func (c *console) labelPrompt(v *visit) (string, error) {

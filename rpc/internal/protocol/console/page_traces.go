@@ -180,11 +180,19 @@ func (c *console) addTraces(v *visit, ids []string) error {
 		return err
 	}
 	skips := v.field("skip_duplicates") != ""
-	reply, err := c.datasets().AddItems(v.ctx, &pb.AddDatasetItemsRequest{Dataset: d.Name, Traces: traces, SkipDuplicates: skips})
+	expects := v.field("expect_answers") != ""
+	reply, err := c.datasets().AddItems(v.ctx, &pb.AddDatasetItemsRequest{
+		Dataset: d.Name, Traces: traces, SkipDuplicates: skips, ExpectAnswers: expects,
+	})
 	if err != nil {
 		return err
 	}
-	text := "Added " + plural(reply.Added, "item") + ". Only a correction becomes an expected output."
+	text := "Added " + plural(reply.Added, "item") + "."
+	if expects {
+		text += " Each expects its recorded answer, unless that has a correction or failed."
+	} else {
+		text += " Only a correction becomes an expected output."
+	}
 	if reply.Existing > 0 {
 		text += fmt.Sprintf(" Already there: %s.", count(reply.Existing))
 	}
