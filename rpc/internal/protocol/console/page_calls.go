@@ -62,6 +62,12 @@ func (c *console) callsPage(v *visit) error {
 			OrderBy: listOrder(v), Kind: v.Param("kind"), Limit: callsPerPage, PageToken: v.Param("page"),
 		}, filters))
 		view.Calls, view.NextPage, view.Warnings = reply.GetCalls(), reply.GetNextPageToken(), reply.GetWarnings()
+		v.readLocally()
+		for _, call := range view.Calls {
+			if call.Kind == "chat" && call.Error == "" {
+				call.Output = c.answerText(v, call.ResponseId, call.Output)
+			}
+		}
 		return err
 	})
 }

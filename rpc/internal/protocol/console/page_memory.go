@@ -54,6 +54,7 @@ func (c *console) answersOf(v *visit, id string) (answers []answer, more bool, e
 			return e.GetRelation() == "recalled" && e.GetFromNodeId() == n.GetId() && e.GetToNodeId() == id
 		})
 		if i >= 0 {
+			c.describeAnswer(v, n)
 			answers = append(answers, answer{n, reply.Edges[i].GetProperties()["updated_since"] == "true"})
 		}
 	}

@@ -70,14 +70,22 @@ func (c *console) quarantinesPage(v *visit) error {
 	preview, err := c.quarantines().Create(v.ctx, &pb.CreateQuarantineRequest{
 		NodeId: v.Param("node_id"), Source: v.Param("source"), DryRun: true, Limit: affectedPerPage, PageToken: v.Param("page"),
 	})
-	return cmp.Or(err, v.show("quarantine", "What this source has reached", preview))
+	return cmp.Or(err, c.showQuarantine(v, "What this source has reached", preview))
+}
+
+func (c *console) showQuarantine(v *visit, title string, q *pb.Quarantine) error {
+	v.readLocally()
+	for _, affected := range q.GetNodes() {
+		c.describeAnswer(v, affected.Node)
+	}
+	return v.show("quarantine", title, q)
 }
 
 func (c *console) quarantinePage(v *visit) error {
 	v.Section = "quarantines"
 	req := &pb.GetQuarantineRequest{Id: v.r.PathValue("id"), Limit: affectedPerPage, PageToken: v.Param("page")}
 	q, err := c.quarantines().Get(v.ctx, req)
-	return cmp.Or(err, v.show("quarantine", "Source quarantine", q))
+	return cmp.Or(err, c.showQuarantine(v, "Source quarantine", q))
 }
 
 func (c *console) addQuarantine(v *visit) (string, error) {

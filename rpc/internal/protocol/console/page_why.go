@@ -193,6 +193,9 @@ func (c *console) whyPage(v *visit) error {
 		return err
 	}
 	drawn := layOut(reply, func(n *card) bool { return isHistory(n.ProvenanceNode) && v.Param("history") == "" })
+	for _, shown := range drawn.Cards {
+		c.describeAnswer(v, shown.ProvenanceNode)
+	}
 	start := reply.GetNodes()[0]
 	return v.show("why", "Why", struct {
 		*pb.ProvenanceResponse
