@@ -59,6 +59,8 @@ var lists = []struct {
 		"user=ada", "metadata[user_id]=bob", "order_by=cost",
 	}},
 	{"/ui/traces?page=", "traces/", []string{"", "model=gpt-4o", "score=helpful<0.5", "order_by=cost"}},
+	{"/ui/calls?page=", "Calls get_account", []string{""}},
+	{"/ui/scores?source=user", "<small>Trace</small>", []string{""}},
 	{"/api/public/traces?limit=10", "agent", []string{"userId=ada"}},
 	{"/api/public/observations?limit=10", "traceId", []string{"", "userId=ada"}},
 	{"/api/public/sessions?limit=10", "session-", []string{""}},
@@ -192,7 +194,9 @@ func scoresOf(all *tracepb.ResourceSpans, value float64) (scores []*pb.Score) {
 			continue
 		}
 		for range ratersPerTrace {
-			scores = append(scores, &pb.Score{Name: "helpful", TraceId: hex.EncodeToString(span.TraceId), Value: structpb.NewNumberValue(value)})
+			scores = append(scores, &pb.Score{
+				Name: "helpful", Source: "user", TraceId: hex.EncodeToString(span.TraceId), Value: structpb.NewNumberValue(value),
+			})
 		}
 	}
 	return scores

@@ -150,8 +150,11 @@ func (b *filterBar) addActive(v *visit) {
 		if slices.Contains(viewParameters, name) {
 			continue
 		}
+		if name == "trace_id" && b.addSelectedTraces(v) {
+			continue
+		}
 		for i, value := range b.Kept[name] {
-			if len(b.Active) == maxActiveFilters {
+			if len(b.Active) >= maxActiveFilters {
 				v.noteCut("Only %d of the active filters are listed.", maxActiveFilters)
 				return
 			}
@@ -164,6 +167,19 @@ func (b *filterBar) addActive(v *visit) {
 			b.Active = append(b.Active, reference{ID: b.Page + "?" + rest.Encode(), Label: label, Detail: value})
 		}
 	}
+}
+
+// addSelectedTraces lists the trace ids as one filter. It returns false if the page ignores one of them.
+func (b *filterBar) addSelectedTraces(v *visit) bool {
+	const name = "trace_id"
+	ids := slices.Compact(slices.Sorted(slices.Values(b.Kept[name])))
+	if len(ids) == 0 || slices.ContainsFunc(ids, func(id string) bool { return v.filterLabel(name, id) != name }) {
+		return false
+	}
+	rest := maps.Clone(b.Kept)
+	rest.Del(name)
+	b.Active = append(b.Active, reference{ID: b.Page + "?" + rest.Encode(), Detail: plural(len(ids), "selected trace")})
+	return true
 }
 
 // filterLabel marks a parameter that the page has not read, such as a misspelled one or a second model, because it has no effect.

@@ -26,7 +26,12 @@ type scoreRow struct {
 	*pb.Score
 	// Verdict is "good", "bad" or "".
 	Verdict string
+	// Question is that of the target, or the title of a session. Only the page Scores sets it.
+	Question string
 }
+
+// Giver returns the source of the score, or else the credential that wrote it.
+func (s scoreRow) Giver() string { return excerpt(cmp.Or(s.Source, s.WrittenBy), 24) }
 
 // Shown returns the value as text.
 func (s scoreRow) Shown() string {
@@ -150,6 +155,7 @@ func (c *console) scoresPage(v *visit) error {
 	for _, s := range list.Scores {
 		view.Rows = append(view.Rows, newScoreRow(v, s))
 	}
+	c.addQuestions(v, view.Rows)
 	if v.Param("name")+v.Param("page")+v.Param("source") == "" {
 		view.Names = c.scoreNames(v, selected)
 	}
@@ -164,6 +170,35 @@ func (c *console) scoresPage(v *visit) error {
 		view.Agreement = c.agreementOf(v, v.Param("name"), selected)
 	}
 	return v.show("scores", "Scores", view)
+}
+
+// addQuestions reads each trace and session of the rows once.
+func (c *console) addQuestions(v *visit, rows []scoreRow) {
+	var traceIDs, sessionIDs []string
+	for _, s := range rows {
+		switch {
+		case s.Target().ID == "":
+		case s.ResponseId+s.TraceId == "":
+			sessionIDs = append(sessionIDs, s.SessionId)
+		case s.ListedTraceId != "":
+			traceIDs = append(traceIDs, s.ListedTraceId)
+		}
+	}
+	questions := c.titles(v, sessionIDs...)
+	if len(traceIDs) > 0 {
+		list, err := c.traces.ListTraces(v.ctx, &pb.ListTracesRequest{TraceIds: traceIDs, Limit: scoresPerPage})
+		if err != nil {
+			v.noteCut("The questions are not shown: %s", problem(err))
+		}
+		for _, t := range list.GetTraces() {
+			questions[t.TraceId] = cmp.Or(t.Question, t.Name)
+		}
+	}
+	for i, s := range rows {
+		if s.Target().ID != "" {
+			rows[i].Question = questions[cmp.Or(s.ListedTraceId, s.ResponseId, s.SessionId)]
+		}
+	}
 }
 
 // A scoreName sums up the scores with one name.

@@ -187,6 +187,31 @@ function handleReviewKey(event) {
   (criteria[criteria.indexOf(criterion) + 1] ?? criterion).focus();
 }
 
+/** Asks before the reviewer leaves scores or texts that are not saved. */
+function guardReview() {
+  const form = document.getElementById("review");
+  if (!(form instanceof HTMLFormElement)) return;
+  const review = () => JSON.stringify([...new FormData(form)].filter(([name]) => name !== "dataset"));
+  let settled = form.hasAttribute("data-unsaved") ? "" : review();
+  form.addEventListener("submit", () => (settled = review()));
+  addEventListener("beforeunload", (event) => {
+    if (review() !== settled) event.preventDefault();
+  });
+  // Safari on iOS has no beforeunload, so Next and Previous ask by themselves.
+  for (const link of document.querySelectorAll("a[rel=next], a[rel=prev]")) {
+    link.addEventListener("click", (event) => {
+      if (review() === settled || opensElsewhere(event)) return;
+      if (confirm("Your review of this trace is not saved. Discard it?")) settled = review();
+      else event.preventDefault();
+    });
+  }
+}
+
+/** @param {Event} event */
+function opensElsewhere(event) {
+  return event instanceof MouseEvent && (event.ctrlKey || event.metaKey || event.shiftKey);
+}
+
 /** @param {Event} event */
 function editMessages(event) {
   const button = event.target instanceof HTMLButtonElement ? event.target : null;
@@ -239,8 +264,7 @@ function offerKnownValues() {
 /** Shows the step of a span without loading the trace again. @param {MouseEvent} event */
 async function selectSpan(event) {
   const row = event.target instanceof Element ? event.target.closest("a") : null;
-  const opensElsewhere = event.ctrlKey || event.metaKey || event.shiftKey;
-  if (!row || opensElsewhere) return;
+  if (!row || opensElsewhere(event)) return;
   event.preventDefault();
   document.querySelector(".spans [aria-current]")?.removeAttribute("aria-current");
   row.ariaCurrent = "true";
@@ -311,6 +335,7 @@ reportZone();
 offerThemes();
 followUpdates();
 offerSelection();
+guardReview();
 offerMessageButtons();
 limitUploads();
 offerKnownValues();
