@@ -1,7 +1,7 @@
 """Drives the console of a real server in Chromium; `make test-console` runs it.
 
-Every page is opened in both themes and at phone width. A console error, a dialog, a request to another origin, a page
-wider than the window or a violation of WCAG 2.2 AA fails the run.
+Every page is opened in both themes and at phone width. A console error, an unexpected dialog, a request to another
+origin, a page wider than the window or a violation of WCAG 2.2 AA fails the run.
 """
 
 import argparse
@@ -14,6 +14,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+from daily import use_the_daily_pages
 from forms import use_the_forms
 from loop import close_the_loop
 from outage import watch_an_outage
@@ -231,6 +232,7 @@ def main() -> None:
             if not args.short:
                 work_through_the_week(tour)
                 print(f"followed {tour.crawl()} links")
+            use_the_daily_pages(tour)
             rate_and_quarantine(tour)
             use_the_forms(tour)
             key = watch_another_tenant(tour)

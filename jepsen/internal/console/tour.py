@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Literal
 from urllib.parse import parse_qs, urldefrag, urljoin, urlsplit
 
-from playwright.sync_api import Browser, expect
+from playwright.sync_api import Browser, Dialog, expect
 
 ROOT = Path(__file__).resolve().parents[3]
 STAND_IN = ROOT / "docs/start/stand_in.py"
@@ -76,11 +76,35 @@ class Tour:
         page.set_default_timeout(WAIT_MS)
         page.on("console", lambda m: self.report(f"console: {m.text}") if m.type in ("error", "warning") else None)
         page.on("pageerror", lambda error: self.report(f"exception: {error}"))
-        page.on("dialog", lambda dialog: self.report(f"dialog: {dialog.message}"))
+        page.on("dialog", self.reject_dialog)
         page.on("request", lambda r: None if r.url.startswith(site.url + "/") else self.report(f"request: {r.url}"))
 
     def report(self, problem: str) -> None:
         self.problems.append(f"{self.page.url}: {problem}")
+
+    def reject_dialog(self, dialog: Dialog) -> None:
+        self.report(f"dialog: {dialog.message}")
+        dialog.dismiss()
+
+    @contextlib.contextmanager
+    def answering(self, kind: str, *, accept: bool) -> Iterator[None]:
+        """Expects one dialog of a kind, and answers it."""
+        seen: list[str] = []
+
+        def answer(dialog: Dialog) -> None:
+            seen.append(dialog.type)
+            if accept:
+                dialog.accept()
+            else:
+                dialog.dismiss()
+
+        self.page.remove_listener("dialog", self.reject_dialog)
+        self.page.on("dialog", answer)
+        with self.page.expect_event("dialog"):
+            yield
+        self.page.remove_listener("dialog", answer)
+        self.page.on("dialog", self.reject_dialog)
+        assert seen == [kind], f"the page opened the dialogs {seen}, not one {kind}"
 
     def inspect(self, name: str, text: str) -> None:
         """Checks the current page, which must show a text."""

@@ -229,6 +229,11 @@ func (f *formatter) setBody(e *entry, text string) {
 	e.Long = len(text) > 3000 || strings.Count(text, "\n") > 45
 }
 
+// isCutShort reports whether a finish reason means that the answer is incomplete.
+func isCutShort(reason string) bool {
+	return slices.Contains([]string{"length", "max_tokens", "content_filter"}, reason)
+}
+
 func describeResponse(e *entry, r *pb.ResponseNode, recording *pb.Recording) {
 	stated := func(field string) bool { return !slices.Contains(recording.GetUnstated(), field) }
 	m := r.GetMetadata()
@@ -242,7 +247,7 @@ func describeResponse(e *entry, r *pb.ResponseNode, recording *pb.Recording) {
 	if stated("latency_ms") {
 		e.Millis = float64(m.GetLatencyMs())
 	}
-	if reason := m.GetFinishReason(); stated("finish_reason") && slices.Contains([]string{"length", "max_tokens", "content_filter"}, reason) {
+	if reason := m.GetFinishReason(); stated("finish_reason") && isCutShort(reason) {
 		e.Notes = append(e.Notes, "stopped: "+strings.ReplaceAll(reason, "_", " "))
 	}
 	e.Status = recording.GetOutcome()

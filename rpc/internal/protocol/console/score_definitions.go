@@ -4,6 +4,8 @@ import (
 	"math"
 	"sync"
 
+	"google.golang.org/protobuf/types/known/structpb"
+
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
@@ -50,15 +52,28 @@ func (v *visit) ScoreVerdict(name string, number float64) string {
 	return v.definitions.verdict(name, scoring.Rating{Number: number})
 }
 
-func newScoreRow(v *visit, s *pb.Score) scoreRow {
-	r := scoring.Rating{Number: math.NaN(), Label: s.Label}
-	switch s.DataType {
-	case "numeric":
-		r.Number = s.Value.GetNumberValue()
-	case "boolean":
-		r.Number = map[bool]float64{false: 0, true: 1}[s.Value.GetBoolValue()]
-	case "categorical":
-		r.Label = s.Value.GetStringValue()
+// ValueVerdict returns the verdict on a number, a boolean or a label.
+func (v *visit) ValueVerdict(name string, value *structpb.Value) string {
+	return v.definitions.verdict(name, ratingOf(value, ""))
+}
+
+func ratingOf(value *structpb.Value, label string) scoring.Rating {
+	r := scoring.Rating{Number: math.NaN(), Label: label}
+	switch kind := value.GetKind().(type) {
+	case *structpb.Value_NumberValue:
+		r.Number = kind.NumberValue
+	case *structpb.Value_BoolValue:
+		r.Number = map[bool]float64{false: 0, true: 1}[kind.BoolValue]
+	case *structpb.Value_StringValue:
+		r.Label = kind.StringValue
 	}
-	return scoreRow{Score: s, Verdict: v.definitions.verdict(s.Name, r)}
+	return r
+}
+
+func newScoreRow(v *visit, s *pb.Score) scoreRow {
+	value := s.Value
+	if s.DataType == "text" || s.DataType == correctionName { // such a text is no label
+		value = nil
+	}
+	return scoreRow{Score: s, Verdict: v.definitions.verdict(s.Name, ratingOf(value, s.Label))}
 }
