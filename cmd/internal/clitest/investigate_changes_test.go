@@ -61,3 +61,33 @@ func TestStoppedRecordingFailsOnlyTheCheckThatRequiresEvidence(t *testing.T) {
 		}
 	}
 }
+
+func TestAChangedJudgeFailsOnlyTheCheckThatRequiresEvidence(t *testing.T) {
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
+	var calls, scores []string
+	for i := range 50 {
+		day := 1 + i/25
+		calls = append(calls, fmt.Sprintf(
+			`{"call_id": "c%d", "session_key": "s%[1]d", "input": "q", "output": "a", "end_time": "2025-03-0%dT12:00:00Z"}`, i, day))
+		scores = append(scores, fmt.Sprintf(
+			`{"call_id": "c%d", "name": "polite", "value": %d, "source": "judge", "metadata": {"model": "m", "prompt_version": %d}}`,
+			i, day-1, day))
+	}
+	post := func(path, field string, rows []string) {
+		body := fmt.Sprintf(`{%q: [%s]}`, field, strings.Join(rows, ","))
+		reply, err := http.Post("http://"+s.api+path, "application/json", strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		reply.Body.Close()
+	}
+	post("/v1/calls:batch", "calls", calls)
+	post("/v1/scores/batch", "scores", scores)
+	for flags, code := range map[string]int{"--check": exitOK, "--check -o markdown": exitOK, "--require-evidence": exitFailed} {
+		args := "changes --after 2025-03-02T00:00:00Z --before 2025-03-03T00:00:00Z " + flags + " --address " + s.api
+		r := execute(t, "", strings.Fields(args)...)
+		if r.code != code || !strings.Contains(r.out, "A judge changed\n") || !strings.Contains(r.out, "score run --replace") {
+			t.Errorf("%s: got %d, want %d:\n%s%s", flags, r.code, code, r.out, r.err)
+		}
+	}
+}

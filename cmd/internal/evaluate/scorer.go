@@ -148,7 +148,7 @@ func isCurrent(own *pb.Score, responseID string) bool {
 	return own != nil && (judged == responseID || unknown)
 }
 
-// noteOutdated counts a judge's score that another version or model gave. Archived or masked metadata counts as current.
+// noteOutdated counts a judge's score that another version or model gave. Absent or masked metadata counts as current.
 func (s *scorer) noteOutdated(c *candidate, own *pb.Score) {
 	fields := own.GetMetadata().GetStructValue().GetFields()
 	version := int32(fields["prompt_version"].GetNumberValue())

@@ -11,6 +11,15 @@ import (
 
 const overlapNote = "A trace can have several causes, so the shares can add up to more than 100%."
 
+// The headings of the measures without a verdict.
+const (
+	judgeChanged = "A judge changed"
+	undecided    = "Undecided"
+	notTested    = "Not tested"
+)
+
+var untestedHeadings = []string{judgeChanged, undecided, notTested}
+
 // HasRecordingStopped reports whether a comparison found a silence at the end of its period.
 func HasRecordingStopped(reply *pb.ListChangesResponse) bool {
 	return slices.ContainsFunc(reply.Findings, func(f *pb.ChangeFinding) bool { return f.Measure == "silence" })
@@ -55,7 +64,10 @@ func Changes(reply *pb.ListChangesResponse) string {
 			parts = append(parts, listUnder(Sanitize(f.Title), changeLines(f), "  ", Sanitize)...)
 		}
 	}
-	return paragraphs(append(parts, listUnder("Not tested", untestedLines(reply), "  ", Sanitize)...)...)
+	for _, heading := range untestedHeadings {
+		parts = append(parts, listUnder(heading, untestedLines(reply, heading), "  ", Sanitize)...)
+	}
+	return paragraphs(parts...)
 }
 
 // ChangesMarkdown returns a report for a chat or a ticket. Every text that can hold a recorded name is a code span.
@@ -67,7 +79,9 @@ func ChangesMarkdown(reply *pb.ListChangesResponse) string {
 	for _, f := range reply.Findings {
 		add(codeSpan(f.Title), changeLines(f))
 	}
-	add("Not tested", untestedLines(reply))
+	for _, heading := range untestedHeadings {
+		add(heading, untestedLines(reply, heading))
+	}
 	add("Warnings", reply.Warnings)
 	return paragraphs(parts...)
 }
@@ -100,9 +114,12 @@ func changeLines(f *pb.ChangeFinding) []string {
 	return lines
 }
 
-func untestedLines(reply *pb.ListChangesResponse) (lines []string) {
+func untestedLines(reply *pb.ListChangesResponse, heading string) (lines []string) {
+	ownHeadings := map[string]string{"judge": judgeChanged, "canary": undecided}
 	for _, m := range reply.Untested {
-		lines = append(lines, m.Detail)
+		if cmp.Or(ownHeadings[m.Measure], notTested) == heading {
+			lines = append(lines, m.Detail)
+		}
 	}
 	return lines
 }

@@ -226,3 +226,78 @@ func TestAFailedRetrievalCountsAndIsTheOriginOfItsParentsFailure(t *testing.T) {
 	w.page("calls?group_by=error", "no index")
 	w.page("traces?error=no+index&failed_step=search", ">10 traces<")
 }
+
+func judgedBy(id, name string, version int, model string) obj {
+	return obj{
+		"id": name + id, "call_id": id, "name": name, "value": 1, "source": "judge",
+		"metadata": obj{"prompt_version": version, "model": model, "response_id": "r"},
+	}
+}
+
+// changedJudges returns the details by score name.
+func (r *rig) changedJudges(req *pb.PeriodRequest) map[string]string {
+	req.After = timestamppb.New(changeTime)
+	req.Before = timestamppb.New(changeTime.Add(24 * time.Hour))
+	details := map[string]string{}
+	for _, m := range must[*pb.ListChangesResponse](r.t)(r.usage().ListChanges(r.ctx(), req)).Untested {
+		if m.Measure == "judge" {
+			details[m.Score] = m.Detail
+		}
+	}
+	return details
+}
+
+func TestChangesNameAJudgeThatChanged(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRig(t)
+	a.raiseToFactsLevel()
+	w := a.browser()
+	w.recordTwoDays(40, func(i int, call, _ obj) { call["environment"] = []string{"live", "staging"}[i%2] })
+	put := func(scores []obj) {
+		w.call("POST /v1/scores/batch", message.JSONText(obj{"scores": scores})).want(200)
+	}
+	var scores, replaced []obj
+	for i := -40; i < 40; i++ {
+		id, day := fmt.Sprint("c", i), (i+40)/40
+		back := judgedBy(id, "back", 1, "large")
+		if i == 7 { // in staging
+			back = judgedBy(id, "back", 2, "large")
+		}
+		ofSession := judgedBy(id, "solved", 1+day, "large")
+		ofSession["session_key"] = id
+		delete(ofSession, "call_id")
+		review := judgedBy(id, "same", 1+day, "person")
+		review["id"] = "review" + id
+		review["source"] = "human"
+		scores = append(scores, back, ofSession, review, judgedBy(id, "same", 1, "large"),
+			judgedBy(id, "<model>", 1, []string{"small", "large"}[day]), judgedBy(id, "masked", 1, []string{"m-1", "m-[PHONE]"}[day]),
+			judgedBy(id, "many", 50+i, "large"))
+		replaced = append(replaced, judgedBy(id, "many", 90, "large"))
+	}
+	put(scores)
+	want := func(when string, req *pb.PeriodRequest, parts map[string]string) {
+		t.Helper()
+		got := w.changedJudges(req)
+		for name, part := range parts {
+			if !strings.Contains(got[name], part) || len(got) != len(parts) {
+				t.Errorf("%s: got %q, want %d entries, and %q for %s", when, got, len(parts), part, name)
+			}
+		}
+	}
+	parts := map[string]string{
+		"back":    "(version 1 with large gave 40 before and 39 now; version 2 with large gave 0 before and 1 now)",
+		"<model>": "(version 1 with small gave 40 before and 0 now; version 1 with large gave 0 before and 40 now)",
+		"solved":  "since 2025-03-08T00:20:00Z again with memory-graph score run --replace.",
+		"many":    "; and 75 more)",
+	}
+	want("at first", &pb.PeriodRequest{}, parts)
+	w.page("health?"+secondDay, "No clear rise", `<p class="alert warn"><b>A judge changed.</b> <bdi>&lt;model&gt;: its judge`).without("Not tested")
+	put(replaced)
+	delete(parts, "many")
+	want("after replacing", &pb.PeriodRequest{}, parts)
+	a.archiveEverySession()
+	parts["solved"] = "--replace, after you restore their archived sessions."
+	want("after archival", &pb.PeriodRequest{}, parts)
+	parts = map[string]string{"<model>": "0 before and 20 now", "solved": "0 before and 20 now"}
+	want("without staging", &pb.PeriodRequest{ExcludeEnvironment: "staging"}, parts)
+}

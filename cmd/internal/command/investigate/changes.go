@@ -23,7 +23,7 @@ func newChangesCommand(p *cli.Program) *cobra.Command {
 		Use: "changes", Short: "Explain what got worse: failures, latency, cost or scores", Args: cobra.NoArgs,
 		Long: `Compare the traces of a period, by default the last 7 days, with those of the equally long period before it.
 Each new release, prompt version, model or source is also compared with the rest, and each known model or source with its own past.
-It also reports if recording has stopped, which fails --require-evidence but not --check.
+It also reports if recording has stopped, or if the judge of a score changed. Both fail --require-evidence but not --check.
 The environment experiment is left out unless --environment names it.`,
 		Example: `  memory-graph changes
   memory-graph changes --after 24h --low-score 'toxicity>0.8'
@@ -93,10 +93,10 @@ func (k changesCheck) show(c *cli.Call, reply *pb.ListChangesResponse) error {
 	return cmp.Or(c.Out.Show(reply, func() string { return strings.TrimRight(render.Changes(reply), "\n") + k.footer() }), failure)
 }
 
-// unreliableScores describes the conditions that cannot match, and the scores outside their range.
+// unreliableScores describes the conditions that cannot match, the scores outside their range, and the changed judges.
 func unreliableScores(reply *pb.ListChangesResponse) (all []string) {
 	for _, m := range reply.Untested {
-		if m.Measure == "condition" || m.Measure == "range" {
+		if m.Measure == "condition" || m.Measure == "range" || m.Measure == "judge" {
 			all = append(all, "too little evidence: "+m.Detail)
 		}
 	}

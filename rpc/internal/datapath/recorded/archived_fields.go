@@ -4,6 +4,7 @@ package recorded
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -144,6 +145,10 @@ func keptScore(s *pb.StoredScore) *pb.StoredScore {
 	kept := proto.CloneOf(s)
 	kept.Comment = ""
 	kept.Metadata = ""
+	if judge, isJudged := JudgeOf(s); isJudged {
+		encoded, _ := json.Marshal(judge) // a string and a number always encode
+		kept.Metadata = string(encoded)
+	}
 	if strings.EqualFold(s.DataType, "correction") || len(s.Text) > maxLabelBytes {
 		kept.Text = ""
 	}

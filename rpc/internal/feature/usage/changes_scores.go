@@ -24,8 +24,8 @@ type ratedName struct {
 
 type comparedRating struct {
 	scoring.Rating
-	trace *changes.Trace
-	call  graph.Position
+	trace      *changes.Trace
+	call, node graph.Position
 }
 
 func (f *fact) isOfWholeSession() bool { return f.kind == sessionScore && f.trace == traceKey{} }
@@ -39,7 +39,7 @@ func (s *changeSearch) addRating(t *changes.Trace, e *entry) {
 		s.truncated = true
 	default:
 		rating := scoring.Rating{Number: max(-maxAmount, min(e.number, maxAmount)), Label: e.label}
-		s.ratings[key] = append(known, comparedRating{Rating: rating, trace: t, call: e.call})
+		s.ratings[key] = append(known, comparedRating{Rating: rating, trace: t, call: e.call, node: e.node})
 	}
 }
 
@@ -77,6 +77,11 @@ func (s *changeSearch) judgeScores(low []scoreFilter, conditions []string) (assu
 		if err != nil {
 			return nil, nil, err
 		}
+		changed, err := s.changedJudge(key)
+		if err != nil {
+			return nil, nil, err
+		}
+		untested = append(untested, changed...)
 		rangeWarning := ""
 		for _, r := range s.ratings[key] {
 			scale.Observe(r.Number)

@@ -164,6 +164,18 @@ func (h *healthView) Silence() *pb.ChangeFinding {
 	return nil
 }
 
+// Caveats returns the changed judges and the undecided versions, which stand above the findings.
+func (h *healthView) Caveats() []*pb.UntestedMeasure {
+	return slices.DeleteFunc(slices.Clone(h.Changes.GetUntested()), func(m *pb.UntestedMeasure) bool { return !isCaveat(m) })
+}
+
+// NotTested returns the other measures without a verdict.
+func (h *healthView) NotTested() []*pb.UntestedMeasure {
+	return slices.DeleteFunc(slices.Clone(h.Changes.GetUntested()), isCaveat)
+}
+
+func isCaveat(m *pb.UntestedMeasure) bool { return m.Measure == "judge" || m.Measure == "canary" }
+
 // IsOfOneCause reports whether the figures of a finding are those of its only cause.
 func (*healthView) IsOfOneCause(finding *pb.ChangeFinding) bool {
 	return finding.Kind == "canary" || finding.Kind == "regression"

@@ -35,6 +35,7 @@ var investigationReads = []read{{
 	request: &pb.PeriodRequest{}, reply: &pb.ListChangesResponse{},
 	description: "Find what got worse in a period (by default the last 7 days) against the one before, and the models, prompt " +
 		"versions, releases, tools or document sources behind it. It also reports if recording has stopped. " +
+		"Read untested before you blame a cause: a score's judge may have changed, or a new version may have too few scores. " +
 		"The environment experiment is left out unless you select it.",
 }, {
 	name: "traces", method: graphgrpc.TraceService_ListTraces_FullMethodName,
