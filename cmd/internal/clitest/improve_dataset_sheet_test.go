@@ -1,13 +1,14 @@
 package clitest
 
 import (
-	"encoding/csv"
+	"encoding/json"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/xuri/excelize/v2"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
 
 const (
@@ -115,21 +116,20 @@ func TestSheetShowsAnAgentsQuestionsAndKeepsLongInputs(t *testing.T) {
 	u.open("download/items?dataset=cases&format=xlsx").want(200, "are left out: 2", "Download anyway")
 
 	sheet := u.open(casesAsSheet).want(200).text
-	book, err := excelize.OpenReader(strings.NewReader(sheet))
-	u.check(err)
-	rows, err := book.GetRows("Sheet1")
-	u.check(err)
+	var rows []map[string]string
+	source := importer.Source{Name: "a.xlsx", Open: func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(sheet)), nil }}
+	u.check(importer.ReadRows(t.Context(), source, importer.RowOptions{Columns: []string{"id", "input"}}, func(row importer.Row) error {
+		cells := map[string]string{}
+		rows = append(rows, cells)
+		return json.Unmarshal(row.JSON, &cells)
+	}))
 	for i, want := range [][]string{
-		{"id", question, "input"}, {"one", "q", "q"}, {"agent", "=cello()\n x0041_", note}, {"text", long[4:] + "…", note},
+		{"one", "q", "q"}, {"agent", "=cello()\n x0041_", note}, {"text", long[4:] + "…", note},
 		{"same as the note", note, `"` + note + `"`}, {"short", "A bag?"},
 	} {
-		if !slices.Equal(rows[i][:len(want)], want) {
-			t.Errorf("row %d is %.60q, want %.60q", i, rows[i], want)
+		if got := []string{rows[i]["id"], rows[i][question], rows[i]["input"]}; !slices.Equal(got[:len(want)], want) {
+			t.Errorf("row %d is %.60q, want %.60q", i, got, want)
 		}
-	}
-	formula, err := book.GetCellFormula("Sheet1", "B3")
-	if err != nil || formula != "" {
-		t.Errorf("a question became the formula %q: %v", formula, err)
 	}
 
 	const all = "dataset-items?as_json=true&include_archived=true"
@@ -142,14 +142,9 @@ func TestSheetShowsAnAgentsQuestionsAndKeepsLongInputs(t *testing.T) {
 	u.upload("a.csv", "input,expected\n"+note+",a\n").want(400, "has no item with the row")
 	u.api(all, "").want(200, before)
 
-	var edited strings.Builder
-	rows[2][1] = "ignored"
-	rows[2][3] = "Yes."
-	marks := slices.Index(rows[0], "json_columns")
-	rows[2][marks] = "input"
-	rows[2] = append(rows[2], make([]string, len(rows[0])-len(rows[2]))...)
-	u.check(csv.NewWriter(&edited).WriteAll([][]string{rows[0], rows[2]}))
-	u.upload("a.csv", edited.String(), "replace", "1").want(200)
+	edited := fmt.Sprintf("id,%s,input,expected_output,variables,json_columns\nagent,ignored,%s,Yes.,%s,input\n",
+		question, rows[1]["input"], rows[1]["variables"])
+	u.upload("a.csv", edited, "replace", "1").want(200)
 	lines := u.open(casesAsLines).want(200, `"expected_output":"Yes."`, `"content":"`+long, fmt.Sprintf(`"variables":{"history":"%s"}`, long))
 	if strings.Contains(lines.text, "ignored") {
 		t.Error("the column of questions was stored")

@@ -3,12 +3,10 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -142,7 +140,7 @@ func (c *console) findVersion(v *visit, listed []*pb.Prompt, version string) (*p
 		req = &pb.PromptRequest{Name: v.Param("name"), Version: new(int32(number))}
 	}
 	found, err := c.prompts().GetPrompt(v.ctx, req)
-	if template != nil && (status.Code(err) == codes.NotFound || status.Code(err) == codes.InvalidArgument) {
+	if template != nil && (hasStatus(err, http.StatusNotFound) || hasStatus(err, http.StatusBadRequest)) {
 		return template, nil
 	}
 	return found, err
