@@ -66,6 +66,8 @@ func tenantAndCallCases() []Case {
 		datasetCase,
 		{Name: "provenance_leads_upstream_and_downstream", Section: "provenance", Run: provenance,
 			Calls: []string{graphgrpc.ProvenanceService_Provenance_FullMethodName}},
+		{Name: "a_session_has_a_graph", Section: "provenance", Run: sessionGraph,
+			Calls: []string{graphgrpc.ProvenanceService_GetSessionGraph_FullMethodName}},
 		{Name: "a_search_sees_a_write_and_not_a_deleted_record", Section: "search", Run: searchedPrompt,
 			Calls: []string{graphgrpc.SearchService_Search_FullMethodName, graphgrpc.SearchService_Status_FullMethodName}},
 		{Name: "memories_are_put_listed_recalled_and_deleted", Section: "memories", Run: memories, Calls: memoryCalls()},
@@ -245,6 +247,19 @@ func provenance(t *testing.T, e *Env) {
 	wantEqual(t, "upstream", []string{"answer", "question"}, texts(call.GetResponseId(), "upstream"))
 	wantEqual(t, "downstream", []string{"question", "answer"}, texts(call.GetPromptId(), "downstream"))
 	refusal(client.Provenance(t.Context(), &graphpb.ProvenanceRequest{NodeId: unique("node")}))(t, codes.NotFound)
+}
+
+func sessionGraph(t *testing.T, e *Env) {
+	call := must(graphgrpc.NewCallServiceClient(e.Conn).RecordCall(t.Context(), &graphpb.RecordCallRequest{
+		SessionKey: unique("chat"), Input: structpb.NewStringValue("question"), Output: structpb.NewStringValue("answer"),
+	}))(t)
+	client := graphgrpc.NewProvenanceServiceClient(e.Conn)
+	var edges []string
+	for _, edge := range must(client.GetSessionGraph(t.Context(), &graphpb.GetSessionGraphRequest{SessionId: call.GetSessionId()}))(t).GetEdges() {
+		edges = append(edges, edge.GetFromNodeId(), edge.GetRelation(), edge.GetToNodeId())
+	}
+	wantEqual(t, "edges", []string{call.GetResponseId(), "RESPONDS_TO", call.GetPromptId()}, edges)
+	refusal(client.GetSessionGraph(t.Context(), &graphpb.GetSessionGraphRequest{SessionId: uuid.NewString()}))(t, codes.NotFound)
 }
 
 func searchedPrompt(t *testing.T, e *Env) {

@@ -73,7 +73,7 @@ func specifiedRole(method string) auth.Role {
 		{auth.Writer, `ScoreService/(Put|Batch|Delete)|PromptService/(Create|Label|Delete)Prompt|TraceService/PutMedia`},
 		{auth.Reader, `ScoreService/(Get|List|Sources|ListDefinitions)|PromptService/(Get|List).*|TraceService/(GetMedia|ListSpans|ListTraces)`},
 		{auth.Reader, `PromptCacheService/.*|QuarantineService/Check`},
-		{auth.Reader, `ProvenanceService/Provenance`},
+		{auth.Reader, `ProvenanceService/(Provenance|GetSessionGraph)`},
 		{auth.Reader, `SearchService/.*`},
 		{auth.Writer, `MemoryGraphService/.*|CallService/Record(Calls?|Aside)|(Trace|Logs|Metrics)Service/Export`},
 		{auth.Admin, `(GraphTransfer|Archive|Erasure|Key|Quarantine)Service/.*|TenantService/Usage|AuditService/List|UsageService/UpdatePrices`},

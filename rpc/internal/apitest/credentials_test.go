@@ -76,6 +76,7 @@ func (w *webClient) readsOfContexts() string {
 		ids = append(ids, n.Id)
 		reads.WriteString(w.call("GET /v1/responses/"+n.Id+"/context?chat_request=true", "").want(200).text)
 		reads.WriteString(w.call("GET /v1/nodes/"+n.Id+"/provenance", "").want(200).text)
+		reads.WriteString(w.call("GET /v1/sessions/"+n.SessionId+"/graph", "").want(200).text)
 		reads.WriteString(w.call("GET /ui/context/"+n.Id, "").want(200).text)
 	}
 	w.call("POST /v1/datasets", `{"name":"d"}`).want(200)

@@ -86,7 +86,7 @@ var unseen = map[string]string{
 	"manages credentials":                        "KeyCreate KeyList KeyRevoke KeyWhoAmI",
 	"is about the audit log":                     "AuditList AuditVerify AuditSetReadAuditing",
 	"is about plugins":                           "PluginList PluginShow PluginEnable PluginDisable PluginConfigure PluginReload PluginInstall PluginRemove",
-	"summarizes nodes that GetNode returns":      "Provenance",
+	"summarizes nodes that GetNode returns":      "Provenance GetSessionGraph",
 	"is about models":                            "RegistryStatus RegistryModel RegistryUsage",
 	"reads memories by key, or their namespaces": "MemoryGet MemoryBatchGet MemoryListNamespaces",
 	"shows texts one by one; see TestExtractionMasksWhatLeavesAndKeepsUsersApart": "MemoryExtract",
