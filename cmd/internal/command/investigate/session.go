@@ -91,20 +91,28 @@ func newSessionDeleteCommand(p *cli.Program) *cobra.Command {
 func newSessionShowCommand(p *cli.Program) *cobra.Command {
 	var draw render.TreeOptions
 	return p.Client(cli.Verb{
-		Use: "show ID", Short: "Show a session as a tree", Args: cobra.ExactArgs(1),
+		Use: "show ID", Short: "Show a session as a tree or a diagram", Args: cobra.ExactArgs(1),
 		Long: `Show a session as a tree of prompts, responses and tool calls, with status, duration, agents, templates, token
 counts and timestamps. Long texts are truncated to one line unless --full is set.
+
+With -o dot or -o mermaid, print the session's graph as the console draws it: also its system prompts, documents and
+memories, and every stored edge but BELONGS_TO. A dotted arrow is an id that a record keeps.
 
 ID is a session id, a prefix of at least 4 characters that only one session has, or a session_key, which stands for
 the newest session with that key.`,
 		Example: `  memory-graph session show 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
-  memory-graph session show 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 --full | less`,
+  memory-graph session show 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 --full | less
+  memory-graph session show ticket-4711 -o dot | dot -Tsvg > session.svg`,
+		Formats: []render.Format{render.FormatDOT, render.FormatMermaid},
 		Flags: func(cmd *cobra.Command) {
 			cmd.Flags().BoolVar(&draw.Full, "full", false, "do not truncate texts")
 			cmd.Flags().BoolVar(&draw.IDs, "ids", false, "show the id of each node")
 			cmd.Flags().IntVar(&draw.Width, "width", 0, "line width in columns; 0 means the terminal's width")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			if c.Out.Format == render.FormatDOT || c.Out.Format == render.FormatMermaid {
+				return showSessionGraph(ctx, c, args[0])
+			}
 			story, err := cli.ReadSession(ctx, c, args[0], func(id string) (*render.SessionTree, error) {
 				return render.FetchSessionTree(ctx, c.Conn, id)
 			})
@@ -124,4 +132,16 @@ the newest session with that key.`,
 			return c.Out.ShowValue(v, nil)
 		},
 	})
+}
+
+func showSessionGraph(ctx context.Context, c *cli.Call, ref string) error {
+	g, err := cli.ReadSession(ctx, c, ref, func(id string) (*render.SessionGraph, error) {
+		return render.FetchSessionGraph(ctx, c.Conn, id)
+	})
+	if err != nil {
+		return err
+	}
+	text, warnings := g.Diagram(c.Out.Format)
+	c.PrintWarnings(warnings)
+	return c.Out.Text(text)
 }
