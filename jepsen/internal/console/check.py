@@ -24,6 +24,8 @@ from screenshots import take_screenshots
 from tour import WAIT_MS, Tour, server
 from workflow import work_through_the_week
 
+from graph import draw_diagrams, read_a_graph
+
 # The URLs name a closed loopback port, and the run fails if the browser asks for one.
 PAYLOADS = [
     "\"'><script>alert(1)</script><img src=x onerror=alert(1)>",
@@ -143,6 +145,8 @@ def read_hostile_text(tour: Tour, key: str) -> None:
         tour.page.goto("/ui/review")
         tour.inspect(f"hostile-{n}-review", text)
         of_response = [f"{name}/{response}" for name in ("traces", "context", "why", "nodes")]
+        tour.page.goto(f"/ui/sessions/{ids['session_id']}/graph")
+        tour.inspect(f"hostile-{n}-graph", text)
         for path in (f"sessions/{ids['session_id']}", *of_response):
             tour.page.goto(f"/ui/{path}")
             tour.inspect(f"hostile-{n}-{path.split('/')[0]}", text)
@@ -211,6 +215,7 @@ def main() -> None:
     task.add_argument("--short", action="store_true", help="only the main pages and forms, in one view")
     task.add_argument("--screenshot", type=Path, help="only write the manual's pictures to this directory")
     parser.add_argument("--pictures", type=Path, help="a directory for a picture of every page in every view")
+    parser.add_argument("--mermaid", type=Path, help="mermaid.min.js; also checks diagrams with it and with Graphviz")
     args = parser.parse_args()
     chromium = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
     if chromium is None:
@@ -235,6 +240,9 @@ def main() -> None:
             use_the_daily_pages(tour)
             rate_and_quarantine(tour)
             use_the_forms(tour)
+            read_a_graph(tour)
+            if args.mermaid:
+                draw_diagrams(tour, args.binary.resolve(), args.mermaid)
             key = watch_another_tenant(tour)
             if not args.short:
                 read_hostile_text(tour, key)

@@ -4,10 +4,11 @@ CONSOLE_TOOLS := $(BIN)/console
 CONSOLE_CHECK  = $(CONSOLE_TOOLS)/bin/python -B jepsen/internal/console/check.py --binary $(BIN)/memory-graph
 
 .PHONY: test-console screenshot bench-console bench-workflow test-sso
-test-console: build $(CONSOLE_TOOLS)/installed ## drive the console in a browser: the review workflow, links, sign-in, pages, live updates, tenants, hostile text, WCAG AA (needs Python 3, npm, chromium and nginx)
+test-console: build $(CONSOLE_TOOLS)/installed ## drive the console in a browser: the review workflow, links, sign-in, pages, live updates, tenants, hostile text, WCAG AA (needs Python 3, npm, chromium, nginx and Graphviz)
 	$(CONSOLE_TOOLS)/bin/mypy --strict --cache-dir $(CONSOLE_TOOLS)/mypy jepsen/internal/console
 	$(CONSOLE_TOOLS)/node_modules/.bin/tsc --noEmit --allowJs --strict --target es2023 rpc/internal/protocol/console/static/console.js
-	$(CONSOLE_CHECK) --axe $(CONSOLE_TOOLS)/node_modules/axe-core/axe.min.js $(ARGS)
+	$(CONSOLE_CHECK) --axe $(CONSOLE_TOOLS)/node_modules/axe-core/axe.min.js \
+		--mermaid $(CONSOLE_TOOLS)/node_modules/mermaid/dist/mermaid.min.js $(ARGS)
 
 GLEWLWYD_DIR := $(BIN)/glewlwyd
 
@@ -32,5 +33,5 @@ bench-workflow: build ## measure the console's pages for health, traces and revi
 $(CONSOLE_TOOLS)/installed: jepsen/internal/console/requirements.txt jepsen/internal/console/console.mk
 	python3 -m venv $(CONSOLE_TOOLS)
 	$(CONSOLE_TOOLS)/bin/pip install --quiet --disable-pip-version-check -r $<
-	npm install --silent --no-update-notifier --no-audit --no-fund --ignore-scripts --prefix $(CONSOLE_TOOLS) axe-core@4.14.1 typescript@7.0.2
+	npm install --silent --no-update-notifier --no-audit --no-fund --ignore-scripts --prefix $(CONSOLE_TOOLS) axe-core@4.14.1 mermaid@13.0.0 typescript@7.0.2
 	touch $@

@@ -60,6 +60,8 @@ func (s *server) benchmarkConsole(b *testing.B) {
 	for _, page := range [][2]string{
 		{"sessions", "sessions"}, {"sessions-filtered", "sessions?model=m"}, {"session", "sessions/" + call.SessionId},
 		{"long-session", "sessions/" + long}, {"long-session-middle", "sessions/" + long + "?at=" + middle},
+		{"graph", "sessions/" + call.SessionId + "/graph"}, {"long-graph", "sessions/" + long + "/graph"},
+		{"long-graph-middle", "sessions/" + long + "/graph?at=" + middle},
 		{"context", "context/" + call.ResponseId}, {"why", "why/" + call.ResponseId}, {"node", "nodes/" + call.ResponseId},
 		{"search", "search?q="}, {"memories", "memories"}, {"usage", "usage?days=all"}, {"cluster", "cluster"}, {"audit", "audit"},
 	} {

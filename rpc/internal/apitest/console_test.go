@@ -99,7 +99,10 @@ func TestConsoleKeepsTenantsApart(t *testing.T) {
 	w := r.browser()
 	w.signIn(r.newKey("acme", "admin").Key, "").without("confidential")
 	w.page("search?q=confidential", "Nothing matches")
-	for _, page := range []string{"sessions/" + call.SessionId, "nodes/" + call.PromptId, "context/" + call.ResponseId, "why/" + call.ResponseId} {
+	for _, page := range []string{
+		"sessions/" + call.SessionId, "sessions/" + call.SessionId + "/graph", "nodes/" + call.PromptId,
+		"context/" + call.ResponseId, "why/" + call.ResponseId,
+	} {
 		w.call("GET /ui/"+page, "").want(404).without("confidential")
 		w.call("GET /ui/t/default/"+page, "").want(403).without("confidential")
 	}
@@ -184,6 +187,7 @@ func TestConsoleShowsRecordedTextAsText(t *testing.T) {
 		"memories?namespace=" + url.QueryEscape(hostile), "memories/" + memory.Id, "nodes/" + memory.Id, "why/" + memory.Id,
 		"", "sessions?model=" + url.QueryEscape(hostile), "sessions/" + call.SessionId, "context/" + call.ResponseId, "why/" + call.ResponseId,
 		"nodes/" + call.ResponseId, "nodes/" + call.ToolInvocationIds[0], "nodes/" + call.SessionId, "search?q=marker", "usage?days=all",
+		"sessions/" + call.SessionId + "/graph",
 		"nodes/" + url.PathEscape(hostile), "scores?" + url.Values{"user": {hostile}, "session": {hostile}, "without": {hostile}}.Encode(),
 	} {
 		got := w.page(page, "x-evil").without("<x-evil", `src="http`, "<img src=/", `href="javascript`, " style=", "ZgotmplZ")

@@ -150,6 +150,7 @@ func TestConsoleQuarantinesMarksAndLifts(t *testing.T) {
 	page := w.submit("quarantines?source=bad.md", "reason", "<x-evil>").want(200, "&lt;x-evil").without("<x-evil")
 	w.page("quarantines", "bad.md")
 	marked := []string{"sessions/" + call.SessionId, "nodes/" + call.ResponseId, "memories", "memories/" + fact.Id, "why/" + fact.Id}
+	marked = append(marked, "sessions/"+call.SessionId+"/graph")
 	for _, address := range marked {
 		w.page(address, ">quarantined<")
 	}

@@ -131,6 +131,7 @@ func (c *console) pageRoutes() routeTable {
 		"POST review":                submit(c.saveReview, c.reviewPage),
 		"GET sessions":               c.sessionsPage,
 		"GET sessions/{id}":          c.resolving("session", c.sessionPage),
+		"GET sessions/{id}/graph":    c.resolving("session", c.sessionGraphPage),
 		"POST sessions/{id}/restore": submit(c.restore, c.sessionPage),
 		"POST sessions/{id}/rate":    submit(c.rate, c.sessionPage),
 		"GET scores":                 c.scoresPage,

@@ -286,6 +286,25 @@ function offerSpans() {
   tree.addEventListener("click", selectSpan);
 }
 
+/** In a session's graph, highlights the edges of the card that is pointed at or focused, and their other ends. */
+function offerHighlights() {
+  const graph = document.querySelector(".canvas.session-graph");
+  if (!graph) return;
+  const wires = [...graph.querySelectorAll(".wire")];
+  const highlight = (/** @type {Event} */ event) => {
+    const pointed = event.type === "focusin" ? null : graph.querySelector(".card:hover");
+    const number = (pointed ?? graph.querySelector(".card:focus"))?.getAttribute("data-card");
+    for (const element of graph.querySelectorAll(".lit")) element.classList.remove("lit");
+    wires[0]?.parentElement?.append(...wires); // in their first order
+    for (const wire of graph.querySelectorAll(`[data-from="${number}"], [data-to="${number}"]`)) {
+      const ends = ["data-from", "data-to"].map((end) => `[data-card="${wire.getAttribute(end)}"]`);
+      for (const element of [wire, ...graph.querySelectorAll(ends.join())]) element.classList.add("lit");
+      wire.parentElement?.append(wire); // above the wires that share its lane
+    }
+  };
+  for (const type of ["pointerover", "pointerleave", "focusin", "focusout"]) graph.addEventListener(type, highlight);
+}
+
 /** Loads the section that a page has left out because it is slow. If that fails, the link to it stays. */
 async function loadSection() {
   const link = document.querySelector("a[data-load]");
@@ -340,4 +359,5 @@ offerMessageButtons();
 limitUploads();
 offerKnownValues();
 offerSpans();
+offerHighlights();
 loadSection();
