@@ -62,6 +62,32 @@ func TestStoppedRecordingFailsOnlyTheCheckThatRequiresEvidence(t *testing.T) {
 	}
 }
 
+func TestAnUndecidedVersionChangesNoExitCode(t *testing.T) {
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
+	var calls, scores []string
+	for i := range 66 {
+		release := []string{"v1", "v2"}[i/60]
+		calls = append(calls, fmt.Sprintf(`{"call_id": "c%d", "session_key": "s%[1]d", "input": "q", "output": "a", "release": %q,
+			"end_time": "2025-03-0%dT12:00:00Z"}`, i, release, 1+min(i/30, 1)))
+		scores = append(scores, fmt.Sprintf(`{"call_id": "c%d", "name": "helpful", "value": %t}`, i, i < 60))
+	}
+	postRows(t, "http://"+s.api+"/v1/calls:batch", "calls", calls)
+	postRows(t, "http://"+s.api+"/v1/scores/batch", "scores", scores[:62])
+	r := execute(t, "", "changes", "--after", "2025-03-02T00:00:00Z", "--before", "2025-03-03T00:00:00Z", "--require-evidence", "--address", s.api)
+	if r.code != exitOK || !strings.Contains(r.out, "Undecided\n  helpful: ") || !strings.Contains(r.out, "release v2 has bad scores in 2 of 2") {
+		t.Errorf("got %d:\n%s%s", r.code, r.out, r.err)
+	}
+}
+
+func postRows(t *testing.T, url, field string, rows []string) {
+	body := fmt.Sprintf(`{%q: [%s]}`, field, strings.Join(rows, ","))
+	reply, err := http.Post(url, "application/json", strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	reply.Body.Close()
+}
+
 func TestAChangedJudgeFailsOnlyTheCheckThatRequiresEvidence(t *testing.T) {
 	s := startDev(t, on(t.TempDir(), "--in-memory")...)
 	var calls, scores []string
@@ -73,16 +99,8 @@ func TestAChangedJudgeFailsOnlyTheCheckThatRequiresEvidence(t *testing.T) {
 			`{"call_id": "c%d", "name": "polite", "value": %d, "source": "judge", "metadata": {"model": "m", "prompt_version": %d}}`,
 			i, day-1, day))
 	}
-	post := func(path, field string, rows []string) {
-		body := fmt.Sprintf(`{%q: [%s]}`, field, strings.Join(rows, ","))
-		reply, err := http.Post("http://"+s.api+path, "application/json", strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
-		}
-		reply.Body.Close()
-	}
-	post("/v1/calls:batch", "calls", calls)
-	post("/v1/scores/batch", "scores", scores)
+	postRows(t, "http://"+s.api+"/v1/calls:batch", "calls", calls)
+	postRows(t, "http://"+s.api+"/v1/scores/batch", "scores", scores)
 	for flags, code := range map[string]int{"--check": exitOK, "--check -o markdown": exitOK, "--require-evidence": exitFailed} {
 		args := "changes --after 2025-03-02T00:00:00Z --before 2025-03-03T00:00:00Z " + flags + " --address " + s.api
 		r := execute(t, "", strings.Fields(args)...)

@@ -285,8 +285,8 @@ func TestChangesNameAJudgeThatChanged(t *testing.T) {
 		}
 	}
 	parts := map[string]string{
-		"back":    "(version 1 with large gave 40 before and 39 now; version 2 with large gave 0 before and 1 now)",
-		"<model>": "(version 1 with small gave 40 before and 0 now; version 1 with large gave 0 before and 40 now)",
+		"back":    "(version 1 with large gave 40 scores before and 39 now; version 2 with large gave 0 scores before and 1 now)",
+		"<model>": "(version 1 with small gave 40 scores before and 0 now; version 1 with large gave 0 scores before and 40 now)",
 		"solved":  "since 2025-03-08T00:20:00Z again with memory-graph score run --replace.",
 		"many":    "; and 75 more)",
 	}
@@ -298,6 +298,19 @@ func TestChangesNameAJudgeThatChanged(t *testing.T) {
 	a.archiveEverySession()
 	parts["solved"] = "--replace, after you restore their archived sessions."
 	want("after archival", &pb.PeriodRequest{}, parts)
-	parts = map[string]string{"<model>": "0 before and 20 now", "solved": "0 before and 20 now"}
+	parts = map[string]string{"<model>": "before and 20 now", "solved": "before and 20 now"}
 	want("without staging", &pb.PeriodRequest{ExcludeEnvironment: "staging"}, parts)
+}
+
+func TestHealthNamesAVersionWithTooFewScores(t *testing.T) {
+	t.Parallel()
+	w := start(t).browser()
+	w.recordTwoDays(40, func(i int, call, score obj) {
+		if i%6 == 0 {
+			call["release"] = "<r2>"
+			score["value"] = i%12 == 0
+		}
+	})
+	w.call("GET /v1/usage/changes?"+secondDay, "").want(200, `"verdict":"steady"`, `"measure":"canary"`)
+	w.page("health?"+secondDay, "<b>Undecided.</b>", "The release &lt;r2&gt; has bad scores in 3 of 7 traces")
 }

@@ -74,7 +74,7 @@ func (s *changeSearch) changedJudge(key ratedName) ([]*pb.UntestedMeasure, error
 	advice := ""
 	for _, judge := range judges {
 		use := uses[judge]
-		lines = append(lines, fmt.Sprintf("version %d with %s gave %d before and %d now",
+		lines = append(lines, fmt.Sprintf("version %d with %s gave %d scores before and %d now",
 			judge.PromptVersion, cmp.Or(judge.Model, "a masked model"), use.previous, use.current))
 		if use.archived > 0 {
 			advice = ", after you restore their archived sessions"

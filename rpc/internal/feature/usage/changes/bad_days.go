@@ -7,8 +7,12 @@ import (
 	"slices"
 )
 
-// minDensity is the share of the traffic that a version must have had for a while to be confounded with that time.
-const minDensity = 1.0 / 3
+const (
+	// minDensity is the share of the traffic that a version must have had for a while to be confounded with that time.
+	minDensity = 1.0 / 3
+	// confirmationLevel is for a version that a stricter test has already found worse.
+	confirmationLevel = 0.05
+)
 
 // ranOnUsualBadDay reports whether a version had the traffic for only a stretch of this period, and was no worse than the worst
 // equally long stretch of the period before. The sessions of one day are not independent: they share a provider's load.
@@ -26,6 +30,10 @@ func (m *measure) ranOnUsualBadDay(f *Factor) bool {
 	if density <= max(minDensity, 2*share) { // it ran beside the others, or for most of the period
 		return false
 	}
+	// Among sparse votes, one heavy user is enough for such a stretch.
+	if m.isWorseAtTheSameTime(f, current) {
+		return false
+	}
 	value := plain
 	if m.isAmount() {
 		value = fourthRoot
@@ -37,6 +45,19 @@ func (m *measure) ranOnUsualBadDay(f *Factor) bool {
 		return sideIf(t.IsCurrent && t.has(f), !t.IsCurrent && isInWorst && t.belongsTo(f.Family))
 	})
 	return !c.isWorse(causeLevel)
+}
+
+// isWorseAtTheSameTime compares a version with the rows that ran beside it, which shared its bad days. A few rows at each end do
+// not extend its time.
+func (m *measure) isWorseAtTheSameTime(f *Factor, timeline []row) bool {
+	own := slices.DeleteFunc(slices.Clone(timeline), func(r row) bool { return !r.has(f) })
+	skipped := len(own) / 20
+	first, last := own[skipped].Start, own[len(own)-1-skipped].Start
+	c := m.compareWithPeers(m.rows, func(t *Trace) side {
+		isInTime := t.IsCurrent && t.Start >= first && t.Start <= last
+		return sideIf(isInTime && t.has(f), isInTime && t.belongsTo(f.Family))
+	})
+	return c.isWorse(confirmationLevel)
 }
 
 // belongsTo reports whether a trace has a family. Nil stands for all traces.

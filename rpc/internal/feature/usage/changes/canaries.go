@@ -16,9 +16,8 @@ const (
 	screeningZScore = 1.5
 )
 
-// canaries returns the new factors that are worse than their peers, unless one of the named causes explains that. It also returns
-// the named causes with those factors added.
-func (m *measure) canaries(level float64, named []candidate) (findings []*pb.ChangeFinding, _ []candidate) {
+// canaries returns the new factors that are worse than their peers, unless one of the named causes explains that.
+func (m *measure) canaries(level float64) (findings []*pb.ChangeFinding) {
 	// Sources and versions each get half of the level, so that many new sources do not hide a version.
 	tests := map[bool]float64{}
 	ranked := m.rank(screeningZScore, func(f *Factor, g *periodSums) float64 {
@@ -35,17 +34,22 @@ func (m *measure) canaries(level float64, named []candidate) (findings []*pb.Cha
 	for _, f := range ranked {
 		_, sideOf := m.peers(f.Factor)
 		rows := m.rowsFor(f.Factor)
-		c := m.compare(rows, sideOf)
+		c := m.compareWithPeers(rows, sideOf)
 		if !c.isWorse(level/2/tests[f.Kind == "source"]) || m.isIncumbent(f.Factor, sideOf) || m.ranOnUsualBadDay(f.Factor) {
 			continue
 		}
-		if m.isExplained(f.Factor, named) || adjust(rows, sideOf, strataOf(m.features())).vanishes() {
+		if m.hasOtherCause(f.Factor, rows, sideOf) {
 			continue
 		}
-		named = append(named, f)
+		m.named = append(m.named, f)
 		findings = append(findings, m.describeCanary(f.Factor, sideOf, c.p))
 	}
-	return findings, named
+	return findings
+}
+
+// hasOtherCause reports whether a named cause, or the kinds of request, explain the difference between a factor's sides.
+func (m *measure) hasOtherCause(f *Factor, rows []row, sideOf func(*Trace) side) bool {
+	return m.isExplained(f, m.named) || adjust(rows, sideOf, strataOf(m.features())).vanishes()
 }
 
 func (m *measure) isFirstPeriod() bool { return m.all.previous.N < minTraces }

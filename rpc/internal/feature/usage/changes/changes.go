@@ -25,6 +25,8 @@ const (
 	canaryLevel     = 0.015
 	regressionLevel = 0.01
 	causeLevel      = 0.01
+	// sourceLevel is for the known sources against their peers. Only scores use their part of it, and wasLikePeers removes more errors.
+	sourceLevel = 0.04
 )
 
 // A Key names something that traces can have in common.
@@ -138,7 +140,9 @@ func (p *Periods) Compare(ctx context.Context) (*pb.ListChangesResponse, error) 
 	slices.SortFunc(p.Traces, BySession)
 	reply := &pb.ListChangesResponse{Currency: p.Currency, Verdict: "too_little_data"}
 	measures := p.measures()
+	versions := p.newVersions()
 	var sampled []string
+	var doubts []doubt
 	for i, m := range measures {
 		findings, err := m.findings(1 / float64(len(measures)))
 		if err := cmp.Or(err, ctx.Err()); err != nil {
@@ -152,11 +156,13 @@ func (p *Periods) Compare(ctx context.Context) (*pb.ListChangesResponse, error) 
 		for _, f := range findings {
 			addFinding(reply, f)
 		}
+		doubts = append(doubts, m.doubts(versions)...)
 		if m.isSampled() {
 			sampled = append(sampled, m.name)
 		}
 		measures[i] = nil // it holds sums for every source
 	}
+	reply.Untested = append(reply.Untested, undecided(doubts, reply.Findings)...)
 	if len(sampled) > 0 {
 		reply.Warnings = []string{samplingWarning(sampled)}
 	}

@@ -240,8 +240,8 @@ func TestAKnownPageThatTurnsBadIsFound(t *testing.T) {
 			}
 		}
 		t.Logf("%v cancelled: found in %d of %d weeks", cancelled, found, fortnights)
-		if found < fortnights/2 {
-			t.Errorf("%v cancelled: want the page found in half of %d weeks, got %d", cancelled, fortnights, found)
+		if found < fortnights*9/10 {
+			t.Errorf("%v cancelled: want the page found in 90%% of %d weeks, got %d", cancelled, fortnights, found)
 		}
 	}
 }

@@ -4,9 +4,13 @@ package changes
 
 import (
 	"math"
+	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/stats"
 )
+
+// maxSessionWeight is how many scores of one session count in the second test of compareWithPeers.
+const maxSessionWeight = 2
 
 // A side says where a trace counts in a comparison.
 type side int
@@ -81,14 +85,46 @@ func (m *measure) compare(rows []row, sideOf func(*Trace) side) contrast {
 	return c
 }
 
+// compareWithPeers is like compare, but tests scores again with a limit on the weight of a session. Without it, one user who rates
+// many answers has most of a small group's weight, and the group counts as few sessions. The two tests share most of their errors.
+func (m *measure) compareWithPeers(rows []row, sideOf func(*Trace) side) contrast {
+	c := m.compare(rows, sideOf)
+	isTestable := min(c.group.Clusters, c.rest.Clusters) >= minAffected
+	if m.score.Name != "" && isTestable && m.differs(c.group.Total, c.rest.Total) {
+		c.p = min(c.p, stats.Higher(samples(limitSessions(rows, sideOf), sideOf, plain)))
+	}
+	return c
+}
+
+// limitSessions returns the rows with weights that add up to at most maxSessionWeight for each side of a session.
+func limitSessions(rows []row, sideOf func(*Trace) side) []row {
+	limited := slices.Clone(rows)
+	var sizes [inNeither + 1]float64
+	first := 0
+	for i, r := range rows {
+		sizes[sideOf(r.Trace)]++
+		if i+1 < len(rows) && rows[i+1].Session == r.Session {
+			continue
+		}
+		for ; first <= i; first++ {
+			limited[first].weight = min(1, maxSessionWeight/sizes[sideOf(rows[first].Trace)])
+		}
+		clear(sizes[:])
+	}
+	return limited
+}
+
 // isLarge reports whether a group is worse by enough to matter.
 func (m *measure) isLarge(group, rest stats.Cluster) bool {
-	difference := group.Mean() - rest.Mean()
+	affectsFew := m.isRate() && (group.Mean()-rest.Mean())*group.N < minAffected
+	return !affectsFew && m.differs(group, rest)
+}
+
+// differs is like isLarge for a group of any size.
+func (m *measure) differs(group, rest stats.Cluster) bool {
 	switch {
 	case m.name == meanScore:
-		return difference >= minScoreDrop
-	case m.isRate() && difference*group.N < minAffected:
-		return false
+		return group.Mean()-rest.Mean() >= minScoreDrop
 	case m.isRate() && 1-rest.Mean() > minGrowth*(1-group.Mean()): // a rate near 1 cannot grow by much
 		return true
 	}

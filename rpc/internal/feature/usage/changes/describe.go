@@ -82,6 +82,12 @@ func (m *measure) describeRegression(factor *Factor, p float64) *pb.ChangeFindin
 	return f
 }
 
+func (m *measure) describeBelowPeers(factor *Factor, sideOf func(*Trace) side, p float64) *pb.ChangeFinding {
+	f := m.describeRegression(factor, p)
+	f.Detail += fmt.Sprintf(" Without it: %s.", m.text(m.finding(f.Kind, m.sample, sideOf).Baseline))
+	return f
+}
+
 // cause returns a factor's figures. With asOrigin, they count only the outcomes that began there.
 func (m *measure) cause(c candidate, asOrigin bool) *pb.RiseCause {
 	var sums periodSums

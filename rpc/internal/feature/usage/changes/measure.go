@@ -61,6 +61,8 @@ type measure struct {
 	total  contrast
 	all    periodSums
 	groups []periodSums
+	// named has the causes of its findings so far.
+	named []candidate
 }
 
 func (m *measure) isOutcome() bool { return m.name == failures || m.name == abandoned }
@@ -82,15 +84,16 @@ func (m *measure) findings(part float64) (findings []*pb.ChangeFinding, err erro
 		}
 	}
 	m.sumGroups()
-	var causes []candidate
 	if meanRose {
-		findings, causes = m.rise()
+		findings, m.named = m.rise()
 	} else if billRose {
 		findings = m.higherBill()
 	}
-	canaries, named := m.canaries(part*canaryLevel, causes)
+	findings = append(findings, m.canaries(part*canaryLevel)...)
+	findings = append(findings, m.regressions(part*regressionLevel)...)
+	findings = append(findings, m.sourcesBelowPeers(part*sourceLevel)...)
 	runaways, err := m.runaways()
-	return slices.Concat(findings, canaries, m.regressions(part*regressionLevel, named), runaways), err
+	return append(findings, runaways...), err
 }
 
 func (m *measure) isSampled() bool { return m.sample != nil && len(m.sample) < len(m.rows) }

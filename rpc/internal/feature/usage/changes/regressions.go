@@ -1,11 +1,14 @@
 package changes
 
-// This file tests each known model or source against its own past.
+// This file tests each known model or source against its own past, and the scores of a known source against those of its peers.
 
 import pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 
+// maxEarlierGap is the share of a source's distance from its peers that it may have had in the period before.
+const maxEarlierGap = 0.25
+
 // regressions returns the known factors that got worse while the rest did not, unless one of the named factors explains that.
-func (m *measure) regressions(level float64, named []candidate) (findings []*pb.ChangeFinding) {
+func (m *measure) regressions(level float64) (findings []*pb.ChangeFinding) {
 	tests := map[bool]float64{} // by isSuspect; each kind gets half of the level
 	ranked := m.rank(screeningZScore, func(f *Factor, g *periodSums) float64 {
 		if !m.isKnown(f, g) {
@@ -21,13 +24,53 @@ func (m *measure) regressions(level float64, named []candidate) (findings []*pb.
 		if !c.isWorse(ownLevel) || m.followsTheRest(f.Factor, ownLevel) || m.failedElsewhere(f) {
 			continue
 		}
-		if m.isExplained(f.Factor, named) || adjust(rows, f.byOwnPeriod, strataOf(m.features())).vanishes() {
+		if m.hasOtherCause(f.Factor, rows, f.byOwnPeriod) {
 			continue
 		}
-		named = append(named, f)
+		m.named = append(m.named, f)
 		findings = append(findings, m.describeRegression(f.Factor, c.p))
 	}
 	return findings
+}
+
+// sourcesBelowPeers returns the known sources whose scores were like the others, and now are worse. The few scores that a source
+// had before often cannot show that by themselves.
+func (m *measure) sourcesBelowPeers(level float64) (findings []*pb.ChangeFinding) {
+	if m.score.Name == "" || m.isFirstPeriod() {
+		return nil
+	}
+	tests := 0.0
+	ranked := m.rank(screeningZScore, func(f *Factor, g *periodSums) float64 {
+		isSource := f.Kind == "source" && f.canBeCause()
+		if !isSource || g.current.N < minAffected || m.isNew(f, g) {
+			return 0
+		}
+		tests++
+		peers, _ := m.peers(f)
+		return indicator(m.differs(g.current, peers) && m.wasLikePeers(f)) * zScore(g.current, peers)
+	})
+	for _, f := range ranked {
+		_, sideOf := m.peers(f.Factor)
+		c := m.compareWithPeers(m.sample, sideOf)
+		if c.p > level/tests || m.hasOtherCause(f.Factor, m.sample, sideOf) {
+			continue
+		}
+		m.named = append(m.named, f)
+		findings = append(findings, m.describeBelowPeers(f.Factor, sideOf, c.p))
+	}
+	return findings
+}
+
+// wasLikePeers reports whether a source got worse, and was close to the other sources before.
+func (m *measure) wasLikePeers(f *Factor) bool {
+	own := &m.groups[f.index]
+	others := m.groups[f.Family.index].minus(own)
+	if others.current.N < minTraces {
+		return false
+	}
+	before := own.previous.Mean() - others.previous.Mean()
+	now := own.current.Mean() - others.current.Mean()
+	return m.differs(own.current, own.previous) && before <= maxEarlierGap*now
 }
 
 // byOwnPeriod divides the traces that have the factor by their period.
