@@ -54,6 +54,8 @@ def fold_the_filters(tour: Tour) -> None:
     expect(model).to_be_hidden()
     first = page.locator("tbody tr").first.bounding_box()
     assert first and first["y"] < MAX_FIRST_TRACE_Y, f"on a phone, the first trace is at {first}"
+    page.get_by_label("Dataset", exact=True).fill("phone")
+    expect(page.get_by_label("Skip duplicates")).to_be_visible()
     toggle.click()
     model.fill("no-such-model")
     tour.press("Filter")
