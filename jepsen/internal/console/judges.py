@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from corrections import correct_and_run_again
 from playwright.sync_api import APIResponse, expect
 from tour import Tour
 from workflow import BAD_SOURCE
@@ -17,6 +18,7 @@ def correct_a_judge(tour: Tour) -> None:
     edit_the_judge(tour)
     replace_the_scores(tour, reader, outsider)
     replace_the_items(tour, reader, outsider)
+    correct_and_run_again(tour)
     start_a_rule(tour)
     reader.page.close()
     outsider.page.close()
