@@ -37,6 +37,7 @@ var waysOut = []func(*world){
 	readScoreFilters,
 	readSearch,
 	readWhy,
+	readGraph,
 	readRecall,
 	readReturners,
 	readForgotten,
@@ -243,6 +244,27 @@ func readSearch(w *world) {
 			for _, marker := range markers {
 				found := groupBy(hits, func(hit string) bool { return strings.Contains(hit, marker) })[true]
 				w.count(s, "search:"+s.Texts[marker], marker, len(found), user == s.User && !s.Gone())
+			}
+		}
+	}
+}
+
+// readGraph checks that the graph of a live session has the documents of its last answer, and no text of a session that is gone.
+func readGraph(w *world) {
+	for _, s := range w.withText() {
+		var markers []string
+		for _, id := range s.ids {
+			markers = append(markers, Markers(encode(w.readByID(s, "graph", "/v1/sessions/"+id+"/graph?limit=100")))...)
+		}
+		for _, r := range s.Documents(s.Traces[len(s.Traces)-1]) {
+			if marker := firstMarker(r.Text); marker != "" {
+				found := groupBy(markers, func(m string) bool { return m == marker })[true]
+				w.count(s, "graph:document", marker, min(1, len(found)), !s.Gone() && s.State != Archived)
+			}
+		}
+		for _, marker := range markers {
+			if owner := w.owners[marker]; owner != nil && owner.Gone() {
+				w.count(s, "graph:gone", marker, 1, false)
 			}
 		}
 	}
