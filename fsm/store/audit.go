@@ -148,7 +148,8 @@ func decodeAuditRow(key, value []byte) (proto.Message, error) {
 }
 
 func isAuditRow(key []byte) bool {
-	return len(key) > 1 && key[0] == spaceSystem && key[1] >= kindAuditHead && key[1] <= kindAuditedTenants
+	isSystemRow := len(key) > 1 && key[0] == spaceSystem
+	return isSystemRow && key[1] >= kindAuditHead && key[1] <= kindAuditedTenants
 }
 
 // audit emits the rows of the audit log.

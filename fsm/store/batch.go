@@ -72,13 +72,17 @@ func (b *Batch) System() *System { return &b.system }
 func (b *Batch) Mark() {
 	b.flushEvents()
 	b.rows.mark()
-	b.savedSystem, b.savedExpiry, b.savedEvents = b.system, b.expiry, len(b.events)
+	b.savedSystem = b.system
+	b.savedExpiry = b.expiry
+	b.savedEvents = len(b.events)
 }
 
 // Revert rolls back the rows and the System to the last savepoint.
 func (b *Batch) Revert() {
 	b.rows.revert()
-	b.system, b.expiry, b.events = b.savedSystem, b.savedExpiry, b.events[:b.savedEvents]
+	b.system = b.savedSystem
+	b.expiry = b.savedExpiry
+	b.events = b.events[:b.savedEvents]
 	b.pending.events = 0
 	clear(b.deleted)
 }
@@ -92,9 +96,8 @@ func (b *Batch) Commit() error {
 	}
 	b.flushEvents()
 	digest := b.system.Digest
-	writes, plugins, erasures := b.rows.all(), false, false
-	tenants := false
-	apiKeys := false
+	writes := b.rows.all()
+	var plugins, erasures, tenants, apiKeys bool // whether the batch changes rows of that kind
 	for _, w := range writes {
 		if !covered(w.key) {
 			continue

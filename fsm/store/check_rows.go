@@ -209,14 +209,18 @@ func (c *check) ofTenant(key, value []byte) {
 		c.index(key, value)
 		if len(key) == adjacencyKeyBytes {
 			p := parser{b: key[tenantPrefixBytes:]}
-			node, typ, edge := p.be64(), p.take(1), p.be64()
+			node := p.be64()
+			typ := p.take(1)
+			edge := p.be64()
 			c.show(AdjacentRow{t, kind == kindIn, graph.Position(node), graph.Position(edge), pb.EdgeType(typ[0])})
 		}
 	case kindSession:
 		c.index(key, value)
 		if len(key) == memberKeyBytes {
 			p := parser{b: key[tenantPrefixBytes:]}
-			session, typ, place := p.be64(), p.take(1), parsePlace(p.rest())
+			session := p.be64()
+			typ := p.take(1)
+			place := parsePlace(p.rest())
 			c.show(MemberRow{t, graph.Position(session), graph.Entry{Place: place, Type: pb.NodeType(typ[0])}})
 		}
 	case kindTime, kindAttribute, kindLookup:

@@ -238,7 +238,9 @@ func (c *Checkpoint) Close() error {
 		err = c.now.Close()
 	}
 	err = errors.Join(err, c.frozen.close())
-	c.frozen, c.now, c.pieces = nil, nil, nil
+	c.frozen = nil
+	c.now = nil
+	c.pieces = nil
 	if err != nil {
 		return fmt.Errorf("close checkpoint: %w", err)
 	}

@@ -96,7 +96,9 @@ func (v *View) countsIn(h *tombstones, pos, session graph.Position, t pb.NodeTyp
 	if err != nil || !ok || h.sessions[r.Session] {
 		return false, err
 	}
-	return (session == 0 || r.Session == session) && (t == 0 || typ == t), nil
+	inSession := session == 0 || r.Session == session
+	ofType := t == 0 || typ == t
+	return inSession && ofType, nil
 }
 
 // CountEdges counts the visible edges. From the total it subtracts the edges of hidden sessions, using their counters,

@@ -74,8 +74,13 @@ func (b *Batch) journal(writes []*write) (rows []*write, err error) {
 
 // changesNode reports whether a write over an existing row changes a node, or the lifecycle state of a session.
 func changesNode(w *write) bool {
-	c := class(w.key)
-	return c == spaceTenant+kindNode || c == spaceTenant+kindState && (w.deleted || !bytes.HasPrefix(w.before, w.value[:2]))
+	switch class(w.key) {
+	case spaceTenant + kindNode:
+		return true
+	case spaceTenant + kindState:
+		return w.deleted || !bytes.HasPrefix(w.before, w.value[:2])
+	}
+	return false
 }
 
 // relinkedNode returns the node that gains or loses a parent, an agent or a template by the write of an edge, or 0.

@@ -94,5 +94,6 @@ func (w *write) garbage() int {
 
 // isNoop reports whether the write changes nothing.
 func (w *write) isNoop() bool {
-	return w.void || w.known && w.deleted && w.before == nil
+	deletesAbsentRow := w.known && w.deleted && w.before == nil
+	return w.void || deletesAbsentRow
 }

@@ -38,8 +38,9 @@ type pendingEvents struct {
 // accepts reports whether an event can join the buffered rows.
 func (r *pendingEvents) accepts(k EventKey, t graph.Tenant, typ pb.EventType, body []byte) bool {
 	ofEdge := typ == pb.EventType_EVENT_TYPE_EDGE_CREATED || typ == pb.EventType_EVENT_TYPE_EDGE_DELETED
-	return ofEdge && r.events > 0 && r.events < maxRowEvents && len(r.bodies)+len(body) <= maxRowBodies &&
-		r.tenant == t && r.first.plus(r.events) == k
+	fits := r.events < maxRowEvents && len(r.bodies)+len(body) <= maxRowBodies
+	follows := r.events > 0 && r.tenant == t && r.first.plus(r.events) == k
+	return ofEdge && fits && follows
 }
 
 // PutEvent appends an event to the feed and to that of its tenant. Keys only grow.

@@ -161,7 +161,10 @@ func (l *Load) put(r *logpb.StateRecord) error {
 
 // begin reads the system record. Its row is written last, by Commit.
 func (l *Load) begin(s *logpb.StateSystem) error {
-	if len(s.Key) != 32 || len(s.Digest) != 32 || len(s.Chain) != 32 || s.ClusterId == "" || s.Lineage == 0 || s.Applied+s.Base < s.Applied {
+	hashesComplete := len(s.Key) == 32 && len(s.Digest) == 32 && len(s.Chain) == 32
+	identified := s.ClusterId != "" && s.Lineage != 0
+	revisionOverflows := s.Applied+s.Base < s.Applied
+	if !hashesComplete || !identified || revisionOverflows {
 		return fmt.Errorf("invalid system record: %w", ErrDamaged)
 	}
 	l.begun, l.compares = true, s.DigestFormat == DigestFormat
@@ -224,7 +227,8 @@ func loadSetting[M any, P named[M]](l *Load, encoded []byte, keyOf func(name str
 }
 
 func (l *Load) counter(c *logpb.StateCounter) error {
-	if c.Kind < countNodes || c.Kind > countBytes || c.Type > math.MaxUint8 || c.Count == 0 {
+	knownKind := c.Kind >= countNodes && c.Kind <= countBytes
+	if !knownKind || c.Type > math.MaxUint8 || c.Count == 0 {
 		return fmt.Errorf("counter %v of tenant %d, type %d, count %d: %w", c.Kind, c.Tenant, c.Type, c.Count, ErrDamaged)
 	}
 	key := counterKey(graph.Tenant(c.Tenant), byte(c.Kind), 17)
@@ -378,7 +382,9 @@ func (l *Load) Commit() error {
 	}
 	s := l.store
 	s.mu.Lock()
-	s.system, s.flushed, s.expiry = l.system, l.system, nil
+	s.system = l.system
+	s.flushed = l.system
+	s.expiry = nil
 	s.apiKeys.Add(1)
 	s.plugins++
 	s.erasures++

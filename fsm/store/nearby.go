@@ -62,7 +62,9 @@ func (r *nodeReader) near(key []byte, reverse bool) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		r.cursor, r.reverse, r.placed = c, reverse, false
+		r.cursor = c
+		r.reverse = reverse
+		r.placed = false
 	}
 	order := r.step(key)
 	if order < 0 {

@@ -64,7 +64,9 @@ func newOverlay() *overlay {
 
 // reset empties the overlay and keeps its buffers for reuse. Copied keys and values stay valid.
 func (o *overlay) reset() {
-	o.base, o.order, o.remembered = nil, [classes]*btree.BTreeG[*write]{}, 0
+	o.base = nil
+	o.order = [classes]*btree.BTreeG[*write]{}
+	o.remembered = 0
 	for c := range o.unsorted {
 		o.unsorted[c] = o.unsorted[c][:0]
 	}
@@ -76,8 +78,12 @@ func (o *overlay) reset() {
 	} else {
 		clear(o.slots)
 	}
-	if o.free = append(o.free, o.writes...); len(o.free) > maxFree {
-		o.free, o.writes, o.undo, o.sorted = nil, nil, nil, nil
+	o.free = append(o.free, o.writes...)
+	if len(o.free) > maxFree {
+		o.free = nil
+		o.writes = nil
+		o.undo = nil
+		o.sorted = nil
 		clear(o.unsorted[:])
 	}
 	if cap(o.undo) > maxUndo {
@@ -103,7 +109,9 @@ func (o *overlay) find(key []byte) (w *write, hash uint64) {
 // insert adds a write that find did not find. It is void: it changes nothing yet.
 func (o *overlay) insert(key []byte, hash uint64) *write {
 	w := o.blank()
-	w.key, w.hash, w.void = o.copy(key), hash, true
+	w.key = o.copy(key)
+	w.hash = hash
+	w.void = true
 	o.writes = append(o.writes, w)
 	if 2*len(o.writes) <= len(o.slots) {
 		o.place(len(o.writes))
@@ -207,7 +215,9 @@ func (o *overlay) change(w *write, value []byte, deleted bool) {
 		c := class(w.key)
 		o.unsorted[c] = append(o.unsorted[c], w)
 	}
-	w.value, w.deleted, w.void = value, deleted, false
+	w.value = value
+	w.deleted = deleted
+	w.void = false
 	o.changes++
 }
 
@@ -229,7 +239,9 @@ func (o *overlay) mark() {
 
 func (o *overlay) revert() {
 	for _, u := range slices.Backward(o.undo) {
-		u.w.value, u.w.deleted, u.w.void = u.value, u.deleted, u.void
+		u.w.value = u.value
+		u.w.deleted = u.deleted
+		u.w.void = u.void
 	}
 	o.mark()
 	o.changes++

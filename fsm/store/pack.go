@@ -50,7 +50,8 @@ func tenantSegmentLen(kind byte, rest []byte) int {
 	case kindEdgeID:
 		// UUIDs that begin with a time from 2004 to 2074. Random ids stay unpacked, because a search for a pack cannot
 		// use the Bloom filters.
-		if len(rest) > 1 && rest[0] == idUUID && (rest[1] == 1 || rest[1] == 2) {
+		isUUID := len(rest) > 1 && rest[0] == idUUID
+		if isUUID && (rest[1] == 1 || rest[1] == 2) {
 			return tenantPrefixBytes + 1 + 5 // 256 ms
 		}
 	case kindTime:
@@ -135,7 +136,10 @@ type packReader struct {
 
 // reset places the reader before the first row of a pack.
 func (r *packReader) reset(key, pack []byte) {
-	r.last, r.pack, r.segment, r.p = key, pack, segmentLen(key), parser{b: pack[1:]}
+	r.last = key
+	r.pack = pack
+	r.segment = segmentLen(key)
+	r.p = parser{b: pack[1:]}
 	r.key = append(r.key[:0], key[:r.segment]...)
 }
 

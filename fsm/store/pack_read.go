@@ -135,10 +135,17 @@ func (c *packCursor) next() bool {
 	}
 	c.previous = append(c.previous[:0], key...)
 	if c.inPack {
-		if c.reverse && c.pack.seekBefore(c.previous) || !c.reverse && c.pack.next() {
+		var moved bool
+		if c.reverse {
+			moved = c.pack.seekBefore(c.previous)
+		} else {
+			moved = c.pack.next()
+		}
+		if moved {
 			return c.inRange()
 		}
-		if c.failed = c.pack.err(); c.failed != nil {
+		c.failed = c.pack.err()
+		if c.failed != nil {
 			return false
 		}
 	}

@@ -60,7 +60,11 @@ func (p *packer) reset() {
 	clear(p.out)
 	clear(p.run)
 	clear(p.replaced)
-	p.stored, p.spans, p.out, p.run, p.replaced = nil, nil, p.out[:0], p.run[:0], p.replaced[:0]
+	p.stored = nil
+	p.spans = nil
+	p.out = p.out[:0]
+	p.run = p.run[:0]
+	p.replaced = p.replaced[:0]
 }
 
 // pack returns the engine writes, valid until reset, for writes that are in key order within each keyspace. spans
@@ -192,7 +196,8 @@ func (p *packer) flush() {
 			size += len(run[n].value)
 		}
 		w := &write{key: run[n-1].key, value: run[n-1].value, repacked: true}
-		if n > 1 || run[0].short || size > uuidText && size <= maxPackBytes { // a row alone may still get shorter
+		mayShrinkAlone := size > uuidText && size <= maxPackBytes // the encoding of a pack shortens UUIDs
+		if n > 1 || run[0].short || mayShrinkAlone {
 			w.value = p.encode(run[:n])
 		}
 		for ; len(replaced) > 0 && bytes.Compare(replaced[0].key, w.key) <= 0; replaced = replaced[1:] {

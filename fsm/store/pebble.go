@@ -232,7 +232,9 @@ func (h *pebbleHome) removeLeftovers(names []string, current, state string) erro
 		g, isGeneration := number(n, generationPrefix)
 		c, isCheckpoint := number(n, checkpointPrefix)
 		h.last = max(h.last, g, c)
-		if !isGeneration && !isCheckpoint && n != currentTemporary || n == current && state == stateReady {
+		isKnown := isGeneration || isCheckpoint || n == currentTemporary
+		inUse := n == current && state == stateReady
+		if !isKnown || inUse {
 			continue
 		}
 		if err := h.fs.RemoveAll(h.path(n)); err != nil {

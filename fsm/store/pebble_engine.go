@@ -414,7 +414,10 @@ func (r *pebbleReader) open(k keyRange, reverse bool) (cursor, error) {
 func (r *pebbleReader) close() error {
 	r.mu.Lock()
 	free := slices.Concat(r.free, r.points, r.sought, r.filed)
-	r.free, r.points, r.sought, r.filed = nil, nil, nil, nil
+	r.free = nil
+	r.points = nil
+	r.sought = nil
+	r.filed = nil
 	r.mu.Unlock()
 	var errs []error
 	for _, it := range free {

@@ -44,7 +44,9 @@ func (r *recent) add(marks []Mark, revision graph.Revision) {
 func (r *recent) restart(sys System) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.from, r.marks, r.upTo = sys.LastEvent, nil, sys.revision()
+	r.from = sys.LastEvent
+	r.marks = nil
+	r.upTo = sys.revision()
 }
 
 // Quiet reports whether concerns is false for every event after a key, through revision upTo. It also returns false if

@@ -174,7 +174,9 @@ func (w *recordWalk) events() error {
 		if err != nil {
 			return err
 		}
-		e.Tenant, e.First, e.Events = uint32(t), first.record(), e.Events[:0]
+		e.Tenant = uint32(t)
+		e.First = first.record()
+		e.Events = e.Events[:0]
 		for i, body := range bodies {
 			e.Events = append(e.Events, &logpb.StateEvent{Type: uint32(marks[i].Type), Session: uint64(marks[i].Session), Event: body})
 		}

@@ -50,7 +50,8 @@ func (h *pebbleHome) reencryptMetadata(generation string) error {
 		}
 	}
 	for _, name := range names {
-		if err == nil && name != reencryptTemporary && name != lockName && !strings.HasSuffix(name, ".sst") {
+		skipped := name == reencryptTemporary || name == lockName || strings.HasSuffix(name, ".sst")
+		if err == nil && !skipped {
 			err = h.reencryptFile(dir, name, reencryptTemporary)
 		}
 	}

@@ -193,7 +193,10 @@ func decodeEdge(b []byte, at graph.Position) (graph.EdgeRecord, error) {
 		}
 		r.Automatic, r.Type = head[0]&flagAutomatic != 0, pb.EdgeType(head[1])
 	}
-	r.From, r.To, r.FromSession, r.ToSession = p.position(), p.position(), p.position(), p.position()
+	r.From = p.position()
+	r.To = p.position()
+	r.FromSession = p.position()
+	r.ToSession = p.position()
 	r.Wire = p.rest()
 	if p.err != nil {
 		return graph.EdgeRecord{}, p.err
@@ -280,7 +283,9 @@ func decodeDoomed(b []byte) (graph.Doomed, error) {
 		if s[0]&^(doomedSession|doomedArchived|doomedRestoring) != 0 {
 			p.fail("unknown flags")
 		}
-		d.Session, d.Archived, d.Restoring = s[0]&doomedSession != 0, s[0]&doomedArchived != 0, s[0]&doomedRestoring != 0
+		d.Session = s[0]&doomedSession != 0
+		d.Archived = s[0]&doomedArchived != 0
+		d.Restoring = s[0]&doomedRestoring != 0
 	}
 	d.Position = p.position()
 	if phase := p.take(1); phase != nil {

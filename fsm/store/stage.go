@@ -99,8 +99,14 @@ func openLanded(land landing, want System) (engine, error) {
 		return nil, err
 	}
 	row, ok, err := e.durable(systemKey)
-	if err == nil && (!ok && want.Applied != 0 || ok && !bytes.Equal(row, want.encode())) {
-		err = fmt.Errorf("its rows do not match its header: %w", ErrDamaged)
+	if err == nil {
+		matches := want.Applied == 0 // only an empty store has no system row
+		if ok {
+			matches = bytes.Equal(row, want.encode())
+		}
+		if !matches {
+			err = fmt.Errorf("its rows do not match its header: %w", ErrDamaged)
+		}
 	}
 	if err != nil {
 		return nil, errors.Join(err, e.close())

@@ -331,7 +331,10 @@ func (s *Store) install(st *Staged, index, term uint64) error {
 	}
 	old.discard = true
 	old.engine.retire()
-	s.current, s.system, s.flushed, s.expiry = next, sys, sys, nil
+	s.current = next
+	s.system = sys
+	s.flushed = sys
+	s.expiry = nil
 	s.epoch++
 	s.apiKeys.Add(1)
 	s.plugins++

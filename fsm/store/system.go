@@ -92,7 +92,9 @@ func decodeSystem(b []byte) (System, error) {
 	p := parser{b: b}
 	var s System
 	p.format(systemFormat)
-	s.Applied, s.Term, s.ConfigIndex = p.uvarint(), p.uvarint(), p.uvarint()
+	s.Applied = p.uvarint()
+	s.Term = p.uvarint()
+	s.ConfigIndex = p.uvarint()
 	s.Config = append([]byte(nil), p.bytes()...)
 	s.Lineage = p.uint32()
 	s.Base = p.uvarint()

@@ -74,7 +74,10 @@ func (x *Tx) PutNode(rec graph.NodeRecord, node *pb.Node) {
 		node = proto.CloneOf(node)
 		node.Revision = 0
 	}
-	t, typ, rows, buf := x.tenant, node.Type, x.batch.rows, &x.batch.buf
+	t := x.tenant
+	typ := node.Type
+	rows := x.batch.rows
+	buf := &x.batch.buf
 	head := appendNodeHead(buf.value, rec, typ)
 	row := buf.reuse(graph.Append(head, node))
 	x.batch.recordBytes += int64(len(row) - len(head))

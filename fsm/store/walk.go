@@ -85,7 +85,8 @@ const fewEntries = 8
 // eachOfFew is like merged.each, optimized for a forward walk over few entries, such as the edges of a node. It needs
 // one seek instead of two per type.
 func (m merged) eachOfFew(yield func(typ byte, rest []byte) bool) error {
-	if m.typ != 0 || m.reverse || m.bounds.from != nil || m.bounds.to != nil {
+	isBounded := m.bounds.from != nil || m.bounds.to != nil
+	if m.typ != 0 || m.reverse || isBounded {
 		return m.each(yield)
 	}
 	entries, all := make([][]byte, 0, fewEntries), true
