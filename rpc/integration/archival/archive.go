@@ -125,6 +125,11 @@ const (
 // from the wrong vault would succeed and leave the real archive in place.
 func (a *Archiver) Know(ctx context.Context) error { return a.checkVault(ctx, true) }
 
+// mustHaveOldArchives reports whether the vault expires nothing, and this graph may delete from it.
+func (a *Archiver) mustHaveOldArchives() bool {
+	return a.config.Lasting && a.config.MayDelete() == nil
+}
+
 // checkVault refuses a vault that has none of a sample of the archives of evicted sessions. That happens when a
 // directory is not mounted or differs between nodes, and new archives stored there would be lost.
 //
@@ -137,8 +142,10 @@ func (a *Archiver) checkVault(ctx context.Context, forDelete bool) error {
 		within = min(within, days)
 	}
 	evicted, err := a.config.Graph.Away(ctx, within, vaultProbes)
-	if err == nil && len(evicted) == 0 && (forDelete || a.config.Lasting && a.config.MayDelete() == nil) {
-		evicted, err = a.config.Graph.Away(ctx, 0, vaultProbes)
+	if err == nil && len(evicted) == 0 {
+		if forDelete || a.mustHaveOldArchives() {
+			evicted, err = a.config.Graph.Away(ctx, 0, vaultProbes)
+		}
 	}
 	if err != nil || len(evicted) == 0 {
 		return err
@@ -191,7 +198,12 @@ func (a *Archiver) archive(ctx context.Context, id string) (due bool, err error)
 // needsNewID reports whether the vault holds different or corrupt data under the archive id, or nothing. Either an
 // agent or template that the session uses has changed since an earlier attempt, or the vault has lost the archive.
 func needsNewID(err error) bool {
-	return errors.Is(err, vault.ErrConflict) || errors.Is(err, vault.ErrNotFound) || errors.Is(err, archive.ErrDamaged) || errors.Is(err, archive.ErrFormat)
+	return errors.Is(err, vault.ErrConflict) || errors.Is(err, vault.ErrNotFound) || isUnreadable(err)
+}
+
+// isUnreadable reports whether an archive is corrupt or has an unknown format.
+func isUnreadable(err error) bool {
+	return errors.Is(err, archive.ErrDamaged) || errors.Is(err, archive.ErrFormat)
 }
 
 func refused(format string, args ...any) error {

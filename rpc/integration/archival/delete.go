@@ -11,7 +11,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
 )
 
@@ -85,7 +84,7 @@ func (a *Archiver) deleteFromVault(ctx context.Context, sessionID, vaultID strin
 		return nil
 	}
 	// Delete runs for a missing archive too: a bucket may hold a payload or old versions without a current record.
-	if err == nil || errors.Is(err, vault.ErrNotFound) || errors.Is(err, archive.ErrFormat) || errors.Is(err, archive.ErrDamaged) {
+	if err == nil || errors.Is(err, vault.ErrNotFound) || isUnreadable(err) {
 		err = a.config.Vault.Delete(ctx, vaultID)
 	}
 	if errors.Is(err, vault.ErrNotFound) {

@@ -30,7 +30,9 @@ func (a *Archiver) Rekey(ctx context.Context, report func(Progress) error) (p Pr
 				continue
 			}
 			if err := a.rewrap(ctx, id); err != nil {
-				p.Failed, p.Session, p.Problem = p.Failed+1, one.State.SessionId, err
+				p.Failed++
+				p.Session = one.State.SessionId
+				p.Problem = err
 				return report(p)
 			}
 			p.Archived++

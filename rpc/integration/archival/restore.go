@@ -223,6 +223,8 @@ func (b *batch) flush() error {
 		return nil
 	}
 	err := b.restore(b.nodes, b.edges)
-	b.nodes, b.edges, b.size = nil, nil, 0
+	b.nodes = nil
+	b.edges = nil
+	b.size = 0
 	return err
 }

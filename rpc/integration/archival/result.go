@@ -13,8 +13,9 @@ import (
 // session was written to, deleted or put on hold meanwhile.
 func asFailure(err error) error {
 	refusal, refused := errors.AsType[*graph.Error](err)
-	if refused && (refusal.Reason == graph.ReasonArchivesKept || refusal.Reason == graph.ReasonHeld) ||
-		errors.Is(err, graph.Stale) || errors.Is(err, graph.NotFound) || errors.Is(err, errConcurrentArchival) || errors.Is(err, ErrFactsLater) {
+	deletionBlocked := refused && (refusal.Reason == graph.ReasonArchivesKept || refusal.Reason == graph.ReasonHeld)
+	lostRace := errors.Is(err, graph.Stale) || errors.Is(err, graph.NotFound) || errors.Is(err, errConcurrentArchival)
+	if deletionBlocked || lostRace || errors.Is(err, ErrFactsLater) {
 		return nil
 	}
 	return err

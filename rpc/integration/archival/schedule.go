@@ -99,11 +99,14 @@ func (a *Archiver) sweep(ctx context.Context, idle time.Duration, report func(Pr
 				return p, ctx.Err()
 			case one.err == nil:
 				if one.due {
-					p.Archived, consecutive = p.Archived+1, 0
+					p.Archived++
+					consecutive = 0
 				}
 				continue
 			}
-			p.Failed, p.Session, p.Problem = p.Failed+1, ids[i], one.err
+			p.Failed++
+			p.Session = ids[i]
+			p.Problem = one.err
 			p.failure = cmp.Or(p.failure, asFailure(one.err))
 			if isSessionError(one.err) {
 				continue
@@ -156,6 +159,12 @@ func (a *Archiver) archiveAll(ctx context.Context, ids []string) []archivedOne {
 // isSessionError reports whether an error is specific to one session, so that a sweep can continue with the others.
 func isSessionError(err error) bool {
 	var refusal *graph.Error
-	return errors.As(err, &refusal) && refusal.Reason != graph.ReasonAwaited || errors.Is(err, errConcurrentArchival) || outbound.Refused(err) || errors.Is(err, archive.ErrDamaged) ||
-		errors.Is(err, vault.ErrConflict) || errors.Is(err, vault.ErrNotFound) || errors.Is(err, vault.ErrHeld)
+	graphRefused := errors.As(err, &refusal) && refusal.Reason != graph.ReasonAwaited
+	if graphRefused || errors.Is(err, errConcurrentArchival) {
+		return true
+	}
+	if outbound.Refused(err) || errors.Is(err, archive.ErrDamaged) {
+		return true
+	}
+	return errors.Is(err, vault.ErrConflict) || errors.Is(err, vault.ErrNotFound) || errors.Is(err, vault.ErrHeld)
 }

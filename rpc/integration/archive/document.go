@@ -18,10 +18,11 @@ const (
 	documentEnd     = `"}`
 )
 
-// encodedAtOnce is how much of a payload is encoded at a time; a multiple of three, so that no padding comes in between.
+// encodedAtOnce is how many payload bytes are encoded at a time. It is a multiple of three, so that base64 padding
+// appears only at the end.
 const encodedAtOnce = 48 << 10
 
-// Document gives an archive as one JSON object with the payload in base64, as a stream, and its length.
+// Document returns an archive as a stream of one JSON object, with the payload in base64, and the stream's length.
 func Document(m Manifest, payload io.Reader) (io.Reader, int64, error) {
 	text, err := json.Marshal(m)
 	if err != nil {
@@ -32,7 +33,7 @@ func Document(m Manifest, payload io.Reader) (io.Reader, int64, error) {
 	return io.MultiReader(strings.NewReader(begin), &encoder{in: payload}, strings.NewReader(documentEnd)), size, nil
 }
 
-// An encoder gives what it reads as base64.
+// An encoder encodes what it reads as base64.
 type encoder struct {
 	in         io.Reader
 	raw, ready []byte
@@ -63,8 +64,9 @@ func (e *encoder) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// ReadDocument reads an archive that is the next value of a JSON stream: its manifest, and its payload as a stream, whose io.EOF
-// means that the whole object has been passed. Members may come in another order, but the payload last, for it is not held.
+// ReadDocument reads the archive that is the next value of a JSON stream. It returns the manifest, and the payload as a
+// stream whose io.EOF means that the whole object has been consumed. Members may come in any order, but the payload
+// must be last, because it is not buffered.
 func ReadDocument(from *jsonstream.Reader) (Manifest, io.Reader, error) {
 	var m Manifest
 	var format string
@@ -134,14 +136,15 @@ func (r *documentPayloadReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// rest passes what follows the payload.
+// rest skips the members that follow the payload.
 func (r *documentPayloadReader) rest() error {
 	for {
 		name, more, err := r.from.Member()
 		if err == nil && !more {
 			return io.EOF
 		}
-		if err == nil && (name == "manifest" || name == "format" || name == "payload") {
+		isDuplicate := name == "manifest" || name == "format" || name == "payload"
+		if err == nil && isDuplicate {
 			err = fmt.Errorf("duplicate %s", name)
 		}
 		if err == nil {

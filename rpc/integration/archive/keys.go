@@ -14,22 +14,22 @@ import (
 	"strings"
 )
 
-// ErrKey is the kind of all errors about keys: one that is not at hand, or that does not open what it should.
+// ErrKey is wrapped by all errors about keys: a key is missing, or fails to decrypt.
 var ErrKey = errors.New("archive key")
 
-// Keys wrap the key of an archive. A Keyring is one; so is what asks a key management service.
+// Keys wrap the data key of an archive. A Keyring implements it, and so can a client of a key management service.
 type Keys interface {
-	// Wrap encrypts a key and says by which: id is printable ASCII of 1 to 128 bytes.
+	// Wrap encrypts a key and returns the id of the wrapping key: printable ASCII of 1 to 128 bytes.
 	Wrap(ctx context.Context, key []byte) (id string, wrapped []byte, err error)
-	// Unwrap is its inverse. The error is an ErrKey when the key of that id is not at hand or does not open it.
+	// Unwrap reverses Wrap. The error is an ErrKey if the key with that id is missing or fails to decrypt.
 	Unwrap(ctx context.Context, id string, wrapped []byte) ([]byte, error)
 }
 
-// keyBytes is how long all keys are.
+// keyBytes is the length of every key.
 const keyBytes = 32
 
-// A Keyring holds wrapping keys. The first wraps, all unwrap: a new key is put in front, and the old ones go when nothing is
-// wrapped by them any more.
+// A Keyring holds wrapping keys. The first one wraps, and all can unwrap. To rotate, put a new key first, and remove
+// the old ones once no archive uses them.
 type Keyring struct {
 	keys []ringKey
 }
@@ -39,10 +39,10 @@ type ringKey struct {
 	aead cipher.AEAD
 }
 
-// NewKey makes a key as ParseKeyring reads it.
+// NewKey generates a key in the form that ParseKeyring reads.
 func NewKey() string {
 	var b [keyBytes]byte
-	_, _ = rand.Read(b[:]) // does not fail: it ends the process
+	_, _ = rand.Read(b[:]) // never returns an error: it ends the process instead
 	return base64.StdEncoding.EncodeToString(b[:])
 }
 
@@ -63,7 +63,7 @@ func ParseKeyring(text []byte) (*Keyring, error) {
 		if err != nil {
 			return nil, err
 		}
-		// Named after itself, a key cannot get the wrong name.
+		// The id is derived from the key, so a key cannot be given the wrong one.
 		id := sha256.Sum256(append([]byte("mg-archive/1 key id "), key...))
 		ring.keys = append(ring.keys, ringKey{hex.EncodeToString(id[:8]), aead})
 	}
@@ -90,17 +90,17 @@ func newAEAD(key []byte) (cipher.AEAD, error) {
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
-// wrapping is what a wrapped key is bound to: nothing else that is encrypted by the same key opens as one.
+// wrapping is the associated data of a wrapped key, so that no other ciphertext under the same key can pass for one.
 var wrapping = []byte(Format + " data key")
 
-// Wrap encrypts by the first key.
+// Wrap encrypts with the first key.
 func (r *Keyring) Wrap(_ context.Context, key []byte) (string, []byte, error) {
 	first := r.keys[0]
 	// #nosec G407 -- this AEAD generates a random nonce
 	return first.id, first.aead.Seal(nil, nil, key, wrapping), nil
 }
 
-// Unwrap looks for the key of that id.
+// Unwrap decrypts with the key that has the given id.
 func (r *Keyring) Unwrap(_ context.Context, id string, wrapped []byte) ([]byte, error) {
 	for _, k := range r.keys {
 		if k.id != id {

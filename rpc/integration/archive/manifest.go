@@ -21,26 +21,26 @@ const Format = "mg-archive/1"
 // MaxManifestBytes is how long a manifest may be as JSON.
 const MaxManifestBytes = 64 << 10
 
-// maxText bounds each text in a manifest.
+// maxText limits the length of each string in a manifest.
 const maxText = 128
 
-// Kinds of errors of archives themselves.
+// Errors about the archive itself.
 var (
 	// ErrDamaged: the bytes are not those that were written.
 	ErrDamaged = errors.New("archive is corrupt")
-	// ErrFormat: this is no archive, or one of a later format.
+	// ErrFormat: the data is not an archive, or has a later format.
 	ErrFormat = errors.New("not an archive of format " + Format)
 )
 
-// Claims are what the maker of an archive says of it. Texts are printable ASCII of at most 128 bytes.
+// Claims are the writer's description of an archive. Strings are printable ASCII of at most 128 bytes.
 type Claims struct {
-	// ArchiveID names the archive for its maker; made of session and revision, it is the same in a second attempt.
+	// ArchiveID is the writer's id for the archive. It consists of session and revision, so a retry uses the same id.
 	ArchiveID string `json:"archive_id"`
 	SessionID string `json:"session_id"`
-	// Revision is the one of the export. It is a string in JSON: other languages round large numbers.
+	// Revision is the revision of the export. It is a string in JSON, because other languages round large numbers.
 	Revision   uint64    `json:"revision,string"`
 	ArchivedAt time.Time `json:"archived_at"`
-	// When the session was made and last written to.
+	// When the session was created and last written to.
 	SessionCreatedAt time.Time `json:"session_created_at,omitzero"`
 	SessionUpdatedAt time.Time `json:"session_updated_at,omitzero"`
 	// Policy is the retention policy in force when it was archived.
@@ -49,30 +49,30 @@ type Claims struct {
 	Edges  int64  `json:"edges"`
 }
 
-// A Manifest describes an archive and holds its key, wrapped. It is no secret.
+// A Manifest describes an archive and holds its wrapped data key. It is not secret.
 type Manifest struct {
 	Claims
-	// Of the stream that was archived.
+	// The size and digest of the archived stream.
 	ExportBytes  int64  `json:"export_bytes"`
 	ExportSHA256 string `json:"export_sha256"`
-	// Of the payload: who has no key can still see whether it is whole.
+	// The size and digest of the payload, so that its integrity can be checked without a key.
 	PayloadBytes  int64  `json:"payload_bytes"`
 	PayloadSHA256 string `json:"payload_sha256"`
-	// All above is held by MAC, with a key that only the archive's own key gives.
+	// MAC authenticates all fields above, with a key that is derived from the archive's data key.
 	MAC []byte `json:"mac"`
-	// KeyID names the key that wraps the archive's own. These two are what Rewrap changes.
+	// KeyID names the key that wraps the data key. Rewrap changes only these two fields.
 	KeyID      string `json:"key_id"`
 	WrappedKey []byte `json:"wrapped_key"`
 }
 
-// ParseManifest reads a manifest. What it says is not to be trusted before Verify or NewReader has taken it.
+// ParseManifest parses a manifest. Do not trust its fields until Verify or NewReader has accepted it.
 func ParseManifest(text []byte) (Manifest, error) {
 	var m Manifest
 	if len(text) > MaxManifestBytes {
 		return m, fmt.Errorf("%w: manifest of %d bytes, at most %d", ErrFormat, len(text), MaxManifestBytes)
 	}
 	d := json.NewDecoder(bytes.NewReader(text))
-	d.DisallowUnknownFields() // they would not be held by the MAC
+	d.DisallowUnknownFields() // the MAC would not cover them
 	if err := d.Decode(&m); err != nil {
 		return Manifest{}, fmt.Errorf("%w: manifest: %w", ErrFormat, err)
 	}
@@ -85,7 +85,7 @@ func ParseManifest(text []byte) (Manifest, error) {
 	return m, nil
 }
 
-// check names the first field that is not as the format has it.
+// check reports the first field that violates the format.
 func (m *Manifest) check() error {
 	if err := m.Claims.check(); err != nil {
 		return err
@@ -134,7 +134,7 @@ func checkText(name, text string, needed bool) error {
 	return nil
 }
 
-// sum is the MAC that the manifest should have. It is of the values and not of the JSON, which vaults write anew.
+// sum computes the manifest's MAC. It covers the values and not the JSON text, which vaults re-encode.
 func (m *Manifest) sum(dataKey []byte) ([]byte, error) {
 	key, err := hkdf.Key(sha256.New, dataKey, nil, Format+" manifest", keyBytes)
 	if err != nil {
@@ -153,7 +153,7 @@ func (m *Manifest) sum(dataKey []byte) ([]byte, error) {
 	return mac.Sum(nil), nil
 }
 
-// open unwraps the archive's key and holds the manifest against it.
+// open unwraps the data key and verifies the manifest with it.
 func (m *Manifest) open(ctx context.Context, keys Keys) ([]byte, error) {
 	if err := m.check(); err != nil {
 		return nil, fmt.Errorf("%w: manifest: %w", ErrFormat, err)
@@ -175,14 +175,14 @@ func (m *Manifest) open(ctx context.Context, keys Keys) ([]byte, error) {
 	return dataKey, nil
 }
 
-// Verify says whether a manifest is as its maker wrote it. It does not look at the payload.
+// Verify checks that a manifest is authentic. It does not read the payload.
 func (m *Manifest) Verify(ctx context.Context, keys Keys) error {
 	_, err := m.open(ctx, keys)
 	return err
 }
 
-// Rewrap gives the manifest with the archive's key wrapped by the key that now is the first. The payload stays as it is, and both
-// manifests open it: an archive is safe from an old key only when the old manifest is gone, too.
+// Rewrap returns the manifest with the data key wrapped by the current first key. The payload is unchanged, and both
+// manifests decrypt it: an old key can open the archive for as long as the old manifest exists.
 func (m *Manifest) Rewrap(ctx context.Context, keys Keys) (Manifest, error) {
 	dataKey, err := m.open(ctx, keys)
 	if err != nil {
@@ -195,7 +195,7 @@ func (m *Manifest) Rewrap(ctx context.Context, keys Keys) (Manifest, error) {
 	return again, nil
 }
 
-// SameArchive says whether two manifests are of one archive, wrapped by whatever keys.
+// SameArchive reports whether two manifests describe the same archive, regardless of their wrapping keys.
 func (m *Manifest) SameArchive(other Manifest) bool {
 	return len(m.MAC) > 0 && hmac.Equal(m.MAC, other.MAC)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// A Reader gives back what was archived. Its last Read answers io.EOF only when size and SHA-256 of the payload and of the stream
-// are those of the manifest: who has read to the end without another error has read what was written.
+// A Reader returns the archived stream. Read returns io.EOF only if the size and SHA-256 of both the payload and the
+// stream match the manifest, so a caller that reaches io.EOF has read exactly what was written.
 type Reader struct {
 	manifest Manifest
 	payload  *payload
@@ -20,7 +20,7 @@ type Reader struct {
 	err      error
 }
 
-// NewReader opens an archive. Close gives back what it holds; it does not close the payload.
+// NewReader opens an archive. Close releases the reader's resources, but does not close the payload.
 func NewReader(ctx context.Context, m Manifest, sealed io.Reader, keys Keys) (*Reader, error) {
 	dataKey, err := m.open(ctx, keys)
 	if err != nil {
@@ -43,7 +43,7 @@ func NewReader(ctx context.Context, m Manifest, sealed io.Reader, keys Keys) (*R
 	return r, nil
 }
 
-// Close lets go of buffers.
+// Close releases the buffers.
 func (r *Reader) Close() error {
 	r.zip.Close()
 	return nil
@@ -54,14 +54,14 @@ func (r *Reader) Read(p []byte) (int, error) {
 		return 0, r.err
 	}
 	n, err := r.zip.Read(p)
-	_, _ = r.plain.Write(p[:n]) // counts and digests, which does not fail
+	_, _ = r.plain.Write(p[:n]) // counting and hashing cannot fail
 	switch {
 	case r.plain.n > r.manifest.ExportBytes:
 		n, err = 0, r.damaged("it holds more than the %d bytes in its manifest", r.manifest.ExportBytes)
 	case errors.Is(err, io.EOF):
 		err = r.end()
 	case r.open.err != nil && !errors.Is(r.open.err, io.EOF):
-		err = r.open.err // tells more than what decompression makes of it
+		err = r.open.err // more informative than the decompressor's error
 	case err != nil:
 		err = r.damaged("decompress it: %w", err)
 	}
@@ -69,7 +69,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// end looks whether all of the payload has been read and is as the manifest says.
+// end checks that the whole payload has been read and matches the manifest.
 func (r *Reader) end() error {
 	if _, err := io.Copy(io.Discard, r.open); err != nil {
 		return err
@@ -88,7 +88,7 @@ func (r *Reader) damaged(format string, args ...any) error {
 	return r.payload.damaged(format, args...)
 }
 
-// payload is the encrypted bytes on their way in, held against their number.
+// payload reads the encrypted bytes, and checks their count against the manifest.
 type payload struct {
 	in       io.Reader
 	manifest Manifest
@@ -101,7 +101,7 @@ func (p *payload) Read(b []byte) (int, error) {
 		return 0, p.err
 	}
 	n, err := p.in.Read(b)
-	_, _ = p.seen.Write(b[:n]) // counts and digests, which does not fail
+	_, _ = p.seen.Write(b[:n]) // counting and hashing cannot fail
 	switch {
 	case p.seen.n > p.manifest.PayloadBytes:
 		n, err = 0, p.damaged("the payload is longer than the %d bytes of its manifest", p.manifest.PayloadBytes)
@@ -118,7 +118,7 @@ func (p *payload) damaged(format string, args ...any) error {
 	return fmt.Errorf("%w: %s: %w", ErrDamaged, p.manifest.ArchiveID, fmt.Errorf(format, args...))
 }
 
-// explain says what it means that decryption has failed: bytes that did not come, or bytes that do not open.
+// explain classifies a decryption failure: bytes are missing, or they do not decrypt.
 func (p *payload) explain() error {
 	if p.err != nil && !errors.Is(p.err, io.EOF) {
 		return p.err
@@ -126,7 +126,7 @@ func (p *payload) explain() error {
 	return p.damaged("the payload cannot be decrypted near byte %d: it was modified or reordered, or belongs to another archive", p.seen.n)
 }
 
-// opener is the decrypted payload. Its errors stay: after one, the cipher says io.EOF.
+// opener reads the decrypted payload. Its error is sticky, because after an error the cipher returns io.EOF.
 type opener struct {
 	in      io.Reader
 	payload *payload

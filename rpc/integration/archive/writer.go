@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	// segmentBytes is how much is encrypted and authenticated at a time. It is of the format.
+	// segmentBytes is how much is encrypted and authenticated at a time. It is part of the format.
 	segmentBytes = 64 << 10
-	// windowBytes is how far compression looks back, and so what reading takes. It is of the format.
+	// windowBytes is the compression window, which determines a reader's memory. It is part of the format.
 	windowBytes = 4 << 20
 )
 
-// payloadCipher is what encrypts a payload.
+// payloadCipher returns the cipher of a payload.
 func payloadCipher(dataKey []byte) (*subtle.AESGCMHKDF, error) {
 	key, err := hkdf.Key(sha256.New, dataKey, nil, Format+" payload", keyBytes)
 	if err != nil {
@@ -32,7 +32,7 @@ func payloadCipher(dataKey []byte) (*subtle.AESGCMHKDF, error) {
 	return subtle.NewAESGCMHKDF(key, "SHA256", keyBytes, segmentBytes, 0)
 }
 
-// tally counts and digests what goes by.
+// tally counts and hashes the bytes written to it.
 type tally struct {
 	n    int64
 	hash hash.Hash
@@ -47,7 +47,7 @@ func (t *tally) Write(p []byte) (int, error) {
 
 func (t *tally) sum() string { return hex.EncodeToString(t.hash.Sum(nil)) }
 
-// A Writer makes the payload of an archive of what is written to it.
+// A Writer compresses and encrypts a stream into the payload of an archive.
 type Writer struct {
 	keys          Keys
 	dataKey       []byte
@@ -57,10 +57,10 @@ type Writer struct {
 	sealing       bool
 }
 
-// NewWriter begins a payload, which goes to out.
+// NewWriter starts a payload, which it writes to out.
 func NewWriter(out io.Writer, keys Keys) (*Writer, error) {
 	w := &Writer{keys: keys, dataKey: make([]byte, keyBytes), plain: newTally(), sealed: newTally()}
-	_, _ = rand.Read(w.dataKey) // does not fail: it ends the process
+	_, _ = rand.Read(w.dataKey) // never returns an error: it ends the process instead
 	c, err := payloadCipher(w.dataKey)
 	if err != nil {
 		return nil, err
@@ -73,19 +73,19 @@ func NewWriter(out io.Writer, keys Keys) (*Writer, error) {
 	return w, nil
 }
 
-// encoders are those of archives that are made: each has buffers of a megabyte, and most archives are smaller.
+// encoders pools the compressors: each has buffers of a megabyte, and most archives are smaller.
 var encoders = sync.Pool{New: func() any {
-	// One goroutine: a second would not make the disk or the network faster, and takes its memory.
+	// Use one goroutine: a second needs more memory, and would not make the disk or the network faster.
 	zip, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(windowBytes))
 	if err != nil {
-		panic(err) // of these options
+		panic(err) // the options are constant
 	}
 	return zip
 }}
 
 func (w *Writer) Write(p []byte) (int, error) {
 	n, err := w.zip.Write(p)
-	_, _ = w.plain.Write(p[:n]) // counts and digests, which does not fail
+	_, _ = w.plain.Write(p[:n]) // counting and hashing cannot fail
 	if err != nil {
 		return n, fmt.Errorf("write the payload: %w", err)
 	}

@@ -12,10 +12,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/s3"
 )
 
-// partBytes is how much of a backup is sent at a time, and held in memory. A service takes 10,000 parts: 312 GiB.
+// partBytes is how much of a backup is buffered and uploaded at a time. S3 allows 10,000 parts, or 312 GiB.
 const partBytes = 32 << 20
 
-// bucket is the objects below a prefix. In a bucket that keeps old versions a deletion leaves them there, as its rules say.
+// bucket stores files as the objects below a prefix. A versioned bucket keeps deleted objects according to its own
+// rules.
 type bucket struct{ *s3.Bucket }
 
 func (b bucket) list(ctx context.Context) (map[string]int64, error) {
@@ -29,7 +30,7 @@ func (b bucket) list(ctx context.Context) (map[string]int64, error) {
 	return names, nil
 }
 
-// put sends a body of unknown size in parts; the object is there when the last call has put them together.
+// put uploads a body of unknown size in parts. The object appears when the last request completes the upload.
 func (b bucket) put(ctx context.Context, name string, body io.Reader, size int64) error {
 	return b.Put(ctx, b.Prefix+name, body, size, minio.PutObjectOptions{PartSize: partBytes})
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/s3"
 )
 
-// A Verdict is what came of reading a backup back.
+// A Verdict is the result of verifying a backup.
 type Verdict string
 
 // Verification results. A backup that has not been read back is Unverified.
@@ -27,17 +27,17 @@ const (
 	Faulty     Verdict = "not good"
 )
 
-// Marks lie beside a backup, under its name and this. What is in them is for people.
+// A marker file has the name of its backup and one of these suffixes. Its content is only for people to read.
 const (
 	goodMark   = ".verified"
 	faultyMark = ".faulty"
 )
 
-// A Backup is one that lies at a depot.
+// A Backup is a backup in the repository.
 type Backup struct {
 	// Name sorts by time: backup-<time>-<lineage>-<revision, 16 hexadecimal digits>.mgb
 	Name string
-	// Taken is when it was begun, to the second, by the clock of the leader.
+	// Taken is when the backup began, to the second, by the leader's clock.
 	Taken    time.Time
 	Lineage  string
 	Revision uint64
@@ -53,7 +53,7 @@ func nameOf(taken time.Time, lineage string, revision uint64) string {
 	return fmt.Sprintf("backup-%s-%s-%016x.mgb", taken.UTC().Format(timeFormat), lineage, revision)
 }
 
-// parseName reads a name, and says whether it is that of a backup.
+// parseName parses a file name, and reports whether it names a backup.
 func parseName(name string) (b Backup, ok bool) {
 	part := backupName.FindStringSubmatch(name)
 	if part == nil {
@@ -68,32 +68,33 @@ func parseName(name string) (b Backup, ok bool) {
 	return b, err == nil
 }
 
-// files are where backups lie. Names have no folders in them.
+// files is the storage of a repository. Names contain no directories.
 type files interface {
-	// list gives the names with their sizes.
+	// list returns the names and sizes of the files.
 	list(context.Context) (map[string]int64, error)
 	// put atomically creates or replaces a file with the contents of body. A size of -1 means unknown.
 	put(ctx context.Context, name string, body io.Reader, size int64) error
 	open(ctx context.Context, name string) (io.ReadCloser, error)
-	// remove makes sure that a file is not there.
+	// remove deletes a file, if it exists.
 	remove(ctx context.Context, name string) error
-	// tidy removes what was begun before a moment and never became whole.
+	// tidy removes the incomplete writes that began before the given time.
 	tidy(ctx context.Context, before time.Time) error
 	Close() error
 }
 
-// A Depot is a place for backups.
+// A Depot is a backup repository.
 type Depot struct{ files files }
 
-// Open opens file:///folder or s3://bucket/prefix. Nothing is sent or looked at yet.
+// Open opens file:///directory or s3://bucket/prefix. It does not access the location yet.
 func Open(where string, a s3.Access) (*Depot, error) {
 	u, err := url.Parse(where)
-	if err != nil { // the error has the text, in which a key may be
+	if err != nil { // the error quotes the URL, which may contain a key
 		return nil, errors.New("backups: invalid URL")
 	}
 	switch u.Scheme {
 	case "file":
-		if u.Host != "" && u.Host != "localhost" || !strings.HasPrefix(u.Path, "/") || u.RawQuery != "" {
+		isLocal := u.Host == "" || u.Host == "localhost"
+		if !isLocal || !strings.HasPrefix(u.Path, "/") || u.RawQuery != "" {
 			return nil, errors.New("backups: a directory URL has the form file:///path/to/directory")
 		}
 		return &Depot{directory(u.Path)}, nil
@@ -108,10 +109,10 @@ func Open(where string, a s3.Access) (*Depot, error) {
 	}
 }
 
-// Close lets go of connections.
+// Close closes idle connections.
 func (d *Depot) Close() error { return d.files.Close() }
 
-// List gives all backups, the oldest first, of whatever lineage.
+// List returns the backups of all lineages, oldest first.
 func (d *Depot) List(ctx context.Context) ([]Backup, error) {
 	names, err := d.files.list(ctx)
 	if err != nil {
@@ -145,7 +146,8 @@ func (d *Depot) Read(ctx context.Context, name string) (io.ReadCloser, error) {
 	return in, nil
 }
 
-// write writes a backup as it is made. It appears when write has returned nil and all of it is there.
+// write stores a backup while it is being produced. The backup appears only once it is complete and write has returned
+// nil.
 func (d *Depot) write(ctx context.Context, name string, write func(io.Writer) error) error {
 	out, in := io.Pipe()
 	written := make(chan struct{})
@@ -153,7 +155,7 @@ func (d *Depot) write(ctx context.Context, name string, write func(io.Writer) er
 		defer close(written)
 		err := write(in)
 		if err != nil {
-			err = fmt.Errorf("create it: %w", err) // an io.EOF in it must not pass for the end
+			err = fmt.Errorf("create it: %w", err) // a wrapped io.EOF must not be taken for the end of the backup
 		}
 		in.CloseWithError(err)
 	}()
@@ -162,7 +164,7 @@ func (d *Depot) write(ctx context.Context, name string, write func(io.Writer) er
 	err := d.files.put(ctx, name, out, -1)
 	out.CloseWithError(cmp.Or(err, io.ErrClosedPipe))
 	if err != nil && ctx.Err() != nil {
-		err = context.Cause(ctx) // that the pipe was closed says nothing
+		err = context.Cause(ctx) // the error of the closed pipe adds no information
 	}
 	if err != nil {
 		return fmt.Errorf("write backup %s: %w", name, err)
@@ -170,7 +172,7 @@ func (d *Depot) write(ctx context.Context, name string, write func(io.Writer) er
 	return nil
 }
 
-// mark says beside a backup what came of reading it back.
+// mark stores the result of a verification next to the backup.
 func (d *Depot) mark(ctx context.Context, name, mark, text string) error {
 	text += "\n"
 	if err := d.files.put(ctx, name+mark, strings.NewReader(text), int64(len(text))); err != nil {
@@ -179,7 +181,7 @@ func (d *Depot) mark(ctx context.Context, name, mark, text string) error {
 	return nil
 }
 
-// remove deletes a backup. Its mark goes first: one that was not deleted to the end then counts as not verified.
+// remove deletes a backup. It deletes the marker first, so that a partly deleted backup counts as unverified.
 func (d *Depot) remove(ctx context.Context, name string) error {
 	for _, file := range []string{name + goodMark, name + faultyMark, name} {
 		if err := d.files.remove(ctx, file); err != nil {

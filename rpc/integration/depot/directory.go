@@ -12,10 +12,11 @@ import (
 	"time"
 )
 
-// directory is a folder, which several processes may use. It is not made: a volume that is not mounted must not pass for an empty one.
+// directory stores files in a directory that several processes may share. It never creates the directory, so that an
+// unmounted volume is not taken for an empty one.
 type directory string
 
-// temporary begins the names of files that are not whole. `backup follow` has another one, and removes its own.
+// temporary is the name prefix of incomplete files. `backup follow` uses another prefix, and removes its own files.
 const temporary = ".scheduled-"
 
 func (d directory) Close() error { return nil }
@@ -62,7 +63,7 @@ func (d directory) put(_ context.Context, name string, body io.Reader, _ int64) 
 	return d.sync()
 }
 
-// sync makes names in the folder durable.
+// sync makes the directory's entries durable.
 func (d directory) sync() error {
 	dir, err := os.Open(string(d))
 	if err != nil {

@@ -13,15 +13,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 )
 
-// ErrFaulty is wrapped by the error of Config.Verify when the backup is not good. Any other error says nothing about the backup.
+// ErrFaulty is wrapped by the error of Config.Verify if the backup is invalid. Any other error says nothing about the
+// backup.
 var ErrFaulty = errors.New("the backup failed verification")
 
 const (
-	// firstPause is that after a failure. It doubles with each further one, up to the interval.
+	// firstPause is the delay after a failure. It doubles with each further failure, up to the interval.
 	firstPause = time.Minute
-	// faultyShare of the interval is the least pause after a backup that is not good, for each leaves one at the depot.
+	// faultyShare sets the minimum delay after an invalid backup, as a share of the interval, because each such backup
+	// stays in the repository.
 	faultyShare = 4
-	// staleAfter is when an upload that never ended is given up. It is longer than any backup takes: another leader may be at it.
+	// staleAfter is the age at which an incomplete upload is removed. It exceeds the duration of any backup, because
+	// another leader may still be uploading.
 	staleAfter = 48 * time.Hour
 )
 
@@ -35,16 +38,16 @@ type State struct {
 	Close func()
 }
 
-// Config is what a keeper works with.
+// Config configures a Keeper.
 type Config struct {
 	Depot *Depot
-	// Freeze gives the graph as it is now.
+	// Freeze returns a snapshot of the current graph.
 	Freeze func(context.Context) (State, error)
-	// Verify reads a backup to its end and says in a line what it is.
+	// Verify reads a backup to its end and returns a one-line description of it.
 	Verify func(context.Context, io.Reader) (string, error)
-	// Interval is the age at which the newest backup is followed by another.
+	// Interval is the age of the newest backup at which the next one is due.
 	Interval time.Duration
-	// Keep is how many backups stay, and KeepAge how long each; 0 is for ever.
+	// Keep is how many backups are kept, and KeepAge for how long; 0 means no limit.
 	Keep    int
 	KeepAge time.Duration
 	Logger  hclog.Logger
@@ -55,16 +58,16 @@ type Config struct {
 	OnResult func(error)
 }
 
-// A Keeper sees to it that there is always a good backup which is younger than the interval.
+// A Keeper schedules backups, so that there is always a verified one that is younger than the interval.
 //
-// It counts, compares and deletes backups of the lineage of its own graph alone: a cluster that was begun anew, or by mistake, takes none of those
-// away that it could be restored from.
+// It counts, compares and deletes only the backups of its own graph's lineage. A cluster that was bootstrapped again,
+// perhaps by mistake, therefore deletes no backup from which it could be restored.
 type Keeper struct{ config Config }
 
-// New makes a keeper, which does nothing before Run.
+// New returns a Keeper, which does nothing until Run.
 func New(c Config) *Keeper { return &Keeper{c} }
 
-// Run keeps backups until ctx ends.
+// Run takes backups on schedule until ctx is done.
 func (k *Keeper) Run(ctx context.Context) {
 	var untilDue time.Duration
 	jobs.Loop{
@@ -89,7 +92,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	}.Run(ctx)
 }
 
-// round takes a backup when one is due, and says when the next will be.
+// round takes a backup if one is due, and returns when the next one is.
 func (k *Keeper) round(ctx context.Context) (wait time.Duration, err error) {
 	newest, err := k.newest(ctx)
 	if err != nil {
@@ -129,14 +132,15 @@ func (k *Keeper) newest(ctx context.Context) (Backup, error) {
 	return b, k.config.Depot.write(ctx, b.Name, state.Write)
 }
 
-// own are the backups of a lineage, the oldest first, without those of a clock that was far ahead: they would hold up all others until then.
+// own returns the backups of a lineage, oldest first. It omits those dated far in the future, which would postpone all
+// backups until then.
 func (k *Keeper) own(ctx context.Context, lineage string) ([]Backup, error) {
 	all, err := k.config.Depot.List(ctx)
 	latest := time.Now().Add(k.config.Interval)
 	return slices.DeleteFunc(all, func(b Backup) bool { return b.Lineage != lineage || b.Taken.After(latest) }), err
 }
 
-// verify reads a backup back by a request of its own.
+// verify reads a backup back in a separate request.
 func (k *Keeper) verify(ctx context.Context, name string) (err error) {
 	in, err := k.config.Depot.Read(ctx, name)
 	if err != nil {
@@ -171,7 +175,7 @@ func (k *Keeper) prune(ctx context.Context, newest string) error {
 			k.config.Verified(b)
 			newer++
 			continue
-		case b.Verdict == Faulty: // there is a better one
+		case b.Verdict == Faulty: // a better backup exists
 		case k.config.Keep > 0 && newer >= k.config.Keep, k.config.KeepAge > 0 && time.Since(b.Taken) > k.config.KeepAge:
 		default:
 			newer++

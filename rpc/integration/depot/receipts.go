@@ -11,16 +11,17 @@ import (
 	"strings"
 )
 
-// Receipts of erasures lie beside the backups: a graph that comes from a backup of before must forget the same again.
+// Erasure receipts are stored next to the backups, because a graph restored from an older backup must repeat the
+// erasures.
 const (
 	receiptPrefix = "erasure-"
 	receiptSuffix = ".json"
 )
 
-// maxReceiptBytes bounds what is read of one.
+// maxReceiptBytes limits how much of a receipt is read.
 const maxReceiptBytes = 4 << 20
 
-// PutReceipt keeps the receipt of an erasure, for as long as the depot is there.
+// PutReceipt stores the receipt of an erasure permanently.
 func (d *Depot) PutReceipt(ctx context.Context, erasure string, text []byte) error {
 	if err := d.files.put(ctx, receiptPrefix+erasure+receiptSuffix, bytes.NewReader(text), int64(len(text))); err != nil {
 		return fmt.Errorf("store the receipt of erasure %s: %w", erasure, err)
@@ -28,7 +29,7 @@ func (d *Depot) PutReceipt(ctx context.Context, erasure string, text []byte) err
 	return nil
 }
 
-// Receipts are all that were kept, in the order of their names.
+// Receipts returns all stored receipts, ordered by name.
 func (d *Depot) Receipts(ctx context.Context) (texts [][]byte, err error) {
 	names, err := d.files.list(ctx)
 	if err != nil {

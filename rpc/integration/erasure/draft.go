@@ -113,8 +113,10 @@ func (d Draft) Store(e *logpb.Erasure) {
 // mayBeIn reports whether a backup can hold the erased data. lineage is this cluster's, and deleted the revision by
 // which the worker had seen the data gone.
 func (d Draft) mayBeIn(b Backup, lineage string, deleted uint64) bool {
+	beforeFirstRevision := b.Revision != 0 && b.Revision < d.FirstRevision
+	beforeFirstTime := d.FirstTime.IsZero() || b.Taken.Before(d.FirstTime)
 	switch {
-	case b.Revision != 0 && b.Revision < d.FirstRevision && (d.FirstTime.IsZero() || b.Taken.Before(d.FirstTime)):
+	case beforeFirstRevision && beforeFirstTime:
 		return false
 	case b.Lineage == lineage:
 		return b.Revision < cmp.Or(d.DeletedRevision, deleted)

@@ -20,7 +20,10 @@ import (
 // finish writes the receipt.
 func (w *Worker) finish(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
 	next, now := proto.CloneOf(e), w.Graph.Now()
-	next.Step, next.Finished, next.DigestAfter, next.Problem = done, w.Now().UnixNano(), now.Digest[:], ""
+	next.Step = done
+	next.Finished = w.Now().UnixNano()
+	next.DigestAfter = now.Digest[:]
+	next.Problem = ""
 	r := receiptOf(e, now)
 	r.Finished, r.DigestAfter = time.Unix(0, next.Finished).UTC(), next.DigestAfter
 	for _, m := range e.Members {
@@ -90,17 +93,27 @@ func (w *Worker) forgetElsewhere(ctx context.Context, sessions []string, e *logp
 	return elsewhere, nil
 }
 
-// receiptOf says what is erased.
+// receiptOf returns an unsigned receipt that describes what an erasure covers.
 func receiptOf(e *logpb.Erasure, now State) Receipt {
 	r := Receipt{
-		Version: receiptVersion, Erasure: e.Name, Cluster: now.Cluster, Lineage: now.Lineage, Revision: now.Revision, BeganAt: e.BeganAt, AllDeleted: e.AllDeleted, Subject: e.Subject, Salt: e.Salt, Nodes: e.Nodes, Edges: e.Edges,
-		Started: time.Unix(0, e.Started).UTC(), DigestBefore: e.DigestBefore, Memories: e.Memories, Backups: []string{}, Elsewhere: []string{},
+		Version: receiptVersion, Erasure: e.Name,
+		Cluster: now.Cluster, Lineage: now.Lineage, Revision: now.Revision,
+		BeganAt: e.BeganAt, AllDeleted: e.AllDeleted, Subject: e.Subject, Salt: e.Salt,
+		Nodes: e.Nodes, Edges: e.Edges, Memories: e.Memories,
+		Started: time.Unix(0, e.Started).UTC(), DigestBefore: e.DigestBefore,
+		Backups: []string{}, Elsewhere: []string{},
 	}
 	if e.TenantName != "" {
-		r.Version, r.Tenant, r.TenantID, r.TenantDeleted, r.TenantSessions = tenantReceiptVersion, e.TenantName, e.OfTenant, e.WholeTenant, e.TenantSessions
+		r.Version = tenantReceiptVersion
+		r.Tenant = e.TenantName
+		r.TenantID = e.OfTenant
+		r.TenantDeleted = e.WholeTenant
+		r.TenantSessions = e.TenantSessions
 	}
 	draft := DraftOf(e)
-	r.MaskedSubject, r.Unmatched, r.Marks = draft.MaskedSubject, draft.Unmatched, draft.Marks
+	r.MaskedSubject = draft.MaskedSubject
+	r.Unmatched = draft.Unmatched
+	r.Marks = draft.Marks
 	r.Sharing = draft.Sharing
 	if e.Memories > 0 {
 		r.Sessions = []string{} // there may be none
@@ -111,7 +124,7 @@ func receiptOf(e *logpb.Erasure, now State) Receipt {
 	return r
 }
 
-// Sealed is the signed receipt of an erasure that is done, as it is handed out.
+// Sealed returns the signed receipt of a finished erasure, in the form that clients receive.
 func Sealed(e *logpb.Erasure, clusterSecret []byte) []byte {
 	text, err := json.Marshal(Signed{Receipt: e.Receipt, Signature: e.Signature, PublicKey: PublicKey(clusterSecret)})
 	if err != nil {

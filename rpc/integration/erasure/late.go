@@ -11,8 +11,9 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-// newestOf is the erasure that is done and reaches furthest in a log that has come to an entry, nil for none. What a backup has brought names entries of another log; when this one gets
-// there, members that have nothing to drop do it once more, for each of them.
+// newestOf returns the finished erasure with the highest index that the log has reached, or nil. An erasure restored
+// from a backup has an index of another log. When this log reaches that index, members purge once more for each such
+// erasure, although they have nothing to remove.
 func newestOf(all []*logpb.Erasure, now uint64) (newest *logpb.Erasure) {
 	for _, e := range all {
 		if e.Step == done && e.Index <= now && e.Index > newest.GetIndex() {
@@ -22,7 +23,7 @@ func newestOf(all []*logpb.Erasure, now uint64) (newest *logpb.Erasure) {
 	return newest
 }
 
-// lacksMembers says that the newest erasure that is done does not have all members.
+// lacksMembers reports whether a member is missing from the newest finished erasure.
 func (w *Worker) lacksMembers() bool {
 	if w.newest == nil {
 		return false
@@ -43,7 +44,7 @@ func (w *Worker) catchUp(ctx context.Context) {
 	}
 }
 
-// nextLate is an erasure that is done, with one member more.
+// nextLate returns a finished erasure with one more member purged.
 func (w *Worker) nextLate(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
 	members, err := w.Members.Members()
 	if err != nil {
@@ -56,7 +57,7 @@ func (w *Worker) nextLate(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure
 	if len(e.Members) == 0 {
 		return w.purgeNext(ctx, e, members[leader:leader+1])
 	}
-	// Only a leader sends its files to others. This one may have done so: they are asked again, after it.
+	// Only a leader sends its files to other members. This one may have done so, so the others purge again after it.
 	next := proto.CloneOf(e)
 	next.Members = nil
 	return next, nil

@@ -12,17 +12,19 @@ import (
 	"time"
 )
 
-// A Receipt says what was erased, and when each member had dropped it. It has no personal data: what was asked for is in it as a salted hash.
+// A Receipt records what was erased, and when each member purged it. It holds no personal data: the subject appears
+// only as a salted hash.
 type Receipt struct {
 	Version int    `json:"version"`
 	Erasure string `json:"erasure"`
 	Cluster string `json:"cluster"`
-	// Lineage is that of the graph, which is another one after a restore from a backup, and Revision what it had reached.
+	// Lineage is the graph's cluster epoch, which changes with a restore from backup. Revision is the revision that the
+	// graph had reached.
 	Lineage  string `json:"lineage"`
 	Revision uint64 `json:"revision"`
-	// BeganAt is the revision at the start: what was made later is not erased.
+	// BeganAt is the revision at the start. Records created later are not erased.
 	BeganAt uint64 `json:"began_at_revision"`
-	// Subject is SHA-256 of salt and of what was asked for, see [Subject].
+	// Subject is the SHA-256 of the salt and the requested subject; see [Subject].
 	Subject []byte `json:"subject_sha256"`
 	Salt    []byte `json:"salt"`
 	// MaskedSubject is SHA-256 of salt and of the subject's keyed digest. A restored cluster finds by it the sessions
@@ -38,21 +40,21 @@ type Receipt struct {
 	TenantID       uint32 `json:"tenant_id,omitempty"`
 	TenantDeleted  bool   `json:"tenant_deleted,omitempty"`
 	TenantSessions int64  `json:"tenant_sessions,omitempty"`
-	// AllDeleted says that everything was erased that had been deleted before, whosever it was.
+	// AllDeleted means that all previously deleted data was erased, regardless of its subject.
 	AllDeleted bool `json:"all_deleted,omitempty"`
-	// Sessions are the ids of those that were erased, with so many nodes and edges.
+	// Sessions are the ids of the erased sessions. Nodes and Edges count their records.
 	Sessions []string `json:"sessions"`
 	Nodes    int64    `json:"nodes"`
 	Edges    int64    `json:"edges"`
 	// Memories is how many memories were derived from them or named the subject, at the start.
 	Memories int64     `json:"memories,omitempty"`
 	Started  time.Time `json:"started"`
-	// Finished is zero in the order that lies with the backups until there is a receipt.
+	// Finished is zero in the provisional copy that the backup repository holds until the erasure is done.
 	Finished     time.Time `json:"finished"`
 	DigestBefore []byte    `json:"digest_before"`
 	DigestAfter  []byte    `json:"digest_after"`
 	Members      []Purged  `json:"members"`
-	// Backups are those of the schedule that were taken while the sessions existed. Others the cluster does not know.
+	// Backups lists the scheduled backups that were taken while the sessions existed. The cluster knows of no others.
 	Backups []string `json:"backups_that_still_have_it"`
 	// Elsewhere lists the external systems that received the sessions and accept no deletions: a registry, the
 	// observatory.
@@ -62,7 +64,7 @@ type Receipt struct {
 // Began is the revision at which the erasure started, if known. Older receipts have only the final revision.
 func (r *Receipt) Began() uint64 { return cmp.Or(r.BeganAt, r.Revision) }
 
-// Purged is when a member had dropped all bytes.
+// Purged records when a member finished its purge.
 type Purged struct {
 	Node string    `json:"node"`
 	At   time.Time `json:"at"`
@@ -75,33 +77,34 @@ const (
 	tenantReceiptVersion = 2
 )
 
-// A Signed is a receipt as it is handed out, with a signature by the key of the cluster.
+// A Signed is a receipt as clients receive it, signed with the cluster's key.
 type Signed struct {
 	Receipt   json.RawMessage `json:"receipt"`
 	Signature []byte          `json:"ed25519_signature"`
 	PublicKey []byte          `json:"ed25519_public_key"`
 }
 
-// Subject is how receipts have what was asked for.
+// Subject returns the salted hash under which a receipt records its subject.
 func Subject(salt []byte, asked string) []byte {
 	h := sha256.Sum256(append(append([]byte(nil), salt...), asked...))
 	return h[:]
 }
 
-// Key is the key of a cluster that receipts are signed with. It follows from the secret of its state, so all members have it, and a restored backup too.
+// Key returns the key with which a cluster signs receipts. It is derived from the secret in the replicated state, so
+// all members and restored backups have it.
 func Key(clusterSecret []byte) ed25519.PrivateKey {
 	mac := hmac.New(sha256.New, clusterSecret)
 	mac.Write([]byte("receipts of erasures"))
 	return ed25519.NewKeyFromSeed(mac.Sum(nil))
 }
 
-// PublicKey is what receipts of a cluster are verified with.
+// PublicKey returns the key that verifies a cluster's receipts.
 func PublicKey(clusterSecret []byte) []byte { return Key(clusterSecret).Public().(ed25519.PublicKey) }
 
-// ErrReceipt says that a receipt is not what a cluster has signed.
+// ErrReceipt means that a receipt does not match its signature.
 var ErrReceipt = errors.New("not a receipt signed by a cluster")
 
-// Open reads a signed receipt and holds it against its signature. Whose key that is, the caller must know.
+// Open parses a signed receipt and verifies its signature. The caller must check that the key is the expected one.
 func Open(text []byte) (Receipt, Signed, error) {
 	var s Signed
 	var r Receipt

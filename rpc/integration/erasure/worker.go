@@ -26,68 +26,69 @@ const (
 	done     = logpb.ErasureStep_ERASURE_STEP_DONE
 )
 
-// maxProblemBytes bounds what is remembered of why an erasure goes no further.
+// maxProblemBytes limits the stored text of the error that blocks an erasure.
 const maxProblemBytes = 400
 
-// A Graph is the graph as an erasure needs it, archives included.
+// A Graph is the part of the graph that an erasure needs, including the archives.
 type Graph interface {
-	// Version counts what may have changed erasures, All are those that the graph remembers.
+	// Version rises whenever the erasures may have changed. All returns the stored erasures.
 	Version() uint64
 	All() ([]*logpb.Erasure, error)
-	// Save replaces the state of an erasure by a newer one, and returns that as it then is.
+	// Save replaces the state of an erasure, and returns the state as stored.
 	Save(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
-	// Delete deletes a session and its archives, as far as they are there.
+	// Delete deletes a session and its archives, if they exist.
 	Delete(ctx context.Context, e *logpb.Erasure, s *logpb.ErasedSession) error
-	// Gone says that no row is left of the sessions, and no archive.
+	// Gone reports whether all rows and archives of the sessions have been removed.
 	Gone(ctx context.Context, e *logpb.Erasure) (bool, error)
 	// EraseTraces removes ids from the events and idempotency records that refer to the sessions.
 	EraseTraces(ctx context.Context, e *logpb.Erasure) error
 	// Again replays erasures on a restored graph: it removes their sessions and records them for the worker to finish.
 	Again(ctx context.Context, all []Receipt) error
-	// Now is where the state stands.
+	// Now returns the current position of the replicated state.
 	Now() State
 }
 
-// A State is where the state of the cluster stands.
+// A State identifies a position of the cluster's replicated state.
 type State struct {
-	// Index is that of the last log entry in it.
+	// Index is the last applied log index.
 	Index   uint64
 	Digest  [32]byte
 	Cluster string
 	Lineage string
-	// Revision is what it has reached. Before is 0 for a graph that was never restored, else more than any revision that those before the restore have reached, and less
-	// than those of others that were restored from the same.
+	// Revision is the current revision. Before is 0 for a graph that was never restored. Otherwise it is above every
+	// revision from before the restore, and below those of other graphs restored from the same backup.
 	Revision, Before uint64
-	// Secret is that of the cluster.
+	// Secret is the cluster's secret.
 	Secret []byte
 }
 
 // A Member is one node of the cluster.
 type Member struct {
 	ID, Address string
-	// Leads: it is the node that the worker runs on.
+	// Leads is true for the node on which the worker runs.
 	Leads bool
 }
 
 // Members are the nodes of the cluster.
 type Members interface {
 	Members() ([]Member, error)
-	// Pad makes the log so long that members can cut off all entries up to one.
+	// Pad extends the log until members can truncate it up to the given entry.
 	Pad(ctx context.Context, index uint64) error
-	// Purge has a member drop the bytes of what was deleted up to an entry, and says whether it has.
+	// Purge asks a member to remove the bytes of everything deleted up to an entry, and reports whether it has
+	// finished.
 	Purge(ctx context.Context, m Member, index uint64) (done bool, err error)
 }
 
-// A Depot is the place of backups.
+// A Depot is the backup repository.
 type Depot interface {
-	// Backups are those that are there.
+	// Backups lists the stored backups.
 	Backups(context.Context) ([]Backup, error)
-	// PutReceipt keeps the order for an erasure, and later its receipt in its place.
+	// PutReceipt stores the provisional receipt of an erasure, and later replaces it with the final one.
 	PutReceipt(ctx context.Context, erasure string, signed []byte) error
 	Receipts(context.Context) ([][]byte, error)
 }
 
-// A Backup is of a state.
+// A Backup describes a stored backup.
 type Backup struct {
 	Name, Lineage string
 	Revision      uint64
@@ -100,30 +101,32 @@ type Listener struct {
 	Name string
 	// Settle waits until no more erased data will be sent to it. It may be nil.
 	Settle func()
-	// Forget has it forget one, and says whether it can: nil for one that never can.
+	// Forget deletes a session there, and reports whether the system supports that. It is nil if it never does.
 	Forget func(ctx context.Context, sessionID string) (can bool, err error)
 	// ForgotTenant reports whether the deletion of a whole tenant leaves nothing of it there. nil means that it may.
 	ForgotTenant func(context.Context) (bool, error)
 }
 
-// A Worker carries erasures through while its node leads.
+// A Worker runs erasures while its node is the leader.
 type Worker struct {
 	Graph   Graph
 	Members Members
-	// Depot is where backups lie, nil where the cluster knows of none.
+	// Depot is the backup repository, or nil if none is configured.
 	Depot Depot
-	// Listeners know what was erased.
+	// Listeners may have received the erased data.
 	Listeners []Listener
-	// Interval is how often to look at an erasure that waits for something.
+	// Interval is how often a waiting erasure is polled.
 	Interval time.Duration
 	Now      func() time.Time
 	Logger   hclog.Logger
 	// OnResult receives what blocks an erasure after each pass, or nil. It may be nil.
 	OnResult func(error)
 
-	// repeated: what was erased before this graph was restored is erased again. Once per process is enough, and reads all sessions.
+	// repeated is set once the erasures from before this graph's restore have been replayed. A replay reads all
+	// sessions, and once per process is enough.
 	repeated bool
-	// newest is the erasure that is done and reaches furthest, as of the last look, so that it costs no read to see that all members are in it. Nil for none.
+	// newest is the finished erasure with the highest index as of the last pass, or nil. It is cached, so that checking
+	// that it covers all members needs no read.
 	newest *logpb.Erasure
 	// replayErr and blocked are the errors of the last replay and of the last pass.
 	replayErr, blocked error
@@ -158,7 +161,7 @@ func (w *Worker) step(ctx context.Context) (more bool, err error) {
 		}
 	}
 	version := w.Graph.Version()
-	retry := !time.Now().Before(w.nextPass) && (w.waiting || w.blocked != nil || w.lacksMembers())
+	retry := !time.Now().Before(w.nextPass) && w.hasPendingWork()
 	if version == w.seen && !retry {
 		return false, err
 	}
@@ -169,6 +172,11 @@ func (w *Worker) step(ctx context.Context) (more bool, err error) {
 		w.nextPass = time.Now().Add(stuckPauses * w.Interval)
 	}
 	return false, errors.Join(w.blocked, err)
+}
+
+// hasPendingWork reports whether an erasure is unfinished or blocked, or a member has yet to purge.
+func (w *Worker) hasPendingWork() bool {
+	return w.waiting || w.blocked != nil || w.lacksMembers()
 }
 
 // look advances all erasures as far as possible, sets w.blocked, and reports whether any was unfinished.
@@ -199,7 +207,7 @@ func (w *Worker) look(ctx context.Context) (waiting bool) {
 			}
 		}
 	}
-	if !busy && w.lacksMembers() { // one member after the other purges, and those of an open erasure come first
+	if !busy && w.lacksMembers() { // members purge one at a time, and unfinished erasures come first
 		w.catchUp(ctx)
 	}
 	return waiting
@@ -207,10 +215,10 @@ func (w *Worker) look(ctx context.Context) (waiting bool) {
 
 func highestIndexFirst(a, b *logpb.Erasure) int { return cmp.Compare(b.Index, a.Index) }
 
-// stuckPauses is how many times as long it takes to look again at an erasure that cannot go on: that may read all of a vault.
+// stuckPauses multiplies the poll interval for a blocked erasure, because a retry may read a whole vault.
 const stuckPauses = 10
 
-// repeatPause is when it is looked again for what was erased before, after an error.
+// repeatPause is the delay before a failed replay is retried.
 const repeatPause = time.Minute
 
 // Replay applies the erasures in the backup repository to a graph that was restored from a backup taken before them.
@@ -232,7 +240,7 @@ func (w *Worker) Replay(ctx context.Context) error {
 			continue
 		}
 		if !bytes.Equal(signed.PublicKey, PublicKey(now.Secret)) || r.Began() >= now.Before {
-			continue // of another cluster, or of another graph that was restored from the same backup, to try something
+			continue // from another cluster, or from a trial restore of the same backup
 		}
 		before = append(before, r)
 	}
@@ -264,7 +272,7 @@ func (w *Worker) advance(ctx context.Context, e *logpb.Erasure) (stuck bool) {
 	return problem != ""
 }
 
-// errWaits says that something goes on and is looked at later. It is no problem.
+// errWaits means that work is in progress and will be polled again. It is not a failure.
 var errWaits = errors.New("waits")
 
 // errChanged means that another node changed the record first, to extend the purge. The next pass starts from that.
@@ -371,7 +379,9 @@ func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 		return nil, err
 	}
 	next := proto.CloneOf(e)
-	next.Step, next.Index, next.Problem = purging, w.Graph.Now().Index, ""
+	next.Step = purging
+	next.Index = w.Graph.Now().Index
+	next.Problem = ""
 	if c, ok := w.Graph.(draftCorrector); ok {
 		return next, c.CorrectDraft(ctx, next)
 	}
@@ -385,13 +395,13 @@ func waits(yes bool) error {
 	return nil
 }
 
-// purge has members drop the bytes, one after the other: each is slower meanwhile.
+// purge asks the members to purge one at a time, because a purge slows a member down.
 func (w *Worker) purge(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
 	members, err := w.Members.Members()
 	if err != nil {
 		return nil, err
 	}
-	if now := w.Graph.Now().Index; e.Index > now { // it comes from a backup, whose log was another one
+	if now := w.Graph.Now().Index; e.Index > now { // the index is from the log before a restore
 		next := proto.CloneOf(e)
 		next.Index, next.Members = now, nil
 		return next, nil
@@ -399,7 +409,7 @@ func (w *Worker) purge(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, e
 	if next, err := w.purgeNext(ctx, e, members); next != nil || err != nil {
 		return next, err
 	}
-	// One that has purged may have got files since from one that had not.
+	// A member that has purged may since have received files from one that had not.
 	for _, m := range members {
 		if purged, err := w.Members.Purge(ctx, m, e.Index); err != nil || !purged {
 			return nil, errors.Join(err, waits(!purged))
@@ -408,10 +418,11 @@ func (w *Worker) purge(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, e
 	return w.finish(ctx, e)
 }
 
-// maxPurged is how many members an erasure remembers, far more than a cluster has. Nodes come and go while it is the newest; one that is forgotten purges once more.
+// maxPurged is how many members an erasure records, far more than a cluster has. Nodes join and leave while it is the
+// newest erasure; a member that is dropped from the list purges again.
 const maxPurged = 256
 
-// purgeNext has the next member purge that is not in the erasure, and notes it there. It returns nil when all are.
+// purgeNext purges the next member that the erasure does not list, and adds it. It returns nil once all are listed.
 func (w *Worker) purgeNext(ctx context.Context, e *logpb.Erasure, members []Member) (*logpb.Erasure, error) {
 	var problems []error
 	for _, m := range members {

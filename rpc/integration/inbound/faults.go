@@ -12,18 +12,19 @@ import (
 	"time"
 )
 
-// Faults are what a bad day of a server looks like. The shares are of all requests, 0 to 1; the zero Faults are none.
+// Faults are the failures to inject into a server. Each rate is a share of all requests, from 0 to 1. The zero value
+// injects none.
 type Faults struct {
-	// Latency comes before every answer.
+	// Latency delays every response.
 	Latency time.Duration
-	// Fail answers 503 and does nothing. Lost does what was asked and breaks the connection instead of answering; Torn breaks it in
-	// the middle of the answer. Twice does it two times, as proxies do that repeat a request.
+	// Fail responds 503 without running the handler. Lost runs it, and closes the connection instead of responding.
+	// Torn closes it in the middle of the response. Twice runs the handler twice, as when a proxy repeats a request.
 	Fail, Lost, Torn, Twice float64
-	// Seed makes the same requests fail again.
+	// Seed makes the choice of failing requests reproducible.
 	Seed uint64
 }
 
-// ParseFaults reads a text as latency=20ms,fail=0.1,lost=0.1,torn=0.1,twice=0.1,seed=7.
+// ParseFaults parses text such as latency=20ms,fail=0.1,lost=0.1,torn=0.1,twice=0.1,seed=7.
 func ParseFaults(text string) (Faults, error) {
 	var f Faults
 	shares := map[string]*float64{"fail": &f.Fail, "lost": &f.Lost, "torn": &f.Torn, "twice": &f.Twice}
@@ -51,7 +52,7 @@ func ParseFaults(text string) (Faults, error) {
 	return f, nil
 }
 
-// Wrap lets a handler behave that way. It keeps requests and replies in memory: it is for tests.
+// Wrap injects the faults into a handler. It buffers requests and responses in memory, so it is only for tests.
 func (f Faults) Wrap(next http.Handler) http.Handler {
 	if f == (Faults{}) {
 		return next
@@ -64,7 +65,10 @@ func (f Faults) Wrap(next http.Handler) http.Handler {
 		return dice.Float64() < share
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		fail, lost, torn, twice := throw(f.Fail), throw(f.Lost), throw(f.Torn), throw(f.Twice)
+		fail := throw(f.Fail)
+		lost := throw(f.Lost)
+		torn := throw(f.Torn)
+		twice := throw(f.Twice)
 		select {
 		case <-time.After(f.Latency):
 		case <-r.Context().Done():
@@ -89,7 +93,7 @@ func (f Faults) Wrap(next http.Handler) http.Handler {
 	})
 }
 
-// play lets the handler answer into memory.
+// play runs the handler and buffers its response.
 func play(h http.Handler, r *http.Request, body []byte) *recorded {
 	r = r.Clone(r.Context())
 	r.Body = io.NopCloser(bytes.NewReader(body))
@@ -98,7 +102,7 @@ func play(h http.Handler, r *http.Request, body []byte) *recorded {
 	return answer
 }
 
-// recorded is an answer that was not sent yet.
+// recorded is a buffered response.
 type recorded struct {
 	header http.Header
 	status int

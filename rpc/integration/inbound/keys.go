@@ -9,10 +9,10 @@ import (
 	"strings"
 )
 
-// minKeyBytes is the shortest key that is taken: shorter ones can be guessed.
+// minKeyBytes is the minimum length of a key; shorter ones can be guessed.
 const minKeyBytes = 16
 
-// Keys are those that a site accepts. Only their hashes are kept. The zero Keys accept everybody.
+// Keys are the keys that a site accepts. Only their hashes are kept. The zero value accepts every caller.
 type Keys struct{ sums [][sha256.Size]byte }
 
 // ParseKeys reads one key per line and skips empty lines. Errors never contain a key.
@@ -36,10 +36,10 @@ func ParseKeys(text string) (Keys, error) {
 	return k, nil
 }
 
-// IsZero says whether everybody is accepted.
+// IsZero reports whether every caller is accepted.
 func (k Keys) IsZero() bool { return len(k.sums) == 0 }
 
-// accept looks at all keys, so that the time it takes says nothing.
+// accept compares with all keys, so that its duration reveals nothing.
 func (k Keys) accept(r *http.Request) bool {
 	scheme, given, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	sum, found := sha256.Sum256([]byte(strings.TrimSpace(given))), 0

@@ -23,10 +23,10 @@ const (
 	MaxBodyBytes   = 1 << 20
 	maxHeaderBytes = 16 << 10
 	headerTimeout  = 5 * time.Second
-	// DefaultTimeout is how long a request may take to come, and again its answer to go.
+	// DefaultTimeout limits the time to read a request and, separately, to write its response.
 	DefaultTimeout = 30 * time.Second
 	idleTimeout    = 2 * time.Minute
-	// drainTimeout is how long calls under way may take when the site ends.
+	// drainTimeout is how long calls in flight may take at shutdown.
 	drainTimeout = 10 * time.Second
 )
 
@@ -38,15 +38,15 @@ type Refusal struct {
 
 func (r *Refusal) Error() string { return r.Text }
 
-// Refusef makes a refusal.
+// Refusef returns a Refusal with a formatted message.
 func Refusef(status int, format string, args ...any) error {
 	return &Refusal{status, fmt.Sprintf(format, args...)}
 }
 
-// Call answers a request with a status and what becomes the JSON of the reply.
+// Call handles a request, and returns a status and a value to encode as JSON.
 type Call func(r *http.Request) (status int, reply any, err error)
 
-// Site is a server of some routes. It has /health, which is open to all, and /metrics, which is not.
+// Site is an HTTP server. Besides its routes it serves /health, which needs no key, and /metrics, which does.
 type Site struct {
 	// Timeout may be changed before Serve.
 	Timeout time.Duration
@@ -58,7 +58,7 @@ type Site struct {
 	took     *prometheus.HistogramVec
 }
 
-// NewSite makes a site without routes. Its metrics begin with the name.
+// NewSite returns a site without routes. name is the prefix of its metrics.
 func NewSite(name string, keys Keys, logger hclog.Logger) *Site {
 	s := &Site{
 		Timeout: DefaultTimeout, mux: http.NewServeMux(), keys: keys, logger: logger,
@@ -77,7 +77,7 @@ func NewSite(name string, keys Keys, logger hclog.Logger) *Site {
 // ServeHTTP answers one request.
 func (s *Site) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.mux.ServeHTTP(w, r) }
 
-// Handle adds a route for those who have a key.
+// Handle adds a route that requires a key.
 func (s *Site) Handle(pattern string, h http.Handler) {
 	s.handle(pattern, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if s.foreign(r) {
@@ -95,14 +95,18 @@ func (s *Site) Handle(pattern string, h http.Handler) {
 
 var sameOrigin = http.NewCrossOriginProtection()
 
-// foreign reports a request that the page of a stranger has a browser send. A site without keys would do what it says, also where the page has
-// given its own name the address of this machine.
+// foreign reports whether another site's page made a browser send the request: cross-origin, or by DNS rebinding to
+// this machine. A site without keys would otherwise execute it.
 func (s *Site) foreign(r *http.Request) bool {
 	at, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	return sameOrigin.Check(r) != nil || s.keys.IsZero() && at != nil && at.IP.IsLoopback() && !isHere(r.Host)
+	if sameOrigin.Check(r) != nil {
+		return true
+	}
+	onLoopback := at != nil && at.IP.IsLoopback()
+	return s.keys.IsZero() && onLoopback && !isHere(r.Host)
 }
 
-// isHere reports whether a host, with a port or without, is this machine by its name or address.
+// isHere reports whether a host, with or without a port, is a name or address of this machine.
 func isHere(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
@@ -125,7 +129,7 @@ func (s *Site) handle(pattern string, h http.Handler) {
 	})
 }
 
-// watched remembers the status of a reply.
+// watched records the status of a response.
 type watched struct {
 	http.ResponseWriter
 	status int
@@ -144,7 +148,7 @@ type failure struct {
 	Error string `json:"error"`
 }
 
-// JSON makes a handler of a call.
+// JSON adapts a Call to an HTTP handler.
 func JSON(logger hclog.Logger, c Call) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		status, value, err := c(r)
@@ -163,10 +167,10 @@ func JSON(logger hclog.Logger, c Call) http.Handler {
 func reply(w http.ResponseWriter, status int, value any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(value) // a caller that has gone hears nothing
+	_ = json.NewEncoder(w).Encode(value) // a write fails if the client has disconnected
 }
 
-// Read reads the JSON of a request. Fields that are not known are passed over: other clients send more.
+// Read decodes the JSON body of a request. It ignores unknown fields, which other clients send.
 func Read(r *http.Request, into any) error {
 	text, err := io.ReadAll(io.LimitReader(r.Body, MaxBodyBytes+1))
 	if err != nil {
@@ -185,7 +189,7 @@ func Read(r *http.Request, into any) error {
 	return nil
 }
 
-// Serve answers what comes to the listener until the context ends, and then waits for what is under way.
+// Serve serves the listener until the context is done, and then waits for the calls in flight.
 func (s *Site) Serve(ctx context.Context, l net.Listener, h http.Handler) error {
 	server := &http.Server{
 		Handler: h, ReadHeaderTimeout: headerTimeout, ReadTimeout: s.Timeout, WriteTimeout: 2 * s.Timeout,

@@ -17,7 +17,7 @@ import (
 
 const (
 	bufferBytes = 64 << 10
-	// maxDepth is how deep values may lie in one another.
+	// maxDepth limits the nesting of values.
 	maxDepth = 200
 	// maxNameBytes bounds names of members, and numbers.
 	maxNameBytes = 1 << 10
@@ -25,20 +25,20 @@ const (
 
 // Kinds of errors.
 var (
-	// ErrSyntax: this is no JSON.
+	// ErrSyntax: the input is not valid JSON.
 	ErrSyntax = errors.New("malformed JSON")
-	// ErrTooLarge: a value is longer than the caller takes.
+	// ErrTooLarge: a value exceeds the caller's limit.
 	ErrTooLarge = errors.New("JSON value is too large")
 )
 
-// A Reader stands before a value. Not to be used by two goroutines.
+// A Reader is positioned before a value. It is not safe for concurrent use.
 type Reader struct {
 	in *bufio.Reader
-	// open are the objects and arrays around, true once they had a member.
+	// open has an element for each enclosing object or array, which is true once that has had a member.
 	open []bool
 }
 
-// NewReader reads from in, ahead of what is asked for.
+// NewReader returns a Reader of in. It reads ahead.
 func NewReader(in io.Reader) *Reader { return &Reader{in: bufio.NewReaderSize(in, bufferBytes)} }
 
 func syntax(format string, args ...any) error {
@@ -53,7 +53,7 @@ func cut(err error) error {
 	return err
 }
 
-// peek gives the next byte that is no space.
+// peek returns the next byte that is not white space.
 func (r *Reader) peek() (byte, error) {
 	for {
 		b, err := r.in.Peek(1)
@@ -69,10 +69,10 @@ func (r *Reader) peek() (byte, error) {
 	}
 }
 
-// skip passes bytes that have been peeked at.
+// skip consumes bytes that have been peeked at.
 func (r *Reader) skip(n int) { _, _ = r.in.Discard(n) }
 
-// take passes one byte that must come next.
+// take consumes one byte, which must come next.
 func (r *Reader) take(want byte) error {
 	c, err := r.peek()
 	if err != nil {
@@ -102,7 +102,7 @@ func (r *Reader) enter(bracket byte) error {
 	return nil
 }
 
-// Element goes to the next element of the array, or leaves the array and says false.
+// Element advances to the next element of the array. At the end it leaves the array and returns false.
 func (r *Reader) Element() (bool, error) { return r.next(']') }
 
 // Member advances to the value of the object's next member and returns its name. At the end it leaves the object and
@@ -146,7 +146,7 @@ func (r *Reader) next(closing byte) (bool, error) {
 	return true, nil
 }
 
-// End says whether nothing follows.
+// End checks that nothing follows.
 func (r *Reader) End() error {
 	c, err := r.peek()
 	if errors.Is(err, io.EOF) {
@@ -158,7 +158,7 @@ func (r *Reader) End() error {
 	return err
 }
 
-// Value gives the next value as it stands there, but for spaces, when it is not longer than limit.
+// Value returns the next value verbatim, except for white space, unless it is longer than limit.
 func (r *Reader) Value(limit int) ([]byte, error) {
 	var b bytes.Buffer
 	err := r.Copy(&bounded{&b, limit})
@@ -174,7 +174,7 @@ func (r *Reader) Decode(v any, limit int) error {
 	return json.Unmarshal(raw, v)
 }
 
-// bounded refuses what would make it longer than it may be.
+// bounded is a buffer that refuses writes beyond its limit.
 type bounded struct {
 	to   *bytes.Buffer
 	left int
@@ -188,7 +188,8 @@ func (b *bounded) Write(p []byte) (int, error) {
 	return b.to.Write(p)
 }
 
-// Copy writes the next value as it stands there, but for spaces between its parts. Its writes are small: give it a buffer.
+// Copy writes the next value verbatim, except for white space between tokens. Its writes are small, so pass a buffered
+// writer.
 func (r *Reader) Copy(w io.Writer) error {
 	c, err := r.peek()
 	if err != nil {
@@ -221,7 +222,7 @@ func (r *Reader) copyMembers(w io.Writer, enter func() error, brackets string, n
 	if err := enter(); err != nil {
 		return err
 	}
-	// A comma is due before a member but the first; whether one comes is known when next has looked, which writes a name.
+	// Every member but the first needs a comma. Only next knows whether a member follows, and it also writes the name.
 	if _, err := io.WriteString(w, brackets[:1]); err != nil {
 		return err
 	}
@@ -268,8 +269,8 @@ func (r *Reader) copyWord(w io.Writer) error {
 	return err
 }
 
-// run gives what of a text is in the buffer up to a quote or a backslash, and that byte, or 0 when none is in sight. It gives at least one
-// of them: who calls it again gets on.
+// run returns the buffered bytes of a string up to a quote or a backslash, and that byte, or 0 if none is buffered. It
+// returns at least one of the two, so repeated calls make progress.
 func (r *Reader) run(most int) ([]byte, byte, error) {
 	if _, err := r.in.Peek(1); err != nil {
 		return nil, 0, cut(err)
@@ -322,7 +323,7 @@ func (r *Reader) copyText(w io.Writer) error {
 	}
 }
 
-// escape passes an escape sequence and gives it as it stands there, and as the character that it is.
+// escape consumes an escape sequence, and returns it both verbatim and decoded.
 func (r *Reader) escape() ([]byte, rune, error) {
 	b, err := r.in.Peek(2)
 	if err != nil {
@@ -352,7 +353,7 @@ func (r *Reader) escape() ([]byte, rune, error) {
 	return raw, rune("\"\\/\b\f\n\r\t"[at]), nil
 }
 
-// Text gives the next value, a text of ASCII, as a stream. The Reader must not be used before the stream has ended.
+// Text returns the next value, an ASCII string, as a stream. The Reader must not be used until the stream has ended.
 func (r *Reader) Text() (io.Reader, error) {
 	if err := r.take('"'); err != nil {
 		return nil, err
@@ -382,7 +383,7 @@ func (t *text) Read(p []byte) (int, error) {
 		t.from.skip(1)
 		t.err = io.EOF
 	default:
-		// Some encoders write / and = of base64 like that.
+		// Some encoders escape the / and = of base64.
 		_, c, err := t.from.escape()
 		if err == nil && c < 0x80 {
 			p[0] = byte(c)

@@ -12,10 +12,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
-// Format is the language that a receiver speaks.
+// Format is the protocol of a receiver.
 type Format string
 
-// The formats: logs of OpenTelemetry, as protobuf over HTTP; JSON of our own.
+// The formats: OpenTelemetry logs as protobuf over HTTP, and this project's JSON.
 const (
 	OTLP    Format = "otlp"
 	Webhook Format = "webhook"
@@ -30,10 +30,11 @@ func ParseFormat(name string) (Format, error) {
 	return "", fmt.Errorf("unknown observatory format %q: use %s or %s", name, OTLP, Webhook)
 }
 
-// logsPath is where collectors take logs.
+// logsPath is the path at which collectors receive logs.
 const logsPath = "/v1/logs"
 
-// path is what belongs behind the URL: where collectors take logs when it has no path, and the slash at its end, which the client drops.
+// path returns what to append to the URL: the path for logs if the URL has none, or its trailing slash, which the
+// client drops.
 func (f Format) path(target string) string {
 	u, err := url.Parse(target)
 	if err == nil && f == OTLP && strings.Trim(u.Path, "/") == "" {
@@ -79,5 +80,5 @@ func (h *hook) head(body []byte) http.Header {
 	return head
 }
 
-// read takes any success for what it is.
+// read treats every successful response as accepting all events.
 func (*hook) read([]byte) (refused int, why string, err error) { return 0, "", nil }

@@ -16,13 +16,13 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// service is what collectors know this program as, and scope who has written the records. Traces have the same.
+// service is this program's service name, and scope the instrumentation scope of the records. Traces use the same.
 const (
 	service = "memory-graph"
 	scope   = "github.com/globalbusinessadvisors/llm-memory-graph"
 )
 
-// failed is the status of a tool call that did not work.
+// failed is the status of a failed tool call.
 const failed = "failed"
 
 // logs is the form of OpenTelemetry: one log record for each event.
@@ -31,7 +31,8 @@ type logs struct {
 	header           http.Header
 }
 
-// write names the cluster as the instance, not the node that leads: a repetition by another leader is the same record.
+// write uses the cluster as the instance, and not the leader, so that a record is identical when another leader resends
+// it.
 func (l *logs) write(cluster string, events []Event) ([]byte, error) {
 	req := &collector.ExportLogsServiceRequest{}
 	if len(events) > 0 {
@@ -55,7 +56,7 @@ func record(e Event) *logpb.LogRecord {
 		SessionID string `json:"session_id"`
 		Status    string `json:"status"`
 	}
-	_ = json.Unmarshal([]byte(e.GetPayload()), &payload) // a payload of another shape has nothing to tell here, and is the body
+	_ = json.Unmarshal([]byte(e.GetPayload()), &payload) // a payload of another shape adds no attributes, but is still the body
 	at := uint64(e.GetTimestamp().AsTime().UnixNano())
 	r := &logpb.LogRecord{
 		TimeUnixNano: at, ObservedTimeUnixNano: at, SeverityNumber: logpb.SeverityNumber_SEVERITY_NUMBER_INFO, SeverityText: "INFO",
@@ -71,7 +72,7 @@ func record(e Event) *logpb.LogRecord {
 	return r
 }
 
-// attributes are made of names and values; what is empty is left out.
+// attributes converts names and values, and omits empty values.
 func attributes(pairs ...string) (all []*common.KeyValue) {
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if pairs[i+1] != "" {
@@ -92,7 +93,8 @@ func (l *logs) head([]byte) http.Header {
 	return header
 }
 
-// read reads the answer of a collector. Some answer in JSON whatever they were asked in, some not at all; what is neither is of no collector.
+// read parses a collector's response. Some collectors always respond in JSON, and some with an empty body. Any other
+// body that does not parse is not from a collector.
 func (*logs) read(reply []byte) (refused int, why string, err error) {
 	var r collector.ExportLogsServiceResponse
 	if text := bytes.TrimSpace(reply); bytes.HasPrefix(text, []byte("{")) {

@@ -66,7 +66,10 @@ func (b *batch) export(ctx context.Context, events []Event) error {
 // eventsAtFault reports whether err is caused by the content of the request, such as a 403 from a web application
 // firewall that accepts an empty request. A 401 never is.
 func (b *batch) eventsAtFault(err error) bool {
-	return unwanted(err) || b.endpointWorks && nonRetryable(err) && statusOf(err) != http.StatusUnauthorized
+	if unwanted(err) {
+		return true
+	}
+	return b.endpointWorks && nonRetryable(err) && statusOf(err) != http.StatusUnauthorized
 }
 
 // retained adds to a non-retryable error when the events will be dropped.

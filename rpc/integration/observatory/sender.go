@@ -16,22 +16,22 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
-// maxRequestBytes bounds what is sent at once, unless one event alone is larger.
+// maxRequestBytes limits a request, unless a single event is larger.
 const maxRequestBytes = 4 << 20
 
-// Event is one of the feed, as callers see it.
+// Event is an event of the feed, as the API returns it.
 type Event struct {
 	*pb.Event
-	// Tenant is the name of the one whose graph it is of.
+	// Tenant is the name of the event's tenant.
 	Tenant string
 }
 
 // Config specifies the receiver and how events are delivered to it.
 type Config struct {
-	// Host is whom to call. The receiver is named by the operator: it may be in a private network.
+	// Host is the receiver. The operator configures it, so it may be in a private network.
 	Host   outbound.Config
 	Format Format
-	// Version is that of this program.
+	// Version is this program's version.
 	Version string
 	// ServiceName replaces memory-graph as the service.name of OTLP records.
 	ServiceName string
@@ -52,18 +52,18 @@ type Sender struct {
 	form   form
 	// Cluster returns the id of the events' cluster. It must be set before the first delivery.
 	Cluster func() string
-	// listens: the receiver has accepted something, or has shown that it looks at what it is sent.
+	// listens is set once the receiver has accepted a request, or has shown that it inspects their content.
 	listens   bool
 	rejection rejection
 }
 
-// A form is how events are written, and how their receiver answers.
+// A form encodes events for a receiver, and parses its responses.
 type form interface {
-	// write writes a request, of no events too.
+	// write encodes a request, which may have no events.
 	write(cluster string, events []Event) ([]byte, error)
-	// head is what is said of a request in its headers.
+	// head returns the headers of a request.
 	head(body []byte) http.Header
-	// read reads from a success how many events the receiver has left out all the same, and what it says about that.
+	// read parses a successful response. It returns how many events the receiver rejected nonetheless, and its message.
 	read(reply []byte) (refused int, why string, err error)
 }
 
@@ -77,7 +77,7 @@ func New(c Config) (*Sender, error) {
 		s.form = &logs{service: cmp.Or(c.ServiceName, service), version: c.Version, header: c.Header}
 		host.Retryable = otlpRetryable
 	case Webhook:
-		// The key signs, so it is not sent: who reads a request could else write others.
+		// The key signs requests, so it is not sent: an eavesdropper could otherwise forge them.
 		s.form, host.Key = &hook{json: c.JSON, key: c.Host.Key}, outbound.Key{}
 	default:
 		panic("observatory: unknown format " + string(c.Format))
@@ -114,7 +114,7 @@ func (s *Sender) Deliver(ctx context.Context, events []Event) error {
 	return nil
 }
 
-// batch knows how the receiver has taken a delivery.
+// batch tracks the receiver's responses during one delivery.
 type batch struct {
 	*Sender
 	cluster string
@@ -126,7 +126,8 @@ type batch struct {
 	endpointWorks bool
 }
 
-// send sends events in their order. A request that is too large, or that is refused, is made again in halves, until the events at fault are alone.
+// send sends events in order. It splits a request that is too large or is rejected into halves, until the offending
+// events are isolated.
 func (b *batch) send(ctx context.Context, events []Event) error {
 	body, err := b.form.write(b.cluster, events)
 	if err != nil {
@@ -243,7 +244,8 @@ func (b *batch) pass(ctx context.Context, e Event, refusal error) error {
 	return nil
 }
 
-// keyOf is the same for the same events: the ids of the first and the last. Events between two others are always the same.
+// keyOf returns the idempotency key of a request, from the ids of its first and last event. Those determine the events
+// in between.
 func keyOf(events []Event) string {
 	if len(events) == 0 {
 		return ""
@@ -251,8 +253,9 @@ func keyOf(events []Event) string {
 	return events[0].GetId() + ".." + events[len(events)-1].GetId()
 }
 
-// unwanted says whether the receiver finds fault with what it was sent. Any other failure is one of the address, the key or the moment, and holds
-// the events until it is over or set right. So is 409: the first of two equal requests is still under way.
+// unwanted reports whether the receiver rejected the content of a request. Any other failure is due to the address or
+// the key, or is transient, and the events are retained until it ends. That includes 409: the first of two equal
+// requests is still in flight.
 func unwanted(err error) bool {
 	switch statusOf(err) {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
@@ -261,7 +264,7 @@ func unwanted(err error) bool {
 	return false
 }
 
-// statusOf is the HTTP status of a refusal, 0 when there was none.
+// statusOf returns the HTTP status in err, or 0 if it has none.
 func statusOf(err error) int {
 	var s *outbound.StatusError
 	if !errors.As(err, &s) {

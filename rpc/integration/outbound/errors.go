@@ -54,8 +54,11 @@ func (e *StatusError) Error() string {
 // count, because the operator can correct the key or its permissions.
 func Refused(err error) bool {
 	s, ok := errors.AsType[*StatusError](err)
-	return ok && s.Status/100 == 4 && !retryableStatus(s.Status) &&
-		s.Status != http.StatusUnauthorized && s.Status != http.StatusForbidden
+	if !ok {
+		return false
+	}
+	isAuthFailure := s.Status == http.StatusUnauthorized || s.Status == http.StatusForbidden
+	return s.Status/100 == 4 && !retryableStatus(s.Status) && !isAuthFailure
 }
 
 // ErrorInReply returns the error of a call that failed with a status, for a host that reports this within a successful reply.

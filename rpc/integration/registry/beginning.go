@@ -14,7 +14,8 @@ const modelKey = "model_id"
 // Graph returns a session's [Beginning], or nil if the session is gone. [ReadBeginning] implements it on a view.
 type Graph interface {
 	Beginning(ctx context.Context, sessionID string) (*Beginning, error)
-	// Annotate adds metadata to a session under keys that it does not have. What the graph refuses is no error.
+	// Annotate adds metadata to a session, under keys that it does not have yet. A refusal by the graph is not an
+	// error.
 	Annotate(ctx context.Context, sessionID string, metadata map[string]string) error
 }
 
@@ -25,10 +26,10 @@ type Beginning struct {
 	FirstModel string
 }
 
-// model is that of the session, empty when it is not known yet.
+// model returns the session's model, or "" if it is not known yet.
 func (b *Beginning) model() string { return cmp.Or(b.Metadata[modelKey], b.FirstModel) }
 
-// ReadBeginning reads how a session has begun, nil when it is gone.
+// ReadBeginning returns the Beginning of a session, or nil if the session is gone.
 func ReadBeginning(v graph.View, sessionID string) (*Beginning, error) {
 	rec, there, err := v.NodeByID(sessionID)
 	if err != nil || !there {

@@ -20,7 +20,7 @@ type Session struct {
 	Metadata  map[string]string `json:"metadata"`
 }
 
-// Usage is what was used: by a response when it is reported, by a session when it is asked for.
+// Usage is the usage of one response in a report, or of a whole session in a query result.
 type Usage struct {
 	SessionID        string `json:"session_id"`
 	PromptTokens     int64  `json:"prompt_tokens"`
@@ -34,11 +34,11 @@ type Model struct {
 	Version    string     `json:"version"`
 	Provider   string     `json:"provider"`
 	Parameters Parameters `json:"parameters"`
-	// CreatedAt is kept as it was said: not every registry says it as RFC 3339.
+	// CreatedAt is kept verbatim, because not every registry uses RFC 3339.
 	CreatedAt any `json:"created_at,omitempty"`
 }
 
-// Parameters are the defaults of a model; what is nil was not said.
+// Parameters are the defaults of a model. A nil field was not reported.
 type Parameters struct {
 	Temperature      *float64 `json:"temperature,omitempty"`
 	MaxTokens        *int64   `json:"max_tokens,omitempty"`
@@ -69,10 +69,10 @@ func NewClient(c outbound.Config) (*Client, error) {
 // Close closes the connections that no call uses.
 func (c *Client) Close() { c.host.Close() }
 
-// Open says whether the registry has failed so often that it is not asked for now.
+// Open reports whether the circuit breaker is open.
 func (c *Client) Open() bool { return c.host.Open() }
 
-// Health asks whether the registry is well.
+// Health checks the registry's health.
 func (c *Client) Health(ctx context.Context) error {
 	return c.host.Do(ctx, outbound.Request{Operation: "health", Method: http.MethodGet, Path: "/health"})
 }
@@ -87,7 +87,8 @@ func (c *Client) RegisterSession(ctx context.Context, s Session) error {
 	return c.host.JSON(ctx, r, s, nil)
 }
 
-// ForgetSession has the registry delete what it knows of a session, and says whether it can: the route is ours, and others may lack it.
+// ForgetSession deletes a session from the registry, and reports whether the registry supports that. Third-party
+// registries may lack the route.
 func (c *Client) ForgetSession(ctx context.Context, id string) (can bool, err error) {
 	err = c.host.Do(ctx, outbound.Request{Operation: "forget_session", Method: http.MethodDelete, Path: "/api/v1/sessions/" + url.PathEscape(tenantctx.Prefix(ctx)+id)})
 	if hasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented) {
@@ -126,7 +127,7 @@ func (c *Client) ReportUsage(ctx context.Context, responseID string, u Usage) er
 	return c.host.JSON(ctx, r, u, nil)
 }
 
-// Usage asks what a session has used.
+// Usage returns the usage of a session.
 func (c *Client) Usage(ctx context.Context, sessionID string) (Usage, error) {
 	var u Usage
 	r := outbound.Request{Operation: "get_usage", Method: http.MethodGet, Path: "/api/v1/usage/" + url.PathEscape(tenantctx.Prefix(ctx)+sessionID)}

@@ -11,30 +11,30 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
-// Bounds of what is remembered of models.
+// Limits of the model cache.
 const (
 	maxModels       = 1024
 	maxModelIDBytes = 256
-	// A model is asked for again after freshFor, and forgotten after keptFor.
+	// A model is fetched again after freshFor, and evicted after keptFor.
 	freshFor = 5 * time.Minute
 	keptFor  = 24 * time.Hour
-	// staleAfter is how long a registry may take to say it anew.
+	// staleAfter is how long to wait for a refresh before using the cached entry.
 	staleAfter = 5 * time.Second
 )
 
 // ErrNoModel is returned for a model that the registry does not know.
 var ErrNoModel = errors.New("no such model")
 
-// KnownModel is what is known of a model.
+// KnownModel is a model with the state of its cache entry.
 type KnownModel struct {
 	Model
 	// Asked is when it was fetched from the registry.
 	Asked time.Time
-	// Stale: the registry does not answer now; this is what it said last.
+	// Stale means that the registry is unavailable, and this is its last response.
 	Stale bool
 }
 
-// models are the last ones that were asked for, by id.
+// models caches the most recently fetched models, by id.
 type models map[string]KnownModel
 
 // put caches a model, and evicts the oldest one if the cache is full.
@@ -59,8 +59,8 @@ func (c *Client) Model(ctx context.Context, id string) (KnownModel, error) {
 
 // model is Model. If the registry has just accepted a request, a 404 needs no confirmation.
 func (c *Client) model(ctx context.Context, id string, justAccepted bool) (KnownModel, error) {
-	// A dot or two would be another route.
-	if id == "" || id == "." || id == ".." || len(id) > maxModelIDBytes {
+	isDotSegment := id == "." || id == ".." // it would address another route
+	if id == "" || isDotSegment || len(id) > maxModelIDBytes {
 		return KnownModel{}, fmt.Errorf("model %.32q: %w", id, ErrNoModel)
 	}
 	known, there := c.remembered(id)
@@ -70,7 +70,7 @@ func (c *Client) model(ctx context.Context, id string, justAccepted bool) (Known
 	var said Model
 	r := outbound.Request{Operation: "get_model", Method: http.MethodGet, Path: "/api/v1/models/" + url.PathEscape(id)}
 	asking, done := ctx, context.CancelFunc(func() {})
-	if there { // who has an answer does not wait for a registry that hangs
+	if there { // with a cached entry, do not wait long for a hung registry
 		asking, done = context.WithTimeout(ctx, staleAfter)
 	}
 	err := c.host.JSON(asking, r, nil, &said)

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// callsAtOnce is how many calls of a batch are under way together.
+	// callsAtOnce is how many calls of a batch run concurrently.
 	callsAtOnce = outbound.DefaultMaxCalls
 	// maxRegisteredSessions limits each of the two sets of sessions that are remembered as registered.
 	maxRegisteredSessions = 10_000
@@ -42,17 +42,17 @@ type Sync struct {
 	told recent
 	// unreported has the responses that were deleted before their creation was delivered.
 	unreported recent
-	// unknown are models that the registry did not know, and when it was asked.
+	// unknown holds the models that the registry did not know, with the time of the lookup.
 	mu      sync.Mutex
 	unknown map[string]time.Time // guarded by mu
 }
 
-// NewSync makes the job.
+// NewSync returns the job.
 func NewSync(registry *Client, graph Graph, logger hclog.Logger) *Sync {
 	return &Sync{registry: registry, graph: graph, logger: logger}
 }
 
-// payload is what of the payloads of events is of use here.
+// payload holds the fields of an event's payload that Sync uses.
 type payload struct {
 	NodeID    string `json:"node_id"`
 	NodeType  string `json:"node_type"`
@@ -61,7 +61,7 @@ type payload struct {
 	Tokens *Usage `json:"tokens_used"`
 }
 
-// report is what a response has used.
+// report is the usage of one response.
 type report struct {
 	response string
 	usage    Usage
@@ -74,7 +74,7 @@ func (s *Sync) Deliver(ctx context.Context, events []*pb.Event) error {
 	ctx = tenantctx.With(ctx, s.Tenant)
 	sessions, reports, updated := s.wanted(events)
 	b := &batch{Sync: s}
-	// The sessions first, for some registries take no usage of a session that they do not know.
+	// Register the sessions first: some registries reject usage of an unknown session.
 	if err := each(ctx, sessions, b.register); err != nil {
 		return err
 	}
@@ -127,7 +127,8 @@ func (s *Sync) wanted(events []*pb.Event) (sessions []string, reports []report, 
 			s.unreported.add(p.NodeID)
 		}
 		// A session without model_id can be registered once it has a prompt.
-		if (!created || p.NodeType == pb.NodeType_NODE_TYPE_PROMPT.String()) && !seen[p.SessionID] && !s.told.has(p.SessionID) {
+		mayRegister := !created || p.NodeType == pb.NodeType_NODE_TYPE_PROMPT.String()
+		if mayRegister && !seen[p.SessionID] && !s.told.has(p.SessionID) {
 			seen[p.SessionID] = true
 			sessions = append(sessions, p.SessionID)
 		}
@@ -135,18 +136,18 @@ func (s *Sync) wanted(events []*pb.Event) (sessions []string, reports []report, 
 	return sessions, reports, updatedIDs
 }
 
-// batch knows how the registry has taken a batch.
+// batch tracks the registry's responses to one batch.
 type batch struct {
 	*Sync
 	refused atomic.Int64
-	// missing: it has said that it has no such thing. So does a proxy whose registry is gone, and who believes that loses all that
-	// happens until it is back. A registry has accepted something, or is healthy.
+	// missing is set after a "not found" response. A proxy without a backend sends the same, and trusting it would lose
+	// every event until the registry is back. A real registry has accepted a request, or passes the health check.
 	missing, accepted atomic.Bool
 	once              sync.Once
 	first             error
 }
 
-// pass makes a refusal a success that is counted.
+// pass counts a permanent rejection, and treats it as a success.
 func (b *batch) pass(err error) error {
 	if err == nil {
 		b.accepted.Store(true)
@@ -180,8 +181,8 @@ func (b *batch) register(ctx context.Context, id string) error {
 	return b.pass(err) // the next prompt tries again: a model may be known by then
 }
 
-// annotate writes into a session what the registry says now of its model, if it knows it. It says whether the registry has said something: else the next prompt
-// asks again.
+// annotate adds the registry's current description of a session's model to the session, if the model is known. It
+// reports whether the registry responded; if not, the next prompt tries again.
 func (b *batch) annotate(ctx context.Context, id, model string) (known bool, err error) {
 	if b.isUnknown(model) {
 		return true, nil
@@ -231,7 +232,7 @@ func (b *batch) reportLate(ctx context.Context, id string) error {
 	return b.report(ctx, report{key, Usage{created.SessionId, tokens.PromptTokens, tokens.CompletionTokens, tokens.TotalTokens}})
 }
 
-// isUnknown says that the registry has lately said that it does not know a model: it is not asked for each session.
+// isUnknown reports whether the registry recently did not know a model. That saves a lookup for each session.
 func (s *Sync) isUnknown(model string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

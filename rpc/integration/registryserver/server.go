@@ -12,7 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/registry"
 )
 
-// Bounds of what is kept.
+// Limits on stored data.
 const (
 	maxIDBytes     = 256
 	maxStatusBytes = 64
@@ -23,10 +23,10 @@ const (
 	maxLimit     = 1000
 )
 
-// statusActive is what a session begins with.
+// statusActive is the initial status of a session.
 const statusActive = "active"
 
-// What is kept and answered: what the client knows, and a little more.
+// The stored and returned types extend those of the client.
 type (
 	// Model is a model.
 	Model = registry.Model
@@ -36,7 +36,7 @@ type (
 		Status    string `json:"status"`
 		CreatedAt string `json:"created_at"`
 	}
-	// Usage is the sum of what was reported of a session.
+	// Usage is the sum of a session's usage reports.
 	Usage struct {
 		registry.Usage
 		// Reports is how many reports are in it.
@@ -50,7 +50,7 @@ type Server struct {
 	store *store
 }
 
-// Open opens the registry in a folder, or makes one. Close it.
+// Open opens or creates the registry in a directory. The caller must close it.
 func Open(folder string, keys inbound.Keys, logger hclog.Logger) (*Server, error) {
 	kept, err := openStore(folder)
 	if err != nil {
@@ -73,14 +73,14 @@ func Open(folder string, keys inbound.Keys, logger hclog.Logger) (*Server, error
 	return s, nil
 }
 
-// Close closes the folder. Nothing must be under way.
+// Close closes the store. No request may be in flight.
 func (s *Server) Close() error { return s.store.close() }
 
 func refuse(field, format string, args ...any) error {
 	return inbound.Refusef(http.StatusBadRequest, field+" "+format, args...)
 }
 
-// checkText looks at an id or another short text.
+// checkText validates an id or another short string.
 func checkText(field, text string, most int) error {
 	switch {
 	case text == "":
@@ -118,7 +118,7 @@ func (s *Server) putModel(r *http.Request) (int, any, error) {
 	return made(created), m, err
 }
 
-// made is the status of what was made, or was there.
+// made returns the status for a resource that was created, or already existed.
 func made(created bool) int {
 	if created {
 		return http.StatusCreated
@@ -136,7 +136,7 @@ func (s *Server) getSession(r *http.Request) (int, any, error) {
 	return s.find(sessions, "session", r.PathValue("id"), &kept)
 }
 
-// find answers one row.
+// find responds with one row.
 func (s *Server) find(bucket []byte, what, id string, into any) (int, any, error) {
 	there, err := s.store.read(bucket, id, into)
 	if err == nil && !there {
@@ -163,7 +163,7 @@ func (s *Server) addSession(r *http.Request) (int, any, error) {
 	return made(created), kept, err
 }
 
-// deleteSession answers the same for a session that it does not know: it is gone.
+// deleteSession also succeeds for an unknown session.
 func (s *Server) deleteSession(r *http.Request) (int, any, error) {
 	id := r.PathValue("id")
 	return http.StatusOK, map[string]string{"deleted": id}, s.store.deleteSession(id)
@@ -212,7 +212,7 @@ func (s *Server) addUsage(r *http.Request) (int, any, error) {
 	return made(counted), sum, err
 }
 
-// getUsage answers zeros for a session that has used nothing yet.
+// getUsage returns zeros for a session without usage.
 func (s *Server) getUsage(r *http.Request) (int, any, error) {
 	id := r.PathValue("id")
 	var sum Usage
@@ -224,7 +224,7 @@ func (s *Server) getUsage(r *http.Request) (int, any, error) {
 	return http.StatusOK, sum, err
 }
 
-// list answers a page of rows: limit of them after an id.
+// list responds with a page of up to limit rows after an id.
 func (s *Server) list(bucket []byte, name string) inbound.Call {
 	return func(r *http.Request) (int, any, error) {
 		limit := defaultLimit

@@ -14,7 +14,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// Names in the data folder.
+// File names in the data directory.
 const (
 	fileName    = "registry.db"
 	lockTimeout = time.Second
@@ -25,7 +25,7 @@ var (
 	models   = []byte("models")   // id → Model
 	sessions = []byte("sessions") // id → Session
 	totals   = []byte("usage")    // session id → Usage, the sum of its reports
-	reports  = []byte("reports")  // session id, 0, key → nothing: what is in the sum
+	reports  = []byte("reports")  // session id, 0, key → empty: the reports that the sum includes
 )
 
 // store keeps everything in one file. Each change is on disk when its call returns.
@@ -35,7 +35,7 @@ type store struct {
 	readers sync.RWMutex
 }
 
-// openStore opens the file in a folder, or makes both.
+// openStore opens the file in a directory, and creates both if needed.
 func openStore(folder string) (*store, error) {
 	if err := os.MkdirAll(folder, 0o700); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
@@ -70,7 +70,7 @@ func (s *store) view(read func(*bbolt.Tx) error) error {
 	return s.db.View(read)
 }
 
-// get reads a row into a value, and says whether it is there.
+// get decodes a row into a value, and reports whether the row exists.
 func get(tx *bbolt.Tx, bucket []byte, id string, into any) (bool, error) {
 	text := tx.Bucket(bucket).Get([]byte(id))
 	if text == nil {
@@ -99,7 +99,8 @@ func (s *store) read(bucket []byte, id string, into any) (there bool, err error)
 	return there, err
 }
 
-// list reads the rows after an id, in the order of ids, as they stand. next is where to go on, empty at the end.
+// list returns the rows after an id verbatim, ordered by id. next is the cursor of the next page, or empty after the
+// last.
 func (s *store) list(bucket []byte, after string, limit int) (rows []json.RawMessage, next string, err error) {
 	rows = []json.RawMessage{}
 	err = s.view(func(tx *bbolt.Tx) error {
@@ -121,7 +122,7 @@ func (s *store) list(bucket []byte, after string, limit int) (rows []json.RawMes
 	return rows, next, err
 }
 
-// putModel makes a model or replaces it.
+// putModel inserts or replaces a model.
 func (s *store) putModel(m Model) (created bool, err error) {
 	err = s.db.Update(func(tx *bbolt.Tx) error {
 		var old Model
@@ -224,7 +225,7 @@ func (s *store) zeroFreePages() error {
 	}
 }
 
-// addUsage adds to what a session has used; a key that it has seen adds nothing.
+// addUsage adds to a session's usage, unless the key was already counted.
 func (s *store) addUsage(key string, u Usage) (sum Usage, counted bool, err error) {
 	err = s.db.Update(func(tx *bbolt.Tx) error {
 		if _, err := get(tx, totals, u.SessionID, &sum); err != nil {

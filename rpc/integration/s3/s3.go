@@ -53,7 +53,8 @@ type Bucket struct {
 
 // Open returns a client of s3://bucket/prefix. It sends no request. It ignores c.URL, and prefixes errors with c.Name.
 func Open(u *url.URL, a Access, c outbound.Config) (*Bucket, error) {
-	if u.Scheme != "s3" || u.Host == "" || u.User != nil || u.RawQuery != "" {
+	namesBucket := u.Scheme == "s3" && u.Host != ""
+	if !namesBucket || u.User != nil || u.RawQuery != "" {
 		return nil, fmt.Errorf("%s: a bucket URL has the form s3://bucket/prefix", c.Name)
 	}
 	if a.Provider == nil {

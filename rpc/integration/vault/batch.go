@@ -18,13 +18,14 @@ import (
 // MaxBatch is how many archives go into one request.
 const MaxBatch = 100
 
-// Result is what has come of one item of a batch.
+// Result is the result for one item of a batch.
 type Result struct {
 	ID  string
 	Err error
 }
 
-// entry is an archive as vaults take it, and its length. The data is last: a vault has read by then what it is.
+// entry returns an archive in the form that vaults accept, and its length. The data comes last, so that a vault has
+// read the description first.
 func entry(item Item) (io.Reader, int64, error) {
 	m := item.Manifest
 	head, err := json.Marshal(struct {
@@ -45,7 +46,7 @@ func entry(item Item) (io.Reader, int64, error) {
 	return io.MultiReader(strings.NewReader(begin), doc, strings.NewReader("}")), int64(len(begin)) + size + 1, nil
 }
 
-// entries is an array of them.
+// entries returns a JSON array of entries.
 func entries(items []Item) (io.Reader, int64, error) {
 	parts, total := []io.Reader{strings.NewReader("[")}, int64(2)
 	for i, item := range items {
@@ -61,9 +62,9 @@ func entries(items []Item) (io.Reader, int64, error) {
 	return io.MultiReader(append(parts, strings.NewReader("]"))...), total, nil
 }
 
-// keyOf is an idempotency key for a request without one of its own: the same for the same content only.
+// keyOf derives an idempotency key from the content of a request that has none.
 func keyOf(content any) string {
-	text, _ := json.Marshal(content) // of texts and numbers, which does not fail
+	text, _ := json.Marshal(content) // strings and numbers always encode
 	sum := sha256.Sum256(text)
 	return hex.EncodeToString(sum[:])
 }
@@ -97,7 +98,7 @@ func (v *remote) storeBatch(ctx context.Context, items []Item) []Result {
 	return results
 }
 
-// batchReply is one of the two that vaults give: ["id"], or {archived, failed, total, success_count}.
+// batchReply is either of the two responses that vaults send: ["id"], or {archived, failed, total, success_count}.
 type batchReply struct {
 	archived []string
 	failed   map[string]string
@@ -136,7 +137,7 @@ func (b *batchReply) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// errUnclear: the reply does not say it. Storing it again does no harm.
+// errUnclear means that the reply does not confirm an item. Storing it again is safe.
 var errUnclear = errors.New("the vault did not report whether it was stored")
 
 // sort matches the reply's entries to the items. Vaults that assign their own ids return them in request order. An item

@@ -16,8 +16,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/shelf"
 )
 
-// directory is a vault in a folder. Each archive is a folder of its own with two files: record, which can be read by eye, and body, the
-// payload. It deletes nothing by itself: who uses it knows when archives are due.
+// directory is a vault in a directory. Each archive is a subdirectory with two files: record, which is human-readable,
+// and body, the payload. It never expires archives; the caller deletes them when they are due.
 type directory struct {
 	archives *shelf.Shelf
 	policies *Policies
@@ -25,7 +25,7 @@ type directory struct {
 	mu sync.Mutex
 }
 
-// record is what a vault of ours keeps beside a payload.
+// record is what this project's vaults store next to a payload.
 type record struct {
 	Manifest      archive.Manifest `json:"manifest"`
 	RetentionDays int              `json:"retention_days,omitempty"`
@@ -33,7 +33,8 @@ type record struct {
 	PolicyID      string           `json:"policy_id,omitempty"`
 }
 
-// openDirectory does not make the folder: on a volume that is not mounted archives would lie below it, and be gone with the next mount.
+// openDirectory does not create the directory. If the volume is not mounted, archives would be written below the mount
+// point, and be hidden by the next mount.
 func openDirectory(root string, o Options) (Vault, error) {
 	d := &directory{}
 	_, err := os.Stat(root)

@@ -11,13 +11,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
-// pair is two vaults: the second takes over while the first is left in peace because it has failed too often.
+// pair is two vaults. The second takes over while the circuit breaker of the first is open.
 type pair struct {
 	first, second Vault
 }
 
-// Failover makes one vault of two. What is new goes to the second while the breaker of the first is open; a single failure does not do
-// that, or archives would be spread over both. Reads look in both, deletions reach both.
+// Failover combines two vaults. New archives go to the second only while the circuit breaker of the first is open;
+// failing over on a single error would spread archives over both. Reads try both, and deletions apply to both.
 func Failover(first, second Vault) Vault { return &pair{first, second} }
 
 func (p *pair) Close() error { return errors.Join(p.first.Close(), p.second.Close()) }
@@ -30,8 +30,8 @@ func (p *pair) Store(ctx context.Context, item Item) (string, error) {
 	return id, err
 }
 
-// either asks the first vault, and the second when that has not found it or has not answered. When neither has it, the error of a vault
-// that did not answer counts: the archive may be there.
+// either tries the first vault, and then the second if the first lacks the archive or is unavailable. If neither
+// returns it, the error of an unavailable vault takes precedence, because the archive may be there.
 func (p *pair) either(ask func(Vault) error) error {
 	first := ask(p.first)
 	if first == nil {
@@ -82,14 +82,14 @@ func (p *pair) Delete(ctx context.Context, id string) error {
 func (p *pair) List(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for id, err := range p.first.List(ctx) {
-			if !yield(id, err) || err != nil && !errors.Is(err, ErrUnsupported) { // of one without a list: the second may have one
+			if !yield(id, err) || err != nil && !errors.Is(err, ErrUnsupported) { // this vault cannot list, but the second may
 				return
 			}
 		}
 		for id, err := range p.second.List(ctx) {
 			if err == nil {
 				if _, err := p.first.Stat(ctx, id); err == nil {
-					continue // it has been told
+					continue // already listed from the first vault
 				}
 			}
 			if !yield(id, err) || err != nil {
@@ -113,7 +113,8 @@ func (p *pair) ApplyPolicy(ctx context.Context, id, policyID string) error {
 	return working(first, second)
 }
 
-// working is the error of both vaults, but for one that is left in peace now while the other has done it: that is what the second is for.
+// working combines the errors of both vaults. It ignores an open circuit breaker of one if the other has succeeded,
+// which is the purpose of the failover.
 func working(first, second error) error {
 	switch {
 	case second == nil && errors.Is(first, outbound.ErrOpen), first == nil && errors.Is(second, outbound.ErrOpen):

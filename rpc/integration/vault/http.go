@@ -18,7 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
-// Routes of a vault. The last two are ours: a vault of others need not have them.
+// Routes of a vault. Third-party vaults may lack the last two.
 const (
 	routeArchive  = "/api/v1/archive"
 	routeBatch    = "/api/v1/archive/batch"
@@ -26,9 +26,9 @@ const (
 )
 
 const (
-	// maxSmallReply bounds replies that are no archives.
+	// maxSmallReply limits responses other than archives.
 	maxSmallReply = 4 << 20
-	// listAtOnce is how many ids are asked for at a time.
+	// listAtOnce is the page size of a listing.
 	listAtOnce = 1000
 )
 
@@ -44,9 +44,12 @@ func openHTTP(where string, o Options) (Vault, error) {
 		return nil, errors.New("vault: the key is missing: an http or https vault requires one")
 	}
 	c := o.HTTP
-	c.Name, c.URL, c.Key, c.Timeout = "vault", where, o.Key, o.Timeout
-	c.PrivateNetworks = true                        // the operator names the vault, nobody else
-	c.MaxReplyBytes = o.MaxArchiveBytes/3*4 + 1<<20 // base64, and what is around it
+	c.Name = "vault"
+	c.URL = where
+	c.Key = o.Key
+	c.Timeout = o.Timeout
+	c.PrivateNetworks = true                        // only the operator configures the vault's URL
+	c.MaxReplyBytes = o.MaxArchiveBytes/3*4 + 1<<20 // base64, and the enclosing JSON
 	client, err := outbound.New(c)
 	if err != nil {
 		return nil, err
@@ -87,7 +90,7 @@ func (v *remote) small(ctx context.Context, r outbound.Request, send, receive an
 	return v.client.Do(ctx, r)
 }
 
-// decode reads one value: a vault that says it twice has still said it, and one that says nothing has not refused.
+// decode decodes the first value. A repeated value and an empty body both count as success.
 func decode(body io.Reader, into any) error {
 	err := json.NewDecoder(io.LimitReader(body, maxSmallReply)).Decode(into)
 	if errors.Is(err, io.EOF) {
@@ -96,7 +99,7 @@ func decode(body io.Reader, into any) error {
 	return err
 }
 
-// headersOfArchives say what has happened to an archive before it left.
+// headersOfArchives returns the headers that describe how an archive was encoded.
 func headersOfArchives() http.Header {
 	return http.Header{
 		"Content-Type": {"application/json"}, "Accept": {"application/json"},
@@ -114,7 +117,8 @@ func (v *remote) Store(ctx context.Context, item Item) (string, error) {
 		func(body io.Reader) error { return decode(body, &reply) })
 	id := reply.id(item.Manifest.ArchiveID)
 	if err = classify(err); errors.Is(err, ErrConflict) {
-		// The same archive, made a second time, has other bytes, and a vault that compares them calls it another one.
+		// A second export of the same archive has different bytes, which a vault that compares them takes for another
+		// archive.
 		if there, lookErr := v.Stat(ctx, id); lookErr == nil && sameExport(there, item.Manifest) {
 			return id, nil
 		}
@@ -122,13 +126,17 @@ func (v *remote) Store(ctx context.Context, item Item) (string, error) {
 	return id, err
 }
 
-// send posts what may be large.
+// send posts a body that may be large.
 func (v *remote) send(ctx context.Context, r outbound.Request, body func() (io.Reader, int64, error), read func(io.Reader) error) error {
 	_, size, err := body()
 	if err != nil {
 		return fmt.Errorf("vault: %s: %w", r.Operation, err)
 	}
-	r.Method, r.Header, r.Large, r.Size, r.Read = http.MethodPost, headersOfArchives(), true, size, read
+	r.Method = http.MethodPost
+	r.Header = headersOfArchives()
+	r.Large = true
+	r.Size = size
+	r.Read = read
 	r.Body = func() (io.Reader, error) {
 		in, _, err := body()
 		return in, err
@@ -212,13 +220,13 @@ func (v *remote) Stat(ctx context.Context, id string) (found archive.Manifest, e
 	return found, err
 }
 
-// Open fetches all of the payload first: who restores a graph of it is slower than the vault, and a reply that breaks off is asked for
-// again here.
+// Open downloads the whole payload first: a restore reads more slowly than the vault sends, and an interrupted response
+// can be retried here.
 func (v *remote) Open(ctx context.Context, id string) (found archive.Manifest, _ io.ReadCloser, err error) {
 	kept := &spool{folder: v.spool}
 	err = v.fetch(ctx, "open", id, func(m archive.Manifest, payload io.Reader) error {
 		found = m
-		if err := kept.Close(); err != nil { // of a reply that broke off
+		if err := kept.Close(); err != nil { // discard an interrupted response
 			return err
 		}
 		_, err := io.Copy(kept, payload)

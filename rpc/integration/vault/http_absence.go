@@ -113,8 +113,11 @@ func (v *remote) identify(ctx context.Context) error {
 
 // isBatchReply reports whether text has one of the two forms of a [batchReply].
 func isBatchReply(text json.RawMessage) bool {
+	if len(text) > 0 && text[0] == '[' {
+		return true
+	}
 	var members map[string]json.RawMessage
-	return len(text) > 0 && text[0] == '[' || json.Unmarshal(text, &members) == nil && members["archived"] != nil
+	return json.Unmarshal(text, &members) == nil && members["archived"] != nil
 }
 
 // maxRecentIDs bounds the archives that identify requests.

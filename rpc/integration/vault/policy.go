@@ -15,18 +15,18 @@ import (
 type Policy struct {
 	PolicyID      string `json:"policy_id"`
 	RetentionDays int    `json:"retention_days"`
-	// AutoDelete lets the vault delete what is older.
+	// AutoDelete lets the vault delete expired archives.
 	AutoDelete bool `json:"auto_delete"`
 	// ComplianceLevel is standard, hipaa, gdpr or pci.
 	ComplianceLevel string `json:"compliance_level"`
-	// LegalHold keeps what is under the policy from everything that deletes. Only our vaults know it.
+	// LegalHold blocks every deletion of the policy's archives. Only this project's vaults support it.
 	LegalHold bool `json:"legal_hold,omitempty"`
 }
 
 // MaxRetentionDays is a hundred years.
 const MaxRetentionDays = 36525
 
-// Check names the first field that is wrong.
+// Check reports the first invalid field.
 func (p *Policy) Check() error {
 	switch {
 	case p.PolicyID == "" || len(p.PolicyID) > 128:
@@ -41,23 +41,24 @@ func (p *Policy) Check() error {
 	return fmt.Errorf("compliance_level is %.40q, use standard, hipaa, gdpr or pci", p.ComplianceLevel)
 }
 
-// Due says whether an archive under the policy may be deleted by now. Its days count from the moment of archival; without any, the
-// archive's own count, and without those it is kept.
+// Due reports whether an archive under the policy may be deleted now. The retention period starts at archival. If the
+// policy has no period, the archive's own applies; with neither, the archive is kept.
 func (p *Policy) Due(archivedAt time.Time, ownDays int, now time.Time) bool {
 	days := cmp.Or(p.RetentionDays, ownDays)
-	return p.AutoDelete && !p.LegalHold && days > 0 && now.After(archivedAt.AddDate(0, 0, days))
+	expires := p.AutoDelete && !p.LegalHold && days > 0
+	return expires && now.After(archivedAt.AddDate(0, 0, days))
 }
 
-// Policies are those of a vault of ours, in a folder.
+// Policies stores the policies of one of this project's vaults in a directory.
 type Policies struct{ shelf *shelf.Shelf }
 
-// OpenPolicies opens the folder, or makes it.
+// OpenPolicies opens or creates the directory.
 func OpenPolicies(root string, now time.Time) (*Policies, error) {
 	s, err := shelf.Open(root, now)
 	return &Policies{s}, err
 }
 
-// Set makes a policy or changes it.
+// Set creates or updates a policy.
 func (all *Policies) Set(p Policy) error {
 	if err := p.Check(); err != nil {
 		return err
@@ -78,7 +79,7 @@ func (all *Policies) Get(id string) (p Policy, err error) {
 	return p, err
 }
 
-// Held is an ErrHeld when the policy of an archive, "" for none, keeps it from being deleted.
+// Held returns an ErrHeld if an archive's policy ("" for none) forbids its deletion.
 func (all *Policies) Held(id string) error {
 	if id == "" {
 		return nil

@@ -32,12 +32,12 @@ const maxRecordBytes = 1 << 20
 //	<prefix>payloads/<id>/<SHA-256>        what cannot
 //	<prefix>policies/<id>
 //
-// The payload goes first, under a name of its own for each content: so neither a crash nor a second attempt can put a record beside a
-// payload that is not its own.
+// The payload is written first, under a name that depends on its content. So neither a crash nor a retry can pair a
+// record with the wrong payload.
 type bucket struct {
 	*s3.Bucket
 	spool string
-	// mu is held while a record is read and then replaced, or its archive removed. Other processes do so, too.
+	// mu is held while a record is read and then replaced, or its archive removed. It does not exclude other processes.
 	mu sync.Mutex
 }
 
@@ -57,7 +57,7 @@ func (b *bucket) payloadsOf(id string) string {
 }
 func (b *bucket) policyOf(id string) string { return b.Prefix + "policies/" + shelf.FileName(id) }
 
-// answered gives errors of S3 the kinds of a vault.
+// answered maps S3 errors to this package's error kinds.
 func answered(operation, id string, err error) error {
 	if err == nil {
 		return nil
@@ -189,10 +189,10 @@ func (b *bucket) Stat(ctx context.Context, id string) (archive.Manifest, error) 
 	return r.Manifest, answered("look for", id, err)
 }
 
-// maxChanges bounds how often a record is read again because it has changed before it was written.
+// maxChanges limits the retries of a record update that conflicts with another write.
 const maxChanges = 8
 
-// change reads a record, changes it and writes it, if it is still what was read: one that was deleted meanwhile must not come back.
+// change updates a record with a compare-and-set, so that it cannot recreate one that was deleted meanwhile.
 func (b *bucket) change(ctx context.Context, operation, id string, change func(*record) error) (err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -13,13 +13,14 @@ import (
 // on the graph.
 type Export func(io.Writer) (archive.Claims, error)
 
-// Sealed is an archive on its way. Close it.
+// Sealed is an encrypted archive that is ready for upload. The caller must close it.
 type Sealed struct {
 	Manifest archive.Manifest
 	*spool
 }
 
-// Seal archives what export writes. What does not fit into memory lies in the folder, or in that of the system for "", encrypted.
+// Seal compresses and encrypts what export writes. What does not fit in memory is spooled, encrypted, to the given
+// directory, or for "" to the system's temporary directory.
 func Seal(ctx context.Context, folder string, keys archive.Keys, export Export) (_ *Sealed, err error) {
 	s := &Sealed{spool: &spool{folder: folder}}
 	defer func() {

@@ -8,13 +8,14 @@ import (
 	"os"
 )
 
-// inMemoryBytes is how much of an archive is kept in memory. Most are smaller, and cost less than making a file does.
+// inMemoryBytes is how much of an archive is kept in memory. Most archives are smaller, and creating a file would cost
+// more than processing them.
 const inMemoryBytes = 256 << 10
 
 // A spool buffers an archive in transit: in memory if it is small, and otherwise in a file. The file is unnamed where
 // the system allows it, so a crash leaves nothing behind. A spool starts empty, and its last owner closes it.
 type spool struct {
-	folder string // "" for that of the system
+	folder string // "" for the system's temporary directory
 	text   []byte
 	file   *os.File
 	remove func() error
@@ -37,7 +38,7 @@ func (s *spool) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-// spill goes on in a file.
+// spill switches from memory to a file.
 func (s *spool) spill() error {
 	f, err := os.CreateTemp(s.folder, "memory-graph-archive-*")
 	if err != nil {
@@ -63,7 +64,7 @@ func (s *spool) ReadAt(p []byte, at int64) (int, error) {
 // Size is how many bytes it has.
 func (s *spool) Size() int64 { return s.size }
 
-// Close lets go of it. It can be written to again, and is empty then.
+// Close discards the content. The spool is then empty and can be reused.
 func (s *spool) Close() error {
 	remove := s.remove
 	*s = spool{folder: s.folder}

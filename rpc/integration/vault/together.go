@@ -11,33 +11,36 @@ import (
 )
 
 const (
-	// storing is how many requests that store are under way at once. Archives that come meanwhile go together by the next one.
+	// storing is the maximum number of concurrent store requests. Archives that arrive meanwhile share the next
+	// request.
 	storing = 2
-	// maxTogetherBytes bounds the payloads of a request for many. A larger archive goes by itself: the others would wait for it.
+	// maxTogetherBytes limits the payloads of a batch request. A larger archive is sent alone, so that it does not
+	// delay others.
 	maxTogetherBytes = 16 << 20
 )
 
-// together is a vault over HTTP that stores archives by one request which are handed over at the same time.
+// together is an HTTP vault that batches concurrent calls of Store into one request.
 type together struct {
 	*remote
 	requests chan struct{}
-	// alone: the vault has no route for many, or none that works.
+	// alone is set if the vault has no working batch route.
 	alone atomic.Bool
 
 	mu      sync.Mutex
 	waiting []*handed
 }
 
-// handed is an archive whose caller waits for what comes of it.
+// handed is a queued archive whose caller waits for the result.
 type handed struct {
 	item Item
 	done chan Result
 }
 
-// errTogether is around what went wrong with many. One by one they may do better, and whose fault it was shows.
+// errTogether wraps the failure of a batch. Its archives may succeed one at a time, which also shows which one caused
+// it.
 var errTogether = errors.New("stored with others")
 
-// Store hands an archive over. One that comes alone waits for nothing.
+// Store uploads an archive. It does not wait for others to fill a batch.
 func (t *together) Store(ctx context.Context, item Item) (string, error) {
 	if item.check() != nil || item.Payload.Size() > maxTogetherBytes || t.alone.Load() {
 		return t.remote.Store(ctx, item)
@@ -56,7 +59,7 @@ func (t *together) Store(ctx context.Context, item Item) (string, error) {
 		case requests <- struct{}{}:
 			if batch := t.take(); len(batch) > 0 {
 				t.send(ctx, h, batch)
-			} else { // somebody else is sending it
+			} else { // another caller is sending it
 				requests = nil
 			}
 			<-t.requests
@@ -64,7 +67,7 @@ func (t *together) Store(ctx context.Context, item Item) (string, error) {
 	}
 }
 
-// take takes those who have waited longest, as many as one request takes.
+// take dequeues the oldest archives, as many as fit in one request.
 func (t *together) take() []*handed {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -80,7 +83,7 @@ func (t *together) take() []*handed {
 	return batch
 }
 
-// send sends what one caller has taken, for all who wait for it.
+// send uploads a batch, and delivers the results to the waiting callers.
 func (t *together) send(ctx context.Context, own *handed, batch []*handed) {
 	if len(batch) == 1 && batch[0] == own {
 		id, err := t.remote.Store(ctx, own.item)

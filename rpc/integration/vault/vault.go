@@ -26,51 +26,51 @@ var (
 	ErrNotFound = errors.New("not in the vault")
 	// ErrConflict: another archive has this id.
 	ErrConflict = errors.New("the vault has a different archive with this id")
-	// ErrHeld: a legal hold keeps it from being deleted.
+	// ErrHeld: a legal hold forbids the deletion.
 	ErrHeld = errors.New("it is under a legal hold")
-	// ErrUnsupported: this vault cannot do that.
+	// ErrUnsupported: this vault does not support the operation.
 	ErrUnsupported = errors.New("not supported by this vault")
 )
 
-// A Vault keeps archives. All methods may be called at once and repeated: doing it twice is the same as doing it once.
+// A Vault stores archives. All methods are idempotent and safe for concurrent use.
 type Vault interface {
-	// Store hands an archive over and gives the id by which the vault knows it, for all other calls. What the vault has already, with
-	// the same export in it, is a success; with another one it is an ErrConflict.
+	// Store uploads an archive and returns the vault's id for it, which all other calls take. If the archive exists
+	// with the same export, Store succeeds; with a different export, it returns an ErrConflict.
 	Store(context.Context, Item) (id string, err error)
-	// Open gives an archive back: what archive.NewReader takes.
+	// Open returns an archive, in the form that archive.NewReader takes.
 	Open(ctx context.Context, id string) (archive.Manifest, io.ReadCloser, error)
-	// Stat gives the manifest alone. ErrNotFound when the archive is not there.
+	// Stat returns only the manifest, or ErrNotFound if the archive does not exist.
 	Stat(ctx context.Context, id string) (archive.Manifest, error)
-	// SetManifest replaces a manifest by one with the key wrapped anew.
+	// SetManifest replaces a manifest with one whose key was rewrapped.
 	SetManifest(ctx context.Context, id string, m archive.Manifest) error
-	// Delete makes sure that an archive is not there. One under a legal hold is an ErrHeld.
+	// Delete removes an archive, if it exists. It returns an ErrHeld for one under a legal hold.
 	Delete(ctx context.Context, id string) error
 	// List walks the ids of all archives, each once, in any order.
 	List(context.Context) iter.Seq2[string, error]
-	// CreatePolicy makes a policy or changes it, and gives the id by which the vault knows it.
+	// CreatePolicy creates or updates a policy, and returns the vault's id for it.
 	CreatePolicy(context.Context, Policy) (id string, err error)
 	// ApplyPolicy puts an archive under a policy, in place of the one before.
 	ApplyPolicy(ctx context.Context, id, policyID string) error
 	Close() error
 }
 
-// Payload is the body of an archive. It may be read again from the beginning, for requests are repeated.
+// Payload is the body of an archive. It can be reread from the beginning, because requests are retried.
 type Payload interface {
 	io.ReaderAt
 	Size() int64
 }
 
-// An Item is an archive on its way into a vault. Manifest.ArchiveID is its idempotency key.
+// An Item is an archive to be stored. Manifest.ArchiveID is its idempotency key.
 type Item struct {
 	Manifest archive.Manifest
 	Payload  Payload
-	// RetentionDays is how long the vault is to keep it, 0 for as the policy says.
+	// RetentionDays is how long the vault should keep it; 0 leaves that to the policy.
 	RetentionDays int
-	// Tags come behind the tag "session", which each has.
+	// Tags follow the tag "session", which every archive has.
 	Tags []string
 }
 
-// tags are those that the vault gets.
+// tags returns the tags to send to the vault.
 func (i *Item) tags() []string { return append([]string{"session"}, i.Tags...) }
 
 func (i *Item) check() error {
@@ -88,7 +88,8 @@ func (i *Item) check() error {
 
 func (i *Item) payload() io.Reader { return io.NewSectionReader(i.Payload, 0, i.Payload.Size()) }
 
-// sameExport says whether two archives hold the same. Made a second time they differ in every byte of their payloads.
+// sameExport reports whether two archives hold the same export. Their payloads cannot be compared, because each is
+// encrypted with its own key.
 func sameExport(a, b archive.Manifest) bool {
 	return a.SessionID == b.SessionID && a.ExportSHA256 == b.ExportSHA256 && a.ExportBytes == b.ExportBytes
 }
@@ -99,21 +100,22 @@ const (
 	DefaultMaxArchiveBytes = 64 << 30
 )
 
-// Options are for the vaults that need them.
+// Options configure a vault. Each kind of vault uses only some of them.
 type Options struct {
-	// Key is for vaults that speak HTTP. One is refused without it.
+	// Key authenticates to an HTTP vault, which requires one.
 	Key outbound.Key
-	// Timeout is how long a vault may stand still.
+	// Timeout is how long a request may make no progress.
 	Timeout time.Duration
 	// MaxArchiveBytes bounds what a vault may send.
 	MaxArchiveBytes int64
-	// Spool is the folder for archives that are on their way, "" for that of the system. They are encrypted there.
+	// Spool is the directory for archives in transit, which are encrypted there. "" means the system's temporary
+	// directory.
 	Spool string
 	// S3 is for buckets.
 	S3 S3
-	// HTTP has the rest of the settings for calls: what it says of URL, key and sizes is not used.
+	// HTTP holds the other client settings. Its URL, key and size limits are ignored.
 	HTTP outbound.Config
-	// Now is the clock, nil for the one of the system.
+	// Now is the clock, or nil for the system clock.
 	Now func() time.Time
 }
 
@@ -126,11 +128,12 @@ func (o Options) normal() Options {
 	return o
 }
 
-// Open chooses the vault by the URL: file:///folder, s3://bucket/prefix, http://host, https://host. Nothing is sent yet.
+// Open selects the vault by its URL: file:///directory, s3://bucket/prefix, http://host or https://host. It sends no
+// request.
 func Open(where string, o Options) (Vault, error) {
 	o = o.normal()
 	u, err := url.Parse(where)
-	if err != nil { // the error has the text, in which a key may be
+	if err != nil { // the error quotes the URL, which may contain a key
 		return nil, errors.New("vault: invalid URL")
 	}
 	switch u.Scheme {

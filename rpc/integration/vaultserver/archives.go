@@ -54,7 +54,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer body.Close()
-	begin, _ := json.Marshal(struct { // of texts, numbers and a time that was read from JSON: it does not fail
+	begin, _ := json.Marshal(struct { // strings, numbers and a time that was read from JSON always encode
 		ID            string    `json:"id"`
 		SessionID     string    `json:"session_id"`
 		ArchivedAt    time.Time `json:"archived_at"`
@@ -84,7 +84,7 @@ func (s *Server) open(id string) (record, *os.File, error) {
 	return rec, body, err
 }
 
-// dataOf gives the data, with the manifest that is valid now.
+// dataOf returns an archive's data with its current manifest.
 func dataOf(rec record, body *os.File) io.Reader {
 	if rec.Manifest == nil {
 		return body
@@ -130,7 +130,7 @@ func (s *Server) list(r *http.Request) (int, any, error) {
 	return http.StatusOK, page, nil
 }
 
-// discard removes an archive for good, unless a legal hold is on it.
+// discard removes an archive permanently, unless it is under a legal hold.
 func (s *Server) discard(rec record) error {
 	if err := s.policies.Held(rec.PolicyID); errors.Is(err, vault.ErrHeld) {
 		return inbound.Refusef(http.StatusLocked, "archive %s: %v", rec.ID, err)
@@ -217,7 +217,7 @@ func (s *Server) sweepAgainAndAgain(ctx context.Context) {
 	}
 }
 
-// Sweep deletes the archives that are due, and says how many.
+// Sweep deletes the expired archives, and returns their number.
 func (s *Server) Sweep(ctx context.Context) (deleted int, err error) {
 	now := s.config.Now()
 	for id, err := range s.archives.Names("") {

@@ -36,16 +36,16 @@ type record struct {
 	RetentionDays int       `json:"retention_days"`
 	Tags          []string  `json:"tags"`
 	PolicyID      string    `json:"policy_id,omitempty"`
-	// Of the data, as JSON without spaces.
+	// These describe the data, as JSON without white space.
 	Bytes  int64  `json:"bytes"`
 	SHA256 string `json:"sha256"`
-	// Manifest takes the place of what lies from ManifestAt to ManifestEnd in the data.
+	// Manifest replaces the bytes from ManifestAt to ManifestEnd of the data.
 	Manifest    json.RawMessage `json:"manifest,omitempty"`
 	ManifestAt  int64           `json:"manifest_at,omitempty"`
 	ManifestEnd int64           `json:"manifest_end,omitempty"`
 }
 
-// fault is one of ours, not of the caller: the disk.
+// fault is a server-side error, from the disk, as opposed to invalid input.
 type fault struct{ error }
 
 func (f fault) Unwrap() error { return f.error }
@@ -61,8 +61,8 @@ func (k keep) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// readEntry reads an archive from a request, its data into a draft. A problem is a mistake in the entry, after which the next one can be
-// read; an err is the end of the request.
+// readEntry reads an archive from a request, and writes its data to a draft. After a problem, which is an invalid
+// entry, the next entry can be read; an err ends the request.
 func (s *Server) readEntry(from *jsonstream.Reader, draft *shelf.Draft) (rec record, problem, err error) {
 	if err := from.Object(); err != nil {
 		return rec, nil, err
@@ -109,7 +109,7 @@ func (c *counter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// check fills in what may be missing and names what is wrong.
+// check fills in defaults and reports invalid fields.
 func (s *Server) check(rec *record) error {
 	if rec.ID == "" {
 		rec.ID = rand.Text()
@@ -134,7 +134,7 @@ func (s *Server) check(rec *record) error {
 	return nil
 }
 
-// take reads an entry and keeps it. created is false when it was there already.
+// take reads an entry and stores it. created is false if it already existed.
 func (s *Server) take(from *jsonstream.Reader) (rec record, created bool, problem, err error) {
 	draft, err := s.archives.Draft()
 	if err != nil {
@@ -164,13 +164,14 @@ func (s *Server) take(from *jsonstream.Reader) (rec record, created bool, proble
 	return there, false, nil, nil
 }
 
-// manifestOf looks whether data is an archive of ours. It reads the beginning alone.
+// manifestOf returns the manifest if the data is an archive in this project's format. It reads only the beginning.
 func manifestOf(data io.ReaderAt) (archive.Manifest, bool) {
 	m, _, err := archive.ReadDocument(jsonstream.NewReader(io.NewSectionReader(data, 0, 2*archive.MaxManifestBytes)))
 	return m, err == nil
 }
 
-// holds says whether what is there was made of the same export: made a second time an archive has other bytes.
+// holds reports whether the stored archive has the same export. Its bytes cannot be compared, because they differ each
+// time an export is archived.
 func (s *Server) holds(there record, m archive.Manifest) bool {
 	body, err := s.archives.Body(there.ID)
 	if err != nil {
@@ -178,7 +179,10 @@ func (s *Server) holds(there record, m archive.Manifest) bool {
 	}
 	defer body.Close()
 	old, ok := manifestOf(body)
-	return ok && old.SessionID == m.SessionID && old.ExportSHA256 == m.ExportSHA256 && old.ExportBytes == m.ExportBytes
+	if !ok {
+		return false
+	}
+	return old.SessionID == m.SessionID && old.ExportSHA256 == m.ExportSHA256 && old.ExportBytes == m.ExportBytes
 }
 
 // reading distinguishes invalid client input from server failures.
@@ -245,7 +249,7 @@ func (s *Server) storeBatch(r *http.Request) (int, any, error) {
 	return http.StatusOK, map[string]any{"archived": archived, "failed": failed, "total": len(archived) + len(failed), "success_count": len(archived)}, nil
 }
 
-// setManifest replaces the manifest in the data by one with the key wrapped anew.
+// setManifest replaces the manifest in the data with one whose key was rewrapped.
 func (s *Server) setManifest(r *http.Request) (int, any, error) {
 	text, err := io.ReadAll(io.LimitReader(r.Body, archive.MaxManifestBytes+1))
 	if err != nil {
@@ -269,7 +273,9 @@ func (s *Server) setManifest(r *http.Request) (int, any, error) {
 	if err != nil || !was.SameArchive(m) {
 		return 0, nil, inbound.Refusef(http.StatusConflict, "the manifest belongs to another archive")
 	}
-	rec.Manifest, rec.ManifestAt, rec.ManifestEnd = text, at, at+int64(len(old))
+	rec.Manifest = text
+	rec.ManifestAt = at
+	rec.ManifestEnd = at + int64(len(old))
 	if err := s.setRecord(rec); err != nil {
 		return 0, nil, err
 	}

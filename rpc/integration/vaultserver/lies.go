@@ -10,17 +10,18 @@ import (
 	"strings"
 )
 
-// Lies are what a vault may say that is not so. They are for tests, beside the faults of inbound, which are of the connection.
+// Lies are false responses that a vault can be made to send, for tests. The faults of package inbound cover the
+// connection.
 type Lies struct {
 	// Corrupt changes a character in the payload of each archive that is fetched.
 	Corrupt bool
-	// Forget answers 201 to what is to be stored, and stores nothing.
+	// Forget responds 201 to uploads, but stores nothing.
 	Forget bool
-	// Repeat gives each answer twice.
+	// Repeat sends each response body twice.
 	Repeat bool
 }
 
-// ParseLies reads a text as corrupt,forget,repeat.
+// ParseLies parses text such as corrupt,forget,repeat.
 func ParseLies(text string) (Lies, error) {
 	var l Lies
 	for word := range strings.SplitSeq(text, ",") {
@@ -49,7 +50,7 @@ func (l Lies) wrap(next http.Handler) http.Handler {
 			forget(route == "/batch", w, r)
 			return
 		}
-		// Tests have small archives: the answer is held.
+		// Buffer the response: the archives of tests are small.
 		held := &held{header: http.Header{}, status: http.StatusOK}
 		next.ServeHTTP(held, r)
 		text := held.body.Bytes()
@@ -67,7 +68,7 @@ func (l Lies) wrap(next http.Handler) http.Handler {
 	})
 }
 
-// forget reads what is to be stored and answers as if it were.
+// forget reads an upload, and responds as if it had been stored.
 func forget(batch bool, w http.ResponseWriter, r *http.Request) {
 	type entry struct {
 		ID string `json:"id"`
@@ -75,7 +76,7 @@ func forget(batch bool, w http.ResponseWriter, r *http.Request) {
 	var answer any
 	if batch {
 		var entries []entry
-		_ = json.NewDecoder(r.Body).Decode(&entries) // its mistakes do not matter here
+		_ = json.NewDecoder(r.Body).Decode(&entries) // invalid input does not matter here
 		ids := make([]string, len(entries))
 		for i, e := range entries {
 			ids[i] = e.ID
@@ -83,14 +84,14 @@ func forget(batch bool, w http.ResponseWriter, r *http.Request) {
 		answer = ids
 	} else {
 		var e entry
-		_ = json.NewDecoder(r.Body).Decode(&e) // its mistakes do not matter here
+		_ = json.NewDecoder(r.Body).Decode(&e) // invalid input does not matter here
 		answer = map[string]string{"archive_id": e.ID}
 	}
 	w.WriteHeader(http.StatusCreated)
-	_ = json.NewEncoder(w).Encode(answer) // a caller that has gone hears nothing
+	_ = json.NewEncoder(w).Encode(answer) // a write fails if the client has disconnected
 }
 
-// held is an answer that is changed before it is sent.
+// held is a buffered response, which is modified before it is sent.
 type held struct {
 	header http.Header
 	status int

@@ -31,16 +31,16 @@ import (
 const (
 	// DefaultMaxBodyBytes is how large a request may be.
 	DefaultMaxBodyBytes = 64 << 30
-	// sweepEvery is how often the server looks for what is due.
+	// sweepEvery is how often the server scans for expired archives.
 	sweepEvery = time.Hour
-	// stallTimeout is how long a client may neither send nor take anything.
+	// stallTimeout is how long a client may neither send nor receive.
 	stallTimeout = time.Minute
 )
 
 // Config is what a server needs. Only Folder must be set.
 type Config struct {
 	Folder string
-	// Keys are those that callers may have. Without any everybody may read and delete.
+	// Keys are the accepted keys. Without any, every caller may read and delete.
 	Keys inbound.Keys
 	// MaxBodyBytes bounds a request.
 	MaxBodyBytes int64
@@ -99,7 +99,8 @@ func New(c Config) (*Server, error) {
 // Close has nothing to flush: all data is already on disk.
 func (s *Server) Close() error { return nil }
 
-// Serve answers on lis by the handler, which is the server itself or around it, until ctx is done, and deletes what is due.
+// Serve serves handler, which is the server or a wrapper of it, on lis until ctx is done. It also deletes expired
+// archives.
 func (s *Server) Serve(ctx context.Context, lis net.Listener, h http.Handler) error {
 	ctx, stop := context.WithCancel(ctx)
 	var sweeping sync.WaitGroup
@@ -110,7 +111,7 @@ func (s *Server) Serve(ctx context.Context, lis net.Listener, h http.Handler) er
 	return err
 }
 
-// patient bounds a request by its size, and by how long it stands still instead of how long it takes.
+// patient limits a request by its size and its idle time, instead of its total duration.
 func (s *Server) patient(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		m := &moving{ResponseWriter: w, control: http.NewResponseController(w)}
@@ -120,7 +121,7 @@ func (s *Server) patient(next http.Handler) http.Handler {
 	})
 }
 
-// moving is a request and its answer, which have more time with all that comes or goes.
+// moving wraps a request and its response, and extends their deadlines whenever data is transferred.
 type moving struct {
 	http.ResponseWriter
 	in      io.ReadCloser
@@ -129,7 +130,7 @@ type moving struct {
 
 func (m *moving) more() {
 	end := time.Now().Add(stallTimeout)
-	_ = errors.Join(m.control.SetReadDeadline(end), m.control.SetWriteDeadline(end)) // in tests without a connection there are none
+	_ = errors.Join(m.control.SetReadDeadline(end), m.control.SetWriteDeadline(end)) // tests without a connection have no deadlines
 }
 
 func (m *moving) Read(p []byte) (int, error) {
