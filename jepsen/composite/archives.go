@@ -20,38 +20,41 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// archives are sessions that go to the vault and come back; now and then one is erased. It has one client, so nobody else moves them.
+// archives is the workload that archives and restores sessions, and sometimes erases one. It has one client, so no
+// other client moves these sessions.
 type archives struct {
-	live, erased []*kept
-	// due is when the next one is erased, wrote when something was written last.
+	live, erased []*trackedSession
+	// due is the time of the next erasure, and wrote the time of the last write.
 	due, wrote time.Time
-	// left says that one has left the graph; patience is how long a try may take until then, if that is longer than moveWithin.
-	left     bool
-	patience time.Duration
+	// left is true once a session was archived. Until then, an attempt may take the longer of firstTimeout and moveWithin.
+	left         bool
+	firstTimeout time.Duration
 }
 
-// kept is a session with the texts in it, which are nowhere else.
-type kept struct {
+// A trackedSession is a session with its texts, which occur nowhere else.
+type trackedSession struct {
 	id    string
 	texts []string
-	// away says that it was in the vault when somebody heard of it last.
+	// away is true if the last successful move archived the session.
 	away bool
 }
 
 const (
-	// So many sessions are there at a time. Erasing one has every node rewrite its data.
+	// The number of live sessions, and the time between erasures. An erasure makes every node rewrite its data.
 	archiveSessions, eraseEvery = 6, 15 * time.Second
-	// moveWithin bounds one try to archive or to restore while the vault may fail, insistWithin one when it does not.
-	moveWithin, insistWithin = 700 * time.Millisecond, 30 * time.Second
-	// morePatience comes with each try until one has worked: archiving is several writes in a row, and on a busy machine each takes a quarter of a second.
-	morePatience = 100 * time.Millisecond
-	// writeEvery is how often something is written at least: whoever judges how available a cluster is looks at each second.
+	// moveWithin bounds one attempt to archive or restore while the vault may fail, and finalMoveWithin one while it is
+	// healthy.
+	moveWithin, finalMoveWithin = 700 * time.Millisecond, 30 * time.Second
+	// timeoutStep is added to the timeout of each attempt until one succeeds: archival is several sequential writes,
+	// and on a busy machine each takes 250 ms.
+	timeoutStep = 100 * time.Millisecond
+	// writeEvery is the longest pause between writes, because availability is checked for each second.
 	writeEvery = 250 * time.Millisecond
-	// backWithin is how long it is tried in the end to have all sessions back: longer than nodes leave a vault alone that has failed.
-	backWithin = 45 * time.Second
-	// askErasures is how often it is asked whether erasures are done.
-	askErasures = 200 * time.Millisecond
-	// textBytes is how much chance is in a text.
+	// restoreWithin bounds the final restore of all sessions. It is longer than the nodes' backoff from a failed vault.
+	restoreWithin = 45 * time.Second
+	// pollInterval is the time between checks of whether erasures are done.
+	pollInterval = 200 * time.Millisecond
+	// textBytes is the number of random bytes in a text.
 	textBytes = 24
 )
 
@@ -61,9 +64,10 @@ func (s *archives) open(context.Context, *client) error {
 }
 
 func (s *archives) step(ctx context.Context, c *client) error {
-	if len(s.live) > 0 && !s.left && time.Since(s.wrote) < writeEvery { // before all else: a run in which nothing went away has shown nothing
-		s.patience = min(s.patience+morePatience, insistWithin)
-		_, err := s.move(ctx, c, check.ArchiveAway, s.live[0], max(moveWithin, s.patience))
+	// Archive first: a run that archived nothing proves nothing.
+	if len(s.live) > 0 && !s.left && time.Since(s.wrote) < writeEvery {
+		s.firstTimeout = min(s.firstTimeout+timeoutStep, finalMoveWithin)
+		_, err := s.move(ctx, c, check.ArchiveAway, s.live[0], max(moveWithin, s.firstTimeout))
 		return err
 	}
 	if len(s.live) < archiveSessions {
@@ -73,8 +77,10 @@ func (s *archives) step(ctx context.Context, c *client) error {
 	k := s.live[at]
 	if time.Now().After(s.due) {
 		s.due = time.Now().Add(eraseEvery)
-		s.live, s.erased = slices.Delete(s.live, at, at+1), append(s.erased, k)
-		c.undecided = slices.DeleteFunc(c.undecided, func(w call) bool { // what is sent from now on is refused, and the log has it for a while
+		s.live = slices.Delete(s.live, at, at+1)
+		s.erased = append(s.erased, k)
+		// A retry would be refused, but its text would stay in the log for a while.
+		c.undecided = slices.DeleteFunc(c.undecided, func(w call) bool {
 			record, ok := w.Value.(check.ArchiveRecord)
 			return ok && record.Session == k.id
 		})
@@ -84,7 +90,7 @@ func (s *archives) step(ctx context.Context, c *client) error {
 	var err error
 	switch n := c.random.IntN(100); {
 	case time.Since(s.wrote) > writeEvery:
-		here := slices.IndexFunc(s.live, func(k *kept) bool { return !k.away })
+		here := slices.IndexFunc(s.live, func(k *trackedSession) bool { return !k.away })
 		if here < 0 {
 			return s.begin(ctx, c)
 		}
@@ -94,30 +100,30 @@ func (s *archives) step(ctx context.Context, c *client) error {
 	case n < 70:
 		_, err = s.move(ctx, c, check.ArchiveBack, k, moveWithin)
 	case n < 95:
-		_, err = c.read(ctx, s.question(k, "", false))
-	default: // to one that may be away: that is refused, and nothing may come of it
+		_, err = c.read(ctx, s.readCall(k, "", false))
+	default: // the session may be archived: then the write must be refused and have no effect
 		err = s.add(ctx, c, k)
 	}
 	return err
 }
 
-// begin makes a session with a record.
+// begin creates a session with one record.
 func (s *archives) begin(ctx context.Context, c *client) error {
 	id, err := c.session(ctx)
 	if err != nil {
 		return err
 	}
-	k := &kept{id: id}
+	k := &trackedSession{id: id}
 	s.live = append(s.live, k)
 	return s.add(ctx, c, k)
 }
 
-// add adds a record to a session. One that may be away may refuse it.
-func (s *archives) add(ctx context.Context, c *client, k *kept) error {
+// add adds a record to a session. An archived session may refuse it.
+func (s *archives) add(ctx context.Context, c *client, k *trackedSession) error {
 	return s.put(ctx, c, check.ArchiveAdd, k, codes.FailedPrecondition)
 }
 
-func (s *archives) put(ctx context.Context, c *client, f string, k *kept, refusals ...codes.Code) error {
+func (s *archives) put(ctx context.Context, c *client, f string, k *trackedSession, refusals ...codes.Code) error {
 	record := check.ArchiveRecord{ID: c.unique(), Session: k.id, Text: c.text()}
 	k.texts = append(k.texts, record.Text)
 	node := promptNode(record.ID, k.id)
@@ -131,20 +137,22 @@ func (s *archives) put(ctx context.Context, c *client, f string, k *kept, refusa
 	return err
 }
 
-// text is one that nobody else writes, and that no compression takes apart.
+// text returns a unique random text, which compression leaves intact.
 func (c *client) text() string {
-	var chance []byte
-	for len(chance) < textBytes {
-		chance = binary.BigEndian.AppendUint64(chance, c.random.Uint64())
+	var random []byte
+	for len(random) < textBytes {
+		random = binary.BigEndian.AppendUint64(random, c.random.Uint64())
 	}
-	return base64.RawURLEncoding.EncodeToString(chance)
+	return base64.RawURLEncoding.EncodeToString(random)
 }
 
-// move archives, restores or erases a session, once. It is not sent again later: each of them goes on where the last one ended.
-func (s *archives) move(ctx context.Context, c *client, f string, k *kept, within time.Duration) (answer, error) {
+// move makes one attempt to archive, restore or erase a session. It is not retried later, because each such call
+// resumes where the previous one stopped.
+func (s *archives) move(ctx context.Context, c *client, f string, k *trackedSession, within time.Duration) (answer, error) {
 	w := call{
-		What:     history.What{F: f, Value: k.id, Node: c.node()},
-		refusals: []codes.Code{codes.NotFound, codes.FailedPrecondition, codes.Aborted}, // it was never away, or somebody is at it still
+		What: history.What{F: f, Value: k.id, Node: c.node()},
+		// The session was never archived, or another move is still in progress.
+		refusals: []codes.Code{codes.NotFound, codes.FailedPrecondition, codes.Aborted},
 		within:   within,
 	}
 	switch f {
@@ -170,24 +178,24 @@ func (s *archives) move(ctx context.Context, c *client, f string, k *kept, withi
 		k.away = f == check.ArchiveAway
 		s.left = s.left || k.away
 	}
-	return a, broken(w.What, a.err, w.refusals)
+	return a, unexpected(w.What, a.err, w.refusals)
 }
 
-// insist moves a session until that is done, or there is nothing to do.
-func (s *archives) insist(ctx context.Context, c *client, f string, k *kept) error {
+// moveUntilDone repeats a move until it succeeds or there is nothing to move.
+func (s *archives) moveUntilDone(ctx context.Context, c *client, f string, k *trackedSession) error {
 	for {
-		a, err := s.move(ctx, c, f, k, insistWithin)
+		a, err := s.move(ctx, c, f, k, finalMoveWithin)
 		if err != nil || a.err == nil || status.Code(a.err) == codes.NotFound {
 			return err
 		}
-		if ended := workload.Pause(ctx, askErasures); ended != nil {
+		if ended := workload.Pause(ctx, pollInterval); ended != nil {
 			return fmt.Errorf("%s of session %s: %w: %w", f, k.id, ended, a.err)
 		}
 	}
 }
 
-// question asks for what the graph has of a session.
-func (s *archives) question(k *kept, address string, final bool) call {
+// readCall returns a query for a session's prompts.
+func (s *archives) readCall(k *trackedSession, address string, final bool) call {
 	return call{
 		What:     history.What{F: check.ArchiveRead, Node: address, RPC: "Query"},
 		refusals: []codes.Code{codes.NotFound}, // it was erased
@@ -211,29 +219,29 @@ func (s *archives) last(ctx context.Context, c *client, address string) error {
 		}
 		// On a slow machine the vault's outages can interrupt every attempt. That archival must now complete.
 		if !s.left && len(s.live) > 0 {
-			if err := s.insist(ctx, c, check.ArchiveAway, s.live[0]); err != nil {
+			if err := s.moveUntilDone(ctx, c, check.ArchiveAway, s.live[0]); err != nil {
 				return err
 			}
 		}
-		if err := errors.Join(s.comeBack(ctx, c), s.search(ctx, c)); err != nil {
+		if err := errors.Join(s.restoreAll(ctx, c), s.search(ctx, c)); err != nil {
 			return err
 		}
 	}
 	for _, k := range slices.Concat(s.live, s.erased) {
-		if err := c.ask(ctx, s.question(k, address, true)); err != nil {
+		if err := c.ask(ctx, s.readCall(k, address, true)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// comeBack restores all sessions, and adds a record to each: who is back takes writes like all others. One that cannot be restored is for the checker, which is
-// shown that it is not there.
-func (s *archives) comeBack(ctx context.Context, c *client) error {
-	within, cancel := context.WithTimeout(ctx, backWithin)
+// restoreAll restores all sessions and adds a record to each, because a restored session must accept writes. If one
+// cannot be restored, the checker finds it missing in the final reads.
+func (s *archives) restoreAll(ctx context.Context, c *client) error {
+	within, cancel := context.WithTimeout(ctx, restoreWithin)
 	defer cancel()
 	for _, k := range s.live {
-		err := s.insist(within, c, check.ArchiveBack, k)
+		err := s.moveUntilDone(within, c, check.ArchiveBack, k)
 		if err != nil && within.Err() != nil {
 			continue
 		}
@@ -241,7 +249,7 @@ func (s *archives) comeBack(ctx context.Context, c *client) error {
 			err = s.put(ctx, c, check.ArchiveLast, k)
 		}
 		if err == nil {
-			err = c.agreed(ctx)
+			err = c.mustDecide(ctx)
 		}
 		if err != nil {
 			return err
@@ -250,28 +258,28 @@ func (s *archives) comeBack(ctx context.Context, c *client) error {
 	return ctx.Err()
 }
 
-// agreed is decide for changes that nobody may refuse.
-func (c *client) agreed(ctx context.Context) error {
+// mustDecide is like decide, but a refusal is an error.
+func (c *client) mustDecide(ctx context.Context) error {
 	for ; len(c.undecided) > 0; c.undecided = c.undecided[1:] {
 		w := c.undecided[0]
 		if err := c.until(ctx, w); err != nil {
-			return broken(w.What, err, nil)
+			return unexpected(w.What, err, nil)
 		}
 	}
 	return nil
 }
 
-// search waits until all erasures are done, and looks for what is left of them.
+// search waits until all erasures are done, and searches the disks for remains of the erased sessions.
 func (s *archives) search(ctx context.Context, c *client) error {
 	traces := check.ArchiveTraces{Erased: []string{}}
 	for _, k := range s.erased {
-		if err := s.insist(ctx, c, check.ArchiveErase, k); err != nil {
+		if err := s.moveUntilDone(ctx, c, check.ArchiveErase, k); err != nil {
 			return err
 		}
 		traces.Erased = append(traces.Erased, k.id)
 	}
 	for err := c.erasures(ctx); err != nil; err = c.erasures(ctx) {
-		if ended := workload.Pause(ctx, askErasures); ended != nil {
+		if ended := workload.Pause(ctx, pollInterval); ended != nil {
 			return fmt.Errorf("wait until all erasures are done: %w: %w", ended, err)
 		}
 	}
@@ -279,7 +287,7 @@ func (s *archives) search(ctx context.Context, c *client) error {
 		c.worker.Call(history.What{F: check.ArchiveSearch}).Answered(history.Reply{Value: traces}, nil)
 		return nil
 	}
-	there, err := s.written(ctx, c)
+	there, err := s.controlSession(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -290,17 +298,18 @@ func (s *archives) search(ctx context.Context, c *client) error {
 	return err
 }
 
-// written is a session that every disk has: each log a text of it, as it was written just now and every node shows it, and the vault all of it. Nobody records it.
-func (s *archives) written(ctx context.Context, c *client) (*kept, error) {
+// controlSession creates a session that the search must find on every disk. Each node's log has its text, because it
+// was just written and every node has returned it. The vault has all of it. These calls are not recorded.
+func (s *archives) controlSession(ctx context.Context, c *client) (*trackedSession, error) {
 	id, err := c.session(ctx)
 	if err != nil {
 		return nil, err
 	}
-	k := &kept{id: id, texts: []string{c.text()}}
+	k := &trackedSession{id: id, texts: []string{c.text()}}
 	err = c.must(ctx, "AddPrompt", send(graph.AddPrompt, &pb.AddPromptRequest{SessionId: id, Content: k.texts[0]}))
 	for _, address := range c.load.config.Addresses() {
 		if err == nil {
-			err = c.shown(ctx, s.question(k, address, false))
+			err = c.askUnrecorded(ctx, s.readCall(k, address, false))
 		}
 	}
 	if err != nil {
@@ -315,20 +324,20 @@ func (s *archives) written(ctx context.Context, c *client) (*kept, error) {
 	})
 }
 
-// shown is ask for what nobody records.
-func (c *client) shown(ctx context.Context, q call) error {
+// askUnrecorded is like ask, but records nothing in the history.
+func (c *client) askUnrecorded(ctx context.Context, q call) error {
 	for {
 		_, a := c.call(ctx, q.Node, nil, q)
-		if !absent(a.err) {
-			return broken(q.What, a.err, nil)
+		if !isTransient(a.err) {
+			return unexpected(q.What, a.err, nil)
 		}
-		if ended := workload.Pause(ctx, again); ended != nil {
+		if ended := workload.Pause(ctx, retryDelay); ended != nil {
 			return fmt.Errorf("%s: %w: %w", q.RPC, ended, a.err)
 		}
 	}
 }
 
-// erasures says what an erasure waits for that is not done.
+// erasures returns an error that says what an unfinished erasure waits for, or nil if all are done.
 func (c *client) erasures(ctx context.Context) error {
 	list := func(ctx context.Context, to grpc.ClientConnInterface, o ...grpc.CallOption) (any, error) {
 		all, err := graphgrpc.NewErasureServiceClient(to).List(ctx, &pb.ListErasuresRequest{}, o...)
@@ -343,12 +352,13 @@ func (c *client) erasures(ctx context.Context) error {
 	return a.err
 }
 
-// search looks for sessions on all disks.
-func (l *Load) search(ctx context.Context, sessions []*kept, into *check.ArchiveTraces) error {
-	of := map[string]string{} // the session, by what is looked for
+// search searches all disks for the sessions' texts and ids.
+func (l *Load) search(ctx context.Context, sessions []*trackedSession, into *check.ArchiveTraces) error {
+	of := map[string]string{} // session ids, by search string
 	var texts, ids []string
 	for _, k := range sessions {
-		ids, texts = append(ids, k.id), append(texts, k.texts...)
+		ids = append(ids, k.id)
+		texts = append(texts, k.texts...)
 		of[k.id] = k.id
 		for _, text := range k.texts {
 			of[text] = k.id

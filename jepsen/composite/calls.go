@@ -25,16 +25,16 @@ import (
 const (
 	// branches is how many conversations race to create the session of a key, and then grow in it side by side.
 	branches = 3
-	// stepsOfKey is after how many steps a new key is taken.
+	// stepsOfKey is the number of steps after which a new key is used.
 	stepsOfKey = 6
-	// recentCalls is from how many of the newest calls a step picks one to read.
+	// recentCalls is the number of newest calls from which a step picks one to read.
 	recentCalls = 8
 	// maxLarge bounds the large texts under load: each stays in every export, snapshot and purge of a long cell.
 	maxLarge = 2
 )
 
-// modelCalls records conversations with RecordCall or OTLP, each branch through a twin of the client, and reads them back.
-// A conversation continues whatever became of a call, so calls also arrive late or never.
+// modelCalls records conversations with RecordCall or OTLP, each branch through a sibling client, and reads them back.
+// A conversation continues regardless of a call's outcome, so calls also arrive late or never.
 type modelCalls struct {
 	// variant is empty for RecordCall, and check.SpanPrefix for OTLP, which sends no large texts.
 	variant string
@@ -44,7 +44,7 @@ type modelCalls struct {
 	prefix   string
 	steps    int
 	branches []*conversation
-	// ids are those of all calls.
+	// ids lists the ids of all calls.
 	ids []string
 	// large counts the large texts under load, and largeAt is when the last one was sent.
 	large   int
@@ -53,10 +53,11 @@ type modelCalls struct {
 
 // open sends a large text with RecordCall before any fault. It returns errNotOffered if the cluster lacks the calls.
 func (m *modelCalls) open(ctx context.Context, c *client) error {
-	m.prefix, m.largeAt = c.name+".", time.Now()
+	m.prefix = c.name + "."
+	m.largeAt = time.Now()
 	m.sent = map[string]int{}
 	err := c.probe(ctx, recordCall(plainCall("probe-"+c.unique())))
-	if err == nil && m.variant == check.SpanPrefix { // spans are kept from the feature level of scores on
+	if err == nil && m.variant == check.SpanPrefix { // spans require the same feature level as scores
 		return new(scores).probe(ctx, c)
 	}
 	if err != nil {
@@ -126,8 +127,11 @@ func (m *modelCalls) step(ctx context.Context, c *client) error {
 // plan returns the calls that a step sends at once: the first of each branch of a new key, or the next of two branches.
 // Sometimes one of them is sent twice.
 func (m *modelCalls) plan(c *client) ([]call, error) {
-	if every := c.load.config.LargeEvery; every > 0 && m.variant == "" && m.large < maxLarge && time.Since(m.largeAt) >= every {
-		m.large, m.largeAt = m.large+1, time.Now()
+	every := c.load.config.LargeEvery
+	largeAllowed := every > 0 && m.variant == "" && m.large < maxLarge
+	if largeAllowed && time.Since(m.largeAt) >= every {
+		m.large++
+		m.largeAt = time.Now()
 		w, err := m.next(c, newConversation(c.unique()), true)
 		return []call{w}, err
 	}
@@ -158,14 +162,15 @@ func (m *modelCalls) plan(c *client) ([]call, error) {
 
 // last reads the context of every call and the usage of every key from a node, and counts what the node stores.
 func (m *modelCalls) last(ctx context.Context, c *client, address string) error {
-	ids, errs := make(chan string, len(m.ids)), make([]error, branches)
+	ids := make(chan string, len(m.ids))
+	errs := make([]error, branches)
 	for _, id := range m.ids {
 		ids <- id
 	}
 	close(ids)
 	var readers sync.WaitGroup
 	for i := range errs { // concurrent reads share a read index
-		reader := c.twin(c.name)
+		reader := c.sibling(c.name)
 		readers.Go(func() {
 			for id := range ids {
 				q := m.getContext(id, address)

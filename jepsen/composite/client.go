@@ -25,13 +25,13 @@ import (
 const (
 	// attempt bounds one call.
 	attempt = 2 * time.Second
-	// shun is how long a client leaves a node alone that did not answer, while there are others.
+	// shun is how long a client avoids a node that did not answer, if other nodes are available.
 	shun = 3 * time.Second
-	// resting is how long a client rests between two steps while no node answers it: a change of which nobody knows how it ended is sent again in
-	// the end, and costs the checkers more than ten that are decided. It rests so, too, when there were plenty of answers.
-	resting = 200 * time.Millisecond
-	// again is how soon what must succeed is sent again.
-	again = 20 * time.Millisecond
+	// idlePause is the pause between steps while no node answers, or once Config.Plenty is reached. Each indeterminate
+	// write is resent at the end, and costs the checkers more than ten decided ones.
+	idlePause = 200 * time.Millisecond
+	// retryDelay is the pause before a call that must succeed is retried.
+	retryDelay = 20 * time.Millisecond
 )
 
 // Metadata of calls and replies.
@@ -46,49 +46,49 @@ const (
 
 type graph = graphgrpc.MemoryGraphServiceClient
 
-// client does one thing at a time, each at a node of its choice, or at its own.
+// A client runs one operation at a time, at a random node or at its home node.
 type client struct {
 	load   *Load
 	kind   kind
 	name   string
 	worker *history.Worker
 	random *rand.Rand
-	// pace is the least time between the beginnings of two steps.
+	// pace is the minimum time between the starts of two steps.
 	pace  time.Duration
 	count int
-	// shunned are nodes that did not answer, until when they are left alone.
+	// shunned maps each node that did not answer to the time until which it is avoided.
 	shunned map[string]time.Time
-	// home is the number, from 1, of the only node that it asks; 0 for all.
+	// home is the 1-based number of the only node that the client calls; 0 for all nodes.
 	home int
-	// undecided are changes of which nobody knows whether they have happened, and may yet.
+	// undecided holds the indeterminate writes: they may have taken effect, or still may.
 	undecided []call
-	// seen is the highest revision that it was told.
+	// seen is the highest revision that the client has received.
 	seen uint64
-	// twins send what one client sends several times at once.
-	twins []*client
+	// siblings send this client's concurrent writes.
+	siblings []*client
 }
 
-// twin is another client of the same workload.
-func (c *client) twin(name string) *client {
+// sibling returns a new client of the same workload.
+func (c *client) sibling(name string) *client {
 	return c.load.client(c.kind, name, c.random.Uint64())
 }
 
-// call is one that a workload makes.
+// A call is one request of a workload.
 type call struct {
 	history.What
-	// refusals are the codes with which it may be refused although nothing is broken. A read that is refused so has found that there is nothing.
+	// refusals are the error codes that a correct server may return. For a read they mean that nothing was found.
 	refusals []codes.Code
-	// within bounds the call; attempt when 0.
+	// within is the call's timeout; 0 means attempt.
 	within time.Duration
 	do     do
-	// over replaces do for a call to another service than that of the graph.
+	// over replaces do for a call to a service other than the graph service.
 	over over
 }
 
-// over is a do that takes the connection.
+// over is like do, but takes the connection.
 type over func(context.Context, grpc.ClientConnInterface, ...grpc.CallOption) (any, error)
 
-// do makes a call and returns the value of the answer; nil for that of the call.
+// do makes a call and returns the value to record; nil records the value of the invocation.
 type do func(context.Context, graph, ...grpc.CallOption) (any, error)
 
 // send returns a do that sends one request with a method of the graph, and ignores the reply.
@@ -99,14 +99,14 @@ func send[Q, A any](method func(graph, context.Context, Q, ...grpc.CallOption) (
 	}
 }
 
-// answer is how a call ended.
+// An answer is the result of a call.
 type answer struct {
 	history.Type
 	revision uint64
 	err      error
 }
 
-// work takes steps at the pace until done, or until something is wrong.
+// work runs steps at the client's pace until done is closed or a step fails.
 func (c *client) work(ctx context.Context, done <-chan struct{}) {
 	tick := time.NewTicker(c.pace)
 	defer tick.Stop()
@@ -122,7 +122,7 @@ func (c *client) work(ctx context.Context, done <-chan struct{}) {
 		}
 		next := tick.C
 		if len(c.answering()) == 0 || c.load.plenty() {
-			next = time.After(max(c.pace, resting))
+			next = time.After(max(c.pace, idlePause))
 		}
 		select {
 		case <-done:
@@ -132,17 +132,17 @@ func (c *client) work(ctx context.Context, done <-chan struct{}) {
 	}
 }
 
-// unique is text that nobody else makes.
+// unique returns a string that no other client generates.
 func (c *client) unique() string {
 	c.count++
 	return c.name + "." + strconv.Itoa(c.count)
 }
 
-// once is the metadata of a change that takes effect once. Its key is remembered for a quarter of an hour, longer than anybody tries and shorter than
-// clocks jump: a server that forgets it by a wrong clock does the change again.
+// once returns the metadata of an idempotent write. The server keeps the key for 15 minutes, which is longer than any
+// retry and shorter than the injected clock jumps: a server that expires it by a wrong clock repeats the write.
 func once(request string) metadata.MD { return metadata.Pairs(keyHeader, request, lifeHeader, "retry") }
 
-// addresses are those of the nodes that it asks.
+// addresses returns the nodes that the client may call.
 func (c *client) addresses() []string {
 	all := c.load.config.Addresses()
 	if c.home == 0 || len(all) == 0 {
@@ -151,13 +151,13 @@ func (c *client) addresses() []string {
 	return []string{all[(c.home-1)%len(all)]}
 }
 
-// answering are the nodes that are not shunned.
+// answering returns the nodes that are not shunned.
 func (c *client) answering() []string {
 	now := time.Now()
 	return slices.DeleteFunc(slices.Clone(c.addresses()), func(a string) bool { return c.shunned[a].After(now) })
 }
 
-// node is the one to ask next.
+// node picks the node for the next call.
 func (c *client) node() string {
 	good := c.answering()
 	if len(good) == 0 {
@@ -166,7 +166,7 @@ func (c *client) node() string {
 	return good[c.random.IntN(len(good))]
 }
 
-// write sends a change once, under an idempotency key, and records how it ended. One whose end is not known is decided later.
+// write sends a change once, under an idempotency key, and records the outcome. An indeterminate write is resent later.
 func (c *client) write(ctx context.Context, w call) (answer, error) {
 	if w.Request == "" {
 		w.Request = c.unique()
@@ -185,36 +185,36 @@ func (c *client) write(ctx context.Context, w call) (answer, error) {
 		c.load.count(workload.Counts{Retried: 1})
 		return a, nil
 	}
-	if len(c.undecided) > 0 && a.Type == history.OK { // somebody answers again
-		if err := c.settle(ctx, c.undecided[0]); !absent(err) {
+	if len(c.undecided) > 0 && a.Type == history.OK { // the cluster answers again
+		if err := c.resend(ctx, c.undecided[0]); !isTransient(err) {
 			c.undecided = c.undecided[1:]
 		}
 	}
-	return a, broken(w.What, a.err, w.refusals)
+	return a, unexpected(w.What, a.err, w.refusals)
 }
 
-// writeAtOnce sends changes at the same time, each through a twin.
+// writeAtOnce sends changes concurrently, each through a sibling.
 func (c *client) writeAtOnce(ctx context.Context, writes []call) error {
-	for len(c.twins) < len(writes) {
-		c.twins = append(c.twins, c.twin(c.name))
+	for len(c.siblings) < len(writes) {
+		c.siblings = append(c.siblings, c.sibling(c.name))
 	}
 	errs := make([]error, len(writes))
 	var sending sync.WaitGroup
 	for i, w := range writes {
-		if w.Request == "" { // twins share a name, so their own keys would collide
+		if w.Request == "" { // siblings share a name, so their own keys would collide
 			w.Request = c.unique()
 		}
-		sending.Go(func() { _, errs[i] = c.twins[i].write(ctx, w) })
+		sending.Go(func() { _, errs[i] = c.siblings[i].write(ctx, w) })
 	}
 	sending.Wait()
-	for _, twin := range c.twins {
-		c.undecided = append(c.undecided, twin.undecided...)
-		twin.undecided = nil
+	for _, sibling := range c.siblings {
+		c.undecided = append(c.undecided, sibling.undecided...)
+		sibling.undecided = nil
 	}
 	return errors.Join(errs...)
 }
 
-// read asks once and records the answer, if there was one.
+// read makes one attempt and records the answer, if there is one.
 func (c *client) read(ctx context.Context, q call, more ...string) (answer, error) {
 	if q.Node == "" {
 		q.Node = c.node()
@@ -224,7 +224,7 @@ func (c *client) read(ctx context.Context, q call, more ...string) (answer, erro
 	q.over = nil
 	q.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
 		value, err := do(ctx, g, o...)
-		if slices.Contains(q.refusals, status.Code(err)) { // that there is nothing is an answer, too, and has a revision
+		if slices.Contains(q.refusals, status.Code(err)) { // "not found" is an answer too, with a revision
 			return value, nil
 		}
 		return value, err
@@ -239,7 +239,7 @@ func (c *client) read(ctx context.Context, q call, more ...string) (answer, erro
 		c.seen = max(c.seen, a.revision)
 		c.load.count(workload.Counts{Reads: 1})
 	}
-	return a, broken(q.What, a.err, nil)
+	return a, unexpected(q.What, a.err, nil)
 }
 
 // bind returns the function that makes a call at a node.
@@ -272,7 +272,7 @@ func (c *client) call(ctx context.Context, address string, more metadata.MD, w c
 	if a.err == nil && header.Len() > 0 {
 		a.revision, a.err = revisionOf(header)
 	}
-	if absent(a.err) {
+	if isTransient(a.err) {
 		c.shunned[address] = time.Now().Add(shun)
 	} else {
 		delete(c.shunned, address)
@@ -280,7 +280,7 @@ func (c *client) call(ctx context.Context, address string, more metadata.MD, w c
 	return value, a
 }
 
-// revisionOf is what a reply says of the state that it is about.
+// revisionOf returns the revision in a reply's header.
 func revisionOf(header metadata.MD) (uint64, error) {
 	revision, err := strconv.ParseUint(strings.Join(header.Get(revisionHeader), ","), 10, 64)
 	if err != nil {
@@ -289,8 +289,9 @@ func revisionOf(header metadata.MD) (uint64, error) {
 	return revision, nil
 }
 
-// absent says whether an error is about the node at the moment: it could not answer, or not in time, or its disk is full or damaged.
-func absent(err error) bool {
+// isTransient reports whether an error is due to the node's current state: it is unavailable or timed out, or its disk
+// is full or corrupt.
+func isTransient(err error) bool {
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.ResourceExhausted, codes.DataLoss:
 		return true
@@ -298,44 +299,44 @@ func absent(err error) bool {
 	return false
 }
 
-// broken says what no node may answer.
-func broken(what history.What, err error, refusals []codes.Code) error {
-	if err == nil || absent(err) || slices.Contains(refusals, status.Code(err)) {
+// unexpected wraps an error that no correct node may return in ErrRefused. It returns nil for other errors.
+func unexpected(what history.What, err error, refusals []codes.Code) error {
+	if err == nil || isTransient(err) || slices.Contains(refusals, status.Code(err)) {
 		return nil
 	}
 	return fmt.Errorf("%w: %s (%s %v) at %s: %w", ErrRefused, what.RPC, what.F, what.Value, what.Node, err)
 }
 
-// must sends a change until it is decided. Nobody records it: it makes what a workload needs.
+// must sends a set-up write until it is decided. The write is not recorded.
 func (c *client) must(ctx context.Context, rpc string, do do) error {
 	w := call{What: history.What{RPC: rpc, Request: c.unique()}, do: do}
 	err := c.until(ctx, w)
 	if ctx.Err() != nil {
 		return err
 	}
-	return broken(w.What, err, nil)
+	return unexpected(w.What, err, nil)
 }
 
-// until sends a change again and again, under one key so that it happens once, and returns the decision.
+// until retries a change under one idempotency key until it is decided, and returns the result.
 func (c *client) until(ctx context.Context, w call) error {
 	for {
-		err := c.settle(ctx, w)
-		if !absent(err) {
+		err := c.resend(ctx, w)
+		if !isTransient(err) {
 			return err
 		}
-		if ended := workload.Pause(ctx, again); ended != nil {
+		if ended := workload.Pause(ctx, retryDelay); ended != nil {
 			return fmt.Errorf("%s: %w: %w", w.RPC, ended, err)
 		}
 	}
 }
 
-// settle sends a change once more, unrecorded. Whoever made it has said already that it may happen at any time.
-func (c *client) settle(ctx context.Context, w call) error {
+// resend sends a change again without recording it. The history already says that it may take effect at any time.
+func (c *client) resend(ctx context.Context, w call) error {
 	_, a := c.call(ctx, c.node(), once(w.Request), w)
 	return a.err
 }
 
-// decide sends everything again of which nobody knows whether it has happened. Afterwards nothing is on its way any more.
+// decide resends all indeterminate writes. Afterwards none is in flight.
 func (c *client) decide(ctx context.Context) error {
 	for ; len(c.undecided) > 0; c.undecided = c.undecided[1:] {
 		if err := c.until(ctx, c.undecided[0]); ctx.Err() != nil {
@@ -345,14 +346,14 @@ func (c *client) decide(ctx context.Context) error {
 	return nil
 }
 
-// ask repeats a question until it is answered: the last of a run must be.
+// ask retries a read until it is answered, as the final reads of a run must be.
 func (c *client) ask(ctx context.Context, q call, more ...string) error {
 	for {
 		a, err := c.read(ctx, q, more...)
 		if err != nil || a.Type == history.OK {
 			return err
 		}
-		if ended := workload.Pause(ctx, again); ended != nil {
+		if ended := workload.Pause(ctx, retryDelay); ended != nil {
 			return fmt.Errorf("%s: %w: %w", q.RPC, ended, a.err)
 		}
 	}

@@ -41,7 +41,7 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-// serve starts a server in memory, with a vault in a folder, and returns its address.
+// serve starts an in-memory server with a vault in a directory, and returns its address.
 func serve(t *testing.T) string {
 	t.Helper()
 	dir, err := builds()
@@ -69,7 +69,7 @@ func serve(t *testing.T) string {
 	return node.Address()
 }
 
-// TestEveryLieIsNoticed: what a server answers is right to every checker, none is without a verdict, and each notices one lie.
+// A correct server passes every checker, every checker gives a result, and each detects one falsified answer.
 func TestEveryLieIsNoticed(t *testing.T) {
 	address := serve(t)
 	t.Run("none", func(t *testing.T) {
@@ -87,7 +87,7 @@ func TestEveryLieIsNoticed(t *testing.T) {
 	})
 	for i, c := range []struct {
 		workload string
-		// enough is after how many answers the workload ends.
+		// enough is the number of answers after which the workload ends.
 		enough int
 		liar   *liar
 	}{
@@ -119,7 +119,7 @@ func TestEveryLieIsNoticed(t *testing.T) {
 			t.Parallel()
 			c.liar.first = map[string]proto.Message{}
 			address := address
-			if c.workload == "archive" { // what it erases changes events, and the others do not know of it
+			if c.workload == "archive" { // erasure changes events, which the other workloads do not expect
 				address = serve(t)
 			}
 			for _, v := range work(t, address, uint64(i+2), []string{c.workload}, c.liar, c.enough) {
@@ -131,7 +131,7 @@ func TestEveryLieIsNoticed(t *testing.T) {
 	}
 }
 
-// work lets workloads work at one server until so many calls were answered, and asks the checkers.
+// work runs workloads against one server until enough calls were answered, and runs the checkers.
 func work(t *testing.T, address string, seed uint64, workloads []string, between *liar, enough int) []check.Verdict {
 	t.Helper()
 	var file bytes.Buffer
@@ -164,7 +164,7 @@ func work(t *testing.T, address string, seed uint64, workloads []string, between
 	return check.All(ops, check.DefaultLimits())
 }
 
-// TestSilenceIsNoticed: a stream that tells nothing has no gap either.
+// A stream that delivers nothing has no gap, but must still be detected.
 func TestSilenceIsNoticed(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -194,7 +194,7 @@ func TestCallsAreSkippedWhereTheClusterLacksThem(t *testing.T) {
 	}
 }
 
-// open makes workloads for one server.
+// open opens workloads against one server.
 func open(t *testing.T, address string, seed uint64, workloads []string, between *liar, recorder *history.Recorder) *composite.Load {
 	t.Helper()
 	addresses := func() []string { return []string{address} }
@@ -219,8 +219,7 @@ func open(t *testing.T, address string, seed uint64, workloads []string, between
 	return load
 }
 
-// TestWhoHearsFromNobodyRests: with all nodes dead, every try is a change of which nobody knows the end. Thousands of them take minutes to settle and to
-// judge.
+// With all nodes down, every attempt is an indeterminate write. Thousands of them take minutes to resolve and check.
 func TestWhoHearsFromNobodyRests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0
@@ -244,7 +243,7 @@ func TestWhoHearsFromNobodyRests(t *testing.T) {
 	})
 }
 
-// cutOff is a node that hears no other: whoever writes there waits.
+// cutOff is a partitioned node: writes to it block.
 type cutOff struct {
 	graphgrpc.MemoryGraphServiceClient
 	alone  bool
@@ -272,7 +271,7 @@ func (n cutOff) AddPrompt(ctx context.Context, _ *pb.AddPromptRequest, _ ...grpc
 	return &pb.PromptNode{}, nil
 }
 
-// TestSomebodyAlwaysWrites: while one node of three is cut off, no second goes by in which all clients wait there.
+// While one of three nodes is partitioned, there is no second in which all clients wait for it.
 func TestSomebodyAlwaysWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var writes atomic.Int64
@@ -310,7 +309,7 @@ func (n slowNode) AddPrompt(ctx context.Context, r *pb.AddPromptRequest, o ...gr
 
 func TestClientsResendIndeterminateWritesConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := []string{"a", "b", "c"} // this workload has one client for each
+		nodes := []string{"a", "b", "c"} // this workload has one client per node
 		var writes atomic.Int64
 		var down atomic.Bool
 		load, err := composite.Open(t.Context(), composite.Config{

@@ -38,7 +38,9 @@ func (r *contended) open(ctx context.Context, c *client) error {
 
 func (r *contended) nextKey(ctx context.Context, c *client) error {
 	key := c.unique()
-	r.keys, r.steps, r.unknown = append(r.keys, key), 0, 0
+	r.keys = append(r.keys, key)
+	r.steps = 0
+	r.unknown = 0
 	return r.prepare(ctx, c, key)
 }
 
@@ -49,7 +51,8 @@ func (r *contended) step(ctx context.Context, c *client) error {
 		}
 	}
 	r.steps++
-	key, undecided := r.keys[len(r.keys)-1], len(c.undecided)
+	key := r.keys[len(r.keys)-1]
+	undecided := len(c.undecided)
 	if err := c.writeAtOnce(ctx, []call{r.change(c, key), r.change(c, key)}); err != nil {
 		return err
 	}

@@ -48,7 +48,8 @@ func labelOf(text string) string {
 }
 
 func (v *conversation) add(message chat) {
-	v.messages, v.digests = append(v.messages, message), append(v.digests, digestOf(message))
+	v.messages = append(v.messages, message)
+	v.digests = append(v.digests, digestOf(message))
 }
 
 // digestOf keeps the history small. encoding/json sorts keys, so equal messages have equal digests.
@@ -81,7 +82,8 @@ func (v *conversation) next(c *client, large bool) (*pb.RecordCallRequest, check
 	v.awaited = ""
 	if c.random.IntN(3) == 0 {
 		arguments := fmt.Sprintf(`{"of":%q}`, id)
-		v.awaited, v.labels = id+"/tool", append(v.labels, arguments)
+		v.awaited = id + "/tool"
+		v.labels = append(v.labels, arguments)
 		output["tool_calls"] = []any{chat{"id": v.awaited, "type": "function", "function": chat{"name": "find", "arguments": arguments}}}
 	}
 	v.add(output)

@@ -11,7 +11,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// counters are templates, which count how often they were used.
+// counters is the workload that treats the usage counts of templates as counters.
 type counters struct {
 	mu        sync.Mutex
 	session   string
@@ -20,9 +20,9 @@ type counters struct {
 }
 
 const (
-	// counterUses is after how many uses another template is taken, countersLast how many of them are read at the end.
+	// A template is replaced after counterUses uses. The last countersLast templates are read at the end.
 	counterUses, countersLast = 100, 16
-	// mostAttempts is how often one request is sent at most.
+	// mostAttempts is the maximum number of times that one request is sent.
 	mostAttempts = 4
 )
 
@@ -42,7 +42,7 @@ func (k *counters) renew(ctx context.Context, c *client) error {
 	return err
 }
 
-// template makes one that renders to the value of v.
+// template creates a template that renders to the value of v.
 func (c *client) template(ctx context.Context) (id string, err error) {
 	id = c.unique()
 	return id, c.must(ctx, "CreateTemplate", send(graph.CreateTemplate, &pb.CreateTemplateRequest{Template: &pb.TemplateNode{
@@ -72,14 +72,18 @@ func (k *counters) step(ctx context.Context, c *client) error {
 	})
 	for range mostAttempts {
 		a, err := c.write(ctx, w)
-		if err != nil || a.Type == history.OK && c.random.IntN(100) < 70 {
+		if err != nil {
 			return err
+		}
+		if a.Type == history.OK && c.random.IntN(100) < 70 { // otherwise repeat even an acknowledged request
+			return nil
 		}
 	}
 	return nil
 }
 
-// readCounter reads how often a template was used. With records it counts the edges that the uses left, too; nobody may use it then.
+// readCounter reads a template's usage count. With records it also counts the edges that the uses created; the template
+// must not be in use then.
 func readCounter(template, address string, records bool) call {
 	return call{
 		What: history.What{F: check.CountRead, Value: check.CountAnswer{Key: template}, Node: address, RPC: "GetNode"},

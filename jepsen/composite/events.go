@@ -20,43 +20,46 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// events are changes whose events are known, and watchers that are told the events of everybody.
+// events is the workload that makes changes with known events, while watchers follow the events of all workloads.
 type events struct {
 	mu      sync.Mutex
 	session string
 	made    int
-	// prompts are some that are there.
+	// prompts holds some existing prompts.
 	prompts []string
 
 	watchers []*watcher
 	watching sync.WaitGroup
 	unwatch  context.CancelFunc
-	// upTo is the last event that the last reads of each node came to.
+	// upTo maps each node to the last event that its final reads reached.
 	upTo map[string]string
 }
 
 const (
-	// eventsOfSession is after how many changes a session is closed and another one taken.
+	// eventsOfSession is the number of changes after which a session is closed and replaced.
 	eventsOfSession = 100
 	// maxPrompts is how many prompts are remembered, to be changed and deleted.
 	maxPrompts = 16
-	// A watcher stays at a node for a time between these.
+	// The range of time that a watcher stays at one node.
 	shortestStay, longestStay = 300 * time.Millisecond, 4 * time.Second
-	// chainBytes is how much of the hash of all events before is kept of each: enough to differ.
+	// chainBytes is the recorded prefix of each event's hash chain, long enough to show a difference.
 	chainBytes = 8
 )
 
 func (e *events) open(ctx context.Context, c *client) (err error) {
 	e.upTo = map[string]string{}
-	for i, how := range []func(*watcher) check.FeedRequest{(*watcher).resumes, (*watcher).resumes, (*watcher).begins, (*watcher).filters} {
-		twin := c.twin("watcher-" + strconv.Itoa(i))
-		e.watchers = append(e.watchers, &watcher{client: twin, events: e, next: how})
+	strategies := []func(*watcher) check.FeedRequest{
+		(*watcher).resumes, (*watcher).resumes, (*watcher).begins, (*watcher).filters,
+	}
+	for i, how := range strategies {
+		sibling := c.sibling("watcher-" + strconv.Itoa(i))
+		e.watchers = append(e.watchers, &watcher{client: sibling, events: e, next: how})
 	}
 	e.session, err = c.session(ctx)
 	return err
 }
 
-// begin lets the watchers watch until end.
+// begin starts the watchers, which run until end is called.
 func (e *events) begin(ctx context.Context) {
 	if e.unwatch != nil {
 		return
@@ -79,7 +82,9 @@ func (e *events) end() {
 func (e *events) step(ctx context.Context, c *client) error {
 	e.mu.Lock()
 	e.made++
-	session, full, prompt := e.session, e.made%eventsOfSession == 0, ""
+	session := e.session
+	full := e.made%eventsOfSession == 0
+	prompt := ""
 	if n := len(e.prompts); n > 0 {
 		prompt = e.prompts[c.random.IntN(n)]
 	}
@@ -92,12 +97,12 @@ func (e *events) step(ctx context.Context, c *client) error {
 	made := []string{id}
 	switch n := c.random.IntN(100); {
 	case n < 20 && prompt != "":
-		w.RPC, w.Value = "UpdateNode", told("NODE_UPDATED", prompt)
+		w.RPC, w.Value = "UpdateNode", eventsOf("NODE_UPDATED", prompt)
 		node := &pb.Node{Id: prompt, NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{Content: id}}}
 		w.do = send(graph.UpdateNode, &pb.UpdateNodeRequest{Node: node})
 		made = nil
 	case n < 35 && prompt != "":
-		w.RPC, w.Value = "DeleteNode", told("NODE_DELETED", prompt)
+		w.RPC, w.Value = "DeleteNode", eventsOf("NODE_DELETED", prompt)
 		w.do = send(graph.DeleteNode, &pb.DeleteNodeRequest{NodeId: prompt})
 		e.forget(prompt)
 		made = nil
@@ -107,13 +112,13 @@ func (e *events) step(ctx context.Context, c *client) error {
 		for _, id := range made {
 			request.Nodes = append(request.Nodes, promptNode(id, session))
 		}
-		w.RPC, w.Value = "BatchCreateNodes", told("NODE_CREATED", made...)
+		w.RPC, w.Value = "BatchCreateNodes", eventsOf("NODE_CREATED", made...)
 		w.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
 			reply, err := g.BatchCreateNodes(ctx, request, o...)
 			return created(made, reply.GetNodes()...), err
 		}
 	default:
-		w.RPC, w.Value = "CreateNode", told("NODE_CREATED", id)
+		w.RPC, w.Value = "CreateNode", eventsOf("NODE_CREATED", id)
 		w.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
 			node, err := g.CreateNode(ctx, &pb.CreateNodeRequest{Node: promptNode(id, session)}, o...)
 			return created(made, node), err
@@ -135,7 +140,7 @@ func (e *events) forget(prompt string) {
 	e.prompts = slices.DeleteFunc(e.prompts, func(p string) bool { return p == prompt })
 }
 
-func told(kind string, about ...string) []check.FeedEvent {
+func eventsOf(kind string, about ...string) []check.FeedEvent {
 	var all []check.FeedEvent
 	for _, id := range about {
 		all = append(all, check.FeedEvent{Type: kind, About: id})
@@ -143,16 +148,17 @@ func told(kind string, about ...string) []check.FeedEvent {
 	return all
 }
 
-// created are the events of records that were to be made, with the revisions that an answer shows: nobody else knows their ids before it has come.
+// created returns the expected events of new records, with the revisions from the reply. No other client knows the ids
+// before the reply arrives, so none can have changed the records.
 func created(ids []string, answer ...*pb.Node) []check.FeedEvent {
-	all := told("NODE_CREATED", ids...)
+	all := eventsOf("NODE_CREATED", ids...)
 	for i := range min(len(all), len(answer)) {
 		all[i].Made = answer[i].GetRevision()
 	}
 	return all
 }
 
-// close closes a session and takes another one.
+// close closes a session and replaces it with a new one.
 func (e *events) close(ctx context.Context, c *client, session string) error {
 	next, err := c.session(ctx)
 	if err != nil {
@@ -164,17 +170,18 @@ func (e *events) close(ctx context.Context, c *client, session string) error {
 		e.session, e.prompts = next, nil
 	}
 	e.mu.Unlock()
-	if !first { // another client has closed it meanwhile, and a second time is told to nobody
+	if !first { // another client has closed it, and closing it again emits no event
 		return nil
 	}
 	_, err = c.write(ctx, call{
-		What: history.What{F: check.FeedWrite, Value: told("SESSION_CLOSED", session), RPC: "CloseSession"},
+		What: history.What{F: check.FeedWrite, Value: eventsOf("SESSION_CLOSED", session), RPC: "CloseSession"},
 		do:   send(graph.CloseSession, &pb.CloseSessionRequest{SessionId: session}),
 	})
 	return err
 }
 
-// last has a node tell all events since the last time, up to one that is made now; then all of one type, and all of one session.
+// last creates a record and reads a node's events up to it: all since the previous final read, then those of one type,
+// then those of one session.
 func (e *events) last(ctx context.Context, c *client, address string) error {
 	e.mu.Lock()
 	session := e.session
@@ -188,53 +195,53 @@ func (e *events) last(ctx context.Context, c *client, address string) error {
 	ofType := since
 	ofType.Types = []string{"NODE_CREATED"}
 	for _, asked := range []check.FeedRequest{since, ofType, {Session: session, FromBeginning: true}} {
-		if e.upTo[address], err = c.hear(ctx, address, asked, end); err != nil {
+		if e.upTo[address], err = c.followUntil(ctx, address, asked, end); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// toldWithin is how long a node may take to tell all that it has.
-const toldWithin = 2 * time.Minute
+// feedWithin is how long a node may take to deliver all of its events.
+const feedWithin = 2 * time.Minute
 
-// hear follows the events at a node up to one about a record, in as many streams as that takes, and returns the id of that event.
-func (c *client) hear(ctx context.Context, address string, asked check.FeedRequest, about string) (upTo string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, toldWithin)
+// followUntil follows a node's events up to the one about a record, reconnecting as needed, and returns its id.
+func (c *client) followUntil(ctx context.Context, address string, asked check.FeedRequest, about string) (upTo string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, feedWithin)
 	defer cancel()
 	for {
-		told, err := c.follow(ctx, address, asked, func(e check.FeedEvent) bool { return e.About == about })
-		if n := len(told.Events); n > 0 {
-			asked.After, asked.FromBeginning = told.Events[n-1].ID, false
+		received, err := c.follow(ctx, address, asked, func(e check.FeedEvent) bool { return e.About == about })
+		if n := len(received.Events); n > 0 {
+			asked.After, asked.FromBeginning = received.Events[n-1].ID, false
 		}
-		if err == nil || !absent(err) {
+		if err == nil || !isTransient(err) {
 			return asked.After, err
 		}
-		if ended := workload.Pause(ctx, again); ended != nil {
+		if ended := workload.Pause(ctx, retryDelay); ended != nil {
 			return "", fmt.Errorf("the event about %s is not told to who asks for %+v: %w: %w", about, asked, ended, err)
 		}
 	}
 }
 
-// watcher follows the events at one node after the other.
+// A watcher follows the events, and switches from node to node.
 type watcher struct {
 	*client
 	events *events
-	// next says what the next stream asks for.
+	// next returns the request for the next stream.
 	next func(*watcher) check.FeedRequest
-	// seen is the last event that it was told.
+	// seen is the id of the last event received.
 	seen string
 }
 
-// resumes goes on where the stream before ended.
+// resumes continues where the previous stream ended.
 func (w *watcher) resumes() check.FeedRequest {
 	return check.FeedRequest{After: w.seen, FromBeginning: w.seen == ""}
 }
 
-// begins asks for what comes.
+// begins asks for new events only.
 func (w *watcher) begins() check.FeedRequest { return check.FeedRequest{} }
 
-// filters asks for what happens in one session, or for what is of some types.
+// filters asks for the events of one session, or of certain types.
 func (w *watcher) filters() check.FeedRequest {
 	if w.random.IntN(2) == 0 {
 		return check.FeedRequest{Types: []string{"NODE_UPDATED", "SESSION_CLOSED"}}
@@ -247,69 +254,70 @@ func (w *watcher) filters() check.FeedRequest {
 func (w *watcher) watch(ctx context.Context) {
 	for ctx.Err() == nil {
 		stay, cancel := context.WithTimeout(ctx, shortestStay+time.Duration(w.random.Int64N(int64(longestStay-shortestStay))))
-		told, err := w.follow(stay, w.node(), w.next(w), func(check.FeedEvent) bool { return false })
+		received, err := w.follow(stay, w.node(), w.next(w), func(check.FeedEvent) bool { return false })
 		cancel()
-		if n := len(told.Events); n > 0 {
-			w.seen = told.Events[n-1].ID
+		if n := len(received.Events); n > 0 {
+			w.seen = received.Events[n-1].ID
 		}
-		if err != nil && !absent(err) {
+		if err != nil && !isTransient(err) {
 			w.load.fail(fmt.Errorf("%s: %w", w.name, err))
 			return
 		}
-		_ = workload.Pause(ctx, again) // a node that has no stream for it is not asked all the time
+		_ = workload.Pause(ctx, retryDelay) // do not spin on a node that refuses the stream
 	}
 }
 
-// follow records one stream, from its beginning to its end. What it was told counts however it ended.
-func (c *client) follow(ctx context.Context, address string, asked check.FeedRequest, until func(check.FeedEvent) bool) (told check.FeedAnswer, err error) {
+// follow records one stream from start to end. The events received count, however the stream ends.
+func (c *client) follow(ctx context.Context, address string, asked check.FeedRequest, until func(check.FeedEvent) bool) (received check.FeedAnswer, err error) {
 	rpc := "StreamEvents"
-	if asked.Session != "" && c.random.IntN(2) == 0 { // there are two calls for these
+	if asked.Session != "" && c.random.IntN(2) == 0 { // either RPC can follow a session
 		rpc = "SubscribeToSession"
 	}
 	pending := c.worker.Call(history.What{F: check.FeedStream, Value: asked, Node: address, RPC: rpc})
 	opened := false
 	defer func() {
 		if opened {
-			c.load.count(workload.Counts{Events: len(told.Events)})
-			pending.Answered(history.Reply{Value: told}, nil)
+			c.load.count(workload.Counts{Events: len(received.Events)})
+			pending.Answered(history.Reply{Value: received}, nil)
 		} else {
 			pending.Answered(history.Reply{}, err)
 		}
 	}()
 	g, err := c.load.config.To(address)
 	if err != nil {
-		return told, err
+		return received, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, next, err := subscribe(ctx, g, rpc, asked)
 	if err != nil {
-		return told, err
+		return received, err
 	}
 	header, err := stream.Header()
 	if err == nil && header.Len() == 0 {
 		_, err = next()
 	}
 	if err == nil {
-		told.Opened, err = revisionOf(header)
+		received.Opened, err = revisionOf(header)
 	}
 	if err != nil {
-		return told, err
+		return received, err
 	}
-	opened, told.Events = true, []check.FeedEvent{}
+	opened = true
+	received.Events = []check.FeedEvent{}
 	for {
 		e, err := next()
 		if err != nil {
-			return told, err
+			return received, err
 		}
 		seen, err := parseEvent(e)
 		if err != nil {
-			return told, err
+			return received, err
 		}
-		told.Events = append(told.Events, seen)
-		c.load.date(time.Until(e.GetTimestamp().AsTime()))
+		received.Events = append(received.Events, seen)
+		c.load.noteEventTime(time.Until(e.GetTimestamp().AsTime()))
 		if until(seen) {
-			return told, nil
+			return received, nil
 		}
 	}
 }

@@ -18,11 +18,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// graphs are sessions with what belongs to them, which come and go while others read everything at one revision.
+// graphs is the workload that creates and deletes sessions and their records, while other clients export the whole
+// graph at one revision.
 type graphs struct {
 	mu   sync.Mutex
 	live []*dialogue
-	// due is when everything is read again.
+	// due is the time of the next export.
 	due time.Time
 }
 
@@ -34,11 +35,11 @@ type dialogue struct {
 }
 
 const (
-	// So many sessions are there at a time, with so many records at most.
+	// The number of live sessions, and the maximum number of records in each.
 	graphSessions, graphRecords = 5, 12
-	// An export may take so long. Everything is read again when so many times what the last one took has passed.
+	// exportWithin bounds an export. The pause after one is exportShare times its duration.
 	exportWithin, exportShare = time.Minute, 6
-	// graphMark is the metadata by which the sessions are told from those of others.
+	// graphMark is the metadata key that identifies this workload's sessions.
 	graphMark = "graph"
 )
 
@@ -48,7 +49,7 @@ func (s *graphs) step(ctx context.Context, c *client) error {
 	s.mu.Lock()
 	due := time.Now().After(s.due)
 	if due {
-		s.due = time.Now().Add(exportWithin) // nobody else meanwhile
+		s.due = time.Now().Add(exportWithin) // no other client exports meanwhile
 	}
 	live := len(s.live)
 	s.mu.Unlock()
@@ -91,7 +92,7 @@ func (s *graphs) step(ctx context.Context, c *client) error {
 
 func one(c *client, of []string) string { return of[c.random.IntN(len(of))] }
 
-// begin makes a session.
+// begin creates a session.
 func (s *graphs) begin(ctx context.Context, c *client) error {
 	d := &dialogue{}
 	a, err := c.write(ctx, call{
@@ -113,13 +114,13 @@ func (s *graphs) begin(ctx context.Context, c *client) error {
 	return err
 }
 
-// mark tells the sessions of this load from those of others.
+// mark identifies the sessions of this load.
 func (l *Load) mark() string { return fmt.Sprintf("%x", l.config.Seed) }
 
 func (s *graphs) add(ctx context.Context, c *client, d *dialogue, what check.GraphNode, node *pb.Node) error {
 	a, err := c.write(ctx, call{
 		What:     history.What{F: check.GraphAdd, Value: what, RPC: "CreateNode"},
-		refusals: []codes.Code{codes.NotFound}, // what it belongs to may have been deleted
+		refusals: []codes.Code{codes.NotFound}, // its parent may have been deleted
 		do:       send(graph.CreateNode, &pb.CreateNodeRequest{Node: node}),
 	})
 	if a.Type == history.OK {
@@ -142,7 +143,7 @@ func (s *graphs) delete(ctx context.Context, c *client, rpc, id string, do do) e
 
 func (s *graphs) read(ctx context.Context, c *client) error {
 	began := time.Now()
-	_, err := c.read(ctx, s.question(c, c.node()))
+	_, err := c.read(ctx, s.readCall(c, c.node()))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.due = time.Now().Add(exportShare * time.Since(began))
@@ -150,10 +151,10 @@ func (s *graphs) read(ctx context.Context, c *client) error {
 }
 
 func (s *graphs) last(ctx context.Context, c *client, address string) error {
-	return c.ask(ctx, s.question(c, address))
+	return c.ask(ctx, s.readCall(c, address))
 }
 
-func (s *graphs) question(c *client, address string) call {
+func (s *graphs) readCall(c *client, address string) call {
 	return call{
 		What:   history.What{F: check.GraphRead, Node: address, RPC: "Export"},
 		within: exportWithin,
@@ -166,7 +167,7 @@ func (s *graphs) question(c *client, address string) call {
 	}
 }
 
-// exported picks the sessions of this workload out of everything there is. Whatever is of nobody else is taken for its own.
+// exported filters this workload's records out of an export. It keeps every edge that touches no other workload's node.
 type exported struct {
 	mark             string
 	sessions, others map[string]bool
@@ -189,7 +190,8 @@ func (x *exported) take(part *pb.ExportResponse) {
 		case *pb.Node_ToolInvocation:
 			own.Type = "tool"
 		}
-		if own.Type == "" || !x.sessions[own.Session] && !strings.HasPrefix(own.ID, "graph-"+x.mark+"-") {
+		isOurs := x.sessions[own.Session] || strings.HasPrefix(own.ID, "graph-"+x.mark+"-")
+		if own.Type == "" || !isOurs {
 			x.others[n.GetId()] = true
 			continue
 		}

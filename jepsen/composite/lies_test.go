@@ -12,20 +12,20 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// liar stands between the clients and an honest server, and does one thing wrong again and again.
+// A liar sits between the clients and a correct server, and repeatedly falsifies one thing.
 type liar struct {
-	// method is the call about which it lies.
+	// method is the RPC that it falsifies.
 	method string
-	// honest is how many occasions pass before it lies.
+	// honest is the number of occasions that it passes on unchanged first.
 	honest int
-	// unary answers a call in place of the server; nil where streams are lied about.
+	// unary answers a call instead of the server; nil for a liar that falsifies streams.
 	unary func(l *liar, ctx context.Context, method string, request, reply any, ask func(context.Context) error) error
-	// message spoils a message of a stream, or says that it is not told at all.
+	// message falsifies a stream message, or reports that it is dropped.
 	message func(l *liar, m any) (skip bool)
 
 	mu        sync.Mutex
 	occasions int
-	// first are the replies that were given first, by id.
+	// first holds the first reply for each id.
 	first map[string]proto.Message
 }
 
@@ -80,7 +80,7 @@ func (s *lyingStream) RecvMsg(m any) error {
 	}
 }
 
-// readsOld answers with what it was told first of a record.
+// readsOld returns the first version of a record that it saw.
 func readsOld(l *liar, ctx context.Context, _ string, _, reply any, ask func(context.Context) error) error {
 	if err := ask(ctx); err != nil {
 		return err
@@ -102,7 +102,7 @@ func forgets(_ *liar, ctx context.Context, _ string, _, _ any, _ func(context.Co
 	return ctx.Err()
 }
 
-// repeats sends what it is asked to send a second time as if it were new.
+// repeats sends a retry as if it were a new request.
 func repeats(_ *liar, ctx context.Context, _ string, _, _ any, ask func(context.Context) error) error {
 	if err := ask(ctx); err != nil {
 		return err
@@ -154,7 +154,7 @@ func ignoresVersion(_ *liar, ctx context.Context, _ string, request, _ any, ask 
 	return ask(ctx)
 }
 
-// forks tells another digest each time.
+// forks returns a different digest each time.
 func forks(l *liar, ctx context.Context, _ string, _, reply any, ask func(context.Context) error) error {
 	err := ask(ctx)
 	l.mu.Lock()
@@ -170,7 +170,7 @@ func skips(l *liar, m any) bool {
 	return m.(*pb.Event).GetType() == pb.EventType_EVENT_TYPE_NODE_UPDATED && l.occasions%2 == 0
 }
 
-// tears leaves out the prompts of an export, and not their edges.
+// tears drops the prompts from an export, but keeps their edges.
 func tears(_ *liar, m any) bool {
 	part := m.(*pb.ExportResponse)
 	var rest []*pb.Node
@@ -183,7 +183,7 @@ func tears(_ *liar, m any) bool {
 	return false
 }
 
-// antedates shows the records that it has made a revision older than their events.
+// antedates returns created records with a revision one below that of their events.
 func antedates(_ *liar, ctx context.Context, _ string, _, reply any, ask func(context.Context) error) error {
 	if err := ask(ctx); err != nil {
 		return err

@@ -11,27 +11,27 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// lists are the prompts of sessions and the edges of agents, in the order in which they came. One call appends to several: a batch to two
-// sessions, an edge to what leaves the one agent and what comes to the other.
+// lists is the list-append workload. A list is a session's prompts or an agent's edges, in order of creation. One call
+// can append to several: a batch to two sessions, an edge to one agent's outgoing and another's incoming edges.
 type lists struct {
 	mu sync.Mutex
-	// full are those that were appended to before, the last few.
+	// full holds the last few groups that were replaced.
 	full []listGroup
 	now  listGroup
 }
 
-// listGroup is lists that are appended to together.
+// A listGroup is a set of lists that are appended to together.
 type listGroup struct {
 	sessions, agents [2]string
 	appends          int
 }
 
-// listAppends is after how many appends other lists are taken, listsLast how many of those before are read in the end.
+// A group is replaced after listAppends appends. The last listsLast replaced groups are read at the end.
 const listAppends, listsLast = 60, 8
 
 func (l *lists) open(ctx context.Context, c *client) error { return l.renew(ctx, c) }
 
-// renew takes new lists.
+// renew switches to new lists.
 func (l *lists) renew(ctx context.Context, c *client) (err error) {
 	var next listGroup
 	for i := range next.sessions {
@@ -52,7 +52,7 @@ func (l *lists) renew(ctx context.Context, c *client) (err error) {
 	return nil
 }
 
-// agent makes one for a workload.
+// agent creates an agent for a workload.
 func (c *client) agent(ctx context.Context) (id string, err error) {
 	id = c.unique()
 	return id, c.must(ctx, "CreateNode", send(graph.CreateNode, &pb.CreateNodeRequest{Node: agentNode(id, id)}))
@@ -62,7 +62,7 @@ func agentNode(id, name string) *pb.Node {
 	return &pb.Node{Id: id, Type: pb.NodeType_NODE_TYPE_AGENT, NodeData: &pb.Node_Agent{Agent: &pb.AgentNode{Name: name}}}
 }
 
-// take counts an append, and says whether these lists are long enough: once, to one client.
+// take counts appends and returns the current group. full is true once, for the client that fills the group.
 func (l *lists) take(appends int) (g listGroup, full bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -119,7 +119,7 @@ func (l *lists) batch(c *client, sessions [2]string, w *call) {
 	w.do = send(graph.BatchCreateNodes, request)
 }
 
-// promptNode is a prompt whose content is its id.
+// promptNode returns a prompt whose content is its id.
 func promptNode(id, session string) *pb.Node {
 	return &pb.Node{Id: id, Type: pb.NodeType_NODE_TYPE_PROMPT, NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: session, Content: id}}}
 }
@@ -168,7 +168,7 @@ func readEdges(agent, address string) call {
 	}
 }
 
-// list is never null, which would be a read without an answer.
+// list never returns nil, which the history would show as a read without an answer.
 func list(elements []string) []string { return append([]string{}, elements...) }
 
 func (l *lists) last(ctx context.Context, c *client, address string) error {

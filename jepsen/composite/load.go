@@ -21,125 +21,138 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// ErrRefused is returned when a node refused what it must do.
+// ErrRefused is returned when a node refuses a call that must succeed.
 var ErrRefused = errors.New("a call that must succeed was refused")
 
 // errNotOffered is returned by a workload's open if the cluster's release or feature level lacks its calls.
 var errNotOffered = errors.New("the cluster does not offer the calls")
 
-// Config says what to do to the cluster.
+// Config describes the load.
 type Config struct {
-	// To is the service at one node. A call is one attempt: nothing may be sent again by itself.
+	// To returns the graph service of one node. Each call must be a single attempt, without automatic retries.
 	To func(address string) (graphgrpc.MemoryGraphServiceClient, error)
-	// Connect is a connection to one node, for the services beside that; nil leaves out the workloads that need them.
+	// Connect returns a connection to one node, for the other services; nil omits the workloads that need them.
 	Connect func(address string) (grpc.ClientConnInterface, error)
-	// Addresses are those of all nodes now.
+	// Addresses returns the current addresses of all nodes.
 	Addresses func() []string
-	// History is told everything.
+	// History records the operations.
 	History *history.Recorder
-	// Seed decides on the load, not on its interleaving.
+	// Seed determines the operations, but not their interleaving.
 	Seed uint64
-	// Clients is how many each workload has; 2 when 0. The one of the set has one for each node.
+	// Clients is the number of clients per workload; 2 when 0. The set workload has one per node.
 	Clients int
-	// Pace is the least time between the beginnings of two calls of a client; 0 for none.
+	// Pace is the minimum time between the starts of two calls of a client; 0 for none.
 	Pace time.Duration
-	// Plenty is how many answers are enough: then clients rest for longer between calls. 0 is for never.
+	// Plenty is the number of answers after which clients pause longer between calls; 0 for never.
 	Plenty int
-	// LargeEvery is the least time between two recorded texts of a megabyte. With 0 there is only one, before the load starts.
+	// LargeEvery is the minimum time between two recorded texts of a megabyte. With 0 there is only one, before the
+	// load starts.
 	LargeEvery time.Duration
-	// Search looks for texts on the disks of all nodes, and for sessions in the vault. It names the files that have them by the disk and the text; nil where nobody can.
+	// Search searches the disks of all nodes for texts, and the vault for sessions. It returns the matching files by
+	// disk and text. It is nil if the disks cannot be searched.
 	Search func(ctx context.Context, texts, sessions []string) (disks map[string]map[string][]string, err error)
-	// Workloads are the names of those that work; nil for all. The one of archives needs a vault.
+	// Workloads names the workloads to run; nil for all. The archive workload needs a vault.
 	Workloads []string
 }
 
-// kind is a workload. Its clients call step again and again, each one thing at a time.
+// A kind is a workload. Each of its clients calls step in a loop.
 type kind interface {
-	// open makes what all clients need. It may be called once.
+	// open creates what all clients need. It may be called once.
 	open(ctx context.Context, c *client) error
 	step(ctx context.Context, c *client) error
-	// last reads what one node has, when nobody writes any more.
+	// last makes the final reads from one node, after all writes have stopped.
 	last(ctx context.Context, c *client, address string) error
 }
 
-// lookout is a workload that has more to do than its clients, from the first Start to Verify.
-type lookout interface {
+// A background is a workload with goroutines besides its clients, which run from the first Start until Verify.
+type background interface {
 	begin(ctx context.Context)
 	end()
 }
 
-// plan is how a workload works.
+// A plan describes how a workload runs.
 type plan struct {
 	kind
-	// connects says that it needs more than the service of the graph.
+	// connects is true if the workload needs services other than the graph service.
 	connects bool
-	// pace is the least time between two steps of it where that is more than the load's; such a workload has one client.
+	// pace is the minimum time between two steps, if that exceeds the load's pace. A workload with a pace has one client.
 	pace time.Duration
-	// everywhere says that it has one client for each node, which asks no other: so that somebody always writes where it can be done, also while all
-	// others wait for a node that is cut off.
-	everywhere bool
+	// perNode gives the workload one client per node, which calls only that node. Some client then always writes at an
+	// available node, even while all others wait for a partitioned one.
+	perNode bool
 }
 
-// plans are all workloads, by the names of the checkers that judge them.
+// plans returns all workloads, by the names of their checkers.
 func plans() map[string]plan {
 	return map[string]plan{
-		"register": {kind: &registers{}}, "list-append": {kind: &lists{}}, "set": {kind: &set{}, everywhere: true}, "counter": {kind: &counters{}}, "events": {kind: &events{}},
-		"session": {kind: &sessions{}}, "graph": {kind: &graphs{}, connects: true}, "once": {kind: &requests{}},
-		"replica": {kind: &replicas{}, connects: true, pace: 100 * time.Millisecond}, "archive": {kind: &archives{}, connects: true, pace: 50 * time.Millisecond},
-		"call":   {kind: &modelCalls{}, connects: true, pace: 250 * time.Millisecond},
-		"span":   {kind: &modelCalls{variant: check.SpanPrefix}, connects: true, pace: 400 * time.Millisecond},
-		"memory": {kind: &contended{records: &memories{}}, connects: true, pace: 250 * time.Millisecond},
-		"score":  {kind: &contended{records: &scores{}}, connects: true, pace: 250 * time.Millisecond},
+		"register":    {kind: &registers{}},
+		"list-append": {kind: &lists{}},
+		"set":         {kind: &set{}, perNode: true},
+		"counter":     {kind: &counters{}},
+		"events":      {kind: &events{}},
+		"session":     {kind: &sessions{}},
+		"graph":       {kind: &graphs{}, connects: true},
+		"once":        {kind: &requests{}},
+		"replica":     {kind: &replicas{}, connects: true, pace: 100 * time.Millisecond},
+		"archive":     {kind: &archives{}, connects: true, pace: 50 * time.Millisecond},
+		"call":        {kind: &modelCalls{}, connects: true, pace: 250 * time.Millisecond},
+		"span":        {kind: &modelCalls{variant: check.SpanPrefix}, connects: true, pace: 400 * time.Millisecond},
+		"memory":      {kind: &contended{records: &memories{}}, connects: true, pace: 250 * time.Millisecond},
+		"score":       {kind: &contended{records: &scores{}}, connects: true, pace: 250 * time.Millisecond},
 	}
 }
 
-// Names are those of all workloads.
+// Names returns the names of all workloads.
 func Names() []string {
 	return slices.Sorted(maps.Keys(plans()))
 }
 
-// Load is all workloads on one cluster.
+// Load runs the workloads against one cluster.
 type Load struct {
 	workload.Acks
 
-	config   Config
-	workers  []*client
-	lookouts []lookout
-	skipped  []string
+	config      Config
+	workers     []*client
+	backgrounds []background
+	skipped     []string
 
 	mu       sync.Mutex
 	failures []error
-	// counts are all but those of the writes.
+	// counts holds all counts except writes, which Acks counts.
 	counts workload.Counts
-	// furthest is how far in the future the time of an event was when it was told.
+	// furthest is the most by which an event's timestamp was in the future on arrival.
 	furthest time.Duration
 }
 
 const (
 	defaultClients = 2
-	// maxFailures bounds what is kept of failures.
+	// maxFailures bounds the number of failures kept.
 	maxFailures = 10
 	// verifyWithin bounds the resending of indeterminate writes, and each workload's final reads from one node.
 	verifyWithin = 5 * time.Minute
 )
 
-// Open makes what the workloads need, and starts nothing.
+// Open creates what the workloads need, but does not start them.
 func Open(ctx context.Context, config Config) (*Load, error) {
 	config.Clients = cmp.Or(config.Clients, defaultClients)
-	l, all := &Load{config: config}, plans()
+	l := &Load{config: config}
+	all := plans()
 	for _, name := range Names() {
-		if config.Workloads == nil && (config.Connect != nil || !all[name].connects) {
+		canRun := config.Connect != nil || !all[name].connects
+		if config.Workloads == nil && canRun {
 			l.config.Workloads = append(l.config.Workloads, name)
 		}
 	}
-	// Availability is judged from the first recorded write on. Opening call makes one, so no other set-up may follow it.
+	// Availability is checked from the first recorded write on. Opening the call workload makes one, so no other set-up
+	// may follow it.
 	names := l.config.Workloads
 	if i := slices.Index(names, "call"); i >= 0 {
 		names = slices.Concat(names[:i], names[i+1:], names[i:i+1])
 	}
 	for _, name := range names {
 		p, known := all[name]
-		if !known || p.connects && config.Connect == nil {
+		lacksConnection := p.connects && config.Connect == nil
+		if !known || lacksConnection {
 			return nil, fmt.Errorf("%w: workload %q", errors.ErrUnsupported, name)
 		}
 		if err := l.add(ctx, name, p); err != nil {
@@ -149,11 +162,11 @@ func Open(ctx context.Context, config Config) (*Load, error) {
 	return l, nil
 }
 
-// add makes the clients of a workload.
+// add creates the clients of a workload.
 func (l *Load) add(ctx context.Context, name string, p plan) error {
 	clients := l.config.Clients
 	switch {
-	case p.everywhere:
+	case p.perNode:
 		clients = len(l.config.Addresses())
 	case p.pace > 0:
 		clients = 1
@@ -161,17 +174,18 @@ func (l *Load) add(ctx context.Context, name string, p plan) error {
 	for i := range clients {
 		c := l.client(p.kind, fmt.Sprintf("%s-%x-%d", name, l.config.Seed, i), uint64(len(l.workers)))
 		c.pace = max(l.config.Pace, p.pace, time.Microsecond)
-		if p.everywhere {
+		if p.perNode {
 			c.home = i + 1
 		}
 		l.workers = append(l.workers, c)
 	}
-	if look, ok := p.kind.(lookout); ok {
-		l.lookouts = append(l.lookouts, look)
+	if b, ok := p.kind.(background); ok {
+		l.backgrounds = append(l.backgrounds, b)
 	}
 	err := p.open(ctx, l.workers[len(l.workers)-1])
 	if errors.Is(err, errNotOffered) {
-		l.workers, l.skipped = l.workers[:len(l.workers)-clients], append(l.skipped, name)
+		l.workers = l.workers[:len(l.workers)-clients]
+		l.skipped = append(l.skipped, name)
 		return nil
 	}
 	return err
@@ -180,7 +194,7 @@ func (l *Load) add(ctx context.Context, name string, p plan) error {
 // Skipped returns the workloads that do not run, because the cluster's release or feature level lacks their calls.
 func (l *Load) Skipped() []string { return l.skipped }
 
-// connect is a connection to a node; the error is one that a call to a node which is not there has.
+// connect returns a connection to a node. It fails with UNAVAILABLE, like a call to a node that is down.
 func (l *Load) connect(address string) (grpc.ClientConnInterface, error) {
 	connection, err := l.config.Connect(address)
 	if err != nil {
@@ -191,16 +205,17 @@ func (l *Load) connect(address string) (grpc.ClientConnInterface, error) {
 
 func (l *Load) client(k kind, name string, number uint64) *client {
 	return &client{
-		load: l, kind: k, name: name, worker: l.config.History.Worker(), random: rand.New(rand.NewPCG(l.config.Seed, number)), shunned: map[string]time.Time{},
+		load: l, kind: k, name: name, worker: l.config.History.Worker(),
+		random: rand.New(rand.NewPCG(l.config.Seed, number)), shunned: map[string]time.Time{},
 	}
 }
 
-// Start lets all clients work until stop is called. Stop lets the calls that are under way end, and returns what has been wrong so far.
+// Start runs all clients until stop is called. stop waits for the calls in flight and returns the failures so far.
 func (l *Load) Start(ctx context.Context) (stop func() error) {
 	done := make(chan struct{})
 	var working sync.WaitGroup
-	for _, look := range l.lookouts {
-		look.begin(ctx)
+	for _, b := range l.backgrounds {
+		b.begin(ctx)
 	}
 	for _, c := range l.workers {
 		working.Go(func() { c.work(ctx, done) })
@@ -250,34 +265,34 @@ func (l *Load) decide(ctx context.Context) error {
 	return cmp.Or(errs...)
 }
 
-// Close ends the watchers, which go on when the clients rest.
+// Close stops the watchers, which keep running while the clients are stopped.
 func (l *Load) Close() {
-	for _, look := range l.lookouts {
-		look.end()
+	for _, b := range l.backgrounds {
+		b.end()
 	}
 }
 
-// Failed is everything that has been wrong so far.
+// Failed returns the failures so far.
 func (l *Load) Failed() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return errors.Join(l.failures...)
 }
 
-// Furthest is how far in the future the time of an event was when it was told.
+// Furthest returns the most by which an event's timestamp was in the future on arrival.
 func (l *Load) Furthest() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.furthest
 }
 
-func (l *Load) date(ahead time.Duration) {
+func (l *Load) noteEventTime(ahead time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.furthest = max(l.furthest, ahead)
 }
 
-// plenty says whether there were so many answers that clients may rest.
+// plenty reports whether the number of answers exceeds Config.Plenty.
 func (l *Load) plenty() bool {
 	if l.config.Plenty == 0 {
 		return false
@@ -304,7 +319,7 @@ func (l *Load) fail(err error) {
 	}
 }
 
-// Counts is what was done so far.
+// Counts returns the totals so far.
 func (l *Load) Counts() workload.Counts {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -38,7 +38,9 @@ func (m *memories) change(c *client, key string) call {
 	}
 	f, version := check.RegisterCreate, int64(0)
 	if latest := m.latest.Load(); latest.GetKey() == key {
-		f, version, sent.From = check.RegisterCAS, latest.Version, latest.Text
+		f = check.RegisterCAS
+		version = latest.Version
+		sent.From = latest.Text
 	}
 	w := registerCall(check.MemoryPrefix+f, "Put", sent, m.put(key, *sent.Value, &version))
 	w.refusals = append(w.refusals, codes.Aborted)

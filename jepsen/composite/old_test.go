@@ -21,7 +21,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// old stands for two nodes: one has everything, the other answers as of the revision that the reader names, and passes over how old that may be.
+// old fakes two nodes. One is up to date; the other answers at the reader's minimum revision and ignores the staleness
+// bound.
 type old struct {
 	graphgrpc.MemoryGraphServiceClient
 
@@ -32,7 +33,7 @@ type old struct {
 	changes map[string][]uint64
 }
 
-// tell is the header of a reply.
+// tell sets the revision header of a reply.
 func tell(revision uint64, options []grpc.CallOption) {
 	for _, o := range options {
 		if header, ok := o.(grpc.HeaderCallOption); ok {
@@ -66,7 +67,7 @@ func (s *old) UpdateNode(_ context.Context, r *pb.UpdateNodeRequest, o ...grpc.C
 	return s.change(r.GetNode().GetId(), o), nil
 }
 
-// read answers with records, every second time as they are now.
+// read returns the records, up to date every second time.
 func (s *old) read(ctx context.Context, o []grpc.CallOption, ids ...string) (nodes []*pb.Node, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -101,7 +102,8 @@ func (s *old) Query(ctx context.Context, _ *pb.QueryRequest, o ...grpc.CallOptio
 	return &pb.QueryResponse{Nodes: nodes}, err
 }
 
-// TestAnAnswerOlderThanItMayBeIsNoticed: those who name what they have seen are told the truth, so only a reader that asks for nothing but an age can notice.
+// Readers that send their last revision get correct answers, so only a reader with just a staleness bound can detect
+// the fault.
 func TestAnAnswerOlderThanItMayBeIsNoticed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, began := &old{changes: map[string][]uint64{}}, time.Now()

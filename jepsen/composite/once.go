@@ -13,24 +13,25 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// requests are changes of every kind that are sent up to four times with one key, one after the other or all at once.
+// requests is the idempotency workload. It sends writes of every kind up to four times under one key, sequentially or
+// concurrently.
 type requests struct {
 	mu   sync.Mutex
 	uses int
-	// places are where the changes leave their traces.
-	places []place
+	// fixtures hold the effects of the writes.
+	fixtures []fixture
 }
 
-// place is a session in which a request can make anything.
-type place struct{ session, prompt, response, template string }
+// A fixture is a session with the records that any kind of request needs.
+type fixture struct{ session, prompt, response, template string }
 
-// placeUses is after how many requests another place is taken.
-const placeUses = 200
+// fixtureUses is the number of requests after which a new fixture is used.
+const fixtureUses = 200
 
 func (r *requests) open(ctx context.Context, c *client) error { return r.renew(ctx, c) }
 
 func (r *requests) renew(ctx context.Context, c *client) (err error) {
-	p := place{prompt: c.unique(), response: c.unique()}
+	p := fixture{prompt: c.unique(), response: c.unique()}
 	if p.session, err = c.session(ctx); err != nil {
 		return err
 	}
@@ -43,14 +44,15 @@ func (r *requests) renew(ctx context.Context, c *client) (err error) {
 	}}))
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.places = append(r.places, p)
+	r.fixtures = append(r.fixtures, p)
 	return err
 }
 
 func (r *requests) step(ctx context.Context, c *client) error {
 	r.mu.Lock()
 	r.uses++
-	p, full := r.places[len(r.places)-1], r.uses%placeUses == 0
+	p := r.fixtures[len(r.fixtures)-1]
+	full := r.uses%fixtureUses == 0
 	r.mu.Unlock()
 	if full {
 		return r.renew(ctx, c)
@@ -70,16 +72,16 @@ func (r *requests) step(ctx context.Context, c *client) error {
 	return nil
 }
 
-// made is the answer to a request: the id of what it made.
+// made is the recorded answer to a request: the id of what it created.
 type made struct {
 	ID string `json:"id"`
 }
 
-// changes make one thing each that has the key in it.
+// changes lists the RPCs. Each creates one record or edge that contains the idempotency key.
 var changes = []string{"AddPrompt", "AddResponse", "AddToolInvocation", "InstantiateTemplate", "CreateEdge", "BatchCreateNodes"}
 
-// request is a change of some kind.
-func (p place) request(kind int, key string) (rpc string, do do) {
+// request returns the write changes[kind].
+func (p fixture) request(kind int, key string) (rpc string, do do) {
 	usage := &pb.TokenUsage{PromptTokens: 1}
 	return changes[kind], func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
 		switch changes[kind] {
@@ -108,19 +110,19 @@ func (p place) request(kind int, key string) (rpc string, do do) {
 	}
 }
 
-// keyProperty is the property of an edge that has the key.
+// keyProperty is the edge property that holds the key.
 const keyProperty = "chunk_id"
 
 func idOf(thing interface{ GetId() string }, err error) (any, error) { return made{thing.GetId()}, err }
 
-// last counts what each request has left at a node.
+// last counts the effects of each request at a node.
 func (r *requests) last(ctx context.Context, c *client, address string) error {
 	return c.ask(ctx, call{
 		What:   history.What{F: check.OnceCount, Node: address, RPC: "StreamQuery"},
 		within: exportWithin,
 		do: func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
 			effects := map[string]int{}
-			for _, p := range r.places {
+			for _, p := range r.fixtures {
 				if err := p.count(ctx, g, effects); err != nil {
 					return nil, err
 				}
@@ -130,7 +132,7 @@ func (r *requests) last(ctx context.Context, c *client, address string) error {
 	})
 }
 
-func (p place) count(ctx context.Context, g graph, effects map[string]int) error {
+func (p fixture) count(ctx context.Context, g graph, effects map[string]int) error {
 	stream, err := g.StreamQuery(ctx, &pb.QueryRequest{SessionId: &p.session})
 	err = receive.Each(stream, err, func(n *pb.Node) {
 		for _, text := range []string{n.GetPrompt().GetContent(), n.GetResponse().GetContent(), n.GetToolInvocation().GetParameters()} {

@@ -14,26 +14,27 @@ import (
 )
 
 const (
-	// So many records are written at a time.
+	// registerKeys is the number of registers in use at a time.
 	registerKeys = 6
-	// A record is left alone after so many calls, or so many of which nobody knows how they ended: each doubles the search for an order.
+	// A register is retired after this many calls, or this many indeterminate writes: each of those doubles the search
+	// for a linearization.
 	registerCalls, registerUnknown = 60, 3
-	// So many of those that were left alone are read in the end.
+	// registersLast is the number of retired registers that are read at the end.
 	registersLast = 16
 )
 
-// registers are agents whose name is their value, which all clients make, read, change and delete.
+// registers is the workload that treats an agent's name as a register. All clients create, read, update and delete them.
 type registers struct {
 	mu   sync.Mutex
 	made int
-	// keys are worked on, full were: the last few.
+	// keys are in use, and full holds the last few that were retired.
 	keys, full []*register
 }
 
 type register struct {
 	id             string
 	calls, unknown int
-	// value and revision are what a client was told last, by a read or a write, for a compare-and-set.
+	// value and revision come from the last reply to a read or write, for the next compare-and-set.
 	value    string
 	revision uint64
 }
@@ -50,7 +51,7 @@ func (r *registers) next(c *client) *register {
 	return &register{id: c.name + "-" + strconv.Itoa(r.made)}
 }
 
-// pick is a record to work on, with what is known of it.
+// pick returns a random register and a copy of its known state.
 func (r *registers) pick(c *client) (key *register, known register) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -68,31 +69,35 @@ func (r *registers) step(ctx context.Context, c *client) error {
 	key, known := r.pick(c)
 	value := c.unique()
 	node := agentNode(known.id, value)
-	var told *pb.Node
+	var received *pb.Node
 	w := call{What: history.What{Value: check.Register{Key: known.id, Value: &value}}}
 	switch n := c.random.IntN(100); {
 	case n < 40:
 		return r.read(ctx, c, key, "")
 	case n < 60:
-		w.F, w.RPC, w.refusals = check.RegisterCreate, "CreateNode", []codes.Code{codes.AlreadyExists}
+		w.F, w.RPC = check.RegisterCreate, "CreateNode"
+		w.refusals = []codes.Code{codes.AlreadyExists}
 		w.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (_ any, err error) {
-			told, err = g.CreateNode(ctx, &pb.CreateNodeRequest{Node: node}, o...)
+			received, err = g.CreateNode(ctx, &pb.CreateNodeRequest{Node: node}, o...)
 			return nil, err
 		}
 	case n < 70:
-		w.F, w.RPC, w.refusals = check.RegisterDelete, "DeleteNode", []codes.Code{codes.NotFound}
+		w.F, w.RPC = check.RegisterDelete, "DeleteNode"
+		w.refusals = []codes.Code{codes.NotFound}
 		w.Value = check.Register{Key: known.id}
 		w.do = send(graph.DeleteNode, &pb.DeleteNodeRequest{NodeId: known.id})
 	default:
 		request := &pb.UpdateNodeRequest{Node: node}
-		w.F, w.RPC, w.refusals = check.RegisterUpdate, "UpdateNode", []codes.Code{codes.NotFound}
+		w.F, w.RPC = check.RegisterUpdate, "UpdateNode"
+		w.refusals = []codes.Code{codes.NotFound}
 		if n < 85 && known.revision != 0 {
 			request.ExpectedRevision = &known.revision
-			w.F, w.refusals = check.RegisterCAS, []codes.Code{codes.NotFound, codes.Aborted}
+			w.F = check.RegisterCAS
+			w.refusals = []codes.Code{codes.NotFound, codes.Aborted}
 			w.Value = check.Register{Key: known.id, Value: &value, From: known.value}
 		}
 		w.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (_ any, err error) {
-			told, err = g.UpdateNode(ctx, request, o...)
+			received, err = g.UpdateNode(ctx, request, o...)
 			return nil, err
 		}
 	}
@@ -102,16 +107,19 @@ func (r *registers) step(ctx context.Context, c *client) error {
 	switch {
 	case a.Type == history.Info:
 		key.unknown++
-	case a.Type == history.OK && told != nil:
-		key.value, key.revision = told.GetAgent().GetName(), told.GetRevision()
+	case a.Type == history.OK && received != nil:
+		key.value, key.revision = received.GetAgent().GetName(), received.GetRevision()
 	}
 	return err
 }
 
-// read asks a node, any when none is named, for the value.
+// read reads a register at the given node, or at a random one if address is empty.
 func (r *registers) read(ctx context.Context, c *client, key *register, address string) error {
 	var got *pb.Node
-	q := call{What: history.What{F: check.RegisterRead, Value: check.Register{Key: key.id}, Node: address, RPC: "GetNode"}, refusals: []codes.Code{codes.NotFound}}
+	q := call{
+		What:     history.What{F: check.RegisterRead, Value: check.Register{Key: key.id}, Node: address, RPC: "GetNode"},
+		refusals: []codes.Code{codes.NotFound},
+	}
 	q.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
 		var err error
 		got, err = g.GetNode(ctx, &pb.GetNodeRequest{NodeId: key.id}, o...)

@@ -15,27 +15,28 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// replicas are looks at single nodes: who leads, in which term, how far each is, and whether all have the same state at one revision.
+// replicas is the workload that polls single nodes for leadership, term and progress, and compares their digests at one
+// revision.
 type replicas struct {
-	lives map[string]*life
+	incarnations map[string]*incarnation
 }
 
-// life is one process of a node, as far as one can tell from outside.
-type life struct {
+// An incarnation is one process of a node, as far as a client can detect it.
+type incarnation struct {
 	number int
-	// looked is when the last look at the node began.
-	looked time.Time
+	// polledAt is when the last poll of the node began.
+	polledAt time.Time
 }
 
 const (
-	// digestShare is one in how many looks is at the digests of all nodes.
+	// One in digestShare steps compares the digests of all nodes.
 	digestShare = 10
-	// A node that is asked for its state asks all others, and waits for those that do not answer.
-	lookWithin = 5 * time.Second
+	// statusWithin is long, because a node queries all peers for its status and waits for those that do not answer.
+	statusWithin = 5 * time.Second
 )
 
 func (r *replicas) open(context.Context, *client) error {
-	r.lives = map[string]*life{}
+	r.incarnations = map[string]*incarnation{}
 	return nil
 }
 
@@ -43,7 +44,7 @@ func (r *replicas) step(ctx context.Context, c *client) error {
 	if c.random.IntN(digestShare) == 0 {
 		return r.compare(ctx, c)
 	}
-	_, err := c.read(ctx, r.look(c.node()))
+	_, err := c.read(ctx, r.statusCall(c.node()))
 	return err
 }
 
@@ -59,13 +60,14 @@ func (r *replicas) compare(ctx context.Context, c *client) error {
 	return err
 }
 
-// look asks a node twice: who says both times that it leads, in the same term, did so in between.
-func (r *replicas) look(address string) call {
+// statusCall asks a node for its status twice. A node that leads both times in the same term also led in between.
+func (r *replicas) statusCall(address string) call {
 	return call{
 		What:   history.What{F: check.ReplicaState, Node: address, RPC: "Status"},
-		within: lookWithin,
+		within: statusWithin,
 		over: func(ctx context.Context, connection grpc.ClientConnInterface, o ...grpc.CallOption) (any, error) {
-			service, began := graphgrpc.NewClusterServiceClient(connection), time.Now()
+			service := graphgrpc.NewClusterServiceClient(connection)
+			began := time.Now()
 			before, err := service.Status(ctx, &pb.ClusterStatusRequest{})
 			if err != nil {
 				return nil, err
@@ -82,13 +84,13 @@ func (r *replicas) look(address string) call {
 			answer.Revision, answer.Term = now.GetRevision(), now.GetTerm()
 			answer.Applied = self(now).GetApplied()
 			answer.Leader = before.GetTerm() == now.GetTerm() && leads(before) && leads(now)
-			answer.Life = r.life(answer.Node, began, time.Duration(health.GetUptimeSeconds())*time.Second)
+			answer.Life = r.incarnation(answer.Node, began, time.Duration(health.GetUptimeSeconds())*time.Second)
 			return answer, nil
 		},
 	}
 }
 
-// named is an answer of a node that has told its id: a node whose disk was emptied has another one at the same address.
+// named is an answer with the node's id. A node whose disk was wiped has a new id at the same address.
 type named struct {
 	check.ReplicaAnswer
 	Node string `json:"-"`
@@ -107,17 +109,18 @@ func leads(s *pb.ClusterStatusResponse) bool {
 	return self(s).GetState() == pb.ClusterMember_STATE_LEADER
 }
 
-// life numbers the processes of a node. One that runs since before the last look is the one of then; of others nobody knows.
-func (r *replicas) life(node string, began time.Time, uptime time.Duration) int {
-	l := r.lives[node]
+// incarnation numbers the processes of a node. A process that has run since before the last poll keeps its number; any
+// other may have restarted, and gets a new one.
+func (r *replicas) incarnation(node string, began time.Time, uptime time.Duration) int {
+	l := r.incarnations[node]
 	if l == nil {
-		l = &life{}
-		r.lives[node] = l
+		l = &incarnation{}
+		r.incarnations[node] = l
 	}
-	if time.Since(l.looked) > uptime {
+	if time.Since(l.polledAt) > uptime {
 		l.number++
 	}
-	l.looked = began
+	l.polledAt = began
 	return l.number
 }
 
@@ -125,10 +128,11 @@ func (r *replicas) life(node string, began time.Time, uptime time.Duration) int 
 func (r *replicas) digest(ctx context.Context, c *client, address string, request *pb.ClusterDigestRequest) (revision uint64, err error) {
 	_, err = c.read(ctx, call{
 		What:   history.What{F: check.ReplicaState, Node: address, RPC: "Digest"},
-		within: lookWithin,
+		within: statusWithin,
 		over: func(ctx context.Context, connection grpc.ClientConnInterface, o ...grpc.CallOption) (any, error) {
 			d, err := graphgrpc.NewClusterServiceClient(connection).Digest(ctx, request, o...)
-			if status.Code(err) == codes.FailedPrecondition { // it has come to that revision by a snapshot, and does not know its digest
+			// The node reached that revision through a snapshot, and has no digest for it.
+			if status.Code(err) == codes.FailedPrecondition {
 				err = status.Error(codes.Unavailable, err.Error())
 			}
 			revision = d.GetRevision()

@@ -13,12 +13,13 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// sessions are clients that go from node to node with the revision that they have seen, and ask for no more than that.
+// sessions is the workload for session guarantees. Clients switch between nodes, and require only the highest revision
+// that they have seen.
 type sessions struct {
-	// place is where the records are.
-	place string
-	// bounded reads beside them, for as long as there is no end: what is no older than staleness, whatever anybody has seen. So it never waits for a
-	// change that a node which is cut off does not have.
+	// session holds the records.
+	session string
+	// bounded is an extra client that reads with bounded staleness until end is called, regardless of the revisions
+	// seen. So it never waits for a change that a partitioned node lacks.
 	bounded *client
 	reading sync.WaitGroup
 	rest    chan struct{}
@@ -28,7 +29,8 @@ type sessions struct {
 	uses [sessionKeys]int
 }
 
-// sessionRecord is one that all sessions use. Whoever is told its id is told how new it is: a session that knows less may find nothing there.
+// A sessionRecord is shared by all clients. It includes its creation revision, because a read at an older revision may
+// not find it.
 type sessionRecord struct {
 	id   string
 	made uint64
@@ -36,23 +38,23 @@ type sessionRecord struct {
 
 const (
 	sessionKeys = 4
-	// sessionUses is after how many calls another record is taken.
+	// sessionUses is the number of calls after which a record is replaced.
 	sessionUses = 80
-	// One read in so many is a query of everything in the place, where so many prompts lie besides: it takes long enough for something to be
-	// changed meanwhile.
+	// One read in queryShare queries the whole session, which has queryAmong other prompts. That takes long enough for
+	// a concurrent change to happen.
 	queryShare, queryAmong = 4, 500
 	staleness              = 200 * time.Millisecond
 )
 
 func (s *sessions) open(ctx context.Context, c *client) (err error) {
-	if s.place, err = c.session(ctx); err != nil {
+	if s.session, err = c.session(ctx); err != nil {
 		return err
 	}
-	s.bounded = c.twin(c.name + "-bounded")
+	s.bounded = c.sibling(c.name + "-bounded")
 	s.bounded.pace = c.pace
 	others := &pb.BatchCreateNodesRequest{}
 	for range queryAmong {
-		others.Nodes = append(others.Nodes, promptNode(c.unique(), s.place))
+		others.Nodes = append(others.Nodes, promptNode(c.unique(), s.session))
 	}
 	err = c.must(ctx, "BatchCreateNodes", send(graph.BatchCreateNodes, others))
 	if err != nil {
@@ -85,7 +87,7 @@ func (s *sessions) end() {
 func (s *sessions) make(ctx context.Context, c *client) (r sessionRecord, err error) {
 	r.id = c.unique()
 	err = c.must(ctx, "CreateNode", func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-		n, err := g.CreateNode(ctx, &pb.CreateNodeRequest{Node: promptNode(r.id, s.place)}, o...)
+		n, err := g.CreateNode(ctx, &pb.CreateNodeRequest{Node: promptNode(r.id, s.session)}, o...)
 		r.made = n.GetRevision()
 		return nil, err
 	})
@@ -113,7 +115,7 @@ func (s *sessions) step(ctx context.Context, c *client) error {
 	if c.random.IntN(100) < 60 {
 		return s.read(ctx, c, record, "")
 	}
-	key, node := record.id, promptNode(record.id, s.place)
+	key, node := record.id, promptNode(record.id, s.session)
 	node.GetPrompt().Content = c.unique()
 	_, err := c.write(ctx, call{
 		What: history.What{F: check.SessionWrite, Value: check.SessionValue{Key: key}, RPC: "UpdateNode"},
@@ -152,10 +154,10 @@ func (s *sessions) read(ctx context.Context, c *client, record sessionRecord, ad
 	return err
 }
 
-// query looks for a record among all in the place.
+// query finds a record by querying the whole session.
 func (s *sessions) query(about check.SessionValue) do {
 	return func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-		page, err := g.Query(ctx, &pb.QueryRequest{SessionId: &s.place, Limit: maxPage}, o...)
+		page, err := g.Query(ctx, &pb.QueryRequest{SessionId: &s.session, Limit: maxPage}, o...)
 		found := about
 		for _, n := range page.GetNodes() {
 			if n.GetId() == about.Key {

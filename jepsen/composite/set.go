@@ -13,19 +13,19 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// set is the prompts of one session, which all clients add to. It is read whole, more seldom the larger it is.
+// set is the workload in which all clients add prompts to one session. The whole set is read, less often as it grows.
 type set struct {
 	session string
 
 	mu sync.Mutex
-	// added counts the elements, due is at how many of them the set is read again.
+	// added counts the elements, and due is the count at which the set is read next.
 	added, due int
 }
 
 const (
-	// The set is read again when it has grown by so many elements, and by one in so many.
+	// The set is read again when it has grown by setGrowth elements plus 1/setShare of its size.
 	setGrowth, setShare = 20, 10
-	// One in so many additions is half of a batch that is refused.
+	// One in refusedShare additions is part of a batch that must be refused.
 	refusedShare = 20
 	// maxPage is how many records a query may return.
 	maxPage = 10_000
@@ -36,7 +36,7 @@ func (s *set) open(ctx context.Context, c *client) (err error) {
 	return err
 }
 
-// session makes one for a workload.
+// session creates a session for a workload.
 func (c *client) session(ctx context.Context) (id string, err error) {
 	err = c.must(ctx, "CreateSession", func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
 		s, err := g.CreateSession(ctx, &pb.CreateSessionRequest{Metadata: map[string]string{"workload": c.name}}, o...)
@@ -48,12 +48,12 @@ func (c *client) session(ctx context.Context) (id string, err error) {
 
 func (s *set) step(ctx context.Context, c *client) error {
 	if s.isDue() {
-		_, err := c.read(ctx, s.question("", false))
+		_, err := c.read(ctx, s.readCall("", false))
 		return err
 	}
 	element := c.unique()
 	if c.random.IntN(refusedShare) == 0 {
-		return s.half(ctx, c, element)
+		return s.addRefused(ctx, c, element)
 	}
 	_, err := c.write(ctx, call{
 		What: history.What{F: check.SetAdd, Value: element, RPC: "AddPrompt"},
@@ -62,7 +62,7 @@ func (s *set) step(ctx context.Context, c *client) error {
 	return err
 }
 
-// isDue counts one more call, and says whether it should be a read.
+// isDue counts a call, and reports whether it should be a read.
 func (s *set) isDue() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,8 +74,9 @@ func (s *set) isDue() bool {
 	return true
 }
 
-// half adds an element beside an answer to a prompt that is not there: both are refused, and the first must leave nothing.
-func (s *set) half(ctx context.Context, c *client, element string) error {
+// addRefused sends an element in one batch with a response to a missing prompt. The batch must be refused and leave
+// nothing behind.
+func (s *set) addRefused(ctx context.Context, c *client, element string) error {
 	orphan := &pb.Node{NodeData: &pb.Node_Response{Response: &pb.ResponseNode{PromptId: c.unique(), Content: element, TokenUsage: &pb.TokenUsage{}}}}
 	request := &pb.BatchCreateNodesRequest{Nodes: []*pb.Node{promptNode(element, s.session), orphan}}
 	_, err := c.write(ctx, call{
@@ -86,7 +87,7 @@ func (s *set) half(ctx context.Context, c *client, element string) error {
 	return err
 }
 
-func (s *set) question(address string, final bool) call {
+func (s *set) readCall(address string, final bool) call {
 	return call{
 		What: history.What{F: check.SetRead, Node: address, RPC: "Query"},
 		do: func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
@@ -96,7 +97,8 @@ func (s *set) question(address string, final bool) call {
 	}
 }
 
-// prompts are the contents of a session's prompts at one revision, the newest first; total is what the node counts, where that is of the same revision.
+// prompts returns the contents of a session's prompts at one revision, newest first. total is the node's own count, or
+// nil if there is none for that revision.
 func prompts(ctx context.Context, g graph, session string, o ...grpc.CallOption) (contents []string, total *int, err error) {
 	kind := pb.NodeType_NODE_TYPE_PROMPT
 	page, err := g.Query(ctx, &pb.QueryRequest{SessionId: &session, NodeType: &kind, Limit: maxPage}, o...)
@@ -116,5 +118,5 @@ func prompts(ctx context.Context, g graph, session string, o ...grpc.CallOption)
 }
 
 func (s *set) last(ctx context.Context, c *client, address string) error {
-	return c.ask(ctx, s.question(address, true))
+	return c.ask(ctx, s.readCall(address, true))
 }
