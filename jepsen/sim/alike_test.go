@@ -25,23 +25,23 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// requests is how many are in a list.
+// requests is the length of a list.
 const requests = 120
 
-// listsVariable says how many lists are tried, firstVariable which is the first.
+// listsVariable sets the number of lists to try, and firstVariable the first one.
 const listsVariable = "MEMORY_GRAPH_SIM_LISTS"
 
-// A shape is a cluster and what is done to it between two requests.
+// A shape is a cluster size with the faults injected between requests.
 type shape struct {
 	name  string
 	nodes int
-	// snapshot and restart are after how many requests all nodes take a snapshot, and lose power; 0 for never.
+	// All nodes take a snapshot every snapshot requests, and lose power every restart requests; 0 for never.
 	snapshot, restart int
 	// twice: every request is sent a second time under its key, to any node.
 	twice bool
 }
 
-// shapes are all but the plainest: one node to which nothing is done.
+// shapes lists all shapes except the baseline, which is one node without faults.
 func shapes() []shape {
 	return []shape{
 		{name: "three nodes", nodes: 3},
@@ -52,9 +52,10 @@ func shapes() []shape {
 	}
 }
 
-// TestEveryShapeAnswersAlike: a list of requests, each sent to any node, gets the same answers from clusters of any size, however often they take
-// snapshots, lose power or are asked again, and leaves the same graph and the same events. Ids, revisions and times are told apart by when they came
-// first, not by what they are. What is below a node is held against itself by TestEveryWayEndsAlike of fsm, digests and caches included.
+// A list of requests, each sent to a random node, yields the same answers, graph and events for any cluster size and
+// any number of snapshots, power losses and retries. Ids, revisions and times are compared by order of first
+// appearance, not by value. TestEveryWayEndsAlike in fsm compares the layers below a node, including digests and
+// caches.
 func TestEveryShapeAnswersAlike(t *testing.T) {
 	lists, ok := number(t, listsVariable)
 	if !ok {
@@ -87,13 +88,13 @@ func TestEveryShapeAnswersAlike(t *testing.T) {
 	}
 }
 
-// told is all that a cluster answers to the list of a seed.
+// told returns all of a cluster's answers to the list of a seed.
 func told(t *testing.T, seed uint64, s shape) (answers []string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		a := &asked{shape: s, run: newRun(Config{Seed: seed, Nodes: s.nodes, SnapshotEntries: 1 << 20}), way: rand.New(rand.NewPCG(seed, 5)), names: names{}}
 		defer a.run.end()
-		if err := a.run.found(t.Context()); err != nil {
+		if err := a.run.bootstrap(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		a.connect()
@@ -103,7 +104,7 @@ func told(t *testing.T, seed uint64, s shape) (answers []string) {
 			a.ask(t, fmt.Sprint("request ", n), list.next())
 			a.disturb(t, n)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), settleWithin)
+		ctx, cancel := context.WithTimeout(t.Context(), convergeWithin)
 		defer cancel()
 		if _, err := a.run.watch.same(ctx, a.run.machines); err != nil {
 			t.Errorf("%s: %v", s.name, err)
@@ -116,7 +117,7 @@ func told(t *testing.T, seed uint64, s shape) (answers []string) {
 	return answers
 }
 
-// asked is a cluster with what it has answered.
+// asked is a cluster with its answers so far.
 type asked struct {
 	shape
 	run     *run
@@ -126,7 +127,7 @@ type asked struct {
 	answers []string
 }
 
-// connect makes new connections: old ones would tell of the power that was lost.
+// connect opens new connections, because old ones would report the power loss.
 func (a *asked) connect() {
 	l := &load{run: a.run, process: a.run.network.boot(clients)}
 	a.calls = client.New(client.Config{Addresses: a.run.addresses, Dial: l.dial, Attempt: time.Minute, Deadline: time.Minute})
@@ -138,7 +139,7 @@ func (a *asked) disconnect(t *testing.T) {
 	}
 }
 
-// any is any node.
+// any returns a random node.
 func (a *asked) any(t *testing.T) service {
 	g, err := a.calls.To(a.run.machines[a.way.IntN(a.nodes)].apiAddress())
 	if err != nil {
@@ -164,12 +165,12 @@ func (a *asked) ask(t *testing.T, key string, r request) {
 	a.answers = append(a.answers, r.rpc+": "+text)
 }
 
-// text is an answer as it is compared.
+// text formats an answer for comparison.
 func (a *asked) text(t *testing.T, answer proto.Message, err error) string {
 	return a.names.of(t, answer) + " " + a.names.rename(status.Convert(err).Message())
 }
 
-// disturb does to the nodes what is due after n requests.
+// disturb injects the faults that are due after n requests.
 func (a *asked) disturb(t *testing.T, n int) {
 	if a.snapshot > 0 && n%a.snapshot == 0 {
 		for _, node := range nodes(a.run.machines) {
@@ -190,7 +191,7 @@ func (a *asked) disturb(t *testing.T, n int) {
 			t.Fatal(err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), settleWithin)
+	ctx, cancel := context.WithTimeout(t.Context(), convergeWithin)
 	defer cancel()
 	for _, node := range nodes(a.run.machines) {
 		if err := node.WaitReady(ctx); err != nil {
@@ -200,7 +201,7 @@ func (a *asked) disturb(t *testing.T, n int) {
 	a.connect()
 }
 
-// everyEvent reads the feed up to the end of a session that is made for that.
+// everyEvent reads the feed up to the end of a session created as a marker.
 func everyEvent(t *testing.T, g service) (all []*pb.Event) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -225,14 +226,14 @@ func everyEvent(t *testing.T, g service) (all []*pb.Event) {
 	}
 }
 
-// A request can be sent more than once. Done is told the answer, if it was not refused.
+// A request can be sent more than once. Done receives the answer, unless the request was refused.
 type request struct {
 	rpc  string
 	send func(context.Context, service) (proto.Message, error)
 	done func(proto.Message)
 }
 
-// list makes requests about what the answers to those before have named.
+// list generates requests about the ids in earlier answers.
 type list struct {
 	random                       *rand.Rand
 	count                        int
@@ -255,15 +256,15 @@ func called[Q, A proto.Message](
 	}}
 }
 
-// named keeps the id of what was made.
+// named remembers the id of the created record.
 func named(ids *[]string) func(proto.Message) {
 	return func(m proto.Message) { *ids = append(*ids, m.(interface{ GetId() string }).GetId()) }
 }
 
-// service is what answers.
+// service is the service under test.
 type service = graphgrpc.MemoryGraphServiceClient
 
-// next is the next request. Some are refused: they name what was deleted.
+// next returns the next request. Some name deleted records, and are refused.
 func (l *list) next() request {
 	l.count++
 	text := fmt.Sprint("text ", l.count)
@@ -292,7 +293,7 @@ func (l *list) next() request {
 	}
 }
 
-// batch makes some prompts in two sessions, or none if one of these is gone.
+// batch creates prompts in two sessions, or none if either session is gone.
 func (l *list) batch(sessions ...string) request {
 	q := &pb.BatchCreateNodesRequest{}
 	for i := range 2 + l.random.IntN(4) {
@@ -306,7 +307,7 @@ func (l *list) batch(sessions ...string) request {
 	})
 }
 
-// names are what differs between two clusters by right, numbered in the order in which it was told.
+// names numbers the values that may differ between clusters, in order of first appearance.
 type names map[string]string
 
 var (
@@ -323,7 +324,7 @@ func (n names) rename(text string) string {
 	})
 }
 
-// of is a message as text.
+// of formats a message as text.
 func (n names) of(t *testing.T, m proto.Message) string {
 	t.Helper()
 	text, err := protojson.Marshal(m)

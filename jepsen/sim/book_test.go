@@ -10,7 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/ledger"
 )
 
-// A book is the ledger that a run is entered into, if one is named.
+// A book is the results ledger of a run, if one is configured.
 type book struct {
 	t   *testing.T
 	dir string
@@ -31,7 +31,7 @@ func openBook(t *testing.T) *book {
 	return b
 }
 
-// unused is a seed that this program has not had.
+// unused returns a seed that has not been run with this program.
 func (b *book) unused(from uint64) uint64 {
 	if b.dir == "" {
 		return from

@@ -17,7 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
 
-// Times of a disk: a write that is synced takes between these, and sometimes much longer.
+// Disk latencies: a synced write takes from shortestSync to longestSync, and occasionally much longer.
 const (
 	shortestSync, longestSync = 100 * time.Microsecond, 2 * time.Millisecond
 	hiccup                    = 60 * time.Millisecond
@@ -26,11 +26,11 @@ const (
 
 var _ cluster.Disk = (*disk)(nil)
 
-// disk is what one node keeps. Log and vote are written in transactions, as bbolt does it: one is there when its sync has come back, and
-// a loss of power in the middle leaves all of it or nothing. Rows are there as of the last flush.
+// A disk is one node's simulated storage. The log and the vote are written in transactions, as in bbolt: one is durable
+// once its sync returns, and a power loss before then keeps all or none of it. Rows are durable as of the last flush.
 type disk struct {
-	// turns let one transaction at a time at the log and at the vote. They are channels and not mutexes: a bubble's time goes on only
-	// while those who wait do so on something that it knows.
+	// logTurn and voteTurn admit one transaction at a time. They are channels, because a synctest bubble's time does
+	// not advance while a goroutine waits for a mutex.
 	logTurn, voteTurn chan struct{}
 	rows              *store.MemoryDisk
 
@@ -40,7 +40,7 @@ type disk struct {
 	random  *rand.Rand
 	stalled bool
 	content content
-	// under way are transactions whose sync has not come back.
+	// underWay holds the transactions whose sync has not returned.
 	underWay []*transaction
 	meta     *identity.Meta
 	syncs    int
@@ -48,7 +48,7 @@ type disk struct {
 
 type transaction struct{ change func(*content) }
 
-// content is what is in the files of log and vote.
+// content is the data in the log and vote files.
 type content struct {
 	entries     map[uint64]*raft.Log
 	first, last uint64
@@ -69,13 +69,15 @@ func newDisk(random *rand.Rand) *disk {
 	return d
 }
 
-// cut is the disk that is found after its node was killed or lost power now. The node that has this one may go on with it: nothing of
-// that is on the other.
+// cut returns the disk as it would be found after a kill or power loss now. The old node may keep writing to d, which
+// does not affect the copy.
 func (d *disk) cut() *disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	found := newDisk(rand.New(rand.NewPCG(d.random.Uint64(), d.random.Uint64())))
-	found.content, found.rows, found.meta = d.content.clone(), d.rows.Cut(), d.meta
+	found.content = d.content.clone()
+	found.rows = d.rows.Cut()
+	found.meta = d.meta
 	for _, t := range d.underWay {
 		if d.random.IntN(2) == 0 {
 			t.change(&found.content)
@@ -86,7 +88,7 @@ func (d *disk) cut() *disk {
 	return found
 }
 
-// stall holds all transactions, or lets them go on.
+// stall blocks or unblocks all transactions.
 func (d *disk) stall(stalled bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -117,7 +119,7 @@ func (d *disk) write(turn chan struct{}, change func(*content)) {
 	d.underWay = slices.DeleteFunc(d.underWay, func(other *transaction) bool { return other == t })
 }
 
-// Identity is who the node is.
+// Identity returns the node's identity.
 func (d *disk) Identity() (identity.Meta, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -127,7 +129,7 @@ func (d *disk) Identity() (identity.Meta, error) {
 	return *d.meta, nil
 }
 
-// SaveIdentity replaces the file, which is there whole or not at all.
+// SaveIdentity replaces the identity atomically.
 func (d *disk) SaveIdentity(m identity.Meta) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -138,10 +140,10 @@ func (d *disk) SaveIdentity(m identity.Meta) error {
 // Rows opens the rows.
 func (d *disk) Rows() (*store.Store, error) { return d.rows.Open() }
 
-// Logs is the log.
+// Logs returns the Raft log.
 func (d *disk) Logs() raft.LogStore { return logFile{d} }
 
-// Stable is the vote.
+// Stable returns the store of the Raft vote.
 func (d *disk) Stable() raft.StableStore { return voteFile{d} }
 
 type logFile struct{ disk *disk }
@@ -192,7 +194,7 @@ func (f logFile) DeleteRange(low, high uint64) error {
 	return nil
 }
 
-// remove takes entries from one end of the log, or all.
+// remove deletes entries from one end of the log, or all entries.
 func (c *content) remove(low, high uint64) {
 	for i := low; i <= high; i++ {
 		delete(c.entries, i)
@@ -213,8 +215,8 @@ var errNoNumbers = errors.New("numbers are sealed before they come here")
 
 type voteFile struct{ disk *disk }
 
-// Set writes a value. That a snapshot was installed is written in no time: the state machine holds its mutex meanwhile, and a bubble's time
-// stands still while anybody waits for one.
+// Set writes a value. The marker of an installed snapshot is written without delay: the state machine holds its mutex
+// meanwhile, and virtual time stops while a goroutine waits for a mutex.
 func (f voteFile) Set(key, value []byte) error {
 	k, v := string(key), append([]byte(nil), value...)
 	change := func(c *content) { c.vote[k] = v }
@@ -238,6 +240,6 @@ func (f voteFile) Get(key []byte) ([]byte, error) {
 	return v, nil
 }
 
-// SetUint64 and GetUint64 are not asked for: the seal of the vote makes bytes of numbers.
+// SetUint64 and GetUint64 are never called: the checksum layer above encodes numbers as bytes.
 func (f voteFile) SetUint64([]byte, uint64) error   { return errNoNumbers }
 func (f voteFile) GetUint64([]byte) (uint64, error) { return 0, errNoNumbers }

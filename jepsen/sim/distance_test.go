@@ -36,7 +36,7 @@ func withDistantCluster(t *testing.T, test func(c *distantCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &distantCluster{run: newRun(Config{Seed: 1, Nodes: 3, SnapshotEntries: 1 << 20}), t: t}
 		defer c.end()
-		c.check(c.found(t.Context()))
+		c.check(c.bootstrap(t.Context()))
 		c.members = c.list()
 		leader := slices.Index(c.members, c.leader())
 		c.members[0], c.members[leader] = c.members[leader], c.members[0]
@@ -54,13 +54,13 @@ func withDistantCluster(t *testing.T, test func(c *distantCluster)) {
 	})
 }
 
-func (c *distantCluster) waysOf(node int) (ways []way) {
+func (c *distantCluster) waysOf(node int) (links []link) {
 	for i, other := range c.members {
 		if i != node {
-			ways = append(ways, way{c.members[node].name, other.name}, way{other.name, c.members[node].name})
+			links = append(links, link{c.members[node].name, other.name}, link{other.name, c.members[node].name})
 		}
 	}
-	return ways
+	return links
 }
 
 func (c *distantCluster) removeJitter() {

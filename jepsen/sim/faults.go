@@ -7,101 +7,108 @@ import (
 	"time"
 )
 
-// Fault is something that is done to the cluster.
+// Fault is a kind of fault to inject.
 type Fault string
 
 // The faults.
 const (
-	// Isolate cuts one node off from the others, Split the nodes into two groups, Bridge all but those to one node, OneWay in one direction only.
+	// Isolate partitions one node from the others, and Split the nodes into two groups. Bridge cuts all links except
+	// those to one node. OneWay cuts links in one direction only.
 	Isolate Fault = "isolate"
 	Split   Fault = "split"
 	Bridge  Fault = "bridge"
 	OneWay  Fault = "one-way"
-	// Slow makes ways take longer, Resets breaks connections, ClientCut keeps clients from nodes.
+	// Slow adds latency to links, Resets breaks connections, and ClientCut partitions the clients from a node.
 	Slow      Fault = "slow"
 	Resets    Fault = "resets"
 	ClientCut Fault = "client-cut"
-	// Kill ends processes, Power machines, some or all at once; Restart stops one in good order.
+	// Kill kills processes and Power cuts the power of machines, some or all at once. Restart restarts a node gracefully.
 	Kill    Fault = "kill"
 	Power   Fault = "power"
 	Restart Fault = "restart"
-	// Pause stops what a node reads and writes, Stall only its disk; Hang does so for longer than a node lives with.
+	// Pause blocks all of a node's I/O, and Stall only its disk. Hang blocks the disk for longer than a node tolerates.
 	Pause Fault = "pause"
 	Stall Fault = "disk-stall"
 	Hang  Fault = "disk-hang"
-	// Transfer hands leadership over, again and again. Snapshots cuts logs and flushes rows.
+	// Transfer transfers leadership repeatedly. Snapshots compacts logs or flushes rows.
 	Transfer  Fault = "transfer"
 	Snapshots Fault = "snapshot"
 	// Clock sets the clock of one node.
 	Clock Fault = "clock"
-	// Wipe takes the disk of a node away, which comes back as another; Join adds a node, Remove takes one out while it runs.
+	// Wipe erases a node's disk, so that it returns as a new node. Join adds a node, and Remove removes a running one.
 	Wipe   Fault = "wipe"
 	Join   Fault = "join"
 	Remove Fault = "remove"
 )
 
 func allFaults() []Fault {
-	return []Fault{Isolate, Split, Bridge, OneWay, Slow, Resets, ClientCut, Kill, Power, Restart, Pause, Stall, Hang, Transfer, Snapshots, Clock, Wipe, Join, Remove}
+	return []Fault{
+		Isolate, Split, Bridge, OneWay, Slow, Resets, ClientCut, Kill, Power, Restart,
+		Pause, Stall, Hang, Transfer, Snapshots, Clock, Wipe, Join, Remove,
+	}
 }
 
-// ofMembers are faults that change who belongs to the cluster; mild ones leave a majority able to work, and may go on meanwhile. Cuts may
-// go on during all others.
+// ofMembers returns the faults that change the membership. The mild faults leave a working majority, and may overlap
+// with any fault. The cuts may overlap with any but a membership change.
 func ofMembers() []Fault { return []Fault{Wipe, Join, Remove} }
 func mild() []Fault      { return []Fault{Slow, Resets, ClientCut, Clock, Snapshots} }
 func cuts() []Fault      { return []Fault{Isolate, Split, Bridge, OneWay} }
 
-// Times of faults.
+// Durations of faults and of the quiet periods between them.
 const (
-	calmLeast, calmMost = 1 * time.Second, 4 * time.Second
-	holdLeast, holdMost = 300 * time.Millisecond, 8 * time.Second
-	hangFor             = 17 * time.Second
-	leaderPause         = 3 * time.Second
+	quietLeast, quietMost = 1 * time.Second, 4 * time.Second
+	holdLeast, holdMost   = 300 * time.Millisecond, 8 * time.Second
+	hangFor               = 17 * time.Second
+	leaderPause           = 3 * time.Second
 	// withinBound is how soon after everything has healed a write must succeed.
 	withinBound = 30 * time.Second
-	// settleWithin is how soon the nodes must be the same when nobody writes, operateWithin how long a change of members may take.
-	settleWithin, operateWithin = 90 * time.Second, 90 * time.Second
-	askAgain                    = 50 * time.Millisecond
+	// convergeWithin is how soon the nodes must be identical after writes stop. operateWithin bounds a membership change.
+	convergeWithin, operateWithin = 90 * time.Second, 90 * time.Second
+	pollInterval                  = 50 * time.Millisecond
 )
 
-// A hurt is a fault in force.
-type hurt struct {
+// An activeFault has been injected and not yet healed.
+type activeFault struct {
 	fault Fault
 	hold  time.Duration
 	heal  func(context.Context) error
 }
 
-// hurt lets calm and faults take turns. After each fault has healed somebody must be able to write.
-func (r *run) hurt(ctx context.Context, l *load) error {
+// injectFaults alternates between quiet periods and faults. After each fault has healed, a write must succeed.
+func (r *run) injectFaults(ctx context.Context, l *load) error {
 	for time.Since(r.began) < r.config.Duration {
-		if err := r.wait(ctx, r.between(calmLeast, calmMost)*time.Duration(r.config.Stretch)); err != nil {
+		if err := r.wait(ctx, r.between(quietLeast, quietMost)*time.Duration(r.config.Stretch)); err != nil {
 			return err
 		}
-		if err := r.strike(ctx); err != nil {
+		if err := r.injectRound(ctx); err != nil {
 			return err
 		}
-		if err := l.works(ctx); err != nil {
+		if err := l.awaitWrite(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// strike does one fault, or two at once, and heals them.
-func (r *run) strike(ctx context.Context) error {
+// injectRound injects one fault, or two at once, and heals them.
+func (r *run) injectRound(ctx context.Context) error {
 	first := r.pick(r.config.Faults)
 	var second Fault
 	if r.random.IntN(3) == 0 {
 		second = r.pick(r.config.Faults)
 	}
-	if second == first || !slices.Contains(mild(), second) && (slices.Contains(ofMembers(), first) || !slices.Contains(cuts(), second)) {
+	changesMembers := slices.Contains(ofMembers(), first)
+	isAllowedCut := !changesMembers && slices.Contains(cuts(), second)
+	canOverlap := slices.Contains(mild(), second) || isAllowedCut
+	if second == first || !canOverlap {
 		second = ""
 	}
-	var inForce []hurt
+	var inForce []activeFault
 	for _, f := range []Fault{second, first} {
 		if f == "" {
 			continue
 		}
-		h, err := r.begin(ctx, f, slices.Contains(ofMembers(), first))
+		h, err := r.begin(ctx, f, changesMembers)
 		if err != nil {
 			return fmt.Errorf("%s: %w", f, err)
 		}
@@ -118,7 +125,7 @@ func (r *run) strike(ctx context.Context) error {
 		return err
 	}
 	for _, h := range slices.Backward(inForce) {
-		r.tell("heal %s", h.fault)
+		r.logf("heal %s", h.fault)
 		if err := h.heal(ctx); err != nil {
 			return fmt.Errorf("heal %s: %w", h.fault, err)
 		}
@@ -138,10 +145,10 @@ func (r *run) count(f Fault) {
 	r.faults[f]++
 }
 
-// begin brings a fault into force, gently so that a majority can work meanwhile. A fault that is impossible now has no heal.
-func (r *run) begin(ctx context.Context, f Fault, gently bool) (hurt, error) {
+// begin injects a fault; with gently, a majority must keep working. heal is nil if the fault is impossible now.
+func (r *run) begin(ctx context.Context, f Fault, gently bool) (activeFault, error) {
 	m := r.victim()
-	h := hurt{fault: f, hold: r.between(holdLeast, holdMost), heal: func(context.Context) error { return nil }}
+	h := activeFault{fault: f, hold: r.between(holdLeast, holdMost), heal: func(context.Context) error { return nil }}
 	var err error
 	switch f {
 	case Slow:
@@ -151,7 +158,7 @@ func (r *run) begin(ctx context.Context, f Fault, gently bool) (hurt, error) {
 	case Kill, Power:
 		r.beginCrash(&h)
 	case Restart:
-		r.tell("restart %s", m.name)
+		r.logf("restart %s", m.name)
 		if err = m.stop(ctx); err == nil {
 			err = m.start()
 		}
@@ -167,7 +174,7 @@ func (r *run) begin(ctx context.Context, f Fault, gently bool) (hurt, error) {
 		}
 	case Clock:
 		ahead := r.between(-2*time.Hour, 2*time.Hour) / time.Duration(1+r.random.IntN(3600))
-		r.tell("clock of %s is %v ahead", m.name, ahead)
+		r.logf("clock of %s is %v ahead", m.name, ahead)
 		m.ahead.Store(int64(ahead))
 		h.heal = func(context.Context) error {
 			m.ahead.Store(0)
@@ -185,83 +192,84 @@ func (r *run) begin(ctx context.Context, f Fault, gently bool) (hurt, error) {
 	return h, err
 }
 
-func (r *run) beginNetwork(h *hurt, m *machine) {
+func (r *run) beginNetwork(h *activeFault, m *machine) {
 	others := without(r.machines, m)
-	var ways []way
+	var links []link
 	switch h.fault {
 	case Isolate:
-		ways = both([]*machine{m}, others)
+		links = both([]*machine{m}, others)
 		if r.random.IntN(2) == 0 {
-			ways = append(ways, way{clients, m.name}, way{m.name, clients})
+			links = append(links, link{clients, m.name}, link{m.name, clients})
 		}
 	case Split:
 		at := 1 + r.random.IntN(len(r.machines)-1)
 		mixed := slices.Clone(r.machines)
 		r.random.Shuffle(len(mixed), func(i, j int) { mixed[i], mixed[j] = mixed[j], mixed[i] })
-		ways = both(mixed[:at], mixed[at:])
+		links = both(mixed[:at], mixed[at:])
 	case Bridge:
 		for i, a := range others {
-			ways = append(ways, both([]*machine{a}, others[i+1:])...)
+			links = append(links, both([]*machine{a}, others[i+1:])...)
 		}
 	case OneWay:
-		ways = r.oneWay(m, others)
+		links = r.oneWay(m, others)
 	case ClientCut:
-		ways = []way{{clients, m.name}, {m.name, clients}}
+		links = []link{{clients, m.name}, {m.name, clients}}
 	case Resets:
 		for range 1 + r.random.IntN(4) {
 			r.network.reset(m.name)
 		}
-		r.tell("resets of %s", m.name)
+		r.logf("resets of %s", m.name)
 		return
 	}
-	r.tell("%s %v", h.fault, ways)
-	r.network.set(true, ways...)
+	r.logf("%s %v", h.fault, links)
+	r.network.set(true, links...)
 	h.heal = func(context.Context) error {
-		r.network.set(false, ways...)
+		r.network.set(false, links...)
 		return nil
 	}
 }
 
-func (r *run) oneWay(m *machine, others []*machine) []way {
-	var ways []way
+func (r *run) oneWay(m *machine, others []*machine) []link {
+	var links []link
 	switch r.random.IntN(3) {
 	case 0:
 		for _, o := range others {
-			ways = append(ways, way{o.name, m.name})
+			links = append(links, link{o.name, m.name})
 		}
 	case 1:
 		for _, o := range others {
-			ways = append(ways, way{m.name, o.name})
+			links = append(links, link{m.name, o.name})
 		}
 	default:
 		o := others[r.random.IntN(len(others))]
-		ways = []way{{m.name, o.name}}
+		links = []link{{m.name, o.name}}
 	}
-	return ways
+	return links
 }
 
-// slow makes the ways of one node, or all, take longer. Beside a change of members, which waits for a majority however long that takes, a
-// round trip stays well below the lease of a leader: with a longer one nobody leads two nodes.
-func (r *run) slow(h *hurt, m *machine, gently bool) {
+// slow adds latency to the links of one node, or to all links. During a membership change, which waits indefinitely for
+// a majority, a round trip stays well below the leader lease. Otherwise two nodes could not keep a leader.
+func (r *run) slow(h *activeFault, m *machine, gently bool) {
 	others := without(r.machines, m)
-	ways, by := both([]*machine{m}, others), r.between(5*time.Millisecond, 150*time.Millisecond)
+	links := both([]*machine{m}, others)
+	by := r.between(5*time.Millisecond, 150*time.Millisecond)
 	if gently {
 		by /= 5
 	}
 	if r.random.IntN(2) == 0 {
-		ways = append(ways, both(others, r.machines)...)
+		links = append(links, both(others, r.machines)...)
 		by /= 4
 	}
-	r.tell("slow by %v: %v", by, ways)
-	r.network.slowDown(by, ways...)
+	r.logf("slow by %v: %v", by, links)
+	r.network.slowDown(by, links...)
 	h.heal = func(context.Context) error {
-		r.network.slowDown(0, ways...)
+		r.network.slowDown(0, links...)
 		return nil
 	}
 }
 
-// beginCrash ends one node, some, or all.
-func (r *run) beginCrash(h *hurt) {
+// beginCrash crashes one, some or all nodes.
+func (r *run) beginCrash(h *activeFault) {
 	mixed := slices.Clone(r.machines)
 	r.random.Shuffle(len(mixed), func(i, j int) { mixed[i], mixed[j] = mixed[j], mixed[i] })
 	down := mixed[:1]
@@ -274,7 +282,7 @@ func (r *run) beginCrash(h *hurt) {
 		down = []*machine{r.victim()}
 	}
 	for _, m := range down {
-		r.tell("%s %s", h.fault, m.name)
+		r.logf("%s %s", h.fault, m.name)
 		m.crash(h.fault == Power)
 	}
 	h.heal = func(context.Context) error {
@@ -287,17 +295,17 @@ func (r *run) beginCrash(h *hurt) {
 	}
 }
 
-// beginStall holds up what a node does, or its disk only.
+// beginStall blocks all of a node's I/O, or only its disk.
 //
-// A bubble's time stands still while anybody waits for a mutex. Raft holds one, that of a question whether it still leads, while it waits
-// for its main loop, which waits for the disk, once 64 such questions wait. So a leader is held up for as long only as that cannot be,
-// and never its disk alone; it comes back disk first.
-func (r *run) beginStall(h *hurt, m *machine) {
+// Virtual time stops while a goroutine waits for a mutex. Once 64 leadership checks are queued, Raft holds the mutex of
+// one while it waits for its main loop, which waits for the disk. So a leader is paused too briefly for that to happen,
+// its disk is never stalled alone, and its disk resumes first.
+func (r *run) beginStall(h *activeFault, m *machine) {
 	leads := m == r.leader()
 	if leads && h.fault != Pause {
 		m = without(r.machines, m)[0]
 	}
-	r.tell("%s %s", h.fault, m.name)
+	r.logf("%s %s", h.fault, m.name)
 	d := m.disk
 	switch h.fault {
 	case Pause:
@@ -321,15 +329,15 @@ func (r *run) beginStall(h *hurt, m *machine) {
 	}
 }
 
-// transfer hands leadership over some times, and says whether that worked once.
+// transfer transfers leadership a few times, and reports whether any attempt succeeded.
 func (r *run) transfer(ctx context.Context) (worked bool) {
 	for range 1 + r.random.IntN(5) {
 		if leader := r.leader(); leader != nil {
-			r.tell("transfer from %s", leader.name)
+			r.logf("transfer from %s", leader.name)
 			one, cancel := context.WithTimeout(ctx, 5*time.Second)
 			err := leader.node().TransferLeadership(one, "")
 			if err != nil {
-				r.tell("transfer: %v", err)
+				r.logf("transfer: %v", err)
 			}
 			worked = worked || err == nil
 			cancel()
@@ -339,7 +347,7 @@ func (r *run) transfer(ctx context.Context) (worked bool) {
 	return worked
 }
 
-// snapshot makes all nodes take one, or flush their rows, and says whether one did.
+// snapshot makes all nodes take a snapshot or flush their rows, and reports whether any succeeded.
 func (r *run) snapshot() (worked bool) {
 	some := r.random.IntN(2) == 0
 	for _, n := range nodes(r.machines) {
@@ -350,24 +358,24 @@ func (r *run) snapshot() (worked bool) {
 			err = n.Machine().Store().Flush()
 		}
 		if err != nil {
-			r.tell("snapshot: %v", err)
+			r.logf("snapshot: %v", err)
 		}
 		worked = worked || err == nil
 	}
 	return worked
 }
 
-// both are the ways between two groups.
-func both(a, b []*machine) []way {
-	var ways []way
+// both returns the links between two groups, in both directions.
+func both(a, b []*machine) []link {
+	var links []link
 	for _, x := range a {
 		for _, y := range b {
 			if x != y {
-				ways = append(ways, way{x.name, y.name}, way{y.name, x.name})
+				links = append(links, link{x.name, y.name}, link{y.name, x.name})
 			}
 		}
 	}
-	return ways
+	return links
 }
 
 func without(all []*machine, m *machine) []*machine {

@@ -24,19 +24,20 @@ import (
 // clients is the host of all clients.
 const clients = "clients"
 
-// How patient clients are.
+// Timeouts and pacing of the clients.
 const (
 	readAttempt, writeAttempt = 2 * time.Second, time.Second
 	callDeadline              = 4 * time.Minute
 	shun                      = 3 * time.Second
 	pingAfter, pingTimeout    = 10 * time.Second, 3 * time.Second
-	// A worker makes one call in a time between these.
+	// The range of the interval between a worker's calls.
 	leastPace, mostPace = 80 * time.Millisecond, 600 * time.Millisecond
-	// So many of the recorded workloads work at a time.
+	// recordedWorkloads is the number of recorded workloads in one run.
 	recordedWorkloads = 2
 )
 
-// load is the clients: those of jepsen/workload, which know what is right, and those of jepsen/composite, whose history is judged.
+// load holds the clients: those of jepsen/workload, which verify their own results, and those of jepsen/composite,
+// whose history goes to the checkers.
 type load struct {
 	run              *run
 	process          process
@@ -70,11 +71,13 @@ func (r *run) openLoad(ctx context.Context) (*load, error) {
 	return l, nil
 }
 
-// record opens some of the workloads whose history is judged; the seed chooses them.
+// record opens some of the recorded workloads, chosen by the seed.
 func (l *load) record(ctx context.Context) (err error) {
-	r, random := l.run, rand.New(rand.NewPCG(l.run.config.Seed, 3)) // chance of its own, so that the faults of a seed stay
+	r := l.run
+	random := rand.New(rand.NewPCG(r.config.Seed, 3)) // a separate source, so that a seed's faults do not change
 	l.recorder = history.NewRecorder(&l.history, func() time.Duration { return time.Since(r.began) })
-	// What replica does watch sees from closer by, and there is no vault. The large text of call costs too much real time.
+	// Omitted: replica (watch checks the same directly), archive (there is no vault) and call (its large text costs too
+	// much real time).
 	// Adding a workload here changes what every seed runs.
 	names := []string{"counter", "events", "graph", "list-append", "once", "register", "session", "set"}
 	random.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
@@ -85,7 +88,7 @@ func (l *load) record(ctx context.Context) (err error) {
 	return err
 }
 
-// stop lets all workers end.
+// stop stops all workers.
 func (l *load) stop() error {
 	errs := make([]error, len(l.stops))
 	var ending sync.WaitGroup
@@ -96,7 +99,7 @@ func (l *load) stop() error {
 	return errors.Join(errs...)
 }
 
-// verify reads everything and asks the checkers.
+// verify makes the final reads and runs the checkers.
 func (l *load) verify(ctx context.Context) error {
 	if err := errors.Join(l.recorded.Verify(ctx), l.recorder.Close()); err != nil {
 		return err
@@ -106,7 +109,7 @@ func (l *load) verify(ctx context.Context) error {
 		return err
 	}
 	for _, v := range check.All(ops, check.DefaultLimits()) {
-		l.run.tell("%v", v)
+		l.run.logf("%v", v)
 		if !v.Passed() {
 			l.run.anomaly("%v: %+v", v, v.Anomalies)
 		}
@@ -114,7 +117,7 @@ func (l *load) verify(ctx context.Context) error {
 	return l.exact.Verify(ctx)
 }
 
-// dial makes a connection that repeats nothing by itself.
+// dial opens a connection without automatic retries.
 func (l *load) dial(address string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+address, append([]grpc.DialOption{
 		grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) { return l.process.dial(ctx, to) }),
@@ -130,12 +133,12 @@ func (l *load) counts() (writes, reads, events int) {
 
 func (l *load) closeClients() error { return errors.Join(l.reading.Close(), l.writing.Close()) }
 
-// close ends what the load does. It may be called when that has ended.
+// close stops the load and closes its clients. The load may already be stopped.
 func (l *load) close() {
-	_ = l.stop() // it was asked before, or the run has failed already
+	_ = l.stop() // its error was already checked, or the run has already failed
 	l.exact.Close()
 	l.recorded.Close()
 	if err := l.closeClients(); err != nil {
-		l.run.tell("clients: %v", err)
+		l.run.logf("clients: %v", err)
 	}
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
 
-// most is how many nodes there are at most, least how many at least.
+// The minimum and maximum number of nodes.
 const least, most = 3, 5
 
-// found makes a cluster of new machines.
-func (r *run) found(ctx context.Context) error {
+// bootstrap creates a cluster of new machines.
+func (r *run) bootstrap(ctx context.Context) error {
 	var err error
 	if r.secret, err = secret.New([]byte(strings.Repeat("s", secret.MinBytes))); err != nil {
 		return err
@@ -30,11 +30,11 @@ func (r *run) found(ctx context.Context) error {
 		if err := m.start(); err != nil {
 			return err
 		}
-		r.enlist(m)
+		r.addMachine(m)
 		servers = append(servers, cluster.Server{NodeID: m.id(), Address: m.peerAddress(), Voter: true})
 	}
-	founder := r.machines[0].node()
-	if err := founder.Found(servers); err != nil {
+	first := r.machines[0].node()
+	if err := first.Found(servers); err != nil {
 		return err
 	}
 	for _, m := range r.machines[1:] {
@@ -42,7 +42,7 @@ func (r *run) found(ctx context.Context) error {
 			return err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, settleWithin)
+	ctx, cancel := context.WithTimeout(ctx, convergeWithin)
 	defer cancel()
 	for _, n := range nodes(r.machines) {
 		if err := n.WaitReady(ctx); err != nil {
@@ -52,7 +52,7 @@ func (r *run) found(ctx context.Context) error {
 	return nil
 }
 
-// machine is a new one.
+// machine returns a new machine.
 func (r *run) machine() *machine {
 	name := r.spare[len(r.spare)-1]
 	r.spare = r.spare[:len(r.spare)-1]
@@ -63,21 +63,21 @@ func (r *run) newDisk() *disk {
 	return newDisk(rand.New(rand.NewPCG(r.random.Uint64(), r.random.Uint64())))
 }
 
-// enlist makes a machine one of those that clients call.
-func (r *run) enlist(m *machine) {
+// addMachine adds a machine to those that clients call.
+func (r *run) addMachine(m *machine) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.machines = append(slices.Clone(r.machines), m)
 }
 
-// dismiss is the inverse.
-func (r *run) dismiss(m *machine) {
+// removeMachine is the inverse of addMachine.
+func (r *run) removeMachine(m *machine) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.machines = without(r.machines, m)
 }
 
-// list is all machines that clients call, for other goroutines.
+// list returns the machines that clients call. Other goroutines may use it.
 func (r *run) list() []*machine {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,7 +92,7 @@ func (r *run) addresses() []string {
 	return all
 }
 
-// adopt makes a new node one of the cluster.
+// adopt gives a new node the cluster's identity.
 func (r *run) adopt(m *machine) error {
 	for _, n := range nodes(without(r.machines, m)) {
 		if id := n.Identity(); !id.Waits() {
@@ -102,7 +102,7 @@ func (r *run) adopt(m *machine) error {
 	return errors.New("no node of the cluster runs")
 }
 
-// leader is the machine that leads, nil for none.
+// leader returns the leader's machine, or nil.
 func (r *run) leader() *machine {
 	for _, m := range r.machines {
 		if n := m.node(); n != nil {
@@ -114,7 +114,7 @@ func (r *run) leader() *machine {
 	return nil
 }
 
-// victim is the machine that leads, or any.
+// victim returns the leader half of the time, and otherwise a random machine.
 func (r *run) victim() *machine {
 	any := r.machines[r.random.IntN(len(r.machines))]
 	if leader := r.leader(); leader != nil && r.random.IntN(2) == 0 {
@@ -123,16 +123,16 @@ func (r *run) victim() *machine {
 	return any
 }
 
-// boot starts a machine that does not run.
+// boot starts a machine unless it is running.
 func (m *machine) boot() error {
 	if m.now() != nil {
 		return nil
 	}
-	m.run.tell("start %s", m.name)
+	m.run.logf("start %s", m.name)
 	return m.start()
 }
 
-// revive starts every node that has ended by itself, as whatever supervises it would.
+// revive restarts every node that has exited by itself, as a supervisor would.
 func (r *run) revive(ctx context.Context) error {
 	for _, m := range r.machines {
 		m.mu.Lock()
@@ -152,7 +152,8 @@ func (r *run) revive(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// restartable: a disk that hung, a transfer that did not end and a log that had diverged are reasons to begin anew; damage is none here.
+// restartable reports whether a fatal error is expected: a hung disk, a diverged log or a stuck leadership transfer.
+// Corruption is not expected in a simulation.
 func restartable(err error) bool {
 	for _, known := range []string{"the disk hangs", "had diverged", "leadership transfer has been in progress"} {
 		if strings.Contains(err.Error(), known) {
@@ -162,11 +163,11 @@ func restartable(err error) bool {
 	return false
 }
 
-// wait lets time pass, and starts nodes that have ended by themselves.
+// wait advances time, and restarts nodes that have exited by themselves.
 func (r *run) wait(ctx context.Context, d time.Duration) error {
-	const look = 500 * time.Millisecond
-	for ; d > 0; d -= look {
-		pass(min(d, look))
+	const step = 500 * time.Millisecond
+	for ; d > 0; d -= step {
+		pass(min(d, step))
 		if err := r.revive(ctx); err != nil {
 			return err
 		}
@@ -174,7 +175,7 @@ func (r *run) wait(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// operate does something on the leader, whoever that is, until it works.
+// operate retries an operation on the current leader until it succeeds.
 func (r *run) operate(ctx context.Context, what string, do func(context.Context, *cluster.Node) error) error {
 	ctx, cancel := context.WithTimeout(ctx, operateWithin)
 	defer cancel()
@@ -187,7 +188,7 @@ func (r *run) operate(ctx context.Context, what string, do func(context.Context,
 			if err == nil {
 				return nil
 			}
-			r.tell("%s at %s: %v", what, leader.name, err)
+			r.logf("%s at %s: %v", what, leader.name, err)
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("%s: %w", what, err)
@@ -198,8 +199,8 @@ func (r *run) operate(ctx context.Context, what string, do func(context.Context,
 	}
 }
 
-// takeIn makes a node that has started a voter.
-func (r *run) takeIn(ctx context.Context, m *machine) error {
+// addVoter makes a started node a voter.
+func (r *run) addVoter(ctx context.Context, m *machine) error {
 	if err := r.adopt(m); err != nil {
 		return err
 	}
@@ -220,54 +221,54 @@ func (r *run) takeIn(ctx context.Context, m *machine) error {
 	})
 }
 
-func (r *run) takeOut(ctx context.Context, name, id string) error {
+func (r *run) removeMember(ctx context.Context, name, id string) error {
 	return r.operate(ctx, "remove "+name, func(ctx context.Context, n *cluster.Node) error {
 		_, err := n.RemoveServer(ctx, id, 0)
 		return err
 	})
 }
 
-// replace takes the disk of a machine away. It comes back as another node, in the place of the first.
+// replace wipes a machine's disk. The machine returns as a new node, which replaces the old member.
 func (r *run) replace(ctx context.Context, m *machine) error {
 	was := m.id()
-	r.tell("wipe %s", m.name)
+	r.logf("wipe %s", m.name)
 	m.crash(r.random.IntN(2) == 0)
 	m.disk = r.newDisk()
-	if err := r.takeOut(ctx, m.name, was); err != nil {
+	if err := r.removeMember(ctx, m.name, was); err != nil {
 		return err
 	}
 	if err := m.boot(); err != nil {
 		return err
 	}
-	return r.takeIn(ctx, m)
+	return r.addVoter(ctx, m)
 }
 
-// grow adds a node, if there is room for one.
-func (r *run) grow(ctx context.Context, h *hurt) error {
+// grow adds a node, unless the cluster has its maximum size.
+func (r *run) grow(ctx context.Context, h *activeFault) error {
 	if len(r.machines) >= most || len(r.spare) == 0 {
 		h.heal = nil
 		return nil
 	}
 	m := r.machine()
-	r.tell("add %s", m.name)
+	r.logf("add %s", m.name)
 	if err := m.boot(); err != nil {
 		return err
 	}
-	r.enlist(m)
-	return r.takeIn(ctx, m)
+	r.addMachine(m)
+	return r.addVoter(ctx, m)
 }
 
-// shrink takes a node out, which runs on for a while.
-func (r *run) shrink(ctx context.Context, m *machine, h *hurt) error {
+// shrink removes a member, whose process keeps running for a while.
+func (r *run) shrink(ctx context.Context, m *machine, h *activeFault) error {
 	if len(r.machines) <= least {
 		h.heal = nil
 		return nil
 	}
-	r.tell("remove %s", m.name)
-	if err := r.takeOut(ctx, m.name, m.id()); err != nil {
+	r.logf("remove %s", m.name)
+	if err := r.removeMember(ctx, m.name, m.id()); err != nil {
 		return err
 	}
-	r.dismiss(m)
+	r.removeMachine(m)
 	h.heal = func(context.Context) error {
 		m.crash(false)
 		r.spare = append(r.spare, m.name)
@@ -276,7 +277,7 @@ func (r *run) shrink(ctx context.Context, m *machine, h *hurt) error {
 	return nil
 }
 
-// agree compares nodes that should be the same.
+// agree checks that all nodes are ready and have the same applied index and digest.
 func agree(machines []*machine) (committed uint64, err error) {
 	var want [32]byte
 	for i, m := range machines {
@@ -302,9 +303,10 @@ func agree(machines []*machine) (committed uint64, err error) {
 	return committed, nil
 }
 
-// works waits for a write that was sent now.
-func (l *load) works(ctx context.Context) error {
-	within := withinBound + time.Duration(l.run.config.Stretch-1)*mostPace // who rests for long may have begun to
+// awaitWrite waits until a write sent from now on is acknowledged.
+func (l *load) awaitWrite(ctx context.Context) error {
+	// A stretched worker may have just begun its pause.
+	within := withinBound + time.Duration(l.run.config.Stretch-1)*mostPace
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	if _, err := l.exact.Gap(ctx, time.Now()); err != nil {
@@ -313,19 +315,19 @@ func (l *load) works(ctx context.Context) error {
 	return errors.Join(l.exact.Failed(), l.recorded.Failed())
 }
 
-// settle ends the load and compares everything.
-func (r *run) settle(ctx context.Context, l *load) error {
+// verify stops the load, and compares the states, logs and data of all nodes.
+func (r *run) verify(ctx context.Context, l *load) error {
 	if err := l.stop(); err != nil {
 		return err
 	}
 	if err := r.revive(ctx); err != nil {
 		return err
 	}
-	within, cancel := context.WithTimeout(ctx, settleWithin)
+	within, cancel := context.WithTimeout(ctx, convergeWithin)
 	defer cancel()
 	committed, err := r.watch.same(within, r.machines)
 	if err != nil {
-		return fmt.Errorf("the nodes are not the same %v after the last write: %w", settleWithin, err)
+		return fmt.Errorf("the nodes are not the same %v after the last write: %w", convergeWithin, err)
 	}
 	r.watch.compareLogs(r.machines, committed)
 	return l.verify(ctx)

@@ -10,43 +10,44 @@ import (
 	"time"
 )
 
-// Times of the network.
+// Network timings.
 const (
-	// A segment takes between these on a link that is well.
+	// The range of a segment's latency on a healthy link.
 	fastest, slowest = 50 * time.Microsecond, 400 * time.Microsecond
-	// giveUp is how long an end waits for what it has sent to be acknowledged, before it breaks the connection.
+	// giveUp is how long a sender waits for an acknowledgement before it breaks the connection.
 	giveUp = 15 * time.Second
-	// keepAlive is how long an end that sends nothing takes to notice that the other is gone: the ports ask for that.
+	// keepAlive is how long an idle end takes to detect a dead peer. The servers enable TCP keepalive.
 	keepAlive = 30 * time.Second
-	// resend is how long after a link has healed the next try of what was lost comes at most.
+	// resend is the maximum delay until lost segments are retransmitted after a link heals.
 	resend = 500 * time.Millisecond
-	// backlog is how many connections a listener holds that nobody has accepted.
+	// backlog is the number of connections that a listener queues for Accept.
 	backlog = 128
 )
 
-// way is from one host to another.
-type way struct{ from, to string }
+// A link is one direction between two hosts.
+type link struct{ from, to string }
 
-// network joins hosts as TCP does: nothing is lost on a connection, only late, until one end gives up. It has no bandwidth and no
-// congestion. All of it is guarded by one mutex; whoever waits does so on conditions and channels, so that a bubble's time goes on.
+// network connects hosts like TCP: data is delayed but never lost, until one end times out. It models neither bandwidth
+// nor congestion. One mutex guards all of it. Goroutines block on conditions and channels, so that virtual time
+// advances.
 type network struct {
 	mu     sync.Mutex
 	random *rand.Rand
 	hosts  map[string]*host
-	// cut are the ways on which nothing passes, since when.
-	cut map[way]bool
-	// slow is what a way takes more.
-	slow map[way]time.Duration
-	// steady turns off the jitter of slow ways.
+	// cut holds the links that pass nothing.
+	cut map[link]bool
+	// slow is the extra latency of each link.
+	slow map[link]time.Duration
+	// steady turns off the jitter of slow links.
 	steady bool
-	// changed is closed and replaced when a way or a host has changed.
+	// changed is closed and replaced when a link or a host changes.
 	changed chan struct{}
 	wires   map[*wire]struct{}
 }
 
 // host is one machine.
 type host struct {
-	// life counts its processes: what an earlier one does goes nowhere.
+	// life numbers the host's processes. An earlier process can no longer use the network.
 	life int
 	// down: the machine has no power. paused: its process does not run.
 	down, paused bool
@@ -55,7 +56,10 @@ type host struct {
 }
 
 func newNetwork(random *rand.Rand) *network {
-	return &network{random: random, hosts: map[string]*host{}, cut: map[way]bool{}, slow: map[way]time.Duration{}, changed: make(chan struct{}), wires: map[*wire]struct{}{}}
+	return &network{
+		random: random, hosts: map[string]*host{}, cut: map[link]bool{}, slow: map[link]time.Duration{},
+		changed: make(chan struct{}), wires: map[*wire]struct{}{},
+	}
 }
 
 // A process is a process on a host, as the network knows it.
@@ -65,7 +69,7 @@ type process struct {
 	life    int
 }
 
-// boot starts a process on a host, which then has power. One that was there before is gone.
+// boot powers a host on and starts a process, which replaces any earlier one.
 func (n *network) boot(name string) process {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -75,23 +79,27 @@ func (n *network) boot(name string) process {
 		n.hosts[name] = h
 	}
 	h.life++
-	h.down, h.paused, h.listeners = false, false, map[string]*listener{}
+	h.down = false
+	h.paused = false
+	h.listeners = map[string]*listener{}
 	for w := range n.wires {
-		if w.to == name && w.orphan && w.unread > 0 && !w.blockedLocked() {
-			w.pair.breakLocked(w, syscall.ECONNRESET) // what is sent again meets a machine that knows nothing of it
+		retransmitsHere := w.to == name && w.orphan && w.unread > 0
+		if retransmitsHere && !w.blockedLocked() {
+			w.pair.breakLocked(w, syscall.ECONNRESET) // the rebooted machine does not know the connection
 		}
 	}
-	n.moveLocked()
+	n.broadcastLocked()
 	return process{n, name, h.life}
 }
 
-// kill ends the process of a host. Its system tells the others; after a loss of power nobody does.
+// kill ends a host's process. Its kernel resets the connections; after a power loss the peers get no notice.
 func (n *network) kill(name string, power bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	h := n.hosts[name]
 	h.life++
-	h.down, h.paused = power, false
+	h.down = power
+	h.paused = false
 	for _, l := range h.listeners {
 		l.closeLocked()
 	}
@@ -100,46 +108,46 @@ func (n *network) kill(name string, power bool) {
 			w.pair.dieLocked(w, power)
 		}
 	}
-	n.moveLocked()
+	n.broadcastLocked()
 }
 
-// pause stops and continues what a process reads and writes. Its timers go on, for goroutines cannot be stopped.
+// pause blocks or resumes a process's reads and writes. Its timers keep running, because goroutines cannot be stopped.
 func (n *network) pause(name string, paused bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.hosts[name].paused = paused
-	n.moveLocked()
+	n.broadcastLocked()
 }
 
-// set cuts or heals ways.
-func (n *network) set(cut bool, ways ...way) {
+// set cuts or heals links.
+func (n *network) set(cut bool, links ...link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	now := time.Now()
-	for _, w := range ways {
+	for _, w := range links {
 		if n.cut[w] == cut {
 			continue
 		}
 		n.cut[w] = cut
 		for one := range n.wires {
-			if one.way == w {
+			if one.link == w {
 				one.changedLocked(now, cut)
 			}
 		}
 	}
-	n.moveLocked()
+	n.broadcastLocked()
 }
 
-// slowDown makes ways take longer by that, 0 for no longer.
-func (n *network) slowDown(by time.Duration, ways ...way) {
+// slowDown sets the extra latency of links; 0 removes it.
+func (n *network) slowDown(by time.Duration, links ...link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, w := range ways {
+	for _, w := range links {
 		n.slow[w] = by
 	}
 }
 
-// reset breaks all connections of a host, as a firewall that restarts does.
+// reset breaks all connections of a host, like a firewall restart.
 func (n *network) reset(name string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -148,11 +156,11 @@ func (n *network) reset(name string) {
 			w.pair.breakLocked(w, syscall.ECONNRESET)
 		}
 	}
-	n.moveLocked()
+	n.broadcastLocked()
 }
 
-// moveLocked wakes whoever waits.
-func (n *network) moveLocked() {
+// broadcastLocked wakes all waiting goroutines.
+func (n *network) broadcastLocked() {
 	close(n.changed)
 	n.changed = make(chan struct{})
 	for w := range n.wires {
@@ -160,12 +168,12 @@ func (n *network) moveLocked() {
 	}
 }
 
-// openLocked reports that a segment would pass.
-func (n *network) openLocked(w way) bool {
+// openLocked reports whether a segment would pass.
+func (n *network) openLocked(w link) bool {
 	return !n.cut[w] && !n.hosts[w.from].down && !n.hosts[w.to].down
 }
 
-func (n *network) delayLocked(w way) time.Duration {
+func (n *network) delayLocked(w link) time.Duration {
 	d := fastest + time.Duration(n.random.Int64N(int64(slowest-fastest)))
 	if n.steady {
 		return d + n.slow[w]
@@ -176,7 +184,7 @@ func (n *network) delayLocked(w way) time.Duration {
 	return d
 }
 
-// alive is the host of a process that still runs.
+// aliveLocked returns the process's host, or an error if the process has ended.
 func (p process) aliveLocked() (*host, error) {
 	h := p.network.hosts[p.host]
 	if h.life != p.life {
@@ -185,7 +193,7 @@ func (p process) aliveLocked() (*host, error) {
 	return h, nil
 }
 
-// listen takes connections at a port of the host.
+// listen listens on a port of the host.
 func (p process) listen(port string) (net.Listener, error) {
 	p.network.mu.Lock()
 	defer p.network.mu.Unlock()
@@ -202,14 +210,14 @@ func (p process) listen(port string) (net.Listener, error) {
 	return l, nil
 }
 
-// dial makes a connection to host:port. It takes a round trip; through a way that is cut, or to a machine without power, it takes until
-// that is over or ctx ends.
+// dial connects to host:port, which takes one round trip. If a link is cut or the machine has no power, it blocks until
+// that changes or ctx ends.
 func (p process) dial(ctx context.Context, to string) (net.Conn, error) {
 	name, _, err := net.SplitHostPort(to)
 	if err != nil {
 		return nil, err
 	}
-	there, back := way{p.host, name}, way{name, p.host}
+	there, back := link{p.host, name}, link{name, p.host}
 	retried := false
 	for {
 		took, changed, err := p.tryDial(there, back, retried)
@@ -238,8 +246,8 @@ func (p process) dial(ctx context.Context, to string) (net.Conn, error) {
 	}
 }
 
-// tryDial says how long a round trip takes, 0 when it does not come back before something changes.
-func (p process) tryDial(there, back way, retried bool) (time.Duration, <-chan struct{}, error) {
+// tryDial returns the round-trip time, or 0 if there can be no reply until the network changes.
+func (p process) tryDial(there, back link, retried bool) (time.Duration, <-chan struct{}, error) {
 	n := p.network
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -260,8 +268,8 @@ func (p process) tryDial(there, back way, retried bool) (time.Duration, <-chan s
 	return took, n.changed, nil
 }
 
-// connect makes the connection when the way is still open; nil and no error when it is not.
-func (p process) connect(to string, there, back way) (net.Conn, error) {
+// connect creates the connection. It returns nil and no error if a link is no longer open.
+func (p process) connect(to string, there, back link) (net.Conn, error) {
 	n := p.network
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -311,7 +319,7 @@ func (l *listener) Close() error {
 	if h := n.hosts[l.process.host]; h.listeners[string(l.at)] == l {
 		delete(h.listeners, string(l.at))
 	}
-	n.moveLocked()
+	n.broadcastLocked()
 	return nil
 }
 

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 )
 
-// TestAPausedMachineHearsThatItsConnectionBroke: its writes fail then. Reads that waited for the end of the pause would have gRPC write again and
-// again in no time, and the bubble stood still.
+// A paused machine's writes fail when its connection breaks. If its reads waited for the pause to end, gRPC would retry
+// the write in a busy loop, and virtual time would stop.
 func TestAPausedMachineHearsThatItsConnectionBroke(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(rand.New(rand.NewPCG(1, 1)))

@@ -24,43 +24,43 @@ const (
 	apiPort  = "50051"
 )
 
-// machine is a computer with one node on it, which may crash, come back, and be replaced.
+// A machine hosts one node, which may crash, restart and be replaced.
 type machine struct {
 	run  *run
 	name string
 	disk *disk
-	// ahead is how far its clock is ahead.
+	// ahead is the offset of its clock.
 	ahead atomic.Int64
 
 	// mu guards what follows.
 	mu      sync.Mutex
 	running *running
-	// failed is why the node said that it cannot go on; its process is about to end then.
+	// failed is the node's fatal error, after which its process would exit.
 	failed error
 }
 
-// running is a node whose process runs, or has been killed and does not know it yet.
+// running is a node whose process runs, or was killed but has not stopped its goroutines yet.
 type running struct {
 	node   *cluster.Node
 	server *rpc.Server
-	// process is what the network knows of it.
+	// process is the node's handle on the network.
 	process process
 	serving sync.WaitGroup
-	// applied is the last index that was seen here.
+	// applied is the highest applied index sampled from this node.
 	applied uint64
 }
 
 func (m *machine) peerAddress() string { return m.name + ":" + peerPort }
 func (m *machine) apiAddress() string  { return m.name + ":" + apiPort }
 
-// now is the node, nil when it does not run.
+// now returns the running node, or nil.
 func (m *machine) now() *running {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.running
 }
 
-// node is the cluster node that runs, nil for none.
+// node returns the running cluster node, or nil.
 func (m *machine) node() *cluster.Node {
 	if r := m.now(); r != nil {
 		return r.node
@@ -68,7 +68,7 @@ func (m *machine) node() *cluster.Node {
 	return nil
 }
 
-// id is the node id that the disk has.
+// id returns the node id stored on the disk.
 func (m *machine) id() string {
 	meta, err := m.disk.Identity()
 	if err != nil {
@@ -89,7 +89,10 @@ func (m *machine) start() error {
 		return fmt.Errorf("start %s: %w", m.name, err)
 	}
 	c := rpc.DefaultConfig()
-	c.Version, c.NodeID, c.Logger, c.Reflection = "sim", r.node.Identity().NodeID, logger.Named("api"), false
+	c.Version = "sim"
+	c.NodeID = r.node.Identity().NodeID
+	c.Logger = logger.Named("api")
+	c.Reflection = false
 	if r.server, err = rpc.New(c, nodeapi.NewLog(r.node), r.node.Machine()); err != nil {
 		return errors.Join(err, r.node.Close())
 	}
@@ -104,7 +107,7 @@ func (m *machine) start() error {
 	return nil
 }
 
-// config is that of the node: as the program runs it on a LAN, but for snapshots, which are frequent.
+// config returns the node's configuration: that of the program on a LAN, but with frequent snapshots.
 func (m *machine) config(r *running, logger hclog.Logger) cluster.Config {
 	c := m.run.config
 	return cluster.Config{
@@ -137,7 +140,7 @@ func (m *machine) openPort(r *running, id string, logger hclog.Logger) (cluster.
 	})
 }
 
-// fail is what the node calls when it cannot go on: the program would end.
+// fail is the node's callback for a fatal error, at which the real program would exit.
 func (m *machine) fail(r *running, err error) {
 	m.mu.Lock()
 	current := m.running == r || m.running == nil
@@ -150,7 +153,8 @@ func (m *machine) fail(r *running, err error) {
 	}
 }
 
-// crash ends the process at once; with power also what its system would have told others. The disk has what was synced.
+// crash kills the process. With power it simulates a power loss, so the peers get no resets. The disk keeps what was
+// synced.
 func (m *machine) crash(power bool) {
 	m.mu.Lock()
 	r := m.running
@@ -161,10 +165,10 @@ func (m *machine) crash(power bool) {
 	}
 	m.run.network.kill(m.name, power)
 	m.disk = m.disk.cut()
-	m.run.bury(r, m.run.logger.Named(m.name+"-gone"))
+	m.run.reap(r, m.run.logger.Named(m.name+"-gone"))
 }
 
-// stop ends the node in good order.
+// stop shuts the node down gracefully.
 func (m *machine) stop(ctx context.Context) error {
 	m.mu.Lock()
 	r := m.running
@@ -184,10 +188,10 @@ func (m *machine) stop(ctx context.Context) error {
 	return err
 }
 
-// bury waits in the background for a node that was killed to notice it: goroutines cannot be stopped from outside. It can reach nobody, and
-// writes to a disk that nobody will read.
-func (r *run) bury(dead *running, logger hclog.Logger) {
-	r.graves.Go(func() {
+// reap closes a killed node in the background, because goroutines cannot be stopped from outside. The node can reach no
+// peer, and its disk is never read again.
+func (r *run) reap(dead *running, logger hclog.Logger) {
+	r.background.Go(func() {
 		_ = dead.server.Close()
 		if err := dead.node.Close(); err != nil {
 			logger.Debug("gone", "error", err)

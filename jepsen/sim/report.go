@@ -8,28 +8,28 @@ import (
 	"time"
 )
 
-// Report is what came of a run, or of several.
+// Report is the result of one or more runs.
 type Report struct {
 	Seed  uint64
 	Nodes int
-	// Writes were acknowledged, Reads answered, Events told.
+	// The numbers of acknowledged writes, answered reads and delivered events.
 	Writes, Reads, Events int
-	// Faults counts those that were in force.
+	// Faults counts the injected faults by kind.
 	Faults map[Fault]int
-	// Elections counts leaderships that began, Snapshots and Installed those that were taken and came in, Failures nodes that ended by themselves.
+	// The numbers of elections won, snapshots taken, snapshots installed, and nodes that exited by themselves.
 	Elections, Snapshots, Installed, Failures int
 	VirtualTime                               time.Duration
-	// Anomalies are broken promises, the first few of them.
+	// Anomalies holds the first few violated guarantees.
 	Anomalies []string
-	// Trace is the hash of so many lines, if one was asked for.
+	// Trace is the hash of the trace, if one was requested, and Lines its number of lines.
 	Trace string
 	Lines int
 }
 
-// Operations is everything that clients were told.
+// Operations returns the total of writes, reads and events.
 func (r Report) Operations() int { return r.Writes + r.Reads + r.Events }
 
-// FaultCount is how many faults there were.
+// FaultCount returns the total number of faults.
 func (r Report) FaultCount() int {
 	n := 0
 	for _, c := range r.Faults {
@@ -38,7 +38,7 @@ func (r Report) FaultCount() int {
 	return n
 }
 
-// String is one line.
+// String returns a one-line summary.
 func (r Report) String() string {
 	var faults []string
 	for _, f := range slices.Sorted(maps.Keys(r.Faults)) {
@@ -48,7 +48,7 @@ func (r Report) String() string {
 		r.Seed, r.Nodes, r.VirtualTime.Round(time.Second), r.Writes, r.Reads, r.Events, r.Elections, r.Snapshots, r.Installed, r.Failures, strings.Join(faults, ", "))
 }
 
-// Table is several runs for people.
+// Table formats the totals of several runs as a Markdown table.
 func (r Report) Table(runs int) string {
 	var b strings.Builder
 	row := func(name string, value any) { fmt.Fprintf(&b, "| %s | %v |\n", name, value) }
@@ -69,10 +69,15 @@ func (r Report) Table(runs int) string {
 	return b.String()
 }
 
-// Add sums runs up.
+// Add adds another run to the totals.
 func (r *Report) Add(other Report) {
-	r.Writes, r.Reads, r.Events = r.Writes+other.Writes, r.Reads+other.Reads, r.Events+other.Events
-	r.Elections, r.Snapshots, r.Installed, r.Failures = r.Elections+other.Elections, r.Snapshots+other.Snapshots, r.Installed+other.Installed, r.Failures+other.Failures
+	r.Writes += other.Writes
+	r.Reads += other.Reads
+	r.Events += other.Events
+	r.Elections += other.Elections
+	r.Snapshots += other.Snapshots
+	r.Installed += other.Installed
+	r.Failures += other.Failures
 	r.VirtualTime += other.VirtualTime
 	r.Anomalies = append(r.Anomalies, other.Anomalies...)
 	if r.Faults == nil {

@@ -20,45 +20,45 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
 )
 
-// trailingLogs is as few as a node allows.
+// trailingLogs is the minimum that a node allows.
 const trailingLogs = 1024
 
-// Config says what to run.
+// Config describes a run.
 type Config struct {
-	// Seed decides on faults and operations.
+	// Seed determines the faults and operations.
 	Seed uint64
-	// Nodes is how many there are, 3 to 5; 0 leaves it to the seed.
+	// Nodes is the cluster size, 3 to 5; 0 lets the seed choose.
 	Nodes int
-	// Duration is how long the cluster is hurt, in virtual time.
+	// Duration is how long faults are injected, in virtual time.
 	Duration time.Duration
-	// Stretch is how many times as long as usual everybody rests between calls and between faults, 1 when 0: then hours pass with as much to
-	// do as in minutes, and what a cluster does every hour is done.
+	// Stretch multiplies the pauses between calls and between faults; 1 when 0. Hours then cost as much work as
+	// minutes, so a run covers the cluster's hourly tasks.
 	Stretch int
-	// Faults are those that may happen; nil leaves it to the seed, which takes some of all.
+	// Faults lists the possible faults; nil lets the seed choose a subset.
 	Faults []Fault
-	// SnapshotEntries and SnapshotInterval say how often the log is cut; 0 leaves it to the seed.
+	// SnapshotEntries and SnapshotInterval set how often the log is compacted; 0 lets the seed choose.
 	SnapshotEntries  uint64
 	SnapshotInterval time.Duration
-	// Timing is that of Raft; zero leaves it to the seed: a LAN, and followers that are told of commits sooner or later.
+	// Timing is Raft's timing. Zero means LAN timing, with a delay of commit notifications chosen by the seed.
 	Timing cluster.Timing
-	// Trace makes a hash of everything that the nodes log, with the virtual time, and of all that was done to them.
+	// Trace hashes all node logs and injected faults, with their virtual times.
 	Trace bool
-	// Story hears what was done and what nodes warn of; nil for nobody.
+	// Story receives the injected faults and the nodes' warnings; it may be nil.
 	Story io.Writer
 }
 
-// run is one cluster with what is done to it.
+// A run is one simulated cluster with its faults.
 type run struct {
-	config  Config
-	began   time.Time
-	random  *rand.Rand
-	network *network
-	logger  hclog.Logger
-	secret  secret.Secret
-	watch   *watch
-	graves  sync.WaitGroup
+	config     Config
+	began      time.Time
+	random     *rand.Rand
+	network    *network
+	logger     hclog.Logger
+	secret     secret.Secret
+	watch      *watch
+	background sync.WaitGroup
 
-	// machines are all that are used now, spare the names that are free.
+	// machines are in use, and spare holds the unused names.
 	machines []*machine
 	spare    []string
 
@@ -69,10 +69,11 @@ type run struct {
 	faults    map[Fault]int
 }
 
-// maxAnomalies bounds what is kept.
+// maxAnomalies bounds the number of anomalies kept.
 const maxAnomalies = 20
 
-// Run runs one cluster in a bubble of its own. What is wrong is in the report; t fails only when the run could not be made.
+// Run runs one cluster in its own synctest bubble. Anomalies go into the report; t fails only if the run cannot be
+// executed.
 func Run(t *testing.T, config Config) Report {
 	var report Report
 	synctest.Test(t, func(t *testing.T) { report = newRun(config).all(t.Context()) })
@@ -101,7 +102,9 @@ func newRun(config Config) *run {
 
 // choose fills in what the seed decides.
 func choose(c *Config, random *rand.Rand) {
-	nodes, entries, interval := 3+2*random.IntN(2)*random.IntN(2), uint64(64)<<random.IntN(4), time.Duration(1+random.IntN(10))*time.Second
+	nodes := 3 + 2*random.IntN(2)*random.IntN(2)
+	entries := uint64(64) << random.IntN(4)
+	interval := time.Duration(1+random.IntN(10)) * time.Second
 	timing := cluster.LAN()
 	timing.Commit = []time.Duration{10, 50, 100}[random.IntN(3)] * time.Millisecond
 	faults := allFaults()
@@ -119,19 +122,19 @@ func choose(c *Config, random *rand.Rand) {
 	}
 }
 
-// all is the whole story of a run.
+// all executes a run from bootstrap to report.
 func (r *run) all(ctx context.Context) Report {
-	err := r.found(ctx)
+	err := r.bootstrap(ctx)
 	var l *load
 	if err == nil {
 		l, err = r.openLoad(ctx)
 	}
 	if err == nil {
 		sampling, stop := context.WithCancel(ctx)
-		r.graves.Go(func() { r.watch.sample(sampling) })
-		err = r.hurt(ctx, l)
+		r.background.Go(func() { r.watch.sample(sampling) })
+		err = r.injectFaults(ctx, l)
 		if err == nil {
-			err = r.settle(ctx, l)
+			err = r.verify(ctx, l)
 		}
 		stop()
 	}
@@ -149,22 +152,23 @@ func (r *run) all(ctx context.Context) Report {
 	report.VirtualTime = time.Since(r.began)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	report.Anomalies, report.Faults = r.anomalies, r.faults
+	report.Anomalies = r.anomalies
+	report.Faults = r.faults
 	if r.trace != nil {
 		report.Trace, report.Lines = hex.EncodeToString(r.trace.Sum(nil)), r.lines
 	}
 	return report
 }
 
-// end kills what runs and waits until the last goroutine is gone.
+// end kills all nodes and waits for their goroutines.
 func (r *run) end() {
 	for _, m := range r.machines {
 		m.crash(false)
 	}
-	r.graves.Wait()
+	r.background.Wait()
 }
 
-// anomaly notes that a promise was broken.
+// anomaly records a violated guarantee.
 func (r *run) anomaly(format string, args ...any) {
 	text := fmt.Sprintf("%v: ", time.Since(r.began)) + fmt.Sprintf(format, args...)
 	r.mu.Lock()
@@ -172,11 +176,11 @@ func (r *run) anomaly(format string, args ...any) {
 		r.anomalies = append(r.anomalies, text)
 	}
 	r.mu.Unlock()
-	r.tell("ANOMALY %s", text)
+	r.logf("ANOMALY %s", text)
 }
 
-// tell writes a line of the story, and makes it a part of the trace.
-func (r *run) tell(format string, args ...any) {
+// logf writes a line to Config.Story and to the trace.
+func (r *run) logf(format string, args ...any) {
 	r.write(fmt.Sprintf(format, args...) + "\n")
 }
 
@@ -193,7 +197,7 @@ func (r *run) write(line string) {
 	}
 }
 
-// logWriter takes what nodes log.
+// logWriter receives the nodes' logs.
 type logWriter struct{ run *run }
 
 func (w logWriter) Write(line []byte) (int, error) {
@@ -201,5 +205,5 @@ func (w logWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// pass lets virtual time pass: in a bubble sleeping is what moves it.
+// pass advances virtual time, which in a synctest bubble is done by sleeping.
 func pass(d time.Duration) { time.Sleep(d) }

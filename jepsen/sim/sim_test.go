@@ -17,35 +17,37 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// How to run other seeds than those committed.
+// Environment variables for running seeds other than the committed ones.
 const (
-	// seedVariable names one seed, seedsVariable how many from firstVariable on, durationVariable for how long each.
+	// seedVariable names one seed. seedsVariable is the number of seeds from firstVariable on, and durationVariable the
+	// length of each run.
 	seedVariable     = "MEMORY_GRAPH_SIM_SEED"
 	seedsVariable    = "MEMORY_GRAPH_SIM_SEEDS"
 	firstVariable    = "MEMORY_GRAPH_SIM_FIRST"
 	durationVariable = "MEMORY_GRAPH_SIM_DURATION"
-	// withinVariable says after how long no further seed begins; ledgerVariable names the folder that the run is entered into, and programVariable the
-	// server of the same sources.
+	// withinVariable is the time after which no new seed starts. ledgerVariable names the results directory, and
+	// programVariable the server built from the same sources.
 	withinVariable  = "MEMORY_GRAPH_SIM_FOR"
 	ledgerVariable  = "MEMORY_GRAPH_SIM_LEDGER"
 	programVariable = "MEMORY_GRAPH_SIM_PROGRAM"
 )
 
-// committed are runs that have something to show. What a run does differs a little from time to time, as goroutines do not take turns in one order;
-// jepsen/sim/replay makes them. Where one thing is to be shown its faults are named: what a seed alone does changes with every new fault.
+// committed lists the regression runs. A run varies slightly with goroutine scheduling, which only jepsen/sim/replay
+// fixes. A run that targets one case names its faults, because a seed's own choice changes with every new fault.
 func committed() []Config {
 	return []Config{
-		{Seed: 12, Nodes: 5, Faults: []Fault{Bridge}}, // two groups see each other through one
+		{Seed: 12, Nodes: 5, Faults: []Fault{Bridge}}, // two groups are connected through one node
 		{Seed: 20, Faults: []Fault{Join}},
 		{Seed: 22, Faults: []Fault{Power}},
-		// Connections of a paused node are reset; a model in which its writes failed and its reads did not stood still here.
+		// Connections of a paused node are reset. A model in which its writes failed but its reads did not hung here.
 		{Seed: 17, Faults: []Fault{Pause, Resets}},
-		// A disk is replaced while a way is slow; of two nodes nobody could lead when it was slower than a lease. Seed 3070 came to it after two minutes.
+		// A disk is replaced while a link is slow. Two nodes could not keep a leader when the latency exceeded the
+		// lease. Seed 3070 reached this after two minutes.
 		{Seed: 11, Faults: []Fault{Slow, Wipe}},
 	}
 }
 
-// TestSeeds runs what is committed.
+// TestSeeds runs the committed seeds.
 func TestSeeds(t *testing.T) {
 	duration, runs := 45*time.Second, committed()
 	if raceDetector || testing.Short() {
@@ -64,7 +66,7 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// TestSeed repeats one seed, and tells its story.
+// TestSeed repeats one seed, and prints its log.
 func TestSeed(t *testing.T) {
 	seed, ok := number(t, seedVariable)
 	if !ok {
@@ -75,7 +77,7 @@ func TestSeed(t *testing.T) {
 	try(t, c)
 }
 
-// TestTrace runs one seed and tells the hash of its trace, for jepsen/sim/replay.
+// TestTrace runs one seed and prints the hash of its trace, for jepsen/sim/replay.
 func TestTrace(t *testing.T) {
 	seed, ok := number(t, seedVariable)
 	if !ok {
@@ -87,7 +89,7 @@ func TestTrace(t *testing.T) {
 	t.Logf("trace %s of %d lines", r.Trace, r.Lines)
 }
 
-// TestManySeeds runs as many as it is told, and sums them up.
+// TestManySeeds runs the requested number of seeds, and prints the totals.
 func TestManySeeds(t *testing.T) {
 	seeds, ok := number(t, seedsVariable)
 	if !ok {
@@ -102,7 +104,7 @@ func TestManySeeds(t *testing.T) {
 	done := uint64(0)
 	defer frugal()()
 	for ; done < seeds && (within(t) == 0 || time.Since(began) < within(t)); done++ {
-		fmt.Printf("seed %d\n", first+done) // at once: a run that stands still says nothing else
+		fmt.Printf("seed %d\n", first+done) // print it first: a run that hangs prints nothing else
 		useCores(first + done)
 		c := ofMany(first+done, duration(t))
 		one := try(t, c)
@@ -115,10 +117,10 @@ func TestManySeeds(t *testing.T) {
 	fmt.Printf("\n%s\n%d anomalies, %.1f busy hours, %v of real time\n", sum.Table(int(done)), len(sum.Anomalies), busy.Hours(), time.Since(began).Round(time.Second))
 }
 
-// One seed in so many takes hours in which there is as much to do as in minutes, with the timing of nodes far apart.
+// This share of the seeds simulates hours with the work of minutes, using the timing of distant nodes.
 const seedsPerStretch, stretch = 2, 60
 
-// ofMany is the run of a seed. Those that are committed are as they are there.
+// ofMany returns the configuration for a seed. Committed seeds keep theirs.
 func ofMany(seed uint64, duration time.Duration) Config {
 	c := Config{Seed: seed}
 	if i := slices.IndexFunc(committed(), func(c Config) bool { return c.Seed == seed }); i >= 0 {
@@ -131,13 +133,14 @@ func ofMany(seed uint64, duration time.Duration) Config {
 	return c
 }
 
-// One seed in so many has all cores.
+// This share of the seeds uses all cores.
 const seedsPerCores = 8
 
-// garbagePercent is how much of what is in use may be garbage before it is collected: a simulated cluster is small and makes a lot.
+// garbagePercent is the GOGC value. It is high, because a simulated cluster has a small heap and allocates a lot.
 const garbagePercent = 800
 
-// frugal has long runs spend their time on clusters and not on the runtime, until the function that it returns is called. GOGC and GOMAXPROCS go before it.
+// frugal reduces the runtime's overhead in long runs, until the returned function is called. GOGC and GOMAXPROCS take
+// precedence.
 func frugal() (end func()) {
 	cores, percent := runtime.GOMAXPROCS(0), -1
 	if os.Getenv("GOGC") == "" {
@@ -151,8 +154,8 @@ func frugal() (end func()) {
 	}
 }
 
-// useCores gives a seed one core, or all. Nodes that wait for each other most of the time gain little by a second core, and waking it costs; now
-// and then goroutines shall run at once all the same.
+// useCores gives a seed one core, or all. Nodes mostly wait for each other, so a second core gains little and is costly
+// to wake. Some seeds still need real parallelism.
 func useCores(seed uint64) {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return
@@ -164,10 +167,10 @@ func useCores(seed uint64) {
 	runtime.GOMAXPROCS(cores)
 }
 
-// firstSeed is the first of those that are not run at every test.
+// firstSeed is the first seed that ordinary tests do not run.
 const firstSeed = 1000
 
-// try runs one, and says how to repeat what failed.
+// try runs one seed, and prints how to repeat a failure.
 func try(t *testing.T, c Config) Report {
 	t.Helper()
 	r := Run(t, c)
@@ -199,7 +202,7 @@ func duration(t *testing.T) time.Duration {
 	return span(t, durationVariable, 3*time.Minute)
 }
 
-// within is after how long no further seed begins, 0 for never.
+// within returns the time after which no new seed starts; 0 for never.
 func within(t *testing.T) time.Duration {
 	t.Helper()
 	return span(t, withinVariable, 0)

@@ -11,21 +11,21 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
 
-// sampleEvery is how often the nodes are looked at.
+// sampleEvery is the interval at which the nodes are sampled.
 const sampleEvery = 200 * time.Millisecond
 
-// watch looks at the nodes from outside of the API: at most one leads in a term, none goes back, all are the same where they have applied
-// the same.
+// watch checks invariants directly on the nodes, bypassing the API: a term has at most one leader, no applied index
+// decreases, and nodes at the same index have the same state.
 type watch struct {
 	run                  *run
 	snapshots, installed atomic.Int64
 
 	mu sync.Mutex
-	// leaders is who led in each term.
+	// leaders holds the leader of each term.
 	leaders   map[uint64]string
 	elections int
 	failures  int
-	// states is what was seen at each index, and where.
+	// states holds the first digest seen at each index, with its node.
 	states map[uint64]state
 }
 
@@ -44,7 +44,7 @@ func (w *watch) counts() (elections, failures int) {
 	return w.elections, w.failures
 }
 
-// leads is told who leads.
+// leads is the callback for leadership changes.
 func (w *watch) leads(m *machine, leading bool, term uint64) {
 	if !leading {
 		return
@@ -59,18 +59,18 @@ func (w *watch) leads(m *machine, leading bool, term uint64) {
 	if known && before != m.name {
 		w.run.anomaly("%s and %s led in term %d", before, m.name, term)
 	}
-	w.run.tell("%s leads in term %d", m.name, term)
+	w.run.logf("%s leads in term %d", m.name, term)
 }
 
-// failed is told of a node that cannot go on. That is no anomaly: the program ends then, and is started again.
+// failed counts a node's fatal error. That is not an anomaly: the program exits and is restarted.
 func (w *watch) failed(m *machine, err error) {
 	w.mu.Lock()
 	w.failures++
 	w.mu.Unlock()
-	w.run.tell("%s cannot go on: %v", m.name, err)
+	w.run.logf("%s cannot go on: %v", m.name, err)
 }
 
-// sample looks at all nodes until ctx ends.
+// sample checks all nodes periodically until ctx ends.
 func (w *watch) sample(ctx context.Context) {
 	tick := time.NewTicker(sampleEvery * time.Duration(w.run.config.Stretch))
 	defer tick.Stop()
@@ -81,13 +81,13 @@ func (w *watch) sample(ctx context.Context) {
 		case <-tick.C:
 		}
 		for _, m := range w.run.list() {
-			w.look(m)
+			w.checkNode(m)
 		}
 	}
 }
 
-// look compares one node with itself before, and with the others.
-func (w *watch) look(m *machine) {
+// checkNode compares a node with its previous sample, and with the other nodes.
+func (w *watch) checkNode(m *machine) {
 	r := m.now()
 	if r == nil {
 		return
@@ -110,7 +110,7 @@ func (w *watch) look(m *machine) {
 	}
 }
 
-// compareLogs holds the entries of all disks against each other, up to the one that all have agreed on.
+// compareLogs compares the log entries on all disks, up to the committed index.
 func (w *watch) compareLogs(machines []*machine, committed uint64) {
 	type entry struct {
 		term uint64
@@ -135,9 +135,9 @@ func (w *watch) compareLogs(machines []*machine, committed uint64) {
 	}
 }
 
-// same waits until all nodes have applied the same and are ready, and compares their states.
+// same waits until all nodes are ready and have the same applied index and state.
 func (w *watch) same(ctx context.Context, machines []*machine) (committed uint64, err error) {
-	tick := time.NewTicker(askAgain)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		if committed, err = agree(machines); err == nil {
@@ -151,7 +151,7 @@ func (w *watch) same(ctx context.Context, machines []*machine) (committed uint64
 	}
 }
 
-// nodes are those of the machines that run.
+// nodes returns the running nodes of the machines.
 func nodes(machines []*machine) []*cluster.Node {
 	var all []*cluster.Node
 	for _, m := range machines {

@@ -9,38 +9,40 @@ import (
 	"time"
 )
 
-// windowBytes is what one end may have sent that the other has not read.
+// windowBytes is the maximum that one end may have sent and the other not read.
 const windowBytes = 256 << 10
 
-// pair is a connection: what goes there and what comes back.
+// A pair is a connection: one wire in each direction.
 type pair struct {
 	network     *network
 	there, back *wire
 }
 
-// wire is one direction of a connection; what is in it is guarded by the network's mutex.
+// A wire is one direction of a connection. The network's mutex guards its fields.
 type wire struct {
-	way
+	link
 	pair *pair
 	cond *sync.Cond
-	// segments are on their way or wait to be read, in order.
+	// segments are in flight or waiting to be read, in order.
 	segments []segment
 	// newest is when the newest segment arrives.
 	newest time.Time
-	// cutAt is since when the way is cut; what arrived before is there.
+	// cutAt is when the link was cut. Segments that arrived earlier can still be read.
 	cutAt time.Time
-	// unread are the bytes sent and not read, unheard those read whose acknowledgement has not passed.
-	unread, unheard int
-	// closed: the sender has. gone: the receiver has. sendError and readError are how the two ends were broken, nil for not.
+	// unread counts the bytes sent and not read. unacked counts the bytes read whose acknowledgement is blocked.
+	unread, unacked int
+	// closed and gone are set when the sender or the receiver closes. sendError and readError say why each end broke,
+	// or are nil.
 	closed, gone         bool
 	sendError, readError error
-	// orphan: the receiver is gone and nobody has said so.
+	// orphan is set if the receiver is gone and the sender has not been notified.
 	orphan bool
-	// waiting are the reads that wait for something to come.
+	// waiting counts the blocked reads.
 	waiting       int
 	reads, writes limit
-	// wake goes off when the first segment arrives, patience when the sender gives up, refusal when it hears that nobody listens.
-	wake, patience, refusal *time.Timer
+	// wake fires when the first segment arrives, sendTimeout when the sender gives up, and resetTimer when it receives
+	// the reset from a closed peer.
+	wake, sendTimeout, resetTimer *time.Timer
 }
 
 type segment struct {
@@ -61,15 +63,15 @@ type end struct {
 	local, remote address
 }
 
-func (n *network) joinLocked(there, back way, here, at address) (mine, theirs *end) {
+func (n *network) joinLocked(there, back link, here, at address) (mine, theirs *end) {
 	p := &pair{network: n}
-	p.there = &wire{way: there, pair: p, cond: sync.NewCond(&n.mu)}
-	p.back = &wire{way: back, pair: p, cond: sync.NewCond(&n.mu)}
+	p.there = &wire{link: there, pair: p, cond: sync.NewCond(&n.mu)}
+	p.back = &wire{link: back, pair: p, cond: sync.NewCond(&n.mu)}
 	n.wires[p.there], n.wires[p.back] = struct{}{}, struct{}{}
 	return &end{in: p.back, out: p.there, local: here, remote: at}, &end{in: p.there, out: p.back, local: at, remote: here}
 }
 
-// other is the direction back.
+// other returns the opposite direction.
 func (p *pair) other(w *wire) *wire {
 	if w == p.there {
 		return p.back
@@ -77,21 +79,21 @@ func (p *pair) other(w *wire) *wire {
 	return p.there
 }
 
-// blocked: nothing passes on the wire.
-func (w *wire) blockedLocked() bool { return !w.pair.network.openLocked(w.way) }
+// blockedLocked reports whether nothing passes on the wire.
+func (w *wire) blockedLocked() bool { return !w.pair.network.openLocked(w.link) }
 
-// changedLocked is told that the way was cut or has healed.
+// changedLocked is called when the link is cut or healed.
 func (w *wire) changedLocked(now time.Time, cut bool) {
 	if cut {
 		w.cutAt = now
-		w.watchLocked()
-		w.pair.other(w).watchLocked()
+		w.armTimeoutLocked()
+		w.pair.other(w).armTimeoutLocked()
 		return
 	}
 	w.resumeLocked(now)
 }
 
-// resumeLocked sends again what did not arrive.
+// resumeLocked retransmits the segments that did not arrive.
 func (w *wire) resumeLocked(now time.Time) {
 	late := now.Add(time.Duration(w.pair.network.random.Int64N(int64(resend))))
 	for i := range w.segments {
@@ -103,52 +105,59 @@ func (w *wire) resumeLocked(now time.Time) {
 		w.newest = late
 	}
 	w.cutAt = time.Time{}
-	other := w.pair.other(w) // acknowledgements for it came this way
-	other.unread -= other.unheard
-	other.unheard = 0
-	if w.patience != nil && !w.pair.other(w).blockedLocked() {
-		w.patience.Stop()
-		w.patience = nil
+	other := w.pair.other(w) // its acknowledgements travel on w
+	other.unread -= other.unacked
+	other.unacked = 0
+	if w.sendTimeout != nil && !w.pair.other(w).blockedLocked() {
+		w.sendTimeout.Stop()
+		w.sendTimeout = nil
 	}
-	if w.orphan || other.gone && other.orphan {
+	reverseOrphaned := other.gone && other.orphan
+	if w.orphan || reverseOrphaned {
 		w.pair.breakLocked(w, syscall.ECONNRESET)
 	}
 	w.cond.Broadcast()
 	other.cond.Broadcast()
 }
 
-// watchLocked begins to lose patience when something sent cannot be acknowledged.
-func (w *wire) watchLocked() {
-	if w.patience != nil || w.unread == 0 || w.sendError != nil || w.closed {
+// unacknowledgeableLocked reports whether data sent on the wire cannot be acknowledged now.
+func (w *wire) unacknowledgeableLocked() bool {
+	return w.orphan || w.blockedLocked() || w.pair.other(w).blockedLocked()
+}
+
+// armTimeoutLocked starts the send timeout if sent data cannot be acknowledged.
+func (w *wire) armTimeoutLocked() {
+	ended := w.sendError != nil || w.closed
+	if w.sendTimeout != nil || w.unread == 0 || ended {
 		return
 	}
-	if !w.blockedLocked() && !w.pair.other(w).blockedLocked() && !w.orphan {
+	if !w.unacknowledgeableLocked() {
 		return
 	}
-	w.patience = time.AfterFunc(giveUp, func() {
+	w.sendTimeout = time.AfterFunc(giveUp, func() {
 		n := w.pair.network
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		w.patience = nil
-		if w.unread > 0 && (w.orphan || w.blockedLocked() || w.pair.other(w).blockedLocked()) {
+		w.sendTimeout = nil
+		if w.unread > 0 && w.unacknowledgeableLocked() {
 			w.pair.breakLocked(w, syscall.ETIMEDOUT)
 		}
 	})
 }
 
-// breakLocked ends the connection at the end that sends on w. The other end learns of it if that passes, else when it sends, or asks
-// whether somebody is there.
+// breakLocked breaks the connection at the end that sends on w. The other end gets a reset if the link is open, and
+// otherwise finds out when it sends or its keepalive fails.
 func (p *pair) breakLocked(w *wire, why error) {
 	back := p.other(w)
 	if w.sendError == nil {
 		w.sendError, back.readError = why, why
 	}
-	p.tellLocked(w)
+	p.resetPeerLocked(w)
 	w.cond.Broadcast()
 	back.cond.Broadcast()
 }
 
-// dieLocked is the end of the process that sends on w.
+// dieLocked handles the death of the process that sends on w.
 func (p *pair) dieLocked(w *wire, silently bool) {
 	back := p.other(w)
 	if w.sendError == nil {
@@ -157,15 +166,15 @@ func (p *pair) dieLocked(w *wire, silently bool) {
 	if silently {
 		p.orphanLocked(back)
 	} else {
-		p.tellLocked(w)
+		p.resetPeerLocked(w)
 	}
 	w.cond.Broadcast()
 	back.cond.Broadcast()
 	p.forgetLocked()
 }
 
-// tellLocked resets the far end of w, if that passes.
-func (p *pair) tellLocked(w *wire) {
+// resetPeerLocked resets the far end of w, if the link is open.
+func (p *pair) resetPeerLocked(w *wire) {
 	back := p.other(w)
 	if w.blockedLocked() {
 		p.orphanLocked(back)
@@ -177,13 +186,13 @@ func (p *pair) tellLocked(w *wire) {
 	p.forgetLocked()
 }
 
-// orphanLocked leaves the sender of w alone, until it notices.
+// orphanLocked marks the receiver of w as gone. The sender finds out only later.
 func (p *pair) orphanLocked(w *wire) {
 	if w.orphan || w.sendError != nil {
 		return
 	}
 	w.orphan = true
-	w.watchLocked()
+	w.armTimeoutLocked()
 	time.AfterFunc(keepAlive, func() {
 		p.network.mu.Lock()
 		defer p.network.mu.Unlock()
@@ -196,7 +205,7 @@ func (p *pair) orphanLocked(w *wire) {
 	})
 }
 
-// forgetLocked drops a connection whose both ends are over.
+// forgetLocked drops a connection once both ends are finished.
 func (p *pair) forgetLocked() {
 	over := func(w *wire) bool { return w.sendError != nil || w.closed }
 	if !over(p.there) || !over(p.back) {
@@ -204,7 +213,7 @@ func (p *pair) forgetLocked() {
 	}
 	for _, w := range []*wire{p.there, p.back} {
 		delete(p.network.wires, w)
-		for _, t := range []*time.Timer{w.wake, w.patience, w.refusal} {
+		for _, t := range []*time.Timer{w.wake, w.sendTimeout, w.resetTimer} {
 			if t != nil {
 				t.Stop()
 			}
@@ -212,7 +221,7 @@ func (p *pair) forgetLocked() {
 	}
 }
 
-// firstLocked is the first segment, if it has arrived; else it sees to it that its arrival is noticed.
+// firstLocked returns the first segment if it has arrived. Otherwise it schedules a wake-up for the arrival.
 func (w *wire) firstLocked() *segment {
 	if len(w.segments) == 0 {
 		return nil
@@ -229,7 +238,7 @@ func (w *wire) firstLocked() *segment {
 	return nil
 }
 
-// wakeLocked has those who read look again after a while.
+// wakeLocked wakes the readers after a delay.
 func (w *wire) wakeLocked(wait time.Duration) {
 	if w.wake == nil {
 		w.wake = time.AfterFunc(wait, func() {
@@ -242,7 +251,7 @@ func (w *wire) wakeLocked(wait time.Duration) {
 	}
 }
 
-// Read takes what has arrived.
+// Read returns the data that has arrived.
 func (e *end) Read(p []byte) (int, error) {
 	w := e.in
 	n := w.pair.network
@@ -255,7 +264,8 @@ func (e *end) Read(p []byte) (int, error) {
 			return 0, net.ErrClosed
 		case w.reads.passed:
 			return 0, os.ErrDeadlineExceeded
-		case w.readError != nil: // also while paused: its writes may have failed just before, and would be tried again in no time
+		// Even while paused: a write may have just failed, and would be retried in a busy loop.
+		case w.readError != nil:
 			return 0, w.readError
 		case paused:
 		default:
@@ -269,7 +279,7 @@ func (e *end) Read(p []byte) (int, error) {
 	}
 }
 
-// takeLocked takes what has arrived, as much as fits: a read is not told where one write ended and the next began.
+// takeLocked copies as much arrived data as fits. As in TCP, a read does not preserve write boundaries.
 func (w *wire) takeLocked(first *segment, p []byte) (int, error) {
 	if first.last {
 		return 0, io.EOF
@@ -288,7 +298,7 @@ func (w *wire) takeLocked(first *segment, p []byte) (int, error) {
 		}
 	}
 	if w.pair.other(w).blockedLocked() {
-		w.unheard += c
+		w.unacked += c
 	} else {
 		w.unread -= c
 	}
@@ -296,7 +306,7 @@ func (w *wire) takeLocked(first *segment, p []byte) (int, error) {
 	return c, nil
 }
 
-// Write sends. It waits when the other end does not read.
+// Write sends data. It blocks while the window is full.
 func (e *end) Write(p []byte) (int, error) {
 	w := e.out
 	n := w.pair.network
@@ -321,8 +331,8 @@ func (e *end) Write(p []byte) (int, error) {
 			w.sendLocked(segment{data: append([]byte(nil), p[written:written+take]...)})
 			w.unread += take
 			written += take
-			w.watchLocked()
-			if w.orphan && !w.blockedLocked() { // a machine that is there again knows nothing of the connection
+			w.armTimeoutLocked()
+			if w.orphan && !w.blockedLocked() { // a rebooted machine does not know the connection
 				w.pair.breakLocked(w, syscall.ECONNRESET)
 			}
 			continue
@@ -331,24 +341,24 @@ func (e *end) Write(p []byte) (int, error) {
 	}
 }
 
-// refuseLocked answers what is sent to an end that has been closed: after a round trip the sender hears that nobody takes it. Both its
-// reads and its writes fail from then on; a write that failed before the reads do would be tried again in no time, for ever.
+// refuseLocked handles data sent to a closed end: the sender gets a reset after one round trip. Its reads and writes
+// then fail together, because a write that failed before the reads would be retried in an endless busy loop.
 func (w *wire) refuseLocked() {
-	if w.refusal != nil {
+	if w.resetTimer != nil {
 		return
 	}
 	n := w.pair.network
-	w.refusal = time.AfterFunc(n.delayLocked(w.way)+n.delayLocked(w.pair.other(w).way), func() {
+	w.resetTimer = time.AfterFunc(n.delayLocked(w.link)+n.delayLocked(w.pair.other(w).link), func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		w.pair.breakLocked(w, syscall.ECONNRESET)
 	})
 }
 
-// sendLocked puts a segment on its way, behind those before it.
+// sendLocked queues a segment behind the earlier ones.
 func (w *wire) sendLocked(s segment) {
 	n := w.pair.network
-	at := time.Now().Add(n.delayLocked(w.way))
+	at := time.Now().Add(n.delayLocked(w.link))
 	if at.Before(w.newest) {
 		at = w.newest
 	}
@@ -357,12 +367,12 @@ func (w *wire) sendLocked(s segment) {
 	}
 	s.at, w.newest = at, at
 	w.segments = append(w.segments, s)
-	if w.waiting > 0 && len(w.segments) == 1 { // else it is known already when to look
+	if w.waiting > 0 && len(w.segments) == 1 { // otherwise a wake-up is already scheduled
 		w.wakeLocked(time.Until(at))
 	}
 }
 
-// Close ends the connection in good order: what was sent still comes.
+// Close closes the connection gracefully: data already sent still arrives.
 func (e *end) Close() error {
 	n := e.out.pair.network
 	n.mu.Lock()

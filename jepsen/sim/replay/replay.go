@@ -33,13 +33,13 @@ func Build(ctx context.Context, file string) error {
 	return nil
 }
 
-// Program is a simulation that can be run again and again.
+// Program is a compiled simulation that can be run repeatedly.
 type Program struct {
 	runtime wazero.Runtime
 	module  wazero.CompiledModule
 }
 
-// Load reads the file that Build has made. Machine code is kept in the folder cache; with none it is made each time.
+// Load reads the file that Build wrote. Machine code is cached in the directory cache, unless that is empty.
 func Load(ctx context.Context, file, cache string) (*Program, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -66,14 +66,14 @@ func Load(ctx context.Context, file, cache string) (*Program, error) {
 // Close frees the program.
 func (p *Program) Close(ctx context.Context) error { return p.runtime.Close(ctx) }
 
-// The clock begins here, in Unix nanoseconds, and goes on by so much whenever it is read.
+// The clock starts at beginning, in Unix nanoseconds, and advances by tick at each read.
 const (
 	beginning = 1_700_000_000_000_000_000
 	tick      = 1000
 )
 
-// Run runs a test of the program with a seed for everything that is chance, variables of the environment as name and value, and its output
-// going to out. A test that fails is an error.
+// Run runs one test of the program, and writes its output to out. The seed determines all randomness, and environment
+// holds name and value pairs. A failed test is an error.
 func (p *Program) Run(ctx context.Context, seed uint64, test string, environment [][2]string, out io.Writer) error {
 	var key [32]byte
 	binary.LittleEndian.PutUint64(key[:], seed)

@@ -10,17 +10,18 @@ import (
 	"testing"
 )
 
-// runVariable says that the test is to run: it compiles the product for another machine twice over, which takes minutes and gigabytes.
+// runVariable enables the test. It compiles the product to WebAssembly and then to machine code, which takes minutes
+// and gigabytes.
 const (
 	runVariable      = "MEMORY_GRAPH_SIM_REPLAY"
 	seedVariable     = "MEMORY_GRAPH_SIM_SEED"
 	durationVariable = "MEMORY_GRAPH_SIM_DURATION"
-	// The seed and the virtual time of a run, when nobody names others.
+	// The default seed and virtual duration of a run.
 	anySeed, duration = 7, "20s"
 )
 
-// TestASeedReplaysBitForBit: the same seed twice ends in the same trace of all that nodes logged and clients were told, another seed in
-// another. One that fails fails here with all that it said.
+// The same seed twice yields the same trace of node logs and client results, and another seed a different one. A failed
+// run fails this test with its whole output.
 func TestASeedReplaysBitForBit(t *testing.T) {
 	if os.Getenv(runVariable) == "" {
 		t.Skipf("make sim-replay runs it: %s is not set", runVariable)
@@ -53,7 +54,7 @@ func TestASeedReplaysBitForBit(t *testing.T) {
 	}
 }
 
-// trace runs one seed and finds the hash in what it said.
+// trace runs one seed and extracts the hash from its output.
 func trace(t *testing.T, p *Program, seed uint64) string {
 	t.Helper()
 	var out bytes.Buffer
