@@ -9,55 +9,55 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
-// jump sets the wall clock of nodes. None of them may lead while it is far from the others, and what was written meanwhile must have times
-// that never go back and none that is further ahead than most.
-func jump(ahead, most time.Duration) func(context.Context, *Rig, []*cluster.Node) (wound, error) {
-	return func(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
+// jump shifts the wall clock of nodes. A node must not lead while its clock is far from the others. The timestamps of
+// writes must never decrease, nor be further ahead than most.
+func jump(ahead, most time.Duration) func(context.Context, *Rig, []*cluster.Node) (effect, error) {
+	return func(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
 		set := func(ahead time.Duration) func(*cluster.Node) error {
 			return func(node *cluster.Node) error { return node.SetClock(ahead) }
 		}
-		if err := each(hit, set(ahead)); err != nil {
-			return wound{}, err
+		if err := each(targets, set(ahead)); err != nil {
+			return effect{}, err
 		}
-		return wound{
-			holds: func(ctx context.Context) error { return r.awaitOther(ctx, hit[0]) },
-			heal:  func(context.Context) error { return each(hit, set(0)) },
+		return effect{
+			holds: func(ctx context.Context) error { return r.awaitOther(ctx, targets[0]) },
+			heal:  func(context.Context) error { return each(targets, set(0)) },
 			after: func(context.Context) error {
 				if furthest := r.Load.Furthest(); furthest > most {
 					return fmt.Errorf("with a clock set %v ahead, an event is dated %v after it was told, at most %v", ahead, furthest, most)
 				}
 				return nil
 			},
-		}, each(hit, func(node *cluster.Node) error { return r.proveClock(ctx, node, ahead) })
+		}, each(targets, func(node *cluster.Node) error { return r.proveClock(ctx, node, ahead) })
 	}
 }
 
-// How often a clock that drifts goes further ahead, and how far: it is three times as fast as others.
+// A drifting clock gains driftBy in every driftEvery, so it runs three times as fast as the others.
 const driftEvery, driftBy = 10 * time.Millisecond, 20 * time.Millisecond
 
-// drift has the wall clocks of nodes run too fast, until they are set right.
-func drift(_ context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
+// drift makes the wall clocks of nodes run too fast until they are healed.
+func drift(_ context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
 	var ahead time.Duration
-	w := again(driftEvery, func() error {
+	w := periodically(driftEvery, func() error {
 		ahead += driftBy
-		return each(hit, func(node *cluster.Node) error { return node.SetClock(ahead) })
+		return each(targets, func(node *cluster.Node) error { return node.SetClock(ahead) })
 	})
 	w.holds = func(ctx context.Context) error {
-		return each(hit, func(node *cluster.Node) error {
-			return r.ask(ctx, "the clock of "+node.Name()+" is ahead", func(ctx context.Context) (bool, error) {
-				says, err := r.Cluster.Clock(ctx, node) // cut to the second
+		return each(targets, func(node *cluster.Node) error {
+			return r.poll(ctx, "the clock of "+node.Name()+" is ahead", func(ctx context.Context) (bool, error) {
+				says, err := r.Cluster.Clock(ctx, node) // truncated to seconds
 				return says.After(time.Now()), err
 			})
 		})
 	}
 	stop := w.heal
 	w.heal = func(ctx context.Context) error {
-		return errors.Join(stop(ctx), each(hit, func(node *cluster.Node) error { return node.SetClock(0) }))
+		return errors.Join(stop(ctx), each(targets, func(node *cluster.Node) error { return node.SetClock(0) }))
 	}
 	return w, nil
 }
 
-// proveClock asks the node itself for its time.
+// proveClock confirms the offset by asking the node for its time.
 func (r *Rig) proveClock(ctx context.Context, node *cluster.Node, ahead time.Duration) error {
 	before := time.Now()
 	says, err := r.Cluster.Clock(ctx, node)

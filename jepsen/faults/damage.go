@@ -14,34 +14,34 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// damage ends processes and spoils a file of each. A node must notice, and either mend itself or refuse to start and say which file it is; then
-// its disk is emptied. It must never go on with what is wrong.
-func damage(pattern string, spoil func(*os.File, int64) error) func(context.Context, *Rig, []*cluster.Node) (wound, error) {
-	return func(_ context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-		if err := each(hit, (*cluster.Node).Kill); err != nil {
-			return wound{}, err
+// damage kills nodes and corrupts one file of each. A node must detect that, and either repair itself or refuse to
+// start and name the file; its disk is then wiped. It must never run on corrupt data.
+func damage(pattern string, corrupt func(*os.File, int64) error) func(context.Context, *Rig, []*cluster.Node) (effect, error) {
+	return func(_ context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+		if err := each(targets, (*cluster.Node).Kill); err != nil {
+			return effect{}, err
 		}
-		return r.damaged(hit), each(hit, func(node *cluster.Node) error {
-			return spoilLargest(filepath.Join(node.DataDir(), pattern), spoil)
+		return r.damaged(targets), each(targets, func(node *cluster.Node) error {
+			return corruptLargest(filepath.Join(node.DataDir(), pattern), corrupt)
 		})
 	}
 }
 
-// damaged are nodes that have ended, with files that are wrong.
-func (r *Rig) damaged(hit []*cluster.Node) wound {
-	return wound{
-		holds: func(context.Context) error { return stopped(hit) },
+// damaged returns the effect for stopped nodes with corrupt files.
+func (r *Rig) damaged(targets []*cluster.Node) effect {
+	return effect{
+		holds: func(context.Context) error { return stopped(targets) },
 		heal: func(ctx context.Context) error {
-			return each(hit, func(node *cluster.Node) error { return r.revive(ctx, node) })
+			return each(targets, func(node *cluster.Node) error { return r.revive(ctx, node) })
 		},
 	}
 }
 
 // rot corrupts the tables of running nodes, reads them, and kills the nodes. A node whose read fails must first replace
 // its store; any other restarts on the corrupt files.
-func rot(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-	return r.damaged(hit), each(hit, func(node *cluster.Node) error {
-		if _, err := r.Cluster.Snapshot(ctx, node); err != nil { // what is in memory does not rot
+func rot(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+	return r.damaged(targets), each(targets, func(node *cluster.Node) error {
+		if _, err := r.Cluster.Snapshot(ctx, node); err != nil { // flush first: data in memory cannot be corrupted
 			return err
 		}
 		generation, err := r.onlyGeneration(ctx, node)
@@ -52,24 +52,24 @@ func rot(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
 		if err != nil {
 			return err
 		}
-		spoilt := 0
+		corrupted := 0
 		for _, name := range files {
-			switch err := spoilLargest(name, flipBits); {
+			switch err := corruptLargest(name, flipBits); {
 			case err == nil:
-				spoilt++
-			case !errors.Is(err, ErrNotInForce): // else it was merged away meanwhile
+				corrupted++
+			case !errors.Is(err, ErrNotInForce): // otherwise the table was compacted away meanwhile
 				return err
 			}
 		}
-		if spoilt == 0 {
+		if corrupted == 0 {
 			return fmt.Errorf("%w: %s has no rows on its disk", ErrNotInForce, node.Name())
 		}
-		if err := r.readAll(ctx, node); err == nil { // from memory
+		if err := r.readAll(ctx, node); err == nil { // the reads were served from memory
 			return node.Kill()
 		}
 		ctx, cancel := context.WithTimeout(ctx, refillsAfterRot)
 		defer cancel()
-		err = r.ask(ctx, "the corrupt store is replaced", func(context.Context) (bool, error) { return isRemoved(generation), nil })
+		err = r.poll(ctx, "the corrupt store is replaced", func(context.Context) (bool, error) { return isRemoved(generation), nil })
 		return errors.Join(err, node.Kill())
 	})
 }
@@ -84,8 +84,8 @@ func (r *Rig) readAll(ctx context.Context, node *cluster.Node) error {
 	return receive.Each(stream, err, func(*pb.ExportResponse) {})
 }
 
-// spoilLargest spoils the largest file of those that match.
-func spoilLargest(pattern string, spoil func(*os.File, int64) error) error {
+// corruptLargest corrupts the largest file that matches the pattern.
+func corruptLargest(pattern string, corrupt func(*os.File, int64) error) error {
 	files, err := filepath.Glob(pattern)
 	if err != nil {
 		return err
@@ -108,10 +108,10 @@ func spoilLargest(pattern string, spoil func(*os.File, int64) error) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(spoil(f, size), f.Close())
+	return errors.Join(corrupt(f, size), f.Close())
 }
 
-// flipBits turns all bits of a byte in each page.
+// flipBits inverts one byte in each page.
 func flipBits(f *os.File, size int64) error {
 	for at := int64(page / 2); at < size; at += page {
 		b := make([]byte, 1)
@@ -126,10 +126,10 @@ func flipBits(f *os.File, size int64) error {
 	return nil
 }
 
-// page is the unit in which disks lose things.
+// page is the unit in which disks lose data.
 const page = 4096
 
-// zeroPages empties every second page, the first one not.
+// zeroPages zeroes every second page, and leaves the first intact.
 func zeroPages(f *os.File, size int64) error {
 	for at := int64(page); at < size; at += 2 * page {
 		if _, err := f.WriteAt(make([]byte, min(page, size-at)), at); err != nil {
@@ -139,10 +139,10 @@ func zeroPages(f *os.File, size int64) error {
 	return nil
 }
 
-// cutInHalf loses the second half.
+// cutInHalf truncates a file to half its size.
 func cutInHalf(f *os.File, size int64) error { return f.Truncate(size / 2) }
 
-// revive starts a node whose files are damaged until it stays, the third time with an empty disk.
+// revive starts a node with corrupt files until it stays up. The third attempt uses an empty disk.
 func (r *Rig) revive(ctx context.Context, node *cluster.Node) error {
 	for life := range 3 {
 		if life == 2 {
@@ -161,14 +161,14 @@ func (r *Rig) revive(ctx context.Context, node *cluster.Node) error {
 		if !refusesByName(err.Error(), node.DataDir()) {
 			return fmt.Errorf("it does not say which of its files is damaged: %w", err)
 		}
-		if err := node.Kill(); err != nil { // it has ended, and is forgotten with this
+		if err := node.Kill(); err != nil { // the process has exited; Kill only clears its state
 			return err
 		}
 	}
 	return fmt.Errorf("%w: with an empty disk, too", cluster.ErrExited)
 }
 
-// refusesByName says whether the last words of a process name a file of its folder, and are no panic.
+// refusesByName reports whether a process exited without a panic, and its last line names a file in its data directory.
 func refusesByName(output, folder string) bool {
 	if strings.Contains(output, "\npanic: ") || strings.Contains(output, "\nfatal error: ") {
 		return false

@@ -28,7 +28,7 @@ const (
 	seedVariable   = "MEMORY_GRAPH_FAULTS_SEED"
 	// tableVariable names a file that gets a line for each fault.
 	tableVariable = "MEMORY_GRAPH_FAULTS_TABLE"
-	// artefactsVariable names a folder that keeps data and logs of runs that failed.
+	// artefactsVariable names a directory that keeps the data and logs of failed runs.
 	artefactsVariable = "MEMORY_GRAPH_ARTEFACTS"
 )
 
@@ -52,10 +52,10 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-// form is how much is done: little when everybody's tests run, all of it by `make faults`.
+// form is the extent of the tests: short in ordinary runs, and complete in `make faults`.
 type form struct {
 	long bool
-	// rounds are kills of the leader and transfers of leadership.
+	// rounds is the number of leader kills and leadership transfers.
 	rounds                     int
 	hold                       time.Duration
 	writers, readers, watchers int
@@ -73,7 +73,7 @@ func formOf(t *testing.T) form {
 	return f
 }
 
-// parallel lets faults of the short form be at once: most of their time is waiting. The long one measures.
+// parallel runs the short form's tests concurrently, because they mostly wait. The long form measures times.
 func (f form) parallel(t *testing.T) {
 	t.Helper()
 	if !f.long {
@@ -126,7 +126,7 @@ func rig(t *testing.T, f form, config faults.Config) *faults.Rig {
 	return r
 }
 
-// folder is empty, and is kept when the test fails and somebody said where.
+// folder returns an empty directory. It is kept if the test fails and artefactsVariable is set.
 func folder(t *testing.T) string {
 	t.Helper()
 	keep := os.Getenv(artefactsVariable)
@@ -150,7 +150,7 @@ func folder(t *testing.T) string {
 	return dir
 }
 
-// hurt runs rounds of a fault and says what they showed.
+// hurt runs rounds of a fault and reports the result.
 func hurt(t *testing.T, r *faults.Rig, fault faults.Fault, rounds int) {
 	t.Helper()
 	figure, err := r.Rounds(budget.Part(budget.Context(t), 10), fault.Name, rounds, fault.Hurt)
@@ -165,7 +165,7 @@ func hurt(t *testing.T, r *faults.Rig, fault faults.Fault, rounds int) {
 	tell(t, figure)
 }
 
-// stop ends all nodes gracefully, the last that is asked of them; it also writes the coverage counters of an instrumented server.
+// stop stops all nodes gracefully, as the last check. That also writes the coverage counters of an instrumented server.
 func stop(t *testing.T, r *faults.Rig) {
 	t.Helper()
 	if err := r.Cluster.Stop(t.Context()); err != nil {
@@ -198,7 +198,7 @@ func named(t *testing.T, names ...string) []faults.Fault {
 	return found
 }
 
-// TestAFewFaults is the short form: those of a line are done to one cluster, one after the other.
+// TestAFewFaults is the short form: the faults of each row are injected into one cluster in sequence.
 func TestAFewFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow: make test-long runs it")
@@ -210,11 +210,12 @@ func TestAFewFaults(t *testing.T) {
 	for _, c := range []struct {
 		faults []string
 		args   []string
-		// together has the first two in force at once, too.
+		// together also injects the first two at once.
 		together bool
 	}{
 		{faults: []string{"leader-killed", "majority-killed", "leader-paused", "leader-demoted", "transfer-storm", "rolling-restart", "all-moved"}},
-		// A new node gets its vote when it was well for ten seconds of one leader, which a busy machine gives no leader of a LAN.
+		// A new node is promoted after ten healthy seconds under one leader. With LAN timing, no leader lasts that long
+		// on a busy machine.
 		{faults: []string{"follower-wiped"}, args: []string{"--raft-timing", "wan"}},
 		{faults: []string{"leader-isolated", "leader-mute", "leader-deaf", "clients-see-one"}, together: true},
 		{faults: []string{"leader-rejected"}},
@@ -241,7 +242,7 @@ func TestAFewFaults(t *testing.T) {
 	}
 }
 
-// TestEveryFault is the long form: each has a cluster of its own.
+// TestEveryFault is the long form: each fault has its own cluster.
 func TestEveryFault(t *testing.T) {
 	f := formOf(t)
 	if !f.long {

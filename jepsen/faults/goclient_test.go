@@ -13,7 +13,7 @@ import (
 	goclient "github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
-// once makes each call one time with the Go client, which does all else by itself. What fails there, fails.
+// once makes each call once with the Go client, which handles retries itself. Its errors are final.
 type once struct {
 	client *goclient.Client
 	calls  atomic.Int64
@@ -30,7 +30,7 @@ func (o *once) Call(
 
 func (o *once) To(string) (graphgrpc.MemoryGraphServiceClient, error) { return o.client.Graph(), nil }
 
-// TestTheGoClientNoticesNothing: of a rolling restart, and of kills of the leader. No call fails.
+// No call of the Go client fails during a rolling restart, or when the leader is killed.
 func TestTheGoClientNoticesNothing(t *testing.T) {
 	f := formOf(t)
 	for _, fault := range named(t, "rolling-restart", "leader-killed") {

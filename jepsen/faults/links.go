@@ -14,46 +14,50 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 )
 
-// card is the network card of a node in its namespace.
+// card is a node's network interface in its namespace.
 const card = "eth0"
 
-// filtered has the kernel of each node do something to the packets that the other nodes send it. Clients reach it still.
-func filtered(rule ...string) func(context.Context, *Rig, []*cluster.Node) (wound, error) {
-	return func(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-		return r.filter(hit, func(node *cluster.Node) (bool, error) { return r.filterAt(ctx, node, r.Cluster.Others(node), rule...) })
+// filtered applies an iptables rule to the packets that the targets receive from other nodes. Clients still reach them.
+func filtered(rule ...string) func(context.Context, *Rig, []*cluster.Node) (effect, error) {
+	return func(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+		return r.filter(targets, func(node *cluster.Node) (bool, error) { return r.filterAt(ctx, node, r.Cluster.Others(node), rule...) })
 	}
 }
 
-// refused has all others reset the connections of a node at once, as a firewall does: unlike one whose packets are lost, it is told.
-func refused(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-	return r.filter(r.Cluster.Others(hit[0]), func(node *cluster.Node) (bool, error) {
-		return r.filterAt(ctx, node, hit[:1], "-p", "tcp", "-j", "REJECT", "--reject-with", "tcp-reset")
+// refused makes all other nodes reset a node's connections, like a firewall. Unlike with packet loss, the node gets an
+// error at once.
+func refused(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+	return r.filter(r.Cluster.Others(targets[0]), func(node *cluster.Node) (bool, error) {
+		return r.filterAt(ctx, node, targets[:1], "-p", "tcp", "-j", "REJECT", "--reject-with", "tcp-reset")
 	})
 }
 
-// filter sets rules at nodes, and removes all that they have when it heals. Set says whether its rule was hit.
-func (r *Rig) filter(at []*cluster.Node, set func(*cluster.Node) (bool, error)) (wound, error) {
-	network, err := r.ways()
+// filter sets rules on nodes; healing removes all their rules. set reports whether its rule matched a packet.
+func (r *Rig) filter(at []*cluster.Node, set func(*cluster.Node) (bool, error)) (effect, error) {
+	network, err := r.links()
 	if err != nil {
-		return wound{}, err
+		return effect{}, err
 	}
-	w := wound{unseen: true, holds: nothing, heal: func(context.Context) error {
+	w := effect{unseen: true, holds: nothing, heal: func(context.Context) error {
 		return each(at, func(node *cluster.Node) error {
 			_, err := network.Run(node.Number(), "iptables", "-w", "-F", "INPUT")
 			return err
 		})
 	}}
 	err = each(at, func(node *cluster.Node) error {
-		hit, err := set(node)
-		w.unseen = w.unseen && !hit
+		matched, err := set(node)
+		w.unseen = w.unseen && !matched
 		return err
 	})
 	return w, err
 }
 
-// filterAt sets a rule at one node for what comes from others, and waits until something was hit, if another fault lets anything come.
-func (r *Rig) filterAt(ctx context.Context, node *cluster.Node, from []*cluster.Node, rule ...string) (hit bool, err error) {
-	network, err := r.ways()
+// filterAt sets a rule on one node for packets from the given nodes. It waits until a packet matches, unless another
+// fault has cut all those links.
+func (r *Rig) filterAt(
+	ctx context.Context, node *cluster.Node, from []*cluster.Node, rule ...string,
+) (matched bool, err error) {
+	network, err := r.links()
 	if err != nil {
 		return false, err
 	}
@@ -66,27 +70,27 @@ func (r *Rig) filterAt(ctx context.Context, node *cluster.Node, from []*cluster.
 			return false, err
 		}
 	}
-	if !slices.ContainsFunc(from, func(other *cluster.Node) bool { return r.lost[way{other.Number(), node.Number()}] == 0 }) {
+	if !slices.ContainsFunc(from, func(other *cluster.Node) bool { return r.lost[link{other.Number(), node.Number()}] == 0 }) {
 		return false, nil
 	}
 	return true, r.awaitCount(ctx, node, `(?m)^ *(\d+) +\d+ (?:DROP|REJECT)`, "iptables", "-w", "-L", "INPUT", "-v", "-x", "-n")
 }
 
-// slow gives nodes a line of so many bits a second, on which what they send waits its turn, up to 200 ms.
-func slow(rate string) func(context.Context, *Rig, []*cluster.Node) (wound, error) {
-	return func(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-		network, err := r.ways()
+// slow limits the outgoing bit rate of nodes. Packets queue for up to 200 ms.
+func slow(rate string) func(context.Context, *Rig, []*cluster.Node) (effect, error) {
+	return func(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+		network, err := r.links()
 		if err != nil {
-			return wound{}, err
+			return effect{}, err
 		}
-		err = each(hit, func(node *cluster.Node) error {
+		err = each(targets, func(node *cluster.Node) error {
 			if _, err := network.Run(node.Number(), "tc", "qdisc", "add", "dev", card, "root", "tbf", "rate", rate, "burst", "16kb", "latency", "200ms"); err != nil {
 				return err
 			}
 			return r.awaitCount(ctx, node, `overlimits (\d+)`, "tc", "-s", "qdisc", "show", "dev", card)
 		})
-		return wound{holds: nothing, heal: func(context.Context) error {
-			return each(hit, func(node *cluster.Node) error {
+		return effect{holds: nothing, heal: func(context.Context) error {
+			return each(targets, func(node *cluster.Node) error {
 				_, err := network.Run(node.Number(), "tc", "qdisc", "del", "dev", card, "root")
 				return err
 			})
@@ -94,14 +98,14 @@ func slow(rate string) func(context.Context, *Rig, []*cluster.Node) (wound, erro
 	}
 }
 
-// awaitCount waits until a command at the place of a node counts packets that were hit.
+// awaitCount waits until a command in a node's namespace reports a packet count above zero.
 func (r *Rig) awaitCount(ctx context.Context, node *cluster.Node, count string, command ...string) error {
-	network, err := r.ways()
+	network, err := r.links()
 	if err != nil {
 		return err
 	}
 	counted := regexp.MustCompile(count)
-	return r.ask(ctx, "packets of "+node.Name()+" are hit", func(context.Context) (bool, error) {
+	return r.poll(ctx, "packets of "+node.Name()+" are hit", func(context.Context) (bool, error) {
 		out, err := network.Run(node.Number(), command[0], command[1:]...)
 		for _, match := range counted.FindAllSubmatch(out, -1) {
 			if n, bad := strconv.Atoi(string(match[1])); bad == nil && n > 0 {
@@ -113,15 +117,15 @@ func (r *Rig) awaitCount(ctx context.Context, node *cluster.Node, count string, 
 }
 
 const (
-	// A link that flaps goes down so many times, and is down and up for so long.
+	// A flapping link goes down flaps times, and each down or up phase lasts for flap.
 	flaps, flap = 3, 200 * time.Millisecond
 )
 
-// flapping takes the network card of nodes down and up again a few times. Then it is up.
-func flapping(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-	network, err := r.ways()
+// flapping takes the network interface of nodes down and up a few times, and leaves it up.
+func flapping(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+	network, err := r.links()
 	if err != nil {
-		return wound{}, err
+		return effect{}, err
 	}
 	once := func(node *cluster.Node) error {
 		if _, err := network.Run(node.Number(), "ip", "link", "set", card, "down"); err != nil {
@@ -135,9 +139,9 @@ func flapping(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
 		return errors.Join(err, up)
 	}
 	for range flaps {
-		if err := errors.Join(each(hit, once), workload.Pause(ctx, flap)); err != nil {
-			return wound{}, err
+		if err := errors.Join(each(targets, once), workload.Pause(ctx, flap)); err != nil {
+			return effect{}, err
 		}
 	}
-	return passed(), nil
+	return finished(), nil
 }

@@ -11,44 +11,45 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// demote takes the votes of members, and gives them back.
-func demote(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-	ids, err := r.ids(ctx, hit)
+// demote makes members non-voters. Healing promotes them again.
+func demote(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+	ids, err := r.ids(ctx, targets)
 	if err != nil {
-		return wound{}, err
+		return effect{}, err
 	}
-	return wound{
+	return effect{
 		holds: func(ctx context.Context) error { return r.awaitRoles(ctx, ids, pb.ClusterMember_ROLE_NON_VOTER) },
 		heal: func(ctx context.Context) error {
-			return r.order(ctx, "promoted", ids, r.Cluster.Promote)
+			return r.changeMembers(ctx, "promoted", ids, r.Cluster.Promote)
 		},
-	}, errors.Join(r.order(ctx, "demoted", ids, r.Cluster.Demote), r.awaitRoles(ctx, ids, pb.ClusterMember_ROLE_NON_VOTER))
+	}, errors.Join(r.changeMembers(ctx, "demoted", ids, r.Cluster.Demote), r.awaitRoles(ctx, ids, pb.ClusterMember_ROLE_NON_VOTER))
 }
 
-// remove takes members out for good. Their machines come back with empty disks, as new members.
-func remove(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-	ids, err := r.ids(ctx, hit)
+// remove removes members permanently. Their machines return with empty disks, as new members.
+func remove(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+	ids, err := r.ids(ctx, targets)
 	if err != nil {
-		return wound{}, err
+		return effect{}, err
 	}
 	none := func(ctx context.Context) error { return r.awaitRoles(ctx, ids, pb.ClusterMember_ROLE_UNSPECIFIED) }
-	return wound{
+	return effect{
 		holds: none,
 		heal: func(context.Context) error {
-			return errors.Join(each(hit, (*cluster.Node).Kill), each(hit, (*cluster.Node).Wipe), each(hit, (*cluster.Node).Launch))
+			return errors.Join(each(targets, (*cluster.Node).Kill), each(targets, (*cluster.Node).Wipe), each(targets, (*cluster.Node).Launch))
 		},
-		after: func(ctx context.Context) error { return r.areOthers(ctx, hit, ids) },
-	}, errors.Join(r.order(ctx, "removed", ids, r.Cluster.Remove), none(ctx))
+		after: func(ctx context.Context) error { return r.checkNewIDs(ctx, targets, ids) },
+	}, errors.Join(r.changeMembers(ctx, "removed", ids, r.Cluster.Remove), none(ctx))
 }
 
-// removeUnheard removes members that are cut off, so that they do not hear of it. When they hear the others again they must not disturb them.
-func removeUnheard(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-	cutOff, err := cut(apart)(ctx, r, hit)
+// removeUnheard removes partitioned members, which do not learn of their removal. They must not disrupt the cluster
+// when the partition heals.
+func removeUnheard(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+	cutOff, err := cut(apart)(ctx, r, targets)
 	if err != nil {
-		return wound{}, err
+		return effect{}, err
 	}
-	removed, err := remove(ctx, r, hit)
-	return wound{
+	removed, err := remove(ctx, r, targets)
+	return effect{
 		holds: removed.holds,
 		heal: func(ctx context.Context) error {
 			if err := errors.Join(cutOff.heal(ctx), workload.Pause(ctx, r.config.Hold)); err != nil {
@@ -63,11 +64,12 @@ func removeUnheard(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, err
 	}, err
 }
 
-// order has whoever leads change members. One that leads itself hands over first.
-func (r *Rig) order(ctx context.Context, what string, ids []string, change func(context.Context, *cluster.Node, string) error) error {
+// changeMembers applies a membership change on the current leader. If that is the member to change, it transfers
+// leadership first.
+func (r *Rig) changeMembers(ctx context.Context, what string, ids []string, change func(context.Context, *cluster.Node, string) error) error {
 	for _, id := range ids {
-		err := r.ask(ctx, id+" is "+what, func(ctx context.Context) (bool, error) {
-			s, err := r.seen(ctx)
+		err := r.poll(ctx, id+" is "+what, func(ctx context.Context) (bool, error) {
+			s, err := r.status(ctx)
 			if err != nil {
 				return false, err
 			}
@@ -89,10 +91,10 @@ func (r *Rig) order(ctx context.Context, what string, ids []string, change func(
 	return nil
 }
 
-// awaitRoles waits until members have a role; those without one are none.
+// awaitRoles waits until the members have the given role. ROLE_UNSPECIFIED means that they are not members.
 func (r *Rig) awaitRoles(ctx context.Context, ids []string, want pb.ClusterMember_Role) error {
-	return r.ask(ctx, fmt.Sprintf("%v have %v", ids, want), func(ctx context.Context) (bool, error) {
-		s, err := r.seen(ctx)
+	return r.poll(ctx, fmt.Sprintf("%v have %v", ids, want), func(ctx context.Context) (bool, error) {
+		s, err := r.status(ctx)
 		if err != nil {
 			return false, err
 		}
@@ -111,7 +113,7 @@ func (r *Rig) awaitRoles(ctx context.Context, ids []string, want pb.ClusterMembe
 	})
 }
 
-// seen is the cluster as a node sees it that takes part.
-func (r *Rig) seen(ctx context.Context) (*pb.ClusterStatusResponse, error) {
-	return r.Cluster.Status(ctx, r.well()[0])
+// status returns the cluster status from a healthy node.
+func (r *Rig) status(ctx context.Context) (*pb.ClusterStatusResponse, error) {
+	return r.Cluster.Status(ctx, r.healthy()[0])
 }

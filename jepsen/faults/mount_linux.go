@@ -9,7 +9,8 @@ import (
 	"syscall"
 )
 
-// smallDisk makes a small file system in memory, which ends when it is closed, and with this process. It has no name, so nothing stays mounted.
+// smallDisk creates a small tmpfs, which lasts until the file is closed or this process exits. It is detached, so no
+// mount is left behind.
 func smallDisk(folder string) (*os.File, error) {
 	if err := syscall.Mount("tmpfs", folder, "tmpfs", 0, "size=320m"); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNoMount, err)
@@ -21,8 +22,8 @@ func smallDisk(folder string) (*os.File, error) {
 	return root, nil
 }
 
-// room is how much is free, bytes.
-func room(folder string) (int64, error) {
+// freeBytes returns the free space of a directory's file system.
+func freeBytes(folder string) (int64, error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(folder, &s); err != nil {
 		return 0, fmt.Errorf("room in %s: %w", folder, err)

@@ -6,4 +6,4 @@ import "os"
 
 func smallDisk(string) (*os.File, error) { return nil, ErrNoMount }
 
-func room(string) (int64, error) { return 0, ErrNoMount }
+func freeBytes(string) (int64, error) { return 0, ErrNoMount }

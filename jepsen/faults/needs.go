@@ -14,32 +14,32 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/faultfs"
 )
 
-// Needs are what a rig must have so that a fault can be done to it.
+// Needs is the set of capabilities that a fault requires of the harness.
 type Needs uint
 
 const (
-	// Ways between the nodes that can be cut.
+	// Ways means network links between the nodes that can be cut.
 	Ways Needs = 1 << iota
-	// Clocks of the nodes that can be set.
+	// Clocks means node clocks that can be set.
 	Clocks
-	// SmallDisks that can be filled, one for each node.
+	// SmallDisks means one disk per node that can be filled.
 	SmallDisks
-	// Power that disks can lose, and syncs that can fail (package faultfs).
+	// Power means disks that can lose power and fail syncs (package faultfs).
 	Power
-	// Compaction cuts logs every few entries.
+	// Compaction means that logs are compacted every few entries.
 	Compaction
-	// NextRelease is a server of the release after this one, beside the one that is tested.
+	// NextRelease means a server binary of the release after the one under test.
 	NextRelease
-	// FiveNodes instead of three.
+	// FiveNodes means five nodes instead of three.
 	FiveNodes
-	// Filter of packets: iptables.
+	// Filter means packet filtering with iptables.
 	Filter
 )
 
-// Has says whether all of the others are among them.
+// Has reports whether n includes all of others.
 func (n Needs) Has(others Needs) bool { return n&others == others }
 
-// Missing says why this machine cannot give them all; nil when it can.
+// Missing returns why this machine cannot meet the needs, or nil if it can.
 func (n Needs) Missing() error {
 	var errs []error
 	if n.Has(Ways) {
@@ -69,7 +69,8 @@ func (n Needs) Missing() error {
 	return errors.Join(errs...)
 }
 
-// tryFilter refuses and loses packets of a network that nobody else has, and that goes with the command: a kernel can lack parts of this.
+// tryFilter checks in a temporary network namespace that iptables can reject and drop packets. A kernel may lack the
+// modules.
 func tryFilter() error {
 	out, err := exec.Command("unshare", "--net", "sh", "-c", "iptables -A INPUT -p tcp -j REJECT --reject-with tcp-reset && "+
 		"iptables -A INPUT -m statistic --mode random --probability 0.1 -j DROP").CombinedOutput()
@@ -79,7 +80,7 @@ func tryFilter() error {
 	return nil
 }
 
-// tryFUSE opens a disk that forgets, and closes it again.
+// tryFUSE opens a faultfs disk, and closes it again.
 func tryFUSE() error { return tryDisk(faultfs.Open, faultfs.ErrNoFUSE) }
 
 func tryDisk[D io.Closer](open func(folder string) (D, error), missing error) error {
@@ -94,10 +95,10 @@ func tryDisk[D io.Closer](open func(folder string) (D, error), missing error) er
 	return errors.Join(err, os.Remove(folder))
 }
 
-// tryMount makes a small disk, and takes it away again.
+// tryMount mounts a small disk, and releases it again.
 func tryMount() error { return tryDisk(smallDisk, ErrNoMount) }
 
-// network is one whose ways can be cut, and at whose places commands can run.
+// A network can cut links, and run commands in a node's namespace.
 type network interface {
 	Run(node int, name string, args ...string) ([]byte, error)
 	Cut(from, to int) error
@@ -105,8 +106,8 @@ type network interface {
 	Reaches(from, to int, within time.Duration) (bool, error)
 }
 
-// ways are those between the nodes, when they can be cut.
-func (r *Rig) ways() (network, error) {
+// links returns the network, or an error if its links cannot be cut.
+func (r *Rig) links() (network, error) {
 	n, ok := r.network.(network)
 	if !ok {
 		return nil, fmt.Errorf("network: %w", cluster.ErrNoNamespaces)

@@ -27,22 +27,22 @@ const (
 
 // flood sends a node more spans than it can store, in a new tenant. The node must refuse some batches, acknowledge others,
 // and store no trace in part.
-func flood(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
+func flood(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
 	tenant := "flood-" + uuid.NewString()[:8]
-	conn, err := r.Cluster.Dial(hit[0].Address())
+	conn, err := r.Cluster.Dial(targets[0].Address())
 	if err != nil {
-		return wound{}, err
+		return effect{}, err
 	}
 	if _, err := graphgrpc.NewTenantServiceClient(conn).Create(ctx, &pb.CreateTenantRequest{Name: tenant}); err != nil {
-		return wound{}, errors.Join(err, conn.Close())
+		return effect{}, errors.Join(err, conn.Close())
 	}
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctx, "memory-graph-tenant", tenant))
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
 	exporters := &overload.Exporters{Traces: tracesPerBatch}
-	if err := saturate(ctx, r.Cluster, hit[0], exporters); err != nil {
+	if err := saturate(ctx, r.Cluster, targets[0], exporters); err != nil {
 		cancel()
 		exporters.Stop()
-		return wound{}, err
+		return effect{}, err
 	}
 	heal := func(context.Context) error {
 		exporters.Stop()
@@ -52,7 +52,7 @@ func flood(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
 		defer cancel()
 		return exporters.Verify(ctx, conn)
 	}
-	return wound{holds: nothing, heal: heal, after: verify}, nil
+	return effect{holds: nothing, heal: heal, after: verify}, nil
 }
 
 // saturate adds exporters until the node refuses a batch, and waits until it has acknowledged another. Their connections
@@ -68,7 +68,7 @@ func saturate(ctx context.Context, c *cluster.Cluster, node *cluster.Node, expor
 			exporters.Add(ctx, conn)
 		}
 		for start := time.Now(); time.Since(start) < exporterInterval && exporters.Refusals.Load() == 0; {
-			if err := workload.Pause(ctx, askAgain); err != nil {
+			if err := workload.Pause(ctx, pollInterval); err != nil {
 				return err
 			}
 		}
@@ -80,7 +80,7 @@ func saturate(ctx context.Context, c *cluster.Cluster, node *cluster.Node, expor
 	defer cancel()
 	acknowledged := &exporters.Counts[overload.Acknowledged]
 	for before := acknowledged.Load(); acknowledged.Load() == before; {
-		if err := workload.Pause(waiting, askAgain); err != nil {
+		if err := workload.Pause(waiting, pollInterval); err != nil {
 			return fmt.Errorf("the overloaded node acknowledges no batch: %w", err)
 		}
 	}

@@ -10,87 +10,89 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
-// A way is what a node sends to another; cluster.Client sends, too.
-type way struct{ from, to int }
+// A link is one direction between two nodes. The sender may also be cluster.Client.
+type link struct{ from, to int }
 
-// A partition says which ways are cut when those nodes are hit.
-type partition func(r *Rig, hit []*cluster.Node) []way
+// A partition returns the links to cut for the given targets.
+type partition func(r *Rig, targets []*cluster.Node) []link
 
-// mute loses what they send to the others; they hear them.
-func mute(r *Rig, hit []*cluster.Node) (cut []way) {
-	for _, node := range hit {
+// mute drops packets from the targets to the other nodes, but not the reverse.
+func mute(r *Rig, targets []*cluster.Node) (cut []link) {
+	for _, node := range targets {
 		for _, other := range r.Cluster.Nodes {
-			if !slices.Contains(hit, other) {
-				cut = append(cut, way{node.Number(), other.Number()})
+			if !slices.Contains(targets, other) {
+				cut = append(cut, link{node.Number(), other.Number()})
 			}
 		}
 	}
 	return cut
 }
 
-// deaf loses what the others send to them; those hear them.
-func deaf(r *Rig, hit []*cluster.Node) (cut []way) { return reversed(mute(r, hit)) }
+// deaf drops packets from the other nodes to the targets, but not the reverse.
+func deaf(r *Rig, targets []*cluster.Node) (cut []link) { return reversed(mute(r, targets)) }
 
-// apart cuts them off from the others; clients reach them still.
-func apart(r *Rig, hit []*cluster.Node) []way { return append(mute(r, hit), deaf(r, hit)...) }
+// apart isolates the targets from the other nodes. Clients still reach them.
+func apart(r *Rig, targets []*cluster.Node) []link {
+	return append(mute(r, targets), deaf(r, targets)...)
+}
 
-// bridge leaves two halves that only one node, which is in both, joins. Each half with it is a majority.
-func bridge(r *Rig, hit []*cluster.Node) (cut []way) {
-	half := len(hit) / 2
-	for _, one := range hit[:half] {
-		for _, other := range hit[half+1:] {
-			cut = append(cut, way{one.Number(), other.Number()})
+// bridge splits the nodes into two halves that only the middle node connects. Each half is a majority with that node.
+func bridge(r *Rig, targets []*cluster.Node) (cut []link) {
+	half := len(targets) / 2
+	for _, one := range targets[:half] {
+		for _, other := range targets[half+1:] {
+			cut = append(cut, link{one.Number(), other.Number()})
 		}
 	}
 	return append(cut, reversed(cut)...)
 }
 
-// ring leaves each node its two neighbours, so that each sees a majority and no two see the same.
-func ring(r *Rig, hit []*cluster.Node) (cut []way) {
-	for i, one := range hit {
-		for j, other := range hit {
-			if apart := (j - i + len(hit)) % len(hit); apart > 1 && apart < len(hit)-1 {
-				cut = append(cut, way{one.Number(), other.Number()})
+// ring connects each node only to its two neighbours, so that each sees a different majority.
+func ring(r *Rig, targets []*cluster.Node) (cut []link) {
+	for i, one := range targets {
+		for j, other := range targets {
+			if apart := (j - i + len(targets)) % len(targets); apart > 1 && apart < len(targets)-1 {
+				cut = append(cut, link{one.Number(), other.Number()})
 			}
 		}
 	}
 	return cut
 }
 
-// unreachable loses what clients send to them; among themselves the nodes hear each other.
-func unreachable(_ *Rig, hit []*cluster.Node) (cut []way) {
-	for _, node := range hit {
-		cut = append(cut, way{cluster.Client, node.Number()})
+// unreachable drops packets from clients to the targets. The nodes still reach each other.
+func unreachable(_ *Rig, targets []*cluster.Node) (cut []link) {
+	for _, node := range targets {
+		cut = append(cut, link{cluster.Client, node.Number()})
 	}
 	return cut
 }
 
-func reversed(ways []way) []way {
-	back := make([]way, len(ways))
-	for i, w := range ways {
-		back[i] = way{w.to, w.from}
+func reversed(links []link) []link {
+	back := make([]link, len(links))
+	for i, w := range links {
+		back[i] = link{w.to, w.from}
 	}
 	return back
 }
 
-// cut loses what is sent on some ways, and proves that it is lost there and nowhere else.
-func cut(p partition) func(context.Context, *Rig, []*cluster.Node) (wound, error) {
-	return func(_ context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-		network, err := r.ways()
+// cut drops all packets on a partition's links, and confirms that no other link is affected.
+func cut(p partition) func(context.Context, *Rig, []*cluster.Node) (effect, error) {
+	return func(_ context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+		network, err := r.links()
 		if err != nil {
-			return wound{}, err
+			return effect{}, err
 		}
-		lost := p(r, hit)
+		lost := p(r, targets)
 		for _, w := range lost {
 			r.lost[w]++
 			if r.lost[w] > 1 {
 				continue // another fault has cut it
 			}
 			if err := network.Cut(w.from, w.to); err != nil {
-				return wound{}, err
+				return effect{}, err
 			}
 		}
-		return wound{
+		return effect{
 			holds: nothing,
 			heal: func(context.Context) error {
 				var errs []error
@@ -106,10 +108,10 @@ func cut(p partition) func(context.Context, *Rig, []*cluster.Node) (wound, error
 	}
 }
 
-// A packet that gets through may take arrivesWithin; one that has not come after lostAfter is lost.
+// A packet on an open link must arrive within arrivesWithin. On a cut link it counts as lost after lostAfter.
 const arrivesWithin, lostAfter = time.Minute, 300 * time.Millisecond
 
-// proveCut sends packets on all ways at once: those that are cut lose them, and no other.
+// proveCut probes all links concurrently. Exactly the cut ones must lose their packets.
 func (r *Rig) proveCut(network network) error {
 	size := len(r.Cluster.Nodes)
 	results := make(chan error)
@@ -120,7 +122,7 @@ func (r *Rig) proveCut(network network) error {
 				continue
 			}
 			asked++
-			go func() { results <- proveWay(network, way{from, to}, r.lost[way{from, to}] > 0) }()
+			go func() { results <- proveLink(network, link{from, to}, r.lost[link{from, to}] > 0) }()
 		}
 	}
 	var errs []error
@@ -130,7 +132,7 @@ func (r *Rig) proveCut(network network) error {
 	return errors.Join(errs...)
 }
 
-func proveWay(network network, w way, lost bool) error {
+func proveLink(network network, w link, lost bool) error {
 	within := arrivesWithin
 	if lost {
 		within = lostAfter

@@ -10,7 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/faultfs"
 )
 
-// onDisks does something to the disk of each node.
+// onDisks calls do for the disk of each node.
 func (r *Rig) onDisks(nodes []*cluster.Node, do func(*faultfs.Disk) error) error {
 	return each(nodes, func(node *cluster.Node) error {
 		disk := r.disks[node.Number()]
@@ -21,43 +21,44 @@ func (r *Rig) onDisks(nodes []*cluster.Node, do func(*faultfs.Disk) error) error
 	})
 }
 
-// losePower ends processes at a moment when something is written and not synced, and has their disks forget that.
-func losePower(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
+// losePower kills processes while they have unsynced writes, and discards those writes.
+func losePower(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
 	hang := func(yes bool) error {
-		return r.onDisks(hit, func(disk *faultfs.Disk) error {
+		return r.onDisks(targets, func(disk *faultfs.Disk) error {
 			disk.HangSyncs(yes)
 			return nil
 		})
 	}
-	before, err := r.ids(ctx, hit)
+	before, err := r.ids(ctx, targets)
 	if err == nil {
-		err = hang(true) // nothing comes to an end before the power is gone; a process that a signal wakes ends by itself now
+		// No sync completes before the power loss. A process that a signal wakes now exits by itself.
+		err = hang(true)
 	}
 	if err != nil {
-		return wound{}, err
+		return effect{}, err
 	}
-	err = r.ask(ctx, "something is not synced", func(context.Context) (bool, error) {
+	err = r.poll(ctx, "something is not synced", func(context.Context) (bool, error) {
 		unsynced := 0
-		err := r.onDisks(hit, func(disk *faultfs.Disk) error {
+		err := r.onDisks(targets, func(disk *faultfs.Disk) error {
 			unsynced += disk.Unsynced()
 			return nil
 		})
 		return unsynced > 0, err
 	})
 	if err != nil {
-		return wound{}, err
+		return effect{}, err
 	}
-	killed, err := r.killed(hit, before)
+	killed, err := r.killed(targets, before)
 	if err != nil {
-		return wound{}, err
+		return effect{}, err
 	}
-	return killed, errors.Join(hang(false), r.forget(hit))
+	return killed, errors.Join(hang(false), r.forget(targets))
 }
 
-// forget has the disks of processes that have ended forget what was not synced, and proves that there was something.
-func (r *Rig) forget(hit []*cluster.Node) error {
+// forget discards the unsynced writes of stopped nodes, and confirms that there were some.
+func (r *Rig) forget(targets []*cluster.Node) error {
 	lost := 0
-	err := r.onDisks(hit, func(disk *faultfs.Disk) error {
+	err := r.onDisks(targets, func(disk *faultfs.Disk) error {
 		n, err := disk.Forget()
 		lost += n
 		return err
@@ -65,64 +66,65 @@ func (r *Rig) forget(hit []*cluster.Node) error {
 	if err == nil && lost == 0 {
 		err = fmt.Errorf("%w: nothing was forgotten", ErrNotInForce)
 	}
-	r.logf("%d writes at %s were forgotten", lost, names(hit))
+	r.logf("%d writes at %s were forgotten", lost, names(targets))
 	return err
 }
 
-// How long a process may go on when it cannot trust its disk. What it says meanwhile may be lost.
+// How long a process may keep running on a disk that it cannot trust. Its replies in that time may be lost.
 const (
 	refillsAfterRot = 30 * time.Second
-	// It takes half a second. One that overlooks the failed syncs of its log ends too, but after 3 to 20 seconds.
+	// Exiting takes half a second. A process that ignores failed log syncs also exits, but after 3 to 20 seconds.
 	endsAfterFailedSync = 10 * time.Second
 )
 
-// endsSoon waits until a process has ended by itself.
+// endsSoon waits until a process exits by itself.
 func endsSoon(ctx context.Context, node *cluster.Node, within time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	select {
 	case <-node.Exited():
-		return node.Kill() // it has ended, and is forgotten with this
+		return node.Kill() // the process has exited; Kill only clears its state
 	case <-ctx.Done():
 		return fmt.Errorf("it goes on with a disk that fails: %w", ctx.Err())
 	}
 }
 
-// failSyncs has syncs fail. Nobody knows then what is on the disk, so the processes must end by themselves, and what they did not sync is lost.
-func failSyncs(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
+// failSyncs makes syncs fail. The disk's content is then unknown, so the processes must exit. Their unsynced writes are
+// discarded.
+func failSyncs(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
 	fail := func(yes bool) error {
-		return r.onDisks(hit, func(disk *faultfs.Disk) error {
+		return r.onDisks(targets, func(disk *faultfs.Disk) error {
 			disk.FailSyncs(yes)
 			return nil
 		})
 	}
 	if err := fail(true); err != nil {
-		return wound{}, err
+		return effect{}, err
 	}
-	err := each(hit, func(node *cluster.Node) error { return endsSoon(ctx, node, endsAfterFailedSync) })
+	err := each(targets, func(node *cluster.Node) error { return endsSoon(ctx, node, endsAfterFailedSync) })
 	if err != nil {
-		return wound{}, err
+		return effect{}, err
 	}
-	return wound{
-		holds: func(context.Context) error { return stopped(hit) },
-		heal:  func(context.Context) error { return each(hit, (*cluster.Node).Launch) },
-	}, errors.Join(fail(false), r.forget(hit))
+	return effect{
+		holds: func(context.Context) error { return stopped(targets) },
+		heal:  func(context.Context) error { return each(targets, (*cluster.Node).Launch) },
+	}, errors.Join(fail(false), r.forget(targets))
 }
 
-// syncSlowly has each sync take a while.
-func syncSlowly(each time.Duration) func(context.Context, *Rig, []*cluster.Node) (wound, error) {
-	return func(_ context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
+// syncSlowly delays each sync.
+func syncSlowly(each time.Duration) func(context.Context, *Rig, []*cluster.Node) (effect, error) {
+	return func(_ context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
 		before := map[*faultfs.Disk]int{}
 		set := func(each time.Duration) error {
-			return r.onDisks(hit, func(disk *faultfs.Disk) error {
+			return r.onDisks(targets, func(disk *faultfs.Disk) error {
 				before[disk] = disk.Hurt()
 				disk.SyncSlowly(each)
 				return nil
 			})
 		}
-		return wound{
+		return effect{
 			holds: func(context.Context) error {
-				return r.onDisks(hit, func(disk *faultfs.Disk) error {
+				return r.onDisks(targets, func(disk *faultfs.Disk) error {
 					if disk.Hurt() == before[disk] {
 						return fmt.Errorf("%w: nothing was synced", ErrNotInForce)
 					}

@@ -10,54 +10,54 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
-// kill ends processes with SIGKILL, and starts them again.
-func kill(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-	before, err := r.ids(ctx, hit)
+// kill sends processes SIGKILL. Healing restarts them.
+func kill(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+	before, err := r.ids(ctx, targets)
 	if err != nil {
-		return wound{}, err
+		return effect{}, err
 	}
-	return r.killed(hit, before)
+	return r.killed(targets, before)
 }
 
-// killed ends processes that had these ids, and have to have them again.
-func (r *Rig) killed(hit []*cluster.Node, before []string) (wound, error) {
-	if err := each(hit, (*cluster.Node).Kill); err != nil {
-		return wound{}, err
+// killed kills nodes, which must have the same ids after their restart.
+func (r *Rig) killed(targets []*cluster.Node, before []string) (effect, error) {
+	if err := each(targets, (*cluster.Node).Kill); err != nil {
+		return effect{}, err
 	}
-	return wound{
-		holds: func(context.Context) error { return stopped(hit) },
-		heal:  func(context.Context) error { return each(hit, (*cluster.Node).Launch) },
+	return effect{
+		holds: func(context.Context) error { return stopped(targets) },
+		heal:  func(context.Context) error { return each(targets, (*cluster.Node).Launch) },
 		after: func(ctx context.Context) error {
-			after, err := r.ids(ctx, hit)
+			after, err := r.ids(ctx, targets)
 			for i := range after {
 				if after[i] != before[i] {
-					err = errors.Join(err, fmt.Errorf("%s was %s and is %s, although it kept its data", hit[i].Name(), before[i], after[i]))
+					err = errors.Join(err, fmt.Errorf("%s was %s and is %s, although it kept its data", targets[i].Name(), before[i], after[i]))
 				}
 			}
 			return err
 		},
-	}, stopped(hit)
+	}, stopped(targets)
 }
 
-// wipe ends processes and empties their disks. They must come back as new nodes at the old addresses, and the old ones must be forgotten: a
-// voter that forgot what it has voted for is none.
-func wipe(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-	before, err := r.ids(ctx, hit)
+// wipe kills nodes and erases their disks. They must return as new nodes at the old addresses, and the old members must
+// be removed: a voter that has lost its votes must not vote again.
+func wipe(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+	before, err := r.ids(ctx, targets)
 	if err != nil {
-		return wound{}, err
+		return effect{}, err
 	}
-	if err := errors.Join(each(hit, (*cluster.Node).Kill), each(hit, (*cluster.Node).Wipe)); err != nil {
-		return wound{}, err
+	if err := errors.Join(each(targets, (*cluster.Node).Kill), each(targets, (*cluster.Node).Wipe)); err != nil {
+		return effect{}, err
 	}
-	return wound{
-		holds: func(context.Context) error { return stopped(hit) },
-		heal:  func(context.Context) error { return each(hit, (*cluster.Node).Launch) },
-		after: func(ctx context.Context) error { return r.areOthers(ctx, hit, before) },
-	}, stopped(hit)
+	return effect{
+		holds: func(context.Context) error { return stopped(targets) },
+		heal:  func(context.Context) error { return each(targets, (*cluster.Node).Launch) },
+		after: func(ctx context.Context) error { return r.checkNewIDs(ctx, targets, before) },
+	}, stopped(targets)
 }
 
-// areOthers says whether nodes have other ids than before their disks were emptied.
-func (r *Rig) areOthers(ctx context.Context, nodes []*cluster.Node, before []string) error {
+// checkNewIDs returns an error if a node still has the id from before its disk was wiped.
+func (r *Rig) checkNewIDs(ctx context.Context, nodes []*cluster.Node, before []string) error {
 	now, err := r.ids(ctx, nodes)
 	for i := range now {
 		if now[i] == before[i] {
@@ -67,10 +67,10 @@ func (r *Rig) areOthers(ctx context.Context, nodes []*cluster.Node, before []str
 	return err
 }
 
-// stopProcesses stops processes where they are, as a machine that stalls does.
-func stopProcesses(_ context.Context, _ *Rig, hit []*cluster.Node) (wound, error) {
+// stopProcesses suspends processes, like a stalled machine.
+func stopProcesses(_ context.Context, _ *Rig, targets []*cluster.Node) (effect, error) {
 	inForce := func(context.Context) error {
-		return each(hit, func(node *cluster.Node) error {
+		return each(targets, func(node *cluster.Node) error {
 			state, err := processState(node.PID())
 			if err == nil && state != "T" {
 				err = fmt.Errorf("%w: %s is in state %s, want T", ErrNotInForce, node.Name(), state)
@@ -78,17 +78,17 @@ func stopProcesses(_ context.Context, _ *Rig, hit []*cluster.Node) (wound, error
 			return err
 		})
 	}
-	return wound{
+	return effect{
 		holds: inForce,
-		heal:  func(context.Context) error { return each(hit, (*cluster.Node).Resume) },
-	}, each(hit, (*cluster.Node).Pause)
+		heal:  func(context.Context) error { return each(targets, (*cluster.Node).Resume) },
+	}, each(targets, (*cluster.Node).Pause)
 }
 
-// move ends all processes and starts them at other addresses.
-func move(_ context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
+// move kills all processes. Healing restarts them at other addresses.
+func move(_ context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
 	was := r.Cluster.Addresses()
-	return wound{
-		holds: func(context.Context) error { return stopped(hit) },
+	return effect{
+		holds: func(context.Context) error { return stopped(targets) },
 		heal:  r.Cluster.StartElsewhere,
 		after: func(context.Context) (err error) {
 			for i, address := range r.Cluster.Addresses() {
@@ -98,13 +98,13 @@ func move(_ context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
 			}
 			return err
 		},
-	}, each(hit, (*cluster.Node).Kill)
+	}, each(targets, (*cluster.Node).Kill)
 }
 
-// transfer has leadership handed over. There is nothing to heal.
-func transfer(ctx context.Context, r *Rig, _ []*cluster.Node) (wound, error) {
-	// On a busy machine leadership may go somewhere between two questions; then this one is asked again.
-	return passed(), r.ask(ctx, "leadership is handed over", func(ctx context.Context) (bool, error) {
+// transfer transfers leadership. There is nothing to heal.
+func transfer(ctx context.Context, r *Rig, _ []*cluster.Node) (effect, error) {
+	// On a busy machine the leader may change between two calls, so the transfer is retried.
+	return finished(), r.poll(ctx, "leadership is handed over", func(ctx context.Context) (bool, error) {
 		leader, err := r.leader(ctx)
 		if err != nil {
 			return false, err
@@ -118,14 +118,14 @@ func transfer(ctx context.Context, r *Rig, _ []*cluster.Node) (wound, error) {
 }
 
 // terminate ends processes gracefully, as an upgrade does, and starts them again.
-func terminate(ctx context.Context, _ *Rig, hit []*cluster.Node) (wound, error) {
-	return wound{
-		holds: func(context.Context) error { return stopped(hit) },
-		heal:  func(context.Context) error { return each(hit, (*cluster.Node).Launch) },
-	}, each(hit, func(node *cluster.Node) error { return node.Stop(ctx) })
+func terminate(ctx context.Context, _ *Rig, targets []*cluster.Node) (effect, error) {
+	return effect{
+		holds: func(context.Context) error { return stopped(targets) },
+		heal:  func(context.Context) error { return each(targets, (*cluster.Node).Launch) },
+	}, each(targets, func(node *cluster.Node) error { return node.Stop(ctx) })
 }
 
-// each does something to each node, whatever becomes of the others.
+// each calls do for every node, even after an error.
 func each(nodes []*cluster.Node, do func(*cluster.Node) error) error {
 	var errs []error
 	for _, node := range nodes {
@@ -145,11 +145,11 @@ func stopped(nodes []*cluster.Node) error {
 	})
 }
 
-// ids are those that nodes have now, as they say themselves.
+// ids asks the nodes for their current ids.
 func (r *Rig) ids(ctx context.Context, nodes []*cluster.Node) ([]string, error) {
 	all := make([]string, len(nodes))
 	for i, node := range nodes {
-		err := r.ask(ctx, node.Name()+" says who it is", func(ctx context.Context) (bool, error) {
+		err := r.poll(ctx, node.Name()+" says who it is", func(ctx context.Context) (bool, error) {
 			s, err := r.Cluster.Status(ctx, node)
 			all[i] = s.GetAnsweredBy()
 			return true, err
@@ -161,7 +161,7 @@ func (r *Rig) ids(ctx context.Context, nodes []*cluster.Node) ([]string, error) 
 	return all, nil
 }
 
-// processState is the state of a process as the kernel tells it: R, S, T and so on.
+// processState returns the kernel's state of a process: R, S, T and so on.
 func processState(pid int) (string, error) {
 	text, err := os.ReadFile(filepath.Join("/proc", fmt.Sprint(pid), "stat"))
 	if err != nil {

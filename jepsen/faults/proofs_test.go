@@ -30,7 +30,7 @@ func TestASnapshotIsUnderWayUntilItsEndIsTold(t *testing.T) {
 	}
 }
 
-// TestNodesTakeTheDisksInTurn, and leave nothing on them.
+// The nodes use the disks round-robin, and leave nothing on them.
 func TestNodesTakeTheDisksInTurn(t *testing.T) {
 	a, b := t.TempDir(), t.TempDir()
 	r := &Rig{config: Config{Disks: []string{a, b}}}

@@ -21,50 +21,52 @@ import (
 )
 
 const (
-	// startWithin bounds the founding of a cluster, healWithin how long it may take until it is whole again after a fault.
+	// startWithin bounds the bootstrap of a cluster, and healWithin its recovery from a fault.
 	startWithin, healWithin = 5 * time.Minute, 5 * time.Minute
-	// writeWithin is how soon after a fault somebody must be able to write, at the very most.
+	// writeWithin is the longest that writes may be unavailable after a fault.
 	writeWithin = 3 * time.Minute
-	// askAgain is how often what has no event is asked for.
-	askAgain = 50 * time.Millisecond
+	// pollInterval is the interval for conditions that must be polled.
+	pollInterval = 50 * time.Millisecond
 )
 
-// Config says what to hurt, and under which load.
+// Config describes the cluster and its load.
 type Config struct {
-	// Binary is the server, Dir an empty folder for the nodes.
+	// Binary is the server, and Dir an empty directory for the nodes.
 	Binary, Dir string
-	// Disks are folders on other disks, which the nodes take in turn for their data until the rig is closed; nil leaves the data in Dir.
+	// Disks lists directories on other disks, assigned to the nodes round-robin for their data until the rig is closed;
+	// nil keeps the data in Dir.
 	Disks []string
-	// Seed decides on the load.
+	// Seed determines the load.
 	Seed uint64
-	// Load are the workers.
+	// The numbers of workers, and their pace.
 	Writers, Readers, Watchers int
 	Pace                       time.Duration
-	// Caller makes the client of writers and readers, for those addresses; nil for jepsen/client.
+	// Caller creates the client that writers and readers use; nil for jepsen/client.
 	Caller func(addresses []string) (workload.Caller, error)
-	// Open opens another load than that; nil for jepsen/workload with the workers above. The rig closes it.
+	// Open opens a custom load; nil for jepsen/workload with the workers above. The rig closes it.
 	Open func(context.Context, *Rig) (Load, error)
-	// History is told what is done to the cluster, as the checker of progress reads it; nil for none.
+	// History records the faults, for the progress checker; it may be nil.
 	History *history.Recorder
-	// Needs are those of the faults that will be done. Where the machine cannot give them, Start says what Missing says.
+	// Needs are the capabilities that the planned faults require. If the machine lacks one, Start returns the error of
+	// Missing.
 	Needs Needs
-	// Size is how many nodes there are: 3 when 0, 5 at least when a fault needs them.
+	// Size is the number of nodes: 3 when 0, and at least 5 with FiveNodes.
 	Size int
 	// Next is the server of the next release, for faults that need it; built when empty.
 	Next string
-	// Hold is how long a fault is in force at least; 1 s when 0.
+	// Hold is the minimum duration of a fault; 1 s when 0.
 	Hold time.Duration
-	// Vault says that there is a vault for archives beside the cluster. It fails and lies while the load works.
+	// Vault starts a vault for archives. While the load runs, the vault fails and returns wrong answers.
 	Vault bool
 	// Secure turns on TLS, an API key and encryption at rest. It does not apply to a Caller.
 	Secure bool
-	// Args are more arguments of every node.
+	// Args are extra arguments for every node.
 	Args []string
-	// Logf tells what happens; it may be nil.
+	// Logf logs progress; it may be nil.
 	Logf func(format string, args ...any)
 }
 
-// Rig is a cluster under load.
+// Rig is the test harness: a cluster under load.
 type Rig struct {
 	Cluster *cluster.Cluster
 	Load    Load
@@ -73,32 +75,33 @@ type Rig struct {
 	network cluster.Network
 	// security is nil unless the configuration is Secure.
 	security *cluster.Security
-	// writing leaves nodes alone that do not answer, as clients do that want to get on; reading asks them all the same.
+	// writing avoids nodes that do not answer, like a real client. reading keeps calling them.
 	writing, reading *client.Client
 	stop             func() error
-	// vault is nil when there is none; calm ends its moods, nil when it has none.
-	vault *cluster.Vault
-	calm  func() error
-	// apart are the folders that were made on the disks of the config.
+	// vault is nil if there is none. stopVaultFaults is nil unless faults are being injected into it.
+	vault           *cluster.Vault
+	stopVaultFaults func() error
+	// apart holds the directories created in Config.Disks.
 	apart []string
 	// small are the disks that can be filled.
 	small []*os.File
-	// disks are those that can lose power, by the numbers of their nodes.
+	// disks are the disks that can lose power, by node number.
 	disks map[int]*faultfs.Disk
-	// lost says how many faults have cut a way.
-	lost map[way]int
-	// out are the nodes that take no part now.
+	// lost counts the active faults that have cut each link.
+	lost map[link]int
+	// out holds the nodes that a fault currently keeps out of the cluster.
 	out []*cluster.Node
-	// proven counts the harms that were in force.
+	// proven counts the injections that were confirmed to take effect.
 	proven int
 }
 
-// Start founds a cluster and opens a load, which does not work yet.
+// Start bootstraps a cluster and opens a load, but does not start it.
 func Start(ctx context.Context, config Config) (*Rig, error) {
 	if err := config.Needs.Missing(); err != nil {
 		return nil, err
 	}
-	config.Size, config.Hold = cmp.Or(config.Size, 3), cmp.Or(config.Hold, time.Second)
+	config.Size = cmp.Or(config.Size, 3)
+	config.Hold = cmp.Or(config.Hold, time.Second)
 	if config.Needs.Has(FiveNodes) {
 		config.Size = max(config.Size, 5)
 	}
@@ -112,7 +115,7 @@ func Start(ctx context.Context, config Config) (*Rig, error) {
 	if config.Needs.Has(Compaction) {
 		config.Args = append(cluster.Compacting(), config.Args...)
 	}
-	r := &Rig{config: config, network: cluster.Loopback{}, disks: make(map[int]*faultfs.Disk), lost: make(map[way]int)}
+	r := &Rig{config: config, network: cluster.Loopback{}, disks: make(map[int]*faultfs.Disk), lost: make(map[link]int)}
 	if config.Secure {
 		var err error
 		if r.security, err = cluster.NewSecurity(config.Dir); err != nil {
@@ -141,15 +144,16 @@ func Start(ctx context.Context, config Config) (*Rig, error) {
 	r.Cluster = c
 	calls := client.Config{Addresses: c.Addresses, Dial: c.Dial, Attempt: 2 * time.Second, Deadline: 5 * time.Minute}
 	r.reading = client.New(calls)
-	calls.Attempt, calls.Shun = time.Second, 3*time.Second
+	calls.Attempt = time.Second
+	calls.Shun = 3 * time.Second
 	r.writing = client.New(calls)
-	if err := r.found(ctx); err != nil {
+	if err := r.bootstrap(ctx); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	return r, nil
 }
 
-// disk makes the disk of a node's folder that is needed: a small one, one that can lose power, or both.
+// disk sets up a node's data directory as the faults require: on a small disk, on one that can lose power, or both.
 func (r *Rig) disk(node int, folder string) (_ string, err error) {
 	if disks := r.config.Disks; len(disks) > 0 {
 		if folder, err = os.MkdirTemp(disks[node%len(disks)], "node-"); err != nil {
@@ -190,7 +194,7 @@ func (r *Rig) closeDisks() error {
 	return errors.Join(errs...)
 }
 
-func (r *Rig) found(ctx context.Context) (err error) {
+func (r *Rig) bootstrap(ctx context.Context) (err error) {
 	begin := time.Now()
 	within, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
@@ -206,7 +210,7 @@ func (r *Rig) found(ctx context.Context) (err error) {
 	return err
 }
 
-// openWorkload opens the load that a rig has when nobody asks for another.
+// openWorkload opens the default load.
 func openWorkload(ctx context.Context, r *Rig) (Load, error) {
 	var writing, reading workload.Caller = r.writing, r.reading
 	if r.config.Caller != nil {
@@ -227,12 +231,12 @@ func openWorkload(ctx context.Context, r *Rig) (Load, error) {
 	return load, nil
 }
 
-// To is the service at one node, for calls that are sent once.
+// To returns the graph service of one node, for calls without retries.
 func (r *Rig) To(address string) (graphgrpc.MemoryGraphServiceClient, error) {
 	return r.reading.To(address)
 }
 
-// Connect is the connection to one node, for the services beside that.
+// Connect returns the connection to one node, for the other services.
 func (r *Rig) Connect(address string) (grpc.ClientConnInterface, error) {
 	return r.reading.Connect(address)
 }
@@ -243,26 +247,28 @@ func (r *Rig) Security() *cluster.Security { return r.security }
 // StartClient starts a command in the clients' network, from which it reaches the nodes.
 func (r *Rig) StartClient(cmd *exec.Cmd) error { return r.network.Start(cmd, cluster.Client) }
 
-// Reopen closes the load and opens another, which has a history of its own.
+// Reopen closes the load and opens another, with a new history.
 func (r *Rig) Reopen(ctx context.Context, into *history.Recorder, open func(context.Context, *Rig) (Load, error)) error {
 	r.Load.Close()
 	load, err := open(ctx, r)
 	if err != nil {
 		return err
 	}
-	r.Load, r.config.History, r.proven = load, into, 0
+	r.Load = load
+	r.config.History = into
+	r.proven = 0
 	return nil
 }
 
-// Work lets the load work until the next Settle.
+// Work runs the load until the next Settle.
 func (r *Rig) Work(ctx context.Context) {
 	r.stop = r.Load.Start(ctx)
 	if r.vault != nil {
-		r.calm = r.upsetVault(ctx)
+		r.stopVaultFaults = r.startVaultFaults(ctx)
 	}
 }
 
-// Settle ends the load, waits until the cluster is whole, and compares everything on all nodes.
+// Settle stops the load, waits for the cluster to recover, and verifies the data on all nodes.
 func (r *Rig) Settle(ctx context.Context) error {
 	if err := r.Rest(ctx); err != nil {
 		return err
@@ -270,7 +276,7 @@ func (r *Rig) Settle(ctx context.Context) error {
 	return r.Load.Verify(ctx)
 }
 
-// Rest ends the load, waits until the cluster is whole, and compares the digests of all nodes.
+// Rest stops the load, waits for the cluster to recover, and compares the digests of all nodes.
 func (r *Rig) Rest(ctx context.Context) error {
 	if r.stop != nil {
 		err := r.stop()
@@ -279,13 +285,13 @@ func (r *Rig) Rest(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.settleVault(ctx); err != nil {
+	if err := r.healVault(ctx); err != nil {
 		return err
 	}
 	if err := r.Whole(ctx); err != nil {
 		return err
 	}
-	if err := r.tidy(); err != nil {
+	if err := r.removeCorruptStores(); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, healWithin)
@@ -293,7 +299,7 @@ func (r *Rig) Rest(ctx context.Context) error {
 	return r.Cluster.AwaitSameDigest(ctx)
 }
 
-// Close kills what is left. A load that works still is ended; what it has to say is for Settle.
+// Close kills all processes. It stops a running load and ignores its failures, which Settle reports.
 func (r *Rig) Close() error {
 	if r.stop != nil {
 		_ = r.stop()
@@ -306,10 +312,10 @@ func (r *Rig) Close() error {
 	return errors.Join(errs...)
 }
 
-// Proven is how many harms were in force so far. A fault may be several.
+// Proven returns the number of injections confirmed so far. One fault may make several.
 func (r *Rig) Proven() int { return r.proven }
 
-// Keep writes what the nodes printed into the rig's folder.
+// Keep writes the nodes' logs into the rig's directory.
 func (r *Rig) Keep() error { return r.Cluster.KeepLogs() }
 
 func (r *Rig) logf(format string, args ...any) {
@@ -318,7 +324,7 @@ func (r *Rig) logf(format string, args ...any) {
 	}
 }
 
-// gap waits for the first write after the moment and says how long that took.
+// gap waits for the first write after since, and returns how long that took.
 func (r *Rig) gap(ctx context.Context, since time.Time) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, writeWithin)
 	defer cancel()
@@ -337,19 +343,19 @@ func (r *Rig) Whole(ctx context.Context) error {
 	return err
 }
 
-// leader waits for one that all nodes agree on which take part.
+// leader waits until all healthy nodes agree on a leader.
 func (r *Rig) leader(ctx context.Context) (*cluster.Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, healWithin)
 	defer cancel()
-	return r.Cluster.AwaitLeader(ctx, r.well()...)
+	return r.Cluster.AwaitLeader(ctx, r.healthy()...)
 }
 
-// well are the nodes that take part.
-func (r *Rig) well() []*cluster.Node {
+// healthy returns the nodes that no fault keeps out of the cluster.
+func (r *Rig) healthy() []*cluster.Node {
 	return slices.DeleteFunc(slices.Clone(r.Cluster.Nodes), func(node *cluster.Node) bool { return slices.Contains(r.out, node) })
 }
 
-// longestGap is the longest time without an acknowledged write that touches the time between two moments.
+// longestGap returns the longest interval without an acknowledged write that overlaps the given period.
 func (r *Rig) longestGap(ctx context.Context, from, to time.Time) (time.Duration, error) {
 	if _, err := r.gap(ctx, to); err != nil {
 		return 0, err
@@ -357,19 +363,19 @@ func (r *Rig) longestGap(ctx context.Context, from, to time.Time) (time.Duration
 	return r.Load.LongestGap(from, to), nil
 }
 
-// awaitOther waits until a node no longer leads. Without a majority nobody does.
+// awaitOther waits until a different node leads. Without a majority there is no leader, so it returns at once.
 func (r *Rig) awaitOther(ctx context.Context, node *cluster.Node) error {
 	if !r.majority() {
 		return nil
 	}
-	return r.ask(ctx, "another node leads than "+node.Name(), func(ctx context.Context) (bool, error) {
+	return r.poll(ctx, "another node leads than "+node.Name(), func(ctx context.Context) (bool, error) {
 		now, err := r.leader(ctx)
 		return now != node && err == nil, err
 	})
 }
 
-// ask asks until the claim holds.
-func (r *Rig) ask(ctx context.Context, claim string, holds func(context.Context) (bool, error)) error {
+// poll calls holds until it returns true without an error.
+func (r *Rig) poll(ctx context.Context, claim string, holds func(context.Context) (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, healWithin)
 	defer cancel()
 	for {
@@ -377,7 +383,7 @@ func (r *Rig) ask(ctx context.Context, claim string, holds func(context.Context)
 		if yes && err == nil {
 			return nil
 		}
-		if ended := workload.Pause(ctx, askAgain); ended != nil {
+		if ended := workload.Pause(ctx, pollInterval); ended != nil {
 			return fmt.Errorf("wait until %s: %w", claim, errors.Join(ended, err))
 		}
 	}

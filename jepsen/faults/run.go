@@ -11,18 +11,19 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 )
 
-// Figure is what a number of rounds of one fault showed.
+// Figure is the result of several rounds of one fault.
 type Figure struct {
-	// Fault says what was done, Gaps how long nobody could write in each round.
+	// Fault names the fault, and Gaps holds how long writes were unavailable in each round.
 	Fault string
 	Gaps  []time.Duration
 	workload.Counts
 }
 
-// warmUp is how long the load works before a fault and after it has healed.
+// warmUp is how long the load runs before a fault and after it has healed.
 const warmUp = 300 * time.Millisecond
 
-// Rounds hurts a rig again and again. After each round all nodes must have the same digest, and after the last everything is compared.
+// Rounds injects a fault repeatedly. After each round all nodes must have the same digest, and after the last all data
+// is verified.
 func (r *Rig) Rounds(ctx context.Context, fault string, rounds int, hurt Hurt) (Figure, error) {
 	f := Figure{Fault: fault}
 	for round := range rounds {
@@ -62,7 +63,7 @@ func (r *Rig) round(ctx context.Context, hurt Hurt) (time.Duration, error) {
 	return gap, r.Rest(ctx)
 }
 
-// Quantile is the time in which nobody could write of that share of the rounds.
+// Quantile returns the given quantile of the gaps.
 func (f Figure) Quantile(share float64) time.Duration {
 	sorted := slices.Sorted(slices.Values(f.Gaps))
 	if len(sorted) == 0 {
@@ -72,7 +73,7 @@ func (f Figure) Quantile(share float64) time.Duration {
 	return sorted[min(max(at, 0), len(sorted)-1)]
 }
 
-// Row is a figure as a line of the table that `make faults` prints.
+// Row formats the figure as a row of the table that `make faults` prints.
 func (f Figure) Row() string {
 	ms := func(d time.Duration) string { return fmt.Sprintf("%.0f ms", float64(d)/float64(time.Millisecond)) }
 	return fmt.Sprintf("| %s | %d | %s | %s | %d | %d | %d | %d | %s |\n", f.Fault, len(f.Gaps), ms(f.Quantile(0.5)), ms(f.Quantile(0.99)),

@@ -19,8 +19,8 @@ const reflipAfter = time.Second
 
 // flipInSnapshot makes a follower need a snapshot, and flips a bit in the leader's store when the leader starts to send
 // it. The leader must replace its store without exiting, and the follower must not install the corrupt copy.
-func flipInSnapshot(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-	w, err := outrun(kill)(ctx, r, hit)
+func flipInSnapshot(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+	w, err := outrun(kill)(ctx, r, targets)
 	if err != nil {
 		return w, err
 	}
@@ -37,7 +37,7 @@ func flipInSnapshot(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, er
 		if err := restart(ctx); err != nil {
 			return err
 		}
-		if err := awaitCheckpoint(ctx, leader, hit[0]); err != nil {
+		if err := awaitCheckpoint(ctx, leader, targets[0]); err != nil {
 			return err
 		}
 		return r.flipUntilReplaced(ctx, generation)
@@ -45,8 +45,8 @@ func flipInSnapshot(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, er
 	keptID := w.after
 	w.after = func(ctx context.Context) error {
 		// Clients retry, so a follower that repaired itself would hide the corrupt snapshot from the checkers.
-		if strings.Contains(hit[0].Said(), "refilled from a peer: check") {
-			return fmt.Errorf("%s installed a corrupt snapshot", hit[0].Name())
+		if strings.Contains(targets[0].Said(), "refilled from a peer: check") {
+			return fmt.Errorf("%s installed a corrupt snapshot", targets[0].Name())
 		}
 		return keptID(ctx)
 	}
@@ -73,11 +73,11 @@ func awaitCheckpoint(ctx context.Context, leader, follower *cluster.Node) error 
 func (r *Rig) flipUntilReplaced(ctx context.Context, generation string) error {
 	var flips int64
 	var flippedAt time.Time
-	return r.ask(ctx, "the corrupt store is replaced", func(context.Context) (bool, error) {
+	return r.poll(ctx, "the corrupt store is replaced", func(context.Context) (bool, error) {
 		if isRemoved(generation) || time.Since(flippedAt) < reflipAfter {
 			return flips > 0 && isRemoved(generation), nil
 		}
-		return false, spoilLargest(filepath.Join(generation, "*.sst"), func(f *os.File, size int64) error {
+		return false, corruptLargest(filepath.Join(generation, "*.sst"), func(f *os.File, size int64) error {
 			at := (size/2 + flips) % size // never the same bit twice
 			b := make([]byte, 1)
 			if _, err := f.ReadAt(b, at); err != nil {
@@ -93,7 +93,7 @@ func (r *Rig) flipUntilReplaced(ctx context.Context, generation string) error {
 
 // onlyGeneration waits until a node's store has one generation, and returns its directory.
 func (r *Rig) onlyGeneration(ctx context.Context, node *cluster.Node) (dir string, err error) {
-	err = r.ask(ctx, node.Name()+" has one store generation", func(context.Context) (bool, error) {
+	err = r.poll(ctx, node.Name()+" has one store generation", func(context.Context) (bool, error) {
 		all, err := filepath.Glob(filepath.Join(node.DataDir(), "store", "g-*"))
 		if len(all) != 1 {
 			return false, err

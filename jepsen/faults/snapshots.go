@@ -17,24 +17,25 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// outrun does something to nodes until the leader's log no longer begins where theirs ends, so that only a snapshot can bring them back.
-func outrun(strike strike) strike {
-	return func(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-		gone, err := strike(ctx, r, hit)
+// outrun keeps a fault active until the leader has compacted its log past the targets' last entry, so that they can
+// catch up only from a snapshot.
+func outrun(inject injector) injector {
+	return func(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+		gone, err := inject(ctx, r, targets)
 		if err != nil {
-			return wound{}, err
+			return effect{}, err
 		}
-		s, err := r.seen(ctx)
+		s, err := r.status(ctx)
 		if err != nil {
-			return wound{}, err
+			return effect{}, err
 		}
-		had := s.GetRevision() // at most: it is what the others had when they were gone
-		return gone, r.ask(ctx, fmt.Sprintf("the log begins after %d", had), func(ctx context.Context) (bool, error) {
+		had := s.GetRevision() // an upper bound: the others' revision after the targets dropped out
+		return gone, r.poll(ctx, fmt.Sprintf("the log begins after %d", had), func(ctx context.Context) (bool, error) {
 			leader, err := r.leader(ctx)
 			if err != nil {
 				return false, err
 			}
-			if s, err := r.seen(ctx); err != nil || s.GetRevision() <= had+cluster.TrailingLogs { // so many are kept
+			if s, err := r.status(ctx); err != nil || s.GetRevision() <= had+cluster.TrailingLogs { // compaction keeps that many entries
 				return false, errors.Join(err, r.advance(ctx, leader))
 			}
 			done, err := r.Cluster.Snapshot(ctx, leader)
@@ -43,7 +44,7 @@ func outrun(strike strike) strike {
 	}
 }
 
-// advance adds entries to the log that change nothing, as the load alone would take long to fill it.
+// advance appends no-op entries to the log, because the load alone would fill it too slowly.
 func (r *Rig) advance(ctx context.Context, leader *cluster.Node) error {
 	conn, err := r.Connect(leader.Addresses().API)
 	if err != nil {
@@ -62,11 +63,11 @@ func (r *Rig) advance(ctx context.Context, leader *cluster.Node) error {
 	return errors.Join(errs...)
 }
 
-// killInSnapshot ends processes while they make one.
-func killInSnapshot(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-	var killed wound
-	err := each(hit, func(node *cluster.Node) error {
-		return r.ask(ctx, "it is killed in a snapshot", func(ctx context.Context) (bool, error) {
+// killInSnapshot kills nodes while they take a snapshot.
+func killInSnapshot(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+	var killed effect
+	err := each(targets, func(node *cluster.Node) error {
+		return r.poll(ctx, "it is killed in a snapshot", func(ctx context.Context) (bool, error) {
 			one := []*cluster.Node{node}
 			ids, err := r.ids(ctx, one)
 			if err != nil {
@@ -79,7 +80,7 @@ func killInSnapshot(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, er
 			}()
 			for !inSnapshot(node.Said()) {
 				select {
-				case <-made: // sooner than it could be killed
+				case <-made: // it finished before the kill
 					return false, nil
 				case <-time.After(time.Millisecond):
 				}
@@ -87,7 +88,7 @@ func killInSnapshot(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, er
 			if killed, err = r.killed(one, ids); err != nil {
 				return false, err
 			}
-			if <-made == nil || !inSnapshot(node.Said()) { // its end came first
+			if <-made == nil || !inSnapshot(node.Said()) { // the snapshot finished first
 				return false, errors.Join(node.Start(ctx), ErrNotInForce)
 			}
 			return true, nil
@@ -96,16 +97,16 @@ func killInSnapshot(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, er
 	return killed, err
 }
 
-// inSnapshot says whether Raft has told of the beginning of a snapshot, and not of its end.
+// inSnapshot reports whether Raft has logged the start of a snapshot, but not its end.
 func inSnapshot(output string) bool {
 	return strings.LastIndex(output, "starting snapshot up to") > strings.LastIndex(output, "snapshot complete up to")
 }
 
-// killInBackup ends processes while they send one. Who reads it is told that it has no end.
-func killInBackup(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-	var killed wound
-	err := each(hit, func(node *cluster.Node) error {
-		return r.ask(ctx, "it is killed in a backup", func(ctx context.Context) (bool, error) {
+// killInBackup kills nodes while they send a backup. The reader must get an error, not a clean end.
+func killInBackup(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+	var killed effect
+	err := each(targets, func(node *cluster.Node) error {
+		return r.poll(ctx, "it is killed in a backup", func(ctx context.Context) (bool, error) {
 			conn, err := r.Connect(node.Addresses().API)
 			if err != nil {
 				return false, err
@@ -123,7 +124,7 @@ func killInBackup(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, erro
 			for err == nil {
 				_, err = backup.Recv()
 			}
-			if errors.Is(err, io.EOF) { // so small that all of it was on its way
+			if errors.Is(err, io.EOF) { // the backup was so small that all of it had been sent
 				return false, errors.Join(node.Start(ctx), ErrNotInForce)
 			}
 			return true, nil
@@ -132,14 +133,14 @@ func killInBackup(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, erro
 	return killed, err
 }
 
-// killInInstall ends processes while the snapshot comes in that alone can bring them back.
-func killInInstall(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
-	outran, err := outrun(kill)(ctx, r, hit)
+// killInInstall kills nodes while they receive the snapshot that they need to catch up.
+func killInInstall(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
+	outran, err := outrun(kill)(ctx, r, targets)
 	if err != nil {
-		return wound{}, err
+		return effect{}, err
 	}
-	return outran, each(hit, func(node *cluster.Node) error {
-		// Rows that come in are in a folder of their own beside those that are there.
+	return outran, each(targets, func(node *cluster.Node) error {
+		// An incoming snapshot is written to a new generation directory, next to the current one.
 		before, err := generations(node)
 		if err != nil {
 			return err
@@ -163,7 +164,7 @@ func killInInstall(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, err
 	})
 }
 
-// generations counts the folders of rows that a node has.
+// generations counts the generation directories of a node's store.
 func generations(node *cluster.Node) (int, error) {
 	all, err := filepath.Glob(filepath.Join(node.DataDir(), "store", "g-*"))
 	return len(all), err

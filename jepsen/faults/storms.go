@@ -10,21 +10,21 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
-// transfers are how often leadership is handed over in a storm.
+// transfers is the number of leadership transfers in a storm.
 const transfers = 5
 
-// storm hands leadership over again and again.
-func storm(ctx context.Context, r *Rig, hit []*cluster.Node) (w wound, err error) {
+// storm transfers leadership repeatedly.
+func storm(ctx context.Context, r *Rig, targets []*cluster.Node) (w effect, err error) {
 	for range transfers {
-		if w, err = transfer(ctx, r, hit); err != nil {
+		if w, err = transfer(ctx, r, targets); err != nil {
 			return w, err
 		}
 	}
 	return w, nil
 }
 
-// again does something every so often until it is healed.
-func again(every time.Duration, do func() error) wound {
+// periodically calls do at an interval until the fault is healed.
+func periodically(every time.Duration, do func() error) effect {
 	done := make(chan struct{})
 	var working sync.WaitGroup
 	var failed error
@@ -42,7 +42,7 @@ func again(every time.Duration, do func() error) wound {
 			}
 		}
 	})
-	return wound{holds: nothing, heal: func(context.Context) error {
+	return effect{holds: nothing, heal: func(context.Context) error {
 		close(done)
 		working.Wait()
 		if failed == nil && times < 2 {
@@ -53,42 +53,42 @@ func again(every time.Duration, do func() error) wound {
 }
 
 const (
-	// A starved process runs for so long, and then waits for so long.
+	// A starved process alternates between running and being suspended for these times.
 	runs, starves = 5 * time.Millisecond, 45 * time.Millisecond
 )
 
-// starve leaves processes a tenth of a processor, as a neighbour does that takes the rest. They are stopped and go on, because a control group
-// would stay behind when the test is killed.
-func starve(_ context.Context, _ *Rig, hit []*cluster.Node) (wound, error) {
-	return again(runs+starves, func() error {
-		err := each(hit, (*cluster.Node).Pause)
+// starve leaves processes a tenth of a CPU, like a noisy neighbour. It suspends and resumes them, because a cgroup
+// would be left behind if the test were killed.
+func starve(_ context.Context, _ *Rig, targets []*cluster.Node) (effect, error) {
+	return periodically(runs+starves, func() error {
+		err := each(targets, (*cluster.Node).Pause)
 		wait := time.NewTimer(starves)
 		<-wait.C
-		return errors.Join(err, each(hit, (*cluster.Node).Resume))
+		return errors.Join(err, each(targets, (*cluster.Node).Resume))
 	}), nil
 }
 
-// upgrade ends processes gracefully and starts them as another release.
-func upgrade(next bool) func(context.Context, *Rig, []*cluster.Node) (wound, error) {
-	return func(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
+// upgrade stops processes gracefully. Healing starts them as another release.
+func upgrade(next bool) func(context.Context, *Rig, []*cluster.Node) (effect, error) {
+	return func(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, error) {
 		release := r.config.Binary
 		if next {
 			release = r.config.Next
 		}
 		before := make(map[*cluster.Node]uint32)
-		err := each(hit, func(node *cluster.Node) (err error) {
+		err := each(targets, func(node *cluster.Node) (err error) {
 			before[node], err = r.level(ctx, node)
 			return err
 		})
 		if err != nil {
-			return wound{}, err
+			return effect{}, err
 		}
-		w, err := terminate(ctx, r, hit)
-		for _, node := range hit {
+		w, err := terminate(ctx, r, targets)
+		for _, node := range targets {
 			node.Use(release)
 		}
 		w.after = func(ctx context.Context) error {
-			return each(hit, func(node *cluster.Node) error {
+			return each(targets, func(node *cluster.Node) error {
 				level, err := r.level(ctx, node)
 				if err == nil && level == before[node] {
 					err = fmt.Errorf("%w: it is the release that it was, of feature level %d", ErrNotInForce, level)
@@ -100,7 +100,7 @@ func upgrade(next bool) func(context.Context, *Rig, []*cluster.Node) (wound, err
 	}
 }
 
-// level is the highest feature level that the release of a node knows.
+// level returns the highest feature level that a node's release supports.
 func (r *Rig) level(ctx context.Context, node *cluster.Node) (uint32, error) {
 	s, err := r.Cluster.Status(ctx, node)
 	for _, m := range s.GetMembers() {

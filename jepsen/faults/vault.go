@@ -15,19 +15,19 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 )
 
-// vaultLife is how long the vault is in one mood. Then it crashes, and comes back in another one.
-const vaultLife = 1500 * time.Millisecond
+// vaultModeDuration is how long the vault stays in one fault mode. Then it crashes, and restarts in the next.
+const vaultModeDuration = 1500 * time.Millisecond
 
-// moods are what the vault is like while the load works, one after the other. More failures than these, and nodes would leave it alone for half a minute
-// again and again.
-func moods(seed uint64) [][]string {
+// vaultModes returns the vault's arguments for each fault mode, in order. With more failures than these, the nodes
+// would repeatedly back off for half a minute.
+func vaultModes(seed uint64) [][]string {
 	unsteady := func(life uint64) []string {
 		return []string{"--faults", fmt.Sprintf("fail=0.05,lost=0.05,torn=0.05,twice=0.1,seed=%d", seed+life)}
 	}
 	return [][]string{unsteady(0), {"--lies", "forget"}, unsteady(1), {"--lies", "corrupt,repeat"}}
 }
 
-// openVault starts a vault that does what it should.
+// openVault starts a vault without faults.
 func (r *Rig) openVault(ctx context.Context) (err error) {
 	if r.vault, err = cluster.NewVault(r.config.Binary, filepath.Join(r.config.Dir, "vault"), r.network); err != nil {
 		return err
@@ -36,18 +36,18 @@ func (r *Rig) openVault(ctx context.Context) (err error) {
 	return r.vault.Restart(ctx)
 }
 
-// upsetVault lets the vault fail and lie until stop is called.
-func (r *Rig) upsetVault(ctx context.Context) (stop func() error) {
+// startVaultFaults makes the vault fail and return wrong answers until stop is called.
+func (r *Rig) startVaultFaults(ctx context.Context) (stop func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() {
-		all := moods(r.config.Seed)
+		all := vaultModes(r.config.Seed)
 		for life := 0; ; life++ {
 			err := r.vault.Restart(ctx, all[life%len(all)]...)
 			if err == nil {
-				err = workload.Pause(ctx, vaultLife)
+				err = workload.Pause(ctx, vaultModeDuration)
 			}
-			if ctx.Err() != nil { // it was told to end
+			if ctx.Err() != nil { // stop was called
 				err = nil
 			} else if err == nil {
 				continue
@@ -62,18 +62,19 @@ func (r *Rig) upsetVault(ctx context.Context) (stop func() error) {
 	}
 }
 
-// settleVault ends the moods of the vault. From then on it does what it should.
-func (r *Rig) settleVault(ctx context.Context) error {
-	if r.calm == nil {
+// healVault stops the vault's faults, and restarts it without any.
+func (r *Rig) healVault(ctx context.Context) error {
+	if r.stopVaultFaults == nil {
 		return nil
 	}
-	err := r.calm()
-	r.calm = nil
+	err := r.stopVaultFaults()
+	r.stopVaultFaults = nil
 	return errors.Join(err, r.vault.Restart(ctx))
 }
 
-// tidy removes damaged stores that nodes have moved aside, as an operator does who has looked at them: an erasure waits for that.
-func (r *Rig) tidy() error {
+// removeCorruptStores deletes the corrupt stores that nodes have moved aside, as an operator would after inspecting
+// them. An erasure waits for that.
+func (r *Rig) removeCorruptStores() error {
 	if r.vault == nil {
 		return nil
 	}
@@ -92,20 +93,21 @@ func (r *Rig) closeVault() error {
 	if r.vault == nil {
 		return nil
 	}
-	if r.calm != nil {
-		_ = r.calm() // what it has to say is for Settle
+	if r.stopVaultFaults != nil {
+		// Settle reports this error
+		_ = r.stopVaultFaults()
 	}
 	return r.vault.Kill()
 }
 
-// Search looks for texts on the disks of all nodes, and for the ids of sessions in the vault: there all but the ids is sealed. It names the files that have them by the
-// disk and the text. Nodes may have ids, in receipts.
+// Search searches the disks of all nodes for texts, and the vault for session ids, because everything else there is
+// encrypted. Nodes may keep the ids, in receipts. It returns the matching files by disk and text.
 func (r *Rig) Search(ctx context.Context, texts, sessions []string) (disks map[string]map[string][]string, err error) {
 	disks = map[string]map[string][]string{}
 	if disks["vault"], err = remains.Find(ctx, r.vault.DataDir(), sessions); err != nil {
 		return nil, fmt.Errorf("disk of the vault: %w", err)
 	}
-	for session, files := range disks["vault"] { // what was on its way when the vault was killed goes after two days
+	for session, files := range disks["vault"] { // uploads that a kill interrupted are removed after two days
 		files = slices.DeleteFunc(files, func(path string) bool { return strings.Contains(path, "incoming/") })
 		disks["vault"][session] = files
 		if len(files) == 0 {
