@@ -22,57 +22,58 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 )
 
-// Config says what to run.
+// Config describes a cell.
 type Config struct {
 	// Binary is the server.
 	Binary string
-	// Dir is where the cell makes its folder, which is there afterwards when it failed, or when Keep is set.
+	// Dir is the parent of the cell's directory, which is kept if the cell fails or Keep is set.
 	Dir  string
 	Keep bool
-	// Disks are folders on other disks for the data of the nodes, which is not kept then; nil for none.
+	// Disks lists directories on other disks for the nodes' data, which is then not kept; nil for none.
 	Disks []string
-	// Fault is done again and again; Quiet for none.
+	// Fault is injected repeatedly; use Quiet for none.
 	Fault faults.Fault
-	// Open makes the load, which records into the history.
+	// Open opens the load, which records into the history.
 	Open func(context.Context, *faults.Rig, *history.Recorder, Config) (faults.Load, error)
-	// Workloads are those of the load, nil for all. Checkers must have had something to judge; each workload has one of its name.
+	// Workloads names the workloads to run; nil for all. Checkers names the checkers that must have had operations to
+	// check; each workload has one of the same name.
 	Workloads, Checkers []string
-	// Vault says that they need a vault for archives.
+	// Vault is true if the workloads need a vault for archives.
 	Vault bool
 	Seed  uint64
-	// Stage is the cluster to run on, nil for one of the cell's own.
+	// Stage is the cluster to run on; nil starts a new one.
 	Stage *Stage
-	// Pace is the least time between the beginnings of two calls of a client.
+	// Pace is the minimum time between the starts of two calls of a client.
 	Pace time.Duration
-	// Plenty is how many answers are enough, so that clients may rest; 0 for never.
+	// Plenty is the number of answers after which clients slow down; 0 for never.
 	Plenty int
-	// Duration is how long the cluster is hurt at least. It goes on until there were enough faults and operations, for ten times
-	// that at most.
+	// Duration is the minimum time for which faults are injected. The run continues until it has enough faults and
+	// operations, for at most ten times as long.
 	Duration time.Duration
-	// Until is when it must no longer be hurt, though it then does too little; zero for no bound.
+	// Until is the deadline for injecting faults, even if there were too few; zero for none.
 	Until time.Time
-	// Rounds is how many faults are enough, as many as a cell must have when 0. Every is the least time from one to the next.
+	// Rounds is the number of faults required; 0 for the ledger's minimum. Every is the minimum time from one to the next.
 	Rounds int
 	Every  time.Duration
-	// Hold is how long a fault is in force at least, 0 for a second.
+	// Hold is the minimum duration of a fault; 0 for one second.
 	Hold time.Duration
-	// Nodes is how many there are; 0 leaves it to the fault.
+	// Nodes is the cluster size; 0 leaves it to the fault.
 	Nodes int
 	// Secure runs nodes and clients with TLS, an API key and encryption at rest.
 	Secure bool
-	// Args are more arguments of every node.
+	// Args are extra arguments for every node.
 	Args []string
-	// Limits are those of the checkers.
+	// Limits configures the checkers.
 	Limits check.Limits
-	// Logf tells what happens; it may be nil.
+	// Logf logs progress; it may be nil.
 	Logf func(format string, args ...any)
 }
 
-// Report is what came of a cell.
+// Report is the result of a cell.
 type Report struct {
 	ledger.Cell
 	Verdicts []check.Verdict
-	// Folder has what there is to look at; empty when nothing was kept.
+	// Folder is the directory with the diagnostics; empty if nothing was kept.
 	Folder string
 }
 
@@ -83,7 +84,7 @@ func Quiet() faults.Fault {
 	}}
 }
 
-// Run runs a cell. The error is about the harness: what is wrong with the cluster is in the report.
+// Run runs a cell. It returns an error only if the harness fails; failures of the cluster are in the report.
 func Run(ctx context.Context, config Config) (Report, error) {
 	r := Report{Cell: ledger.Cell{ID: config.Fault.ID, Fault: config.Fault.Name, Workloads: config.Workloads, Seed: config.Seed}}
 	if err := config.Fault.Needs.Missing(); err != nil {
@@ -94,57 +95,59 @@ func Run(ctx context.Context, config Config) (Report, error) {
 	if err != nil {
 		return r, fmt.Errorf("folder of a cell: %w", err)
 	}
-	p := &play{config: config, folder: folder, cell: &r.Cell}
-	wrong := p.run(ctx)
-	if err := errors.Join(ctx.Err(), p.broken); err != nil {
-		return r, fmt.Errorf("%w: look at %s", errors.Join(err, wrong), folder)
+	p := &execution{config: config, folder: folder, cell: &r.Cell}
+	clusterErr := p.run(ctx)
+	if err := errors.Join(ctx.Err(), p.harnessErr); err != nil {
+		return r, fmt.Errorf("%w: look at %s", errors.Join(err, clusterErr), folder)
 	}
 	ops, err := history.ReadFile(p.historyFile())
 	if err != nil {
 		return r, err
 	}
-	r.Verdicts = judge(&r.Cell, ops, p.config, wrong)
+	r.Verdicts = judge(&r.Cell, ops, p.config, clusterErr)
 	if config.Stage != nil {
-		config.Stage.spoilt = r.Wrong()
+		config.Stage.failed = r.Wrong()
 	}
 	if r.Verdict == ledger.Passed && !config.Keep {
-		if config.Stage != nil && r.Written < r.Windows { // a soak may fail for the sum of such seconds, and somebody has to find out why
+		// A soak may fail for the sum of seconds without a write, so keep the evidence.
+		if config.Stage != nil && r.Written < r.Windows {
 			return r, nil
 		}
 		return r, os.RemoveAll(folder)
 	}
 	r.Folder = folder
-	return r, keep(folder, r, ops, wrong)
+	return r, keep(folder, r, ops, clusterErr)
 }
 
-// play is a cell that runs.
-type play struct {
+// An execution is a running cell.
+type execution struct {
 	config Config
 	folder string
 	cell   *ledger.Cell
-	// broken is what went wrong with the harness.
-	broken error
+	// harnessErr is the failure of the harness itself, if any.
+	harnessErr error
 }
 
-func (p *play) historyFile() string { return filepath.Join(p.folder, "history.jsonl") }
+func (p *execution) historyFile() string { return filepath.Join(p.folder, "history.jsonl") }
 
-// run records a history and returns what was wrong with the cluster.
-func (p *play) run(ctx context.Context) (wrong error) {
+// run records a history and returns the cluster's failure, if any.
+func (p *execution) run(ctx context.Context) (clusterErr error) {
 	file, err := os.Create(p.historyFile())
 	if err != nil {
-		p.broken = err
+		p.harnessErr = err
 		return nil
 	}
-	begin, synced := time.Now(), keepSynced(file.Sync)
+	begin := time.Now()
+	synced := keepSynced(file.Sync)
 	recorder := history.NewRecorder(file, func() time.Duration { return time.Since(begin) })
-	wrong = p.cluster(ctx, recorder)
+	clusterErr = p.cluster(ctx, recorder)
 	p.cell.Seconds = time.Since(begin).Round(100 * time.Millisecond).Seconds()
-	p.broken = errors.Join(p.broken, recorder.Close(), synced(), file.Close())
-	return wrong
+	p.harnessErr = errors.Join(p.harnessErr, recorder.Close(), synced(), file.Close())
+	return clusterErr
 }
 
-// keepSynced syncs a file each second, until that fails or it is stopped. Left to itself the kernel writes half a minute of a history at once, 30 MB, and the
-// nodes, which share the disk, wait for that.
+// keepSynced syncs a file every second, until that fails or it is stopped. Otherwise the kernel writes back half a
+// minute of history (30 MB) at once, which stalls the nodes that share the disk.
 func keepSynced(sync func() error) (stop func() error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -161,12 +164,12 @@ func keepSynced(sync func() error) (stop func() error) {
 	}
 }
 
-// cluster hurts one and compares what is left.
-func (p *play) cluster(ctx context.Context, recorder *history.Recorder) (wrong error) {
+// cluster injects faults into a cluster under load, and then verifies its data.
+func (p *execution) cluster(ctx context.Context, recorder *history.Recorder) (clusterErr error) {
 	stage := p.config.Stage
 	if stage == nil {
 		stage = &Stage{Dir: p.folder}
-		defer func() { p.broken = errors.Join(p.broken, stage.Close()) }()
+		defer func() { p.harnessErr = errors.Join(p.harnessErr, stage.Close()) }()
 	}
 	rig, err := stage.ready(ctx, p.config, recorder)
 	if err != nil {
@@ -179,11 +182,11 @@ func (p *play) cluster(ctx context.Context, recorder *history.Recorder) (wrong e
 	if p.cell.Before, err = vitals(ctx, rig); err != nil {
 		return err
 	}
-	working, stop := context.WithCancel(ctx) // clients of a cluster that does not get well would wait for it
+	working, stop := context.WithCancel(ctx) // clients would wait forever for a cluster that does not recover
 	defer stop()
 	rig.Work(working)
-	defer func() { p.broken = errors.Join(p.broken, rig.Keep()) }()
-	if err := p.hurt(ctx, rig); err != nil {
+	defer func() { p.harnessErr = errors.Join(p.harnessErr, rig.Keep()) }()
+	if err := p.injectFaults(ctx, rig); err != nil {
 		return errors.Join(err, rig.Load.Failed())
 	}
 	if err := rig.Settle(ctx); err != nil {
@@ -194,7 +197,7 @@ func (p *play) cluster(ctx context.Context, recorder *history.Recorder) (wrong e
 }
 
 // skip leaves out workloads that the cluster cannot run. The ledger lists the others, so the cell is no part of a full pass.
-func (p *play) skip(workloads []string) {
+func (p *execution) skip(workloads []string) {
 	p.config.Checkers = slices.DeleteFunc(slices.Clone(p.config.Checkers), func(name string) bool { return slices.Contains(workloads, name) })
 	p.cell.Workloads = p.config.Checkers
 	if p.config.Logf != nil {
@@ -206,18 +209,19 @@ const (
 	// mostTimes limits how far a cell extends its duration to reach enough faults and operations. The slowest fault is
 	// removed-unheard: ten rounds take about five minutes on a shared machine.
 	mostTimes = 10
-	// So many faults follow each other closely. Then the cluster is left alone for one in calmShare of the time at least: only what lies longer
-	// after a fault than an election may take says how available a cluster is.
-	atAStretch, calmShare = 5, 6
+	// Faults come in bursts of burstSize. A quiet period of at least Duration/quietShare follows each burst, because
+	// availability is measured only once the time allowed for an election has passed since a fault.
+	burstSize, quietShare = 5, 6
 )
 
-func (p *play) hurt(ctx context.Context, rig *faults.Rig) error {
+func (p *execution) injectFaults(ctx context.Context, rig *faults.Rig) error {
 	rounds := cmp.Or(p.config.Rounds, ledger.LeastFaults)
-	begin, within := time.Now(), mostTimes*p.config.Duration*time.Duration(rounds)/ledger.LeastFaults
+	begin := time.Now()
+	within := mostTimes * p.config.Duration * time.Duration(rounds) / ledger.LeastFaults
 	if !p.config.Until.IsZero() {
 		within = min(within, time.Until(p.config.Until))
 	}
-	stretch := atAStretch
+	burstEnd := burstSize
 	for round := 1; ; round++ {
 		next := time.Now().Add(p.config.Every)
 		gap, err := p.config.Fault.Hurt(ctx, rig)
@@ -229,23 +233,25 @@ func (p *play) hurt(ctx context.Context, rig *faults.Rig) error {
 		if err := workload.Pause(ctx, time.Until(next)); err != nil {
 			return err
 		}
-		if did < stretch && time.Since(begin) < within {
+		if did < burstEnd && time.Since(begin) < within {
 			continue
 		}
-		stretch = did + atAStretch
+		burstEnd = did + burstSize
 		due := time.Duration(did) * p.config.Duration / ledger.LeastFaults
-		if err := workload.Pause(ctx, max(due-time.Since(begin), p.config.Duration/calmShare)); err != nil {
+		if err := workload.Pause(ctx, max(due-time.Since(begin), p.config.Duration/quietShare)); err != nil {
 			return err
 		}
-		took, counts := time.Since(begin), rig.Load.Counts()
+		took := time.Since(begin)
+		counts := rig.Load.Counts()
 		enough := did >= rounds && counts.Writes+counts.Reads >= ledger.LeastOperations
-		if took >= p.config.Duration && enough || took >= within {
+		complete := took >= p.config.Duration && enough
+		if complete || took >= within {
 			return nil
 		}
 	}
 }
 
-// vitals are those of all nodes together.
+// vitals sums the resource usage of all nodes.
 func vitals(ctx context.Context, rig *faults.Rig) (sum ledger.Vitals, err error) {
 	for _, node := range rig.Cluster.Nodes {
 		v, err := rig.Cluster.Vitals(ctx, node)
@@ -257,11 +263,12 @@ func vitals(ctx context.Context, rig *faults.Rig) (sum ledger.Vitals, err error)
 	return sum, nil
 }
 
-// enoughWindows is from how long on the share of seconds with a write is judged in the cell itself.
+// enoughWindows is the duration from which a cell must itself reach the full share of seconds with a write.
 const enoughWindows = 15 * time.Minute
 
-// limits are those of the checkers, when no others were given. A short cell has some thirty seconds that must have a write, and one that a busy
-// machine slept through is not the server's: the share that is promised is that of a soak.
+// limits returns the checkers' limits, or defaults if none were given. A short cell has only about thirty seconds that
+// need a write, and a busy machine can lose one through no fault of the server. So the promised share applies only to a
+// soak.
 func (c Config) limits() check.Limits {
 	limits := cmp.Or(c.Limits, check.DefaultLimits())
 	if c.Limits == (check.Limits{}) && c.Duration < enoughWindows {

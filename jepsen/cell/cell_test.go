@@ -24,7 +24,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 )
 
-// record is a history in which a set gets some elements while a fault is done to the cluster rounds times, and is read in the end.
+// record returns a history in which elements are added to a set during the given rounds of a fault, with a final read.
 func record(t *testing.T, elements, rounds int, read []string) []history.Op {
 	t.Helper()
 	var file bytes.Buffer
@@ -98,7 +98,7 @@ func TestAWorkloadThatDidNothingIsMissed(t *testing.T) {
 }
 
 func TestASkippedWorkloadIsNotMissed(t *testing.T) {
-	p := &play{config: Config{Checkers: []string{"call", "set"}}, cell: &ledger.Cell{}}
+	p := &execution{config: Config{Checkers: []string{"call", "set"}}, cell: &ledger.Cell{}}
 	p.skip([]string{"call"})
 	judge(p.cell, record(t, 5000, 10, numbers(5000)), p.config, nil)
 	if p.cell.Verdict != ledger.Passed || strings.Join(p.cell.Workloads, ",") != "set" {
@@ -134,7 +134,7 @@ func TestReasonsNameNoPlaceOfThisMachine(t *testing.T) {
 	}
 }
 
-// TestASeries: cells run until one would not end in time, and each is in the ledger when the next one begins.
+// Cells run until one would miss the deadline, and each is in the ledger before the next one starts.
 func TestASeries(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "results")
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -210,7 +210,7 @@ func TestASeriesEndsWhenTheHarnessIsBroken(t *testing.T) {
 	}
 }
 
-// TestAHunt ends with the first cell in which something was noticed.
+// A hunt ends with the first cell that detects an anomaly.
 func TestAHunt(t *testing.T) {
 	found := check.Verdict{Checker: "set", Found: map[string]int{"lost": 2}}
 	for name, c := range map[string]struct {
@@ -240,7 +240,7 @@ func TestAHunt(t *testing.T) {
 	}
 }
 
-// TestAHuntNeedsAClusterThatWorks: a server that does not start, or a fault that the machine cannot do, shows nothing of a bug.
+// A server that does not start, or a fault that the machine does not support, is no evidence of a bug.
 func TestAHuntNeedsAClusterThatWorks(t *testing.T) {
 	s := &Series{Out: &bytes.Buffer{}, Run: func(_ context.Context, config Config) (Report, error) {
 		return Report{Cell: ledger.Cell{Verdict: []ledger.Verdict{ledger.NotTested, ledger.Anomaly}[config.Seed], Why: "it does not start"}}, nil
@@ -253,7 +253,7 @@ func TestAHuntNeedsAClusterThatWorks(t *testing.T) {
 	}
 }
 
-// counted is a load that only says how much it did.
+// counted is a fake load that only reports its counts.
 type counted struct {
 	faults.Load
 	writes int
@@ -261,7 +261,7 @@ type counted struct {
 
 func (c counted) Counts() workload.Counts { return workload.Counts{Writes: c.writes} }
 
-// TestACellLeavesTheClusterAlone: without times in which nothing is done to a cluster, nobody can say how available it is.
+// Availability can be measured only in periods without faults.
 func TestACellLeavesTheClusterAlone(t *testing.T) {
 	const duration, calm = 36 * time.Second, 6 * time.Second
 	for name, c := range map[string]struct {
@@ -269,7 +269,7 @@ func TestACellLeavesTheClusterAlone(t *testing.T) {
 		writes int
 		rounds int
 		took   time.Duration
-		// until is how much time there is, 0 for any.
+		// until is the time available; 0 for unlimited.
 		until time.Duration
 	}{
 		"quick":           {time.Second, ledger.LeastOperations, 10, duration, 0},
@@ -284,7 +284,7 @@ func TestACellLeavesTheClusterAlone(t *testing.T) {
 				var alone time.Duration
 				began := time.Now()
 				last := began
-				p := &play{cell: &ledger.Cell{}, config: Config{Duration: duration, Fault: faults.Fault{
+				p := &execution{cell: &ledger.Cell{}, config: Config{Duration: duration, Fault: faults.Fault{
 					Hurt: func(context.Context, *faults.Rig) (time.Duration, error) {
 						rounds++
 						alone = max(alone, time.Since(last))
@@ -296,7 +296,7 @@ func TestACellLeavesTheClusterAlone(t *testing.T) {
 				if c.until > 0 {
 					p.config.Until = began.Add(c.until)
 				}
-				if err := p.hurt(t.Context(), &faults.Rig{Load: counted{writes: c.writes}}); err != nil {
+				if err := p.injectFaults(t.Context(), &faults.Rig{Load: counted{writes: c.writes}}); err != nil {
 					t.Fatal(err)
 				}
 				if alone = max(alone, time.Since(last)); alone < calm {

@@ -11,7 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/ledger"
 )
 
-// Hunt runs cells of a server that was broken on purpose until one notices. What it says of the bug itself is left to the caller.
+// Hunt runs cells against a server with a seeded bug until one detects it. The caller fills in the bug's description.
 func (s *Series) Hunt(ctx context.Context, cells iter.Seq[Config]) (ledger.Seeded, error) {
 	var found ledger.Seeded
 	began := time.Now()
@@ -28,19 +28,21 @@ func (s *Series) Hunt(ctx context.Context, cells iter.Seq[Config]) (ledger.Seede
 		}
 		found.Seeds++
 		found.Seconds = time.Since(began).Round(time.Second).Seconds()
-		report.Folder = "" // it goes with the server
+		report.Folder = "" // the directory is removed with the server
 		if _, err := fmt.Fprintf(s.Out, "  %-26s %s\n", config.Fault.Name, report); err != nil {
 			return found, fmt.Errorf("tell of a cell: %w", err)
 		}
 		if report.Verdict == ledger.Anomaly {
-			found.Caught, found.Fault, found.By = true, config.Fault.Name, report.rules()
+			found.Caught = true
+			found.Fault = config.Fault.Name
+			found.By = report.rules()
 			break
 		}
 	}
 	return found, nil
 }
 
-// rules are those that found something; where none did, the run itself met what was wrong.
+// rules returns the checker rules that found an anomaly or, if none did, the run's own error.
 func (r Report) rules() []string {
 	var all []string
 	for _, v := range r.Verdicts {

@@ -17,11 +17,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/timeline"
 )
 
-// progressChecker is the one that knows the faults.
+// progressChecker is the checker that counts the faults.
 const progressChecker = "progress"
 
-// judge asks all checkers and fills the cell with what they say. wrong is what the run itself met.
-func judge(c *ledger.Cell, ops []history.Op, config Config, wrong error) []check.Verdict {
+// judge runs all checkers and stores their results in the cell. clusterErr is the error of the run itself, if any.
+func judge(c *ledger.Cell, ops []history.Op, config Config, clusterErr error) []check.Verdict {
 	limits := config.limits()
 	verdicts := check.All(ops, limits)
 	if !slices.ContainsFunc(verdicts, func(v check.Verdict) bool { return v.Checker == progressChecker }) {
@@ -37,12 +37,16 @@ func judge(c *ledger.Cell, ops []history.Op, config Config, wrong error) []check
 			c.Judged[v.Checker] = v.Judged
 		}
 		if v.Checker == progressChecker {
-			c.Faults, c.Meanwhile, c.NoMajority = v.Counts["in-force"], v.Counts["meanwhile"], v.Counts["no-majority"] > 0
-			c.Windows, c.Written = v.Counts["windows"], v.Counts["written"]
-			c.AllWindows, c.AllWritten = v.Counts["all-windows"], v.Counts["all-written"]
+			c.Faults = v.Counts["in-force"]
+			c.Meanwhile = v.Counts["meanwhile"]
+			c.NoMajority = v.Counts["no-majority"] > 0
+			c.Windows = v.Counts["windows"]
+			c.Written = v.Counts["written"]
+			c.AllWindows = v.Counts["all-windows"]
+			c.AllWritten = v.Counts["all-written"]
 		}
 	}
-	c.Verdict, c.Why = sentence(verdicts, wrong)
+	c.Verdict, c.Why = worstVerdict(verdicts, clusterErr)
 	if c.Verdict == ledger.Passed {
 		if lacks := c.Lacks(); lacks != "" {
 			c.Verdict, c.Why = ledger.TooLittle, lacks
@@ -51,8 +55,8 @@ func judge(c *ledger.Cell, ops []history.Op, config Config, wrong error) []check
 	return verdicts
 }
 
-// sentence is the worst that was said. A broken promise weighs more than a fault that was not there.
-func sentence(verdicts []check.Verdict, wrong error) (ledger.Verdict, string) {
+// worstVerdict returns the most severe result and its reason. An anomaly outranks a fault that did not take effect.
+func worstVerdict(verdicts []check.Verdict, clusterErr error) (ledger.Verdict, string) {
 	var broken, unknown []string
 	for _, v := range verdicts {
 		for _, rule := range slices.Sorted(maps.Keys(v.Found)) {
@@ -63,10 +67,10 @@ func sentence(verdicts []check.Verdict, wrong error) (ledger.Verdict, string) {
 		}
 	}
 	switch {
-	case wrong != nil && !errors.Is(wrong, faults.ErrNotInForce):
-		broken = append(broken, wrong.Error())
-	case wrong != nil:
-		unknown = append(unknown, wrong.Error())
+	case clusterErr != nil && !errors.Is(clusterErr, faults.ErrNotInForce):
+		broken = append(broken, clusterErr.Error())
+	case clusterErr != nil:
+		unknown = append(unknown, clusterErr.Error())
 	}
 	if len(broken) > 0 {
 		return ledger.Anomaly, short(strings.Join(broken, ", "))
@@ -77,10 +81,10 @@ func sentence(verdicts []check.Verdict, wrong error) (ledger.Verdict, string) {
 	return ledger.Passed, ""
 }
 
-// maxWhy is how much of a reason a ledger takes, in bytes.
+// maxWhy is the maximum length of a reason in the ledger, in bytes.
 const maxWhy = 400
 
-// short is a reason as the ledger takes it: one line, without the places of this machine.
+// short formats a reason for the ledger: one line, without local paths.
 func short(text string) string {
 	words := strings.Fields(text)
 	for i, word := range words {
@@ -95,8 +99,8 @@ func short(text string) string {
 	return text
 }
 
-// keep puts what people want to look at beside the history, the data and the logs.
-func keep(folder string, r Report, ops []history.Op, wrong error) error {
+// keep writes the timeline and the checkers' results next to the history, the data and the logs.
+func keep(folder string, r Report, ops []history.Op, clusterErr error) error {
 	page, err := os.Create(filepath.Join(folder, "timeline.html"))
 	if err != nil {
 		return fmt.Errorf("keep a cell: %w", err)
@@ -105,8 +109,8 @@ func keep(folder string, r Report, ops []history.Op, wrong error) error {
 		{Name: "verdict", Value: string(r.Verdict)}, {Name: "seed", Value: fmt.Sprint(r.Seed)},
 		{Name: "operations", Value: fmt.Sprint(r.Operations)}, {Name: "faults", Value: fmt.Sprint(r.Faults)},
 	}
-	if wrong != nil {
-		facts = append(facts, timeline.Fact{Name: "the run", Value: wrong.Error()})
+	if clusterErr != nil {
+		facts = append(facts, timeline.Fact{Name: "the run", Value: clusterErr.Error()})
 	}
 	err = timeline.Write(page, timeline.Run{Title: "Under " + r.Fault, Facts: facts, Ops: ops, Verdicts: r.Verdicts})
 	errs := []error{err, page.Close()}

@@ -15,15 +15,18 @@ import (
 
 // Series runs cells.
 type Series struct {
-	// Form, Commit and Server are for the ledger, which is a folder; empty for none. It is written after each cell.
+	// Form, Commit and Server describe the run in the ledger. Ledger is its directory, or empty for none; it is written
+	// after each cell.
 	Form, Commit, Server, Ledger string
-	// Together is how many run at a time, one when 0. Several share the machine: what they say of times says little.
+	// Together is the number of concurrent cells; 1 when 0. Concurrent cells share the machine, so their timings mean
+	// little.
 	Together int
-	// Until is when the last cell should have ended, judging by those before; one that takes longer is no longer hurt then. Zero for no bound.
+	// Until is the deadline; zero for none. A cell starts only if it would end in time at the pace of the slowest so
+	// far, and stops injecting faults at the deadline.
 	Until time.Time
-	// Out is told of each cell that has ended.
+	// Out receives the result of each finished cell.
 	Out io.Writer
-	// Run is the function Run.
+	// Run runs one cell. It is normally the package's Run.
 	Run func(context.Context, Config) (Report, error)
 
 	// machine is locked for reading by a cell that shares the machine, and for writing by one that runs alone.
@@ -34,7 +37,7 @@ type Series struct {
 	slowest time.Duration
 }
 
-// All runs the cells, as many as there is time for. It returns what they did, and whether nothing was wrong with any.
+// All runs as many cells as there is time for. It returns their results, and whether none of them is Wrong.
 func (s *Series) All(ctx context.Context, cells iter.Seq[Config]) (did ledger.Run, passed bool, err error) {
 	s.did = ledger.Run{Commit: s.Commit, Server: s.Server, Form: s.Form, Together: s.Together, Began: time.Now().UTC().Truncate(time.Second)}
 	s.passed = true
@@ -58,7 +61,7 @@ func (s *Series) All(ctx context.Context, cells iter.Seq[Config]) (did ledger.Ru
 	return s.did, s.passed && err == nil, err
 }
 
-// take is the next cell, if there is one and time for it.
+// take returns the next cell, if there is one and time for it.
 func (s *Series) take(next func() (Config, bool)) (config Config, more bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,14 +95,15 @@ func (s *Series) one(ctx context.Context, config Config) error {
 	}
 	s.slowest = max(s.slowest, time.Since(began))
 	s.passed = s.passed && !report.Wrong()
-	s.did.Cells, s.did.Ended = append(s.did.Cells, report.Cell), time.Now().UTC().Truncate(time.Second)
+	s.did.Cells = append(s.did.Cells, report.Cell)
+	s.did.Ended = time.Now().UTC().Truncate(time.Second)
 	if _, err := fmt.Fprintf(s.Out, "%-26s seed %-4d %v%s\n", config.Fault.Name, config.Seed, report, s.gaps(report.Cell)); err != nil {
 		return fmt.Errorf("print the result of a cell: %w", err)
 	}
 	return s.enter(s.did)
 }
 
-// gaps says how long nobody could write, of a cell that had the machine for itself.
+// gaps formats how long writes were unavailable, for a cell that ran alone.
 func (s *Series) gaps(c ledger.Cell) string {
 	if s.Together > 1 || c.Fault == ledger.None || len(c.Gaps) == 0 {
 		return ""
@@ -108,7 +112,7 @@ func (s *Series) gaps(c ledger.Cell) string {
 	return fmt.Sprintf("\n  nobody could write for %d ms in the median of %d times, %d at p99, %d at most", median, len(c.Gaps), p99, longest)
 }
 
-// enter puts what was done so far into the ledger.
+// enter writes the results so far to the ledger.
 func (s *Series) enter(did ledger.Run) error {
 	if s.Ledger == "" {
 		return nil
@@ -119,10 +123,10 @@ func (s *Series) enter(did ledger.Run) error {
 	return ledger.WritePage(s.Ledger)
 }
 
-// Wrong says whether a promise was broken or nobody can say.
+// Wrong reports whether a guarantee was violated or the result is unknown.
 func (r Report) Wrong() bool { return r.Verdict == ledger.Anomaly || r.Verdict == ledger.Unknown }
 
-// String is the rest of the line of a cell.
+// String formats the result, for the cell's line of output.
 func (r Report) String() string {
 	line := string(r.Verdict)
 	if r.Verdict != ledger.NotTested {

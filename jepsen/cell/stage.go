@@ -10,18 +10,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
-// Stage is a cluster on which cells run one after the other, each with a load and a history of its own. It is founded for the first.
+// Stage is a cluster on which cells run in sequence, each with its own load and history. The first cell bootstraps it.
 type Stage struct {
-	// Dir is where it has its nodes.
+	// Dir is the directory for its nodes.
 	Dir    string
 	rig    *faults.Rig
-	spoilt bool
+	failed bool
 }
 
-// Spoilt says that something went wrong, so that no cell can follow.
-func (s *Stage) Spoilt() bool { return s.spoilt }
+// Spoilt reports whether a cell has failed, so that no other can run on this cluster.
+func (s *Stage) Spoilt() bool { return s.failed }
 
-// ready has the cluster, with the load of a cell.
+// ready returns the cluster with a cell's load opened, and bootstraps it if needed.
 func (s *Stage) ready(ctx context.Context, c Config, recorder *history.Recorder) (*faults.Rig, error) {
 	open := func(ctx context.Context, r *faults.Rig) (faults.Load, error) { return c.Open(ctx, r, recorder, c) }
 	if s.rig != nil {
@@ -45,7 +45,7 @@ func (s *Stage) ready(ctx context.Context, c Config, recorder *history.Recorder)
 	return rig, nil
 }
 
-// Close ends the cluster.
+// Close stops the cluster.
 func (s *Stage) Close() error {
 	if s.rig == nil {
 		return nil
