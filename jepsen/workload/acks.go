@@ -10,33 +10,33 @@ import (
 
 // Acknowledged is one write that took effect.
 type Acknowledged struct {
-	// Sent is when the attempt that was answered was sent, Ended when the answer came.
+	// Sent is when the successful attempt was sent, and Ended when its reply arrived.
 	Sent, Ended time.Time
 	// Address is the node that answered.
 	Address string
 }
 
-// Acks are the acknowledged writes of a load, from which follows when nobody could write. The zero value has none.
+// Acks records the acknowledged writes of a load, which show when writes were unavailable. The zero value is empty.
 type Acks struct {
 	mu  sync.Mutex
 	all []Acknowledged
 }
 
-// Add notes a write.
+// Add records a write.
 func (a *Acks) Add(one Acknowledged) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.all = append(a.all, one)
 }
 
-// Count is how many there are.
+// Count returns the number of writes.
 func (a *Acks) Count() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return len(a.all)
 }
 
-// Gap is how long after a moment the first write was acknowledged that was sent after it. It waits for one.
+// Gap waits for the first acknowledged write that was sent after since, and returns the time from since to its reply.
 func (a *Acks) Gap(ctx context.Context, since time.Time) (time.Duration, error) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -57,7 +57,7 @@ func (a *Acks) firstAfter(since time.Time) (first time.Time, found bool) {
 	defer a.mu.Unlock()
 	for _, w := range slices.Backward(a.all) {
 		if w.Ended.Before(since) {
-			break // they are noted nearly in the order of their ends
+			break // writes are recorded almost in order of completion
 		}
 		if w.Sent.After(since) && (!found || w.Ended.Before(first)) {
 			first, found = w.Ended, true
@@ -66,8 +66,8 @@ func (a *Acks) firstAfter(since time.Time) (first time.Time, found bool) {
 	return first, found
 }
 
-// LongestGap is the longest time between two acknowledged writes, one after the other, that touches the time between two moments. A
-// time in which nobody tried to write counts as one in which nobody could.
+// LongestGap returns the longest interval between consecutive acknowledged writes that overlaps the given period. Time
+// in which no write was attempted counts as unavailable.
 func (a *Acks) LongestGap(from, to time.Time) time.Duration {
 	a.mu.Lock()
 	ends := make([]time.Time, 0, len(a.all))

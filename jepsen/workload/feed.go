@@ -16,19 +16,19 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// feed is the one order of all events, as the watcher that was first to see each of them was told. Everybody else must be told the same.
+// feed is the total order of events, as first seen by any watcher. All other streams must match it.
 type feed struct {
 	mu     sync.Mutex
-	events []told
-	// newest is the time of the last of them, furthest how long after it was told the time of one was at most.
+	events []seenEvent
+	// newest is the last event's timestamp, and furthest the most by which a timestamp was in the future on arrival.
 	newest   time.Time
 	furthest time.Duration
-	// grown is closed and replaced when a watcher was told something.
+	// grown is closed and replaced when a watcher receives an event.
 	grown chan struct{}
 }
 
-// told is what is kept of an event.
-type told struct {
+// A seenEvent is the part of an event that is kept for comparison.
+type seenEvent struct {
 	id    string
 	chain []byte
 	kind  pb.EventType
@@ -44,7 +44,8 @@ func (f *feed) length() int {
 	return len(f.events)
 }
 
-// take holds an event against the order: number says how many came before it on that stream, counted from the first of all.
+// take checks an event against the order, or appends it. number is its position on its stream, counted from the first
+// event of all.
 func (f *feed) take(number int, e *pb.Event) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -67,19 +68,20 @@ func (f *feed) take(number int, e *pb.Event) error {
 	if at.Before(f.newest) {
 		return fmt.Errorf("%w: %s is of %v, the one before of %v", ErrEvents, seen.id, at, f.newest)
 	}
-	f.newest, f.furthest = at, max(f.furthest, time.Until(at))
+	f.newest = at
+	f.furthest = max(f.furthest, time.Until(at))
 	f.events = append(f.events, seen)
 	return nil
 }
 
-// Furthest is how far in the future the time of an event was when it was told.
+// Furthest returns the most by which an event's timestamp was in the future on arrival.
 func (l *Load) Furthest() time.Duration {
 	l.feed.mu.Lock()
 	defer l.feed.mu.Unlock()
 	return l.feed.furthest
 }
 
-// announce tells whoever waits that a watcher has gone on.
+// announce wakes the goroutines that wait for a watcher's progress.
 func (f *feed) announce() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -93,19 +95,19 @@ func (f *feed) growth() <-chan struct{} {
 	return f.grown
 }
 
-func parseEvent(e *pb.Event) (told, error) {
+func parseEvent(e *pb.Event) (seenEvent, error) {
 	payload, err := receive.PayloadOf(e)
 	if err != nil {
-		return told{}, fmt.Errorf("%w: %w", ErrEvents, err)
+		return seenEvent{}, fmt.Errorf("%w: %w", ErrEvents, err)
 	}
-	seen := told{id: e.GetId(), chain: e.GetChain(), kind: e.GetType(), about: payload.About()}
+	seen := seenEvent{id: e.GetId(), chain: e.GetChain(), kind: e.GetType(), about: payload.About()}
 	if len(seen.chain) != 32 || seen.about == "" {
-		return told{}, fmt.Errorf("%w: %s is about %q and has a chain of %d bytes", ErrEvents, seen.id, seen.about, len(seen.chain))
+		return seenEvent{}, fmt.Errorf("%w: %s is about %q and has a chain of %d bytes", ErrEvents, seen.id, seen.about, len(seen.chain))
 	}
 	return seen, nil
 }
 
-// watcher follows the events from the first on. It changes the node often, and each time its stream breaks.
+// A watcher follows the events from the beginning. It switches nodes often, and whenever its stream breaks.
 type watcher struct {
 	load   *Load
 	random *rand.Rand
@@ -116,9 +118,9 @@ type watcher struct {
 }
 
 const (
-	// A watcher stays at a node for a time between these.
+	// The range of time that a watcher stays at one node.
 	shortestStay, longestStay = 500 * time.Millisecond, 4 * time.Second
-	// How long it waits when a node has no stream for it.
+	// watchAgain is the pause before a watcher opens its next stream.
 	watchAgain = 20 * time.Millisecond
 )
 
@@ -126,14 +128,14 @@ func newWatcher(l *Load, seed uint64, number int) *watcher {
 	return &watcher{load: l, random: rand.New(rand.NewPCG(seed, 2<<32+uint64(number)))}
 }
 
-// at is how many events the watcher has seen, and the id of the last.
+// at returns the number of events that the watcher has seen, and the id of the last.
 func (w *watcher) at() (seen int, last string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.seen, w.last
 }
 
-// watch goes on until ctx ends or something is wrong.
+// watch follows the events until ctx ends or a check fails.
 func (w *watcher) watch(ctx context.Context) {
 	for ctx.Err() == nil {
 		addresses := w.load.config.Addresses()
@@ -178,7 +180,7 @@ func (w *watcher) follow(ctx context.Context, address string) error {
 	}
 }
 
-// caughtUp waits until the watcher was told the event with that id.
+// caughtUp waits until the watcher has received the event with that id.
 func (w *watcher) caughtUp(ctx context.Context, id string) error {
 	for {
 		grown := w.load.feed.growth()

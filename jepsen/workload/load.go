@@ -14,45 +14,45 @@ import (
 )
 
 var (
-	// ErrLost: something acknowledged is not there, or not as it was acknowledged.
+	// ErrLost means that an acknowledged write is missing or altered.
 	ErrLost = oracle.ErrLost
-	// ErrSurplus: something is there, or happened, that nobody was told of, or that happened twice.
+	// ErrSurplus means that a record or change exists that was never acknowledged, or that took effect twice.
 	ErrSurplus = oracle.ErrSurplus
-	// ErrStale: a linearizable read did not see what was true before it began.
+	// ErrStale means that a linearizable read missed a change that completed before it began.
 	ErrStale = errors.New("a linearizable read went back")
-	// ErrEvents: the events are not one order, the same everywhere, without gap or duplicate.
+	// ErrEvents means that the events have a gap or a duplicate, or are not in the same order on every node.
 	ErrEvents = oracle.ErrEvents
-	// ErrRefused: a call that must succeed did not, or not within its deadline.
+	// ErrRefused means that a call that must succeed failed or missed its deadline.
 	ErrRefused = errors.New("a call failed")
 )
 
-// Caller makes calls that must succeed while one node after the other does not serve.
+// Caller makes calls that must succeed even while nodes fail in turn.
 type Caller interface {
-	// Call makes one that may be sent again, and says how it went.
+	// Call makes a call with retries, and returns its outcome.
 	Call(ctx context.Context, call func(context.Context, graphgrpc.MemoryGraphServiceClient) error) (client.Outcome, error)
-	// To is the service at one node, for what is about that node and for streams.
+	// To returns the service of one node, for node-specific calls and for streams.
 	To(address string) (graphgrpc.MemoryGraphServiceClient, error)
 }
 
-// Config says what to do to the cluster.
+// Config describes the load.
 type Config struct {
-	// Writing makes the calls of writers, Reading those of readers, Watching the streams of watchers and what is read of each node.
+	// Writing is for the writers, Reading for the readers, and Watching for the watchers and the final reads of each node.
 	Writing, Reading, Watching Caller
-	// Addresses are those of all nodes now.
+	// Addresses returns the current addresses of all nodes.
 	Addresses func() []string
-	// Seed decides on the load, not on its interleaving.
+	// Seed determines the operations, but not their interleaving.
 	Seed uint64
-	// How many of each there are.
+	// The numbers of workers.
 	Writers, Readers, Watchers int
-	// Pace is the least time between the beginnings of two calls of a worker; 0 for none.
+	// Pace is the minimum time between the starts of two calls of a worker; 0 for none.
 	Pace time.Duration
-	// Shared says that others write to the graph, too, so that what is there and was not made here may be theirs.
+	// Shared means that other clients also write to the graph, so unknown records may be theirs.
 	Shared bool
 	// Calls adds RecordCall and OTLP to the writes. Writing and Watching must then be of package client.
 	Calls bool
 }
 
-// Load is a workload with everything that it knows about the cluster.
+// Load is a workload with its model of the cluster's expected state.
 type Load struct {
 	// Acks are the writes that took effect.
 	Acks
@@ -68,25 +68,25 @@ type Load struct {
 	unwatch  context.CancelFunc
 
 	mu sync.Mutex
-	// failures are what was wrong, the first few of them.
+	// failures holds the first few failures.
 	failures []error
 	reads    int
 	retried  int
 	slowest  time.Duration
 }
 
-// Counts is what a load did.
+// Counts holds the totals of a load.
 type Counts struct {
 	Writes, Reads, Events int
-	// Retried calls needed more than one attempt, Slowest is how long the slowest call took with all of them.
+	// Retried counts the calls that needed several attempts. Slowest is the duration of the slowest call, with its retries.
 	Retried int
 	Slowest time.Duration
 }
 
-// maxFailures bounds what is kept of failures.
+// maxFailures bounds the number of failures kept.
 const maxFailures = 10
 
-// Open makes the sessions and records that the workers need, and starts the watchers, which go on until Close.
+// Open creates the sessions and records that the workers need, and starts the watchers, which run until Close.
 func Open(ctx context.Context, config Config) (*Load, error) {
 	l := &Load{config: config, feed: newFeed(), board: &board{}}
 	mix := oracle.Graph
@@ -118,14 +118,14 @@ func Open(ctx context.Context, config Config) (*Load, error) {
 	return l, nil
 }
 
-// Close ends the watchers.
+// Close stops the watchers.
 func (l *Load) Close() {
 	l.unwatch()
 	l.watching.Wait()
 }
 
-// Start lets writers and readers work until stop is called. Stop lets the calls that are under way end, however long their retries
-// take, and returns what has been wrong so far.
+// Start runs the writers and readers until stop is called. stop waits for the calls in flight, however long their
+// retries take, and returns the failures so far.
 func (l *Load) Start(ctx context.Context) (stop func() error) {
 	done := make(chan struct{})
 	var working sync.WaitGroup
@@ -143,7 +143,7 @@ func (l *Load) Start(ctx context.Context) (stop func() error) {
 	})
 }
 
-// repeat works at the pace until done, or until something is wrong.
+// repeat calls work at the configured pace until done is closed or work fails.
 func (l *Load) repeat(done <-chan struct{}, work func() error) {
 	tick := time.NewTicker(max(l.config.Pace, time.Microsecond))
 	defer tick.Stop()
@@ -165,7 +165,7 @@ func (l *Load) repeat(done <-chan struct{}, work func() error) {
 	}
 }
 
-// Failed is everything that has been wrong so far.
+// Failed returns the failures so far.
 func (l *Load) Failed() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -180,7 +180,7 @@ func (l *Load) fail(err error) {
 	}
 }
 
-// call makes one call with retries and notes how it went.
+// call makes one call with retries, and updates the counts.
 func (l *Load) call(
 	ctx context.Context, by Caller, call func(context.Context, graphgrpc.MemoryGraphServiceClient) error,
 ) (client.Outcome, error) {
@@ -198,7 +198,8 @@ func (l *Load) acknowledged(o client.Outcome) {
 	l.Add(Acknowledged{Sent: o.Sent, Ended: o.Ended, Address: o.Address})
 }
 
-// Gap is how long after a moment the first write was acknowledged whose deciding attempt was sent after it. It waits for one.
+// Gap waits for the first acknowledged write whose last attempt was sent after since, and returns the time from since
+// to its reply.
 func (l *Load) Gap(ctx context.Context, since time.Time) (time.Duration, error) {
 	gap, err := l.Acks.Gap(ctx, since)
 	if err != nil {
@@ -207,7 +208,7 @@ func (l *Load) Gap(ctx context.Context, since time.Time) (time.Duration, error) 
 	return gap, err
 }
 
-// Counts is what was done so far.
+// Counts returns the totals so far.
 func (l *Load) Counts() Counts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -216,7 +217,7 @@ func (l *Load) Counts() Counts {
 
 var errNone = errors.New("nothing wrong was seen")
 
-// Pause waits for a while, or until the context ends, and returns its error then.
+// Pause waits for d. If the context ends first, it returns the context's error.
 func Pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

@@ -19,7 +19,7 @@ import (
 // boardSize is how many of the last acknowledged records readers choose from.
 const boardSize = 512
 
-// board is where writers post what was acknowledged, for others to read.
+// A board holds acknowledged records, which writers post for the readers.
 type board struct {
 	mu        sync.Mutex
 	records   []*record
@@ -59,7 +59,7 @@ func (b *board) anyRegister(random *rand.Rand) *register {
 	return b.registers[random.IntN(len(b.registers))]
 }
 
-// reader reads at any node what others wrote.
+// A reader reads the writers' records at any node.
 type reader struct {
 	load   *Load
 	random *rand.Rand
@@ -82,7 +82,7 @@ func (r *reader) read(ctx context.Context) error {
 	return r.record(ctx, chosen)
 }
 
-// value reads a register: never less than what was acknowledged or read, by whomever, before this began.
+// value reads a register. The result must be at least every value that any client had acknowledged or read before.
 func (r *reader) value(ctx context.Context, of *register) error {
 	least := of.known.Load()
 	node, at, err := r.get(ctx, of.id)
@@ -103,8 +103,8 @@ func (r *reader) value(ctx context.Context, of *register) error {
 	return nil
 }
 
-// record reads what was acknowledged to its writer: it is there, unless its deletion was sent, and never again after that was
-// acknowledged. One read in four asks for no more than the revision of the acknowledgement, and gets that.
+// record reads an acknowledged record. It must exist unless its deletion was sent, and must not exist once that was
+// acknowledged. One read in four is local, with the acknowledged revision as its minimum.
 func (r *reader) record(ctx context.Context, of *record) error {
 	wasGone := of.gone.Load()
 	if of.revision != "" && !wasGone && r.random.IntN(4) == 0 {

@@ -11,15 +11,15 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// Name of the reply header with the newest event at the call.
+// lastEventHeader is the reply header with the newest event at the time of the call.
 const lastEventHeader = "memory-graph-last-event"
 
-// verifyWithin bounds what is read of one node.
+// verifyWithin bounds the final reads.
 const verifyWithin = 5 * time.Minute
 
-// Verify holds every node against what the writers know; nobody may write meanwhile. On each node every record that was acknowledged is
-// there as it was, and nothing else; counters agree; the events from the first to the last are the same as the watchers were told,
-// and each acknowledged change is told in them once.
+// Verify checks every node against the writers' models; writes must have stopped. Each node must have every
+// acknowledged record unaltered, no others, and the right counters. Its events must equal those that the watchers
+// received, and contain each acknowledged change once.
 func (l *Load) Verify(ctx context.Context) error {
 	if err := l.Failed(); err != nil {
 		return err
@@ -43,7 +43,7 @@ func (l *Load) Verify(ctx context.Context) error {
 	return l.Failed()
 }
 
-// head is the newest event, and the revision of the moment, as a majority knows them.
+// head returns the newest event and the current revision, from a linearizable read.
 func (l *Load) head(ctx context.Context) (last, revision string, err error) {
 	_, err = l.call(ctx, l.config.Reading, func(ctx context.Context, g graph) error {
 		ctx, cancel := context.WithCancel(ctx)
@@ -68,7 +68,7 @@ func (l *Load) head(ctx context.Context) (last, revision string, err error) {
 	return last, revision, nil
 }
 
-// verifyNode reads everything that one node has, at least at that revision.
+// verifyNode checks all data of one node, at that revision or later.
 func (l *Load) verifyNode(ctx context.Context, address, revision string) error {
 	g, err := l.config.Watching.To(address)
 	if err != nil {
