@@ -9,21 +9,23 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// notProposed is where the server says whether the change may still come: "true" when it surely will not. docs/reference/errors.md tells.
+// notProposed is the error metadata key that is "true" if the change will definitely not take effect. See
+// docs/reference/errors.md.
 const notProposed = "not_proposed"
 
 // sinceDeleted is the reason of a retry whose request took effect, but whose record is gone.
 const sinceDeleted = "RESULT_SINCE_DELETED"
 
-// Classify says how a write ended. A wrong answer here either hides a bug or invents one: what is not known to be decided is Info.
+// Classify returns the outcome of a write. A wrong result here hides a bug or invents one, so any outcome that is not
+// known to be definite is Info.
 func Classify(err error) Type {
 	if err == nil {
 		return OK
 	}
 	s := status.Convert(err)
 	info := errorInfo(s)
-	if told, ok := info.GetMetadata()[notProposed]; ok {
-		if told == "true" {
+	if value, ok := info.GetMetadata()[notProposed]; ok {
+		if value == "true" {
 			return Fail
 		}
 		return Info
@@ -38,7 +40,7 @@ func Classify(err error) Type {
 		codes.Aborted, codes.OutOfRange, codes.Unimplemented:
 		return Fail
 	case codes.ResourceExhausted:
-		// One without details is gRPC's, about a message that is too long: that may be the reply.
+		// Without details, this is gRPC's error for an oversized message, which may have been the reply.
 		if info != nil {
 			return Fail
 		}
@@ -47,8 +49,8 @@ func Classify(err error) Type {
 	return Info
 }
 
-// Decided says whether an answer came from the rules of the graph: the log or the checks before it refused the request as such, and would
-// again. Other failures are about the moment.
+// Decided reports whether the graph's rules refused the request, in the log or in the checks before it, and would
+// refuse it again. Other failures are transient.
 func (o Op) Decided() bool {
 	switch o.Code() {
 	case "NOT_FOUND", "INVALID_ARGUMENT", "ALREADY_EXISTS", "PERMISSION_DENIED", "FAILED_PRECONDITION", "ABORTED", "OUT_OF_RANGE":
@@ -83,7 +85,7 @@ func errorInfo(s *status.Status) *errdetails.ErrorInfo {
 	return nil
 }
 
-// codeName is the name of a code as documents write it: NOT_FOUND for NotFound.
+// codeName returns the canonical name of a code: NOT_FOUND for NotFound.
 func codeName(code codes.Code) string {
 	if code == codes.Canceled {
 		return "CANCELLED"
@@ -91,7 +93,8 @@ func codeName(code codes.Code) string {
 	var b strings.Builder
 	name := code.String()
 	for i, letter := range name {
-		if i > 0 && letter >= 'A' && letter <= 'Z' && name[i-1] >= 'a' {
+		isUpper := letter >= 'A' && letter <= 'Z'
+		if i > 0 && isUpper && name[i-1] >= 'a' {
 			b.WriteByte('_')
 		}
 		b.WriteRune(letter)

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// answer is an error as the server makes it; proposed is what it says of the log, if anything.
+// answer returns an error as the server builds it. proposed is its statement about the log, if any.
 func answer(t *testing.T, code codes.Code, reason, proposed string) error {
 	t.Helper()
 	info := &errdetails.ErrorInfo{Domain: "memory-graph", Reason: reason}

@@ -15,10 +15,11 @@ import (
 // Transaction is the F of operations whose value is a list of micro-operations, `[["append", 5, 17], ["r", 5, null]]`.
 const Transaction = "txn"
 
-// ErrEDN is returned for an operation that cannot be said in EDN.
+// ErrEDN is returned for an operation that cannot be represented in EDN.
 var ErrEDN = errors.New("cannot be written as EDN")
 
-// WriteEDN writes a history as Jepsen and Elle read it: one map a line, types and names as keywords, those of the micro-operations too.
+// WriteEDN writes a history in the format of Jepsen and Elle: one map per line, with types and names as keywords,
+// including those of micro-operations.
 func WriteEDN(out io.Writer, ops []Op) error {
 	w := &ednWriter{word: regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]*$`)}
 	buffered := bufio.NewWriter(out)
@@ -36,7 +37,7 @@ func WriteEDN(out io.Writer, ops []Op) error {
 
 type ednWriter struct {
 	line bytes.Buffer
-	// word is what may be a keyword.
+	// word matches the strings that can be keywords.
 	word *regexp.Regexp
 }
 
@@ -53,7 +54,7 @@ func (w *ednWriter) op(o Op) error {
 	d.UseNumber()
 	depth := 0
 	if o.F == Transaction {
-		depth = 2 // the first thing two lists down is a keyword
+		depth = 2 // each inner list starts with a keyword
 	}
 	if err := w.value(d, depth); err != nil {
 		return fmt.Errorf("value: %w", err)
@@ -72,7 +73,7 @@ func (w *ednWriter) op(o Op) error {
 	return nil
 }
 
-// value writes the next value of the decoder. keyword is how many lists down the first element is a keyword; 0 for nowhere.
+// value writes the decoder's next value. keyword is the depth of the lists that start with a keyword; 0 for none.
 func (w *ednWriter) value(d *json.Decoder, keyword int) error {
 	token, err := d.Token()
 	if err != nil {
@@ -142,7 +143,7 @@ func (w *ednWriter) object(d *json.Decoder) error {
 	return w.end(d)
 }
 
-// end takes the closing bracket.
+// end consumes the closing bracket.
 func (w *ednWriter) end(d *json.Decoder) error {
 	if _, err := d.Token(); err != nil {
 		return fmt.Errorf("%w: %w", ErrEDN, err)
@@ -150,7 +151,7 @@ func (w *ednWriter) end(d *json.Decoder) error {
 	return nil
 }
 
-// number writes an integer that needs more than 64 bits as EDN's arbitrary one.
+// number writes a number. An integer beyond 64 bits gets EDN's arbitrary-precision suffix.
 func (w *ednWriter) number(n json.Number) {
 	w.line.WriteString(n.String())
 	if _, err := n.Int64(); err != nil && !strings.ContainsAny(n.String(), ".eE") {

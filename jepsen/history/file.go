@@ -20,8 +20,8 @@ func ReadFile(name string) (ops []Op, err error) {
 	return Read(f, name)
 }
 
-// Read reads a history of one JSON object a line, of any length. Errors name the line, with the given name of the file. A history that
-// is not well formed is ErrForm.
+// Read reads a history with one JSON object per line, of any length. Errors include name and the line number. A
+// malformed history returns ErrForm.
 func Read(in io.Reader, name string) ([]Op, error) {
 	var ops []Op
 	shape := newForm()
@@ -47,7 +47,7 @@ func Read(in io.Reader, name string) ([]Op, error) {
 	}
 }
 
-// Write writes a history as Read reads it.
+// Write writes a history in the format that Read reads.
 func Write(out io.Writer, ops []Op) error {
 	encoder := json.NewEncoder(out)
 	for _, o := range ops {

@@ -75,7 +75,7 @@ func TestAFileIsRead(t *testing.T) {
 	}
 }
 
-// FuzzRead: what is read can be written and read again, paired, and said in EDN or refused.
+// Any history that parses can be written and read again, paired, and either exported as EDN or refused.
 func FuzzRead(f *testing.F) {
 	for _, seed := range []string{
 		"", begin, begin + ok, begin + info,

@@ -3,17 +3,18 @@ package history
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
 // ErrForm is returned for a history that no recorder can have written.
 var ErrForm = errors.New("not a history")
 
-// form follows a history and refuses what cannot be.
+// form checks that a history is well formed, one operation at a time.
 type form struct {
 	length int
 	time   time.Duration
-	// open is what each process is doing, by name; retired processes do nothing any more.
+	// open holds the name of each process's pending operation. A retired process must have no further operations.
 	open    map[Process]string
 	retired map[Process]bool
 }
@@ -28,7 +29,7 @@ func (f *form) add(o Op) error {
 		return fmt.Errorf("%w: time is %d, before that of the line above, %d", ErrForm, o.Time, f.time)
 	case o.F == "":
 		return fmt.Errorf("%w: f is empty", ErrForm)
-	case o.Type != Invoke && o.Type != OK && o.Type != Fail && o.Type != Info:
+	case !slices.Contains([]Type{Invoke, OK, Fail, Info}, o.Type):
 		return fmt.Errorf("%w: type is %q, want invoke, ok, fail or info", ErrForm, o.Type)
 	}
 	if o.Process != Nemesis {
@@ -41,7 +42,7 @@ func (f *form) add(o Op) error {
 	return nil
 }
 
-// step follows one client.
+// step checks the next operation of a client.
 func (f *form) step(o Op) error {
 	doing, busy := f.open[o.Process]
 	switch {

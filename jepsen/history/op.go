@@ -16,24 +16,24 @@ import (
 	"time"
 )
 
-// Type says which end of a call an operation is.
+// Type says whether an operation is an invocation or a completion, and with which outcome.
 type Type string
 
 const (
-	// Invoke is the call, before it was sent.
+	// Invoke is recorded before a call is sent.
 	Invoke Type = "invoke"
-	// OK is an answer: what was asked for has happened.
+	// OK means that the call took effect.
 	OK Type = "ok"
-	// Fail says that it has not happened and will not.
+	// Fail means that the call did not take effect and never will.
 	Fail Type = "fail"
-	// Info says that nobody knows: it may have happened, and it may yet.
+	// Info means that the outcome is indeterminate: the call may have taken effect, or still may.
 	Info Type = "info"
 )
 
-// Process numbers clients that do one thing at a time, from 0.
+// Process identifies a sequential client. The numbers start at 0.
 type Process int
 
-// Nemesis is the process of whatever was done to the cluster. Its operations need not come in pairs.
+// Nemesis is the process that injects faults. Its operations need not come in pairs.
 const Nemesis Process = -1
 
 const nemesisName = `"nemesis"`
@@ -66,17 +66,17 @@ type Op struct {
 	Index   int     `json:"index"`
 	Type    Type    `json:"type"`
 	Process Process `json:"process"`
-	// Time is since the beginning of the run, by one monotonic clock, in nanoseconds.
+	// Time is the monotonic time since the start of the run, in nanoseconds.
 	Time time.Duration `json:"time"`
-	// F names what is done; the checkers know the names.
+	// F names the operation. The checkers define the names.
 	F string `json:"f"`
-	// Value is what it is done with, or what was answered, as JSON.
+	// Value is the argument or the result, as JSON.
 	Value json.RawMessage `json:"value"`
-	// Node is the one that was asked, or that answered.
+	// Node is the node that was called, or that answered.
 	Node string `json:"node,omitempty"`
 	// Error begins with the code of the answer, as Describe writes it.
 	Error string `json:"error,omitempty"`
-	// Revision is what the answer said of the state that it is about; 0 when it said nothing.
+	// Revision is the revision in the reply; 0 if it had none.
 	Revision uint64 `json:"revision,omitempty"`
 	RPC      string `json:"rpc,omitempty"`
 	// Request is the idempotency key.
@@ -93,17 +93,17 @@ func (o Op) Decode(into any) error {
 	return nil
 }
 
-// Code is the code of the answer, such as NOT_FOUND; empty when there was no error.
+// Code returns the error code, such as NOT_FOUND; empty if there was no error.
 func (o Op) Code() string {
 	code, _, _ := strings.Cut(o.Error, ":")
 	code, _, _ = strings.Cut(code, " ")
 	return code
 }
 
-// Never is the index of an end that does not come.
+// Never is the end index of a call that does not complete.
 const Never = math.MaxInt
 
-// Call is an invocation with what came of it.
+// Call is an invocation with its completion.
 type Call struct {
 	Invoke Op
 	// Return is the answer; its type is Info, and its value that of Invoke, when none was recorded.
@@ -116,7 +116,7 @@ func (c Call) Type() Type { return c.Return.Type }
 // Begin is the index of the invocation.
 func (c Call) Begin() int { return c.Invoke.Index }
 
-// End is the index of the answer, after which it cannot take effect any more; Never for a call whose outcome is unknown.
+// End returns the index of the completion, after which the call can no longer take effect; Never if its outcome is unknown.
 func (c Call) End() int {
 	if c.Return.Type == Info {
 		return Never
@@ -124,10 +124,10 @@ func (c Call) End() int {
 	return c.Return.Index
 }
 
-// Before says whether the call had ended when the other began.
+// Before reports whether the call completed before the other began.
 func (c Call) Before(other Call) bool { return c.End() < other.Begin() }
 
-// Proof is the indexes of both its lines.
+// Proof returns the indexes of the call's lines.
 func (c Call) Proof() []int {
 	if c.Return.Index == c.Invoke.Index {
 		return []int{c.Invoke.Index}

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Recorder writes a history while it happens. Many goroutines may use it, each with a Worker of its own.
+// Recorder writes a history during a run. It is safe for concurrent use, with one Worker per goroutine.
 type Recorder struct {
 	now func() time.Duration
 
@@ -26,12 +26,13 @@ type Recorder struct {
 // maxRecorderErrors is how many of its errors a recorder keeps.
 const maxRecorderErrors = 8
 
-// NewRecorder writes to out, which Close does not close. now is the time since the beginning of the run, by a monotonic clock.
+// NewRecorder returns a recorder that writes to out, which Close does not close. now returns the monotonic time since
+// the start of the run.
 func NewRecorder(out io.Writer, now func() time.Duration) *Recorder {
 	return &Recorder{now: now, out: bufio.NewWriter(out)}
 }
 
-// Close writes what is left and returns what went wrong since the beginning: a history with an error is not complete.
+// Close flushes the history and returns the errors of the whole recording. After an error the history is incomplete.
 func (r *Recorder) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -41,16 +42,16 @@ func (r *Recorder) Close() error {
 	return errors.Join(r.errs...)
 }
 
-// Nemesis records what is done to the cluster: what is about to be done with Invoke; that it was proven to be in force, or undone, with OK; that
-// it was not with Fail.
+// Nemesis records a step of a fault: Invoke before it is injected or healed, OK once that is confirmed, and Fail if it
+// did not take effect.
 func (r *Recorder) Nemesis(t Type, f string, value any) {
 	r.add(Op{Type: t, Process: Nemesis, F: f}, value)
 }
 
-// Worker is a new client, which does one thing at a time.
+// Worker returns a new sequential client.
 func (r *Recorder) Worker() *Worker { return &Worker{recorder: r, process: r.process()} }
 
-// process is a number that nobody has had.
+// process returns an unused process number.
 func (r *Recorder) process() Process {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -58,7 +59,7 @@ func (r *Recorder) process() Process {
 	return r.processes - 1
 }
 
-// add gives an operation its place: the order of the lines is the order in which they were added.
+// add assigns an operation its index and time, and writes it. Lines are in the order of these calls.
 func (r *Recorder) add(o Op, value any) Op {
 	encoded, err := json.Marshal(value)
 	r.mu.Lock()
@@ -68,7 +69,9 @@ func (r *Recorder) add(o Op, value any) Op {
 		encoded = json.RawMessage("null")
 	}
 	r.last = max(r.last, r.now())
-	o.Index, o.Time, o.Value = r.length, r.last, encoded
+	o.Index = r.length
+	o.Time = r.last
+	o.Value = encoded
 	r.length++
 	line, err := json.Marshal(o)
 	if err == nil {
@@ -86,14 +89,14 @@ func (r *Recorder) noteLocked(err error) {
 	}
 }
 
-// Worker is a client of one goroutine. After a call whose outcome it does not learn it goes on as another process.
+// Worker records the calls of one goroutine. After an indeterminate call it continues as a new process.
 type Worker struct {
 	recorder *Recorder
 	process  Process
 	open     *Pending
 }
 
-// What is a call as it is sent.
+// What describes a call as it is sent.
 type What struct {
 	F         string
 	Value     any
@@ -102,7 +105,7 @@ type What struct {
 	Request string
 }
 
-// Reply is what came back. What is left zero is as in the call.
+// Reply describes a response. A nil Value or an empty Node defaults to that of the call.
 type Reply struct {
 	Value    any
 	Node     string
@@ -115,10 +118,10 @@ type Pending struct {
 	what   What
 }
 
-// Process is the number under which the next call of the worker will be.
+// Process returns the process number of the worker's next call.
 func (w *Worker) Process() Process { return w.process }
 
-// Call records a call that is about to be sent. It panics when the one before has not ended.
+// Call records a call that is about to be sent. It panics if the previous call has not completed.
 func (w *Worker) Call(what What) *Pending {
 	if w.open != nil {
 		panic(fmt.Sprintf("history: process %d calls %s while its %s is open", w.process, what.F, w.open.what.F))
@@ -128,10 +131,10 @@ func (w *Worker) Call(what What) *Pending {
 	return w.open
 }
 
-// Wrote records how a write ended, and returns what Classify makes of its error.
+// Wrote records the outcome of a write, as determined by Classify, and returns it.
 func (p *Pending) Wrote(reply Reply, err error) Type { return p.end(Classify(err), reply, err) }
 
-// Answered records how a read ended. One that was not answered is Fail: it has changed nothing.
+// Answered records the outcome of a read. An unanswered read is Fail, because it changed nothing.
 func (p *Pending) Answered(reply Reply, err error) Type {
 	if err != nil {
 		return p.end(Fail, reply, err)
@@ -146,14 +149,16 @@ func (p *Pending) end(t Type, reply Reply, err error) Type {
 	}
 	w.open = nil
 	o := Op{
-		Type: t, Process: w.process, F: p.what.F, Node: reply.Node, Error: Describe(err), Revision: reply.Revision, RPC: p.what.RPC, Request: p.what.Request,
+		Type: t, Process: w.process, F: p.what.F, Node: reply.Node, Error: Describe(err),
+		Revision: reply.Revision, RPC: p.what.RPC, Request: p.what.Request,
 	}
 	o.Node = cmp.Or(o.Node, p.what.Node)
 	value := reply.Value
 	if value == nil {
 		value = p.what.Value
 	}
-	if t == Info { // the number is free before the line is: whoever reads the line may look for the next one
+	// Take the new number before writing the line, because a reader of the line may look for the next process.
+	if t == Info {
 		w.process = w.recorder.process()
 	}
 	w.recorder.add(o, value)

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// clock counts milliseconds, one at each look.
+// clock advances by one millisecond at each read.
 func clock() func() time.Duration {
 	var mu sync.Mutex
 	var now time.Duration
@@ -79,7 +79,7 @@ func TestWhatIsRecordedIsRead(t *testing.T) {
 	}
 }
 
-// TestManyRecordAtOnce: whatever the order in which goroutines come, the history is well formed and has each operation once.
+// In any interleaving of goroutines, the history is well formed and has each operation once.
 func TestManyRecordAtOnce(t *testing.T) {
 	const workers, calls = 16, 50
 	var file bytes.Buffer
@@ -163,7 +163,7 @@ func panics(t *testing.T, want string, f func()) {
 	f()
 }
 
-// full is a disk without room.
+// full simulates a full disk.
 type full struct{}
 
 var errFull = errors.New("no space left")
