@@ -21,7 +21,7 @@ import (
 //go:embed page.html
 var page string
 
-// Run is what is drawn.
+// Run is the test run to draw.
 type Run struct {
 	Title    string
 	Facts    []Fact
@@ -32,17 +32,18 @@ type Run struct {
 // Fact is a line above the drawing.
 type Fact struct{ Name, Value string }
 
-// The drawing, in units of its own.
+// Dimensions of the drawing, in SVG units.
 const (
-	width, left       = 1200.0, 90.0
-	inner             = width - left
-	top, lane, spared = 20.0, 44.0, 6.0
-	faultLane         = 18.0
-	// slots is in how many pieces the time is cut.
+	width, left   = 1200.0, 90.0
+	inner         = width - left
+	top           = 20.0
+	lane, laneGap = 44.0, 6.0
+	faultLane     = 18.0
+	// slots is the number of time buckets.
 	slots = 240
 )
 
-// maxShown is how much of a value is shown, in bytes: some hold a whole graph.
+// maxShown is the number of bytes shown of a value. Some values hold a whole graph.
 const maxShown = 600
 
 type (
@@ -78,7 +79,7 @@ type (
 	}
 )
 
-// Write makes the page.
+// Write renders the page.
 func Write(out io.Writer, run Run) error {
 	made, err := template.New("timeline").Parse(page)
 	if err != nil {
@@ -120,15 +121,15 @@ func (d *drawing) ticks(length time.Duration, at func(time.Duration) float64) {
 	}
 }
 
-// addLane makes room below what is there.
+// addLane adds a lane at the bottom, and returns its position.
 func (d *drawing) addLane(name string, high float64) (y float64) {
 	y = d.Height
 	d.Lanes = append(d.Lanes, laneBox{Name: name, Y: y, High: high, TextY: y + high/2 + 4})
-	d.Height += high + spared
+	d.Height += high + laneGap
 	return y
 }
 
-// faults draws each fault in a lane of its name: from its injection to its healing, and darker where it was proven to be in force.
+// faults draws each fault in its own lane, from injection to healing, and darker where it was confirmed to be active.
 func (d *drawing) faults(length time.Duration, at func(time.Duration) float64) {
 	lanes := map[string]float64{}
 	type state struct {
@@ -142,7 +143,9 @@ func (d *drawing) faults(length time.Duration, at func(time.Duration) float64) {
 			return
 		}
 		delete(now, name)
-		d.Bars = append(d.Bars, bar{s.class, at(s.since), lanes[name], max(at(until)-at(s.since), 0.5), faultLane, fmt.Sprintf("%s %s: %v to %v", name, detail, s.since.Round(time.Millisecond), until.Round(time.Millisecond))})
+		label := fmt.Sprintf("%s %s: %v to %v", name, detail, s.since.Round(time.Millisecond), until.Round(time.Millisecond))
+		wide := max(at(until)-at(s.since), 0.5)
+		d.Bars = append(d.Bars, bar{s.class, at(s.since), lanes[name], wide, faultLane, label})
 	}
 	for _, o := range d.Ops {
 		var f check.NemesisFault
@@ -165,7 +168,7 @@ func (d *drawing) faults(length time.Duration, at func(time.Duration) float64) {
 	}
 }
 
-// calls draws for each node how many calls ended in each piece of the time, and how.
+// calls draws the number of completed calls per node, time bucket and outcome.
 func (d *drawing) calls(length time.Duration, at func(time.Duration) float64) {
 	kinds := []history.Type{history.OK, history.Fail, history.Info}
 	type tally [slots][3]int

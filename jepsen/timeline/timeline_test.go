@@ -15,7 +15,7 @@ import (
 
 const hostile = `</td><script>alert(1)</script>" onload="x`
 
-// run is one in which a hostile value was lost while a leader was dead.
+// run returns a run in which a hostile value was lost while the leader was down.
 func run(t *testing.T) Run {
 	t.Helper()
 	value := func(v any) json.RawMessage {
@@ -68,7 +68,7 @@ func TestAPageOfNothing(t *testing.T) {
 	}
 }
 
-// TestALongRunIsASmallPage: however many calls there were.
+// The page stays small for any number of calls.
 func TestALongRunIsASmallPage(t *testing.T) {
 	var ops []history.Op
 	for i := range 100000 {
