@@ -91,7 +91,10 @@ func (r *RegistryService) Usage(ctx context.Context, req *pb.RegistryUsageReques
 }
 
 func notFoundInRegistry(kind, name string) error {
-	return &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("%s %q not found in the registry", kind, name), ResourceType: kind, ResourceName: name}
+	return &graph.Error{
+		Kind: graph.NotFound, Message: fmt.Sprintf("%s %q not found in the registry", kind, name),
+		ResourceType: kind, ResourceName: name,
+	}
 }
 
 // registryError returns the context's error if the call has ended, and otherwise attributes err to the registry.
