@@ -21,7 +21,8 @@ func (s *Service) Hold(ctx context.Context, req *pb.HoldSessionRequest) (*pb.Ses
 	if err != nil {
 		return nil, err
 	}
-	_, err = s.Engine.ProposeInternal(ctx, txn.TenantOf(ctx), &logpb.Command{Operation: &logpb.Command_SetHold{SetHold: &logpb.SetHold{SessionId: id, Reason: req.GetReason()}}})
+	hold := &logpb.Command_SetHold{SetHold: &logpb.SetHold{SessionId: id, Reason: req.GetReason()}}
+	_, err = s.Engine.ProposeInternal(ctx, txn.TenantOf(ctx), &logpb.Command{Operation: hold})
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +195,7 @@ func (g Graph) proposeExpiry(ctx context.Context, sessionID string, c *logpb.Com
 	}
 }
 
-// storeDigests follows the deletion. Before it, the digests would keep the session's own calls from counting.
+// storeDigests must run after the deletion. Before it, the digests would keep the session's own calls from counting.
 func (g Graph) storeDigests(ctx context.Context, writes []*logpb.RecordWrite) error {
 	for _, write := range writes {
 		if _, err := g.propose(ctx, txn.WriteRecords(&logpb.WriteRecords{Writes: []*logpb.RecordWrite{write}})); err != nil {

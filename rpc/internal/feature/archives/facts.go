@@ -92,7 +92,7 @@ func (g Graph) AddFacts(ctx context.Context, state *logpb.ArchiveState, read fun
 	return g.storeFacts(ctx, state, view)
 }
 
-// ExplainMissing makes the error for an archived id say so, whichever call was given the id.
+// ExplainMissing changes the error for an archived id to say that it is archived, whichever call was given the id.
 func (s *Service) ExplainMissing(tenant graph.Tenant, err error) error {
 	missing, ok := errors.AsType[*graph.Error](err)
 	namesMissingID := ok && missing.Kind == graph.NotFound && missing.ResourceName != ""

@@ -248,7 +248,9 @@ const (
 
 // scanOldestSessions calls visit for the sessions after a cursor, oldest first, up to the limits above. next is the
 // cursor of the next page; it is zero after the last session or if visit stopped the scan.
-func (g Graph) scanOldestSessions(ctx context.Context, after graph.Place, visit func(st *txn.Snapshot, e graph.Entry) (taken, end bool, err error)) (next graph.Place, err error) {
+func (g Graph) scanOldestSessions(
+	ctx context.Context, after graph.Place, visit func(st *txn.Snapshot, e graph.Entry) (taken, end bool, err error),
+) (next graph.Place, err error) {
 	st, err := g.beginRead(ctx)
 	if err != nil {
 		return next, err

@@ -142,7 +142,10 @@ func (s *Service) rekeyTenants(ctx context.Context, archiver Archiver, report fu
 }
 
 // streamProgress runs a bulk operation and streams its progress to the caller.
-func (s *Service) streamProgress(stream grpc.ServerStreamingServer[pb.ArchiveProgress], do func(Archiver, func(archival.Progress) error) (archival.Progress, error)) error {
+func (s *Service) streamProgress(
+	stream grpc.ServerStreamingServer[pb.ArchiveProgress],
+	do func(Archiver, func(archival.Progress) error) (archival.Progress, error),
+) error {
 	archiver, err := s.Archiver()
 	if err != nil {
 		return err
