@@ -58,7 +58,10 @@ func (w *Writer) Commit(ctx context.Context, records []*pb.AuditRecord) error {
 	err := w.prepare(records)(ctx)
 	var log *txn.LogError
 	if errors.As(err, &log) {
-		return &txn.LogError{Kind: log.Kind, NotProposed: true, RetryAfter: log.RetryAfter, Err: fmt.Errorf("cannot write the audit record of this call: %w", log.Err)}
+		return &txn.LogError{
+			Kind: log.Kind, NotProposed: true, RetryAfter: log.RetryAfter,
+			Err: fmt.Errorf("cannot write the audit record of this call: %w", log.Err),
+		}
 	}
 	return err
 }
