@@ -87,7 +87,9 @@ func reserveBatch(ctx context.Context, calls []*pb.RecordCallRequest) error {
 }
 
 // readBatch translates the calls. outline stands for the request, like that of [request.Recognizer.ReadRequest].
-func (s *Service) readBatch(ctx context.Context, tenant subject.Digester, req *pb.RecordCallsRequest) (calls []*batchCall, outline *pb.RecordCallsRequest) {
+func (s *Service) readBatch(
+	ctx context.Context, tenant subject.Digester, req *pb.RecordCallsRequest,
+) (calls []*batchCall, outline *pb.RecordCallsRequest) {
 	outline = &pb.RecordCallsRequest{StopOnError: req.StopOnError}
 	recognizer := s.Cache.For(tenant)
 	for _, one := range req.Calls {

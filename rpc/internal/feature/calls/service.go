@@ -141,7 +141,8 @@ func replyOf(r record.Result) *pb.RecordCallResponse {
 // replayedCall returns the reply to a retry, from the response that the first attempt stored.
 func replayedCall(n *pb.Node) *pb.RecordCallResponse {
 	return &pb.RecordCallResponse{
-		SessionId: n.GetSessionId(), ResponseId: n.GetId(), PromptId: n.GetResponse().GetPromptId(), ToolInvocationIds: n.GetRecording().GetToolInvocationIds(),
+		SessionId: n.GetSessionId(), ResponseId: n.GetId(), PromptId: n.GetResponse().GetPromptId(),
+		ToolInvocationIds: n.GetRecording().GetToolInvocationIds(),
 	}
 }
 
