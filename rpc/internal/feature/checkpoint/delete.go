@@ -102,7 +102,8 @@ func (t threadView) readHistory() history {
 		}
 	}
 	slices.SortFunc(h.nodes, func(a, b *pb.Node) int {
-		return cmp.Or(strings.Compare(stored.Checkpoint(b).CheckpointId, stored.Checkpoint(a).CheckpointId), strings.Compare(stored.Checkpoint(a).TaskId, stored.Checkpoint(b).TaskId))
+		first, second := stored.Checkpoint(a), stored.Checkpoint(b)
+		return cmp.Or(strings.Compare(second.CheckpointId, first.CheckpointId), strings.Compare(first.TaskId, second.TaskId))
 	})
 	return h
 }
@@ -142,7 +143,9 @@ func (h history) withoutRuns(runIDs []string) (func(checkpointName) bool, error)
 		runs[id] = true
 	}
 	for _, n := range h.nodes {
-		if r := stored.Checkpoint(n); len(r.Inherited) > 0 && r.TaskId == "" && !runs[r.RunId] && runs[h.parent(r).GetRunId()] {
+		r := stored.Checkpoint(n)
+		staysAndInherits := len(r.Inherited) > 0 && r.TaskId == "" && !runs[r.RunId]
+		if staysAndInherits && runs[h.parent(r).GetRunId()] {
 			return nil, &graph.Error{Kind: graph.Precondition, Reason: "CHECKPOINT_NEEDED", Field: "run_ids", Message: fmt.Sprintf(
 				"checkpoint %q of session %s rebuilds a value from run %q: delete the later runs too", r.CheckpointId, n.SessionId, h.parent(r).RunId)}
 		}

@@ -23,7 +23,7 @@ const (
 	maxBlobDigests = 4096
 )
 
-// A listed is a checkpoint's place in a list. A page token holds the JSON of the last one.
+// A listed is the sort key of a checkpoint in a list. A page token holds the JSON of the last one.
 type listed struct{ ID, Session, Namespace string }
 
 func (a listed) compare(b listed) int {
@@ -59,7 +59,8 @@ func list(snap *txn.Snapshot, rows *derived.Tx, req *pb.ListCheckpointsRequest) 
 			t.err = cmp.Or(t.err, err)
 			break
 		}
-		for _, n := range (threadView{reader: t.reader, sessionID: c.Session}).records(&pb.CheckpointRecord{Namespace: c.Namespace, CheckpointId: c.ID}, true) {
+		thread := threadView{reader: t.reader, sessionID: c.Session}
+		for _, n := range thread.records(&pb.CheckpointRecord{Namespace: c.Namespace, CheckpointId: c.ID}, true) {
 			reply.Records, bytes = append(reply.Records, stored.Checkpoint(n)), bytes+proto.Size(stored.Checkpoint(n))
 		}
 		after = c
@@ -70,7 +71,8 @@ func list(snap *txn.Snapshot, rows *derived.Tx, req *pb.ListCheckpointsRequest) 
 	return reply, t.err
 }
 
-// selectCheckpoints returns, in order, the first most checkpoints that match a request and come after a place.
+// selectCheckpoints returns, in order, the checkpoints that match a request and come after a cursor. most limits their
+// number.
 func (t threadView) selectCheckpoints(rows *derived.Tx, req *pb.ListCheckpointsRequest, after listed, most int) (found []listed) {
 	highest := uint64(math.MaxUint64)
 	for _, id := range []string{req.CheckpointId, req.Before, after.ID} {
@@ -88,14 +90,22 @@ func (t threadView) selectCheckpoints(rows *derived.Tx, req *pb.ListCheckpointsR
 		if ranked && r != nil && rank(r.CheckpointId) < rank(req.CheckpointId) {
 			break
 		}
-		if r == nil || r.TaskId != "" || req.Namespace != nil && r.Namespace != *req.Namespace || t.sessionID != "" && n.SessionId != t.sessionID {
+		if r == nil || r.TaskId != "" {
+			continue
+		}
+		inOtherNamespace := req.Namespace != nil && r.Namespace != *req.Namespace
+		inOtherThread := t.sessionID != "" && n.SessionId != t.sessionID
+		if inOtherNamespace || inOtherThread {
 			continue
 		}
 		c := listed{r.CheckpointId, n.SessionId, r.Namespace}
 		if ranked && len(found) >= most && rank(c.ID) < rank(found[len(found)-1].ID) {
 			break
 		}
-		if req.CheckpointId != "" && c.ID != req.CheckpointId || req.Before != "" && c.ID >= req.Before || after.ID != "" && c.compare(after) <= 0 {
+		hasOtherID := req.CheckpointId != "" && c.ID != req.CheckpointId
+		isTooNew := req.Before != "" && c.ID >= req.Before
+		isOnEarlierPage := after.ID != "" && c.compare(after) <= 0
+		if hasOtherID || isTooNew || isOnEarlierPage {
 			continue
 		}
 		found = append(found, c)
@@ -106,8 +116,8 @@ func (t threadView) selectCheckpoints(rows *derived.Tx, req *pb.ListCheckpointsR
 	return first()
 }
 
-// candidates returns nodes among which are the checkpoints of a request, none of which has a rank above highest. ranked
-// means that they come by descending rank.
+// candidates returns a superset of the checkpoints of a request, none of which has a rank above highest. ranked means
+// that the nodes come by descending rank.
 func (t threadView) candidates(rows *derived.Tx, req *pb.ListCheckpointsRequest, highest uint64) (nodes iter.Seq[*pb.Node], ranked bool) {
 	switch {
 	case rows != nil:
@@ -139,7 +149,10 @@ func getBlobs(snap *txn.Snapshot, req *pb.GetCheckpointBlobsRequest) (*pb.GetChe
 		if b == nil {
 			return nil, cmp.Or(t.err, blobMissing(queue[0]))
 		}
-		reply.Blobs, queue, bytes, seen[string(b.Digest)] = append(reply.Blobs, b), append(queue, b.Refs...), bytes+proto.Size(b), true
+		reply.Blobs = append(reply.Blobs, b)
+		queue = append(queue, b.Refs...)
+		bytes += proto.Size(b)
+		seen[string(b.Digest)] = true
 	}
 	return reply, nil
 }

@@ -72,8 +72,8 @@ func (t *threadWriter) has(digest []byte) bool {
 	return t.present[string(digest)]
 }
 
-// require checks only direct references: a stored blob has all that it needs, because blobs are created after and
-// deleted before those that they refer to.
+// require checks only direct references. A stored blob has all that it needs, because a blob is created after the blobs
+// that it refers to, and deleted before them.
 func (t *threadWriter) require(refs [][]byte) error {
 	if i := slices.IndexFunc(refs, func(digest []byte) bool { return !t.has(digest) }); i >= 0 {
 		return blobMissing(refs[i])

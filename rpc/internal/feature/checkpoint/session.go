@@ -187,10 +187,13 @@ func openSession(d *txn.Draft, name string) (*txn.Session, error) {
 	return s, d.Err
 }
 
-// chooseSession returns the session of a thread. A new thread gets the session that a call with its name
-// as the session key would or, under a per-call policy, one of its own.
+// chooseSession returns the session of a thread. A new thread gets the session that a call would get with the thread's
+// name as its session key. Under a per-call policy it gets a session of its own.
 func chooseSession(d *txn.Draft, req *pb.PutCheckpointsRequest) (*txn.Session, error) {
-	c := &request.Prepared{Call: &request.Call{SessionKey: req.Thread, SessionMetadata: map[string]string{}}, SessionKeys: d.Digests().SessionKeys(req.Thread)}
+	c := &request.Prepared{
+		Call:        &request.Call{SessionKey: req.Thread, SessionMetadata: map[string]string{}},
+		SessionKeys: d.Digests().SessionKeys(req.Thread),
+	}
 	if req.ContinuesFrom != nil {
 		if err := erased.CheckKey(d, c.SessionKeys, req.ContinuesFrom.AsTime()); err != nil {
 			return nil, graph.Moved(err, "session_key", "thread")
@@ -239,7 +242,8 @@ func markThread(d *txn.Draft, s, source *txn.Session) {
 		stored.AddKey(n, key)
 	}
 	if source != nil {
-		s.Subjects = routing.WithOtherSubjects(d, subject.Join(s.Subjects, source.Subjects), routing.CopiedMetadata(d, source), n.GetSession().GetMetadata())
+		joined := subject.Join(s.Subjects, source.Subjects)
+		s.Subjects = routing.WithOtherSubjects(d, joined, routing.CopiedMetadata(d, source), n.GetSession().GetMetadata())
 	}
 	d.PutSession(s, n)
 }

@@ -83,8 +83,8 @@ func (t threadView) blobKey(digest []byte) []byte {
 	return stored.PlainKey("blob", t.sessionID, string(digest))
 }
 
-// The lengths of the prefix of a task key that a checkpoint and its tasks share, and of the prefix of an order key that
-// a namespace shares. Readers compare the names too, so a collision is harmless.
+// A checkpoint and its tasks share the first checkpointPrefixBytes of a task key. The checkpoints of a namespace share
+// the first namespacePrefixBytes of an order key. Readers compare the names too, so a collision is harmless.
 const (
 	checkpointPrefixBytes = 10
 	namespacePrefixBytes  = 8
@@ -138,8 +138,12 @@ func (t threadView) records(r *pb.CheckpointRecord, allTasks bool) (nodes []*pb.
 	bytes := 0
 	for n := range t.withPrefix(prefix) {
 		other := stored.Checkpoint(n)
-		if other == nil || n.SessionId != t.sessionID || other.Namespace != r.Namespace || other.CheckpointId != r.CheckpointId ||
-			!allTasks && other.TaskId != r.TaskId {
+		if other == nil || n.SessionId != t.sessionID {
+			continue
+		}
+		isSameCheckpoint := other.Namespace == r.Namespace && other.CheckpointId == r.CheckpointId
+		isWantedTask := allTasks || other.TaskId == r.TaskId
+		if !isSameCheckpoint || !isWantedTask {
 			continue
 		}
 		bytes += proto.Size(other)
@@ -151,7 +155,8 @@ func (t threadView) records(r *pb.CheckpointRecord, allTasks bool) (nodes []*pb.
 		nodes = append(nodes, n)
 	}
 	slices.SortFunc(nodes, func(a, b *pb.Node) int {
-		return cmp.Or(strings.Compare(stored.Checkpoint(a).TaskId, stored.Checkpoint(b).TaskId), cmp.Compare(stored.Checkpoint(a).Sequence, stored.Checkpoint(b).Sequence))
+		first, second := stored.Checkpoint(a), stored.Checkpoint(b)
+		return cmp.Or(strings.Compare(first.TaskId, second.TaskId), cmp.Compare(first.Sequence, second.Sequence))
 	})
 	return nodes
 }
