@@ -31,7 +31,8 @@ type Lists interface {
 	ListTraces(context.Context, *pb.ListTracesRequest) (*pb.ListTracesResponse, error)
 }
 
-// AddItems copies a selection of calls into a dataset. Many take several commands, and a repetition completes them.
+// AddItems copies a selection of calls into a dataset. A large selection takes several commands, and repeating the
+// request completes it.
 func (s *Service) AddItems(ctx context.Context, req *pb.AddDatasetItemsRequest) (*pb.AddDatasetItemsResponse, error) {
 	ids, warnings, err := s.selectCalls(ctx, req)
 	if err != nil {

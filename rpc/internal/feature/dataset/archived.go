@@ -18,8 +18,9 @@ func ArchivedResults(ctx context.Context, st *txn.Snapshot, source stored.View) 
 	texts := &stored.SpanReader{Read: stored.In(source)}
 	return func(n stored.Node, kept *pb.Node) error {
 		span := stored.Span(kept)
+		mayBeShown := hasResults && (span != nil || n.Type == stored.ResponseType)
 		switch {
-		case !hasResults || span == nil && n.Type != stored.ResponseType || !r.isShown(n.Node):
+		case !mayBeShown || !r.isShown(n.Node):
 		case span == nil:
 			kept.GetResponse().Content = n.GetResponse().Content
 		default:

@@ -32,8 +32,8 @@ func (r *reader) cases(req *pb.AddDatasetItemsRequest, selected int) caseSet {
 	return set
 }
 
-// add reports whether an item is a duplicate. The first item of a case with an expected output is not, so that skipping
-// loses no correction. An item is no duplicate of itself, so a plan can be repeated.
+// add reports whether an item is a duplicate. The first item of a case that has an expected output is never one, so
+// that skipping duplicates loses no correction. An item is not a duplicate of itself, so a plan can be repeated.
 func (set caseSet) add(it *pb.StoredDatasetItem) (isDuplicate bool) {
 	key := caseKey(it)
 	known, isKnown := set[key]

@@ -63,7 +63,9 @@ func (r *reader) showItem(n *pb.Node, asJSON bool) *pb.DatasetItem {
 	if asJSON {
 		shown.Json = &pb.DatasetItemJson{Input: it.Input, ExpectedOutput: it.ExpectedOutput, Metadata: it.Metadata, Variables: it.Variables}
 	} else {
-		shown.Input, shown.ExpectedOutput, shown.Metadata = valueOf(it.Input), valueOf(it.ExpectedOutput), valueOf(it.Metadata)
+		shown.Input = valueOf(it.Input)
+		shown.ExpectedOutput = valueOf(it.ExpectedOutput)
+		shown.Metadata = valueOf(it.Metadata)
 		shown.Variables = valueOf(it.Variables)
 	}
 	return shown
@@ -104,7 +106,9 @@ func (p *planner) putItem(req *pb.DatasetItem) *pb.StoredDatasetItem {
 			"item %q is in dataset %q: the id of an item is unique among all datasets", id, p.datasetName(it.DatasetId))})
 	}
 	n.Recording.Kind = &pb.Recording_DatasetItem{DatasetItem: it}
-	it.Id, it.DatasetId, it.SourceSpanId = id, dataset, cmp.Or(req.SourceSpanId, it.SourceSpanId)
+	it.Id = id
+	it.DatasetId = dataset
+	it.SourceSpanId = cmp.Or(req.SourceSpanId, it.SourceSpanId)
 	it.Archived = *cmp.Or(req.Archived, &it.Archived)
 	it.Incomplete = it.Incomplete && values.Input == ""
 	it.Inferred = it.Inferred && values.Input == ""
@@ -242,9 +246,13 @@ func (s *Service) ListItems(ctx context.Context, req *pb.ListDatasetItemsRequest
 }
 
 func selects(req *pb.ListDatasetItemsRequest, n *pb.Node) bool {
-	return n != nil && (req.IncludeArchived || !itemOf(n).Archived) &&
-		(req.SourceTraceId == "" || req.SourceTraceId == graph.OriginOf(n).GetTraceId()) &&
-		(req.SourceSpanId == "" || req.SourceSpanId == itemOf(n).SourceSpanId)
+	if n == nil {
+		return false
+	}
+	isListed := req.IncludeArchived || !itemOf(n).Archived
+	matchesTrace := req.SourceTraceId == "" || req.SourceTraceId == graph.OriginOf(n).GetTraceId()
+	matchesSpan := req.SourceSpanId == "" || req.SourceSpanId == itemOf(n).SourceSpanId
+	return isListed && matchesTrace && matchesSpan
 }
 
 // DeleteItem deletes an item with its versions and results.

@@ -36,13 +36,14 @@ func addOnce(ids *[]string, id string) bool {
 	return true
 }
 
-// belongTo makes a node be deleted and erased with a stored one.
+// belongTo links a node to a stored node, so that it is deleted and erased with that node.
 func (p *planner) belongTo(n *pb.Node, ownerID string) {
 	p.need(ownerID)
 	addOnce(&originOf(n).SourceIds, ownerID)
 }
 
-// deriveFrom makes a node be erased with a session, if there is one, and by its subjects after its deletion.
+// deriveFrom links a node to a session, if there is one. The node is then erased with the session or, after the
+// session's deletion, by the session's subjects.
 func (p *planner) deriveFrom(n *pb.Node, sessionID string) {
 	if sessionID == "" || !addOnce(&originOf(n).SessionIds, sessionID) {
 		return
@@ -53,7 +54,7 @@ func (p *planner) deriveFrom(n *pb.Node, sessionID string) {
 	n.Recording.SubjectDigests = subject.Union(n.Recording.SubjectDigests, digests, nil)
 }
 
-// deriveFromTrace makes a node be erased with a trace, of which any part may arrive later.
+// deriveFromTrace links a node to a trace, so that it is erased with the trace. Any part of the trace may arrive later.
 func (p *planner) deriveFromTrace(n *pb.Node, traceID string) {
 	if traceID == "" {
 		return
@@ -80,11 +81,16 @@ func (p *planner) refuseErased(mark []byte, what string) {
 	}
 }
 
-// setSubjects gives a node the subjects of its metadata as it is kept, and digests of those that it had or was sent with.
+// setSubjects gives a node the subjects of its stored metadata, and digests of the subjects that it had before or was
+// sent with.
 func (p *planner) setSubjects(n *pb.Node, sent, kept string) {
-	origin, now, d := originOf(n), subjectsIn(kept), p.Digester()
-	masked, former := d.Dropped(subjectsIn(sent), now), d.Dropped(origin.Metadata, now)
-	origin.Metadata, n.Recording.SubjectDigests = now, subject.Union(n.Recording.SubjectDigests, masked, former)
+	origin := originOf(n)
+	current := subjectsIn(kept)
+	d := p.Digester()
+	masked := d.Dropped(subjectsIn(sent), current)
+	former := d.Dropped(origin.Metadata, current)
+	origin.Metadata = current
+	n.Recording.SubjectDigests = subject.Union(n.Recording.SubjectDigests, masked, former)
 }
 
 // subjectsIn returns the short strings and the numbers among the members of a JSON object.
@@ -157,7 +163,10 @@ func (p *planner) keepOrigins(session stored.Node) {
 				return
 			}
 			o := originOf(found)
-			if planned[found.Id] || slices.Contains(o.SessionIds, session.Id) || !names[o.TraceId] && !slices.ContainsFunc(o.CallIds, isNamed) {
+			if planned[found.Id] || slices.Contains(o.SessionIds, session.Id) {
+				continue
+			}
+			if !names[o.TraceId] && !slices.ContainsFunc(o.CallIds, isNamed) {
 				continue
 			}
 			_, n := p.edit(found.Id, found.Type)

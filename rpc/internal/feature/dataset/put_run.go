@@ -65,7 +65,9 @@ func checkResult(path string, sent *pb.DatasetRunItem) error {
 	for name, value := range sent.Scores {
 		number, numeric := numberOf(value)
 		label := value.GetStringValue()
-		if !(math.Abs(number) <= maxNumber) || !numeric && label == "" || len(label) > graph.MaxNameBytes {
+		inRange := math.Abs(number) <= maxNumber // false for NaN
+		isEmpty := !numeric && label == ""
+		if !inRange || isEmpty || len(label) > graph.MaxNameBytes {
 			return graph.Invalidf(path+"scores", "%.80q must be a number within ±%g, a boolean, or a label of 1 to %d bytes",
 				name, maxNumber, graph.MaxNameBytes)
 		}
@@ -153,7 +155,9 @@ func (p *planner) saveRun(sent *pb.DatasetRun, dataset string) *pb.StoredDataset
 	run := cmp.Or(n.Recording.GetDatasetRun(), &pb.StoredDatasetRun{Id: id, DatasetId: dataset, Name: sent.Name})
 	n.Recording.Kind = &pb.Recording_DatasetRun{DatasetRun: run}
 	p.ok(checkName("run.name", run.Name, true))
-	if dataset != "" && dataset != run.DatasetId || sent.Name != "" && sent.Name != run.Name {
+	changesDataset := dataset != "" && dataset != run.DatasetId
+	changesName := sent.Name != "" && sent.Name != run.Name
+	if changesDataset || changesName {
 		p.ok(graph.Invalidf("run.id", "is that of run %q, whose name and dataset cannot change", run.Name))
 	}
 	if dataset != "" {
@@ -181,8 +185,11 @@ func (p *planner) saveResult(run *pb.StoredDatasetRun, sent *pb.DatasetRunItem, 
 	old, n := p.edit(resultID(run.Id, sent), stored.RunItemType)
 	result := resultOf(n)
 	n.Recording.Kind = &pb.Recording_DatasetRunItem{DatasetRunItem: result}
-	result.RunId, result.ItemId, result.SpanId = run.Id, sent.ItemId, cmp.Or(sent.SpanId, result.SpanId)
-	result.LatencyMs, result.ItemAsOf = cmp.Or(sent.LatencyMs, result.LatencyMs), cmp.Or(sent.ItemAsOf, result.ItemAsOf)
+	result.RunId = run.Id
+	result.ItemId = sent.ItemId
+	result.SpanId = cmp.Or(sent.SpanId, result.SpanId)
+	result.LatencyMs = cmp.Or(sent.LatencyMs, result.LatencyMs)
+	result.ItemAsOf = cmp.Or(sent.ItemAsOf, result.ItemAsOf)
 	if sent.Repetition > 0 {
 		p.ok(p.txn.RequireLevel(txn.RepetitionLevel, "storing the repetition of a result"))
 		result.Repetition = sent.Repetition

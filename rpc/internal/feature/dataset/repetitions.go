@@ -20,7 +20,7 @@ type outcome struct {
 	scores  map[string]*structpb.Value
 	// labels has the labels of the categorical scores whose values are numbers.
 	labels map[string]string
-	// itemTime is when a result read its stored item, and content what that had.
+	// itemTime is when a result read its stored item, and content identifies what the item held then.
 	itemTime time.Time
 	content  contentDigest
 	// A mean has the number of its completed results, and their values.

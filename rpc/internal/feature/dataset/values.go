@@ -35,7 +35,7 @@ func optional(text string) *string {
 	return &text
 }
 
-// valueOf returns stored text as the JSON that it is, or else as a string, or nil if it is empty.
+// valueOf parses stored text as JSON. Other text becomes a string, and empty text nil.
 func valueOf(text string) *structpb.Value {
 	var decoded any
 	if text == "" {
@@ -78,7 +78,7 @@ func (r *reader) textOf(v *structpb.Value) string {
 	return r.encode(v.AsInterface())
 }
 
-// setText sets a field of a node to what the plugins make of a text, unless that is nil.
+// setText passes a text, unless it is nil, through the plugins, and stores the result in a field of a node.
 func (p *planner) setText(n *pb.Node, field string, to, text *string) {
 	if text == nil || p.err != nil {
 		return

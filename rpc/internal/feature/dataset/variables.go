@@ -141,7 +141,7 @@ func (m *matcher) matchChat(template []chatMessage, input []json.RawMessage) {
 			tail = i + 1
 		}
 	}
-	// found has the indexes in the input by those in the template, and the bounds of both.
+	// found maps indexes in the template to indexes in the input. It starts with the bounds of both.
 	found := map[int]int{-1: -1, len(template): len(input)}
 	align := func(first, end, step int) {
 		previous := found[first-step]
@@ -157,7 +157,8 @@ func (m *matcher) matchChat(template []chatMessage, input []json.RawMessage) {
 	for i, message := range template {
 		before, hasBefore := found[i-1]
 		after, hasAfter := found[i+1]
-		if message.isPlaceholder() && hasBefore && hasAfter && before < after {
+		isEnclosed := hasBefore && hasAfter && before < after
+		if message.isPlaceholder() && isEnclosed {
 			m.values[message.Name] = input[before+1 : after]
 		}
 	}
@@ -199,7 +200,7 @@ func matchText(template, text string, known map[string]string) (values map[strin
 		return nil, false
 	}
 	text = text[:end]
-	// A value is determined if it has the same bounds with the literals as late as possible, and as early as possible.
+	// A value is determined if its bounds are the same whether the literals match as late or as early as possible.
 	latest := make([][2]int, len(names))
 	for i := len(names) - 1; i > 0; i-- {
 		at := strings.LastIndex(text[:end], literals[i])

@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 )
 
-// significanceLevel is the accepted probability of taking chance for a difference, over all scores of a comparison.
+// significanceLevel is the accepted probability of a false difference, over all scores of a comparison.
 const significanceLevel = 0.05
 
 // A pairChange is the value of DatasetRunPair.change. Lower ones need attention first.
