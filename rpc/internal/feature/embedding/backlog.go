@@ -36,7 +36,8 @@ type backlogs struct {
 }
 
 func hasText(t pb.NodeType) bool {
-	return t == pb.NodeType_NODE_TYPE_MEMORY || !graph.Hidden(t) && t != pb.NodeType_NODE_TYPE_SESSION && t != pb.NodeType_NODE_TYPE_AGENT
+	isTextless := t == pb.NodeType_NODE_TYPE_SESSION || t == pb.NodeType_NODE_TYPE_AGENT
+	return t == pb.NodeType_NODE_TYPE_MEMORY || !graph.Hidden(t) && !isTextless
 }
 
 // Consumer returns the consumer of node changes that reports new work to the job.
@@ -82,7 +83,8 @@ func (q *backlogs) add(t graph.Tenant, more backlog) {
 		q.tenants[t] = b
 	}
 	maps.Copy(b.changed, more.changed)
-	if b.scans = append(b.scans, more.scans...); len(b.changed) > maxChanged || len(b.scans) > maxScans {
+	b.scans = append(b.scans, more.scans...)
+	if len(b.changed) > maxChanged || len(b.scans) > maxScans {
 		*b = backlog{changed: map[graph.Position]bool{}, scans: []graph.Walk{{}}}
 	}
 }

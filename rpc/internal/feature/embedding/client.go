@@ -36,7 +36,7 @@ type Config struct {
 	Model string
 	// BatchSize is the most texts in one request.
 	BatchSize int
-	// MinSimilarity is the cosine from which a node is a hit without a word of the query.
+	// MinSimilarity is the lowest cosine at which a node is a hit without any word of the query.
 	MinSimilarity float64
 	// MinRecallSimilarity, unless it is 0, replaces MinSimilarity for the memories of a recall.
 	MinRecallSimilarity float64
@@ -126,7 +126,8 @@ func (c *Client) embed(ctx context.Context, via *outbound.Client, texts ...strin
 		if i < 0 || i >= len(texts) || vectors[i] != nil {
 			return nil, fmt.Errorf("%w: index %d is repeated or out of range", errBadReply, i)
 		}
-		if vectors[i] = quantize(d.Embedding); vectors[i] == nil {
+		vectors[i] = quantize(d.Embedding)
+		if vectors[i] == nil {
 			return nil, fmt.Errorf("%w: a vector is zero, or does not have 1 to %d dimensions", errBadReply, maxDimensions)
 		}
 	}
@@ -152,8 +153,11 @@ func quantize(v []float64) []byte {
 
 // mayBeCausedByText reports whether other texts might succeed. Some servers answer 500 to a text that is too long.
 func mayBeCausedByText(err error) bool {
+	if outbound.Refused(err) || errors.Is(err, errBadReply) {
+		return true
+	}
 	var status *outbound.StatusError
-	return outbound.Refused(err) || errors.Is(err, errBadReply) || errors.As(err, &status) && status.Status == http.StatusInternalServerError
+	return errors.As(err, &status) && status.Status == http.StatusInternalServerError
 }
 
 const (
@@ -179,7 +183,8 @@ func (c *Client) embedBatch(ctx context.Context, texts []string) ([][]byte, erro
 			return c.embedBatch(ctx, []string{strings.ToValidUTF8(text[:len(text)/2], "")})
 		}
 		// The first failure may have been the end of an outage.
-		if vectors, err = c.embed(ctx, c.batches, text); mayBeCausedByText(err) {
+		vectors, err = c.embed(ctx, c.batches, text)
+		if mayBeCausedByText(err) {
 			return [][]byte{nil}, nil
 		}
 		return vectors, err

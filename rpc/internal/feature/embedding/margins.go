@@ -22,9 +22,10 @@ import (
 var referenceTexts string
 
 const (
-	// calibratedFloor is the calibrated similarity from which two texts are related.
+	// calibratedFloor is the lowest calibrated similarity at which two texts count as related.
 	calibratedFloor = 0.27
-	// maxCalibrated bounds the nearest vectors that are calibrated, which takes a product with each reference.
+	// maxCalibrated bounds the nearest vectors that are calibrated, because each needs a dot product with every
+	// reference.
 	maxCalibrated = 300
 	// referenceBatch keeps a request within the timeout and the reply size of a query.
 	referenceBatch = 4

@@ -14,12 +14,12 @@ const (
 	// maxMatches bounds the nodes that are hits by their vector alone, and maxScored those that get a score.
 	maxMatches = 64
 	maxScored  = 1000
-	// minBaselineNodes is the number of scored nodes from which the last one is taken to be unrelated to the query.
+	// If at least minBaselineNodes nodes are scored, the last one is assumed to be unrelated to the query.
 	minBaselineNodes = 100
 )
 
-// scoresOf turns the result of [Query.nearest] into a signal. Models differ in the similarity that they give to unrelated
-// texts, so the values are scaled from that of the last scored node to that of the first.
+// scoresOf turns the result of [Query.nearest] into a signal. Models differ in the similarity that they give to
+// unrelated texts, so the values are scaled to the range between the last and the first scored node.
 func scoresOf(nearest []Neighbor, floor float64, admits func(graph.Position) (bool, error)) (search.Scores, error) {
 	scores := search.Scores{Matches: map[graph.Position]float64{}, Boosts: map[graph.Position]float64{}}
 	var scored []Neighbor
