@@ -112,8 +112,9 @@ func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, 
 	return p.Erasure, nil
 }
 
-// wasMerged reports whether a session without a key has only erased calls, and a mark has found one of them or, if it has
-// none, a span or media of the marked trace. It then names no other user.
+// wasMerged reports whether a session without a key was merged into an erased one. All its calls must be erased, and a
+// mark must have found one of them. If it has no calls, the mark must have found a span or media of the marked trace,
+// and the session must name no other user.
 func (p replayPlan) wasMerged(st *txn.Snapshot, found stored.Node, isErased func(*pb.Node) bool) (bool, error) {
 	session, err := stored.Decode(st.Graph.NodeAt(found.Record.Session))
 	if err != nil || len(session.GetRecording().GetSessionKeys()) > 0 {

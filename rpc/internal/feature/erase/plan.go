@@ -88,7 +88,7 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, s ownership.Subject, key, val
 
 func (p *erasurePlan) isEmpty() bool { return len(p.Sessions) == 0 && p.Memories == 0 && !p.AllDeleted }
 
-// addRevision moves the beginning of the erased data back to the creation of a record.
+// addRevision lowers the first revision of the erased data to the creation of a record.
 func (p *erasurePlan) addRevision(created graph.Revision) {
 	if p.isEmpty() && !p.draft.HasParts || uint64(created) < p.draft.FirstRevision {
 		p.draft.FirstRevision = uint64(created)
@@ -120,7 +120,8 @@ func isSubject(e *logpb.Erasure, draft *erasure.Draft, text string) bool {
 // addRequested is add for a caller's request, which a legal hold or too many sessions refuse.
 func (p *erasurePlan) addRequested(st *txn.Snapshot, at graph.Position) error {
 	if len(p.Sessions) == graph.MaxErasedSessions {
-		return &graph.Error{Kind: graph.Exhausted, Message: fmt.Sprintf("more than %d sessions have this metadata: erase some of them by id first", graph.MaxErasedSessions)}
+		return &graph.Error{Kind: graph.Exhausted, Message: fmt.Sprintf(
+			"more than %d sessions have this metadata: erase some of them by id first", graph.MaxErasedSessions)}
 	}
 	a, err := st.Graph.Archive(at)
 	if err != nil {

@@ -32,8 +32,9 @@ func (a remover) open(ctx context.Context, of *logpb.Erasure) *txn.Snapshot {
 	return txn.NewSnapshot(ctx, a.machine.Store().Snapshot(), graph.Tenant(of.OfTenant))
 }
 
-// eraseRecords deletes the records outside sessions that an erasure covers. Its sessions are gone, so no put can derive
-// another from them. One may still be derived from a record that this deletes, so it searches until it finds none.
+// eraseRecords deletes the records outside sessions that an erasure covers. The erasure's sessions are gone, so no put
+// can derive a new record from them. A put may still derive one from a record that is being deleted here, so it
+// searches until it finds none.
 func (a remover) eraseRecords(ctx context.Context, of *logpb.Erasure) error {
 	s := subjectOf(of, erasure.DraftOf(of))
 	s.InBackup = true
@@ -99,7 +100,8 @@ func (a remover) removeName(ctx context.Context, st *txn.Snapshot, n stored.Node
 	}))
 }
 
-// EraseParts erases the calls and spans of an erasure in sessions that stay, and moves those of others out of its own.
+// EraseParts erases the calls and spans of an erasure from the sessions that stay, and moves those of other subjects
+// out of the erasure's sessions.
 func (e Graph) EraseParts(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, error) {
 	ctx = txn.ForTenant(ctx, graph.Tenant(of.OfTenant))
 	next, draft := proto.CloneOf(of), erasure.DraftOf(of)
@@ -117,7 +119,8 @@ func (a remover) eraseParts(ctx context.Context, of *logpb.Erasure, s ownership.
 	if err != nil {
 		return err
 	}
-	// A node goes before those through which it is found, so that the next leader finds what an interruption leaves.
+	// A node is deleted before the nodes through which it is found, so that the next leader finds what an interruption
+	// leaves.
 	order := []pb.NodeType{stored.EntryType, stored.SpanType, stored.ResponseType}
 	slices.SortStableFunc(findings.All, func(a, b *ownership.Finding) int { return slices.Index(order, a.Type) - slices.Index(order, b.Type) })
 	for _, f := range findings.All {

@@ -114,7 +114,8 @@ func mergeReceipts(all []erasure.Receipt) map[string]erasure.Receipt {
 	for _, r := range all {
 		other, found := byName[r.Erasure]
 		sessions := slices.Concat(r.Sessions, other.Sessions)
-		if found && !other.Finished.IsZero() && (r.Finished.IsZero() || other.Finished.Before(r.Finished)) {
+		otherFinishedFirst := !other.Finished.IsZero() && (r.Finished.IsZero() || other.Finished.Before(r.Finished))
+		if found && otherFinishedFirst {
 			r = other
 		}
 		r.Sessions = slices.Compact(slices.Sorted(slices.Values(sessions)))
@@ -204,12 +205,17 @@ func tenantOfReceipt(r erasure.Receipt) graph.Tenant {
 
 func newReplayPlan(st *txn.Snapshot, r erasure.Receipt, t graph.Tenant) replayPlan {
 	p := replayPlan{erasurePlan: newErasurePlan(st, r.Erasure, t), receipt: r}
-	p.Subject, p.Salt, p.AllDeleted, p.BeganAt = r.Subject, r.Salt, r.AllDeleted, r.Began()
+	p.Subject = r.Subject
+	p.Salt = r.Salt
+	p.AllDeleted = r.AllDeleted
+	p.BeganAt = r.Began()
 	p.TenantName = r.Tenant
 	if p.BeganAt > uint64(st.Revision)+fsm.RevisionLeap/2 { // the receipt is from a cluster that was itself restored later
 		p.BeganAt = uint64(st.Revision)
 	}
-	p.draft.MaskedSubject, p.draft.Unmatched, p.draft.Marks = r.MaskedSubject, r.Unmatched, r.Marks
+	p.draft.MaskedSubject = r.MaskedSubject
+	p.draft.Unmatched = r.Unmatched
+	p.draft.Marks = r.Marks
 	p.draft.Sharing = r.Sharing
 	p.draft.Resolved = time.Since(r.Started) > markTTL // new marks would refuse what the subject has sent since
 	if !r.Finished.IsZero() {
@@ -302,7 +308,9 @@ func (a remover) remove(ctx context.Context, all []*logpb.Erasure, receipts map[
 	}
 	byTenant, drafts := map[graph.Tenant][]*logpb.Erasure{}, map[string]erasure.Draft{}
 	for _, e := range all {
-		t, draft, held := graph.Tenant(e.OfTenant), erasure.DraftOf(e), len(done.Held)
+		t := graph.Tenant(e.OfTenant)
+		draft := erasure.DraftOf(e)
+		held := len(done.Held)
 		byTenant[t] = append(byTenant[t], e)
 		finished := receipts[e.Name].Finished
 		if e.WholeTenant {

@@ -242,7 +242,10 @@ func (a *Service) Show(ctx context.Context, req *pb.ShowErasureRequest) (*pb.Era
 			return erasureOf(e, secret), nil
 		}
 	}
-	return nil, &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("erasure %.80q not found", req.GetErasureId()), ResourceType: "erasure", ResourceName: req.GetErasureId()}
+	return nil, &graph.Error{
+		Kind: graph.NotFound, Message: fmt.Sprintf("erasure %.80q not found", req.GetErasureId()),
+		ResourceType: "erasure", ResourceName: req.GetErasureId(),
+	}
 }
 
 // List returns the erasures that the caller may see.
@@ -288,7 +291,8 @@ func (a *Service) erasures(ctx context.Context) (own []*logpb.Erasure, secret []
 // erasureOf returns an erasure as callers see it, with its receipt when the secret of the cluster is given.
 func erasureOf(e *logpb.Erasure, secret []byte) *pb.Erasure {
 	shown := &pb.Erasure{
-		ErasureId: e.Name, State: strings.ToLower(strings.TrimPrefix(e.Step.String(), "ERASURE_STEP_")), Sessions: int32(len(e.Sessions)) + int32(e.TenantSessions), Nodes: e.Nodes, Edges: e.Edges,
+		ErasureId: e.Name, State: strings.ToLower(strings.TrimPrefix(e.Step.String(), "ERASURE_STEP_")),
+		Sessions: int32(len(e.Sessions)) + int32(e.TenantSessions), Nodes: e.Nodes, Edges: e.Edges,
 		StartedAt: graph.Timestamp(e.Started), Problem: e.Problem, Memories: e.Memories,
 	}
 	if e.WholeTenant {

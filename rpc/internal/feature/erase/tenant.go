@@ -54,15 +54,19 @@ func (p *erasurePlan) deleteTenant(t *logpb.Tenant) *logpb.Command {
 	return &logpb.Command{Operation: &logpb.Command_DeleteTenant{DeleteTenant: &logpb.DeleteTenant{Erasure: p.Erasure, Change: t.Change}}}
 }
 
-// addTenant makes the plan that of its whole tenant, and counts its records, archived ones included. It returns the
-// number of legal holds, and one of them.
+// addTenant extends the plan to its whole tenant, and counts the tenant's records, archived ones included. It returns
+// the number of legal holds, and one of them.
 func (p *erasurePlan) addTenant(st *txn.Snapshot) (held *logpb.ArchiveState, holds int, err error) {
 	t := graph.Tenant(p.OfTenant)
 	counts, err := txn.CountsOf(st.View(t))
 	if err != nil {
 		return nil, 0, err
 	}
-	p.WholeTenant, p.AllDeleted, p.TenantSessions, p.Nodes, p.Edges = true, true, counts.Sessions, counts.Nodes, counts.Edges
+	p.WholeTenant = true
+	p.AllDeleted = true
+	p.TenantSessions = counts.Sessions
+	p.Nodes = counts.Nodes
+	p.Edges = counts.Edges
 	if p.Memories, err = st.View(t).CountNodes(0, stored.MemoryType); err != nil {
 		return nil, 0, err
 	}
