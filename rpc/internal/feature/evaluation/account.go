@@ -49,7 +49,8 @@ func (a *Account) Budget(ctx context.Context) (Budget, error) {
 	return Budget{Used: counter.Used(), Limit: a.limit}, err
 }
 
-// Complete makes one call. A [graph.Error] means that it was not sent; of the kind Invalid, that it never will be.
+// Complete makes one call. A [graph.Error] means that the call was not sent. If its kind is Invalid, the call can never
+// be sent.
 func (a *Account) Complete(ctx context.Context, r chat.Request) (chat.Reply, error) {
 	model, _ := r.Body["model"].(string)
 	if err := a.CheckModel(model); err != nil {
@@ -74,7 +75,7 @@ func (a *Account) Complete(ctx context.Context, r chat.Request) (chat.Reply, err
 	return reply, withoutAccountDetails(err)
 }
 
-// notSent makes any error a refusal.
+// notSent converts any error into a refusal.
 func notSent(err error) error {
 	if _, ok := errors.AsType[*graph.Error](err); ok {
 		return err
