@@ -73,7 +73,8 @@ type fact struct {
 	Pinned      bool
 }
 
-// A memoryID is what an answer gives as the id of a memory. A value that is no string is an unknown id, and spoils no other fact.
+// A memoryID is the id of a memory in an answer. A value that is not a string becomes an unknown id, so that the other
+// facts stay usable.
 type memoryID string
 
 func (id *memoryID) UnmarshalJSON(value []byte) error {

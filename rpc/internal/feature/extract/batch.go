@@ -61,14 +61,14 @@ func readSession(st *txn.Snapshot, id string) (*session, error) {
 	return nil, refusal
 }
 
-// whole is the offset of a prompt that batches cover to its end.
+// whole is the offset that marks a prompt as covered to its end.
 const whole = math.MaxInt32
 
-// progress is what the extraction nodes of a session say.
+// progress is the state of extraction in a session, as its extraction nodes record it.
 type progress struct {
 	// covered maps a prompt to the offset up to which it is in a batch.
 	covered map[string]int
-	// open are the batches that are not done, oldest first, and count is the number of all.
+	// open are the batches that are not done, oldest first. count is the number of all batches.
 	open  []stored.Node
 	count int64
 }
@@ -96,7 +96,7 @@ type passage struct {
 	Date    string `json:"date"`
 	Speaker string `json:"speaker,omitempty"`
 	Text    string `json:"text"`
-	// FromAnotherChat marks a later request to forget, which is no message of the batch.
+	// FromAnotherChat marks a later request to forget, which is not a message of the batch.
 	FromAnotherChat bool `json:"from_another_chat,omitempty"`
 	prompt          *pb.Node
 }
@@ -105,7 +105,8 @@ type passage struct {
 type batch struct {
 	*pb.Extraction
 	id string
-	// digest is that of its node as it was read, and nil for a new batch. siblings counts the session's batches at that time.
+	// digest is the digest of the batch's node as it was read, and nil for a new batch. siblings counts the session's
+	// batches at that time.
 	digest   []byte
 	siblings int64
 	passages []passage
@@ -115,7 +116,8 @@ type batch struct {
 	skipped []string
 }
 
-// nextBatch returns the batch to work on, or nil. Abandoned batches wait for a request that has nothing else to read.
+// nextBatch returns the batch to work on, or nil. An abandoned batch is retried only by a request that has nothing else
+// to read.
 func (r *run) nextBatch(t *txn.Txn, st *txn.Snapshot, s *session) (*batch, error) {
 	p, err := readProgress(st.Graph, s.Record.Position)
 	if err = cmp.Or(err, r.readRoles(st, s)); err != nil {
@@ -138,11 +140,15 @@ func (r *run) nextBatch(t *txn.Txn, st *txn.Snapshot, s *session) (*batch, error
 		return r.reopen(t, st, s, retry[0])
 	}
 	b, err := r.newBatch(t, st, s, p)
-	if err != nil || b != nil || len(abandoned) == 0 || r.byJob || r.steps > 0 {
+	if err != nil || b != nil {
 		return b, err
 	}
+	isFirstStepOfRequest := !r.byJob && r.steps == 0
+	if len(abandoned) == 0 || !isFirstStepOfRequest {
+		return nil, nil
+	}
 	r.abandoned--
-	// The one with the fewest failures, so that repeated requests reach all of them.
+	// Take the batch with the fewest failures, so that repeated requests reach all of them.
 	return r.reopen(t, st, s, slices.MinFunc(abandoned, func(a, b stored.Node) int {
 		return cmp.Compare(a.Recording.GetExtraction().GetFailures(), b.Recording.GetExtraction().GetFailures())
 	}))
@@ -184,12 +190,14 @@ func (r *run) newBatch(t *txn.Txn, st *txn.Snapshot, s *session, done progress) 
 	b := &batch{Extraction: &pb.Extraction{}, id: txn.NewID(), siblings: done.count}
 	withheld := r.Memories.Quarantined(st)
 	experiments := &recorded.Experiments{View: st.Graph}
-	for prompt, err := range stored.Walk(st.Graph, graph.Walk{Session: s.Record.Position, Type: stored.PromptType, OldestFirst: true, From: r.promptsRead}) {
+	unread := graph.Walk{Session: s.Record.Position, Type: stored.PromptType, OldestFirst: true, From: r.promptsRead}
+	for prompt, err := range stored.Walk(st.Graph, unread) {
 		if err != nil {
 			return nil, err
 		}
 		start := done.covered[prompt.Id]
-		// A message that is left out stays in no batch, so it is read once its quarantine is lifted or a request includes it.
+		// A message that is left out is in no batch, so it is read once its quarantine is lifted or a request includes
+		// it.
 		if start == whole || !withheld.Allows(prompt.Id) || r.skipsExperiment(experiments, prompt) {
 			if len(b.Messages) == 0 {
 				r.promptsRead = placeOf(prompt)
@@ -222,7 +230,8 @@ func (r *run) newBatch(t *txn.Txn, st *txn.Snapshot, s *session, done progress) 
 	return b, nil
 }
 
-// skipsExperiment reports whether a prompt is left out because only experiments were sent it, and warns a request of that.
+// skipsExperiment reports whether a prompt is left out because it was sent only in experiments. A request gets a
+// warning about that.
 func (r *run) skipsExperiment(experiments *recorded.Experiments, prompt stored.Node) bool {
 	skips := !r.includesExperiments && experiments.Own(prompt.Node)
 	if skips && !r.byJob {
@@ -247,8 +256,8 @@ func (b *batch) add(p passage, skipped string, last bool) {
 	}
 }
 
-// readMessage returns the user's words in a prompt, after the plugins. Those saw the prompt when it was stored, but may have
-// been enabled since. skipped says why words are left out.
+// readMessage returns the user's words in a prompt, after the plugins have run on them. Plugins ran when the prompt was
+// stored, but more may have been enabled since. skipped says why words are left out.
 func (r *run) readMessage(t *txn.Txn, st *txn.Snapshot, s *session, prompt stored.Node) (p passage, skipped string, err error) {
 	if r.long.prompt.GetId() == prompt.Id && r.long.prompt.GetPrompt().GetContent() == prompt.GetPrompt().GetContent() {
 		return r.long, r.longSkipped, nil

@@ -7,7 +7,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/budget"
 )
 
-// estimateTokens returns what is reserved for a call, and stays charged if its usage is never known.
+// estimateTokens returns the tokens to reserve for a call. They stay charged if the call's usage is never known.
 func estimateTokens(system, input string) int64 {
 	return int64(len(system)+len(input))/3 + maxOutputTokens
 }

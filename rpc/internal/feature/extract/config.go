@@ -34,7 +34,7 @@ type Config struct {
 	Rules []string
 	// Idle is how long the job waits after the last write to a session. Timeout bounds one model call.
 	Idle, Timeout time.Duration
-	// DailyTokens is the count of a tenant's tokens in a UTC day from which no further model call begins.
+	// DailyTokens is a tenant's token budget for a UTC day. Once it is reached, no further model call begins.
 	DailyTokens int64
 	// Forget lets users ask, in their messages, that their extracted memories be no longer recalled.
 	Forget bool

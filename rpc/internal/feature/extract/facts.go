@@ -23,9 +23,9 @@ import (
 
 const (
 	maxFacts = 100
-	// maxFactBytes bounds the text and the quote of a fact, and a memory that one may supersede.
+	// maxFactBytes bounds the text and the quote of a fact, and the text of a memory that a fact may supersede.
 	maxFactBytes = 1000
-	// Limits of the memories that the model sees, and of the candidates for that from each source.
+	// maxShown bounds the memories that the model sees, and maxCandidates the candidates for them from each source.
 	maxShown, maxCandidates = 100, 100
 	// maxInputBytes bounds the messages, the memories and a team's instructions together. A memory's id and date take at most as many
 	// tokens as shownOverhead bytes of text.
@@ -63,7 +63,8 @@ type shownMemory struct {
 	ID   string `json:"id"`
 	Date string `json:"date"`
 	Text string `json:"text,omitempty"`
-	// Unassigned is true if it lacks the user. A fact may supersede it, but is not known through it.
+	// Unassigned is true if the memory lacks the user. A fact may supersede it, but does not count as known because of
+	// it.
 	Unassigned bool `json:"unassigned,omitempty"`
 }
 
@@ -172,7 +173,7 @@ func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string) (shown []shownM
 	return shown, err
 }
 
-// A proposal is a fact with what the checks have made of it.
+// A proposal is a fact with the result of its checks.
 type proposal struct {
 	fact
 	// put and source are set if the fact has passed the checks that need no state; rejected is set otherwise.
@@ -232,10 +233,14 @@ func copyMetadata(from subject.Resolved) (metadata map[string]string, originals 
 	for _, key := range slices.Concat(subject.UserKeys(), slices.Sorted(maps.Keys(from))) {
 		value, digest, _ := subject.Split(from[key])
 		own := slices.Contains([]string{stored.SessionKeyMetadata, recorded.PreviousSessionMetadata, txn.AddressEntry}, key)
-		if own || value == "" || metadata[key] != "" || len(metadata) == maxCopiedEntries || len(key)+len(value) > left {
+		isCopied := metadata[key] != ""
+		fits := len(metadata) < maxCopiedEntries && len(key)+len(value) <= left
+		isWanted := !own && value != "" && !isCopied
+		if !isWanted || !fits {
 			continue
 		}
-		metadata[key], left = value, left-len(key)-len(value)
+		metadata[key] = value
+		left -= len(key) + len(value)
 		if digest != "" {
 			originals = append(originals, []byte(digest))
 		}

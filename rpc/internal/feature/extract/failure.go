@@ -66,7 +66,8 @@ func (a *attempt) modelError(err error, answer answer) error {
 	refusal := &graph.Error{Kind: graph.Precondition, Reason: reasonFailed, Message: fmt.Sprintf(
 		"%s; no memory has changed, and the call is recorded as %s", describe(err, answer), a.CallId)}
 	flagged := isForbidden(err) && !a.probeFailed
-	if chat.IsOutage(err) && !flagged || a.probeFailed && a.byJob { // a request keeps the released reason
+	isOutage := chat.IsOutage(err) && !flagged
+	if isOutage || a.probeFailed && a.byJob { // a request keeps the reason that earlier releases returned
 		refusal.Reason = reasonUnavailable
 	}
 	return jobfailure.WithCodeOf(refusal, err)

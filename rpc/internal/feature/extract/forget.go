@@ -70,7 +70,7 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 	return accepted, nil
 }
 
-// wordsOfForgetting matches common ways to ask for it. It only decides answers that contradict themselves.
+// wordsOfForgetting matches common ways to ask to forget. It is used only for answers that contradict themselves.
 var wordsOfForgetting = regexp.MustCompile(`(?i)forg[eo]t|remember|memory|delete|remove|erase|disregard|ignore|scratch|` +
 	`verg[ei]ss|lösch|vergeet|oubli|effac|supprim|olvid|borr|elimin|esque[cç]|apag|dimentic|cancell|zapomn|забу|забы|удал|忘|删|刪|잊`)
 
@@ -135,7 +135,7 @@ func soleUser(st *txn.Snapshot, n *pb.Node) (subject.Users, error) {
 	return st.Digester().Users(metadata, digests), err
 }
 
-// covers reports whether a fact is what the user asks to forget. One from a later message is a new statement.
+// covers reports whether a fact is what the user asks to forget. A fact from a later message is a new statement.
 func (w withdrawal) covers(c *candidate) bool {
 	last := len(w.passages) - 1
 	if c.message > last {
@@ -148,7 +148,8 @@ func (w withdrawal) covers(c *candidate) bool {
 	return restates || correctedBefore || isNamed
 }
 
-// applyWithdrawals rejects a fact that is to be forgotten. To any other, the forgotten memories are no longer current.
+// applyWithdrawals rejects a fact that is to be forgotten. For any other fact, the forgotten memories no longer count
+// as current.
 func (c *candidate) applyWithdrawals(withdrawals []withdrawal, forgotten []string) {
 	if slices.ContainsFunc(withdrawals, func(w withdrawal) bool { return w.covers(c) }) {
 		c.rejected = c.reject("outdated", "the user asks to forget it")

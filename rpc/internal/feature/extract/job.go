@@ -41,15 +41,16 @@ type Job struct {
 	// swept has, for each tenant, the updated_at up to which its sessions need no work. It only saves reads.
 	swept     map[graph.Tenant]int64
 	fullSweep time.Time
-	// exhausted has the tenants whose budget was reported as used up. They are skipped for as long as it is.
+	// exhausted has the tenants whose budget was reported as used up. They are skipped until they have budget again.
 	exhausted map[graph.Tenant]bool
-	// failing has the active tenants whose last model call failed or whose budget is used up. A sweep that has
-	// nothing to do for them is no recovery.
+	// failing has the active tenants whose last model call failed or whose budget is used up. A sweep that has nothing
+	// to do for them does not count as a recovery.
 	failing map[graph.Tenant]bool
 	// nearMisses has the warnings about rules that were logged since the last full sweep began.
 	nearMisses map[string]bool
-	// suspects has the sessions during whose call the endpoint seemed unavailable, each with the number of that incident. A model
-	// that serves one request at a time seems so after a chat that is too slow for it. Suspects go last in a sweep.
+	// suspects has the sessions during whose call the endpoint seemed unavailable, each with the number of that
+	// incident. A model that serves one request at a time seems unavailable after a chat that takes it too long.
+	// Suspects go last in a sweep.
 	suspects  map[string]int
 	incidents int
 }
@@ -89,7 +90,9 @@ func (j *Job) step(ctx context.Context) (more bool, err error) {
 // stored and the last error. It ends early only if the endpoint is unavailable.
 func (j *Job) Sweep(ctx context.Context) (facts int, failure error) {
 	if now := j.Clock(); now.Sub(j.fullSweep) >= fullSweepInterval {
-		j.swept, j.exhausted, j.fullSweep = map[graph.Tenant]int64{}, map[graph.Tenant]bool{}, now
+		j.swept = map[graph.Tenant]int64{}
+		j.exhausted = map[graph.Tenant]bool{}
+		j.fullSweep = now
 		j.nearMisses = map[string]bool{}
 		j.suspects = map[string]int{}
 	}
@@ -114,7 +117,8 @@ func (j *Job) Sweep(ctx context.Context) (facts int, failure error) {
 	return facts, errors.Join(err, failure)
 }
 
-// sweepTenants returns the sweeps that it has begun. The suspects of all tenants follow, the longest waiting first.
+// sweepTenants returns the sweeps that it has begun. After all tenants it extracts their suspects, the longest waiting
+// first.
 func (j *Job) sweepTenants(ctx context.Context, tenants []*logpb.Tenant) (sweeps []*sweep) {
 	var suspects []suspect
 	for _, row := range tenants {
@@ -138,7 +142,7 @@ func (j *Job) sweepTenants(ctx context.Context, tenants []*logpb.Tenant) (sweeps
 	return sweeps
 }
 
-// endsAll notes an error that ended the work for a tenant, and reports whether other tenants must wait too.
+// endsAll records an error that ended the work for a tenant, and reports whether it ends the work for all tenants.
 func (s *sweep) endsAll(ctx context.Context, err error) bool {
 	if err != nil && !errors.Is(err, errNotNow) {
 		s.fail(&s.failure, err)
@@ -146,7 +150,7 @@ func (s *sweep) endsAll(ctx context.Context, err error) bool {
 	return txn.HasReason(err, reasonUnavailable) || ctx.Err() != nil
 }
 
-// fail replaces the last failure. It logs the one before, which may never be reported again.
+// fail replaces the last failure. It logs the previous failure, which may never be reported again.
 func (j *Job) fail(last *error, err error) {
 	if *last != nil {
 		j.Logger.Warn("extraction failed", "error", *last)
@@ -182,7 +186,7 @@ type dueSession struct {
 	onlyBeforeRequests bool
 }
 
-// A suspect is a session that waits for the end of all sweeps.
+// A suspect is a session of Job.suspects. It is extracted after the sweeps of all tenants.
 type suspect struct {
 	dueSession
 	sweep *sweep

@@ -16,7 +16,8 @@ import (
 func placeholder(element string) (key string, ok bool) {
 	key, opened := strings.CutPrefix(element, "{")
 	key, closed := strings.CutSuffix(key, "}")
-	return key, opened && closed && key != "" && !strings.ContainsAny(key, "{}")
+	isName := key != "" && !strings.ContainsAny(key, "{}")
+	return key, opened && closed && isName
 }
 
 // checkNamespace refuses a partial placeholder, which would silently put all users into one namespace.
@@ -101,8 +102,8 @@ func (r *run) checkOneUser(st *txn.Snapshot, s *session) error {
 	return nil
 }
 
-// fillNamespace replaces the placeholders of a namespace with the session's metadata. Masked values look alike, so the
-// digest of the original stands for one. It also stands for a value from before masking was enabled.
+// fillNamespace replaces the placeholders of a namespace with the session's metadata. Different values may be masked
+// alike, so a masked value is replaced by the digest of its original. So is a value from before masking was enabled.
 func fillNamespace(t *txn.Txn, st *txn.Snapshot, s *session, template []string) (namespace []string, err error) {
 	for i, element := range template {
 		field := fmt.Sprintf("namespace[%d]", i)

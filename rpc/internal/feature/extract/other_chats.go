@@ -1,7 +1,8 @@
 package extract
 
-// This file carries a request to forget to the user's older messages that are not extracted yet. Whenever such messages are
-// extracted, the request is among them. So the request itself waits for no other chat, and survives a hold or a failure there.
+// This file applies a request to forget to the user's older messages that are not extracted yet. Whenever such messages
+// are extracted, the request is sent with them. The request itself therefore waits for no other chat, and is not lost
+// if that chat is under a legal hold or fails.
 
 import (
 	"cmp"
@@ -34,7 +35,7 @@ func isFromAnotherChat(p passage) bool { return p.FromAnotherChat }
 
 func (b *batch) hasLaterRequests() bool { return slices.ContainsFunc(b.passages, isFromAnotherChat) }
 
-// ownPassages returns those that the batch extracts facts from.
+// ownPassages returns the passages that the batch extracts facts from.
 func (b *batch) ownPassages() []passage {
 	return slices.DeleteFunc(slices.Clone(b.passages), isFromAnotherChat)
 }

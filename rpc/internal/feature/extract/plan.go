@@ -17,7 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 )
 
-// An outcome is the facts of a batch as one plan has sorted them.
+// An outcome is what one plan has decided about the facts of a batch.
 type outcome struct {
 	puts     []*memory.Put
 	rejected []*pb.RejectedFact
@@ -83,7 +83,7 @@ func (a *attempt) planFacts(st *txn.Snapshot, proposals []proposal) (o outcome, 
 	return o, plan, cmp.Or(err, a.rereadRestatements(st, plan, withdrawals))
 }
 
-// lookUp reads what the state has about a candidate.
+// lookUp reads the stored memories that concern a candidate.
 func (r *run) lookUp(st *txn.Snapshot, s *session, c *candidate) error {
 	c.put, c.text = &memory.Put{Memory: proto.CloneOf(c.put.Memory), SubjectDigests: c.put.SubjectDigests}, normalize(c.put.Text)
 	source, err := stored.Decode(st.Graph.NodeByID(c.source.Id))
@@ -172,8 +172,11 @@ func (c *candidate) check(before, after []*candidate) *pb.RejectedFact {
 		if c.old == nil || other.text == c.text || other.message < c.message {
 			continue
 		}
-		restates, corrects := other.text == normalize(c.old.Text), other.old.GetId() == c.old.Id
-		if other.message > c.message && (restates || corrects) || restates && i >= len(before) {
+		restates := other.text == normalize(c.old.Text)
+		corrects := other.old.GetId() == c.old.Id
+		isOutdatedByLaterMessage := other.message > c.message && (restates || corrects)
+		isRestatedLaterInAnswer := restates && i >= len(before)
+		if isOutdatedByLaterMessage || isRestatedLaterInAnswer {
 			return c.reject("outdated", "the user later restates or corrects memory "+c.old.Id+", which it would supersede")
 		}
 	}
@@ -225,7 +228,8 @@ func (o *outcome) applyKnown(valid []*candidate, batch *memory.Batch) {
 			o.warnings = append(o.warnings, fmt.Sprintf(
 				"memory %s is still current, because the fact that would supersede it is known already: delete it if it is outdated", c.old.Id))
 		}
-		if !c.Pinned || c.known == nil || c.known.Pinned || pinned[c.known.Id] {
+		needsPin := c.Pinned && c.known != nil && !c.known.Pinned
+		if !needsPin || pinned[c.known.Id] {
 			continue
 		}
 		pinned[c.known.Id] = true

@@ -1,7 +1,7 @@
 package extract
 
-// This file keeps a fact that the user stated again after a request to forget it, in a chat that was extracted before the request.
-// The memory still existed then, so the new statement yielded none.
+// This file keeps a fact that the user stated again after a request to forget it, in a chat that was extracted before
+// the request. The memory still existed then, so the new statement created no memory.
 
 import (
 	"cmp"

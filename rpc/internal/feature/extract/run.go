@@ -42,7 +42,7 @@ type run struct {
 	stop                               context.Context
 	dryRun, byJob, includesExperiments bool
 	tenantName                         string
-	// onlyBeforeRequests ends the run at the first batch that no request to forget follows.
+	// onlyBeforeRequests ends the run at the first batch that is not followed by a request to forget.
 	onlyBeforeRequests bool
 	// chatsToRead are the user's other chats that a rule matches, once a batch has had a request to forget.
 	chatsToRead []dueSession
@@ -53,7 +53,8 @@ type run struct {
 	// promptName names the managed prompt with a team's instructions, and ownInstructions has them once they are read.
 	promptName, ownInstructions string
 	reply                       *pb.ExtractMemoriesResponse
-	// steps counts the batches that it has finished, and abandoned those that the session had at the last step.
+	// steps counts the batches that the run has finished. abandoned counts the session's abandoned batches at the last
+	// step.
 	steps, abandoned int
 	// previewed is the batch that a dry run has shown.
 	previewed string
@@ -141,9 +142,9 @@ type attempt struct {
 	// output is empty until a valid answer is recorded, and shown has the ids of the memories that it saw.
 	output
 	shown []string
-	// otherChats are those of the user, if the output has a request to forget.
+	// otherChats are the user's other chats, if the output has a request to forget.
 	otherChats []dueSession
-	// claimed is true once the batch is leased. correction is the difference of the tokens used to those reserved.
+	// claimed is true once the batch is leased. correction is the tokens used minus the tokens reserved.
 	claimed    bool
 	correction budget.Charge
 	// probeFailed is true if the endpoint fails without messages too, so that the failure does not count against the batch.
@@ -161,7 +162,8 @@ func (a *attempt) read(st *txn.Snapshot, s *session) (err error) {
 		}
 	}
 	a.session = s
-	if a.batch, err = a.nextBatch(a.t, st, s); a.batch == nil {
+	a.batch, err = a.nextBatch(a.t, st, s)
+	if a.batch == nil {
 		return err
 	}
 	if err := a.addLaterRequests(st); err != nil {
@@ -323,7 +325,8 @@ func (a *attempt) record(ctx context.Context, input string, start time.Time, ans
 	if failure != nil {
 		call.Error = describe(failure, answer)
 	}
-	// The text of a refusal may quote the request, so only the session keeps it. That of an outage may describe the key.
+	// The text of a refusal may quote the request, so only the session keeps it. The text of an outage may describe the
+	// API key.
 	if status, ok := errors.AsType[*outbound.StatusError](failure); ok && !chat.IsOutage(failure) && !a.hasLaterRequests() {
 		call.Error += ": " + status.Text
 	}
@@ -346,7 +349,9 @@ func (a *attempt) logOnce(warnings []string) {
 // settle adds the end of the attempt to a plan: the batch without its lease, and the tokens that were really used.
 func (a *attempt) settle(st *txn.Snapshot, plan *txn.Plan, done, failed bool) error {
 	state := proto.CloneOf(a.Extraction)
-	state.Done, state.LeasedUntil, state.ByJob = done, nil, false
+	state.Done = done
+	state.LeasedUntil = nil
+	state.ByJob = false
 	if a.claimed && !failed {
 		state.Failures--
 	}

@@ -174,7 +174,8 @@ func (x *Extractor) Extract(ctx context.Context, req *pb.ExtractMemoriesRequest)
 	for more := true; more && err == nil; {
 		deadline, limited := ctx.Deadline()
 		late := ctx.Err() != nil || limited && time.Until(deadline) < time.Since(start) // half of the time is over
-		more, err = r.step(ctx, r.steps == maxSteps || r.steps > 0 && (r.dryRun || late))
+		stopsEarly := r.steps > 0 && (r.dryRun || late)
+		more, err = r.step(ctx, r.steps == maxSteps || stopsEarly)
 		if txn.HasReason(err, reasonInProgress) && !late {
 			select {
 			case <-time.After(leasePoll):

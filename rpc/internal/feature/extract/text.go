@@ -28,7 +28,7 @@ var blocks = []*regexp.Regexp{
 	regexp.MustCompile(`(?is)^.*` + tag("/(?:recalled-context|"+toolTags+")")),
 }
 
-// hasBlockName is a test that every text with a block passes. It is much faster than the patterns.
+// hasBlockName is a pre-filter that every text with a block passes. It is much faster than the patterns.
 func hasBlockName(text []byte) bool {
 	lower := strings.ToLower(string(text))
 	return slices.ContainsFunc([]string{"recalled-", "tool_", "tool-", "function_", "function-", "observation", "-reminder"},
@@ -52,7 +52,8 @@ func ownWords(v graph.View, prompt stored.Node) (string, error) {
 	}
 	text := []byte(whole)
 	for _, p := range prompt.GetRecording().GetRecalled() {
-		if !p.InBlock && int(p.TextBytes) == len(text) && p.Start < p.End && p.End <= p.TextBytes {
+		isValidRange := int(p.TextBytes) == len(text) && p.Start < p.End && p.End <= p.TextBytes
+		if !p.InBlock && isValidRange {
 			copy(text[p.Start:], strings.Repeat(" ", int(p.End-p.Start)))
 		}
 	}
@@ -68,8 +69,8 @@ func ownWords(v graph.View, prompt stored.Node) (string, error) {
 	return memory.OwnText(v, n, prompt.Record.Position)
 }
 
-// cutAt returns where to cut a text so that at most limit bytes come before: after a line, a sentence or a word if one ends
-// in the second half of those.
+// cutAt returns the offset at which to cut a text to at most limit bytes. It cuts after a line, a sentence or a word,
+// if one ends in the second half of those bytes.
 func cutAt(text string, limit int) int {
 	if len(text) <= limit {
 		return len(text)
@@ -103,7 +104,7 @@ func overlapIn(text, a, b string) bool {
 	return isNested || startA < startB+len(b) && startB < startA+len(a)
 }
 
-// minQuoteBytes is the least that the letters and digits of a quote must take. A shorter one occurs in any text.
+// minQuoteBytes is the minimum size of the letters and digits of a quote. A shorter quote could occur in any text.
 const minQuoteBytes = 4
 
 // quoted returns the last passage that has a quote, or nil.
@@ -112,7 +113,9 @@ func quoted(passages []passage, quote string) *passage {
 	letters := strings.FieldsFunc(quote, func(r rune) bool { return !unicode.In(r, unicode.Letter, unicode.Digit) })
 	long := len(strings.Join(letters, "")) >= minQuoteBytes
 	for i := len(passages) - 1; i >= 0; i-- {
-		if text := normalize(passages[i].Text); quote != "" && strings.Trim(text, `"'. `) == quote || long && strings.Contains(text, quote) {
+		text := normalize(passages[i].Text)
+		isWholeMessage := quote != "" && strings.Trim(text, `"'. `) == quote
+		if isWholeMessage || long && strings.Contains(text, quote) {
 			return &passages[i]
 		}
 	}

@@ -1,6 +1,6 @@
 package extract
 
-// This file finds the messages that a rule has yet to extract, which a profile has in the meantime.
+// This file finds the messages that a rule has not extracted yet. A profile includes them in the meantime.
 
 import (
 	"cmp"

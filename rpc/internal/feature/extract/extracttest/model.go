@@ -89,8 +89,9 @@ func (m *Model) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var body json.RawMessage
 	var chat struct{ Messages []struct{ Content string } }
 	var request Request
-	if r.URL.Path != "/v1/chat/completions" || json.NewDecoder(r.Body).Decode(&body) != nil || json.Unmarshal(body, &chat) != nil ||
-		len(chat.Messages) != 2 || json.Unmarshal([]byte(chat.Messages[1].Content), &request) != nil {
+	isChat := r.URL.Path == "/v1/chat/completions" &&
+		json.NewDecoder(r.Body).Decode(&body) == nil && json.Unmarshal(body, &chat) == nil
+	if !isChat || len(chat.Messages) != 2 || json.Unmarshal([]byte(chat.Messages[1].Content), &request) != nil {
 		http.Error(w, "not a request of extraction", http.StatusTeapot)
 		return
 	}
