@@ -39,12 +39,14 @@ func (b *block) add(c candidate, most int) (whole bool) {
 		c.Text, c.Truncated = c.snippet, true
 	}
 	if over := size(c.RecalledItem) - b.left; over > 0 && len(b.ids) == 0 {
-		c.Text = clip(c.Text, utf8.RuneCountInString(c.Text)-over) // the best item is better short than absent
+		c.Text = clip(c.Text, utf8.RuneCountInString(c.Text)-over) // shorten the best item rather than omit it
 	}
 	if size(c.RecalledItem) > b.left {
 		return false
 	}
-	b.seen[words], b.ids[c.Id], b.left = true, true, b.left-size(c.RecalledItem)
+	b.seen[words] = true
+	b.ids[c.Id] = true
+	b.left -= size(c.RecalledItem)
 	if c.Kind == memoryKind {
 		b.memories = append(b.memories, c.RecalledItem)
 	} else {
@@ -53,7 +55,7 @@ func (b *block) add(c candidate, most int) (whole bool) {
 	return !c.Truncated
 }
 
-// addAlternately takes memories and turns in turn, because the scores of two searches do not compare.
+// addAlternately alternates between memories and turns, because the scores of two searches are not comparable.
 func (b *block) addAlternately(memories, turns []candidate) {
 	for i := range max(len(memories), len(turns)) {
 		for _, list := range [][]candidate{memories, turns} {

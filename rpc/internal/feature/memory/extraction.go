@@ -11,6 +11,6 @@ func OwnText(v graph.View, prompt *pb.Node, at graph.Position) (string, error) {
 	return (&Recaller{View: v}).ownText(prompt, at)
 }
 
-// isTurn reports whether a prompt or a response is part of a conversation. The output of extraction is not: it has the facts
-// that were rejected.
+// isTurn reports whether a prompt or a response is part of a conversation. The output of extraction is not, because it
+// includes the facts that were rejected.
 func isTurn(n *pb.Node) bool { return !stored.IsAside(stored.Call(n)) }

@@ -20,9 +20,9 @@ import (
 
 // Bounds of the search for other turns that repeat a deleted memory. Its sources are marked regardless.
 const (
-	// maxRepeatTurns is the newest prompts of a session, and likewise its responses.
+	// maxRepeatTurns is how many of a session's newest prompts are searched, and likewise of its responses.
 	maxRepeatTurns = 500
-	// maxReaders is the newest nodes that recalled the memory, whose sessions are searched.
+	// maxReaders is how many of the newest nodes that recalled the memory have their sessions searched.
 	maxReaders = 64
 	// maxRepeatBytes and maxRepeats apply to a whole batch, and maxTurnChars to each turn.
 	maxRepeatBytes   = 8 << 20
@@ -203,7 +203,7 @@ func (p *planner) sessionsAround(m *pb.Memory) []string {
 }
 
 // repeatsOf returns the keys of the turns around a memory that have most of its words. In a session that is itself a
-// source one word is enough, and if it is archived the key is that of the session.
+// source, one word is enough. If that session is archived, its own key is returned.
 func (p *planner) repeatsOf(n *pb.Node) (keys [][]byte) {
 	m := stored.Memory(n)
 	overlap := overlapWith(m)
@@ -285,7 +285,8 @@ func isMarked(st *txn.Snapshot, turn *pb.Node, form func(key []byte) []byte) (bo
 	return isMarked(st, prompt.Node, form)
 }
 
-// appliesTo reports whether a tombstone applies to a turn with one of its keys: not if the user said it again, or another user did.
+// appliesTo reports whether a tombstone applies to a turn that has one of its keys. It does not if the user said the
+// text again after the deletion, or if another user said it.
 func appliesTo(st *txn.Snapshot, tombstone, turn *pb.Node) (bool, error) {
 	resent := turn.GetRecording().GetInferred()
 	if !resent && min(graph.Time(turn), turn.CreatedAt.AsTime().UnixNano()) > graph.Time(tombstone) {

@@ -52,7 +52,9 @@ func eachRow(d subject.Digester, v *store.NodeVersion, visit func(kind byte, key
 	if err != nil {
 		return err
 	}
-	m, at, expiry := stored.Memory(n), number(uint64(v.Position)), number(math.MaxUint64)
+	m := stored.Memory(n)
+	at := number(uint64(v.Position))
+	expiry := number(math.MaxUint64)
 	if m.ExpiresAt != nil {
 		expiry = instant(m.ExpiresAt.AsTime())
 		visit(kindExpiry, slices.Concat(expiry, at), expiry)
@@ -91,7 +93,7 @@ func entryPrefixes(d subject.Digester, key string, values []string) (prefixes []
 	return prefixes
 }
 
-// pinnedPrefix is that of no namespace, because theirs have an empty key.
+// pinnedPrefix cannot collide with the prefix of a namespace, because those have an empty key.
 func pinnedPrefix() []byte { return graph.MemoryKey(nil, "pinned", false) }
 
 func number(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
@@ -156,10 +158,20 @@ func (s *Selection) Accepts(n *pb.Node) bool { return s.acceptsWith(n, s.lookup.
 
 func (s *Selection) acceptsWith(n *pb.Node, metadataOf resolver) bool {
 	m := stored.Memory(n)
-	return m != nil && !stored.Expired(m, s.now) && (m.SupersededBy == "" || s.request.IncludeSuperseded) &&
-		(m.Pinned || !s.request.PinnedOnly) &&
-		(s.Narrow == nil || s.Narrow(n)) && (len(s.metadata) == 0 || s.lookup.Has(metadataOf(n), s.metadata)) &&
-		(s.filter == nil || m.Json != "" && s.filter(rawValue(m.Json)))
+	if m == nil || stored.Expired(m, s.now) {
+		return false
+	}
+	hidesSuperseded := m.SupersededBy != "" && !s.request.IncludeSuperseded
+	lacksPin := s.request.PinnedOnly && !m.Pinned
+	switch {
+	case hidesSuperseded || lacksPin:
+		return false
+	case s.Narrow != nil && !s.Narrow(n):
+		return false
+	case len(s.metadata) > 0 && !s.lookup.Has(metadataOf(n), s.metadata):
+		return false
+	}
+	return s.filter == nil || m.Json != "" && s.filter(rawValue(m.Json))
 }
 
 // A Cursor is where a page begins: at a position, or at the start if that is 0, and after Skip more matches.
@@ -169,7 +181,9 @@ type Cursor struct {
 }
 
 // Page returns the memories from a cursor on for which fits returns true, and the next cursor, whose At is 0 at the end.
-func (s *Selection) Page(rows *derived.Reader, v graph.View, from Cursor, fits func(*pb.Node) (bool, error)) (page []*pb.Memory, next Cursor, err error) {
+func (s *Selection) Page(
+	rows *derived.Reader, v graph.View, from Cursor, fits func(*pb.Node) (bool, error),
+) (page []*pb.Memory, next Cursor, err error) {
 	j, d := &join{rows: rows, reverse: s.request.NewestFirst}, s.lookup.Digester
 	for key, value := range s.metadata {
 		var either [][]byte
@@ -222,7 +236,8 @@ func ListNamespaces(rows *derived.Reader, req *pb.ListNamespacesRequest, now tim
 	if req.MaxDepth < 0 {
 		return nil, graph.Invalidf("max_depth", "must not be negative, got %d", req.MaxDepth)
 	}
-	if err := cmp.Or(checkPaging(req.Limit, req.Offset), graph.CheckMemoryKey("prefix", req.Prefix, ""), graph.CheckMemoryKey("suffix", req.Suffix, "")); err != nil {
+	if err := cmp.Or(checkPaging(req.Limit, req.Offset),
+		graph.CheckMemoryKey("prefix", req.Prefix, ""), graph.CheckMemoryKey("suffix", req.Suffix, "")); err != nil {
 		return nil, err
 	}
 	fixed := req.Prefix

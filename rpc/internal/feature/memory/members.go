@@ -16,7 +16,7 @@ type group struct {
 }
 
 // A join finds the memories that are in at least one group of each condition. It seeks in each condition to the next
-// member of the others (a leapfrog join), so its cost follows the smallest.
+// member of the others (a leapfrog join), so its cost depends on the smallest condition.
 type join struct {
 	rows       *derived.Reader
 	reverse    bool
@@ -86,7 +86,9 @@ func (j *join) each(from graph.Position, visit func(graph.Position) (bool, error
 		if agreed < len(j.conditions) {
 			continue
 		}
-		if more, err := visit(at); err != nil || !more || j.reverse && at == 1 {
+		more, err := visit(at)
+		isLastPosition := j.reverse && at == 1
+		if err != nil || !more || isLastPosition {
 			return 0, err
 		}
 		from, agreed = at+1, 0

@@ -16,8 +16,8 @@ import (
 // replacedKey is the form of a key in the tombstone of a replaced value. Only a profile looks for it.
 func replacedKey(key []byte) []byte { return stored.PlainKey("replaced", string(key)) }
 
-// markReplaced plans the tombstone of a text that a put changes, because the put drops its sources. A turn that is a source of
-// the new value stays, unless the old one was extracted from it.
+// markReplaced plans the tombstone of a text that a put changes, because the put drops the text's sources. A turn that
+// is a source of the new value is not marked, unless the old value was extracted from it.
 func (p *planner) markReplaced(old *pb.Node, next *pb.Memory) {
 	m := stored.Memory(old)
 	if m.Text == "" || m.Text == next.Text || len(m.SessionIds) == 0 {
@@ -116,7 +116,10 @@ func (o *outdatedCheck) sawOutdatedFact(turn *pb.Node) bool {
 		n := o.nodes.Node(id)
 		if m := stored.Memory(n); m != nil {
 			isReplaced := m.UpdatedAt.AsTime().After(turn.CreatedAt.AsTime())
-			return isReplaced || stored.Expired(m, o.Now) || m.SupersededBy != "" && mayRepeat(m)
+			if isReplaced || stored.Expired(m, o.Now) {
+				return true
+			}
+			return m.SupersededBy != "" && mayRepeat(m)
 		}
 		if n.GetPrompt() == nil {
 			return n == nil

@@ -25,12 +25,12 @@ const (
 	// maxPlanBytes bounds the stored nodes that it reads, and maxPlanRows the index rows that it changes.
 	maxPlanBytes = 64 << 20
 	maxPlanRows  = 3 * graph.MaxRowsPerApply
-	// rowsPerMemory is what a memory has without its sources.
+	// rowsPerMemory is the number of index rows of a memory, without those of its sources.
 	rowsPerMemory     = 8
 	maxSubjectDigests = 2048
 )
 
-// A planner collects the writes of a batch and the conditions under which they are right.
+// A planner collects the writes of a batch and their preconditions.
 type planner struct {
 	*txn.Draft
 	// claimed holds the ids and lookup keys that the plan writes. added maps the values of its keyless puts to their memories.
@@ -38,7 +38,7 @@ type planner struct {
 	added       map[string]*pb.Memory
 	bytes, rows int
 	turns       turnCache
-	// lostUser has the ids of the memories that have no user, unlike those that they replace or supersede.
+	// lostUser has the ids of the memories that have no user although they replace or supersede a memory with one.
 	lostUser map[string]bool
 }
 
@@ -328,9 +328,9 @@ func (p *planner) supersede(put *Put, successor string) *pb.Node {
 	return s.Node
 }
 
-// putUnlessKnown plans a put without a key. If the namespace has the value already, with at least the metadata that the
-// caller sent, it returns that memory and only makes it last as long as the put asks, pins or unpins it, and keeps
-// the latest stated said_at.
+// putUnlessKnown plans a put without a key. If the namespace already has the value, with at least the metadata that the
+// caller sent, it returns that memory. It then only extends the memory's life to what the put asks, pins or unpins it,
+// and keeps the latest stated said_at.
 func (p *planner) putUnlessKnown(put *Put) string {
 	key := graph.MemoryValueKey(put.Memory)
 	same := string(graph.Encode(&pb.Memory{Metadata: put.sent, TtlSeconds: put.TtlSeconds, ExpiresAt: put.ExpiresAt})) + string(key)
@@ -407,7 +407,10 @@ func (p *planner) addSources(n, old *pb.Node, path string) {
 			return
 		}
 		if s.Node == nil || graph.Hidden(s.Type) && !slices.Contains([]pb.NodeType{Type, stored.MessageType, stored.DocumentType}, s.Type) {
-			p.OK(&graph.Error{Kind: graph.NotFound, Field: path + "source_ids", ResourceType: "node", ResourceName: id, Message: path + "source_ids: Node not found: " + id})
+			p.OK(&graph.Error{
+				Kind: graph.NotFound, Field: path + "source_ids", ResourceType: "node", ResourceName: id,
+				Message: path + "source_ids: Node not found: " + id,
+			})
 			return
 		}
 		p.RequireNode(id)

@@ -43,8 +43,8 @@ func (m *Service) withhold(st *txn.Snapshot, l memoryList) *quarantine.Filter {
 	return withheld
 }
 
-// checkWithheld refuses a batch that expects a key to be free because its memory is withheld. After MEMORY_CHANGED the
-// caller would read and try again for ever.
+// checkWithheld refuses a batch that expects a key to be free, when the key's memory is only withheld. With
+// MEMORY_CHANGED as the error, the caller would read and retry for ever.
 func (m *Service) checkWithheld(st *txn.Snapshot, batch *pb.BatchMemoriesRequest) error {
 	refs, withheld := slices.Concat(batch.Checks, batch.Deletes), m.Quarantined(st)
 	for _, put := range batch.Puts {

@@ -50,7 +50,10 @@ func (m *Service) BatchGet(ctx context.Context, req *pb.BatchGetMemoriesRequest)
 		if full, err := budget.Add(found); err != nil {
 			return nil, err
 		} else if full {
-			return nil, &graph.Error{Kind: graph.Exhausted, Field: "refs", Reason: graph.ReasonReplyTooLarge, Message: "the reply would exceed 4 MiB: ask for fewer memories"}
+			return nil, &graph.Error{
+				Kind: graph.Exhausted, Field: "refs", Reason: graph.ReasonReplyTooLarge,
+				Message: "the reply would exceed 4 MiB: ask for fewer memories",
+			}
 		}
 		reply.Memories = append(reply.Memories, found)
 	}

@@ -21,11 +21,14 @@ import (
 
 // Limits and defaults of a recall.
 const (
-	minChars, defaultChars, maxChars = 200, 4000, 200_000
-	defaultItems, maxItems           = 10, 100
+	minChars     = 200
+	defaultChars = 4000
+	maxChars     = 200_000
+	defaultItems = 10
+	maxItems     = 100
 	// similarRelevance is the least relevance of a turn that embeddings match.
 	similarRelevance = 0.5
-	// datedRelevance is that of a turn of the time that a question is about.
+	// datedRelevance is the relevance of a turn from the time that a question is about.
 	datedRelevance = 0.5
 	// snippetChars is how much is kept of a text that does not fit.
 	snippetChars = 200
@@ -192,7 +195,7 @@ func floorOf(req *pb.RecallRequest) float64 {
 	return search.DefaultMinRelevance
 }
 
-// inScope makes the checks of a memory that the index cannot.
+// inScope applies the checks of a memory that the index cannot decide.
 func (r *Recaller) inScope(n *pb.Node, metadata subject.Resolved, f search.MemoryFilter) bool {
 	has := func(key string) bool {
 		_, found := metadata[key]
@@ -250,7 +253,8 @@ func (r *Recaller) fill(b *block, scope *search.Memories, accept func(*pb.Node) 
 	return nil
 }
 
-// unranked yields those of the newest memories of a set that accept takes. It stops after an error.
+// unranked reads up to maxUnranked of the newest memories of a set, and yields those that pass accept. It stops after
+// an error.
 func (r *Recaller) unranked(set *search.Memories, accept func(*pb.Node) bool) iter.Seq2[stored.Node, error] {
 	return func(yield func(stored.Node, error) bool) {
 		read := 0

@@ -146,8 +146,9 @@ func (r *Recaller) isUndated(turn stored.Node) (bool, error) {
 	return recorded.IsUndated(r.withFacts, turn)
 }
 
-// relevant returns the hits that reach the floor, in their order, but superseded turns last. A turn next to a match counts
-// almost as much as the best turn of its session, because an answer seldom repeats the words of its question.
+// relevant returns the hits that reach the minimum relevance, in their order, but with superseded turns last. A turn
+// next to a match counts almost as much as the best turn of its session, because an answer seldom repeats the words of
+// its question.
 func (r *Recaller) relevant(hits []*pb.SearchHit, floor float64) (all []candidate, err error) {
 	best := map[string]float64{}
 	for _, hit := range hits {

@@ -1,6 +1,6 @@
 package memory
 
-// This file leaves the receipts by which package record links later calls to the memories that a read returned.
+// This file stores the receipts by which package record links later calls to the memories that a read returned.
 
 import (
 	"cmp"
@@ -46,7 +46,8 @@ func (m *Service) noteReads(ctx context.Context, sessionKey string, memories []*
 	})
 }
 
-// note runs a write on behalf of the server, so the reply keeps the revision that it read. The read stands if it fails.
+// note runs a write on behalf of the server, so the reply keeps the revision that it read. If the write fails, the read
+// still succeeds.
 func (m *Service) note(ctx context.Context, write func(context.Context, *txn.Txn) error) []string {
 	timeout := receiptTimeout
 	if txn.CallOf(ctx).Consistency != txn.Linearizable {

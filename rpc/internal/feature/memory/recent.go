@@ -58,7 +58,8 @@ func totalSize(items []candidate) (chars int) {
 	return chars
 }
 
-// newestThatFit returns the first messages, the last of which may be cut. It skips none, because that one may correct an older one.
+// newestThatFit returns the first messages that fit; the last may be cut. It skips no message, because a skipped one
+// might correct an older one.
 func newestThatFit(recent []candidate, chars, limit int) (fitting []candidate) {
 	const minCutChars = 60
 	for _, c := range recent[:min(len(recent), limit)] {
@@ -77,8 +78,9 @@ func newestThatFit(recent []candidate, chars, limit int) (fitting []candidate) {
 	return fitting
 }
 
-// addTurns adds the matching turns in the space that the recent messages leave. Those follow in the order in which they were
-// said, because a line has only a date. One that was cut, or selected by its time, keeps its place among the matching turns.
+// addTurns adds the matching turns in the space that the recent messages leave. The recent messages follow in the order
+// in which they were said, because a line has only a date. A recent message that was cut, or selected by its time,
+// keeps its place among the matching turns.
 func (b *block) addTurns(matching, recent []candidate) {
 	for _, c := range recent {
 		i := slices.IndexFunc(matching, func(match candidate) bool { return match.Id == c.Id && match.Score > 0 })

@@ -28,7 +28,7 @@ const (
 
 // A Put is a valid request to write one memory.
 type Put struct {
-	// Memory has the id that it gets if it is new. Plugins may change its value and metadata before it is planned.
+	// Memory has the id that a new memory would get. Plugins may change its value and metadata before it is planned.
 	*pb.Memory
 	// SubjectDigests are those of the metadata entries that plugins changed.
 	SubjectDigests [][]byte
@@ -163,7 +163,7 @@ func CheckRefs(field string, refs []*pb.MemoryRef) error {
 	return nil
 }
 
-// Names returns what two batches have in common if their plans are likely to conflict.
+// Names returns the ids and lookup keys that a batch uses. Two batches that share one are likely to conflict.
 func (b *Batch) Names() (names []string) {
 	for _, ref := range b.refs() {
 		names = append(names, cmp.Or(ref.Id, string(graph.MemoryKey(ref.Namespace, ref.Key, false))))

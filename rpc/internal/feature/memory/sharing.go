@@ -1,7 +1,7 @@
 package memory
 
-// This file notes who wrote and read a store item, as far as its subject digests do not show that. Package ownership
-// decides from it whose the item is.
+// This file records who wrote and read a store item, where its subject digests do not show that. Package ownership uses
+// this to decide who owns the item.
 
 import (
 	"cmp"
@@ -21,7 +21,8 @@ func wasWrittenByRun(n *pb.Node) bool {
 	return stored.IsStoreItem(n) && len(stored.Memory(n).SessionIds) > 0
 }
 
-// noteWriter gives a memory what is known of the version that it replaces. An item is shared if a run wrote only one of them.
+// noteWriter copies to a memory the ownership of the version that it replaces. An item becomes shared if a run wrote
+// exactly one of the two versions.
 func (p *planner) noteWriter(n, old *pb.Node) {
 	if before := old.Recording.Ownership; before != nil {
 		o := stored.EditOwnership(n)

@@ -12,7 +12,8 @@ import (
 )
 
 // KeepSubjects copies the subjects of a session to the records that were derived from it. Call it before the session is
-// deleted: until then an erasure finds those memories through the session, also by a subject that it gained after them.
+// deleted. Until then an erasure finds those memories through the session, even by a subject that the session gained
+// after they were written.
 func (m *Service) KeepSubjects(ctx context.Context, sessionID string) error {
 	t, err := m.Graph.Begin(ctx, "storing memories", nil)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 type taskTurns struct {
 	nodes *stored.Cache
 	ids   map[string]bool
-	// walked has, by the id of a context entry, the length of the longest run read that ends there.
+	// walked maps the id of a context entry to the length of the longest run that was read and ends at that entry.
 	walked map[string]int
 }
 
