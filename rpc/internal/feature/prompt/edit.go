@@ -95,7 +95,9 @@ func (e *edit) setTags(tags []string) error {
 func (e *edit) label(n *pb.Node, labels []string) error {
 	v := n.Recording.PromptVersion
 	if i, listed := slices.BinarySearch(e.Versions, v.Number); !listed {
-		e.Versions, e.LastVersion, e.Chat = slices.Insert(e.Versions, i, v.Number), max(e.LastVersion, v.Number), v.Chat
+		e.Versions = slices.Insert(e.Versions, i, v.Number)
+		e.LastVersion = max(e.LastVersion, v.Number)
+		e.Chat = v.Chat
 	}
 	for _, label := range labels {
 		if after, err := e.screened("label", label); err != nil || after != label {
