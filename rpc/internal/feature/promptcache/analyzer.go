@@ -37,8 +37,8 @@ type Analyzer struct {
 	// unrecorded has the responses that were not recorded as calls.
 	unrecorded       map[graph.Position]*call
 	importedSessions map[graph.Position]bool
-	// returned has the results of Dependents, and the sessions that it has refreshed. By session, the results include every
-	// response after returnedAfter.
+	// returned has the results of Dependents, and the sessions that it has refreshed. For each session, the results
+	// include every response after returnedAfter.
 	returned      map[graph.Position]bool
 	returnedAfter map[graph.Position]graph.Place
 	err           error
@@ -74,7 +74,7 @@ func (a *Analyzer) Cause(session, at graph.Position, response *pb.Node) (cause s
 	return d.cause, d.lostTokens
 }
 
-// KeepCause stores the cause of a response in its facts, which lack the texts that it follows from.
+// KeepCause stores the cause of a response in its facts, because they lack the texts from which the cause is derived.
 func (a *Analyzer) KeepCause(n stored.Node, kept *pb.Node) error {
 	if to := kept.Recording.Archived; n.GetResponse() != nil && !kept.Recording.Inferred {
 		to.CacheCause, to.LostTokens = a.Cause(n.Record.Session, n.Record.Position, n.Node)

@@ -64,7 +64,8 @@ func (a *Analyzer) newCall(session, at graph.Position, n *pb.Node) *call {
 		return c
 	}
 	isRejected := stored.EndedInError(n) && c.promptTokens == 0
-	if c.recorded != nil && c.recorded.Choice == 0 && !n.Recording.Inferred && !isRejected {
+	isFirstChoice := c.recorded != nil && c.recorded.Choice == 0
+	if isFirstChoice && !n.Recording.Inferred && !isRejected {
 		a.calls[at] = c
 	}
 	return c

@@ -112,7 +112,9 @@ func (t *transcript) read(ctx context.Context, v stored.View, id string) error {
 func (t *transcript) isFull() bool { return t.text.Len() > maxTranscriptBytes }
 
 func (t *transcript) add(it recorded.Item) {
-	t.masked = t.masked || it.Changed || it.Deleted || it.Refused
+	if it.Changed || it.Deleted || it.Refused {
+		t.masked = true
+	}
 	mark := ""
 	switch {
 	case it.Deleted:

@@ -120,7 +120,9 @@ func (a *Analyzer) toolsDifference(wasID, isID string) *pb.CacheDifference {
 	before, namesBefore := definitions(was.Text())
 	after, namesAfter := definitions(is.Text())
 	i := firstUnequal(before, after, func(x, y string) bool { return x == y })
-	if i < 0 || wasID != "" && before == nil || isID != "" && after == nil {
+	beforeIsMasked := wasID != "" && before == nil
+	afterIsMasked := isID != "" && after == nil
+	if i < 0 || beforeIsMasked || afterIsMasked {
 		return messageDifference(was, is)
 	}
 	diff := &pb.CacheDifference{Before: excerpt(at(namesBefore, i), 0), After: excerpt(at(namesAfter, i), 0)}
@@ -203,7 +205,8 @@ func runeStart(text string, offset int) int {
 func excerpt(text string, offset int) string {
 	start, end := runeStart(text, max(0, offset-excerptBytes)), runeStart(text, min(len(text), offset+excerptBytes))
 	isBreak := func(i int) bool {
-		return text[i] == '\n' || i > 0 && text[i] == ' ' && strings.IndexByte(".!?", text[i-1]) >= 0
+		endsSentence := i > 0 && text[i] == ' ' && strings.IndexByte(".!?", text[i-1]) >= 0
+		return text[i] == '\n' || endsSentence
 	}
 	head, tail := text[start:offset], text[offset:end]
 	if start > 0 {

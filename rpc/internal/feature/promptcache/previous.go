@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// maxRecent is how many responses are compared with a call. Among older ones, only its parent is.
+	// maxRecent is how many of the latest responses are compared with a call. Among older responses, only its parent is
+	// compared.
 	maxRecent = 16
 	// maxAlternatives is how many responses before the parent are tried, for agents or models that take turns in one history.
 	maxAlternatives = 4
@@ -23,7 +24,7 @@ type match struct {
 	// isParent says that the earlier call produced the last reply of the later one's input.
 	isParent                         bool
 	sameModel, sameTools, sameSystem bool
-	// sharedTurns is counted only if all before the turns is the same.
+	// sharedTurns is counted only if everything before the turns is the same.
 	sharedTurns int
 }
 
@@ -38,11 +39,13 @@ func (m *match) rank() []int {
 	return []int{parts, m.sharedTurns, 0}
 }
 
-// previous returns the best match of a call, and of equal ones the latest. Without one, isFirst reports whether the call
-// begins a conversation, as far as the session shows.
+// previous returns the best match of a call, and among equal matches the latest. Without a match, isFirst reports
+// whether the call begins a conversation, as far as the session shows.
 func (a *Analyzer) previous(c *call) (best *match, isFirst bool) {
 	a.open(c)
-	reply, seen, limit := a.entry(a.turn(c, a.lastReply(c))), 0, maxCandidates
+	reply := a.entry(a.turn(c, a.lastReply(c)))
+	seen := 0
+	limit := maxCandidates
 	isFirst = true
 	for at := range a.responses(graph.Walk{Session: c.session, From: &c.place}) {
 		seen++
@@ -56,7 +59,8 @@ func (a *Analyzer) previous(c *call) (best *match, isFirst bool) {
 		}
 		if m != nil {
 			// A side call that appends its request to the history shares one more reply than the parent, and then differs.
-			if m.sameHead() && m.sharedTurns == m.earlier.turns && (m.isParent || m.sharedTurns == c.turns) {
+			extendsEarlier := m.sameHead() && m.sharedTurns == m.earlier.turns
+			if extendsEarlier && (m.isParent || m.sharedTurns == c.turns) {
 				return m, false
 			}
 			if best == nil || slices.Compare(m.rank(), best.rank()) > 0 {
