@@ -132,7 +132,9 @@ func (r *reader) withCopies(n *node) iter.Seq[*node] {
 			if !r.spend(rowSteps, err) {
 				return
 			}
-			if other := r.byPosition(at); other != nil && other != n && other.Type == n.Type && !yield(other) {
+			other := r.byPosition(at)
+			isCopy := other != nil && other != n && other.Type == n.Type
+			if isCopy && !yield(other) {
 				return
 			}
 		}

@@ -53,10 +53,15 @@ func (r *reader) successor(handoff graph.EdgeRecord) *node {
 		next = r.byPosition(e.From)
 		break
 	}
-	if next == nil || next.session == from.session || next.time < from.time || next.time-int64(maxHandoffDelay) > from.time {
+	if next == nil || next.session == from.session {
 		return nil
 	}
-	if a, b := from.call.GetTraceId(), next.call.GetTraceId(); a != "" && b != "" && a != b || r.nearestOf(agent, next, false) != nil {
+	if next.time < from.time || next.time-int64(maxHandoffDelay) > from.time {
+		return nil
+	}
+	fromTrace, nextTrace := from.call.GetTraceId(), next.call.GetTraceId()
+	inOtherTrace := fromTrace != "" && nextTrace != "" && fromTrace != nextTrace
+	if inOtherTrace || r.nearestOf(agent, next, false) != nil {
 		return nil
 	}
 	return next

@@ -65,9 +65,13 @@ func memoryDependents(r *reader, n *node) iter.Seq[link] {
 					return
 				}
 			}
-			if n.Type == memoryType && other.call != nil && !yield(recalled(other, other, n)) ||
-				slices.Contains(other.sourceIDs, n.Id) && !yield(link{node: other, relation: "derived_from"}) ||
-				other.supersedes == n.Id && !yield(link{node: other, relation: "supersedes"}) {
+			if n.Type == memoryType && other.call != nil && !yield(recalled(other, other, n)) {
+				return
+			}
+			if slices.Contains(other.sourceIDs, n.Id) && !yield(link{node: other, relation: "derived_from"}) {
+				return
+			}
+			if other.supersedes == n.Id && !yield(link{node: other, relation: "supersedes"}) {
 				return
 			}
 		}

@@ -16,7 +16,8 @@ const (
 )
 
 const (
-	// A context keeps unfolded its latest shownMessages of the current turn, and its latest shownSources that are or lead to a source.
+	// A context shows unfolded the latest shownMessages messages of the current turn, and the latest shownSources
+	// messages that are a source or lead to one.
 	shownMessages, shownSources = 5, 3
 	// minFolded is the fewest messages that are worth folding.
 	minFolded = 3

@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// The relations that only a reach has.
+// The relations that only [Reach] follows.
 const (
 	// derivedFromSession relates a memory to the earlier members of a session that is its source.
 	derivedFromSession = "derived_from_session"
@@ -34,13 +34,21 @@ type Reached struct {
 // carries reports whether a relation passes on the content of a source. A correction does not pass on what it corrects,
 // and an agent serves unrelated conversations.
 func carries(source, dependent *node) bool {
-	return source != nil && dependent != nil && dependent.supersedes != source.Id &&
-		source.Type != agentType && dependent.Type != agentType
+	if source == nil || dependent == nil {
+		return false
+	}
+	isCorrection := dependent.supersedes == source.Id
+	involvesAgent := source.Type == agentType || dependent.Type == agentType
+	return !isCorrection && !involvesAgent
 }
 
 // HasContent reports whether a model can see the nodes of a type.
 func HasContent(t pb.NodeType) bool {
-	return !graph.Hidden(t) && t != agentType || t == stored.DocumentType || t == memoryType || t == messageType
+	switch t {
+	case stored.DocumentType, memoryType, messageType:
+		return true
+	}
+	return !graph.Hidden(t) && t != agentType
 }
 
 type reacher struct {
@@ -51,7 +59,7 @@ type reacher struct {
 	// session is that of the node that was expanded last.
 	session graph.Position
 	// uninferred has the responses of a session that have no recorded context and may not be reached yet, newest first.
-	// derived has likewise the memories whose source is the session.
+	// derived has the same for the memories whose source is the session.
 	uninferred, derived map[graph.Position][]*node
 }
 
@@ -104,7 +112,9 @@ func (w *reacher) spread(seed Reached) {
 
 func (w *reacher) add(found Reached, n *node) {
 	if n != nil {
-		found.Type, found.Position, found.Session = n.Type, n.at, n.session
+		found.Type = n.Type
+		found.Position = n.at
+		found.Session = n.session
 	}
 	w.reached[found.ID] = &found
 }
@@ -156,7 +166,7 @@ func (w *reacher) expand(id string, follow []neighbours, inferred bool) (added [
 	return added
 }
 
-// inferredReaders is the function of that name, unless that could only yield what has been reached.
+// inferredReaders calls the package function of that name, unless it could yield only nodes that were reached already.
 func (w *reacher) inferredReaders(r *reader, n *node) iter.Seq[link] {
 	left, known := w.uninferred[n.session]
 	if !known && n.session != 0 {

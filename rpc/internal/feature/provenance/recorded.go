@@ -37,7 +37,9 @@ func (r *reader) messageOf(e *node) *node {
 	}
 	s := &pb.ProvenanceNode{Id: e.entry.NodeId, SessionId: e.SessionId, Role: shorten(e.entry.Role), Type: messageType, Deleted: true}
 	if s.Id == "" {
-		s.Id, s.Deleted, s.Refused = e.Id, false, true
+		s.Id = e.Id
+		s.Deleted = false
+		s.Refused = true
 	}
 	switch message.Role(s.Role) {
 	case message.User:

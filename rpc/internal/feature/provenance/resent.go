@@ -101,7 +101,10 @@ func resentCopies(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
 		for _, id := range r.equalMessages(n, 1) {
 			later := r.byID(id)
-			if !r.spend(1, nil) || later != nil && later.fromHistory && !yield(link{node: later, relation: resentFrom, inferred: true}) {
+			if !r.spend(1, nil) {
+				return
+			}
+			if later != nil && later.fromHistory && !yield(link{node: later, relation: resentFrom, inferred: true}) {
 				return
 			}
 		}

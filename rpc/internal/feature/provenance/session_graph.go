@@ -25,7 +25,8 @@ const (
 const (
 	// maxNeighbours bounds the nodes that one relation of one node brings to the page.
 	maxNeighbours = 12
-	// edgesPerNode times the most nodes of a page bounds its edges, apart from the automatic ones between its own nodes.
+	// A page has at most edgesPerNode times its node limit in edges, not counting the automatic edges between its own
+	// nodes.
 	edgesPerNode = 10
 	// maxScan bounds the rows of one scan. Once the page has scanned maxPageScan rows, the bound is maxNeighbours.
 	maxScan     = 1000
@@ -34,8 +35,8 @@ const (
 	maxNewMessages = 32
 )
 
-// A tie is an edge as one of its ends has it. The other end has not been read: a stored edge has its position, and a record
-// has its id.
+// A tie is an edge as seen from one of its ends. The other end has not been read: a stored edge gives its position, and
+// a record gives its id.
 type tie struct {
 	relation string
 	incoming bool

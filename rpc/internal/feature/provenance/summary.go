@@ -35,24 +35,37 @@ func Summarize(n *pb.Node) *pb.ProvenanceNode {
 	}
 	switch d := n.NodeData.(type) {
 	case *pb.Node_Prompt:
-		s.Role, s.Name, s.Text = "user", stored.Speaker(n), d.Prompt.GetContent()
+		s.Role = "user"
+		s.Name = stored.Speaker(n)
+		s.Text = d.Prompt.GetContent()
 	case *pb.Node_Response:
-		s.Role, s.Name, s.Text, s.Model = "assistant", stored.Speaker(n), d.Response.GetContent(), stored.Model(n)
+		s.Role = "assistant"
+		s.Name = stored.Speaker(n)
+		s.Text = d.Response.GetContent()
+		s.Model = stored.Model(n)
 		if message, failed := stored.Failure(n); failed {
-			s.Status, s.Text = "failed", cmp.Or(s.Text, message)
+			s.Status = "failed"
+			s.Text = cmp.Or(s.Text, message)
 		}
 	case *pb.Node_ToolInvocation:
 		t := d.ToolInvocation
-		s.Role, s.Name, s.Status = "tool", t.GetToolName(), t.GetStatus()
-		s.Text, s.Arguments = cmp.Or(t.GetResult(), t.GetError()), shorten(t.GetParameters())
+		s.Role = "tool"
+		s.Name = t.GetToolName()
+		s.Status = t.GetStatus()
+		s.Text = cmp.Or(t.GetResult(), t.GetError())
+		s.Arguments = shorten(t.GetParameters())
 	case *pb.Node_Agent:
 		s.Role, s.Name = d.Agent.GetRole(), d.Agent.GetName()
 	case *pb.Node_Template:
-		s.Name, s.Version, s.Text = d.Template.GetName(), stored.TemplateVersion(n), d.Template.GetTemplateText()
+		s.Name = d.Template.GetName()
+		s.Version = stored.TemplateVersion(n)
+		s.Text = d.Template.GetTemplateText()
 	case *pb.Node_Session:
 		s.Name = d.Session.GetMetadata()[stored.SessionKeyMetadata]
 	default:
-		s.Role, s.Name, s.Text = r.GetRole(), r.GetName(), r.GetText()
+		s.Role = r.GetRole()
+		s.Name = r.GetName()
+		s.Text = r.GetText()
 		s.Text = message.MaskCredentials(s.Text, recorded.PlaceOf(message.Role(s.Role))) // releases before 0.8.0 stored them
 		if stored.IsAppendedBlock(s.Role, s.Name) {
 			s.Role = "user"
@@ -70,6 +83,8 @@ func Summarize(n *pb.Node) *pb.ProvenanceNode {
 			s.Status = "superseded"
 		}
 	}
-	s.Role, s.Name, s.Text = shorten(s.Role), shorten(s.Name), shorten(s.Text)
+	s.Role = shorten(s.Role)
+	s.Name = shorten(s.Name)
+	s.Text = shorten(s.Text)
 	return s
 }

@@ -27,7 +27,7 @@ type Baseline struct {
 	bySession map[graph.Position][]string
 	// listed has the instants at which other walks reached nodes.
 	listed map[string]int64
-	// Position and Instant are the last of that state.
+	// Position and Instant are the last position and the commit timestamp of that state.
 	Position graph.Position
 	Instant  int64
 }

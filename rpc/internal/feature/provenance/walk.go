@@ -102,7 +102,7 @@ type walker struct {
 
 // Walk returns the provenance of start, which is a node of v.
 func (q Query) Walk(v stored.View, start *pb.Node) (*pb.ProvenanceResponse, error) {
-	if graph.Hidden(start.Type) && start.Type != messageType && start.Type != memoryType && start.Type != stored.DocumentType {
+	if graph.Hidden(start.Type) && !HasContent(start.Type) {
 		return nil, graph.Invalidf("node_id", "%s is %v, which has no provenance", start.Id, start.Type)
 	}
 	w := &walker{Query: q, reader: newReader(v), reply: &pb.ProvenanceResponse{Direction: q.direction}, reached: map[string]bool{}}
@@ -156,7 +156,12 @@ func (w *walker) links(n *node) iter.Seq[link] {
 					continue
 				}
 				// After an error a node that could not be read looks deleted.
-				if w.err != nil || l.node != nil && l.node != n && (!l.inferred || !w.recordedOnly) && !yield(l) {
+				if w.err != nil {
+					return
+				}
+				leadsToOther := l.node != nil && l.node != n
+				isExcluded := l.inferred && w.recordedOnly
+				if leadsToOther && !isExcluded && !yield(l) {
 					return
 				}
 			}
@@ -172,11 +177,15 @@ func (w *walker) expand(n *node) (complete bool) {
 	for l := range w.links(n) {
 		// Each call of a conversation saw all the messages before it, and each call of a trace has all the documents
 		// before it: listing every such pair would be quadratic.
-		key, known := [2]string{l.node.Id, l.relation}, w.reached[l.node.Id]
-		if known && (l.relation == saw || l.relation == retrieved || l.inherited) && n.Depth > 0 || listed[key] {
+		key := [2]string{l.node.Id, l.relation}
+		known := w.reached[l.node.Id]
+		repeatsPerCall := l.relation == saw || l.relation == retrieved || l.inherited
+		isRedundant := known && repeatsPerCall && n.Depth > 0
+		if isRedundant || listed[key] {
 			continue
 		}
-		if w.bytes > maxReplyBytes || !known && (int(n.Depth) == w.depth || len(w.queue) == w.limit) {
+		canAddNode := int(n.Depth) != w.depth && len(w.queue) != w.limit
+		if w.bytes > maxReplyBytes || !known && !canAddNode {
 			complete = false
 			break
 		}
