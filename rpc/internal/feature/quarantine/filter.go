@@ -110,7 +110,7 @@ func (f *Filter) quarantineOf(id string) string {
 	return f.ids[i]
 }
 
-// A cacheKey has the cluster's epoch, because a restore hands out positions again.
+// A cacheKey has the cluster's epoch, because a restore reuses positions.
 type cacheKey struct {
 	epoch        uint32
 	tenant       graph.Tenant
