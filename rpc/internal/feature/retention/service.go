@@ -58,7 +58,10 @@ func policyOf(p *logpb.RetentionPolicy) *pb.RetentionPolicy {
 
 // parsePolicy validates a requested policy and fills in its defaults.
 func (s *Service) parsePolicy(ctx context.Context, req *pb.RetentionPolicy) (*logpb.RetentionPolicy, error) {
-	p := &logpb.RetentionPolicy{Name: req.GetName(), Level: strings.ToLower(req.GetLevel()), AutoDelete: req.GetAutoDelete(), IsDefault: req.GetIsDefault()}
+	p := &logpb.RetentionPolicy{
+		Name: req.GetName(), Level: strings.ToLower(req.GetLevel()),
+		AutoDelete: req.GetAutoDelete(), IsDefault: req.GetIsDefault(),
+	}
 	p.Tenant = policyTenant(ctx)
 	p.PerCall = req.GetPerCall()
 	if p.PerCall {
