@@ -121,7 +121,8 @@ func (s *answerSet) addSessionScore(n stored.Node) error {
 	session := n.Record.Session
 	inRange := s.callTime == nil || s.callTime.Contains(score.GetTimestamp().AsTime().UnixNano())
 	inScope, err := s.Scope.Contains(session)
-	if err != nil || !inScope || !inRange || !s.hasFields(n) {
+	isSelected := inScope && inRange
+	if err != nil || !isSelected || !s.hasFields(n) {
 		return err
 	}
 	key := answerKey{position: session}

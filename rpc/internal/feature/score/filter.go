@@ -185,7 +185,8 @@ func (f *filter) candidates(after *graph.Place) iter.Seq2[stored.Node, error] {
 	}
 	return stored.At(f.Scope, func(yield func(graph.Position, error) bool) {
 		for at, err := range f.Scope.Lookup(0, key) {
-			if (err != nil || after == nil || at < after.Position) && !yield(at, err) {
+			isOnEarlierPage := err == nil && after != nil && at >= after.Position
+			if !isOnEarlierPage && !yield(at, err) {
 				return
 			}
 		}
@@ -288,9 +289,13 @@ func (f *filter) hasFields(n stored.Node) bool {
 	if !f.selected.HasArrival(s.GetUpdatedAt().AsTime().UnixNano()) {
 		return false
 	}
+	if s == nil {
+		return false
+	}
 	matches := func(wanted, value string) bool { return wanted == "" || wanted == value }
-	return s != nil && matches(f.req.Name, s.Name) && matches(f.req.Source, s.Source) && matches(f.req.SpanId, s.SpanId) &&
-		f.selected.Time.Contains(s.GetTimestamp().AsTime().UnixNano()) && (f.session == 0 || f.session == n.Record.Session)
+	matchesTexts := matches(f.req.Name, s.Name) && matches(f.req.Source, s.Source) && matches(f.req.SpanId, s.SpanId)
+	inSession := f.session == 0 || f.session == n.Record.Session
+	return matchesTexts && f.selected.Time.Contains(s.GetTimestamp().AsTime().UnixNano()) && inSession
 }
 
 // responseOf returns the id of the response that a score is about, which for a trace is its answer, or "".

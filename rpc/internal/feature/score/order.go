@@ -30,7 +30,8 @@ func (f *filter) eachInOrder(after *graph.Place, visit visitor) error {
 		if err != nil {
 			return err
 		}
-		if len(commit) > 0 && (!byTime || len(commit) == maxBatch || graph.Time(n.Node) != graph.Time(commit[0].Node)) {
+		endsGroup := !byTime || len(commit) == maxBatch
+		if len(commit) > 0 && (endsGroup || graph.Time(n.Node) != graph.Time(commit[0].Node)) {
 			if more, err := visitCommit(commit, after, visit); err != nil || !more {
 				return err
 			}

@@ -132,7 +132,8 @@ func setValue(s *pb.StoredScore, value *structpb.Value) error {
 	return nil
 }
 
-// originOf checks the target of a score, and returns what erases the score while it is outside a session.
+// originOf checks the target of a score, and returns the origin through which the score is erased while it is outside a
+// session.
 func originOf(req *pb.Score) (*pb.Origin, error) {
 	targets := []string{req.ResponseId, req.CallId, req.TraceId, req.RunId, req.SessionId, req.SessionKey}
 	targets = slices.DeleteFunc(targets, func(id string) bool { return id == "" })

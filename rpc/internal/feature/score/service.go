@@ -167,8 +167,8 @@ func dueScores(st *txn.Snapshot, now time.Time) (due []graph.Position, err error
 	return due, nil
 }
 
-// awaitingRestore returns the scores that wait for an archived session. Without an id it returns up to maxRetried of all
-// sessions, and others each minute, so that those of deleted archives expire.
+// awaitingRestore returns the scores that wait for an archived session. Without an id it returns up to maxRetried
+// scores of any session, different ones each minute, so that the scores of deleted archives expire.
 func awaitingRestore(st *txn.Snapshot, now time.Time, sessionID string) (all []graph.Position, err error) {
 	for at, err := range st.Graph.Lookup(0, recorded.RestoreScoresKey(sessionID)) {
 		if err != nil {

@@ -72,7 +72,7 @@ func (s *Service) compareIndexed(ctx context.Context, set *answerSet, req *pb.Sc
 	return reply, err
 }
 
-// An inputReader finds the inputs of an answer where the answer came from.
+// An inputReader finds the inputs of an answer in the same place that the answer was read from.
 type inputReader struct {
 	*provenance.InputReader
 	index *usage.Reader

@@ -143,7 +143,8 @@ func commit(t *txn.Txn, puts []*put) error {
 	return nil
 }
 
-// plan plans the score with an index in its commit. That many nanoseconds in its creation time keep the order; see order.go.
+// plan plans the score at an index within its commit. It adds index nanoseconds to the creation time, which keeps the
+// order; see order.go.
 func (p *put) plan(planner *record.ScorePlanner, snap *txn.Snapshot, view *facts.View, index int) (err error) {
 	planned := proto.CloneOf(p.node)
 	r := planned.Recording
