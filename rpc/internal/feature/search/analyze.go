@@ -15,9 +15,9 @@ import (
 type token struct {
 	term       term
 	start, end int
-	// span is 0 for a part: a word, a piece of an identifier, or one character of a script without spaces. A whole
-	// identifier, or a pair of such characters, comes just before its parts, and span is their number.
-	// It is extraSpan for a further term of a word.
+	// span is 0 for a part: a word, a piece of an identifier, or one character of a script without spaces. The token of
+	// a whole identifier, or of a pair of such characters, comes just before its parts, and its span is the number of
+	// parts. An additional term of a word has the span extraSpan.
 	span int
 	// stop marks a stop word, and character a token of a script without spaces.
 	stop, character bool
@@ -32,7 +32,7 @@ type traits uint8
 const (
 	// stopTrait marks a function word of English, or of a script other than Latin.
 	stopTrait traits = 1 << iota
-	// englishTrait and foreignTrait mark a function word that shows a text to be English, or not to be.
+	// englishTrait marks a function word that shows a text to be English, and foreignTrait one that shows it is not.
 	englishTrait
 	foreignTrait
 	// latinTrait and scriptTrait mark a word that can be stemmed: of Latin letters, or of another script with a stemmer.
@@ -105,10 +105,17 @@ func classAt(text string, i int) (c class, size int) {
 		return lower, size
 	case unicode.IsNumber(r):
 		return digit, size
-	case r != utf8.RuneError && unicode.Is(unicode.So, r) && (r >= 0x1f000 || r >= 0x2600 && r < 0x2800 || r >= 0x2b00 && r < 0x2c00):
+	case r != utf8.RuneError && unicode.Is(unicode.So, r) && inEmojiBlock(r):
 		return symbol, size
 	}
 	return separator, size
+}
+
+// inEmojiBlock reports whether a rune is in one of the Unicode blocks that hold most emoji.
+func inEmojiBlock(r rune) bool {
+	isSymbolOrDingbat := r >= 0x2600 && r < 0x2800
+	isSymbolOrArrow := r >= 0x2b00 && r < 0x2c00
+	return r >= 0x1f000 || isSymbolOrDingbat || isSymbolOrArrow
 }
 
 func (c class) inWord() bool { return c >= lower && c <= digit }
@@ -132,11 +139,19 @@ func (a *analyzer) tokens(text string, emit func(token)) {
 	}
 }
 
-// isEncodedSeparator reports whether a text begins with a space or a sign as a URL encodes it, before a letter.
+// isEncodedSeparator reports whether a text begins with a URL-encoded space or punctuation mark, followed by a letter.
 func isEncodedSeparator(text string) bool {
 	c, _ := classAt(text, len("%20"))
-	return (c == lower || c == upper) && (text[1] == '2' && strings.IndexByte("0123456789BCFbcf", text[2]) >= 0 ||
-		text[1] == '3' && strings.IndexByte("ADFadf", text[2]) >= 0)
+	if c != lower && c != upper {
+		return false
+	}
+	switch text[1] {
+	case '2':
+		return strings.IndexByte("0123456789BCFbcf", text[2]) >= 0
+	case '3':
+		return strings.IndexByte("ADFadf", text[2]) >= 0
+	}
+	return false
 }
 
 // identifier emits the words from start on that are joined by `_`, `-`, `.` or `@`, and returns their end.
@@ -147,7 +162,7 @@ func (a *analyzer) identifier(text string, start int, emit func(token)) (end int
 		for next = end; next < len(text) && text[next] == '_'; {
 			next++
 		}
-		if next == end && end < len(text) && (text[end] == '-' || text[end] == '.' || text[end] == '@') {
+		if next == end && end < len(text) && isJoiningSign(text[end]) {
 			next++
 		}
 		if next == end || end-start > maxIdentifier {
@@ -188,8 +203,10 @@ func (a *analyzer) word(text string, start int) (end int) {
 			c, size := classAt(text, i)
 			after, _ := classAt(text, i+size)
 			// The S of HTTPServer begins a part, but the L of URLs does not.
-			if c == upper && (before == lower || before == upper && after == lower && text[i+size:end] != "s") {
-				a.parts, start = append(a.parts, a.token(text, start, i)), i
+			endsAcronym := before == upper && after == lower
+			if c == upper && (before == lower || endsAcronym && text[i+size:end] != "s") {
+				a.parts = append(a.parts, a.token(text, start, i))
+				start = i
 			}
 			i += size
 			if c != mark {
@@ -225,7 +242,8 @@ func looksRandom(word string) bool {
 		if (word[i]-'0' < 10) != (word[i-1]-'0' < 10) {
 			oddities++
 		}
-		if word[i-1]-'a' < 26 && word[i]-'a' >= 26 && (i == 1 || word[i-2]-'a' >= 26) {
+		endsLowerCase := word[i-1]-'a' < 26 && word[i]-'a' >= 26
+		if endsLowerCase && (i == 1 || word[i-2]-'a' >= 26) {
 			oddities++
 		}
 	}
@@ -305,16 +323,25 @@ func (a *analyzer) fold(word string) []byte {
 	a.folded = a.folded[:0]
 	for i := range len(word) {
 		b := byteTraits[word[i]].lower
-		if !byteTraits[b].joins || i > 0 && i+1 < len(word) && isDigit(word[i-1]) && isDigit(word[i+1]) {
+		if !byteTraits[b].joins || isBetweenDigits(word, i) {
 			a.folded = append(a.folded, b)
 		}
 	}
 	return a.folded
 }
 
+func isBetweenDigits(word string, i int) bool {
+	isInner := i > 0 && i+1 < len(word)
+	return isInner && isDigit(word[i-1]) && isDigit(word[i+1])
+}
+
+// isJoiningSign reports whether a byte is a sign, other than the underscore, that joins the words of an identifier.
+func isJoiningSign(b byte) bool { return b == '-' || b == '.' || b == '@' }
+
 // termOf folds a word, and stems it as English.
 func (a *analyzer) termOf(word string) (term, traits) {
-	folded, letters, digits := a.fold(word), 0, 0
+	folded := a.fold(word)
+	letters, digits := 0, 0
 	for _, b := range folded {
 		letters, digits = letters+int(byteTraits[b].letter), digits+int(byteTraits[b].digit)
 	}
@@ -388,7 +415,10 @@ var letterFolds = strings.NewReplacer("ß", "ss", "æ", "ae", "œ", "oe", "ø", 
 // foldUnicode removes case, width and accents. Marks that are vowels, as in Devanagari, or that voice kana, stay.
 func foldUnicode(word string) string {
 	word = strings.Map(func(r rune) rune {
-		if r >= 0x300 && r <= 0x36f || r >= 0x591 && r <= 0x65f && unicode.IsMark(r) || r == 0xad || r >= 0xfe00 && r <= 0xfe0f {
+		isAccent := r >= 0x300 && r <= 0x36f
+		isHebrewOrArabicMark := r >= 0x591 && r <= 0x65f && unicode.IsMark(r)
+		isInvisible := r == 0xad || r >= 0xfe00 && r <= 0xfe0f // the soft hyphen and the variation selectors
+		if isAccent || isHebrewOrArabicMark || isInvisible {
 			return -1
 		}
 		return unicode.ToLower(r)

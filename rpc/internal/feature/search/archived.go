@@ -18,7 +18,8 @@ import (
 const archivedWarning = "archived sessions were not searched: `memory-graph archive list` shows them, and " +
 	"`memory-graph archive restore SESSION` makes one searchable"
 
-// maxArchivesRead bounds the archives that are read for a search. If more of them may be the user's, as with masked users, it warns.
+// maxArchivesRead bounds the archives that a search reads. If more archives may belong to the user, as happens with
+// masked users, the search warns without reading them.
 const maxArchivesRead = 1000
 
 // isArchivable reports whether archival removes the texts of a searchable type.

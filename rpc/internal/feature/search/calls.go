@@ -16,9 +16,10 @@ import (
 )
 
 const (
-	// idWeight exceeds the sum of the other signals, so what an id names comes before any text that has the id.
+	// idWeight exceeds the sum of the other signals, so the node that an id names ranks above any text that contains
+	// the id.
 	idWeight = 10
-	// minCallID is the length from which a query may be the id of a call. Some tools number their calls from 0.
+	// minCallID is the shortest query that is treated as a call id. Some tools number their calls from 0.
 	minCallID = 4
 	// maxTraceHits bounds the responses of a trace, and the calls with one id, that a search returns.
 	maxTraceHits = 1000
@@ -33,7 +34,8 @@ func callLabels(environment, release string, tags []string) []field {
 	return fields
 }
 
-// callFilter accepts what belongs to the calls with certain labels. Only responses have those in the index.
+// callFilter accepts the nodes that belong to the calls with certain labels. The index has those labels only for
+// responses.
 type callFilter struct {
 	*index
 	view   stored.View
@@ -224,11 +226,16 @@ func idSignal(view stored.View, rows *derived.Reader, query string) (signals []S
 		return nil, nil, err
 	}
 	var refs []ref
-	if err := x.each(label("id", id), func(r ref) error { refs = append(refs, r); return nil }); err != nil {
+	err = x.each(label("id", id), func(r ref) error {
+		refs = append(refs, r)
+		return nil
+	})
+	if err != nil {
 		return nil, nil, err
 	}
 	if len(refs) > maxTraceHits {
-		refs, warnings = refs[len(refs)-maxTraceHits:], []string{fmt.Sprintf("only the newest %d calls with the id were considered", maxTraceHits)}
+		refs = refs[len(refs)-maxTraceHits:]
+		warnings = []string{fmt.Sprintf("only the newest %d calls with the id were considered", maxTraceHits)}
 	}
 	matches := map[graph.Position]float64{}
 	for _, r := range refs {

@@ -10,21 +10,21 @@ import (
 	"unicode/utf8"
 )
 
-// A contentWord is a word of a question that is no function word.
+// A contentWord is a word of a question that is not a function word.
 type contentWord struct {
 	word
 	evidence evidence
-	// piece marks a part of another word, or of the name of a time. It does not count for the coverage.
+	// piece marks a part of another word, or of a phrase that names a time. It does not count for the coverage.
 	piece bool
 }
 
-// evidence is what it says about a text that it shares one rare word with a question.
+// evidence is how strongly it indicates relevance that a text shares this one rare word with a question.
 type evidence uint8
 
 const (
-	// weak evidence is not enough alone.
+	// A weak word does not make a text relevant by itself.
 	weak evidence = iota
-	// ifAlone is that of a Han character. It is enough if the text has it as a word of its own.
+	// ifAlone applies to a single Han character. It is enough if the text has it as a word of its own.
 	ifAlone
 	strong
 )
@@ -33,7 +33,7 @@ const (
 var articles = strings.Fields(`au aux com con da das de del dem den des di die du el em en er es et il im je la las le les
 	los ne par per se sur un van`)
 
-// contentWords returns those of a text in their order, with repetitions.
+// contentWords returns the content words of a query in their order, with repetitions.
 func (a *analyzer) contentWords(q *query) (all []contentWord) {
 	text := q.text
 	isFunctionWord, stemming := functionWordsOf(q)
@@ -46,7 +46,8 @@ func (a *analyzer) contentWords(q *query) (all []contentWord) {
 			w.stems = a.stems(nil, written, w.traits, stemming)
 		}
 		c := contentWord{w, strong, piece}
-		if vocabulary().general[w.term] || len(written) == 1 || len(written) == 2 && strings.Trim(written, "0123456789") == "" {
+		isTwoDigits := len(written) == 2 && strings.Trim(written, "0123456789") == ""
+		if vocabulary().general[w.term] || len(written) == 1 || isTwoDigits {
 			c.evidence = weak
 		}
 		all = append(all, c)
@@ -126,7 +127,7 @@ const (
 	koreanAuxiliaries = "있없돼됩될않했"
 )
 
-// wordsOfRun returns the content words of a run of characters, which nothing divides into words.
+// wordsOfRun returns the content words of a run of characters that has no word boundaries.
 func (a *analyzer) wordsOfRun(text string, run []token) (all []contentWord) {
 	letters := make([]rune, len(run))
 	for i, t := range run {
@@ -170,7 +171,8 @@ func (a *analyzer) wordsOfRun(text string, run []token) (all []contentWord) {
 			} else {
 				add(pairAt(i), weak, false)
 			}
-			if i == 0 && len(run) == 2 && !isGrammatical(r) && strings.ContainsRune("은는이가을를", letters[1]) {
+			beginsTwoSyllables := i == 0 && len(run) == 2
+			if beginsTwoSyllables && !isGrammatical(r) && strings.ContainsRune("은는이가을를", letters[1]) {
 				add(single, strong, true)
 			}
 		case r == 'ー':
@@ -206,14 +208,18 @@ func isContentHan(r rune) bool { return unicode.Is(unicode.Han, r) && !isGrammat
 
 // standsAlone reports whether a Han character has no neighbor that it could form a word with.
 func standsAlone(letters []rune, i int) bool {
-	return (i == 0 || !isContentHan(letters[i-1])) && (i+1 == len(letters) || !isContentHan(letters[i+1]))
+	if i > 0 && isContentHan(letters[i-1]) {
+		return false
+	}
+	return i+1 == len(letters) || !isContentHan(letters[i+1])
 }
 
 func isFunctionPair(first, second rune) bool {
-	return strings.ContainsRune(particles, first) || strings.ContainsRune(particles, second) || isGrammatical(first) && isGrammatical(second)
+	hasParticle := strings.ContainsRune(particles, first) || strings.ContainsRune(particles, second)
+	return hasParticle || isGrammatical(first) && isGrammatical(second)
 }
 
-// pairEvidence is weak for a Han character with its ending, where the character decides.
+// pairEvidence is weak for a Han character with its hiragana ending, because the character alone carries the meaning.
 func pairEvidence(first, second rune) evidence {
 	if unicode.Is(unicode.Hiragana, first) != unicode.Is(unicode.Hiragana, second) {
 		return weak
@@ -230,5 +236,6 @@ var thaiFunctionWords = sync.OnceValue(func() *strings.Replacer {
 	return strings.NewReplacer(pairs...)
 })
 
-// blankThaiFunctionWords puts spaces in their place. They are longer than the pairs of characters that are terms.
+// blankThaiFunctionWords replaces Thai function words with spaces. They are longer than the character pairs that serve
+// as terms.
 func blankThaiFunctionWords(text string) string { return thaiFunctionWords().Replace(text) }

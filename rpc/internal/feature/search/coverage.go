@@ -14,25 +14,29 @@ import (
 )
 
 const (
-	// coveredWords is the length up to which a text needs all of a query's words for a full coverage. Beyond it, what is
-	// needed grows with the square root of the length: no text has all of a long message, but many share a word by chance.
+	// coveredWords is the longest query of which a text needs every word for full coverage. For a longer query, the
+	// weight needed grows with the square root of its length: no text has all words of a long message, but many texts
+	// share one word with it by chance.
 	coveredWords = 5
-	// sentenceFactor discounts the coverage of one sentence of a query. It needs two words, for the same reason.
+	// sentenceFactor discounts the coverage of a single sentence of a query. A text must share two words with the
+	// sentence, because one may be chance.
 	sentenceFactor = 0.7
 	maxSentences   = 64
-	// halfVocabularyTexts is the size of an index at which a word's absence counts half as evidence of another topic.
-	// A small index lacks most words of any topic.
+	// halfVocabularyTexts is the index size at which a word that occurs nowhere counts half as evidence that the query
+	// is about another topic. A small index lacks most words of any topic.
 	halfVocabularyTexts = 100
 
-	// A word is frequent in a scope if over rareMemories of its memories have it, and over rareShare of them.
+	// A word is frequent in a scope if more than rareMemories memories have it, and more than rareShare of all
+	// memories.
 	rareMemories, rareShare = 10, 0.05
-	// weakWeight discounts a word that is not enough alone.
+	// weakWeight discounts a word whose evidence is not strong.
 	weakWeight = 0.5
 )
 
 var sentenceEnd = regexp.MustCompile(`[.?!]\s|[\n。？！]|$`)
 
-// A weightedWord has the weight of its rarity. One that no node has weighs as much as one that one node has.
+// A weightedWord is a word weighted by its rarity. A word that occurs in no node is unknown, and is weighted as if it
+// occurred in one.
 type weightedWord struct {
 	word
 	weight  float64
@@ -42,13 +46,13 @@ type weightedWord struct {
 // A passage is a query or one of its sentences.
 type passage struct {
 	words []*weightedWord
-	// scale turns the weight of the words that a text has into its coverage, if it has at least minWords of them.
+	// A text's coverage is scale times the weight of the words that it has, or 0 if it has fewer than minWords of them.
 	scale    float64
 	minWords int
 }
 
-// A Question is the query of a recall. It measures how relevant a text is, from 0 to 1. Unlike a score that does not depend
-// on the other hits, so it can have a floor. Function words weigh nothing.
+// A Question is the query of a recall. It measures how relevant a text is, from 0 to 1. Unlike a search score,
+// relevance does not depend on the other hits, so a recall can require a minimum. Function words have no weight.
 type Question struct {
 	ctx context.Context
 	*query
@@ -56,12 +60,14 @@ type Question struct {
 	asked    string
 	words    []contentWord
 	passages []passage
-	// shareWeight is the sum of that of its distinct words.
+	// shareWeight is the sum of the share weights of the distinct words.
 	shareWeight float64
 	times       namedTimes
-	// personal is set if it is about the user or asks for advice, and onlyTime if it only asks what was said at some time.
+	// personal is set if the question is about the user or asks for advice. onlyTime is set if it only asks what was
+	// said at some time.
 	personal, onlyTime bool
-	// clues are the words that a scope's memories have, highest weight first. margins are those of their vectors.
+	// clues are the question's words that occur in the memories of a scope, highest weight first. margins are the
+	// vector margins of those memories.
 	clues   []clue
 	margins map[graph.Position]float64
 }
@@ -114,7 +120,8 @@ func (q *Question) Weigh(r *Run) error {
 	var whole []*weightedWord
 	byTerm := map[term]*weightedWord{}
 	for i, w := range counted {
-		if len(whole) >= maxWords && i < len(counted)-tailWords || byTerm[w.term] != nil {
+		isBeyondLimit := len(whole) >= maxWords && i < len(counted)-tailWords
+		if isBeyondLimit || byTerm[w.term] != nil {
 			continue
 		}
 		either, err := x.postingsOfWord(w.word)
@@ -137,7 +144,7 @@ func (q *Question) Weigh(r *Run) error {
 		if i >= maxSentences && (len(words) == 0 || len(counted) >= tailWords) {
 			continue
 		}
-		if !slices.Contains(words, nil) { // beyond maxWords, the rest of the sentence must not pass for all of it
+		if !slices.Contains(words, nil) { // a sentence that lost words to maxWords must not count as complete
 			q.passages = append(q.passages, passage{words, sentenceFactor * x.coverageScale(words), 2})
 		}
 	}
@@ -156,10 +163,12 @@ func (q *Question) lookIn(scope *Memories) error {
 	var numbers []int
 	for i, members := range scope.docs {
 		if len(members) > 0 {
-			occupied.segments, numbers = append(occupied.segments, scope.segments[i]), append(numbers, i)
+			occupied.segments = append(occupied.segments, scope.segments[i])
+			numbers = append(numbers, i)
 		}
 	}
-	words, seen := slices.Clone(q.words), map[term]bool{}
+	words := slices.Clone(q.words)
+	seen := map[term]bool{}
 	slices.SortStableFunc(words, func(a, b contentWord) int { return cmp.Compare(b.evidence, a.evidence) })
 	for _, w := range words {
 		if seen[w.term] {
@@ -190,10 +199,11 @@ func (q *Question) addClue(w contentWord, p *postings, memories int) {
 	}
 }
 
-// termsOf returns the terms of texts, without the function words of each text's own language, which a question may be
-// too short to show. One with a capital stays, because it may be a name.
+// termsOf returns the terms of texts. It drops the function words of each text's own language, because a question may
+// be too short to show that language. A capitalized function word stays, because it may be a name.
 func termsOf(texts ...string) map[term]bool {
-	a, has := analyzers.Get().(*analyzer), map[term]bool{}
+	a := analyzers.Get().(*analyzer)
+	has := map[term]bool{}
 	defer analyzers.Put(a)
 	for _, text := range texts {
 		text = plainText(text)
@@ -209,7 +219,7 @@ func termsOf(texts ...string) map[term]bool {
 	return has
 }
 
-// Coverage returns how much of the question, or of its best sentence, a turn and its speaker have.
+// Coverage returns the share of the question, or of its best sentence, that occurs in a turn's speaker name and text.
 func (q *Question) Coverage(name, text string) (best float64) {
 	has := termsOf(name, text)
 	for _, p := range q.passages {
@@ -218,11 +228,14 @@ func (q *Question) Coverage(name, text string) (best float64) {
 	return min(best, 1)
 }
 
-// Best returns the part of a memory that has the greatest weight of the clues that its key lacks, or "" if none has any.
+// Best returns the part of a memory with the greatest weight of clues, or "" if no part has a clue. Clues that occur in
+// the memory's key do not count.
 func (q *Question) Best(m *pb.Memory, parts iter.Seq[string]) (best string) {
 	a := analyzers.Get().(*analyzer)
 	defer analyzers.Put(a)
-	inKey, wanted, bestWeight := termsOf(givenKey(m)), map[term]bool{}, 0.0
+	inKey := termsOf(givenKey(m))
+	wanted := map[term]bool{}
+	bestWeight := 0.0
 	clues := slices.DeleteFunc(slices.Clone(q.clues[:min(len(q.clues), maxTerms)]), func(c clue) bool { return c.in(inKey) })
 	for _, c := range clues {
 		for _, t := range c.terms {
@@ -253,8 +266,8 @@ func (q *Question) Best(m *pb.Memory, parts iter.Seq[string]) (best string) {
 	return best
 }
 
-// coverageScale returns the inverse of the weight that makes a full coverage, lowered by the share of unknown words: a
-// query whose other words occur nowhere is about something else.
+// coverageScale returns the inverse of the weight needed for full coverage. Unknown words lower the result by their
+// share: if a query's other words occur nowhere, it is about something else.
 func (x *index) coverageScale(words []*weightedWord) float64 {
 	if len(words) == 0 {
 		return 0
@@ -262,7 +275,8 @@ func (x *index) coverageScale(words []*weightedWord) float64 {
 	var weights []float64
 	var total, known, rarest float64
 	for _, w := range words {
-		weights, total = append(weights, w.weight), total+w.weight
+		weights = append(weights, w.weight)
+		total += w.weight
 		if !w.unknown {
 			known += w.weight
 		}
@@ -279,7 +293,8 @@ func (p passage) coverage(has map[term]bool) float64 {
 	weight, count := 0.0, 0
 	for _, w := range p.words {
 		if w.in(has) {
-			weight, count = weight+w.weight, count+1
+			weight += w.weight
+			count++
 		}
 	}
 	if count < p.minWords {

@@ -14,13 +14,13 @@ import (
 // A Cursor is where a page begins. Hits in order of time resume at a key. Scores change with every write, so the other
 // orders count the earlier results, among the nodes that existed at the first page.
 type Cursor struct {
-	// Offset is the number of results on earlier pages, and Rejected that of the nodes that those read in vain.
+	// Offset counts the results on earlier pages, and Rejected the nodes that those pages read and rejected.
 	Offset, Rejected int64
 	// Newest, if not 0, is the highest position that can be a hit.
 	Newest graph.Position
 	// Checksum, if not 0, identifies the set of the earlier results.
 	Checksum uint64
-	// Last, if not zero, is the sort key of the last node that a page in order of time has passed.
+	// Last, if not zero, is the sort key of the last node that a time-ordered page has passed.
 	Last [2]int64
 }
 

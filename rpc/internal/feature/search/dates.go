@@ -50,9 +50,10 @@ func datesIn(text string) (dates []date) {
 
 // How well a time matches, if not fully.
 const (
-	// nearTime is another day of a date's month, or the other reading of a phrase: "last week" as the last seven days.
+	// nearTime is for another day in the month of a date, or for the other reading of a phrase, such as "last week" as
+	// the last seven days.
 	nearTime = 0.6
-	// earlierYear is a month without a year, other than its latest occurrence.
+	// earlierYear is for a month that is named without a year, in any year but that of its latest occurrence.
 	earlierYear = 0.9
 )
 

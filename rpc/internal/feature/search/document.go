@@ -59,7 +59,8 @@ func fieldsOf(v graph.View, n *pb.Node) (fields []field, err error) {
 		}
 	}
 	for i := range fields {
-		// Recalled text is found at its source. An escaped end tag inside a block must not end it, and a whole block may be escaped.
+		// Recalled text is indexed only at its source, so remove it here. Do so before unescaping, or an escaped end
+		// tag inside a block would end the block, and again afterwards, because a whole block may be escaped.
 		fields[i].text = graph.WithoutRecalled(plainText(graph.WithoutRecalled(fields[i].text)))
 	}
 	return fields, nil
@@ -74,7 +75,7 @@ func textAttachments(n *pb.Node) (list []*pb.Attachment) {
 	return list
 }
 
-// label returns the term for an exact property. No word has it, because no word has a NUL.
+// label returns the term for an exact property. It cannot equal the term of a word, because no word contains a NUL.
 func label(name string, values ...string) term {
 	var b []byte
 	for _, v := range values {
@@ -128,7 +129,7 @@ func labelsOf(n *pb.Node) (labels []term) {
 // nameOf returns the name of an agent, or of the speaker of a message.
 func nameOf(n *pb.Node) string { return cmp.Or(n.GetAgent().GetName(), stored.Speaker(n)) }
 
-// nameTerm returns the term of a sequence of words, extended by one. That of the empty sequence is 0.
+// nameTerm extends the term of a sequence of words by one word. The empty sequence has the term 0.
 func nameTerm(before, word term) term { return before*fnvPrime + word }
 
 func speakerHash(name term) uint32 { return uint32(name>>32) ^ uint32(name) }

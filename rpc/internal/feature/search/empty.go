@@ -37,8 +37,11 @@ func (s *searcher) explainEmpty(rows *derived.Reader) (warnings []string, err er
 			warnings = append(warnings, archivedWarning)
 		}
 	}
+	if s.filter == nil || !s.types[sessionType] {
+		return warnings, nil
+	}
 	// A search by sessions is mostly for their turns, so it warns only if the query has an at sign or a digit.
-	if s.filter == nil || !s.types[sessionType] || len(s.request.Types) == 0 && len(mask.Hints(s.request.Q)) == 1 {
+	if len(s.request.Types) == 0 && len(mask.Hints(s.request.Q)) == 1 {
 		return warnings, nil
 	}
 	for _, key := range []string{stored.SessionKeyMetadata, "title"} {

@@ -2,7 +2,7 @@ package search
 
 import "strings"
 
-// stopWords are indexed, for phrases, but a query ignores them unless it has no other word.
+// stopWords are indexed so that phrases can match them, but a query ignores them unless it has no other word.
 var stopWords = func() map[string]bool {
 	set := map[string]bool{}
 	for word := range strings.FieldsSeq(`a about after again all also am an and any are as at be because been before being both

@@ -56,7 +56,8 @@ func Validate(req *pb.SearchRequest) error {
 	return err
 }
 
-// selectionOf converts what a search states in its own way: an inclusive `before`, and the labels that must be absent.
+// selectionOf converts the fields that a search defines differently: an inclusive `before`, and the labels that must be
+// absent.
 func selectionOf(req *pb.SearchRequest) (*selection.Selection, error) {
 	selected, err := selection.Of(req)
 	if err != nil {
@@ -124,7 +125,11 @@ func newFilter(x *index, view stored.View, req *pb.SearchRequest, q *query) (*fi
 		conditions = append(conditions, word{token: token{term: t}})
 	}
 	for _, w := range slices.Concat(q.required...) {
-		if !w.character && (!w.stop || len(conditions) == labels || q.words[0].stop) {
+		if w.character {
+			continue
+		}
+		isFirstWord := len(conditions) == labels
+		if !w.stop || isFirstWord || q.words[0].stop {
 			conditions = append(conditions, w)
 		}
 	}
@@ -185,9 +190,9 @@ func (f *filter) hideDeleted() {
 // selectsMemories reports whether a filter names only a user.
 func selectsMemories(m selection.Metadata) bool { return len(m) == 1 && m[subject.User] != "" }
 
-// restrictSessions keeps the documents of the sessions with some metadata, and for a user alone also that user's memories.
-// The index knows neither absent keys nor what a masked value was, so it supplies candidates, each of which is read when one
-// of its documents scores high enough.
+// restrictSessions keeps the documents of the sessions with some metadata. If the metadata names only a user, it also
+// keeps that user's memories. The index knows neither absent keys nor the originals of masked values, so it only
+// supplies candidates. A candidate is read when one of its documents scores high enough.
 func (f *filter) restrictSessions(view stored.View, metadata selection.Metadata) error {
 	if len(metadata) == 0 {
 		return nil
@@ -349,7 +354,7 @@ func (f *filter) admits(r ref, extra func(document) bool) (bool, error) {
 	return ok && err == nil, err
 }
 
-// A speaker is a name that a query has, and that messages or agents have too.
+// A speaker is a name that occurs in a query and belongs to some messages or agents.
 type speaker struct {
 	name   term
 	agents map[graph.Position]bool
@@ -366,13 +371,18 @@ const (
 // speakerOf returns the speaker that a query names, or nil unless there is exactly one.
 func (x *index) speakerOf(q *query) (found *speaker, err error) {
 	named := false
-	if err := x.tx.Scan(derived.Range{Kind: kindName}, func(_, _ []byte) (bool, error) { named = true; return false, nil }); err != nil || !named {
+	err = x.tx.Scan(derived.Range{Kind: kindName}, func(_, _ []byte) (bool, error) {
+		named = true
+		return false, nil
+	})
+	if err != nil || !named {
 		return nil, err
 	}
 	parts := q.parts[:min(len(q.parts), maxNamedParts)]
 	for len(parts) > 0 {
 		s, length, err := x.longestName(parts[:min(len(parts), maxNameParts)])
-		if err != nil || s != nil && found != nil && s.name != found.name {
+		namesTwo := s != nil && found != nil && s.name != found.name
+		if err != nil || namesTwo {
 			return nil, err
 		}
 		if s != nil {

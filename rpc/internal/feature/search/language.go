@@ -40,7 +40,7 @@ type language struct {
 	stem func(string) string
 }
 
-// languages begins with those of guessed. The position of a language is part of its terms.
+// languages begins with the languages that guessed stands for. A language's position is part of its terms.
 var languages = []language{
 	{"de", nil, snowball(german.Stem)}, {"nl", nil, snowball(dutch.Stem)}, {"fr", nil, snowball(french.Stem)},
 	{"es", nil, snowball(spanish.Stem)}, {"pt", nil, snowball(portuguese.Stem)}, {"it", nil, snowball(italian.Stem)},
@@ -52,7 +52,7 @@ var languages = []language{
 	{"id", nil, affixes("", "nya lah kah kan ku mu an", 2)}, {"vi", nil, nil},
 	{"ru", unicode.Cyrillic, stemCyrillic}, {"ta", unicode.Tamil, snowball(tamil.Stem)},
 	{"el", unicode.Greek, affixes("", "ματων ματοσ ματα ουσ ειοσ εισ εων εσ οσ ου ων οι ασ ησ μα α ε η ι ο υ ω", 2)},
-	// Snowball's Arabic stemmer takes the last letter of many nouns for a pronoun, unless they have the article.
+	// Snowball's Arabic stemmer mistakes the last letter of many nouns for a pronoun, unless they have the article.
 	{"ar", unicode.Arabic, affixes("و بال كال فال لل ال", "هاي ها ان ات ون ين ه ة ي ى ی", 3)},
 	{"he", unicode.Hebrew, affixes("ו ה ב ל מ ש כ", "ימ ות ה ת י", 2)},
 	{"hi", unicode.Devanagari, affixes("", "ियों ियां ियाँ ाओं ाएं ाएँ ों ें ा ि ी ु ू े ो", 1)},
@@ -74,7 +74,7 @@ const (
 	guessedLanguages = 7
 	maxGuessedWords  = 12
 	maxFunctionWord  = len("themselves")
-	// A shorter stem than minStem characters is not used. A guessed one must be longer, or "care" would find "cars".
+	// A stem shorter than minStem characters is not used. A guessed stem must be longer, or "care" would find "cars".
 	minStem        = 3
 	minGuessedStem = 5
 )
@@ -200,8 +200,8 @@ func scriptLanguage(word string) languageSet {
 
 // A detector finds the languages of a text from its function words.
 type detector struct {
-	// words counts the words in the Latin script, english those that are function words only in English, and counts
-	// those that are function words of each other language and not of English.
+	// words counts the words in the Latin script. english counts the words that are function words only in English.
+	// counts has, for each other language, the number of its function words that English does not share.
 	words, english int
 	counts         [32]int
 	// codes counts the identifiers and the words with digits.
@@ -230,8 +230,8 @@ func (d *detector) add(text string, t token) {
 	}
 }
 
-// languages returns those with the most function words, if they have at least minWords and a fair share of the text.
-// A text that also has English needs three.
+// languages returns the languages with the most function words, if they have at least minWords and a fair share of the
+// text. They also need as many as the text has English function words, up to three.
 func (d *detector) languages(minWords int) (set languageSet) {
 	const wordsPerFunctionWord = 16
 	most := slices.Max(d.counts[:])
@@ -250,7 +250,8 @@ func (d *detector) languages(minWords int) (set languageSet) {
 // short text is then also stemmed by guess, unless it is JSON or mostly codes.
 func (d *detector) stemming(text string) languageSet {
 	set := d.languages(1)
-	if d.words > d.codes && d.words <= maxGuessedWords && d.english == 0 && d.languages(2) == 0 && text[0] != '{' {
+	mayGuess := d.words > d.codes && d.words <= maxGuessedWords && d.english == 0
+	if mayGuess && d.languages(2) == 0 && text[0] != '{' {
 		set |= guessed
 	}
 	return set

@@ -11,8 +11,8 @@ type posting struct {
 	frequency frequency
 }
 
-// A list is the encoded postings of one term in one segment: for each, the gap to the last document, with a low bit that
-// says whether a frequency other than once follows.
+// A list is the encoded postings of one term in one segment. Each posting is the gap to the previous document. The low
+// bit of the gap says whether a frequency follows; without one, the frequency is once.
 type list struct {
 	term term
 	docs int
@@ -37,7 +37,8 @@ func encodeList(t term, postings []posting, buffer []byte) list {
 func (l list) decode(into []posting) []posting {
 	into = slices.Grow(into, l.docs)
 	for data, doc := l.data, int32(0); len(data) > 0; {
-		gap, count, n := uint64(data[0]), uint64(once), 1
+		gap, n := uint64(data[0]), 1
+		count := uint64(once)
 		if gap >= 0x80 {
 			gap, n = binary.Uvarint(data)
 		}
@@ -52,7 +53,8 @@ func (l list) decode(into []posting) []posting {
 	return into
 }
 
-// appendTo writes the term, the size with a low bit that says whether a number of documents above 1 follows, and the data.
+// appendTo writes the term, the size of the data, and the data. The low bit of the size says whether the number of
+// documents follows it; otherwise that number is 1.
 func (l list) appendTo(page []byte) []byte {
 	page = binary.BigEndian.AppendUint64(page, uint64(l.term))[:len(page)+termBytes]
 	if size := uint64(len(l.data)) << 1; l.docs == 1 {
@@ -95,7 +97,8 @@ func (x *index) listOfAny(s *segment, ranges []termRange) (list, error) {
 	for bucket := 0; len(ranges) > 0; bucket++ {
 		bucket = max(bucket, s.bucket(ranges[0].first))
 		page, err := x.postingsPage(s, bucket)
-		for err == nil && len(page) > 0 && len(ranges) > 0 && s.bucket(ranges[0].first) <= bucket {
+		hasRangeInBucket := func() bool { return len(ranges) > 0 && s.bucket(ranges[0].first) <= bucket }
+		for err == nil && len(page) > 0 && hasRangeInBucket() {
 			var l list
 			l, page, err = cutList(page)
 			for len(ranges) > 0 && ranges[0].last < l.term {

@@ -19,9 +19,9 @@ const (
 	maxLiteralBytes = 1024
 	// For each literal a search reads at most maxExactReads nodes, until it has found it in a full page of them.
 	maxExactReads = 256
-	// minDigits is the length from which the digits within a word are a term.
+	// minDigits is the shortest run of digits within a word that becomes a term.
 	minDigits = 3
-	// minNameLetters is the length from which the letters before a number are a term.
+	// minNameLetters is the shortest run of letters before a number that becomes a term.
 	minNameLetters = 3
 	// An identifier with more than maxAlternations is a hash or base64, and has no fragments.
 	maxAlternations = 4
@@ -40,7 +40,10 @@ func (a *analyzer) fragments(text string, of token, emit func(token)) {
 	}
 	for start, i, joined := of.start, of.start, false; of.span > 2 && i <= of.end; i++ {
 		if i < of.end && text[i] != '.' && text[i] != '@' {
-			joined = joined || i > start && (text[i] == '_' || text[i] == '-' || text[i]-'A' < 26 && text[i-1]-'a' < 26)
+			if i > start && !joined {
+				isCamelHump := text[i]-'A' < 26 && text[i-1]-'a' < 26
+				joined = text[i] == '_' || text[i] == '-' || isCamelHump
+			}
 			continue
 		}
 		if joined {
@@ -66,11 +69,13 @@ func (a *analyzer) fragments(text string, of token, emit func(token)) {
 			for isLetter(name - 1) {
 				name--
 			}
-			if from-name >= minNameLetters && !isLetter(i) && (name == of.start || !isDigit(text[name-1])) {
+			endsName := from-name >= minNameLetters && !isLetter(i)
+			if endsName && (name == of.start || !isDigit(text[name-1])) {
 				emit(token{term: numbered(a.token(text, name, from).term), start: name, end: from, span: extraSpan})
 			}
 			groups++
-			last := i+1 >= of.end || text[i] != '.' && text[i] != '-' || !isDigit(text[i+1])
+			hasSeparator := i+1 < of.end && (text[i] == '.' || text[i] == '-')
+			last := !hasSeparator || !isDigit(text[i+1])
 			if groups == 2 || groups > 2 && last {
 				add(start, i)
 			}
@@ -110,7 +115,9 @@ func alternations(word string) (n int) {
 // pathTerm returns the term of two parts with a slash or :: between them, or 0. These terms select the few nodes that
 // may have a path from the many that have its words.
 func pathTerm(text string, before, after token) term {
-	if gap := text[before.end:after.start]; before.end == 0 || gap != "/" && gap != `\` && gap != "::" {
+	gap := text[before.end:after.start]
+	isPathSeparator := gap == "/" || gap == `\` || gap == "::"
+	if before.end == 0 || !isPathSeparator {
 		return 0
 	}
 	return term(mix(uint64(before.term)*fnvPrime+uint64(after.term))) & termMask
@@ -124,7 +131,7 @@ type literal struct {
 	path  []term
 	// technical is false for what prose has too, such as "follow-up" and "and/or".
 	technical bool
-	// loose accepts it within anything but a longer number. open accepts whatever follows it.
+	// loose accepts a match anywhere but within a longer number. open accepts a match whatever follows it.
 	loose, open bool
 }
 
@@ -153,10 +160,15 @@ func (q *query) addLiteral(a *analyzer, words phrase) {
 		return
 	}
 	l, parts := q.literalOf(a, words)
-	camelCase := len(words) == 1 && parts > 1 && text[0]-'a' < 26 && text[1]-'a' < 26 && !strings.ContainsAny(text, "-.")
-	l.technical = camelCase || looksLikeID(text) || strings.ContainsAny(text, `_@\`) || strings.Contains(text, "::") ||
-		parts > 2 && strings.ContainsAny(text, "/.")
-	if l.technical || parts > 1 && (strings.ContainsAny(text, "/.-:=#") || words[0].span > 0) {
+	isOneIdentifier := len(words) == 1 && parts > 1
+	beginsLowerCase := isOneIdentifier && text[0]-'a' < 26 && text[1]-'a' < 26
+	camelCase := beginsLowerCase && !strings.ContainsAny(text, "-.")
+	hasCodeSign := strings.ContainsAny(text, `_@\`) || strings.Contains(text, "::")
+	isPath := parts > 2 && strings.ContainsAny(text, "/.")
+	isSpelledAsCode := camelCase || hasCodeSign || isPath
+	l.technical = isSpelledAsCode || looksLikeID(text)
+	isCompound := parts > 1 && (strings.ContainsAny(text, "/.-:=#") || words[0].span > 0)
+	if l.technical || isCompound {
 		q.literals = append(q.literals, l)
 	}
 }
@@ -169,15 +181,18 @@ func lowerASCII(text string) string {
 	return string(b)
 }
 
-// index returns where a text from lowerASCII first has the literal, other than within a longer word or version, or -1.
-// A number may touch a letter, as in v1.2.3.
+// index returns the offset of the literal's first occurrence in a text from lowerASCII, or -1. An occurrence within a
+// longer word or version does not count, but a number may touch a letter, as in v1.2.3.
 func (l literal) index(text string) int {
 	continues := func(inner byte, outer int) bool {
 		c, _ := classAt(text, outer)
 		if l.loose {
 			return c == digit && isDigit(inner)
 		}
-		return outer < len(text) && text[outer] == '_' || c.inWord() && (c == digit || !isDigit(inner))
+		if outer < len(text) && text[outer] == '_' {
+			return true
+		}
+		return c.inWord() && (c == digit || !isDigit(inner))
 	}
 	last := l.text[len(l.text)-1]
 	for from := 0; ; {
@@ -187,8 +202,11 @@ func (l literal) index(text string) int {
 		}
 		start, end := from+i, from+i+len(l.text)
 		_, size := utf8.DecodeLastRuneInString(text[:start])
-		longerVersion := !l.loose && isDigit(last) && end+1 < len(text) && text[end] == '.' && isDigit(text[end+1])
-		if (start == 0 || !continues(l.text[0], start-size)) && (l.open || !continues(last, end) && !longerVersion) {
+		precedesGroup := end+1 < len(text) && text[end] == '.' && isDigit(text[end+1])
+		longerVersion := !l.loose && isDigit(last) && precedesGroup
+		startsAtBoundary := start == 0 || !continues(l.text[0], start-size)
+		endsAtBoundary := l.open || !continues(last, end) && !longerVersion
+		if startsAtBoundary && endsAtBoundary {
 			return start
 		}
 		from = start + max(1, len(l.text)/8) // so that a repetitive text takes linear time
@@ -222,7 +240,8 @@ func (x *index) postingsOfLiteral(l literal, byParts bool) (*postings, error) {
 	})
 }
 
-// exactSignal returns the signal of the nodes that have the query's literals. Its value is their share of them.
+// exactSignal returns the signal of the nodes that contain the query's literals. A node's value is its number of
+// literals, divided by the highest such number.
 func (s *searcher) exactSignal() Signal {
 	return Signal{Name: "exact", Weight: exactWeight, Scores: func(string, func(graph.Position) (bool, error)) (Scores, error) {
 		counts, most := map[graph.Position]float64{}, 0.0
@@ -243,8 +262,8 @@ func (s *searcher) exactSignal() Signal {
 	}}
 }
 
-// nodesWith reads the best of the nodes that may have a literal, and returns those that do. Those with its identifiers
-// whole come first, because many more have their parts.
+// nodesWith reads the best of the nodes that may contain a literal, and returns those that do. It first reads the nodes
+// that have the literal's identifiers whole, because many more have only their parts.
 func (s *searcher) nodesWith(l literal) (found []graph.Position, err error) {
 	read, spent := map[ref]bool{}, 0
 	for _, byParts := range []bool{false, true} {
@@ -262,7 +281,8 @@ func (s *searcher) nodesWith(l literal) (found []graph.Position, err error) {
 			return nil, err
 		}
 		for _, m := range best {
-			if read[m.ref] || len(read) == maxExactReads || len(found) == MaxLimit || spent >= maxRejected {
+			atLimit := len(read) == maxExactReads || len(found) == MaxLimit || spent >= maxRejected
+			if read[m.ref] || atLimit {
 				continue
 			}
 			d, err := s.document(m.ref)
@@ -276,7 +296,8 @@ func (s *searcher) nodesWith(l literal) (found []graph.Position, err error) {
 			if l.in(fields) {
 				found = append(found, d.position)
 			}
-			read[m.ref], spent = true, spent+readCost(fields)
+			read[m.ref] = true
+			spent += readCost(fields)
 		}
 	}
 	return found, nil

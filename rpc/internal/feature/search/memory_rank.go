@@ -20,7 +20,8 @@ type RankedMemory struct {
 	dated float64
 }
 
-// RankMemories returns up to limit memories by words and as many by vectors, best first, and of equals the one said last.
+// RankMemories returns up to limit memories by words and as many by vectors, best first. Among equals, the memory that
+// was said last comes first.
 func (r *Run) RankMemories(q *Question, scope *Memories, limit int, accept func(*pb.Node) bool) ([]RankedMemory, error) {
 	if err := r.startScanning(); err != nil {
 		return nil, err

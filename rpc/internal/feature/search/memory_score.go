@@ -13,14 +13,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// DefaultMinRelevance is the relevance from which a recall returns an item.
+// DefaultMinRelevance is the lowest relevance at which a recall returns an item.
 const DefaultMinRelevance = 0.15
 
 // The evidence of one shared word. Without a vector, a memory needs enoughEvidence, or a share of the question.
 const (
 	rareEvidence   = 1.0
 	enoughEvidence = 0.5
-	// commonEvidence applies to a common word or a synonym, unless the question is personal: then one is enough.
+	// commonEvidence applies to a common word or a synonym. In a personal question, such a word has enoughEvidence.
 	commonEvidence                      = 0.3
 	generalEvidence, maxGeneralEvidence = 0.05, 0.15
 	// frequentFactor discounts a word that many memories of the scope have.
@@ -32,11 +32,13 @@ const (
 	maxWordBonus = 0.16
 	// unrelatedMargin is about the margin of two unrelated texts. It has the relevance 0.
 	unrelatedMargin = -0.37
-	// A vector represents neither the details of a memory of over longMemoryBytes, nor a question beyond longQuestionBytes.
+	// A vector loses the details of a memory longer than longMemoryBytes, and the part of a question beyond
+	// longQuestionBytes.
 	longMemoryBytes, longQuestionBytes = 600, 2000
-	// lookUpShare is the share of a question from which it is a look-up of the memory's words.
+	// A question is a look-up of a memory's words if the memory has at least lookUpShare of the question.
 	lookUpShare = 0.75
-	// A memory of the time that the question names gains dateGain of what it lacks to the relevance 1.
+	// For a memory from the time that the question names, dateGain is the share of the gap to relevance 1 that is
+	// added.
 	dateGain = 0.5
 	// tieGain is the same for words that are rare in the scope. It only orders memories that are otherwise equal.
 	tieGain = 0.01
@@ -80,7 +82,10 @@ func (q *Question) matchWords(key, text string) (m wordMatch) {
 	for _, c := range q.clues {
 		written := q.text[c.start:c.end]
 		first, _ := utf8.DecodeRuneInString(written)
-		if counted[c.term] || !c.withRelated().in(has) || c.evidence == ifAlone && !alone()[first] {
+		if counted[c.term] || !c.withRelated().in(has) {
+			continue
+		}
+		if c.evidence == ifAlone && !alone()[first] {
 			continue
 		}
 		counted[c.term] = true
@@ -105,7 +110,9 @@ func (q *Question) matchWords(key, text string) (m wordMatch) {
 			evidence *= frequentFactor
 		}
 		m.evidence += evidence
-		m.exact = m.exact || evidence == rareEvidence && (c.in(inKey) || isIdentifier(written))
+		if !m.exact && evidence == rareEvidence {
+			m.exact = c.in(inKey) || isIdentifier(written)
+		}
 	}
 	m.evidence += min(general, maxGeneralEvidence)
 	return m
@@ -123,7 +130,7 @@ func loneCharacters(text string) map[rune]bool {
 	return alone
 }
 
-// relevance is that of a memory without a vector.
+// relevance returns the relevance of a memory without a vector.
 func (m wordMatch) relevance() float64 {
 	share := min(m.share, 1)
 	if !m.hasRare {
@@ -135,9 +142,11 @@ func (m wordMatch) relevance() float64 {
 	return max(share, DefaultMinRelevance+0.5*math.Tanh((m.evidence-enoughEvidence)/4.5)) // one rare word gives 0.2
 }
 
-// relevanceWith is that of a memory whose vector has a margin. partial says that the vectors omit part of the texts.
+// relevanceWith returns the relevance of a memory whose vector has a margin. partial says that the vectors omit part of
+// the texts.
 func (m wordMatch) relevanceWith(margin float64, partial bool) float64 {
-	if m.exact || m.share >= lookUpShare || partial && m.evidence >= rareEvidence {
+	vectorMayMissWord := partial && m.evidence >= rareEvidence
+	if m.exact || m.share >= lookUpShare || vectorMayMissWord {
 		margin = max(margin, 0)
 	}
 	margin += maxWordBonus * m.evidence / (1 + m.evidence)
@@ -162,7 +171,7 @@ func (q *Question) MemoryRelevance(n stored.Node) float64 {
 	}
 	rarity := m.scopeWeight / (1 + m.scopeWeight + float64(len(text)/longMemoryBytes))
 	ceiling := 1.0
-	if relevance < DefaultMinRelevance { // neither gain admits a memory
+	if relevance < DefaultMinRelevance { // neither gain may lift a memory over the minimum
 		ceiling = min(DefaultMinRelevance, 2*relevance+tieGain*rarity)
 	}
 	return relevance + (ceiling-relevance)*(dateGain*dated+tieGain*rarity)

@@ -29,8 +29,8 @@ func (s *searcher) timedMatch(r ref, d document, score float64) match {
 	return match{ref: r, score: score, order: [2]int64{s.sortKey(d.time), s.sortKey(int64(d.position))}}
 }
 
-// prepareByTime takes the place of rank. The pool has only the matches of the signals, and all other hits need every word
-// of the query: without a ranking, the commonest word would fill the page.
+// prepareByTime replaces rank when hits are ordered by time. The pool has only the matches of the signals. All other
+// hits need every word of the query: without a ranking, the most common word would fill the page.
 func (s *searcher) prepareByTime() (pool map[ref]*candidate, scale float64, err error) {
 	extra, refs, err := s.furtherCandidates(namedTimes{}, s.options.Signals)
 	if err != nil {
@@ -63,14 +63,19 @@ func (s *searcher) prepareByTime() (pool map[ref]*candidate, scale float64, err 
 	return pool, scale, nil
 }
 
-// maxCompounds bounds the literals that are required in order of time. Of further ones only the words are.
+// maxCompounds bounds the literals that a time-ordered search requires. For further literals, it requires only their
+// words.
 const maxCompounds = 16
 
-// selectCompounds chooses among all literals. One with a star inside is a pattern, of which only the words are required.
+// selectCompounds chooses the compounds among all literals. A literal with a star inside is a pattern, so only its
+// words are required.
 func (q *query) selectCompounds(prose bool) {
 	for _, l := range q.literals {
-		if len(l.words) > 1 && len(q.compounds) < maxCompounds && !strings.Contains(l.text, "*") &&
-			(!prose || l.technical || len(q.touchingNumbers(l)) > 0) {
+		isCompound := len(l.words) > 1 && !strings.Contains(l.text, "*")
+		if !isCompound || len(q.compounds) >= maxCompounds {
+			continue
+		}
+		if !prose || l.technical || len(q.touchingNumbers(l)) > 0 {
 			q.compounds = append(q.compounds, l)
 		}
 	}
@@ -80,7 +85,8 @@ func (q *query) selectCompounds(prose bool) {
 // 33 do in 09T11:22:33Z, and are then no terms.
 func (q *query) touchingNumbers(l literal) (numbers []word) {
 	for _, ends := range [][2]int{{0, 0}, {len(l.words) - 1, len(l.words) - 2}} {
-		w, left, right := l.words[ends[0]], l.words[ends[1]], l.words[ends[1]+1]
+		w := l.words[ends[0]]
+		left, right := l.words[ends[1]], l.words[ends[1]+1]
 		if w.end-w.start <= minDigits && isDigit(q.text[left.end-1]) && isDigit(q.text[right.start]) {
 			numbers = append(numbers, w)
 		}
@@ -120,7 +126,7 @@ func (s *searcher) conditionsByTime() (conditions [][]*postings, err error) {
 	return slices.AppendSeq(conditions, maps.Values(words)), nil
 }
 
-// first is top in order of time. It skips the segments whose times cannot enter the result.
+// first is like top, but orders by time. It skips the segments whose times cannot enter the result.
 func (s *searcher) first(k int) ([]match, error) {
 	bound := func(i int) int64 { return max(s.sortKey(s.segments[i].earliest), s.sortKey(s.segments[i].latest)) }
 	order := make([]int, len(s.segments))

@@ -10,7 +10,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// Listing the turns of some sessions pays while those have up to minListedNodes, or one node for every textsPerListedNode of the tenant.
+// Listing the turns of some sessions is worth its cost if they have at most minListedNodes nodes, or one node for every
+// textsPerListedNode texts of the tenant.
 const (
 	minListedNodes     = 2048
 	textsPerListedNode = 16

@@ -27,7 +27,8 @@ func passageLength(length int) float64 {
 	return float64(length) / float64(passagesOf(length))
 }
 
-// A frequency is twice the count of a term, or in a long text twice the set of its passages, plus 1.
+// A frequency is a term's count shifted left by one bit. In a long text it is the bit set of the passages that have the
+// term, shifted likewise, with the low bit set.
 type frequency int32
 
 const once frequency = 2
@@ -42,10 +43,10 @@ func (f frequency) count() int {
 	return bits.OnesCount32(uint32(f >> 1))
 }
 
-// passages returns the set of passages, of which a text has n.
+// passages returns the bit set of passages, for a text with n passages.
 func (f frequency) passages(n int) uint32 { return uint32(f>>1) & (1<<n - 1) }
 
-// plus combines the occurrences of one term, and either those of two terms that stand for the same word.
+// plus combines the occurrences of one term. The method either does so for two terms that stand for the same word.
 func (f frequency) plus(g frequency) frequency {
 	if (f|g)&1 == 0 {
 		return f + g

@@ -37,7 +37,7 @@ func withoutTerminalCodes(text, lead string) string {
 		}
 		at += i
 		code, rest := "", strings.TrimLeft(text[at:], lead)
-		if rest != "" && strings.IndexByte("[](ux0", rest[0]) >= 0 { // most backslashes need no further look
+		if rest != "" && strings.IndexByte("[](ux0", rest[0]) >= 0 { // most backslashes need no further check
 			code = terminalCode.FindString(text[at:min(len(text), at+2048)])
 		}
 		if code == "" {
@@ -110,7 +110,11 @@ func literalEnd(text string, start int) int {
 // begins no escape, because it is then a path or a pattern that was not escaped.
 func unescape(literal string) string {
 	first := strings.IndexByte(literal, '\\')
-	if first < 0 || first == len("C:") && literal[1] == ':' && !strings.HasPrefix(literal[first:], `\\`) {
+	if first < 0 {
+		return literal
+	}
+	hasDriveLetter := first == len("C:") && literal[1] == ':' && !strings.HasPrefix(literal[first:], `\\`)
+	if hasDriveLetter {
 		return literal
 	}
 	out := append(make([]byte, 0, len(literal)), literal[:first]...)

@@ -33,7 +33,8 @@ func isHex(word string) bool {
 func looksLikeID(word string) bool {
 	pieces := strings.FieldsFunc(word, func(r rune) bool { return strings.ContainsRune("_-.@", r) })
 	for i, piece := range pieces {
-		if isHex(piece) || alternations(piece) > 0 && (len(piece) >= minIDBytes || i > 0 && len(piece) > minPrefix) {
+		isLongEnough := len(piece) >= minIDBytes || i > 0 && len(piece) > minPrefix
+		if isHex(piece) || alternations(piece) > 0 && isLongEnough {
 			return true
 		}
 	}
@@ -46,7 +47,10 @@ func (a *analyzer) prefixOf(q *query, w word) *prefix {
 	written := q.text[w.start:w.end]
 	starred := strings.HasPrefix(strings.TrimLeft(q.text[w.end:min(len(q.text), w.end+2)], "_-."), "*") &&
 		!strings.HasSuffix(q.text[:w.start], "*")
-	if w.character || len(written) > maxIdentifier || !starred && !looksLikeID(written) {
+	if w.character || len(written) > maxIdentifier {
+		return nil
+	}
+	if !starred && !looksLikeID(written) {
 		return nil
 	}
 	p := &prefix{written: written, folded: string(a.fold(written)), starred: starred}
@@ -114,7 +118,8 @@ func (s *searcher) postingsOfPrefix(p *prefix) (*postings, error) {
 			parts = append(parts, t)
 		}
 	})
-	// A split is complete parts, and the ranges of the rest. A cut id may split at capitals where the whole does not.
+	// A split divides the prefix into complete parts and the term ranges of the rest. A truncated id may split at
+	// capitals where the whole id does not.
 	type split struct {
 		complete []term
 		rest     []termRange
@@ -133,16 +138,21 @@ func (s *searcher) postingsOfPrefix(p *prefix) (*postings, error) {
 	lastWord, lastPart := strings.LastIndexAny(p.written, "_-.@")+1, parts[len(parts)-1].start
 	if utf8.RuneCountInString(p.written[lastWord:]) < minPrefix {
 		splitAt(0)
-	} else if splitAt(lastWord); lastPart > lastWord {
-		splitAt(lastPart)
+	} else {
+		splitAt(lastWord)
+		if lastPart > lastWord {
+			splitAt(lastPart)
+		}
 	}
 	return s.readPostings(nil, func(segment *segment) (list, error) {
 		var lists []list
 		for _, at := range splits {
 			l, err := s.listOfAny(segment, at.rest)
-			if err == nil && len(at.complete) > 0 && (l.docs > 0 || at.rest == nil) {
+			mayMatch := l.docs > 0 || at.rest == nil
+			if err == nil && len(at.complete) > 0 && mayMatch {
 				rest := l
-				if l, err = s.commonList(segment, at.complete); at.rest != nil {
+				l, err = s.commonList(segment, at.complete)
+				if at.rest != nil {
 					l = intersectLists(l, rest)
 				}
 			}
@@ -158,8 +168,11 @@ func (s *searcher) postingsOfPrefix(p *prefix) (*postings, error) {
 // postingsWithPrefix is postingsOfWord, with the postings of the word's prefix if that counts.
 func (s *searcher) postingsWithPrefix(w word) ([]*postings, error) {
 	either, err := s.postingsOfWord(w)
-	if err != nil || w.prefix == nil || w.prefix.fallback && either[0].docs > 0 {
+	if err != nil || w.prefix == nil {
 		return either, err
+	}
+	if w.prefix.fallback && either[0].docs > 0 {
+		return either, nil
 	}
 	longer, err := s.postingsOfPrefix(w.prefix)
 	if err != nil || longer.docs == 0 && !w.prefix.starred {

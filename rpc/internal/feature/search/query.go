@@ -24,7 +24,10 @@ type word struct {
 func (w word) in(terms map[term]bool) bool {
 	has := func(t term) bool { return terms[t] }
 	lacks := func(t term) bool { return !terms[t] }
-	return terms[w.term] || slices.ContainsFunc(w.stems, has) || len(w.parts) > 0 && !slices.ContainsFunc(w.parts, lacks)
+	if terms[w.term] || slices.ContainsFunc(w.stems, has) {
+		return true
+	}
+	return len(w.parts) > 0 && !slices.ContainsFunc(w.parts, lacks)
 }
 
 // A phrase is words that follow each other.
@@ -33,14 +36,16 @@ type phrase []word
 // query is a parsed query. Every text parses: what is no operator is a word or a separator.
 type query struct {
 	text string
-	// asks is set if the text ends with a question mark. Quotes in a question mark titles, and require nothing.
+	// asks is set if the text ends with a question mark. In a question, quotes enclose titles and do not make a phrase
+	// required.
 	asks bool
 	// words are scored, and include those of the required phrases. Their offsets are in text.
 	words []word
 	// parts are the parts of all words outside exclusions, in which names are looked for.
 	parts              []token
 	required, excluded []phrase
-	// bigrams are those of the required phrases, which select far fewer documents than their single characters.
+	// bigrams are the character pairs of the required phrases. They select far fewer documents than single characters
+	// do.
 	bigrams []term
 	// literals are the paths, URLs and identifiers.
 	literals []literal
@@ -71,17 +76,19 @@ func (a *analyzer) parse(text string) *query {
 			i += size
 			continue
 		}
-		// Not --verbose, -5 or a dash between words.
+		// A minus excludes a word or a phrase, but not in --verbose, in -5 or as a dash between words.
 		next, _ := utf8.DecodeRuneInString(text[i+size:])
 		before, _ := utf8.DecodeLastRuneInString(text[:i])
-		exclude := r == '-' && (i == 0 || unicode.IsSpace(before)) && (unicode.IsLetter(next) || strings.ContainsRune(quotes, next))
+		isLeadingMinus := r == '-' && (i == 0 || unicode.IsSpace(before))
+		exclude := isLeadingMinus && (unicode.IsLetter(next) || strings.ContainsRune(quotes, next))
 		if exclude {
 			i++
 		}
 		start, end, after, quoted := clause(text, i)
 		words, sequence := a.words(text, start, end)
 		sequence = sequence[:min(len(sequence), maxPhraseWords)]
-		switch i = after; {
+		i = after
+		switch {
 		case len(sequence) == 0:
 		case exclude:
 			if len(sequence) == 1 && !quoted && text[end-1] == '*' {
@@ -89,10 +96,12 @@ func (a *analyzer) parse(text string) *query {
 			}
 			q.excluded = append(q.excluded, sequence)
 		default:
-			for i := 0; i < len(words) && !quoted && prefixes < maxPrefixes && clauses < maxExamined; i++ {
+			mayHavePrefixes := !quoted && clauses < maxExamined
+			for i := 0; mayHavePrefixes && i < len(words) && prefixes < maxPrefixes; i++ {
 				words[i].prefix = a.prefixOf(q, words[i])
 				if words[i].prefix != nil {
-					words[i].stop, prefixes = false, prefixes+1
+					words[i].stop = false
+					prefixes++
 				}
 			}
 			q.add(words, sequence, quoted && !q.asks)
@@ -150,7 +159,9 @@ func (q *query) markFunctionWords() {
 	for i, w := range q.words {
 		isFunctionWord := func(part string) bool { return functionWords()[spelling(part)]&set != 0 }
 		first, second, joined := strings.Cut(q.text[w.start:w.end], "-") // as in est-ce
-		q.words[i].stop = w.stop || w.prefix == nil && isFunctionWord(first) && (!joined || isFunctionWord(second))
+		if !w.stop && w.prefix == nil {
+			q.words[i].stop = isFunctionWord(first) && (!joined || isFunctionWord(second))
+		}
 	}
 }
 
@@ -208,14 +219,18 @@ func (a *analyzer) words(text string, start, end int) (scored []word, sequence p
 		switch {
 		case missing > 0:
 			w := &sequence[len(sequence)-1]
-			w.parts, missing = append(w.parts, t.term), missing-1
+			w.parts = append(w.parts, t.term)
+			missing--
 			scored[len(scored)-1] = *w
 		case t.character && t.span > 0:
-			scored, pairedUntil = append(scored, word{token: t}), t.end
+			scored = append(scored, word{token: t})
+			pairedUntil = t.end
 		case t.end <= pairedUntil:
 			sequence = append(sequence, word{token: t})
 		default:
-			scored, sequence, missing = append(scored, word{token: t}), append(sequence, word{token: t}), t.span
+			scored = append(scored, word{token: t})
+			sequence = append(sequence, word{token: t})
+			missing = t.span
 		}
 	})
 	return scored, sequence
@@ -233,9 +248,11 @@ func (p phrase) in(a *analyzer, text string) (found bool) {
 		}
 		advance := func(m partial) {
 			w := p[m.words]
-			if m.parts == 0 && t.term == w.term || t.span == 0 && m.parts+1 == len(w.parts) && t.term == w.parts[m.parts] {
+			matchesWhole := m.parts == 0 && t.term == w.term
+			matchesPart := t.span == 0 && m.parts < len(w.parts) && t.term == w.parts[m.parts]
+			if matchesWhole || matchesPart && m.parts+1 == len(w.parts) {
 				m = partial{m.words + 1, 0, at + max(t.span, 1)}
-			} else if t.span == 0 && m.parts < len(w.parts) && t.term == w.parts[m.parts] {
+			} else if matchesPart {
 				m = partial{m.words, m.parts + 1, at + 1}
 			} else {
 				return

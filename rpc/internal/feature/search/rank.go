@@ -14,7 +14,7 @@ const (
 	sessionWeight = 0.5
 	speakerWeight = 0.3
 	dateWeight    = 0.5
-	// roleWeight takes the place of speakerWeight for the side of a conversation that a question is about.
+	// roleWeight replaces speakerWeight for the side of a conversation that a question is about.
 	roleWeight = 0.25
 	// nameWeight scales a query's word that names a speaker. It stays a term, because an agent may be called Billing.
 	nameWeight = 0.1
@@ -23,7 +23,7 @@ const (
 // neighborWeights is how much of the terms of the two turns before and the two after count for a turn.
 var neighborWeights = [...]float64{0.25, 0.5, 1, 0.25, 0.125}
 
-// neighborWords is the length from which a neighbor counts less: a long turn is about more than the turns next to it.
+// A neighbor longer than neighborWords counts less: a long turn is about more than the turns next to it.
 const neighborWords = 40
 
 const (
@@ -31,10 +31,11 @@ const (
 	// cost of a search.
 	seeds      = 48
 	datedSeeds = 32
-	// A session of up to maxWholeSession nodes is scored as a whole; of a longer one, window turns on each side of a seed.
+	// A session of up to maxWholeSession nodes is scored as a whole. In a longer session, window turns on each side of
+	// a seed are scored.
 	maxWholeSession = 256
 	window          = 16
-	// questionWords is the length from which a query without a question mark may be a question.
+	// questionWords is the shortest query that may be a question without a question mark.
 	questionWords = 4
 )
 
@@ -59,16 +60,17 @@ type Scores struct {
 type candidate struct {
 	match
 	document
-	// frequencies has that of each of the searcher's terms.
+	// frequencies has the frequency of each of the searcher's terms.
 	frequencies []frequency
 	// signaled is set if a Signal makes it a hit, whatever its words.
 	signaled bool
-	// words is its own BM25, context that with its neighbors, and run that of its run as one document.
+	// words is the BM25 of the document alone, context the BM25 with its neighbors, and run the BM25 of its run as one
+	// document.
 	words, context, run float64
 	signals             map[string]float64
 }
 
-// A run is consecutive turns of a session, or one node that is no turn.
+// A run is consecutive turns of a session, or one node that is not a turn.
 type run []*candidate
 
 // rank scores the seeds, the turns around them and the candidates of further signals. It returns them, and the divisor
@@ -118,7 +120,8 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 			c.add(signal.Name, signal.Weight*extra[i].Matches[c.position])
 		}
 		c.signaled = c.score > 0
-		if c.words == 0 && !c.signaled && (!contextHits || c.context == 0 || c.length == 0) {
+		isContextHit := contextHits && c.context != 0 && c.length != 0
+		if c.words == 0 && !c.signaled && !isContextHit {
 			delete(pool, c.ref)
 			continue
 		}
@@ -211,7 +214,7 @@ func (s *searcher) topicText() string {
 	return string(text)
 }
 
-// loadRuns loads the run around each document that is in none yet, and puts their turns into pool.
+// loadRuns loads the run around each document that is not in a run yet, and puts the turns of those runs into pool.
 func (s *searcher) loadRuns(refs []ref, pool map[ref]*candidate) (runs []run, err error) {
 	for _, seed := range refs {
 		if pool[seed] != nil {

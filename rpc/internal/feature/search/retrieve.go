@@ -162,7 +162,7 @@ type match struct {
 	order [2]int64
 }
 
-// compareMatches puts the best first, and of equals the newest.
+// compareMatches puts the best match first, and among equals the newest.
 func compareMatches(a, b match) int {
 	if a.order != b.order {
 		return slices.Compare(b.order[:], a.order[:])
@@ -243,7 +243,9 @@ func (s *searcher) scoreSegment(i int, threshold float64) ([]float64, error) {
 	}
 	s.scores = append(s.scores[:0], make([]float64, segment.docs)...)
 	s.passages.first = s.passages.first[:0]
-	scores, highest, perWord := s.scores, 0.0, 1/s.averagePassage()
+	scores := s.scores
+	highest := 0.0
+	perWord := 1 / s.averagePassage()
 	for _, t := range s.terms {
 		if t.lists[i].docs == 0 {
 			continue

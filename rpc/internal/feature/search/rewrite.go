@@ -22,7 +22,7 @@ type segmentEdit struct {
 	docs map[int]document
 	// postings replace those of their documents. A frequency of 0 removes one.
 	postings map[term][]posting
-	// purged are the documents that are removed from every list of the segment, without a look at their old terms: the
+	// purged are the documents that are removed from every list of the segment, without reading their old terms: the
 	// chunks of their text are gone, or the step rewrites most of the segment's pages anyway.
 	purged map[int32]bool
 }
@@ -77,7 +77,8 @@ func (w *writer) edit(edits segmentEdits, at graph.Position, before, after *pb.N
 	return err
 }
 
-// editOwners indexes again the nodes whose text is partly in a chunk that came or went. An import may bring it late.
+// editOwners reindexes the nodes whose text is partly in a chunk that was added or removed. An import may bring a chunk
+// late.
 func (w *writer) editOwners(edits segmentEdits, chunk *store.NodeVersion) error {
 	n, err := chunk.Node()
 	if err != nil {

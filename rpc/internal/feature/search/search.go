@@ -35,7 +35,7 @@ type Options struct {
 	// Fits, if not nil, is called with each result before it joins the reply. If it returns false the page ends early. It
 	// must accept the first.
 	Fits func(proto.Message) (bool, error)
-	// Bounded ends a page that has read too many nodes in vain.
+	// Bounded ends a page that has read and rejected too many nodes.
 	Bounded bool
 	// warnOfArchives makes an empty answer mention archived sessions. A recall uses [Turns.ArchiveWarning].
 	warnOfArchives bool
@@ -59,7 +59,8 @@ type searcher struct {
 	analyzer *analyzer
 	query    *query
 	speaker  *speaker
-	// terms are those that score. topics counts the words of the query that are no name, whether or not any node has them.
+	// terms are the terms that score. topics counts the words of the query that are not names, whether or not any node
+	// has them.
 	terms  []*postings
 	topics int
 	// ignoresWords is true if the query exceeds maxWords or maxTerms.
@@ -141,12 +142,13 @@ func (s *searcher) run(rows *derived.Reader) (reply *pb.SearchResponse, next *Cu
 	return p.reply, next, err
 }
 
-// eachResult calls visit with the documents that pass the filter, best first, in rounds of growing size until enough says
-// so. Those outside the ranked pool have only the words signal, so the order is the same on every page.
+// eachResult calls visit with the documents that pass the filter, best first, in rounds of growing size until enough
+// returns true. Documents outside the ranked pool have only the words signal, so the order is the same on every page.
 func (s *searcher) eachResult(visit func(*candidate) error, enough func() bool) (exhausted bool, err error) {
 	var pool map[ref]*candidate
 	var scale float64
-	next, signals := func(k int) ([]match, error) { return s.top(k, nil) }, s.options.Signals
+	next := func(k int) ([]match, error) { return s.top(k, nil) }
+	signals := s.options.Signals
 	if byTime(s.request.OrderBy) {
 		next = s.first
 		if pool, scale, err = s.prepareByTime(); err != nil {
@@ -209,7 +211,7 @@ type page struct {
 	more             bool
 	// stopped is set if a candidate was left unread at the bound on reading.
 	stopped bool
-	// last, checksum and skippedChecksum are for the cursor. The last of them covers only the earlier pages.
+	// last, checksum and skippedChecksum are for the cursor. skippedChecksum covers only the earlier pages.
 	last                      [2]int64
 	checksum, skippedChecksum uint64
 	// groups holds the sessions so far; nil for those of earlier pages.
@@ -218,7 +220,9 @@ type page struct {
 
 func (p *page) add(c *candidate) error {
 	group, grouped := p.groups[c.session]
-	if grouped && (group == nil || len(group.Hits) == hitsPerSession) || !grouped && p.more {
+	groupIsClosed := grouped && (group == nil || len(group.Hits) == hitsPerSession)
+	isBeyondPage := !grouped && p.more
+	if groupIsClosed || isBeyondPage {
 		return nil
 	}
 	if p.atBound() {

@@ -108,7 +108,8 @@ type Run struct {
 	ForRecall bool
 	// Warnings say what limited the use of vectors.
 	Warnings []string
-	// vector is that of the text embedded, or nil. similar has the margins of the last search's matches by vector.
+	// embedded is the text that was embedded, and vector is its vector or nil. similar has the margins of the last
+	// search's matches by vector.
 	embedded string
 	vector   QueryVector
 	similar  map[graph.Position]float64

@@ -75,7 +75,9 @@ func (s *searcher) snippet(hit *pb.SearchHit, fields []field) {
 	if len(fields) == 0 {
 		return
 	}
-	best, bestWeight, start := fields[0], 0.0, 0
+	best := fields[0]
+	bestWeight := 0.0
+	start := 0
 	var highlights []highlight
 	for _, f := range fields {
 		var passage []highlight // the latest occurrence of each word in it
@@ -89,7 +91,9 @@ func (s *searcher) snippet(hit *pb.SearchHit, fields []field) {
 				weight += o.weight
 			}
 			if weight > bestWeight*(1+1e-9) { // the order of a sum must not prefer a later passage
-				best, bestWeight, highlights, start = f, weight, all, passage[0].start
+				best, bestWeight = f, weight
+				highlights = all
+				start = passage[0].start
 			}
 		}
 	}

@@ -40,7 +40,8 @@ var prefixLevels = [...]struct{ characters, bits int }{{minPrefix, 15}, {4, 3}, 
 // wordTerm returns the term of a folded word. tag is 0, or separates the stems of a language from all other words.
 func wordTerm[T string | []byte](word T, tag uint64) term {
 	var t uint64
-	h, i, characters, used := uint64(fnvOffset), 0, 0, 0
+	h := uint64(fnvOffset)
+	var i, characters, used int
 	for _, level := range prefixLevels {
 		for ; i < len(word) && (characters < level.characters || !utf8.RuneStart(word[i])); i++ {
 			h = (h ^ uint64(word[i])) * fnvPrime

@@ -19,7 +19,7 @@ const maxTurnsRead = 2000
 
 var (
 	sayingVerb = regexp.MustCompile(`(?i)^(?:say|said|tell|told|ask|asked)$`)
-	// saidAbout makes the time a subject, as in "What did I tell you about last weekend?".
+	// saidAbout matches a question whose subject is a time, as in "What did I tell you about last weekend?".
 	saidAbout = regexp.MustCompile(`(?i)\b(?:say|said|tell|told|mention|mentioned|remember)(?: you| me)? about\b`)
 )
 
@@ -127,7 +127,7 @@ func (t Turns) PromptsSince(since time.Time, limit int) iter.Seq2[stored.Node, e
 	})
 }
 
-// Accepts makes the checks of a turn that the index cannot.
+// Accepts applies the checks of a turn that the index cannot decide.
 func (t Turns) Accepts(n *pb.Node) bool { return t.accept(n) }
 
 // documentsWhere returns up to maxCandidates matching documents, beginning with the one that was stored last.

@@ -13,7 +13,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// An Embedder gets the vector of a query from an endpoint. Only one for a recall needs to compute margins.
+// An Embedder gets the vector of a query from an endpoint. The vector needs to support Margins only if forRecall is
+// set.
 type Embedder func(ctx context.Context, text string, forRecall bool) (QueryVector, error)
 
 // Positions yields nodes, and stops after an error.
@@ -131,7 +132,11 @@ func (s *searcher) vectorScope() (Positions, error) {
 				return
 			}
 			for e, err := range s.view.Walk(graph.Walk{Session: owner}) {
-				if (err != nil || isTurn(e.Type)) && !yield(e.Position, err) || err != nil {
+				if err != nil {
+					yield(e.Position, err)
+					return
+				}
+				if isTurn(e.Type) && !yield(e.Position, nil) {
 					return
 				}
 			}

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// maxRejected bounds the nodes that a page reads in vain, beyond those of earlier pages. A long one counts once more
-	// for every bytesPerRead of its text.
+	// maxRejected bounds the nodes that a page reads and rejects, beyond those of earlier pages. A long node counts
+	// once more for every bytesPerRead of its text.
 	maxRejected  = 1000
 	bytesPerRead = 16 << 10
 )
@@ -51,7 +51,8 @@ func (s *searcher) read(c *candidate, wanted bool) (n *pb.Node, fields []field, 
 	if !wanted && s.options.Accept == nil && checks == 0 {
 		return nil, nil, true, nil
 	}
-	if n, fields, err = s.readTexts(c.position); n == nil || err != nil {
+	n, fields, err = s.readTexts(c.position)
+	if n == nil || err != nil {
 		return nil, nil, false, err
 	}
 	has := func(p phrase) bool {
@@ -93,7 +94,7 @@ func (s *searcher) confirms(c *candidate, fields []field) bool {
 	return slices.ContainsFunc(s.query.words, has)
 }
 
-// atBound reports whether the page has read as many nodes in vain as it may.
+// atBound reports whether the page has reached its limit of rejected nodes.
 func (s *searcher) atBound() bool {
 	return s.options.Bounded && s.rejected >= int(s.options.From.Rejected)+maxRejected
 }
