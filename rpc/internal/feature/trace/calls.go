@@ -65,8 +65,8 @@ func placeOf(span stored.Node) graph.Place {
 	return graph.Place{Time: stored.Span(span.Node).GetStartTime().AsTime().UnixNano(), Position: span.Record.Position}
 }
 
-// mayLackModelSpans reports whether a trace has a call that no model span seems to show. It spares other traces a wait
-// for the index, which decides, and also meets any error again.
+// mayLackModelSpans reports whether a trace has a call that no model span seems to show. Other traces then need not
+// wait for the index. The index makes the final decision, and reports any read error that is ignored here.
 func mayLackModelSpans(t recorded.Trace) bool {
 	response, err := stored.First(stored.Lookup(t.View, recorded.TraceKey(t.ID)))
 	if response == nil {
@@ -77,7 +77,8 @@ func mayLackModelSpans(t recorded.Trace) bool {
 	return stored.Span(span).GetKind() != "llm" && len(call.GetReports()) <= 1
 }
 
-// mayBeDerived reports whether an id can be that of a derived span. It spares most unknown ids a wait for the index.
+// mayBeDerived reports whether an id can be that of a derived span, so that most unknown ids need not wait for the
+// index.
 func mayBeDerived(st *txn.Snapshot, spanID string) bool {
 	const indexLevel = 2
 	if st.System().FeatureLevel < indexLevel || len(spanID) > graph.MaxIDBytes {
@@ -87,7 +88,7 @@ func mayBeDerived(st *txn.Snapshot, spanID string) bool {
 	return found || err != nil || spanID == ""
 }
 
-// addNodes gives a span the ids of the nodes that it became, and the model, tokens and cost of its call.
+// addNodes adds to a span the ids of the nodes that were recorded from it, and the model, tokens and cost of its call.
 func (p *page) addNodes(span *pb.Span, n *pb.Node) (err error) {
 	s := stored.Span(n)
 	span.Model = s.Model

@@ -93,7 +93,7 @@ func (p *page) storedSpans(traceID string, after *graph.Place) iter.Seq2[stored.
 // A spanSource yields the spans of a trace by their start, after a place unless that is nil.
 type spanSource func(traceID string, after *graph.Place) iter.Seq2[stored.Node, error]
 
-// get answers a request. span is the one that it names, or else any of its trace.
+// get answers a request. span is the span that the request names, or else any span of its trace.
 func (p *page) get(req *pb.GetTraceRequest, span *pb.Node, source spanSource) (*pb.Trace, error) {
 	id := stored.TraceID(span)
 	tokens := p.state.PageTokens(&pb.GetTraceRequest{TraceId: id, SpanId: req.SpanId})
@@ -123,7 +123,8 @@ func (p *page) get(req *pb.GetTraceRequest, span *pb.Node, source spanSource) (*
 	return p.reply, nil
 }
 
-// find returns a stored span of a trace, that with an id unless it is empty. Hex digits may be in either case.
+// find returns the stored span with an id or, if spanID is empty, any span of the trace. Hex digits may be in either
+// case.
 func find(v stored.View, traceID, spanID string) (*pb.Node, error) {
 	missing := stored.NotFound("trace", "Trace", traceID)
 	for _, id := range slices.Compact([]string{traceID, strings.ToLower(traceID)}) {
@@ -148,17 +149,17 @@ type page struct {
 	// facts and prices are nil until a span needs them.
 	facts  *facts.View
 	prices *usage.Pricer
-	// isTable says that readers add up the spans, so only one span of a call has its tokens.
+	// isTable is set if clients add up the spans. Only one span of a call then has its tokens.
 	isTable bool
 	// texts is nil if the spans are returned without their content.
 	texts *stored.SpanReader
 	// size is the page size, 0 for as many as fit. bytes is the size of the reply so far.
 	size, bytes int
 	reply       *pb.Trace
-	// full says that a span did not fit, and last is the place of the one before it.
+	// full is set once a span did not fit, and last is the place of the span before it.
 	full bool
 	last graph.Place
-	// hasCall says that the session of the reply is that of a call.
+	// hasCall is set if the reply's session was taken from a model span.
 	hasCall bool
 }
 
@@ -176,7 +177,8 @@ func (p *page) read(spans iter.Seq2[stored.Node, error], isFirst bool) error {
 		if err == nil && !p.full {
 			err = p.add(n)
 		}
-		if err != nil || p.full && (!isFirst || count >= summarizedSpans) {
+		needsMoreForSummary := isFirst && count < summarizedSpans
+		if err != nil || p.full && !needsMoreForSummary {
 			return err
 		}
 		if isFirst {
@@ -190,13 +192,16 @@ func (p *page) read(spans iter.Seq2[stored.Node, error], isFirst bool) error {
 func (p *page) summarize(n *pb.Node) {
 	s, r := stored.Span(n), p.reply
 	if r.SessionId == "" || s.Kind == "llm" && !p.hasCall {
-		r.SessionId, p.hasCall = n.SessionId, s.Kind == "llm"
+		r.SessionId = n.SessionId
+		p.hasCall = s.Kind == "llm"
 	}
 	labels := recorded.Labels{Environment: r.Environment, Release: r.Release, Tags: r.Tags}.Or(recorded.LabelsOf(s.Labels))
-	r.Environment, r.Release, r.Tags = labels.Environment, labels.Release, labels.Tags
+	r.Environment = labels.Environment
+	r.Release = labels.Release
+	r.Tags = labels.Tags
 }
 
-// add adds a span to the reply, or finds the page full. The first span always fits.
+// add adds a span to the reply, or marks the page as full. The first span always fits.
 func (p *page) add(n stored.Node) error {
 	most := graph.MaxContextBytes - txn.MaxPageBytes
 	if p.size > 0 {
@@ -244,7 +249,9 @@ func (p *page) present(n *pb.Node) (span *pb.Span, err error) {
 		if !whole {
 			span.Warnings = append(span.Warnings, "incomplete: the span lacks the text that it shares with one that is missing")
 		}
-		span.Input, span.Output, span.Attributes = text.Input, text.Output, attributes(s)
+		span.Input = text.Input
+		span.Output = text.Output
+		span.Attributes = attributes(s)
 	}
 	return span, p.addNodes(span, n)
 }
@@ -266,7 +273,8 @@ func attributes(s *pb.StoredSpan) *structpb.Struct {
 	return all
 }
 
-// maxDepth bounds the nesting of a value in a reply, because clients bound it. Anything deeper is JSON text.
+// maxDepth bounds the nesting of a value in a reply, because clients limit it too. Anything deeper is returned as JSON
+// text.
 const maxDepth = 24
 
 func valueOf(v any, depth int) *structpb.Value {
