@@ -84,7 +84,8 @@ type export struct {
 	view     graph.View
 	revision uint64
 	send     func(*pb.ExportResponse) error
-	// partial exports have the sessions chosen and the agents and templates reached by their edges, both by position.
+	// A partial export has the chosen sessions, and the agents and templates that their edges reach. Both lists hold
+	// positions.
 	partial         bool
 	chosen, reached []graph.Position
 	// touching is how many edges begin or end in the chosen sessions.
@@ -113,7 +114,7 @@ type export struct {
 	size    int
 }
 
-// choose finds the sessions that fit, and what their edges reach outside of any session.
+// choose finds the selected sessions, and the nodes outside any session that their edges reach.
 func (ex *export) choose(ids []string, fits func(graph.Position) (bool, error)) error {
 	ex.partial = true
 	take := func(at graph.Position) error {

@@ -10,8 +10,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// matchStoredSpans gives each imported span that the server has already the form in which that shares its text, so that
-// the two compare as equal. An export has the text whole.
+// matchStoredSpans converts each imported span that the server already has to the form in which the stored span shares
+// its text, so that the two compare as equal. An export has the full text.
 func (s *Service) matchStoredSpans(ctx context.Context, nodes []*pb.Node) error {
 	if !slices.ContainsFunc(nodes, func(n *pb.Node) bool { return stored.Span(n) != nil }) {
 		return nil
