@@ -31,7 +31,8 @@ type flowStep struct {
 	isPriced   bool
 	// via is the edge that it counts for.
 	via edgeKey
-	// Of a call: when its agent took control, when it and its tool invocations had ended, and their number.
+	// For a call: when its agent took control, when the call and its tool invocations had ended, and the number of
+	// those invocations.
 	since, toolsEnd int64
 	tools           int
 }
@@ -173,8 +174,8 @@ func tookOver(call, earlier *flowStep) bool {
 	return call != nil && call.agent != earlier.agent && call.since >= earlier.toolsEnd
 }
 
-// callBefore returns the call of an agent that ended last before a call started, or nil. A call without an agent, such as
-// a safety check, follows none.
+// callBefore returns the call, by any agent, that ended last before a call started, or nil. A call without an agent,
+// such as a safety check, has no predecessor.
 func (f *flow) callBefore(call *flowStep) *flowStep {
 	n := sort.Search(len(f.named), func(i int) bool { return f.named[i].end > call.start })
 	if n == 0 || call.agent == "" {

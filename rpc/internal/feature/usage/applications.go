@@ -1,6 +1,7 @@
 package usage
 
-// This file selects by application. Only the rows of marked nodes have a service, so that of the others is read from the graph.
+// This file selects by application. Only the rows of marked nodes have a service; the service of other nodes is read
+// from the graph.
 
 import (
 	"cmp"
@@ -103,9 +104,10 @@ func (r *Reader) sessionHasService(ctx context.Context, session graph.Position, 
 	return found, err
 }
 
-// unmarkedRows are the rows that a total by service has met, but whose cells lack it.
+// unmarkedRows are the rows without a service that a query by service has read.
 type unmarkedRows struct {
-	// They are only noted while isDeferred is set. Then either their entries are read, or they are too many.
+	// While isDeferred is set, the rows are only counted. Afterwards their entries are read (isReading), unless they
+	// are too many (isOverLimit).
 	isDeferred, isReading, isOverLimit bool
 	days                               map[int64]bool
 	calls                              int64

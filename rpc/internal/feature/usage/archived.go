@@ -51,7 +51,8 @@ func applyWithFacts(tx *derived.Tx, changes []derived.Change, newStep func(graph
 		expanded = nil
 	}
 	for _, c := range live {
-		if c.New == nil && (c.Old.Type == agentType || c.Old.Type == templateType) && view.Any() {
+		removesAgentOrTemplate := c.New == nil && (c.Old.Type == agentType || c.Old.Type == templateType)
+		if removesAgentOrTemplate && view.Any() {
 			if err := newStep(view).unlink(view, c.Old); err != nil {
 				return err
 			}

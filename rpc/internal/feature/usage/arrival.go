@@ -12,7 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
-// lateAfter is the delay between its start and its arrival beyond which a record is late.
+// A record is late if it arrives more than lateAfter after its start.
 const lateAfter = day
 
 func arrivalOf(n *pb.Node) int64 { return stored.ArrivedAt(n).AsTime().UnixNano() }

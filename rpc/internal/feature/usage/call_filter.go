@@ -48,16 +48,27 @@ func (s *callFilter) matchesCell(c *cell) (bool, error) {
 	is := func(filter *string, value string) bool { return filter == nil || *filter == value }
 	labels := s.selected.Labels
 	agent, template, err := s.namesOf(c)
-	return is(req.Model, c.model) && c.hasRequested(req.RequestedModel) && is(req.Tool, c.tool) && is(req.Agent, agent) &&
-		is(req.Template, template.name) && is(req.TemplateVersion, template.version) &&
-		is(req.FinishReason, c.finishReason) && is(req.Error, c.failure) && is(req.CacheCause, c.cacheCause) &&
-		(req.Failed == nil || *req.Failed == (c.failure != "")) && labels.MatchService(c.service) &&
-		(labels.IsZero() || labels.Match(c.environment, c.release, c.tagList())), err
+	matchesModel := is(req.Model, c.model) && c.hasRequested(req.RequestedModel)
+	matchesActor := is(req.Tool, c.tool) && is(req.Agent, agent)
+	matchesTemplate := is(req.Template, template.name) && is(req.TemplateVersion, template.version)
+	if !matchesModel || !matchesActor || !matchesTemplate {
+		return false, err
+	}
+	matchesOutcome := is(req.FinishReason, c.finishReason) && is(req.Error, c.failure) && is(req.CacheCause, c.cacheCause)
+	matchesFailed := req.Failed == nil || *req.Failed == (c.failure != "")
+	if !matchesOutcome || !matchesFailed || !labels.MatchService(c.service) {
+		return false, err
+	}
+	return labels.IsZero() || labels.Match(c.environment, c.release, c.tagList()), err
 }
 
 // matches applies all filters to an entry in the scope, the cheapest first.
 func (s *callFilter) matches(ctx context.Context, e *entry) (ok bool, err error) {
-	if !s.span.contains(e.time) || s.traced != nil && e.trace != s.trace && !s.traced[e.call] && !s.traced[e.node] {
+	if !s.span.contains(e.time) {
+		return false, nil
+	}
+	inOtherTrace := s.traced != nil && e.trace != s.trace
+	if inOtherTrace && !s.traced[e.call] && !s.traced[e.node] {
 		return false, nil
 	}
 	if e.lacksService() && s.usesService() {
@@ -72,7 +83,7 @@ func (s *callFilter) matches(ctx context.Context, e *entry) (ok bool, err error)
 		ok = s.hasMetadata(of.metadata, s.selected.Metadata)
 	}
 	if ok && err == nil && len(s.scores) > 0 {
-		if e.kind == otherFailure && e.call == 0 { // it is no call, so it is not an unscored one
+		if e.kind == otherFailure && e.call == 0 { // it is not a call, so it cannot be an unscored call
 			return false, nil
 		}
 		ok, err = s.matchesScores(ctx, e)
@@ -158,7 +169,7 @@ func (r *Reader) listSessions(ctx context.Context, m selection.Metadata, active 
 	return found, len(found) <= selection.MaxListed, err
 }
 
-// eachCandidate visits the entries that may match. false says that no earlier entry is needed.
+// eachCandidate visits the entries that may match. The visitor returns false if it needs no earlier entry.
 func (s *callFilter) eachCandidate(ctx context.Context, classes []class, within span, visit visitor) error {
 	if !s.scoped {
 		return s.eachByTime(ctx, classes, within, visit)

@@ -25,7 +25,7 @@ const (
 type comparedTrace struct {
 	changes.Trace
 	root graph.Position
-	// services is that of its row.
+	// services is copied from the trace's row.
 	services string
 	// originRank is the lowest rank of its failed or abandoned steps.
 	originRank []byte
@@ -135,7 +135,8 @@ func (s *changeSearch) addTrace(row *traceRow) error {
 	return nil
 }
 
-// addServices makes the applications factors, if the traces differ in them. Beside unmarked traces, each would seem new.
+// addServices adds the applications as factors, if the traces differ in them. It adds none if any trace is unmarked,
+// because every application would then seem new.
 func (s *changeSearch) addServices() {
 	services := map[string][]string{}
 	for _, t := range s.byKey {
@@ -167,8 +168,9 @@ func (s *changeSearch) addFactor(t *comparedTrace, key changes.Key) {
 	}
 }
 
-// noteScored takes a score of the trace. The stored inputs of an answer have the documents of all calls in its session, and
-// a scored call is the answer unless another is scored too, or a later call retried or continued it.
+// noteScored records a score of the trace. The stored inputs of an answer have the documents of all calls in its
+// session. A scored call is taken as the answer unless another call is scored too, or a later call retried or continued
+// it.
 func (t *comparedTrace) noteScored(e *entry) {
 	isSecond := t.scoredCall != 0 && t.scoredCall != e.call
 	mayBeStep := e.failure != "" || e.finishReason == "tool_calls"

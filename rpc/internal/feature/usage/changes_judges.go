@@ -89,7 +89,7 @@ func (s *changeSearch) changedJudge(key ratedName) ([]*pb.UntestedMeasure, error
 	return []*pb.UntestedMeasure{{Measure: "judge", Score: key.name, Detail: detail}}, nil
 }
 
-// judgesDiffer takes a masked model for any model, as `score run --replace` does.
+// judgesDiffer treats a masked model as equal to any model, as `score run --replace` does.
 func judgesDiffer(judges []recorded.JudgeVersion) bool {
 	models := 0
 	for _, judge := range judges {

@@ -46,7 +46,8 @@ func (c *comparison) mayHaveTraces(within span) (found bool, err error) {
 	return found, err
 }
 
-// lastActive returns when a trace ended, or if it continued after end, when its last step before that started.
+// lastActive returns when a trace ended. If the trace continued after end, it returns the start of the last step before
+// end.
 func (r *Reader) lastActive(row *traceRow, end int64) (int64, error) {
 	if row.latest < end {
 		return max(row.Time, row.latest), nil

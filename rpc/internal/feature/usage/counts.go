@@ -170,7 +170,7 @@ func (l *stepListing) countByTrace(uncounted map[traceKey]stepCounts, shared map
 	return nil
 }
 
-// readCountedParts is derivedKindsOf and the number of a trace's sessions, in one read.
+// readCountedParts returns the result of derivedKindsOf and the number of a trace's sessions, in one read.
 func (r *Reader) readCountedParts(trace traceKey) (derives derivedKinds, sessions int, err error) {
 	derives = derivedKinds{calls: true, tools: true}
 	rows := derived.Range{Kind: kindTracePart, Prefix: trace[:], From: trace.part(partSessions), To: trace.part(partSpanKinds + 1)}

@@ -44,7 +44,7 @@ const (
 	uncountedKind = "uncounted_sessions"
 	// maxFoldedBytes bounds the totals that one session changes, so that they fit into the command that deletes it.
 	maxFoldedBytes = 6 << 20
-	// maxDigestNodes bounds the nodes of digests in that command, each of which adds up to 1,000 rows.
+	// maxDigestNodes bounds the digest nodes in that command. Each node adds up to 1,000 rows.
 	maxDigestNodes = 32
 )
 

@@ -125,7 +125,8 @@ func (r *Reader) scanEntries(ctx context.Context, rows derived.Range, visit visi
 	})
 }
 
-// eachByTime visits the entries in a span, class by class and latest first. false skips the rest of a class.
+// eachByTime visits the entries in a span, class by class and latest first. If the visitor returns false, the rest of
+// the class is skipped.
 func (r *Reader) eachByTime(ctx context.Context, classes []class, s span, visit visitor) error {
 	for _, c := range classes {
 		rows := derived.Range{Kind: kindTime, From: timeKey(c, s.from), To: timeKey(c, s.to), Reverse: true}
@@ -136,8 +137,8 @@ func (r *Reader) eachByTime(ctx context.Context, classes []class, s span, visit 
 	return nil
 }
 
-// eachRanked passes on the calls of the days that a span touches, highest first within each day. The Time of a rank is
-// the ranked value. false skips the rest of a day.
+// eachRanked visits the calls of the days that a span touches, highest first within each day. The Time of a rank is the
+// ranked value. If the visitor returns false, the rest of the day is skipped.
 func (r *Reader) eachRanked(ctx context.Context, ranking string, s span, fn func(rank graph.Place, time int64) (bool, error)) error {
 	rows := derived.Range{Kind: kindRank, From: rankKey(ranking, bucketOf(s.from, day)), Reverse: true}
 	dayBucket, prefixBytes := bucketOf(s.to-1, day)+1, len(appendText(nil, ranking))

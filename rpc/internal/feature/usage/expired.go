@@ -15,7 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// What a result says if the daily totals cannot answer its query exactly.
+// The warnings for a query that the daily totals cannot answer exactly.
 const (
 	unselectableWarning = "the result lacks expired sessions: their daily totals have no user, session, metadata, tag, " +
 		"error text or scored call to select by"
@@ -48,7 +48,7 @@ func (r *Reader) eachDailyTotal(s span, visit func(*pb.DailyTotal, span) (more b
 	return nil
 }
 
-// readExpired adds the daily totals, and returns what the result must say of them.
+// readExpired adds the daily totals, and returns the warnings about them.
 func (a *aggregation) readExpired() ([]string, error) {
 	if a.live == nil || a.selected.SessionID != "" || a.req.TraceId != "" {
 		return nil, nil

@@ -47,14 +47,15 @@ func hasFacts(typ pb.NodeType) bool {
 
 // A fact is what one call, tool invocation or score adds to the rollups.
 type fact struct {
-	// time is when it counts. start is earlier for a call that states its latency, and otherwise the same.
+	// time is the instant at which the fact counts. start is earlier for a call that states its latency, and otherwise
+	// the same.
 	time, start int64
 	// arrived is when the server stored it.
 	arrived int64
-	// call is the node of the call that it is or belongs to, or 0.
+	// call is the node of the call that the fact describes or belongs to, or 0.
 	call  graph.Position
 	trace traceKey
-	// metadata is that of call. In a decoded fact it shares the memory of the row.
+	// metadata is the metadata of that call. In a decoded fact it shares the memory of the row.
 	metadata indexedMetadata
 	// given is when a score was given, and number its exact value or NaN.
 	given  int64
@@ -104,7 +105,8 @@ func (f *fact) decode(value []byte, cells *cellCache) error {
 	return cmp.Or(d.err, inner.err, f.totals.decode(d.rest))
 }
 
-// setStart sets the start of a call. The stated one, if it agrees with the latency, adds the fraction of a millisecond.
+// setStart sets the start of a call. If the stated start agrees with the latency, it supplies the fraction of a
+// millisecond.
 func (f *fact) setStart(stated *timestamppb.Timestamp) {
 	f.start = min(f.time, f.time-max(0, f.latency())*millisecond)
 	if at := stated.AsTime().UnixNano(); stated != nil && at <= f.time && max(at-f.start, f.start-at) <= millisecond {
@@ -212,7 +214,9 @@ func (f *fact) setSpanCall(s *pb.StoredSpan) {
 	if s.StartTime != nil && s.EndTime != nil {
 		ms = s.EndTime.AsTime().Sub(s.StartTime.AsTime()).Milliseconds()
 	}
-	f.model, f.kind, f.totals = statedModel(s.Model), spanCallKinds[s.Kind], single(s.Failed, ms, false)
+	f.model = statedModel(s.Model)
+	f.kind = spanCallKinds[s.Kind]
+	f.totals = single(s.Failed, ms, false)
 	f.setSpanLabels(s)
 	f.host = message.Host(s.Host)
 	u := s.TokenUsage
@@ -398,10 +402,11 @@ func (d *deriver) cellOf(at graph.Position, n *pb.Node) cell {
 		c.agent = d.neighbor(graph.EdgeWalk{Node: at, Type: handledBy})
 	}
 	var prompt graph.Position
-	if needsModel || d.hasTemplates || d.hasAgents && c.agent == 0 {
+	needsAgent := d.hasAgents && c.agent == 0
+	if needsModel || d.hasTemplates || needsAgent {
 		prompt = d.neighbor(graph.EdgeWalk{Node: at, Type: respondsTo})
 	}
-	if d.hasAgents && c.agent == 0 {
+	if needsAgent {
 		c.agent = d.neighbor(graph.EdgeWalk{Node: prompt, Type: handledBy})
 	}
 	if d.hasTemplates && c.prompt.name == "" {

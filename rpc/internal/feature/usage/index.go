@@ -59,8 +59,8 @@ func Consumer(metadataKeys []string) derived.Consumer {
 	}
 }
 
-// A header is what the rows of a session were filed under. A session that is not in the graph has the zero header, under
-// which its members count until they are removed too.
+// A header holds the properties under which the rows of a session are indexed. A session that is not in the graph has
+// the zero header, and its members count under that until they are removed too.
 type header struct {
 	started int64
 	// values are those of the configured metadata keys.
@@ -300,8 +300,8 @@ func (s *step) addMember(v *store.NodeVersion) {
 	}
 }
 
-// refreshDependents derives again the facts that take a part of their cell from a node. It adds none: a node that has no
-// fact yet gets its own change, or is under a tombstone.
+// refreshDependents rederives the facts that take a part of their cell from a node. It adds no fact: a node without one
+// gets its own change, or is under a tombstone.
 func (s *step) refreshDependents(at graph.Position, typ pb.NodeType) {
 	w := graph.EdgeWalk{Node: at, Type: invokes}
 	if typ == promptType {
@@ -319,7 +319,7 @@ func (s *step) refreshDependents(at graph.Position, typ pb.NodeType) {
 	}
 }
 
-// refresh derives again the fact of a node, if it has one, and those of its dependents.
+// refresh rederives the fact of a node, if it has one, and the facts of its dependents.
 func (s *step) refresh(at graph.Position) {
 	n, session := s.node(at)
 	if n == nil {
@@ -371,7 +371,8 @@ func (s *step) flushHours() {
 func (s *step) flush(pending deltas, changed func(key []byte, before, after *totals)) {
 	var before totals
 	for _, name := range slices.Sorted(maps.Keys(pending)) {
-		kind, key, after := name[0], []byte(name[1:]), pending[name]
+		kind, key := name[0], []byte(name[1:])
+		after := pending[name]
 		if after.isZero() {
 			continue
 		}

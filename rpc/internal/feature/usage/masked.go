@@ -39,7 +39,7 @@ func (r *Reader) metadataClause(filterKey, value string) (c clause) {
 		known, unknown := digesterOf(r.Rows).Aliases(key, value)
 		c = append(c, posting{term: metadataTerm(key, value)}, posting{term: metadataTerm(key, known)})
 		for _, alias := range unknown {
-			// These sessions never match. One that causes a warning is enough.
+			// These sessions never match. They are read only until one has caused a warning.
 			c = append(c, posting{term: metadataTerm(key, alias), done: func() bool { return r.lookup.IsUndecided(key) }})
 		}
 	}
@@ -51,7 +51,8 @@ func (r *Reader) hasMetadata(metadata subject.Resolved, wanted selection.Metadat
 	return wanted.Match(&r.lookup, metadata)
 }
 
-// groupValue returns the value under which a resolved entry is grouped. A token tells its originals apart by itself.
+// groupValue returns the value under which a resolved entry is grouped. A token needs no digest, because different
+// originals have different tokens.
 func (a *aggregation) groupValue(key, resolved string, filters map[string]string) string {
 	value, digest, masked := subject.Split(resolved)
 	switch wanted, filtered := filters[key]; {

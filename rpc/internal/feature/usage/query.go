@@ -25,17 +25,18 @@ const (
 
 // A series is a group without its period.
 type series struct {
-	// values has one for each dimension; that of the period is empty.
+	// values has one value for each dimension. The value of the period is empty.
 	values  []string
 	periods map[int64]*tally
 }
 
-// A target is where the rows of a cell go. It has no series if the filters exclude them, and one for each tag
-// if the query groups by tag.
+// A target is where the rows of a cell are added. It has no series if the filters exclude the cell, and one for each
+// tag if the query groups by tag.
 type target struct {
 	cell   cell
 	series []*series
-	// totalOnly marks what lacks a property of calls that the query groups by.
+	// totalOnly marks a cell that counts only in the total, because it lacks a property of calls that the query groups
+	// by.
 	totalOnly bool
 	// isDeferred marks a cell whose facts are read later, for their service.
 	isDeferred bool
@@ -122,7 +123,8 @@ func (a *aggregation) readRows(ctx context.Context) (scans bool, err error) {
 		a.rollupKey = a.metadataKeys[0]
 		// The sessions of one user are fewer rows than the rollups of all users.
 		_, filtered := a.selected.Metadata[a.rollupKey]
-		scans = scans || !slices.Contains(a.MetadataKeys, a.rollupKey) && (a.rollupKey != userKey || filtered)
+		hasRollups := slices.Contains(a.MetadataKeys, a.rollupKey) || a.rollupKey == userKey && !filtered
+		scans = scans || !hasRollups
 	}
 	switch {
 	case a.hasCallDays():
@@ -296,9 +298,13 @@ func (a *aggregation) resolve(key []byte) (target, error) {
 	}
 	matches, err := a.matchesCell(&c)
 	agent, template, otherErr := a.namesOf(&c)
-	if err := cmp.Or(d.err, err, otherErr); err != nil || !matches || c.tool == "" && a.groupsBy("tool") ||
-		c.cacheCause == "" && a.groupsBy("cache_cause") || !a.hasMetadata(metadata, a.selected.Metadata) {
+	if err := cmp.Or(d.err, err, otherErr); err != nil || !matches {
 		return target{}, err
+	}
+	lacksTool := c.tool == "" && a.groupsBy("tool")
+	lacksCacheCause := c.cacheCause == "" && a.groupsBy("cache_cause")
+	if lacksTool || lacksCacheCause || !a.hasMetadata(metadata, a.selected.Metadata) {
+		return target{}, nil
 	}
 	if a.hasNoGroup(&c) {
 		return target{cell: c, totalOnly: true}, nil

@@ -13,7 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// A ranked item has a sort key: the value that orders the list as Time, and its node.
+// A ranked item has a sort key, which consists of the value that orders the list (as Time) and the item's node.
 type ranked struct {
 	graph.Place
 	session graph.Position
@@ -56,7 +56,7 @@ func pageOf[M proto.Message](ctx context.Context, t *top, describe func(ranked) 
 	return page.Items, nil, nil
 }
 
-// costRank sorts as a cost does, with an unknown one below 0.
+// costRank returns a number that sorts as the cost does. An unknown cost sorts below 0.
 func costRank(cost float64, known bool) int64 {
 	if !known {
 		return -1

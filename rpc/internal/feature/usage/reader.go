@@ -35,7 +35,7 @@ type Reader struct {
 	pricer *Pricer
 	cells  cellCache
 	names  map[graph.Position]name
-	// definedScales has, by name, those that filters have read.
+	// definedScales caches, by name, the scales of the score definitions that filters have read.
 	definedScales map[string]*scoring.Scale
 	// metConditions caches sessionMeets.
 	metConditions map[sessionCondition]bool

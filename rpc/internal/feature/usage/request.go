@@ -39,7 +39,7 @@ var (
 	}
 )
 
-// A span is the instants from its first up to, but without, its second, in Unix nanoseconds.
+// A span is a half-open range of time, in Unix nanoseconds.
 type span struct{ from, to int64 }
 
 var allTime = span{math.MinInt64, math.MaxInt64}
@@ -60,8 +60,8 @@ type Query struct {
 	selected *selection.Selection
 	span     span
 	zone     *time.Location
-	// groupBy has the dimensions in the order of the request; period is the one that is a time, and tag the one that is
-	// `tag` or `tags`, or "".
+	// groupBy has the dimensions in the order of the request. period is the dimension that is a time, and tag the one
+	// that is `tag` or `tags`; each may be "".
 	groupBy     []string
 	period, tag string
 	// metadataKeys are those that the query groups or filters by.
@@ -207,7 +207,7 @@ func (q *Query) addDimension(name string) error {
 	return nil
 }
 
-// projection returns the coarsest that has what the query groups or filters by.
+// projection returns the coarsest projection that has every dimension that the query groups or filters by.
 func (q *Query) projection() projection {
 	r := q.req
 	tools := r.Tool != nil || q.groupsBy("tool")

@@ -21,7 +21,10 @@ func (c *cell) requested() string {
 
 // hasRequested reports whether a cell is that of a step that asked for a model. Nil stands for any cell.
 func (c *cell) hasRequested(model *string) bool {
-	return model == nil || c.kind != otherFailure && c.kind != sessionScore && c.requested() == *model
+	if model == nil {
+		return true
+	}
+	return c.kind != otherFailure && c.kind != sessionScore && c.requested() == *model
 }
 
 // findAnsweringModels lets the index, which has only `model`, find the candidates for a filter by requested model.

@@ -1,6 +1,6 @@
 package usage
 
-// This file lends the session index to the other reads.
+// This file gives the reads of other features access to the session index.
 
 import (
 	"context"

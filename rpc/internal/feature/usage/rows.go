@@ -134,7 +134,9 @@ func (c *cell) setLabels(labels *pb.Labels) {
 			tags = appendText(tags, tag)
 		}
 	}
-	c.environment, c.release, c.tags = labels.GetEnvironment(), labels.GetRelease(), string(tags)
+	c.environment = labels.GetEnvironment()
+	c.release = labels.GetRelease()
+	c.tags = string(tags)
 }
 
 // setSpanLabels sets the labels and the application of a span.
@@ -200,10 +202,13 @@ func (c cell) project(p projection) cell {
 		c.label = ""
 	}
 	if p != withOutcomes {
-		c.release, c.outcome = "", outcome{}
+		c.release = ""
+		c.outcome = outcome{}
 	}
 	if p != withoutToolNames {
-		c.agent, c.template, c.prompt = 0, 0, name{}
+		c.agent = 0
+		c.template = 0
+		c.prompt = name{}
 	}
 	if p != withoutAgentsAndTemplates && c.tool != "" {
 		c.tool = "*"
@@ -312,8 +317,12 @@ func (d *decoder) text() string { return string(d.take(d.number())) }
 
 func (d *decoder) cell() cell {
 	c := cell{model: d.text(), tool: d.text(), agent: graph.Position(d.number()), template: graph.Position(d.number())}
-	c.environment, c.release, c.tags = d.text(), d.text(), d.text()
-	c.prompt, c.score, c.label = name{d.text(), d.text()}, d.text(), d.text()
+	c.environment = d.text()
+	c.release = d.text()
+	c.tags = d.text()
+	c.prompt = name{d.text(), d.text()}
+	c.score = d.text()
+	c.label = d.text()
 	c.outcome = outcome{d.text(), d.text(), d.text()}
 	kind := d.number()
 	if kind&markedFlag != 0 {
@@ -321,7 +330,9 @@ func (d *decoder) cell() cell {
 		c.application = application{isMarked: true, service: d.text(), requestedModel: d.text()}
 	}
 	if kind < 0 || kind>>2 > int64(otherFailure) {
-		kind, d.rest, d.err = 0, nil, errCorrupt
+		kind = 0
+		d.rest = nil
+		d.err = errCorrupt
 	}
 	c.isAside = kind&2 != 0
 	c.billing = billing{kind: callKind(kind >> 2), statesCost: kind&1 != 0, size: d.number(), serviceTier: d.text(), host: d.text()}

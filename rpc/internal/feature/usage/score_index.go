@@ -45,14 +45,19 @@ func (d *deriver) scoreFact(session graph.Position, n *pb.Node) *fact {
 	f.kind = sessionScore
 	f.trace = traceKeyOf(score.TraceId)
 	if call := d.callOf(targetOf(session, n)); call != nil {
-		f.time, f.call, f.cell = call.time, call.call, call.cell
+		f.time = call.time
+		f.call = call.call
+		f.cell = call.cell
 		f.billing = billing{kind: callScore}
 		f.trace = cmp.Or(call.trace, f.trace)
 		if d.isExperimentInProduction(session, call) {
 			f.trace = traceKey{}
 		}
 	}
-	f.start, f.score, f.label, f.counters[count] = f.time, score.Name, score.Label, 1
+	f.start = f.time
+	f.score = score.Name
+	f.label = score.Label
+	f.counters[count] = 1
 	if score.Number != nil {
 		f.number = *score.Number
 		f.setScoreValue(*score.Number)
@@ -129,7 +134,11 @@ func (s *step) trackAnswer(v *store.NodeVersion) {
 // track follows the dependencies that are no edges, for a version of a node that the step adds or removes: those of
 // scores on their calls, and those of cache causes on earlier calls and messages.
 func (s *step) track(v *store.NodeVersion, added bool) {
-	if v == nil || v.Session == 0 || v.Type != scoreType && v.Type != responseType && (added || v.Type != stored.MessageType) {
+	if v == nil || v.Session == 0 {
+		return
+	}
+	isRemovedMessage := !added && v.Type == stored.MessageType
+	if v.Type != scoreType && v.Type != responseType && !isRemovedMessage {
 		return
 	}
 	n, err := v.Node()

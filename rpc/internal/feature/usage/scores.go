@@ -160,7 +160,7 @@ func (f scoreFilter) matchesRating(r scoring.Rating) bool {
 	return relation != "" && strings.Contains(f.operator, relation)
 }
 
-// A ratedAnswer is what raters share: a call, or else a trace without calls, or else a session.
+// A ratedAnswer is the target that several raters can share: a call, or else a trace without calls, or else a session.
 type ratedAnswer struct {
 	call  graph.Position
 	trace traceKey

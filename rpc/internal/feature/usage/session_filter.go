@@ -96,7 +96,11 @@ func (c clause) seek(rows *derived.Tx, from string) (string, error) {
 		} else if p.head < from {
 			p.head = end
 			r := derived.Range{Kind: kindTerm, From: []byte(string(p.term) + from), To: []byte(p.term + end)}
-			if err := rows.Scan(r, func(key, _ []byte) (bool, error) { p.head = string(key[len(p.term):]); return false, nil }); err != nil {
+			err := rows.Scan(r, func(key, _ []byte) (bool, error) {
+				p.head = string(key[len(p.term):])
+				return false, nil
+			})
+			if err != nil {
 				return "", err
 			}
 		}
@@ -192,9 +196,9 @@ func (r *Reader) dayClause(s span) (clause, error) {
 	return nil, nil
 }
 
-// eachSession calls fn, newest first and after a cursor if there is one, with the sessions that match a filter apart from
-// the values of scores and the exact range of activity.
-// It intersects the clauses by letting each skip to where another stands.
+// eachSession calls fn with the sessions that match a filter, newest first, and after a cursor if there is one. It does
+// not check the values of scores or the exact range of activity. It intersects the clauses by seeking each to the
+// position of the others (a leapfrog join).
 func (r *Reader) eachSession(ctx context.Context, f *SessionFilter, after *graph.Place, fn func(graph.Place, *pb.Session) (bool, error)) error {
 	return r.eachIndexedSession(ctx, f, after, func(place graph.Place) (bool, error) {
 		session, err := r.sessionAt(place.Position)

@@ -200,7 +200,7 @@ func (r *ranker) sumHours(session graph.Position) (sessionTotal, error) {
 	return t, err
 }
 
-// outdatedSessions returns the sessions of about limit ranks that other prices gave.
+// outdatedSessions returns the sessions that were ranked with other prices. It reads about limit ranks.
 func outdatedSessions(rows *derived.Tx, prices string, limit int) (sessions []graph.Position, err error) {
 	collect := func(key, _ []byte) (bool, error) {
 		sessions = append(sessions, lastPosition(key))

@@ -253,15 +253,23 @@ func (r *Reader) addUsage(ctx context.Context, s *pb.SessionSummary, at graph.Po
 			return true, nil
 		}
 		sum.of(r.prices().line(c, bucketOf(hourBucket, day/hour))).add(&t, 1)
-		models[c.model], agents[agent.name], tools[c.tool] = true, true, true
-		environments[c.environment], releases[c.release] = true, true
+		models[c.model] = true
+		agents[agent.name] = true
+		tools[c.tool] = true
+		environments[c.environment] = true
+		releases[c.release] = true
 		for _, tag := range c.tagList() {
 			tags[tag] = true
 		}
 		return true, nil
 	})
-	s.Usage, s.Models, s.Agents, s.Tools = sum.row(r.prices().currency), sortedNames(models), sortedNames(agents), sortedNames(tools)
-	s.Environments, s.Releases, s.Tags = sortedNames(environments), sortedNames(releases), sortedNames(tags)
+	s.Usage = sum.row(r.prices().currency)
+	s.Models = sortedNames(models)
+	s.Agents = sortedNames(agents)
+	s.Tools = sortedNames(tools)
+	s.Environments = sortedNames(environments)
+	s.Releases = sortedNames(releases)
+	s.Tags = sortedNames(tags)
 	s.Scores = s.Usage.Scores
 	return err
 }

@@ -67,7 +67,9 @@ func (l line) lostCost(t *totals) float64 {
 
 // needsPrice reports whether a price for the model would give the line a cost. Rerankers are often priced by the call.
 func (l line) needsPrice(t *totals) bool {
-	return l.model != "" && l.rate == nil && !l.stated && (t.counters[count] > t.counters[withoutTokens] || l.kind == rerankCall)
+	isUnpriced := l.model != "" && l.rate == nil && !l.stated
+	isBillable := t.counters[count] > t.counters[withoutTokens] || l.kind == rerankCall
+	return isUnpriced && isBillable
 }
 
 // A tally sums one group. It keeps tokens by line and prices them last, so that the cost does not depend on the buckets.
@@ -136,11 +138,15 @@ func (t *tally) row(currency string) *pb.UsageRow {
 		}
 		sum, priced := l.cost(calls)
 		kind.add(calls, 1)
-		kind.sum, kind.priced = kind.sum+sum, kind.priced+priced
-		all.sum, all.priced = all.sum+sum, all.priced+priced
+		kind.sum += sum
+		kind.priced += priced
+		all.sum += sum
+		all.priced += priced
 	}
 	chat := &kinds[chatCall]
-	c, e, r := &chat.counters, &kinds[embeddingCall].counters, &kinds[rerankCall].counters
+	c := &chat.counters
+	e := &kinds[embeddingCall].counters
+	r := &kinds[rerankCall].counters
 	row := &pb.UsageRow{
 		Calls: c[count], FailedCalls: c[failures], AbandonedCalls: c[abandonments], CallsWithoutTokens: c[withoutTokens],
 		PromptTokens: c[promptTokens], CompletionTokens: c[completionTokens], TotalTokens: c[totalTokens],

@@ -16,8 +16,8 @@ import (
 
 var stepClasses = []class{callClass, toolClass, otherFailureClass}
 
-// stepMargin returns how far outside the search's range a step of its traces can end: the duration of the longest, and a day
-// more, because the duration of a trace with spans leaves out the calls that have none.
+// stepMargin returns how far outside the search's range a step of its traces can end: the duration of the longest trace
+// plus a day, because the duration of a trace with spans leaves out the calls that have no span.
 func (s *traceSearch) stepMargin() (int64, error) {
 	const maxMs = (math.MaxInt64 - day) / millisecond
 	var longestMs int64

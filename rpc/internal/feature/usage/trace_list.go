@@ -48,7 +48,8 @@ func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*p
 	return reply, err
 }
 
-// listTraces answers a valid request. It probes single traces until that has cost a budget, and then starts again without probes.
+// listTraces answers a valid request. It probes single traces until a budget is used up, and then starts again without
+// probes.
 func (r *Reader) listTraces(ctx context.Context, req *pb.ListTracesRequest, limit int, budget int64) (*pb.ListTracesResponse, error) {
 	l := &traceListing{req: req, traceSearch: traceSearch{Reader: r, ctx: ctx, limit: limit, oldestFirst: req.OldestFirst}}
 	if !allows(req.OrderBy, "time") {
@@ -183,7 +184,8 @@ func (l *traceListing) movedWarnings() (warnings []string, err error) {
 	err = l.Rows.Scan(earlier, func(_, value []byte) (bool, error) {
 		read++
 		row, err := decodeTraceRow(value)
-		moved := err == nil && row.Position > l.newestBefore && !facts.IsArchived(row.Position) && row.latest >= l.cursor.Time
+		hasNewRoot := err == nil && row.Position > l.newestBefore && !facts.IsArchived(row.Position)
+		moved := hasNewRoot && row.latest >= l.cursor.Time
 		if moved {
 			moved, err = l.matches(&row)
 		}

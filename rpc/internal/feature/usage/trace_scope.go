@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// minListLimit is the listLimit with which a search begins.
+	// minListLimit is the initial listLimit of a search.
 	minListLimit = 1000
 	// A scan for a page estimates its length after firstEstimate rows, and again whenever they have grown by estimateFactor.
 	firstEstimate  = 2000
@@ -78,7 +78,8 @@ func (s *traceSearch) setSessions(sessions ...graph.Position) error {
 	return nil
 }
 
-// raiseListLimit lets the search list as many traces as cost the same as a scan of some rows of its range.
+// raiseListLimit raises listLimit to the number of traces that cost as much to read one by one as a scan of some rows
+// of the search's range.
 func (s *traceSearch) raiseListLimit(rows int64) error {
 	var traces int64
 	var t totals

@@ -35,7 +35,8 @@ type traceSearch struct {
 	*selection.Selection
 	ctx    context.Context
 	tokens txn.Tokens
-	// cursor is nil on the first page. newest is the last position of the graph, and newestBefore that at the previous page.
+	// cursor is nil on the first page. newest is the last position of the graph, and newestBefore is what it was at the
+	// previous page.
 	cursor               *graph.Place
 	newest, newestBefore graph.Position
 	// inScope reports whether a session is selected. traces, unless it is nil, has all traces that can match.
@@ -49,7 +50,8 @@ type traceSearch struct {
 	oldestFirst   bool
 
 	found []graph.Place
-	// starts is nil in the order by time. Otherwise places and cursors have a rank as their Time, and it has the starts of found.
+	// starts is nil if the order is by time. Otherwise places and cursors have a rank as their Time, and starts has the
+	// start time of each place in found.
 	starts map[graph.Position]int64
 	// next is the cursor of the next page, once tracePage has found that there is one.
 	next *graph.Place

@@ -62,7 +62,7 @@ func (r *Reader) ListSteps(ctx context.Context, st *txn.Snapshot, req *pb.ListSp
 type stepListing struct {
 	traceSearch
 	req *pb.ListSpansRequest
-	// row is that of the last trace that was needed. Neighbors in time often share it.
+	// row is the row of the last trace that was needed. Steps that are adjacent in time often share a trace.
 	row     traceRow
 	derives derivedKinds
 	// isSelected says that the trace has the selected labels.

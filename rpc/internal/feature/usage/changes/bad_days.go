@@ -42,7 +42,8 @@ func (m *measure) ranOnUsualBadDay(f *Factor) bool {
 	worst, _ := highestStretch(previous, length, value)
 	c := m.compare(m.rows, func(t *Trace) side {
 		isInWorst := t.Start >= worst[0].Start && t.Start <= worst[len(worst)-1].Start
-		return sideIf(t.IsCurrent && t.has(f), !t.IsCurrent && isInWorst && t.belongsTo(f.Family))
+		isInWorstBefore := !t.IsCurrent && isInWorst && t.belongsTo(f.Family)
+		return sideIf(t.IsCurrent && t.has(f), isInWorstBefore)
 	})
 	return !c.isWorse(causeLevel)
 }

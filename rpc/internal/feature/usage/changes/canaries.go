@@ -12,7 +12,7 @@ import (
 const (
 	// A factor is new if its share of the traces has grown by newGrowth. One of several versions needs only rolloutGrowth.
 	newGrowth, rolloutGrowth = 20, 3
-	// screeningZScore is below that of any canary.
+	// screeningZScore is lower than the z-score of any canary.
 	screeningZScore = 1.5
 )
 
@@ -73,8 +73,9 @@ func (m *measure) isNew(f *Factor, g *periodSums) bool {
 	return g.current.N > growth*g.previous.N && g.current.Sum > growth*g.previous.Sum
 }
 
-// peers returns what a factor is compared with: the rest of its family in this period, or else in both periods. Without a family
-// it is the rest of this period, but a prompt for another task has no peers in speed or cost, nor in the first period.
+// peers returns the traces that a factor is compared with: the rest of its family in this period, or else in both
+// periods. Without a family, they are the rest of this period. Such a prompt serves another task, so it has no peers
+// for speed or cost, and none in the first period.
 func (m *measure) peers(f *Factor) (stats.Cluster, func(*Trace) side) {
 	own := &m.groups[f.index]
 	among := func(isPeer func(*Trace) bool) func(*Trace) side {
@@ -100,8 +101,8 @@ func (m *measure) peers(f *Factor) (stats.Cluster, func(*Trace) side) {
 	return m.all.current.Minus(own.current), among(func(t *Trace) bool { return t.IsCurrent })
 }
 
-// isIncumbent reports whether, in the first period, a version is the one that its peers set out to replace: many of its sessions
-// precede theirs.
+// isIncumbent reports whether, in the first period, a version is the one that its peers are replacing: many of its
+// sessions precede theirs.
 func (m *measure) isIncumbent(f *Factor, sideOf func(*Trace) side) bool {
 	if !m.isFirstPeriod() || f.Kind == "source" {
 		return false

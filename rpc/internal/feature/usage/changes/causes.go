@@ -12,11 +12,13 @@ import (
 )
 
 const (
-	// minShare is the part of a rise that a cause accounts for, and minShiftShare that of one kind of traffic in a shift.
+	// A cause must account for minShare of a rise. In a shift of traffic, each kind of traffic must account for
+	// minShiftShare.
 	minShare      = 1.0 / 3
 	minShiftShare = 0.1
 	minZScore     = 2.5
-	// A factor with a higher rate than maxFeatureRate marks bad traces, as a tag "thumbs-down" does. It is no kind of traffic.
+	// A factor with a higher rate than maxFeatureRate marks bad traces, as a tag "thumbs-down" does. It is not a kind
+	// of traffic.
 	maxFeatureRate = 0.9
 )
 
@@ -137,11 +139,13 @@ func (m *measure) countsOrigins(f *Factor) bool {
 	return m.isOutcome() && isOneOf(f.Kind, "model", "tool", "step")
 }
 
-// isOrigin reports whether those failures are evidence enough. A model's are not: the failure of any request begins there.
+// isOrigin reports whether the failures that began at a factor are enough evidence against it. For a model they are
+// not, because the failure of any request begins there.
 func (m *measure) isOrigin(f *Factor) bool { return m.countsOrigins(f) && f.Kind != "model" }
 
-// excess returns a group's part of the rise: how far it lies above the earlier mean of all traces, minus how far it did before at
-// today's volume. Groups that partition the traces add up to the rise.
+// excess returns a group's part of the rise: how far it lies above the earlier mean of all traces, minus how far it lay
+// above that mean before, scaled to the current volume. The parts of groups that partition the traces add up to the
+// rise.
 func (m *measure) excess(g *periodSums) float64 {
 	base := m.all.previous.Mean()
 	return g.current.Sum - g.current.N*base - (g.previous.Sum-g.previous.N*base)*m.volumeRatio()
@@ -149,7 +153,8 @@ func (m *measure) excess(g *periodSums) float64 {
 
 func (m *measure) volumeRatio() float64 { return m.all.current.N / m.all.previous.N }
 
-// shareOfOrigin returns 0 for a model if the traces without it got worse alike.
+// shareOfOrigin returns the share of the rise that began at a factor. It is 0 for a model if the traces without the
+// model got worse too.
 func (m *measure) shareOfOrigin(f *Factor, g, begun *periodSums) float64 {
 	share := (begun.current.Sum - begun.previous.Sum*m.volumeRatio()) / m.excess(&m.all)
 	isRare := f.Kind != "step" && g.current.N < minAffected

@@ -11,7 +11,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// What a finding and a cause need.
+// Thresholds for findings and causes.
 const (
 	minTraces    = 20   // in each period; with fewer sessions, the absence of a finding means nothing
 	minAffected  = 5    // sessions on each side of a test; more bad traces than the baseline predicts
@@ -20,12 +20,14 @@ const (
 	maxCauses    = 5
 	// maxCandidates bounds the factors that get a test, which costs a pass over the traces.
 	maxCandidates = 12
-	// These are the accepted probabilities of a false rise, canary and regression, each over all tests, and of one false cause.
+	// Significance levels: the accepted probabilities of a false rise, a false canary and a false regression, each over
+	// all tests, and of one false cause.
 	riseLevel       = 0.025
 	canaryLevel     = 0.015
 	regressionLevel = 0.01
 	causeLevel      = 0.01
-	// sourceLevel is for the known sources against their peers. Only scores use their part of it, and wasLikePeers removes more errors.
+	// sourceLevel is the level for testing the known sources against their peers. Only scores use their part of it, and
+	// wasLikePeers removes further false findings.
 	sourceLevel = 0.04
 )
 
@@ -36,7 +38,7 @@ type Key struct {
 	Requested bool
 }
 
-// A Factor is the one copy of a Key.
+// A Factor is an interned Key.
 type Factor struct {
 	Key
 	index int
@@ -47,7 +49,7 @@ type Factor struct {
 
 // A Trace is a trace of one of the periods. For the scores of sessions it stands for a session.
 type Trace struct {
-	// Digest is that of its id, so it gives a random sample that is the same on every node.
+	// Digest is the digest of the trace's id, so it gives a random sample that is the same on every node.
 	Digest         [16]byte
 	Session, Start int64
 	IsCurrent      bool

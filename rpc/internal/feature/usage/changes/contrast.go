@@ -133,11 +133,13 @@ func (m *measure) differs(group, rest stats.Cluster) bool {
 
 // An adjustment is what remains of a difference if traces are compared only within their stratum.
 type adjustment struct {
-	// remainder is a share of the difference. Both are 1 if too few traces share a stratum with the other side.
+	// remainder is the remaining share of the difference, and p its p-value. Both are 1 if too few traces share a
+	// stratum with the other side.
 	remainder, p float64
 }
 
-// vanishes reports whether the strata explain the difference: little remains, or less than half that could be chance.
+// vanishes reports whether the strata explain the difference: little remains, or less than half remains and that could
+// be chance.
 func (a adjustment) vanishes() bool {
 	couldBeChance := a.remainder < 0.5 && a.p > causeLevel
 	return couldBeChance || a.remainder < 0.1
@@ -191,7 +193,8 @@ func strataOf(factors []candidate) func(*Trace) int {
 	}
 }
 
-// explains reports whether f makes no difference once it is known which traces have other, while other still does given f.
+// explains reports whether other accounts for the effect of f: f makes no difference among traces that agree in other,
+// while other still makes one among traces that agree in f.
 func (m *measure) explains(other, f *Factor) bool {
 	given := func(a, b *Factor) adjustment {
 		return adjust(m.rowsFor(a, b), a.inUse, func(t *Trace) int { return int(b.inUse(t)) })

@@ -27,7 +27,7 @@ const (
 	maxUnsampled   = 2000
 )
 
-// A row is a trace with its value, of which more is worse. The figures of a finding sum shown.
+// A row is a trace with its value; a higher value is worse. The figures of a finding are sums of the field shown.
 type row struct {
 	*Trace
 	value, shown, weight float64
@@ -124,7 +124,8 @@ func (m *measure) sampleSources() error {
 	return nil
 }
 
-// sampleOf picks rows by their digests, apart for each period and each side of the mean, and weights them to stand for all.
+// sampleOf picks rows by their digests, separately for each period and each side of the mean, and weights them to stand
+// for all rows.
 func sampleOf(rows []row, mean float64) (sample []row) {
 	stratumOf := func(r row) int { return int(2*indicator(r.IsCurrent) + indicator(r.value > mean)) }
 	var sizes, picked [4]float64
@@ -143,7 +144,7 @@ func sampleOf(rows []row, mean float64) (sample []row) {
 	return sample
 }
 
-// isAmong reports whether a trace is in a random sample that has about some of all traces.
+// isAmong reports whether a trace is in a random sample whose expected size is some, out of all traces.
 func (t *Trace) isAmong(some, all float64) bool {
 	return float64(binary.BigEndian.Uint32(t.Digest[:]))*all < some*(1<<32)
 }

@@ -83,13 +83,15 @@ func (f *Factor) byOwnPeriod(t *Trace) side {
 
 // isKnown reports whether a model or source has a past to compare with. One that all traces have is tested with the total.
 func (m *measure) isKnown(f *Factor, g *periodSums) bool {
-	isTested := f.Kind == "model" || f.Kind == "source" && f.canBeCause() && !m.isAmount()
+	isTestedSource := f.Kind == "source" && f.canBeCause() && !m.isAmount()
 	others := m.all.current.N - g.current.N
-	return isTested && min(g.previous.N, g.current.N, others) >= minAffected && !m.isFirstPeriod() && !m.isNew(f, g)
+	isTestable := (f.Kind == "model" || isTestedSource) && min(g.previous.N, g.current.N, others) >= minAffected
+	return isTestable && !m.isFirstPeriod() && !m.isNew(f, g)
 }
 
-// isSuspect is true for models, and for the few sources that are worse than the rest over both periods together. These share
-// their part of the level with no others. The choice ignores the periods, so it does not bias the test between them.
+// isSuspect is true for models, and for the few sources that are worse than the rest over both periods together.
+// Suspects have their own part of the significance level. The choice ignores the periods, so it does not bias the test
+// between them.
 func (m *measure) isSuspect(f *Factor) bool {
 	g := &m.groups[f.index]
 	own := g.previous.Plus(g.current)

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// A new version is undecided if it has scores in fewer than minRatedSessions, or if it is worse at doubtLevel.
-	// One that has fewer sessions in all must also look worse.
+	// A new version is undecided if it has scores in fewer than minRatedSessions, or if it is worse at doubtLevel. A
+	// version with fewer sessions than that in total must also look worse.
 	minRatedSessions = 10
 	doubtLevel       = 0.1
 )
@@ -24,7 +24,7 @@ type newVersion struct {
 	sessions int
 }
 
-// A doubt is a new version that the values of a score neither clear nor blame.
+// A doubt is a new version that a score shows to be neither fine nor worse.
 type doubt struct {
 	*Factor
 	score, figures string

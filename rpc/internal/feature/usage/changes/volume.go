@@ -16,9 +16,10 @@ const (
 	// Traffic that grows or shrinks evenly is a finding beyond the ratio trafficGrowth.
 	trafficGrowth = 3
 	trafficLevel  = 0.001
-	// A runaway trace exceeds the 90th percentile by a ratio between these, which grows with the spread of the other traces.
+	// A runaway trace exceeds the 90th percentile by a ratio between these two. The ratio grows with the spread of the
+	// other traces.
 	minRunawayRatio, maxRunawayRatio = 10, 50
-	// minRunawayShare is the part of the period's total that they have together.
+	// minRunawayShare is the part of the period's total that the runaway traces must have together.
 	minRunawayShare = 0.1
 	maxRunawayIDs   = 5
 	// maxSorted bounds the values that a percentile is taken from.

@@ -11,8 +11,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// openModels are the listed families that others host too, with the hosts at which their list price applies. Only its
-// maker can run any other model, so every host of that is a gateway, and is taken to pass on the list price.
+// openModels are the listed model families that third parties host too, with the hosts at which the list price applies.
+// Any other model runs only at its maker, so every host of such a model is a gateway, and is assumed to charge the list
+// price.
 var openModels = []struct {
 	family *regexp.Regexp
 	hosts  []string
@@ -38,7 +39,7 @@ func chargesListPrice(host string, price *pb.ModelPrice) bool {
 	return true
 }
 
-// hostInName returns the first prefix of a model's name that says who served it, or "".
+// hostInName returns the first prefix of a model's name that names a host, or "".
 func hostInName(model string) string {
 	parts := strings.Split(normalModel(model), "/")
 	for _, prefix := range parts[:len(parts)-1] {
