@@ -78,8 +78,11 @@ func (h *health) writeRefusal() error {
 // space, because a follower stores the writes of all nodes.
 func (h *health) canForward() bool {
 	leader, _ := h.knownLeader.get()
-	return leader.NodeID != "" && leader.NodeID != h.nodeID() && !h.leaderIsFull() &&
-		!h.space.IsMet() && h.space.State().Free >= minForwardingBytes
+	leaderIsRemote := leader.NodeID != "" && leader.NodeID != h.nodeID()
+	if !leaderIsRemote || h.leaderIsFull() {
+		return false
+	}
+	return !h.space.IsMet() && h.space.State().Free >= minForwardingBytes
 }
 
 // leaderIsFull reports whether the leader is another node, and its disk was full at the latest poll.

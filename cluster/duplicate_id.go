@@ -111,7 +111,11 @@ func (d *duplicateDetector) probeDuplicate(ctx context.Context, at string) *peer
 	ctx, cancel := context.WithTimeout(ctx, duplicateProbeTimeout)
 	defer cancel()
 	reply, err := graphgrpc.NewPeerServiceClient(conn).Status(ctx, &peerpb.StatusRequest{})
-	if err != nil || reply.NodeId != self || len(reply.StartId) == 0 || bytes.Equal(reply.StartId, d.startID[:]) {
+	if err != nil || reply.NodeId != self {
+		return nil
+	}
+	isOtherProcess := len(reply.StartId) > 0 && !bytes.Equal(reply.StartId, d.startID[:])
+	if !isOtherProcess {
 		return nil
 	}
 	return reply

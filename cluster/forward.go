@@ -259,8 +259,12 @@ func (f *forwarder) requeue(batch []*proposal) {
 // it did. It requeues this node's own commands, except term-bound ones, which fail. Forwarded commands fail too, and
 // their sender retries them.
 func (f *forwarder) retryLocalFailure(batch []*proposal, err error) bool {
+	if f == nil || err == nil {
+		return false
+	}
 	var failed *Error
-	if f == nil || err == nil || !errors.As(err, &failed) || failed.Kind != NoLeader || f.ctx.Err() != nil {
+	lostLeader := errors.As(err, &failed) && failed.Kind == NoLeader
+	if !lostLeader || f.ctx.Err() != nil {
 		return false
 	}
 	f.onLocalApply(err)

@@ -152,7 +152,10 @@ func (s *forwardStream) handleAck(p *proposal, wasMaybeProposed bool, v *peerpb.
 		return true
 	case peerpb.Verdict_OVERLOADED, peerpb.Verdict_NO_ROOM, peerpb.Verdict_TOO_LATE, peerpb.Verdict_INVALID:
 		p.maybeProposed.Store(wasMaybeProposed)
-		if wasMaybeProposed && v.Kind != peerpb.Verdict_INVALID || v.Kind == peerpb.Verdict_NO_ROOM && s.withinFullGrace() {
+		if wasMaybeProposed && v.Kind != peerpb.Verdict_INVALID {
+			return true
+		}
+		if v.Kind == peerpb.Verdict_NO_ROOM && s.withinFullGrace() {
 			return true
 		}
 		f.inflight.remove(p)

@@ -78,6 +78,9 @@ func connectedVoters(leader *peerpb.StatusReply, voters []*peerpb.StatusReply) (
 
 // canLead reports whether a voter could take over quickly, and would not transfer leadership back.
 func (l *leadership) canLead(v voterStatus, poll clockCheck) bool {
-	return v.reply.HasRoom && !v.reply.Stopping && v.reply.Quarantine == "" && !v.reply.StoreCorrupt &&
-		l.isNearlyCaughtUp(v.reply.LastLogIndex) && poll.isInSync(v)
+	isHealthy := v.reply.HasRoom && v.reply.Quarantine == "" && !v.reply.StoreCorrupt
+	if !isHealthy || v.reply.Stopping {
+		return false
+	}
+	return l.isNearlyCaughtUp(v.reply.LastLogIndex) && poll.isInSync(v)
 }

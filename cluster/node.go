@@ -41,7 +41,9 @@ type Node struct {
 
 // newNode connects the parts. It opens nothing and starts no goroutine.
 func newNode(config Config) *Node {
-	base, life, queue := newRaftNode(config), newLifecycle(), newQueue()
+	base := newRaftNode(config)
+	life := newLifecycle()
+	queue := newQueue()
 	health := newHealth(base, life, queue)
 	n := &Node{raftNode: base, life: life, health: health}
 	n.writes = &writePath{

@@ -247,7 +247,8 @@ func (b *addressBook) seen(id raft.ServerID) (address string, ok bool) {
 }
 
 func (b *addressBook) find(id raft.ServerID) (address string, ok bool) {
-	if address, ok = b.seen(id); ok {
+	address, ok = b.seen(id)
+	if ok {
 		return address, true
 	}
 	for _, s := range b.members().Servers {

@@ -16,7 +16,8 @@ import (
 func (n *Node) UnconfirmedBarrier(ctx context.Context) (term uint64) {
 	term, _ = n.leaderReady.state()
 	index := n.raft.CommitIndex()
-	if term == 0 || n.peers == nil || !n.isLeaderIn(term) || n.health.checkServing() != nil {
+	isReadyLeader := term != 0 && n.peers != nil && n.isLeaderIn(term)
+	if !isReadyLeader || n.health.checkServing() != nil {
 		return 0
 	}
 	// The zero time keeps bounded-staleness reads from relying on this index.

@@ -78,7 +78,9 @@ type purgeState struct {
 func (p *purgeState) invalidate() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.done, p.logPurged, p.invalidated = 0, 0, true
+	p.done = 0
+	p.logPurged = 0
+	p.invalidated = true
 }
 
 // Purge starts removing the remains of data deleted up to index (old rows, log entries and cached entries), and reports
@@ -106,7 +108,10 @@ func (m *maintenance) purge(index uint64) (done bool, err error) {
 	if p.running != 0 || m.snapshots.receiving.Load() {
 		return false, nil
 	}
-	err, p.failed, p.running, p.invalidated = p.failed, nil, index, false
+	err = p.failed
+	p.failed = nil
+	p.running = index
+	p.invalidated = false
 	m.life.background.Go(func() {
 		err := m.runPurge(m.life.ctx, index)
 		p.mu.Lock()

@@ -112,7 +112,10 @@ func (r *readPath) localReadIndex() (index uint64, ok bool) {
 	if term == 0 {
 		return index, r.canReadWithoutLeader()
 	}
-	return index, r.isLeaderIn(term) && (r.peers == nil || r.isSoleMember() || seeded.LeaderSkipsQuorumCheck)
+	if !r.isLeaderIn(term) {
+		return index, false
+	}
+	return index, r.peers == nil || r.isSoleMember() || seeded.LeaderSkipsQuorumCheck
 }
 
 func (r *readPath) waitApplied(ctx context.Context, index uint64, requestedAt time.Time) error {

@@ -186,8 +186,11 @@ func (r Recovery) look(f identity.Folder) (record RecoveryRecord, err error) {
 		if err != nil {
 			return err
 		}
-		record.Applied, record.LastIndex, record.LastTerm = sys.Applied, max(last, sys.Applied), sys.Term
-		members, has := sys.Config, sys.ClusterID != ""
+		record.Applied = sys.Applied
+		record.LastIndex = max(last, sys.Applied)
+		record.LastTerm = sys.Term
+		members := sys.Config
+		has := sys.ClusterID != ""
 		err = r.entries(files, func(log *raft.Log) {
 			record.LastTerm = log.Term
 			has = has || hasCommands(log) // a store that is being rebuilt stays empty until there is a quorum
@@ -372,7 +375,9 @@ func (r Recovery) adopt(f identity.Folder, record *RecoveryRecord) (err error) {
 		}
 	}
 	sys.ClusterID, sys.Lineage = record.ToCluster, record.ToLineage
-	sys.Applied, sys.Term, sys.ConfigIndex = 1, 1, 1
+	sys.Applied = 1
+	sys.Term = 1
+	sys.ConfigIndex = 1
 	sys.Base = record.Above
 	sys.Config = raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{
 		{Suffrage: raft.Voter, ID: raft.ServerID(record.NodeID), Address: raft.ServerAddress(address)},

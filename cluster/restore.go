@@ -135,7 +135,9 @@ func (r Restore) rows(folder identity.Folder, meta identity.Meta, method string)
 	sys := batch.System()
 	sys.ClusterID, sys.Lineage = meta.ClusterID, meta.Lineage
 	// Log indexes start over, as if the state had been installed from a snapshot at index 1.
-	sys.Applied, sys.Term, sys.ConfigIndex = 1, 1, 1
+	sys.Applied = 1
+	sys.Term = 1
+	sys.ConfigIndex = 1
 	sys.Base = uint64(issued) + RevisionLeap
 	sys.Config = raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{
 		{Suffrage: raft.Voter, ID: raft.ServerID(meta.NodeID), Address: raft.ServerAddress(meta.NodeID)},

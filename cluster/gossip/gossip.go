@@ -207,7 +207,11 @@ func (g *Gossip) listConfig() *memberlist.Config {
 	c.PushPullInterval = pushPullInterval
 	c.TCPTimeout = streamTimeout
 	d := (*delegate)(g)
-	c.Delegate, c.Events, c.Alive, c.Merge, c.Conflict = d, d, d, d, d
+	c.Delegate = d
+	c.Events = d
+	c.Alive = d
+	c.Merge = d
+	c.Conflict = d
 	c.Logger = newLogger(g.config.Logger)
 	return c
 }

@@ -157,7 +157,8 @@ func decode(data []byte) (announcement, error) {
 			return a, fmt.Errorf("%w: %w", errMetadata, protowire.ParseError(n))
 		}
 		data = data[n:]
-		if n = a.consume(field, kind, data); n < 0 {
+		n = a.consume(field, kind, data)
+		if n < 0 {
 			return a, fmt.Errorf("%w: field %d: %w", errMetadata, field, protowire.ParseError(n))
 		}
 		data = data[n:]

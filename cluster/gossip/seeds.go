@@ -204,7 +204,9 @@ func unwrapped(err error) error {
 func (g *Gossip) isThere(at netip.AddrPort) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if at == g.self || at.Port() == g.self.Port() && at.Addr().IsLoopback() && !g.self.Addr().IsLoopback() { // many hosts resolve their own name to 127.0.1.1
+	// Many hosts resolve their own name to 127.0.1.1.
+	isLoopbackAlias := at.Port() == g.self.Port() && at.Addr().IsLoopback() && !g.self.Addr().IsLoopback()
+	if at == g.self || isLoopbackAlias {
 		return true
 	}
 	for _, m := range g.members {

@@ -233,13 +233,17 @@ func (i *inspection) storeOptions() store.Options {
 func (i *inspection) rows(rows *store.Store) error {
 	sys := rows.System()
 	digest := fsm.Digest(sys)
-	i.report.Applied, i.report.Revision, i.report.Digest = sys.Applied, uint64(fsm.Revision(sys)), hex.EncodeToString(digest[:])
+	i.report.Applied = sys.Applied
+	i.report.Revision = uint64(fsm.Revision(sys))
+	i.report.Digest = hex.EncodeToString(digest[:])
 	i.joins(sys)
 	files, err := rows.CheckFiles(store.FileCheck{
 		Report:   i.o.Report,
 		Progress: func(bytes int64) error { return i.progress(StageFiles, uint64(bytes), 0) },
 	})
-	i.report.Files, i.report.Bytes, i.report.Leftovers = files.Files, files.Bytes, files.Leftovers
+	i.report.Files = files.Files
+	i.report.Bytes = files.Bytes
+	i.report.Leftovers = files.Leftovers
 	if err != nil {
 		return err
 	}

@@ -78,7 +78,10 @@ func (r *Runner) Status() ([]Status, error) {
 				continue
 			}
 			w.mu.Lock()
-			at, s.Since, s.Failed, s.Tries = w.at, w.waits, w.failed, w.tries
+			at = w.at
+			s.Since = w.waits
+			s.Failed = w.failed
+			s.Tries = w.tries
 			w.mu.Unlock()
 		}
 		events := snap.System().Events

@@ -102,7 +102,9 @@ func (w *worker) step(ctx context.Context) (more bool, err error) {
 		return true, w.save(ctx, &logpb.JobState{Name: w.job.Name, Mode: logpb.JobMode_JOB_MODE_RUNNING})
 	}
 	if state.Change != w.change {
-		w.change, w.moved, w.saved = state.Change, false, time.Now()
+		w.change = state.Change
+		w.moved = false
+		w.saved = time.Now()
 		w.move(placeOf(state), 0)
 	}
 	if state.Mode != logpb.JobMode_JOB_MODE_RUNNING {
@@ -195,7 +197,9 @@ func oldest(sys store.System) place { return place{sys.Trimmed, sys.Events - sys
 func newest(sys store.System) place { return place{endOf(fsm.Revision(sys)), sys.Events} }
 
 func setPlace(s *logpb.JobState, p place) {
-	s.Revision, s.Ordinal, s.Events = uint64(p.after.Revision), p.after.Ordinal, p.events
+	s.Revision = uint64(p.after.Revision)
+	s.Ordinal = p.after.Ordinal
+	s.Events = p.events
 }
 
 func placeOf(s *logpb.JobState) place {

@@ -188,7 +188,9 @@ func (k *Keeper) take(ctx context.Context, v View, step Step) error {
 	if step.Untold && (err == nil || k.left(c.ID)) {
 		k.remember(c.ID)
 	}
-	if (c.Kind == Demote || c.Kind == Remove && !step.down) && (err == nil || k.left(c.ID)) {
+	removedOnPurpose := c.Kind == Remove && !step.down
+	lowersSize := c.Kind == Demote || removedOnPurpose
+	if lowersSize && (err == nil || k.left(c.ID)) {
 		k.shrinkSize(ctx, v, c.ID)
 	}
 	if err != nil {
@@ -237,7 +239,9 @@ func (k *Keeper) welcomeMembers(ctx context.Context, v View) error {
 // tellRemoved notifies removed nodes that have reappeared, so that they record the removal themselves.
 func (k *Keeper) tellRemoved(ctx context.Context, v View) {
 	for _, live := range sorted(v.Live) {
-		if _, member := v.Configuration.Find(live.ID); member || !v.Removed[live.ID] || live.Role == RoleRemoved || live.ClusterID != v.Cluster.ID {
+		_, member := v.Configuration.Find(live.ID)
+		wasRemoved := !member && v.Removed[live.ID]
+		if !wasRemoved || live.Role == RoleRemoved || live.ClusterID != v.Cluster.ID {
 			continue
 		}
 		if err := k.tell(ctx, v, live.ID, RoleRemoved); err != nil {

@@ -80,7 +80,9 @@ func (s Settings) Plan(v View) Step {
 func (s Settings) planMove(v View) Step {
 	for _, m := range members(v.Configuration) {
 		live, ok := byID(v.Live, m.ID)
-		if !ok || live.ClusterID != v.Cluster.ID || live.Address == "" || live.Address == m.Address {
+		inCluster := ok && live.ClusterID == v.Cluster.ID
+		hasMoved := live.Address != "" && live.Address != m.Address
+		if !inCluster || !hasMoved {
 			continue
 		}
 		if step, taken := makeRoom(v, live); taken {
@@ -121,7 +123,9 @@ func (s Settings) planPromotion(v View) Step {
 	for _, m := range members(v.Configuration) {
 		live, ok := byID(v.Live, m.ID)
 		h := v.Health[m.ID]
-		if m.Voter || !ok || v.role(live) != RoleVoter || !fits(live, v.Level) || !h.Healthy || h.HealthyFor < s.Stabilization {
+		awaitsVote := !m.Voter && ok && v.role(live) == RoleVoter
+		isStable := h.Healthy && h.HealthyFor >= s.Stabilization
+		if !awaitsVote || !fits(live, v.Level) || !isStable {
 			continue
 		}
 		voters, healthy := count(v, m.ID)

@@ -179,7 +179,7 @@ type Peers interface {
 	Pledge(ctx context.Context, to Server, p Pledge) error
 }
 
-// A Welcome tells a node which cluster it belongs to.
+// A Welcome assigns a node to a cluster.
 type Welcome struct {
 	// From is the sender.
 	From    NodeID

@@ -82,8 +82,13 @@ func freshened(live []Server, answers map[NodeID]answer) []Server {
 			continue
 		}
 		r := a.report
-		s.ClusterID, s.Role, s.Expect, s.Founded = r.Cluster.ID, r.Role, r.Expect, r.Configured
-		s.MinLevel, s.MaxLevel, s.Version = r.MinLevel, r.MaxLevel, r.Version
+		s.ClusterID = r.Cluster.ID
+		s.Role = r.Role
+		s.Expect = r.Expect
+		s.Founded = r.Configured
+		s.MinLevel = r.MinLevel
+		s.MaxLevel = r.MaxLevel
+		s.Version = r.Version
 		live[i] = s
 	}
 	return live

@@ -265,7 +265,11 @@ func (c *boltChecker) adjoins(p boltPage, i int, pos uint64, next *uint64, bytes
 // inOrder checks that key lies between low and high. Only a page's first key may equal low, its key in the parent.
 func (c *boltChecker) inOrder(id uint64, key, low, high []byte, first bool) error {
 	least := bytes.Compare(key, low)
-	if low != nil && (least < 0 || least == 0 && !first) || high != nil && bytes.Compare(key, high) >= 0 || len(key) == 0 {
+	tooLow := low != nil && least < 0
+	repeatsLow := low != nil && least == 0 && !first
+	tooHigh := high != nil && bytes.Compare(key, high) >= 0
+	outOfRange := tooLow || repeatsLow || tooHigh
+	if outOfRange || len(key) == 0 {
 		return c.bad(id, "key %x is out of order", key)
 	}
 	return nil
@@ -289,10 +293,12 @@ func (c *boltChecker) freelist() error {
 	last := uint64(0)
 	for i := range count {
 		id := binary.NativeEndian.Uint64(ids[i*8:])
-		if id <= last || id < boltFirstPage || id >= c.meta.highWater || c.seen[id] {
+		inFile := id >= boltFirstPage && id < c.meta.highWater
+		if id <= last || !inFile || c.seen[id] {
 			return c.bad(p.id, "freelist names page %d, which is in use, missing, or out of order", id)
 		}
-		c.seen[id], last = true, id
+		c.seen[id] = true
+		last = id
 	}
 	return nil
 }

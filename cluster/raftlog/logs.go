@@ -272,7 +272,10 @@ func (o Options) wrote(err error) error {
 // the file is intact. A failed sync or truncate does not count, because it leaves the contents unknown.
 func isFull(err error) bool {
 	var failed *fs.PathError
-	return errors.As(err, &failed) && failed.Op == "write" && (errors.Is(failed.Err, syscall.ENOSPC) || errors.Is(failed.Err, syscall.EDQUOT))
+	if !errors.As(err, &failed) || failed.Op != "write" {
+		return false
+	}
+	return errors.Is(failed.Err, syscall.ENOSPC) || errors.Is(failed.Err, syscall.EDQUOT)
 }
 
 func (l *Logs) named(what string, err error) error {

@@ -156,7 +156,9 @@ func (b *boltLog) moveTo(next *boltFile, draft, path string) (old raft.LogStore,
 	// A restart would now open the new file, so nothing more may be written to the old one.
 	old = b.logs.inner
 	b.number++
-	b.logs.inner, b.logs.options.File, b.logs.guard.file = next, path, path
+	b.logs.inner = next
+	b.logs.options.File = path
+	b.logs.guard.file = path
 	if err := syncFolder(b.folder); err != nil {
 		return nil, b.logs.report(err)
 	}

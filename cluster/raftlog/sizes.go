@@ -78,7 +78,8 @@ func (s *sizes) deletionSteps(low, high uint64) (steps []indexRange) {
 		if e.index >= high {
 			break
 		}
-		if mapped += min(e.bytes, folioBytes); mapped >= deletionStepBytes {
+		mapped += min(e.bytes, folioBytes)
+		if mapped >= deletionStepBytes {
 			steps = append(steps, indexRange{low, e.index})
 			low, mapped = e.index+1, 0
 		}

@@ -101,7 +101,8 @@ func (n *commitNotifier) pending(known CommitPoint) *raft.AppendEntriesRequest {
 	if known.Term <= n.latest.Term {
 		index = max(index, known.Index)
 	}
-	if index = min(index, n.latest.PrevLogEntry); index <= n.notified {
+	index = min(index, n.latest.PrevLogEntry)
+	if index <= n.notified {
 		return nil
 	}
 	n.notified = index

@@ -270,7 +270,8 @@ func (t *Transport) adjustAppendLimit(id raft.ServerID, arrived, quick bool) {
 // limitEntries returns the longest prefix of entries that fits in limit bytes, but at least one entry.
 func limitEntries(limit int, entries []*raft.Log) []*raft.Log {
 	for i, e := range entries {
-		if limit -= len(e.Data) + len(e.Extensions); limit < 0 {
+		limit -= len(e.Data) + len(e.Extensions)
+		if limit < 0 {
 			return entries[:max(i, 1)]
 		}
 	}

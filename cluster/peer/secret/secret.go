@@ -57,7 +57,8 @@ func New(text []byte) (Secret, error) {
 func Parse(text []byte) ([]Secret, error) {
 	var all []Secret
 	for i, line := range bytes.Split(text, []byte("\n")) {
-		if line = bytes.TrimSpace(line); len(line) == 0 {
+		line = bytes.TrimSpace(line)
+		if len(line) == 0 {
 			continue
 		}
 		s, err := New(line)
