@@ -41,7 +41,9 @@ func (a *applier) createAPIKey(k *logpb.APIKey) error {
 		return err
 	}
 	k = proto.CloneOf(k)
-	k.Tenant, k.Created, k.Revoked = uint32(a.tenant), a.batch.System().Instant, 0
+	k.Tenant = uint32(a.tenant)
+	k.Created = a.batch.System().Instant
+	k.Revoked = 0
 	a.batch.PutAPIKey(k)
 	return nil
 }

@@ -283,8 +283,11 @@ func sessionResult(s *pb.Session, err error) (Result, error) {
 
 // newChange returns the graph.Change for a command: its tenant's transaction, commit timestamp and revision.
 func (a *applier) newChange(c *logpb.Command) *graph.Change {
-	a.tenant, a.change = tenantOf(c), a.baseChange
-	a.change.Tx, a.change.Instant, a.change.Revision = a.batch.Tx(a.tenant), a.batch.System().Instant, a.revision
+	a.tenant = tenantOf(c)
+	a.change = a.baseChange
+	a.change.Tx = a.batch.Tx(a.tenant)
+	a.change.Instant = a.batch.System().Instant
+	a.change.Revision = a.revision
 	if a.isErasing(a.tenant) {
 		a.change.Emit = emitNothing
 	}
@@ -399,7 +402,9 @@ func (a *applier) bootstrap(b *logpb.Bootstrap) error {
 	if b.ClusterId == "" || len(b.Key) != len(sys.Key) {
 		return graph.Invalidf("bootstrap", "needs a cluster id and a key of %d bytes", len(sys.Key))
 	}
-	sys.ClusterID, sys.Lineage, sys.FeatureLevel = b.ClusterId, b.Lineage, b.FeatureLevel
+	sys.ClusterID = b.ClusterId
+	sys.Lineage = b.Lineage
+	sys.FeatureLevel = b.FeatureLevel
 	copy(sys.Key[:], b.Key)
 	return nil
 }

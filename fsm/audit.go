@@ -83,16 +83,21 @@ func extendAudit(batch *store.Batch, instant int64, op *logpb.AppendAudit) error
 	if err != nil {
 		return err
 	}
-	head.Instant, head.Retention = max(head.Instant, instant), cmp.Or(op.Retention, head.Retention)
+	head.Instant = max(head.Instant, instant)
+	head.Retention = cmp.Or(op.Retention, head.Retention)
 	for _, r := range op.Records {
 		chain := auditChain(head, r.Chain)
 		if chain.LastSequence == 0 {
 			head.Chains = append(head.Chains, chain)
 		}
 		head.Sequence++
-		r.Sequence, r.Time, r.PreviousHash = head.Sequence, graph.Timestamp(head.Instant), chain.LastHash
+		r.Sequence = head.Sequence
+		r.Time = graph.Timestamp(head.Instant)
+		r.PreviousHash = chain.LastHash
 		r.Hash = auditHash(r)
-		chain.Records, chain.LastSequence, chain.LastHash = chain.Records+1, r.Sequence, r.Hash
+		chain.Records++
+		chain.LastSequence = r.Sequence
+		chain.LastHash = r.Hash
 	}
 	batch.PutAudit(head, op.Records...)
 	for _, chain := range head.Chains {
@@ -135,7 +140,9 @@ func (a *applier) auditJob(c *logpb.Command) error {
 	if a.batch.System().FeatureLevel < auditLevel {
 		return nil
 	}
-	deletion, archive, erasure := c.GetDeleteSession(), c.GetSetArchive(), c.GetSetErasure().GetErasure()
+	deletion := c.GetDeleteSession()
+	archive := c.GetSetArchive()
+	erasure := c.GetSetErasure().GetErasure()
 	tenant := tenantOf(c)
 	var r *pb.AuditRecord
 	switch {
@@ -153,7 +160,10 @@ func (a *applier) auditJob(c *logpb.Command) error {
 	default:
 		return nil
 	}
-	r.Role, r.Outcome, r.TenantId, r.Tenant = systemRole, "OK", uint32(tenant), a.tenantName(tenant)
+	r.Role = systemRole
+	r.Outcome = "OK"
+	r.TenantId = uint32(tenant)
+	r.Tenant = a.tenantName(tenant)
 	return extendAudit(a.batch, a.batch.System().Instant, &logpb.AppendAudit{Records: []*pb.AuditRecord{r}})
 }
 

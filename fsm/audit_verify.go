@@ -37,7 +37,9 @@ func VerifyAudit(snap *store.Snapshot, visit func(*pb.AuditRecord) error) (break
 }
 
 func verifyAuditChain(snap *store.Snapshot, chain *pb.AuditChain, visit func(*pb.AuditRecord) error) (sequence uint64, problem string, err error) {
-	last, hash, count := chain.ExpiredSequence, chain.ExpiredHash, uint64(0)
+	last := chain.ExpiredSequence
+	hash := chain.ExpiredHash
+	count := uint64(0)
 	for r, err := range snap.AuditRecords(chain.Name, 0, math.MaxUint64, false) {
 		switch {
 		case r != nil && errors.Is(err, store.ErrDamaged):
@@ -56,7 +58,9 @@ func verifyAuditChain(snap *store.Snapshot, chain *pb.AuditChain, visit func(*pb
 		if err := visit(r); err != nil {
 			return 0, "", err
 		}
-		last, hash, count = r.Sequence, r.Hash, count+1
+		last = r.Sequence
+		hash = r.Hash
+		count++
 	}
 	switch {
 	case last != chain.LastSequence:

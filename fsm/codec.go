@@ -94,7 +94,8 @@ func Repeatable(command []byte) bool {
 			id, n := protowire.ConsumeBytes(command)
 			return n > 0 && len(id) == RequestIDBytes
 		}
-		if n = protowire.ConsumeFieldValue(number, kind, command); n < 0 {
+		n = protowire.ConsumeFieldValue(number, kind, command)
+		if n < 0 {
 			return false
 		}
 		command = command[n:]

@@ -21,12 +21,13 @@ const maxReceiptBytes = 1 << 20
 
 // CheckErasure validates an erasure before it is stored.
 func CheckErasure(e *logpb.Erasure) error {
+	erasesNothing := len(e.GetSessions()) == 0 && !e.GetAllDeleted() && e.GetMemories() == 0
 	switch {
 	case !isSystemName(e.GetName()):
 		return graph.Invalidf("name", "is 1 to %d of a-z, 0-9, - and _", maxSystemNameBytes)
 	case e.Step <= 0 || e.Step > logpb.ErasureStep_ERASURE_STEP_DONE:
 		return graph.Invalidf("step", "%v is none", e.Step)
-	case len(e.Sessions) == 0 && !e.AllDeleted && e.Memories == 0 || len(e.Sessions) > graph.MaxErasedSessions:
+	case erasesNothing || len(e.Sessions) > graph.MaxErasedSessions:
 		return graph.Invalidf("sessions", "has %d entries, 1 to %d", len(e.Sessions), graph.MaxErasedSessions)
 	case len(e.Receipt) > maxReceiptBytes:
 		return graph.Invalidf("receipt", "has %d bytes, at most %d", len(e.Receipt), maxReceiptBytes)
@@ -103,16 +104,16 @@ func (a *applier) husk(key store.EventKey) error {
 	if err := proto.Unmarshal(body, e); err != nil {
 		return err
 	}
-	there, err := tellsOfSomething(a.batch.Tx(a.tenant).Unhidden(), e)
+	there, err := refersToExistingRecord(a.batch.Tx(a.tenant).Unhidden(), e)
 	if err == nil && !there && graph.Tenant(e.Tenant) == a.tenant {
 		a.batch.SetEvent(key, graph.Encode(&logpb.StoredEvent{Type: e.Type, Tenant: e.Tenant, Instant: e.Instant, Digest: e.Digest, Chain: e.Chain}))
 	}
 	return err
 }
 
-// tellsOfSomething reports whether an event's session still exists or, if it has no session, its node or edge. Such an
-// event is not erased.
-func tellsOfSomething(v graph.View, e *logpb.StoredEvent) (there bool, err error) {
+// refersToExistingRecord reports whether an event's session still exists or, if it has no session, its node or edge.
+// Such an event is not erased.
+func refersToExistingRecord(v graph.View, e *logpb.StoredEvent) (there bool, err error) {
 	switch {
 	case e.SessionId != "":
 		_, there, err = v.NodeByID(e.SessionId)
@@ -220,7 +221,7 @@ func eventsOf(snap *store.Snapshot, t graph.Tenant, sessions map[graph.Position]
 				err = proto.Unmarshal(row.Body, e)
 			}
 			if err == nil {
-				there, err = tellsOfSomething(view, e)
+				there, err = refersToExistingRecord(view, e)
 			}
 			if err == nil && (there || IsHusk(e)) {
 				continue
@@ -262,19 +263,23 @@ func outcomesOfGone(snap *store.Snapshot, t graph.Tenant) iter.Seq2[[RequestIDBy
 			return
 		}
 		for row, err := range snap.Outcomes(t, [RequestIDBytes]byte{}) {
-			tells := tenant.GetState() >= tenantDeleting // all records of a deleted tenant are erased
-			if err == nil && !tells {
-				tells, err = tellsOfGone(view, row.Body)
+			erased := tenant.GetState() >= tenantDeleting // all records of a deleted tenant are erased
+			if err == nil && !erased {
+				erased, err = namesMissingRecord(view, row.Body)
 			}
-			if (tells || err != nil) && (!yield(row.ID, err) || err != nil) {
+			if err != nil {
+				yield(row.ID, err)
+				return
+			}
+			if erased && !yield(row.ID, nil) {
 				return
 			}
 		}
 	}
 }
 
-// tellsOfGone reports whether an idempotency record names a missing record.
-func tellsOfGone(v graph.View, body []byte) (bool, error) {
+// namesMissingRecord reports whether an idempotency record names a missing record.
+func namesMissingRecord(v graph.View, body []byte) (bool, error) {
 	o := &logpb.Outcome{}
 	if err := proto.Unmarshal(body, o); err != nil {
 		return false, err

@@ -158,7 +158,8 @@ func replayNodes(v graph.View, ids []string, last graph.Position) ([]*pb.Node, e
 		if !ok || rec.Position > last && rec.Ordinal != graph.Untold {
 			return nil, sinceDeleted("node", id)
 		}
-		if size += len(rec.Wire); size > graph.MaxReplyBytes {
+		size += len(rec.Wire)
+		if size > graph.MaxReplyBytes {
 			return nil, &graph.Error{Kind: graph.Exhausted, Reason: graph.ReasonReplyTooLarge, Message: fmt.Sprintf(
 				"the request took effect, but its records have grown since, to more than the %d bytes of a reply: read them one by one", graph.MaxReplyBytes)}
 		}
@@ -221,7 +222,10 @@ func (a *applier) saveIdempotencyRecord(c *logpb.Command, r Result) {
 	sys := a.batch.System()
 	o := &logpb.Outcome{Fingerprint: c.Fingerprint, Expires: sys.Instant + int64(ttl), Position: sys.Position}
 	if refusal != nil {
-		o.Kind, o.Message, o.Field, o.Reason = uint32(refusal.Kind), refusal.Message, refusal.Field, refusal.Reason
+		o.Kind = uint32(refusal.Kind)
+		o.Message = refusal.Message
+		o.Field = refusal.Field
+		o.Reason = refusal.Reason
 		o.ResourceType, o.ResourceName = refusal.ResourceType, refusal.ResourceName
 	}
 	for _, n := range r.Nodes {

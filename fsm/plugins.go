@@ -52,7 +52,11 @@ func CheckPlugin(p *logpb.PluginSetting) error {
 
 func isSystemName(name string) bool {
 	for i := range len(name) {
-		if c := name[i]; (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' && c != '_' {
+		c := name[i]
+		isLetter := 'a' <= c && c <= 'z'
+		isDigit := '0' <= c && c <= '9'
+		isSeparator := c == '-' || c == '_'
+		if !isLetter && !isDigit && !isSeparator {
 			return false
 		}
 	}

@@ -54,7 +54,9 @@ func (a *applier) updatePrices(u *logpb.UpdatePrices) error {
 			table = slices.Insert(table, i, p)
 		}
 	}
-	row.Prices, row.Defaults, row.Currency = table, *cmp.Or(u.Defaults, &row.Defaults), *cmp.Or(u.Currency, &row.Currency)
+	row.Prices = table
+	row.Defaults = *cmp.Or(u.Defaults, &row.Defaults)
+	row.Currency = *cmp.Or(u.Currency, &row.Currency)
 	switch {
 	case row.Defaults == "on" && row.Currency != "" && row.Currency != "USD":
 		field := "defaults"

@@ -139,7 +139,8 @@ func (a *applier) updateTenant(u *logpb.UpdateTenant) error {
 		return err
 	}
 	if u.Suspended != nil {
-		if t.State = tenantActive; *u.Suspended {
+		t.State = tenantActive
+		if *u.Suspended {
 			t.State = tenantSuspended
 		}
 	}
@@ -257,7 +258,8 @@ func (a *applier) dispatchForTenant(c *logpb.Command) (Result, error) {
 		return result, nil
 	}
 	total, err := a.batch.AddStoredBytes(tenantOf(c), grown)
-	if err == nil && grown > 0 && t.MaxStoredBytes > 0 && total > t.MaxStoredBytes && writesRecords(c) {
+	exceedsQuota := grown > 0 && t.MaxStoredBytes > 0 && total > t.MaxStoredBytes
+	if err == nil && exceedsQuota && writesRecords(c) {
 		err = &graph.Error{Kind: graph.Exhausted, Reason: reasonByteQuota, ResourceType: "tenant", ResourceName: t.Name, Message: fmt.Sprintf(
 			"quota stored_bytes exceeded: tenant %s stores %d of %d bytes, and this write adds %d; delete or archive data, or have the quota raised",
 			t.Name, total-grown, t.MaxStoredBytes, grown)}
@@ -277,10 +279,15 @@ func checkTenantState(t *logpb.Tenant, c *logpb.Command) error {
 	case t.State == tenantSuspended && writesRecords(c):
 		return &graph.Error{Kind: graph.Precondition, Reason: reasonTenantSuspended, ResourceType: "tenant", ResourceName: t.Name,
 			Message: "tenant " + t.Name + " is suspended"}
-	case t.State >= tenantDeleting && (writesRecords(c) || c.GetSetHold().GetReason() != "" || startsArchival(c)):
+	case t.State >= tenantDeleting && obstructsDeletion(c):
 		return beingDeleted(t)
 	}
 	return nil
+}
+
+// obstructsDeletion reports whether a command adds records, places a legal hold or starts an archival.
+func obstructsDeletion(c *logpb.Command) bool {
+	return writesRecords(c) || c.GetSetHold().GetReason() != "" || startsArchival(c)
 }
 
 func startsArchival(c *logpb.Command) bool {

@@ -23,7 +23,12 @@ func (f File) full() bool { return f.Header.GetKind() == pb.BackupKind_BACKUP_KI
 
 // fits reports whether f is a full backup taken at or before the restore target.
 func (f File) fits(until Until) bool {
-	return f.full() && (until.Revision == 0 || f.Header.Revision <= uint64(until.Revision)) && (until.Instant == 0 || nanos(f.Header.Instant) <= until.Instant)
+	if !f.full() {
+		return false
+	}
+	withinRevision := until.Revision == 0 || f.Header.Revision <= uint64(until.Revision)
+	withinTime := until.Instant == 0 || nanos(f.Header.Instant) <= until.Instant
+	return withinRevision && withinTime
 }
 
 // ErrNoFull is wrapped by the error of [Choose] when there is no full backup to begin with.
@@ -51,7 +56,10 @@ func Choose(files []File, from *File, until Until) (Choice, error) {
 	}
 	found := from != nil
 	for _, f := range files {
-		if from == nil && f.fits(until) && (!found || f.Header.Revision > c.Full.Header.Revision) {
+		if from != nil || !f.fits(until) {
+			continue
+		}
+		if !found || f.Header.Revision > c.Full.Header.Revision {
 			c.Full, found = f, true
 		}
 	}
@@ -71,7 +79,8 @@ func Choose(files []File, from *File, until Until) (Choice, error) {
 		}
 	}
 	last, instant, err := c.follow(increments, until)
-	if err != nil || until.Revision != 0 || until.Instant != 0 && instant >= until.Instant {
+	reachedTime := until.Instant != 0 && instant >= until.Instant
+	if err != nil || until.Revision != 0 || reachedTime {
 		return c, err
 	}
 	return c, gap(files, last, instant)
@@ -110,8 +119,9 @@ func (c *Choice) follow(increments []File, until Until) (last uint64, instant in
 	})
 	last, instant = c.Full.Header.Revision, nanos(c.Full.Header.Instant)
 	for _, f := range increments {
-		reached := until.Revision != 0 && last >= uint64(until.Revision) || until.Instant != 0 && instant > until.Instant
-		if reached || f.Trailer.GetRevision() <= last {
+		reachedRevision := until.Revision != 0 && last >= uint64(until.Revision)
+		passedTime := until.Instant != 0 && instant > until.Instant
+		if reachedRevision || passedTime || f.Trailer.GetRevision() <= last {
 			continue
 		}
 		if f.Header.Revision > last {

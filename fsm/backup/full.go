@@ -114,7 +114,8 @@ func Load(b *Reader, s *store.Store, progress func(bytes int64) error) (store.Sy
 // agree checks that the header and the trailer match the loaded records.
 func agree(h *pb.BackupHeader, t *pb.BackupTrailer, l *store.Load) error {
 	sys := l.System()
-	if sys.FeatureLevel != h.FeatureLevel || sys.ClusterID != h.ClusterId || formatLineage(sys.Lineage) != h.Lineage || uint64(fsm.Revision(sys)) != h.Revision {
+	sameCluster := sys.ClusterID == h.ClusterId && formatLineage(sys.Lineage) == h.Lineage
+	if sys.FeatureLevel != h.FeatureLevel || !sameCluster || uint64(fsm.Revision(sys)) != h.Revision {
 		return errors.New("its header does not match its records")
 	}
 	if digest := fsm.Digest(sys); l.Compares() && (!bytes.Equal(h.Digest, digest[:]) || !bytes.Equal(t.Digest, digest[:])) {

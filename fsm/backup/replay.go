@@ -126,9 +126,13 @@ func (r *Replay) entry(e *pb.BackupEntry) error {
 	}
 	base := r.machine.Store().System().Base
 	r.batch = append(r.batch, fsm.LogEntry{Index: e.Revision - base, Data: data})
-	r.last, r.digest, r.bytes = graph.Revision(e.Revision), digest, r.bytes+len(data)
+	r.last = graph.Revision(e.Revision)
+	r.digest = digest
+	r.bytes += len(data)
 	r.done = r.done || e.Revision == uint64(r.until.Revision)
-	if len(r.batch) >= batchEntries || r.bytes >= batchBytes || len(digest) > 0 && len(r.batch) >= fewEntries {
+	isFull := len(r.batch) >= batchEntries || r.bytes >= batchBytes
+	endsAtDigest := len(digest) > 0 && len(r.batch) >= fewEntries
+	if isFull || endsAtDigest {
 		if err := r.flush(); err != nil {
 			return err
 		}

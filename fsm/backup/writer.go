@@ -68,7 +68,9 @@ func NewEncryptingWriter(w io.Writer, h *pb.BackupHeader, keys *keyring.Keyring)
 		return nil, fmt.Errorf("header of a backup: %w", err)
 	}
 	b := &Writer{w: w, zstd: enc, all: sha256.New(), content: content, header: h, cipher: cipher}
-	b.count.Revision, b.count.Instant, b.count.Digest = h.Revision, h.Instant, h.Digest
+	b.count.Revision = h.Revision
+	b.count.Instant = h.Instant
+	b.count.Digest = h.Digest
 	if err := b.write(binary.BigEndian.AppendUint32([]byte(magic), version)); err != nil {
 		return nil, err
 	}
@@ -144,7 +146,8 @@ func (b *Writer) flush() error {
 		return nil
 	}
 	err := b.block(b.content, b.raw)
-	if b.raw = b.raw[:0]; cap(b.raw) > 2*fullBlock {
+	b.raw = b.raw[:0]
+	if cap(b.raw) > 2*fullBlock {
 		b.raw = nil // release a buffer that one large row has grown
 	}
 	return err

@@ -124,8 +124,12 @@ type tombstoneKey struct {
 }
 
 func (r *rules) begin() {
-	r.tombstones, r.feed, r.edges, r.members = map[tombstoneKey]bool{}, feed{}, edgeGroup{}, memberGroup{}
-	r.tenant, r.newest = 0, store.EventKey{}
+	r.tombstones = map[tombstoneKey]bool{}
+	r.feed = feed{}
+	r.edges = edgeGroup{}
+	r.members = memberGroup{}
+	r.tenant = 0
+	r.newest = store.EventKey{}
 }
 
 // next ends a pass and reports whether another is needed.
@@ -214,7 +218,9 @@ func referenceKey(kind byte, t graph.Tenant, a, b uint64, id string) []byte {
 // reportMismatch reports a ledger key whose stored and expected counts differ.
 func (r *rules) reportMismatch(key []byte, n ledger.Entry) {
 	t := graph.Tenant(binary.BigEndian.Uint32(key[1:]))
-	a, b, id := binary.BigEndian.Uint64(key[5:]), binary.BigEndian.Uint64(key[13:]), string(key[21:])
+	a := binary.BigEndian.Uint64(key[5:])
+	b := binary.BigEndian.Uint64(key[13:])
+	id := string(key[21:])
 	at := graph.Position(a)
 	switch key[0] {
 	case refSession:
@@ -233,11 +239,14 @@ func (r *rules) reportMismatch(key []byte, n ledger.Entry) {
 
 // node checks a node's row.
 func (r *rules) node(row store.NodeRow) {
-	t, rec, n := row.Tenant, row.Record, row.Node
+	t := row.Tenant
+	rec := row.Record
+	n := row.Node
 	key := store.NodeKey(t, rec.Position)
 	if !r.laterPass {
 		if n.Type == pb.NodeType_NODE_TYPE_PENDING { // it is never imported, so the checks of an import do not apply
-			if len(n.GetRecording().GetPending()) == 0 || len(n.Recording.Keys) == 0 || n.NodeData != nil || n.CreatedAt == nil {
+			hasPartsAndKey := len(n.GetRecording().GetPending()) > 0 && len(n.Recording.Keys) > 0
+			if !hasPartsAndKey || n.NodeData != nil || n.CreatedAt == nil {
 				r.fault(FaultRecord, key, "is a pending node, which must have parts, a key and created_at, and no node_data")
 			}
 		} else if n.Type == pb.NodeType_NODE_TYPE_EXTRACTION_BUDGET { // likewise
@@ -309,7 +318,9 @@ func (r *rules) membership(key []byte, row store.NodeRow) {
 
 // edge checks an edge's row.
 func (r *rules) edge(row store.EdgeRow) {
-	t, rec, e := row.Tenant, row.Record, row.Edge
+	t := row.Tenant
+	rec := row.Record
+	e := row.Edge
 	key := store.EdgeKey(t, rec.Position)
 	if !r.laterPass {
 		err := graph.VerifyEdge(e)

@@ -50,7 +50,10 @@ func (r *rules) event(row store.TellingRow) {
 		r.fault(FaultEvent, key, "does not match its digest")
 	}
 	r.checkChain(key, e)
-	f.any, f.last, f.timestamp, f.chain = true, row.Key, e.Instant, e.Chain
+	f.any = true
+	f.last = row.Key
+	f.timestamp = e.Instant
+	f.chain = e.Chain
 }
 
 // recordID returns the id of the record that a creation event refers to.
@@ -104,8 +107,9 @@ func (r *rules) creationEvent(key []byte, row store.NodeRow, creation store.Even
 		return // reported when the scan reads the event
 	}
 	e := &logpb.StoredEvent{}
-	if !ok || proto.Unmarshal(event.Body, e) != nil || event.Tenant != row.Tenant ||
-		e.Type != pb.EventType_EVENT_TYPE_NODE_CREATED || e.NodeId != row.Node.Id {
+	decoded := ok && proto.Unmarshal(event.Body, e) == nil
+	createsNode := e.Type == pb.EventType_EVENT_TYPE_NODE_CREATED && e.NodeId == row.Node.Id
+	if !decoded || event.Tenant != row.Tenant || !createsNode {
 		r.fault(FaultEvent, key, "has creation event %v, which does not refer to it", creation)
 	}
 }

@@ -27,7 +27,8 @@ type edgeGroup struct {
 // adjacent adds an adjacency entry to the group. If the entry starts a new group, it first checks the previous one.
 func (r *rules) adjacent(row store.AdjacentRow) {
 	b := &r.edges
-	if !b.open || b.tenant != row.Tenant || b.incoming != row.Incoming || b.node != row.Node {
+	sameGroup := b.tenant == row.Tenant && b.incoming == row.Incoming && b.node == row.Node
+	if !b.open || !sameGroup {
 		r.endOfEdges()
 		*b = edgeGroup{open: true, tenant: row.Tenant, incoming: row.Incoming, node: row.Node, types: b.types[:0]}
 	}
@@ -199,7 +200,9 @@ func (r *rules) archive(row store.ArchiveRow) {
 	if r.laterPass {
 		return
 	}
-	key, v, a := store.ArchiveKey(row.Tenant, row.Session), r.sn.Whole(row.Tenant), row.State
+	key := store.ArchiveKey(row.Tenant, row.Session)
+	v := r.sn.Whole(row.Tenant)
+	a := row.State
 	if err := graph.CheckArchive(a); err != nil {
 		r.fault(FaultArchive, key, "%v", err)
 	}
@@ -224,7 +227,8 @@ func (r *rules) archive(row store.ArchiveRow) {
 	}
 	state, ok, err := v.Session(row.Session)
 	evicted := a.Step == logpb.ArchiveStep_ARCHIVE_STEP_REMOVED || a.Step == logpb.ArchiveStep_ARCHIVE_STEP_RESTORING
-	if err == nil && ok && !deleting && evicted != (state.State == graph.SessionArchived) {
+	hasState := err == nil && ok
+	if hasState && !deleting && evicted != (state.State == graph.SessionArchived) {
 		r.fault(FaultArchive, key, "is at %v, but the session has the state %d", a.Step, state.State)
 	}
 }
@@ -283,7 +287,9 @@ func (r *rules) reportUnswept(key []byte, v graph.View, w graph.Walk, d graph.Do
 			return err
 		}
 		reached := d.Reached
-		if w.OldestFirst && (e.Time > reached.Time || e.Time == reached.Time && e.Position > reached.Position) {
+		winsTie := e.Time == reached.Time && e.Position > reached.Position
+		isPastSweep := e.Time > reached.Time || winsTie
+		if w.OldestFirst && isPastSweep {
 			return nil
 		}
 		r.fault(FaultDoomed, key, "is swept up to %v in phase %d, but %v at position %d still exists", reached, d.Phase, e.Type, e.Position)

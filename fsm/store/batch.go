@@ -261,7 +261,8 @@ func (b *Batch) addCounter(key []byte, by int64) {
 	if err != nil {
 		panic(fmt.Sprintf("store: change of %s by %d: %v", Describe(key), by, err))
 	}
-	if n = uint64(int64(n) + by); n == 0 {
+	n = uint64(int64(n) + by)
+	if n == 0 {
 		b.rows.change(w, nil, true)
 	} else {
 		b.rows.change(w, b.rows.copy(appendNumber(b.buf.value, n)), false)

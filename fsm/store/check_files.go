@@ -203,7 +203,8 @@ func chunks(b []byte, last bool) (at int, ok bool) {
 func endsBefore(left []byte) bool {
 	sum, want := uint32(0), binary.LittleEndian.Uint32(left)
 	for i := 6; i < len(left); i++ {
-		if sum = crc32.Update(sum, castagnoli(), left[i:i+1]); rotated(sum) == want {
+		sum = crc32.Update(sum, castagnoli(), left[i:i+1])
+		if rotated(sum) == want {
 			return true
 		}
 	}

@@ -186,7 +186,8 @@ func (d *DerivedBatch) Delete(key []byte) {
 // bound. Key and value are valid during the call.
 func (d *DerivedBatch) Scan(prefix, from, to []byte, reverse bool, fn func(key, value []byte) (bool, error)) error {
 	r := prefixRange(prefix)
-	if r.lower = later(r.lower, from); to != nil {
+	r.lower = later(r.lower, from)
+	if to != nil {
 		r.upper = earlier(r.upper, to)
 	}
 	if bytes.Compare(r.lower, r.upper) >= 0 {

@@ -46,7 +46,8 @@ func (b *Batch) journal(writes []*write) (rows []*write, err error) {
 		var at graph.Position
 		value := w.before
 		if class(w.key) == spaceTenant+kindEdge {
-			if at = relinkedNode(w); at == 0 || uint64(at) > b.highest || relinked[at] {
+			at = relinkedNode(w)
+			if at == 0 || uint64(at) > b.highest || relinked[at] {
 				continue
 			}
 			if relinked == nil {
@@ -208,7 +209,8 @@ func (d *DerivedBatch) TakeChanges(maxBytes int) (changes []NodeChange, err erro
 			c.Old = &same
 		}
 		if c.Old != nil {
-			if c.Old.State = e.state; e.state == 0 && c.New != nil {
+			c.Old.State = e.state
+			if e.state == 0 && c.New != nil {
 				c.Old.State = c.New.State
 			}
 			changes = append(changes, c)
@@ -240,7 +242,8 @@ func (v *View) version(r graph.NodeRecord, typ pb.NodeType) (*NodeVersion, error
 // Created returns the nodes of all tenants after a position as creations, by tenant and position, including those under
 // a tombstone. It stops after about maxBytes, at the position that it returns.
 func (sn *Snapshot) Created(after graph.Position, maxBytes int) (changes []NodeChange, upTo graph.Position, err error) {
-	if upTo = min(graph.Position(sn.System().Position), after+graph.Position(maxBytes/rowOverheadBytes+1)); upTo <= after {
+	upTo = min(graph.Position(sn.System().Position), after+graph.Position(maxBytes/rowOverheadBytes+1))
+	if upTo <= after {
 		return nil, after, nil
 	}
 	err = eachTenant(sn.reader(), func(t graph.Tenant) error {

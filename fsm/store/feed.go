@@ -165,7 +165,8 @@ func (b *Batch) trimRow(c cursor, limit int) (removed int, err error) {
 		return 0, withKey(c.key(), err)
 	}
 	index := tenantFeedKey(row.tenant, row.first)
-	if removed = min(limit, len(row.bodies)); removed < len(row.bodies) {
+	removed = min(limit, len(row.bodies))
+	if removed < len(row.bodies) {
 		events, err := b.tenantFeedRow(row, index)
 		if err != nil {
 			return 0, err

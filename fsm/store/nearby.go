@@ -73,7 +73,8 @@ func (r *nodeReader) near(key []byte, reverse bool) ([]byte, error) {
 			to = extend(key, 0)
 		}
 		r.placed = r.cursor.seek(to)
-		if order = 1; r.placed {
+		order = 1
+		if r.placed {
 			order = bytes.Compare(r.cursor.key(), key)
 		}
 	}

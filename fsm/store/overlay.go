@@ -182,7 +182,8 @@ func (o *overlay) get(key []byte) ([]byte, bool, error) {
 func (w *write) learn(value []byte, ok bool) {
 	w.known, w.before = true, nil
 	if ok {
-		if w.before = value; value == nil {
+		w.before = value
+		if value == nil {
 			w.before = []byte{}
 		}
 	}

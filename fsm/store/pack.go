@@ -102,7 +102,8 @@ func appendShort(b, value []byte) []byte {
 	}
 	for from := 0; ; {
 		i := bytes.IndexByte(value[from:], uuidText)
-		if from += i + 1; i < 0 || len(value)-from < uuidText {
+		from += i + 1
+		if i < 0 || len(value)-from < uuidText {
 			return appendBytes(b, value)
 		}
 		if u, ok := packUUID(value[from : from+uuidText]); ok {
@@ -116,7 +117,8 @@ func appendShort(b, value []byte) []byte {
 func appendExpanded(b, short []byte) ([]byte, error) {
 	p := parser{b: short}
 	for len(p.b) > 0 {
-		if b = append(b, p.bytes()...); len(p.b) == 0 {
+		b = append(b, p.bytes()...)
+		if len(p.b) == 0 {
 			break
 		}
 		if u := p.take(16); u != nil {

@@ -115,7 +115,8 @@ func (c *packCursor) enter(moved bool, from []byte) bool {
 		return c.inRange()
 	}
 	value, err := c.base.value()
-	if c.failed = withKey(key, err); err != nil || !isPack(value) {
+	c.failed = withKey(key, err)
+	if err != nil || !isPack(value) {
 		return c.inRange()
 	}
 	c.pack.reset(key, value)

@@ -132,7 +132,8 @@ func (p *packer) mergeFrom(c cursor, ok bool, writes []*write) error {
 		if err != nil {
 			return err
 		}
-		if writes = p.takeBefore(writes, first); len(writes) == 0 {
+		writes = p.takeBefore(writes, first)
+		if len(writes) == 0 {
 			break
 		}
 		if bytes.Compare(writes[0].key, c.key()) > 0 { // this engine row stays
@@ -179,7 +180,8 @@ func (p *packer) merge(writes []*write, key, value []byte) ([]*write, error) {
 	}
 	var r packReader
 	for r.reset(key, value); r.next(); {
-		if writes = p.takeBefore(writes, r.key); len(writes) > 0 && bytes.Equal(writes[0].key, r.key) {
+		writes = p.takeBefore(writes, r.key)
+		if len(writes) > 0 && bytes.Equal(writes[0].key, r.key) {
 			continue
 		}
 		p.run = append(p.run, packRow{key: bytes.Clone(r.key), value: r.short, short: len(r.short) > 0})

@@ -226,7 +226,8 @@ func decodeState(b []byte, at graph.Position) (graph.SessionRecord, error) {
 	}
 	r.Updated, r.Tail = p.varint(), p.position()
 	if len(p.b) > 0 {
-		if r.SubjectDigests = string(p.bytes()); r.SubjectDigests == "" {
+		r.SubjectDigests = string(p.bytes())
+		if r.SubjectDigests == "" {
 			p.fail("empty subject digests")
 		}
 	}

@@ -244,7 +244,8 @@ func (v *View) walk(w graph.Walk, yield func(graph.Entry) bool) error {
 			broken = corruptRow(append(extend(prefix, typ), rest...), "bad length")
 			return false
 		}
-		if broken = v.visit(); broken != nil {
+		broken = v.visit()
+		if broken != nil {
 			return false
 		}
 		e := graph.Entry{Place: parsePlace(rest), Type: pb.NodeType(typ)}
@@ -373,7 +374,8 @@ func (v *View) adjacent(w graph.EdgeWalk, yield func(graph.Position) bool) error
 			broken = corruptRow(append(extend(prefix, typ), rest...), "bad length")
 			return false
 		}
-		if broken = v.visit(); broken != nil {
+		broken = v.visit()
+		if broken != nil {
 			return false
 		}
 		return yield(pos)

@@ -99,7 +99,8 @@ func Parse(text string) (*Keyring, error) {
 	r := &Keyring{keys: map[ID][]byte{}}
 	first := true
 	for i, line := range strings.Split(text, "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		if !first || line != plaintextLine {
