@@ -90,7 +90,9 @@ func CheckArchive(a *logpb.ArchiveState) error {
 			return invalid("state.older.vault_id", "has %d bytes, 1 to %d", len(old.VaultId), maxArchiveText)
 		}
 	}
-	if want := a.Step != planned && a.Step < deleting; want && len(a.Digest) != 32 || len(a.Digest) != 0 && len(a.Digest) != 32 {
+	needsDigest := a.Step != planned && a.Step < deleting
+	hasDigest := len(a.Digest) != 0
+	if (needsDigest || hasDigest) && len(a.Digest) != 32 {
 		return invalid("state.digest", "has %d bytes, a SHA-256 has 32", len(a.Digest))
 	}
 	return nil
@@ -117,9 +119,15 @@ func (c *Change) SetArchive(a *logpb.ArchiveState) error {
 		return precondition(ReasonArchiveStep, "session", s.id, "The archival of session %s is at %v, after which %v cannot come", s.id, prev.GetStep(), a.Step)
 	}
 	next := proto.CloneOf(a)
-	next.Changed, next.Session, next.Nodes, next.Edges, next.Outdated = c.Instant, prev.GetSession(), prev.GetNodes(), prev.GetEdges(), prev.GetOutdated()
-	next.Hold, next.LeftOut = prev.GetHold(), prev.GetLeftOut()
-	if a.Step == planned || a.Step == deleting || a.Step == removed && prev.Step == archived {
+	next.Changed = c.Instant
+	next.Session = prev.GetSession()
+	next.Nodes = prev.GetNodes()
+	next.Edges = prev.GetEdges()
+	next.Outdated = prev.GetOutdated()
+	next.Hold = prev.GetHold()
+	next.LeftOut = prev.GetLeftOut()
+	evicts := a.Step == removed && prev.Step == archived
+	if a.Step == planned || a.Step == deleting || evicts {
 		if err := c.checkNoHold(s.rec.Position); err != nil {
 			return err
 		}
@@ -185,7 +193,8 @@ func (c *Change) evictSession(s nodeRef, state SessionRecord, a *logpb.ArchiveSt
 	if err != nil {
 		return err
 	}
-	if a.Outdated || nodes != a.Nodes || edges != a.Edges || state.Updated != nanos(a.Session.GetUpdatedAt()) {
+	sameSize := nodes == a.Nodes && edges == a.Edges
+	if a.Outdated || !sameSize || state.Updated != nanos(a.Session.GetUpdatedAt()) {
 		return precondition(ReasonSessionChanged, "session", s.id, "Session %s was written to since its archival was planned", s.id)
 	}
 	c.emitArchive(pb.EventType_EVENT_TYPE_SESSION_ARCHIVED, s, a)
@@ -313,15 +322,18 @@ func (c *Change) Restore(i *logpb.Import) (Imported, error) {
 		return done, err
 	}
 	a, err := c.Tx.Archive(s.rec.Position)
+	retriesEdges := a.GetStep() == restored && i.LeftOut && len(i.Nodes) == 0
 	switch {
 	case err != nil:
 		return done, err
-	case a.GetStep() != restoring && (a.GetStep() != restored || !i.LeftOut || len(i.Nodes) > 0):
+	case a.GetStep() != restoring && !retriesEdges:
 		return done, precondition(ReasonArchiveStep, "session", s.id, "Session %s is not being restored", s.id)
 	case a.Changed != i.Changed:
 		return done, archiveChanged(s)
 	}
-	c.Tx, c.restoring, c.Emit = c.Tx.Revealed(s.rec.Position), s.rec.Position, emitNothing
+	c.Tx = c.Tx.Revealed(s.rec.Position)
+	c.restoring = s.rec.Position
+	c.Emit = emitNothing
 	for n, node := range i.Nodes {
 		if err := c.restoreNode(s, node, &done); err != nil {
 			return done, Moved(err, "node.", element("nodes", n))

@@ -105,7 +105,8 @@ func (c *checker) under(field string, check func()) {
 
 // identity resolves the node's type and id. The id may be set on the node, in node_data, or in both.
 func (c *checker) identity(n *pb.Node) {
-	if n == nil || n.GetNodeData() == nil && (!Hidden(n.Type) || n.Recording == nil) {
+	hasRecordingInstead := n != nil && Hidden(n.Type) && n.Recording != nil
+	if n.GetNodeData() == nil && !hasRecordingInstead {
 		c.fail("node_data", "is required")
 		return
 	}

@@ -2,7 +2,6 @@ package graph
 
 import (
 	"maps"
-	"math"
 	"strconv"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -73,7 +72,8 @@ func CheckImport(path string, n *pb.Node) error {
 	} else if Hidden(n.Type) && (n.Type == pending || !OutsideSessions(n)) {
 		c.fail("session_id", "is required")
 	}
-	if c.recorded = n.Recording != nil; c.recorded {
+	c.recorded = n.Recording != nil
+	if c.recorded {
 		c.under("recording", func() { c.recording(n) })
 	}
 	switch d := n.GetNodeData().(type) {
@@ -169,7 +169,8 @@ func (c *checker) properties(e *pb.Edge) {
 		c.property(e, "context_type", "document", "webpage", "database", "vector_search", "memory")
 		if s, ok := e.Properties["relevance_score"]; ok {
 			f, err := strconv.ParseFloat(s, 64)
-			if err != nil || math.IsNaN(f) || f < 0 || f > 1 {
+			inRange := f >= 0 && f <= 1 // false for NaN
+			if err != nil || !inRange {
 				c.fail("relevance_score", "%q is no number from 0 to 1", clip(s))
 			}
 		}

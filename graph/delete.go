@@ -109,7 +109,8 @@ func (c *Change) below(rec NodeRecord, n *pb.Node) ([]NodeRecord, error) {
 			if walk.Incoming {
 				child, childType = e.From, response
 			}
-			if rows += rowsPerNode + 3*rowsPerEdge; rows > MaxRowsPerApply {
+			rows += rowsPerNode + 3*rowsPerEdge
+			if rows > MaxRowsPerApply {
 				return nil, &Error{Kind: Exhausted, Reason: ReasonBudget, ResourceType: "node", ResourceName: n.Id,
 					Message: "Node " + n.Id + " has too much below it for one cascade: delete its responses first"}
 			}

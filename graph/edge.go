@@ -139,7 +139,8 @@ func (c *Change) DeleteEdge(id string) error {
 	if !ok {
 		return missing("edge", "Edge", id)
 	}
-	if rec.Automatic && (rec.Type == belongsTo || rec.Type == respondsTo || rec.Type == invokes) {
+	linksParent := rec.Type == belongsTo || rec.Type == respondsTo || rec.Type == invokes
+	if rec.Automatic && linksParent {
 		return precondition(ReasonAutomaticEdge, "edge", id, "Edge %s is %v of its node and goes only with it: delete the node", id, rec.Type)
 	}
 	if err := c.checkNoHold(rec.FromSession, rec.ToSession); err != nil {

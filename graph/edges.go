@@ -45,7 +45,12 @@ func (q EdgeQuery) Each(v View, from *EdgePlace, visit func(EdgePlace, EdgeRecor
 	outgoing := q.Direction != pb.EdgeDirection_EDGE_DIRECTION_INCOMING
 	incoming := q.Direction == pb.EdgeDirection_EDGE_DIRECTION_INCOMING || q.Direction == pb.EdgeDirection_EDGE_DIRECTION_BOTH
 	for _, in := range []bool{false, true} {
-		if (in && !incoming) || (!in && !outgoing) || (from != nil && from.Incoming && !in) {
+		wanted := outgoing
+		if in {
+			wanted = incoming
+		}
+		beforeCursor := from != nil && from.Incoming && !in
+		if !wanted || beforeCursor {
 			continue
 		}
 		w := EdgeWalk{Node: rec.Position, Type: q.Type, Incoming: in}

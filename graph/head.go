@@ -28,10 +28,18 @@ func headOf(n *pb.Node) head {
 
 // Field numbers of Node and its nested messages.
 const (
-	idField, typeField, createdField           = 1, 2, 3
-	promptField, responseField, toolField      = 10, 11, 12
-	sessionIDField                             = 102
-	parentField, timestampField, toolTimeField = 2, 4, 10
+	idField        = 1
+	typeField      = 2
+	createdField   = 3
+	promptField    = 10
+	responseField  = 11
+	toolField      = 12
+	sessionIDField = 102
+
+	// In the nested messages.
+	parentField    = 2
+	timestampField = 4
+	toolTimeField  = 10
 )
 
 // head parses the header from the stored bytes. The result equals headOf of the decoded node.

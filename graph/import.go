@@ -131,7 +131,9 @@ func (c *Change) importSession(n *pb.Node) error {
 	if state.Updated == 0 {
 		state.Updated = nanos(s.CreatedAt)
 	}
-	s.UpdatedAt, s.IsActive, s.WrittenBy = nil, false, n.WrittenBy
+	s.UpdatedAt = nil
+	s.IsActive = false
+	s.WrittenBy = n.WrittenBy
 	state.Position = c.putSession(s, n.Recording).Position
 	c.Tx.PutSession(state)
 	return nil
@@ -150,9 +152,15 @@ func (c *Change) membership(n *pb.Node) (Position, error) {
 		return 0, invalid("node.session_id", "differs from prompt.session_id")
 	}
 	if n.SessionId == "" && n.Type != prompt {
-		field, label, id, t := "node.response.prompt_id", "Prompt", n.GetResponse().GetPromptId(), prompt
+		field := "node.response.prompt_id"
+		label := "Prompt"
+		id := n.GetResponse().GetPromptId()
+		t := prompt
 		if n.Type == tool {
-			field, label, id, t = "node.tool_invocation.response_id", "Response", n.GetToolInvocation().GetResponseId(), response
+			field = "node.tool_invocation.response_id"
+			label = "Response"
+			id = n.GetToolInvocation().GetResponseId()
+			t = response
 		}
 		parent, err := c.findParent(field, label, t, id)
 		if err != nil {
@@ -223,7 +231,9 @@ func sameNode(rec NodeRecord, n *pb.Node) error {
 	}
 	switch d := given.GetNodeData().(type) {
 	case *pb.Node_Session:
-		d.Session.UpdatedAt, d.Session.IsActive, d.Session.WrittenBy = nil, false, old.WrittenBy
+		d.Session.UpdatedAt = nil
+		d.Session.IsActive = false
+		d.Session.WrittenBy = old.WrittenBy
 		if _, own := old.GetSession().GetMetadata()[ArchiveKey]; !own {
 			delete(d.Session.Metadata, ArchiveKey)
 		}

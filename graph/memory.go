@@ -153,12 +153,15 @@ func (c *checker) storedMemory(n *pb.Node) {
 	c.memory(m)
 	c.time(checkTime(c.at("created_at"), m.CreatedAt))
 	c.time(checkTime(c.at("updated_at"), m.UpdatedAt))
+	hasTimes := !unset(m.CreatedAt) && !unset(m.UpdatedAt)
+	r := n.Recording
+	hasCallData := r.Text != "" || len(r.Keys)+len(r.SessionKeys)+len(r.Attachments) > 0
 	switch {
 	case m.Id != n.Id:
 		c.fail("id", "differs from the id of the node")
-	case m.Key == "" || m.Version <= 0 || unset(m.CreatedAt) || unset(m.UpdatedAt):
+	case m.Key == "" || m.Version <= 0 || !hasTimes:
 		c.fail("", "needs a key, a version, created_at and updated_at")
-	case n.SessionId != "" || m.Score != 0 || n.Recording.Text != "" || len(n.Recording.Keys)+len(n.Recording.SessionKeys)+len(n.Recording.Attachments) > 0:
+	case n.SessionId != "" || m.Score != 0 || hasCallData:
 		c.fail("", "cannot have a session, a score, or the text, keys or attachments of a recorded call")
 	}
 }

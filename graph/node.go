@@ -29,7 +29,9 @@ func (c *Change) createNode(n *pb.Node) (nodeRef, error) {
 	if taken {
 		return nodeRef{}, exists("node", n.Id)
 	}
-	n.CreatedAt, n.SessionId, n.WrittenBy = Timestamp(c.Instant), "", c.Credential
+	n.CreatedAt = Timestamp(c.Instant)
+	n.SessionId = ""
+	n.WrittenBy = c.Credential
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Prompt:
 		return c.createPrompt(n, d.Prompt)
@@ -233,7 +235,9 @@ func preserveImmutable(old, n *pb.Node) error {
 	if old.Type != n.Type {
 		return invalid("node.type", "is %v and cannot become %v", old.Type, n.Type)
 	}
-	n.CreatedAt, n.SessionId, n.Revision = old.CreatedAt, old.SessionId, 0
+	n.CreatedAt = old.CreatedAt
+	n.SessionId = old.SessionId
+	n.Revision = 0
 	k := &immutableFields{}
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Prompt:

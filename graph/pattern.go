@@ -144,7 +144,8 @@ func widen(pattern string) (wide string, classes int) {
 		n := 1
 		switch {
 		case strings.HasPrefix(pattern, `\Q`):
-			if n = strings.Index(pattern, `\E`) + 2; n < 2 {
+			n = strings.Index(pattern, `\E`) + 2
+			if n < 2 {
 				n = len(pattern)
 			}
 			out.WriteString(pattern[:n])

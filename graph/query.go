@@ -48,8 +48,14 @@ func NewQuery(req *pb.QueryRequest) (*Query, error) {
 // Selects reports whether a node meets every condition of the query.
 func (q *Query) Selects(n *pb.Node) bool {
 	at := Time(n)
-	return (q.session == "" || q.session == n.GetSessionId()) && (q.nodeType == 0 || q.nodeType == n.GetType()) &&
-		(q.after == nil || at >= *q.after) && (q.before == nil || at <= *q.before) && all(q.filters, n)
+	inSession := q.session == "" || q.session == n.GetSessionId()
+	ofType := q.nodeType == 0 || q.nodeType == n.GetType()
+	if !inSession || !ofType {
+		return false
+	}
+	tooEarly := q.after != nil && at < *q.after
+	tooLate := q.before != nil && at > *q.before
+	return !tooEarly && !tooLate && all(q.filters, n)
 }
 
 // Sessions selects all sessions.
@@ -65,7 +71,10 @@ func bound(field string, t *timestamppb.Timestamp) (*int64, error) {
 
 // Scans reports whether the query must read and filter records one by one without being limited to a session.
 func (q *Query) Scans() bool {
-	return q.session == "" && len(q.filters) > 0 && (len(q.filters) > 1 || q.filters[0].attribute == nil)
+	if q.session != "" || len(q.filters) == 0 {
+		return false
+	}
+	return len(q.filters) > 1 || q.filters[0].attribute == nil
 }
 
 // Paging selects a page of the matches and limits its cost.
@@ -103,7 +112,10 @@ func (q *Query) Page(v View, p Paging) (Page, error) {
 		skip = 0
 	}
 	full := func() bool { return len(page.Nodes) == p.Limit }
-	late := func() bool { return p.Limit > 0 && full() && p.Expired != nil && p.Expired() }
+	late := func() bool {
+		hasFullPage := p.Limit > 0 && full()
+		return hasFullPage && p.Expired != nil && p.Expired()
+	}
 	err := q.each(v, p.From, skip, p.Limit+1, late, func(m Match) (bool, error) {
 		if full() {
 			return false, nil
@@ -263,7 +275,9 @@ func (q *Query) each(v View, from *Place, skip, most int, expired func() bool, v
 			return nil
 		}
 		most--
-		if more, err := visit(m); err != nil || !more || most == 0 && end == nil { // the next match may take a long scan
+		more, err := visit(m)
+		isLast := most == 0 && end == nil // stop now: the next match may take a long scan
+		if err != nil || !more || isLast {
 			return err
 		}
 	}
@@ -301,8 +315,8 @@ func (q *Query) sessionAt(v View) (Position, error) {
 	return rec.Position, nil
 }
 
-// look is the number of entries scanned between deadline checks.
-const look = 1024
+// deadlineCheckEntries is the number of entries scanned between deadline checks.
+const deadlineCheckEntries = 1024
 
 // matches filters a walk. It reads rows only for filters that the index does not cover. If expired is not nil and
 // returns true, the walk ends with the same error as for an exhausted scan budget.
@@ -319,9 +333,11 @@ func (q *Query) matches(v View, rows NodeReader, w Walk, expired func() bool) it
 			}
 			m := Match{Entry: e, view: v, rows: rows}
 			passed++
+			overBudget := len(filters) > 0 && passed > q.most
+			checksDeadline := expired != nil && passed%deadlineCheckEntries == 0
 			switch {
 			case err != nil:
-			case len(filters) > 0 && passed > q.most, expired != nil && passed%look == 0 && expired():
+			case overBudget, checksDeadline && expired():
 				err = q.spent()
 			case len(filters) > 0:
 				err = m.load()

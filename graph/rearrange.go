@@ -65,7 +65,8 @@ func (r *recordWriter) mergeSession(id string, into nodeRef) error {
 	if err != nil {
 		return err
 	}
-	if archive != nil || count > MaxMergedNodes || edges > 2*MaxMergedNodes || at == into.rec.Position {
+	tooLarge := count > MaxMergedNodes || edges > 2*MaxMergedNodes
+	if archive != nil || tooLarge || at == into.rec.Position {
 		return notRearranged(id)
 	}
 	var members []Position
@@ -126,7 +127,9 @@ func (r *recordWriter) move(at Position, into nodeRef) error {
 		return err
 	}
 	r.Tx.RemoveNode(ref.rec)
-	ref.rec.Session, ref.rec.Modified, n.SessionId = into.rec.Position, r.Revision, into.id
+	ref.rec.Session = into.rec.Position
+	ref.rec.Modified = r.Revision
+	n.SessionId = into.id
 	if p := n.GetPrompt(); p != nil {
 		p.SessionId = into.id
 	}
@@ -203,8 +206,11 @@ func (r *recordWriter) handOver(n, successor nodeRef) error {
 			return err
 		}
 		outgoing := rec.From == n.rec.Position
-		toParent := outgoing && (rec.Type == belongsTo || rec.Type == respondsTo || rec.Type == follows) || !outgoing && rec.Type == invokes
-		if successor.id == "" || rec.Automatic && toParent {
+		toParent := rec.Type == invokes
+		if outgoing {
+			toParent = rec.Type == belongsTo || rec.Type == respondsTo || rec.Type == follows
+		}
+		if successor.id == "" || (rec.Automatic && toParent) {
 			continue
 		}
 		if outgoing {
@@ -252,7 +258,9 @@ func (r *recordWriter) relink(rec EdgeRecord) error {
 	if err != nil {
 		return err
 	}
-	e.Id, e.FromNodeId, e.ToNodeId = r.NewID(), ends[0].id, ends[1].id
+	e.Id = r.NewID()
+	e.FromNodeId = ends[0].id
+	e.ToNodeId = ends[1].id
 	r.putEdge(ends[0], ends[1], e, rec.Automatic)
 	return nil
 }

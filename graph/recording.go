@@ -139,12 +139,13 @@ func TextFields() [3]string { return [...]string{"content", "parameters", "resul
 
 // TextField returns a node's text by such a name, or nil. The result of a tool invocation that failed is its error.
 func TextField(n *pb.Node, field string) *string {
+	keepsTextInRecording := n.GetType() == storedMessage || n.GetType() == document
 	switch t := n.GetToolInvocation(); {
 	case field == "content" && n.GetPrompt() != nil:
 		return &n.GetPrompt().Content
 	case field == "content" && n.GetResponse() != nil:
 		return &n.GetResponse().Content
-	case field == "content" && (n.GetType() == storedMessage || n.GetType() == document) && n.Recording != nil:
+	case field == "content" && keepsTextInRecording && n.Recording != nil:
 		return &n.Recording.Text
 	case field == "parameters" && t != nil:
 		return &t.Parameters
@@ -175,7 +176,9 @@ func IsAnnotated(n *pb.Node) bool {
 func DropAnnotations(n *pb.Node) {
 	n.Recording = nil
 	if u := n.GetResponse().GetTokenUsage(); u != nil {
-		u.CachedTokens, u.CacheCreationTokens, u.ReasoningTokens = 0, 0, 0
+		u.CachedTokens = 0
+		u.CacheCreationTokens = 0
+		u.ReasoningTokens = 0
 	}
 }
 
@@ -208,7 +211,8 @@ func (c *checker) recording(n *pb.Node) {
 	} else if r.Memory != nil {
 		c.under("memory", func() { c.storedMemory(n) })
 	}
-	if (n.Type == span) != (r.Span != nil) || r.Span != nil && (r.Span.TraceId == "" || r.Span.SpanId == "") {
+	lacksIDs := r.Span != nil && (r.Span.TraceId == "" || r.Span.SpanId == "")
+	if (n.Type == span) != (r.Span != nil) || lacksIDs {
 		c.fail("span", "must have a trace_id and a span_id in a span, and be absent from any other node")
 	}
 	if m := r.GetMedia(); m != nil && (m.MediaId == "" || m.Index >= m.Count) {
@@ -248,7 +252,8 @@ func (c *checker) recording(n *pb.Node) {
 // keepRecording gives the replacement n of a node the recording of old. A text that the update changes is marked, and
 // loses its attachments: what a user overwrites must not survive in a chunk.
 func (c *Change) keepRecording(at Position, old, n *pb.Node) error {
-	if n.Recording = proto.CloneOf(old.Recording); n.Recording == nil {
+	n.Recording = proto.CloneOf(old.Recording)
+	if n.Recording == nil {
 		return nil
 	}
 	r := n.Recording

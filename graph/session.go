@@ -23,7 +23,10 @@ func (c *Change) CreateSession(s *pb.Session) (*pb.Session, error) {
 	if taken {
 		return nil, exists("session", s.Id)
 	}
-	s.CreatedAt, s.UpdatedAt, s.IsActive, s.WrittenBy = Timestamp(c.Instant), nil, false, c.Credential
+	s.CreatedAt = Timestamp(c.Instant)
+	s.UpdatedAt = nil
+	s.IsActive = false
+	s.WrittenBy = c.Credential
 	rec := c.putSession(s, nil)
 	state := SessionRecord{Position: rec.Position, State: SessionActive, Updated: c.Instant, SubjectDigests: string(c.SubjectDigests[s.Id])}
 	c.Tx.PutSession(state)

@@ -96,7 +96,8 @@ func (s *sweep) members(t pb.NodeType) (left bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		if found = append(found, e); len(found) == most {
+		found = append(found, e)
+		if len(found) == most {
 			break
 		}
 	}
@@ -175,7 +176,8 @@ func (s *sweep) adjacent() (left bool, err error) {
 			return false, err
 		}
 		found, bytes = append(found, e), bytes+len(e.Wire)
-		if left = len(found) == most || bytes > maxEdgeBytes; left {
+		left = len(found) == most || bytes > maxEdgeBytes
+		if left {
 			break
 		}
 	}

@@ -57,7 +57,8 @@ func foldable(variables []*pb.VariableSpec) error {
 		if len(v.GetValidationPattern()) > MaxPatternBytes {
 			continue // checkPattern refuses it
 		}
-		if sum += folding(v.GetValidationPattern()); sum > maxFolding {
+		sum += folding(v.GetValidationPattern())
+		if sum > maxFolding {
 			return errors.New("have patterns with too many characters in ranges that are matched regardless of case: use narrower ranges, or leave out (?i)")
 		}
 	}
@@ -93,7 +94,9 @@ func semver(v string) bool {
 		return false
 	}
 	for _, p := range parts {
-		if p == "" || len(p) > 9 || (len(p) > 1 && p[0] == '0') || strings.Trim(p, "0123456789") != "" {
+		isNumber := p != "" && strings.Trim(p, "0123456789") == ""
+		hasLeadingZero := len(p) > 1 && p[0] == '0'
+		if !isNumber || len(p) > 9 || hasLeadingZero {
 			return false
 		}
 	}
@@ -165,7 +168,8 @@ func fitsHint(hint, value string) bool {
 		return integer.MatchString(value)
 	case "number":
 		f, err := strconv.ParseFloat(value, 64)
-		return err == nil && !strings.ContainsAny(value, "xX_") && !math.IsNaN(f) && !math.IsInf(f, 0)
+		isFinite := !math.IsNaN(f) && !math.IsInf(f, 0)
+		return err == nil && !strings.ContainsAny(value, "xX_") && isFinite
 	case "boolean":
 		return value == "true" || value == "false"
 	case "json":

@@ -265,9 +265,15 @@ func (r *recordWriter) replace(n *pb.Node) error {
 	} else if err != nil {
 		return err
 	}
-	n.CreatedAt, n.Revision, n.WrittenBy = old.CreatedAt, 0, r.Credential
+	n.CreatedAt = old.CreatedAt
+	n.Revision = 0
+	n.WrittenBy = r.Credential
 	if s := n.GetSession(); s != nil {
-		s.CreatedAt, s.UpdatedAt, s.IsActive, s.WrittenBy, n.WrittenBy = old.CreatedAt, nil, false, old.WrittenBy, old.WrittenBy
+		s.CreatedAt = old.CreatedAt
+		s.UpdatedAt = nil
+		s.IsActive = false
+		s.WrittenBy = old.WrittenBy
+		n.WrittenBy = old.WrittenBy
 	}
 	r.stamp(n)
 	r.emitNode(pb.EventType_EVENT_TYPE_NODE_UPDATED, rec, n)
@@ -286,7 +292,9 @@ func (r *recordWriter) link(e *pb.Edge) error {
 	if e.Type == belongsTo || e.Type == follows || e.Type == invokes {
 		return invalid("edge.type", "%v is created only with its node", e.Type)
 	}
-	e.Id, e.CreatedAt, e.WrittenBy = r.NewID(), Timestamp(r.Instant), r.Credential
+	e.Id = r.NewID()
+	e.CreatedAt = Timestamp(r.Instant)
+	e.WrittenBy = r.Credential
 	if err := validateEdge("edge", e); err != nil {
 		return err
 	}

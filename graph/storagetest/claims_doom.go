@@ -11,7 +11,9 @@ func doomedSession(w *world) {
 	w.edge(references, "e2", w.mustNode("q1"), w.mustNode("p1"))
 	w.edge(references, "e3", w.mustNode("q1"), w.mustNode("a1"))
 	w.edge(references, "e4", w.mustNode("p1"), w.mustNode("a1"))
-	q, a, p := w.mustNode("q1"), w.mustNode("a1"), w.mustNode("p1")
+	q := w.mustNode("q1")
+	a := w.mustNode("a1")
+	p := w.mustNode("p1")
 	before := ids(w.t, w.tx(), graph.Walk{})
 	w.tx().Doom(graph.Doomed{Position: s, Session: true})
 	w.both(func(v graph.View) {

@@ -11,7 +11,9 @@ import (
 
 func edgesInCommitOrder(w *world) {
 	s := w.session("s", 1)
-	hub, a, b := w.node(prompt, "hub", s, 2), w.node(prompt, "a", s, 3), w.node(response, "b", s, 4)
+	hub := w.node(prompt, "hub", s, 2)
+	a := w.node(prompt, "a", s, 3)
+	b := w.node(response, "b", s, 4)
 	w.edge(references, "e1", hub, a)
 	third := w.edge(follows, "e2", hub, a)
 	w.edge(belongsTo, "e3", hub, b)

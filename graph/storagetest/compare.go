@@ -151,7 +151,8 @@ func (p *player) compareRecords(v graph.View, whole, m *model) {
 		want, there := m.nodes[at]
 		got, ok := must[graph.NodeRecord](p.t)(v.NodeAt(at))
 		byID, okByID := must[graph.NodeRecord](p.t)(v.NodeByID(whole.nodes[at].node.Id))
-		if ok != there || okByID != there || there && (!sameNode(got, want) || !sameNode(byID, want)) {
+		differs := there && (!sameNode(got, want) || !sameNode(byID, want))
+		if ok != there || okByID != there || differs {
 			p.t.Fatalf("node at %d: %v %v, by id %v %v; want %v %v", at, got, ok, byID, okByID, want, there)
 		}
 		for _, incoming := range []bool{false, true} {
@@ -162,7 +163,8 @@ func (p *player) compareRecords(v graph.View, whole, m *model) {
 		want, there := m.edges[at]
 		got, ok := must[graph.EdgeRecord](p.t)(v.EdgeAt(at))
 		byID, okByID := must[graph.EdgeRecord](p.t)(v.EdgeByID(whole.edges[at].edge.Id))
-		if ok != there || okByID != there || there && (!sameEdge(got, want) || !sameEdge(byID, want)) {
+		differs := there && (!sameEdge(got, want) || !sameEdge(byID, want))
+		if ok != there || okByID != there || differs {
 			p.t.Fatalf("edge at %d: %v %v, by id %v %v; want %v %v", at, got, ok, byID, okByID, want, there)
 		}
 	}

@@ -52,7 +52,8 @@ func (m *model) nodeHidden(r graph.NodeRecord) bool {
 }
 
 func (m *model) edgeHidden(r graph.EdgeRecord) bool {
-	return m.isDoomed(r.From, false) || m.isDoomed(r.To, false) || m.isDoomed(r.FromSession, true) || m.isDoomed(r.ToSession, true)
+	nodeHidden := m.isDoomed(r.From, false) || m.isDoomed(r.To, false)
+	return nodeHidden || m.isDoomed(r.FromSession, true) || m.isDoomed(r.ToSession, true)
 }
 
 // seen returns a copy of the model without the records under tombstones.
@@ -108,7 +109,8 @@ func (m *model) walkEdges(w graph.EdgeWalk) []graph.EdgeRecord {
 		if w.Incoming {
 			end = e.rec.To
 		}
-		if end == w.Node && (w.Type == 0 || e.rec.Type == w.Type) && e.rec.Position > w.From {
+		ofType := w.Type == 0 || e.rec.Type == w.Type
+		if end == w.Node && ofType && e.rec.Position > w.From {
 			out = append(out, e.rec)
 		}
 	}
@@ -118,7 +120,9 @@ func (m *model) walkEdges(w graph.EdgeWalk) []graph.EdgeRecord {
 
 func (m *model) countNodes(session graph.Position, t pb.NodeType) (n int64) {
 	for _, node := range m.nodes {
-		if (session == 0 || node.rec.Session == session) && (t == 0 || node.node.Type == t) {
+		inSession := session == 0 || node.rec.Session == session
+		ofType := t == 0 || node.node.Type == t
+		if inSession && ofType {
 			n++
 		}
 	}
