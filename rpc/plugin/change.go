@@ -72,7 +72,7 @@ func (s shape) field(name string) *fieldShape {
 	return nil
 }
 
-// changeEntry changes an entry of a map. All that follows the point is its key, points included.
+// changeEntry changes an entry of a map. Everything after the dot is the key, including further dots.
 func (f *fieldShape) changeEntry(m protoreflect.Message, rest string, c sdk.Change) error {
 	if len(rest) < 2 || rest[0] != '.' {
 		return errUnknown
@@ -97,8 +97,9 @@ func (f *fieldShape) changeElement(m protoreflect.Message, rest string, c sdk.Ch
 		return errUnknown
 	}
 	list := m.Mutable(f.FieldDescriptor).List()
+	namesSubfield := len(below) > 1 && below[0] == '.'
 	switch {
-	case f.sub != nil && i < list.Len() && len(below) > 1 && below[0] == '.':
+	case f.sub != nil && i < list.Len() && namesSubfield:
 		return f.sub.change(list.Get(i).Message(), below[1:], c)
 	case f.sub != nil || below != "" || i > list.Len():
 		return errUnknown
@@ -136,7 +137,7 @@ func (s shape) replace(m protoreflect.Message, form sdk.Form, record string) err
 	return nil
 }
 
-// fixedDiffers names a fixed field that is not the same in both, or nothing.
+// fixedDiffers returns the name of a fixed field that differs between the two, or "".
 func fixedDiffers(was, now []sdk.Field) string {
 	values := make(map[string]string, len(was))
 	for _, f := range was {
@@ -168,7 +169,7 @@ func become(m, other protoreflect.Message) {
 	})
 }
 
-// valid refuses text that no message can hold.
+// valid refuses text that a protobuf message cannot hold.
 func valid(c sdk.Change) error {
 	if !utf8.ValidString(c.Name) || !utf8.ValidString(c.Value) {
 		return errUTF8

@@ -66,7 +66,7 @@ func schemaOf(m sdk.Metadata) (*jsonschema.Resolved, error) {
 // maxSchemaDepth is how deep the objects and arrays of a schema may be nested.
 const maxSchemaDepth = 32
 
-// depthOf is how deep objects and arrays are nested, as far as the text is JSON.
+// depthOf returns the nesting depth of objects and arrays, as far as the text is valid JSON.
 func depthOf(text []byte) int {
 	depth, deepest := 0, 0
 	for tokens := json.NewDecoder(bytes.NewReader(text)); deepest <= maxSchemaDepth; {
@@ -118,7 +118,7 @@ func holds(v reflect.Value, is func(*jsonschema.Schema) bool) bool {
 	return false
 }
 
-// CheckConfig refuses a configuration that the plugin's schema does not allow. None is `{}`.
+// CheckConfig refuses a configuration that the plugin's schema does not allow. An empty one counts as `{}`.
 func CheckConfig(m sdk.Metadata, config json.RawMessage) error {
 	var object map[string]any
 	if err := json.Unmarshal(orEmpty(config), &object); err != nil || object == nil {
@@ -134,7 +134,7 @@ func CheckConfig(m sdk.Metadata, config json.RawMessage) error {
 	return nil
 }
 
-// Hidden stands for a secret of a configuration, and for a value of a template that plugins have masked in the text.
+// Hidden replaces a secret in a configuration, and a template value that plugins have masked in the text.
 const Hidden = "[redacted]"
 
 // isSecret reports whether a configuration property's schema has `"writeOnly": true`.
@@ -179,12 +179,12 @@ func KeepSecrets(m sdk.Metadata, config, before json.RawMessage) json.RawMessage
 	})
 }
 
-// WithoutExposed is a configuration without the secrets of a plugin that the next one under its name does not hide.
+// WithoutExposed returns a configuration without those secrets of a plugin that its replacement would not hide.
 func WithoutExposed(was, next sdk.Metadata, config json.RawMessage) json.RawMessage {
 	var object map[string]json.RawMessage
 	before, err := schemaOf(was)
 	after, wrong := schemaOf(next)
-	if err != nil || wrong != nil { // which of it is secret, nobody can tell
+	if err != nil || wrong != nil { // without both schemas, the secrets cannot be identified
 		return json.RawMessage("{}")
 	}
 	if before == nil || json.Unmarshal(orEmpty(config), &object) != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// Why a plugin does not run, besides the kinds of failures in source.go.
+// Reasons why a plugin does not run, in addition to the failures in source.go.
 var (
 	// ErrVersion: it was written against another version of the interface.
 	ErrVersion = errors.New("unsupported version of the plugin interface")
@@ -18,13 +18,13 @@ var (
 	errMissing = errors.New("it is not installed")
 	// ErrInit: it could not be started.
 	ErrInit = errors.New("did not start")
-	// ErrSuspended: it has failed so often in a row that it is left alone for a while.
+	// ErrSuspended: it is temporarily not called, after too many consecutive failures.
 	ErrSuspended = errors.New("is suspended after repeated failures")
 	// ErrChange: the plugin's changes made the record invalid.
 	ErrChange = errors.New("made an invalid change")
 )
 
-// An Error is why an operation did not pass a plugin: a [sdk.Refusal], [ErrAbsent], or a failure.
+// An Error is the reason that a plugin stopped an operation: a [sdk.Refusal], [ErrAbsent], or a failure.
 type Error struct {
 	Plugin string
 	Hook   sdk.Hook
@@ -69,12 +69,12 @@ func ErrorType(err error) string {
 	}
 }
 
-// ErrorTypes are all answers of [ErrorType].
+// ErrorTypes lists the possible results of [ErrorType].
 func ErrorTypes() []string {
 	return []string{"init_failed", "hook_failed", "not_found", "version_mismatch", "timeout", "trap", "memory", "malformed"}
 }
 
-// invalidChange names the field of a change that does not check.
+// invalidChange names the field of a change that fails validation.
 func invalidChange(err error) (field string, wrapped error) {
 	var refusal *graph.Error
 	var at *fieldError

@@ -21,16 +21,16 @@ type shape []*fieldShape
 
 type fieldShape struct {
 	protoreflect.FieldDescriptor
-	// name is the path from the record, or from the element of the list that the message is.
+	// name is the field's path from the record or, within a list, from the list element.
 	name  string
 	fixed bool
 	// sub is the shape of a message, nil for other fields and for times.
 	sub shape
-	// pinned is the one entry of a map that is fixed, empty for none.
+	// pinned is the key of a map's only fixed entry, or empty.
 	pinned string
 }
 
-// shapes are those of all records.
+// shapes holds the shapes of all record types.
 type shapes map[protoreflect.FullName]shape
 
 func newShapes() shapes {
@@ -77,7 +77,8 @@ func fixed(f protoreflect.FieldDescriptor) bool {
 	if f.Parent().Name() == "QueryRequest" && (name == "session_key" || name == "user") {
 		return true
 	}
-	return kind != protoreflect.StringKind || name == "id" || name == "page_token" || name == "written_by" || strings.HasSuffix(name, "_id")
+	isID := name == "id" || name == "written_by" || strings.HasSuffix(name, "_id")
+	return kind != protoreflect.StringKind || isID || name == "page_token"
 }
 
 // show appends the fields of a message that are not empty.

@@ -68,21 +68,21 @@ type Host struct {
 	starts, drains     context.Context
 	noStarts, noDrains context.CancelFunc
 	retiring           sync.WaitGroup
-	// opening are the starts that have not ended, those that were given up included.
+	// opening tracks the starts that have not ended, including abandoned ones.
 	opening  sync.WaitGroup
 	openings atomic.Int64
 	// left are the plugins that could not be shut down.
 	left []error
 }
 
-// State is where a plugin stands on this node.
+// State is a plugin's state on this node.
 type State string
 
 // The states.
 const (
 	// Registered: it is installed and has never been enabled.
 	Registered State = "registered"
-	// Initialized: it has had Init, and no operation passes it yet.
+	// Initialized: Init has succeeded, but operations do not call it yet.
 	Initialized State = "initialized"
 	Enabled     State = "enabled"
 	Disabled    State = "disabled"
@@ -189,7 +189,7 @@ func (h *Host) Take(ctx context.Context, settings []Setting, taken func()) {
 	h.changing.Lock()
 	defer h.changing.Unlock()
 	if h.closed {
-		taken() // nothing passes
+		taken() // every operation is rejected
 		return
 	}
 	h.mu.Lock()
@@ -230,7 +230,7 @@ func (h *Host) follow(ctx context.Context, taken func()) {
 			}
 		case !e.current():
 			starting = append(starting, e)
-			if e.running == nil && e.state != Failed && e.opening == nil { // nobody waits for one that has failed to start before
+			if e.running == nil && e.state != Failed && e.opening == nil { // operations do not wait for a plugin that failed to start before
 				e.opening = make(chan struct{})
 			}
 		}
@@ -251,7 +251,9 @@ func (h *Host) follow(ctx context.Context, taken func()) {
 		if e.running != nil {
 			retired = append(retired, e.running)
 		}
-		e.running, e.err, e.state = started, err, Initialized
+		e.running = started
+		e.err = err
+		e.state = Initialized
 		if err != nil {
 			e.state = Failed
 		}
@@ -294,7 +296,10 @@ func (e *entry) source() Source {
 // current reports whether the running instance matches the setting.
 func (e *entry) current() bool {
 	s := e.source()
-	return e.running != nil && s != nil && s.Digest() == e.running.digest && bytes.Equal(orEmpty(e.setting.Config), e.running.config)
+	if e.running == nil || s == nil {
+		return false
+	}
+	return s.Digest() == e.running.digest && bytes.Equal(orEmpty(e.setting.Config), e.running.config)
 }
 
 // start starts a plugin and gives it its configuration.

@@ -12,10 +12,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// maxRunning bounds the hooks of one plugin that run at once. Those that have run out of time keep their place until they return.
+// maxRunning limits the concurrent hooks of one plugin. A hook that has timed out keeps its slot until it returns.
 const maxRunning = 256
 
-// An instance is a plugin that has had Init. It gets Shutdown once, after the last hook has returned.
+// An instance is an initialized plugin. Its Shutdown is called once, after the last hook has returned.
 type instance struct {
 	plugin sdk.Plugin
 	meta   sdk.Metadata
@@ -27,7 +27,7 @@ type instance struct {
 	slots chan struct{}
 	// retired is closed when the instance is obsolete. Callers that wait for a slot then look up the current instance.
 	retired chan struct{}
-	// Hooks before an operation and after it are judged apart: a watcher that fails must not keep anything from being written.
+	// Before-hooks and after-hooks have separate circuit breakers, so that a failing observer cannot block writes.
 	before, after breaker
 }
 
@@ -42,7 +42,7 @@ func newInstance(p sdk.Plugin, meta sdk.Metadata, digest string, config json.Raw
 // errRetired: the instance was replaced, and has not been called.
 var errRetired = errors.New("replaced concurrently")
 
-// hook calls the plugin. It returns when ctx ends, whether the plugin does or not.
+// hook calls the plugin. It returns when ctx is done, even if the plugin has not returned.
 func (i *instance) hook(ctx context.Context, c *sdk.Call) error {
 	select {
 	case i.slots <- struct{}{}:
@@ -91,7 +91,7 @@ func limited(ctx context.Context, f func(context.Context) error, ended func()) e
 	case <-ctx.Done():
 	}
 	select {
-	case err := <-done: // at the last moment
+	case err := <-done: // f returned just as ctx ended
 		return err
 	default:
 		return fmt.Errorf("%w: %w", ErrTimeout, ctx.Err())
@@ -120,7 +120,7 @@ func panicked(p any) error {
 	return &trap{fmt.Sprintf("panic with a %T", p), stack}
 }
 
-// A trap is a panic that was contained.
+// A trap is a recovered panic.
 type trap struct {
 	what  string
 	stack []byte
@@ -137,10 +137,10 @@ const (
 	longestSuspension = 30 * time.Second
 )
 
-// A breaker keeps a plugin that always fails from being called. After a suspension one call tries it.
+// A breaker is a circuit breaker that suspends a plugin which keeps failing. After a suspension, one call probes it.
 type breaker struct {
 	failures atomic.Int64
-	// until is when it may be tried again, Unix nanoseconds; pause is how long it is left alone this time.
+	// until is when it may be tried again, in Unix nanoseconds; pause is the length of the current suspension.
 	until, pause atomic.Int64
 }
 
@@ -158,7 +158,7 @@ func (b *breaker) closed(now func() time.Time) bool {
 	return true
 }
 
-// open reports whether the plugin is left alone now.
+// open reports whether the plugin is suspended.
 func (b *breaker) open(now func() time.Time) bool {
 	return b.failures.Load() >= failuresInARow && now().UnixNano() < b.until.Load()
 }

@@ -16,12 +16,12 @@ import (
 type table struct {
 	// configured is closed once the host has the cluster's settings, and is nil afterwards.
 	configured chan struct{}
-	// closed: the host is shut down, and nothing passes.
+	// closed means that the host is shut down, and rejects every operation.
 	closed bool
 	steps  map[sdk.Hook][]*step
 }
 
-// A step is one plugin on the way of an operation.
+// A step is one plugin that an operation calls.
 type step struct {
 	name    string
 	form    sdk.Form
@@ -68,7 +68,7 @@ func (h *Host) publish() {
 	}
 }
 
-// step is the entry as operations meet it, and at which hooks.
+// step returns the entry's step, and the hooks at which it runs.
 func (e *entry) step() (*step, []sdk.Hook) {
 	s := &step{name: e.setting.Name, onError: e.setting.OnError, running: e.running}
 	hooks := e.setting.Hooks
@@ -93,7 +93,7 @@ func (e *entry) step() (*step, []sdk.Hook) {
 	return s, hooks
 }
 
-// Idle reports that no operation meets a plugin: there is nothing to prepare for one.
+// Idle reports whether no operation calls a plugin, so that callers need not prepare records for one.
 func (h *Host) Idle() bool {
 	t := h.table.Load()
 	return t.steps == nil && t.configured == nil && !t.closed
@@ -123,7 +123,7 @@ func (h *Host) After(ctx context.Context, hook sdk.Hook, who *Caller, r *Record)
 		if err == nil {
 			err = h.pass(ctx, s, p)
 		}
-		if err != nil { // failures were counted and logged: this is the end of ctx
+		if err != nil { // failures were counted and logged, so this means that ctx is done
 			h.events.Load().Failed(s.name, ErrorType(ErrTimeout))
 		}
 	}
@@ -133,17 +133,18 @@ func (h *Host) After(ctx context.Context, hook sdk.Hook, who *Caller, r *Record)
 // hook with the same input.
 func (h *Host) WatchTime(size int) time.Duration { return h.timeout(h.shown.Load() + int64(size)) }
 
-// A passage is a record on its way past the plugins of an operation.
+// A passage is the state of one record as an operation's plugins run on it.
 type passage struct {
 	hook   sdk.Hook
 	who    *Caller
 	record *Record
-	// shown is the record as plugins of one form see it, nil when none has since it was changed: working it out costs more than a copy.
+	// shown caches the record in one plugin form, because building it costs more than copying it. It is nil if no
+	// plugin has seen the record since its last change.
 	shown *sdk.Call
 	form  sdk.Form
 }
 
-// call shows the record to the next plugin. Nothing of it is shared with others, which may still be running.
+// call returns the record for the next plugin. It shares no memory with other plugins, which may still be running.
 func (p *passage) call(s shapes, node string, form sdk.Form) (*sdk.Call, error) {
 	if p.shown == nil || p.form != form {
 		shown, err := s.call(p.hook, node, p.who, p.record, form)
@@ -153,11 +154,13 @@ func (p *passage) call(s shapes, node string, form sdk.Form) (*sdk.Call, error) 
 		p.shown, p.form = shown, form
 	}
 	c := *p.shown
-	c.Metadata, c.Fields, c.Record = slices.Clone(c.Metadata), slices.Clone(c.Fields), bytes.Clone(c.Record)
+	c.Metadata = slices.Clone(c.Metadata)
+	c.Fields = slices.Clone(c.Fields)
+	c.Record = bytes.Clone(c.Record)
 	return &c, nil
 }
 
-// current is the table, once there is one.
+// current waits for the first table, and returns the current one.
 func (h *Host) current(ctx context.Context) (*table, error) {
 	t := h.table.Load()
 	if t.configured != nil {
@@ -189,7 +192,7 @@ func (h *Host) pass(ctx context.Context, s *step, p *passage) error {
 		steps := h.table.Load().steps[p.hook]
 		i := slices.IndexFunc(steps, func(other *step) bool { return other.name == s.name })
 		if i < 0 {
-			return nil // it is no longer wanted
+			return nil // it has been disabled
 		}
 		s = steps[i]
 	}
@@ -220,8 +223,11 @@ func (h *Host) runStep(ctx context.Context, s *step, p *passage) error {
 		b.recordResult(false, h.now)
 		return &Error{Plugin: s.name, Hook: hook, Field: refusal.Field, Err: refusal}
 	}
-	if err != nil && ctx.Err() != nil && (!errors.Is(context.Cause(ctx), ErrTimeout) || h.now().Sub(began) < h.options.Timeout/2) {
-		return ctx.Err() // the call's time is up, or others have used it: that says nothing of the plugin
+	if err != nil && ctx.Err() != nil {
+		// The plugin is not at fault if the caller's context ended, or other plugins used up most of the time.
+		if !errors.Is(context.Cause(ctx), ErrTimeout) || h.now().Sub(began) < h.options.Timeout/2 {
+			return ctx.Err()
+		}
 	}
 	first, suspended := b.recordResult(err != nil, h.now)
 	if err == nil {
@@ -269,7 +275,7 @@ func (h *Host) call(ctx context.Context, s *step, p *passage) (field string, err
 	return "", nil
 }
 
-// How the time of a hook grows: by [Options.Timeout] for so many bytes, and to so many times that at the most.
+// A hook's time limit grows by [Options.Timeout] per timeoutBytes of input, up to maxTimeouts times that.
 const (
 	timeoutBytes = 64 << 10
 	maxTimeouts  = 16

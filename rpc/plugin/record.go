@@ -15,7 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// A Caller is who asks, and under which headers: the same for all records of a call.
+// A Caller describes the client and headers of a call. It is the same for all records of the call.
 type Caller struct {
 	// Name is the address that the call came from, without its port.
 	Tenant, Name string
@@ -27,24 +27,25 @@ type Caller struct {
 type Record struct {
 	// Message is a Session, Node, Edge or QueryRequest; nil for a deletion, of which only ID is known. Before-hooks may change it.
 	Message proto.Message
-	// Bindings are the values that the template of a prompt was rendered with, where it had one. Before-hooks may change them, too.
+	// Bindings are the values with which a prompt's template was rendered, if it had one. Before-hooks may change them
+	// too.
 	Bindings map[string]string
-	// Returned is how many nodes a query has returned, after it.
+	// Returned is the number of nodes that a query returned, for after-hooks.
 	Returned int
-	// Imported: it keeps the times and counts that it came with, also when it is changed.
+	// Imported means that the record keeps its own times and counts, even if a plugin changes it.
 	Imported bool
 	// Recorded: it is a node of a recorded call, whose texts may exceed the content limit.
 	Recorded bool
 	// Changed: a plugin has changed it.
 	Changed bool
-	// ID and Session are those of the record of a deletion; a message has its own.
+	// ID and Session identify the record of a deletion. Other records have them in Message.
 	ID, Session string
 }
 
-// Bindings begins the names of the fields that show [Record.Bindings].
+// Bindings is the name prefix of the fields that show [Record.Bindings].
 const Bindings = "variable_bindings."
 
-// data is the message whose fields are shown, and the type that it has.
+// data returns the message whose fields plugins see, and its type.
 func (r *Record) data() (string, proto.Message) {
 	switch m := r.Message.(type) {
 	case nil:
@@ -125,7 +126,7 @@ func (s shapes) call(hook sdk.Hook, node string, who *Caller, r *Record, form sd
 // returned is the name of the field that shows [Record.Returned].
 const returned = "nodes_returned"
 
-// fieldsExpected is how many fields most records have at the most.
+// fieldsExpected is an upper bound on the fields of a typical record.
 const fieldsExpected = 12
 
 // change applies a plugin's changes atomically, and validates the record again.
@@ -148,7 +149,7 @@ func (s shapes) change(hook sdk.Hook, r *Record, form sdk.Form, changes []sdk.Ch
 		return graph.Moved(err, kind+".", "") // plugins know the fields of a node's data by their own names
 	}
 	if n, ok := r.Message.(*pb.Node); ok {
-		n.NodeData = next.Message.(*pb.Node).NodeData // all else of a node is fixed
+		n.NodeData = next.Message.(*pb.Node).NodeData // all other fields of a node are fixed
 	} else {
 		become(r.Message.ProtoReflect(), next.Message.ProtoReflect())
 	}

@@ -2,7 +2,7 @@ package plugin
 
 import "embed"
 
-// SDK is the source of package sdk and of guest below it, for who writes a plugin where this repository is not.
+// SDK is the source of packages sdk and guest, for plugin authors who do not have this repository.
 //
 //go:embed sdk/*.go sdk/guest/*.go
 var SDK embed.FS

@@ -20,7 +20,7 @@ type Source interface {
 	// Digest identifies a plugin's code across nodes: a module's SHA-256 in hex, or `built-in <version>` if it is
 	// compiled in.
 	Digest() string
-	// Open starts it. The caller does Init and, at the end, Shutdown, which frees everything.
+	// Open starts the plugin. The caller calls Init and, at the end, Shutdown, which frees all resources.
 	Open(ctx context.Context) (sdk.Plugin, error)
 }
 

@@ -28,7 +28,7 @@ import (
 
 // A Log is the replicated log.
 type Log interface {
-	// Propose has a command applied, once.
+	// Propose commits a command, at most once.
 	Propose(ctx context.Context, command []byte) (fsm.Result, error)
 	// Barrier waits until this node has applied what was committed before the call.
 	Barrier(ctx context.Context, staleness time.Duration) error
@@ -42,63 +42,63 @@ type Member struct {
 
 // Members are the nodes of the cluster.
 type Members interface {
-	// Members are all of them, this node included.
+	// Members returns all members, including this node.
 	Members() ([]Member, error)
-	// Connect returns a connection to the peer port of another one, which stays the cluster's.
+	// Connect returns a connection to another member's peer port. The cluster owns the connection.
 	Connect(Member) (grpc.ClientConnInterface, error)
 }
 
-// Config is what a fleet works with.
+// Config configures a Fleet.
 type Config struct {
 	NodeID string
 	Host   *plugin.Host
 	// BuiltIn are the plugins that are compiled in.
 	BuiltIn []plugin.Source
-	// Folders hold plugins.
+	// Folders are the directories that hold plugins.
 	Folders []string
 	// Read reads all plugins in a directory, and Load creates one from a module file. Read returns the readable plugins
 	// together with the errors of the others.
 	Read func(folder string) ([]plugin.Source, error)
 	Load func(module []byte) (plugin.Source, error)
-	// Pins are the digests that plugins of these names must have here; others may have any.
+	// Pins maps plugin names to the digests that this node requires. Other plugins may have any digest.
 	Pins   map[string]string
 	Shelf  *Shelf
 	Logger hclog.Logger
-	// Machine has the settings, Log takes changes of them.
+	// Machine holds the settings, and Log commits changes to them.
 	Machine *fsm.Machine
 	Log     Log
 	Members Members
-	// Permit refuses a setting that something else needs to be another one. May be nil.
+	// Permit refuses a setting that conflicts with another requirement. It may be nil.
 	Permit func(next *logpb.PluginSetting) error
 }
 
-// A Fleet is the part of it that one node has.
+// A Fleet manages the plugins of one node.
 type Fleet struct {
 	config Config
 
-	// following is held while the host is made to follow.
+	// following is held while the host is reconciled with the settings.
 	following sync.Mutex
-	// hosted are the digests that the host was given last, by name. Guarded by following.
+	// hosted holds the digests last installed in the host, by name. Guarded by following.
 	hosted map[string]string
-	// taken are the settings that operations go by. Written by who holds following.
+	// taken identifies the settings in effect for operations. It is written only under following.
 	taken atomic.Pointer[taken]
 
 	mu sync.Mutex
-	// inFolders are the plugins of the folders, loaded those that were sent here, by digest. Guarded by mu.
+	// inFolders are the plugins from directories, and loaded those sent to this node, by digest. Guarded by mu.
 	inFolders []plugin.Source
 	loaded    map[string]loadedModule
 }
 
-// taken says by which settings operations go, see [store.Store.PluginsVersion].
+// taken identifies the settings in effect for operations; see [store.Store.PluginsVersion].
 type taken struct {
 	version uint64
-	// over is closed when they go by others.
+	// over is closed when other settings take effect.
 	over chan struct{}
-	// hurry gives up the starts of plugins that these settings want, so that others can take their place.
+	// hurry cancels the plugin starts for these settings, so that newer settings can replace them.
 	hurry context.CancelFunc
 }
 
-// A loadedModule is a module that was sent to this node, since when it is there.
+// A loadedModule is a module that was sent to this node, with the time of its arrival.
 type loadedModule struct {
 	plugin.Source
 	since time.Time
@@ -115,20 +115,20 @@ func New(c Config) *Fleet {
 }
 
 const (
-	// retryAfter is how soon a module is asked for again that no member has given.
+	// retryAfter is the delay before a module that no member supplied is requested again.
 	retryAfter = 5 * time.Second
-	// restartAfter is how soon a plugin is started again that did not start: a busy machine may have had no time for it.
+	// restartAfter is the delay before a failed start is retried: it may only have timed out on a busy machine.
 	restartAfter = 30 * time.Second
 	// firstFetch is how long a node that has just started waits for modules before it refuses what needs them.
 	firstFetch = 10 * time.Second
 )
 
-// Run makes the host follow what the cluster wants, until ctx ends.
+// Run reconciles the host with the cluster's settings until ctx is done.
 func (f *Fleet) Run(ctx context.Context) {
 	first, cancel := context.WithTimeout(ctx, firstFetch)
-	f.fetchLacking(first) // until the host is told what is wanted, operations wait
+	f.fetchLacking(first) // operations wait until the host has the settings
 	cancel()
-	// Modules are fetched beside: a member that gives none must not keep this one from what is wanted next.
+	// Fetch modules in the background, so that an unresponsive member does not delay later settings.
 	var fetching sync.WaitGroup
 	defer fetching.Wait()
 	fetched, busy := make(chan bool, 1), false
@@ -148,7 +148,7 @@ func (f *Fleet) Run(ctx context.Context) {
 		select {
 		case <-changed:
 		case whole := <-fetched:
-			// What has come to lack since then is seen by the next look.
+			// The check below finds the modules that have gone missing since the fetch began.
 			busy = false
 			if !whole || f.lacks() {
 				retry = time.After(retryAfter)
@@ -163,18 +163,19 @@ func (f *Fleet) Run(ctx context.Context) {
 	}
 }
 
-// failed reports whether a plugin that the cluster wants does not run here.
+// failed reports whether an enabled plugin is not running on this node.
 func (f *Fleet) failed() bool {
 	return slices.ContainsFunc(f.config.Host.Status(), func(s plugin.Status) bool { return s.State == plugin.Failed })
 }
 
-// lacks reports whether the cluster wants a module that this node does not have.
+// lacks reports whether the settings name a module that this node does not have.
 func (f *Fleet) lacks() bool {
 	settings, err := f.settings()
 	return err == nil && slices.ContainsFunc(settings, f.absent)
 }
 
-// absent reports that the bytes of an installed module are not here. Those that are here and that the operator does not allow are not asked for.
+// absent reports whether this node lacks the bytes of an installed module. A module that it has, but that the operator
+// does not allow, is not fetched.
 func (f *Fleet) absent(s *logpb.PluginSetting) bool {
 	if len(s.Manifest) == 0 || f.find(s.Name, s.Digest) != nil {
 		return false
@@ -183,14 +184,14 @@ func (f *Fleet) absent(s *logpb.PluginSetting) bool {
 	return err != nil
 }
 
-// settings are what the cluster wants, as far as this node has applied it.
+// settings returns the cluster's plugin settings, as far as this node has applied them.
 func (f *Fleet) settings() ([]*logpb.PluginSetting, error) {
 	snap := f.config.Machine.Store().Snapshot()
 	defer snap.Close()
 	return snap.Plugins()
 }
 
-// Settled waits until operations on this node go by the settings that it has applied.
+// Settled waits until the settings that this node has applied are in effect for operations.
 func (f *Fleet) Settled(ctx context.Context) error {
 	version := f.config.Machine.Store().PluginsVersion()
 	for {
@@ -207,8 +208,8 @@ func (f *Fleet) Settled(ctx context.Context) error {
 	}
 }
 
-// follow makes the host follow the settings as they are now. It reports whether they could be read. Plugins that are starting when ctx ends
-// are given up until the next follow: operations wait for them.
+// follow reconciles the host with the current settings, and reports whether they could be read. Starts that are pending
+// when ctx is done are abandoned until the next follow; operations wait for them.
 func (f *Fleet) follow(ctx context.Context) bool {
 	f.following.Lock()
 	defer f.following.Unlock()
@@ -286,7 +287,7 @@ func (f *Fleet) keepCopy(source plugin.Source) {
 	}
 }
 
-// hostLocked gives the host a plugin, unless it was the last of its name that the host was given; nil is none.
+// hostLocked installs a plugin in the host, unless it is the last one installed under its name. It ignores nil.
 func (f *Fleet) hostLocked(s plugin.Source) {
 	if s == nil || f.hosted[s.Metadata().Name] == s.Digest() {
 		return
@@ -298,15 +299,15 @@ func (f *Fleet) hostLocked(s plugin.Source) {
 	f.hosted[s.Metadata().Name] = s.Digest()
 }
 
-// forget lets go of modules that no setting names, but for those that are being installed.
+// forget releases the modules that no setting names, except those that are being installed.
 func (f *Fleet) forget(kept map[string]bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	maps.DeleteFunc(f.loaded, func(digest string, m loadedModule) bool { return !kept[digest] && time.Since(m.since) > keepsUnwanted })
 }
 
-// settingOf is a setting as the host of this node takes it. What is compiled in comes with the release: while members are upgraded one after
-// the other, each runs its own version.
+// settingOf converts a setting for this node's host. Compiled-in plugins come with the release, so during a rolling
+// upgrade each member runs its own version.
 func (f *Fleet) settingOf(s *logpb.PluginSetting) plugin.Setting {
 	w := plugin.Setting{
 		Name: s.Name, Digest: s.Digest, Enabled: s.Enabled, Priority: int(s.Priority), OnError: sdk.OnError(s.OnError), Config: s.Config,
@@ -351,7 +352,7 @@ func (f *Fleet) ownSources() []plugin.Source {
 	return own
 }
 
-// find is the plugin of a name and digest, nil when this node does not have it.
+// find returns the plugin with a name and digest, or nil if this node does not have it.
 func (f *Fleet) find(name, digest string) plugin.Source {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -366,7 +367,7 @@ func (f *Fleet) find(name, digest string) plugin.Source {
 	return nil
 }
 
-// readFolders reads the folders of plugins anew and returns what is wrong with them.
+// readFolders rereads the plugin directories and returns their errors.
 func (f *Fleet) readFolders() (problems []error) {
 	var read []plugin.Source
 	for _, folder := range f.config.Folders {
@@ -401,7 +402,7 @@ func (f *Fleet) allowed(s plugin.Source) error {
 	return nil
 }
 
-// keep makes a plugin of a module and keeps its bytes.
+// keep loads a module as a plugin and stores its bytes.
 func (f *Fleet) keep(module []byte) (plugin.Source, error) {
 	s, err := f.load(module)
 	if err != nil {
@@ -425,11 +426,12 @@ func (f *Fleet) load(module []byte) (plugin.Source, error) {
 	return s, nil
 }
 
-// fetchLacking gets the modules that this node lacks from other members, and reports whether it has them all. What it gets is followed at once.
+// fetchLacking fetches the modules that this node lacks from other members, and reports whether it has them all. A
+// fetched module takes effect at once.
 func (f *Fleet) fetchLacking(ctx context.Context) bool {
 	settings, err := f.settings()
 	if err != nil {
-		return true // follow tells, and asking members does not help
+		return true // follow reports the error, and fetching would not help
 	}
 	whole, more := true, false
 	for _, s := range settings {
@@ -446,7 +448,7 @@ func (f *Fleet) fetchLacking(ctx context.Context) bool {
 		whole, more = whole && err == nil, more || err == nil
 	}
 	if more {
-		f.follow(ctx) // when its time is up, Run goes on
+		f.follow(ctx) // if this times out, Run continues the work
 	}
 	return whole
 }

@@ -23,14 +23,14 @@ import (
 const (
 	// partBytes is how much of a module goes into one message.
 	partBytes = 1 << 20
-	// sendTimeout is how long a member may take to take or give a module.
+	// sendTimeout limits the transfer of a module to or from a member.
 	sendTimeout = time.Minute
 )
 
-// askTimeout is how long a member may take to say how it is.
+// askTimeout limits a status request to a member.
 var askTimeout = 2 * time.Second
 
-// Register adds what members ask each other for to the port for peers.
+// Register adds the plugin service to the peer port.
 func (f *Fleet) Register(to grpc.ServiceRegistrar) {
 	graphgrpc.RegisterPluginPeerServiceServer(to, &peerServer{fleet: f})
 }
@@ -46,7 +46,7 @@ func (p *peerServer) Plugins(context.Context, *peerpb.PluginsRequest) (*peerpb.P
 	return &peerpb.PluginsReply{Plugins: p.fleet.here()}, nil
 }
 
-// Keep takes a module, if it is one that the operator of this node allows.
+// Keep stores a module, if this node's operator allows it.
 func (p *peerServer) Keep(stream grpc.ClientStreamingServer[peerpb.ModulePart, peerpb.KeepReply]) error {
 	digest, module, err := gather(stream.Recv)
 	if err != nil {
@@ -61,7 +61,7 @@ func (p *peerServer) Keep(stream grpc.ClientStreamingServer[peerpb.ModulePart, p
 	return stream.SendAndClose(&peerpb.KeepReply{})
 }
 
-// Fetch gives a module away.
+// Fetch sends a module to the caller.
 func (p *peerServer) Fetch(req *peerpb.FetchRequest, stream grpc.ServerStreamingServer[peerpb.ModulePart]) error {
 	module, err := p.fleet.config.Shelf.Get(req.GetDigest())
 	if err != nil {
@@ -70,7 +70,7 @@ func (p *peerServer) Fetch(req *peerpb.FetchRequest, stream grpc.ServerStreaming
 	return inParts(module, stream.Send)
 }
 
-// Try starts a plugin here.
+// Try tests that a plugin starts on this node.
 func (p *peerServer) Try(ctx context.Context, req *peerpb.TryRequest) (*peerpb.TryReply, error) {
 	reply := &peerpb.TryReply{}
 	if err := p.fleet.try(ctx, &logpb.PluginSetting{
@@ -81,7 +81,7 @@ func (p *peerServer) Try(ctx context.Context, req *peerpb.TryRequest) (*peerpb.T
 	return reply, nil
 }
 
-// Reread reads the folders of this node.
+// Reread rereads this node's plugin directories.
 func (p *peerServer) Reread(context.Context, *peerpb.RereadRequest) (*peerpb.RereadReply, error) {
 	return p.fleet.reread(), nil
 }
@@ -120,7 +120,7 @@ func gather(receive func() (*peerpb.ModulePart, error)) (digest string, module [
 	}
 }
 
-// here is how this node fares with all plugins that it has or should have.
+// here returns this node's status for every plugin that it has or should have.
 func (f *Fleet) here() []*peerpb.NodePlugin {
 	var all []*peerpb.NodePlugin
 	status := f.config.Host.Status()
@@ -139,14 +139,14 @@ func (f *Fleet) here() []*peerpb.NodePlugin {
 		}
 		p.Digests = f.digests(p.Name)
 		if s.Digest != "" {
-			p.Metadata, _ = json.Marshal(s.Metadata) // texts and numbers
+			p.Metadata, _ = json.Marshal(s.Metadata) // strings and numbers always encode
 		}
 		all = append(all, p)
 	}
 	return all
 }
 
-// digests are those under which this node has a plugin.
+// digests returns the digests of this node's versions of a plugin.
 func (f *Fleet) digests(name string) []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -164,14 +164,14 @@ func (f *Fleet) digests(name string) []string {
 	return all
 }
 
-// A report is what a member says of its plugins.
+// A report is a member's status of its plugins.
 type report struct {
 	member  Member
 	plugins map[string]*peerpb.NodePlugin
 	err     error
 }
 
-// reports asks all members at once.
+// reports requests the status of all members concurrently.
 func (f *Fleet) reports(ctx context.Context) ([]report, error) {
 	members, err := f.config.Members.Members()
 	if err != nil {
@@ -203,7 +203,7 @@ func (f *Fleet) reports(ctx context.Context) ([]report, error) {
 	return all, nil
 }
 
-// ask has another member do something.
+// ask makes a call to another member.
 func ask[R any](f *Fleet, m Member, do func(graphgrpc.PluginPeerServiceClient) (R, error)) (reply R, err error) {
 	conn, err := f.config.Members.Connect(m)
 	if err == nil {
@@ -227,7 +227,7 @@ func (f *Fleet) others() ([]Member, error) {
 	return others, err
 }
 
-// fetchFromMembers gets a module from the first member that gives it.
+// fetchFromMembers fetches a module from the first member that supplies it.
 func (f *Fleet) fetchFromMembers(ctx context.Context, digest string) ([]byte, error) {
 	others, err := f.others()
 	if err != nil {
@@ -260,7 +260,7 @@ func (f *Fleet) fetchFrom(ctx context.Context, m Member, digest string) ([]byte,
 	})
 }
 
-// send gives a module to all other members at once. Every voter must take it; others get it later by themselves.
+// send sends a module to all other members concurrently. Every voter must accept it; non-voters can fetch it later.
 func (f *Fleet) send(ctx context.Context, module []byte) error {
 	others, err := f.others()
 	if err != nil {
@@ -280,7 +280,7 @@ func (f *Fleet) send(ctx context.Context, module []byte) error {
 				if err := inParts(module, stream.Send); err != nil && !errors.Is(err, io.EOF) {
 					return nil, err
 				}
-				return stream.CloseAndRecv() // says why the member has stopped reading, too
+				return stream.CloseAndRecv() // also returns why the member stopped reading
 			})
 			if m.Voter {
 				problems[i] = err
@@ -306,7 +306,7 @@ func (f *Fleet) try(ctx context.Context, s *logpb.PluginSetting) error {
 
 var errMissing = errors.New("this node does not have the plugin")
 
-// reread reads the folders of plugins anew.
+// reread rereads the plugin directories.
 func (f *Fleet) reread() *peerpb.RereadReply {
 	problems := f.readFolders()
 	f.follow(context.Background())

@@ -24,14 +24,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// Reasons of refusals, for programs.
+// Machine-readable reasons of refusals.
 const (
 	reasonMissing = "PLUGIN_MISSING"
 	reasonFailed  = "PLUGIN_NOT_STARTED"
 	reasonEnabled = "PLUGIN_ENABLED"
 )
 
-// What a member's state is besides those of [plugin.State].
+// States of a member, in addition to those of [plugin.State].
 const (
 	stateMissing = "missing"
 	stateUnknown = "unknown"
@@ -48,13 +48,13 @@ func unknownPlugin(name string) error {
 	return &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("no member has a plugin %q", name), ResourceType: "plugin", ResourceName: name}
 }
 
-// A view is all that is known of the plugins: what is wanted, and what the members say.
+// A view holds the plugin settings and the members' reports.
 type view struct {
 	settings []*logpb.PluginSetting
 	reports  []report
 }
 
-// look reads what is wanted now, and asks the members.
+// look reads the current settings, and requests the members' reports.
 func (f *Fleet) look(ctx context.Context) (*view, error) {
 	if err := f.config.Log.Barrier(ctx, 0); err != nil {
 		return nil, err
@@ -101,22 +101,27 @@ func rank(r report, name, digest, self string) int {
 	return 2
 }
 
-// plugin is all that is known of one.
+// plugin returns the full description of one plugin.
 func (f *Fleet) plugin(v *view, name string) *pb.Plugin {
 	s := v.setting(name)
 	m, digest, known := v.metadata(name, s.GetDigest(), f.config.NodeID)
 	if s == nil {
 		s = defaults(m, digest)
 	}
-	if !known && json.Unmarshal(s.Manifest, &m) != nil { // which of it is secret, nobody can tell
+	if !known && json.Unmarshal(s.Manifest, &m) != nil { // without the manifest, the secrets cannot be identified
 		s = proto.CloneOf(s)
 		s.Config = nil
 	}
 	p := &pb.Plugin{
-		Name: name, Digest: s.Digest, Enabled: s.Enabled, Priority: s.Priority, OnError: s.OnError, Config: string(plugin.HideSecrets(m, s.Config)), Installed: len(s.Manifest) > 0,
+		Name: name, Digest: s.Digest, Enabled: s.Enabled, Priority: s.Priority, OnError: s.OnError,
+		Config: string(plugin.HideSecrets(m, s.Config)), Installed: len(s.Manifest) > 0,
 	}
 	if known {
-		p.Version, p.Author, p.Description, p.ConfigSchema, p.Capabilities = m.Version, m.Author, m.Description, string(m.ConfigSchema), m.Capabilities
+		p.Version = m.Version
+		p.Author = m.Author
+		p.Description = m.Description
+		p.ConfigSchema = string(m.ConfigSchema)
+		p.Capabilities = m.Capabilities
 		p.Hooks = hookNames(m)
 	}
 	for _, r := range v.reports {
@@ -191,10 +196,10 @@ func (f *Fleet) Show(ctx context.Context, name string) (*pb.Plugin, error) {
 	return p, nil
 }
 
-// Enable has every member run a plugin.
+// Enable enables a plugin on every member.
 func (f *Fleet) Enable(ctx context.Context, req *pb.EnablePluginRequest) (*pb.Plugin, error) {
 	return f.change(ctx, req.GetName(), func(v *view, s *logpb.PluginSetting) error {
-		if len(s.Manifest) == 0 { // what was installed stays what was installed
+		if len(s.Manifest) == 0 { // an installed module keeps its digest
 			if err := f.choose(v, s); err != nil {
 				return err
 			}
@@ -214,8 +219,8 @@ func (f *Fleet) Enable(ctx context.Context, req *pb.EnablePluginRequest) (*pb.Pl
 	})
 }
 
-// choose makes the setting of a plugin name the bytes that there are now: those that this node has by itself, else those that were sent to it, else
-// what another member has.
+// choose sets a setting's digest to the version that is available now: this node's local one, else one that was sent to
+// it, else another member's.
 func (f *Fleet) choose(v *view, s *logpb.PluginSetting) (err error) {
 	for _, own := range f.ownSources() {
 		if own.Metadata().Name == s.Name {
@@ -223,7 +228,7 @@ func (f *Fleet) choose(v *view, s *logpb.PluginSetting) (err error) {
 			return nil
 		}
 	}
-	if sent := f.find(s.Name, s.Digest); sent != nil { // it was removed, and is installed again: members that lose it look for it
+	if sent := f.find(s.Name, s.Digest); sent != nil { // reinstalled after a removal: members that lose the module fetch it
 		s.Manifest, err = json.Marshal(sent.Metadata())
 		return err
 	}
@@ -236,21 +241,22 @@ func (f *Fleet) choose(v *view, s *logpb.PluginSetting) (err error) {
 	return nil
 }
 
-// lacking are the members that answer, do not have a plugin, and do not get it by themselves.
+// lacking returns the responding members that lack a plugin and cannot fetch it.
 func (f *Fleet) lacking(v *view, s *logpb.PluginSetting) (ids []string) {
 	if len(s.Manifest) > 0 {
 		return nil
 	}
 	for _, r := range v.reports {
 		has := r.plugins[s.Name].GetDigests()
-		if r.err == nil && !slices.ContainsFunc(has, func(d string) bool { return d == s.Digest || isBuiltIn(d) && isBuiltIn(s.Digest) }) {
+		matches := func(d string) bool { return d == s.Digest || (isBuiltIn(d) && isBuiltIn(s.Digest)) }
+		if r.err == nil && !slices.ContainsFunc(has, matches) {
 			ids = append(ids, r.member.NodeID)
 		}
 	}
 	return ids
 }
 
-// tryEverywhere has every member that has a plugin, and answers, start it with a setting.
+// tryEverywhere tests a setting by starting the plugin on every responding member that has it.
 func (f *Fleet) tryEverywhere(ctx context.Context, v *view, s *logpb.PluginSetting) error {
 	problems := make([]error, len(v.reports))
 	var trying sync.WaitGroup
@@ -288,7 +294,7 @@ func (f *Fleet) tryAt(ctx context.Context, r report, s *logpb.PluginSetting) err
 	return nil
 }
 
-// Disable has no member run a plugin any more.
+// Disable disables a plugin on every member.
 func (f *Fleet) Disable(ctx context.Context, name string) (*pb.Plugin, error) {
 	return f.change(ctx, name, func(_ *view, s *logpb.PluginSetting) error {
 		s.Enabled = false
@@ -306,7 +312,7 @@ func (f *Fleet) Configure(ctx context.Context, name string, settings *pb.PluginS
 	})
 }
 
-// fill puts the settings that are given into s.
+// fill copies the settings that the request specifies into s.
 func (f *Fleet) fill(v *view, s *logpb.PluginSetting, given *pb.PluginSettings) error {
 	if given.GetPriority() != 0 || given != nil && given.Priority != nil {
 		s.Priority = given.GetPriority()
@@ -328,14 +334,14 @@ func (f *Fleet) fill(v *view, s *logpb.PluginSetting, given *pb.PluginSettings) 
 // metadataOf returns the metadata of a setting's plugin. exact is false if no member has that digest and another
 // version was used.
 func (f *Fleet) metadataOf(v *view, s *logpb.PluginSetting) (m sdk.Metadata, exact bool) {
-	if source := f.find(s.Name, s.Digest); source != nil { // members tell of what runs
+	if source := f.find(s.Name, s.Digest); source != nil { // members report only the running version
 		return source.Metadata(), true
 	}
 	m, digest, _ := v.metadata(s.Name, s.Digest, f.config.NodeID)
 	return m, digest == s.Digest
 }
 
-// change makes a change of the setting of a plugin, and returns when this node follows it.
+// change updates the setting of a plugin, and returns once that is in effect on this node.
 func (f *Fleet) change(ctx context.Context, name string, make func(*view, *logpb.PluginSetting) error) (*pb.Plugin, error) {
 	err := retryOnConflict(func() error {
 		v, err := f.look(ctx)
@@ -372,7 +378,7 @@ func retryOnConflict(change func() error) (err error) {
 	return err
 }
 
-// set has the cluster want a setting.
+// set commits a setting.
 func (f *Fleet) set(ctx context.Context, s *logpb.PluginSetting) error {
 	if f.config.Permit != nil {
 		if err := f.config.Permit(s); err != nil {
@@ -382,7 +388,7 @@ func (f *Fleet) set(ctx context.Context, s *logpb.PluginSetting) error {
 	return f.propose(ctx, &logpb.Command{Operation: &logpb.Command_SetPlugin{SetPlugin: &logpb.SetPlugin{Setting: s}}})
 }
 
-// propose has a command applied here and followed.
+// propose commits a command, and waits until it is in effect on this node.
 func (f *Fleet) propose(ctx context.Context, c *logpb.Command) error {
 	c.RequestId = fsm.MintRequestID(time.Now(), rand.Reader)
 	c.Fingerprint = c.RequestId
@@ -401,7 +407,7 @@ func (f *Fleet) propose(ctx context.Context, c *logpb.Command) error {
 	return nil
 }
 
-// Reload has every member read its folders of plugins again.
+// Reload makes every member reread its plugin directories.
 func (f *Fleet) Reload(ctx context.Context) (*pb.ReloadPluginsResponse, error) {
 	members, err := f.config.Members.Members()
 	if err != nil {
@@ -427,7 +433,7 @@ func (f *Fleet) Reload(ctx context.Context) (*pb.ReloadPluginsResponse, error) {
 	return all, nil
 }
 
-// Install sends a module to all members and makes it the one that its name means.
+// Install sends a module to all members, and makes it the current version of its plugin.
 func (f *Fleet) Install(ctx context.Context, module []byte) (*pb.Plugin, error) {
 	source, err := f.keep(module)
 	if err != nil {
@@ -466,7 +472,8 @@ func (f *Fleet) Install(ctx context.Context, module []byte) (*pb.Plugin, error) 
 	return f.Show(ctx, m.Name)
 }
 
-// unexposed is the configuration of a plugin without the secrets that another one of its name would show: it may have none, or call them otherwise.
+// unexposed returns a plugin's configuration without the secrets that its replacement would show, because that has no
+// secrets or names them differently.
 func (f *Fleet) unexposed(v *view, s *logpb.PluginSetting, next sdk.Metadata) []byte {
 	was, _, known := v.metadata(s.Name, s.Digest, f.config.NodeID)
 	if !known && json.Unmarshal(s.Manifest, &was) != nil {
@@ -475,7 +482,7 @@ func (f *Fleet) unexposed(v *view, s *logpb.PluginSetting, next sdk.Metadata) []
 	return plugin.WithoutExposed(was, next, s.Config)
 }
 
-// Remove forgets the settings of a plugin that is disabled.
+// Remove deletes the settings of a disabled plugin.
 func (f *Fleet) Remove(ctx context.Context, name string) error {
 	return retryOnConflict(func() error {
 		if err := f.config.Log.Barrier(ctx, 0); err != nil {

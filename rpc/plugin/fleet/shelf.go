@@ -15,11 +15,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// maxModules bounds the modules that a node keeps, those that no setting names any more included.
+// maxModules limits the modules that a node stores, including those that no setting names any more.
 const maxModules = 2 * graph.MaxPlugins
 
-// A Shelf keeps the modules that were sent to this node, by their SHA-256. What it hands out has the digest that was asked for. A digest is all
-// that it makes names of, and it leaves its folder by no link.
+// A Shelf stores the modules that were sent to this node, by their SHA-256. A module that it returns has the requested
+// digest. File names consist only of digests, and no symbolic link can lead out of its directory.
 type Shelf struct {
 	root *os.Root // nil for a shelf in memory
 
@@ -33,7 +33,7 @@ const (
 	partSuffix   = ".part"
 )
 
-// OpenShelf opens a folder of modules, and makes it when it is not there. No folder is a shelf in memory.
+// OpenShelf opens or creates a directory of modules. Without a directory, the shelf is in memory.
 func OpenShelf(folder string) (*Shelf, error) {
 	if folder == "" {
 		return &Shelf{memory: map[string][]byte{}}, nil
@@ -48,7 +48,7 @@ func OpenShelf(folder string) (*Shelf, error) {
 	return &Shelf{root: root}, nil
 }
 
-// Close closes the folder.
+// Close closes the directory.
 func (s *Shelf) Close() error {
 	if s.root == nil {
 		return nil
@@ -62,12 +62,12 @@ func digestOf(module []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// isDigest keeps everything else out of the names of files.
+// isDigest validates a digest before it is used as a file name.
 func isDigest(s string) bool {
 	return len(s) == 2*sha256.Size && strings.Trim(s, "0123456789abcdef") == ""
 }
 
-// Put keeps a module. It is on the disk when Put returns.
+// Put stores a module durably.
 func (s *Shelf) Put(module []byte) (digest string, err error) {
 	digest = digestOf(module)
 	if len(module) > graph.MaxModuleBytes {
@@ -99,7 +99,7 @@ func (s *Shelf) Put(module []byte) (digest string, err error) {
 	return digest, nil
 }
 
-// touchLocked makes a module new again, so that Clean leaves it alone until a setting names it.
+// touchLocked resets a module's age, so that Clean keeps it until a setting names it.
 func (s *Shelf) touchLocked(digest string) error {
 	if s.root == nil {
 		return nil
@@ -128,10 +128,10 @@ func (s *Shelf) writeLocked(name string, module []byte) (err error) {
 	return errors.Join(folder.Sync(), folder.Close())
 }
 
-// errNotKept says that there is no such module here.
+// errNotKept means that the shelf does not have the module.
 var errNotKept = errors.New("is not stored on this node")
 
-// Get returns a module that is kept.
+// Get returns a stored module.
 func (s *Shelf) Get(digest string) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -183,7 +183,7 @@ func (s *Shelf) filesLocked() ([]fs.FileInfo, error) {
 	return all, nil
 }
 
-// keepsUnwanted is how long a module stays that no setting names: one that is being installed has none yet.
+// keepsUnwanted is how long a module is kept if no setting names it: one that is being installed has no setting yet.
 const keepsUnwanted = time.Hour
 
 // Clean removes the modules that are no longer needed.

@@ -7,15 +7,15 @@ import (
 
 // Limits on code, far above what compilers produce.
 const (
-	// maxFunctionBytes and maxBlocks keep compiling in bounds: its time grows with the square of the blocks of a function, and it can be
-	// ended between functions only.
+	// maxFunctionBytes and maxBlocks limit compile time, which is quadratic in the blocks of a function. Compilation
+	// can be cancelled only between functions.
 	maxFunctionBytes = 1 << 20
 	maxBlocks        = 4096
 	// maxTableEntries limits the total size of all tables. An entry uses 8 bytes of host memory.
 	maxTableEntries = 1 << 20
 )
 
-// Sections of a module, in the order in which they stand.
+// Sections of a module, in their required order.
 const (
 	sectionCustom   = 0
 	sectionType     = 1
@@ -84,7 +84,7 @@ func confine(code []byte, memoryPages uint32) ([]byte, error) {
 	return out, nil
 }
 
-// cutLimits takes the limits of a table or of a memory from the front of b, and returns the lower one.
+// cutLimits consumes the limits of a table or a memory from the front of b, and returns the lower one.
 func cutLimits(b []byte) (least uint32, rest []byte, err error) {
 	if len(b) == 0 || b[0] > 1 {
 		return 0, nil, fmt.Errorf("%w: unsupported kind of limits", ErrInvalid)
@@ -153,7 +153,7 @@ func countImports(body []byte) (uint32, error) {
 	return total, err
 }
 
-// grown is a section with one more entry, or several, at its end.
+// grown returns a section with one or more entries appended.
 func grown(body []byte, entries ...[]byte) ([]byte, uint32, error) {
 	if body == nil {
 		body = []byte{0}

@@ -17,8 +17,8 @@ const (
 	codeFile     = "plugin.wasm"
 )
 
-// Read reads one plugin: a folder that holds plugin.json and plugin.wasm, or one file that holds both, made by [Module.Packed]. Neither
-// may be a symbolic link.
+// Read reads one plugin: a directory with plugin.json and plugin.wasm, or one file with both, from [Module.Packed].
+// Neither may be a symbolic link.
 func Read(name string) (*Module, error) {
 	full, err := filepath.Abs(name)
 	if err != nil {
@@ -106,7 +106,7 @@ func read(root *os.Root, name string) (*Module, error) {
 	return New(manifest, code)
 }
 
-// readFile reads a regular file, and nothing that a link put in its place.
+// readFile reads a regular file, and refuses a symbolic link that has replaced it.
 func readFile(root *os.Root, name string, limit int64) ([]byte, error) {
 	info, err := root.Lstat(name)
 	if err != nil {

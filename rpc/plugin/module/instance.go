@@ -17,11 +17,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// ABIVersion is the version of docs/reference/plugin-abi.md that this package speaks.
+// ABIVersion is the version of docs/reference/plugin-abi.md that this package implements.
 const ABIVersion = 1
 
 const (
-	// maxReplyBytes is more than a record can have.
+	// maxReplyBytes exceeds the size of any record.
 	maxReplyBytes = 8 << 20
 	// minRequestBytes is the smallest request buffer, which keeps reallocations rare.
 	minRequestBytes = 4 << 10
@@ -34,7 +34,7 @@ type instance struct {
 	hook   api.Function
 	// stop is the global that the meter checks.
 	stop api.MutableGlobal
-	// stopping is who sets it because a context has ended.
+	// stopping tracks the callback that sets stop when a context ends.
 	stopping sync.WaitGroup
 	// The address and size of the request buffer that the module allocated.
 	request, room uint32
@@ -83,7 +83,7 @@ func (i *instance) run(ctx context.Context, f api.Function) error {
 		defer i.stopping.Done()
 		i.stop.Set(1)
 	})
-	defer func() { // nobody writes to the instance when this has returned
+	defer func() { // no goroutine writes to the instance after run has returned
 		if release() {
 			i.stopping.Done()
 		}
@@ -97,12 +97,12 @@ func (i *instance) run(ctx context.Context, f api.Function) error {
 
 // close frees the instance, whatever state it is in.
 func (i *instance) close() {
-	// Files are all that closing could fail for; it has none.
+	// Only closing a file could fail, and the instance has none.
 	_ = i.module.Close(context.Background())
 	i.memory.Free()
 }
 
-// init hands the module its configuration; one without such a function needs none.
+// init passes the configuration to the module. A module without an init function needs none.
 func (i *instance) init(ctx context.Context, config []byte) error {
 	f := i.module.ExportedFunction(exportInit)
 	if f == nil {

@@ -47,7 +47,7 @@ func (r *reader) bytes(n int) {
 	r.code = r.code[n:]
 }
 
-// numbers passes over n numbers, signed or not.
+// numbers skips n numbers, signed or unsigned.
 func (r *reader) numbers(n int) {
 	for ; n > 0 && !r.bad; n-- {
 		size := 1

@@ -21,7 +21,7 @@ type Manifest struct {
 	Grants []Grant `json:"grants,omitempty"`
 }
 
-// A Grant is something of the machine that a module sees only when it is allowed to.
+// A Grant is a host resource that a module can use only with permission.
 type Grant string
 
 // Values of Grant. Without them, the clock starts at 2022-01-01 and advances 1 ms per read, and random numbers are

@@ -16,7 +16,7 @@ const (
 	bulkShift = 3
 )
 
-// Instructions, as they are written.
+// Opcodes.
 const (
 	opUnreachable = 0x00
 	opBlock       = 0x02
@@ -195,7 +195,7 @@ func sized(code []byte) bool {
 
 // loops returns where each loop ends, in the order in which they begin. It refuses variables that are not the module's own.
 func (m meter) loops(code []byte) (ends []int, err error) {
-	var open []int // of each block that is open: the number of the loop that it is, or -1
+	var open []int // for each open block: its loop number, or -1 if it is not a loop
 	blocks := 0
 	for at := 0; at < len(code); {
 		size, err := instruction(code[at:])
@@ -248,7 +248,12 @@ func cutLocals(function []byte) ([]byte, error) {
 
 // beginsWithLoop reports whether code begins with a loop, ignoring leading assignments. Compiled Go functions do.
 func beginsWithLoop(code []byte) bool {
-	for len(code) >= 4 && code[0] == opGlobalGet && code[1] < 0x80 && code[2] == opLocalSet && code[3] < 0x80 {
+	isAssignment := func(b []byte) bool { // global.get and local.set, each with a one-byte index
+		readsGlobal := b[0] == opGlobalGet && b[1] < 0x80
+		setsLocal := b[2] == opLocalSet && b[3] < 0x80
+		return readsGlobal && setsLocal
+	}
+	for len(code) >= 4 && isAssignment(code) {
 		code = code[4:]
 	}
 	return len(code) > 0 && code[0] == opLoop

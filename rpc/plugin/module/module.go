@@ -20,11 +20,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 )
 
-// ErrInvalid is the kind of errors about modules that no sandbox runs: their form or their manifest is wrong.
+// ErrInvalid is wrapped by errors about a malformed module or an invalid manifest.
 var ErrInvalid = errors.New("invalid plugin")
 
-// A Module is a plugin as it is stored and sent: code and manifest in one file. The manifest is the custom section `plugin.json` of the
-// WebAssembly, and so the file stays one that every tool for WebAssembly reads, needs no unpacking, and has one sum.
+// A Module is a plugin as it is stored and sent: code and manifest in one file. The manifest is the WebAssembly custom
+// section `plugin.json`, so every WebAssembly tool can read the file, it needs no unpacking, and it has one digest.
 type Module struct {
 	manifest Manifest
 	packed   []byte
@@ -77,7 +77,7 @@ func Decode(packed []byte) (*Module, error) {
 	return m, err
 }
 
-// Packed is the module as one file, the same for the same code and manifest wherever they came from. It must not be changed.
+// Packed returns the module as one file. Equal code and manifests give equal bytes. The caller must not modify them.
 func (m *Module) Packed() []byte { return m.packed }
 
 // Digest is the SHA-256 of [Module.Packed] in hex.
@@ -88,10 +88,10 @@ func (m *Module) Manifest() Manifest { return m.manifest }
 
 const manifestSection = "plugin.json"
 
-// magic begins each WebAssembly of version 1.
+// magic is the header of WebAssembly version 1.
 const magic = "\x00asm\x01\x00\x00\x00"
 
-// eachSection walks the sections of code. Whole is the section with its head.
+// eachSection visits the sections of code. whole is the section including its header.
 func eachSection(code []byte, yield func(id byte, body, whole []byte) error) error {
 	rest, ok := bytes.CutPrefix(code, []byte(magic))
 	if !ok {

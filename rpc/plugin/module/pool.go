@@ -25,14 +25,14 @@ type pool struct {
 	limit    int
 	config   json.RawMessage
 
-	// free holds the instances that no call has, and the errors of those that did not start. A place in it is kept for each that there is.
+	// free holds the idle instances, and the errors of those that failed to start. It has capacity for every instance.
 	free chan started
 	ctx  context.Context
 	end  context.CancelFunc
 	work sync.WaitGroup
 
 	mu sync.Mutex
-	// count is how many there are, in free, with a call or starting.
+	// count is the number of instances: idle, in a call or starting.
 	count int
 	// spare is the minimum length of free since the last check: the number of unneeded instances.
 	spare  int
@@ -85,7 +85,7 @@ func (p *pool) start(ctx context.Context) (*instance, error) {
 	return i, nil
 }
 
-// Hook runs a call in an instance that no other call has. An instance that failed otherwise than by its own word is not used again.
+// Hook runs a call in an idle instance. An instance is discarded after any failure that it did not report itself.
 func (p *pool) Hook(ctx context.Context, c *sdk.Call) error {
 	i, err := p.take(ctx)
 	if err != nil {
@@ -172,7 +172,7 @@ func (p *pool) got(s started) (*instance, error) {
 	return s.instance, s.err
 }
 
-// grow starts another instance if there may be one.
+// grow starts another instance if the limit allows it.
 func (p *pool) grow() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -198,7 +198,7 @@ func (p *pool) put(i *instance) {
 	p.free <- started{instance: i}
 }
 
-// drop ends an instance and starts another in its place, so that no later call waits for it.
+// drop closes an instance and starts a replacement, so that no later call has to wait for one.
 func (p *pool) drop(i *instance) {
 	i.close()
 	p.mu.Lock()
@@ -207,7 +207,7 @@ func (p *pool) drop(i *instance) {
 	p.grow()
 }
 
-// trim ends, from time to time, the instances that no call needed since the last time, all but one.
+// trim periodically closes the instances that no call has needed since the last check. It always keeps one.
 func (p *pool) trim() {
 	tick := time.NewTicker(p.source.sandbox.options.Idle)
 	defer tick.Stop()
@@ -236,7 +236,7 @@ func (p *pool) unneeded() int {
 	return n
 }
 
-// retire ends an instance that did nothing wrong.
+// retire shuts down a healthy instance.
 func (p *pool) retire(ctx context.Context, s started) error {
 	p.mu.Lock()
 	p.count--

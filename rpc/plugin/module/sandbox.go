@@ -41,7 +41,7 @@ type Options struct {
 	// Instances limits a plugin's instances, and so its concurrent calls; further calls wait. 0 means the number of
 	// CPUs.
 	Instances int
-	// Idle is how long an instance that no call needed is kept, 1 minute when it is 0. One is always kept.
+	// Idle is how long an unused instance is kept; 0 means 1 minute. One instance is always kept.
 	Idle time.Duration
 	// Allow reports whether the operator permits a grant for a plugin; nil permits none.
 	Allow func(name string, g Grant) bool
@@ -49,7 +49,7 @@ type Options struct {
 	Output io.Writer
 }
 
-// A Sandbox runs modules. All of a server share one.
+// A Sandbox runs modules. All modules of a server share one.
 type Sandbox struct {
 	options Options
 	runtime wazero.Runtime
@@ -61,7 +61,8 @@ func NewSandbox(ctx context.Context, o Options) (*Sandbox, error) {
 	o.MemoryMiB = cmp.Or(o.MemoryMiB, DefaultMemoryMiB)
 	o.Instances = cmp.Or(o.Instances, runtime.GOMAXPROCS(0))
 	o.Idle = cmp.Or(o.Idle, time.Minute)
-	if o.MemoryMiB < 1 || o.MemoryMiB > MaxMemoryMiB || o.Instances < 1 || o.Idle < 0 {
+	validMemory := o.MemoryMiB >= 1 && o.MemoryMiB <= MaxMemoryMiB
+	if !validMemory || o.Instances < 1 || o.Idle < 0 {
 		return nil, fmt.Errorf("plugins: %d MiB (1 to %d), %d instances, idle for %s", o.MemoryMiB, MaxMemoryMiB, o.Instances, o.Idle)
 	}
 	cache, err := openCache(o.CacheDir)

@@ -10,12 +10,12 @@ import (
 // signature of the file without this section.
 const signatureSection = "plugin.sig"
 
-// Sign returns the module with a signature by key, in the place of the one that it has.
+// Sign returns the module signed with key, replacing any earlier signature.
 func (m *Module) Sign(key ed25519.PrivateKey) (*Module, error) {
 	return m.withSignature(slices.Concat(key.Public().(ed25519.PublicKey), ed25519.Sign(key, m.unsigned())))
 }
 
-// Signer is the key that has signed the module, nil when none has. Whose it is, and whether that is enough, the caller must know.
+// Signer returns the key that signed the module, or nil if it is unsigned. The caller decides whether to trust it.
 func (m *Module) Signer() ed25519.PublicKey { return m.signer }
 
 // unsigned is the file without its signature, which is its last section.

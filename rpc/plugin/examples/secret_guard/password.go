@@ -2,7 +2,7 @@ package secretguard
 
 import "strings"
 
-// longestPassword bounds how far one value is read: a long line full of names must not be read again for each of them.
+// longestPassword limits how far one value is read, so that a long line of names is not rescanned for each of them.
 const longestPassword = 128
 
 // password matches the value in PASSWORD=… or "password": "…". i is the offset after the = or colon. A password can

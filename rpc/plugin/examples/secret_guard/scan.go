@@ -10,7 +10,8 @@ import (
 // A scanner finds secrets in texts. It is immutable.
 type scanner struct {
 	class *[256]class
-	// by holds the formats by the first byte of their prefix, second which bytes follow it: bit b&63 for each byte b.
+	// by holds the formats by the first byte of their prefix. second marks the possible second bytes: bit b&63 for byte
+	// b.
 	by     [256][]format
 	second [256]uint64
 	roles  [256]byteRole
@@ -332,7 +333,7 @@ func (p *pass) assigned(i int) (hit, bool) {
 	return hit{start, end, "named"}, true
 }
 
-// isSecretName reports whether something of this name is secret: DB_PASSWORD, apiKey, client-secret.
+// isSecretName reports whether a name denotes a secret: DB_PASSWORD, apiKey, client-secret.
 func isSecretName(name string) bool {
 	if name == "" || strings.IndexByte("dtyn", name[len(name)-1]|0x20) < 0 {
 		return false
@@ -369,7 +370,7 @@ func endsIn(name, word string) bool {
 	return true
 }
 
-// isValue reports whether a text that has the name of a secret is one.
+// isValue reports whether the value under a secret's name is an actual secret.
 func (s *scanner) isValue(name, text string) bool {
 	if isPassword(name) {
 		return isRealPassword(text)
