@@ -18,7 +18,7 @@ import (
 // unorderedFormats do not have their messages in the order of a conversation.
 var unorderedFormats = []string{"arena-hard", "mt-bench", "vicuna-eval", "toolbench"}
 
-// route passes on what was read, as events or as records.
+// route forwards a graph that was read, as events or as records.
 func (r *importRun) route(g sourcedGraph) error {
 	chat := g.chat
 	noteOnce := func(text string) {

@@ -36,7 +36,7 @@ func (c *chain) hasEdge(e *pb.Edge) bool {
 	return slices.ContainsFunc(c.sessions, func(s *records.StoredSession) bool { return s.HasEdge(e) })
 }
 
-// chains is what the server has of a batch.
+// chains holds the stored sessions that a batch may continue.
 type chains struct {
 	// results has an element for each graph. They are nil if the server predates the lookup.
 	results []*pb.ImportConversationResult
@@ -133,9 +133,9 @@ func (cs *chains) add(s *records.StoredSession) *chain {
 	return c
 }
 
-// choose returns the chain that a graph continues, or nil: that of its own session, or else the one among those with its
-// conversation id that has the most of its messages. The pairing is nil if the ids of the nodes decide. The graph gets
-// other ids if another conversation has its own.
+// choose returns the chain that a graph continues, or nil. It prefers the chain of the graph's own session, and then the
+// chain with its conversation id that has most of its messages. The pairing is nil if nodes are paired by id. If another
+// conversation already uses the graph's ids, the graph gets new ones.
 func (cs *chains) choose(g *Graph, withID []string) (best *chain, pairs pairing) {
 	own := cs.bySession[g.sessionID()]
 	if g.conversation.ID == "" {
@@ -208,8 +208,8 @@ func (g Graph) facts() (nodes []*records.NodeFacts) {
 	return nodes
 }
 
-// deriveOtherIDs gives a graph ids that depend on all of its messages. Those of a table depend only on its first row,
-// which two runs of one test case share.
+// deriveOtherIDs gives a graph ids that depend on all of its messages. The original ids of a table depend only on its
+// first row, which two runs of one test case share.
 func (g *Graph) deriveOtherIDs(nodes []*records.NodeFacts) {
 	var digest string
 	for _, n := range nodes {
@@ -227,7 +227,7 @@ func (g Graph) conversationKey() [2]string {
 	return [2]string{g.conversation.ID, g.conversation.User()}
 }
 
-// remember adds what is sent of a graph, which a later one of the batch may continue.
+// remember adds the sent part of a graph, because a later graph of the batch may continue it.
 func (cs *chains) remember(g Graph, actions map[string]action) {
 	c := cs.bySession[g.sessionID()]
 	if c == nil {

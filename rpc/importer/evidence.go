@@ -15,12 +15,12 @@ import (
 // comparedBytes is how much is compared of a text that is stored in chunks.
 const comparedBytes = 1024
 
-// A turn is a message or tool call at its place in a conversation.
+// A turn is a message or tool call at its position in a conversation.
 type turn struct {
 	*records.NodeFacts
 	// messageID is the producer's id, unless it is a row number or the id of the conversation.
 	messageID string
-	// followed says that another prompt or answer comes after it.
+	// followed is true if another prompt or answer comes after it.
 	followed bool
 	// ownTime is false if the time may be that of another message, or that at which the conversation was saved.
 	ownTime bool

@@ -78,7 +78,7 @@ type follower struct {
 	files   map[string]*followedFile // nil before the first poll
 }
 
-// A followedFile is what is known about a file between polls.
+// A followedFile is the state of a file between polls.
 type followedFile struct {
 	// seen is the file at the last poll, imported the file when it was last imported.
 	seen, imported os.FileInfo
@@ -94,7 +94,7 @@ type cursor struct {
 	cr      bool
 	index   int
 	repeats records.Repeats
-	// noLegacy says that release 0.1.0 has imported no part of the file.
+	// noLegacy is true if release 0.1.0 has imported no part of the file.
 	noLegacy bool
 }
 

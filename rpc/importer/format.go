@@ -35,7 +35,7 @@ const (
 	// unitFile is the whole file as a sequence of JSON values, read one after the other: a log whose lines are the events
 	// of one session, or a file whose lines need each other.
 	unitFile
-	// unitText is the whole file as text, for what is no JSON.
+	// unitText is the whole file as text, for formats that are not JSON.
 	unitText
 	// unitStream is unitText for a format that reads JSON by itself, since it knows better how.
 	unitStream

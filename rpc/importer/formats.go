@@ -92,9 +92,8 @@ const (
 	FormatOpenAILines Format = "openai-jsonl"
 )
 
-// formatTable lists the formats in order of preference: the first one that claims an item reads it, so the narrow ones
-// come first and those that read almost anything last. Those of unitFile, unitText and unitStream are asked once for each file,
-// before the others.
+// formatTable lists the formats in order of preference. The first that claims an item reads it, so specific formats come
+// before general ones. Formats of unitFile, unitText and unitStream are tried once for each file, before the others.
 func formatTable() []formatRow {
 	return []formatRow{
 		{FormatClaudeCode, agents.ClaudeCode{}, unitFile, "claude-code/1"},

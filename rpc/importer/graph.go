@@ -13,7 +13,7 @@ type Graph struct {
 	// Nodes are the session and, in order, its members.
 	Nodes []*pb.Node
 	Edges []*pb.Edge
-	// Keyed says that the session is known by a key, so that other files may describe it, too.
+	// Keyed is true if the session is identified by a key, so that other files may describe it too.
 	Keyed bool
 	// Where is the position in the file, for people; Lines are those of the nodes and then of the edges, when every record
 	// has a line of its own.

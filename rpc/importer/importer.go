@@ -54,7 +54,7 @@ type Options struct {
 	// Encoding is the WHATWG label of the character encoding of files that have no byte order mark, such as
 	// windows-1252. Empty is UTF-8.
 	Encoding string
-	// Timezone is the zone of times that name none. nil is UTC, and a Note says so once.
+	// Timezone applies to times without a zone. nil means UTC, which one Note reports.
 	Timezone *time.Location
 	// DateOrder is "dmy" or "mdy" for dates such as 03/04/2026. If it is empty, the other dates of their column decide.
 	DateOrder string
@@ -97,7 +97,7 @@ func (o Options) problem(p Problem) {
 	}
 }
 
-// Summary counts what was read and what became of it.
+// Summary counts the records that were read, and their outcomes.
 type Summary struct {
 	// Sessions to Skipped count records read, the same on each import of the same files. An agent or template that
 	// several conversations share counts once.
@@ -137,12 +137,13 @@ type Stopped struct{ Problem Problem }
 // Error names the problem.
 func (s *Stopped) Error() string { return "stopped at the first problem: " + s.Problem.String() }
 
-// Import reads the sources in order and sends what it finds. The summary is valid beside an error, too: it then says how
-// far reading came, and counts what the server has said that it did. A source that cannot be opened or read is a Problem, and
-// so is what is wrong inside one, and a record that the server refuses: because it differs from what is stored under its id,
-// refers to what is not there, or does not pass a plugin. It is an error when no source could be read at all.
-// Other errors of the server come back as they are, wrapped. What was sent before an error stays; importing again
-// completes it.
+// Import reads the sources in order and sends their records. The summary is valid even with an error: it then shows how
+// far reading got, and counts what the server has acknowledged.
+//
+// These are Problems, not errors: a source that cannot be opened or read, invalid content in a source, and a record that
+// the server refuses because it differs from the one stored under its id, refers to a missing record, or does not pass a
+// plugin. Import returns an error if no source could be read at all, and wraps any other error of the server. Records
+// sent before an error stay stored; importing again completes the import.
 func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, sources []Source, o Options) (Summary, error) {
 	charset, err := input.ParseEncoding(o.Encoding)
 	order, orderErr := records.ParseDateOrder(o.DateOrder)
@@ -256,7 +257,7 @@ func (r *importRun) note(n Note) {
 	}
 }
 
-// sources reads all that can be read. One source that cannot be is a problem, and an error when there is no other.
+// sources reads every readable source. An unreadable source is a Problem, or an error if no source is readable.
 func (r *importRun) sources(ctx context.Context, sources []Source) error {
 	var first error
 	unread := 0

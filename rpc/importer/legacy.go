@@ -34,7 +34,7 @@ const legacyNote = "was imported by an earlier release and is left as it is"
 
 // A legacyImport is the part of a file that release 0.1.0 imported.
 type legacyImport struct {
-	// whole says that it is all of the file. Otherwise it is the lines before end, to which more were appended.
+	// whole is true if it is the entire file. Otherwise it is the lines before end, to which more were appended.
 	whole bool
 	end   input.LineOffset
 	// source is the import_source of its sessions; empty if there is no such import.
@@ -119,7 +119,8 @@ func earlierSessions(s *records.StoredGraph, graphs []Graph) (map[string]*record
 	if s == nil {
 		return nil, nil
 	}
-	isTraced, all := map[string]bool{}, map[string]*records.StoredSession{}
+	isTraced := map[string]bool{}
+	all := map[string]*records.StoredSession{}
 	for _, g := range graphs {
 		for _, e := range g.events {
 			for _, id := range e.Earlier {

@@ -30,7 +30,7 @@ const (
 )
 
 // A matcher pairs the nodes that a file has for a session with the stored ones. Ids alone do not suffice: some formats
-// derive a node's id from all that the file says about it, which changes while a log grows.
+// derive a node's id from all its fields, which change while a log grows.
 type matcher struct {
 	*records.StoredSession
 	// pairs, if not nil, has all the nodes that are stored.
@@ -42,7 +42,7 @@ type matcher struct {
 	// renamed maps an id of the file to the id under which the node is stored, and storedAs holds the latter.
 	renamed  renaming
 	storedAs map[string]bool
-	// losesValues says that the file states a value that a stored response does not get.
+	// losesValues is true if the file has a value that will not be added to a stored response.
 	losesValues bool
 }
 
@@ -228,11 +228,14 @@ func (m *matcher) compare(stored, given *records.NodeFacts) action {
 		m.pairs == nil && isRewritten
 	sameParent := stored.Parent == given.Parent
 	gainsCounts := addsCounts(given, stored) && dedup.CompletesTokens(given.Response.TokenUsage, stored.Response.GetTokenUsage())
-	gainsTokens := !m.Legacy && (given.Tokens > stored.Tokens || gainsCounts) && given.Text == stored.Text
-	gainsModel := !m.Legacy && given.Model != "" && stored.Model == "" && given.Text == stored.Text
-	gainsLatency := !m.Legacy && latencyOf(given) > 0 && latencyOf(stored) == 0 && given.Text == stored.Text
+	mayGain := !m.Legacy && given.Text == stored.Text
+	gainsTokens := mayGain && (given.Tokens > stored.Tokens || gainsCounts)
+	gainsModel := mayGain && given.Model != "" && stored.Model == ""
+	gainsLatency := mayGain && latencyOf(given) > 0 && latencyOf(stored) == 0
+	gainsDetails := gainsTokens || gainsModel || gainsLatency
 	hasSameCallID := len(given.Origin) >= records.MinUniqueIDBytes && given.Origin == stored.Origin
-	isSameCall := m.Legacy || isRewritten || hasSameCallID || sameText(given.Content, stored.Content)
+	hasSameOrigin := isRewritten || hasSameCallID
+	isSameCall := m.Legacy || hasSameOrigin || sameText(given.Content, stored.Content)
 	gainsResult := isSameCall && stored.Result == "" && given.Result != ""
 	noNewResult := given.Result == "" || given.Result == stored.Result
 	switch {
@@ -242,7 +245,7 @@ func (m *matcher) compare(stored, given *records.NodeFacts) action {
 		return actionSend
 	case sameParent && gainsResult,
 		sameParent && extends && len(given.Text) > len(stored.Text),
-		sameParent && (gainsTokens || gainsModel || gainsLatency):
+		sameParent && gainsDetails:
 		return actionUpdate
 	case m.Legacy, stored.ID != given.ID,
 		stored.Digest == given.Digest && strings.HasPrefix(stored.Text, given.Text) && noNewResult:

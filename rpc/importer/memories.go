@@ -34,7 +34,7 @@ const memoryBatch, memoryBatchBytes = 250, 1 << 20
 
 // memoryFormat reads one memory, or one entity or relation of @modelcontextprotocol/server-memory.
 type memoryFormat struct {
-	// The reader sets these to those of the current file before it calls Read.
+	// The reader sets these fields for the current file before it calls Read.
 	writer *memoryWriter
 	dates  *fileDates
 }

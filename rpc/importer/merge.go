@@ -20,8 +20,8 @@ const (
 	mergeBytes    = 4 << 20
 )
 
-// A merger passes to the sender what the server does not have yet. It looks sessions up in batches, and compares those
-// that are stored node by node.
+// A merger passes to the sender the records that the server does not have yet. It looks sessions up in batches, and
+// compares stored ones node by node.
 type merger struct {
 	sender  *sender
 	stored  *records.StoredGraph // nil: everything is sent
@@ -65,7 +65,7 @@ func (m *merger) add(g Graph, source string) error {
 		}
 		return m.write(sourcedGraph{g, source}, &chain{}, nil)
 	}
-	// A lookup must see what an earlier file has said about the same session.
+	// A lookup must see the records that an earlier file has added to the same session.
 	from, seen := m.sources[id]
 	inOtherFile := seen && from != source
 	if inOtherFile || m.sources == nil || len(m.sources) >= records.MaxSetIDs {
@@ -84,7 +84,7 @@ func (m *merger) add(g Graph, source string) error {
 	return m.flush()
 }
 
-// sync waits until the server has committed all that was added.
+// sync waits until the server has committed every added record.
 func (m *merger) sync() error {
 	m.sources = make(map[string]string)
 	if err := m.flush(); err != nil {
@@ -131,7 +131,7 @@ func (m *merger) awaitConversations(batch []sourcedGraph) error {
 	return nil
 }
 
-// merge sends what the server lacks of one session.
+// merge sends the records of one session that the server lacks.
 func (m *merger) merge(g sourcedGraph, found *chains, result *pb.ImportConversationResult) error {
 	c, pairs := found.choose(&g.Graph, result.GetSessionIds())
 	if m.skipIfCalls(g, found.callSessions(result), c != nil) {
@@ -309,7 +309,8 @@ func withoutLegacyLinks(g Graph, stored *matcher, actions map[string]action) Gra
 	g.Shared, g.Edges = nil, nil
 	for _, e := range edges {
 		omitted := actions[e.FromNodeId] == actionOmit || actions[e.ToNodeId] == actionOmit
-		if needed := !omitted && (isNew[e.FromNodeId] || isNew[e.ToNodeId]); needed || stored.HasEdge(e) {
+		needed := !omitted && (isNew[e.FromNodeId] || isNew[e.ToNodeId])
+		if needed || stored.HasEdge(e) {
 			g.Edges = append(g.Edges, e)
 			linked[e.ToNodeId] = linked[e.ToNodeId] || needed
 		}

@@ -31,8 +31,8 @@ const (
 	maxPreviewEvents = 10_000
 )
 
-// A preview runs the server's ingestion on an empty graph in memory. It shows what the files give, whatever the server
-// has already, and also without a server.
+// A preview runs the server's ingestion on an empty graph in memory. It shows the records that the files produce,
+// regardless of what is already stored, and needs no server.
 type preview struct {
 	run           *importRun
 	engine        *txn.Engine // nil while the preview is empty
@@ -94,7 +94,8 @@ func (p *preview) close(ctx context.Context) (err error) {
 	for _, source := range p.sources {
 		findings[source] = &traceFindings{timed: map[string][]timedCall{}}
 	}
-	repeated, ofSession := map[string]string{}, map[string]*traceFindings{}
+	repeated := map[string]string{}
+	ofSession := map[string]*traceFindings{}
 	called, toolCalls := map[string]bool{}, map[string]int{}
 	for n, err := range stored.Walk(st.Graph, graph.Walk{}) {
 		if err != nil {
@@ -199,7 +200,8 @@ func (f *traceFindings) checkCall(view stored.View, response *pb.Node) error {
 	call := stored.Call(response)
 	span, err := recorded.Trace{View: view, ID: call.TraceId}.Span(call.SpanId)
 	prompt, failed := stored.In(view)(response.GetResponse().GetPromptId())
-	noInput, noOutput := call.InputCount == 0, call.OutputDigest == nil && !call.Failed
+	noInput := call.InputCount == 0
+	noOutput := call.OutputDigest == nil && !call.Failed
 	attributes := stored.Span(span).GetAttributes()
 	fault := ""
 	for _, key := range slices.Sorted(maps.Keys(attributes)) {

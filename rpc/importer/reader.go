@@ -38,15 +38,15 @@ type reader struct {
 
 	// cursor is where reading begins, and afterwards where it ended.
 	cursor cursor
-	// resumed says that source is only the lines that were appended to a file.
+	// resumed is true if source is only the lines that were appended to a file.
 	resumed bool
-	// wholeFile says that a format has read the file as one item.
+	// wholeFile is true if a format has read the file as one item.
 	wholeFile bool
 	// legacy is the part of the file that release 0.1.0 imported.
 	legacy legacyImport
 	// columns are those of the first row, if the source is a table.
 	columns []string
-	// misread says that skipMisread left out an item.
+	// misread is true if skipMisread left out an item.
 	misread bool
 
 	// warn, if set, receives the findings of the self-check: at the end of the file, or at once if strict.
@@ -56,7 +56,7 @@ type reader struct {
 	findings  []finding
 	// unchecked is set for files whose records do not come from the record builder, such as spans.
 	unchecked bool
-	// items counts what formats have read, and emptyItems those of them in which no prompt or answer has text.
+	// items counts the items that formats have read, and emptyItems those in which no prompt or answer has text.
 	items, emptyItems int64
 	memories          memoryWriter
 	dates             fileDates

@@ -15,9 +15,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
-// isRefusal says that the server refuses a record and would take others: it breaks a rule, refers to what is not there,
-// differs from what is stored under its id, belongs to a session that is archived, or is refused by a plugin. A plugin that fails is none: it would
-// skip everything.
+// isRefusal reports whether the server refused one record and would accept others: the record breaks a rule, refers to a
+// missing record, differs from the one stored under its id, belongs to an archived session, or is refused by a plugin.
+// The failure of a plugin is not a refusal, or every record would be skipped.
 func isRefusal(err error) bool {
 	switch status.Code(err) {
 	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists:
@@ -65,7 +65,7 @@ func progressOf(err error) (chunks int, done *pb.ImportResponse) {
 	return chunks, done
 }
 
-// missingIn is the id that the server says nothing can refer to, and why.
+// missingIn returns the id that the server has refused as the target of a reference, and the reason.
 func missingIn(err error) (id, why string) {
 	switch {
 	case status.Code(err) == codes.NotFound:
@@ -83,8 +83,8 @@ func missingIn(err error) (id, why string) {
 	return "", ""
 }
 
-// isolate takes the records out of a refused chunk that the server does not take, by sending it in halves. A record is to
-// blame when it was refused alone: the one that is left when others are taken out has not been judged yet.
+// isolate bisects a refused chunk to remove the records that the server refuses. A record counts as refused only if it
+// was sent alone: the last one that remains after others are removed has not been tested yet.
 func (d *delivery) isolate(c *chunk, refusal error) error {
 	missing, why := missingIn(refusal)
 	if !c.needsSystemPrompt(missing) {
@@ -119,7 +119,7 @@ func (d *delivery) isolate(c *chunk, refusal error) error {
 	return nil
 }
 
-// sendPart sends a part of a chunk, and takes out of it what the server refuses.
+// sendPart sends a part of a chunk, and removes from it the records that the server refuses.
 func (d *delivery) sendPart(c *chunk) error {
 	answer, err := sendOne(d.ctx, d.client, &c.req)
 	d.count(answer)
@@ -151,7 +151,7 @@ func (d *delivery) refuse(c *chunk, refusal error) {
 	}
 }
 
-// maxLost bounds the ids that are remembered as lost. Beyond it, the server is asked.
+// maxLost bounds how many ids are remembered as lost. Beyond it, the server detects the dangling references.
 const maxLost = 100_000
 
 func (d *delivery) lose(id, why string) {
@@ -172,8 +172,9 @@ func (c *chunk) halves() (first, second *chunk) {
 	return part(0, cutNodes, 0, cutEdges), part(cutNodes, n, cutEdges, e)
 }
 
-// drop takes the records out of a chunk that refer to what is lost; they are then lost, too. A node that stays is lost no
-// more: what came before it in the file could not refer to it, and what comes behind it can. Of an archived session the node alone is there.
+// drop removes from a chunk the records that refer to a lost record, and marks them as lost too. A node that stays is no
+// longer lost: earlier records of the file could not refer to it, but later ones can. An archived session still has its
+// own node, but no others.
 func (d *delivery) drop(c *chunk) {
 	if len(d.lost) == 0 {
 		return

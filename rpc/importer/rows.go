@@ -208,7 +208,7 @@ const (
 	maxDateDepth   = 8
 )
 
-// dateOrders has what the dates of each column prove.
+// dateOrders maps each column to the order of day and month that its dates prove.
 type dateOrders map[string]records.DateOrder
 
 func (o dateOrders) add(column string, raw json.RawMessage, depth int) {

@@ -1,7 +1,7 @@
 package importer
 
-// This file compares what an item holds with the records that were made of it. It knows no format, so it also catches
-// those that a reader accepts by mistake.
+// This file compares the content of an item with the records that were made from it. It is independent of formats, so it
+// also catches input that a reader accepts by mistake.
 
 import (
 	"cmp"

@@ -19,7 +19,7 @@ const (
 	// maxChunkBytes is how large a chunk grows before it is sent. One record more than fits is at most 2,000,000 bytes and
 	// a little (a tool call's parameters and its result), so a chunk stays below graph.MaxRequestBytes.
 	maxChunkBytes = 2 << 20
-	// recordOverhead bounds what a record takes in a chunk beside itself: tag and length.
+	// recordOverhead bounds the bytes that a chunk adds to each record: tag and length.
 	recordOverhead = 8
 	// windowChunks and windowBytes bound what one stream carries, which is held until the server has committed it.
 	windowChunks = 32
@@ -60,7 +60,7 @@ type sender struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	dry    bool
-	// withoutPlugins is what chunks say: see Options.
+	// withoutPlugins is set on every chunk: see Options.
 	withoutPlugins bool
 
 	now   *chunk
@@ -167,7 +167,7 @@ func (s *sender) sync() error {
 	}
 }
 
-// finish sends what is left.
+// finish sends the remaining records.
 func (s *sender) finish() error {
 	if s.dry {
 		return nil
@@ -183,7 +183,7 @@ func (s *sender) finish() error {
 	return s.err
 }
 
-// abort ends the sending where it is, which after finish is at its end, and returns what the server has said that it did.
+// abort stops sending, and returns the counts that the server has acknowledged. After finish, nothing is left to stop.
 func (s *sender) abort() committed {
 	s.cancel()
 	if s.dry {
@@ -197,11 +197,11 @@ func (s *sender) abort() committed {
 	return s.delivery.sum
 }
 
-// committed counts what the server has done.
+// committed counts the records that the server has acknowledged.
 type committed struct{ created, unchanged int64 }
 
-// A delivery sends chunks. It holds those of the stream that is open, since the server says only at the end of a stream
-// which of them it has refused; from a refused chunk it takes out the records that caused the refusal and sends the rest.
+// A delivery sends chunks. It keeps the chunks of the open stream, because the server reports refusals only at the end of
+// a stream. It removes the offending records from a refused chunk, and sends the rest again.
 type delivery struct {
 	ctx     context.Context
 	client  graphgrpc.GraphTransferServiceClient
@@ -253,7 +253,7 @@ func (d *delivery) send(c *chunk) error {
 	return d.closeStream() // after io.EOF the answer says why the server has ended the stream
 }
 
-// closeStream ends the stream, and deals with what the server has refused of it.
+// closeStream ends the stream, and handles the records that the server has refused.
 func (d *delivery) closeStream() error {
 	if d.stream == nil {
 		return nil

@@ -28,7 +28,7 @@ type Source struct {
 	// Beside opens a file by its path from the directory of this one, for formats whose files need each other; nil where there
 	// is no directory. The error wraps fs.ErrNotExist when there is no such file.
 	Beside func(path string) (Source, error)
-	// Fault, when set, says why it cannot be read; it is then never opened, and an import reports it.
+	// Fault, if set, is the reason why the source cannot be read. It is then never opened, and an import reports it.
 	Fault error
 
 	// omitted names the files beside this one that were left out.
@@ -39,15 +39,15 @@ type Source struct {
 	columns *input.Columns
 	// interrupted, if set, ends reading once it returns an error.
 	interrupted func() error
-	// growing says that the file may be in the middle of a write, so an incomplete end is not a problem.
+	// growing is true if the file may be in the middle of a write, so an incomplete end is not a problem.
 	growing bool
 	// cursor, if set, says where reading begins, and is advanced to where it ends.
 	cursor *cursor
 	// info describes a file on disk.
 	info fs.FileInfo
-	// listed says that the file was found in a directory or an archive, and not named by the user.
+	// listed is true if the file was found in a directory or an archive, and not named by the user.
 	listed bool
-	// converted says that the text was made from a workbook or a Parquet file.
+	// converted is true if the text was made from a workbook or a Parquet file.
 	converted bool
 	// position is set for a sheet. It names the row that begins on a line of the text.
 	position func(line int) string
@@ -97,7 +97,8 @@ func selectFiles(names []string) (wanted, others []string) {
 		base := path.Base(name)
 		return base == "conversations.json" || strings.HasPrefix(base, "conversations-") && path.Ext(base) == ".json"
 	}
-	hasConversations, hasAccount := map[string]bool{}, map[string]bool{}
+	hasConversations := map[string]bool{}
+	hasAccount := map[string]bool{}
 	for _, name := range names {
 		switch base := path.Base(name); {
 		case conversations(name):

@@ -125,7 +125,10 @@ func (a *answer) find(fits func(*storedCall) bool) *storedCall {
 }
 
 func (a *answer) hasID(c *storedCall) bool {
-	return c.id == a.Answer.Id || c.isLive && c.id == a.Answer.Call.CallId && a.hasText(c)
+	if c.id == a.Answer.Id {
+		return true
+	}
+	return c.isLive && c.id == a.Answer.Call.CallId && a.hasText(c)
 }
 
 // hasPlace reports whether a call answers the same question at the same time or, without times, after the same answers.
@@ -195,7 +198,10 @@ func (a *answer) distance(c *storedCall) time.Duration {
 
 // identifiesSession reports whether the answer shares more with its call than a greeting of an unrelated chat would.
 func (a *answer) identifiesSession() bool {
-	return a.call != nil && (a.hasID(a.call) || a.bothDated(a.call) || a.hasQuestion(a.call))
+	if a.call == nil {
+		return false
+	}
+	return a.hasID(a.call) || a.bothDated(a.call) || a.hasQuestion(a.call)
 }
 
 // otherVersion returns a new answer and a call that resembles it, or nil.
@@ -208,7 +214,7 @@ func otherVersion(answers []*answer) (*answer, *storedCall) {
 			if a.bothDated(c) && a.distance(c).Abs() > maxZoneDistance {
 				resembles = allNew && a.hasQuestion(c) && a.hasText(c)
 			} else {
-				resembles = c.Evicted || a.hasQuestion(c) || a.hasText(c) && c.sessionKey == a.Answer.Call.SessionKey
+				resembles = c.Evicted || a.hasQuestion(c) || a.hasTextInSession(c)
 			}
 			return resembles && dedup.MaySameModel(c.Model, a.Answer.Call.Model)
 		})
@@ -217,4 +223,9 @@ func otherVersion(answers []*answer) (*answer, *storedCall) {
 		}
 	}
 	return nil, nil
+}
+
+// hasTextInSession reports whether a call has the text and the session key of the answer.
+func (a *answer) hasTextInSession(c *storedCall) bool {
+	return a.hasText(c) && c.sessionKey == a.Answer.Call.SessionKey
 }

@@ -33,7 +33,7 @@ func eventSize(e records.Event) int {
 		len(e.Scope) + 4*recordOverhead
 }
 
-// A recorder sends events, and counts what they give in a preview.
+// A recorder sends events, and counts the records that they produce in a preview.
 type recorder struct {
 	ctx    context.Context
 	run    *importRun
@@ -137,7 +137,7 @@ func (r *recorder) sendPlaceholders() error {
 	return nil
 }
 
-// finish sends what is left.
+// finish sends the remaining events.
 func (r *recorder) finish() error {
 	if err := r.flush(); err != nil {
 		return err
@@ -168,7 +168,8 @@ func nextBatch(events []records.Event) (n, size int) {
 		if n > 0 && (isOtherKind || full) {
 			break
 		}
-		n, size = n+1, grown
+		n++
+		size = grown
 	}
 	return n, size
 }

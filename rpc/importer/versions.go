@@ -93,7 +93,8 @@ func losesValues(given, stored *records.NodeFacts, a action) bool {
 	hasOtherTime := differentTimes(turn{NodeFacts: given, ownTime: given.Dated}, turn{NodeFacts: stored, ownTime: true})
 	hasMore := addsCounts(given, stored) || given.Model != "" && stored.Model == ""
 	hasOtherLatency := latencyOf(given) > 0 && latencyOf(given) != latencyOf(stored)
-	return hasOtherTime || (hasMore || hasOtherLatency) && a != actionUpdate
+	hasOtherDetails := hasMore || hasOtherLatency
+	return hasOtherTime || hasOtherDetails && a != actionUpdate
 }
 
 func latencyOf(n *records.NodeFacts) int64 { return n.Response.GetMetadata().GetLatencyMs() }

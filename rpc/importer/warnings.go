@@ -80,6 +80,8 @@ func (v *inventory) findings() (all []finding) {
 	}
 	omitted := strings.Fields(omittedKeys[v.format])
 	lost, short, lostBytes, total := v.lostText(omitted)
+	losesMuch := lostBytes >= minLostBytes && 100*lostBytes >= minLostPercent*total
+	manyAreBlank := v.blank > 0 && 4*v.blank >= v.usable
 	switch {
 	case v.usable+v.blank+lostBytes == 0 && slices.Contains(keepsEmptySessions, v.format):
 	case v.usable == 0:
@@ -88,7 +90,7 @@ func (v *inventory) findings() (all []finding) {
 			keys = "; keys that were not understood: " + keys
 		}
 		add(keys, "no prompt or answer has text%s", keys)
-	case lostBytes >= minLostBytes && 100*lostBytes >= minLostPercent*total, lostBytes > 0 && v.blank > 0 && 4*v.blank >= v.usable:
+	case losesMuch, lostBytes > 0 && manyAreBlank:
 		add(heaviest(lost), "about %d%% of the text is in no prompt, response or tool call, at most in metadata; "+
 			"keys that were not understood: %s", max(1, 100*lostBytes/total), heaviest(lost))
 	case v.blank >= v.usable && len(short) > 0:

@@ -42,10 +42,10 @@ type Header struct {
 	Revision uint64
 }
 
-// A Trailer is the last line of a file: how many records stand before it.
+// A Trailer is the last line of a file. It counts the records before it.
 type Trailer struct{ Nodes, Edges int64 }
 
-// A Line is what one line says; one of its members is set.
+// A Line is one decoded line. One of its members is set.
 type Line struct {
 	Header  *Header
 	Node    *pb.Node

@@ -20,7 +20,7 @@ import (
 const (
 	maxSheets  = 1000
 	maxFormats = 1000
-	// bytesPerCell is what a row or a cell counts towards MaxBytes beside its text.
+	// bytesPerCell is the overhead of a row or a cell that counts towards MaxBytes, in addition to its text.
 	bytesPerCell = 16
 	// uncalculated marks a formula without a result. It is a noncharacter of Unicode, which is reserved for internal use.
 	uncalculated = "\uFDD0"
@@ -105,7 +105,7 @@ func checkArchive(content []byte) error {
 	return nil
 }
 
-// formatLiteral matches what a number format has beside its placeholders: text, a color or a locale.
+// formatLiteral matches the parts of a number format that are not placeholders: text, a color or a locale.
 var formatLiteral = regexp.MustCompile(`"[^"]*"|[\\_*].|\[[^]hms][^]]*\]|\[magenta\]|general`)
 
 // plainFormat returns the number format to read a cell with, or "" for its exact value. Dates become ISO 8601. Times of day,

@@ -36,7 +36,7 @@ func accountParts(s *records.Builder, where string, m message.Message) {
 	}
 }
 
-// proseIn returns a text of an object that has several words, or stands under a name that contents have.
+// proseIn returns a string of an object that has several words, or whose key is a usual name for content.
 func proseIn(f jsonvalue.Fields, depth int) string {
 	for _, key := range f.Keys() {
 		text := f.FirstText(key)

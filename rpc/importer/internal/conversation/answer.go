@@ -13,7 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
-// This file reads what a model returned, in whatever a log wraps it.
+// This file reads a model's output from the envelopes in which logs wrap it.
 
 var (
 	// bodyKeys are the members under which a log or an SDK keeps a response body or its message.

@@ -31,7 +31,7 @@ func anthropicKeys() []string {
 	return []string{"role", "content", "type", "model", "usage", "stop_reason", "timestamp", "created_at", "created", "latency_ms", "duration_ms"}
 }
 
-// AnthropicResponse says what a response is, from the message that holds its model, usage and the reason of its end.
+// AnthropicResponse completes spec from the message that holds the model, the usage and the stop reason.
 func AnthropicResponse(where string, f jsonvalue.Fields, b *Blocks, spec records.ResponseSpec) records.ResponseSpec {
 	spec.Where = where
 	spec.Text = b.Text()

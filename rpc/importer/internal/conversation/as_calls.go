@@ -214,7 +214,7 @@ func (c *callChain) answer(t *records.Turn) *pb.ImportAnswer {
 	return a
 }
 
-// setOutput gives a call an answer, and the outcomes of its tool calls. No later input has those of the last answer.
+// setOutput sets the answer of a call, and the outcomes of its tool calls. For the last answer, no later input has them.
 func setOutput(call *pb.RecordCallRequest, t *records.Turn) {
 	output := t.Message
 	if thinking := t.Response.Metadata.Custom["thinking"]; thinking != "" && !output.Has(message.Reasoning) {

@@ -17,8 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
-// Blocks are what the content of a message says, for formats whose messages are made of blocks: texts, tool calls and
-// tool results side by side.
+// Blocks is the parsed content of a message, for formats whose messages mix blocks of text, tool calls and tool results.
 type Blocks struct {
 	Texts    []string
 	Thoughts []string
@@ -26,7 +25,7 @@ type Blocks struct {
 	other   []string
 	Calls   []CallBlock
 	Results []ResultBlock
-	// Faults say what in it cannot be read.
+	// Faults describe the blocks that cannot be read.
 	Faults []string
 }
 
@@ -54,7 +53,7 @@ func (b *Blocks) Says() bool {
 	return len(b.Texts)+len(b.Thoughts)+len(b.other)+len(b.Calls) > 0 || len(b.Results)+len(b.Faults) == 0
 }
 
-// Custom is what the blocks say besides texts, calls and results.
+// Custom returns, as metadata, everything in the blocks but texts, calls and results.
 func (b *Blocks) Custom() []records.Pair {
 	var pairs []records.Pair
 	if len(b.other) > 0 {
@@ -173,8 +172,8 @@ func (o *OpenCalls) AddCalls(
 	return made
 }
 
-// Find returns the open call with that id, or without one with that name: of the latest response that has one, in it
-// the earliest. Ids repeat inside real sessions.
+// Find returns the open call with that id or, without an id, with that name. It takes the earliest match in the latest
+// response that has one, because ids repeat within real sessions.
 func (o *OpenCalls) Find(id, name string) *records.CallRef {
 	return o.LookBack(func(c *records.CallRef) bool { return !c.Settled && setResult(c, id, name) })
 }
@@ -216,7 +215,7 @@ func (o *OpenCalls) AddResults(s *records.Session, where string, results []Resul
 	}
 }
 
-// Fresh is an id of the file, or nothing when it was there before: then it says no more which session is meant.
+// Fresh returns an id from the file, or "" if the id occurred before and so no longer identifies a session.
 func Fresh(s *records.Builder, id string) string {
 	if lower, ok := records.UUIDText(id); ok && s.Given[lower] {
 		return ""

@@ -107,7 +107,7 @@ func (c *Conversation) dialect() string {
 	return dialectOpenAI
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (Format) Read(it *input.Item, out *records.Builder) error {
 	if it.Raw == nil {
 		return readRows(it.List, out)
@@ -303,7 +303,7 @@ func isBatchResult(f jsonvalue.Fields) bool {
 	return slices.ContainsFunc([]string{"custom_id", "recordId", "processed_time"}, f.Present) || len(f) == 1 && f.Present("key")
 }
 
-// readMember reads an answer with what its conversation says about it.
+// readMember reads an answer, together with the details that its conversation has about it.
 func readMember(s *records.Builder, c *Conversation, a member, where string) []*Message {
 	list := readAnswer(s, a.raw, where, 0)
 	only := func(text string) []*Message { return []*Message{NewMessage(where, message.Assistant, text)} }
@@ -353,7 +353,8 @@ func readInput(s *records.Builder, c *Conversation, config jsonvalue.Fields, nam
 				m.problem = errors.New(text)
 			}
 		}
-		m.Key, list = strconv.Itoa(i), append(list, m)
+		m.Key = strconv.Itoa(i)
+		list = append(list, m)
 	}
 	orderList(s, list, c.messages, name)
 	if !slices.ContainsFunc(list, func(m *Message) bool { return m.parent != "" }) {
@@ -390,7 +391,7 @@ func isReversed(list []*Message) bool {
 	return hasTimes && !first.Role.IsInstruction() && isNewestFirst(times)
 }
 
-// withoutRepeats drops from an answer the input that it begins with, and a text that is there already.
+// withoutRepeats drops from an answer a leading copy of the input, and any text that is already present.
 func withoutRepeats(answer, input, output []*Message) []*Message {
 	same := func(a, b *Message) bool {
 		return len(a.Parsed) > 0 && len(b.Parsed) > 0 && digestOf(a.Parsed[0]) == digestOf(b.Parsed[0])

@@ -32,7 +32,8 @@ func withTextResults(messages []jsonvalue.Fields) []jsonvalue.Fields {
 // pairResults rewrites an answer and the message after it. The agent's own notices after a result become part of it;
 // what the user typed stays a prompt.
 func pairResults(answer, next jsonvalue.Fields) (jsonvalue.Fields, jsonvalue.Fields) {
-	answerParts, parts := PartsOf(answer["content"]), PartsOf(next["content"])
+	answerParts := PartsOf(answer["content"])
+	parts := PartsOf(next["content"])
 	if len(answerParts)+len(parts) > maxLookBack {
 		return answer, next
 	}

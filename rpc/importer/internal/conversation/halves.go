@@ -12,8 +12,8 @@ import (
 
 // This file joins a request with the answer that follows it as a value of its own, or as the chunks of a stream.
 
-// ChunkOf returns the event of a stream that the item is or wraps, and what a log keeps beside it. Ollama's last event looks
-// like a whole answer.
+// ChunkOf returns the stream event that the item is or wraps, and the log's other fields. Ollama's last event looks like
+// a complete answer.
 func ChunkOf(it *input.Item) (event json.RawMessage, rest jsonvalue.Fields) {
 	if c := Of(it); it.Fields == nil || c != nil && c.hasRequest() {
 		return nil, nil

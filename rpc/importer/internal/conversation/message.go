@@ -17,8 +17,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
-// This file reads one message. Package message knows the forms of the providers; here are the names that applications
-// and data sets give to a role and a text, and what a log keeps beside a message.
+// This file reads one message. Package message parses the providers' formats. This file adds the names that applications
+// and data sets use for a role and a text, and the fields that a log stores next to a message.
 
 // A Message is one message of a file.
 type Message struct {
@@ -32,10 +32,10 @@ type Message struct {
 	Parsed []message.Message
 	// isItem marks a part of a reply that is listed by itself, as the Responses API lists reasoning and tool calls.
 	isItem bool
-	// problem says why the message cannot be read; Role is then what is known of it.
+	// problem is the reason why the message cannot be read. Role is still set if it is known.
 	problem error
 	Role    message.Role
-	// named says that the problem is a speaker whose role is unknown.
+	// named is true if the problem is a speaker whose role is unknown.
 	named bool
 	// faults describe the parts that were left out.
 	faults []string
@@ -47,14 +47,14 @@ type Message struct {
 	Details
 }
 
-// Details are what a message, or a body around it, says about the call that produced it.
+// Details describe the call that produced a message. They come from the message or from the body around it.
 type Details struct {
 	Time                   *timestamppb.Timestamp
 	Model, finish, failure string
 	Usage                  records.Usage
 	latencyMs              int64
 	cost                   *float64
-	// host is who served the call, and tier its service tier.
+	// host is the provider that served the call, and tier its service tier.
 	host, tier string
 }
 
@@ -329,7 +329,7 @@ func withParts(s *records.Builder, f jsonvalue.Fields, role message.Role, where 
 	return f
 }
 
-// parse gives a message to the parser under the names that it knows.
+// parse passes a message to the parser, with its fields renamed as the parser expects.
 func (m *Message) parse(f jsonvalue.Fields, contentKey string) ([]message.Message, error) {
 	o := make(map[string]any, len(f)+2)
 	for key, raw := range f {

@@ -50,7 +50,8 @@ func (m *Message) readOtherParts(of *message.Message) (results []message.Message
 		result := message.NewText(message.Tool, f.FirstValue("content", "output", "result", "results", "outputs"))
 		result.ToolCallID = call.ID
 		result.IsError = string(f["is_error"]) == "true"
-		code, outcome := f.EitherObject("executableCode"), f.EitherObject("codeExecutionResult")
+		code := f.EitherObject("executableCode")
+		outcome := f.EitherObject("codeExecutionResult")
 		switch kind := f.FirstText("type"); {
 		case of.Role == message.Assistant && (strings.HasSuffix(kind, "_tool_use") || strings.HasSuffix(kind, "_call")):
 			call.Name = cmp.Or(call.Name, strings.TrimSuffix(kind, "_call"))

@@ -155,14 +155,16 @@ func orderTies(s *records.Builder, steps []step, reversed bool, name string) {
 		for n < len(steps) && byTime(steps[0], steps[n]) == 0 {
 			n++
 		}
-		run, next := steps[:n], steps[n:min(n+1, len(steps))]
+		run := steps[:n]
+		next := steps[n:min(n+1, len(steps))]
 		if n+1 < len(steps) && byTime(steps[n], steps[n+1]) == 0 {
 			next = nil // its place is not known yet
 		}
 		if n > 1 {
 			other := slices.Clone(run)
 			slices.Reverse(other)
-			as, otherwise := misfits(before, slices.Concat(run, next)...), misfits(before, slices.Concat(other, next)...)
+			as := misfits(before, slices.Concat(run, next)...)
+			otherwise := misfits(before, slices.Concat(other, next)...)
 			turns := otherwise < as && (reversed || otherwise == 0)
 			if turns {
 				copy(run, other)

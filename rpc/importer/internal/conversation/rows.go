@@ -22,7 +22,7 @@ import (
 type row struct {
 	place int
 	raw   json.RawMessage
-	// fields is the unwrapped message; of a call, the members beside its messages.
+	// fields is the unwrapped message or, for a call, its members other than the messages.
 	fields jsonvalue.Fields
 	call   *Conversation
 	// group is the conversation that a call belongs to, and depth the number of responses before it in its chain.
@@ -249,7 +249,8 @@ func readGroups(s *records.Builder, groups []rowGroup) {
 
 // readSteps reads the rows of a conversation and orders them.
 func readSteps(s *records.Builder, rows []row, name string) []step {
-	steps, all := make([]step, len(rows)), make([]jsonvalue.Fields, len(rows))
+	steps := make([]step, len(rows))
+	all := make([]jsonvalue.Fields, len(rows))
 	for i, r := range rows {
 		all[i] = r.fields
 	}

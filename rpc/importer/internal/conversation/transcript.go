@@ -22,7 +22,7 @@ type Transcript struct {
 	Settings records.PromptSpec
 	// at is the prompt that the next response answers and the next prompt follows.
 	at *records.PromptRef
-	// lost says that the last user message could not be read, so at is not what the next response answers.
+	// lost is true if the last user message could not be read, so the next response does not answer the prompt at.
 	lost bool
 	// Now is the latest time seen; a message that has none gets it.
 	Now  *timestamppb.Timestamp
@@ -48,7 +48,7 @@ func NewTranscript(s *records.Session) *Transcript {
 	return &Transcript{Session: s, Now: s.Record.CreatedAt, keys: map[string]int{}}
 }
 
-// key returns the key of a message's node. A key that comes again is numbered.
+// key returns the key of a message's node. Repeated keys are numbered.
 func (t *Transcript) key(m *Message) []string {
 	if t.countsKeys {
 		return nil

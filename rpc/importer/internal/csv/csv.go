@@ -18,10 +18,10 @@ const maxRecordBytes = 8 << 20
 // not begin with one is text.
 type Reader struct {
 	In *bufio.Reader
-	// Comma is what stands between fields: a comma, or what Excel puts there where that is the decimal point, or a tab.
+	// Comma is the field delimiter: a comma, a tab, or the delimiter that Excel uses in locales with a decimal comma.
 	Comma byte
 	CR    bool // a CR alone ends a line, too
-	// Spaced makes a space after Comma a part of the delimiter. Skipped counts those of the last record.
+	// Spaced makes a space after Comma a part of the delimiter. Skipped counts such spaces in the last record.
 	Spaced  bool
 	Skipped int
 	lines   int // that were begun
@@ -32,8 +32,8 @@ type Reader struct {
 	fault  string
 }
 
-// Next returns the next record that is not empty and the line that it begins in. An error that is a Fault spoils only
-// this record; io.EOF comes after the last one.
+// Next returns the next non-empty record and the line on which it begins. A Fault affects only this record. After the
+// last record, it returns io.EOF.
 func (c *Reader) Next() (record []string, line int, err error) {
 	for {
 		c.record = nil
@@ -60,7 +60,7 @@ func (c *Reader) Next() (record []string, line int, err error) {
 	}
 }
 
-// A Fault is what is wrong with one record.
+// A Fault describes an error in one record.
 type Fault string
 
 func (f Fault) Error() string { return string(f) }
@@ -163,7 +163,7 @@ func (c *Reader) keep(b byte) {
 	c.field = append(c.field, b)
 }
 
-// fieldBytes is what a field takes in memory besides its text.
+// fieldBytes is the memory overhead of a field, in addition to its text.
 const fieldBytes = 16
 
 // endField puts the field down.

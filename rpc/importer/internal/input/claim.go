@@ -1,6 +1,6 @@
 package input
 
-// A Claim is what a format says about an item.
+// A Claim is a format's answer to whether it can read an item.
 type Claim int
 
 // The claims. ClaimNone means that the item is not of the format.
@@ -8,7 +8,7 @@ const (
 	ClaimNone Claim = iota
 	// ClaimWhole is an item of the format.
 	ClaimWhole
-	// ClaimPart is a standalone message. All those of a file are together one item, read at the end of it.
+	// ClaimPart is a standalone message. All such parts of a file form one item, which is read at the end of the file.
 	ClaimPart
 )
 
@@ -26,7 +26,7 @@ type Head struct {
 	Values []*Item
 	// Text is the first HeadBytes of the file, for a format that reads text.
 	Text []byte
-	// Columns are those of the file, beside Text.
+	// Columns are the file's columns. They are set together with Text.
 	Columns *Columns
 }
 

@@ -30,11 +30,11 @@ type File struct {
 	Columns *Columns
 	// Interrupted, if set, ends reading once it returns an error.
 	Interrupted func() error
-	// Growing says that the file may be in the middle of a write, so an incomplete end is not a problem.
+	// Growing is true if the file may be in the middle of a write, so an incomplete end is not a problem.
 	Growing bool
-	// Resumable says that a later import may read only what was appended.
+	// Resumable is true if a later import may read only what was appended.
 	Resumable bool
-	// Rows says that each JSON value of the text is a row of a table.
+	// Rows is true if each JSON value of the text is a row of a table.
 	Rows bool
 }
 
@@ -47,7 +47,7 @@ func HasSuffix(name string, list []string) bool {
 	return slices.ContainsFunc(list, func(s string) bool { return strings.HasSuffix(name, s) })
 }
 
-// LineSuffixes are the file names that say that a file holds one value a line.
+// LineSuffixes returns the suffixes of files that hold one value per line.
 func LineSuffixes() []string { return []string{".jsonl", ".ndjson"} }
 
 // WithoutCompression removes .gz and .zst from the end of a file name.

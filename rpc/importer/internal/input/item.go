@@ -10,7 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
-// An Item is what a format reads at a time.
+// An Item is the unit of input that a format reads.
 type Item struct {
 	// Where is the position in the file, for people ("line 3"); empty for a whole file.
 	Where string
@@ -21,7 +21,7 @@ type Item struct {
 	// List are its elements when it is an array, and the standalone messages; else nil.
 	List []json.RawMessage
 
-	// Total says that the value is a row of a table that begins with a word such as "Total".
+	// Total is true if the value is a row of a table that begins with a word such as "Total".
 	Total bool
 
 	// Next returns the next value of a whole file; io.EOF after the last one. Values that cannot be read are reported and
@@ -50,7 +50,7 @@ func (it *Item) Values() iter.Seq2[*Item, error] {
 	}
 }
 
-// NewItem takes a JSON value apart as far as formats need it to recognise it.
+// NewItem parses a JSON value as far as formats need to recognize it.
 func NewItem(raw json.RawMessage, where string, source File) (*Item, error) {
 	it := &Item{Where: where, Raw: raw, Source: source}
 	it.List = jsonvalue.Elements(raw)

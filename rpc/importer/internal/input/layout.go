@@ -12,9 +12,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
 )
 
-// A Layout is what the first bytes of a file say about it.
+// A Layout is the structure of a file, as detected from its first bytes.
 type Layout struct {
-	// Lines says that the file holds one value a line.
+	// Lines is true if the file holds one value a line.
 	Lines bool
 	// JSON is false for a file whose first character opens neither an object nor an array.
 	JSON bool
@@ -22,7 +22,7 @@ type Layout struct {
 	Empty bool
 	// Export is a file that `memory-graph export` wrote.
 	Export bool
-	// CR says that lines end with CR alone.
+	// CR is true if lines end with CR alone.
 	CR bool
 }
 
@@ -76,7 +76,7 @@ type layoutScanner struct {
 	ended       bool // the first value is over
 	cr, lf      bool // seen after the first character
 	more        bool // the first value stands on one line, and something follows it
-	// indented says that the first line ends like that of a formatted document.
+	// indented is true if the first line ends like that of a formatted document.
 	indented bool
 }
 
@@ -110,7 +110,8 @@ func (s *layoutScanner) Write(p []byte) (int, error) {
 			return 0, errSeen
 		}
 		_, s.ended = s.Scan(p[i : i+1])
-		s.last, s.size = b, s.size+1
+		s.last = b
+		s.size++
 		if s.size > MaxItemBytes {
 			return 0, errSeen
 		}

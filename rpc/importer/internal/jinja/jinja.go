@@ -8,9 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// FreeNames are the names that a Jinja template takes from outside: those in {{ … }} and {% … %} that it does not set
-// itself, each once, in their order. Attributes, filters, tests, named arguments and Jinja's own functions are none. The
-// text is never changed, and what is no Jinja gives no names.
+// FreeNames returns the free variables of a Jinja template, in order and without duplicates: the names in {{ … }} and {%
+// … %} that it does not set itself. Attributes, filters, tests, named arguments and Jinja's own functions do not count.
+// The text is never changed, and text that is not Jinja has no variables.
 func FreeNames(text string) []string {
 	j := &jinja{text: text, scopes: []map[string]bool{{}}}
 	for j.block() {
@@ -18,7 +18,7 @@ func FreeNames(text string) []string {
 	return j.free
 }
 
-// A jinja is a template that is being looked through.
+// A jinja is the scanner's state for one template.
 type jinja struct {
 	text string // what is left of it
 	// scopes are the names that are set, the innermost last; blocks are the statements that are open.
@@ -28,7 +28,7 @@ type jinja struct {
 	seen   map[string]bool
 }
 
-// block looks at the next {{ … }}, {% … %} or {# … #}.
+// block scans the next {{ … }}, {% … %} or {# … #}.
 func (j *jinja) block() bool {
 	for {
 		start := strings.IndexByte(j.text, '{')
@@ -70,7 +70,7 @@ const (
 	wordOperator
 )
 
-// words takes the words up to the closing mark. Without one it takes none, and nothing that follows is Jinja.
+// words consumes the tokens up to the closing mark. If the mark is missing it returns none, and the rest is plain text.
 func (j *jinja) words(closing string) (all []word, ok bool) {
 	rest := withoutSign(j.text[1:])
 	for depth := 0; ; {
@@ -95,7 +95,7 @@ func (j *jinja) words(closing string) (all []word, ok bool) {
 	}
 }
 
-// withoutSign is text without the sign that tells Jinja what to do with white space.
+// withoutSign returns text without Jinja's whitespace control sign.
 func withoutSign(text string) string {
 	if text != "" && (text[0] == '-' || text[0] == '+') {
 		return text[1:]
@@ -136,7 +136,7 @@ func nextWord(text string) (word, int) {
 	return word{wordOperator, text[:size]}, size
 }
 
-// statement follows what sets names and how far that reaches.
+// statement tracks the names that a statement sets, and their scopes.
 func (j *jinja) statement(name string, words []word) {
 	switch name {
 	case "raw":
@@ -181,7 +181,7 @@ func (j *jinja) statement(name string, words []word) {
 	}
 }
 
-// skipRaw goes on behind the end of a part that is no Jinja.
+// skipRaw advances past the end of a raw block.
 func (j *jinja) skipRaw() {
 	for {
 		_, rest, found := strings.Cut(j.text, "{%")
@@ -210,7 +210,7 @@ func (j *jinja) close(block string) {
 	}
 }
 
-// set notes the names that a statement sets. A member of something sets nothing.
+// set records the names that a statement sets. Assigning to an attribute sets no name.
 func (j *jinja) set(targets []word) {
 	for i, w := range targets {
 		if w.kind == wordName && !isMember(targets, i) {
@@ -237,7 +237,7 @@ func (j *jinja) uses(words []word) {
 	}
 }
 
-// maxScopes is how many scopes a name is looked for in, the innermost first.
+// maxScopes is how many scopes are searched for a name, the innermost first.
 const maxScopes = 100
 
 func (j *jinja) isSet(name string) bool {
@@ -249,7 +249,7 @@ func (j *jinja) isSet(name string) bool {
 	return j.scopes[0][name]
 }
 
-// isMember says that the word at i is an attribute, a filter or a test, and no name.
+// isMember reports whether the word at i is an attribute, a filter or a test, rather than a variable name.
 func isMember(words []word, i int) bool {
 	if i == 0 {
 		return false
@@ -262,7 +262,7 @@ func isMember(words []word, i int) bool {
 	return before == word{wordOperator, "."} || before == word{wordOperator, "|"} || before == word{wordName, "is"}
 }
 
-// isKeyword knows the words of Jinja's expressions, and the functions that every template has.
+// isKeyword recognizes the keywords of Jinja's expressions, and its built-in functions.
 func isKeyword(name string) bool {
 	switch name {
 	case "and", "or", "not", "in", "is", "if", "else", "true", "false", "none", "True", "False", "None", "recursive", "range", "dict", "lipsum",
@@ -272,7 +272,7 @@ func isKeyword(name string) bool {
 	return false
 }
 
-// cutAt cuts words around the first mark that stands in no brackets.
+// cutAt splits words at the first mark outside brackets.
 func cutAt(words []word, mark string) (before, after []word, found bool) {
 	depth := 0
 	for i, w := range words {

@@ -22,7 +22,7 @@ type Fields map[string]json.RawMessage
 // ErrNoObject is the error for a value that must be an object and is not.
 var ErrNoObject = errors.New("not a JSON object")
 
-// ParseFields takes apart an object, which must be valid JSON.
+// ParseFields splits an object, which must be valid JSON, into its members.
 func ParseFields(raw json.RawMessage) (Fields, error) {
 	raw = bytes.TrimSpace(raw)
 	if len(raw) == 0 || raw[0] != '{' {
@@ -35,7 +35,7 @@ func ParseFields(raw json.RawMessage) (Fields, error) {
 	return f, nil
 }
 
-// Elements are those of a JSON array; nil for any other value.
+// Elements returns the elements of a JSON array, or nil for any other value.
 func Elements(raw json.RawMessage) []json.RawMessage {
 	if len(raw) == 0 || raw[0] != '[' {
 		return nil
@@ -170,7 +170,7 @@ func scaled(n *float64, factor float64) int64 {
 	return int64(math.Round(*n * factor))
 }
 
-// Present says that a member is there and not null.
+// Present reports whether a member exists and is not null.
 func (f Fields) Present(key string) bool {
 	raw, ok := f[key]
 	return ok && string(raw) != "null"
@@ -220,7 +220,7 @@ func FirstFields(raw json.RawMessage) Fields {
 	return f
 }
 
-// Value is a member as text: a string as it reads, anything else verbatim, null and nothing as "".
+// Value returns a member as text: a string unquoted, null or a missing member as "", and anything else as raw JSON.
 func (f Fields) Value(key string) string {
 	if s, ok := f.Text(key); ok {
 		return s

@@ -18,7 +18,8 @@ func PlainKey(key string) string {
 	}, key)
 }
 
-// Renamed returns a copy in which other spellings of some names, such as "Expires At", are those names, unless taken.
+// Renamed returns a copy in which variants of the names, such as "Expires At", are renamed, unless the name is already
+// present.
 func (f Fields) Renamed(names ...string) Fields {
 	renamed := f.Without()
 	for _, key := range f.Keys() {
@@ -56,7 +57,7 @@ func SnakeCase(key string) string {
 	return b.String()
 }
 
-// Either returns a member under its name or the name written_like_this.
+// Either returns a member by its name, or by that name in snake_case.
 func (f Fields) Either(key string) json.RawMessage {
 	if raw, ok := f[key]; ok {
 		return raw
@@ -64,16 +65,16 @@ func (f Fields) Either(key string) json.RawMessage {
 	return f[SnakeCase(key)]
 }
 
-// EitherText is either as a text.
+// EitherText is Either for a text.
 func (f Fields) EitherText(key string) string {
 	s, _ := Fields{key: f.Either(key)}.Text(key)
 	return s
 }
 
-// EitherObject is either as an object.
+// EitherObject is Either for an object.
 func (f Fields) EitherObject(key string) Fields { return Fields{key: f.Either(key)}.Object(key) }
 
-// Pick is a copy of some members, under the names that are written_like_this; null ones are left out.
+// Pick returns a copy of some members, with their names in snake_case. It omits null members.
 func (f Fields) Pick(keys ...string) Fields {
 	few := make(Fields)
 	for _, key := range keys {

@@ -6,23 +6,23 @@ import (
 	"fmt"
 )
 
-// Bounds of a tree. What lies beyond them is reported and left out.
+// Limits of a tree. Nodes beyond them are reported and skipped.
 const (
 	MaxTreeDepth    = 1000
 	maxTreeBranches = 100_000
 )
 
-// A Branch is an object of a file in which objects of the same kind hang below each other.
+// A Branch is a node in a tree of nested JSON objects.
 type Branch struct {
-	// Where is its path from the root, by place among its siblings: "0.2.1".
+	// Where is its path from the root, as indexes among siblings: "0.2.1".
 	Where string
-	// Fields are its members but for those below it.
+	// Fields are its members, without the children.
 	Fields Fields
 	Below  []*Branch
 }
 
-// ReadTree reads the object raw and the objects below it, which hang in lists under key. It goes through the text once
-// however deep the tree is. What hangs there and is no object is reported.
+// ReadTree reads the object raw and its descendants; each object lists its children under key. It makes one pass over the
+// text, however deep the tree is. A child that is not an object is reported.
 func ReadTree(raw json.RawMessage, key string, problem func(where, format string, args ...any)) (*Branch, error) {
 	t := &treeReader{in: json.NewDecoder(bytes.NewReader(raw)), key: key, left: maxTreeBranches, problem: problem}
 	if first, err := t.in.Token(); err != nil || first != json.Delim('{') {
@@ -62,7 +62,7 @@ func (t *treeReader) branch(where string, depth int) (*Branch, error) {
 	return b, err
 }
 
-// below reads the list of what hangs below b.
+// below reads the list of b's children.
 func (t *treeReader) below(b *Branch, depth int) error {
 	opening, err := t.in.Token()
 	if err != nil || opening == nil {
@@ -107,7 +107,7 @@ func (t *treeReader) refuses(first json.Token, depth int) string {
 	return ""
 }
 
-// skip reads on to the end of the value that first begins.
+// skip consumes the rest of the value that begins with the token first.
 func (t *treeReader) skip(first json.Token) error {
 	for depth, token := 0, first; ; {
 		switch token {
@@ -127,7 +127,7 @@ func (t *treeReader) skip(first json.Token) error {
 	}
 }
 
-// Size counts a branch and what hangs below it.
+// Size counts a branch and its descendants.
 func (b *Branch) Size() int {
 	n := 1
 	for _, one := range b.Below {

@@ -34,7 +34,7 @@ type Batch struct {
 	Chat         *Chat // nil unless the records are those of a session that was built message by message
 }
 
-// A Conversation says which stored session the records may continue.
+// A Conversation identifies the stored session that the records may continue.
 type Conversation struct {
 	// ID is the application's id, or "".
 	ID string
@@ -143,7 +143,7 @@ func (s *Builder) Finish() error {
 	return s.yield(loose)
 }
 
-// Problem reports what was left out of the file, and where in it.
+// Problem reports a skipped part of the file, and its position.
 func (s *Builder) Problem(where, format string, args ...any) {
 	if s.tooLong == nil && s.Err == nil {
 		s.report(where, format, args...)
@@ -194,7 +194,7 @@ func (s *Builder) FileDigest() string {
 // maxGiven bounds the ids of a file that are kept: so many are remembered, the later ones are derived.
 const maxGiven = 1_000_000
 
-// id is the id that the file gives when it is a UUID that was not used before in it, else derived from kind and parts.
+// id returns the given id if it is a UUID that the file has not used before, or else one derived from kind and parts.
 func (s *Builder) id(given, kind string, parts ...string) string {
 	if lower, ok := UUIDText(given); ok && !s.Given[lower] && len(s.Given) < maxGiven {
 		s.Given[lower] = true
@@ -203,19 +203,19 @@ func (s *Builder) id(given, kind string, parts ...string) string {
 	return DeriveID(s.Mapping, kind, parts...)
 }
 
-// A SessionSpec says what a session is. Everything may be left out.
+// A SessionSpec describes a session. Every field is optional.
 type SessionSpec struct {
 	// Where is the position in the file, for people; empty is that of the item.
 	Where string
 	// ID is the id that the file has; kept when it is a UUID.
 	ID string
-	// Key identifies the session independently of its file: the same key is the same session in every file that
-	// this format reads, and every file must give the same record of it. Without id and key a session is known by its
+	// Key identifies the session independently of its file: the same key is the same session in every file that this
+	// format reads, and every file must give the same record of it. Without ID and Key, a session is identified by its
 	// content: see Identifier.
 	Key []string
 	// ExportID is the application's id of a conversation whose records are not matched by Conversation.ID.
 	ExportID string
-	// Content identifies a session without a key among those of an item that is the whole file: its first row, say.
+	// Content identifies a session without a key within an item that is the whole file: for example, its first row.
 	Content []byte
 	// Conversation has the users of the messages. Without any, Metadata names the user.
 	Conversation Conversation
@@ -286,7 +286,8 @@ func (s *Session) close() Batch {
 	return s.Graph
 }
 
-// fillTimes gives each undated node the time before it, or else the first one. The server would give it the time of the import.
+// fillTimes gives each undated node the preceding time, or else the first time. Otherwise the server would use the time
+// of the import.
 func (s *Session) fillTimes() {
 	now := s.Record.CreatedAt
 	if now == nil && s.Graph.Keyed {

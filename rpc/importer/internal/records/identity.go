@@ -85,7 +85,7 @@ type Identifier struct {
 	Top *input.Item
 	// Text identifies the current item; nil if the item is the whole file.
 	Text []byte
-	// document says that the current item is a JSON document, which may have been saved before with fewer messages.
+	// document is true if the current item is a JSON document, which may have been saved before with fewer messages.
 	document bool
 	digest   ContentDigest
 	repeat   int
@@ -182,8 +182,8 @@ func (i *Identifier) adopt(
 	return own, "", nil
 }
 
-// grewAlong reports whether all that was added to a stored session came from prefixes of this text. Otherwise the session
-// is another conversation that began the same way.
+// grewAlong reports whether every addition to a stored session came from a prefix of this text. Otherwise the session is
+// another conversation that began the same way.
 func (i *Identifier) grewAlong(s *StoredSession, prefixes []ContentDigest) (bool, error) {
 	if err := i.Stored.Load(map[string]*StoredSession{s.ID: s}); err != nil {
 		return false, err

@@ -11,8 +11,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
-// sharedMapping is the mapping version of what is known by its content whatever format it came from: agents
-// of which only the name is known, and edges, which are known by their ends.
+// sharedMapping is the mapping version of records that are identified by content in every format: agents that have only a
+// name, and edges, which are identified by their ends.
 const sharedMapping = "1"
 
 var namespace = recorded.ImportNamespace()

@@ -17,16 +17,16 @@ const (
 	TimeLayout = "2006-01-02T15:04:05.999999999Z07:00"
 )
 
-// A TemplateSpec says what a template is. Templates belong to no session: equal ones are one node everywhere.
+// A TemplateSpec describes a template. Templates belong to no session: equal ones share one node.
 type TemplateSpec struct {
 	Where string
-	// ID is the file's; kept when it is a UUID. Else the id comes from everything that the template says.
+	// ID is the id in the file, which is kept if it is a UUID. Otherwise the id is derived from the template's content.
 	ID        string
 	Name      string
 	Text      string
 	Variables []*pb.VariableSpec
 	Metadata  []Pair
-	// Parent is what it inherits from; depth is counted from there.
+	// Parent is the template that this one inherits from. Depth is counted from it.
 	Parent *TemplateRef
 }
 
@@ -82,7 +82,7 @@ func (s *Session) Instruction(where string, m message.Message) *TemplateRef {
 	return told
 }
 
-// InstantiateWaiting links a prompt with the system texts that stood before it.
+// InstantiateWaiting links a prompt to the system prompts that preceded it.
 func (s *Session) InstantiateWaiting(p *PromptRef) {
 	if p == nil {
 		return
@@ -93,7 +93,7 @@ func (s *Session) InstantiateWaiting(p *PromptRef) {
 	s.waiting = nil
 }
 
-// instantiates says that a prompt was made from a template with these values.
+// instantiates records that a prompt was made from a template with these values.
 func (s *Session) instantiates(p *PromptRef, t *TemplateRef, bindings map[string]string) {
 	if !p.OK || !t.OK {
 		return
@@ -112,7 +112,7 @@ func (s *Session) instantiates(p *PromptRef, t *TemplateRef, bindings map[string
 	s.link(EdgeSpec{Kind: pb.EdgeType_EDGE_TYPE_INSTANTIATES, From: p.Ref, To: t.Ref, properties: properties})
 }
 
-// An AgentSpec says what an agent is. Agents belong to no session: equal ones are one node everywhere.
+// An AgentSpec describes an agent. Agents belong to no session: equal ones share one node.
 type AgentSpec struct {
 	Name     string
 	Role     string
@@ -151,15 +151,15 @@ func (s *Builder) share(into *Batch, where string, n *pb.Node, texts ...string) 
 	return Ref{ID: n.Id, OK: true}
 }
 
-// HandledBy says that a prompt or a response was an agent's.
+// HandledBy records that an agent handled a prompt or a response.
 func (s *Session) HandledBy(node Ref, a *AgentRef) {
 	s.link(EdgeSpec{Kind: pb.EdgeType_EDGE_TYPE_HANDLED_BY, From: node, To: a.Ref})
 }
 
-// A Handoff says why and with what a response passed on to another agent. Priority is low, normal, high or critical.
+// A Handoff holds the reason and the summary of a transfer to another agent. Priority is low, normal, high or critical.
 type Handoff struct{ Reason, Summary, priority string }
 
-// TransfersTo says that a response passed on to an agent.
+// TransfersTo records that a response handed off to an agent.
 func (s *Session) TransfersTo(r *ResponseRef, a *AgentRef, h Handoff) {
 	s.link(EdgeSpec{Kind: pb.EdgeType_EDGE_TYPE_TRANSFERS_TO, From: r.Ref, To: a.Ref, properties: present(
 		"handoff_reason", h.Reason, "context_summary", h.Summary, "priority", h.priority)})
@@ -168,13 +168,13 @@ func (s *Session) TransfersTo(r *ResponseRef, a *AgentRef, h Handoff) {
 // A Reference says what kind of context a node draws on. Kind is document, webpage, database, vector_search or memory.
 type Reference struct{ Kind, relevance, Chunk string }
 
-// References says that a node draws on another. Parallel ones between the same ends are one.
+// References records that a node refers to another. References with the same ends are stored once.
 func (s *Session) References(from, to Ref, r Reference) {
 	s.link(EdgeSpec{Kind: pb.EdgeType_EDGE_TYPE_REFERENCES, From: from, To: to, properties: present(
 		"context_type", r.Kind, "relevance_score", r.relevance, "chunk_id", r.Chunk)})
 }
 
-// follows says that a prompt came after another, earlier one; it may be one of several that do.
+// follows records that a prompt follows an earlier one. Several prompts may follow the same one.
 func (s *Session) follows(later, earlier *PromptRef) {
 	if !later.OK || !earlier.OK {
 		return
@@ -184,7 +184,7 @@ func (s *Session) follows(later, earlier *PromptRef) {
 		properties: map[string]string{"time_delta_ms": strconv.FormatInt(delta, 10)}})
 }
 
-// present are the properties that say something.
+// present returns the properties that are not empty.
 func present(pairs ...string) map[string]string {
 	var m map[string]string
 	for i := 0; i+1 < len(pairs); i += 2 {
@@ -241,7 +241,7 @@ func (s *Builder) connect(into *Batch, id string, spec EdgeSpec) *pb.Edge {
 	return e
 }
 
-// Variables are those that a template may have. The others are reported.
+// Variables returns the variables that a template may have, and reports the others.
 func (s *Builder) Variables(where string, all []*pb.VariableSpec) []*pb.VariableSpec {
 	if len(all) > graph.MaxTemplateVariables {
 		s.Problem(where, "has %d variables; those after the first %d are not declared", len(all), graph.MaxTemplateVariables)

@@ -17,7 +17,7 @@ const (
 	MaxValueBytes = 4 << 10
 	// maxDepth is how far objects are taken apart into dotted keys; what is deeper is kept as JSON text.
 	maxDepth = 4
-	// truncatedKey says what did not fit. reservedBytes bounds its size.
+	// truncatedKey names the entry that reports what did not fit. reservedBytes bounds its size.
 	truncatedKey  = "import_truncated"
 	reservedBytes = 128
 )

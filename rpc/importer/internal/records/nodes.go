@@ -25,7 +25,7 @@ const (
 
 const defaultTemperature = 0.7
 
-// A PromptSpec says what a prompt is. An empty text becomes "(no text)" with custom synthetic=true.
+// A PromptSpec describes a prompt. An empty text becomes "(no text)" with custom synthetic=true.
 type PromptSpec struct {
 	Where string
 	// ID is the file's; kept when it is a UUID. Key identifies the prompt inside of its session; without both it is known
@@ -127,7 +127,7 @@ func (s *Session) LastOrOpening() *PromptRef {
 	return s.Opening()
 }
 
-// A ResponseSpec says what a response is. Its text may be empty.
+// A ResponseSpec describes a response. Its text may be empty.
 type ResponseSpec struct {
 	Where        string
 	ID           string
@@ -154,7 +154,7 @@ type ResponseRef struct {
 	turn      *Turn
 }
 
-// SetUsage gives a response that was written without token counts those that came later.
+// SetUsage adds token counts to a response that was written without them.
 func (r *ResponseRef) SetUsage(u Usage) {
 	r.Node.TokenUsage = u.record()
 	if r.turn != nil {
@@ -205,7 +205,7 @@ func (s *Session) Response(to *PromptRef, spec ResponseSpec) *ResponseRef {
 	return added
 }
 
-// A CallSpec says what a tool call is.
+// A CallSpec describes a tool call.
 type CallSpec struct {
 	Where string
 	id    string
@@ -260,7 +260,7 @@ func (s *Session) Call(of *ResponseRef, spec CallSpec) *CallRef {
 	return added
 }
 
-// A ResultSpec says how a tool call ended.
+// A ResultSpec describes how a tool call ended.
 type ResultSpec struct {
 	Where  string
 	Text   string
@@ -312,7 +312,7 @@ const (
 	maxParametersBytes = graph.MaxCallBytes - MaxTextBytes - 1<<20
 )
 
-// bounded cuts a text to a limit and reports that. The record stays, so that what refers to it stays valid.
+// bounded truncates a text to a limit, and reports the truncation. The record is kept, so references to it stay valid.
 func (s *Session) bounded(where, text string, limit int) string {
 	if len(text) > limit {
 		s.Problem(s.Position(where), "a text has %d bytes; only the first %d are kept", len(text), limit)
@@ -348,7 +348,7 @@ func modelName(names ...string) string {
 	return Unknown
 }
 
-// temperature is the first that the graph takes, else the one that the server gives to a prompt that names none.
+// temperature returns the first valid value, or else the server's default for a prompt.
 func temperature(given ...*float64) float64 {
 	for _, t := range given {
 		if t != nil && *t >= 0 && *t <= graph.MaxTemperature {

@@ -44,12 +44,12 @@ type StoredSession struct {
 	ID string
 	// Source is the value of SourceKey.
 	Source string
-	// Legacy says that release 0.1.0 imported it.
+	// Legacy is true if release 0.1.0 imported it.
 	Legacy bool
 	// Origin is the first session of its conversation, and Part is 0 for that one.
 	Origin string
 	Part   int
-	// Archived says that it takes no more nodes.
+	// Archived is true if the session is archived, and so accepts no more nodes.
 	Archived bool
 	Metadata map[string]string
 	// Nodes and edges are set by Load.
@@ -85,12 +85,12 @@ func SessionOf(n *pb.Node) *StoredSession {
 	}
 }
 
-// NodeFacts are what is compared of a prompt, response or tool invocation.
+// NodeFacts are the compared fields of a prompt, response or tool invocation.
 type NodeFacts struct {
 	ID, Parent string
 	Kind       pb.NodeType
 	Time       int64 // in nanoseconds; 0 if the file has none
-	// Digest is that of a prompt's text, or of a call's name and parameters. Text is that of a response.
+	// Digest covers a prompt's text, or a call's name and parameters. Text is the text of a response.
 	Digest, Text string
 	// Origin is the producer's id of the message or tool call.
 	Origin string
@@ -104,7 +104,7 @@ type NodeFacts struct {
 	Model    string
 	// Call is the node of a response that counts as a call, or nil.
 	Call *pb.Node
-	// Updated says that the stored node was changed after its import.
+	// Updated is true if the stored node was changed after its import.
 	Updated  bool
 	revision uint64
 	// Result is the digest of a call's result; empty while it has none. Output is its text.

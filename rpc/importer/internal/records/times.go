@@ -17,9 +17,9 @@ import (
 
 // A Clock interprets the times of one import.
 type Clock struct {
-	// Zone is that of times that name none. nil means UTC, which is noted once.
+	// Zone applies to times without a zone. nil means UTC, which is noted once.
 	Zone *time.Location
-	// Order is that of the dates that can be read in both orders. If it is 0, their column decides.
+	// Order applies to dates whose order of day and month is ambiguous. If it is 0, their column decides.
 	Order DateOrder
 	noted bool
 }
@@ -190,7 +190,7 @@ func epoch(text string) *timestamppb.Timestamp {
 		return inRange(time.Unix(exact/perSecond, exact%perSecond*(1e9/perSecond)))
 	}
 	whole, part := math.Modf(n)
-	// Microseconds are what a float64 holds of a present-day time.
+	// A float64 holds a present-day time only to the microsecond.
 	return inRange(time.Unix(int64(whole), int64(math.Round(part*1e6))*1000))
 }
 

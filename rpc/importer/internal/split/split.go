@@ -40,7 +40,7 @@ type Splitter struct {
 	start input.LineOffset
 	// NonFinite is the position of the first value in which NaN or Infinity was replaced.
 	NonFinite string
-	// NullText is the position of the first cell of text that may stand for no value.
+	// NullText is the position of the first text cell that may represent a null.
 	NullText string
 	// Total is the position of the last row that was read, if it looks like the total of a table.
 	Total string

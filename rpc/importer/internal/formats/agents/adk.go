@@ -26,14 +26,14 @@ func (ADKSession) Claims(h input.Head) input.Claim {
 	return input.ClaimIf(named && f.FirstText("id") != "" && jsonvalue.Elements(f["events"]) != nil)
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (ADKSession) Read(it *input.Item, out *records.Builder) error {
 	f := it.Fields
 	name := fmt.Sprintf("conversation %d", out.Index+1)
 	s := out.NewSession(records.SessionSpec{
 		Where: name, ID: conversation.Fresh(out, f.FirstText("id")), Metadata: records.Flatten(f.Without("events")),
 	})
-	t := &adkTalk{googleTalk: googleTalk{Session: s}}
+	t := &adkWriter{googleWriter: googleWriter{Session: s}}
 	for where, e := range s.Objects(name+", event", jsonvalue.Elements(f["events"])) {
 		t.event(where, e)
 	}
@@ -41,15 +41,15 @@ func (ADKSession) Read(it *input.Item, out *records.Builder) error {
 	return nil
 }
 
-// An adkTalk is a session that is being read.
-type adkTalk struct {
-	googleTalk
+// An adkWriter writes the records of one session.
+type adkWriter struct {
+	googleWriter
 	// notes are the state changes of events without content, for the session's metadata.
 	notes  []records.Pair
 	answer *records.ResponseRef
 }
 
-func (t *adkTalk) event(where string, e jsonvalue.Fields) {
+func (t *adkWriter) event(where string, e jsonvalue.Fields) {
 	time := t.Time(e, "timestamp")
 	if t.Record.CreatedAt == nil {
 		t.Record.CreatedAt = time
@@ -85,7 +85,7 @@ func (t *adkTalk) event(where string, e jsonvalue.Fields) {
 	}
 }
 
-// metaOf is what an event says of the model's answer, if it does.
+// metaOf returns the details of the model's answer, if the event has any.
 func metaOf(f jsonvalue.Fields) jsonvalue.Fields {
 	if f.Either("usageMetadata") == nil && f.Either("modelVersion") == nil && f.Either("finishReason") == nil {
 		return nil
@@ -103,7 +103,7 @@ func (ADKEvalSet) Claims(h input.Head) input.Claim {
 		jsonvalue.Elements(f.Either("evalCases")) != nil)
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (ADKEvalSet) Read(it *input.Item, out *records.Builder) error {
 	for where, f := range out.Objects("case", jsonvalue.Elements(it.Fields.Either("evalCases"))) {
 		meta := append(records.Flatten(f.Without("conversation")),
@@ -111,7 +111,7 @@ func (ADKEvalSet) Read(it *input.Item, out *records.Builder) error {
 		s := out.NewSession(records.SessionSpec{
 			Where: where, Created: out.Time(f, "creation_timestamp", "creationTimestamp"), Metadata: meta,
 		})
-		t := &googleTalk{Session: s}
+		t := &googleWriter{Session: s}
 		for at, turn := range s.Objects(where+", turn", jsonvalue.Elements(f["conversation"])) {
 			t.evalTurn(at, turn)
 		}
@@ -119,8 +119,8 @@ func (ADKEvalSet) Read(it *input.Item, out *records.Builder) error {
 	return nil
 }
 
-// evalTurn writes a question, what the agents said and called on the way, and the final answer.
-func (t *googleTalk) evalTurn(where string, turn jsonvalue.Fields) {
+// evalTurn writes a question, the agents' intermediate messages and calls, and the final answer.
+func (t *googleWriter) evalTurn(where string, turn jsonvalue.Fields) {
 	time := t.Time(turn, "creation_timestamp", "creationTimestamp")
 	a := answerSpec{time: time, custom: records.Flatten(turn.Pick("invocationId"))}
 	t.content(where+", user", turn.EitherObject("userContent"), false, a)
@@ -145,7 +145,7 @@ func (t *googleTalk) evalTurn(where string, turn jsonvalue.Fields) {
 }
 
 // intermediate writes what an agent said before the final answer: [author, parts].
-func (t *googleTalk) intermediate(where string, raw json.RawMessage, a answerSpec) {
+func (t *googleWriter) intermediate(where string, raw json.RawMessage, a answerSpec) {
 	pair := jsonvalue.Elements(raw)
 	if len(pair) != 2 {
 		t.Problem(where, "is no pair of an author and parts")
@@ -156,7 +156,7 @@ func (t *googleTalk) intermediate(where string, raw json.RawMessage, a answerSpe
 }
 
 // toolUses reads calls whose results the file does not have.
-func (t *googleTalk) toolUses(where string, list []json.RawMessage) []conversation.CallBlock {
+func (t *googleWriter) toolUses(where string, list []json.RawMessage) []conversation.CallBlock {
 	var calls []conversation.CallBlock
 	for _, f := range t.Objects(where+", tool use", list) {
 		c := conversation.CallBlock{ID: f.FirstText("id"), Name: f.FirstText("name", "tool_name"), Parameters: f.Value("args")}
@@ -166,7 +166,7 @@ func (t *googleTalk) toolUses(where string, list []json.RawMessage) []conversati
 	return calls
 }
 
-func (t *googleTalk) expected(
+func (t *googleWriter) expected(
 	where string, r *records.ResponseRef, calls []conversation.CallBlock, time *timestamppb.Timestamp,
 ) {
 	t.AddCalls(t.Session, r, calls, records.CallSpec{Where: where, Time: time})
@@ -196,10 +196,10 @@ func (ADKEvalList) Claims(h input.Head) input.Claim {
 	return input.ClaimNone
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (ADKEvalList) Read(it *input.Item, out *records.Builder) error {
 	name := fmt.Sprintf("conversation %d", out.Index+1)
-	t := &googleTalk{Session: out.NewSession(records.SessionSpec{Where: name})}
+	t := &googleWriter{Session: out.NewSession(records.SessionSpec{Where: name})}
 	for where, f := range t.Objects(name+", turn", it.List) {
 		t.Prompt(records.PromptSpec{
 			Where: where, Text: f.Value("query"), Custom: records.Flatten(f.Without("query", "reference", "expected_tool_use")),

@@ -12,8 +12,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
-// AutoGen reads recorded chat completions of AutoGen: {mode, messages, response}. The records of a file are one session,
-// each the last question and its answer; what its messages repeat of earlier records is not written again.
+// AutoGen reads recorded chat completions of AutoGen: {mode, messages, response}. The records of a file form one session.
+// Each adds its last question and the answer; messages that repeat earlier records are not written again.
 type AutoGen struct{}
 
 // Claims reports whether the head begins an item of this format.
@@ -35,7 +35,7 @@ func isAutogen(f jsonvalue.Fields) bool {
 	})
 }
 
-// An autogenWriter is a session that is being written.
+// An autogenWriter writes the records of one session.
 type autogenWriter struct {
 	*records.Session
 	conversation.OpenCalls
@@ -51,13 +51,14 @@ type recalled struct {
 }
 
 const (
-	// minRecalled is how long an answer must be to be known by its text, in bytes: "None" and "1" come again by chance.
+	// minRecalled is the minimum length, in bytes, of an answer that is matched by its text: "None" and "1" recur by
+	// chance.
 	minRecalled = 40
-	// maxRecalled is how many answers are looked for in a question, the latest ones.
+	// maxRecalled is how many of the latest answers are searched for in a question.
 	maxRecalled = 256
 )
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (AutoGen) Read(it *input.Item, out *records.Builder) error {
 	name := fmt.Sprintf("conversation %d", out.Index+1)
 	t := &autogenWriter{Session: out.NewSession(records.SessionSpec{Where: name}),
@@ -111,7 +112,7 @@ func (t *autogenWriter) addNewResults(where string, results []conversation.Resul
 	}
 }
 
-// known says that a call of that id was written.
+// known reports whether a call with that id was written.
 func (t *autogenWriter) known(id string) bool { return t.answered[[2]string{"call", id}] }
 
 func (t *autogenWriter) ask(
@@ -134,7 +135,7 @@ func (t *autogenWriter) ask(
 	return p
 }
 
-// completion writes the answer that a record is about.
+// completion writes the response of a record.
 func (t *autogenWriter) completion(where string, at *records.PromptRef, f jsonvalue.Fields) {
 	answer := f.Object("response")
 	if answer == nil {

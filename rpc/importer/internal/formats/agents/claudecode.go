@@ -15,13 +15,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
-// ClaudeCode reads session logs of Claude Code: a line for each message, with uuid, parentUuid and sessionId. The lines of
-// a file may belong to several sessions. One response of the model may span several lines, which have its id in
-// common and each hold a block of it.
+// ClaudeCode reads session logs of Claude Code: a line for each message, with uuid, parentUuid and sessionId. The lines
+// of a file may belong to several sessions. One response of the model may span several lines, which share its id and each
+// hold one block.
 //
-// A session whose id is a UUID is the same in every file, so that a log that has grown adds to what was read before, and
-// the files of its sub-agents join it. The ids of its nodes come from all that the file says of them: a call that had no
-// result yet, and a line that differs in another file, are other nodes.
+// A session whose id is a UUID is the same in every file, so a log that has grown extends the earlier import, and the
+// files of its sub-agents join it. A node's id is derived from all its fields in the file: a call that had no result yet,
+// or a line that differs in another file, gets a different id.
 type ClaudeCode struct{}
 
 // Claims reports whether the head begins an item of this format.
@@ -49,20 +49,22 @@ type claudeLine struct {
 	session, role string
 	message       string // its id
 	sidechain     bool
-	// What follows is there while the line is open.
+	// The following fields are set only while the line is open.
 	time    *timestamppb.Timestamp
 	fields  jsonvalue.Fields
 	body    jsonvalue.Fields
 	content *conversation.Blocks
 }
 
-// open takes a line apart; close lets go of the parts, which are many times as large as the text.
+// open parses a line. close releases the parsed fields, which are many times as large as the text.
 func (c *claudeLine) open() error {
 	f, err := jsonvalue.ParseFields(c.raw)
 	if err != nil {
 		return err
 	}
-	c.fields, c.time, c.body = f, records.TimeIn(f, "timestamp"), f.Object("message")
+	c.fields = f
+	c.time = records.TimeIn(f, "timestamp")
+	c.body = f.Object("message")
 	if c.body == nil {
 		return fmt.Errorf("message: %w", jsonvalue.ErrNoObject)
 	}
@@ -76,7 +78,7 @@ func (c *claudeLine) open() error {
 
 func (c *claudeLine) close() { c.time, c.fields, c.body, c.content = nil, nil, nil, nil }
 
-// A claudeLog is a file that is being written.
+// A claudeLog holds the state of one file's import.
 type claudeLog struct {
 	*records.Builder
 	lines []*claudeLine
@@ -108,7 +110,7 @@ type claudeTask struct {
 	by                     *records.ResponseRef
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (ClaudeCode) Read(it *input.Item, out *records.Builder) error {
 	log := &claudeLog{Builder: out, parts: make(map[[2]string][]*claudeLine), results: make(map[[2]string][]*claudeLine),
 		summaries: make(map[string]string), added: make(map[string]bool), seen: make(map[string]bool), sessions: make(map[string]*claudeSession)}
@@ -126,15 +128,15 @@ func (ClaudeCode) Read(it *input.Item, out *records.Builder) error {
 	return nil
 }
 
-// bookkeeping are the types of lines that Claude Code writes for itself, beside the messages: its notices, what it has
-// to know to go on, and what it calls a session.
+// bookkeeping returns the types of the lines that are not messages: Claude Code's notices, its state for resuming, and
+// session titles.
 func bookkeeping() []string {
 	return []string{"system", "file-history-snapshot", "progress", "queue-operation", "attachment", "last-prompt", "permission-mode",
 		"mode", "custom-title", "ai-title", "agent-name", "agent-color", "agent-setting", "tag", "pr-link", "worktree-state"}
 }
 
-// load reads the lines. Those that are no messages are counted by their type, and reported together; those of a type
-// that is not known are a problem.
+// load reads the lines. Lines other than messages are counted by type and reported together. An unknown type is reported
+// as a problem.
 func (l *claudeLog) load(file *input.Item) error {
 	others, kinds := make(map[string]int), []string(nil)
 	for it, err := range file.Values() {
@@ -145,7 +147,7 @@ func (l *claudeLog) load(file *input.Item) error {
 		switch {
 		case it.Fields == nil:
 			l.Problem(it.Where, "is no entry of a log: %v", jsonvalue.ErrNoObject)
-		case kind == "user" || kind == "assistant" || kind == "tool_result" && it.Fields.Present("message"):
+		case kind == "user", kind == "assistant", kind == "tool_result" && it.Fields.Present("message"):
 			l.line(it, kind)
 		case kind == "summary" && it.Fields.FirstText("leafUuid") != "":
 			l.summaries[it.Fields.FirstText("leafUuid")] = it.Fields.FirstText("summary")
@@ -200,7 +202,7 @@ func (l *claudeLog) line(it *input.Item, kind string) {
 	l.lines = append(l.lines, line)
 }
 
-// answerKey is what the lines of one response have in common.
+// answerKey returns the key that the lines of one response share.
 func (c *claudeLine) answerKey() [2]string {
 	if c.message != "" {
 		return [2]string{c.session, c.message}
@@ -239,12 +241,12 @@ func (l *claudeLog) summary(line *claudeLine) []records.Pair {
 	return []records.Pair{records.Entry("summary", summary)}
 }
 
-// key identifies all that the file says of a line.
+// key identifies a line by everything that the file records about it.
 func (l *claudeLog) key(line *claudeLine) string {
 	return records.Sum(line.raw, []byte(l.summaries[line.uuid]))
 }
 
-// session is that of a line. Of one that several files may describe, the record says no more than its id.
+// session returns the session of a line. If several files may describe the session, its record has only the id.
 func (l *claudeLog) session(line *claudeLine) *claudeSession {
 	if s := l.sessions[line.session]; s != nil {
 		return s
@@ -259,15 +261,15 @@ func (l *claudeLog) session(line *claudeLine) *claudeSession {
 	return s
 }
 
-// rest is what a line says beside its message.
+// rest returns the fields of a line other than its message, as metadata.
 func (c *claudeLine) rest() []records.Pair {
 	return records.Flatten(c.fields.Without("type", "message", "toolUseResult", "timestamp", "sessionId"))
 }
 
-// custom is what a line says beside the texts, calls and results of its message.
+// custom returns the metadata of a line: everything but the texts, calls and results of its message.
 func (c *claudeLine) custom() []records.Pair { return append(c.content.Custom(), c.rest()...) }
 
-// before is the prompt that a line comes after: that of its parent, or the last one of its chain.
+// before returns the prompt that precedes a line: that of its parent, or the last one of its chain.
 func (s *claudeSession) before(line *claudeLine) *records.PromptRef {
 	if p := s.prompts[line.parent]; p != nil && line.parent != "" {
 		return p
@@ -301,7 +303,7 @@ func (s *claudeSession) writePrompt(l *claudeLog, line *claudeLine, custom []rec
 	s.HandledBy(p.Ref, agent)
 }
 
-// transfer is the sub-agent that a side chain begins with: that of the call that gave it its task.
+// transfer returns the sub-agent of a side chain, taken from the call that assigned its task.
 func (s *claudeSession) transfer(line *claudeLine) *records.AgentRef {
 	task := claudeTask{agent: line.agent(), by: s.answer}
 	for _, t := range slices.Backward(s.tasks) {
@@ -337,7 +339,9 @@ func (s *claudeSession) writeAnswer(l *claudeLog, line *claudeLine) {
 	if before == nil {
 		before = s.LastOrOpening()
 	}
-	whole, key, custom := &conversation.Blocks{}, []string{before.Identity()}, []records.Pair(nil)
+	whole := &conversation.Blocks{}
+	key := []string{before.Identity()}
+	var custom []records.Pair
 	end := line.body
 	for _, part := range lines {
 		if part != line && part.open() == nil {
@@ -368,7 +372,7 @@ func (s *claudeSession) writeAnswer(l *claudeLog, line *claudeLine) {
 	s.HandledBy(r.Ref, agent)
 }
 
-// writeTools writes the calls of a response. What its result will say is part of the id of a call.
+// writeTools writes the tool calls of a response. The id of a call also depends on its result.
 func (s *claudeSession) writeTools(l *claudeLog, line *claudeLine, r *records.ResponseRef, b *conversation.Blocks) {
 	for i, c := range b.Calls {
 		key := [2]string{line.session, c.ID}
@@ -389,7 +393,7 @@ func (s *claudeSession) writeTools(l *claudeLog, line *claudeLine, r *records.Re
 	s.AddResults(s.Session, line.where, b.Results, line.time)
 }
 
-// agent is what the agent of a side chain is called that has no other name.
+// agent returns the default name for the agent of a side chain.
 func (c *claudeLine) agent() string {
 	return cmp.Or(c.fields.FirstText("agentId"), "sidechain")
 }

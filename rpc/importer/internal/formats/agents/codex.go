@@ -24,10 +24,15 @@ type Codex struct{}
 func (Codex) Claims(h input.Head) input.Claim {
 	f := h.First().Fields
 	kind := f.FirstText("type")
-	_, isOld := f["instructions"]
-	return input.ClaimIf((kind == "session_meta" || kind == "response_item" || kind == "turn_context") &&
-		f.Object("payload") != nil ||
-		isOld && f.Present("id") && f.Present("timestamp") && len(f.Without("id", "timestamp", "instructions", "git")) == 0)
+	hasKnownKind := kind == "session_meta" || kind == "response_item" || kind == "turn_context"
+	return input.ClaimIf(hasKnownKind && f.Object("payload") != nil || isOldCodexHeader(f))
+}
+
+// isOldCodexHeader recognizes the first line of a rollout from before lines had a type and a payload.
+func isOldCodexHeader(f jsonvalue.Fields) bool {
+	_, hasInstructions := f["instructions"]
+	hasRequired := hasInstructions && f.Present("id") && f.Present("timestamp")
+	return hasRequired && len(f.Without("id", "timestamp", "instructions", "git")) == 0
 }
 
 // A codexLog is a rollout that is being read.
@@ -38,7 +43,7 @@ type codexLog struct {
 	messages []*conversation.Message
 	// total is the session's token count at the last event; an event that repeats it reports no new call.
 	total string
-	// early is a usage that has no answer yet, and counted the number of messages before it.
+	// early is a usage that has no answer yet. counted is the number of messages before it.
 	early   records.Usage
 	counted int
 	// isLate is set once counts have followed their items. Counts without items are then those of a compaction.
@@ -47,7 +52,7 @@ type codexLog struct {
 	shown []*conversation.Message
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (Codex) Read(it *input.Item, out *records.Builder) error {
 	log := &codexLog{Builder: out}
 	for line, err := range it.Values() {
@@ -129,7 +134,9 @@ func (l *codexLog) event(where string, e jsonvalue.Fields, at *timestamppb.Times
 		if kind == "agent_message" {
 			m = conversation.NewMessage(where, message.Assistant, e.FirstText("message"))
 		}
-		m.Key, m.Time, m.Model = where, at, l.model
+		m.Key = where
+		m.Time = at
+		m.Model = l.model
 		l.shown = append(l.shown, m)
 	case "token_count":
 		info := e.Object("info")

@@ -23,11 +23,17 @@ type CopilotCLI struct{}
 func (CopilotCLI) Claims(h input.Head) input.Claim {
 	return input.ClaimIf(slices.ContainsFunc(h.Values, func(it *input.Item) bool {
 		kind, data := it.Fields.Value("type"), it.Fields.Object("data")
-		return kind == "session.start" && data.Present("sessionId") || kind == "user.message" && data.Present("content")
+		switch kind {
+		case "session.start":
+			return data.Present("sessionId")
+		case "user.message":
+			return data.Present("content")
+		}
+		return false
 	}))
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (CopilotCLI) Read(it *input.Item, out *records.Builder) error {
 	var t *conversation.Transcript
 	var reasoning json.RawMessage
@@ -35,7 +41,8 @@ func (CopilotCLI) Read(it *input.Item, out *records.Builder) error {
 		if err != nil {
 			return err
 		}
-		kind, data := line.Fields.Value("type"), line.Fields.Object("data").With("timestamp", line.Fields["timestamp"])
+		kind := line.Fields.Value("type")
+		data := line.Fields.Object("data").With("timestamp", line.Fields["timestamp"])
 		if kind == "session.start" {
 			id := data.Value("sessionId")
 			t = conversation.NewTranscript(out.NewSession(records.SessionSpec{
@@ -50,14 +57,16 @@ func (CopilotCLI) Read(it *input.Item, out *records.Builder) error {
 		case "assistant.reasoning":
 			reasoning = data["content"]
 		case "assistant.message":
-			data, reasoning = data.Without("reasoningOpaque", "encryptedContent").With("reasoningText", reasoning), nil
+			data = data.Without("reasoningOpaque", "encryptedContent").With("reasoningText", reasoning)
+			reasoning = nil
 		case "session.error":
 			role, data = message.Assistant, data.Only("timestamp").With("error", data["message"]).With("content",
 				jsonvalue.Quote(""))
 		case "tool.execution_complete":
 			text := cmp.Or(conversation.ErrorIn(data), data.Object("result").Value("content"), data.FirstText("result"))
 			result := conversation.ResultPart(data.Value("toolCallId"), text, data.Value("success") == "false")
-			role, data = message.Tool, data.Only("timestamp").With("content", rawjson.ListOf([]json.RawMessage{result}))
+			role = message.Tool
+			data = data.Only("timestamp").With("content", rawjson.ListOf([]json.RawMessage{result}))
 			t.Settings.Model = cmp.Or(t.Settings.Model, line.Fields.Object("data").Value("model"))
 		case "":
 			out.Problem(line.Where, "is not an event: it has no type")
@@ -84,7 +93,7 @@ func (CopilotChat) Claims(h input.Head) input.Claim {
 	return input.ClaimIf(first.Object("message").Present("text") && jsonvalue.Elements(first["response"]) != nil)
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (CopilotChat) Read(it *input.Item, out *records.Builder) error {
 	f := it.Fields
 	spec := records.SessionSpec{Created: out.Time(f, "creationDate"), Metadata: records.Flatten(f.Without("requests"))}
@@ -93,7 +102,8 @@ func (CopilotChat) Read(it *input.Item, out *records.Builder) error {
 	}
 	t := conversation.NewTranscript(out.NewSession(spec))
 	for where, r := range out.Objects("request", jsonvalue.Elements(f["requests"])) {
-		key, result := cmp.Or(r.Value("requestId"), where), r.Object("result")
+		key := cmp.Or(r.Value("requestId"), where)
+		result := r.Object("result")
 		t.Settings.Model = r.Value("modelId")
 		addFields(t, r.Only("timestamp").With("content", r.Object("message")["text"]), message.User, where, key)
 		answers := toolRounds(result.Object("metadata"))

@@ -24,12 +24,13 @@ func (GeminiCLI) Claims(h input.Head) input.Claim {
 	return input.ClaimIf(f.FirstText("sessionId") != "" &&
 		conversation.AnyMessage(jsonvalue.Elements(f["messages"]), func(m jsonvalue.Fields) bool {
 			kind := m.FirstText("type")
-			return (kind == "user" || kind == "gemini") && m.Present("content") && !m.Present("role")
+			hasGeminiKind := kind == "user" || kind == "gemini"
+			return hasGeminiKind && m.Present("content") && !m.Present("role")
 		}))
 }
 
-// Read writes a session. One that goes on is written anew, so its record says nothing that changes, and a message is known by all
-// that it says.
+// Read writes a session. The CLI rewrites the file when a session continues, so the session's record has no field that
+// changes, and a message is identified by its entire content.
 func (GeminiCLI) Read(it *input.Item, out *records.Builder) error {
 	f := it.Fields
 	t := geminiSession(it.Where, f, out)
@@ -45,8 +46,8 @@ func (GeminiCLI) Read(it *input.Item, out *records.Builder) error {
 	return nil
 }
 
-func geminiSession(where string, f jsonvalue.Fields, out *records.Builder) *googleTalk {
-	return &googleTalk{Session: out.NewSession(records.SessionSpec{Where: where, ID: f.FirstText("sessionId"),
+func geminiSession(where string, f jsonvalue.Fields, out *records.Builder) *googleWriter {
+	return &googleWriter{Session: out.NewSession(records.SessionSpec{Where: where, ID: f.FirstText("sessionId"),
 		Created: out.Time(f, "startTime"), Metadata: records.Flatten(f.Pick("projectHash"))})}
 }
 
@@ -60,15 +61,18 @@ func (GeminiCLILog) Claims(h input.Head) input.Claim {
 	return input.ClaimIf(f.FirstText("sessionId") != "" && f.Present("projectHash") && !f.Present("messages"))
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (GeminiCLILog) Read(it *input.Item, out *records.Builder) error {
 	var header jsonvalue.Fields
 	var order []string
-	messages, places := map[string]jsonvalue.Fields{}, map[string]string{}
+	messages := map[string]jsonvalue.Fields{}
+	places := map[string]string{}
 	put := func(where string, m jsonvalue.Fields) {
 		id := cmp.Or(m.FirstText("id"), where)
 		if messages[id] == nil {
-			order, messages[id], places[id] = append(order, id), jsonvalue.Fields{}, where
+			order = append(order, id)
+			messages[id] = jsonvalue.Fields{}
+			places[id] = where
 		}
 		maps.Copy(messages[id], m)
 	}
@@ -101,7 +105,7 @@ func (GeminiCLILog) Read(it *input.Item, out *records.Builder) error {
 	return nil
 }
 
-func (t *googleTalk) cliMessage(where, key string, m jsonvalue.Fields) {
+func (t *googleWriter) cliMessage(where, key string, m jsonvalue.Fields) {
 	content := m["content"]
 	if m.Object("content") != nil { // a single part
 		content = rawjson.ListOf([]json.RawMessage{content})
@@ -128,7 +132,7 @@ func (t *googleTalk) cliMessage(where, key string, m jsonvalue.Fields) {
 }
 
 // cliCall writes a call with the result that it contains.
-func (t *googleTalk) cliCall(where string, key []string, by *records.ResponseRef, raw []byte) {
+func (t *googleWriter) cliCall(where string, key []string, by *records.ResponseRef, raw []byte) {
 	f, err := jsonvalue.ParseFields(raw)
 	if err != nil {
 		t.Problem(where, "%v", err)
@@ -137,7 +141,8 @@ func (t *googleTalk) cliCall(where string, key []string, by *records.ResponseRef
 	c := t.Call(by, records.CallSpec{Where: where, Key: key, CallID: f.FirstText("id"), Name: f.FirstText("name"),
 		Parameters: f.Value("args"), Time: t.Time(f, "timestamp")})
 	state := f.FirstText("status")
-	if !c.OK || !f.Present("result") && state != "error" && state != "cancelled" {
+	failed := state == "error" || state == "cancelled"
+	if !c.OK || !f.Present("result") && !failed {
 		return
 	}
 	text := f.Value("result")

@@ -13,23 +13,23 @@ import (
 // readContent reads a content of the API.
 func readContent(f jsonvalue.Fields) *conversation.Blocks { return conversation.ReadBlocks(f["parts"]) }
 
-// A googleTalk is a conversation of contents that is being written.
-type googleTalk struct {
+// A googleWriter writes a conversation that consists of Gemini contents.
+type googleWriter struct {
 	*records.Session
 	conversation.OpenCalls
 }
 
-// An answerSpec is what is known of a content beside itself.
+// An answerSpec holds the details of a Gemini content that come from outside it.
 type answerSpec struct {
 	time   *timestamppb.Timestamp
 	custom []records.Pair
 	agent  *records.AgentRef
-	// answer has the model, usage and the reason of the end, or nothing.
+	// answer has the model, the usage and the finish reason, or is empty.
 	answer jsonvalue.Fields
 }
 
-// content writes one content: what was asked, or what a model answered, with its calls; and results of calls in both.
-func (t *googleTalk) content(where string, f jsonvalue.Fields, answers bool, a answerSpec) *records.ResponseRef {
+// content writes one content: a prompt, or a model's answer with its calls. Either may hold results of calls.
+func (t *googleWriter) content(where string, f jsonvalue.Fields, answers bool, a answerSpec) *records.ResponseRef {
 	b := readContent(f)
 	conversation.ReportFaults(t.Session.Builder, where, b)
 	t.AddResults(t.Session, where, b.Results, a.time)

@@ -13,8 +13,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// InspectAI reads evaluation logs of Inspect: samples with their messages, and the events in which they came about. Each
-// call of a model is a prompt and a response, the calls of a grader too; input that was there before is not written again.
+// InspectAI reads evaluation logs of Inspect: samples with their messages, and the events that produced them. Each model
+// call, including a grader's, becomes a prompt and a response. Repeated input is not written again.
 type InspectAI struct{}
 
 // Claims reports whether the head begins an item of this format.
@@ -24,7 +24,7 @@ func (InspectAI) Claims(h input.Head) input.Claim {
 	return input.ClaimIf(eval.FirstText("task", "eval_id", "run_id") != "" && jsonvalue.Elements(f["samples"]) != nil)
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (InspectAI) Read(it *input.Item, out *records.Builder) error {
 	eval := it.Fields.Object("eval")
 	for where, sample := range out.Objects("sample", jsonvalue.Elements(it.Fields["samples"])) {
@@ -33,12 +33,12 @@ func (InspectAI) Read(it *input.Item, out *records.Builder) error {
 	return nil
 }
 
-// A sampleWriter is a sample that is being written.
+// A sampleWriter writes the records of one sample.
 type sampleWriter struct {
 	*records.Session
 	conversation.OpenCalls
 	attachments jsonvalue.Fields
-	// prompts and others are the messages that were written, by id: what was asked, and the rest.
+	// prompts and others index the written messages by id: the prompts, and all other messages.
 	prompts map[string]*records.PromptRef
 	others  map[string]bool
 	spans   map[string]jsonvalue.Fields
@@ -113,7 +113,7 @@ func (t *sampleWriter) speaker(e jsonvalue.Fields) *records.AgentRef {
 	return nil
 }
 
-// maxNestedSpans is how far up an agent is looked for.
+// maxNestedSpans is how many ancestor spans are searched for an agent.
 const maxNestedSpans = 64
 
 // model writes a call of a model.
@@ -140,11 +140,13 @@ func (t *sampleWriter) model(where string, e jsonvalue.Fields) {
 	}
 }
 
-// answerOf is what a model said.
+// answerOf completes spec from an assistant message and the model's output.
 func (t *sampleWriter) answerOf(where string, m, output jsonvalue.Fields, spec records.ResponseSpec) records.ResponseSpec {
 	b := t.content(where, m)
 	t.others[messageID(m)] = true
-	spec.Where, spec.Text, spec.Model = where, b.Text(), output.FirstText("model")
+	spec.Where = where
+	spec.Text = b.Text()
+	spec.Model = output.FirstText("model")
 	spec.Usage = records.ReadUsage(output.Object("usage"))
 	spec.LatencyMs = output.Seconds("time")
 	spec.Custom = append(append(b.Custom(), spec.Custom...),
@@ -169,8 +171,8 @@ func (t *sampleWriter) respond(to *records.PromptRef, spec records.ResponseSpec,
 	t.AddCalls(t.Session, t.answer, calls, records.CallSpec{Where: spec.Where, Time: spec.Time})
 }
 
-// input writes the messages of a list that were not written before. It returns the prompt that comes last in it. output, when
-// given, is what the last answer came with.
+// input writes the messages of a list that were not written before, and returns the list's last prompt. output, if given,
+// is the model output that belongs to the last answer.
 func (t *sampleWriter) input(where string, list []json.RawMessage, output jsonvalue.Fields) (last *records.PromptRef) {
 	for i, raw := range list {
 		at := fmt.Sprintf("%s, message %d", where, i+1)
@@ -235,10 +237,10 @@ func (t *sampleWriter) message(
 	return last
 }
 
-// settledBefore says that a call of that id has its result from an event.
+// settledBefore reports whether an event has already supplied the result of the call with that id.
 func (t *sampleWriter) settledBefore(id string) bool { return t.others["call "+id] }
 
-// messageID names a message: by its id, else by what it says.
+// messageID identifies a message by its id, or else by its content.
 func messageID(m jsonvalue.Fields) string {
 	if id := m.FirstText("id"); id != "" {
 		return "id " + id
@@ -262,7 +264,7 @@ func (t *sampleWriter) content(where string, m jsonvalue.Fields) *conversation.B
 	return b
 }
 
-// resolve returns the attachment that a text stands for.
+// resolve returns the attachment that a text refers to.
 func (t *sampleWriter) resolve(where, text string) string {
 	hash, ok := strings.CutPrefix(text, attachmentScheme)
 	if !ok {
@@ -276,7 +278,7 @@ func (t *sampleWriter) resolve(where, text string) string {
 	return whole
 }
 
-// tool writes the result of a call, and the call when no answer made it.
+// tool writes the result of a tool call. It also writes the call if no answer contained it.
 func (t *sampleWriter) tool(where string, e jsonvalue.Fields) {
 	id := e.FirstText("id")
 	call := t.Find(id, e.Value("function"))

@@ -30,11 +30,11 @@ func (OpenHands) Claims(h input.Head) input.Claim {
 
 // isEvent recognizes an event: an action, or an observation.
 func isEvent(f jsonvalue.Fields) bool {
-	return f.Present("id") && f.FirstText("source") != "" && f.FirstText("role") == "" &&
-		(f.FirstText("action") != "" || f.FirstText("observation") != "")
+	hasEnvelope := f.Present("id") && f.FirstText("source") != "" && f.FirstText("role") == ""
+	return hasEnvelope && (f.FirstText("action") != "" || f.FirstText("observation") != "")
 }
 
-// A run is a stream of events that is being written.
+// A run writes the records of one event stream.
 type run struct {
 	*records.Session
 	name      string
@@ -42,7 +42,7 @@ type run struct {
 	latencies map[string]int64 // of the model's responses, by id, in milliseconds
 	responses map[string]*records.ResponseRef
 	calls     map[string]*records.CallRef // by the id of the event
-	// early are actions that no response of the model made, such as what was recalled for the answer to come.
+	// early are actions that no model response requested, such as a memory lookup for the next answer.
 	early   []*earlyAction
 	earlyBy map[string]*earlyAction // by the id of the event
 	notes   []records.Pair
@@ -55,7 +55,7 @@ type earlyAction struct {
 	event, result jsonvalue.Fields
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (OpenHands) Read(it *input.Item, out *records.Builder) error {
 	list := it.List
 	if it.Fields != nil {
@@ -95,7 +95,7 @@ func (OpenHands) Read(it *input.Item, out *records.Builder) error {
 	return nil
 }
 
-// event writes one event. What is neither asked, answered, called nor a result goes into the session's metadata.
+// event writes one event. One that is not a prompt, an answer, a call or a result goes into the session's metadata.
 func (r *run) event(where string, f jsonvalue.Fields) {
 	if r.Record.CreatedAt == nil {
 		r.Record.CreatedAt = r.Time(f, "timestamp")
@@ -126,7 +126,8 @@ func (r *run) event(where string, f jsonvalue.Fields) {
 		r.calls[f.Value("id")] = r.act(where, response, f)
 	default:
 		a := &earlyAction{where: where, event: f}
-		r.early, r.earlyBy[f.Value("id")] = append(r.early, a), a
+		r.early = append(r.early, a)
+		r.earlyBy[f.Value("id")] = a
 	}
 }
 
@@ -144,13 +145,13 @@ func (r *run) handle(node records.Ref) {
 	}
 }
 
-// made is the response of the model that made an action.
+// made returns the model response that requested an action.
 func (r *run) made(f jsonvalue.Fields) (jsonvalue.Fields, bool) {
 	response := f.Object("tool_call_metadata").Object("model_response")
 	return response, response != nil
 }
 
-// answer is the response that an event belongs to, written when it is the first one.
+// answer returns the response that an event belongs to, and writes it on first use.
 func (r *run) answer(where string, f jsonvalue.Fields) *records.ResponseRef {
 	made, _ := r.made(f)
 	id := made.FirstText("id")
@@ -185,7 +186,7 @@ func (r *run) answer(where string, f jsonvalue.Fields) *records.ResponseRef {
 	return added
 }
 
-// act writes an action as a tool call: with the arguments as the model wrote them, else as the event has them.
+// act writes an action as a tool call, with the model's original arguments or else the event's.
 func (r *run) act(where string, of *records.ResponseRef, f jsonvalue.Fields) *records.CallRef {
 	meta := f.Object("tool_call_metadata")
 	id := meta.FirstText("tool_call_id")

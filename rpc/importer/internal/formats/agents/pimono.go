@@ -23,7 +23,7 @@ func (PiMono) Claims(h input.Head) input.Claim {
 	return input.ClaimIf(f.FirstText("type") == "session" && f.FirstText("id") != "" && f.Present("cwd"))
 }
 
-// A piLog is a log that is being written.
+// A piLog holds the state of one log's import.
 type piLog struct {
 	*records.Session
 	conversation.OpenCalls
@@ -38,13 +38,13 @@ type piLog struct {
 	prompts map[string]*records.PromptRef
 }
 
-// A piLine is a line of a log, not taken apart.
+// A piLine is an unparsed line of a log.
 type piLine struct {
 	where, kind, callID string
 	raw                 json.RawMessage
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (PiMono) Read(it *input.Item, out *records.Builder) error {
 	var lines []piLine
 	for line, err := range it.Values() {
@@ -129,7 +129,7 @@ func (l *piLog) line(it *input.Item) {
 	l.link(f, l.before(f))
 }
 
-// changeProvider hands over to another provider.
+// changeProvider records a handoff to another provider.
 func (l *piLog) changeProvider(f jsonvalue.Fields) {
 	provider := f.FirstText("provider")
 	if provider == "" || provider == l.provider {
@@ -149,7 +149,7 @@ func (l *piLog) link(f jsonvalue.Fields, p *records.PromptRef) {
 	}
 }
 
-// before is the prompt that an entry comes after.
+// before returns the prompt that precedes an entry.
 func (l *piLog) before(f jsonvalue.Fields) *records.PromptRef {
 	if p := l.prompts[f.FirstText("parentId")]; p != nil {
 		return p
@@ -157,7 +157,7 @@ func (l *piLog) before(f jsonvalue.Fields) *records.PromptRef {
 	return l.Last
 }
 
-// pending takes the changes that came before a message.
+// pending removes and returns the changes that preceded a message.
 func (l *piLog) pending() []records.Pair {
 	changes := l.changes
 	l.changes = nil
@@ -199,7 +199,7 @@ func (l *piLog) message(it *input.Item, m jsonvalue.Fields) {
 	l.link(f, before)
 }
 
-// key identifies a record by its line, what else is in it, and the number of times that the line was there.
+// key identifies a record by its line, its other content, and how often the same line occurred before.
 func (l *piLog) key(kind string, raw []byte, parent string, custom []records.Pair) []string {
 	digest := records.Sum(raw, []byte(parent), fmt.Append(nil, custom))
 	l.seen[kind+digest]++

@@ -16,17 +16,19 @@ type ArenaHard struct{}
 // Claims reports whether the head begins an item of this format.
 func (a ArenaHard) Claims(h input.Head) input.Claim { return claimsKind(h, a.kind) }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (a ArenaHard) Read(it *input.Item, out *records.Builder) error { return readBenchmark(a, it, out) }
 
 func (ArenaHard) idKey() string { return "uid" }
 
 func (ArenaHard) kind(f jsonvalue.Fields) lineKind {
+	hasQuestion := f["prompt"] != nil || f["turns"] != nil
+	hasTopic := f["cluster"] != nil || f["category"] != nil
 	switch {
 	case f["uid"] == nil:
 	case f["model"] != nil && f["messages"] != nil:
 		return lineAnswer
-	case (f["prompt"] != nil || f["turns"] != nil) && (f["cluster"] != nil || f["category"] != nil):
+	case hasQuestion && hasTopic:
 		return lineQuestion
 	}
 	return lineOther
@@ -62,14 +64,15 @@ type MTBench struct{}
 // Claims reports whether the head begins an item of this format.
 func (m MTBench) Claims(h input.Head) input.Claim { return claimsKind(h, m.kind) }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (m MTBench) Read(it *input.Item, out *records.Builder) error { return readBenchmark(m, it, out) }
 
 func (MTBench) idKey() string { return "question_id" }
 
 func (MTBench) kind(f jsonvalue.Fields) lineKind {
+	hasTemplate := f["prompt_template"] != nil && f["name"] != nil
 	switch {
-	case f["prompt_template"] != nil && f["name"] != nil && (f["type"] != nil || f["output_format"] != nil):
+	case hasTemplate && (f["type"] != nil || f["output_format"] != nil):
 		return lineTemplate
 	case f["question_id"] == nil:
 	case f["choices"] != nil && (f["model_id"] != nil || f["answer_id"] != nil):
@@ -100,7 +103,7 @@ func (MTBench) answer(f jsonvalue.Fields) answer {
 	return a
 }
 
-// singleTurn is the name of the template that one for several turns is a variant of.
+// singleTurn returns the name of the single-turn template that a multi-turn template is a variant of.
 func singleTurn(name string) (string, bool) { return strings.CutSuffix(name, "-multi-turn") }
 
 // VicunaEval reads the evaluation of the Vicuna blog: questions {question_id, text}, answers {question_id, answer_id,
@@ -110,7 +113,7 @@ type VicunaEval struct{}
 // Claims reports whether the head begins an item of this format.
 func (v VicunaEval) Claims(h input.Head) input.Claim { return claimsKind(h, v.kind) }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (v VicunaEval) Read(it *input.Item, out *records.Builder) error {
 	return readBenchmark(v, it, out)
 }

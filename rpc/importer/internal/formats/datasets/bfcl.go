@@ -21,7 +21,7 @@ import (
 // the questions {id, question, initial_config, involved_classes}; under possible_answer, in a file of the same name, the
 // expected calls {id, ground_truth} as Python expressions; and under multi_turn_func_doc the functions of each class,
 // which give the tools that are available and the names of arguments without one. Whichever file of the first two is
-// read, what it tells is joined with the others. The calls of a turn belong to a response without text.
+// read, its lines are joined with the other files. The calls of a turn belong to a response without text.
 type BFCL struct{}
 
 // Claims reports whether the head begins an item of this format.
@@ -42,7 +42,7 @@ func (BFCL) kind(f jsonvalue.Fields) lineKind {
 	return lineOther
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (b BFCL) Read(it *input.Item, out *records.Builder) error {
 	file := &bfclFile{Builder: out, source: it.Source, docs: make(map[string][]functionDoc)}
 	for line, err := range it.Values() {
@@ -72,7 +72,7 @@ func (b BFCL) Read(it *input.Item, out *records.Builder) error {
 type bfclFile struct {
 	*records.Builder
 	source input.File
-	// others are the lines of the file that this one needs, by id; nil until they are.
+	// others has the lines of the counterpart file, by id. It is loaded on demand.
 	others map[string]json.RawMessage
 	docs   map[string][]functionDoc // by class
 }
@@ -83,7 +83,8 @@ type functionDoc struct {
 	parameters []string
 }
 
-// task joins a line with that of the other file, and tells what both say. The session is known by all that it is made of.
+// task joins a line with its counterpart in the other file, and writes both. The session is identified by all its
+// content.
 func (b *bfclFile) task(where string, raw json.RawMessage, asks bool) error {
 	base := path.Base(filepath.ToSlash(b.source.Name))
 	other := "../" + base
@@ -131,7 +132,7 @@ func docFile(class string) string {
 	}[class]
 }
 
-// functions are those of the classes of a task but for the excluded ones.
+// functions returns the functions of a task's classes, without the excluded ones.
 func (b *bfclFile) functions(question jsonvalue.Fields) ([]functionDoc, error) {
 	var all []functionDoc
 	excluded := textsOf(question["excluded_function"])
@@ -178,7 +179,7 @@ func textsOf(raw json.RawMessage) []string {
 	return texts
 }
 
-// A bfclTask is a task that is being told.
+// A bfclTask is a task that is being written.
 type bfclTask struct {
 	*records.Session
 	where            string
@@ -187,7 +188,7 @@ type bfclTask struct {
 	tools            []string
 }
 
-// metadata is what the task says besides. Each class keeps its configuration as JSON.
+// metadata returns the task's remaining fields. Each class keeps its configuration as JSON.
 func (t *bfclTask) metadata() []records.Pair {
 	pairs := append(records.Flatten(t.question.Without("question", "initial_config")),
 		records.Flatten(t.answer.Without("id", "ground_truth"))...)
@@ -204,7 +205,7 @@ func (t *bfclTask) metadata() []records.Pair {
 	return pairs
 }
 
-// turns tells the turns: what was asked, and the calls that are expected.
+// turns writes the turns: the prompts, and the expected calls.
 func (t *bfclTask) turns() {
 	asked, expected := jsonvalue.Elements(t.question["question"]), jsonvalue.Elements(t.answer["ground_truth"])
 	if expected == nil && t.answer != nil {
@@ -233,7 +234,8 @@ func (t *bfclTask) ask(where string, turn int, raw json.RawMessage) {
 	for i, raw := range messages {
 		m, err := jsonvalue.ParseFields(raw)
 		if text, ok := (jsonvalue.Fields{"": raw}).Text(""); ok {
-			m, err = jsonvalue.Fields{"role": json.RawMessage(`"user"`), "content": rawjson.TextJSON(text)}, nil
+			m = jsonvalue.Fields{"role": json.RawMessage(`"user"`), "content": rawjson.TextJSON(text)}
+			err = nil
 		}
 		text, _ := m.TextOrRaw("content")
 		switch role := m.FirstText("role"); {
@@ -254,7 +256,7 @@ func (t *bfclTask) ask(where string, turn int, raw json.RawMessage) {
 	}
 }
 
-// expect tells the calls of a turn.
+// expect writes the expected calls of a turn.
 func (t *bfclTask) expect(where string, turn int, raw json.RawMessage) {
 	calls := jsonvalue.Elements(raw)
 	if calls == nil && string(raw) != "null" {
@@ -278,7 +280,7 @@ func (t *bfclTask) expect(where string, turn int, raw json.RawMessage) {
 	}
 }
 
-// parse reads a call. One that is no call with literal arguments has its whole text as parameters.
+// parse reads a call. If the text is not a call with literal arguments, all of it becomes the parameters.
 func (t *bfclTask) parse(spec *records.CallSpec, text string) {
 	spec.Metadata = []records.Pair{records.Entry("expression", text)}
 	call, err := python.ParseCall(text)
@@ -307,7 +309,9 @@ func (t *bfclTask) callsIn(r *records.ResponseRef, spec records.CallSpec, raw js
 	}
 	for _, name := range f.Keys() {
 		one := spec
-		one.Name, one.Parameters, one.Key = name, string(f[name]), append(slices.Clone(spec.Key), name)
+		one.Name = name
+		one.Parameters = string(f[name])
+		one.Key = append(slices.Clone(spec.Key), name)
 		t.Call(r, one)
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
-// InterCode reads results of InterCode: one object whose members, under their numbers, are tasks with a query and what
-// was tried, {"turn_history": {"actions": […], "observations": […], "rewards": […], "valid_action": […]}}. Each action is
-// a call of the environment, made by a response of its own, whose text is that of thoughts, where there are some.
+// InterCode reads results of InterCode: one object with a numbered member for each task. A task has a query and the
+// attempts, {"turn_history": {"actions": […], "observations": […], "rewards": […], "valid_action": […]}}. Each action
+// becomes a call of the environment, with its own response. The text of that response is the action's thought, if any.
 type InterCode struct{}
 
 // Claims reports whether the head begins an item of this format.
@@ -37,7 +37,7 @@ func isInterCode(f jsonvalue.Fields) bool {
 	return f["query"] != nil && f.Object("turn_history") != nil
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (InterCode) Read(it *input.Item, out *records.Builder) error {
 	if isInterCode(it.Fields) {
 		readInterCode(it.Where, "", it.Fields, out)
@@ -96,7 +96,7 @@ type interCodeTask struct {
 	lists              map[string][]json.RawMessage // of turn_history
 }
 
-// action tells the action in one place, with what the other lists say of it.
+// action writes the action at index i, with the matching entries of the other lists.
 func (t *interCodeTask) action(i int) {
 	where := fmt.Sprintf("%s, action %d", t.where, i+1)
 	said := make(jsonvalue.Fields)

@@ -20,23 +20,23 @@ func (OASST) Claims(h input.Head) input.Claim {
 	return input.ClaimIf(f["message_tree_id"] != nil && len(f["prompt"]) > 0 && f["prompt"][0] == '{')
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (OASST) Read(it *input.Item, out *records.Builder) error {
 	report := func(where, format string, args ...any) { out.Problem(it.Where+", message "+where, format, args...) }
 	root, err := jsonvalue.ReadTree(it.Fields["prompt"], "replies", report)
 	if err != nil {
 		report("0", "%v", err)
 	}
-	tellTree(it.Where, it.Fields.Without("prompt"), root, out)
+	writeTree(it.Where, it.Fields.Without("prompt"), root, out)
 	return nil
 }
 
-// tellTree tells a tree, of which rest says what its messages do not; root is nil when it has none.
-func tellTree(where string, rest jsonvalue.Fields, root *jsonvalue.Branch, out *records.Builder) {
+// writeTree writes a tree as a session. rest has the fields outside its messages; root is nil if it has no messages.
+func writeTree(where string, rest jsonvalue.Fields, root *jsonvalue.Branch, out *records.Builder) {
 	id, _ := rest.Text("message_tree_id")
 	spec := records.SessionSpec{Where: where, ID: id, Metadata: records.Flatten(rest)}
 	if lower, ok := records.UUIDText(id); ok && out.Given[lower] {
-		spec.ID = "" // the tree stands in the file once more: another session
+		spec.ID = "" // a repeated tree becomes another session
 	}
 	t := &oasstTree{Session: out.NewSession(spec), tree: where}
 	if root != nil {
@@ -56,8 +56,8 @@ func (t *oasstTree) report(where, format string, args ...any) {
 	t.Problem(t.at(where), format, args...)
 }
 
-// message tells a message and those below it. asked is the prompt of the branch so far, answered the message right above
-// when it is an assistant's.
+// message writes a message and its descendants. asked is the latest prompt of the branch; answered is the parent message
+// if that is an assistant's.
 func (t *oasstTree) message(b *jsonvalue.Branch, asked *records.PromptRef, answered *records.ResponseRef) {
 	switch role := b.Fields.FirstText("role"); role {
 	case "prompter":
@@ -107,7 +107,7 @@ func (t *oasstTree) assistant(b *jsonvalue.Branch, asked *records.PromptRef) *re
 	return r
 }
 
-// text is what a message says. One without text is told, since others may hang below it.
+// text returns the text of a message. A message without text is reported but still written, since it may have children.
 func (t *oasstTree) text(b *jsonvalue.Branch) string {
 	text, ok := b.Fields.Text("text")
 	if !ok {
@@ -116,8 +116,8 @@ func (t *oasstTree) text(b *jsonvalue.Branch) string {
 	return text
 }
 
-// oasstCustom is what a message says besides. Its mark of messages that a model wrote gets another name, since synthetic
-// is ours for texts that stand in none's place.
+// oasstCustom returns the remaining fields of a message. The data set's flag "synthetic" (written by a model) is renamed,
+// because the importer uses that key for placeholder texts.
 func oasstCustom(f jsonvalue.Fields) []records.Pair {
 	pairs := records.Flatten(f.Without("message_id", "text", "role", "model_name", "created_date"))
 	for i := range pairs {

@@ -10,19 +10,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
-// OASSTMessages reads the other form in which OpenAssistant is published: the messages one by one, each with the id of the
-// message above it, tree after tree.
+// OASSTMessages reads the flat form of OpenAssistant: single messages, each with the id of its parent, grouped by tree.
 type OASSTMessages struct{}
 
 // Claims reports whether the head begins an item of this format.
 func (OASSTMessages) Claims(h input.Head) input.Claim {
 	f := h.First().Fields
-	_, rooted := f["parent_id"]
-	return input.ClaimIf(rooted && f.FirstText("message_id") != "" && f.FirstText("message_tree_id") != "" &&
-		f.FirstText("role") != "")
+	_, hasParentField := f["parent_id"]
+	hasIDs := hasParentField && f.FirstText("message_id") != "" && f.FirstText("message_tree_id") != ""
+	return input.ClaimIf(hasIDs && f.FirstText("role") != "")
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (OASSTMessages) Read(it *input.Item, out *records.Builder) error {
 	var tree []*input.Item
 	for {
@@ -32,7 +31,7 @@ func (OASSTMessages) Read(it *input.Item, out *records.Builder) error {
 			return err
 		}
 		if len(tree) > 0 && (ended || line.Fields.FirstText("message_tree_id") != tree[0].Fields.FirstText("message_tree_id")) {
-			tellMessages(tree, out)
+			writeFlatTree(tree, out)
 			if err := out.Release(); err != nil {
 				return err
 			}
@@ -45,8 +44,8 @@ func (OASSTMessages) Read(it *input.Item, out *records.Builder) error {
 	}
 }
 
-// tellMessages hangs the messages of a tree below each other and tells it.
-func tellMessages(lines []*input.Item, out *records.Builder) {
+// writeFlatTree links the messages of a tree to their parents, and writes the tree.
+func writeFlatTree(lines []*input.Item, out *records.Builder) {
 	above := make(map[string]*jsonvalue.Branch)
 	depth := make(map[*jsonvalue.Branch]int)
 	var root *jsonvalue.Branch
@@ -70,9 +69,10 @@ func tellMessages(lines []*input.Item, out *records.Builder) {
 			b.Where = fmt.Sprintf("%s.%d", parent.Where, len(parent.Below))
 			parent.Below = append(parent.Below, b)
 		}
-		above[f.FirstText("message_id")], depth[b] = b, depth[parent]+1
+		above[f.FirstText("message_id")] = b
+		depth[b] = depth[parent] + 1
 	}
 	if root != nil {
-		tellTree(lines[0].Where, lines[0].Fields.Pick("message_tree_id", "tree_state"), root, out)
+		writeTree(lines[0].Where, lines[0].Fields.Pick("message_tree_id", "tree_state"), root, out)
 	}
 }

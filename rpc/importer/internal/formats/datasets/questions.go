@@ -22,7 +22,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/python"
 )
 
-// A lineKind is what a line of a benchmark says.
+// A lineKind classifies a line of a benchmark.
 type lineKind int
 
 const (
@@ -30,16 +30,16 @@ const (
 	lineQuestion
 	lineAnswer
 	lineTemplate
-	// lineModel describes a model. What it says goes to the answers of that model, wherever the file is.
+	// lineModel describes a model. Its fields are added to that model's answers, wherever the file is.
 	lineModel
 	// lineFunction describes a function, likewise.
 	lineFunction
 )
 
-// A benchmark tells the lines of one shape apart, and reads its answers. Benchmarks keep their questions in one file and the
-// answers of each model in others, which name the questions by their id. A question is a session, known by all that it
-// says, with a prompt for each turn; an answer adds responses to it, in whatever file it stands. An answer whose question
-// is in no file beside it is a session of its own.
+// A benchmark classifies the lines of one layout, and reads its answers. Benchmarks keep their questions in one file and
+// each model's answers in others, which refer to questions by id. A question becomes a session, identified by its entire
+// content, with a prompt for each turn. An answer adds responses to that session, whichever file it is in. An answer
+// whose question is in no neighboring file becomes a session of its own.
 type benchmark interface {
 	kind(jsonvalue.Fields) lineKind
 	// idKey is the member that has the id of the question.
@@ -47,7 +47,7 @@ type benchmark interface {
 	answer(jsonvalue.Fields) answer
 }
 
-// A question is what a line asks.
+// A question is a parsed line of kind lineQuestion.
 type question struct {
 	raw   json.RawMessage
 	id    string
@@ -55,16 +55,16 @@ type question struct {
 	rest  jsonvalue.Fields
 }
 
-// An answer is what a line answers.
+// An answer is a parsed line of kind lineAnswer.
 type answer struct {
-	// asked are the turns that the line repeats, when it does; system is a text before them.
+	// asked are the turns that the line repeats, if any. system is the system prompt before them.
 	asked   []string
 	replies []replyTo
 	system  string
 	model   string
 	time    *timestamppb.Timestamp
 	rest    jsonvalue.Fields
-	// faults are what could not be read.
+	// faults describe the parts that could not be read.
 	faults []string
 }
 
@@ -108,7 +108,8 @@ type benchmarkFile struct {
 	benchmark
 	*records.Builder
 	source input.File
-	// asked are the questions of the file beside this one, models the lines that describe models; nil until one is needed.
+	// asked has the questions of the neighboring file, and models the lines that describe models. Both are loaded on
+	// demand.
 	asked, models map[string]json.RawMessage
 	// parents are the templates so far, by name.
 	parents map[string]*records.TemplateRef
@@ -167,7 +168,7 @@ func turnText(raw json.RawMessage) (string, jsonvalue.Fields) {
 	return text, f.Without("content")
 }
 
-// ask tells the session of a question. Every file that tells of it tells the same.
+// ask writes the session of a question. The records are the same for every file that refers to the question.
 func (b *benchmarkFile) ask(where string, q question) (*records.Session, []*records.PromptRef) {
 	s := b.NewSession(records.SessionSpec{Where: where, Key: []string{records.Sum(q.raw)}, Metadata: records.Flatten(q.rest)})
 	return s, promptsOf(s, q.turns)
@@ -181,7 +182,7 @@ func promptsOf(s *records.Session, turns []string) []*records.PromptRef {
 	return prompts
 }
 
-// reply tells an answer: the session of its question once more, and the responses.
+// reply writes an answer: the session of its question again, and then the responses.
 func (b *benchmarkFile) reply(line *input.Item) error {
 	a := b.answer(line.Fields)
 	for _, fault := range a.faults {
@@ -244,7 +245,7 @@ func (b *benchmarkFile) questionOf(line *input.Item) (*question, error) {
 			return nil, err
 		}
 	}
-	// What is no question there is reported with that file.
+	// A line that is not a question is reported when its own file is imported.
 	if f, bad := jsonvalue.ParseFields(b.asked[string(line.Fields[b.idKey()])]); bad == nil && b.kind(f) == lineQuestion {
 		if q, bad := b.question(b.asked[string(line.Fields[b.idKey()])]); bad == nil {
 			return &q, nil
@@ -264,9 +265,8 @@ func (b *benchmarkFile) modelOf(model string) (json.RawMessage, error) {
 	return b.models[string(jsonvalue.Quote(model))], nil
 }
 
-// besideByID reads the first of the files that is there and returns its lines by the value of a member, as it stands in the
-// file; of equal values the first. Lines that are none are reported when that file is imported itself. It reads no more than
-// may be held in memory.
+// besideByID reads the first named file that exists, and indexes its lines by the raw JSON of the member key. The first
+// of duplicates wins. Invalid lines are reported when that file itself is imported. It reads only up to the memory limit.
 func besideByID(source input.File, key string, names ...string) (map[string]json.RawMessage, error) {
 	lines := make(map[string]json.RawMessage)
 	err := besideLines(source, func(raw json.RawMessage, f jsonvalue.Fields) {
@@ -277,8 +277,8 @@ func besideByID(source input.File, key string, names ...string) (map[string]json
 	return lines, err
 }
 
-// besideLines tells the objects in the lines of the first of the files that is there.
-func besideLines(source input.File, tell func(json.RawMessage, jsonvalue.Fields), names ...string) error {
+// besideLines calls visit for the object on each line of the first named file that exists.
+func besideLines(source input.File, visit func(json.RawMessage, jsonvalue.Fields), names ...string) error {
 	if source.Beside == nil {
 		return nil
 	}
@@ -291,18 +291,18 @@ func besideLines(source input.File, tell func(json.RawMessage, jsonvalue.Fields)
 			if err != nil {
 				return err
 			}
-			return eachLine(beside, tell)
+			return eachLine(beside, visit)
 		}
 	}
 	return nil
 }
 
-func eachLine(source input.File, tell func(json.RawMessage, jsonvalue.Fields)) error {
+func eachLine(source input.File, visit func(json.RawMessage, jsonvalue.Fields)) error {
 	text, closer, err := source.Text(nil)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", source.Name, err)
 	}
-	err = linesOf(text, tell)
+	err = linesOf(text, visit)
 	if closed := closer.Close(); err == nil {
 		err = closed
 	}
@@ -312,13 +312,13 @@ func eachLine(source input.File, tell func(json.RawMessage, jsonvalue.Fields)) e
 	return nil
 }
 
-func linesOf(text *bufio.Reader, tell func(json.RawMessage, jsonvalue.Fields)) error {
+func linesOf(text *bufio.Reader, visit func(json.RawMessage, jsonvalue.Fields)) error {
 	for left := input.MaxItemBytes; left > 0; {
 		line, _, err := split.ReadLine(text, left)
 		left -= len(line)
 		line = bytes.TrimSpace(line)
 		if f, bad := jsonvalue.ParseFields(line); bad == nil {
-			tell(line, f)
+			visit(line, f)
 		}
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -330,7 +330,7 @@ func linesOf(text *bufio.Reader, tell func(json.RawMessage, jsonvalue.Fields)) e
 	return nil
 }
 
-// judge tells a template. A variant for several turns inherits from the one for a single turn.
+// judge writes a template. A variant for several turns inherits from the one for a single turn.
 func (b *benchmarkFile) judge(line *input.Item) {
 	f := line.Fields
 	text, _ := f.TextOrRaw("prompt_template")
@@ -352,7 +352,7 @@ func (b *benchmarkFile) judge(line *input.Item) {
 // maxParents bounds the templates of a file that others may inherit from.
 const maxParents = 10_000
 
-// bracedNames are the variables of a text in the manner of Python's format: {name}, while {{ and }} are braces.
+// bracedNames returns the variables of a text in Python's format syntax: {name}, with {{ and }} as literal braces.
 func bracedNames(text string, defaults jsonvalue.Fields) []*pb.VariableSpec {
 	var all []*pb.VariableSpec
 	seen := make(map[string]bool)
@@ -368,7 +368,10 @@ func bracedNames(text string, defaults jsonvalue.Fields) []*pb.VariableSpec {
 		for end < len(text) && python.IsWordByte(text[end]) {
 			end++
 		}
-		if name := text[i+1 : end]; name != "" && end < len(text) && text[end] == '}' && !seen[name] && (name[0] < '0' || name[0] > '9') {
+		name := text[i+1 : end]
+		isIdentifier := name != "" && (name[0] < '0' || name[0] > '9')
+		isClosed := end < len(text) && text[end] == '}'
+		if isIdentifier && isClosed && !seen[name] {
 			seen[name] = true
 			v := &pb.VariableSpec{Name: name, Required: true}
 			if value, ok := defaults.TextOrRaw(name); ok {

@@ -13,11 +13,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
-// Taskmaster reads dialogs of Taskmaster, the annotations of which are those of Taskmaster-4: {"conversation_id": "dlg-…", "utterances": [{"speaker": …, "text": …,
-// "annotations": [{"name", "value", "context"}, …]}, …]}. The annotations of a user's utterance are the calls that the
-// assistant made before it answered: those whose contexts, api_call_3 and api_response_3, end in one number are one call.
-// They belong to the response that follows, and where none does, to one without text. A call whose request has an id
-// that an earlier call gave references that call.
+// Taskmaster reads dialogs with the annotations of Taskmaster-4: {"conversation_id": "dlg-…", "utterances": [{"speaker":
+// …, "text": …, "annotations": [{"name", "value", "context"}, …]}, …]}.
+//
+// The annotations of a user's utterance are the calls that the assistant made before it answered. Annotations whose
+// contexts end in the same number, such as api_call_3 and api_response_3, form one call. The calls belong to the next
+// response or, if there is none, to a response without text. A call whose request has an id that an earlier call returned
+// references that call.
 type Taskmaster struct{}
 
 // Claims reports whether the head begins an item of this format.
@@ -27,7 +29,7 @@ func (Taskmaster) Claims(h input.Head) input.Claim {
 	return input.ClaimIf(named && f["utterances"] != nil)
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (Taskmaster) Read(it *input.Item, out *records.Builder) error {
 	id, _ := it.Fields.Text("conversation_id")
 	where := fmt.Sprintf("%s, dialog %s", it.Where, records.CutLong(id))
@@ -39,7 +41,7 @@ func (Taskmaster) Read(it *input.Item, out *records.Builder) error {
 	if given, ok := records.UUIDText(strings.TrimPrefix(id, "dlg-")); ok && !out.Given[given] {
 		spec.ID = given
 	}
-	d := &dialog{Session: out.NewSession(spec), where: where, gave: make(map[string]*records.CallRef)}
+	d := &dialog{Session: out.NewSession(spec), where: where, producers: make(map[string]*records.CallRef)}
 	if jsonvalue.Elements(it.Fields["utterances"]) == nil {
 		out.Problem(where, "has no utterances")
 	}
@@ -57,7 +59,7 @@ func (Taskmaster) Read(it *input.Item, out *records.Builder) error {
 	return nil
 }
 
-// longEntry is a text for metadata in pieces that are not cut: key, key.2, key.3, ….
+// longEntry splits a text into metadata entries that are short enough not to be truncated: key, key.2, key.3, ….
 func longEntry(key, text string) []records.Pair {
 	pairs := []records.Pair{records.Entry(key, records.CutText(text, records.MaxValueBytes))}
 	for text = text[len(pairs[0].Value):]; text != "" && utf8.ValidString(text); text = text[len(pairs[len(pairs)-1].Value):] {
@@ -72,11 +74,11 @@ type dialog struct {
 	*records.Session
 	where string
 	made  []*apiCall // calls that wait for the response that made them
-	// gave are the calls whose results hold an id, by its name and value.
-	gave map[string]*records.CallRef
+	// producers maps the name and value of an id to the call whose result contained it.
+	producers map[string]*records.CallRef
 }
 
-// An apiCall is what annotations of one number say.
+// An apiCall collects the annotations that share one number.
 type apiCall struct {
 	number, name, request string
 	response              *string
@@ -146,7 +148,7 @@ func (c *apiCall) note(f jsonvalue.Fields) {
 	}
 }
 
-// answer tells a response and the calls that were made for it.
+// answer writes a response and the calls that were made for it.
 func (d *dialog) answer(spec records.ResponseSpec) {
 	r := d.Response(d.LastOrOpening(), spec)
 	for _, made := range d.made {
@@ -155,7 +157,7 @@ func (d *dialog) answer(spec records.ResponseSpec) {
 			Where: where, CallID: "api_call_" + made.number, Name: made.name, Parameters: made.request, Metadata: made.other,
 		})
 		if c.OK {
-			d.draw(c, made)
+			d.linkToProducers(c, made)
 		}
 		if c.OK && made.response != nil {
 			d.Result(c, records.ResultSpec{Where: where, Text: *made.response})
@@ -164,13 +166,13 @@ func (d *dialog) answer(spec records.ResponseSpec) {
 	d.made = nil
 }
 
-// maxGave bounds the ids of a dialog that are remembered.
-const maxGave = 10_000
+// maxProducers bounds the ids of a dialog that are remembered.
+const maxProducers = 10_000
 
-// draw links a call with those that gave the ids in its request, and remembers the ids in its result.
-func (d *dialog) draw(c *records.CallRef, made *apiCall) {
+// linkToProducers links a call to the calls that returned the ids in its request, and remembers the ids in its result.
+func (d *dialog) linkToProducers(c *records.CallRef, made *apiCall) {
 	eachID(made.request, func(id string) {
-		if from := d.gave[id]; from != nil {
+		if from := d.producers[id]; from != nil {
 			_, value, _ := strings.Cut(id, "=")
 			d.References(c.Ref, from.Ref, records.Reference{Kind: "database", Chunk: value})
 		}
@@ -179,34 +181,34 @@ func (d *dialog) draw(c *records.CallRef, made *apiCall) {
 		return
 	}
 	eachID(*made.response, func(id string) {
-		if len(d.gave) < maxGave {
-			d.gave[id] = c
+		if len(d.producers) < maxProducers {
+			d.producers[id] = c
 		}
 	})
 }
 
-// eachID tells the ids in a JSON text, as "order_id=69260". A text that is no JSON has none.
-func eachID(text string, tell func(id string)) {
+// eachID calls visit for each id in a JSON text, in the form "order_id=69260". Invalid JSON has no ids.
+func eachID(text string, visit func(id string)) {
 	var value any
 	if json.Unmarshal([]byte(text), &value) == nil {
-		walkIDs(value, tell)
+		walkIDs(value, visit)
 	}
 }
 
-func walkIDs(value any, tell func(id string)) {
+func walkIDs(value any, visit func(id string)) {
 	switch v := value.(type) {
 	case []any:
 		for _, one := range v {
-			walkIDs(one, tell)
+			walkIDs(one, visit)
 		}
 	case map[string]any:
 		for _, key := range []string{"order_id", "menu_item_id", "order_item_id"} {
 			if id, ok := v[key].(string); ok && id != "" {
-				tell(key + "=" + id)
+				visit(key + "=" + id)
 			}
 		}
 		for _, key := range slices.Sorted(maps.Keys(v)) {
-			walkIDs(v[key], tell)
+			walkIDs(v[key], visit)
 		}
 	}
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
-// ToolBench reads ToolBench's answers: the search tree of a model over tools. Its nodes are thoughts, which are responses
-// to the query; actions, which name a tool; and below each of them the action's input, with what came of it. A call
-// belongs to the nearest thought above it, and calls above any thought to a placeholder response. What
-// branched where is kept in tree_path; a thought references the call whose result it evaluates.
+// ToolBench reads ToolBench's answers: the search tree of a model over tools. Its nodes are thoughts, which become
+// responses to the query; actions, which name a tool; and, below each action, its input with the result. A call belongs
+// to the nearest thought above it or, if there is none, to a placeholder response. tree_path keeps each node's position
+// in the tree. A thought references the call whose result it evaluates.
 type ToolBench struct{}
 
 // Claims reports whether the head begins an item of this format.
@@ -22,9 +22,10 @@ func (ToolBench) Claims(h input.Head) input.Claim {
 	return input.ClaimIf(f["answer_generation"] != nil && f.Object("tree").Object("tree") != nil)
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (ToolBench) Read(it *input.Item, out *records.Builder) error {
-	answer, tree := it.Fields.Object("answer_generation"), it.Fields.Object("tree")
+	answer := it.Fields.Object("answer_generation")
+	tree := it.Fields.Object("tree")
 	metadata := append(records.Flatten(it.Fields.Without("tree", "answer_generation")),
 		records.Flatten(tree.Without("tree"))...)
 	metadata = append(metadata, records.Flatten(answer.Without("query"))...)
@@ -66,7 +67,7 @@ type place struct {
 	retry   int                  // how many siblings came before what this node belongs to
 }
 
-// step writes a node and those below it. action is the node above when that is an action, nth its index among its siblings.
+// step writes a node and its descendants. action is the parent if that is an action; nth is the index among siblings.
 func (s *toolSearch) step(b, action *jsonvalue.Branch, nth int, at place) {
 	at.retry += nth
 	switch kind := b.Fields.FirstText("node_type"); kind {
@@ -109,7 +110,7 @@ func (s *toolSearch) think(b *jsonvalue.Branch, at *place) {
 	}
 }
 
-// run writes the call that an action and its input are.
+// run writes an action and its input as one tool call.
 func (s *toolSearch) run(action, input *jsonvalue.Branch, at *place) {
 	if at.thought == nil {
 		if s.before == nil {

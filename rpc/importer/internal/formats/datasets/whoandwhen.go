@@ -13,23 +13,23 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// WhoAndWhen reads logs of agents that talk with each other about a question, with the mistake labelled:
-// the data set Who&When. Who speaks is the name; the role says nothing. What a terminal puts out is the result of the code
-// in the message before.
+// WhoAndWhen reads the data set Who&When: logs of agents that discuss a question, with the mistake labelled. The name of
+// a message identifies the speaker; its role is meaningless. A terminal's output is the result of the code in the
+// previous message.
 type WhoAndWhen struct{}
 
 // Claims reports whether the head begins an item of this format.
 func (WhoAndWhen) Claims(h input.Head) input.Claim {
 	f := h.First().Fields
 	_, asked := f.Text("question")
-	return input.ClaimIf(asked && (f.Present("mistake_agent") || f.Present("mistake_step")) &&
-		jsonvalue.Elements(f["history"]) != nil)
+	hasMistake := f.Present("mistake_agent") || f.Present("mistake_step")
+	return input.ClaimIf(asked && hasMistake && jsonvalue.Elements(f["history"]) != nil)
 }
 
 // Terminal is the speaker that runs code.
 const Terminal = "Computer_terminal"
 
-// A groupWriter is a conversation of agents that is being written.
+// A groupWriter writes the records of one conversation between agents.
 type groupWriter struct {
 	*records.Session
 	agents  map[string]*records.AgentRef
@@ -39,7 +39,7 @@ type groupWriter struct {
 	said    string // by the speaker
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (WhoAndWhen) Read(it *input.Item, out *records.Builder) error {
 	f := it.Fields
 	name := fmt.Sprintf("conversation %d", out.Index+1)
@@ -111,20 +111,21 @@ func (t *groupWriter) message(where string, p *records.PromptRef, m jsonvalue.Fi
 	}
 }
 
-// who is the agent of that name, with its role from its system text.
+// who returns the agent with that name. Its role comes from its system prompt.
 func (t *groupWriter) who(name string) *records.AgentRef {
 	if a := t.agents[name]; a != nil {
 		return a
 	}
 	spec := records.AgentSpec{Name: name}
 	if text := t.prompts.Value(name); text != "" {
-		spec.Role, spec.Metadata = roleIn(text), []records.Pair{records.Entry("system_prompt", text)}
+		spec.Role = roleIn(text)
+		spec.Metadata = []records.Pair{records.Entry("system_prompt", text)}
 	}
 	t.agents[name] = t.Agent(spec)
 	return t.agents[name]
 }
 
-// roleIn is the first line of a system text that is no heading.
+// roleIn returns the first line of a system prompt that is not a heading.
 func roleIn(text string) string {
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)

@@ -18,7 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
 )
 
-// Format reads what `memory-graph export` writes: records as they are stored, which are passed on as they stand.
+// Format reads the output of `memory-graph export`: stored records, which are passed on unchanged.
 type Format struct{}
 
 // Claims reports whether the head begins an item of this format.
@@ -26,7 +26,7 @@ func (Format) Claims(h input.Head) input.Claim {
 	return input.ClaimIf(bytes.HasPrefix(h.Text, []byte(jsonl.Prefix)))
 }
 
-// Read takes line by line. It makes no ids, so it needs neither digest nor memory.
+// Read streams the lines. It derives no ids, so it needs no digest and keeps no earlier records.
 func (Format) Read(it *input.Item, out *records.Builder) error {
 	own := &ownReader{out: out, text: bufio.NewReaderSize(it.Text, input.ReadBufferBytes)}
 	for number := 1; ; number++ {
@@ -73,7 +73,7 @@ func (r *ownReader) problem(format string, args ...any) {
 	r.out.Problem(fmt.Sprintf("line %d", r.number), format, args...)
 }
 
-// split.ReadLine is split.ReadLine into a buffer that the next line overwrites.
+// readLine is split.ReadLine into a buffer that the next line overwrites.
 func (r *ownReader) readLine() (line []byte, tooLong bool, err error) {
 	line, err = r.text.ReadSlice('\n')
 	if !errors.Is(err, bufio.ErrBufferFull) {
@@ -90,7 +90,7 @@ func (r *ownReader) readLine() (line []byte, tooLong bool, err error) {
 	return r.buffer, tooLong, err
 }
 
-// line takes one line. It answers false when nothing behind it may be read.
+// line processes one line. It returns false if the rest of the file must not be read.
 func (r *ownReader) line(line []byte) (more bool, err error) {
 	if !utf8.Valid(line) {
 		r.problem("is not valid UTF-8")
@@ -107,8 +107,10 @@ func (r *ownReader) line(line []byte) (more bool, err error) {
 			r.problem("is version %d of the format, and this program reads up to %d; use a later one", l.Header.Version, jsonl.Version)
 			return false, nil
 		}
-		// Files that were put behind each other are read as one.
-		r.seen, r.trailer, r.faults = jsonl.Trailer{}, nil, 0
+		// Concatenated files are read as one.
+		r.seen = jsonl.Trailer{}
+		r.trailer = nil
+		r.faults = 0
 		return true, nil
 	case l.Trailer != nil:
 		r.trailer = l.Trailer
@@ -150,7 +152,7 @@ func (r *ownReader) edge(e *pb.Edge) error {
 	return r.took()
 }
 
-// took passes the batch on when it is full.
+// took passes the batch on if it is full.
 func (r *ownReader) took() error {
 	r.batch.Lines = append(r.batch.Lines, r.number)
 	if len(r.batch.Lines) < ownBatch {

@@ -15,8 +15,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/split"
 )
 
-// PromptCSV reads tables of prompt templates: CSV with the columns act (or title) and prompt. Each row is a template; what
-// its text has as ${name} or ${name:default} are its variables.
+// PromptCSV reads tables of prompt templates: CSV with the columns act (or title) and prompt. Each row is a template,
+// whose variables are written as ${name} or ${name:default}.
 type PromptCSV struct{}
 
 // Claims reports whether the head begins an item of this format.
@@ -25,7 +25,7 @@ func (PromptCSV) Claims(h input.Head) input.Claim {
 	return input.ClaimIf(ok)
 }
 
-// promptColumns are the names of the columns, and whether those of a table of templates are among them.
+// promptColumns returns the names of the columns, and whether they include those of a template table.
 func promptColumns(record []string, stated *input.Columns) (names []string, ok bool) {
 	for _, name := range record {
 		names = append(names, strings.ToLower(strings.TrimSpace(stated.Name(name))))
@@ -33,7 +33,7 @@ func promptColumns(record []string, stated *input.Columns) (names []string, ok b
 	return names, slices.Contains(names, "prompt") && (slices.Contains(names, "act") || slices.Contains(names, "title"))
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (PromptCSV) Read(it *input.Item, out *records.Builder) error {
 	text := bufio.NewReaderSize(it.Text, input.HeadBytes)
 	begin, _ := text.Peek(input.HeadBytes) // an error comes again with the first record
@@ -98,13 +98,15 @@ func placeholders(text string) []*pb.VariableSpec {
 			if !closed {
 				return all
 			}
-			standard, end = &value, end+1+len(value)
+			standard = &value
+			end += 1 + len(value)
 		}
 		text = text[end+1:]
 		v := known[name]
 		if v == nil {
 			v = &pb.VariableSpec{Name: name, Required: true}
-			known[name], all = v, append(all, v)
+			known[name] = v
+			all = append(all, v)
 		}
 		if v.DefaultValue == nil && standard != nil {
 			v.DefaultValue, v.Required = standard, false

@@ -18,9 +18,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
-// PromptSource reads promptsource's files: YAML with dataset, subset and, under templates, Jinja texts of the form
-// "input ||| target". The text is kept as it is; its variables are the names that it takes from outside. Templates of one
-// file that differ in nothing but the wording of the input inherit from the first of them.
+// PromptSource reads promptsource's files: YAML with dataset, subset and, under templates, Jinja texts of the form "input
+// ||| target". The text is kept unchanged, and its free names are its variables. Templates of one file that differ only
+// in the wording of the input inherit from the first of them.
 type PromptSource struct{}
 
 // MaxTemplateFileBytes bounds a YAML file. Its nodes take up to a hundred times as much in memory.
@@ -32,7 +32,7 @@ func (PromptSource) Claims(h input.Head) input.Claim {
 	return input.ClaimIf(bytes.Contains(text, []byte("\ndataset:")) && bytes.Contains(text, []byte("\ntemplates:")))
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (PromptSource) Read(it *input.Item, out *records.Builder) error {
 	text, err := io.ReadAll(io.LimitReader(it.Text, MaxTemplateFileBytes+1))
 	if err != nil {
@@ -64,7 +64,7 @@ func (PromptSource) Read(it *input.Item, out *records.Builder) error {
 // A templateGroup is a file that is being read.
 type templateGroup struct {
 	*records.Builder
-	// aliased is how many bytes may still be taken through aliases: they may stand for far more than the file holds.
+	// aliased is the remaining budget, in bytes, for expanding aliases, which can be far larger than the file.
 	aliased  int
 	metadata []records.Pair
 	// families are the first templates of each family.
@@ -114,7 +114,7 @@ func (g *templateGroup) members(n *yaml.Node) yamlFields {
 	return all
 }
 
-// follow returns what an alias stands for, an empty node when that is too much.
+// follow resolves an alias. It returns an empty node if the expansion exceeds the limit.
 func (g *templateGroup) follow(n *yaml.Node) *yaml.Node {
 	if n.Kind != yaml.AliasNode {
 		return n
@@ -127,7 +127,7 @@ func (g *templateGroup) follow(n *yaml.Node) *yaml.Node {
 	return n.Alias
 }
 
-// weight is about how many bytes a node holds; it stops counting beyond most.
+// weight estimates the size of a node in bytes. It stops counting beyond most.
 func weight(n *yaml.Node, most int) int {
 	sum := len(n.Value) + 1
 	for _, one := range n.Content {
@@ -175,7 +175,9 @@ func (g *templateGroup) add(key string, n *yaml.Node) {
 		spec.Name = name
 	}
 	for _, member := range f {
-		if member.key != "jinja" && member.key != "name" && !(member.key == "id" && kept) {
+		isUsed := member.key == "jinja" || member.key == "name"
+		isKeptID := member.key == "id" && kept
+		if !isUsed && !isKeptID {
 			spec.Metadata = append(spec.Metadata, g.flatten(member.key, member.value)...)
 		}
 	}
@@ -195,8 +197,8 @@ func (g *templateGroup) add(key string, n *yaml.Node) {
 	}
 }
 
-// familyOf names what templates that differ in wording alone have in common: target, choices and variables. A template
-// without a target is of no family.
+// familyOf returns the key shared by templates that differ only in wording: their target, choices and variables. A
+// template without a target has no family.
 func familyOf(spec records.TemplateSpec, choices string) string {
 	i := strings.LastIndex(spec.Text, "|||")
 	if i < 0 {
@@ -213,8 +215,8 @@ func familyOf(spec records.TemplateSpec, choices string) string {
 	return string(key)
 }
 
-// flatten is what a member says as pairs. The members of a mapping get dotted keys, lists are kept as JSON; what is deeper
-// is reported.
+// flatten converts a member to metadata pairs. The members of a mapping get dotted keys, and lists are kept as JSON.
+// Deeper nesting is reported.
 func (g *templateGroup) flatten(key string, n *yaml.Node) []records.Pair {
 	if n.Kind != yaml.MappingNode {
 		return g.leaf(key, n)

@@ -46,7 +46,7 @@ type trace struct {
 	start        *timestamppb.Timestamp
 }
 
-// traceOf finds a trace and its observations, beside it or in it.
+// traceOf finds a trace and its observations, which may be nested in it or listed next to it.
 func traceOf(f jsonvalue.Fields) *trace {
 	if inner := langfuseSpelling.apply(f.Object("trace")); inner.FirstText("id") != "" && f.Present("observations") {
 		return &trace{Fields: inner, observations: jsonvalue.Elements(f["observations"])}
@@ -57,10 +57,11 @@ func traceOf(f jsonvalue.Fields) *trace {
 	if list := jsonvalue.Elements(f["observations"]); len(list) > 0 && list[0][0] != '"' {
 		return &trace{Fields: f, observations: list}
 	}
-	// Lists of traces name their observations or say nothing of them. A table has no member for an empty cell.
+	// Trace lists have only the ids of observations, or omit them. A table has no member for an empty cell.
 	_, exported := f["sessionId"]
-	if (exported || f.Present("projectId") || f.Present("bookmarked")) &&
-		(f.Present("input") || f.Present("output")) || f.Present("observations") {
+	isTrace := exported || f.Present("projectId") || f.Present("bookmarked")
+	hasContent := f.Present("input") || f.Present("output")
+	if isTrace && hasContent || f.Present("observations") {
 		return &trace{Fields: f}
 	}
 	return nil
@@ -70,7 +71,7 @@ func isObservation(f jsonvalue.Fields) bool {
 	return f.FirstText("type") != "" && f.FirstText("id") != "" && f.Present("startTime")
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (Langfuse) Read(it *input.Item, out *records.Builder) error {
 	list := it.List
 	if list == nil {
@@ -98,15 +99,18 @@ func readTraces(list []json.RawMessage, out *records.Builder) error {
 		next.start = out.Time(next.Fields, "timestamp")
 		known := byID[next.FirstText("id")]
 		if known == nil {
-			byID[next.FirstText("id")], traces = next, append(traces, next)
+			byID[next.FirstText("id")] = next
+			traces = append(traces, next)
 			continue
 		}
 		for key, raw := range next.Fields {
-			if !known.Filled(key) || key == "timestamp" && next.start != nil && records.CompareTimes(next.start, known.start) < 0 {
+			isEarlierStart := key == "timestamp" && next.start != nil && records.CompareTimes(next.start, known.start) < 0
+			if !known.Filled(key) || isEarlierStart {
 				known.Fields[key] = raw
 			}
 		}
-		known.observations, known.start = append(known.observations, next.observations...), out.Time(known.Fields, "timestamp")
+		known.observations = append(known.observations, next.observations...)
+		known.start = out.Time(known.Fields, "timestamp")
 	}
 	slices.SortStableFunc(traces, func(a, b *trace) int { return records.CompareTimes(a.start, b.start) })
 	for _, t := range traces {
@@ -130,7 +134,10 @@ func (t *trace) events(out *records.Builder) (events []records.Event) {
 			out.Problem(e.Where, "%v", err)
 			return
 		}
-		e.Span, e.Trace, e.Mark, e.Earlier = span, id, body.FirstText("id"), earlier
+		e.Span = span
+		e.Trace = id
+		e.Mark = body.FirstText("id")
+		e.Earlier = earlier
 		events = append(events, e)
 	}
 	add("trace-create", t.Without("observations", "scores"), records.Event{Where: name, Scores: t.scores(out, name)})
@@ -142,8 +149,8 @@ func (t *trace) events(out *records.Builder) (events []records.Event) {
 			continue
 		}
 		kind := strings.ToUpper(o.FirstText("type"))
-		isSummary := len(t.observations) == 1 && out.FormatName == langSmithName && kind == "CHAIN" &&
-			!o.Filled("parentObservationId")
+		isRootChain := kind == "CHAIN" && !o.Filled("parentObservationId")
+		isSummary := len(t.observations) == 1 && out.FormatName == langSmithName && isRootChain
 		summary = nil
 		if isSummary { // a list of root runs
 			summary = o
@@ -153,7 +160,8 @@ func (t *trace) events(out *records.Builder) (events []records.Event) {
 	if summary.Filled("input") || summary.Filled("output") {
 		call := summary.Only("name", "startTime", "endTime", "usage", "level", "statusMessage").With("id",
 			jsonvalue.Quote("summary"))
-		call["input"], call["output"] = summaryOf(summary["input"], false), summaryOf(summary["output"], true)
+		call["input"] = summaryOf(summary["input"], false)
+		call["output"] = summaryOf(summary["output"], true)
 		add("generation-create", call, records.Event{Where: name, Placeholder: true})
 	}
 	return events

@@ -21,15 +21,17 @@ type LangSmith struct{ spanFormat }
 
 // Claims reports whether the head begins an item of this format.
 func (LangSmith) Claims(h input.Head) input.Claim {
-	if f := h.First().Fields; f.FirstText("run_type") != "" &&
-		(f.Present("inputs") || f.Present("outputs") || f.Present("start_time")) ||
-		f.Present("dotted_order") && f.Present("trace_id") {
+	f := h.First().Fields
+	hasRunData := f.Present("inputs") || f.Present("outputs") || f.Present("start_time")
+	isRun := f.FirstText("run_type") != "" && hasRunData
+	hasTracePosition := f.Present("dotted_order") && f.Present("trace_id")
+	if isRun || hasTracePosition {
 		return input.ClaimPart
 	}
 	return input.ClaimNone
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (LangSmith) Read(it *input.Item, out *records.Builder) error {
 	var runs []jsonvalue.Fields
 	byID := map[string]jsonvalue.Fields{} // the SDK sends the start and the end of a run separately
@@ -75,7 +77,8 @@ func (LangSmith) Read(it *input.Item, out *records.Builder) error {
 
 func observationOf(run jsonvalue.Fields) jsonvalue.Fields {
 	extra := run.EmbeddedObject("extra")
-	meta, params := extra.Object("metadata"), extra.Object("invocation_params")
+	meta := extra.Object("metadata")
+	params := extra.Object("invocation_params")
 	kind := map[string]string{
 		"llm": "GENERATION", "chat_model": "GENERATION", "tool": "TOOL", "retriever": "RETRIEVER", "embedding": "EMBEDDING",
 	}[run.FirstText("run_type")]
@@ -94,7 +97,8 @@ func observationOf(run jsonvalue.Fields) jsonvalue.Fields {
 		o["input"] = prompts[0]
 	}
 	if run.Filled("error") {
-		o["level"], o["statusMessage"] = jsonvalue.Quote("ERROR"), run["error"]
+		o["level"] = jsonvalue.Quote("ERROR")
+		o["statusMessage"] = run["error"]
 	}
 	if outputs := run.EmbeddedObject("outputs"); kind != "" && len(outputs) == 1 && outputs.Present("output") {
 		o["output"] = outputs["output"]

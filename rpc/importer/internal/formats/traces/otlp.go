@@ -39,11 +39,12 @@ func (OTLP) Claims(h input.Head) input.Claim {
 	return input.ClaimNone
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (OTLP) Read(it *input.Item, out *records.Builder) error {
 	var events []records.Event
 	for where, f := range out.Objects("request", it.List) {
-		traces, logs := &tracecollector.ExportTraceServiceRequest{}, &logscollector.ExportLogsServiceRequest{}
+		traces := &tracecollector.ExportTraceServiceRequest{}
+		logs := &logscollector.ExportLogsServiceRequest{}
 		if err := cmp.Or(otlp.DecodeJSON(currentOTLP(f), traces), otlp.DecodeJSON(f.Pick("resourceLogs").Encode(), logs)); err != nil {
 			out.Problem(where, "is not an OTLP export request: %s", records.CutText(err.Error(), 200))
 			continue

@@ -32,16 +32,18 @@ func (Jaeger) Claims(h input.Head) input.Claim {
 	return input.ClaimIf(span.Present("spanID") && span.Present("operationName"))
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (Jaeger) Read(it *input.Item, out *records.Builder) error {
 	var events []records.Event
 	processes := it.Fields.Object("processes")
 	for where, f := range out.Objects(it.Where+", span", jsonvalue.Elements(it.Fields["spans"])) {
-		parent, tags := cmp.Or(f.FirstText("parentSpanID"),
-			jsonvalue.FirstFields(f["references"]).FirstText("spanID")), jaegerTags(f["tags"])
+		parent := cmp.Or(f.FirstText("parentSpanID"), jsonvalue.FirstFields(f["references"]).FirstText("spanID"))
+		tags := jaegerTags(f["tags"])
 		e := spanEvent(where, cmp.Or(f.FirstText("traceID"), it.Fields.FirstText("traceID")), f.FirstText("spanID"), parent)
 		s := e.Span
-		s.Name, s.Attributes, s.StartTimeUnixNano = f.FirstText("operationName"), attributesOf(tags), nanos(out, f, "startTime")
+		s.Name = f.FirstText("operationName")
+		s.Attributes = attributesOf(tags)
+		s.StartTimeUnixNano = nanos(out, f, "startTime")
 		s.EndTimeUnixNano = s.StartTimeUnixNano + uint64(f.Whole("duration"))*1000 // #nosec G115 -- not negative
 		if tags.Value("error") == "true" || tags.Value("otel.status_code") == "ERROR" {
 			s.Status = &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR, Message: tags.FirstText("otel.status_description")}
@@ -77,7 +79,8 @@ type Phoenix struct{ spanFormat }
 // Claims reports whether the head begins an item of this format.
 func (Phoenix) Claims(h input.Head) input.Claim {
 	f := phoenixSpelling.apply(h.First().Fields)
-	isSpan := f.Present("span_kind") && f.Present("start_time") && phoenixID(f, "trace_id") != "" && phoenixID(f, "span_id") != ""
+	hasSpanFields := f.Present("span_kind") && f.Present("start_time")
+	isSpan := hasSpanFields && phoenixID(f, "trace_id") != "" && phoenixID(f, "span_id") != ""
 	return input.ClaimIf(isSpan || hasPhoenixNames(h.First().Fields))
 }
 
@@ -87,7 +90,7 @@ func hasPhoenixNames(f jsonvalue.Fields) bool {
 	return f.Present("start_time") && (isRow || isObject)
 }
 
-// Read writes what the item holds to the builder.
+// Read writes the records of the item to the builder.
 func (Phoenix) Read(it *input.Item, out *records.Builder) error {
 	f := phoenixSpelling.apply(it.Fields)
 	attributes := jsonvalue.Fields{}
@@ -111,8 +114,10 @@ func (Phoenix) Read(it *input.Item, out *records.Builder) error {
 	}
 	e := spanEvent(it.Where, phoenixID(f, "trace_id"), phoenixID(f, "span_id"), f.FirstValue("parent_id", "parent_span_id"))
 	s, status := e.Span, f.Object("status")
-	s.Name, s.Attributes = f.FirstText("name"), attributesOf(attributes)
-	s.StartTimeUnixNano, s.EndTimeUnixNano = nanos(out, f, "start_time"), nanos(out, f, "end_time")
+	s.Name = f.FirstText("name")
+	s.Attributes = attributesOf(attributes)
+	s.StartTimeUnixNano = nanos(out, f, "start_time")
+	s.EndTimeUnixNano = nanos(out, f, "end_time")
 	if cmp.Or(f.FirstText("status_code"), status.FirstText("status_code")) == "ERROR" {
 		s.Status = &tracepb.Status{
 			Code: tracepb.Status_STATUS_CODE_ERROR, Message: cmp.Or(f.FirstText("status_message"), status.FirstText("description")),
