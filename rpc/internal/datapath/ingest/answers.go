@@ -32,7 +32,7 @@ const NoAnswerReason = "no_answer"
 // An AnswerReader returns the model's reply in a kept span, or nil. output is the span's whole output.
 type AnswerReader func(s *pb.StoredSpan, output string) []message.Message
 
-// SetOutcome notes what the warnings of a call's span say about its reply.
+// SetOutcome derives the state of a call's reply from the warnings of its span.
 func (l *Link) SetOutcome(warnings []*pb.Warning) {
 	l.unanswered = HasReason(warnings, NoAnswerReason)
 	l.mayHaveFailed = hasNoReply(warnings)

@@ -1,6 +1,6 @@
 package ingest
 
-// This file stores what it can of the waiting parts that have expired, and deletes them.
+// This file handles expired waiting parts: it stores as much of them as possible, and deletes them.
 
 import (
 	"context"

@@ -13,7 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// RefusedReason is that of a warning about a part that is invalid or erased, or that a plugin or a limit refused.
+// RefusedReason is the reason of a warning about a part that is invalid or erased, or that a plugin or a limit refused.
 const RefusedReason = "refused"
 
 // A Reporter collects problems for the reply to a request. A span id may be empty.

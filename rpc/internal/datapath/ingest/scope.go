@@ -20,7 +20,8 @@ const maxAncestors = 256
 // a span further up.
 type Rank int
 
-// A Scope is what a call inherits from the nearest span above it that has it, or from one that outranks that.
+// A Scope holds the values that a call inherits. Each comes from the nearest ancestor span that has it, unless another
+// span outranks that one.
 type Scope struct {
 	Session string `json:"session,omitempty"`
 	User    string `json:"user,omitempty"`
@@ -148,8 +149,8 @@ func (t tree) scopeOf(spanID string) Scope {
 	return s
 }
 
-// statedScope returns the scope that a span has from its known ancestors. A span that has no session up to its root takes
-// that of the trace, if it has one. It never takes the session of another user.
+// statedScope returns the scope that a span inherits from its known ancestors. If none up to the root has a session, the
+// span takes the trace's session, if any. It never takes the session of another user.
 func (t tree) statedScope(spanID string) (s Scope, hasGap bool) {
 	for range maxAncestors {
 		l := t.links[spanID]

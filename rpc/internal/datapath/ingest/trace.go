@@ -9,7 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 )
 
-// A trace is what one request knows of a trace: its own parts, and those that wait.
+// A trace is one request's view of a trace: the request's own parts, and the waiting ones.
 type trace struct {
 	id string
 	// calls, executions and arrived are those of the request, until the first round has handled them.
@@ -159,8 +159,8 @@ func (t *trace) derivedCalls(now tree) (assembled, amendments []*request.Call) {
 	return assembled, amendments
 }
 
-// prepare completes an execution with what the trace says. If content is not captured, no call will ever name the tool,
-// so the execution does not wait for one.
+// prepare completes an execution from its trace. If content is not captured, no call will ever name the tool, so the
+// execution does not wait for one.
 func (t *trace) prepare(e *request.Execution, now tree) *request.Execution {
 	e.SessionKey = cmp.Or(e.SessionKey, now.scopeOf(e.SpanID).Session)
 	if now.users > 1 {

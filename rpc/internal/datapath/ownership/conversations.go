@@ -45,7 +45,7 @@ func (s *Subject) addUnnamedSessions(key string, successors map[string][]string)
 	return f.err
 }
 
-// adjacent returns the session that one continues, and those that continue it.
+// adjacent returns the predecessor and the successors of a session.
 func (f *finder) adjacent(s *session, successors map[string][]string) (ids []string) {
 	if previous := recorded.ContinuedSession(s.Node.Node); previous != "" {
 		ids = append(ids, previous)

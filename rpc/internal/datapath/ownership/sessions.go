@@ -17,7 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
-// A session is what the search knows of one. Its Node is nil if it no longer exists.
+// A session is the search's state for one session. Its Node is nil if the session no longer exists.
 type session struct {
 	stored.Node
 	id       string

@@ -124,5 +124,6 @@ func isUneditedSystemPrompt(n stored.Node) bool {
 	hasImportedText := imported.Id == n.Id || mask.In(t.TemplateText)
 	hasAdditions := t.Version != imported.Version || len(t.Variables)+len(t.Metadata) > 0
 	wasUpdated := n.Record.Modified != n.Record.Created
-	return recorded.IsSystemPrompt(n.Node) && hasImportedText && !hasAdditions && !wasUpdated
+	isEdited := hasAdditions || wasUpdated
+	return recorded.IsSystemPrompt(n.Node) && hasImportedText && !isEdited
 }

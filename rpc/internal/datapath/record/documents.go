@@ -81,7 +81,7 @@ func copyDocument(d *txn.Draft, session *txn.Session, other *pb.Node) string {
 	return n.Id
 }
 
-// deleteUnusedDocuments deletes those of some documents that no span or call of the session refers to.
+// deleteUnusedDocuments deletes the candidates that no span or call of the session refers to.
 func deleteUnusedDocuments(d *txn.Draft, session *txn.Session, candidates []*pb.DocumentUse) {
 	unused := map[string]bool{}
 	for _, use := range candidates {
@@ -106,7 +106,7 @@ func deleteUnusedDocuments(d *txn.Draft, session *txn.Session, candidates []*pb.
 	}
 }
 
-// mergeDocument gives a document the key of the session that stays, or removes it if that has it already.
+// mergeDocument gives a document the key of the surviving session, or removes it if that session already has it.
 func (m *merger) mergeDocument(n *pb.Node) {
 	if len(n.Recording.Keys) < 2 {
 		return

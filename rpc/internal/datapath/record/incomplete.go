@@ -20,8 +20,9 @@ const incompleteLevel = 4
 
 func (it *item) digest() []byte { return stored.PlainKey("item", it.name) }
 
-// markIncomplete begins the plan with a mark for each part that its first command may leave unfinished, and ends it with the
-// deletion of those that it finishes. It returns the marks of the parts that the caller of [Run] finishes.
+// markIncomplete adds to the start of the plan a marker for each part that the first command may leave unfinished. At the
+// end, the plan deletes the markers of the parts that it finishes. markIncomplete returns the markers of the parts that
+// the caller of [Run] finishes.
 func (p *planner) markIncomplete(b Batch, parts []*plannedPart, results []Result) (kept []*pending.Entry) {
 	if len(results) == 1 && b.NeedsMore == nil {
 		return nil

@@ -25,7 +25,7 @@ type merger struct {
 	draft *txn.Draft
 	// into is the session that stays.
 	into *txn.Session
-	// successor maps each node that is removed to the one that stands for it.
+	// successor maps each removed node to the node that replaces it.
 	successor map[string]string
 	// parent is the new parent of each entry that moves, and edited the new version of nodes whose data changes.
 	parent map[string]string

@@ -20,7 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// uses returns the ids of a member of the session and of the nodes that it needs, each after what it refers to.
+// uses returns the ids of a member of the session and of its dependencies, each after the nodes that it refers to.
 func uses(d *txn.Draft, session *txn.Session, n *pb.Node) (ids []string) {
 	add := func(n *pb.Node) {
 		ids = append(append(ids, n.GetId()), n.GetRecording().GetToolInvocationIds()...)

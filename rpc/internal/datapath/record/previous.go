@@ -78,7 +78,8 @@ func (w *callWriter) copyConversation(c *request.Prepared, previous *pb.Node) (*
 	resent.Resent.Pieces = nil
 	for _, e := range entries {
 		it := recorded.ItemOf(w.draft.Cache, stored.Entry(e))
-		if isLost := it.Deleted || it.Refused; isLost || it.Changed || it.HasMaskedCredential() {
+		isLost := it.Deleted || it.Refused
+		if isLost || it.Changed || it.HasMaskedCredential() {
 			it.Screened = &message.Screened{Digest: stored.Entry(e).Digest, Refused: isLost}
 		}
 		resent.Input = append(resent.Input, it.Message)

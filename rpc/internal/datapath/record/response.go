@@ -159,8 +159,8 @@ func refreshes(n *pb.Node, output message.Message) bool {
 	return len(n.Recording.Changed) == 0 && (!n.Recording.HasReasoning || output.Has(message.Reasoning))
 }
 
-// takeOver makes a response that was inferred from a history that of its call. If half of the call was reported before,
-// that response (half) gives up what it knows and is deleted.
+// takeOver turns a response that was inferred from a history into the response of its call. If half of the call was
+// reported before, the data of that response (half) is moved over, and half is deleted.
 func (w *callWriter) takeOver(inferred, half *pb.Node) *pb.Node {
 	inferred.Recording.Inferred = false
 	inferred.Recording.Keys = nil
@@ -223,7 +223,7 @@ func (w *callWriter) identify(n *pb.Node, c *request.Prepared) {
 	w.storeSettings(modelCall, c.Call)
 }
 
-// putResponse adds what a report says to a response, and plans it if that changes it. If a plugin refuses, the call is
+// putResponse adds a report to a response, and plans the write if the response changes. If a plugin refuses, the call is
 // still counted, without the text that this report adds.
 func (w *callWriter) putResponse(n *pb.Node, c *request.Prepared, withOutput bool) {
 	before := w.draft.Nodes[n.Id]
@@ -320,7 +320,7 @@ func (w *callWriter) addReport(n *pb.Node) {
 	w.report.AddTo(n)
 }
 
-// absorb deletes a redundant response, and gives another what only that had.
+// absorb deletes a redundant response, and moves to n the data that n lacks.
 func (w *callWriter) absorb(n, redundant *pb.Node) {
 	to, from := n.Recording.Call, redundant.Recording.Call
 	to.Labels = recorded.LabelsOf(to.Labels).Or(recorded.LabelsOf(from.Labels)).Stored()

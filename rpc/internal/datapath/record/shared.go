@@ -68,7 +68,7 @@ func shareText(d *txn.Draft, n *pb.Node) {
 	stored.AddKey(n, basesKey(n.SessionId))
 }
 
-// detachSharers gives the spans that are based on one their whole text, so that it can leave the session.
+// detachSharers restores the full text of the spans that are based on base, so that base can leave the session.
 func detachSharers(d *txn.Draft, base *pb.Node) {
 	for _, sharer := range slices.Collect(d.Lookup(graph.SharersKey(base.Id), txn.MaxCandidates)) {
 		if n := d.Edit(sharer); n != nil && n.SessionId == base.SessionId {

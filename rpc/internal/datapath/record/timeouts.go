@@ -23,8 +23,8 @@ const (
 	maxTimeoutBytes = 4 << 20
 )
 
-// FailTimedOut fails the abandoned steps below each timed-out span that is one of some spans of a trace, or above one. It
-// must follow the commit of those spans, so that of two concurrent requests one sees both the step and the timeout.
+// FailTimedOut fails the abandoned steps below each timed-out span among spanIDs and their ancestors. It must follow the
+// commit of those spans, so that of two concurrent requests one sees both the step and the timeout.
 func FailTimedOut(t *txn.Txn, traceID string, spanIDs []string) error {
 	for more := true; more; {
 		err := txn.RunDraft(t, func(d *txn.Draft) {

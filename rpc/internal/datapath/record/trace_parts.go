@@ -1,6 +1,6 @@
 package record
 
-// This file divides a batch into plans so that what it has of one trace commits together.
+// This file divides a batch into plans so that its parts of one trace commit together.
 
 import (
 	"cmp"

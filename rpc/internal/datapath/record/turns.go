@@ -104,8 +104,8 @@ func (w *callWriter) storePrompt(c *request.Prepared, i int, t *matching.Cursor,
 	return n.Id
 }
 
-// originalOf returns what the previous sessions know of a new turn. One that cannot be resent from them, such as one that
-// follows a call of this session, has the time of its call.
+// originalOf looks up a new turn in the previous sessions. A turn that cannot be resent from them, such as one that
+// follows a call of this session, gets the time of its call.
 func (w *callWriter) originalOf(c *request.Prepared, i int, t *matching.Cursor) matching.Original {
 	own := matching.Original{Time: stored.FirstTime(c.PromptTime, c.Start, c.End), Dated: true}
 	if i == len(c.Turns)-1 && !c.Turns[i].IsReply() {

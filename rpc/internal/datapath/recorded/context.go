@@ -17,7 +17,8 @@ func ContextLength(c *pb.ModelCall) (n int) {
 	return n
 }
 
-// A Context is what the call behind a response saw. It reads messages on demand, and is valid while its view is.
+// A Context is the input of the call that produced a response. It reads messages on demand, and is valid as long as its
+// view is.
 type Context struct {
 	*stored.Cache
 	Response *pb.Node

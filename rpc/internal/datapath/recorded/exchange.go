@@ -21,7 +21,7 @@ const (
 	stopWord = "TERMINATE"
 )
 
-// An Exchange is what the user of a trace asked and got. Check Err after using it.
+// An Exchange is the user's question and the final answer of a trace. Check Err after using it.
 type Exchange struct {
 	*stored.Cache
 	// Calls are the responses of the trace, by their end. Answer is the one that answered, and zero if there are none.

@@ -93,7 +93,8 @@ func isToolResult(text, reply, first string) bool {
 		return false
 	}
 	heading := resultPattern.FindString(text)
-	isTemplate := heading != "" && heading == resultPattern.FindString(first) || isStructured(text) && isStructured(first)
+	hasSameHeading := heading != "" && heading == resultPattern.FindString(first)
+	isTemplate := hasSameHeading || isStructured(text) && isStructured(first)
 	looksGenerated := heading != "" || isStructured(text)
 	isCommand := isStructured(reply) || strings.HasSuffix(reply, "```")
 	switch {
@@ -102,5 +103,8 @@ func isToolResult(text, reply, first string) bool {
 	case isTemplate:
 		return false
 	}
-	return looksGenerated || isCommand && !(isOneLine && isProse(text))
+	if looksGenerated {
+		return true
+	}
+	return isCommand && !(isOneLine && isProse(text))
 }

@@ -39,8 +39,8 @@ func SessionScoresKey(snap *txn.Snapshot, sessionKey string) []byte {
 	return AwaitKey(keyed.New(keyed.SecretOf(snap.Digester())).SessionKeys(sessionKey)[0])
 }
 
-// AwaitKey maps the lookup key of a target to that of the scores that await it, and back. So a score finds a session
-// whose key a plugin has masked.
+// AwaitKey maps the lookup key of a target to the key of the scores that await it, and back. This lets a score find a
+// session whose key a plugin has masked.
 func AwaitKey(key []byte) []byte {
 	other := slices.Clone(key)
 	for i := range other {

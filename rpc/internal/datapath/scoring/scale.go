@@ -35,7 +35,7 @@ type Overrides struct {
 
 func (o Overrides) decide() bool { return o.Below != nil || o.Above != nil || len(o.BadLabels) > 0 }
 
-// A Scale says what the scores with one name mean.
+// A Scale defines the meaning of the scores with one name.
 type Scale struct {
 	Name       string
 	definition *pb.ScoreDefinition

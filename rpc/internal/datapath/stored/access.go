@@ -121,7 +121,7 @@ func IsCall(n *pb.Node) bool {
 	return !n.GetRecording().GetInferred() && Call(n).GetChoice() == 0 && !IsSynthetic(n.GetResponse().GetMetadata().GetCustom())
 }
 
-// IsSynthetic reports whether some custom metadata is that of a prompt or a response that an importer made up.
+// IsSynthetic reports whether custom metadata marks a prompt or a response as an importer's placeholder.
 func IsSynthetic(custom map[string]string) bool { return custom["synthetic"] == "true" }
 
 // Question returns the text of a prompt, or "" if an importer made it up.

@@ -22,7 +22,7 @@ type Kind struct {
 	Owner     Owner
 	Subjects  Subjects
 	Screening Screening
-	// CopiedToCalls says that the trace and the calls in a record's origin were given the texts of its sources.
+	// CopiedToCalls is true if the trace and the calls in a record's origin were given the texts of its sources.
 	CopiedToCalls bool
 	// Text, Identifiers and Opaque classify every string and bytes field, by its path from pb.Node. Text is what users
 	// wrote, which plugins must see. Identifiers are ids and fixed words. Opaque is digests, and data that the server
@@ -38,7 +38,7 @@ type Kind struct {
 // A NamedText is the path of a text, and the name under which a search hit reports it.
 type NamedText struct{ Name, Path string }
 
-// An Owner says what a record is deleted, archived and exported with.
+// An Owner specifies what a record is deleted, archived and exported with.
 type Owner int
 
 // The owners.
@@ -68,7 +68,7 @@ const (
 	OwnAndSources
 )
 
-// Screening says how plugins see a record.
+// Screening specifies how a record is presented to plugins.
 type Screening int
 
 // The ways to show a record to plugins.

@@ -74,7 +74,7 @@ func sessionDigests(v graph.View, id string) ([]string, error) {
 	return slices.Collect(Each(state.SubjectDigests)), err
 }
 
-// resolve takes the first digest of a key for that of the original, because a key keeps its first value.
+// resolve treats the first digest of a key as the digest of the original, because a key keeps its first value.
 func (d Digester) resolve(metadata map[string]string, digests []string) Resolved {
 	resolved := maps.Clone(metadata)
 	for key, value := range metadata {
@@ -89,7 +89,7 @@ func (d Digester) resolve(metadata map[string]string, digests []string) Resolved
 	return resolved
 }
 
-// candidates returns the digests that may be that of the original of a masked entry.
+// candidates returns the digests that may belong to the original value of a masked entry.
 func (d Digester) candidates(digests []string, key, masked string) (found []string) {
 	own := d.Digest(key, masked)
 	for _, digest := range digests {
@@ -238,7 +238,7 @@ func (l *Lookup) Undecided(key string) {
 // IsUndecided reports whether the call has a warning about a key.
 func (l *Lookup) IsUndecided(key string) bool { return l.undecided[key] }
 
-// Warnings returns what the reply must say.
+// Warnings returns the warnings that the reply must include.
 func (l *Lookup) Warnings() (all []string) {
 	for _, key := range slices.Sorted(maps.Keys(l.undecided)) {
 		all = append(all, fmt.Sprintf("some records cannot be matched by %q: the value is masked and its original is unknown, "+

@@ -28,7 +28,7 @@ var (
 // anyKey stands for every key in a mark.
 var anyKey = strings.Repeat("\x00", keyBytes)
 
-// lostMark returns the mark that says that a value of a key was not kept.
+// lostMark returns the marker for a key of which a value was not kept.
 func lostMark(key string) string { return key + strings.Repeat("\x00", digestBytes-keyBytes) }
 
 // union returns the digests in kept, followed by those in added that are new.

@@ -10,7 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
-// User stands in a filter for all the metadata keys that name a user. No string of the API equals it.
+// User is a filter key that matches all the metadata keys that name a user. No string of the API equals it.
 const User = separator + "user"
 
 // UserKeys returns the metadata keys that name the user of a session or a memory.

@@ -11,7 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
-// A Session is what a [Draft] knows of a session.
+// A Session is a [Draft]'s view of a session.
 type Session struct {
 	Guard
 	// Position is 0 for a session that the draft creates.

@@ -21,8 +21,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// hooks shows the records of one request to the plugins, each kind as its row in the table of record kinds says. A nil
-// *hooks stands for no plugins.
+// hooks passes the records of one request to the plugins, as the table of record kinds specifies. A nil *hooks means that
+// there are no plugins.
 type hooks struct {
 	engine *Engine
 	ctx    context.Context
@@ -106,7 +106,7 @@ func hooksOf(n *pb.Node, update bool) (before, after sdk.Hook) {
 	return sdk.BeforeCreateNode, sdk.AfterCreateNode
 }
 
-// shownAs returns the message that stands for a node of a type that plugins know.
+// shownAs returns the message that plugins receive for a node of a type that they support.
 func shownAs(n *pb.Node) proto.Message {
 	if s := n.GetSession(); s != nil {
 		return s

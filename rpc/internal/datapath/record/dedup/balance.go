@@ -142,8 +142,8 @@ func (b *Balance) repeats(c innerCall) bool {
 	return sameOutput || hasNoResult && own.Failed == other.GetFailed()
 }
 
-// deduct corrects a call that was merged with the total above it, as when both have one response id. It keeps what the other
-// calls leave of the total.
+// deduct corrects a call that was merged with the total above it, as when both have one response id. The call keeps the
+// total minus the other calls.
 func (b *Balance) deduct(steps []innerCall) {
 	fits := func(rest *pb.TokenUsage) bool {
 		return rest.PromptTokens >= b.inner.tokens.GetPromptTokens() && rest.CompletionTokens >= b.inner.tokens.GetCompletionTokens()

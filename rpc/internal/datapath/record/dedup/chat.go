@@ -25,8 +25,9 @@ const (
 	minUniqueIDBytes = 16
 )
 
-// findAnswer returns the stored response of an answer, or nil: that of an earlier import, or else one that agrees with the
-// answer and has its call id or its position in the session own, which may be nil, or else the one that the importer proposes.
+// findAnswer returns the stored response of an answer, or nil. It tries, in order: the response of an earlier import; one
+// that agrees with the answer and has its call id, or its position in the session own (which may be nil); and the one
+// that the importer proposes.
 func findAnswer(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 	mayShare := func(n *pb.Node) bool {
 		return stored.Call(n) != nil && routing.MayShare(d, c, own, n.SessionId) && !routing.NamesOtherUser(d, n.SessionId, c)
@@ -37,7 +38,10 @@ func findAnswer(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 	for _, n := range withCallID(d, c) {
 		isLive := !recorded.IsFromChat(n)
 		sameAnswer := HasModel(n, c.Model) && hasOutput(d, n, c)
-		if mayShare(n) && sameAnswer && (isLive || hasTimeAndTokens(d, n, c)) {
+		if !mayShare(n) || !sameAnswer {
+			continue
+		}
+		if isLive || hasTimeAndTokens(d, n, c) {
 			return n
 		}
 	}
@@ -45,7 +49,8 @@ func findAnswer(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 	// An application's id of a message may differ from the provider's, but not from its own.
 	bothHaveIDs := c.CallID != c.AnswerID && !strings.HasPrefix(stored.Call(n).GetCallId(), recorded.DerivedCallPrefix)
 	isOtherMessage := bothHaveIDs && recorded.IsFromChat(n)
-	if mayShare(n) && HasModel(n, c.Model) && hasTimeAndTokens(d, n, c) && !isOtherMessage {
+	isMatch := mayShare(n) && HasModel(n, c.Model) && hasTimeAndTokens(d, n, c)
+	if isMatch && !isOtherMessage {
 		return n
 	}
 	if proposed := d.Node(c.ResponseID); mayShare(proposed) && fitsProposal(d, proposed, c) {
@@ -59,7 +64,8 @@ func fitsProposal(d *txn.Draft, n *pb.Node, c *request.Prepared) bool {
 	call := stored.Call(n)
 	text := strings.TrimSpace(n.GetResponse().GetContent())
 	// An application's table has neither the reasoning nor the tool calls of an answer.
-	hasText := c.Reply != nil && len(c.Reply.ToolCalls) == 0 && text != "" && text == strings.TrimSpace(c.Reply.Text())
+	isTextReply := c.Reply != nil && len(c.Reply.ToolCalls) == 0
+	hasText := isTextReply && text != "" && text == strings.TrimSpace(c.Reply.Text())
 	sameOutput := hasText || call.OutputDigest != nil && hasOutput(d, n, c)
 	at := stored.FirstTime(c.End, c.Start)
 	switch {
@@ -74,7 +80,8 @@ func fitsProposal(d *txn.Draft, n *pb.Node, c *request.Prepared) bool {
 	return true
 }
 
-// Claim marks a live call as that of the answer that was saved at a time, so that an equal answer in another file stays apart.
+// Claim marks a live call as matched to the answer that was saved at a time, so that an equal answer in another file is
+// not merged with it.
 func Claim(response *pb.Node, at time.Time) {
 	if !at.IsZero() && !recorded.IsFromChat(response) {
 		stored.AddKey(response, claimKey(response, time.Time{}))
@@ -82,7 +89,7 @@ func Claim(response *pb.Node, at time.Time) {
 	}
 }
 
-// IsClaimed reports whether a live call is that of an answer that was saved at another time.
+// IsClaimed reports whether a live call is matched to an answer that was saved at another time.
 func IsClaimed(response *pb.Node, at time.Time) bool {
 	return stored.HasKey(response, claimKey(response, time.Time{})) && !stored.HasKey(response, claimKey(response, at))
 }

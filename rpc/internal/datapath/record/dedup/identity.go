@@ -14,7 +14,7 @@ import (
 )
 
 // IdentityKeys returns the lookup keys of a call: that of its span and that of its id, each nil if it has none. A call
-// with neither is identified by all that it says.
+// with neither is identified by its entire content.
 func IdentityKeys(d *txn.Draft, c *request.Prepared) (exact, byID []byte) {
 	if c.CallID != "" {
 		byID = recorded.CallKey(c.CallID, c.Choice)

@@ -18,7 +18,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
-// An identity has the digests that a record leaves when it expires, and those that show that an arriving one has expired.
+// An identity has the digests that a record leaves behind when it expires, and the digests by which an arriving record is
+// recognized as expired.
 type identity struct {
 	draft        *txn.Draft
 	kept, sought [][]byte

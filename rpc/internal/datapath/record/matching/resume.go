@@ -119,8 +119,8 @@ func (t Tree) instructionsFit(input []*request.Message, reply *request.Message) 
 	return true
 }
 
-// CursorAfter returns where the conversation stands after a response of the session, and the context up to
-// there. The thread is nil if the response has no place in a conversation.
+// CursorAfter returns the position in the conversation after a response of the session, and the context up to there. The
+// cursor is nil if the response is not part of a conversation.
 func (t Tree) CursorAfter(previous *pb.Node) (*Cursor, []*pb.ContextRun) {
 	before := previous.Recording.Call
 	entry := t.Child(before.ParentEntryId, before.OutputDigest)

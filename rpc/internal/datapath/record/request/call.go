@@ -20,7 +20,7 @@ type Call struct {
 	SessionMetadata       map[string]string
 	// BodyUser is the user in the request body, if SessionMetadata names a user of its own.
 	BodyUser string
-	// UserInMetadata says that the field metadata of a RecordCall request appears to name a user.
+	// UserInMetadata is true if the field metadata of a RecordCall request appears to name a user.
 	UserInMetadata bool
 	// CallID is the provider's id of the response. PreviousCallID is the call whose conversation the provider continued.
 	CallID, PreviousCallID string
@@ -30,7 +30,7 @@ type Call struct {
 	ParentSpanID string
 	// Reporter names the instrumentation. Reports without common ids are merged only if both have one, and those differ.
 	Reporter string
-	// SharedSpan says that the span may be around several calls, such as a failed attempt and its retry.
+	// SharedSpan is true if the span may be around several calls, such as a failed attempt and its retry.
 	SharedSpan bool
 	// Amendment marks a report that only completes a known call, and is otherwise ignored.
 	Amendment bool
@@ -45,7 +45,7 @@ type Call struct {
 	IgnoreTrace bool
 	// Instrumentation, with Service, is the sender that the call is counted for. It is not stored.
 	Instrumentation string
-	// SeveralUsers says that the trace names more than one user. record.SeparateUsers must follow the batch.
+	// SeveralUsers is true if the trace names more than one user. record.SeparateUsers must follow the batch.
 	SeveralUsers bool
 	// ProvisionalKey is the session key that the call of an amendment may have taken while its ancestors were missing.
 	ProvisionalKey string
@@ -88,7 +88,7 @@ type Call struct {
 	FirstToken time.Duration
 	// PromptName and PromptVersion name a managed prompt.
 	PromptName, PromptVersion string
-	// Cost is what the application says that the call cost in USD, or nil.
+	// Cost is the cost in USD that the application reports, or nil.
 	Cost        *float64
 	ServiceTier string
 	Sent        *pb.SentRequest
@@ -136,7 +136,7 @@ type Execution struct {
 	Start, End time.Time
 	// SpanOutcome is as in [Call].
 	SpanOutcome string `json:",omitempty"`
-	// Echo marks what a message says of a run, as opposed to a report of the run itself. It is never a retry.
+	// Echo marks a run that is known from a message, not from a report of the run itself. It is never a retry.
 	Echo bool `json:",omitempty"`
 	// Create adds an invocation to the trace's latest response if no tool call matches, as when content is not captured.
 	Create bool

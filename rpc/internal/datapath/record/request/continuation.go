@@ -24,7 +24,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
-// A shortened is what a call has in place of the input of an earlier one.
+// A shortened replaces the part of a call's input that repeats an earlier call.
 type shortened struct {
 	*Recognizer
 	token                 string

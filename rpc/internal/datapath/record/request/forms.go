@@ -46,8 +46,8 @@ type reader struct {
 	toolsInInput bool
 }
 
-// ReadRequest translates a request. outline stands for it in its fingerprint: it has digests in place of the turns and the
-// tool definitions, and depends neither on the protocol nor on the cache.
+// ReadRequest translates a request. The fingerprint is computed from outline, which has digests in place of the turns and
+// the tool definitions, and depends neither on the protocol nor on the cache.
 func (r *Recognizer) ReadRequest(ctx context.Context, req *pb.RecordCallRequest) (c *Call, outline *pb.RecordCallRequest, err error) {
 	q := r.takeApart(ctx, req)
 	short, c, err := q.readUnknown()

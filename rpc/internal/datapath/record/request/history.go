@@ -210,7 +210,7 @@ func (r *Recognizer) Order(hash Hash, find func() message.Order) message.Order {
 	return p.order
 }
 
-// resent is what a call has in place of the turns and the tool definitions that were recognized.
+// resent replaces the turns and the tool definitions of a call that were recognized.
 type resent struct {
 	// key is the secret of the digests.
 	key []byte

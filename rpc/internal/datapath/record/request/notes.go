@@ -10,7 +10,7 @@ import (
 // A Refusal is a plugin's refusal of a part of a call.
 type Refusal struct{ Field, Reason string }
 
-// Notes say what of a call, an execution or a span was not stored as it was sent.
+// Notes list the parts of a call, an execution or a span that were not stored as sent.
 type Notes struct {
 	// Refused lists the parts that plugins refused.
 	Refused  []Refusal

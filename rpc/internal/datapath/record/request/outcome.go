@@ -12,13 +12,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// An Ending is what a sender says about the end of a step.
+// An Ending is a sender's report of how a step ended.
 type Ending struct {
 	// IsError: the sender marked the step as failed.
 	IsError bool
 	// Raised: it recorded an exception, whatever the status.
 	Raised bool
-	// Type is that of the exception or the error. Message is its text, or else that of the status.
+	// Type is the type of the exception or the error. Message is its text, or else the text of the status.
 	Type, Message string
 	// IsCall: the step is a model call. LacksResult: it should have an output or tokens, and has neither.
 	IsCall, LacksResult bool

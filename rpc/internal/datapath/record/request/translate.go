@@ -149,7 +149,7 @@ func (c *Call) SetAnswer(a *pb.ImportAnswer) error {
 // UsageWarningMetadata is the custom metadata that describes the token counts that a response does not account for.
 const UsageWarningMetadata = "usage_warning"
 
-// describe adds what the bodies of a request say about the call. stated is the request's own usage.
+// describe adds the details that the bodies of a request have about the call. stated is the request's own usage.
 func (c *Call) describe(output message.Response, stated message.Counts) {
 	c.Reporter = RecordCallReporter
 	c.SharedSpan = c.SpanID != ""

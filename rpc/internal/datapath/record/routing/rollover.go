@@ -43,7 +43,8 @@ func PerCallPolicy(d *txn.Draft, s *txn.Session, metadata map[string]string) *lo
 	return nil
 }
 
-// DayOfSession returns the day whose calls a session takes. One that predates the policy has that of its latest prompt.
+// DayOfSession returns the day whose calls a session accepts. For a session that predates the policy, this is the day of
+// its latest prompt.
 func DayOfSession(d *txn.Draft, s *txn.Session) string {
 	if r := RolloverOf(d, s.ID); r != nil {
 		return r.Day
@@ -148,8 +149,8 @@ func PreviousID(d *txn.Draft, id string) string {
 	return d.Node(id).GetSession().GetMetadata()[recorded.PreviousSessionMetadata]
 }
 
-// ShareSubjects gives the subjects of a session to that of its checkpoints, and to the earlier days that name no user.
-// An erasure then finds what it would find in a single session.
+// ShareSubjects copies the subjects of a session to the session of its checkpoints, and to the sessions of earlier days
+// that name no user. An erasure then finds the same records as in a single session.
 func ShareSubjects(d *txn.Draft, id string) {
 	if RolloverOf(d, id) == nil {
 		return

@@ -209,8 +209,8 @@ func warnIfSecondUser(d *txn.Draft, session *txn.Session, notes *request.Notes, 
 	}
 }
 
-// warnIfUserMisplaced warns if only the call's own metadata names a user. session, which may be nil, is the one that the call
-// joins or continues. The user is not adopted, because that would change what an erasure takes.
+// warnIfUserMisplaced warns if only the call's own metadata names a user. session, which may be nil, is the one that the
+// call joins or continues. The user is not adopted, because that would change which records an erasure removes.
 func warnIfUserMisplaced(d *txn.Draft, session *txn.Session, notes *request.Notes, c *request.Prepared) {
 	if !c.UserInMetadata || c.NamesUser() || c.IsFromChat() {
 		return

@@ -20,7 +20,7 @@ import (
 // maskedID replaces such a copy inside another value.
 const maskedID = "[masked]"
 
-// maskedScope returns those of a key and a user that the session does not store as they were sent.
+// maskedScope returns the session key and the user, each only if the session does not store it as it was sent.
 func maskedScope(d *txn.Draft, session *txn.Session, sessionKey, user string) (ids []string) {
 	if !d.Txn.HasPlugins() {
 		return nil

@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// An attempt says how an execution relates to the one that has decided the outcome of an invocation.
+// An attempt is the relation of an execution to the one that decided the outcome of an invocation.
 type attempt int
 
 const (
@@ -52,13 +52,13 @@ func attemptOf(tool *pb.Node, e *request.Execution) attempt {
 	return sameAttempt
 }
 
-// isRetry reports whether an execution and that of an invocation are a failure and the attempt after it.
+// isRetry reports whether e and the invocation's execution are a failure and the attempt after it.
 func isRetry(tool *pb.Node, e *request.Execution) bool {
 	a := attemptOf(tool, e)
 	return a == laterAttempt || a == earlierAttempt && e.HasFailed()
 }
 
-// complete plans an invocation with what an execution says of it, and returns it, or nil if a plugin refuses.
+// complete updates an invocation from an execution, and plans it. It returns the invocation, or nil if a plugin refuses.
 func (w Writer) complete(n *pb.Node, e *request.Execution) *pb.Node {
 	if w.draft.Snap.System().FeatureLevel >= txn.OutcomeLevel {
 		switch outcome := e.Outcome(); {
