@@ -32,7 +32,7 @@ type workQueue struct {
 	// tenants have requests that run or wait. The one that was served last is at the end.
 	tenants []*tenantWork
 	running int
-	// duration is the moving average of a turn, and latency that of its part that was network latency.
+	// duration is the moving average of a turn's duration, and latency the moving average of its network latency.
 	duration, latency time.Duration
 	roundTrips        []time.Duration
 }
@@ -189,7 +189,7 @@ func (q *workQueue) isFullLocked(t *turn) bool {
 	return delay > t.maxDelay || t.bytes > 0 && own.waitingBytes+t.bytes > q.maxBytes/len(q.tenants)
 }
 
-// dispatchLocked starts the waiting turns that fit, each time that of the tenant with the least running.
+// dispatchLocked starts the waiting turns that fit. Each time it picks the tenant with the least running work.
 func (q *workQueue) dispatchLocked() {
 	for {
 		var next *tenantWork

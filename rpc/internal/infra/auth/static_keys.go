@@ -54,7 +54,8 @@ func CheckStaticKeys(keys []string) error {
 		if id, ok := KeyID(key); ok { // as a static key it would be an operator, even after its revocation
 			return fmt.Errorf("static API key %d is %s, a key of the cluster; generate a static key with `memory-graph key generate`", i+1, id)
 		}
-		if key == "" || len(key) > maxStaticKeyBytes || strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		isNotVisibleASCII := func(r rune) bool { return r <= ' ' || r > '~' }
+		if key == "" || len(key) > maxStaticKeyBytes || strings.ContainsFunc(key, isNotVisibleASCII) {
 			return fmt.Errorf("static API key %d must be 1 to %d printable ASCII characters without spaces", i+1, maxStaticKeyBytes)
 		}
 	}

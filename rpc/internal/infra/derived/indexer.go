@@ -168,7 +168,8 @@ func (x *Indexer) Step() (more bool, err error) {
 	if err := batch.Commit(); err != nil {
 		return false, err
 	}
-	if state.rows = x.store.Snapshot(); x.store.Epoch() != epoch {
+	state.rows = x.store.Snapshot()
+	if x.store.Epoch() != epoch {
 		return true, nil
 	}
 	return more, x.serveWaiters(state)
@@ -282,7 +283,8 @@ func (x *Indexer) reconcile(batch *store.DerivedBatch) (more bool, err error) {
 			if err != nil {
 				return false, err
 			}
-			if more = true; done {
+			more = true
+			if done {
 				continue
 			}
 		}

@@ -49,7 +49,9 @@ func (t *Tracker) Report(job string, err error) {
 	if ok {
 		err = tenant // of joined errors, take the code of the tenant that is named
 	}
-	f.Code, f.Tenant, f.Tries = Code(err), tenant.name, f.Tries+1
+	f.Code = Code(err)
+	f.Tenant = tenant.name
+	f.Tries++
 	if t.failing == nil {
 		t.failing = map[string]Failure{}
 	}

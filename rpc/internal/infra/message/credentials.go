@@ -11,10 +11,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
-// MaskedCredential stands in the place of a credential.
+// MaskedCredential is the placeholder that replaces a credential.
 const MaskedCredential = "[credential]"
 
-// maxEmbedding bounds how often JSON is looked for in a string of other JSON.
+// maxEmbedding bounds how deeply JSON that is embedded in JSON strings is searched.
 const maxEmbedding = 4
 
 var (
@@ -26,7 +26,7 @@ var (
 	hiddenValue = regexp.MustCompile(`(?i)^(none|\*+|\W*_*redacted_*\W*|\[scrubbed due to .*)?$`)
 )
 
-// IsHidden reports whether a value is empty, or what a library sends in the place of a credential.
+// IsHidden reports whether a value is empty, or a library's placeholder for a credential.
 func IsHidden(value string) bool { return hiddenValue.MatchString(value) }
 
 // WithoutURLCredentials removes the user of a URL, and the values of the credentials in its query.
@@ -62,7 +62,7 @@ func mayHaveToolItem(text string) bool {
 type masker struct {
 	text      string
 	embedding int
-	// open has the containers around the position, after one that stands for the whole text.
+	// open has the containers around the position. The first represents the whole text.
 	open []container
 	// name is that of the last member, and next the place of the next value.
 	name  string

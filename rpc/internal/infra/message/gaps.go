@@ -2,8 +2,8 @@ package message
 
 import "hash/maphash"
 
-// Gaps are the signs that consecutive messages are not all that a model saw. They hold no text, and those of a whole input
-// follow from those of its parts.
+// Gaps are signs that consecutive messages are not a model's complete input. They hold no text, and the Gaps of an input
+// can be computed from the Gaps of its parts.
 type Gaps struct {
 	HasPlaceholder, HasUnknownRole bool
 	// ResultFirst is true if a tool result precedes all tool calls.

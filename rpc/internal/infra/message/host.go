@@ -48,7 +48,7 @@ var providers = func() map[string]string {
 	return all
 }()
 
-// Provider returns the usual name of a [Host], or "" if that says nothing about who served the call.
+// Provider returns the usual name of a [Host], or "" if the host does not identify a provider.
 func Provider(host string) string {
 	if provider, known := providers[host]; known {
 		return provider

@@ -9,7 +9,13 @@ import (
 func isInteractionEvent(v any) bool {
 	o, _ := asObject(v)
 	subject, _, _ := strings.Cut(o.text("event_type"), ".")
-	return subject == "interaction" && o.value("interaction", "interaction_id") != nil || subject == "step" && o["index"] != nil
+	switch subject {
+	case "interaction":
+		return o.value("interaction", "interaction_id") != nil
+	case "step":
+		return o["index"] != nil
+	}
+	return false
 }
 
 // assembleInteraction joins the events of Gemini's Interactions API into the body that it returns without streaming.

@@ -108,7 +108,7 @@ func mediaPart(o object, kind string) (Part, bool) {
 	return p, p.Data != "" || p.URL != "" || p.FileID != ""
 }
 
-// addImages adds the images that stand beside the content of a message: parts at gateways, and base64 at Ollama.
+// addImages adds the images that are outside the content of a message: parts from gateways, and base64 from Ollama.
 func (m *Message) addImages(images any) {
 	list, _ := asList(images)
 	for _, image := range list {

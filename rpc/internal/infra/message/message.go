@@ -198,7 +198,9 @@ func continues(a, b Message) bool {
 	if !bothReplies || bothFinished || otherSpeaker {
 		return false
 	}
-	return b.IsStep || len(a.ToolCalls)+len(b.ToolCalls) > 0 || !b.Has(Text) || !a.Has(Text)
+	hasToolCalls := len(a.ToolCalls)+len(b.ToolCalls) > 0
+	bothHaveText := b.Has(Text) && a.Has(Text)
+	return b.IsStep || hasToolCalls || !bothHaveText
 }
 
 // NormalizeFinishReason translates a provider's finish reason into OpenAI's vocabulary: stop, length, tool_calls or

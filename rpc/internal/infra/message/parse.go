@@ -267,7 +267,7 @@ func (r *reader) body(o object) *Error {
 	return r.toolCalls(o)
 }
 
-// toolCalls reads the calls that stand beside the content of a message.
+// toolCalls reads the calls that are outside the content of a message.
 func (r *reader) toolCalls(o object) *Error {
 	for _, call := range o.objects("toolInvocations") {
 		if hasCall(r.message.ToolCalls, call.text("toolCallId")) {

@@ -27,7 +27,7 @@ const MaxTokens = 1 << 48
 // HourWritesMetadata is the metadata in which an imported response has [Counts.HourWrites].
 const HourWritesMetadata = "usage.cache_creation.ephemeral_1h_input_tokens"
 
-// Counts is all that a usage object says.
+// Counts holds all the counts of a usage object.
 type Counts struct {
 	// Usage is nil if the object has no known count other than a total.
 	Usage *Usage
@@ -332,7 +332,9 @@ func (t *tally) sum(flips int) (input, output int64, ok bool) {
 
 // balance decides which details are beside their count, and sets Usage.
 func (t *tally) balance(isInspect bool) {
-	read, write, reasoning := &t.details[cacheReadField], &t.details[cacheWriteField], &t.details[reasoningField]
+	read := &t.details[cacheReadField]
+	write := &t.details[cacheWriteField]
+	reasoning := &t.details[reasoningField]
 	_, hasInput := t.ranks[inputField]
 	_, hasOutput := t.ranks[outputField]
 	if _, hasTotal := t.ranks[totalField]; len(t.ranks) == 0 || hasTotal && len(t.ranks) == 1 {

@@ -55,8 +55,8 @@ func ParseCall(text string) (Call, error) {
 	return call, nil
 }
 
-// Arguments are the arguments as a JSON object. Those without a name get that of the parameter in their place; where there
-// are not so many parameters, they are a list under args. It says false when two arguments would have one name.
+// Arguments returns the arguments as a JSON object. Positional arguments take the names of the parameters; if there are
+// too few parameters, they become a list under "args". It returns false if two arguments would have the same name.
 func (c Call) Arguments(parameters []string) (string, bool) {
 	names, values := c.names, c.values
 	switch n := len(c.positional); {
@@ -116,7 +116,8 @@ func (p *python) take(b byte) bool {
 func (p *python) word() string {
 	p.next()
 	end := 0
-	for end < len(p.text) && IsWordByte(p.text[end]) && (end > 0 || p.text[0] < '0' || p.text[0] > '9') {
+	startsWithDigit := p.text != "" && isDigit(p.text[0])
+	for !startsWithDigit && end < len(p.text) && IsWordByte(p.text[end]) {
 		end++
 	}
 	word := p.text[:end]
@@ -169,7 +170,7 @@ func (p *python) value(depth int) (json.RawMessage, error) {
 		return p.dictionary(depth)
 	case b == '"' || b == '\'':
 		return p.texts()
-	case b == '-' || b == '+' || b == '.' || b >= '0' && b <= '9':
+	case b == '-', b == '+', b == '.', isDigit(b):
 		return p.number()
 	}
 	word := p.word()
@@ -190,7 +191,7 @@ func (p *python) value(depth int) (json.RawMessage, error) {
 	return nil, errNoLiteral
 }
 
-// list takes the elements between brackets. comma says that one stood after the last.
+// list parses the elements between brackets. comma is true if a comma followed the last one.
 func (p *python) list(opening, closing byte, depth int) (list []json.RawMessage, comma bool, err error) {
 	p.take(opening)
 	for !p.take(closing) {
@@ -200,7 +201,11 @@ func (p *python) list(opening, closing byte, depth int) (list []json.RawMessage,
 		}
 		list = append(list, value)
 		comma = p.take(',')
-		if !comma && p.next() != closing && (!p.printed || p.next() != '{') {
+		if comma || p.next() == closing {
+			continue
+		}
+		startsPrintedObject := p.printed && p.next() == '{'
+		if !startsPrintedObject {
 			return nil, false, errNoLiteral
 		}
 	}
@@ -292,7 +297,7 @@ func (p *python) quoted(into *strings.Builder) error {
 	return nil
 }
 
-// escape takes a backslash and what belongs to it. What Python does not know it leaves as it is, and so do we.
+// escape parses a backslash escape. Like Python, it leaves an unknown escape unchanged.
 func (p *python) escape(into *strings.Builder) error {
 	if len(p.text) < 2 {
 		return errNoLiteral
@@ -331,5 +336,10 @@ func ParseRepr(text string) (json.RawMessage, bool) {
 
 // IsWordByte reports whether b may be part of an ASCII identifier.
 func IsWordByte(b byte) bool {
-	return b == '_' || b >= '0' && b <= '9' || b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z'
+	isLower := b >= 'a' && b <= 'z'
+	isUpper := b >= 'A' && b <= 'Z'
+	isLetter := isLower || isUpper
+	return b == '_' || isDigit(b) || isLetter
 }
+
+func isDigit(b byte) bool { return b >= '0' && b <= '9' }
