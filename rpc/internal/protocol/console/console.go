@@ -50,7 +50,7 @@ type Config struct {
 	BasePath string
 	// Commands is the code that pages share with the command line.
 	Commands Commands
-	// TLS says that the port is encrypted.
+	// TLS is true if the port is encrypted.
 	TLS bool
 	// OIDC offers single sign-on if its ClientID is not empty.
 	OIDC   OIDCConfig

@@ -73,10 +73,11 @@ func (b *builder) conversation(nodes []*pb.Node, started time.Time) (entries []*
 			b.addSpan(e, n)
 			parent := stored.Call(n).GetParentEntryId()
 			if prompt := b.original(d.Response.GetPromptId()); lastPrompt != "" && prompt != "" && prompt != lastPrompt {
-				e.Branch, lastPrompt = b.branch("Branch: another answer to", prompt), prompt
+				e.Branch = b.branch("Branch: another answer to", prompt)
+				lastPrompt = prompt
 			} else if answered[parent] {
 				e.Branch = &reference{Label: "Branch: another attempt with the same input"}
-			} else if last := len(entries) - 1; parent == "" && last >= 0 && entries[last].IsResponse && len(entries[last].Tools)+len(entries[last].Handoffs) == 0 {
+			} else if parent == "" && endsWithFinalAnswer(entries) {
 				e.Branch = &reference{Label: "A further response to the same prompt"}
 			}
 			answered[parent] = parent != ""
@@ -137,4 +138,13 @@ func (b *builder) node(id string) *pb.Node {
 		b.nodes[id] = shorten(n)
 	}
 	return n
+}
+
+// endsWithFinalAnswer reports whether the last entry is a response without tool calls or handoffs.
+func endsWithFinalAnswer(entries []*entry) bool {
+	if len(entries) == 0 {
+		return false
+	}
+	last := entries[len(entries)-1]
+	return last.IsResponse && len(last.Tools)+len(last.Handoffs) == 0
 }

@@ -125,7 +125,7 @@ func definedChoices(d *pb.ScoreDefinition) (choices []choice) {
 	return choices
 }
 
-// Hint returns what the definition says to a reviewer.
+// Hint returns the definition's guidance for a reviewer.
 func (c criterion) Hint() string {
 	d := cmp.Or(c.Definition, &pb.ScoreDefinition{})
 	hint := map[string]string{scoring.Higher: "Higher is better. ", scoring.Lower: "Lower is better. "}[d.Direction]

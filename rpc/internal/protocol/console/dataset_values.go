@@ -62,10 +62,11 @@ func parseInput(value string) caseInput {
 	return caseInput{Request: r, isChat: true, question: len(r.Messages) - 1}
 }
 
-// parseOutput returns the message that a value is, or else one that has the whole value.
+// parseOutput parses a value as an assistant's message, or else wraps the whole value in one.
 func parseOutput(value string) message.Message {
 	messages, err := message.Parse(json.RawMessage(strings.TrimSpace(value)), "")
-	if err == nil && len(messages) == 1 && messages[0].Role == message.Assistant && isUnderstood(messages[0]) {
+	isOneMessage := err == nil && len(messages) == 1
+	if isOneMessage && messages[0].Role == message.Assistant && isUnderstood(messages[0]) {
 		return messages[0]
 	}
 	return message.NewText(message.Assistant, unquoted(value))

@@ -44,14 +44,14 @@ type entry struct {
 	Body, Arguments template.HTML
 	Reasoning       []template.HTML
 	Media           []media
-	// Clipped says that the node's own page shows more. Long says that the text starts folded.
+	// Clipped is true if the node's own page shows more. Long is true if the text starts folded.
 	Clipped, Long bool
 
 	Model, Status, Error string
 	Usage                *pb.TokenUsage
 	Millis               float64
 	Notes                []string
-	// IsResponse says that the entry has a context.
+	// IsResponse is true if the entry has a context.
 	IsResponse bool
 	// Trace is the URL of the entry's span, if that is kept. Warnings are those of the span.
 	Trace    string
@@ -142,7 +142,7 @@ type builder struct {
 	limits
 	v     *visit
 	nodes map[string]*pb.Node
-	// originals has the messages that are left out, with the ids of those that they repeat.
+	// originals maps each omitted message to the id of the message that it repeats.
 	originals map[string]string
 	err       error
 }
@@ -156,7 +156,9 @@ func (b *builder) note(err error) { b.err = cmp.Or(b.err, err) }
 // attachment returns the text of a node's attachment, or "" if there is none or it exceeds the limits.
 func (b *builder) attachment(e *entry, n *pb.Node, field string) string {
 	chunks := len(stored.ChunkIDs(n, field))
-	if chunks > 0 && (chunks > b.chunksEach || b.chunkBytes <= 0 || field != stored.PartsField && b.textBytes <= previewBytes) {
+	exceedsChunks := chunks > b.chunksEach || b.chunkBytes <= 0
+	exceedsText := field != stored.PartsField && b.textBytes <= previewBytes
+	if chunks > 0 && (exceedsChunks || exceedsText) {
 		e.Clipped = true
 		return ""
 	}
@@ -177,7 +179,8 @@ func (b *builder) text(e *entry, n *pb.Node, field, stored string) string {
 
 // entry converts a node, without its relations.
 func (b *builder) entry(n *pb.Node) *entry {
-	at, recording := cmp.Or(timeOf(n), n.GetCreatedAt()), n.GetRecording()
+	at := cmp.Or(timeOf(n), n.GetCreatedAt())
+	recording := n.GetRecording()
 	e := &entry{ID: n.GetId(), SessionID: n.GetSessionId(), Anchor: anchor(n.GetId()), Time: b.v.moment(at, time.TimeOnly), at: at.AsTime()}
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Prompt:
@@ -186,9 +189,13 @@ func (b *builder) entry(n *pb.Node) *entry {
 		describeResponse(e, d.Response, recording)
 	case *pb.Node_ToolInvocation:
 		t := d.ToolInvocation
-		e.Kind, e.Name, e.Status, e.Millis = kindTool, t.GetToolName(), t.GetStatus(), float64(t.GetDurationMs())
+		e.Kind = kindTool
+		e.Name = t.GetToolName()
+		e.Status = t.GetStatus()
+		e.Millis = float64(t.GetDurationMs())
 		e.Status = cmp.Or(recording.GetOutcome(), e.Status)
-		e.Summary, e.Error = excerpt(t.GetParameters(), 160), b.text(e, n, "error", t.GetError())
+		e.Summary = excerpt(t.GetParameters(), 160)
+		e.Error = b.text(e, n, "error", t.GetError())
 		e.Arguments = b.data(b.text(e, n, "parameters", t.GetParameters()))
 		if t.GetResult() != "" {
 			e.Body = b.data(b.text(e, n, "result", t.GetResult()))
@@ -197,7 +204,9 @@ func (b *builder) entry(n *pb.Node) *entry {
 			e.Notes = append(e.Notes, "retried "+plural(t.GetRetryCount(), "time"))
 		}
 	default:
-		e.Kind, e.Name = kindSystem, cmp.Or(n.GetTemplate().GetName(), n.GetAgent().GetName(), recording.GetRole(), documentName(n), enumName(n.GetType()))
+		e.Kind = kindSystem
+		e.Name = cmp.Or(n.GetTemplate().GetName(), n.GetAgent().GetName(), recording.GetRole(), documentName(n),
+			enumName(n.GetType()))
 	}
 	if e.Kind != kindTool {
 		b.setBody(e, b.text(e, n, "content", textOf(n)))
@@ -237,7 +246,9 @@ func isCutShort(reason string) bool {
 func describeResponse(e *entry, r *pb.ResponseNode, recording *pb.Recording) {
 	stated := func(field string) bool { return !slices.Contains(recording.GetUnstated(), field) }
 	m := r.GetMetadata()
-	e.Kind, e.Name, e.IsResponse = kindAssistant, cmp.Or(m.GetCustom()["name"], "Assistant"), true
+	e.Kind = kindAssistant
+	e.Name = cmp.Or(m.GetCustom()["name"], "Assistant")
+	e.IsResponse = true
 	if stated("model") && m.GetModel() != "unknown" {
 		e.Model = m.GetModel()
 	}
@@ -252,7 +263,8 @@ func describeResponse(e *entry, r *pb.ResponseNode, recording *pb.Recording) {
 	}
 	e.Status = recording.GetOutcome()
 	if recording.GetCall().GetFailed() {
-		e.Status, e.Error = "failed", cmp.Or(m.GetCustom()["error"], "The call failed.")
+		e.Status = "failed"
+		e.Error = cmp.Or(m.GetCustom()["error"], "The call failed.")
 	}
 	if recording.GetRefused() {
 		e.Notes = append(e.Notes, "refused by a plugin")

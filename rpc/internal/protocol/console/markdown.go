@@ -96,9 +96,10 @@ func (f *formatter) plain(text string) template.HTML {
 // expands reports whether a text may grow quadratically as Markdown: the short rows of a table are padded to the width
 // of its header, and every line is matched against each open list or quotation.
 func expands(text string) bool {
-	lines, columns, indent := 0, 0, 0
+	var lines, columns, indent int
 	for line := range strings.Lines(text) {
-		lines, columns = lines+1, max(columns, strings.Count(line, "|"))
+		lines++
+		columns = max(columns, strings.Count(line, "|"))
 		content := strings.TrimLeft(line, ">-+*.)0123456789 \t")
 		indent = max(indent, len(line)-len(content))
 	}
@@ -107,7 +108,8 @@ func expands(text string) bool {
 
 func isJSON(text string) bool {
 	text = strings.TrimSpace(text)
-	return text != "" && (text[0] == '{' || text[0] == '[') && json.Valid([]byte(text))
+	isContainer := strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[")
+	return isContainer && json.Valid([]byte(text))
 }
 
 var (
@@ -187,14 +189,16 @@ func renderLink(w util.BufWriter, _ []byte, node ast.Node, entering bool) (ast.W
 	}
 	escaped := html.EscapeString(target)
 	start, end := label, " ("+escaped+")"
-	if u, err := url.Parse(target); err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https") {
+	u, err := url.Parse(target)
+	hasHost := err == nil && u.Host != ""
+	if hasHost && (u.Scheme == "http" || u.Scheme == "https") {
 		start = `<a href="` + escaped + `" rel="noopener noreferrer nofollow" target="_blank">` + label
 		end = ` <span class="host">` + html.EscapeString(u.Host) + "</span></a>"
 	}
 	if !entering {
 		start = end
 	}
-	_, err := w.WriteString(start)
+	_, err = w.WriteString(start)
 	return ast.WalkContinue, err
 }
 

@@ -61,7 +61,9 @@ func (c *console) callsPage(v *visit) error {
 		reply, err := c.usage.ListCalls(v.ctx, selection.Copy(&pb.ListCallsRequest{
 			OrderBy: listOrder(v), Kind: v.Param("kind"), Limit: callsPerPage, PageToken: v.Param("page"),
 		}, filters))
-		view.Calls, view.NextPage, view.Warnings = reply.GetCalls(), reply.GetNextPageToken(), reply.GetWarnings()
+		view.Calls = reply.GetCalls()
+		view.NextPage = reply.GetNextPageToken()
+		view.Warnings = reply.GetWarnings()
 		v.readLocally()
 		for _, call := range view.Calls {
 			if call.Kind == "chat" && call.Error == "" {
@@ -77,7 +79,9 @@ func (c *console) toolCallsPage(v *visit) error {
 		reply, err := c.usage.ListToolInvocations(v.ctx, selection.Copy(&pb.ListToolInvocationsRequest{
 			OrderBy: listOrder(v), Contains: v.Param("contains"), Limit: callsPerPage, PageToken: v.Param("page"),
 		}, filters))
-		view.Tools, view.NextPage, view.Warnings = reply.GetToolInvocations(), reply.GetNextPageToken(), reply.GetWarnings()
+		view.Tools = reply.GetToolInvocations()
+		view.NextPage = reply.GetNextPageToken()
+		view.Warnings = reply.GetWarnings()
 		return err
 	})
 }
@@ -141,7 +145,8 @@ func groupOrder(v *visit, by string, ofTools bool) string {
 
 // groupCalls reads the totals by one dimension. The groups of model calls also count the other steps that failed.
 func (c *console) groupCalls(v *visit, view *callsView, req *pb.UsageRequest) error {
-	by, ofTools := strings.TrimSpace(v.Param("group_by")), view.Page == "tool-calls"
+	by := strings.TrimSpace(v.Param("group_by"))
+	ofTools := view.Page == "tool-calls"
 	switch {
 	case strings.Contains(by, ","):
 		return badRequest("This page groups by one dimension.")
@@ -152,12 +157,15 @@ func (c *console) groupCalls(v *visit, view *callsView, req *pb.UsageRequest) er
 	case !strings.Contains(by, "."):
 		by = strings.ToLower(by)
 	}
-	req.GroupBy, req.Limit, req.OrderBy = []string{by}, maxCallGroups, groupOrder(v, by, ofTools)
+	req.GroupBy = []string{by}
+	req.Limit = maxCallGroups
+	req.OrderBy = groupOrder(v, by, ofTools)
 	if by == "error" {
 		req.Failed = new(true)
 	}
 	reply, err := c.usage.Usage(v.ctx, req)
-	view.Truncated, view.Warnings = reply.GetTruncated(), reply.GetWarnings()
+	view.Truncated = reply.GetTruncated()
+	view.Warnings = reply.GetWarnings()
 	all := figures{filters: maps.Clone(v.query), definitions: v.definitions}
 	for _, name := range []string{"group_by", "order_by", "page", "kind"} {
 		all.filters.Del(name)
@@ -167,11 +175,15 @@ func (c *console) groupCalls(v *visit, view *callsView, req *pb.UsageRequest) er
 	for _, row := range reply.GetRows() {
 		g := callGroup{Name: row.Group[by], Count: row.Calls, Failed: row.FailedCalls, Durations: row.Latency}
 		if ofTools {
-			g.Count, g.Failed, g.Durations = row.ToolCalls, row.ToolFailures, row.ToolLatency
+			g.Count = row.ToolCalls
+			g.Failed = row.ToolFailures
+			g.Durations = row.ToolLatency
 		}
-		if g.Count > 0 || row.ToolFailures > 0 || !ofTools && row.OtherFailures > 0 {
+		hasFailures := row.ToolFailures > 0 || !ofTools && row.OtherFailures > 0
+		if g.Count > 0 || hasFailures {
 			g.figures = all.of(row, groupFilter(v, req, by, g.Name)...)
-			view.Groups, most = append(view.Groups, g), max(most, g.Count)
+			view.Groups = append(view.Groups, g)
+			most = max(most, g.Count)
 		}
 	}
 	for i, g := range view.Groups {

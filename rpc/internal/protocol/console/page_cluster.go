@@ -14,7 +14,7 @@ import (
 
 const auditRecordsPerPage = 50
 
-// leaderWait bounds what the Cluster page asks of the leader, so that it still reports a leader that hangs.
+// leaderWait bounds the Cluster page's requests to the leader, so that the page can still report a leader that hangs.
 const leaderWait = 4 * time.Second
 
 // A clusterView has what is known: without a leader the members are, but jobs and plugins may not be.

@@ -87,7 +87,8 @@ func newContextPart(m *structpb.Struct, nodeID string) *contextPart {
 }
 
 func (p *contextPart) setText(text string) {
-	p.Size, p.Summary = utf8.RuneCountInString(text), excerpt(text, 160)
+	p.Size = utf8.RuneCountInString(text)
+	p.Summary = excerpt(text, 160)
 	p.digest = sha256.Sum256([]byte(p.Role + "\x00" + p.NodeID + "\x00" + text))
 	text, p.Clipped = clip(text, 4*previewBytes)
 	p.Text = strings.Clone(text)
@@ -113,7 +114,8 @@ func (c *console) readContext(v *visit, id string, start int) (*callContext, err
 		if at := len(all.parts); at < start || at >= start+partsPerPage {
 			p.Text, p.Media = "", nil
 		}
-		all.parts, all.Size = append(all.parts, p), all.Size+p.Size
+		all.parts = append(all.parts, p)
+		all.Size += p.Size
 		p.Number = len(all.parts)
 	}
 	for page, err := range paging.Pages(v.ctx, c.calls.GetContext, &pb.GetContextRequest{ResponseId: id, PageSize: 10_000}) {
@@ -242,7 +244,8 @@ func (now *callContext) segments() (segments []segment) {
 	} {
 		s.Offset, s.Share = offset, ratio(sizes[s.Kind], now.Size)
 		if s.Share > 0 {
-			segments, offset = append(segments, s), offset+s.Share
+			segments = append(segments, s)
+			offset += s.Share
 		}
 	}
 	return segments
@@ -340,10 +343,12 @@ func (c *console) contextPage(v *visit) error {
 	}
 	b := c.newBuilder(v, previewLimits)
 	view.At = timeOf(response)
-	view.Crumb, view.Response = c.crumb(v, now.GetSessionId(), response.GetId()), b.entry(response)
+	view.Crumb = c.crumb(v, now.GetSessionId(), response.GetId())
+	view.Response = b.entry(response)
 	b.addSpan(view.Response, response)
 	view.Retrieved = documentParts(now.GetDocuments())
-	view.Parts, view.Output = now.parts[start:view.Pager.End()], newContextPart(now.GetOutput(), response.GetId())
+	view.Parts = now.parts[start:view.Pager.End()]
+	view.Output = newContextPart(now.GetOutput(), response.GetId())
 	if parameters := now.GetParameters().AsMap(); len(parameters) > 0 {
 		view.Settings = b.data(message.JSONText(parameters))
 	}

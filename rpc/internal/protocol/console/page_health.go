@@ -28,7 +28,7 @@ type healthView struct {
 	Period *pb.PeriodRequest
 	// Days is 0 if the address has its own range.
 	Days int
-	// IsPast says that the period ends with the latest trace, because the last days have none.
+	// IsPast is true if the period ends with the latest trace, because the last days have none.
 	IsPast bool
 	// LastStart is that of the latest trace, if IsPast is set.
 	LastStart *timestamppb.Timestamp

@@ -21,7 +21,8 @@ type quarantineMark struct{ Link string }
 
 // quarantineMarks returns the marks of the affected among some nodes, by id.
 func quarantineMarks[N interface{ GetId() string }](c *console, v *visit, nodes ...N) (map[string]*quarantineMark, error) {
-	req, marks := &pb.CheckQuarantineRequest{}, map[string]*quarantineMark{}
+	req := &pb.CheckQuarantineRequest{}
+	marks := map[string]*quarantineMark{}
 	for _, n := range nodes {
 		req.NodeIds = append(req.NodeIds, n.GetId())
 	}

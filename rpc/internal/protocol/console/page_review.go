@@ -43,7 +43,7 @@ func reviewID(v *visit, target, name string) string {
 	return stored.DerivedID("review", v.Who.GetCredentialId(), target, name)
 }
 
-// reviewPage is the page of the trace `trace`, or else of the first selected one, with a count of the traces so far.
+// reviewPage shows the trace in the parameter `trace`, or else the first selected one, with a count of the traces so far.
 func (c *console) reviewPage(v *visit) error {
 	v.Section = "review"
 	seen, err := v.number("seen", 0)

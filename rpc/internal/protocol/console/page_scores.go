@@ -116,7 +116,8 @@ func (c *console) rate(v *visit) (string, error) {
 	if err != nil {
 		return "", badRequest("Choose whether the answer was helpful.")
 	}
-	scores, id := graphgrpc.NewScoreServiceClient(c.cfg.Conn), v.field("response")
+	scores := graphgrpc.NewScoreServiceClient(c.cfg.Conn)
+	id := v.field("response")
 	if v.Submitted("remove") {
 		_, err = scores.Delete(v.ctx, &pb.ScoreRequest{Id: ratingID(v, id)})
 	} else {

@@ -48,7 +48,8 @@ func splitSnippet(snippet string, highlights []*pb.TextRange) (runs []run) {
 	text, at := []rune(snippet), 0
 	for _, h := range highlights {
 		if start, end := int(h.GetStart()), int(h.GetEnd()); at <= start && start < end && end <= len(text) {
-			runs, at = append(runs, run{string(text[at:start]), false}, run{string(text[start:end]), true}), end
+			runs = append(runs, run{string(text[at:start]), false}, run{string(text[start:end]), true})
+			at = end
 		}
 	}
 	return append(runs, run{string(text[at:]), false})
@@ -65,7 +66,9 @@ func newHit(v *visit, h *pb.SearchHit) hit {
 	case n.GetResponse() != nil:
 		describeResponse(e, n.GetResponse(), n.GetRecording())
 	case n.GetToolInvocation() != nil:
-		e.Kind, e.Name, e.Status = kindTool, n.GetToolInvocation().GetToolName(), n.GetToolInvocation().GetStatus()
+		e.Kind = kindTool
+		e.Name = n.GetToolInvocation().GetToolName()
+		e.Status = n.GetToolInvocation().GetStatus()
 	}
 	e.Time = v.When(cmp.Or(timeOf(n), n.GetRecording().GetDocument().GetRetrievedAt(), n.GetCreatedAt()))
 	var signals []signal

@@ -77,7 +77,11 @@ func localTarget(next string) string {
 		return Path
 	}
 	u, err := url.Parse(next)
-	if err != nil || !strings.HasPrefix(next, Path) || strings.Contains(next, `\`) || !strings.HasPrefix(path.Clean(u.Path)+"/", Path) {
+	if err != nil || strings.Contains(next, `\`) {
+		return Path
+	}
+	staysInConsole := strings.HasPrefix(next, Path) && strings.HasPrefix(path.Clean(u.Path)+"/", Path)
+	if !staysInConsole {
 		return Path
 	}
 	return next

@@ -136,7 +136,8 @@ func (t *traceView) measure() {
 		}
 	}
 	for _, s := range t.Rows {
-		s.Offset, s.Width = ratio(s.After, t.Millis), ratio(s.Millis, t.Millis)
+		s.Offset = ratio(s.After, t.Millis)
+		s.Width = ratio(s.Millis, t.Millis)
 	}
 }
 
@@ -172,14 +173,17 @@ func (t *traceView) describeDerived() {
 func inTreeOrder(rows []*spanRow) (ordered []*spanRow) {
 	children, waiting := map[string][]*spanRow{}, map[string]bool{}
 	for _, s := range rows {
-		children[s.ParentSpanId], waiting[s.SpanId] = append(children[s.ParentSpanId], s), true
+		children[s.ParentSpanId] = append(children[s.ParentSpanId], s)
+		waiting[s.SpanId] = true
 	}
 	var add func(s *spanRow, depth int)
 	add = func(s *spanRow, depth int) {
 		if !waiting[s.SpanId] {
 			return
 		}
-		waiting[s.SpanId], s.Indent, ordered = false, min(depth, maxIndent)*indentPixels, append(ordered, s)
+		waiting[s.SpanId] = false
+		s.Indent = min(depth, maxIndent) * indentPixels
+		ordered = append(ordered, s)
 		for _, child := range children[s.SpanId] {
 			add(child, depth+1)
 		}
@@ -281,7 +285,8 @@ func (c *console) showTrace(v *visit, id string, place tracePlace) error {
 
 // addSpan links the entry of a response or a span to its trace, and adds the span's warnings.
 func (b *builder) addSpan(e *entry, n *pb.Node) {
-	traceID, spanID := stored.TraceID(n), cmp.Or(stored.Call(n).GetSpanId(), stored.Span(n).GetSpanId())
+	traceID := stored.TraceID(n)
+	spanID := cmp.Or(stored.Call(n).GetSpanId(), stored.Span(n).GetSpanId())
 	if traceID == "" || spanID == "" {
 		return
 	}

@@ -212,7 +212,8 @@ func (c *console) usagePage(v *visit) error {
 			}
 			b.Rows = append(b.Rows, view.breakdownRow(row, dimensions, ratio(m.of(row), m.of(reply.Rows[0]))))
 		}
-		if len(b.Rows) == 1 && b.Rows[0].Name == "" && (by == "prompt" || slices.Contains(labelDimensions, by)) {
+		hasOnlyUnnamedRow := len(b.Rows) == 1 && b.Rows[0].Name == ""
+		if hasOnlyUnnamedRow && (by == "prompt" || slices.Contains(labelDimensions, by)) {
 			continue // no call states it
 		}
 		if by == "requested_model" {
@@ -276,12 +277,15 @@ type block struct {
 
 // periods returns the start of each day, week or month of the range, and the end of the last.
 func (u *usageView) periods(period string) []time.Time {
-	start, months, days := u.first, 0, 1
+	start := u.first
+	months, days := 0, 1
 	switch period {
 	case "week":
-		start, days = start.AddDate(0, 0, -(int(start.Weekday())+6)%7), 7
+		start = start.AddDate(0, 0, -(int(start.Weekday())+6)%7)
+		days = 7
 	case "month":
-		start, months, days = start.AddDate(0, 0, 1-start.Day()), 1, 0
+		start = start.AddDate(0, 0, 1-start.Day())
+		months, days = 1, 0
 	}
 	starts := []time.Time{start}
 	for i := 1; !starts[i-1].After(u.last); i++ {
@@ -295,20 +299,26 @@ func (u *usageView) chart(period string, rows []*pb.UsageRow) chart {
 	var models []string
 	for _, row := range u.Breakdowns[0].Rows {
 		if u.Metric.of(row.UsageRow) > 0 && len(models) < maxSeries {
-			models, ch.Series = append(models, row.Name), append(ch.Series, cmp.Or(row.Name, "Not stated"))
+			models = append(models, row.Name)
+			ch.Series = append(ch.Series, cmp.Or(row.Name, "Not stated"))
 		}
 	}
-	values, totals, top := map[string][maxSeries + 1]float64{}, map[string]float64{}, 0.0
+	values := map[string][maxSeries + 1]float64{}
+	totals := map[string]float64{}
+	top := 0.0
 	for _, row := range rows {
 		name, value := row.GetGroup()[period], u.Metric.of(row)
-		stack, series := values[name], slices.Index(models, row.GetGroup()["model"])
+		stack := values[name]
+		series := slices.Index(models, row.GetGroup()["model"])
 		if series < 0 {
-			if series = maxSeries; value > 0 && len(ch.Series) == maxSeries {
+			series = maxSeries
+			if value > 0 && len(ch.Series) == maxSeries {
 				ch.Series = append(ch.Series, "Other")
 			}
 		}
 		stack[series] += value // #nosec G602 -- models has at most maxSeries names
-		values[name], totals[name] = stack, totals[name]+value
+		values[name] = stack
+		totals[name] += value
 		top = max(top, totals[name])
 	}
 	if top == 0 {
@@ -316,7 +326,8 @@ func (u *usageView) chart(period string, rows []*pb.UsageRow) chart {
 	}
 	top = roundUp(top)
 	ch.Ticks = []string{u.Metric.format(top), u.Metric.format(top / 2), "0"}
-	starts, nameLayout, labelLayout := u.periods(period), time.DateOnly, "Jan 2"
+	starts := u.periods(period)
+	nameLayout, labelLayout := time.DateOnly, "Jan 2"
 	if period == "month" {
 		nameLayout, labelLayout = "2006-01", "Jan 2006"
 	}
@@ -334,7 +345,8 @@ func (u *usageView) chart(period string, rows []*pb.UsageRow) chart {
 		}
 		y := 1.0
 		for series, value := range values[name] {
-			if y -= value / top; value > 0 {
+			y -= value / top
+			if value > 0 {
 				col.Blocks = append(col.Blocks, block{series, max(y, 0), value / top})
 			}
 		}

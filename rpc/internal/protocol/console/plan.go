@@ -36,7 +36,7 @@ type plan struct {
 	// tasks is empty while the form is incomplete, or invalid says what is wrong with it.
 	tasks   []Task
 	invalid error
-	// conclude, if set, sees finished work, and may return a page to show in its place.
+	// conclude, if set, is called when the work has finished, and may return a page to show instead.
 	conclude func(*workState) (next string)
 	// commandFor, if set, gives Command once the reports of the estimate or of the work are known.
 	commandFor func(taskReports) string

@@ -1,6 +1,6 @@
 package console
 
-// This file has what the console passes to the commands that call a model, and what it reads of their output.
+// This file defines the console's input to the commands that call a model, and the parts of their output that it reads.
 
 import (
 	"cmp"
@@ -55,7 +55,7 @@ type RunTask struct {
 	Judges      []string
 	JudgeModel  string
 	Repetitions int32
-	// DefaultJudgeModel is for the judges that name no model, in place of that of the run.
+	// DefaultJudgeModel replaces the run's model for the judges that name no model.
 	DefaultJudgeModel string
 	// NumbersName appends a number to Name if that run has results with other settings. The report has the chosen name.
 	NumbersName bool

@@ -178,7 +178,8 @@ func (t *trend) axis(points []*pb.HealthPoint) (bottom, top float64) {
 	if bottom < 0 {
 		bottom = -roundUp(-bottom)
 	}
-	if hasPoint && (top == 0 || top == 1 && !t.IsSum) {
+	fitsUnitAxis := top == 0 || top == 1 && !t.IsSum
+	if hasPoint && fitsUnitAxis {
 		return bottom, 1
 	}
 	if hasPoint {

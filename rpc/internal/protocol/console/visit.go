@@ -56,7 +56,7 @@ type visit struct {
 	// Who is nil before sign-in. HasCookie is false for a user who needed none.
 	Who       *pb.WhoAmIResponse
 	HasCookie bool
-	// OffersFiles says that the server can take uploads and write downloads.
+	// OffersFiles is true if the server can take uploads and write downloads.
 	OffersFiles bool
 	// Section is the current entry of the navigation.
 	Section, Title string
@@ -159,13 +159,16 @@ func (c *console) render(v *visit, page func(*visit) error) ([]byte, error) {
 
 // show selects the template and its data. It returns nil, for the page function to return.
 func (v *visit) show(template, title string, data any) error {
-	v.template, v.Title, v.Data = template, title, data
+	v.template = template
+	v.Title = title
+	v.Data = data
 	return nil
 }
 
 func (v *visit) showError(err error) {
 	code, message := explain(err)
-	title, advice := "This page is unavailable", "Reload in a moment. If it keeps failing, run memory-graph doctor."
+	title := "This page is unavailable"
+	advice := "Reload in a moment. If it keeps failing, run memory-graph doctor."
 	switch code {
 	case http.StatusNotFound:
 		title, advice = "Not found", "It may have been deleted or archived, or it may belong to another tenant."
@@ -179,7 +182,10 @@ func (v *visit) showError(err error) {
 		title = "This page took too long"
 		advice = "Choose a shorter period, or add a filter."
 	}
-	v.code, v.Version, v.template, v.Title = code, "", "error", title
+	v.code = code
+	v.Version = ""
+	v.template = "error"
+	v.Title = title
 	v.Data = struct {
 		Message, Advice string
 		OffersDays      bool
@@ -193,7 +199,8 @@ func (v *visit) redirect(location string) error {
 
 // unchanged makes the page live. It answers, and returns true, if the browser already shows this version.
 func (v *visit) unchanged(version string) bool {
-	if v.Version = version; v.r.Header.Get(versionHeader) != version {
+	v.Version = version
+	if v.r.Header.Get(versionHeader) != version {
 		return false
 	}
 	v.w.WriteHeader(http.StatusNoContent)

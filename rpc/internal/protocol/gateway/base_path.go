@@ -36,7 +36,8 @@ func stripBasePath(r *http.Request, base string) *http.Request {
 		return r
 	}
 	stripped, u := *r, *r.URL
-	u.Path, u.RawPath = strings.TrimPrefix(u.Path, base), strings.TrimPrefix(u.RawPath, base)
+	u.Path = strings.TrimPrefix(u.Path, base)
+	u.RawPath = strings.TrimPrefix(u.RawPath, base)
 	if u.Path == "" {
 		u.Path = "/"
 	}

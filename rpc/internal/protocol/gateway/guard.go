@@ -43,8 +43,7 @@ func (g Guard) Validate() error {
 		}
 	}
 	for _, origin := range g.CORSOrigins {
-		u, err := url.Parse(normalOrigin(origin))
-		if origin != "*" && (err != nil || u.Host == "" || strings.Contains(origin, "*") || u.Scheme+"://"+u.Host != normalOrigin(origin)) {
+		if origin != "*" && !isOrigin(origin) {
 			problems = append(problems, fmt.Errorf("CORS origin %q must be scheme://host[:port] or *", origin))
 		}
 	}
@@ -88,10 +87,12 @@ func hostName(host string) string {
 	return strings.ToLower(strings.TrimSuffix((&url.URL{Host: host}).Hostname(), "."))
 }
 
-// allowsHost accepts names that no outsider's DNS server can answer for, and those that are configured.
+// allowsHost accepts the configured names, and those that an outsider's DNS server cannot resolve.
 func (g Guard) allowsHost(name string) bool {
-	if _, err := netip.ParseAddr(name); err == nil || name == "" || name == "localhost" ||
-		strings.HasSuffix(name, ".localhost") || name == "host.docker.internal" {
+	_, err := netip.ParseAddr(name)
+	isAddress := err == nil
+	isLocalName := name == "localhost" || strings.HasSuffix(name, ".localhost") || name == "host.docker.internal"
+	if isAddress || name == "" || isLocalName {
 		return true
 	}
 	return slices.ContainsFunc(g.AllowedHosts, func(allowed string) bool {
@@ -132,4 +133,13 @@ func isCrossOrigin(r *http.Request) bool {
 func hasBearer(r *http.Request) bool {
 	scheme, _, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	return strings.EqualFold(scheme, "Bearer")
+}
+
+// isOrigin reports whether text has the form scheme://host[:port], without a wildcard.
+func isOrigin(text string) bool {
+	u, err := url.Parse(normalOrigin(text))
+	if err != nil || u.Host == "" || strings.Contains(text, "*") {
+		return false
+	}
+	return u.Scheme+"://"+u.Host == normalOrigin(text)
 }

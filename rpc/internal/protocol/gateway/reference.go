@@ -52,12 +52,20 @@ server to a copy that this browser can reach, or use <a href="swagger">Swagger U
 
 // CheckRedocURL returns an error unless text is empty, an HTTP URL or an absolute path.
 func CheckRedocURL(text string) error {
-	u, err := url.Parse(text)
-	if text == "" || err == nil && !strings.ContainsAny(u.Host, ";,'") &&
-		(u.Host != "" && (u.Scheme == "http" || u.Scheme == "https") || u.Host+u.Scheme == "" && strings.HasPrefix(text, "/")) {
+	if text == "" || isRedocURL(text) {
 		return nil
 	}
 	return fmt.Errorf("ReDoc URL %q must be an http or https URL, or an absolute path", text)
+}
+
+func isRedocURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil || strings.ContainsAny(u.Host, ";,'") {
+		return false
+	}
+	isHTTP := u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
+	isAbsolutePath := u.Host+u.Scheme == "" && strings.HasPrefix(text, "/")
+	return isHTTP || isAbsolutePath
 }
 
 // mountReference serves the OpenAPI document and its viewers. They need no credential: they are the same on every server of a

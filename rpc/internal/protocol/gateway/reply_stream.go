@@ -59,10 +59,12 @@ func newReplyWriter(x *exchange, streams bool) *replyWriter {
 
 // noteRequest records where the caller asked the stream to start.
 func (o *replyWriter) noteRequest(req protoreflect.Message) {
-	cursor, beginning := fieldByName(req.Descriptor(), cursorField), fieldByName(req.Descriptor(), fromBeginningField)
+	cursor := fieldByName(req.Descriptor(), cursorField)
+	beginning := fieldByName(req.Descriptor(), fromBeginningField)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.fromNow = cursor != nil && beginning != nil && !req.Has(cursor) && !req.Has(beginning)
+	hasStartFields := cursor != nil && beginning != nil
+	o.fromNow = hasStartFields && !req.Has(cursor) && !req.Has(beginning)
 }
 
 // setHeaders adds headers to the reply, and starts the stream if send is true.

@@ -72,7 +72,8 @@ func (x *exchange) decode(data []byte, scanner *jsonScanner, req proto.Message, 
 		}
 		return invalidBody("protobuf", proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(data, req))
 	}
-	if data = trimJSON(data); len(data) == 0 {
+	data = trimJSON(data)
+	if len(data) == 0 {
 		return nil
 	}
 	if err := x.ticket.Grow(len(data) + scanner.values*bytesPerValue); err != nil {
@@ -225,11 +226,14 @@ func setParameter(req proto.Message, key string, values []string) error {
 	d := req.ProtoReflect().Descriptor()
 	for name := range strings.SplitSeq(path, ".") {
 		if f != nil {
-			if d = f.Message(); d == nil || f.IsList() || f.IsMap() || isWellKnown(d) {
+			d = f.Message()
+			isRepeated := f.IsList() || f.IsMap()
+			if d == nil || isRepeated || isWellKnown(d) {
 				return invalidField(key, "must be written as %s", parameterForm(f))
 			}
 		}
-		if f = fieldByName(d, name); f == nil {
+		f = fieldByName(d, name)
+		if f == nil {
 			return invalidField(path, "is not a known parameter; %s", knownFields(d))
 		}
 	}

@@ -119,7 +119,8 @@ func (s *stream) receiveLocked(req proto.Message) error {
 	}
 	scanner := &jsonScanner{split: true}
 	data, last, err := s.body.read(scanner)
-	if s.drained = last; err != nil {
+	s.drained = last
+	if err != nil {
 		return err
 	}
 	if len(trimJSON(data)) == 0 {

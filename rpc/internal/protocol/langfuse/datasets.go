@@ -62,7 +62,9 @@ func presentEach[T any](all []T, present func(T) object) []object {
 // findDataset returns the dataset with a name, which Python 2 and some JavaScript calls escape twice.
 func (a *API) findDataset(r *request, name string) (*pb.Dataset, error) {
 	d, err := a.datasets().GetDataset(r.ctx, &pb.DatasetRequest{Dataset: name})
-	if plain, _ := url.PathUnescape(name); err != nil && plain != "" && plain != name && utf8.ValidString(plain) {
+	plain, _ := url.PathUnescape(name)
+	wasEscaped := plain != "" && plain != name && utf8.ValidString(plain)
+	if err != nil && wasEscaped {
 		return a.datasets().GetDataset(r.ctx, &pb.DatasetRequest{Dataset: plain})
 	}
 	return d, err
@@ -189,7 +191,8 @@ func (a *API) presentItem(r *request, item *pb.DatasetItem) (object, error) {
 	if item.GetArchived() {
 		shown["status"] = "ARCHIVED"
 	}
-	texts, references := []string{item.Json.Input, item.Json.ExpectedOutput, item.Json.Metadata}, []object{}
+	texts := []string{item.Json.Input, item.Json.ExpectedOutput, item.Json.Metadata}
+	references := []object{}
 	for i, field := range []string{"input", "expectedOutput", "metadata"} {
 		shown[field] = jsonValue(texts[i])
 		var value any

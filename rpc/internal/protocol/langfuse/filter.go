@@ -165,7 +165,8 @@ func (f *filter) takeTags() (tags []string) {
 	var rest filter
 	for _, c := range *f {
 		values := textsOf(c.Value)
-		if c.Column == "tags" && c.Operator == "all of" && len(tags)+len(values) <= maxSelectedTags && !slices.Contains(values, "") {
+		requiresTags := c.Column == "tags" && c.Operator == "all of"
+		if requiresTags && len(tags)+len(values) <= maxSelectedTags && !slices.Contains(values, "") {
 			tags = append(tags, values...)
 		} else {
 			rest = append(rest, c)
@@ -190,7 +191,8 @@ func (f *filter) takeRange(column string) (after, before *timestamppb.Timestamp)
 // takeBound removes a condition whose operator divides the times before its millisecond, or after it.
 func (f *filter) takeBound(column, dividesBefore, dividesAfter string) *timestamppb.Timestamp {
 	for i, c := range *f {
-		if c.Column != column || c.at == nil || c.Operator != dividesBefore && c.Operator != dividesAfter {
+		isBound := c.Operator == dividesBefore || c.Operator == dividesAfter
+		if c.Column != column || c.at == nil || !isBound {
 			continue
 		}
 		*f = slices.Delete(*f, i, i+1)

@@ -117,13 +117,14 @@ func (a *API) readEvent(raw []byte) *event {
 	return e
 }
 
-// translate returns the events that are valid, with their spans. An observation that names no trace is in that of its
-// other events, and a new one is a trace of its own.
+// translate returns the valid events, with their spans. An observation that names no trace belongs to the trace of its
+// other events; a new one becomes a trace of its own.
 func (a *API) translate(r *request, events []*event) (valid []*event, err error) {
 	traceOf, created := map[string]string{}, map[string]bool{}
 	for _, e := range events {
 		id := e.text("id")
-		traceOf[id], created[id] = cmp.Or(e.text("traceId"), traceOf[id]), created[id] || strings.HasSuffix(e.Type, "-create")
+		traceOf[id] = cmp.Or(e.text("traceId"), traceOf[id])
+		created[id] = created[id] || strings.HasSuffix(e.Type, "-create")
 	}
 	for _, e := range events {
 		id := e.text("id")
@@ -157,7 +158,8 @@ func (a *API) export(r *request, events []*event, batch legacy.Batch) error {
 	for _, e := range events {
 		key := string(slices.Concat(e.span.TraceId, e.span.SpanId))
 		if _, known := places[key]; !known {
-			places[key], groups = len(groups), append(groups, nil)
+			places[key] = len(groups)
+			groups = append(groups, nil)
 		}
 		spans, groups[places[key]] = append(spans, e.span), append(groups[places[key]], e)
 	}

@@ -67,7 +67,7 @@ type list[T any] struct {
 	read func(window) iter.Seq2[batch[T], error]
 	// accepts applies the conditions that our list lacks. If it is nil, our list also skips to the page and counts.
 	accepts func(T) (bool, error)
-	// count, unless it is nil, makes read put the number of items that accepts would take into it.
+	// count, if not nil, receives from read the number of items that pass accepts.
 	count   *paging.Count
 	present func(T) (object, error)
 	// hasCursors makes the cursors our page tokens, which writes do not shift. Otherwise they are page numbers.

@@ -29,8 +29,8 @@ func (a *API) mediaRoutes() []route {
 	return []route{{"POST /media", a.announceMedia}, {"GET /media/{id}", a.getMedia}, {"PATCH /media/{id}", a.confirmMedia}}
 }
 
-// A grant is what a signed URL allows: one upload or one download, in the name of the caller that asked for it. It is
-// encrypted because it holds that caller's credential, so revoking a key also ends its URLs.
+// A grant is the permission in a signed URL: one upload or one download, on behalf of the caller that requested it. It is
+// encrypted because it holds that caller's credential, so revoking a key also invalidates its URLs.
 type grant struct {
 	Caller  metadata.MD
 	Expires time.Time
@@ -57,7 +57,8 @@ func (a *API) signURL(r *request, method string, g *grant) (string, error) {
 		return "", err
 	}
 	sent, _ := metadata.FromOutgoingContext(r.ctx)
-	g.Caller, g.Expires = metadata.Pairs("memory-graph-tenant", r.project), a.cfg.Clock().Add(urlLifetime)
+	g.Caller = metadata.Pairs("memory-graph-tenant", r.project)
+	g.Expires = a.cfg.Clock().Add(urlLifetime)
 	g.Caller.Append("authorization", sent.Get("authorization")...)
 	plain, err := json.Marshal(g)
 	scheme := "http://"

@@ -50,7 +50,8 @@ func (a *API) addContent(r *request, o object, s *pb.Span) error {
 	if err := a.addPromptID(r, o); err != nil {
 		return err
 	}
-	o["input"], o["output"] = jsonValue(s.Input), jsonValue(s.Output)
+	o["input"] = jsonValue(s.Input)
+	o["output"] = jsonValue(s.Output)
 	if s.Archived {
 		o["archived"] = true
 		return nil
@@ -125,7 +126,8 @@ func (a *API) listObservations(r *request) (any, error) {
 			err = a.addContent(r, o, s)
 		}
 		if isV2 && r.query.Get("parseIoAsJson") != "true" {
-			o["input"], o["output"] = orNull(message.JSONText(o["input"])), orNull(message.JSONText(o["output"]))
+			o["input"] = orNull(message.JSONText(o["input"]))
+			o["output"] = orNull(message.JSONText(o["output"]))
 		}
 		return o, err
 	}

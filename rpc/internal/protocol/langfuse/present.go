@@ -153,7 +153,9 @@ func setUsage[T int64 | float64](o object, counts map[string]T, unit any) {
 	}
 	o["usageDetails"] = details
 	o["usage"] = object{"input": details["input"], "output": details["output"], "total": details["total"], "unit": unit}
-	o["promptTokens"], o["completionTokens"], o["totalTokens"] = details["input"], details["output"], details["total"]
+	o["promptTokens"] = details["input"]
+	o["completionTokens"] = details["output"]
+	o["totalTokens"] = details["total"]
 }
 
 // presentTrace returns a trace without its input, output, observations and scores. Its spanColumns are null.

@@ -133,7 +133,8 @@ func (a *API) addPromptID(r *request, o object) error {
 	name, _ := o["promptName"].(string)
 	version, _ := o["promptVersion"].(json.RawMessage)
 	req, invalid := selectPrompt(name, url.Values{"version": {string(version)}})
-	if invalid != nil || req.Version == nil || name == "" || len(name) > graph.MaxNameBytes || strings.ContainsFunc(name, unicode.IsControl) {
+	isValidName := name != "" && len(name) <= graph.MaxNameBytes && !strings.ContainsFunc(name, unicode.IsControl)
+	if invalid != nil || req.Version == nil || !isValidName {
 		return nil
 	}
 	p, err := a.prompts().GetPrompt(r.ctx, req)
@@ -210,7 +211,8 @@ func (a *API) deletePrompt(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if req.Version == nil && req.Label == nil && (r.query.Has("version") || r.query.Has("label")) {
+	selectsAll := req.Version == nil && req.Label == nil
+	if selectsAll && (r.query.Has("version") || r.query.Has("label")) {
 		return nil, graph.Invalidf("version", "or label is empty: leave both out to delete all versions")
 	}
 	_, err = a.prompts().DeletePrompt(r.ctx, req)

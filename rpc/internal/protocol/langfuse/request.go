@@ -171,7 +171,7 @@ func orNull(text string) any {
 	return text
 }
 
-// jsonValue returns stored text as the JSON that it is, or else as a string, or nil if it is empty.
+// jsonValue returns stored text as JSON if it is JSON, as a string otherwise, or nil if it is empty.
 func jsonValue(text string) any {
 	if json.Valid([]byte(text)) {
 		return json.RawMessage(text)

@@ -82,7 +82,8 @@ func (a *API) putScores(r *request, events []*event) error {
 				return err
 			}
 			if err == nil && s != nil {
-				req.Scores, sent = append(req.Scores, s), append(sent, e)
+				req.Scores = append(req.Scores, s)
+				sent = append(sent, e)
 			}
 			e.err = err
 		}

@@ -23,8 +23,9 @@ const (
 // that owns the graph. For any other namespace it returns "".
 func graphKind(namespace []string) (kind string, owner []string) {
 	n := len(namespace)
+	isGraphChild := n >= 2 && namespace[n-2] == "mcp"
 	switch {
-	case n >= 2 && namespace[n-2] == "mcp" && (namespace[n-1] == entities || namespace[n-1] == relations):
+	case isGraphChild && (namespace[n-1] == entities || namespace[n-1] == relations):
 		return namespace[n-1], namespace[:n-2]
 	case n >= 3 && namespace[n-3] == "mcp" && namespace[n-2] == additions:
 		return additions, namespace[:n-3]
@@ -48,7 +49,9 @@ func (r *recalledItem) identify(item *pb.RecalledItem) {
 	switch kind, _ := graphKind(item.Namespace); {
 	case kind != entities && kind != additions:
 	case item.Match != "":
-		r.ID, r.Kind, r.Observation = item.Id+partSeparator+observationDigest(item.Match), "observation", item.Match
+		r.ID = item.Id + partSeparator + observationDigest(item.Match)
+		r.Kind = "observation"
+		r.Observation = item.Match
 	case item.Truncated:
 		r.ID += partSeparator
 	}

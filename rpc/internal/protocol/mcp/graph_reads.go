@@ -56,7 +56,8 @@ func (p *graphPage) addEntity(e entity) {
 			texts = append(texts, &part.Name, &part.EntityType)
 		}
 		if p.admit(texts...) {
-			part.Observations, listed = append(part.Observations, o), true
+			part.Observations = append(part.Observations, o)
+			listed = true
 		}
 	}
 	if listed {
@@ -67,7 +68,8 @@ func (p *graphPage) addEntity(e entity) {
 // subgraph returns a page of the entities that match, and of the relations with an end among them. With a nil match it
 // returns a page of everything, dangling relations included.
 func (c *Client) subgraph(ctx context.Context, from window, match func(entity) bool) (graphPage, error) {
-	p, names := graphPage{Entities: []entity{}, Relations: []relation{}, offset: int(from.Offset)}, map[string]bool{}
+	p := graphPage{Entities: []entity{}, Relations: []relation{}, offset: int(from.Offset)}
+	names := map[string]bool{}
 	err := c.scanEntities(ctx, func(e entity) bool {
 		if match == nil || match(e) {
 			names[e.Name] = true
@@ -75,7 +77,8 @@ func (c *Client) subgraph(ctx context.Context, from window, match func(entity) b
 		}
 		return !p.full()
 	})
-	if err != nil || p.full() || match != nil && len(names) == 0 {
+	nothingMatched := match != nil && len(names) == 0
+	if err != nil || p.full() || nothingMatched {
 		return p, err
 	}
 	err = c.scan(ctx, relations, func(m *pb.Memory) bool {

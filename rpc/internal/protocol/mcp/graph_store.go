@@ -245,7 +245,9 @@ func (c *Client) commit(ctx context.Context, kind string, keys []string, t *tran
 func (c *Client) put(ref *pb.MemoryRef, old *pb.Memory, value string) *pb.PutMemoryRequest {
 	put := &pb.PutMemoryRequest{Namespace: ref.Namespace, Key: ref.Key, Json: value, IfVersion: new(old.GetVersion()), Metadata: c.Metadata}
 	if old != nil { // a put replaces everything
-		put.Metadata, put.SourceIds, put.TtlSeconds = old.Metadata, old.SourceIds, old.TtlSeconds
+		put.Metadata = old.Metadata
+		put.SourceIds = old.SourceIds
+		put.TtlSeconds = old.TtlSeconds
 		if put.TtlSeconds == 0 {
 			put.ExpiresAt = old.ExpiresAt
 		}

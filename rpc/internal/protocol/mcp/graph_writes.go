@@ -32,7 +32,7 @@ type entityList struct {
 // its tokens twice; programs rely on that shape, so a small result keeps it.
 const maxEchoBytes = 1024
 
-// An abridgement is the part of a write's result that says what the rest leaves out.
+// An abridgement is the part of a write's result that describes the omitted items.
 type abridgement struct {
 	Truncated string `json:"truncated,omitempty"`
 }
@@ -45,7 +45,7 @@ func abridge[T any](items []T, what string, strip func(*T) int) ([]T, abridgemen
 	if len(encode(items, "")) <= maxEchoBytes {
 		return items, abridgement{}
 	}
-	observations, kept, size := 0, 0, 0
+	var observations, kept, size int
 	for i := range items {
 		observations += strip(&items[i])
 		size += len(encode(items[i], ""))
@@ -261,7 +261,8 @@ func (c *Client) deleteObservations(ctx context.Context, in deletionList) (outco
 			if err := cmp.Or(err, e.with(others).checkUnmasked(d.Observations)); err != nil {
 				return err
 			}
-			before, unwanted := len(e.with(others).Observations), setOf(d.Observations)
+			before := len(e.with(others).Observations)
+			unwanted := setOf(d.Observations)
 			isUnwanted := func(o string) bool { return unwanted[o] }
 			e.Observations = slices.DeleteFunc(e.Observations, isUnwanted)
 			for _, a := range others {

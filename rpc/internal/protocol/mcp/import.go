@@ -19,6 +19,14 @@ type record struct {
 	From, To, RelationType *string
 }
 
+func (r *record) hasEntityFields() bool {
+	return r.Name != nil && r.EntityType != nil && r.Observations != nil
+}
+
+func (r *record) hasRelationFields() bool {
+	return r.From != nil && r.To != nil && r.RelationType != nil
+}
+
 // parseFile reads JSON values, however they are spread over lines.
 func parseFile(data []byte) (es []entity, rs []relation, err error) {
 	for d := json.NewDecoder(bytes.NewReader(data)); len(bytes.TrimSpace(data[d.InputOffset():])) > 0; {
@@ -29,10 +37,10 @@ func parseFile(data []byte) (es []entity, rs []relation, err error) {
 			err = fmt.Errorf("want a JSON object with an entity or a relation: %w", err)
 		case !utf8.Valid(data[start:d.InputOffset()]):
 			err = errors.New("invalid UTF-8: save the file as UTF-8")
-		case r.Type == "entity" && r.Name != nil && r.EntityType != nil && r.Observations != nil:
+		case r.Type == "entity" && r.hasEntityFields():
 			es = append(es, entity{*r.Name, *r.EntityType, r.Observations})
 			err = es[len(es)-1].validate()
-		case r.Type == "relation" && r.From != nil && r.To != nil && r.RelationType != nil:
+		case r.Type == "relation" && r.hasRelationFields():
 			rs = append(rs, relation{*r.From, *r.To, *r.RelationType})
 			if size := len(rs[len(rs)-1].value()); size > maxValueBytes {
 				err = fmt.Errorf("the relation has %d bytes, at most %d", size, maxValueBytes)

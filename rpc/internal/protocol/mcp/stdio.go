@@ -126,7 +126,8 @@ const tailBytes = 256
 func (s *stdio) readLine() (line []byte, err error) {
 	for {
 		part, err := s.in.ReadSlice('\n')
-		if line = append(line, part...); len(line) > MaxRequestBytes+tailBytes {
+		line = append(line, part...)
+		if len(line) > MaxRequestBytes+tailBytes {
 			line = append(line[:MaxRequestBytes], line[len(line)-tailBytes:]...)
 		}
 		switch {

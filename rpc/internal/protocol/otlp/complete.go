@@ -66,7 +66,7 @@ func (s *span) keptAsText() {
 	s.lacks(unreadable, "the input is structured, and is kept as text; send it as a JSON list of messages with role and content")
 }
 
-// checkText judges an input that is one text without a role. isRequest says that it is the prompt of a provider's request.
+// checkText checks an input that is one text without a role. isRequest is true for the prompt of a provider's request.
 func (s *span) checkText(c *request.Call, text string, isRequest bool) {
 	// A token has at least one byte, and a chat template adds a few.
 	const framingTokens = 100
@@ -117,7 +117,7 @@ func wrapsMessages(input []message.Message) bool {
 	return beginsWithMessage && containsAny(text, "content", "parts") && !isCutOff(text)
 }
 
-// checkInput marks an input that shows that something is missing from it.
+// checkInput marks an input that is visibly incomplete.
 func (s *span) checkInput(c *request.Call, input []message.Message, isRaw bool) {
 	gaps := s.skipped.gaps
 	gaps.Extend(message.GapsOf(input))

@@ -19,7 +19,7 @@ var knownConventions = []convention{
 	genAI, vercel, openInference, langfuse, openLLMetry, logfire, googleADK, mlflow, langSmith, liteLLM, llamaIndex, beeAI,
 }
 
-// A kindAttribute is one by which a convention says what a span is about.
+// A kindAttribute is an attribute in which a convention states the kind of a span.
 type kindAttribute struct {
 	key string
 	// values are in lower case. One that begins with a dot matches the end of a value.

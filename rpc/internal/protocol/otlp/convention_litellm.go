@@ -72,7 +72,8 @@ func (s *span) liteLLMUsage() object {
 func withWholeInput(details object) object {
 	total, hasTotal := details.count("total")
 	output, hasOutput := details.count("output")
-	if details["cache_creation_input_tokens"] == nil || !hasTotal || !hasOutput || total < output {
+	hasCounts := hasTotal && hasOutput && total >= output
+	if details["cache_creation_input_tokens"] == nil || !hasCounts {
 		return details
 	}
 	details = maps.Clone(details)

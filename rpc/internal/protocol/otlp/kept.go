@@ -170,7 +170,7 @@ var (
 	outputKeys = slices.Concat(keysOf[spanOutput], keysOf[toolResult])
 )
 
-// take returns the first of some attributes as text, and removes it and those of the others that repeat it.
+// take returns the first present attribute among keys as text. It removes that attribute, and any others that repeat it.
 func (o object) take(keys []string) string {
 	text := o.text(keys...)
 	for _, key := range keys {

@@ -37,7 +37,10 @@ func containsAny(name string, words ...string) bool {
 func (s *span) kind() kind {
 	k := s.statedKind()
 	mayBeCall := k == modelSpan || k == suspectSpan
-	if mayBeCall && (s.isExcluded() || s.isEmbedding() || s.hasOnlyBaggage()) {
+	if !mayBeCall {
+		return k
+	}
+	if s.isExcluded() || s.isEmbedding() || s.hasOnlyBaggage() {
 		return otherSpan
 	}
 	return k

@@ -10,7 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// ending returns what the status, the attributes and the last exception of a span say.
+// ending describes how a span ended, from its status, its attributes and its last exception.
 func (s *span) ending() request.Ending {
 	e := request.Ending{IsError: s.failed, Message: cmp.Or(s.status, s.attributes.text("langfuse.observation.status_message"))}
 	if s.failed {
@@ -62,7 +62,8 @@ func (s *span) setOutcome(l *ingest.Link, run *request.Execution) {
 	if !l.Call {
 		e := s.ending()
 		// Other spans never have an output, so nothing shows whether they recovered.
-		e.LacksResult = e.Raised && l.Kind != "" && isAbsent(s.attributes.value(outputKeys...)) && !s.hasOutput()
+		mayLackResult := e.Raised && l.Kind != ""
+		e.LacksResult = mayLackResult && isAbsent(s.attributes.value(outputKeys...)) && !s.hasOutput()
 		s.decide(e)
 	}
 	l.Failed = s.outcome == stored.Failed

@@ -10,8 +10,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// withRaw returns the messages with what only their raw form has. It keeps each message that lacks nothing, so that its
-// digest does not depend on the rest of the history. replaced says that it took any.
+// withRaw completes messages with the content that only their raw form has. A complete message is kept unchanged, so that
+// its digest does not depend on the rest of the history. replaced is true if any message was replaced.
 func (s *span) withRaw(messages []message.Message, body any, fallback message.Role) (_ []message.Message, replaced bool) {
 	if _, isText := body.(string); isText || body == nil {
 		return messages, false

@@ -37,7 +37,7 @@ type flattenedCopy struct {
 	instructions int
 }
 
-// A resentSpan is a span and what the cache knows of it.
+// A resentSpan is a span with its state from the cache.
 type resentSpan struct {
 	raw       *tracepb.Span
 	texts     []textCopy
@@ -59,7 +59,7 @@ type resentSpan struct {
 	tools *request.Tools
 }
 
-// skippedTurns is what the checks of an input need to know of the turns that a shorter span lacks.
+// skippedTurns summarizes, for the checks of an input, the turns that a shortened span lacks.
 type skippedTurns struct {
 	gaps message.Gaps
 	// These say that a flattened value was hidden by the application, or is as long as a raw request that is cut off.

@@ -1,7 +1,7 @@
 package otlp
 
-// This file searches a span's values for the parts of a model call by their shape. Names only say whether a value went
-// in or came out.
+// This file searches a span's values for the parts of a model call by their shape. Names only decide whether a value is
+// input or output.
 
 import (
 	"cmp"

@@ -158,7 +158,7 @@ func (s *span) addAttributes(more object) {
 // isLeaf reports whether no model call can be below the span, so that nothing needs its parent link.
 func (s *span) isLeaf() bool { return s.attributes.value("db.system", "db.system.name") != nil }
 
-// scope returns what the span says about the calls at and below it.
+// scope returns the values that the span provides to its own call and to the calls below it.
 func (s *span) scope() ingest.Scope {
 	sc := s.identify()
 	sc.Agent = cmp.Or(s.attributes.name(keysOf[agentName]...), sc.Agent)

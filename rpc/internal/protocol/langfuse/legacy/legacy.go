@@ -66,15 +66,18 @@ func Span(e Event) (*tracepb.Span, error) {
 	if kind == "observation" {
 		kind = strings.ToLower(cmp.Or(b.text("type"), "span"))
 	}
+	isKnownVerb := verb == "create" || verb == "update"
+	isKnownKind := kind == "trace" || slices.Contains(observationTypes, kind)
 	switch {
-	case verb != "create" && verb != "update" || kind != "trace" && !slices.Contains(observationTypes, kind):
+	case !isKnownVerb || !isKnownKind:
 		return nil, graph.Invalidf("type", "%.40q is not a supported type of event", kind+"-"+verb)
 	case kind == "trace":
 		b.trace(e.Timestamp)
 	default:
 		b.observation(kind)
 	}
-	at, input := nanoseconds(e.Timestamp), message.JSONText(b.body["input"])
+	at := nanoseconds(e.Timestamp)
+	input := message.JSONText(b.body["input"])
 	// JavaScript 3 dates an event when it has hashed its media, which may be after the update that follows it.
 	if verb == "create" && strings.Contains(input, "@@@langfuseMedia:") {
 		at = min(at, cmp.Or(b.span.StartTimeUnixNano, at))
@@ -150,7 +153,8 @@ func (b *builder) trace(sent time.Time) {
 func (b *builder) observation(kind string) {
 	b.identify(b.id("traceId", true), b.id("id", true))
 	b.set(ParentKey, b.id("parentObservationId", false))
-	b.span.StartTimeUnixNano, b.span.EndTimeUnixNano = b.time("startTime"), b.time("endTime")
+	b.span.StartTimeUnixNano = b.time("startTime")
+	b.span.EndTimeUnixNano = b.time("endTime")
 	b.set(Observation+"type", kind)
 	b.set(Observation+"level", b.text("level"))
 	b.set(Observation+"status_message", b.text("statusMessage"))
@@ -166,7 +170,7 @@ func (b *builder) observation(kind string) {
 	b.metadata(Observation + "metadata")
 }
 
-// identify sets the ids. OTLP's own ids are digests, which only tell the spans of a request apart.
+// identify sets the ids. The OTLP ids are digests, which serve only to distinguish the spans of a request.
 func (b *builder) identify(traceID, spanID string) {
 	trace, span := sha256.Sum256([]byte(traceID)), sha256.Sum256([]byte(spanID))
 	b.span.TraceId, b.span.SpanId = trace[:16], span[:8]
