@@ -64,7 +64,7 @@ func kindRow(k graph.Kind) statusRow {
 	}
 }
 
-// refusalRow returns the row for a refusal: that of its kind, unless its reason has one.
+// refusalRow returns the row for a refusal's reason if there is one, or else the row for its kind.
 func refusalRow(r *graph.Error) statusRow {
 	switch r.Reason {
 	case tenancy.ReasonSuspended, tenancy.ReasonUnknown, tenancy.ReasonDenied:

@@ -40,8 +40,8 @@ type Config struct {
 	APIKey func() (string, error)
 	// PlaintextAPIKey allows APIKey without TLS, for trusted networks.
 	PlaintextAPIKey bool
-	// Tenant is the tenant that all calls act for; only an operator may name another one than that of its credential.
-	// Empty means the tenant of the credential.
+	// Tenant is the tenant that all calls act for. Empty means the credential's tenant. Only an operator may name
+	// another.
 	Tenant string
 
 	// Timeout bounds unary calls whose context has no deadline; 0 is 30 s, the server's own bound.

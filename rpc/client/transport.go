@@ -108,8 +108,8 @@ func (t *recordingTransport) record(req *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// copyBody reads the body of a request, and replaces it with one that has the same bytes and the same error.
-// GetBody is no alternative: that of OpenAI's SDK may share its reader with the body.
+// copyBody reads the body of a request, and replaces it with one that has the same bytes and the same error. It cannot
+// use GetBody, which in OpenAI's SDK may share its reader with the body.
 func copyBody(req *http.Request) ([]byte, error) {
 	body := req.Body
 	var buffer bytes.Buffer

@@ -23,7 +23,7 @@ type call struct {
 	minted bool
 	began  time.Time
 	tries  tries
-	// lost says that an attempt may have taken effect.
+	// lost is true if an attempt may have taken effect.
 	lost bool
 	// seen, if not nil, receives the revision of every reply.
 	seen *Causal
@@ -62,7 +62,7 @@ func (c *Client) invoke(ctx context.Context, method string, args, reply any, opt
 	}
 }
 
-// attempt asks one node.
+// attempt sends the call to one node.
 func (a *call) attempt(ctx context.Context, n *node, args, reply any, options []grpc.CallOption) error {
 	defer a.client.pool.release(n)
 	held, release := n.hold(a.signalFailover(ctx, n), a.kind)
@@ -127,7 +127,7 @@ func (a *call) keyMayHaveExpired() bool {
 
 var errBudgetExhausted = errors.New("the retry budget is exhausted")
 
-// next decides whether there is another attempt, and waits until it is time for it. The error is that of the call.
+// next decides whether to retry, and waits until the retry is due. An error that it returns ends the call.
 func (a *call) next(ctx context.Context, n *node, err error) error {
 	var response answer
 	if !errors.As(err, &response) {

@@ -19,7 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/gateway"
 )
 
-// A Receiver is a log that wants the parts of the server that is built on it.
+// A Receiver is a log that is given the parts of the server that is built on it.
 type Receiver interface{ ReceiveParts(Parts) }
 
 // A Stage is added to the request chain by a test.
