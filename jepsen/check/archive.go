@@ -187,7 +187,8 @@ func (s *archiveState) lost(f *findings) {
 			found := slices.ContainsFunc(r.answer.Records, func(rec ArchiveRecord) bool { return rec.ID == id })
 			wasAcknowledged := add.Type() == history.OK && add.Before(r.Call)
 			if add.record.Session == r.answer.Session && wasAcknowledged && !found {
-				f.add("lost", proof(add.Call, r.Call), "%s of session %s was acknowledged but is missing at %s", id, r.answer.Session, r.Return.Node)
+				f.add("lost", proof(add.Call, r.Call), "%s of session %s was acknowledged but is missing at %s",
+					id, r.answer.Session, r.Return.Node)
 			}
 		}
 	}
@@ -205,7 +206,9 @@ func (s *archiveState) stayed(f *findings) {
 			}
 			for _, rec := range r.answer.Records {
 				if add, known := s.adds[rec.ID]; known && add.Before(archival) {
-					f.add("stayed", proof(add.Call, archival, r.Call), "%s is visible at %s, although session %s was archived", rec.ID, r.Return.Node, r.answer.Session)
+					f.add("stayed", proof(add.Call, archival, r.Call),
+						"%s is visible at %s, although session %s was archived",
+						rec.ID, r.Return.Node, r.answer.Session)
 				}
 			}
 		}
@@ -253,7 +256,8 @@ func (s *archiveState) resurrected(f *findings) {
 	for _, search := range s.searches {
 		for _, r := range s.reads {
 			if search.Before(r.Call) && len(r.answer.Records) > 0 && slices.Contains(search.answer.Erased, r.answer.Session) {
-				f.add("resurrected", proof(search.Call, r.Call), "session %s was erased but is visible at %s", r.answer.Session, r.Return.Node)
+				f.add("resurrected", proof(search.Call, r.Call), "session %s was erased but is visible at %s",
+					r.answer.Session, r.Return.Node)
 			}
 		}
 	}
@@ -264,7 +268,9 @@ func (s *archiveState) remains(f *findings) {
 	for _, search := range s.searches {
 		for _, session := range search.answer.Erased {
 			if files := search.answer.Files[session]; len(files) > 0 {
-				f.add("remains", append(search.Proof(), s.erasures[session].Proof()...), "session %s was erased, but its data remains in %q", session, files)
+				f.add("remains", append(search.Proof(), s.erasures[session].Proof()...),
+					"session %s was erased, but its data remains in %q",
+					session, files)
 			}
 		}
 	}

@@ -119,7 +119,9 @@ func readModelCalls(ops []history.Op) (*callState, map[string]int, error) {
 	if err != nil {
 		return nil, counts, err
 	}
-	counts["calls"], counts["scans"], counts["totals"] = len(s.sent), len(s.scans), len(s.totals)
+	counts["calls"] = len(s.sent)
+	counts["scans"] = len(s.scans)
+	counts["totals"] = len(s.totals)
 	if counts["attempts"] == 0 || counts["contexts"] == 0 || len(s.scans) == 0 {
 		return nil, counts, errNoData
 	}
@@ -136,7 +138,8 @@ func (s *callState) add(c history.Call) error {
 		s.sent[request.Call] = &sentCall{}
 	}
 	if sent := s.sent[request.Call]; c.Invoke.F == CallRecord {
-		sent.CallValue, sent.attempts = request, append(sent.attempts, c)
+		sent.CallValue = request
+		sent.attempts = append(sent.attempts, c)
 		if c.Type() == history.OK && (sent.acknowledged == nil || c.End() < sent.acknowledged.End()) {
 			sent.acknowledged = &c
 		}
@@ -161,7 +164,8 @@ func (s *callState) add(c history.Call) error {
 func (s *callState) lost(f *findings) {
 	for _, r := range s.missing {
 		if sent := s.sent[r.answer.Call]; sent.acknowledgedBefore(r.Call) {
-			f.add("lost", proof(*sent.acknowledged, r.Call), "call %s was acknowledged, but %s has no context of it", sent.Call, r.Return.Node)
+			f.add("lost", proof(*sent.acknowledged, r.Call), "call %s was acknowledged, but %s has no context of it",
+				sent.Call, r.Return.Node)
 		}
 	}
 	for _, r := range s.scans {
@@ -169,7 +173,8 @@ func (s *callState) lost(f *findings) {
 			sent := s.sent[id]
 			i := slices.IndexFunc(sent.Labels, func(label string) bool { return r.answer.Nodes[label] == 0 })
 			if i >= 0 && sent.acknowledgedBefore(r.Call) {
-				f.add("lost", proof(*sent.acknowledged, r.Call), "call %s was acknowledged, but %s lacks %s", id, r.Return.Node, sent.Labels[i])
+				f.add("lost", proof(*sent.acknowledged, r.Call), "call %s was acknowledged, but %s lacks %s",
+					id, r.Return.Node, sent.Labels[i])
 			}
 		}
 	}
@@ -180,7 +185,8 @@ func (s *callState) aborted(f *findings) {
 	for _, r := range s.found {
 		attempts := s.sent[r.answer.Call].attempts
 		if !slices.ContainsFunc(attempts, func(c history.Call) bool { return c.Type() != history.Fail }) {
-			f.add("aborted", append(r.Proof(), proof(attempts...)...), "%s has call %s, although every attempt failed", r.Return.Node, r.answer.Call)
+			f.add("aborted", append(r.Proof(), proof(attempts...)...), "%s has call %s, although every attempt failed",
+				r.Return.Node, r.answer.Call)
 		}
 	}
 }

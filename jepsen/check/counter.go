@@ -109,7 +109,8 @@ func (s *counterState) below(f *findings) {
 			return ok && c.Before(r.Call)
 		}
 		if least := s.count(r, required); r.answer.Value < least {
-			f.add("below", s.proofOf(r, required), "%q is %d, but %d additions were acknowledged before", r.answer.Key, r.answer.Value, least)
+			f.add("below", s.proofOf(r, required), "%q is %d, but %d additions were acknowledged before",
+				r.answer.Key, r.answer.Value, least)
 		}
 	}
 }
@@ -122,7 +123,8 @@ func (s *counterState) above(f *findings) {
 			return ok && !r.Before(c)
 		}
 		if most := s.count(r, possible); r.answer.Value > most {
-			f.add("above", s.proofOf(r, possible), "%q is %d, but only %d additions may have taken effect", r.answer.Key, r.answer.Value, most)
+			f.add("above", s.proofOf(r, possible), "%q is %d, but only %d additions may have taken effect",
+				r.answer.Key, r.answer.Value, most)
 		}
 	}
 }
@@ -148,7 +150,7 @@ func (s *counterState) proofOf(r read[CountAnswer], holds func(addition) bool) [
 	return indexes
 }
 
-// back: a read returns no less than any read that completed before it began.
+// monotonic: a read returns no less than any read that completed before it began.
 func (s *counterState) monotonic(f *findings) {
 	highest := map[string]read[CountAnswer]{}
 	sweep(s.reads, func(before read[CountAnswer]) {
@@ -157,7 +159,8 @@ func (s *counterState) monotonic(f *findings) {
 		}
 	}, func(r read[CountAnswer]) {
 		if previous, known := highest[r.answer.Key]; known && r.answer.Value < previous.answer.Value {
-			f.add("back", proof(previous.Call, r.Call), "%q is %d after it was %d", r.answer.Key, r.answer.Value, previous.answer.Value)
+			f.add("back", proof(previous.Call, r.Call), "%q is %d after it was %d",
+				r.answer.Key, r.answer.Value, previous.answer.Value)
 		}
 	})
 }

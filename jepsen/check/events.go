@@ -272,7 +272,9 @@ func (s *feedState) reliable(f *findings) {
 		first, last := st.span()
 		received := st.revisions()
 		s.missing(st, func(e FeedEvent) bool { return e.ID > first && e.ID < last && !received[e.revision()] }, func(e FeedEvent) {
-			f.add("reliable", proof(st.Call, s.firstReceiver[e.ID].Call), "%s is missing at %s, whose stream continues to %s", e.ID, st.Return.Node, last)
+			f.add("reliable", proof(st.Call, s.firstReceiver[e.ID].Call),
+				"%s is missing at %s, whose stream continues to %s",
+				e.ID, st.Return.Node, last)
 		})
 	}
 }
@@ -292,7 +294,9 @@ func (s *feedState) atomic(f *findings) {
 		_, last := st.span()
 		received := st.revisions()
 		s.missing(st, func(e FeedEvent) bool { return e.ID < last && received[e.revision()] }, func(e FeedEvent) {
-			f.add("atomic", proof(st.Call, s.firstReceiver[e.ID].Call), "%s is missing at %s, whose stream has other events of that commit and continues to %s", e.ID, st.Return.Node, last)
+			f.add("atomic", proof(st.Call, s.firstReceiver[e.ID].Call),
+				"%s is missing at %s, whose stream has other events of that commit and continues to %s",
+				e.ID, st.Return.Node, last)
 		})
 	}
 }
@@ -308,7 +312,9 @@ func (s *feedState) resumable(f *findings) {
 		first, _ := st.span()
 		received := st.revisions()
 		s.missing(st, func(e FeedEvent) bool { return e.ID < first && !received[e.revision()] }, func(e FeedEvent) {
-			f.add("resumable", proof(st.Call, s.firstReceiver[e.ID].Call), "%s is missing at %s, whose stream starts with %s", e.ID, st.Return.Node, first)
+			f.add("resumable", proof(st.Call, s.firstReceiver[e.ID].Call),
+				"%s is missing at %s, whose stream starts with %s",
+				e.ID, st.Return.Node, first)
 		})
 	}
 }
@@ -334,7 +340,9 @@ func (s *feedState) bookmarkable(f *findings) {
 				}
 			}
 			s.missing(st, func(e FeedEvent) bool { return e.ID > last && e.revision() <= m.Revision }, func(e FeedEvent) {
-				f.add("bookmarkable", proof(st.Call, s.firstReceiver[e.ID].Call), "%s is missing at %s, whose stream has a bookmark of revision %d", e.ID, st.Return.Node, m.Revision)
+				f.add("bookmarkable", proof(st.Call, s.firstReceiver[e.ID].Call),
+					"%s is missing at %s, whose stream has a bookmark of revision %d",
+					e.ID, st.Return.Node, m.Revision)
 			})
 		}
 	}
@@ -344,7 +352,8 @@ func (s *feedState) filtered(f *findings) {
 	for _, st := range s.streams {
 		for _, e := range st.answer.Events {
 			if !st.wants(e) {
-				f.add("filtered", st.Proof(), "%s is a %s of session %q, which does not match the stream's filters", e.ID, e.Type, e.Session)
+				f.add("filtered", st.Proof(), "%s is a %s of session %q, which does not match the stream's filters",
+					e.ID, e.Type, e.Session)
 			}
 		}
 	}
@@ -360,7 +369,8 @@ func (s *feedState) equal(f *findings) {
 	for _, st := range s.streams {
 		for _, e := range st.answer.Events {
 			if original := first[e.ID]; e != original && !s.isRedacted(st, e, original) && !s.isRedacted(s.firstReceiver[e.ID], original, e) {
-				f.add("equal", proof(st.Call, s.firstReceiver[e.ID].Call), "%s is %+v at %s and %+v at %s", e.ID, e, st.Return.Node, original, s.firstReceiver[e.ID].Return.Node)
+				f.add("equal", proof(st.Call, s.firstReceiver[e.ID].Call), "%s is %+v at %s and %+v at %s",
+					e.ID, e, st.Return.Node, original, s.firstReceiver[e.ID].Return.Node)
 			}
 		}
 	}
@@ -387,7 +397,8 @@ func (s *feedState) erased(f *findings) {
 			}
 			for _, e := range st.answer.Events {
 				if erased[e.Session] || erased[e.About] || erased[s.sessionOf[e.About]] {
-					f.add("erased", proof(search.Call, st.Call), "%s names %s of session %q at %s, which was erased", e.ID, e.About, e.Session, st.Return.Node)
+					f.add("erased", proof(search.Call, st.Call), "%s names %s of session %q at %s, which was erased",
+						e.ID, e.About, e.Session, st.Return.Node)
 				}
 			}
 		}

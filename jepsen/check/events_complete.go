@@ -33,7 +33,9 @@ func (s *feedState) complete(f *findings) {
 				from, to = unclaimed[key][at], unclaimed[key][at]
 				unclaimed[key] = slices.Delete(unclaimed[key], at, at+1)
 			} else if covered(w.Return.Revision) {
-				f.add("complete", w.Proof(), "no stream received %s of %s at a revision from %d to %d, acknowledged at %d", e.Type, e.About, from, to, w.Return.Revision)
+				f.add("complete", w.Proof(),
+					"no stream received %s of %s at a revision from %d to %d, acknowledged at %d",
+					e.Type, e.About, from, to, w.Return.Revision)
 			}
 		}
 	}
@@ -128,7 +130,9 @@ func (s *feedState) surplus(visit func(e FeedEvent, possible, failed []history.C
 func (s *feedState) aborted(f *findings) {
 	s.surplus(func(e FeedEvent, possible, failed []history.Call) {
 		if len(possible) == 0 && len(failed) > 0 {
-			f.add("aborted", append(proof(failed...), s.firstReceiver[e.ID].Proof()...), "%s reports %s of %s, whose write failed", e.ID, e.Type, e.About)
+			f.add("aborted", append(proof(failed...), s.firstReceiver[e.ID].Proof()...),
+				"%s reports %s of %s, whose write failed",
+				e.ID, e.Type, e.About)
 		}
 	})
 }
@@ -137,7 +141,9 @@ func (s *feedState) aborted(f *findings) {
 func (s *feedState) twice(f *findings) {
 	s.surplus(func(e FeedEvent, possible, _ []history.Call) {
 		if len(possible) > 0 {
-			f.add("twice", append(proof(possible...), s.firstReceiver[e.ID].Proof()...), "%s reports %s of %s again, although it happened at most %d times", e.ID, e.Type, e.About, len(possible))
+			f.add("twice", append(proof(possible...), s.firstReceiver[e.ID].Proof()...),
+				"%s reports %s of %s again, although it happened at most %d times",
+				e.ID, e.Type, e.About, len(possible))
 		}
 	})
 }

@@ -171,9 +171,11 @@ func (s *graphState) respondsTo(f *findings) {
 			if _, exists := r.nodes[n.Prompt]; exists {
 				want = 1
 			}
-			to, all := r.links[GraphEdge{Type: respondsTo, From: n.ID, To: n.Prompt}], r.outgoing[GraphEdge{Type: respondsTo, From: n.ID}]
+			to := r.links[GraphEdge{Type: respondsTo, From: n.ID, To: n.Prompt}]
+			all := r.outgoing[GraphEdge{Type: respondsTo, From: n.ID}]
 			if to != want || all != want {
-				f.add("responds-to", r.Proof(), "response %s has %d edges %s, %d of them to its prompt %s, want %d", n.ID, all, respondsTo, to, n.Prompt, want)
+				f.add("responds-to", r.Proof(), "response %s has %d edges %s, %d of them to its prompt %s, want %d",
+					n.ID, all, respondsTo, to, n.Prompt, want)
 			}
 		}
 	}
@@ -189,9 +191,11 @@ func (s *graphState) belongsTo(f *findings) {
 			if _, exists := r.nodes[n.Session]; !exists {
 				continue // the rule cascade reports this
 			}
-			to, all := r.links[GraphEdge{Type: belongsTo, From: n.ID, To: n.Session}], r.outgoing[GraphEdge{Type: belongsTo, From: n.ID}]
+			to := r.links[GraphEdge{Type: belongsTo, From: n.ID, To: n.Session}]
+			all := r.outgoing[GraphEdge{Type: belongsTo, From: n.ID}]
 			if to != 1 || all != 1 {
-				f.add("belongs-to", r.Proof(), "%s %s has %d edges %s, %d of them to its session %s, want 1", n.Type, n.ID, all, belongsTo, to, n.Session)
+				f.add("belongs-to", r.Proof(), "%s %s has %d edges %s, %d of them to its session %s, want 1",
+					n.Type, n.ID, all, belongsTo, to, n.Session)
 			}
 		}
 	}
@@ -205,7 +209,9 @@ func (s *graphState) cascade(f *findings) {
 				continue
 			}
 			if _, exists := r.nodes[n.Session]; !exists {
-				f.add("cascade", append(r.Proof(), proof(s.deletes[n.Session]...)...), "%s %s exists, but its session %s does not", n.Type, n.ID, n.Session)
+				f.add("cascade", append(r.Proof(), proof(s.deletes[n.Session]...)...),
+					"%s %s exists, but its session %s does not",
+					n.Type, n.ID, n.Session)
 			}
 		}
 	}
@@ -226,7 +232,9 @@ func (s *graphState) lost(f *findings) {
 			if add.node.Session != "" && !sessionExists && s.deleting(add.node.Session, r) {
 				continue
 			}
-			f.add("lost", append(proof(add.Call, r.Call), proof(s.deletes[add.node.Session]...)...), "%s %s was acknowledged and not deleted, but is missing", add.node.Type, id)
+			f.add("lost", append(proof(add.Call, r.Call), proof(s.deletes[add.node.Session]...)...),
+				"%s %s was acknowledged and not deleted, but is missing",
+				add.node.Type, id)
 		}
 	}
 }
@@ -273,7 +281,9 @@ func (s *graphState) updatedBack(f *findings) {
 		for _, n := range r.answer.Nodes {
 			before := newest[n.ID]
 			if previous := before.nodes[n.ID].Updated; n.Updated.Before(previous) {
-				f.add("updated-back", proof(before.Call, r.Call), "session %s was last modified at %v, but an earlier read returned %v", n.ID, n.Updated, previous)
+				f.add("updated-back", proof(before.Call, r.Call),
+					"session %s was last modified at %v, but an earlier read returned %v",
+					n.ID, n.Updated, previous)
 			}
 		}
 	})

@@ -183,7 +183,8 @@ func (l *lists) abortedReads(f *findings) {
 	l.everyRead(func(_, _ int, t transaction, s microOp) {
 		for _, e := range s.elements {
 			if w, known := l.writer[listElement{s.key, e}]; known && l.transactions[w].Type() == history.Fail {
-				f.add("aborted-read", proof(t.Call, l.transactions[w].Call), "list %s has %s, whose append failed", l.names[s.key], l.names[e])
+				f.add("aborted-read", proof(t.Call, l.transactions[w].Call), "list %s has %s, whose append failed",
+					l.names[s.key], l.names[e])
 			}
 		}
 	})
@@ -236,7 +237,8 @@ func (l *lists) incompatibleOrders(f *findings) {
 	l.everyRead(func(_, _ int, t transaction, s microOp) {
 		longest := l.longest[s.key]
 		if !slices.Equal(s.elements, longest[:len(s.elements)]) {
-			f.add("incompatible-order", t.Proof(), "list %s reads %s here and %s elsewhere", l.names[s.key], l.list(s.elements), l.list(longest))
+			f.add("incompatible-order", t.Proof(), "list %s reads %s here and %s elsewhere",
+				l.names[s.key], l.list(s.elements), l.list(longest))
 		}
 	})
 }
@@ -281,9 +283,11 @@ func (l *lists) internal(f *findings) {
 				continue
 			case read[s.key] && !slices.Equal(s.elements, want),
 				!read[s.key] && !endsWith(s.elements, want):
-				f.add("internal", t.Proof(), "list %s reads %s in a transaction that must see %s", l.names[s.key], l.list(s.elements), l.list(want))
+				f.add("internal", t.Proof(), "list %s reads %s in a transaction that must see %s",
+					l.names[s.key], l.list(s.elements), l.list(want))
 			}
-			read[s.key], expect[s.key] = true, s.elements
+			read[s.key] = true
+			expect[s.key] = s.elements
 		}
 	}
 }
@@ -453,7 +457,8 @@ func (l *lists) cycles(_ func(string) bool, f *findings) {
 			calls = append(calls, l.transactions[s.from].Call)
 			fmt.Fprintf(&description, "%d %s ", l.transactions[s.from].Begin(), s.kind)
 		}
-		f.add(class(cycle), proof(calls...), "dependency cycle: %s%d (in a component of %d transactions)", description.String(), calls[0].Begin(), len(component))
+		f.add(class(cycle), proof(calls...), "dependency cycle: %s%d (in a component of %d transactions)",
+			description.String(), calls[0].Begin(), len(component))
 	}
 }
 

@@ -95,7 +95,9 @@ func (s *onceState) aborted(f *findings) {
 		for _, id := range sorted(r.answer) {
 			failed := func(c history.Call) bool { return c.Type() == history.Fail }
 			if len(s.attempts[id]) > 0 && all(s.attempts[id], failed) && r.answer[id] > 0 {
-				f.add("aborted", append(r.Proof(), proof(s.attempts[id]...)...), "request %s took effect, but failed each time", id)
+				f.add("aborted", append(r.Proof(), proof(s.attempts[id]...)...),
+					"request %s took effect, but failed each time",
+					id)
 			}
 		}
 	}
@@ -112,7 +114,8 @@ func (s *onceState) replies(f *findings) {
 			if first == nil {
 				first = &c
 			} else if !sameJSON(first.Return.Value, c.Return.Value) {
-				f.add("reply", proof(*first, c), "request %s has the responses %.200s and %.200s", id, first.Return.Value, c.Return.Value)
+				f.add("reply", proof(*first, c), "request %s has the responses %.200s and %.200s",
+					id, first.Return.Value, c.Return.Value)
 			}
 		}
 	}
@@ -141,7 +144,8 @@ func (s *onceState) outcomes(f *findings) {
 			if first == nil {
 				first = &c
 			} else if first.Type() != c.Type() || first.Type() != history.OK && first.Return.Code() != c.Return.Code() {
-				f.add("outcome", proof(*first, c), "request %s is %s (%s) and %s (%s)", id, first.Type(), first.Return.Error, c.Type(), c.Return.Error)
+				f.add("outcome", proof(*first, c), "request %s is %s (%s) and %s (%s)",
+					id, first.Type(), first.Return.Error, c.Type(), c.Return.Error)
 			}
 		}
 	}

@@ -31,7 +31,10 @@ func (p *precedence) add(from, to int, kind string) {
 // search and linear graph algorithms", 1972). It does not recurse, because a history may be one long path.
 func (p *precedence) components() [][]int {
 	n := len(p.edges)
-	number, low, onStack, next := make([]int, n), make([]int, n), make([]bool, n), make([]int, n)
+	number := make([]int, n)
+	low := make([]int, n)
+	onStack := make([]bool, n)
+	next := make([]int, n)
 	var found [][]int
 	var stack, path []int
 	count := 0
@@ -45,7 +48,8 @@ func (p *precedence) components() [][]int {
 			if number[v] == 0 {
 				count++
 				number[v], low[v] = count, count
-				stack, onStack[v] = append(stack, v), true
+				stack = append(stack, v)
+				onStack[v] = true
 			}
 			if next[v] < len(p.edges[v]) {
 				w := p.edges[v][next[v]].to

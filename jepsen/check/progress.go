@@ -164,7 +164,12 @@ func readProgress(ops []history.Op, limits Limits) (*progressState, map[string]i
 // after it, and no fault began, that write was the set-up's, and the load starts with the next.
 func (s *progressState) start() time.Duration {
 	first := s.writes[0].Time
-	if len(s.sent) < 2 || s.sent[1]-first < s.limits.Window || len(s.faults) > 0 && s.faults[0].Time < s.sent[1] {
+	if len(s.sent) < 2 {
+		return first
+	}
+	loadFollowed := s.sent[1]-first < s.limits.Window
+	faultBegan := len(s.faults) > 0 && s.faults[0].Time < s.sent[1]
+	if loadFollowed || faultBegan {
 		return first
 	}
 	return s.sent[1]
@@ -218,7 +223,8 @@ func (s *progressState) resume(f *findings) {
 				indexes = append(indexes, next.Index)
 				detail = fmt.Sprintf("the next was after %v", next.Time-q.from)
 			}
-			f.add("resume", indexes, "no write was acknowledged for %v after %q was healed: %s", s.limits.Resume, q.healed.fault.Fault, detail)
+			f.add("resume", indexes, "no write was acknowledged for %v after %q was healed: %s",
+				s.limits.Resume, q.healed.fault.Fault, detail)
 		}
 	}
 }
@@ -297,14 +303,16 @@ func (s *progressState) share(f *findings) {
 			indexes = append(indexes, next.Index)
 		}
 	}
-	f.add("share", indexes, "only %d of %d windows of %v have an acknowledged write; the first without one begins at %v", written, all, s.limits.Window, empty[0].from)
+	f.add("share", indexes, "only %d of %d windows of %v have an acknowledged write; the first without one begins at %v",
+		written, all, s.limits.Window, empty[0].from)
 }
 
 // inForce: the result is unknown if a fault was not proven to be in force, because it has tested nothing.
 func (s *progressState) inForce(f *findings) {
 	for _, n := range s.faults {
 		if n.F == NemesisInject && n.Type != history.Invoke && n.Type != history.OK {
-			f.unknown("operation %d: %q was not in force, so nothing was tested: %s %s", n.Index, n.fault.Fault, n.fault.Detail, n.Error)
+			f.unknown("operation %d: %q was not in force, so nothing was tested: %s %s",
+				n.Index, n.fault.Fault, n.fault.Detail, n.Error)
 		}
 	}
 }

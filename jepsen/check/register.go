@@ -148,10 +148,13 @@ func registerAnswerOf(c history.Call) (registerAnswer, bool) {
 	case t == history.Info:
 		return indeterminate, true
 	}
-	switch code, f := c.Return.Code(), c.Invoke.F; {
+	code := c.Return.Code()
+	f := c.Invoke.F
+	needsRegister := f == RegisterUpdate || f == RegisterCAS || f == RegisterDelete
+	switch {
 	case (code == "ALREADY_EXISTS" || code == "ABORTED") && f == RegisterCreate:
 		return refusedExists, true
-	case code == "NOT_FOUND" && (f == RegisterUpdate || f == RegisterCAS || f == RegisterDelete):
+	case code == "NOT_FOUND" && needsRegister:
 		return refusedAbsent, true
 	case code == "ABORTED" && f == RegisterCAS:
 		return refusedMismatch, true
@@ -169,7 +172,9 @@ func (s *registerState) search(limit time.Duration, on func(string) bool, f *fin
 		case porcupine.Illegal:
 			_, info := porcupine.CheckOperationsVerbose(model, calls, limit)
 			stuck := unlinearized(calls, info)
-			f.add("linearizable", stuck, "record %q: its %d operations are not linearizable; the longest partial linearization omits these", key, len(calls))
+			f.add("linearizable", stuck,
+				"record %q: its %d operations are not linearizable; the longest partial linearization omits these",
+				key, len(calls))
 			f.draw(fmt.Sprintf("%s-%d", f.verdict.Checker, len(f.verdict.Pictures)+1), model, info)
 		default:
 			f.unknown("record %q: the search for a linearization of its %d operations timed out after %v", key, len(calls), limit)

@@ -142,7 +142,8 @@ func (s *replicaState) oneLeader(f *findings) {
 		if !known {
 			first[r.answer.Term] = r
 		} else if previous.Return.Node != r.Return.Node {
-			f.add("one-leader", proof(previous.Call, r.Call), "%s and %s both lead in term %d", previous.Return.Node, r.Return.Node, r.answer.Term)
+			f.add("one-leader", proof(previous.Call, r.Call), "%s and %s both lead in term %d",
+				previous.Return.Node, r.Return.Node, r.answer.Term)
 		}
 	}
 }
@@ -161,7 +162,8 @@ func (s *replicaState) logs(f *findings) {
 			if !known {
 				first[index] = observation{digest, r}
 			} else if previous.digest != digest {
-				f.add("log", proof(previous.at.Call, r.Call), "committed entry %d is %s at %s and %s at %s", index, previous.digest, previous.at.Return.Node, digest, r.Return.Node)
+				f.add("log", proof(previous.at.Call, r.Call), "committed entry %d is %s at %s and %s at %s",
+					index, previous.digest, previous.at.Return.Node, digest, r.Return.Node)
 			}
 		}
 	}

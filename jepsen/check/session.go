@@ -120,7 +120,8 @@ func isCausalRead(c sessionCall) bool { return c.reads() && c.value.Staleness ==
 func (s *sessionState) monotonicReads(f *findings) {
 	s.newest(isRead, isCausalRead, func(before, c sessionCall) {
 		if c.revision() < before.revision() {
-			f.add("monotonic-reads", proof(before.Call, c.Call), "process %d reads at revision %d after it read at %d", c.Invoke.Process, c.revision(), before.revision())
+			f.add("monotonic-reads", proof(before.Call, c.Call), "process %d reads at revision %d after it read at %d",
+				c.Invoke.Process, c.revision(), before.revision())
 		}
 	})
 }
@@ -129,7 +130,8 @@ func (s *sessionState) monotonicReads(f *findings) {
 func (s *sessionState) monotonicWrites(f *findings) {
 	s.newest(isWrite, isWrite, func(before, c sessionCall) {
 		if c.revision() <= before.revision() && (c.Invoke.Request == "" || c.Invoke.Request != before.Invoke.Request) {
-			f.add("monotonic-writes", proof(before.Call, c.Call), "process %d writes at revision %d after it wrote at %d", c.Invoke.Process, c.revision(), before.revision())
+			f.add("monotonic-writes", proof(before.Call, c.Call), "process %d writes at revision %d after it wrote at %d",
+				c.Invoke.Process, c.revision(), before.revision())
 		}
 	})
 }
@@ -137,7 +139,8 @@ func (s *sessionState) monotonicWrites(f *findings) {
 func (s *sessionState) readYourWrites(f *findings) {
 	s.newest(isWrite, isCausalRead, func(before, c sessionCall) {
 		if c.revision() < before.revision() {
-			f.add("read-your-writes", proof(before.Call, c.Call), "process %d reads at revision %d after it wrote at %d", c.Invoke.Process, c.revision(), before.revision())
+			f.add("read-your-writes", proof(before.Call, c.Call), "process %d reads at revision %d after it wrote at %d",
+				c.Invoke.Process, c.revision(), before.revision())
 		}
 	})
 }
@@ -145,7 +148,9 @@ func (s *sessionState) readYourWrites(f *findings) {
 func (s *sessionState) writesFollowReads(f *findings) {
 	s.newest(isRead, isWrite, func(before, c sessionCall) {
 		if c.revision() <= before.revision() {
-			f.add("writes-follow-reads", proof(before.Call, c.Call), "process %d writes at revision %d after it read at %d", c.Invoke.Process, c.revision(), before.revision())
+			f.add("writes-follow-reads", proof(before.Call, c.Call),
+				"process %d writes at revision %d after it read at %d",
+				c.Invoke.Process, c.revision(), before.revision())
 		}
 	})
 }
@@ -207,7 +212,9 @@ func (s *sessionState) stale(f *findings) {
 		after, _ := slices.BinarySearchFunc(writes, r.Invoke.Time-r.value.Staleness, func(w sessionCall, at time.Duration) int { return cmp.Compare(w.Return.Time, at) })
 		if after > 0 && writes[after-1].revision() > r.revision() {
 			w := writes[after-1]
-			f.add("stale", proof(w.Call, r.Call), "%s reads at revision %d, though %d was acknowledged more than %v before", r.Return.Node, r.revision(), w.revision(), r.value.Staleness)
+			f.add("stale", proof(w.Call, r.Call),
+				"%s reads at revision %d, though %d was acknowledged more than %v before",
+				r.Return.Node, r.revision(), w.revision(), r.value.Staleness)
 		}
 	}
 }
@@ -219,7 +226,8 @@ func (s *sessionState) behind(f *findings) {
 	before := newestBefore(s.withRevision, func(c history.Call) history.Call { return c })
 	for _, c := range s.withRevision {
 		if newest := before(c.Begin()); c.Return.Revision < newest && slices.Contains(linearizable, unprefixed(c.Invoke.F)) {
-			f.add("behind", c.Proof(), "%s answers %s at revision %d, though %d was returned before the call began", c.Return.Node, c.Invoke.F, c.Return.Revision, newest)
+			f.add("behind", c.Proof(), "%s answers %s at revision %d, though %d was returned before the call began",
+				c.Return.Node, c.Invoke.F, c.Return.Revision, newest)
 		}
 	}
 }
@@ -228,7 +236,8 @@ func (s *sessionState) behind(f *findings) {
 func (s *sessionState) beyondItsRevision(f *findings) {
 	for _, r := range s.all {
 		if r.value.Modified > r.revision() {
-			f.add("beyond-its-revision", r.Proof(), "%s shows %q at revision %d as it was at %d", r.Return.Node, r.value.Key, r.revision(), r.value.Modified)
+			f.add("beyond-its-revision", r.Proof(), "%s shows %q at revision %d as it was at %d",
+				r.Return.Node, r.value.Key, r.revision(), r.value.Modified)
 		}
 	}
 }

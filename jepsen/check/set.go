@@ -117,7 +117,8 @@ func (s *setState) vanished(f *findings) {
 			}
 			for _, e := range r.fresh {
 				if !later.has[e] {
-					f.add("vanished", proof(r.Call, later.Call), "%q was visible at %s, but is later missing at %s", e, r.Return.Node, later.Return.Node)
+					f.add("vanished", proof(r.Call, later.Call), "%q was visible at %s, but is later missing at %s",
+						e, r.Return.Node, later.Return.Node)
 				}
 			}
 		}
@@ -130,8 +131,13 @@ func (s *setState) showsItsRevision(f *findings) {
 	for _, r := range s.reads {
 		for _, e := range s.added {
 			add := s.adds[e]
-			if at := add.Return.Revision; add.Type() == history.OK && !add.Before(r.Call) && !r.has[e] && 0 < at && at <= r.Return.Revision {
-				f.add("shows-its-revision", proof(add, r.Call), "%s shows revision %d without %q, which was added at %d", r.Return.Node, r.Return.Revision, e, at)
+			if add.Type() != history.OK || add.Before(r.Call) {
+				continue
+			}
+			at := add.Return.Revision
+			if !r.has[e] && 0 < at && at <= r.Return.Revision {
+				f.add("shows-its-revision", proof(add, r.Call), "%s shows revision %d without %q, which was added at %d",
+					r.Return.Node, r.Return.Revision, e, at)
 			}
 		}
 	}

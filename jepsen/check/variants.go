@@ -69,7 +69,9 @@ func (s *registerState) oneVersion(f *findings) {
 		if r.answer.Version == 0 {
 			continue
 		}
-		key, value, version := r.answer.Key, text(r.answer.Value), strconv.FormatInt(r.answer.Version, 10)
+		key := r.answer.Key
+		value := text(r.answer.Value)
+		version := strconv.FormatInt(r.answer.Version, 10)
 		ids.expect(f, "version", fmt.Sprintf("value %s of %s has the versions", value, key), version, r.Call)
 		ids.expect(f, "version", fmt.Sprintf("version %s of %s has the values", version, key), value, r.Call)
 	}
