@@ -28,49 +28,49 @@ import (
 var ErrGaveUp = errors.New("not decided before the deadline")
 
 const (
-	// A connection that broke is tried again this soon at first, and this late at most.
+	// The bounds of the reconnect backoff.
 	reconnectFirst, reconnectLast = 20 * time.Millisecond, 300 * time.Millisecond
-	// Between two attempts of a call.
+	// The pause between two attempts of a call.
 	pauseFirst, pauseLast = 5 * time.Millisecond, 200 * time.Millisecond
-	// What is kept of the errors of a call.
+	// The number of errors that are kept per call.
 	maxErrors = 8
 )
 
-// Config says how to call.
+// Config configures a Client.
 type Config struct {
-	// Addresses are those of all nodes now; they may change from call to call.
+	// Addresses returns the current addresses of all nodes; they may change between calls.
 	Addresses func() []string
-	// Dial makes a connection without any retry of its own.
+	// Dial opens a connection that does not retry.
 	Dial func(address string, options ...grpc.DialOption) (*grpc.ClientConn, error)
-	// Attempt bounds one try, Deadline a call with all its tries.
+	// Attempt is the timeout of one attempt, and Deadline that of a call with all its attempts.
 	Attempt, Deadline time.Duration
-	// Shun is how long a node that did not answer in time is left alone while there are others; 0 for not at all.
+	// Shun is how long a node that timed out is avoided, as long as there are others; 0 disables this.
 	Shun time.Duration
 }
 
-// Client may be used by many at once.
+// Client is safe for concurrent use.
 type Client struct {
 	config Config
 
 	mu    sync.Mutex
 	conns map[string]*grpc.ClientConn
-	// shunned are nodes that did not answer in time, until when they are left alone.
+	// shunned has the nodes that timed out, and the time until which each is avoided.
 	shunned map[string]time.Time
 }
 
-// Outcome is how a call went.
+// Outcome describes the attempts of a call.
 type Outcome struct {
-	// Address is the node that decided it.
+	// Address is the node that gave the definite response.
 	Address string
-	// Began is when the first attempt was sent, Sent when the deciding one was, Ended when it was answered.
+	// Began is when the first attempt was sent, Sent when the deciding one was sent, and Ended when it was answered.
 	Began, Sent, Ended time.Time
-	// Errors are what the attempts before it ended with, the first few of them.
+	// Errors are the first few errors of the earlier attempts.
 	Errors []error
-	// Attempts counts all of them.
+	// Attempts counts all attempts.
 	Attempts int
 }
 
-// New connects to nothing yet.
+// New returns a Client that connects on first use.
 func New(config Config) *Client {
 	return &Client{config: config, conns: make(map[string]*grpc.ClientConn), shunned: make(map[string]time.Time)}
 }
@@ -87,7 +87,7 @@ func (c *Client) Close() error {
 	return errors.Join(errs...)
 }
 
-// To is the service at one node.
+// To returns a client of the graph service on one node.
 func (c *Client) To(address string) (graphgrpc.MemoryGraphServiceClient, error) {
 	conn, err := c.Connect(address)
 	if err != nil {
@@ -96,7 +96,7 @@ func (c *Client) To(address string) (graphgrpc.MemoryGraphServiceClient, error) 
 	return rawcall.NewClient(conn), nil
 }
 
-// Connect is the connection to one node, for every service that it has.
+// Connect returns the connection to one node, for any of its services.
 func (c *Client) Connect(address string) (grpc.ClientConnInterface, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,8 +115,9 @@ func (c *Client) Connect(address string) (grpc.ClientConnInterface, error) {
 	return conn, nil
 }
 
-// Call makes a call at a random node, and at the others until one decides it. What it sends must be safe to send again: a read,
-// or a write with an idempotency key. The error is the decision of a node, or ErrGaveUp with what the last attempt ended with.
+// Call calls a random node, and fails over to the others until one gives a definite response. The request must be safe
+// to retry: a read, or a write with an idempotency key. The error is that response, or ErrGaveUp with the error of the
+// last attempt.
 func (c *Client) Call(
 	ctx context.Context, call func(context.Context, graphgrpc.MemoryGraphServiceClient) error,
 ) (Outcome, error) {
@@ -154,7 +155,7 @@ func (c *Client) Call(
 	}
 }
 
-// trusted are the nodes that are not shunned now, or all when every one is.
+// trusted returns the nodes that are not being avoided, or all nodes if every one is.
 func (c *Client) trusted(addresses []string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -184,12 +185,12 @@ func (c *Client) attempt(
 	return call(ctx, graph)
 }
 
-// again says whether an answer decides nothing: the node could not, or did not in time.
+// again reports whether an error calls for a retry: the node could not serve the call, or timed out.
 func again(err error) bool {
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
 		return true
-	case codes.ResourceExhausted: // with advice when to come again it is about now, without about the request
+	case codes.ResourceExhausted: // transient if it has a retry delay; otherwise the request is at fault
 		return receive.Detail[errdetails.RetryInfo](status.Convert(err)) != nil
 	}
 	return false
