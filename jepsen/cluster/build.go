@@ -38,7 +38,7 @@ func Binary(ctx context.Context, dir string) (string, error) {
 	return buildServer(ctx, path)
 }
 
-// buildServer builds the program with more flags of go build, and returns its path.
+// buildServer builds the program with additional flags for go build, and returns its path.
 func buildServer(ctx context.Context, path string, flags ...string) (string, error) {
 	root, err := moduleRoot()
 	if err != nil {
@@ -56,7 +56,7 @@ func buildServer(ctx context.Context, path string, flags ...string) (string, err
 	return path, nil
 }
 
-// moduleRoot walks up from the working folder to the go.mod of this module.
+// moduleRoot walks up from the working directory to the go.mod of this module.
 func moduleRoot() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
@@ -75,15 +75,16 @@ func moduleRoot() (string, error) {
 	}
 }
 
-// touchSources looks at every source of the server. The go command remembers what a test looked at and runs it anew when
-// that has changed; it cannot see what the build in a child process read.
+// touchSources accesses every source file of the server, so that a change to one invalidates cached test results. The
+// go command tracks the files that a test accesses, but not those that a build in a child process reads.
 func touchSources(root string) error {
 	err := filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		name := entry.Name()
-		if entry.IsDir() && path != root && (strings.HasPrefix(name, ".") || name == "bin" || name == "data") {
+		isIgnored := strings.HasPrefix(name, ".") || name == "bin" || name == "data"
+		if entry.IsDir() && path != root && isIgnored {
 			return filepath.SkipDir
 		}
 		if strings.HasSuffix(name, ".go") || name == "go.mod" {

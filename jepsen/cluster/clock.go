@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// ErrNoSkew says why a test that sets clocks cannot run on this machine.
+// ErrNoSkew is returned if this machine cannot skew the clock of a process.
 var ErrNoSkew = errors.New("the clock of a process can be set only on Linux with amd64, where processes may be traced")
 
-// SetClock puts the wall clock of the running node so far ahead of the machine's, or behind it when negative. The node must be
-// one of a cluster with Skewed.
+// SetClock offsets the running node's wall clock from the machine's; a negative offset sets it back. The cluster must
+// have been configured with Skewed.
 func (n *Node) SetClock(ahead time.Duration) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -25,7 +25,7 @@ func (n *Node) SetClock(ahead time.Duration) error {
 	return n.clock.set(ahead)
 }
 
-// CanSkew says whether the clocks of processes can be set on this machine: its error is ErrNoSkew, or nil.
+// CanSkew returns ErrNoSkew if this machine cannot skew the clock of a process, and otherwise nil.
 func CanSkew(ctx context.Context) error {
 	cmd := exec.CommandContext(ctx, "cat")
 	bind(cmd)
@@ -33,21 +33,21 @@ func CanSkew(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNoSkew, err)
 	}
-	_ = cmd.Wait() // it ended with its empty input
+	_ = cmd.Wait() // it exits at the end of its empty input
 	return clock.close()
 }
 
-// Clock asks the node what time it is, to the second: its HTTP side dates every answer.
+// Clock returns the node's time, to the second, from the Date header of an HTTP response.
 func (c *Cluster) Clock(ctx context.Context, node *Node) (time.Time, error) {
 	res, err := c.get(ctx, node, "/health")
 	if err != nil {
 		return time.Time{}, err
 	}
-	_ = res.Body.Close() // it was not read
+	_ = res.Body.Close() // the body is not needed
 	return http.ParseTime(res.Header.Get("Date"))
 }
 
-// Get reads a page of the node's HTTP side.
+// Get fetches a page from the node's HTTP port.
 func (c *Cluster) Get(ctx context.Context, node *Node, path string) ([]byte, error) {
 	res, err := c.get(ctx, node, path)
 	if err != nil {
@@ -69,7 +69,7 @@ func (c *Cluster) get(ctx context.Context, node *Node, path string) (*http.Respo
 	return res, nil
 }
 
-// http is a client at the client's place that keeps no connections.
+// http returns an HTTP client that dials from the client's host and does not reuse connections.
 func (c *Cluster) http() *http.Client {
 	return &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,

@@ -15,19 +15,19 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Config says what cluster to run.
+// Config describes the cluster to run.
 type Config struct {
 	// Binary is the path of the server.
 	Binary string
-	// Dir has a folder for each node.
+	// Dir holds a directory for each node.
 	Dir string
-	// Size is how many voters there are; they found the cluster together.
+	// Size is the number of voters, which bootstrap the cluster together.
 	Size int
-	// Network is where they live; loopback when nil.
+	// Network is the network that the nodes run in; loopback when nil.
 	Network Network
-	// Args are added to those of every node.
+	// Args are appended to the arguments of every node.
 	Args []string
-	// Disk makes a disk of the folder that a node has, and says where that is; nil leaves the folder as it is.
+	// Disk creates a disk that is backed by a node's directory, and returns its path; nil uses the directory itself.
 	Disk func(node int, folder string) (string, error)
 	// Skewed gives each node a wall clock that can be set (see ErrNoSkew).
 	Skewed bool
@@ -35,7 +35,7 @@ type Config struct {
 	Security *Security
 }
 
-// Cluster is a number of nodes that found a cluster when they are started for the first time.
+// Cluster is a set of nodes that bootstrap a cluster on their first start.
 type Cluster struct {
 	// Nodes are named n1, n2 and so on; their order never changes.
 	Nodes []*Node
@@ -44,7 +44,7 @@ type Cluster struct {
 	secret string
 }
 
-// NewCluster prepares the nodes; nothing runs yet.
+// NewCluster prepares the nodes without starting them.
 func NewCluster(config Config) (*Cluster, error) {
 	if config.Network == nil {
 		config.Network = Loopback{}
@@ -73,7 +73,7 @@ func NewCluster(config Config) (*Cluster, error) {
 
 func name(i int) string { return fmt.Sprintf("n%d", i+1) }
 
-// arguments are those of one node, which is told the gossip addresses of all.
+// arguments returns the command-line arguments of one node, including the gossip addresses of all nodes.
 func (c *Cluster) arguments(m *member) []string {
 	var join []string
 	for _, node := range c.Nodes {
@@ -97,19 +97,19 @@ func (m *member) place() Addresses {
 
 func (n *Node) place() Addresses { return n.options.member.place() }
 
-// Name is how the node is called on its command line; its id begins with that.
+// Name returns the name on the node's command line, which is the prefix of its id.
 func (n *Node) Name() string { return name(n.options.member.number) }
 
-// Number is its place in Nodes, from 0.
+// Number returns the node's index in Nodes.
 func (n *Node) Number() int { return n.options.member.number }
 
-// Addresses are where the node listens, or will when it is started.
+// Addresses returns the addresses that the node listens on, or will listen on once started.
 func (n *Node) Addresses() Addresses { return n.place() }
 
-// Running says whether the node has a process.
+// Running reports whether the node has a process.
 func (n *Node) Running() bool { return n.current() != nil }
 
-// PID is the id of the running process, 0 when none runs.
+// PID returns the id of the running process, or 0 if there is none.
 func (n *Node) PID() int {
 	if run := n.current(); run != nil {
 		return run.cmd.Process.Pid
@@ -117,7 +117,7 @@ func (n *Node) PID() int {
 	return 0
 }
 
-// Move gives a node that does not run other addresses.
+// Move assigns new addresses to a stopped node.
 func (n *Node) Move() error {
 	m := n.options.member
 	if n.Running() {
@@ -133,7 +133,7 @@ func (n *Node) Move() error {
 	return nil
 }
 
-// Start starts all nodes that do not run, at once, and returns when all of them are ready.
+// Start starts all stopped nodes concurrently, and waits until all are ready.
 func (c *Cluster) Start(ctx context.Context) error {
 	var launched []*Node
 	for _, node := range c.Nodes {
@@ -153,7 +153,7 @@ func (c *Cluster) Start(ctx context.Context) error {
 	return nil
 }
 
-// Found starts all nodes for the first time and returns when they are one cluster.
+// Found bootstraps the cluster: it starts all nodes for the first time and waits until they have formed it.
 func (c *Cluster) Found(ctx context.Context) error {
 	if err := c.startSomewhere(ctx, func() error { return c.each((*Node).Wipe) }); err != nil {
 		return err
@@ -161,7 +161,7 @@ func (c *Cluster) Found(ctx context.Context) error {
 	return c.AwaitWhole(ctx)
 }
 
-// StartElsewhere starts all nodes, of which none runs, at other addresses, and returns when all of them are ready.
+// StartElsewhere starts all nodes at new addresses and waits until they are ready. None may be running.
 func (c *Cluster) StartElsewhere(ctx context.Context) error {
 	if err := c.each((*Node).Move); err != nil {
 		return err
@@ -169,14 +169,13 @@ func (c *Cluster) StartElsewhere(ctx context.Context) error {
 	return c.startSomewhere(ctx, func() error { return nil })
 }
 
-// places is how many addresses are tried.
-const places = 4
+// maxStartAttempts is how many sets of addresses are tried.
+const maxStartAttempts = 4
 
-// startSomewhere starts all nodes. A port that was free when it was chosen may be taken by now, by whoever else is on the machine; then
-// others are chosen.
+// startSomewhere starts all nodes. If another process has taken a port since it was chosen, it chooses new ones.
 func (c *Cluster) startSomewhere(ctx context.Context, prepare func() error) error {
 	var last error
-	for range places {
+	for range maxStartAttempts {
 		last = c.Start(ctx)
 		if last == nil || !strings.Contains(last.Error(), "address already in use") {
 			return last
@@ -197,12 +196,12 @@ func (c *Cluster) each(do func(*Node) error) error {
 	return errors.Join(errs...)
 }
 
-// Kill ends all nodes at once.
+// Kill kills all nodes at once.
 func (c *Cluster) Kill() error {
 	return errors.Join(c.each((*Node).signalKill), c.each((*Node).Kill))
 }
 
-// Stop ends all nodes gracefully, at once.
+// Stop stops all nodes gracefully and concurrently.
 func (c *Cluster) Stop(ctx context.Context) error {
 	errs := make([]error, len(c.Nodes))
 	var stopping sync.WaitGroup
@@ -217,7 +216,7 @@ func (c *Cluster) Stop(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Addresses are those of the API of all nodes, running or not.
+// Addresses returns the API addresses of all nodes, running or not.
 func (c *Cluster) Addresses() []string {
 	var all []string
 	for _, node := range c.Nodes {
@@ -226,13 +225,13 @@ func (c *Cluster) Addresses() []string {
 	return all
 }
 
-// Dial connects to an address of the API from the client's place, without any retry of the client library's own.
+// Dial connects to an API address from the client's host, with gRPC's retries disabled.
 func (c *Cluster) Dial(address string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	own := append(c.config.Security.dialOptions(), grpc.WithContextDialer(c.config.Network.Dial))
 	return Dial(address, append(own, options...)...)
 }
 
-// Logs are what the nodes printed, one after the other.
+// Logs returns the output of all nodes, one after the other.
 func (c *Cluster) Logs() string {
 	var b strings.Builder
 	for _, node := range c.Nodes {
@@ -241,7 +240,7 @@ func (c *Cluster) Logs() string {
 	return b.String()
 }
 
-// LastLogs are the last lines that each node printed.
+// LastLogs returns the last lines of each node's output.
 func (c *Cluster) LastLogs(lines int) string {
 	var b strings.Builder
 	for _, node := range c.Nodes {
@@ -251,7 +250,7 @@ func (c *Cluster) LastLogs(lines int) string {
 	return b.String()
 }
 
-// KeepLogs writes what the nodes printed beside their folders, for whoever looks at them later.
+// KeepLogs saves each node's output beside its directory, for later inspection.
 func (c *Cluster) KeepLogs() error {
 	var errs []error
 	for _, node := range c.Nodes {
@@ -260,12 +259,12 @@ func (c *Cluster) KeepLogs() error {
 	return errors.Join(errs...)
 }
 
-// askAgain is how often what has no event is asked for.
-const askAgain = 50 * time.Millisecond
+// pollInterval is the time between two checks of a condition.
+const pollInterval = 50 * time.Millisecond
 
-// await asks until the claim holds. The error says what it was about, and what it saw last.
+// await polls until the claim holds. Its error names the claim and the last observation.
 func await(ctx context.Context, claim string, holds func(context.Context) (bool, error)) error {
-	tick := time.NewTicker(askAgain)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		yes, err := holds(ctx)
@@ -283,7 +282,7 @@ func await(ctx context.Context, claim string, holds func(context.Context) (bool,
 	}
 }
 
-// final is an error that no waiting mends.
+// final is a permanent error, which ends the polling.
 type final struct{ error }
 
 var errNone = errors.New("nothing wrong was seen")

@@ -16,20 +16,20 @@ import (
 	"time"
 )
 
-// nowhere is a hardware address that no card has: what is sent to it is lost, and the sender is not told.
-const nowhere = "02:00:00:00:00:99"
+// blackHoleMAC is a hardware address that no interface has: packets sent to it are dropped silently.
+const blackHoleMAC = "02:00:00:00:00:99"
 
 const (
-	// Where the client is in the network; node n has n + 1.
+	// The client's host number in the network; node n has n + 1.
 	clientHost = 254
-	// How often a probe is sent.
+	// The interval between two probes.
 	probeEvery = 100 * time.Millisecond
-	// basePort is below those that the kernel hands out to whoever connects.
+	// basePort is below the kernel's range of ephemeral ports.
 	basePort = 20051
 )
 
-// Namespaces is a network of this test alone: each node has a network namespace, so has the client, and a bridge in another one
-// joins them. A namespace lives as long as a process in it, and that dies with the test, so nothing is ever left behind.
+// Namespaces is a private network for one test. Each node and the client have a network namespace, and a bridge in
+// another namespace joins them. Each namespace is held by a process that dies with the test, so none is left behind.
 type Namespaces struct {
 	bridge *namespace
 
@@ -37,7 +37,8 @@ type Namespaces struct {
 	places map[int]*namespace
 }
 
-// NewNamespaces makes a network for so many nodes. Its error is ErrNoNamespaces where the machine does not let it.
+// NewNamespaces creates a network for the given number of nodes. It returns ErrNoNamespaces if the machine does not
+// permit that.
 func NewNamespaces(nodes int) (*Namespaces, error) {
 	n := &Namespaces{places: make(map[int]*namespace)}
 	if err := n.build(nodes); err != nil {
@@ -86,7 +87,7 @@ func host(node int) string {
 	return fmt.Sprintf("10.77.0.%d", node+1)
 }
 
-// Place implements Network: a node has the same host always, and other ports each time.
+// Place implements Network: a node keeps its host, and gets new ports on each call.
 func (n *Namespaces) Place(node int) (Addresses, error) {
 	place := n.place(node)
 	place.times++
@@ -112,22 +113,22 @@ func (n *Namespaces) Dial(ctx context.Context, address string) (conn net.Conn, e
 	return conn, err
 }
 
-// Cut loses everything that one node sends to another; the other way stays open. Cutting twice is no error.
+// Cut drops all packets from one node to another, in that direction only. It is idempotent.
 func (n *Namespaces) Cut(from, to int) error {
-	return n.place(from).ip("neigh", "replace", host(to), "lladdr", nowhere, "dev", "eth0", "nud", "permanent")
+	return n.place(from).ip("neigh", "replace", host(to), "lladdr", blackHoleMAC, "dev", "eth0", "nud", "permanent")
 }
 
-// Mend ends a Cut.
+// Mend undoes a Cut.
 func (n *Namespaces) Mend(from, to int) error {
 	return n.place(from).ip("neigh", "del", host(to), "dev", "eth0")
 }
 
-// Run runs a command at the place of a node, and returns what it printed.
+// Run runs a command in a node's namespace, and returns its output.
 func (n *Namespaces) Run(node int, name string, args ...string) ([]byte, error) {
 	return n.place(node).run(name, args...)
 }
 
-// Reaches asks whether a packet from one node arrives at another, by sending some until one does or the time is over.
+// Reaches reports whether one node can reach another. It sends probes until one arrives or the time is up.
 func (n *Namespaces) Reaches(from, to int, within time.Duration) (arrived bool, err error) {
 	var in net.PacketConn
 	err = n.place(to).within(func() (err error) {
@@ -172,11 +173,12 @@ func (n *Namespaces) Close() error {
 	if n.bridge != nil {
 		errs = append(errs, n.bridge.close())
 	}
-	n.places, n.bridge = nil, nil
+	n.places = nil
+	n.bridge = nil
 	return errors.Join(errs...)
 }
 
-// namespace is one network namespace, held by a process that does nothing.
+// namespace is one network namespace, kept alive by an idle process.
 type namespace struct {
 	holder *exec.Cmd
 	file   *os.File
@@ -202,7 +204,7 @@ func newNamespace() (*namespace, error) {
 
 func (s *namespace) close() error {
 	killed := s.holder.Process.Kill()
-	_ = s.holder.Wait() // it says that it was killed
+	_ = s.holder.Wait() // the error only reports the kill
 	return errors.Join(killed, s.file.Close())
 }
 
@@ -224,7 +226,7 @@ func (s *namespace) run(name string, args ...string) (out []byte, err error) {
 	return out, nil
 }
 
-// within runs f on a thread that is in the namespace: sockets and processes that f makes are in it.
+// within runs f on a thread in the namespace, so the sockets and processes that f creates belong to it.
 func (s *namespace) within(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -250,7 +252,7 @@ func (s *namespace) within(f func() error) error {
 	return <-done
 }
 
-// setns moves this thread. The number of the call is not in package syscall.
+// setns moves the current thread into a namespace. Package syscall lacks the number of this system call.
 func setns(file *os.File) error {
 	call, known := map[string]uintptr{"amd64": 308, "arm64": 268, "riscv64": 268, "loong64": 268}[runtime.GOARCH]
 	if !known {

@@ -2,5 +2,5 @@
 
 package cluster
 
-// NewNamespaces is for Linux alone.
+// NewNamespaces is supported only on Linux.
 func NewNamespaces(int) (Network, error) { return nil, ErrNoNamespaces }

@@ -10,38 +10,38 @@ import (
 	"strconv"
 )
 
-// ErrNoNamespaces says why a test that cuts the network cannot run on this machine.
+// ErrNoNamespaces is returned if this machine cannot create the namespaces that network faults need.
 var ErrNoNamespaces = errors.New("network namespaces need Linux, root, and the commands ip and cat")
 
-// Client names the place of the test itself in a network; nodes are numbered from 0.
+// Client identifies the test's own host in a network; nodes are numbered from 0.
 const Client = -1
 
-// Network decides where nodes live and how a test reaches them.
+// Network assigns addresses to nodes and connects the test to them.
 type Network interface {
 	// Place finds free addresses for a node, new ones at each call.
 	Place(node int) (Addresses, error)
-	// Start starts a command in the place of a node, or of the client.
+	// Start starts a command on the host of a node, or of the client.
 	Start(cmd *exec.Cmd, node int) error
-	// Dial connects from the place of the client.
+	// Dial connects from the client's host.
 	Dial(ctx context.Context, address string) (net.Conn, error)
-	// Close gives everything back; the nodes must have ended.
+	// Close releases the network. All nodes must have exited.
 	Close() error
 }
 
-// Addresses are those that a node listens on, host:port each.
+// Addresses are a node's listen addresses, each as host:port.
 type Addresses struct {
 	API, Metrics, Peer, Gossip string
 }
 
-// Ports below those that the kernel hands out, so that nobody gets one between its choice and its use.
+// These ports are below the ephemeral range, so the kernel does not assign one between its choice and its use.
 const (
 	leastPort, mostPort = 10000, 30000
 	// tries bounds the search for free ports.
 	tries = 100
 )
 
-// Loopback is the network of this machine: each place has an address of its own in 127.0.0.0/8 where the system has them, else
-// ports of its own.
+// Loopback is the machine's own network. Each node gets its own address in 127.0.0.0/8 if the system supports that, and
+// otherwise its own ports.
 type Loopback struct{}
 
 // Place implements Network.
@@ -76,13 +76,13 @@ func (Loopback) Dial(ctx context.Context, address string) (net.Conn, error) {
 // Close implements Network.
 func (Loopback) Close() error { return nil }
 
-// addressesAt are four ports in a row.
+// addressesAt returns addresses on four consecutive ports.
 func addressesAt(host string, port int) Addresses {
 	at := func(n int) string { return net.JoinHostPort(host, strconv.Itoa(port+n)) }
 	return Addresses{API: at(0), Metrics: at(1), Peer: at(2), Gossip: at(3)}
 }
 
-// free says whether all of them can be listened on.
+// free returns an error unless all the addresses can be listened on.
 func (a Addresses) free() error {
 	for _, address := range []string{a.API, a.Metrics, a.Peer, a.Gossip} {
 		l, err := net.Listen("tcp", address)

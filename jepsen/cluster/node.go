@@ -20,42 +20,42 @@ import (
 )
 
 var (
-	// ErrNotRunning is returned for what needs a running process.
+	// ErrNotRunning is returned by operations that need a running process.
 	ErrNotRunning = errors.New("node is not running")
-	// ErrRunning is returned by Start on a node that runs already.
+	// ErrRunning is returned by Start if the node is already running.
 	ErrRunning = errors.New("node is running already")
 	// ErrExited is returned by Start when the process ended before it was ready.
 	ErrExited = errors.New("process ended before it was ready")
-	// ErrDied is returned by AwaitWhole when a process ended that nobody ended.
+	// ErrDied is returned by AwaitWhole when a process has exited unexpectedly.
 	ErrDied = errors.New("process ended by itself")
 )
 
-// Bounds of what a server must do in the end, on a machine that has very much else to do.
+// Timeouts, long enough for a heavily loaded machine.
 const (
-	readyWithin = 5 * time.Minute
-	stopWithin  = 3 * time.Minute
+	readyTimeout = 5 * time.Minute
+	stopTimeout  = 3 * time.Minute
 )
 
 // TrailingLogs is the minimum number of log entries that a server keeps after a snapshot (docs/internals/decisions.md, D20).
 const TrailingLogs = 1024
 
-// Compacting are the arguments of a server that takes a snapshot every few entries and keeps as little log as it may, so
-// that a short test sees many snapshots, and a log that no longer begins with the first entry.
+// Compacting returns arguments that make a server take a snapshot every few entries and keep the shortest possible log.
+// A short test then sees many snapshots, and a compacted log.
 func Compacting() []string {
 	return []string{
 		"--snapshot-threshold", "64", "--snapshot-interval", "50ms", "--trailing-logs", strconv.Itoa(TrailingLogs),
 	}
 }
 
-// Options say what to run.
+// Options describe the server to run.
 type Options struct {
 	// Binary is the path of the server.
 	Binary string
-	// DataDir is its folder. It survives Stop and Kill; Wipe empties it.
+	// DataDir is its data directory. It survives Stop and Kill; Wipe empties it.
 	DataDir string
-	// InMemory keeps nothing over a restart.
+	// InMemory runs a server that loses its data on restart.
 	InMemory bool
-	// Args are added to those of `memory-graph dev`.
+	// Args are appended to the arguments of `memory-graph dev`.
 	Args []string
 	// Security turns on TLS, an API key and encryption at rest; nil for none.
 	Security *Security
@@ -64,7 +64,7 @@ type Options struct {
 	member *member
 }
 
-// member is what a node of a cluster has besides.
+// member holds the additional state of a node in a cluster.
 type member struct {
 	network Network
 	number  int
@@ -73,24 +73,24 @@ type member struct {
 	skewed bool
 
 	mu sync.Mutex
-	// at is where it listens; it changes when the node moves.
+	// at holds its listen addresses, which change when the node moves.
 	at Addresses
-	// args are those that every start has, for the addresses that all nodes have then.
+	// args returns the arguments of each start, for the addresses that the nodes have at that time.
 	args func() []string
 }
 
-// Node is one server that can be started again and again on the same folder, on new ports each time.
+// Node is one server that can be restarted on the same data directory, on new ports each time.
 type Node struct {
 	options Options
 
 	mu   sync.Mutex
 	run  *process
 	past []string
-	// clock is that of the running process, when it can be set.
+	// clock is the running process's clock, if it can be set.
 	clock *clock
 }
 
-// process is one life of a node.
+// process is one incarnation of a node.
 type process struct {
 	cmd  *exec.Cmd
 	out  *output
@@ -99,12 +99,12 @@ type process struct {
 	err error
 }
 
-// New prepares a node; nothing runs yet.
+// New prepares a node without starting it.
 func New(options Options) *Node {
 	return &Node{options: options}
 }
 
-// Start runs the node and returns when it has said that it is ready, at the latest after five minutes.
+// Start starts the node and waits up to five minutes until it reports that it is ready.
 func (n *Node) Start(ctx context.Context) error {
 	if err := n.Launch(); err != nil {
 		return err
@@ -142,7 +142,7 @@ func startProcess(cmd *exec.Cmd, start func(*exec.Cmd) error) (*process, error) 
 	return run, nil
 }
 
-// startLocked starts the process in the place of the node.
+// startLocked starts the process on the node's host.
 func (n *Node) startLocked(cmd *exec.Cmd) (err error) {
 	cmd.Env = append(os.Environ(), n.options.Security.env()...)
 	m := n.options.member
@@ -163,7 +163,7 @@ func (n *Node) AwaitReady(ctx context.Context) error {
 	if run == nil {
 		return fmt.Errorf("wait for the server: %w", ErrNotRunning)
 	}
-	return run.awaitReady(ctx, readyWithin)
+	return run.awaitReady(ctx, readyTimeout)
 }
 
 func (run *process) awaitReady(ctx context.Context, within time.Duration) error {
@@ -174,7 +174,7 @@ func (run *process) awaitReady(ctx context.Context, within time.Duration) error 
 		return nil
 	case <-run.done:
 		select {
-		case <-run.out.ready: // it was, before it ended
+		case <-run.out.ready: // it became ready before it exited
 			return nil
 		default:
 			return fmt.Errorf("%w (%w):\n%s", ErrExited, cmp.Or(run.err, errExitedWithoutError), run.out)
@@ -203,7 +203,7 @@ func (n *Node) current() *process {
 	return n.run
 }
 
-// Stop asks the process to end and waits for it; any exit code but 0 is an error. It kills after three minutes.
+// Stop stops the process gracefully, and kills it after three minutes. Any exit code but 0 is an error.
 func (n *Node) Stop(ctx context.Context) error {
 	run := n.current()
 	if run == nil {
@@ -212,7 +212,7 @@ func (n *Node) Stop(ctx context.Context) error {
 	if err := run.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("stop: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, stopWithin)
+	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
 	select {
 	case <-run.done:
@@ -227,7 +227,7 @@ func (n *Node) Stop(ctx context.Context) error {
 	return nil
 }
 
-// Kill ends the process at once, as a crash does, and waits until it is gone. Killing what does not run is no error.
+// Kill kills the process, simulating a crash, and waits for it to exit. It does nothing if the node is stopped.
 func (n *Node) Kill() error {
 	run := n.current()
 	if run == nil {
@@ -241,7 +241,7 @@ func (n *Node) Kill() error {
 	return nil
 }
 
-// signalKill ends the process without waiting.
+// signalKill kills the process without waiting.
 func (n *Node) signalKill() error {
 	if run := n.current(); run != nil {
 		if err := run.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -251,7 +251,7 @@ func (n *Node) signalKill() error {
 	return nil
 }
 
-// Exited is closed when the running process has ended; nil when none runs.
+// Exited returns a channel that is closed when the running process exits, or nil if there is none.
 func (n *Node) Exited() <-chan struct{} {
 	if run := n.current(); run != nil {
 		return run.done
@@ -259,8 +259,8 @@ func (n *Node) Exited() <-chan struct{} {
 	return nil
 }
 
-// lives says whether the running process has ended by itself, and what it printed last.
-func (n *Node) lives() error {
+// checkAlive returns an error, with the last output, if the process has exited by itself.
+func (n *Node) checkAlive() error {
 	run := n.current()
 	if run == nil {
 		return nil
@@ -282,17 +282,17 @@ func (n *Node) forget(run *process) {
 	n.past = append(n.past, run.out.String())
 	n.run = nil
 	if n.clock != nil {
-		_ = n.clock.close() // it was of a process that is gone
+		_ = n.clock.close() // its process has exited
 		n.clock = nil
 	}
 }
 
-// Wipe removes everything that a stopped node has kept.
+// Wipe deletes all data of a stopped node.
 func (n *Node) Wipe() error {
 	if n.current() != nil {
 		return fmt.Errorf("wipe: %w", ErrRunning)
 	}
-	// The folder itself stays: it may be the root of a file system.
+	// The directory itself stays: it may be the root of a file system.
 	found, err := os.ReadDir(n.options.DataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("wipe: %w", err)
@@ -305,10 +305,10 @@ func (n *Node) Wipe() error {
 	return nil
 }
 
-// Address is where the running node serves gRPC, empty when it is not ready.
+// Address returns the node's gRPC address, or "" if it is not ready.
 func (n *Node) Address() string { return n.announced("grpc") }
 
-// MetricsAddress is where the running node serves HTTP, empty when it is not ready.
+// MetricsAddress returns the node's HTTP address, or "" if it is not ready.
 func (n *Node) MetricsAddress() string { return n.announced("metrics") }
 
 func (n *Node) announced(key string) string {
@@ -319,10 +319,10 @@ func (n *Node) announced(key string) string {
 	return run.out.address(key)
 }
 
-// DataDir is the folder of the node.
+// DataDir returns the node's data directory.
 func (n *Node) DataDir() string { return n.options.DataDir }
 
-// Said are the last things that the newest life of the node printed, also when it has ended.
+// Said returns the end of the output of the node's latest process, even if that has exited.
 func (n *Node) Said() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -335,7 +335,7 @@ func (n *Node) Said() string {
 	return ""
 }
 
-// Logs are the last things that every life of the node printed, oldest first.
+// Logs returns the end of the output of each of the node's processes, oldest first.
 func (n *Node) Logs() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -346,7 +346,7 @@ func (n *Node) Logs() string {
 	return strings.Join(lives, "\n--- restarted ---\n")
 }
 
-// Dial connects to the running node without any retry of the client library's own, so that each call is sent once.
+// Dial connects to the running node with gRPC's retries disabled, so that each call is sent once.
 func (n *Node) Dial(options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return Dial(n.Address(), append(n.options.Security.dialOptions(), options...)...)
 }

@@ -6,10 +6,10 @@ import (
 	"sync"
 )
 
-// maxOutput is how many of the last bytes that a process printed are kept.
+// maxOutput is how many bytes are kept from the end of a process's output.
 const maxOutput = 1 << 20
 
-// output keeps the end of what a process prints and notices the line that begins with `ready`.
+// output keeps the end of a process's output and detects the line that begins with `ready`.
 type output struct {
 	// ready is closed when the line is complete.
 	ready chan struct{}
@@ -24,10 +24,10 @@ func newOutput() *output {
 	return &output{ready: make(chan struct{})}
 }
 
-// stream is one of the two channels of a process that end in the same output.
+// stream is the stdout or the stderr of a process. Both write to the same output.
 type stream struct {
 	to *output
-	// announces says that the ready line may come here.
+	// announces is set if the ready line may appear on this stream.
 	announces bool
 }
 
@@ -89,7 +89,7 @@ func (o *output) String() string {
 	return string(o.text)
 }
 
-// reason is why a process ended, as far as it said: the line with which a panic or a fatal error begins, else the last one.
+// reason returns why a process exited: the first line of a panic or fatal error, or else its last line.
 func (o *output) reason() string {
 	lines := strings.Split(strings.TrimSpace(o.String()), "\n")
 	for _, line := range lines {

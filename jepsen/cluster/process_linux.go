@@ -13,7 +13,7 @@ func bind(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }
 
-// Pause stops the process where it is, as a machine that stalls does. Resume lets it go on.
+// Pause suspends the process until Resume, simulating a stalled machine.
 func (n *Node) Pause() error { return n.signal(syscall.SIGSTOP) }
 
 // Resume ends a Pause.

@@ -16,24 +16,26 @@ import (
 	"time"
 )
 
-// clock is the wall clock of one process, which can be set apart from that of the machine.
+// clock is the wall clock of one process, which can be offset from the machine's.
 //
-// Programs read the time in the vDSO, code of the kernel's in their own memory. Before the first instruction of the program
-// runs, its clock_gettime is written over with one that asks the kernel and adds an offset to the wall clock. The monotonic
-// clock stays as it is.
+// Programs read the time through the vDSO, kernel code that is mapped into their memory. Before the program's first
+// instruction runs, its clock_gettime is overwritten with a version that makes the system call and adds an offset to
+// the wall clock. The monotonic clock is unchanged.
 type clock struct {
 	mem *os.File
-	// offset is where the seconds and the nanoseconds are that are added, 16 bytes.
+	// offset is the address of the 16 bytes that hold the seconds and nanoseconds to add.
 	offset int64
 }
 
 const (
 	symbolClock = "__vdso_clock_gettime"
-	// Where in the code the length of the jump to its end, and the distances to seconds and nanoseconds, are filled in.
-	jumpAt, secondsAt, nanosecondsAt = 10, 14, 24
+	// Positions of the operands to patch: the jump to the end, and the displacements of the seconds and nanoseconds.
+	jumpAt        = 10
+	secondsAt     = 14
+	nanosecondsAt = 24
 )
 
-// clockCode is the function; data follows it.
+// clockCode returns the machine code of the replacement. Its data follows it in memory.
 func clockCode() []byte {
 	return []byte{
 		0xb8, 0xe4, 0x00, 0x00, 0x00, // mov eax, 228: clock_gettime
@@ -53,7 +55,7 @@ func clockCode() []byte {
 	}
 }
 
-// startSkewed starts a process, on this very thread, with a clock that can be set.
+// startSkewed starts a process with an adjustable clock, from the current thread.
 func startSkewed(cmd *exec.Cmd, start func() error) (*clock, error) {
 	runtime.LockOSThread() // only the thread that started it may trace it
 	defer runtime.UnlockOSThread()
@@ -64,7 +66,7 @@ func startSkewed(cmd *exec.Cmd, start func() error) (*clock, error) {
 	pid := cmd.Process.Pid
 	made, err := replaceClock(pid)
 	if err != nil {
-		_, _ = cmd.Process.Kill(), cmd.Wait() // the error says enough
+		_, _ = cmd.Process.Kill(), cmd.Wait() // the original error is the one to report
 		return nil, fmt.Errorf("%w: %w", ErrNoSkew, err)
 	}
 	return made, nil
@@ -104,7 +106,7 @@ func replaceClock(pid int) (*clock, error) {
 	return &clock{mem: mem, offset: data}, nil
 }
 
-// findClock is the address of the function in a process.
+// findClock returns the address of clock_gettime in a process.
 func findClock(pid int, mem *os.File) (int64, error) {
 	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
 	if err != nil {
@@ -141,7 +143,7 @@ func findClock(pid int, mem *os.File) (int64, error) {
 	return 0, fmt.Errorf("the vDSO has no %s", symbolClock)
 }
 
-// set puts the clock so far ahead of the machine's, or behind it when negative.
+// set offsets the clock from the machine's; a negative offset sets it back.
 func (c *clock) set(ahead time.Duration) error {
 	seconds := int64(ahead / time.Second)
 	nanoseconds := int64(ahead % time.Second)

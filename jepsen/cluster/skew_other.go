@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// clock stands for one that cannot be set here.
+// clock is a placeholder: clocks cannot be set on this platform.
 type clock struct{}
 
 func startSkewed(*exec.Cmd, func() error) (*clock, error) { return nil, ErrNoSkew }

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// commandWithin bounds one call of the command line, its start included; askWithin one question to a node.
-	commandWithin = 3 * time.Minute
-	askWithin     = 30 * time.Second
+	// commandTimeout bounds one run of the command line, including its start; askTimeout bounds one RPC to a node.
+	commandTimeout = 3 * time.Minute
+	askTimeout     = 30 * time.Second
 )
 
 var (
@@ -28,9 +28,9 @@ var (
 	errDigests  = errors.New("nodes have different states at one revision")
 )
 
-// Command runs `memory-graph <args> --address <node>` at the client's place and returns what it printed.
+// Command runs `memory-graph <args> --address <node>` on the client's host and returns its output.
 func (c *Cluster) Command(ctx context.Context, node *Node, args ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, commandWithin)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, c.config.Binary, append(args, "--address", node.place().API)...)
 	cmd.Env = append(cmd.Environ(), c.config.Security.env()...)
@@ -46,7 +46,7 @@ func (c *Cluster) Command(ctx context.Context, node *Node, args ...string) ([]by
 	return out.Bytes(), nil
 }
 
-// ask makes one call of the service that looks after clusters.
+// ask makes one call to ClusterService.
 func ask[Q, A any](
 	ctx context.Context, c *Cluster, node *Node,
 	method func(graphgrpc.ClusterServiceClient, context.Context, Q, ...grpc.CallOption) (A, error), question Q,
@@ -56,7 +56,7 @@ func ask[Q, A any](
 		return answer, err
 	}
 	defer func() { _ = conn.Close() }()
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	if answer, err = method(graphgrpc.NewClusterServiceClient(conn), ctx, question); err != nil {
 		return answer, fmt.Errorf("ask %s: %w", node.Name(), err)
@@ -64,35 +64,35 @@ func ask[Q, A any](
 	return answer, nil
 }
 
-// Status asks one node how it sees the cluster.
+// Status returns one node's view of the cluster.
 func (c *Cluster) Status(ctx context.Context, node *Node) (*pb.ClusterStatusResponse, error) {
 	return ask(ctx, c, node, graphgrpc.ClusterServiceClient.Status, &pb.ClusterStatusRequest{})
 }
 
-// Transfer asks a node to see to it that another node leads.
+// Transfer requests a leadership transfer through a node.
 func (c *Cluster) Transfer(ctx context.Context, node *Node) (*pb.ClusterTransferLeaderResponse, error) {
 	return ask(ctx, c, node, graphgrpc.ClusterServiceClient.TransferLeader, &pb.ClusterTransferLeaderRequest{})
 }
 
-// Remove has the leader take a member out for good.
+// Remove asks the leader to remove a member permanently.
 func (c *Cluster) Remove(ctx context.Context, leader *Node, id string) error {
 	_, err := ask(ctx, c, leader, graphgrpc.ClusterServiceClient.Remove, &pb.ClusterRemoveRequest{NodeId: id})
 	return err
 }
 
-// Promote has the leader give a member a vote.
+// Promote asks the leader to make a member a voter.
 func (c *Cluster) Promote(ctx context.Context, leader *Node, id string) error {
 	_, err := ask(ctx, c, leader, graphgrpc.ClusterServiceClient.Promote, &pb.ClusterPromoteRequest{NodeId: id})
 	return err
 }
 
-// Demote has the leader take a member's vote.
+// Demote asks the leader to make a member a non-voter.
 func (c *Cluster) Demote(ctx context.Context, leader *Node, id string) error {
 	_, err := ask(ctx, c, leader, graphgrpc.ClusterServiceClient.Demote, &pb.ClusterDemoteRequest{NodeId: id})
 	return err
 }
 
-// Snapshot asks a node to make its rows durable and to cut its log.
+// Snapshot asks a node to flush its store and compact its log.
 func (c *Cluster) Snapshot(ctx context.Context, node *Node) (*pb.ClusterSnapshotResponse, error) {
 	return ask(ctx, c, node, graphgrpc.ClusterServiceClient.Snapshot, &pb.ClusterSnapshotRequest{})
 }
@@ -102,7 +102,7 @@ func (c *Cluster) Digest(ctx context.Context, node *Node) (*pb.ClusterDigestResp
 	return ask(ctx, c, node, graphgrpc.ClusterServiceClient.Digest, &pb.ClusterDigestRequest{})
 }
 
-// NodeOf finds the node with the id of a member; nil when there is none.
+// NodeOf returns the node with a member id, or nil.
 func (c *Cluster) NodeOf(id string) *Node {
 	for _, node := range c.Nodes {
 		if strings.HasPrefix(id, node.Name()+"-") {
@@ -112,21 +112,22 @@ func (c *Cluster) NodeOf(id string) *Node {
 	return nil
 }
 
-// AwaitLeader waits until all nodes of the list (all that run, when it is empty) name the same leader, one of them, and returns it.
+// AwaitLeader waits until the given nodes agree on a leader among themselves, and returns it. Without arguments it uses
+// all running nodes.
 func (c *Cluster) AwaitLeader(ctx context.Context, among ...*Node) (leader *Node, err error) {
 	err = await(ctx, "there is a leader", func(ctx context.Context) (bool, error) {
 		nodes := among
 		if len(nodes) == 0 {
 			nodes = c.running()
 		}
-		leader, err = c.agreed(ctx, nodes)
+		leader, err = c.commonLeader(ctx, nodes)
 		return err == nil, err
 	})
 	return leader, err
 }
 
-// agreed is the leader that all the nodes name.
-func (c *Cluster) agreed(ctx context.Context, nodes []*Node) (*Node, error) {
+// commonLeader returns the leader that all the nodes report.
+func (c *Cluster) commonLeader(ctx context.Context, nodes []*Node) (*Node, error) {
 	var seen string
 	for _, node := range nodes {
 		s, err := c.Status(ctx, node)
@@ -149,24 +150,25 @@ func (c *Cluster) running() []*Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(node *Node) bool { return !node.Running() })
 }
 
-// Others are all nodes but one.
+// Others returns all nodes except the given one.
 func (c *Cluster) Others(node *Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(other *Node) bool { return other == node })
 }
 
-// AwaitWhole waits until every node sees every node as a voter, no other member, and the same leader. It does not wait for the dead.
+// AwaitWhole waits until every node reports the same leader, every node as a voter, and no other member. It fails at
+// once if a process has died.
 func (c *Cluster) AwaitWhole(ctx context.Context) error {
 	return await(ctx, "the cluster is whole", func(ctx context.Context) (bool, error) {
 		var first *pb.ClusterStatusResponse
 		for i, node := range c.Nodes {
-			if err := node.lives(); err != nil {
+			if err := node.checkAlive(); err != nil {
 				return false, &final{fmt.Errorf("%s: %w", node.Name(), err)}
 			}
 			s, err := c.Status(ctx, node)
 			if err != nil {
 				return false, err
 			}
-			if err := c.whole(s); err != nil {
+			if err := c.checkMembership(s); err != nil {
 				return false, fmt.Errorf("node %s: %w", node.Name(), err)
 			}
 			if i == 0 {
@@ -180,8 +182,8 @@ func (c *Cluster) AwaitWhole(ctx context.Context) error {
 	})
 }
 
-// whole says what is missing in a status.
-func (c *Cluster) whole(s *pb.ClusterStatusResponse) error {
+// checkMembership returns an error that says what is missing from a status.
+func (c *Cluster) checkMembership(s *pb.ClusterStatusResponse) error {
 	if c.NodeOf(s.GetLeader()) == nil {
 		return errNoLeader
 	}
@@ -199,7 +201,8 @@ func (c *Cluster) whole(s *pb.ClusterStatusResponse) error {
 	return nil
 }
 
-// AwaitSameDigest waits until all nodes are at one revision, and compares their digests there. Nobody may write meanwhile.
+// AwaitSameDigest waits until all nodes are at one revision, and compares their digests there. No client may write
+// meanwhile.
 func (c *Cluster) AwaitSameDigest(ctx context.Context) error {
 	return await(ctx, "all nodes are at one revision", func(ctx context.Context) (bool, error) {
 		var first *pb.ClusterDigestResponse

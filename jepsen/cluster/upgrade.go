@@ -5,13 +5,13 @@ import (
 	"path/filepath"
 )
 
-// NextBinary builds the server of the release that comes after this one into dir: it knows one more feature level, and a command that
-// this release does not know.
+// NextBinary builds a simulated next release into dir. It supports one more feature level, and a command that this
+// release does not know.
 func NextBinary(ctx context.Context, dir string) (string, error) {
 	return buildServer(ctx, filepath.Join(dir, "memory-graph-next"), "-tags=nextlevel")
 }
 
-// Use has the next start of the node run another server.
+// Use sets the binary that the node runs from its next start on.
 func (n *Node) Use(binary string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

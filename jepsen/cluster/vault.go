@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// Vault is a `memory-graph vault-server` at the place of the client, where all nodes reach it. One at a time may use it.
+// Vault is a `memory-graph vault-server` on the client's host, which all nodes can reach. It is not safe for concurrent
+// use.
 type Vault struct {
 	binary, dir string
 	network     Network
@@ -18,17 +19,17 @@ type Vault struct {
 	run         *process
 }
 
-// Files in the folder of a vault.
+// Files in a vault's directory.
 const (
 	vaultData   = "data"
 	vaultKey    = "vault.key"
 	archivesKey = "archives.key"
 )
 
-// vaultReadyWithin bounds the start of a vault, on a machine that has very much else to do.
-const vaultReadyWithin = time.Minute
+// vaultReadyTimeout bounds the start of a vault on a heavily loaded machine.
+const vaultReadyTimeout = time.Minute
 
-// NewVault prepares a vault in a folder that is not there yet; nothing runs.
+// NewVault prepares a vault in a new directory, without starting it.
 func NewVault(binary, dir string, network Network) (*Vault, error) {
 	at, err := network.Place(Client)
 	if err != nil {
@@ -45,15 +46,15 @@ func NewVault(binary, dir string, network Network) (*Vault, error) {
 	return &Vault{binary: binary, dir: dir, network: network, at: at.API}, nil
 }
 
-// Args are what nodes need to use the vault.
+// Args returns the arguments that make a node use the vault.
 func (v *Vault) Args() []string {
 	return []string{"--vault-url", "http://" + v.at, "--vault-api-key-file", filepath.Join(v.dir, vaultKey), "--archive-key-file", filepath.Join(v.dir, archivesKey)}
 }
 
-// DataDir has what was given to the vault.
+// DataDir returns the directory of the vault's stored data.
 func (v *Vault) DataDir() string { return filepath.Join(v.dir, vaultData) }
 
-// Restart ends the process as a crash does, if there is one, and starts it with more arguments. It returns when the vault answers.
+// Restart kills the process, if any, starts a new one with additional arguments, and waits until it responds.
 func (v *Vault) Restart(ctx context.Context, args ...string) error {
 	if err := v.Kill(); err != nil {
 		return err
@@ -64,7 +65,7 @@ func (v *Vault) Restart(ctx context.Context, args ...string) error {
 	run, err := startProcess(cmd, func(cmd *exec.Cmd) error { return v.network.Start(cmd, Client) })
 	if err == nil {
 		v.run = run
-		err = run.awaitReady(ctx, vaultReadyWithin)
+		err = run.awaitReady(ctx, vaultReadyTimeout)
 	}
 	if err != nil {
 		return fmt.Errorf("start the vault: %w", err)
@@ -72,7 +73,7 @@ func (v *Vault) Restart(ctx context.Context, args ...string) error {
 	return nil
 }
 
-// Kill ends the process at once and waits until it is gone. Killing what does not run is no error.
+// Kill kills the process and waits for it to exit. It does nothing if the vault is stopped.
 func (v *Vault) Kill() error {
 	if v.run == nil {
 		return nil

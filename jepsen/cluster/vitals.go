@@ -11,18 +11,18 @@ import (
 	"strings"
 )
 
-// Vitals are what the process of a node holds, as it says itself.
+// Vitals are the resource usage that a node's process reports.
 type Vitals struct {
 	Goroutines int
-	// Descriptors are those of open files but for tables of the store, of which there are more the more it has.
+	// Descriptors counts open files, except the store's tables, whose number grows with the data.
 	Descriptors int
 	// Resident is memory in bytes.
 	Resident int64
 }
 
-// Vitals asks a node on its metrics port.
+// Vitals reads a node's resource usage from its metrics port.
 func (c *Cluster) Vitals(ctx context.Context, node *Node) (v Vitals, err error) {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	answer, err := c.get(ctx, node, "/metrics")
 	if err != nil {
@@ -48,7 +48,7 @@ func (c *Cluster) Vitals(ctx context.Context, node *Node) (v Vitals, err error) 
 	return Vitals{int(figures["go_goroutines"]), int(figures["process_open_fds"]) - tables(node.PID()), int64(figures["process_resident_memory_bytes"])}, nil
 }
 
-// tables counts the tables that a process has open, where the system tells; else none.
+// tables counts the tables that a process has open. It returns 0 if the system does not expose that.
 func tables(pid int) (open int) {
 	links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
 	for _, link := range links {
