@@ -23,7 +23,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/noise"
 )
 
-// options are those of all commands that run cells.
+// options are shared by all commands that run cells. A cell is one test run: a cluster, its workloads and a fault.
 type options struct {
 	flags               *flag.FlagSet
 	cell                cell.Config
@@ -50,7 +50,7 @@ func newOptions(name string) *options {
 	return o
 }
 
-// parse reads a command line, makes the folder, and builds the server when none is named.
+// parse parses a command line, creates the working directory, and builds the server unless one is given.
 func (o *options) parse(ctx context.Context, args []string, errs io.Writer) (done func() error, err error) {
 	if err := o.flags.Parse(args); err != nil {
 		return nil, fmt.Errorf("%s: %w: %w", o.flags.Name(), err, errUsage)
@@ -58,7 +58,7 @@ func (o *options) parse(ctx context.Context, args []string, errs io.Writer) (don
 	if o.flags.NArg() > 0 {
 		return nil, fmt.Errorf("%s: %q is too much: %w", o.flags.Name(), o.flags.Arg(0), errUsage)
 	}
-	if o.noisy && o.workloads == "" { // a session is archived in many steps, and hardly one would be between two elections
+	if o.noisy && o.workloads == "" { // archival takes many steps, and would rarely finish between two elections
 		o.workloads = strings.Join(slices.DeleteFunc(composite.Names(), func(name string) bool { return name == "archive" }), ",")
 	}
 	if o.workloads != "" {
@@ -73,7 +73,8 @@ func (o *options) parse(ctx context.Context, args []string, errs io.Writer) (don
 	if o.workloads == "" {
 		o.cell.Checkers = composite.Names()
 	}
-	o.cell.Open, o.cell.Vault = open, o.workloads == "" || slices.Contains(o.cell.Workloads, "archive")
+	o.cell.Open = open
+	o.cell.Vault = o.workloads == "" || slices.Contains(o.cell.Workloads, "archive")
 	if o.verbose {
 		o.cell.Logf = func(format string, args ...any) { _, _ = fmt.Fprintf(errs, "\n  "+format, args...) }
 	}
@@ -102,7 +103,8 @@ func (o *options) parse(ctx context.Context, args []string, errs io.Writer) (don
 	return func() error { return os.RemoveAll(built) }, nil
 }
 
-// clients are those of each workload. More of them, or less rest than there is by default, leave two processors no time for elections.
+// clients is the number of clients per workload. More clients, or shorter pauses than the default, leave two processors
+// no time for elections.
 const clients = 2
 
 func open(ctx context.Context, r *faults.Rig, into *history.Recorder, config cell.Config) (faults.Load, error) {
@@ -120,7 +122,7 @@ func open(ctx context.Context, r *faults.Rig, into *history.Recorder, config cel
 	return load, nil
 }
 
-// series runs cells and says so in the ledger.
+// series runs cells and records their results in the ledger.
 func (o *options) series(ctx context.Context, cells iter.Seq[cell.Config], out io.Writer) (ledger.Run, error) {
 	server, err := ledger.Program(o.cell.Binary)
 	if err != nil {
@@ -169,8 +171,8 @@ func runCell(ctx context.Context, args []string, out, errs io.Writer) error {
 	return errors.Join(err, done())
 }
 
-// ciFaults are the default cells of `jepsen matrix`: those that found most, and one of each kind. The longest come first,
-// so that the workers finish together, and the exclusive ones last, so that no worker idles before them.
+// ciFaults are the default cells of `jepsen matrix`: those that found the most bugs, and one of each kind. The longest
+// come first, so that the workers finish together, and the exclusive ones last, so that no worker idles before them.
 const ciFaults = "follower-wiped,snapshot-bit-flipped,rolling-restart,leader-killed,leader-paused,leader-deaf,leader-isolated,none," +
 	"all-killed,overloaded"
 
@@ -191,7 +193,7 @@ func matrix(ctx context.Context, args []string, out, errs io.Writer) error {
 	if err != nil {
 		return errors.Join(err, done())
 	}
-	if o.together > 1 { // what one cell does beyond what it must takes time from the others
+	if o.together > 1 { // work beyond a cell's minimum would take CPU time from the others
 		o.cell.Plenty = 2 * ledger.LeastOperations
 	}
 	cells := slices.Collect(o.each(chosen, *seeds))
@@ -219,8 +221,8 @@ func matrix(ctx context.Context, args []string, out, errs io.Writer) error {
 	return errors.Join(err, done())
 }
 
-// tooFew says why cells in which nothing was wrong show too little: fewer than half count of those with a fault that this machine can do, or of all when none was to have one.
-// Empty when they do.
+// tooFew returns why a run without anomalies is inconclusive, or "". At least half of the cells with a fault that this
+// machine supports must count, or half of all cells if no fault was requested.
 func tooFew(wanted []cell.Config, did []ledger.Cell) string {
 	quiet := !slices.ContainsFunc(wanted, func(c cell.Config) bool { return c.Fault.Name != ledger.None })
 	possible, counted := 0, 0
@@ -237,16 +239,19 @@ func tooFew(wanted []cell.Config, did []ledger.Cell) string {
 			counted++
 		}
 	}
-	if 2*counted < possible || counted == 0 && len(wanted) > 0 {
+	noneCounted := counted == 0 && len(wanted) > 0
+	if 2*counted < possible || noneCounted {
 		return fmt.Sprintf("only %d of %d cells count, so too little was shown", counted, possible)
 	}
 	return ""
 }
 
-// stillMissing says how many of the cells that a pass lacked do not count yet; empty for none. What a machine cannot do is excused, unless this is root, who can get it what it lacks.
+// stillMissing reports how many of the cells that a pass lacked still do not count, or "" if none. Faults that the
+// machine does not support are excused, except for root, who can install what they need.
 func stillMissing(lacked int, did []ledger.Cell, root bool) string {
 	for _, c := range did {
-		if c.Verdict == ledger.Passed || c.Verdict == ledger.NotTested && !root {
+		isExcused := c.Verdict == ledger.NotTested && !root
+		if c.Verdict == ledger.Passed || isExcused {
 			lacked--
 		}
 	}
@@ -258,10 +263,11 @@ func stillMissing(lacked int, did []ledger.Cell, root bool) string {
 
 func isRoot() bool { return os.Geteuid() == 0 }
 
-// leg is how long one load works in a soak: what a checker reads must fit into memory.
+// leg is how long one workload runs in a soak. It is bounded because the checked history must fit into memory.
 const leg = 2 * time.Minute
 
-// soak hurts one cluster until the time is over and there are cells enough, with faults that end no process, and looks at what its processes hold in the end.
+// soak injects faults that kill no process into one cluster, until the time is up and enough cells have run. It then
+// checks the resource usage of the processes.
 func soak(ctx context.Context, args []string, out, errs io.Writer) error {
 	o := newOptions("soak")
 	o.cell.Duration = leg
@@ -275,7 +281,8 @@ func soak(ctx context.Context, args []string, out, errs io.Writer) error {
 	if stage.Dir, err = os.MkdirTemp(o.cell.Dir, "soak-"); err != nil {
 		return errors.Join(fmt.Errorf("soak: %w", err), done())
 	}
-	o.cell.Stage, o.cell.Dir = stage, stage.Dir
+	o.cell.Stage = stage
+	o.cell.Dir = stage.Dir
 	fault, err := faults.Lasting(o.cell.Seed)
 	if err != nil {
 		return errors.Join(err, done())
@@ -284,7 +291,8 @@ func soak(ctx context.Context, args []string, out, errs io.Writer) error {
 		began := time.Now()
 		for cells := 0; !stage.Spoilt() && ledger.SoakGoesOn(*asked, time.Since(began), cells); cells++ {
 			config := o.cell
-			config.Seed, config.Fault = o.cell.Seed+uint64(cells), fault
+			config.Seed = o.cell.Seed + uint64(cells)
+			config.Fault = fault
 			if !yield(config) {
 				return
 			}
@@ -304,14 +312,15 @@ func soak(ctx context.Context, args []string, out, errs io.Writer) error {
 	return os.RemoveAll(stage.Dir)
 }
 
-// each are the cells of faults, all of them with one seed before the next.
+// each yields a cell for each fault and seed: all faults with one seed, then with the next.
 func (o *options) each(chosen []faults.Fault, seeds int) iter.Seq[cell.Config] {
 	return func(yield func(cell.Config) bool) {
 		for n := range seeds {
 			for _, fault := range chosen {
 				config := o.cell
-				config.Seed, config.Fault = o.cell.Seed+uint64(n), fault
-				if fault.Name == swarm { // which a seed decides on
+				config.Seed = o.cell.Seed + uint64(n)
+				config.Fault = fault
+				if fault.Name == swarm { // the seed selects its faults
 					config.Fault = faults.Swarm(config.Seed)
 				}
 				if !yield(config) {
@@ -322,7 +331,7 @@ func (o *options) each(chosen []faults.Fault, seeds int) iter.Seq[cell.Config] {
 	}
 }
 
-// known is the ledger, and the name of this program in it.
+// known returns the ledger, and the id of the server binary in it.
 func (o *options) known() (known ledger.Ledger, server string, err error) {
 	if server, err = ledger.Program(o.cell.Binary); err == nil {
 		known, err = ledger.Read(o.ledger)
@@ -330,7 +339,8 @@ func (o *options) known() (known ledger.Ledger, server string, err error) {
 	return known, server, err
 }
 
-// wrongBefore says what the ledger has against this program, empty for nothing: a pass does not get clean by trying again.
+// wrongBefore describes the failures that the ledger has for this binary, or returns "". Rerunning a pass does not
+// clear them.
 func (o *options) wrongBefore() (string, error) {
 	known, server, err := o.known()
 	wrong := known.Against(server)
@@ -341,7 +351,7 @@ func (o *options) wrongBefore() (string, error) {
 		wrong[0].Fault, wrong[0].Seed, wrong[0].Verdict, o.ledger), err
 }
 
-// missing are the cells that the ledger does not have of this program, those that were tried least first.
+// missing returns the cells that the ledger lacks for this binary, the least tried first.
 func (o *options) missing(cells []cell.Config) (left []cell.Config, err error) {
 	known, server, err := o.known()
 	if err != nil {
@@ -349,7 +359,11 @@ func (o *options) missing(cells []cell.Config) (left []cell.Config, err error) {
 	}
 	tried := func(c cell.Config) int { n, _ := known.Tried(server, c.Fault.Name, c.Seed); return n }
 	for _, c := range cells {
-		if n, counts := known.Tried(server, c.Fault.Name, c.Seed); !counts && (n == 0 || isRoot() || c.Fault.Needs.Missing() == nil) {
+		n, counts := known.Tried(server, c.Fault.Name, c.Seed)
+		if counts {
+			continue
+		}
+		if n == 0 || isRoot() || c.Fault.Needs.Missing() == nil {
 			left = append(left, c)
 		}
 	}
@@ -357,10 +371,10 @@ func (o *options) missing(cells []cell.Config) (left []cell.Config, err error) {
 	return left, nil
 }
 
-// swarm is the name of random faults, two at once where they can be.
+// swarm is the name for randomly chosen faults, two at a time where they can be combined.
 const swarm = "swarm"
 
-// choose finds faults by name or kind: all of them, none at all, and those of a swarm, too.
+// choose selects faults by name or kind. It also accepts the names for all faults, for no fault and for a swarm.
 func choose(names string, seed uint64) (chosen []faults.Fault, err error) {
 	for name := range strings.SplitSeq(names, ",") {
 		switch name {

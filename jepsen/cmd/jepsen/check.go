@@ -18,7 +18,7 @@ import (
 // maxShown is how much of an operation is shown, in bytes: some hold a whole graph.
 const maxShown = 240
 
-// checkFile judges a file.
+// checkFile runs the checkers on a history file.
 func checkFile(args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("check", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
@@ -83,7 +83,7 @@ func show(out io.Writer, v check.Verdict, ops []history.Op) error {
 	return err
 }
 
-// printable takes out what could steer a terminal: values in a history are whatever clients wrote.
+// printable removes terminal control characters: a history contains arbitrary client data.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsGraphic(r) {
@@ -105,7 +105,7 @@ func draw(pictures []check.Picture, name, dir string) error {
 	return nil
 }
 
-// exportEDN writes a file in another form.
+// exportEDN converts a history file to EDN.
 func exportEDN(args []string, out io.Writer) error {
 	if len(args) != 1 || strings.HasPrefix(args[0], "-") {
 		return fmt.Errorf("export-edn: want one file: %w", errUsage)

@@ -64,9 +64,9 @@ The exit code is 0 when all promises were kept, 1 when one was broken or could n
 `
 
 var (
-	// errUsage is a command line that makes no sense.
+	// errUsage reports an invalid command line.
 	errUsage = errors.New("see jepsen help")
-	// errVerdict is a history that did not pass; the verdicts say why.
+	// errVerdict reports a history that did not pass; the verdicts say why.
 	errVerdict = errors.New("the history did not pass")
 )
 

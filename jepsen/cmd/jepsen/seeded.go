@@ -18,10 +18,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/seeded"
 )
 
-// seedsPerBug is within how many cells a bug must be noticed.
+// seedsPerBug is the number of cells within which a bug must be detected.
 const seedsPerBug = 3
 
-// hunt builds servers that are broken on purpose, and sees to it that each is noticed.
+// hunt builds a server with each seeded bug, and checks that the harness detects the bug.
 func hunt(ctx context.Context, args []string, out, errs io.Writer) error {
 	o := newOptions("seeded")
 	o.flags.StringVar(&o.selected, "bugs", "", "")
@@ -49,7 +49,8 @@ func hunt(ctx context.Context, args []string, out, errs io.Writer) error {
 			continue
 		}
 		missed = missed || !found.Caught
-		did.Seeded, did.Ended = append(did.Seeded, found), time.Now().UTC().Truncate(time.Second)
+		did.Seeded = append(did.Seeded, found)
+		did.Ended = time.Now().UTC().Truncate(time.Second)
 		if o.ledger == "" {
 			continue
 		}
@@ -89,7 +90,8 @@ func (o *options) huntOne(ctx context.Context, bug seeded.Bug, out io.Writer) (f
 		return found, fmt.Errorf("seeded: %w", err)
 	}
 	config := o.cell
-	config.Dir, config.Binary = dir, filepath.Join(dir, "memory-graph")
+	config.Dir = dir
+	config.Binary = filepath.Join(dir, "memory-graph")
 	config.Hold = cmp.Or(config.Hold, bug.Hold)
 	if err := seeded.Build(ctx, bug, config.Binary); err != nil {
 		return found, err
@@ -97,7 +99,8 @@ func (o *options) huntOne(ctx context.Context, bug seeded.Bug, out io.Writer) (f
 	s := &cell.Series{Out: out, Run: cell.Run}
 	found, err = s.Hunt(ctx, func(yield func(cell.Config) bool) {
 		for n := range seedsPerBug {
-			config.Seed, config.Fault = o.cell.Seed+uint64(n), cell.Quiet()
+			config.Seed = o.cell.Seed + uint64(n)
+			config.Fault = cell.Quiet()
 			if len(bug.Faults) > 0 {
 				chosen, err := faults.Named(bug.Faults[n%len(bug.Faults)])
 				if err != nil {
@@ -110,6 +113,7 @@ func (o *options) huntOne(ctx context.Context, bug seeded.Bug, out io.Writer) (f
 			}
 		}
 	})
-	found.Bug, found.What = bug.ID, bug.What
+	found.Bug = bug.ID
+	found.What = bug.What
 	return found, err
 }
