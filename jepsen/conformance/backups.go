@@ -15,7 +15,7 @@ const (
 	backupFollow = graphgrpc.BackupService_Follow_FullMethodName
 )
 
-// backupCases take copies out of a running cluster; what is in them is read by the tests of rpc/backups.
+// backupCases take backups of a running cluster. The tests of rpc/backups check their contents.
 func backupCases() []Case {
 	return []Case{
 		{Name: "a_backup_is_followed_by_what_came_after_it", Section: "backups", NeedsLog: true, Run: backupIsFollowed,
@@ -24,7 +24,7 @@ func backupCases() []Case {
 	}
 }
 
-// backedUp takes a backup and returns what it begins with.
+// backedUp takes a backup and returns its header.
 func backedUp(t *testing.T, client graphgrpc.BackupServiceClient) *graphpb.BackupHeader {
 	t.Helper()
 	chunks := must(receive.All(client.Create(t.Context(), &graphpb.CreateBackupRequest{})))(t)
@@ -33,7 +33,8 @@ func backedUp(t *testing.T, client graphgrpc.BackupServiceClient) *graphpb.Backu
 		size += len(c.GetChunk())
 	}
 	header := chunks[0].GetHeader()
-	if size == 0 || header.GetKind() != graphpb.BackupKind_BACKUP_KIND_FULL || header.GetRevision() == 0 || header.GetClusterId() == "" {
+	hasOrigin := header.GetRevision() != 0 && header.GetClusterId() != ""
+	if size == 0 || header.GetKind() != graphpb.BackupKind_BACKUP_KIND_FULL || !hasOrigin {
 		t.Fatalf("backup of %d bytes begins with %v", size, header)
 	}
 	return header

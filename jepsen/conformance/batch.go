@@ -41,7 +41,11 @@ func batchInOrder(t *testing.T, e *Env) {
 
 func batchReferences(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
-	p1, r1, t1, p2, r2 := unique("p1"), unique("r1"), unique("t1"), unique("p2"), unique("r2")
+	p1 := unique("p1")
+	r1 := unique("r1")
+	t1 := unique("t1")
+	p2 := unique("p2")
+	r2 := unique("r2")
 	parent := unique("parent")
 	child := templateNode("", "child", "t")
 	child.GetTemplate().Metadata = map[string]string{"parent_id": parent}

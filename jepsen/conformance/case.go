@@ -13,7 +13,7 @@ type Case struct {
 	Name string
 	// Section is the area of the API that the case covers, such as "events".
 	Section string
-	// Calls are the full method names that the case covers. One that it does not really make fails the suite.
+	// Calls are the full names of the methods that the case covers. The suite fails if the case does not call one.
 	Calls []string
 	// Durable cases need a server that keeps its data over a restart.
 	Durable bool
@@ -21,11 +21,11 @@ type Case struct {
 	OneNode bool
 	// NeedsLog cases run alone, before the others: a concurrent erasure would compact the log that they read.
 	NeedsLog bool
-	// Run proves the claim.
+	// Run tests the claim.
 	Run func(t *testing.T, e *Env)
 }
 
-// Full method names, as short as a table needs them.
+// Short aliases of the full method names, for the tables of cases.
 const (
 	createSession     = graphgrpc.MemoryGraphService_CreateSession_FullMethodName
 	getSession        = graphgrpc.MemoryGraphService_GetSession_FullMethodName
@@ -62,7 +62,7 @@ const (
 	reflectionAlpha = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo"
 )
 
-// Cases is the whole table.
+// Cases returns all cases.
 func Cases() []Case {
 	return slices.Concat(
 		idCases(),

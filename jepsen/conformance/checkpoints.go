@@ -11,7 +11,9 @@ import (
 )
 
 func checkpoints(t *testing.T, e *Env) {
-	client, ctx, thread := graphgrpc.NewCheckpointServiceClient(e.Conn), t.Context(), unique("thread")
+	client := graphgrpc.NewCheckpointServiceClient(e.Conn)
+	ctx := t.Context()
+	thread := unique("thread")
 	sum := sha256.Sum256([]byte("\x00\x00\x00\x00state"))
 	refs := [][]byte{sum[:16]}
 	put := &graphpb.PutCheckpointsRequest{Thread: thread, Records: []*graphpb.CheckpointRecord{{CheckpointId: "1", Refs: refs}}}

@@ -63,7 +63,7 @@ func slowSubscriber(t *testing.T, e *Env) {
 		own.batch(t, nodes...)
 	}
 	own.closeSession(t, session)
-	// Far more than the windows of the transport hold has been said; only now somebody listens.
+	// The server has emitted far more than the flow-control windows hold; the client starts reading only now.
 	wantEqual(t, "events of the stream", 3*4000, len(f.until(t, isClosed(session))))
 	all := s.take(t, 3*4000)
 	wantEqual(t, "last event of the subscription", sessionClosed, all[len(all)-1].GetType())
@@ -116,7 +116,7 @@ func stopUnderLoad(t *testing.T, e *Env) {
 	var mu sync.Mutex
 	acknowledged := make(map[string]bool)
 	unknown := 0
-	graph := own.Graph // of the life that ends
+	graph := own.Graph // the client of the process that is about to stop
 	enough := make(chan struct{})
 	var writers sync.WaitGroup
 	for range 8 {

@@ -21,7 +21,9 @@ var datasetCase = Case{Name: "two_runs_on_a_dataset_are_compared", Section: "cal
 }}
 
 func comparedRuns(t *testing.T, e *Env) {
-	ctx, c, name := t.Context(), graphgrpc.NewDatasetServiceClient(e.Conn), unique("dataset")
+	ctx := t.Context()
+	c := graphgrpc.NewDatasetServiceClient(e.Conn)
+	name := unique("dataset")
 	must(c.PutDataset(ctx, &graphpb.Dataset{Name: name}))(t)
 	wantEqual(t, "datasets on a page", 1, len(must(c.ListDatasets(ctx, &graphpb.ListDatasetsRequest{Limit: 1}))(t).GetDatasets()))
 	item := must(c.PutItem(ctx, &graphpb.DatasetItem{Dataset: name, Input: structpb.NewStringValue("question")}))(t)

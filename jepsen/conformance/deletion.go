@@ -28,7 +28,7 @@ func deletionCases() []Case {
 	}
 }
 
-// wantGone asks for something of a deleted session in every way that there is.
+// wantGone checks that no read returns any part of a deleted session.
 func (e *Env) wantGone(t *testing.T, session string, nodes []string, neighbour string) {
 	t.Helper()
 	ctx := t.Context()
@@ -172,7 +172,7 @@ func largeSession(t *testing.T, e *Env) {
 	own.edge(t, graphpb.EdgeType_EDGE_TYPE_HANDLED_BY, ids[len(ids)-1], agent)
 	feed := own.subscribe(t, &graphpb.SubscribeRequest{SessionId: session})
 	own.deleteSession(t, session)
-	// All this is asked while the sweep is likely to be under way.
+	// These reads are likely to run while the sweep is in progress.
 	sample := []string{ids[0], ids[1], ids[len(ids)/2], ids[len(ids)-1]}
 	own.wantGone(t, session, sample, agent)
 	after := own.metrics(t)

@@ -40,8 +40,8 @@ func edgeDirections(t *testing.T, e *Env) {
 	}
 }
 
-// inOrder is want when the edges have these types and the last one is where it must be; edges of one commit have no order
-// that is promised.
+// inOrder returns want if the edges have these types and the last one is in its expected position. The order of edges
+// within one commit is unspecified.
 func inOrder(edges []*graphpb.Edge, want ...graphpb.EdgeType) []graphpb.EdgeType {
 	seen := make(map[graphpb.EdgeType]bool)
 	for _, edge := range edges {

@@ -84,14 +84,15 @@ func edgeTable(t *testing.T, e *Env) {
 	wantEqual(t, "edges into the session", 7, len(e.edges(t, session, incoming, belongsTo)))
 }
 
-// wantEdges wants exactly these outgoing edges, in any order: type, a word for the end, properties. The word is not
-// compared; that the end exists and is another node than the start is.
+// wantEdges expects exactly these outgoing edges, in any order: the type, a label for the target, and the properties.
+// The label is not compared, but the target must exist and differ from the source.
 func (e *Env) wantEdges(t *testing.T, from string, want ...string) {
 	t.Helper()
 	var got []string
 	for _, edge := range e.edges(t, from, outgoing, 0) {
 		e.node(t, edge.GetToNodeId())
-		if edge.GetFromNodeId() != from || edge.GetToNodeId() == from || edge.GetId() == "" || edge.GetRevision() == 0 {
+		leavesNode := edge.GetFromNodeId() == from && edge.GetToNodeId() != from
+		if !leavesNode || edge.GetId() == "" || edge.GetRevision() == 0 {
 			t.Errorf("edge %v does not start at %s", edge, from)
 		}
 		wantRecent(t, "created_at of an edge", edge.GetCreatedAt())

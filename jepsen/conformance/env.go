@@ -16,20 +16,20 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// streamWithin ends every stream that a case forgot, so that a silent server fails a case and not the whole run.
-const streamWithin = 5 * time.Minute
+// streamTimeout ends any stream that a case left open, so that a silent server fails one case and not the whole run.
+const streamTimeout = 5 * time.Minute
 
 // Target is the server, or the nodes of the cluster, that the cases run against.
 type Target struct {
-	// Addresses of gRPC; a case may use any of them.
+	// Addresses are the gRPC addresses; a case may use any of them.
 	Addresses []string
-	// MetricsAddresses of HTTP, in the same order.
+	// MetricsAddresses are the HTTP addresses, in the same order.
 	MetricsAddresses []string
-	// Binary starts servers for the cases that need one of their own.
+	// Binary is the server to start for cases that need their own.
 	Binary string
-	// InMemory says that the servers keep nothing over a restart.
+	// InMemory is set if the servers lose their data on restart.
 	InMemory bool
-	// Size is how many nodes a server has that belongs to one case, one when 0.
+	// Size is the number of nodes of a case's own server; 0 means one.
 	Size int
 	// Through says which nodes of a cluster are called.
 	Through Through
@@ -45,17 +45,17 @@ type Target struct {
 	Except map[string]string
 }
 
-// Env is what a case has in hand.
+// Env holds the clients and addresses that a case uses.
 type Env struct {
-	// Graph is the service under test; each call is held against the rules of all replies.
+	// Graph is the service under test. Each reply is checked against the common rules.
 	Graph graphgrpc.MemoryGraphServiceClient
-	// Transfer is the service for whole graphs, held against the same rules.
+	// Transfer is the import and export service, checked against the same rules.
 	Transfer graphgrpc.GraphTransferServiceClient
-	// Conn carries both.
+	// Conn is the connection of both.
 	Conn *grpc.ClientConn
-	// Raw is a connection to the same node that checks nothing, for what no honest client sends.
+	// Raw is an unchecked connection to the same node, for requests that no correct client sends.
 	Raw *grpc.ClientConn
-	// MetricsAddress is the HTTP side of the same node.
+	// MetricsAddress is the HTTP address of the same node.
 	MetricsAddress string
 
 	target Target
@@ -107,27 +107,27 @@ func connect(t *testing.T, target Target, addresses, metrics []string, calls *ca
 	}
 }
 
-// unchecked is the service without the rules of all replies, for what the transport refuses before any handler sees it.
+// unchecked returns the service without the common rules, for requests that the transport rejects before any handler.
 func (e *Env) unchecked() graphgrpc.MemoryGraphServiceClient {
 	return graphgrpc.NewMemoryGraphServiceClient(e.Raw)
 }
 
-// Server is one, a process or a cluster of them, that belongs to one case.
+// Server is a process or a cluster that belongs to one case.
 type Server struct {
 	*Env
 	process process
 }
 
-// process is what a case can do to a server of its own.
+// process controls a case's own server.
 type process interface {
-	// Start returns when it serves, and where.
+	// Start waits until the server is ready, and returns its addresses.
 	Start(t *testing.T, target Target) (addresses, metrics []string)
 	Stop(ctx context.Context) error
 	Kill() error
 	Logs() string
 }
 
-// lone is a server of one node.
+// lone is a single-node server.
 type lone struct{ *cluster.Node }
 
 // Start implements process.
@@ -165,7 +165,7 @@ func newProcess(t *testing.T, target Target, args []string) process {
 		})}
 	}
 	t.Cleanup(func() {
-		// A graceful end writes the coverage counters of an instrumented server.
+		// An instrumented server writes its coverage counters when it stops gracefully.
 		if err := p.Stop(detached(t)); err != nil {
 			t.Errorf("end of the server: %v", err)
 		}
@@ -182,7 +182,7 @@ func (s *Server) start(t *testing.T, from *Env) {
 	s.Env = connect(t, from.target, addresses, metrics, from.calls)
 }
 
-// restart ends the server gracefully and starts it again on the same folder.
+// restart stops the server gracefully and starts it again on the same data directory.
 func (s *Server) restart(t *testing.T) {
 	t.Helper()
 	if err := s.process.Stop(t.Context()); err != nil {
@@ -191,7 +191,7 @@ func (s *Server) restart(t *testing.T) {
 	s.start(t, s.Env)
 }
 
-// crash kills the server and starts it again on the same folder.
+// crash kills the server and starts it again on the same data directory.
 func (s *Server) crash(t *testing.T) {
 	t.Helper()
 	if err := s.process.Kill(); err != nil {
@@ -200,15 +200,15 @@ func (s *Server) crash(t *testing.T) {
 	s.start(t, s.Env)
 }
 
-// open is a context for a stream: it ends with the test and never later than streamWithin.
+// open returns a context for a stream. It ends with the test, or after streamTimeout.
 func open(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), streamWithin)
+	ctx, cancel := context.WithTimeout(t.Context(), streamTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// detached is the context of a test without its end, for what a cleanup does.
+// detached returns the test's context without its cancellation, for use in cleanups.
 func detached(t *testing.T) context.Context {
 	return context.WithoutCancel(t.Context())
 }
@@ -223,7 +223,7 @@ func keyed(ctx context.Context, key string) context.Context {
 	return with(ctx, "idempotency-key", key)
 }
 
-// eventually asks again and again until the claim holds; what a server does in the background has no other sign.
+// eventually polls until the claim holds: the server does not signal the end of background work.
 func eventually(t *testing.T, claim string, holds func() bool) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -233,7 +233,7 @@ func eventually(t *testing.T, claim string, holds func() bool) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			t.Fatalf("still not so after %v: %s", streamWithin, claim)
+			t.Fatalf("still not so after %v: %s", streamTimeout, claim)
 		}
 	}
 }

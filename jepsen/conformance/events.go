@@ -50,7 +50,7 @@ func eventCases() []Case {
 	}
 }
 
-// wantPayload compares a payload with what is promised. The value `time` means an RFC 3339 time of about now.
+// wantPayload compares a payload with the expected one. The value `time` matches an RFC 3339 time close to now.
 func wantPayload(t *testing.T, event *graphpb.Event, want map[string]any) {
 	t.Helper()
 	got := payloadOf(t, event)
@@ -72,7 +72,7 @@ func wantPayload(t *testing.T, event *graphpb.Event, want map[string]any) {
 	}
 }
 
-// find is the one event of a type about a thing.
+// find returns the only event of a type about a record.
 func find(t *testing.T, events []*graphpb.Event, kind graphpb.EventType, id string) *graphpb.Event {
 	t.Helper()
 	var found []*graphpb.Event
@@ -113,8 +113,8 @@ func payloads(t *testing.T, e *Env) {
 	edge := e.edge(t, handledBy, prompt, agent).GetId()
 	e.update(t, promptNode(prompt, "", "1234567"))
 	must(e.Graph.DeleteEdge(ctx, &graphpb.DeleteEdgeRequest{EdgeId: edge}))(t)
-	doomed := e.agent(t, "doomed").GetId()
-	e.deleteNode(t, doomed)
+	toDelete := e.agent(t, "doomed").GetId()
+	e.deleteNode(t, toDelete)
 	belongs := e.onlyEdge(t, prompt, outgoing, belongsTo).GetId()
 	e.closeSession(t, session)
 	all := f.until(t, isClosed(session))
@@ -139,8 +139,8 @@ func payloads(t *testing.T, e *Env) {
 	wantPayload(t, find(t, all, nodeCreated, tool), with(base(tool, "NODE_TYPE_TOOL_INVOCATION", session),
 		"tool_name", "search", "status", "success", "duration_ms", 450.0))
 	wantPayload(t, find(t, all, nodeUpdated, prompt), base(prompt, "NODE_TYPE_PROMPT", session))
-	sessionless := map[string]any{"node_id": doomed, "node_type": "NODE_TYPE_AGENT", "timestamp": "time"}
-	wantPayload(t, find(t, all, nodeDeleted, doomed), sessionless)
+	sessionless := map[string]any{"node_id": toDelete, "node_type": "NODE_TYPE_AGENT", "timestamp": "time"}
+	wantPayload(t, find(t, all, nodeDeleted, toDelete), sessionless)
 	wantPayload(t, find(t, all, edgeCreated, belongs), map[string]any{
 		"edge_id": belongs, "edge_type": "EDGE_TYPE_BELONGS_TO", "from": prompt, "to": session, "session_id": session,
 		"timestamp": "time",
@@ -154,7 +154,7 @@ func payloads(t *testing.T, e *Env) {
 	})
 }
 
-// summary is what an event says in short: its type and what it is about.
+// summary returns an event's type and subject.
 func summary(t *testing.T, event *graphpb.Event) string {
 	payload := payloadOf(t, event)
 	about := payload["node_type"]
@@ -216,8 +216,8 @@ func eventsPerWrite(t *testing.T, e *Env) {
 	}
 }
 
-// wantEvents wants exactly these events after an id, in any order. That the session's own node goes and that a template
-// counts its use may or may not be told.
+// wantEvents expects exactly these events after an id, in any order. The events for the deletion of the session's own
+// node and for a template's usage count are optional.
 func (e *Env) wantEvents(t *testing.T, what, after string, want []string) {
 	t.Helper()
 	last := e.lastEvent(t)

@@ -79,7 +79,8 @@ func exampleConcurrent(t *testing.T, e *Env) {
 		prompt, err := e.tryPrompt(t.Context(), session.GetId(), fmt.Sprint("question ", i), nil)
 		mu.Lock()
 		defer mu.Unlock()
-		seen[session.GetId()], seen[prompt.GetId()] = true, true
+		seen[session.GetId()] = true
+		seen[prompt.GetId()] = true
 		return err
 	})
 	wantEqual(t, "ids", 20, len(seen))

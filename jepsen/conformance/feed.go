@@ -20,11 +20,11 @@ import (
 
 var eventIDShape = regexp.MustCompile(`^([0-9a-f]{8})-([0-9a-f]{16})-[0-9a-f]{8}$`)
 
-// feed is an open stream of events whose headers have arrived: what happens from now on will be on it.
+// feed is an open event stream whose headers have arrived, so it receives every later event.
 type feed struct {
 	// end closes the stream; the end of the test does too.
 	end context.CancelFunc
-	// recv reads one event and holds it against the rules of all events; io.EOF is the clean end.
+	// recv reads one event and validates it with checkEvent; io.EOF is the clean end.
 	recv   func() (*graphpb.Event, error)
 	header metadata.MD
 	last   *graphpb.Event
@@ -65,7 +65,7 @@ func (f *feed) next(t *testing.T) *graphpb.Event {
 	return must(f.recv())(t)
 }
 
-// until reads up to and with the first event for which the last one holds.
+// until reads up to and including the first event that satisfies last.
 func (f *feed) until(t *testing.T, last func(*graphpb.Event) bool) []*graphpb.Event {
 	t.Helper()
 	var all []*graphpb.Event
@@ -84,7 +84,7 @@ func (f *feed) take(t *testing.T, n int) []*graphpb.Event {
 	return repeat(n, func(int) *graphpb.Event { return f.next(t) })
 }
 
-// checkEvent holds for every event: its id, revision, time, chain and payload are well formed and it comes after the last.
+// checkEvent checks that an event's id, revision, time, chain and payload are well formed, and that it follows last.
 func checkEvent(t *testing.T, event, last *graphpb.Event) {
 	t.Helper()
 	parts := eventIDShape.FindStringSubmatch(event.GetId())
@@ -159,7 +159,7 @@ func (e *Env) subscribe(t *testing.T, request *graphpb.SubscribeRequest) *feed {
 	})
 }
 
-// rest reads to the clean end.
+// rest reads until the stream ends without an error.
 func (f *feed) rest(t *testing.T) (all []*graphpb.Event) {
 	t.Helper()
 	for {

@@ -18,7 +18,7 @@ func filterCases() []Case {
 	}
 }
 
-// filtered is a session with one record for each answer of a filter; ids by a short name.
+// filtered creates a session with one record for each filter result, and returns the ids by short name.
 func (e *Env) filtered(t *testing.T) (session string, ids map[string]string) {
 	t.Helper()
 	session = e.session(t, "team", "search").GetId()

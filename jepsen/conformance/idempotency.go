@@ -35,7 +35,7 @@ func idempotencyCases() []Case {
 	}
 }
 
-// write is one call that changes something, ready to be sent again.
+// write is a mutating call that can be resent.
 type write struct {
 	name string
 	send func(context.Context, graphgrpc.MemoryGraphServiceClient) (proto.Message, error)
@@ -51,11 +51,13 @@ func writeOf[Q any, A proto.Message](
 	return write{name, send}
 }
 
-// writes are one call of each kind that writes, all on things of their own.
+// writes returns one call of each mutating method, each on its own records.
 func (e *Env) writes(t *testing.T) []write {
 	t.Helper()
 	made := e.talk(t, 2)
-	session, doomed, closing := made.session.GetId(), e.session(t).GetId(), e.session(t).GetId()
+	session := made.session.GetId()
+	toDelete := e.session(t).GetId()
+	closing := e.session(t).GetId()
 	agent, victim := e.agent(t, "a").GetId(), e.agent(t, "v").GetId()
 	edge := e.edge(t, graphpb.EdgeType_EDGE_TYPE_REFERENCES, agent, session).GetId()
 	template := e.template(t, &graphpb.TemplateNode{Name: "n", TemplateText: "hi"}).GetId()
@@ -64,12 +66,14 @@ func (e *Env) writes(t *testing.T) []write {
 		writeOf("DeleteEdge", graphClient.DeleteEdge, &graphpb.DeleteEdgeRequest{EdgeId: edge}),
 		writeOf("DeleteNode", graphClient.DeleteNode, &graphpb.DeleteNodeRequest{NodeId: victim}),
 		writeOf("CloseSession", graphClient.CloseSession, &graphpb.CloseSessionRequest{SessionId: closing}),
-		writeOf("DeleteSession", graphClient.DeleteSession, &graphpb.DeleteSessionRequest{SessionId: doomed}),
+		writeOf("DeleteSession", graphClient.DeleteSession, &graphpb.DeleteSessionRequest{SessionId: toDelete}),
 	}...)
 }
 
 func creations(made talk, template, agent string) []write {
-	session, prompt, response := made.session.GetId(), made.prompts[0].GetId(), made.responses[0].GetId()
+	session := made.session.GetId()
+	prompt := made.prompts[0].GetId()
+	response := made.responses[0].GetId()
 	return []write{
 		writeOf("CreateSession", graphClient.CreateSession,
 			&graphpb.CreateSessionRequest{Metadata: map[string]string{"a": "b", "c": "d"}}),

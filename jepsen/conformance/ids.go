@@ -209,7 +209,7 @@ func unknownIDs(t *testing.T, e *Env) {
 	}
 }
 
-// wantResource wants a ResourceInfo that names what was not there.
+// wantResource expects a ResourceInfo that names the missing record.
 func wantResource(t *testing.T, got *status.Status, name string) {
 	t.Helper()
 	wantEqual(t, "missing resource", name, receive.Detail[errdetails.ResourceInfo](got).GetResourceName())

@@ -26,7 +26,7 @@ func usage() *graphpb.TokenUsage {
 	return &graphpb.TokenUsage{PromptTokens: 15, CompletionTokens: 25, TotalTokens: 40}
 }
 
-// session makes one; pairs are its metadata.
+// session creates a session; pairs are its metadata.
 func (e *Env) session(t *testing.T, pairs ...string) *graphpb.Session {
 	t.Helper()
 	return must(e.Graph.CreateSession(t.Context(), &graphpb.CreateSessionRequest{Metadata: entries(pairs)}))(t)
@@ -168,7 +168,7 @@ func (e *Env) tryBatch(ctx context.Context, nodes ...*graphpb.Node) (*graphpb.Ba
 	return e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{Nodes: nodes})
 }
 
-// edges asks for the edges of a node; kind UNSPECIFIED means all.
+// edges returns the edges of a node; kind UNSPECIFIED means all.
 func (e *Env) edges(t *testing.T, id string, direction graphpb.EdgeDirection, kind graphpb.EdgeType) []*graphpb.Edge {
 	t.Helper()
 	return must(e.Graph.GetEdges(t.Context(), &graphpb.GetEdgesRequest{
@@ -176,7 +176,7 @@ func (e *Env) edges(t *testing.T, id string, direction graphpb.EdgeDirection, ki
 	}))(t).GetEdges()
 }
 
-// onlyEdge wants exactly one edge of a kind in a direction.
+// onlyEdge expects exactly one edge of a kind in a direction.
 func (e *Env) onlyEdge(t *testing.T, id string, direction graphpb.EdgeDirection, kind graphpb.EdgeType) *graphpb.Edge {
 	t.Helper()
 	found := e.edges(t, id, direction, kind)
@@ -285,7 +285,7 @@ func clone[M proto.Message](m M) M {
 	return proto.CloneOf(m)
 }
 
-// moment is an instant in the past that the wire keeps exactly; cases count their record times from it.
+// moment returns a past time that survives encoding exactly. Cases derive their record times from it.
 func moment() time.Time {
 	return time.Now().Add(-24 * time.Hour).Truncate(time.Second).UTC()
 }

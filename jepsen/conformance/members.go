@@ -32,7 +32,7 @@ const (
 
 var digestShape = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
-// memberCases hold for a cluster of any number of nodes, and leave its members as they are.
+// memberCases apply to a cluster of any size, and do not change its membership.
 func memberCases() []Case {
 	return []Case{
 		{Name: "the_leader_is_a_member_that_votes", Section: "cluster", Run: leaderIsAVoter, Calls: []string{clusterStatus, clusterMembers, clusterHealth}},
@@ -47,8 +47,8 @@ func memberCases() []Case {
 	}
 }
 
-// patiently asks until there is an answer: members ask each other, and on a busy machine one may not answer in time, or nobody leads.
-func patiently[Q, A any](t *testing.T, method func(context.Context, Q, ...grpc.CallOption) (A, error), question Q) (answer A) {
+// retryUntilAnswered retries a call: on a busy machine, a member may time out on another, or there may be no leader.
+func retryUntilAnswered[Q, A any](t *testing.T, method func(context.Context, Q, ...grpc.CallOption) (A, error), question Q) (answer A) {
 	t.Helper()
 	eventually(t, "the members answer", func() bool {
 		var err error
@@ -64,14 +64,15 @@ func leaderIsAVoter(t *testing.T, e *Env) {
 	client := graphgrpc.NewClusterServiceClient(e.Conn)
 	var status *graphpb.ClusterStatusResponse
 	eventually(t, "somebody leads", func() bool {
-		status = patiently(t, client.Status, &graphpb.ClusterStatusRequest{})
+		status = retryUntilAnswered(t, client.Status, &graphpb.ClusterStatusRequest{})
 		return status.GetLeader() != ""
 	})
-	if status.GetClusterId() == "" || status.GetTerm() == 0 || status.GetRevision() == 0 || status.GetAnsweredBy() == "" {
+	hasIDs := status.GetClusterId() != "" && status.GetAnsweredBy() != ""
+	if !hasIDs || status.GetTerm() == 0 || status.GetRevision() == 0 {
 		t.Errorf("status is %v", status)
 	}
 	found := false
-	for _, m := range patiently(t, client.Members, &graphpb.ClusterMembersRequest{}).GetMembers() {
+	for _, m := range retryUntilAnswered(t, client.Members, &graphpb.ClusterMembersRequest{}).GetMembers() {
 		if m.GetId() == status.GetLeader() {
 			found = true
 			wantEqual(t, "role of the leader", graphpb.ClusterMember_ROLE_VOTER, m.GetRole())
@@ -80,15 +81,15 @@ func leaderIsAVoter(t *testing.T, e *Env) {
 	if !found {
 		t.Errorf("leader %q is none of the members %v", status.GetLeader(), status.GetMembers())
 	}
-	if h := patiently(t, client.Health, &graphpb.ClusterHealthRequest{}); h.GetVoters() < 1 || h.GetVotersWell() < 1 {
+	if h := retryUntilAnswered(t, client.Health, &graphpb.ClusterHealthRequest{}); h.GetVoters() < 1 || h.GetVotersWell() < 1 {
 		t.Errorf("health is %v", h)
 	}
 }
 
 func membersTellDigests(t *testing.T, e *Env) {
 	client := graphgrpc.NewClusterServiceClient(e.Conn)
-	for _, m := range patiently(t, client.Members, &graphpb.ClusterMembersRequest{}).GetMembers() {
-		d := patiently(t, client.Digest, &graphpb.ClusterDigestRequest{NodeId: m.GetId(), MinRevision: 1})
+	for _, m := range retryUntilAnswered(t, client.Members, &graphpb.ClusterMembersRequest{}).GetMembers() {
+		d := retryUntilAnswered(t, client.Digest, &graphpb.ClusterDigestRequest{NodeId: m.GetId(), MinRevision: 1})
 		if !digestShape.MatchString(d.GetDigest()) || d.GetRevision() == 0 || d.GetNodeId() != m.GetId() {
 			t.Errorf("digest of %s is %v", m.GetId(), d)
 		}
@@ -98,7 +99,7 @@ func membersTellDigests(t *testing.T, e *Env) {
 func snapshotReaches(t *testing.T, e *Env) {
 	_ = must(e.Graph.CreateSession(t.Context(), &graphpb.CreateSessionRequest{}))(t)
 	client := graphgrpc.NewClusterServiceClient(e.Conn)
-	s := patiently(t, client.Snapshot, &graphpb.ClusterSnapshotRequest{})
+	s := retryUntilAnswered(t, client.Snapshot, &graphpb.ClusterSnapshotRequest{})
 	if s.GetIndex() == 0 || s.GetFirstLogIndex() > s.GetIndex()+1 {
 		t.Errorf("snapshot is %v", s)
 	}
@@ -107,7 +108,7 @@ func snapshotReaches(t *testing.T, e *Env) {
 func memberReportsDiagnostics(t *testing.T, e *Env) {
 	client := graphgrpc.NewClusterServiceClient(e.Conn)
 	var names []string
-	for _, f := range patiently(t, client.Debug, &graphpb.ClusterDebugRequest{}).GetFiles() {
+	for _, f := range retryUntilAnswered(t, client.Debug, &graphpb.ClusterDebugRequest{}).GetFiles() {
 		if len(f.GetContent()) > 0 {
 			names = append(names, f.GetName())
 		}
@@ -118,11 +119,11 @@ func memberReportsDiagnostics(t *testing.T, e *Env) {
 
 func leaderRunsJobs(t *testing.T, e *Env) {
 	client := graphgrpc.NewClusterServiceClient(e.Conn)
-	jobs := patiently(t, client.Jobs, &graphpb.ClusterJobsRequest{})
+	jobs := retryUntilAnswered(t, client.Jobs, &graphpb.ClusterJobsRequest{})
 	if len(jobs.GetJobs()) == 0 || jobs.GetJobs()[0].GetName() == "" || jobs.GetJobs()[0].GetNodeId() == "" {
 		t.Errorf("jobs are %v", jobs)
 	}
-	_ = patiently(t, client.Status, &graphpb.ClusterStatusRequest{})
+	_ = retryUntilAnswered(t, client.Status, &graphpb.ClusterStatusRequest{})
 	refusal(client.SetJob(t.Context(), &graphpb.ClusterSetJobRequest{Name: "nothing", Mode: graphpb.ClusterJob_MODE_PAUSED}))(t, codes.NotFound)
 	refusal(client.SetJob(t.Context(), &graphpb.ClusterSetJobRequest{Name: "nothing"}))(t, codes.InvalidArgument)
 }
@@ -134,8 +135,8 @@ func intendedSizeIsPositive(t *testing.T, e *Env) {
 
 func finalizeTwice(t *testing.T, e *Env) {
 	client := graphgrpc.NewClusterServiceClient(e.Conn)
-	first := patiently(t, client.Finalize, &graphpb.ClusterFinalizeRequest{})
-	second := patiently(t, client.Finalize, &graphpb.ClusterFinalizeRequest{})
+	first := retryUntilAnswered(t, client.Finalize, &graphpb.ClusterFinalizeRequest{})
+	second := retryUntilAnswered(t, client.Finalize, &graphpb.ClusterFinalizeRequest{})
 	wantEqual(t, "feature level", first.GetFeatureLevel(), second.GetFeatureLevelBefore())
 	wantEqual(t, "feature level", first.GetFeatureLevel(), second.GetFeatureLevel())
 }

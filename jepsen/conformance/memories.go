@@ -18,11 +18,15 @@ func memoryCalls() (names []string) {
 }
 
 func memories(t *testing.T, e *Env) {
-	client, ctx, namespace := graphgrpc.NewMemoryServiceClient(e.Conn), t.Context(), []string{unique("user")}
-	put, ref := &graphpb.PutMemoryRequest{Namespace: namespace, Key: "k", Text: "tea", IfVersion: proto.Int64(0)}, &graphpb.MemoryRef{Namespace: namespace, Key: "k"}
+	client := graphgrpc.NewMemoryServiceClient(e.Conn)
+	ctx := t.Context()
+	namespace := []string{unique("user")}
+	put := &graphpb.PutMemoryRequest{Namespace: namespace, Key: "k", Text: "tea", IfVersion: proto.Int64(0)}
+	ref := &graphpb.MemoryRef{Namespace: namespace, Key: "k"}
 	first := must(client.Put(ctx, put))(t)
 	refusal(client.Put(ctx, put))(t, codes.Aborted)
-	put.Text, put.IfVersion = "coffee", &first.Version
+	put.Text = "coffee"
+	put.IfVersion = &first.Version
 	must(client.Batch(ctx, &graphpb.BatchMemoriesRequest{Puts: []*graphpb.PutMemoryRequest{put}}))(t)
 	wantEqual(t, "value", "coffee", must(client.Get(ctx, ref))(t).GetText())
 	wantEqual(t, "listed", 1, len(must(client.List(ctx, &graphpb.ListMemoriesRequest{Namespace: namespace}))(t).GetMemories()))

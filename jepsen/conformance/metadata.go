@@ -46,7 +46,7 @@ func replyHeaders(t *testing.T, e *Env) {
 	}, lineageHeader)
 	wantEqual(t, "lineage of Health", lineage, e.lineage(t))
 
-	// The rules of all replies look at the headers of these refusals and streams.
+	// The common rules check the headers of these refusals and streams.
 	refusal(e.Graph.GetNode(ctx, &graphpb.GetNodeRequest{NodeId: unique("nobody")}))(t, codes.NotFound)
 	headers := []metadata.MD{
 		must(must(e.Graph.StreamQuery(open(t), &graphpb.QueryRequest{SessionId: &session}))(t).Header())(t),
@@ -115,7 +115,7 @@ func revisionRises(t *testing.T, e *Env) {
 
 func consistencyLevels(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
-	made := strconv.FormatUint(e.readRevision(t, session), 10) // another node may not have heard of it yet
+	made := strconv.FormatUint(e.readRevision(t, session), 10) // another node may not have applied it yet
 	read := func(level string) error {
 		ctx := with(t.Context(), "memory-graph-consistency", level, "memory-graph-min-revision", made)
 		_, err := e.Graph.GetSession(ctx, &graphpb.GetSessionRequest{SessionId: session})
@@ -137,7 +137,7 @@ func consistencyLevels(t *testing.T, e *Env) {
 
 func maxStaleness(t *testing.T, e *Env) {
 	request := &graphpb.GetSessionRequest{SessionId: e.session(t).GetId()}
-	made := strconv.FormatUint(e.readRevision(t, request.GetSessionId()), 10) // another node may not have heard of it yet
+	made := strconv.FormatUint(e.readRevision(t, request.GetSessionId()), 10) // another node may not have applied it yet
 	ctx := with(t.Context(), "memory-graph-consistency", "bounded", "memory-graph-min-revision", made)
 	must(e.Graph.GetSession(with(ctx, "memory-graph-max-staleness", "5s"), request))(t)
 	must(e.Graph.GetSession(with(ctx, "memory-graph-max-staleness", "1m30s"), request))(t)
@@ -222,7 +222,7 @@ func deadlineEndsCall(t *testing.T, e *Env) {
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	stream, err := e.Graph.StreamEvents(ctx, &graphpb.StreamEventsRequest{SessionId: &session})
-	if err == nil { // else the time was up before there was a connection
+	if err == nil { // otherwise the deadline passed before the connection was established
 		_, err = stream.Recv()
 	}
 	if err == io.EOF || status.Code(err) != codes.DeadlineExceeded {

@@ -53,7 +53,8 @@ func (m meters) series(name string, labels ...string) *dto.Metric {
 	return nil
 }
 
-// value is that of a counter or gauge, or the number of observations of a histogram or summary; NaN when there is no such series.
+// value returns the value of a counter or gauge, or the sample count of a histogram or summary. It returns NaN if there
+// is no such series.
 func (m meters) value(name string, labels ...string) float64 {
 	metric := m.series(name, labels...)
 	switch {
@@ -74,7 +75,7 @@ const (
 		"tools_invoked_total agent_handoffs_total template_instantiations_total queries_executed_total " +
 		"grpc_requests_total errors_total stream_nodes_total"
 	gauges = "active_sessions total_nodes total_edges grpc_active_streams grpc_active_connections"
-	// These come with their parts: the vault, the cache, plugins and the registry. Once there, they are well formed.
+	// These exist only with their component (vault, cache, plugins, registry). If present, they must be well formed.
 	later = "vault_archives_total vault_retrievals_total vault_errors_total cache_hits_total cache_requests_total " +
 		"cache_size_bytes buffer_size plugin_executions_total plugin_errors_total registry_calls_total plugin_duration_seconds"
 )

@@ -61,7 +61,7 @@ func nodeMembership(t *testing.T, e *Env) {
 	wantEqual(t, "session of a template", "", e.node(t, template.GetId()).GetSessionId())
 }
 
-// relations says from what to what and with which properties the edges of a node go, without ids and times.
+// relations describes the source, target and properties of a node's edges, without ids and times.
 func (e *Env) relations(t *testing.T, id string, names map[string]string) []string {
 	t.Helper()
 	var found []string
@@ -103,14 +103,17 @@ func createNodeLikeAdd(t *testing.T, e *Env) {
 	}
 	template := e.create(t, templateNode("", "n", "Hi {{x}}"))
 	again := e.template(t, &graphpb.TemplateNode{Name: "n", TemplateText: "Hi {{x}}"})
-	again.Id, again.CreatedAt = template.GetId(), template.GetTemplate().GetCreatedAt()
+	again.Id = template.GetId()
+	again.CreatedAt = template.GetTemplate().GetCreatedAt()
 	wantEqual(t, "template", again, template.GetTemplate())
 }
 
 func serverFields(t *testing.T, e *Env) {
 	past := timestamppb.New(moment())
 	node := agentNode("", "a")
-	node.CreatedAt, node.Revision, node.SessionId = past, 1<<60, e.session(t).GetId()
+	node.CreatedAt = past
+	node.Revision = 1 << 60
+	node.SessionId = e.session(t).GetId()
 	node.GetAgent().CreatedAt = past
 	made := e.create(t, node)
 	wantRecent(t, "created_at of the node", made.GetCreatedAt())
@@ -211,7 +214,9 @@ func chainCloses(t *testing.T, e *Env) {
 
 func deleteLeavesChildren(t *testing.T, e *Env) {
 	made := e.talk(t, 2)
-	prompt, response, tool := made.prompts[0].GetId(), made.responses[0].GetId(), made.tools[0].GetId()
+	prompt := made.prompts[0].GetId()
+	response := made.responses[0].GetId()
+	tool := made.tools[0].GetId()
 	agent := e.agent(t, "a").GetId()
 	e.edge(t, graphpb.EdgeType_EDGE_TYPE_HANDLED_BY, prompt, agent)
 	e.edge(t, graphpb.EdgeType_EDGE_TYPE_REFERENCES, agent, prompt)

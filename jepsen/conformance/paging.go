@@ -75,7 +75,8 @@ func tokenPages(t *testing.T, e *Env) {
 	seen := walk(t, "", 5, (*graphpb.QueryResponse).GetNodes, func(token string) (*graphpb.QueryResponse, error) {
 		if token != "" {
 			e.prompt(t, session, "newer than the page")
-			request.PageToken, request.Offset = token, 3
+			request.PageToken = token
+			request.Offset = 3
 		}
 		return e.Graph.Query(t.Context(), request)
 	})
@@ -148,7 +149,7 @@ func badTokens(t *testing.T, e *Env) {
 	}
 }
 
-// tokensOf are one page token of each call that has them, with the call that takes it.
+// paged is a reply with a page token.
 type paged interface{ GetNextPageToken() string }
 
 // pagedCalls returns the calls that have pages, by name. Each reads a small page of a conversation after a token.

@@ -32,16 +32,16 @@ func pluginCases() []Case {
 func pluginsKeepSettings(t *testing.T, e *Env) {
 	const name = "usage_tagger"
 	client, priority := graphgrpc.NewPluginServiceClient(e.Conn), int32(42)
-	if all := patiently(t, client.List, &graphpb.ListPluginsRequest{}); len(all.Plugins) == 0 {
+	if all := retryUntilAnswered(t, client.List, &graphpb.ListPluginsRequest{}); len(all.Plugins) == 0 {
 		t.Error("the server brings no plugins along")
 	}
-	patiently(t, client.Configure, &graphpb.ConfigurePluginRequest{Name: name, Settings: &graphpb.PluginSettings{Priority: &priority}})
-	patiently(t, client.Disable, &graphpb.DisablePluginRequest{Name: name})
-	patiently(t, client.Reload, &graphpb.ReloadPluginsRequest{})
-	if p := patiently(t, client.Show, &graphpb.ShowPluginRequest{Name: name}); p.Enabled || p.Priority != priority {
+	retryUntilAnswered(t, client.Configure, &graphpb.ConfigurePluginRequest{Name: name, Settings: &graphpb.PluginSettings{Priority: &priority}})
+	retryUntilAnswered(t, client.Disable, &graphpb.DisablePluginRequest{Name: name})
+	retryUntilAnswered(t, client.Reload, &graphpb.ReloadPluginsRequest{})
+	if p := retryUntilAnswered(t, client.Show, &graphpb.ShowPluginRequest{Name: name}); p.Enabled || p.Priority != priority {
 		t.Errorf("got %v", p)
 	}
-	patiently(t, client.Remove, &graphpb.RemovePluginRequest{Name: name})
+	retryUntilAnswered(t, client.Remove, &graphpb.RemovePluginRequest{Name: name})
 }
 
 func noPlugin(t *testing.T, e *Env) {

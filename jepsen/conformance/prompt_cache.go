@@ -17,7 +17,9 @@ var promptCacheCase = Case{Name: "a_changed_system_prompt_explains_a_cache_miss"
 }}
 
 func cacheMiss(t *testing.T, e *Env) {
-	ctx, cache, key := t.Context(), graphgrpc.NewPromptCacheServiceClient(e.Conn), unique("chat")
+	ctx := t.Context()
+	cache := graphgrpc.NewPromptCacheServiceClient(e.Conn)
+	key := unique("chat")
 	record := func(system string) string {
 		return must(graphgrpc.NewCallServiceClient(e.Conn).RecordCall(ctx, &graphpb.RecordCallRequest{
 			SessionKey: key, CallId: unique("call"), System: structpb.NewStringValue(system),

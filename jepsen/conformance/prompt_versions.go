@@ -19,7 +19,9 @@ func promptVersionCases() []Case {
 }
 
 func promptVersions(t *testing.T, e *Env) {
-	ctx, name, labels := t.Context(), unique("prompt"), []string{"production"}
+	ctx := t.Context()
+	name := unique("prompt")
+	labels := []string{"production"}
 	prompts, nodes := graphgrpc.NewPromptServiceClient(e.Conn), graphgrpc.NewMemoryGraphServiceClient(e.Conn)
 	var writers sync.WaitGroup
 	for range 4 {

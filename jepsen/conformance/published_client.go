@@ -10,8 +10,8 @@ import (
 	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// publishedClientCases send what the published npm client sends once its field names are repaired: no metadata, a Date as
-// a Timestamp that is there but empty, ids of the caller's making, and a client that takes no message over 4 MiB.
+// publishedClientCases imitate the published npm client once its field names are repaired. It sends no metadata,
+// encodes a Date as an empty Timestamp, supplies its own ids, and accepts no message over 4 MiB.
 func publishedClientCases() []Case {
 	return []Case{
 		{Name: "empty_timestamps_are_no_times", Section: "npm client", Run: emptyTimestamps,

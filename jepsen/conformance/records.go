@@ -117,7 +117,8 @@ func resultAndError(t *testing.T, e *Env) {
 	wantEqual(t, "result while it runs", proto.String("half"), tool.Result)
 
 	failed := clone(tool)
-	failed.Status, failed.Error = "FAILED", failure
+	failed.Status = "FAILED"
+	failed.Error = failure
 	updated := e.update(t, &graphpb.Node{NodeData: &graphpb.Node_ToolInvocation{ToolInvocation: failed}}).GetToolInvocation()
 	wantEqual(t, "status after the update", "failed", updated.GetStatus())
 	wantEqual(t, "result after the update", (*string)(nil), updated.Result)

@@ -22,10 +22,10 @@ func restartCases() []Case {
 	}
 }
 
-// compacting makes a server take a snapshot every few entries and keep as little log as it may.
+// compacting makes a server take a snapshot every few entries and keep the shortest possible log.
 var compacting = cluster.Compacting()
 
-// compact writes until a compacting server has taken snapshots and cut everything from before out of its log, and crashes it.
+// compact writes until a compacting server has taken snapshots and dropped all earlier log entries, and then kills it.
 func (s *Server) compact(t *testing.T) {
 	t.Helper()
 	session := s.session(t, "purpose", "compaction").GetId()
@@ -41,10 +41,10 @@ func (s *Server) compact(t *testing.T) {
 	s.crash(t)
 }
 
-// memory is everything that can be read, by the call that reads it.
+// memory holds the result of every read, by call.
 type memory map[string][]proto.Message
 
-// remember reads everything in every way that there is.
+// remember reads all data through every read call.
 func (s *Server) remember(t *testing.T) memory {
 	t.Helper()
 	ctx := t.Context()
@@ -101,8 +101,8 @@ func (m memory) wantSame(t *testing.T, when string, got memory) {
 func restartKeepsAll(t *testing.T, e *Env) {
 	own := e.own(t, compacting...)
 	own.fill(t)
-	doomed := own.talk(t, 2).session.GetId()
-	own.deleteSession(t, doomed)
+	toDelete := own.talk(t, 2).session.GetId()
+	own.deleteSession(t, toDelete)
 	before := own.remember(t)
 	before.wantSame(t, "at once", own.remember(t))
 	own.restart(t)
@@ -111,7 +111,7 @@ func restartKeepsAll(t *testing.T, e *Env) {
 	before.wantSame(t, "after a crash", own.remember(t))
 	own.compact(t)
 	compacted := own.remember(t)
-	// The filler of the compaction has come and gone: only its events are new.
+	// The filler records of the compaction have been deleted again: only their events are new.
 	compacted["StreamEvents"] = compacted["StreamEvents"][:len(before["StreamEvents"])]
 	before.wantSame(t, "after compaction and a crash", compacted)
 	compacted = own.remember(t)

@@ -16,8 +16,8 @@ func resumeDeletedCases() []Case {
 	}
 }
 
-// resumeDeleted cuts the streams of a session after a few events of its deletion. What was read and what follows on
-// resuming is each deletion once, SESSION_CLOSED last.
+// resumeDeleted interrupts a session's streams after a few events of its deletion. Together, the interrupted and the
+// resumed stream must have each deletion once, and SESSION_CLOSED last.
 func resumeDeleted(t *testing.T, e *Env) {
 	const size, read = 1500, 5
 	session, other := e.session(t).GetId(), e.session(t).GetId()

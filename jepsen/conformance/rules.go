@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// callWithin bounds a unary call that brings no deadline of its own.
-const callWithin = 3 * time.Minute
+// callTimeout bounds a unary call that has no deadline of its own.
+const callTimeout = 3 * time.Minute
 
 const (
 	revisionHeader  = "memory-graph-revision"
@@ -59,7 +59,7 @@ func (c *callLog) unary(
 	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
 ) error {
 	c.record(method)
-	ctx, cancel := context.WithTimeout(ctx, callWithin)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	return invoke(ctx, method, req, reply, cc, opts...)
 }
@@ -71,7 +71,7 @@ func (c *callLog) stream(
 	return start(ctx, desc, cc, method, opts...)
 }
 
-// rules hold for every reply of the services of the contract.
+// rules are the common checks on every reply of the API's services.
 type rules struct {
 	t     *testing.T
 	calls *callLog
@@ -81,7 +81,7 @@ func (r *rules) unary(
 	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
 ) error {
 	r.calls.record(method)
-	ctx, cancel := context.WithTimeout(ctx, callWithin)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var header, trailer metadata.MD
 	err := invoke(ctx, method, req, reply, cc, append(opts, grpc.Header(&header), grpc.Trailer(&trailer))...)
@@ -131,7 +131,7 @@ func (s *ruledStream) RecvMsg(m any) error {
 	return err
 }
 
-// check reports what is wrong with a reply. Codes that the client library may have made up itself are left alone.
+// check reports what is wrong with a reply. It skips codes that the client library may have generated.
 func (r *rules) check(method string, err error, header, trailer metadata.MD) {
 	r.t.Helper()
 	if !strings.HasPrefix(method, "/llm.memory.graph.v1.") {
@@ -158,7 +158,7 @@ func checkHeader(t *testing.T, method, key string, shape *regexp.Regexp, header,
 	}
 }
 
-// checkViolations wants each INVALID_ARGUMENT to name a field and say what is wrong with it.
+// checkViolations expects each INVALID_ARGUMENT to name a field and say what is wrong with it.
 func checkViolations(t *testing.T, method string, got *status.Status) {
 	t.Helper()
 	found := violations(got)

@@ -73,7 +73,7 @@ func quarantineSurvives(t *testing.T, e *Env) {
 		must(0, leader.Kill())(t)
 		conn := must(nodes.Dial(must(nodes.AwaitLeader(ctx, nodes.Others(leader)...))(t).Address()))(t)
 		defer conn.Close()
-		wantEqual(t, "after a failover", id, patiently(t, graphgrpc.NewQuarantineServiceClient(conn).Check, check).GetQuarantineIds()[answer])
+		wantEqual(t, "after a failover", id, retryUntilAnswered(t, graphgrpc.NewQuarantineServiceClient(conn).Check, check).GetQuarantineIds()[answer])
 	}
 	s.crash(t)
 	quarantines = graphgrpc.NewQuarantineServiceClient(s.Conn)

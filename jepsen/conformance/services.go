@@ -81,7 +81,7 @@ func grpcHealthWatch(t *testing.T, e *Env) {
 	}
 }
 
-// wantServices are those that a client may look for.
+// wantServices checks that the list has the services that a client may look for.
 func wantServices(t *testing.T, got []string) {
 	t.Helper()
 	for _, want := range []string{graphService, "llm.memory.graph.v1.GraphTransferService", "grpc.health.v1.Health"} {
@@ -100,8 +100,8 @@ func reflectionV1(t *testing.T, e *Env) {
 	wantEqual(t, "code of an unknown symbol", int32(codes.NotFound), r.fileOf("no.such.Symbol").GetErrorResponse().GetErrorCode())
 }
 
-// reflectionV1Alpha sends the messages of v1, which are the same on the wire: the package of v1alpha is deprecated, its
-// clients are not.
+// reflectionV1Alpha sends v1 messages, which are the same on the wire. The v1alpha package is deprecated, but clients
+// still use that service.
 func reflectionV1Alpha(t *testing.T, e *Env) {
 	wantServices(t, e.reflect(t, reflectionAlpha).services())
 }

@@ -52,7 +52,7 @@ func newSession(t *testing.T, e *Env) {
 	t.Error("the new session is not listed")
 }
 
-// oddTexts are what a careless layer would change.
+// oddTexts returns strings that careless encoding or normalization would alter.
 func oddTexts() map[string]string {
 	return map[string]string{
 		"nul": "a\x00b", "ansi": "\x1b[31mred\x1b[0m", "bom": "\ufefftext", "line separator": "a\u2028b\u2029c",
@@ -78,7 +78,7 @@ func updatedAtMoves(t *testing.T, e *Env) {
 	session := e.session(t)
 	id := session.GetId()
 	template := e.template(t, &graphpb.TemplateNode{Name: "n", TemplateText: "hi"}).GetId()
-	var prompt, response, doomed string
+	var prompt, response, toDelete string
 	steps := []struct {
 		name string
 		do   func()
@@ -89,10 +89,10 @@ func updatedAtMoves(t *testing.T, e *Env) {
 		{"InstantiateTemplate", func() {
 			must(e.tryInstantiate(t.Context(), template, id, nil))(t)
 		}},
-		{"CreateNode", func() { doomed = e.create(t, promptNode("", id, "q")).GetId() }},
+		{"CreateNode", func() { toDelete = e.create(t, promptNode("", id, "q")).GetId() }},
 		{"BatchCreateNodes", func() { e.batch(t, agentNode("", "a"), responseNode("", prompt, "a")) }},
 		{"UpdateNode", func() { e.update(t, promptNode(prompt, "", "q2")) }},
-		{"DeleteNode", func() { e.deleteNode(t, doomed) }},
+		{"DeleteNode", func() { e.deleteNode(t, toDelete) }},
 		{"CloseSession", func() { e.closeSession(t, id) }},
 	}
 	for _, step := range steps {
@@ -153,7 +153,8 @@ func listTokens(t *testing.T, e *Env) {
 	seen := walk(t, "", 4, (*graphpb.ListSessionsResponse).GetSessions, func(token string) (*graphpb.ListSessionsResponse, error) {
 		if token != "" {
 			own.session(t) // newer than the page: must not shift the walk
-			request.PageToken, request.Offset = token, 7
+			request.PageToken = token
+			request.Offset = 7
 		}
 		return own.Graph.ListSessions(t.Context(), request)
 	})

@@ -21,10 +21,10 @@ const (
 	Random
 )
 
-// clusterSize is the number of nodes of a cluster that conforms.
+// clusterSize is the number of nodes of the cluster under test.
 const clusterSize = 3
 
-// StartCluster runs three nodes for a whole table and stops them with the test.
+// StartCluster runs three nodes for the whole suite and stops them with the test.
 func StartCluster(t *testing.T, binary string, through Through) Target {
 	t.Helper()
 	target := Target{Binary: binary, Size: clusterSize, Through: through}
@@ -84,7 +84,7 @@ func (s *several) Start(t *testing.T, target Target) (addresses, metrics []strin
 // Logs implements process.
 func (s *several) Logs() string { return s.LastLogs(200) }
 
-// spread sends each call to any of its connections; without one, where it was going.
+// spread sends each call over any of its connections. If it has none, the call keeps its original connection.
 type spread struct{ conns []*grpc.ClientConn }
 
 func (s *spread) open(t *testing.T, addresses []string, options []grpc.DialOption) {

@@ -205,7 +205,7 @@ func reducedEvents(t *testing.T, e *Env) {
 	}
 }
 
-// wantReduced wants the same event with only these members left; empty metadata may stay.
+// wantReduced expects the same event with only these payload members left; empty metadata may stay.
 func wantReduced(t *testing.T, before, after *graphpb.Event, keys ...string) {
 	t.Helper()
 	was, is := payloadOf(t, before), payloadOf(t, after)

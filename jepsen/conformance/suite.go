@@ -13,7 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
 )
 
-// Run runs the whole table against a target, many cases at once. A case that declares a call which it did not make fails.
+// Run runs all cases concurrently against a target. A case fails if it declares a call that it does not make.
 func Run(t *testing.T, target Target) {
 	for _, c := range Cases() {
 		if c.Durable && target.InMemory {
@@ -36,7 +36,7 @@ func Run(t *testing.T, target Target) {
 	}
 }
 
-// of is the target as one case calls it.
+// of returns the target adapted to one case.
 func (target Target) of(c Case) Target {
 	if c.OneNode && target.Through == Random {
 		target.Through = Leader
@@ -44,7 +44,7 @@ func (target Target) of(c Case) Target {
 	return target
 }
 
-// Start runs a server for a whole table and stops it with the test.
+// Start runs a server for the whole suite and stops it with the test.
 func Start(t *testing.T, binary string, inMemory bool) Target {
 	t.Helper()
 	target := Target{Binary: binary, InMemory: inMemory}

@@ -300,7 +300,10 @@ func otlpAttribute(key, value string) *commonpb.KeyValue {
 
 // otlpCall sends the messages of a call in a log record, and its id and session key in a span.
 func otlpCall(t *testing.T, e *Env) {
-	trace, key, callID, at := uuid.New(), unique("chat"), unique("call"), uint64(moment().UnixNano())
+	trace := uuid.New()
+	key := unique("chat")
+	callID := unique("call")
+	at := uint64(moment().UnixNano())
 	record := &logspb.LogRecord{
 		TraceId: trace[:], SpanId: trace[8:], TimeUnixNano: at, EventName: "gen_ai.client.inference.operation.details",
 		Attributes: []*commonpb.KeyValue{

@@ -102,7 +102,7 @@ func (x exported) chunks(size int) []*graphpb.ImportRequest {
 	return all
 }
 
-// withoutRevisions is the same records as they would be in another store.
+// withoutRevisions returns the records without their revisions, which differ between stores.
 func (x exported) withoutRevisions() exported {
 	out := exported{}
 	for _, node := range x.nodes {
@@ -120,7 +120,7 @@ func (x exported) withoutRevisions() exported {
 	return out
 }
 
-// filled is a server with some of everything.
+// filled returns a server with records of every kind.
 func (e *Env) filled(t *testing.T) *Server {
 	t.Helper()
 	own := e.own(t)
@@ -173,7 +173,7 @@ func roundTrip(t *testing.T, e *Env) {
 	wantEqual(t, "edges after a second import", got.edges, after.edges)
 }
 
-// conversation is a small one as an importer writes it: ids and times of its own, edges said out loud.
+// conversation returns a small conversation as an importer writes it, with explicit ids, times and edges.
 func conversation() (nodes []*graphpb.Node, edges []*graphpb.Edge) {
 	at := func(seconds int) *timestamppb.Timestamp {
 		return timestamppb.New(time.Date(2024, 5, 17, 12, 0, seconds, 123456789, time.UTC))
@@ -224,10 +224,11 @@ func importVerbatim(t *testing.T, e *Env) {
 	session := nodes[0].GetId()
 	for _, want := range nodes {
 		got := e.node(t, want.GetId())
-		got.Revision, want.WrittenBy = 0, e.writtenBy(t)
+		got.Revision = 0
+		want.WrittenBy = e.writtenBy(t)
 		if want.GetSession() != nil {
 			want.GetSession().WrittenBy = want.WrittenBy
-			got.SessionId = want.GetSessionId() // whether a session belongs to itself is not said
+			got.SessionId = want.GetSessionId() // it is unspecified whether a session belongs to itself
 		}
 		wantEqual(t, "node", want, got)
 	}

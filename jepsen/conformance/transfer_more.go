@@ -16,7 +16,9 @@ import (
 func importGoesOn(t *testing.T, e *Env) {
 	nodes, edges := conversation()
 	must(e.sendImport(t, &graphpb.ImportRequest{Nodes: nodes, Edges: edges}))(t)
-	session, prompt, response := nodes[0].GetId(), nodes[1].GetId(), nodes[2].GetId()
+	session := nodes[0].GetId()
+	prompt := nodes[1].GetId()
+	response := nodes[2].GetId()
 	next := e.prompt(t, session, "and now?")
 	wantEqual(t, "prompt before", prompt, e.onlyEdge(t, next.GetId(), outgoing, follows).GetToNodeId())
 	e.tool(t, response, "another")

@@ -28,7 +28,7 @@ func updateCases() []Case {
 	}
 }
 
-// updates are pairs: a node as it is made and the same with other data.
+// updates returns pairs of a node as it is created, and the same node with other data.
 func (e *Env) updates(t *testing.T) [][2]*graphpb.Node {
 	t.Helper()
 	made := e.talk(t, 1)
@@ -65,7 +65,7 @@ func updateReplaces(t *testing.T, e *Env) {
 			t.Errorf("revision went from %d to %d", made.GetRevision(), updated.GetRevision())
 		}
 		wantEqual(t, "node as read", updated, e.node(t, made.GetId()))
-		// Made anew, the replacing data must give the same record but for what belongs to the node.
+		// A new node with the replacement data must equal the updated one, apart from its identity.
 		fresh := clone(pair[1])
 		setParents(fresh, pair[0])
 		other := e.create(t, fresh)
@@ -104,7 +104,9 @@ func withoutIdentity(node *graphpb.Node) *graphpb.Node {
 
 func updateImmutable(t *testing.T, e *Env) {
 	made, other := e.talk(t, 1), e.talk(t, 1)
-	prompt, response, tool := made.prompts[0].GetId(), made.responses[0].GetId(), made.tools[0].GetId()
+	prompt := made.prompts[0].GetId()
+	response := made.responses[0].GetId()
+	tool := made.tools[0].GetId()
 	before := []*graphpb.Node{e.node(t, prompt), e.node(t, response), e.node(t, tool)}
 	e.refuseUpdate(t, agentNode(prompt, "a prompt is no agent"), "node")
 	e.refuseUpdate(t, promptNode(prompt, other.session.GetId(), "x"), "session_id")
@@ -223,7 +225,9 @@ func toolLife(t *testing.T, e *Env) {
 		t.Errorf("a pending call has result %v and error %v", tool.Result, tool.Error)
 	}
 	done := clone(tool)
-	done.Status, done.DurationMs, done.Result = "success", 450, proto.String(`{"temperature":21.5,"unit":"C"}`)
+	done.Status = "success"
+	done.DurationMs = 450
+	done.Result = proto.String(`{"temperature":21.5,"unit":"C"}`)
 	updated := e.update(t, &graphpb.Node{Id: tool.GetId(), NodeData: &graphpb.Node_ToolInvocation{ToolInvocation: done}})
 	wantEqual(t, "tool call", done, updated.GetToolInvocation())
 	wantEqual(t, "tool call as read", done, e.node(t, tool.GetId()).GetToolInvocation())

@@ -82,7 +82,7 @@ func wantEqual(t *testing.T, what string, want, got any) {
 	}
 }
 
-// wantUnordered compares texts whose order is not promised.
+// wantUnordered compares strings in any order.
 func wantUnordered(t *testing.T, what string, want, got []string) {
 	t.Helper()
 	wantEqual(t, what, slices.Sorted(slices.Values(want)), slices.Sorted(slices.Values(got)))
