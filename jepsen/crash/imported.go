@@ -20,7 +20,7 @@ type records map[string]string
 func nodeKey(id string) string { return "node " + id }
 func edgeKey(id string) string { return "edge " + id }
 
-// textOf is a message as one line that is the same whenever the message is.
+// textOf returns a deterministic one-line form of a message.
 func textOf(m proto.Message) string {
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
@@ -29,7 +29,7 @@ func textOf(m proto.Message) string {
 	return fmt.Sprintf("%x", b)
 }
 
-// timeless is a copy without the times that a server gives and without revisions, to be compared between two servers.
+// timeless returns a copy without server-assigned times and revisions, for comparison between two servers.
 func timeless[M proto.Message](m M) M {
 	c := proto.CloneOf(m)
 	forget(c.ProtoReflect())
@@ -48,7 +48,7 @@ func forget(m protoreflect.Message) {
 	})
 }
 
-// read reads everything of a server that has nothing but an import.
+// read reads all records of a server that holds only an import.
 func (l *life) read(ctx context.Context) (records, error) {
 	conn, v, err := l.dial()
 	if err != nil {
@@ -66,10 +66,10 @@ func (l *life) read(ctx context.Context) (records, error) {
 	return all, err
 }
 
-// verify looks at everything: the writers' records are exactly those that were acknowledged, the others are records of the
-// import as it should make them, with their index entries and edges. It returns those.
+// verify checks all data, and returns the imported records. The writers' records must be exactly the acknowledged ones.
+// All others must match the reference import, and have their index entries and edges.
 func (l *life) verify(ctx context.Context, r *importRun) (records, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*callWithin)
+	ctx, cancel := context.WithTimeout(ctx, 2*callTimeout)
 	defer cancel()
 	conn, v, err := l.dial()
 	if err != nil {
@@ -113,7 +113,7 @@ func (l *life) verify(ctx context.Context, r *importRun) (records, error) {
 	return got, joined(ctx, v, imported, links)
 }
 
-// asIntended wants a record to be one that the import makes without a crash.
+// asIntended checks that a record is one that the import creates without a crash.
 func (r *importRun) asIntended(key, text string) error {
 	want, ok := r.reference[key]
 	if !ok {
@@ -125,7 +125,7 @@ func (r *importRun) asIntended(key, text string) error {
 	return nil
 }
 
-// indexed wants the index of each session to hold exactly the nodes that say to belong to it.
+// indexed checks that each session's index holds exactly the nodes that name that session.
 func indexed(ctx context.Context, v oracle.Verifier, nodes []*graphpb.Node) error {
 	members := map[string][]string{}
 	for _, n := range nodes {
@@ -148,10 +148,10 @@ func indexed(ctx context.Context, v oracle.Verifier, nodes []*graphpb.Node) erro
 	return nil
 }
 
-// joinedNodes is how many nodes are asked for their edges one by one; all edges are compared by their number.
+// joinedNodes is how many nodes have their edges checked one by one. For the rest, only the total is compared.
 const joinedNodes = 300
 
-// joined wants the edges of a node to be those that start or end there.
+// joined checks that the edges listed for a node are those that start or end there.
 func joined(ctx context.Context, v oracle.Verifier, nodes []*graphpb.Node, edges []*graphpb.Edge) error {
 	touching := map[string][]string{}
 	for _, e := range edges {
@@ -181,9 +181,9 @@ func joined(ctx context.Context, v oracle.Verifier, nodes []*graphpb.Node, edges
 	return nil
 }
 
-// told wants each record of the import that a subscriber was told of before the crash to be there. What was told was
-// committed; it is as good as acknowledged.
-func (l *life) told(got records) (seen int, err error) {
+// checkDelivered checks that every imported record exists whose event a subscriber received before the crash. An event
+// implies a commit, so it counts as an acknowledgement.
+func (l *life) checkDelivered(got records) (seen int, err error) {
 	for _, event := range l.watcher.seen {
 		_, id, err := oracle.About(event)
 		if err != nil {
@@ -201,21 +201,21 @@ func (l *life) told(got records) (seen int, err error) {
 			seen++
 			continue
 		}
-		if !l.theirs(event, id) {
+		if !l.isWriterEvent(event, id) {
 			return seen, fmt.Errorf("%w: %s was announced by event %s", oracle.ErrLost, key, event.GetId())
 		}
 	}
 	return seen, nil
 }
 
-// theirs reports an event about what a writer has made, and may have deleted since.
-func (l *life) theirs(event *graphpb.Event, id string) bool {
+// isWriterEvent reports whether an event is about a record that a writer created, and may have deleted since.
+func (l *life) isWriterEvent(event *graphpb.Event, id string) bool {
 	if event.GetType() == graphpb.EventType_EVENT_TYPE_EDGE_CREATED {
-		// The server makes the ids of most edges of writers; imports bring theirs, in the first version of names.
+		// The server generates the ids of most writers' edges. An import supplies its own, which are name-based.
 		return !named(id)
 	}
 	return slices.ContainsFunc(l.writers, func(w *oracle.Writer) bool { return w.Created(id) })
 }
 
-// named reports a UUID that was made from a name, as importers do.
+// named reports whether an id is a name-based UUID, as importers generate.
 func named(id string) bool { return len(id) == 36 && id[14] == '5' }

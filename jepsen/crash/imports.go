@@ -17,29 +17,30 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 )
 
-// ImportConfig says how to kill a server that imports.
+// ImportConfig configures a test that kills a server during imports.
 type ImportConfig struct {
-	// Binary is the server and its client, Folder where data folders are made, one a round.
+	// Binary is the server and its client. Folder holds one data directory per round.
 	Binary, Folder string
-	// Paths are what is imported.
+	// Paths are the files to import.
 	Paths []string
-	// Seed decides on the load beside the import and on the moments of the crashes.
+	// Seed determines the concurrent load and the crash times.
 	Seed uint64
-	// Rounds is the number of imports, each of which is killed once or more often; Writers that of those who write beside it. There are
-	// more rounds, up to four times as many, when no crash has come in the middle of an import by then.
+	// Rounds is the number of imports, each of which is killed at least once. If no crash has interrupted an import by
+	// then, up to four times as many are run. Writers is the number of concurrent writers.
 	Rounds, Writers int
-	// Logf tells what happens; it may be nil.
+	// Logf logs progress; it may be nil.
 	Logf func(format string, args ...any)
 }
 
 // ImportReport counts what a run of imports did.
 type ImportReport struct {
 	Rounds, Crashes int
-	// Partial is how many crashes left a part of the import behind, neither nothing nor all.
+	// Partial counts the crashes that left a partial import.
 	Partial int
-	// Records are those of one import; Seen those that a subscriber was told of before a crash, over all rounds.
+	// Records counts the records of one import. Seen counts those whose events a subscriber received before a crash,
+	// over all rounds.
 	Records, Seen int
-	// Acknowledged single writes beside the imports, and those whose outcome was unknown at first.
+	// The concurrent single writes that were acknowledged, and those whose outcome was at first unknown.
 	Acknowledged, Unknown int
 	Checks                int
 }
@@ -49,21 +50,21 @@ var (
 	errCheck  = errors.New("check of the folder")
 )
 
-// mostCrashes is how often one import is killed at the most.
-const mostCrashes = 3
+// maxCrashes is the most times that one import is killed.
+const maxCrashes = 3
 
-// Snapshotting are the arguments of a server that makes its store durable every few entries, and keeps its log whole so that
-// it can be replayed.
+// snapshotting returns arguments that make a server flush its store every few entries, and keep its whole log for
+// replay.
 func snapshotting() []string {
 	return []string{"--snapshot-threshold", "4", "--snapshot-interval", "20ms"}
 }
 
-// importRun is a run under way.
+// importRun is the state of a run.
 type importRun struct {
 	config ImportConfig
 	random *rand.Rand
 	report ImportReport
-	// reference is what an import that nobody disturbs makes, took how long that is.
+	// reference is the result of an import without a crash, and took is its duration.
 	reference records
 	took      time.Duration
 }
@@ -71,7 +72,7 @@ type importRun struct {
 // RunImports kills servers during imports until the rounds are over. Its error names the seed, the round and what is wrong.
 func RunImports(ctx context.Context, config ImportConfig) (ImportReport, error) {
 	r := &importRun{config: config, random: rand.New(rand.NewPCG(config.Seed, 1))}
-	if err := r.undisturbed(ctx); err != nil {
+	if err := r.importReference(ctx); err != nil {
 		return r.report, fmt.Errorf("import without a crash: %w", err)
 	}
 	inTheMiddle := func() bool { return r.report.Partial > 0 && r.report.Seen > 0 }
@@ -89,8 +90,8 @@ func RunImports(ctx context.Context, config ImportConfig) (ImportReport, error) 
 
 func (r *importRun) folder(name string) string { return filepath.Join(r.config.Folder, name) }
 
-// undisturbed imports once and keeps what came of it.
-func (r *importRun) undisturbed(ctx context.Context) (err error) {
+// importReference imports once without a crash, and keeps the result as the reference.
+func (r *importRun) importReference(ctx context.Context) (err error) {
 	life := r.newLife("reference", nil)
 	defer func() { err = errors.Join(err, life.end()) }()
 	if err := life.node.Start(ctx); err != nil {
@@ -111,7 +112,7 @@ func (r *importRun) undisturbed(ctx context.Context) (err error) {
 	return r.check(ctx, life.node.DataDir())
 }
 
-// imports runs the client to its end.
+// imports runs the import command until it exits.
 func (r *importRun) imports(ctx context.Context, address string) error {
 	args := append([]string{"import", "--address", address}, r.config.Paths...)
 	out, err := exec.CommandContext(ctx, r.config.Binary, args...).CombinedOutput()
@@ -121,7 +122,7 @@ func (r *importRun) imports(ctx context.Context, address string) error {
 	return nil
 }
 
-// check runs `memory-graph check --replay` on a folder that nobody uses.
+// check runs `memory-graph check --replay` on a data directory that is not in use.
 func (r *importRun) check(ctx context.Context, folder string) error {
 	r.report.Checks++
 	out, err := exec.CommandContext(ctx, r.config.Binary, "check", "--data-dir", folder, "--replay", "-o", "json", "--scratch", r.config.Folder).Output()
@@ -134,7 +135,9 @@ func (r *importRun) check(ctx context.Context, folder string) error {
 		Applied        uint64          `json:"applied"`
 		Replayed       uint64          `json:"replayed"`
 	}
-	if parsing := json.Unmarshal(out, &result); err != nil || parsing != nil || result.Total != 0 || result.Replay != "the same state" {
+	parsing := json.Unmarshal(out, &result)
+	isClean := result.Total == 0 && result.Replay == "the same state"
+	if err != nil || parsing != nil || !isClean {
 		return fmt.Errorf("%w %s: %w\n%s", errCheck, folder, errors.Join(err, parsing, errReplay(result.Replay)), out)
 	}
 	if result.Applied == result.Replayed && result.Digest != result.ReplayedDigest {
@@ -145,7 +148,7 @@ func (r *importRun) check(ctx context.Context, folder string) error {
 
 func errReplay(outcome string) error { return fmt.Errorf("replay gives %q", outcome) }
 
-// round imports into an empty folder, with crashes, looks at what each has left, and lets the import be completed.
+// round imports into an empty data directory with crashes, verifies the data after each, and completes the import.
 func (r *importRun) round(ctx context.Context) (err error) {
 	writers := oracle.NewWriters(r.config.Seed+uint64(r.report.Rounds)<<8, r.config.Writers, oracle.GraphAndCalls)
 	life := r.newLife(fmt.Sprint("round-", r.report.Rounds), writers)
@@ -159,7 +162,7 @@ func (r *importRun) round(ctx context.Context) (err error) {
 		r.report.Unknown += life.unknown
 		err = errors.Join(err, life.end())
 	}()
-	for range 1 + r.random.IntN(mostCrashes) {
+	for range 1 + r.random.IntN(maxCrashes) {
 		if err := r.crash(ctx, life); err != nil {
 			return err
 		}
@@ -167,7 +170,8 @@ func (r *importRun) round(ctx context.Context) (err error) {
 	return r.complete(ctx, life)
 }
 
-// crash starts the server, imports, writes and listens, kills it at any moment, and looks at what is left.
+// crash starts the server, an import, the writers and a subscriber. It kills the server at a random time, and verifies
+// the data.
 func (r *importRun) crash(ctx context.Context, l *life) error {
 	if err := l.node.Start(ctx); err != nil {
 		return err
@@ -180,7 +184,7 @@ func (r *importRun) crash(ctx context.Context, l *life) error {
 			defer close(imported)
 			_ = r.imports(ctx, address) // it fails when the server is killed
 		})
-		r.moment(ctx, l, imported)
+		r.awaitCrashTime(ctx, l, imported)
 		r.report.Crashes++
 	})
 	importing.Wait()
@@ -193,9 +197,9 @@ func (r *importRun) crash(ctx context.Context, l *life) error {
 	return r.inspect(ctx, l)
 }
 
-// moment waits for the moment of a crash: one in four is any, the others come when a subscriber was told of some of what is imported, so
-// that they come in the middle however fast or slow that goes.
-func (r *importRun) moment(ctx context.Context, l *life, imported <-chan struct{}) {
+// awaitCrashTime waits until the server should be killed. One crash in four comes at a random time. The others wait
+// until the subscriber has received part of the import, so that they interrupt it however fast it runs.
+func (r *importRun) awaitCrashTime(ctx context.Context, l *life, imported <-chan struct{}) {
 	if r.random.IntN(4) == 0 {
 		_ = workload.Pause(ctx, time.Duration(r.random.Int64N(int64(r.took)*5/4+1)))
 		return
@@ -214,7 +218,7 @@ func (r *importRun) moment(ctx context.Context, l *life, imported <-chan struct{
 	}
 }
 
-// inspect starts the killed server and holds what it has against what was told and acknowledged.
+// inspect restarts the killed server and compares its data with the delivered events and the acknowledged writes.
 func (r *importRun) inspect(ctx context.Context, l *life) error {
 	if err := l.node.Start(ctx); err != nil {
 		return err
@@ -226,7 +230,7 @@ func (r *importRun) inspect(ctx context.Context, l *life) error {
 	if len(got) > 0 && len(got) < len(r.reference) {
 		r.report.Partial++
 	}
-	seen, err := l.told(got)
+	seen, err := l.checkDelivered(got)
 	r.report.Seen += seen
 	if err != nil {
 		return err
@@ -234,11 +238,13 @@ func (r *importRun) inspect(ctx context.Context, l *life) error {
 	if err := l.kept(got); err != nil {
 		return err
 	}
-	r.logf("round %d: %d of %d records after crash %d, %d were told", r.report.Rounds, len(got), len(r.reference), r.report.Crashes, seen)
+	r.logf("round %d: %d of %d records after crash %d, %d were told",
+		r.report.Rounds, len(got), len(r.reference), r.report.Crashes, seen)
 	return l.node.Kill()
 }
 
-// complete imports again, without a crash, and wants exactly what an import without any makes; and nothing new from another.
+// complete repeats the import without a crash. The result must equal the reference, and a further import must add
+// nothing.
 func (r *importRun) complete(ctx context.Context, l *life) error {
 	if err := l.node.Start(ctx); err != nil {
 		return err

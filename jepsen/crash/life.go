@@ -16,14 +16,14 @@ import (
 	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// life is one data folder with those who use it.
+// life is one data directory with its server and clients.
 type life struct {
 	node    *cluster.Node
 	writers []*oracle.Writer
 	watcher watcher
-	// had is what the import had made at the last look.
+	// had holds the imported records at the last verification.
 	had records
-	// unknown counts the writes whose outcome a crash left open.
+	// unknown counts the writes that a crash left indeterminate.
 	unknown int
 }
 
@@ -57,7 +57,7 @@ func (l *life) verifyWrites(ctx context.Context, v oracle.Verifier) error {
 	return l.watcher.compare(all.seen)
 }
 
-// kept wants what was there at the last look to be there as it was.
+// kept checks that the records of the last verification still exist, unchanged.
 func (l *life) kept(got records) error {
 	for key, text := range l.had {
 		if got[key] != text {

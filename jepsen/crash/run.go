@@ -17,17 +17,17 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 )
 
-// Config says how to run.
+// Config configures a run.
 type Config struct {
-	// Binary is the server, DataDir its folder.
+	// Binary is the server, and DataDir its data directory.
 	Binary, DataDir string
-	// Seed decides on the load and on the moments of the crashes.
+	// Seed determines the load and the crash times.
 	Seed uint64
 	// Rounds is the number of crashes, Writers that of concurrent writers.
 	Rounds, Writers int
-	// Args are added to those of the server.
+	// Args are appended to the server's arguments.
 	Args []string
-	// Logf tells what happens; it may be nil.
+	// Logf logs progress; it may be nil.
 	Logf func(format string, args ...any)
 }
 
@@ -36,22 +36,22 @@ type Report struct {
 	Crashes, EarlyCrashes          int
 	Acknowledged, Unknown, Retried int
 	Events                         int
-	// Compactions is how often the server looked whether to cut its log after a snapshot.
+	// Compactions is how often the server attempted to compact its log after a snapshot.
 	Compactions int
 }
 
 const (
-	// The load of a round goes on for a time between these.
+	// The bounds of the duration of a round's load.
 	shortestRound, longestRound = 150 * time.Millisecond, 1200 * time.Millisecond
-	// An early crash comes this soon after the start, in one of three rounds.
+	// In one round of three, an early crash comes within this time of the start.
 	latestEarlyCrash = 150 * time.Millisecond
-	// So many writes, one after the other, come first: the log is then long enough to be cut.
+	// The number of sequential writes at the start, which make the log long enough to be compacted.
 	ageing = cluster.TrailingLogs + 200
-	// What a call may take when the server lives.
-	callWithin = 3 * time.Minute
+	// The timeout of a call to a running server.
+	callTimeout = 3 * time.Minute
 )
 
-// run is a run under way.
+// run is the state of a run.
 type run struct {
 	config Config
 	random *rand.Rand
@@ -104,7 +104,7 @@ func (r *run) all(ctx context.Context) error {
 	return r.node.Stop(ctx)
 }
 
-// age lets the first writer write alone until the log is long.
+// age runs only the first writer until the log is long enough to be compacted.
 func (r *run) age(ctx context.Context) error {
 	if err := r.node.Start(ctx); err != nil {
 		return err
@@ -122,7 +122,7 @@ func (r *run) age(ctx context.Context) error {
 	return nil
 }
 
-// round looks at what is there, writes, and crashes.
+// round verifies the data, writes, and kills the server.
 func (r *run) round(ctx context.Context) error {
 	if r.random.IntN(3) == 0 && r.node.Address() == "" {
 		if err := r.crashEarly(); err != nil {
@@ -146,7 +146,7 @@ func (r *run) round(ctx context.Context) error {
 
 var compactLogs = regexp.MustCompile(`(?m)^memory_graph_raft_compactLogs_count ([0-9]+)$`)
 
-// compactions asks the server how often it has looked whether to cut its log. It proves that the run is about what it says.
+// compactions returns how often the server has attempted to compact its log. It proves that the run covers compaction.
 func (r *run) compactions(ctx context.Context) (int, error) {
 	_, text, err := receive.Page(ctx, r.node.MetricsAddress(), "/metrics")
 	if err != nil {
@@ -169,14 +169,14 @@ func (r *run) crashEarly() error {
 	return r.node.Kill()
 }
 
-// inspect starts the server if need be, settles what is unknown and holds everything against the models.
+// inspect starts the server if necessary, resolves indeterminate writes, and compares all data with the models.
 func (r *run) inspect(ctx context.Context) error {
 	if r.node.Address() == "" {
 		if err := r.node.Start(ctx); err != nil {
 			return err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*callWithin)
+	ctx, cancel := context.WithTimeout(ctx, 2*callTimeout)
 	defer cancel()
 	conn, v, err := r.dial()
 	if err != nil {

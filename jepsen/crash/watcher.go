@@ -17,10 +17,10 @@ import (
 
 var errForgotten = errors.New("delivered events are gone or changed")
 
-// watcher follows the events from the first on, resumes after each crash, and never forgets what it was told.
+// watcher follows the feed from its start, resumes after each crash, and keeps every event that it receives.
 type watcher struct {
 	seen []*graphpb.Event
-	// imported counts those about records with ids as importers make them.
+	// imported counts the events about records with an importer's ids.
 	imported atomic.Int64
 }
 
@@ -51,7 +51,8 @@ func (w *watcher) follow(ctx context.Context, graph graphgrpc.MemoryGraphService
 
 func (w *watcher) take(event *graphpb.Event) error {
 	if event.GetId() <= w.last() || len(event.GetChain()) != 32 {
-		return fmt.Errorf("%w: %s with a chain of %d bytes after %s", oracle.ErrEvents, event.GetId(), len(event.GetChain()), w.last())
+		return fmt.Errorf("%w: %s with a chain of %d bytes after %s",
+			oracle.ErrEvents, event.GetId(), len(event.GetChain()), w.last())
 	}
 	w.seen = append(w.seen, event)
 	if _, id, err := oracle.About(event); err == nil && named(id) {
@@ -60,16 +61,17 @@ func (w *watcher) take(event *graphpb.Event) error {
 	return nil
 }
 
-// compare holds what was told against all events as they are told now: it must be their beginning. Payloads may have been
-// reduced since, ids, types, times and chain may not.
+// compare checks that the received events are a prefix of the current feed. Payloads may have been redacted since, but
+// ids, types, times and chains must be unchanged.
 func (w *watcher) compare(all []*graphpb.Event) error {
 	if len(all) < len(w.seen) {
 		return fmt.Errorf("%w: %d were told, %d are there", errForgotten, len(w.seen), len(all))
 	}
 	for i, was := range w.seen {
 		is := all[i]
-		if was.GetId() != is.GetId() || was.GetType() != is.GetType() || !bytes.Equal(was.GetChain(), is.GetChain()) ||
-			!was.GetTimestamp().AsTime().Equal(is.GetTimestamp().AsTime()) {
+		sameEvent := was.GetId() == is.GetId() && was.GetType() == is.GetType()
+		sameTime := was.GetTimestamp().AsTime().Equal(is.GetTimestamp().AsTime())
+		if !sameEvent || !sameTime || !bytes.Equal(was.GetChain(), is.GetChain()) {
 			return fmt.Errorf("%w: number %d was %v and is %v", errForgotten, i, was, is)
 		}
 	}
