@@ -25,21 +25,21 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// Config says how to run.
+// Config configures a run.
 type Config struct {
 	// Binary is the server.
 	Binary string
-	// Folder is the root of a file system that nobody else uses; the data and a file that fills it are in it.
+	// Folder is the root of a dedicated file system. It holds the data and a filler file.
 	Folder string
-	// Reserve is what the server keeps free, bytes; 0 for nothing, so that the disk itself says no.
+	// Reserve is how many bytes the server keeps free. With 0, the file system itself rejects writes.
 	Reserve uint64
-	// Seed decides on the load and on the moments.
+	// Seed determines the load and the timing.
 	Seed uint64
 	// Rounds is how often the disk is filled, Writers the number of concurrent writers.
 	Rounds, Writers int
-	// Args are added to those of the server.
+	// Args are appended to the server's arguments.
 	Args []string
-	// Free measures what is free in Folder.
+	// Free returns the free space in Folder.
 	Free func() (uint64, error)
 }
 
@@ -47,17 +47,17 @@ type Config struct {
 type Report struct {
 	Acknowledged, Refused      int
 	Filled, KilledFull, Killed int
-	// Ended is how often the server ended because its store had no room.
+	// Ended counts the times that the server exited because its store ran out of space.
 	Ended int
 }
 
 const (
 	mib = 1 << 20
-	// Between these is left for the writers of a round.
+	// The bounds of the free space that is left for the writers of a round.
 	leastLeft, mostLeft = 2 * mib, 12 * mib
-	// So long may a change take to show.
-	showsWithin = 5 * time.Minute
-	askAgain    = 50 * time.Millisecond
+	// How long a change may take to become visible.
+	stateTimeout = 5 * time.Minute
+	pollInterval = 50 * time.Millisecond
 )
 
 type run struct {
@@ -114,7 +114,7 @@ func (r *run) all(ctx context.Context) error {
 	return errors.Join(r.hangUp(), r.node.Stop(ctx))
 }
 
-// round fills the disk, looks, perhaps kills, makes room and goes on.
+// round fills the disk, checks the server, possibly kills it, frees space and resumes writing.
 func (r *run) round(ctx context.Context) error {
 	left := leastLeft + r.random.Uint64N(mostLeft-leastLeft)
 	if err := r.fill(r.config.Reserve + left); err != nil {
@@ -133,7 +133,7 @@ func (r *run) round(ctx context.Context) error {
 	if err := r.unlessEnded(ctx, r.recover); err != nil {
 		return fmt.Errorf("with room again: %w", err)
 	}
-	if r.conn == nil { // it ended late
+	if r.conn == nil { // the server exited late
 		if err := r.recover(ctx); err != nil {
 			return fmt.Errorf("started with room again: %w", err)
 		}
@@ -141,8 +141,8 @@ func (r *run) round(ctx context.Context) error {
 	return r.perhapsKill(ctx)
 }
 
-// unlessEnded does something that may fail when the server ends for want of room meanwhile, as one without a reserve may: its store
-// finds that out in the background.
+// unlessEnded runs do, and tolerates its failure if the server has exited for lack of space. A server without a reserve
+// may do so at any time, because its store writes in the background.
 func (r *run) unlessEnded(ctx context.Context, do func(context.Context) error) error {
 	err := do(ctx)
 	if err == nil || r.conn == nil {
@@ -154,8 +154,8 @@ func (r *run) unlessEnded(ctx context.Context, do func(context.Context) error) e
 	return err
 }
 
-// whileFull: reads go on and the state shows, unless the server has ended, which only one without a reserve may. One with a
-// reserve is killed half of the times, and starts on the full disk.
+// whileFull checks that reads still work and that the full disk is reported. Only a server without a reserve may exit
+// instead. One with a reserve is killed half of the time, and must start on the full disk.
 func (r *run) whileFull(ctx context.Context) error {
 	if ended, err := r.hasEnded(ctx); ended || err != nil {
 		return err
@@ -188,14 +188,14 @@ func (r *run) whileFull(ctx context.Context) error {
 	return r.verify(ctx)
 }
 
-// hasEnded waits a moment for a server that is going down for want of room, and looks whether it says so.
+// hasEnded waits briefly for a server that is exiting for lack of space, and checks that it reports the cause.
 func (r *run) hasEnded(ctx context.Context) (bool, error) {
 	if r.config.Reserve > 0 || !r.goingDown(ctx) {
 		return false, nil
 	}
 	select {
 	case <-r.node.Exited():
-	case <-time.After(showsWithin):
+	case <-time.After(stateTimeout):
 		return false, errors.New("server is going down and does not end")
 	case <-ctx.Done():
 		return false, ctx.Err()
@@ -208,7 +208,7 @@ func (r *run) hasEnded(ctx context.Context) (bool, error) {
 	return true, errors.Join(r.hangUp(), r.node.Kill())
 }
 
-// goingDown: a server that cannot go on says so at once, before it has ended.
+// goingDown reports whether the health check fails. A failing server reports that at once, before it exits.
 func (r *run) goingDown(ctx context.Context) bool {
 	code, _, err := receive.Page(ctx, r.node.MetricsAddress(), "/health")
 	return err != nil || code != http.StatusOK
@@ -230,7 +230,7 @@ func (r *run) writeUntilError(ctx context.Context, meanwhile func()) []error {
 	return errs
 }
 
-// writeUntilRefused lets all writers write until each was refused, or the server is gone.
+// writeUntilRefused runs all writers until each is refused, or the server has exited.
 func (r *run) writeUntilRefused(ctx context.Context) error {
 	for i, err := range r.writeUntilError(ctx, func() {}) {
 		if !errors.Is(err, errRefused) && (r.config.Reserve > 0 || !oracle.Indeterminate(err)) {
@@ -240,7 +240,7 @@ func (r *run) writeUntilRefused(ctx context.Context) error {
 	return nil
 }
 
-// recover waits until writes are taken, and settles what is not known.
+// recover waits until writes are accepted, and resolves the indeterminate ones.
 func (r *run) recover(ctx context.Context) error {
 	if r.conn == nil {
 		if err := r.start(ctx); err != nil {
@@ -258,7 +258,7 @@ func (r *run) recover(ctx context.Context) error {
 	return r.verify(ctx)
 }
 
-// perhapsKill lets writers write for a moment and kills the server in the middle, in half of the rounds.
+// perhapsKill runs the writers briefly and kills the server under that load, in half of the rounds.
 func (r *run) perhapsKill(ctx context.Context) error {
 	if r.random.IntN(2) == 0 {
 		return nil
@@ -288,9 +288,9 @@ func (r *run) verify(ctx context.Context) error {
 	return oracle.Verifier{Graph: r.client, Writers: r.writers}.Records(ctx)
 }
 
-// shows waits until health and metrics tell that the server refuses writes, or that it does not.
+// shows waits until health and metrics report the expected state: refusing writes, or accepting them.
 func (r *run) shows(ctx context.Context, refusing bool) error {
-	deadline := time.Now().Add(showsWithin)
+	deadline := time.Now().Add(stateTimeout)
 	for {
 		code, health, err := receive.Page(ctx, r.node.MetricsAddress(), "/health")
 		if err != nil {
@@ -310,7 +310,7 @@ func (r *run) shows(ctx context.Context, refusing bool) error {
 		if time.Now().After(deadline) {
 			return fmt.Errorf("want refusing %t to show, health is %d %s", refusing, code, health)
 		}
-		if err := workload.Pause(ctx, askAgain); err != nil {
+		if err := workload.Pause(ctx, pollInterval); err != nil {
 			return err
 		}
 	}
@@ -340,7 +340,7 @@ func (r *run) hangUp() error {
 
 func (r *run) filler() string { return filepath.Join(r.config.Folder, "filler") }
 
-// fill writes a file that leaves so much.
+// fill writes a filler file that leaves the given number of bytes free.
 func (r *run) fill(left uint64) error {
 	free, err := r.config.Free()
 	if err != nil {
@@ -366,7 +366,7 @@ func (r *run) refill() error {
 	return r.fill(r.config.Reserve / 4 * 3)
 }
 
-// zeros are as many as are read.
+// zeros is an endless reader of zero bytes.
 type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) {

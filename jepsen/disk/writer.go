@@ -34,8 +34,8 @@ func (r *run) write(ctx context.Context, w *oracle.Writer) error {
 	return errRefused
 }
 
-// refusedWell checks what a program and a person need: the reason, whether the write surely did not happen, when to come
-// again, the folder.
+// refusedWell checks that a refusal states the reason, whether the write definitely had no effect, when to retry, and
+// the data directory.
 func refusedWell(err error, dataDir string) (surely bool, bad error) {
 	s := status.Convert(err)
 	info, retry := receive.Detail[errdetails.ErrorInfo](s), receive.Detail[errdetails.RetryInfo](s)
