@@ -19,36 +19,37 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// Disk is a folder whose unsynced writes can be forgotten.
+// Disk is a directory whose unsynced writes can be discarded.
 type Disk struct {
 	folder string
 	server *fuse.Server
-	// root is the mount, which has no other name any more: who knows this file descriptor reaches it, and it ends with it.
+	// root is the detached mount. It is reachable only through this file descriptor, and disappears when that is
+	// closed.
 	root *os.File
 
 	mu sync.Mutex
-	// unsynced are the files with something to lose, by inode.
+	// unsynced has the files with unsynced writes, by inode.
 	unsynced   map[uint64]*unsynced
 	slow       time.Duration
 	fail, hang bool
-	// syncs counts those that were slow or failed.
+	// syncs counts the syncs that were delayed or failed.
 	syncs int
 }
 
-// unsynced is how a file was when it was synced last.
+// unsynced is the undo log of a file since its last sync.
 type unsynced struct {
 	file *os.File
-	// before is what the writes since then have replaced, in their order.
+	// before has the data that the writes since then have replaced, oldest first.
 	before []piece
 }
 
-// piece is what stood at a place, and how long the file was.
+// piece is the previous data at an offset, and the previous length of the file.
 type piece struct {
 	at, size int64
 	bytes    []byte
 }
 
-// Open shows a folder as a disk that forgets.
+// Open mounts a Disk over a backing directory.
 func Open(folder string) (*Disk, error) {
 	d := &Disk{folder: folder, unsynced: make(map[uint64]*unsynced)}
 	at, err := os.MkdirTemp("", "memory-graph-faultfs")
@@ -61,9 +62,9 @@ func Open(folder string) (*Disk, error) {
 	return d, nil
 }
 
-// mount mounts the disk, opens it, and takes the mount away from where others see it. No process may be started between the opening of
-// /dev/fuse, which the library leaves to children, and the moment when it is not left to them: a child that waits for a disk that it holds
-// open itself can never be killed.
+// mount mounts the disk, opens its root, and detaches the mount point. The library opens /dev/fuse without
+// close-on-exec, so no process may start until that flag is set: a child that waits for a disk that it holds open
+// itself can never be killed.
 func (d *Disk) mount(at string) error {
 	root, err := d.tree()
 	if err != nil {
@@ -85,7 +86,7 @@ func (d *Disk) mount(at string) error {
 	return errors.Join(syscall.Unmount(at, syscall.MNT_DETACH), keepFromChildren("/dev/fuse"))
 }
 
-// keepFromChildren closes what is open of a file in processes that are started from now on.
+// keepFromChildren sets close-on-exec on every open descriptor of a file.
 func keepFromChildren(name string) error {
 	const own = "/proc/self/fd"
 	entries, err := os.ReadDir(own)
@@ -105,10 +106,10 @@ func keepFromChildren(name string) error {
 	return nil
 }
 
-// Path is where the disk is, for any process of this user, until Close.
+// Path returns the disk's path, which is valid for any process of this user until Close.
 func (d *Disk) Path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), d.root.Fd()) }
 
-// Close ends the disk; nobody may use it any more. What was written stays in the folder.
+// Close unmounts the disk, which must no longer be in use. The written data stays in the backing directory.
 func (d *Disk) Close() error {
 	err := d.sync(func(*unsynced) error { return nil })
 	if d.root == nil {
@@ -119,7 +120,7 @@ func (d *Disk) Close() error {
 	return err
 }
 
-// Unsynced counts the writes that a loss of power would undo.
+// Unsynced counts the writes that a power loss would undo.
 func (d *Disk) Unsynced() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -130,7 +131,7 @@ func (d *Disk) Unsynced() int {
 	return n
 }
 
-// Forget undoes all writes that were not synced, and counts them. Whoever wrote them must have ended.
+// Forget undoes all unsynced writes, and counts them. The processes that wrote them must have exited.
 func (d *Disk) Forget() (writes int, err error) {
 	err = d.sync(func(u *unsynced) error {
 		writes += len(u.before)
@@ -147,7 +148,7 @@ func (d *Disk) Forget() (writes int, err error) {
 	return writes, err
 }
 
-// sync does something to every file that has something to lose, which it then has not.
+// sync calls do for every file with unsynced writes, and then marks the file as synced.
 func (d *Disk) sync(do func(*unsynced) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -159,35 +160,36 @@ func (d *Disk) sync(do func(*unsynced) error) error {
 	return errors.Join(errs...)
 }
 
-// SyncSlowly lets each sync take that long; 0 ends it.
+// SyncSlowly delays each sync by the given time; 0 removes the delay.
 func (d *Disk) SyncSlowly(each time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.slow = each
 }
 
-// HangSyncs has each sync wait until its process is killed, or gets another signal.
+// HangSyncs makes each sync block until its process is killed, or gets another signal.
 func (d *Disk) HangSyncs(hang bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.hang = hang
 }
 
-// FailSyncs has each sync fail with EIO, or no longer. What should have been synced can still be lost.
+// FailSyncs sets whether each sync fails with EIO. The writes of a failed sync can still be lost.
 func (d *Disk) FailSyncs(fail bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.fail = fail
 }
 
-// Hurt counts the syncs that were slow or failed.
+// Hurt counts the syncs that were delayed or failed.
 func (d *Disk) Hurt() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.syncs
 }
 
-// synced is a sync of a file: it waits, fails, or makes all that was written durable. As on a real disk no signal interrupts one that is slow.
+// synced handles the sync of a file: it blocks, fails, or makes all writes durable. As on a real disk, signals do not
+// interrupt a slow sync.
 func (d *Disk) synced(ctx context.Context, inode uint64) syscall.Errno {
 	d.mu.Lock()
 	slow, fail, hang := d.slow, d.fail, d.hang
@@ -205,11 +207,11 @@ func (d *Disk) synced(ctx context.Context, inode uint64) syscall.Errno {
 	<-time.After(slow)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.settledLocked(inode)
+	return d.dropUndoLocked(inode)
 }
 
-// settledLocked has nothing to lose of a file any more.
-func (d *Disk) settledLocked(inode uint64) syscall.Errno {
+// dropUndoLocked discards the undo log of a file.
+func (d *Disk) dropUndoLocked(inode uint64) syscall.Errno {
 	u := d.unsynced[inode]
 	if u == nil {
 		return fs.OK
@@ -218,18 +220,18 @@ func (d *Disk) settledLocked(inode uint64) syscall.Errno {
 	return fs.ToErrno(u.file.Close())
 }
 
-// gone is a file without a name: there is nothing of it to lose, and its room is free.
+// gone handles a file whose last link was removed: it has nothing left to lose, and its space is freed.
 func (d *Disk) gone(inode uint64) syscall.Errno {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.settledLocked(inode)
+	return d.dropUndoLocked(inode)
 }
 
-// toTheEnd is a length: all that is behind a place.
+// toTheEnd is a length that means the rest of the file.
 const toTheEnd = -1
 
-// changing keeps what a change of a file replaces: so many bytes from a place on. The change is made while
-// nobody syncs or forgets.
+// changing saves the byte range that a change will replace, and then makes the change. No sync or Forget runs
+// meanwhile.
 func (d *Disk) changing(file string, at, length int64, change func() syscall.Errno) syscall.Errno {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -2,5 +2,5 @@ package faultfs
 
 import "errors"
 
-// ErrNoFUSE says why a test that cuts the power of disks cannot run on this machine.
+// ErrNoFUSE is returned if this machine cannot mount the file system that power-loss tests need.
 var ErrNoFUSE = errors.New("a disk that forgets needs Linux, root and /dev/fuse")

@@ -4,10 +4,10 @@ package faultfs
 
 import "time"
 
-// Disk is for Linux alone.
+// Disk is supported only on Linux.
 type Disk struct{}
 
-// Open implements nothing here.
+// Open returns ErrNoFUSE on this platform.
 func Open(string) (*Disk, error) { return nil, ErrNoFUSE }
 
 func (*Disk) Path() string             { return "" }

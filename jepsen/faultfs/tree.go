@@ -12,13 +12,13 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// node is a file or folder: that of the folder below, but for what concerns the content of files.
+// node is a file or directory. It passes operations to the backing directory, and intercepts those on file contents.
 type node struct {
 	*fs.LoopbackNode
 	disk *Disk
 }
 
-// tree is the top of what the disk shows.
+// tree returns the root of the file system.
 func (d *Disk) tree() (fs.InodeEmbedder, error) {
 	var stat syscall.Stat_t
 	if err := syscall.Stat(d.folder, &stat); err != nil {
@@ -61,7 +61,7 @@ func (n *node) Unlink(ctx context.Context, name string) syscall.Errno {
 	return n.disk.gone(stat.Ino)
 }
 
-// Setattr implements fs.NodeSetattrer: a file may be cut or made longer.
+// Setattr implements fs.NodeSetattrer, which may truncate or extend a file.
 func (n *node) Setattr(ctx context.Context, handle fs.FileHandle, in *fuse.SetAttrIn, out *fuse.AttrOut) syscall.Errno {
 	set := func() syscall.Errno { return n.LoopbackNode.Setattr(ctx, handle, in, out) }
 	size, sized := in.GetSize()
@@ -75,14 +75,14 @@ func (n *node) Setattr(ctx context.Context, handle fs.FileHandle, in *fuse.SetAt
 	return n.disk.changing(name, int64(size), toTheEnd, set)
 }
 
-// file is an open one.
+// file is an open file.
 type file struct {
 	*fs.LoopbackFile
 	disk *Disk
 	fd   int
 }
 
-// opened is nil for what could not be opened.
+// opened wraps a file handle. It returns nil if the file could not be opened.
 func (d *Disk) opened(handle fs.FileHandle) fs.FileHandle {
 	below, ok := handle.(*fs.LoopbackFile)
 	if !ok {
@@ -92,10 +92,10 @@ func (d *Disk) opened(handle fs.FileHandle) fs.FileHandle {
 	return &file{LoopbackFile: below, disk: d, fd: fd}
 }
 
-// name reaches the file below even when it has none there any more.
+// name returns a path to the backing file that works even after it has been unlinked.
 func (f *file) name() string { return fmt.Sprintf("/proc/self/fd/%d", f.fd) }
 
-// PassthroughFd implements fs.FilePassthroughFder: the kernel must not write past this disk.
+// PassthroughFd implements fs.FilePassthroughFder: the kernel must not bypass this file system.
 func (*file) PassthroughFd() (int, bool) { return 0, false }
 
 // Write implements fs.FileWriter.
@@ -107,7 +107,7 @@ func (f *file) Write(ctx context.Context, data []byte, at int64) (written uint32
 	return written, errno
 }
 
-// Fsync implements fs.FileFsyncer. The folder below need not be synced: this machine does not lose its power.
+// Fsync implements fs.FileFsyncer. The backing file need not be synced, because the power loss is only simulated.
 func (f *file) Fsync(ctx context.Context, _ uint32) syscall.Errno {
 	var stat syscall.Stat_t
 	if err := syscall.Fstat(f.fd, &stat); err != nil {
