@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-// Kinds and flags of frames of HTTP/2 (RFC 9113, section 6).
+// HTTP/2 frame types and flags (RFC 9113, section 6).
 const (
 	Data, Headers, Reset, Settings, Ping, GoAway, WindowUpdate, Continuation byte = 0, 1, 3, 4, 6, 7, 8, 9
 
@@ -20,7 +20,7 @@ const (
 // Preface begins a connection.
 const Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
-// A Peer speaks HTTP/2 by the frame, as nobody means well. What comes is read, and counted.
+// A Peer is a misbehaving client that sends raw HTTP/2 frames. It reads and counts the frames that it receives.
 type Peer struct {
 	net.Conn
 	done chan struct{}
@@ -28,14 +28,14 @@ type Peer struct {
 	mu      sync.Mutex
 	changed *sync.Cond
 	frames  map[byte]int
-	// windows are what may be sent, of streams (those that were opened) and, as 0, of the connection.
+	// windows are the send windows of the opened streams, and at key 0 that of the connection.
 	windows map[uint32]int64
 	// ended are streams that the server has ended.
 	ended map[uint32]bool
 	over  bool
 }
 
-// Connect opens a connection, says its preface and settings, which may be none, and reads from then on.
+// Connect opens a connection, sends the preface and the settings, which may be empty, and starts reading.
 func Connect(ctx context.Context, address string, settings []byte) (*Peer, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", address)
@@ -56,10 +56,10 @@ func Connect(ctx context.Context, address string, settings []byte) (*Peer, error
 	return p, nil
 }
 
-// firstWindow is what may be sent before the first window update.
+// firstWindow is the initial flow-control window.
 const firstWindow = 65_535
 
-// Frame is a frame as bytes.
+// Frame encodes a frame.
 func Frame(kind, flags byte, stream uint32, payload []byte) []byte {
 	n := len(payload)
 	b := []byte{byte(n >> 16), byte(n >> 8), byte(n), kind, flags}
@@ -79,7 +79,7 @@ func (p *Peer) Send(kind, flags byte, stream uint32, payload []byte) error {
 	return nil
 }
 
-// SendData sends data as the windows allow, and waits for them; it ends early when the stream or the connection has ended.
+// SendData sends data, blocking on flow control. It returns early if the stream or the connection ends.
 func (p *Peer) SendData(stream uint32, data []byte) error {
 	const mostInFrame = 16 << 10
 	for len(data) > 0 {
@@ -95,7 +95,7 @@ func (p *Peer) SendData(stream uint32, data []byte) error {
 	return nil
 }
 
-// take waits until something may be sent, and returns how much; 0 when nothing ever will.
+// take waits for space in the send windows, and returns its size, or 0 if there will never be any.
 func (p *Peer) take(stream uint32, most int) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -113,10 +113,10 @@ func (p *Peer) take(stream uint32, most int) int {
 	}
 }
 
-// Gone is closed when the server has closed the connection.
+// Gone returns a channel that is closed when the server has closed the connection.
 func (p *Peer) Gone() <-chan struct{} { return p.done }
 
-// Frames is how many frames of a kind have come.
+// Frames returns how many frames of a type were received.
 func (p *Peer) Frames(kind byte) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -158,7 +158,8 @@ func (p *Peer) heard(kind, flags byte, stream uint32, payload []byte) {
 	if kind == WindowUpdate && len(payload) == 4 {
 		p.windows[stream] += int64(binary.BigEndian.Uint32(payload))
 	}
-	if kind == Reset || (kind == Headers || kind == Data) && flags&EndStream != 0 {
+	isLastFrame := (kind == Headers || kind == Data) && flags&EndStream != 0
+	if kind == Reset || isLastFrame {
 		p.ended[stream] = true
 	}
 	p.changed.Broadcast()
@@ -177,9 +178,9 @@ func Call(path string, more ...string) []byte {
 	return b
 }
 
-// appendText appends a text of HPACK, not Huffman coded.
+// appendText appends an HPACK string literal without Huffman coding.
 func appendText(b []byte, s string) []byte {
-	const most = 127 // what seven bits of a prefix hold
+	const most = 127 // the largest value of a 7-bit prefix
 	n := len(s)
 	if n < most {
 		return append(append(b, byte(n)), s...)
@@ -191,7 +192,7 @@ func appendText(b []byte, s string) []byte {
 	return append(append(b, byte(n)), s...)
 }
 
-// Message is a gRPC message of some length with its prefix, with as much of it as is given.
+// Message returns a gRPC message prefix that declares length, followed by the given bytes, which may be fewer.
 func Message(length int, given []byte) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{0}, uint32(length)), given...)
 }

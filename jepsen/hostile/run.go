@@ -9,14 +9,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/malformed"
 )
 
-// Config says what is sent where.
+// Config configures a run.
 type Config struct {
-	// Conn is the server, of which nobody else asks anything meanwhile.
+	// Conn is the connection to the server, which must have no other clients.
 	Conn *grpc.ClientConn
-	// Seed and Messages: which messages, and how many.
+	// Seed determines the messages, and Messages is their number.
 	Seed     uint64
 	Messages int
-	// Report hears of each message that was not answered as it should have been.
+	// Report is called for each message that got a wrong response.
 	Report func(error)
 }
 
@@ -33,7 +33,8 @@ func Run(ctx context.Context, c Config) (Report, error) {
 	return Report(report), err
 }
 
-// Storm sends messages from many callers at once, which cancel or abandon some calls. It reports the answers that blame the server.
+// Storm sends messages from many callers at once, which cancel or abandon some calls. It reports the answers that blame
+// the server.
 func Storm(ctx context.Context, dial func() (*grpc.ClientConn, error), seed uint64, callers, each int, report func(error)) error {
 	_, err := malformed.Storm(ctx, dial, seed, callers, each, report)
 	return err

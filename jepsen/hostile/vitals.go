@@ -13,15 +13,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 )
 
-// Vitals are how a server fares, of its own metrics.
+// Vitals are a server's resource usage, from its own metrics.
 type Vitals struct {
-	// Goroutines, and Heap and Resident in bytes: what is allocated, and what the process takes of the machine.
+	// Goroutines is a count. Heap is the allocated memory, and Resident the resident set size, in bytes.
 	Goroutines, Heap, Resident float64
 	// Connections and Streams that are open.
 	Connections, Streams float64
 }
 
-// ReadVitals asks the metrics port.
+// ReadVitals reads them from the metrics port.
 func ReadVitals(ctx context.Context, address string) (v Vitals, err error) {
 	_, text, err := receive.Page(ctx, address, "/metrics")
 	if err != nil {
@@ -45,15 +45,14 @@ func ReadVitals(ctx context.Context, address string) (v Vitals, err error) {
 	return v, nil
 }
 
-// What may be left after a storm of what was there before: the pools and caches of a server that has worked, and what of its
-// garbage the collector has not seen yet.
+// The growth that is allowed after a storm, for warm pools and caches, and for garbage that is not yet collected.
 const (
 	spareGoroutines = 20
 	spareHeap       = 64 << 20
 	lookEvery       = 200 * time.Millisecond
 )
 
-// AwaitCalm waits until a server has let go of what it held, and says what it still holds when ctx ends first.
+// AwaitCalm waits until a server has released its resources. If ctx ends first, the error says what it still holds.
 func AwaitCalm(ctx context.Context, address string, before Vitals) (Vitals, error) {
 	ticker := time.NewTicker(lookEvery)
 	defer ticker.Stop()
