@@ -54,7 +54,8 @@ func New(address string) (*Client, error) {
 	}
 	for path, item := range doc.Paths {
 		for verb, op := range item {
-			op.verb, op.path = strings.ToUpper(verb), path
+			op.verb = strings.ToUpper(verb)
+			op.path = path
 			all := append(c.operations[op.Method], op)
 			slices.SortFunc(all, func(a, b operation) int { return strings.Compare(a.verb, b.verb) }) // GET before POST
 			c.operations[op.Method] = all

@@ -20,7 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
 )
 
-// method is one call of the contract.
+// method is one method of the API.
 type method struct {
 	desc  protoreflect.MethodDescriptor
 	path  string
@@ -43,7 +43,7 @@ func (m method) name() string {
 	return strings.TrimSuffix(string(m.desc.Parent().Name()), "Service") + "/" + string(m.desc.Name())
 }
 
-// follows tells the streams that say nothing until something happens.
+// follows reports whether the method is a stream that stays silent until an event occurs.
 func (m method) follows() bool {
 	return m.name() == "MemoryGraph/StreamEvents" || m.name() == "MemoryGraph/SubscribeToSession"
 }
@@ -55,22 +55,22 @@ func (m method) waits() bool {
 
 func (m method) streams() bool { return m.desc.IsStreamingClient() || m.desc.IsStreamingServer() }
 
-// answer is what became of a message.
+// answer is the result of a call.
 type answer struct {
 	err error
-	// header and trailer together.
-	told metadata.MD
+	// replyMetadata has the header and the trailer together.
+	replyMetadata metadata.MD
 }
 
 func (a answer) code() codes.Code { return status.Code(a.err) }
 
-// answerWithin is how long a message may take when it sets no deadline itself.
-const answerWithin = 5 * time.Minute
+// answerTimeout is how long a message may take when it sets no deadline itself.
+const answerTimeout = 5 * time.Minute
 
-// send sends bytes as the messages of a call, and waits for what becomes of it. A stream of events that is accepted counts as
-// answered with its headers.
+// send sends bytes as the messages of a call, and waits for the result. An accepted event stream counts as answered
+// once its headers arrive.
 func (m method) send(ctx context.Context, conn *grpc.ClientConn, bodies ...[]byte) answer {
-	limit := answerWithin
+	limit := answerTimeout
 	if m.waits() {
 		limit = time.Second
 	}
@@ -88,7 +88,7 @@ func (m method) send(ctx context.Context, conn *grpc.ClientConn, bodies ...[]byt
 	}
 	for _, body := range bodies {
 		if stream.SendMsg(&body) != nil {
-			break // it has ended; receiving says how
+			break // the stream has ended; receiving returns its status
 		}
 	}
 	_ = stream.CloseSend() // fails only when the stream has ended
@@ -116,7 +116,7 @@ func (m method) receive(stream grpc.ClientStream) error {
 	return nil
 }
 
-// maxReceived is after how many messages a stream is left alone: it has been accepted.
+// maxReceived is the number of messages after which a stream counts as accepted, and is no longer read.
 const maxReceived = 100
 
 // invoke sends a canonical encoding as a message, which an interceptor can translate to HTTP, and any other as it is.

@@ -55,7 +55,7 @@ func (m method) examples() []example {
 type fixture map[string]string
 
 func newFixture(ctx context.Context, conn *grpc.ClientConn) (fixture, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	name := fmt.Appendf(nil, "n%015x", rand.Uint64()>>4)
 	f := fixture{"name": string(name), "hex": hex.EncodeToString(name), "trace": base64.StdEncoding.EncodeToString(name)}

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// keys are the metadata that the server reads, with values that suit it, and more that do not.
+// keys are the metadata keys that the server reads, each with some valid values and more invalid ones.
 var keys = map[string][]string{
 	"idempotency-key":            {"", "k1", "k2", "k3", "k1", strings.Repeat("k", 128), strings.Repeat("k", 129), strings.Repeat("k", 3000), " ", "~"},
 	"memory-graph-consistency":   {"", "linearizable", "bounded", "local", "LOCAL", "eventual", strings.Repeat("l", 3000)},
@@ -22,16 +22,16 @@ var keys = map[string][]string{
 	"authorization":              {"Bearer x", ""},
 }
 
-// names are the keys in one order, so that a seed means one thing.
+// names are the keys in a fixed order, so that a seed is reproducible.
 var names = []string{
 	"idempotency-key", "memory-graph-consistency", "memory-graph-max-staleness", "memory-graph-min-revision", "memory-graph-cascade",
 	"memory-graph-revision", "memory-graph-tenant", "x-unknown", "x-unknown-bin", "authorization",
 }
 
-// hurry are deadlines that no answer meets, or hardly any.
+// hurry are deadlines that are nearly always too short.
 var hurry = []time.Duration{time.Nanosecond, 100 * time.Microsecond, time.Millisecond}
 
-// headers gives a call metadata, one in three, and little time, one in thirty. hurried says that it may run out.
+// headers adds metadata to one call in three, and a short deadline to one in thirty. hurried reports the latter.
 func (m *maker) headers(ctx context.Context) (with context.Context, hurried bool, cancel context.CancelFunc) {
 	cancel = func() {}
 	if m == nil {

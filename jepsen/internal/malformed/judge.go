@@ -17,19 +17,19 @@ import (
 )
 
 const (
-	// maxBody is what a message may have; above it gRPC answers, without details.
+	// maxBody is the size limit of a message. gRPC itself rejects larger ones, without error details.
 	maxBody = 4 << 20
-	// maxTold is how long the message of an error may be: it travels in a header.
-	maxTold = 4 << 10
-	// undecodable begins the answer to bytes in which no field can be blamed.
+	// maxErrorBytes bounds the message of an error, because it travels in a header.
+	maxErrorBytes = 4 << 10
+	// undecodable is the prefix of the error for bytes in which no single field is at fault.
 	undecodable = "the request is not a valid protobuf message"
 )
 
-// judge says what is wrong with an answer, nil when nothing is. hurried calls may run out of time.
+// judge returns what is wrong with an answer, or nil. A hurried call may exceed its deadline.
 func judge(m method, bodies [][]byte, hurried bool, a answer) error {
 	code := a.code()
 	if (hurried || m.waits()) && code == codes.DeadlineExceeded {
-		return nil // perhaps told by the client itself
+		return nil // the client library may have generated it
 	}
 	if !rawcall.Precise(code) {
 		return fmt.Errorf("%v does not say what is wrong", code)
@@ -42,7 +42,7 @@ func judge(m method, bodies [][]byte, hurried bool, a answer) error {
 		return errors.New("bytes that do not decode are not refused as INVALID_ARGUMENT")
 	}
 	for _, key := range []string{"memory-graph-revision", "memory-graph-lineage"} {
-		if len(a.told.Get(key)) == 0 {
+		if len(a.replyMetadata.Get(key)) == 0 {
 			return fmt.Errorf("the reply has no header %s", key)
 		}
 	}
@@ -61,7 +61,7 @@ func judgeDetails(m method, s *status.Status) error {
 	switch {
 	case info.GetDomain() != "memory-graph" || info.GetReason() == "":
 		return fmt.Errorf("%v has no reason: %v", s.Code(), s.Details())
-	case len(s.Message()) == 0 || len(s.Message()) > maxTold:
+	case len(s.Message()) == 0 || len(s.Message()) > maxErrorBytes:
 		return fmt.Errorf("its message has %d bytes", len(s.Message()))
 	case info.GetReason() == "OVERLOADED" && !retry:
 		return errors.New("OVERLOADED does not say when to retry")

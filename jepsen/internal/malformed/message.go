@@ -33,7 +33,7 @@ const maxDepth = 5
 // Without it, nested lists multiply to gigabytes, which the server refuses unread.
 const maxTextBytes = 8 << 20
 
-// message is a valid encoding of something that is not meant well.
+// message returns a valid encoding of a message with hostile values.
 func (m *maker) message(d protoreflect.MessageDescriptor) []byte {
 	msg := dynamicpb.NewMessage(d)
 	m.fill(msg, maxDepth)
@@ -49,7 +49,7 @@ func (m *maker) fill(msg protoreflect.Message, depth int) {
 		m.textBytes += 16 // many small fields add up too
 		f := fields.Get(i)
 		if m.one(4) || f.Message() != nil && depth == 0 {
-			continue // left out, the arms of a oneof all at times
+			continue // omit the field; sometimes that omits every member of a oneof
 		}
 		switch {
 		case f.IsMap() && f.MapValue().Message() != nil:
@@ -85,7 +85,7 @@ func (m *maker) count() int {
 	return m.IntN(4)
 }
 
-// short texts that mean something somewhere.
+// Short strings that have a special meaning in some field.
 var short = []string{
 	"", " ", "x", "\x00", "a\x00b", "\u2028", "\ufeff", "\x1b[31m", "\u202e", "\U0010ffff", "{{name}}", "{{", "{}", "null", "[", "-1", "0", "1e999",
 	"NaN", "1.0.0", "01.0.0", "99999999999999999999", "9223372036854775808", "success", "PENDING", "failed", "true", "(", `\pZ{999}`, "(a{0,1000}){0,1000}",
@@ -94,10 +94,10 @@ var short = []string{
 	"invocation_order", "../../x", "${x}", "' OR 1=1 --", "<script>", "%00%n%s", "memory-graph-revision",
 }
 
-// Lengths at which something begins or ends.
+// Boundary lengths.
 var lengths = []int{127, 128, 129, 256, 257, 1024, 1025, 4097, 16 << 10, 16<<10 + 1, 64 << 10, 1_000_000, 1_000_001}
 
-// text is UTF-8.
+// text returns valid UTF-8.
 func (m *maker) text() string {
 	switch {
 	case m.one(3):
@@ -110,7 +110,7 @@ func (m *maker) text() string {
 	case m.one(10):
 		out := make([]rune, m.IntN(40))
 		for i := range out {
-			out[i] = rune(m.IntN(0xd800)) // below the surrogates all is text
+			out[i] = rune(m.IntN(0xd800)) // every code point below the surrogates is valid
 		}
 		return string(out)
 	default:
@@ -118,7 +118,7 @@ func (m *maker) text() string {
 	}
 }
 
-// Numbers at which something begins, ends or turns around.
+// Boundary values, including those at which integers overflow.
 var numbers = []int64{
 	0, 1, -1, 2, 5, 9, 10, 99, 100, 1000, 1001, 10_000, 10_001, 999_999_999, 1_000_000_000, 1_700_000_000, 253_402_300_800, -62_135_596_801,
 	math.MaxInt32, math.MinInt32, math.MaxInt32 + 1, math.MaxUint32, math.MaxInt64, math.MinInt64,

@@ -24,7 +24,7 @@ func PostOTLP(ctx context.Context, t *testing.T, conn *grpc.ClientConn, address 
 		t.Fatal(err)
 	}
 	routes := map[string]string{"traces": "Trace/Export", "logs": "Logs/Export", "metrics": "Metrics/Export"}
-	client := &http.Client{Timeout: answerWithin}
+	client := &http.Client{Timeout: answerTimeout}
 	sent := 0
 	for ; sent < messages && !budget.Spent(ctx); sent++ {
 		m := newMaker(seed, uint64(sent), known.all())

@@ -25,7 +25,7 @@ type Report struct {
 	Codes          map[codes.Code]int
 }
 
-// refresh is after how many messages the ids that are known are made anew: most will have been deleted.
+// refresh is the number of messages after which the fixture is recreated, because most of it will have been deleted.
 const refresh = 100
 
 // Run sends random messages one by one to a server that nothing else uses, and reports each wrong answer.
@@ -62,7 +62,7 @@ func newRun(conn *grpc.ClientConn) *run {
 	return &run{conn: conn, graph: rawcall.NewClient(conn), report: Report{Codes: map[codes.Code]int{}}}
 }
 
-// bodies are the messages of one call, one unless it takes more.
+// bodies returns the messages of one call: one, unless the method accepts a stream.
 func (m *maker) bodies(method method, r fixture) [][]byte {
 	n := 1
 	if method.desc.IsStreamingClient() {
@@ -86,7 +86,7 @@ func (m *maker) bodies(method method, r fixture) [][]byte {
 	return all
 }
 
-// shown is how messages are reported: as hex, large ones by their beginning; the seed and the number reproduce the rest.
+// shown formats messages as hex, and truncates large ones. The seed and the number reproduce the rest.
 func shown(bodies [][]byte) string {
 	const most = 300
 	text := ""
@@ -145,14 +145,14 @@ func (r *run) try(ctx context.Context, method method, next request) (code codes.
 	return a.code(), problem, nil
 }
 
-// footprint is what a refused call leaves as it is: counts, and the last event, whose id names a revision.
+// footprint is the state that a refused call must not change: the counts, and the last event, whose id has a revision.
 type footprint struct {
 	nodes, edges, sessions, active int64
 	event                          string
 }
 
 func (r *run) footprint(ctx context.Context) (footprint, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	counts, err := r.graph.GetMetrics(ctx, &emptypb.Empty{})
 	if err != nil {
@@ -172,7 +172,7 @@ func (r *run) footprint(ctx context.Context) (footprint, error) {
 	}, nil
 }
 
-// learn makes one record of each kind and knows their ids from then on.
+// learn creates one record of each kind, and keeps their ids as the fixture.
 func (r *run) learn(ctx context.Context) (err error) {
 	r.known, err = newFixture(ctx, r.conn)
 	if err != nil {

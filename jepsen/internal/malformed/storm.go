@@ -14,9 +14,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
 )
 
-// Storm sends messages of a seed by many callers at once, each on a connection of its own that dial opens. One call in four is
-// given up half way, and one in eight left open until its caller has sent all. What it checks is only that nothing is answered
-// with a code that blames the server; report receives those. It returns the number of calls.
+// Storm sends the messages of a seed from many concurrent callers, each on its own connection from dial. One call in
+// four is cancelled half way, and one in eight is left open until its caller has finished. It checks only that no
+// status code blames the server, and passes those that do to report. It returns the number of calls.
 func Storm(ctx context.Context, dial func() (*grpc.ClientConn, error), seed uint64, callers, each int, report func(error)) (int, error) {
 	var sent atomic.Int64
 	var wg sync.WaitGroup
@@ -76,15 +76,16 @@ func storm(ctx context.Context, dial func() (*grpc.ClientConn, error), seed uint
 	return nil
 }
 
-// mostOpen is how many calls a caller leaves open: a server takes a hundred of one connection.
+// mostOpen is how many calls a caller leaves open: a server accepts a hundred per connection.
 const mostOpen = 60
 
-// begin sends the messages of a call and waits for nothing. The call lives until it is ended, or ctx is.
+// begin sends the messages of a call without waiting for a response. The call stays open until end is called or ctx
+// ends.
 func (m method) begin(ctx context.Context, conn *grpc.ClientConn, bodies [][]byte) (end context.CancelFunc) {
 	ctx, end = context.WithCancel(ctx)
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, m.path, grpc.ForceCodec(rawcall.Codec{}))
 	if err != nil {
-		return end // it was given up already
+		return end // the call was already cancelled
 	}
 	for _, body := range bodies {
 		if stream.SendMsg(&body) != nil {

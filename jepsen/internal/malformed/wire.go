@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// spoil changes the bytes of a message so that they may be none any more.
+// spoil corrupts an encoded message, so that it may no longer decode.
 func (m *maker) spoil(d protoreflect.MessageDescriptor, b []byte) []byte {
 	b = slices.Clone(b)
 	for range 1 + m.IntN(3) {
@@ -25,14 +25,14 @@ func (m *maker) spoilOnce(d protoreflect.MessageDescriptor, b []byte) []byte {
 		at = m.IntN(len(b))
 	}
 	switch m.IntN(11) {
-	case 0: // cut off
+	case 0: // truncated
 		return b[:at]
-	case 1: // one bit
+	case 1: // one flipped bit
 		if len(b) > 0 {
 			b[at] ^= 1 << m.IntN(8)
 		}
 		return b
-	case 2: // no UTF-8 where a text may be
+	case 2: // invalid UTF-8 where a string may be
 		if i := bytes.IndexFunc(b[at:], func(r rune) bool { return r >= 'a' && r <= 'z' }); i >= 0 {
 			b[at+i] = pick(m, []byte{0xff, 0xc0, 0xed, 0x80})
 		}
@@ -41,31 +41,31 @@ func (m *maker) spoilOnce(d protoreflect.MessageDescriptor, b []byte) []byte {
 		return append(b, b...)
 	case 4: // a field with another wire type
 		return m.field(b, number(m, d), protowire.Type(m.IntN(8)))
-	case 5: // a length beyond the end, or beyond all ends
+	case 5: // a length beyond the end of the message, or beyond any limit
 		b = protowire.AppendTag(b, number(m, d), protowire.BytesType)
 		return protowire.AppendVarint(b, pick(m, []uint64{1, 1 << 20, math.MaxInt32, math.MaxInt64, math.MaxUint64}))
-	case 6: // a number of eleven bytes
+	case 6: // a varint of eleven bytes
 		b = protowire.AppendTag(b, number(m, d), protowire.VarintType)
 		return append(append(b, bytes.Repeat([]byte{0xff}, 10)...), 0x01)
-	case 7: // fields that are unknown, at times very many
+	case 7: // unknown fields, sometimes very many
 		for range 1 + m.count()*m.count() {
 			b = m.field(b, protowire.Number(200+m.IntN(1000)), protowire.VarintType)
 		}
 		return b
-	case 8: // groups that open and do not end, deep
+	case 8: // deeply nested groups that are never closed
 		return append(b, bytes.Repeat(protowire.AppendTag(nil, number(m, d), protowire.StartGroupType), 1+m.IntN(20_000))...)
-	case 9: // a message inside itself, deep
+	case 9: // a message deeply nested in itself
 		inner := []byte{}
 		for range 1 + m.IntN(200) {
 			inner = protowire.AppendBytes(protowire.AppendTag(nil, number(m, d), protowire.BytesType), inner)
 		}
 		return append(b, inner...)
-	default: // a tag that cannot be
+	default: // an invalid tag
 		return append(b, pick(m, [][]byte{{0x00}, {0x07}, {0x06}, {0x80, 0x80, 0x80, 0x80, 0x80, 0x80}, {0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}})...)
 	}
 }
 
-// number is that of a field, known more often than not.
+// number returns a field number, usually one that the message has.
 func number(m *maker, d protoreflect.MessageDescriptor) protowire.Number {
 	if d.Fields().Len() > 0 && !m.one(4) {
 		return d.Fields().Get(m.IntN(d.Fields().Len())).Number()
@@ -90,7 +90,7 @@ func (m *maker) field(b []byte, n protowire.Number, t protowire.Type) []byte {
 	}
 }
 
-// garbage is bytes that nobody has encoded, with tags of small numbers more often than chance has them.
+// garbage returns random bytes, biased towards the tags of small field numbers.
 func (m *maker) garbage() []byte {
 	b := make([]byte, m.IntN(200))
 	for i := range b {

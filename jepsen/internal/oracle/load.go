@@ -17,7 +17,7 @@ import (
 
 type client = graphgrpc.MemoryGraphServiceClient
 
-// maxNodes keeps a writer's sessions small enough to be looked at after every crash.
+// maxNodes keeps a writer's sessions small enough to be verified after every crash.
 const maxNodes = 150
 
 // Choose returns a random write that must succeed.
@@ -69,7 +69,7 @@ func (w *Writer) chance(percent int) bool { return w.random.IntN(100) < percent 
 
 func (w *Writer) pick(ids []string) string { return ids[w.random.IntN(len(ids))] }
 
-// of are the live nodes of a kind in a session.
+// of returns the live nodes of a kind in a session.
 func (w *Writer) of(s *session, kind graphpb.NodeType) []string {
 	return slices.DeleteFunc(slices.Clone(s.order), func(id string) bool { return w.model.nodes[id].kind != kind })
 }
@@ -194,10 +194,10 @@ func (w *Writer) Update(prompt, content string) *Operation {
 }
 
 func (w *Writer) deleteNode(id string) *Operation {
-	doomed := []string{id}
+	removed := []string{id}
 	cascade := w.chance(50)
 	if cascade {
-		doomed = w.model.below(id)
+		removed = w.model.below(id)
 	}
 	send := func(c client, ctx context.Context, r *graphpb.DeleteNodeRequest, o ...grpc.CallOption) (*emptypb.Empty, error) {
 		if cascade {
@@ -206,8 +206,8 @@ func (w *Writer) deleteNode(id string) *Operation {
 		return c.DeleteNode(ctx, r, o...)
 	}
 	request := &graphpb.DeleteNodeRequest{NodeId: id}
-	op := call("DeleteNode", send, request, func(*emptypb.Empty) { w.model.removes(doomed...) })
-	op.Removes = doomed
+	op := call("DeleteNode", send, request, func(*emptypb.Empty) { w.model.removes(removed...) })
+	op.Removes = removed
 	return op
 }
 

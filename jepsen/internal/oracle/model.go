@@ -9,7 +9,7 @@ import (
 	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// model is what one writer knows to be in the graph. Nobody else writes to its sessions.
+// model is what one writer knows to be in the graph. No other writer uses its sessions.
 type model struct {
 	sessions []*session
 	nodes    map[string]*record
@@ -17,11 +17,11 @@ type model struct {
 	uses map[string]int64
 	// Edges that CreateEdge made, by id.
 	links map[string]*graphpb.Edge
-	// What must have been told in events, over all time.
+	// The changes that the feed must have reported, since the start.
 	created, deleted map[string]bool
 	updates          map[string]int
 	opened           map[string]bool
-	// Sessions that were closed or deleted, with how often that was told.
+	// Sessions that were closed or deleted, with the number of events for that.
 	ended map[string]int
 	gone  []string
 
@@ -30,7 +30,7 @@ type model struct {
 	recorded map[string]bool
 }
 
-// session is one that is not deleted.
+// session is a session that has not been deleted.
 type session struct {
 	id     string
 	closed bool
@@ -44,9 +44,9 @@ type record struct {
 	kind                graphpb.NodeType
 	// The message inside the node as it was last acknowledged.
 	data proto.Message
-	// Of a tool invocation: its place among the calls of the response. Of a response: the place of the next.
+	// For a tool invocation, its index among the response's calls. For a response, the index of its next call.
 	place int
-	// Of a prompt that was rendered: the template.
+	// For a rendered prompt, its template.
 	template string
 }
 
@@ -81,7 +81,7 @@ func (m *model) opens(s *graphpb.Session) {
 	m.opened[s.GetId()] = true
 }
 
-// adds takes a node in; its parent must be known.
+// adds adds a node to the model; its parent must be known.
 func (m *model) adds(r *record) {
 	if parent := m.nodes[r.parent]; parent != nil && r.kind == toolKind {
 		r.place = parent.place
@@ -116,7 +116,7 @@ func (m *model) addsTool(t *graphpb.ToolInvocationNode) {
 	})
 }
 
-// addsNode takes in what CreateNode and BatchCreateNodes answered.
+// addsNode adds a node that CreateNode or BatchCreateNodes returned.
 func (m *model) addsNode(n *graphpb.Node) {
 	switch data := n.GetNodeData().(type) {
 	case *graphpb.Node_Prompt:
@@ -150,7 +150,7 @@ func (m *model) changes(n *graphpb.Node) {
 	m.updates[n.GetId()]++
 }
 
-// below lists a node and what a cascade takes along with it.
+// below lists a node and the nodes that a cascading delete removes with it.
 func (m *model) below(id string) []string {
 	all := []string{id}
 	for i := 0; i < len(all); i++ {
@@ -192,7 +192,7 @@ func (m *model) drops(id string) {
 	m.gone = append(m.gone, id)
 }
 
-// edges are those that must leave a node, by type and end, with the properties that do not depend on time.
+// edges returns a node's expected outgoing edges, by type and target, with the properties that do not depend on time.
 func (m *model) edges(id string) []string {
 	r := m.nodes[id]
 	var all []string

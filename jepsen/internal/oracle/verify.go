@@ -123,7 +123,8 @@ func (v Verifier) session(ctx context.Context, m *model, s *session) error {
 
 func (v Verifier) node(ctx context.Context, m *model, node *graphpb.Node) error {
 	if want := m.nodes[node.GetId()].data; !proto.Equal(want, DataOf(node)) {
-		return fmt.Errorf("%w: node %s (-want +got):\n%s", ErrLost, node.GetId(), cmp.Diff(want, DataOf(node), protocmp.Transform()))
+		return fmt.Errorf("%w: node %s (-want +got):\n%s",
+			ErrLost, node.GetId(), cmp.Diff(want, DataOf(node), protocmp.Transform()))
 	}
 	reply, err := v.Graph.GetEdges(ctx, &graphpb.GetEdgesRequest{NodeId: node.GetId()})
 	if err != nil {
@@ -171,7 +172,7 @@ func (v Verifier) sessionless(ctx context.Context, m *model) error {
 	return nil
 }
 
-// gone looks for the things that were deleted last.
+// gone checks that the most recently deleted records are absent.
 func (v Verifier) gone(ctx context.Context, m *model) error {
 	for _, id := range m.gone[max(0, len(m.gone)-50):] {
 		node, err := v.Graph.GetNode(ctx, &graphpb.GetNodeRequest{NodeId: id})
@@ -220,7 +221,8 @@ func (v Verifier) counts(ctx context.Context) error {
 		got = append(got, counted.GetTotalEdges())
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
-		return fmt.Errorf("%w: the writers' nodes, all nodes, sessions, active sessions, edges (-want +got):\n%s", errCounts, diff)
+		return fmt.Errorf("%w: the writers' nodes, all nodes, sessions, active sessions, edges (-want +got):\n%s",
+			errCounts, diff)
 	}
 	return nil
 }

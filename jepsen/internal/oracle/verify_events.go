@@ -11,7 +11,7 @@ import (
 	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// lastEventHeader says the newest event at the call.
+// lastEventHeader carries the id of the newest event at the time of the call.
 const lastEventHeader = "memory-graph-last-event"
 
 // Events reads the whole feed and passes each event to visit with its index. Each acknowledged change must appear once,
@@ -92,7 +92,7 @@ func (v Verifier) readEvents(ctx context.Context) (all []*graphpb.Event, err err
 	return all, nil
 }
 
-// expected counts the events of all models, but those of edges, whose ids the server makes.
+// expected counts the events of all models, except those of edges, whose ids the server generates.
 func (v Verifier) expected() map[string]int {
 	want := make(map[string]int)
 	for _, w := range v.Writers {

@@ -145,7 +145,7 @@ func (w *Writer) sameOutcome(op *Operation, reply proto.Message, err error) erro
 	}
 	if lost > 0 {
 		if err == nil && lost < len(op.Made) {
-			return nil // what a batch answers of which a part is left is not promised
+			return nil // the reply is unspecified for a batch that has been partly deleted
 		}
 		reason := receive.Detail[errdetails.ErrorInfo](status.Convert(err)).GetReason()
 		if status.Code(err) != codes.NotFound || reason != "RESULT_SINCE_DELETED" {
