@@ -24,37 +24,37 @@ import (
 	"time"
 )
 
-// What a cell must have to count: calls of clients that a checker judged, and faults that were proven to be in force.
+// The minimum for a cell to count: client calls that a checker evaluated, and faults that were proven to be in force.
 const (
 	LeastOperations = 5000
 	LeastFaults     = 10
-	// LeastOfEach is how many of the operations every workload must have had.
+	// LeastOfEach is the minimum number of operations of each workload.
 	LeastOfEach = 20
 )
 
-// Verdict is what came of a cell.
+// Verdict is the result of a cell.
 type Verdict string
 
 const (
-	// Passed cells kept every promise, and did enough to say so.
+	// Passed means that the cell violated no guarantee, and did enough work to count.
 	Passed Verdict = "no anomaly"
-	// TooLittle was done to say anything, although nothing was wrong.
+	// TooLittle means that the cell found no anomaly, but did too little work to count.
 	TooLittle Verdict = "too little"
-	// Anomaly is a promise that was broken, or a cluster that did not get well.
+	// Anomaly means that a guarantee was violated, or that the cluster did not recover.
 	Anomaly Verdict = "anomaly"
-	// Unknown is a history that could not be judged.
+	// Unknown means that the history could not be checked.
 	Unknown Verdict = "unknown"
-	// NotTested is what this machine cannot do.
+	// NotTested means that the machine cannot run the cell.
 	NotTested Verdict = "not tested"
 )
 
-// Run is what one command did. Each has a file of its own.
+// Run is the result of one command. Each run has its own file.
 type Run struct {
-	// Commit is that of the server and of the harness, with "-dirty" where files were changed.
+	// Commit is the commit of the server and the harness, with "-dirty" if there were uncommitted changes.
 	Commit string `json:"commit"`
 	// Release is the release that Commit is or leads to, such as "0.5.0". [Write] fills it in if it is empty.
 	Release string `json:"release,omitempty"`
-	// Server is the beginning of the SHA-256 of the program, see [Program]. Runs of the same one add up, whatever the commit.
+	// Server is a prefix of the binary's SHA-256, see [Program]. Runs of the same binary add up, whatever the commit.
 	Server string `json:"server,omitempty"`
 	// Machine describes the hardware. [Write] fills it in if it is empty.
 	Machine string `json:"machine,omitempty"`
@@ -62,22 +62,23 @@ type Run struct {
 	Form string `json:"form"`
 	// Together is how many cells ran at a time, where that was more than one.
 	Together int `json:"together,omitempty"`
-	// Beside is what else the machine did meanwhile, where that was much. It is written by people.
+	// Beside describes any heavy concurrent load on the machine. It is added by editing the file.
 	Beside string    `json:"beside,omitempty"`
 	Began  time.Time `json:"began"`
 	// Ended is when its last cell, seed or seeded bug was finished.
 	Ended  time.Time `json:"ended,omitzero"`
 	Cells  []Cell    `json:"cells,omitempty"`
 	Seeded []Seeded  `json:"seeded,omitempty"`
-	// Simulated is what clusters in virtual time did, for the form sim.
+	// Simulated has the results of the form sim.
 	Simulated *Simulated `json:"simulated,omitempty"`
 }
 
-// Simulated are clusters in virtual time, a seed each.
+// Simulated sums up simulations: clusters that run in virtual time, one per seed.
 type Simulated struct {
 	First uint64 `json:"first_seed"`
 	Seeds uint64 `json:"seeds"`
-	// Hours are of virtual time, Busy those in which clients and faults rest no longer than in a real cluster; 0 where nobody has counted them.
+	// Hours is the virtual time. Busy is the part in which clients and faults pause no longer than in a real cluster,
+	// or 0 if it was not measured.
 	Hours      float64 `json:"virtual_hours"`
 	Busy       float64 `json:"busy_hours,omitempty"`
 	Operations int     `json:"operations"`
@@ -85,7 +86,7 @@ type Simulated struct {
 	Anomalies  int     `json:"anomalies"`
 }
 
-// Unused is the first seed from one on that no simulation of a program has had.
+// Unused returns the first seed, starting at from, that no simulation of a binary has used.
 func (l Ledger) Unused(server string, from uint64) uint64 {
 	for _, r := range l.Runs {
 		if s := r.Simulated; s != nil && r.Server == server {
@@ -95,7 +96,7 @@ func (l Ledger) Unused(server string, from uint64) uint64 {
 	return from
 }
 
-// Cell is one cluster under one load and one fault, again and again.
+// Cell is one test run: a cluster under one load, with one fault injected repeatedly.
 type Cell struct {
 	// ID is the row of the fault in the list of faults, Fault its name.
 	ID    string `json:"id"`
@@ -105,34 +106,36 @@ type Cell struct {
 	Seed      uint64   `json:"seed"`
 	Nodes     int      `json:"nodes,omitempty"`
 	Seconds   float64  `json:"seconds,omitempty"`
-	// Operations are calls of clients that a checker judged, Faults those that were proven to be in force, Meanwhile the writes that were
-	// acknowledged while one was.
+	// Operations counts the client calls that a checker evaluated, Faults the faults that were proven to be in force,
+	// and Meanwhile the writes that were acknowledged during a fault.
 	Operations int `json:"operations,omitempty"`
 	Faults     int `json:"faults,omitempty"`
 	Meanwhile  int `json:"meanwhile,omitempty"`
-	// Judged are the operations by checker: each workload has one.
+	// Judged counts the operations by checker; each workload has one checker.
 	Judged map[string]int `json:"judged,omitempty"`
-	// NoMajority says that the fault leaves none, so that nothing can be written meanwhile.
+	// NoMajority means that the fault leaves no majority, so no write can commit during it.
 	NoMajority bool `json:"no_majority,omitempty"`
-	// Windows are the seconds in which a majority was connected and no election was due, Written those of them with an acknowledged write.
+	// Windows counts the seconds in which a majority was connected and no election was due. Written counts those of
+	// them with an acknowledged write.
 	Windows int `json:"windows,omitempty"`
 	Written int `json:"written,omitempty"`
 	// AllWindows and AllWritten are the same for every second under load, elections included. Older files lack them.
 	AllWindows int `json:"all_windows,omitempty"`
 	AllWritten int `json:"all_written,omitempty"`
-	// Gaps are the longest times in which nobody could write, in milliseconds: one for each round.
+	// Gaps has the longest time without a successful write in each round, in milliseconds.
 	Gaps []int64 `json:"gaps_ms,omitempty"`
-	// Before and After are what the nodes held together, before the first fault and after the last.
+	// Before and After are the total resource usage of the nodes, before the first fault and after the last.
 	Before  Vitals  `json:"before,omitzero"`
 	After   Vitals  `json:"after,omitzero"`
 	Verdict Verdict `json:"verdict"`
 	Why     string  `json:"why,omitempty"`
-	// Settled says what an anomaly or an unknown verdict turned out to be, Bug that it was one of the product. They are written by people.
+	// Settled explains an anomaly or an unknown verdict, and Bug is set if the product caused it. Both are added by
+	// editing the file.
 	Settled string `json:"settled,omitempty"`
 	Bug     bool   `json:"bug,omitempty"`
 }
 
-// Vitals are what processes hold of a machine.
+// Vitals are the resource usage of processes.
 type Vitals struct {
 	Goroutines  int `json:"goroutines"`
 	Descriptors int `json:"descriptors"`
@@ -150,11 +153,14 @@ func (l Ledger) newest() string {
 	return ""
 }
 
-// Tried says how often a program was tried under a fault with a seed and all workloads, and whether one of those cells counts.
+// Tried returns how many cells tested a binary with a fault, a seed and all workloads, and whether one of them counts.
 func (l Ledger) Tried(server, fault string, seed uint64) (times int, counts bool) {
 	for _, r := range l.Runs {
+		if r.Server != server || r.Form != matrixForm {
+			continue
+		}
 		for _, c := range r.Cells {
-			if r.Server == server && r.Form == matrixForm && c.Fault == fault && c.Seed == seed && len(c.Workloads) == 0 {
+			if c.Fault == fault && c.Seed == seed && len(c.Workloads) == 0 {
 				times++
 				counts = counts || c.Verdict == Passed
 			}
@@ -168,10 +174,11 @@ func (c Cell) failed() bool { return c.Verdict == Anomaly || c.Verdict == Unknow
 // unexplained reports whether the cell failed and the cause has not been recorded.
 func (c Cell) unexplained() bool { return c.failed() && c.Settled == "" }
 
-// stands says that the verdict is about the program: nobody has found that the harness was wrong.
+// stands reports whether the verdict applies to the server, that is, it has not been traced to the harness.
 func (c Cell) stands() bool { return c.Settled == "" || c.Bug }
 
-// Against are the cells in which something was wrong with a program, however often they have passed since; but for those that turned out to be of the harness.
+// Against returns the cells that failed with a binary, even if they have passed since. It omits those that were traced
+// to the harness.
 func (l Ledger) Against(server string) (wrong []Cell) {
 	for _, r := range l.Runs {
 		for _, c := range r.Cells {
@@ -183,7 +190,8 @@ func (l Ledger) Against(server string) (wrong []Cell) {
 	return wrong
 }
 
-// NoiseForm is a run of cells whose servers have pauses between their statements. It is not of the released program, and says nothing of times.
+// NoiseForm is a run on servers with pauses injected between statements. It does not test the released binary, and its
+// timings are meaningless.
 const NoiseForm = "noise"
 
 // hasValidTiming reports whether the cells had the machine to themselves, and no pauses in their servers' code.
@@ -192,10 +200,10 @@ func (r Run) hasValidTiming() bool {
 	return ranAlone && r.Form != NoiseForm
 }
 
-// matrixForm is the command that runs every fault with a seed, runForm that of one cell.
+// matrixForm is the command that runs every fault with a seed, and runForm the one that runs a single cell.
 const matrixForm, runForm = "matrix", "run"
 
-// Program names a program by what is in its file.
+// Program returns the id of a binary, a hash of its content.
 func Program(file string) (string, error) {
 	f, err := os.Open(file)
 	if err != nil {
@@ -209,7 +217,7 @@ func Program(file string) (string, error) {
 	return hex.EncodeToString(sum.Sum(nil))[:12], nil
 }
 
-// Commit names the sources that the working folder holds, "unknown" where git does not tell.
+// Commit returns the commit of the working directory, or "unknown" if git cannot determine it.
 func Commit(ctx context.Context) string {
 	name, err := exec.CommandContext(ctx, "git", "describe", "--always", "--dirty", "--abbrev=10", "--exclude=*").Output()
 	if err != nil {
@@ -218,25 +226,25 @@ func Commit(ctx context.Context) string {
 	return strings.TrimSpace(string(name))
 }
 
-// Add sums nodes up.
+// Add returns the sum of two Vitals.
 func (v Vitals) Add(other Vitals) Vitals {
 	return Vitals{v.Goroutines + other.Goroutines, v.Descriptors + other.Descriptors, v.Resident + other.Resident}
 }
 
-// Seeded is a program that was broken on purpose.
+// Seeded is the result of testing a server with a seeded bug.
 type Seeded struct {
 	Bug  string `json:"bug"`
 	What string `json:"what"`
-	// Caught says whether the harness noticed, By which checkers and rules, in which cell.
+	// Caught reports whether the harness detected it, and By with which checkers and rules, in which cell.
 	Caught bool     `json:"caught"`
 	By     []string `json:"by,omitempty"`
 	Fault  string   `json:"fault,omitempty"`
-	// Seeds were tried, the last of them found it, after so many Seconds of all of them.
+	// Seeds is the number of seeds tried, of which the last detected the bug. Seconds is their total time.
 	Seeds   int     `json:"seeds"`
 	Seconds float64 `json:"seconds"`
 }
 
-// Lacks says why a cell in which nothing was wrong does not count; empty when it does.
+// Lacks returns why a cell without an anomaly does not count, or "" if it counts.
 func (c Cell) Lacks() string {
 	var lacks []string
 	if c.Operations < LeastOperations {
@@ -259,15 +267,15 @@ func (c Cell) Lacks() string {
 // None is the name of the cell without a fault.
 const None = "none"
 
-// Bug is one that was found in the product: the track record.
+// Bug is a bug that was found in the product: an entry of the track record.
 type Bug struct {
-	// What a user would have met, and Cause why.
+	// What is the symptom that a user would have seen, and Cause the reason.
 	What  string `json:"what"`
 	Cause string `json:"cause"`
 	Fix   string `json:"fix"`
-	// Commit is the one that mended it.
+	// Commit is the commit that fixed it.
 	Commit string `json:"commit"`
-	// By is who found it, and Command finds it again in a tree without the fix, or holds it there.
+	// By says what found it. Command reproduces it in a tree without the fix, or runs its regression test.
 	By      string `json:"by"`
 	Command string `json:"command"`
 }
@@ -396,7 +404,7 @@ func WritePage(dir string) error {
 	})
 }
 
-// replace writes a file that is there whole or as before, also when several runs do it at once.
+// replace writes a file atomically, even if several runs write it at once.
 func replace(name string, text []byte) error {
 	draft, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.new")
 	if err != nil {

@@ -180,15 +180,19 @@ func (row *matrixRow) add(r Run, c Cell) {
 	}
 	for _, checker := range slices.Sorted(maps.Keys(c.Judged)) {
 		if n := c.Judged[checker]; row.checker == "" || n < row.fewest {
-			row.fewest, row.checker = n, checker
+			row.fewest = n
+			row.checker = checker
 		}
 	}
 }
 
 func (p *page) matrix() {
-	rows, machines, together := map[string]*matrixRow{}, map[string]bool{}, 1
+	rows := map[string]*matrixRow{}
+	machines := map[string]bool{}
+	together := 1
 	for _, r := range p.pass {
-		machines[machineOf(r.Machine)], together = true, max(together, r.Together)
+		machines[machineOf(r.Machine)] = true
+		together = max(together, r.Together)
 		for _, c := range r.Cells {
 			if rows[c.Fault] == nil {
 				rows[c.Fault] = &matrixRow{id: c.ID, fault: c.Fault}

@@ -8,65 +8,73 @@ import (
 	"time"
 )
 
-// soakForm is the command whose cells are all on one cluster, the processes of which live on.
+// soakForm is the command that runs all its cells on one cluster, without restarting the processes.
 const soakForm = "soak"
 
-// What a soak has to show: the share of seconds with a write, and how much more its processes may hold in its last third than in the one before.
+// The targets of a soak: the share of seconds with a write, and the allowed growth in resource usage from its second
+// third to its last.
 const (
 	leastShare = 0.999
-	// mostGrowth is a share of what they held, and slack comes on top.
+	// mostGrowth is a fraction of the earlier usage; the slack is added to it.
 	mostGrowth = 0.05
-	// A third needs so many cells, and all of them so much time: of less one cannot tell growth from chance.
+	// The minimum number of cells per third, and the minimum total time. With less, growth is indistinguishable from
+	// noise.
 	leastCells, leastSoak = 2, 30 * time.Minute
 )
 
 var slack = Vitals{Goroutines: 10, Descriptors: 10, Resident: 32 << 20}
 
-// SoakGoesOn says whether a soak needs another cell after so many, which took so long. One that is asked to last long enough to tell growth from chance gets
-// the cells that this takes, however slow the machine is.
+// SoakGoesOn reports whether a soak needs another cell, given the cells and the time so far. If the requested time is
+// long enough to be conclusive, it gets the necessary cells, however slow the machine is.
 func SoakGoesOn(asked, took time.Duration, cells int) bool {
-	return took < asked || asked >= leastSoak && cells < 3*leastCells
+	needsCells := asked >= leastSoak && cells < 3*leastCells
+	return took < asked || needsCells
 }
 
-// Soaked is what a soak showed.
+// Soaked is the result of a soak.
 type Soaked struct {
 	Server string
-	// Took is how long its processes had lived when the last history was judged after which they were looked at.
+	// Took is the age of the processes at the end of the last cell after which their resource usage was sampled.
 	Took                                 time.Duration
 	Operations, Faults, Windows, Written int
 	// AllWindows and AllWritten include elections, as in [Cell].
 	AllWindows, AllWritten int
-	// Steady says that goroutines or descriptors have risen from each look to the next.
+	// Steady names the resources, goroutines or descriptors, that rose from each sample to the next.
 	Steady string
-	// Then and Now are the least that the processes held in calm, in the second and in the last third. Both are zero when it was too short.
+	// Then and Now are the lowest fault-free resource usage in the second and in the last third. Both are zero if the
+	// soak was too short.
 	Then, Now Vitals
 }
 
 // Soaked sums up the cells of a soak.
 func (r Run) Soaked() Soaked {
 	s := Soaked{Server: r.Server, Took: r.Ended.Sub(r.Began)}
-	var calm []Cell         // those that came to their end
-	var blind time.Duration // the time after them
+	var calm []Cell         // the cells that ran to completion
+	var blind time.Duration // the time after those cells
 	for _, c := range r.Cells {
 		if c.After != (Vitals{}) {
-			calm, blind = append(calm, c), 0
+			calm = append(calm, c)
+			blind = 0
 		} else {
 			blind += time.Duration(c.Seconds * float64(time.Second))
 		}
-		s.Operations, s.Faults = s.Operations+c.Operations, s.Faults+c.Faults
-		s.Windows, s.Written = s.Windows+c.Windows, s.Written+c.Written
+		s.Operations += c.Operations
+		s.Faults += c.Faults
+		s.Windows += c.Windows
+		s.Written += c.Written
 		s.AllWindows += c.AllWindows
 		s.AllWritten += c.AllWritten
 	}
 	s.Took -= blind
 	if third := len(calm) / 3; third >= leastCells {
-		s.Then, s.Now = least(calm[third:2*third]), least(calm[2*third:])
+		s.Then = least(calm[third : 2*third])
+		s.Now = least(calm[2*third:])
 		s.Steady = strings.Join(steady(calm), ", ")
 	}
 	return s
 }
 
-// steady says of what there was more at each look than at the one before: what swings hardly does that six times in a row.
+// steady names the resources that rose from each sample to the next. Noise rarely does that six times in a row.
 func steady(calm []Cell) (risen []string) {
 	look := func(what string, of func(Vitals) int) {
 		for i := range len(calm) - 1 {
@@ -92,7 +100,7 @@ func least(cells []Cell) Vitals {
 // conclusive reports whether the soak was long enough to distinguish growth from noise.
 func (s Soaked) conclusive() bool { return s.Then != (Vitals{}) && s.Took >= leastSoak }
 
-// Wrong says what a soak has to show and did not; empty for nothing.
+// Wrong returns the targets that a soak missed, or "".
 func (s Soaked) Wrong() string {
 	if !s.conclusive() {
 		return "too short to tell"
@@ -115,7 +123,7 @@ func (s Soaked) Wrong() string {
 	return strings.Join(wrong, ", ")
 }
 
-// String is what a soak showed, in one line.
+// String returns a one-line summary.
 func (s Soaked) String() string {
 	return fmt.Sprintf("%v, %s operations, %d faults, %d of %d seconds with a write, %d of %d with elections counted; "+
 		"goroutines %d, then %d; descriptors %d, then %d; memory %d MiB, then %d: %s",
@@ -124,7 +132,7 @@ func (s Soaked) String() string {
 		s.Then.Resident>>20, s.Now.Resident>>20, cmp.Or(s.Wrong(), "nothing has grown"))
 }
 
-// Percentiles are the 50th, the 99th and the 100th of some figures, of which there is one at least.
+// Percentiles returns the 50th, 99th and 100th percentiles of a non-empty list.
 func Percentiles(of []int64) (median, p99, longest int64) {
 	sorted := slices.Sorted(slices.Values(of))
 	at := func(percent int) int64 { return sorted[(len(sorted)*percent+99)/100-1] }

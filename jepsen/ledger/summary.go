@@ -125,7 +125,8 @@ type gapsResult struct {
 
 // with returns the summary with runs added. Runs with distinct start times may be added in any order.
 func (s summary) with(runs []Run) summary {
-	s.Gaps, s.Seeded = cloneOrMake(s.Gaps), cloneOrMake(s.Seeded)
+	s.Gaps = cloneOrMake(s.Gaps)
+	s.Seeded = cloneOrMake(s.Seeded)
 	for _, r := range runs {
 		for _, c := range r.Cells {
 			s.Totals.add(r, c)
@@ -175,7 +176,8 @@ func (r Run) gaps() map[string][]int64 {
 	}
 	gaps := map[string][]int64{}
 	for _, c := range r.Cells {
-		if len(c.Gaps) > 0 && c.Fault != None && !c.NoMajority && len(c.Workloads) == 0 {
+		faultKeepsMajority := c.Fault != None && !c.NoMajority
+		if len(c.Gaps) > 0 && faultKeepsMajority && len(c.Workloads) == 0 {
 			gaps[c.Fault] = append(gaps[c.Fault], c.Gaps...)
 		}
 	}
