@@ -32,7 +32,8 @@ const (
 	raft   = "github.com/hashicorp/raft"
 )
 
-// noisyPackages are those of ours that order writes and bring reads up to date. With more of them a server gets less done, and less is found.
+// noisyPackages are our packages that order writes and keep reads current. Adding more slows the server down, so that
+// fewer bugs are found.
 var noisyPackages = []string{"cluster", "cluster/internal/transport"}
 
 // pauseSource is the file that each noisy package gets.
@@ -40,9 +41,9 @@ var noisyPackages = []string{"cluster", "cluster/internal/transport"}
 //go:embed pause.go.txt
 var pauseSource string
 
-// Build makes a noisy server at a path. The sources are those of the module that the working folder lies in.
+// Build builds a noisy server at a path, from the module that contains the working directory.
 func Build(ctx context.Context, binary string) error {
-	binary, err := filepath.Abs(binary) // go.mod and the overlay name places, not ways from here
+	binary, err := filepath.Abs(binary) // go.mod and the overlay need absolute paths
 	if err != nil {
 		return fmt.Errorf("build a server with noise: %w", err)
 	}
@@ -51,7 +52,7 @@ func Build(ctx context.Context, binary string) error {
 		return fmt.Errorf("build a server with noise: %w", err)
 	}
 	b := builder{ctx: ctx, work: work, overlay: map[string]string{}}
-	for _, step := range []func() error{b.raft, b.own, func() error { return b.build(binary) }} {
+	for _, step := range []func() error{b.raft, b.overlayOwnPackages, func() error { return b.build(binary) }} {
 		if err == nil {
 			err = step()
 		}
@@ -65,13 +66,13 @@ func Build(ctx context.Context, binary string) error {
 type builder struct {
 	ctx  context.Context
 	work string
-	// overlay names, for files of ours, those that take their place.
+	// overlay maps our source files to their replacements.
 	overlay map[string]string
 	// sites is how many pauses there are.
 	sites int
 }
 
-// raft makes a noisy copy of Raft, and a go.mod that asks for it: an overlay cannot change the module cache.
+// raft makes a noisy copy of Raft, and a go.mod that selects it: an overlay cannot change the module cache.
 func (b *builder) raft() error {
 	from, err := b.list("-m", "-f", "{{.Dir}}", raft)
 	if err != nil {
@@ -90,10 +91,10 @@ func (b *builder) raft() error {
 			return err
 		}
 	}
-	return b.ask(copied)
+	return b.writeGoMod(copied)
 }
 
-// replace writes a file anew: copies of the module cache are for reading only.
+// replace recreates a file, because copies from the module cache are read-only.
 func replace(name string, text []byte) error {
 	if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -101,8 +102,8 @@ func replace(name string, text []byte) error {
 	return os.WriteFile(name, text, 0o600)
 }
 
-// ask writes the go.mod that has Raft in a folder.
-func (b *builder) ask(folder string) error {
+// writeGoMod writes a go.mod that replaces Raft with a directory.
+func (b *builder) writeGoMod(folder string) error {
 	root, err := b.list("-m", "-f", "{{.Dir}}")
 	if err != nil {
 		return err
@@ -119,8 +120,8 @@ func (b *builder) ask(folder string) error {
 	return errors.Join(os.WriteFile(filepath.Join(b.work, "go.mod"), mod, 0o600), os.WriteFile(filepath.Join(b.work, "go.sum"), sum, 0o600))
 }
 
-// own has noisy files take the place of those of our packages.
-func (b *builder) own() error {
+// overlayOwnPackages adds noisy versions of our packages' files to the overlay.
+func (b *builder) overlayOwnPackages() error {
 	for _, name := range noisyPackages {
 		folder, err := b.list("-f", "{{.Dir}}", module+"/"+name)
 		if err != nil {
@@ -163,7 +164,7 @@ func (b *builder) list(arguments ...string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// folder gives every source of a package pauses, and adds the file that makes them. It writes nothing.
+// folder returns a package's sources with pauses, and the file that implements them. It writes nothing to disk.
 func (b *builder) folder(folder, name string) (map[string][]byte, error) {
 	files, err := filepath.Glob(filepath.Join(folder, "*.go"))
 	if err != nil {
@@ -185,7 +186,7 @@ func (b *builder) folder(folder, name string) (map[string][]byte, error) {
 	return noisy, nil
 }
 
-// pauses puts a pause before each statement. All stay on their lines.
+// pauses inserts a pause before each statement, without changing line numbers.
 func (b *builder) pauses(source []byte) ([]byte, error) {
 	set := token.NewFileSet()
 	file, err := parser.ParseFile(set, "", source, parser.SkipObjectResolution)
@@ -205,7 +206,7 @@ func (b *builder) pauses(source []byte) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// statements are those before which there may be another, in the order of the source.
+// statements returns the statements before which another can be inserted, in source order.
 func statements(file *ast.File) []ast.Stmt {
 	var all []ast.Stmt
 	ast.Inspect(file, func(n ast.Node) bool {
