@@ -19,17 +19,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
-// hole is a piece of a file that grows ahead of what is written to it: there is nothing to find in it.
+// hole is a block of a file's preallocated space, which need not be searched.
 var hole = make([]byte, 512)
 
 const (
-	// finishedWithin is how long it may take until a table is whole: its owner may be writing it just now.
-	finishedWithin = time.Minute
-	// lookAgain is how often it is looked.
-	lookAgain = 100 * time.Millisecond
+	// tableTimeout is how long to wait for a table to be complete: the server may still be writing it.
+	tableTimeout = time.Minute
+	// pollInterval is the time between two reads of it.
+	pollInterval = 100 * time.Millisecond
 )
 
-// Find looks for texts in all files below a folder, and names the files that have them, by the text. A text has two bytes at least.
+// Find searches all files below a directory, and returns the files that contain each text. A text must have at least
+// two bytes.
 func Find(ctx context.Context, folder string, texts []string) (files map[string][]string, err error) {
 	return FindEncrypted(ctx, folder, texts, "")
 }
@@ -49,7 +50,7 @@ func FindEncrypted(ctx context.Context, folder string, texts []string, keyFile s
 	}
 	files = map[string][]string{}
 	err = fs.WalkDir(os.DirFS(folder), ".", func(path string, entry fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) { // its owner goes on, and removes files
+		if errors.Is(err, fs.ErrNotExist) { // the running server may remove files
 			return nil
 		}
 		if err != nil || !entry.Type().IsRegular() {
@@ -71,7 +72,7 @@ func FindEncrypted(ctx context.Context, folder string, texts []string, keyFile s
 	return files, nil
 }
 
-// search is what was found of some texts in a file.
+// search records which texts were found in a file.
 type search struct {
 	texts *index
 	keys  *keyring.Keyring // nil for none
@@ -79,7 +80,7 @@ type search struct {
 	err   error
 }
 
-// index is texts by their first two bytes.
+// index groups texts by their first two bytes.
 type index [1 << 16][]string
 
 func newIndex(texts []string) (*index, error) {
@@ -94,7 +95,7 @@ func newIndex(texts []string) (*index, error) {
 	return all, nil
 }
 
-// file looks into a file. One that is gone has nothing.
+// file searches one file. A file that has been removed has no matches.
 func (s *search) file(ctx context.Context, path string) error {
 	for began := time.Now(); ; {
 		content, err := os.ReadFile(path)
@@ -114,11 +115,11 @@ func (s *search) file(ctx context.Context, path string) error {
 		if err = rows(content, s.inRecords); err == nil {
 			return nil
 		}
-		if time.Since(began) > finishedWithin {
+		if time.Since(began) > tableTimeout {
 			return fmt.Errorf("table %s: %w", path, err)
 		}
 		select {
-		case <-time.After(lookAgain):
+		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return fmt.Errorf("table %s: %w: %w", path, ctx.Err(), err)
 		}
@@ -133,7 +134,7 @@ func (s *search) inRecords(content []byte) {
 	}
 }
 
-// in looks at each place for the texts that begin with what is there: a text for itself would take as long as all of them.
+// in searches for all texts in one pass, using the index at each offset. A pass for a single text would take as long.
 func (s *search) in(content []byte) {
 	for i := range max(0, len(content)-1) {
 		for _, text := range s.texts[beginning(content[i], content[i+1])] {

@@ -10,14 +10,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Tables of a store have a header of its own before that which Pebble writes.
+// The store prepends its own header to the tables that Pebble writes.
 const (
 	tableSuffix = ".sst"
 	headerMagic = "MGSTORE\x00"
 	headerBytes = 32
 )
 
-// rows shows every key and every value in a table. Its blocks are compressed, and short texts do not survive that as they are.
+// rows visits every key and value of a table. Its blocks are compressed, so a search of the raw bytes can miss a text.
 func rows(content []byte, visit func([]byte)) (err error) {
 	if bytes.HasPrefix(content, []byte(headerMagic)) {
 		content = content[min(headerBytes, len(content)):]
@@ -37,7 +37,7 @@ func rows(content []byte, visit func([]byte)) (err error) {
 		return errors.Join(err, readable.Close())
 	}
 	defer func() { err = errors.Join(err, reader.Close()) }()
-	// A store has all values in its tables. Should it keep some elsewhere one day, this panics.
+	// The store keeps all values in its tables. This panics if it ever keeps some elsewhere.
 	all, err := reader.NewIter(sstable.NoTransforms, nil, nil, sstable.AssertNoBlobHandles)
 	if err != nil {
 		return err
