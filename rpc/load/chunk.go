@@ -9,7 +9,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// A chunk is an ImportRequest in the making: records as an export has them, with ids, times and edges.
+// A chunk builds an ImportRequest: records as an export has them, with ids, times and edges.
 type chunk struct {
 	size int
 	out  []byte
@@ -17,7 +17,7 @@ type chunk struct {
 	time []byte
 }
 
-// reset begins a new one, of prompts with contents of so many bytes.
+// reset starts a new chunk of prompts with the given content size.
 func (c *chunk) reset(size int) {
 	c.size = size
 	c.out = append(c.out[:0], 0, 0, 0, 0, 0)
@@ -49,7 +49,7 @@ func (c *chunk) prompt(u, session id, seed uint64, at time.Time) {
 	c.node(p, u, session, 10, pb.NodeType_NODE_TYPE_PROMPT)
 }
 
-// node appends a node with its data, which lies at the beginning of c.part, and the time that was last asked for.
+// node appends a node with its data, which is at the start of c.part, and the most recently requested time.
 func (c *chunk) node(data []byte, u, session id, field protowire.Number, t pb.NodeType) {
 	n := len(data)
 	b := appendIDField(data, 1, u)

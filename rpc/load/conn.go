@@ -16,14 +16,14 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// errClosed ends what was under way when this side closed the connection.
+// errClosed ends the calls in flight when the client closes the connection.
 var errClosed = errors.New("connection closed")
 
 // A receiver handles the server's response to one call, on the connection's reader goroutine. It must not block.
 type receiver interface {
-	// message is one message of the answer; its bytes are the receiver's only during the call.
+	// message receives one message of the response. Its bytes are valid only during the call.
 	message(p []byte) error
-	// end says that the call is over: nil, an error of kind *CallError, or why the connection is gone.
+	// end reports the end of the call: nil, a *CallError, or the connection's error.
 	end(err error)
 }
 
@@ -38,12 +38,12 @@ type conn struct {
 	scheme    string
 	// authorization is the value of that header, or empty.
 	authorization string
-	// ready is closed when the server has said how many streams it takes.
+	// ready is closed when the server has announced its stream limit.
 	ready      chan struct{}
 	maxStreams uint32
 	done       chan struct{}
 
-	// Of the reading goroutine alone.
+	// Owned by the reader goroutine.
 	decode    *hpack.Decoder
 	fields    header
 	block     []byte
@@ -65,11 +65,11 @@ type conn struct {
 	window   int64
 	initial  int64
 	broken   error
-	// local makes GetNode read what the node has.
+	// local makes GetNode read the node's local state.
 	local bool
 }
 
-// header is what this client looks at in an answer's headers and trailers.
+// header has the fields that this client uses of a response's headers and trailers.
 type header struct{ status, grpcStatus, grpcMessage, lastEvent string }
 
 // connect opens a connection and waits for the server's settings. readBuffer is how much it reads at once, bytes.
@@ -110,13 +110,13 @@ func connect(ctx context.Context, address string, readBuffer int, o Options) (*c
 	}
 }
 
-// close ends the connection and waits until its goroutine is gone. Not for receivers.
+// close closes the connection and waits for its goroutine. A receiver must not call it.
 func (c *conn) close() {
 	c.fail(errClosed)
 	<-c.done
 }
 
-// fail makes every later call, and the reading goroutine, end with the error. The first one counts.
+// fail ends the reader goroutine, and every later call, with an error. The first error wins.
 func (c *conn) fail(err error) {
 	c.mu.Lock()
 	if c.broken == nil {
@@ -124,7 +124,7 @@ func (c *conn) fail(err error) {
 	}
 	c.writable.Broadcast()
 	c.mu.Unlock()
-	_ = c.net.Close() // whatever was on the way is lost either way
+	_ = c.net.Close() // data in flight is lost either way
 }
 
 // run reads until the connection ends, then ends every call that is left.
@@ -144,8 +144,8 @@ func (c *conn) run() {
 	close(c.done)
 }
 
-// readFrames sends what has gathered whenever it has read all that there is, so that answers which arrive together send their
-// calls together.
+// readFrames flushes its buffered output whenever no more input is available, so responses that arrive together trigger
+// one write.
 func (c *conn) readFrames() error {
 	for {
 		if c.in.Buffered() < frameHeaderBytes {
@@ -209,7 +209,8 @@ func (c *conn) handle(h frameHeader, p []byte) error {
 		if !ok {
 			return errors.New("headers with wrong padding")
 		}
-		c.block, c.blockOf = append(c.block[:0], p...), h
+		c.block = append(c.block[:0], p...)
+		c.blockOf = h
 		return c.headers(h)
 	case frameContinuation:
 		c.block = append(c.block, p...)
@@ -236,7 +237,7 @@ func (c *conn) handle(h frameHeader, p []byte) error {
 	return nil
 }
 
-// control gathers a frame that belongs to no call.
+// control buffers a frame that belongs to no call.
 func (c *conn) control(add func([]byte) []byte) {
 	c.mu.Lock()
 	c.out = add(c.out)
@@ -273,7 +274,7 @@ func (c *conn) settings(h frameHeader, p []byte) error {
 	return nil
 }
 
-// flush sends what has gathered. After an error the connection is over, and so are its calls.
+// flush sends the buffered frames. An error ends the connection and its calls.
 func (c *conn) flush() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -288,7 +289,7 @@ func (c *conn) flush() error {
 	if err != nil {
 		c.broken = err
 		c.writable.Broadcast()
-		_ = c.net.Close() // so that the reading goroutine ends what is under way
+		_ = c.net.Close() // so that the reader goroutine ends the calls in flight
 	}
 	return err
 }

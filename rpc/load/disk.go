@@ -13,10 +13,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/raftlog"
 )
 
-// A Disk is what the disk asks of every write, measured without a server.
+// A Disk is the disk's latency per write, measured without a server.
 type Disk struct {
-	// Log is what it takes the log store of a node to make one entry durable, alone; Sync what it takes to append as many
-	// bytes to a file and sync it. Milliseconds.
+	// Log is the time that a node's log store takes to make a single entry durable. Sync is the time to append as many
+	// bytes to a file and sync it. Both are in milliseconds.
 	Log  Latency `json:"log_store_ms"`
 	Sync Latency `json:"append_and_sync_ms"`
 }
@@ -67,7 +67,7 @@ func measureSync(ctx context.Context, path string, entry []byte, d time.Duration
 	})
 }
 
-// repeat takes the time of what is done over and over.
+// repeat times repeated runs of an operation.
 func repeat(ctx context.Context, d time.Duration, do func() error) (Latency, error) {
 	t := newTally()
 	end := time.Now().Add(d)

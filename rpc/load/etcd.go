@@ -22,8 +22,9 @@ const (
 )
 
 const (
-	// etcdRows is how many rows one AddPrompt writes unpacked, without the one that all commands of a batch share: the node with its
-	// id and index entries, its edges with theirs, the session, counters, events and the outcome for its request id.
+	// etcdRows is how many rows one AddPrompt writes unpacked, without the one that all commands of a batch share: the
+	// node with its id and index entries, its edges with theirs, the session, counters, events and the outcome for its
+	// request id.
 	etcdRows = 23
 	// etcdRowBytes is the length of a value of a transaction beside the first, which has the size of the content.
 	etcdRowBytes = 32
@@ -31,8 +32,8 @@ const (
 	etcdLoad     = 100
 )
 
-// EtcdWorkloads ask an etcd, version 3, for what is compared with ours: by the same client, with the same clocks, read back
-// like ours.
+// EtcdWorkloads returns the comparison workloads for etcd version 3. They use the same client, timing and read-back as
+// ours.
 func EtcdWorkloads() []Workload {
 	return []Workload{
 		{Name: "etcd-put", Short: "Put of one key", clients: 256, batch: 1, run: (*bench).etcdPuts},
@@ -59,7 +60,7 @@ func etcdKeyOf(b []byte, client int, call uint64, n int) []byte {
 	return fmt.Appendf(b, "c%05d/%012d/%03d", client, call, n)
 }
 
-// seedOfCall keeps contents apart.
+// seedOfCall gives each call distinct contents.
 func (w *etcdWriter) seedOfCall(call uint64, n int) uint64 {
 	return uint64(w.client)<<40 | call<<8 | uint64(n)
 }
@@ -136,7 +137,7 @@ func (r *etcdReader) took(reply []byte) error {
 	return err
 }
 
-// pair compares a key and its value with those that come next. What was written and never acknowledged may be there, too.
+// pair compares a key and its value with the next expected ones. Unacknowledged writes may be present too.
 func (r *etcdReader) pair(pair []byte) error {
 	key, err := bytesField(pair, etcdFoundKey)
 	if err != nil {
@@ -164,7 +165,8 @@ func (r *etcdReader) pair(pair []byte) error {
 	}
 	r.key++
 	if r.key == r.of.keys {
-		r.call, r.key = r.call+1, 0
+		r.call++
+		r.key = 0
 	}
 	return nil
 }
@@ -244,7 +246,7 @@ func (b *bench) etcdGets(ctx context.Context) error {
 	return b.etcdReadBack(ctx, writers)
 }
 
-// etcdReadBack reads everything that was acknowledged and compares it. What is counted are calls.
+// etcdReadBack reads back and compares all acknowledged writes. It counts calls, not keys.
 func (b *bench) etcdReadBack(ctx context.Context, writers []*etcdWriter) error {
 	const atOnce = 8
 	for some := range slices.Chunk(writers, atOnce) {

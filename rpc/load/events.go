@@ -32,16 +32,16 @@ func createdNode(event []byte) ([]byte, error) {
 // A subscriber receives new events, and measures the delay between a prompt's acknowledgment and its event.
 type subscriber struct {
 	loop   *loop
-	active chan string // the id of the newest event before
+	active chan string // the id of the newest event before the subscription
 	ended  chan error
 	seen   atomic.Int64
 
 	mu sync.Mutex // guards what follows
-	// waiting are prompts of which one of the two is known: when the write was acknowledged, or when the event was seen.
+	// waiting has the prompts for which only one time is known: that of the acknowledgement, or that of the event.
 	waiting map[id]time.Time
 	above   *tally
 	matched int64
-	// complete is closed when as many have been matched as there are to be.
+	// complete is closed when all expected prompts have been matched.
 	expected int64
 	complete chan struct{}
 }
@@ -76,7 +76,7 @@ func (s *subscriber) acknowledged(u id) {
 	s.meet(u, func(seen, acknowledged time.Time) time.Duration { return seen.Sub(acknowledged) })
 }
 
-// meet notes the moment of one of the two, or, when the other has been noted, how much later than the write the event was.
+// meet records the time of an acknowledgement or an event. If the other is already known, it records the event's delay.
 func (s *subscriber) meet(u id, above func(first, now time.Time) time.Duration) {
 	now := time.Now()
 	s.mu.Lock()
@@ -94,7 +94,7 @@ func (s *subscriber) meet(u id, above func(first, now time.Time) time.Duration) 
 	s.finishLocked()
 }
 
-// expect says how many prompts there are.
+// expect sets the number of expected prompts.
 func (s *subscriber) expect(n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,8 +109,8 @@ func (s *subscriber) finishLocked() {
 	}
 }
 
-// subscribe subscribes on a connection of its own. It returns when the server has begun to answer, with the id of the newest
-// event before, empty when there is none.
+// subscribe subscribes on its own connection. Once the response has started, it returns the id of the newest earlier
+// event, or "".
 func (b *bench) subscribe(ctx context.Context, address string, s *subscriber) (_ *conn, last string, err error) {
 	line, err := connect(ctx, address, readBuffer, b.Options)
 	if err != nil {
@@ -134,7 +134,7 @@ func (b *bench) subscribe(ctx context.Context, address string, s *subscriber) (_
 
 // events runs one subscriber per node, each on its own connection, while other clients write.
 func (b *bench) events(ctx context.Context) error {
-	if err := b.found(ctx); err != nil {
+	if err := b.openSessions(ctx); err != nil {
 		return err
 	}
 	var all []*subscriber
@@ -147,14 +147,14 @@ func (b *bench) events(ctx context.Context) error {
 		defer line.close()
 		all = append(all, s)
 	}
-	heard := func(u id) {
+	onAcknowledged := func(u id) {
 		for _, s := range all {
 			s.acknowledged(u)
 		}
 	}
 	scripts := b.each(func() script {
 		w := b.newWriter()
-		w.heard = heard
+		w.onAcknowledged = onAcknowledged
 		if b.Batch == 0 {
 			return w
 		}

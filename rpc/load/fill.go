@@ -18,8 +18,10 @@ func (b *bench) fill(ctx context.Context) (err error) {
 	}
 	w.stop(&b.result)
 	r := &b.result
-	r.Calls, r.Operations, r.Preload = growthStreams, prompts, int(prompts)
-	r.settle()
+	r.Calls = growthStreams
+	r.Operations = prompts
+	r.Preload = int(prompts)
+	r.derive()
 	r.Acknowledged = prompts
 	if r.ReadBack, err = g.ReadBack(ctx); err != nil {
 		return fmt.Errorf("no figure: %w", err)

@@ -30,7 +30,7 @@ const (
 	settingMaxStreams    = 0x3
 	settingInitialWindow = 0x4
 
-	// defaultWindow is how many bytes may be on the way before the other side has said anything.
+	// defaultWindow is the flow-control window until the peer changes it, in bytes.
 	defaultWindow = 65535
 )
 

@@ -14,16 +14,16 @@ import (
 // promptsPerSession is how many prompts a session of a [Growth] has.
 const promptsPerSession = 1000
 
-// A Growth fills an empty server with prompts that are known by their number alone, so that it can hold any number of them, and
-// measures what calls cost at any size. One goroutine may use it.
+// A Growth fills an empty server with prompts, and measures the cost of calls at any size. Each prompt is derived from
+// its number, so the Growth need not store them. It is not safe for concurrent use.
 type Growth struct {
 	bench  *bench
 	filled int64
-	// most is the most memory that the server was seen to have, bytes.
+	// most is the server's peak observed memory, in bytes.
 	most int64
 }
 
-// A CallCost is what a call took one client that made it again and again.
+// A CallCost is the latency of a call that one client makes repeatedly.
 type CallCost struct {
 	Call    string  `json:"call"`
 	Latency Latency `json:"latency_ms"`
@@ -36,10 +36,12 @@ const sessionsPage = 10
 // growthStreams is how many Import streams fill the server at once.
 const growthStreams = 4
 
-// NewGrowth connects. Of the options it takes address, size, server, warm-up and duration, which are those of each call
-// that [Growth.Measure] measures.
+// NewGrowth connects to the server. It uses the options' address, size, server, warm-up and duration. The last two
+// apply to each call that [Growth.Measure] measures.
 func NewGrowth(ctx context.Context, o Options) (*Growth, error) {
-	o.Workload, o.Clients, o.Connections = "write", growthStreams, growthStreams
+	o.Workload = "write"
+	o.Clients = growthStreams
+	o.Connections = growthStreams
 	if _, err := o.fill(); err != nil {
 		return nil, err
 	}
@@ -47,10 +49,11 @@ func NewGrowth(ctx context.Context, o Options) (*Growth, error) {
 	return g, g.Connect(ctx, o.Address, o.Server)
 }
 
-// Connect goes on with another server on the same data.
+// Connect switches to another server on the same data.
 func (g *Growth) Connect(ctx context.Context, address string, server Meter) (err error) {
 	g.Close()
-	g.bench.Address, g.bench.Server = address, server
+	g.bench.Address = address
+	g.bench.Server = server
 	g.bench.target, err = dialTarget(ctx, g.bench.Options, growthStreams)
 	return err
 }
@@ -63,10 +66,10 @@ func (g *Growth) Close() {
 	}
 }
 
-// RSS is the most memory that the server was seen to have, bytes; 0 when unknown.
+// RSS returns the server's peak observed memory in bytes, or 0 if it is unknown.
 func (g *Growth) RSS() int64 { return g.most }
 
-// What numbers stand for.
+// The kinds of numbered ids.
 const (
 	kindSession = iota + 1
 	kindPrompt
@@ -74,7 +77,7 @@ const (
 	kindFollows
 )
 
-// numbered is the id of the n-th of a kind: as random as a UUID of an importer, and always the same.
+// numbered returns the n-th id of a kind. It is deterministic, and as random as an importer's UUID.
 func numbered(kind int, n int64) id {
 	var u id
 	copy(u[:], appendHash(appendHash(nil, uint64(n)<<8|uint64(kind)), uint64(n)<<8|uint64(kind+64)))
@@ -85,7 +88,7 @@ func (g *Growth) prompt(n int64) acknowledged {
 	return acknowledged{id: numbered(kindPrompt, n), session: int32(n / promptsPerSession), seed: uint64(n)}
 }
 
-// Fill imports until there are so many prompts, in sessions of a thousand. It returns how many a second it were.
+// Fill imports sessions of a thousand prompts until the given total is reached. It returns the prompts per second.
 func (g *Growth) Fill(ctx context.Context, prompts int64) (perSecond float64, err error) {
 	b := g.bench
 	first, last := g.filled/promptsPerSession, (prompts+promptsPerSession-1)/promptsPerSession
@@ -115,7 +118,7 @@ func (g *Growth) Fill(ctx context.Context, prompts int64) (perSecond float64, er
 	return perSecond, nil
 }
 
-// fillSessions imports one session after the other, each with the number that is next.
+// fillSessions imports sessions one by one, each with the next free number.
 func (g *Growth) fillSessions(ctx context.Context, c *conn, next *atomic.Int64, prompts int64) error {
 	im := &growing{ended: make(chan error, 1)}
 	s, err := c.open(methodImport, im)
@@ -128,7 +131,7 @@ func (g *Growth) fillSessions(ctx context.Context, c *conn, next *atomic.Int64, 
 			break
 		}
 		if err := im.session(s, session, min(promptsPerSession, prompts-session*promptsPerSession), g.bench.Size); errors.Is(err, errEnded) {
-			break // end says why
+			break // end reports the cause
 		} else if err != nil {
 			return err
 		}
@@ -176,10 +179,10 @@ func (im *growing) session(s *stream, session, prompts int64, size int) error {
 	return nil
 }
 
-// Settle waits until the server has nothing to do any more, for two minutes at most.
+// Settle waits up to two minutes for the server to become idle.
 func (g *Growth) Settle(ctx context.Context) {
 	const (
-		most = 120 // looks, one a second
+		most = 120 // polls, one per second
 		idle = 50 * time.Millisecond
 	)
 	before := usage(g.bench.Server).CPU
@@ -193,7 +196,7 @@ func (g *Growth) Settle(ctx context.Context) {
 	}
 }
 
-// Measure takes the time of calls by one client, to records at random among all.
+// Measure times the calls of one client to randomly chosen records.
 func (g *Growth) Measure(ctx context.Context) ([]CallCost, error) {
 	b := g.bench
 	random := b.random()
@@ -219,7 +222,7 @@ func (g *Growth) Measure(ctx context.Context) ([]CallCost, error) {
 	return costs, nil
 }
 
-// A Held is what a Growth knows to be in the server.
+// A Held is the data that a Growth has stored in the server.
 type Held struct {
 	Nodes, Edges int64
 	// Content and IDs are bytes: of all contents, and of the ids of nodes and edges as clients write them.
@@ -231,11 +234,12 @@ func (g *Growth) Held() Held {
 	sessions, added := int64(len(g.bench.sessions)), acknowledgedBy(g.bench.ledgers)
 	prompts := g.filled + added
 	h := Held{Nodes: prompts + sessions, Edges: 2*prompts - sessions}
-	h.Content, h.IDs = prompts*int64(g.bench.Size), (h.Nodes+h.Edges)*idTextBytes
+	h.Content = prompts * int64(g.bench.Size)
+	h.IDs = (h.Nodes + h.Edges) * idTextBytes
 	return h
 }
 
-// ReadBack reads everything that was acknowledged, and compares it. It returns how much that was.
+// ReadBack reads back and compares all acknowledged writes, and returns their number.
 func (g *Growth) ReadBack(ctx context.Context) (int64, error) {
 	all := &ledger{size: g.bench.Size, sessions: g.bench.sessions}
 	var scripts []script

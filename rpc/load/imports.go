@@ -15,20 +15,20 @@ import (
 )
 
 const (
-	// importAhead is how much of an import may wait in this client, bytes.
+	// importAhead is how many bytes of an import this client may buffer.
 	importAhead = 1 << 20
 	// recordsPerPrompt are the prompt and its edges to the session and to the prompt before.
 	recordsPerPrompt = 3
 	maxImportRecords = 1000
 )
 
-// An importing writes one Import stream: prompts as an export has them, with ids, times and edges. Each has its sessions to
-// itself, for the prompts of a session follow each other.
+// An importing writes one Import stream: prompts as an export has them, with ids, times and edges. Each stream has its
+// own sessions, because the prompts of a session form a chain.
 type importing struct {
 	ledger *ledger
 	seed   uint64
 	each   int
-	last   []id // of every session the newest prompt
+	last   []id // the newest prompt of each session
 	edge   id
 	edges  uint64
 	start  time.Time
@@ -50,7 +50,7 @@ func (im *importing) message(p []byte) error { return proto.Unmarshal(p, &im.rep
 
 func (im *importing) end(err error) { im.ended <- err }
 
-// run imports until enough says so, and returns when the server has acknowledged it all.
+// run imports until enough returns true, and waits for the server's acknowledgement.
 func (im *importing) run(ctx context.Context, c *conn, enough func(written int) bool) error {
 	before := len(im.ledger.written)
 	im.reply.Reset()
@@ -61,7 +61,7 @@ func (im *importing) run(ctx context.Context, c *conn, enough func(written int) 
 	for ctx.Err() == nil && !enough(len(im.ledger.written)-before) {
 		im.next()
 		if err := s.write(im.out.message(), importAhead); errors.Is(err, errEnded) {
-			break // end says why
+			break // end reports the cause
 		} else if err != nil {
 			return err
 		}
@@ -136,7 +136,7 @@ func (b *bench) importAll(ctx context.Context, all []*importing, enough func(wri
 
 // imports measures from the first byte to the last acknowledgement: chunks are acknowledged together at the end.
 func (b *bench) imports(ctx context.Context) error {
-	if err := b.found(ctx); err != nil {
+	if err := b.openSessions(ctx); err != nil {
 		return err
 	}
 	all, err := b.importers()
@@ -160,6 +160,6 @@ func (b *bench) imports(ctx context.Context) error {
 	w.stop(&b.result)
 	b.result.Operations = acknowledgedBy(b.ledgers) - warm
 	b.result.Calls = int64(len(all))
-	b.result.settle()
+	b.result.derive()
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// An acknowledged is a prompt whose write was acknowledged: 28 bytes each, and its content can be made again.
+// An acknowledged is a prompt whose write was acknowledged. It takes 28 bytes, because its content can be regenerated.
 type acknowledged struct {
 	id      id
 	session int32
@@ -24,7 +24,7 @@ type ledger struct {
 	written  []acknowledged
 }
 
-// most that one BatchGetNodes is asked for: a reply has at most 4 MiB.
+// The limit for one BatchGetNodes: a reply has at most 4 MiB.
 const (
 	maxReadBack      = 1000
 	readBackBytes    = 2 << 20
@@ -86,7 +86,7 @@ func (r *reader) operations() int64 { return int64(len(r.part)) }
 
 func (r *reader) more() bool { return r.at < r.end }
 
-// readBack reads everything that was acknowledged and compares it. It returns how much that was.
+// readBack reads back and compares all acknowledged writes, and returns their number.
 func (t *target) readBack(ctx context.Context, ledgers []*ledger) (count int64, err error) {
 	var scripts []script
 	for _, l := range ledgers {

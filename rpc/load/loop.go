@@ -12,9 +12,9 @@ import (
 type script interface {
 	// next appends the request of the next call and names its method.
 	next(b []byte) (method, []byte)
-	// took looks at the answer, whose bytes it must not keep.
+	// took checks the response, whose bytes it must not keep.
 	took(reply []byte) error
-	// operations is how much the call did that was answered: a batch does many things.
+	// operations returns the number of operations in the answered call: a batch has many.
 	operations() int64
 }
 
@@ -37,7 +37,7 @@ const (
 	pause = 10 * time.Millisecond
 )
 
-// A loop is clients at work: each begins its next call when the one before has ended, or when the pace says so.
+// A loop runs clients. Each starts its next call when the previous one has ended, or when the pace schedules it.
 type loop struct {
 	// from and to bound what is measured; nothing new begins after to.
 	from, to time.Time
@@ -61,7 +61,7 @@ type client struct {
 // message hands the answer to the script.
 func (c *client) message(p []byte) error { return c.script.took(p) }
 
-// end counts the call and goes on.
+// end records the call's result and starts the next.
 func (c *client) end(err error) {
 	now := time.Now()
 	measured := !now.Before(c.loop.from) && now.Before(c.loop.to)
@@ -84,7 +84,9 @@ func (c *client) end(err error) {
 // again starts the next call, if any. flush is true if the caller will not flush the connection.
 func (c *client) again(flush bool) {
 	now := time.Now()
-	if f, ok := c.script.(finite); ok && !f.more() || !now.Before(c.loop.to) || c.loop.err() != nil {
+	f, isFinite := c.script.(finite)
+	isExhausted := isFinite && !f.more()
+	if isExhausted || !now.Before(c.loop.to) || c.loop.err() != nil {
 		c.loop.working.Done()
 		return
 	}
@@ -92,7 +94,7 @@ func (c *client) again(flush bool) {
 	if c.loop.pace != nil {
 		meant, due := c.loop.pace.take(now, c)
 		if !due {
-			return // it belongs to the pace now
+			return // the pace will wake the client
 		}
 		c.meant = meant
 	}
@@ -110,11 +112,11 @@ func (c *client) begin(flush bool) {
 		return
 	}
 	if flush {
-		_ = c.conn.flush() // end hears of it
+		_ = c.conn.flush() // an error reaches end
 	}
 }
 
-// fail stops the loop. The first error counts.
+// fail stops the loop. The first error wins.
 func (l *loop) fail(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -129,7 +131,7 @@ func (l *loop) err() error {
 	return l.failed
 }
 
-// start sets the clients to work.
+// start starts the clients.
 func (l *loop) start(clients []*client) {
 	l.working.Add(len(clients))
 	for _, c := range clients {
@@ -137,7 +139,7 @@ func (l *loop) start(clients []*client) {
 	}
 }
 
-// wait returns when no client is at work any more. Calls that do not end are cut off, with their connections.
+// wait waits until all clients have finished. It aborts calls that do not end, by closing their connections.
 func (l *loop) wait(ctx context.Context, conns []*conn) error {
 	done := make(chan struct{})
 	go func() {
@@ -166,7 +168,7 @@ func (l *loop) wait(ctx context.Context, conns []*conn) error {
 	return l.err()
 }
 
-// A pace says when calls are meant to begin: every so often, whether or not those before have ended.
+// A pace schedules calls at a fixed rate, whether or not earlier ones have ended.
 type pace struct {
 	start time.Time
 	rate  float64 // calls a second
@@ -181,7 +183,7 @@ func (p *pace) due() time.Time {
 	return p.start.Add(time.Duration(float64(p.issued) / p.rate * float64(time.Second)))
 }
 
-// take is the moment at which the next call was meant to begin, if that has come; else the client becomes idle.
+// take returns the scheduled time of the next call if that is due; otherwise the client becomes idle.
 func (p *pace) take(now time.Time, c *client) (meant time.Time, due bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -198,7 +200,7 @@ func (p *pace) take(now time.Time, c *client) (meant time.Time, due bool) {
 	return meant, true
 }
 
-// drive wakes idle clients when their time has come, until the loop is over.
+// drive wakes idle clients when calls are due, until the loop ends.
 func (p *pace) drive(l *loop) {
 	const tick = 500 * time.Microsecond
 	var ready []*client
@@ -226,10 +228,11 @@ func (p *pace) drive(l *loop) {
 	p.dismiss(l)
 }
 
-// dismiss lets idle clients go.
+// dismiss releases the idle clients.
 func (p *pace) dismiss(l *loop) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l.working.Add(-len(p.idle))
-	p.idle, p.over = nil, true
+	p.idle = nil
+	p.over = true
 }

@@ -11,7 +11,7 @@ import (
 
 // A Meter reports a process's cumulative resource usage.
 type Meter interface {
-	// Usage may fail where there is no way to know.
+	// Usage may fail if the platform does not support it.
 	Usage() (Usage, error)
 }
 
@@ -23,10 +23,10 @@ type Usage struct {
 	RSS int64
 }
 
-// Process is the meter of a process of this machine, by its id. It knows Linux alone.
+// Process is the Meter of a local process, by its id. It works only on Linux.
 type Process int
 
-// Processes are the meter of several: their sum.
+// Processes is a Meter that sums several processes.
 type Processes []Process
 
 // Usage is what all have used together.
@@ -83,7 +83,7 @@ func kilobytes(status []byte, name string) int64 {
 	return n << 10
 }
 
-// A watch measures the processes of server and client while something is measured.
+// A watch samples the server's and the client's processes during a measurement.
 type watch struct {
 	server, client Meter
 	began          time.Time
@@ -93,10 +93,10 @@ type watch struct {
 	over, done     chan struct{}
 }
 
-// lookEvery is how often memory is looked at.
-const lookEvery = 100 * time.Millisecond
+// sampleInterval is how often memory is sampled.
+const sampleInterval = 100 * time.Millisecond
 
-// watch begins to watch.
+// watch starts sampling.
 func (b *bench) watch() *watch {
 	w := &watch{server: b.Server, client: Process(os.Getpid()), began: time.Now(), over: make(chan struct{}), done: make(chan struct{})}
 	w.before = [2]Usage{usage(w.server), usage(w.client)}
@@ -108,7 +108,7 @@ func (b *bench) watch() *watch {
 
 func (w *watch) look() {
 	defer close(w.done)
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(sampleInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -122,7 +122,9 @@ func (w *watch) look() {
 
 // stop ends the measurement and returns its result.
 func (w *watch) stop(r *Result) {
-	server, client, parts := usage(w.server), usage(w.client), partsOf(w.server)
+	server := usage(w.server)
+	client := usage(w.client)
+	parts := partsOf(w.server)
 	r.Seconds = time.Since(w.began).Seconds()
 	close(w.over)
 	<-w.done
@@ -136,7 +138,7 @@ func (w *watch) stop(r *Result) {
 	r.ServerGrowth = r.ServerRSS - w.before[0].RSS
 }
 
-// partsOf is what each of several processes has used; none when the meter is of one.
+// partsOf returns the usage of each of several processes, or nothing for a single process.
 func partsOf(m Meter) (parts []Usage) {
 	all, _ := m.(Processes)
 	for _, p := range all {
@@ -145,7 +147,7 @@ func partsOf(m Meter) (parts []Usage) {
 	return parts
 }
 
-// usage is what a meter knows; nothing when it knows nothing.
+// usage returns a meter's usage, or zero if it is unknown.
 func usage(m Meter) Usage {
 	if m == nil {
 		return Usage{}

@@ -12,16 +12,16 @@ import (
 	"time"
 )
 
-// Options say what to run against which server. Zero fields have the defaults that they name.
+// Options select the workload and the server. A zero field takes the default that its comment names.
 type Options struct {
 	// Address is host and port of the server, or of several nodes of one cluster, separated by commas: connections are spread
 	// over them.
 	Address string
 	// Workload is the name of one of [Workloads].
 	Workload string
-	// Clients is how many calls are under way at once; the workload's default when 0.
+	// Clients is the number of concurrent calls; the workload's default when 0.
 	Clients int
-	// Connections carry them; as few as the server's bound of 100 calls on each allows when 0.
+	// Connections is the number of connections. 0 means the fewest that the server's limit of 100 calls each allows.
 	Connections int
 	// WarmUp is not measured, Duration is.
 	WarmUp, Duration time.Duration
@@ -37,7 +37,7 @@ type Options struct {
 	Sessions int
 	// Preload is how many prompts there are before the clock starts, for workloads that read.
 	Preload int
-	// Local makes GetNode read what its node has, without asking the leader.
+	// Local makes GetNode read its node's local state, without contacting the leader.
 	Local bool
 	// Server measures the server's process, or those of several nodes (see [Processes]). It may be nil.
 	Server Meter
@@ -73,7 +73,7 @@ type Result struct {
 	// Nodes is how many addresses the load was spread over, and for the workload events how many subscribers there were.
 	Nodes int  `json:"nodes"`
 	Local bool `json:"local_reads,omitempty"`
-	// Seconds is how long it was measured. Calls were answered in it, which did Operations: nodes written or read, events.
+	// Seconds is the measured time. Calls counts the calls answered in it, and Operations their nodes or events.
 	Seconds    float64 `json:"seconds"`
 	Calls      int64   `json:"calls"`
 	Operations int64   `json:"operations"`
@@ -81,25 +81,26 @@ type Result struct {
 	// Refused counts the calls rejected for overload. They are retried, and excluded from the other figures.
 	Refused int64   `json:"refused"`
 	Latency Latency `json:"latency_ms"`
-	// Above is how much later than the acknowledgement of its write an event was seen; of the workload events.
+	// Above is the delay from the acknowledgement of a write to its event, for the workload events.
 	Above *Latency `json:"event_after_write_ms,omitempty"`
-	// Acknowledged is how many writes were, warm-up included; ReadBack how many of them were read back and compared.
+	// Acknowledged counts the acknowledged writes, including warm-up, and ReadBack those that were read back and
+	// compared.
 	Acknowledged int64 `json:"acknowledged"`
 	ReadBack     int64 `json:"read_back"`
-	// What the server's process used while it was measured; 0 when unknown. Cores is how many processors it kept busy.
+	// The server's resource usage during the measurement; 0 when unknown. Cores is how many processors it kept busy.
 	ServerCores float64 `json:"server_cpu_cores,omitempty"`
 	ServerCPU   float64 `json:"server_cpu_us_per_operation,omitempty"`
 	// NodeCores are the parts of ServerCores, when the server is several processes.
 	NodeCores []float64 `json:"node_cpu_cores,omitempty"`
-	// ServerRSS is the most memory that was seen in use while it was measured, ServerGrowth how much more that is than at its
-	// beginning, bytes.
+	// ServerRSS is the peak memory observed during the measurement, and ServerGrowth its increase since the start, in
+	// bytes.
 	ServerRSS    int64   `json:"server_rss_bytes,omitempty"`
 	ServerGrowth int64   `json:"server_rss_growth_bytes"`
 	ClientCores  float64 `json:"client_cpu_cores,omitempty"`
 }
 
-// settle works out what follows from the rest.
-func (r *Result) settle() {
+// derive computes the fields that follow from the others.
+func (r *Result) derive() {
 	r.PerSecond = float64(r.Operations) / r.Seconds
 	if r.Operations > 0 {
 		r.ServerCPU = r.ServerCores * 1e6 / r.PerSecond
@@ -113,12 +114,12 @@ type Workload struct {
 	batch       int
 	sessions    int
 	rate        float64
-	// apart: each client has a connection to itself.
+	// apart gives each client its own connection.
 	apart bool
 	run   func(*bench, context.Context) error
 }
 
-// Workloads are all of them.
+// Workloads returns all workloads.
 func Workloads() []Workload {
 	return []Workload{
 		{Name: "write", Short: "AddPrompt", clients: 256, run: (*bench).write},
@@ -153,11 +154,11 @@ func Find(name string) (Workload, error) {
 	return Workload{}, fmt.Errorf("workload %q is unknown: use one of %s", name, strings.Join(names, ", "))
 }
 
-// fill sets what was left out and reports every problem at once.
+// fill applies the defaults and reports every problem at once.
 func (o *Options) fill() (Workload, error) {
 	w, err := Find(o.Workload)
 	if err != nil {
-		return w, err // which values fit depends on it
+		return w, err // the valid values depend on the workload
 	}
 	var problems []error
 	o.Clients = cmp.Or(o.Clients, w.clients)
@@ -247,18 +248,18 @@ func (b *bench) newLedger() *ledger {
 	return l
 }
 
-// seedOf keeps the contents of ledgers apart.
+// seedOf gives each ledger distinct contents.
 func (b *bench) seedOf() uint64 { return uint64(len(b.ledgers)) << 40 }
 
 func (b *bench) random() *rand.Rand { return rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())) }
 
-// found opens the sessions.
-func (b *bench) found(ctx context.Context) error {
-	founders := make([]*founder, b.Sessions)
+// openSessions creates the sessions.
+func (b *bench) openSessions(ctx context.Context) error {
+	openers := make([]*sessionOpener, b.Sessions)
 	scripts := make([]script, b.Sessions)
 	for i := range scripts {
-		founders[i] = &founder{}
-		scripts[i] = founders[i]
+		openers[i] = &sessionOpener{}
+		scripts[i] = openers[i]
 	}
 	most := len(b.target.conns) * callsPerConnection
 	for part := range slices.Chunk(scripts, most) {
@@ -266,7 +267,7 @@ func (b *bench) found(ctx context.Context) error {
 			return fmt.Errorf("open sessions: %w", err)
 		}
 	}
-	for _, f := range founders {
+	for _, f := range openers {
 		b.sessions = append(b.sessions, f.id)
 	}
 	return nil
@@ -274,7 +275,7 @@ func (b *bench) found(ctx context.Context) error {
 
 // load writes prompts before the clock starts.
 func (b *bench) load(ctx context.Context, count int) error {
-	if err := b.found(ctx); err != nil {
+	if err := b.openSessions(ctx); err != nil {
 		return err
 	}
 	const at, each = 4, 500
@@ -310,7 +311,7 @@ func (b *bench) measure(ctx context.Context, scripts []script) error {
 	return b.measureWith(ctx, scripts, counterOf(scripts), func(*loop) {})
 }
 
-// counterOf is how much scripts have done so far that say so; nil when they do not.
+// counterOf returns a function that sums the progress of counted scripts, or nil if the scripts are not counted.
 func counterOf(scripts []script) func() int64 {
 	if _, ok := scripts[0].(counted); !ok {
 		return nil
@@ -323,7 +324,8 @@ func counterOf(scripts []script) func() int64 {
 	}
 }
 
-// measureWith measures; operations are what count says, if it is there, else what the scripts say of each call.
+// measureWith measures the scripts. It takes the number of operations from count if that is set, and otherwise from
+// each call.
 func (b *bench) measureWith(ctx context.Context, scripts []script, count func() int64, begin func(*loop)) error {
 	l := &loop{from: time.Now().Add(b.WarmUp)}
 	l.to = l.from.Add(b.Duration)
@@ -358,16 +360,20 @@ func (b *bench) measureWith(ctx context.Context, scripts []script, count func() 
 		sum.add(t)
 	}
 	r := &b.result
-	r.Calls, r.Operations, r.Refused, r.Latency = sum.calls, sum.operations, sum.refused, sum.percentiles()
+	r.Calls = sum.calls
+	r.Operations = sum.operations
+	r.Refused = sum.refused
+	r.Latency = sum.percentiles()
 	r.Seconds = b.Duration.Seconds()
 	if count != nil {
-		r.Seconds, r.Operations = sample.took.Seconds(), sample.count
+		r.Seconds = sample.took.Seconds()
+		r.Operations = sample.count
 	}
-	r.settle()
+	r.derive()
 	return nil
 }
 
-// A window is what a counter rose by between two moments.
+// A window is the increase of a counter between two times.
 type window struct {
 	start time.Time
 	took  time.Duration
@@ -378,7 +384,7 @@ func (w *window) begin(count int64) { w.start, w.count = time.Now(), -count }
 
 func (w *window) end(count int64) { w.took, w.count = time.Since(w.start), w.count+count }
 
-// await waits for a moment.
+// await waits until a given time.
 func await(ctx context.Context, at time.Time) {
 	select {
 	case <-time.After(time.Until(at)):

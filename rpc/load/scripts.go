@@ -14,8 +14,8 @@ type writer struct {
 	seed   uint64
 	turn   int
 	asked  acknowledged
-	// heard is called for every acknowledged prompt. It may be nil.
-	heard func(id)
+	// onAcknowledged is called for every acknowledged prompt. It may be nil.
+	onAcknowledged func(id)
 }
 
 func (w *writer) choose() acknowledged {
@@ -34,8 +34,8 @@ func (w *writer) took(reply []byte) (err error) {
 		return err
 	}
 	w.ledger.written = append(w.ledger.written, w.asked)
-	if w.heard != nil {
-		w.heard(w.asked.id)
+	if w.onAcknowledged != nil {
+		w.onAcknowledged(w.asked.id)
 	}
 	return nil
 }
@@ -88,9 +88,9 @@ func (w *batcher) took(reply []byte) error {
 	if w.left >= 0 {
 		w.left -= n
 	}
-	if w.heard != nil {
+	if w.onAcknowledged != nil {
 		for _, a := range w.batch {
-			w.heard(a.id)
+			w.onAcknowledged(a.id)
 		}
 	}
 	return nil
@@ -231,22 +231,22 @@ func (m *mixer) took(reply []byte) error { return m.now.took(reply) }
 
 func (m *mixer) operations() int64 { return m.now.operations() }
 
-// A founder opens a session.
-type founder struct {
+// A sessionOpener creates a session.
+type sessionOpener struct {
 	id    id
 	begun bool
 }
 
-func (f *founder) next(b []byte) (method, []byte) {
+func (f *sessionOpener) next(b []byte) (method, []byte) {
 	f.begun = true
 	return methodCreateSession, b
 }
 
-func (f *founder) took(reply []byte) (err error) {
+func (f *sessionOpener) took(reply []byte) (err error) {
 	f.id, err = idField(reply)
 	return err
 }
 
-func (f *founder) operations() int64 { return 1 }
+func (f *sessionOpener) operations() int64 { return 1 }
 
-func (f *founder) more() bool { return !f.begun }
+func (f *sessionOpener) more() bool { return !f.begun }

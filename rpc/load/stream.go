@@ -54,24 +54,24 @@ func (e *CallError) Error() string {
 // errEnded is returned by a write after the server has responded. The receiver gets the response.
 var errEnded = errors.New("the server ended the call before its request was complete")
 
-// errEnough is what a receiver returns that has what it wanted: the call is cancelled and ends well.
+// errEnough is returned by a receiver that needs no more messages: the call is cancelled and counts as successful.
 var errEnough = errors.New("enough")
 
 // codeExhausted is gRPC's RESOURCE_EXHAUSTED, which signals overload.
 const codeExhausted = 8
 
-// A stream is one call under way.
+// A stream is one call in flight.
 type stream struct {
 	conn   *conn
 	id     uint32
 	method method
 	to     receiver
 
-	// Of the reading goroutine.
+	// Owned by the reader goroutine.
 	part   []byte
 	credit int
 
-	// Guarded by conn.mu: what was not sent yet, whether it is all, and how much the server takes.
+	// Guarded by conn.mu: the unsent bytes, whether the request is complete, and the send window.
 	unsent []byte
 	ending bool
 	window int64
@@ -128,7 +128,7 @@ func (c *conn) openLocked(m method, to receiver) (*stream, error) {
 	return s, nil
 }
 
-// write adds to the request of an opened call, and waits while the server has more than ahead bytes to take.
+// write appends to the request of an open call, and blocks while more than ahead bytes are unsent.
 func (s *stream) write(p []byte, ahead int) error {
 	c := s.conn
 	c.mu.Lock()
@@ -148,7 +148,7 @@ func (s *stream) write(p []byte, ahead int) error {
 	return c.broken
 }
 
-// finish says that the request is complete, and waits for the result of the call on ended.
+// finish marks the request as complete, and waits for the result of the call on ended.
 func (s *stream) finish(ctx context.Context, ended <-chan error) error {
 	s.conn.mu.Lock()
 	s.ending = true
@@ -165,7 +165,7 @@ func (s *stream) finish(ctx context.Context, ended <-chan error) error {
 	}
 }
 
-// sendLocked sends of a request what the server takes now, and keeps the rest for later.
+// sendLocked sends as much of a request as flow control allows, and buffers the rest.
 func (c *conn) sendLocked(s *stream, p []byte) {
 	waits := len(s.unsent) > 0
 	if !waits {
@@ -202,7 +202,7 @@ func (c *conn) framesLocked(s *stream, p []byte) (sent int) {
 	}
 }
 
-// resumeLocked sends what the server did not take before.
+// resumeLocked sends the data that flow control held back.
 func (c *conn) resumeLocked() {
 	waiting := c.blocked[:0]
 	for _, s := range c.blocked {
@@ -238,7 +238,7 @@ func (c *conn) windowUpdate(h frameHeader, p []byte) error {
 	return nil
 }
 
-// data takes a part of an answer, hands on the messages that are complete, and lets the server send more.
+// data consumes part of a response, delivers the complete messages, and extends the server's window.
 func (c *conn) data(h frameHeader, p []byte) error {
 	c.credit += len(p)
 	if c.credit >= connectionWindow/2 {
@@ -271,7 +271,7 @@ func (c *conn) data(h frameHeader, p []byte) error {
 	return nil
 }
 
-// take splits what arrived into messages. What is incomplete waits for the rest.
+// take splits received bytes into messages, and buffers an incomplete one.
 func (s *stream) take(p []byte) error {
 	if len(s.part) > 0 {
 		s.part = append(s.part, p...)
@@ -337,7 +337,7 @@ func (c *conn) headers(h frameHeader) error {
 	return nil
 }
 
-// status is what the trailers say of a call.
+// status returns the call's result from its trailers.
 func (c *conn) status(s *stream) error {
 	if s == nil || c.fields.grpcStatus == "0" {
 		return nil

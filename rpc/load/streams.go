@@ -23,7 +23,7 @@ func (d *digest) add(id, content []byte) {
 	d.count++
 }
 
-// digestsOf are what readers of the sessions of a ledger must come to.
+// digestsOf returns the expected digests of a ledger's sessions.
 func digestsOf(l *ledger) []digest {
 	all := make([]digest, len(l.sessions))
 	seed := maphash.MakeSeed()
@@ -38,7 +38,7 @@ func digestsOf(l *ledger) []digest {
 	return all
 }
 
-// A streamer reads all prompts of a session, one session after the other, and sees that they are those that were written.
+// A streamer reads all prompts of one session after another, and checks that they are those that were written.
 type streamer struct {
 	sessions []id
 	wants    []digest
@@ -51,7 +51,8 @@ type streamer struct {
 func (s *streamer) next(b []byte) (method, []byte) {
 	s.turn++
 	at := s.turn % len(s.sessions)
-	s.want, s.got = s.wants[at], digest{seed: s.wants[at].seed}
+	s.want = s.wants[at]
+	s.got = digest{seed: s.wants[at].seed}
 	b = appendIDField(b, 1, s.sessions[at])
 	return methodStreamQuery, appendVarintField(b, 2, 2) // prompts
 }
@@ -87,8 +88,7 @@ func (b *bench) stream(ctx context.Context) error {
 	return b.measure(ctx, b.each(func() script { return &streamer{sessions: b.sessions, wants: wants} }))
 }
 
-// A follower reads the feed from before the prompts that were written until it has seen the events of all of them, again
-// and again.
+// A follower repeatedly reads the feed, from before the written prompts until it has the events of all of them.
 type follower struct {
 	// after is the event before, empty for the beginning of the feed.
 	after     string

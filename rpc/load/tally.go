@@ -7,18 +7,18 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// What latencies are recorded with: from a microsecond to ten minutes, three digits.
+// The histogram of latencies: from a microsecond to ten minutes, with three significant digits.
 const (
 	shortestLatency = int64(1)
 	longestLatency  = int64(10 * time.Minute / time.Microsecond)
 	latencyDigits   = 3
 )
 
-// A tally counts what was measured. Some connections share one, for each is large.
+// A tally accumulates measurements. Several connections share one, because it is large.
 type tally struct {
 	mu      sync.Mutex // guards all
 	latency *hdrhistogram.Histogram
-	// calls that were answered, what they did (a batch does many things), and the bytes of the answers.
+	// The answered calls, their operations (a batch has many), and the bytes of the responses.
 	calls, operations, refused int64
 }
 

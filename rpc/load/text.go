@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 )
 
-// alphabet is what contents are made of: 6 bits a byte, so that they compress about as little as they may.
+// alphabet has the characters of contents: 6 bits per byte, so that they compress poorly.
 const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789 ."
 
 // appendText appends the content that belongs to a seed: always the same for the same seed and size.
@@ -32,7 +32,7 @@ func mix(z uint64) uint64 {
 	return z ^ z>>31
 }
 
-// appendHash appends 8 bytes that are another's for every number.
+// appendHash appends 8 bytes that differ for every number.
 func appendHash(b []byte, n uint64) []byte { return binary.BigEndian.AppendUint64(b, mix(n+golden)) }
 
 // An id is a UUID as 16 bytes.

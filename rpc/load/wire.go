@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Requests are written and answers are looked at as bytes. Field numbers are those of the contract.
+// Requests are written and responses are read as raw bytes. The field numbers are those of the API.
 
 func appendBytesField(b []byte, field protowire.Number, v []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), v)
@@ -97,7 +97,7 @@ func bytesField(m []byte, field protowire.Number) (found []byte, err error) {
 
 // idField is the id in field 1 of a record.
 func idField(m []byte) (id, error) {
-	// Of all records it is the first field.
+	// The id is the first field of every record.
 	v := m
 	if len(m) >= 2+idTextBytes && m[0] == 1<<3|byte(protowire.BytesType) && m[1] == idTextBytes {
 		v = m[2 : 2+idTextBytes]

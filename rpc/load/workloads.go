@@ -29,14 +29,14 @@ func (b *bench) any() func() acknowledged {
 }
 
 func (b *bench) write(ctx context.Context) error {
-	if err := b.found(ctx); err != nil {
+	if err := b.openSessions(ctx); err != nil {
 		return err
 	}
 	return b.measure(ctx, b.each(func() script { return b.newWriter() }))
 }
 
 func (b *bench) batches(ctx context.Context) error {
-	if err := b.found(ctx); err != nil {
+	if err := b.openSessions(ctx); err != nil {
 		return err
 	}
 	return b.measure(ctx, b.each(func() script { return &batcher{writer: *b.newWriter(), each: b.Batch, left: -1} }))
@@ -55,14 +55,14 @@ func (b *bench) reading(ctx context.Context, make func() script) error {
 	return b.measure(ctx, b.each(make))
 }
 
-// readLocally waits until each node has all that was preloaded, and from then on asks no node for more than it has.
+// readLocally waits until each node has all preloaded data, and then switches to local reads.
 func (b *bench) readLocally(ctx context.Context) error {
 	last := &ledger{size: b.Size, sessions: b.sessions, written: b.preloaded.written[len(b.preloaded.written)-1:]}
 	var scripts []script
 	for range b.target.conns {
 		scripts = append(scripts, &reader{ledger: last})
 	}
-	if err := b.target.exhaust(ctx, scripts); err != nil { // linearizable: it is there, and so is all before it
+	if err := b.target.exhaust(ctx, scripts); err != nil { // linearizable, so the node also has all earlier writes
 		return err
 	}
 	for _, c := range b.target.conns {
@@ -106,7 +106,7 @@ func (b *bench) newMixer() script {
 	}}
 }
 
-// crowd is many connections with a call now and then.
+// crowd runs many connections, each with an occasional call.
 func (b *bench) crowd(ctx context.Context) error {
 	return b.reading(ctx, func() script {
 		return &mixer{random: b.random(), parts: []portion{
