@@ -366,7 +366,7 @@ func TestFullBackupsInVainComeToAnEnd(t *testing.T) {
 	if err := f.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "--trailing-logs") {
 		t.Errorf("%v after %q", err, said)
 	}
-	if files := names(t, string(f.Folder)); len(files) > 2*maxInVain {
+	if files := names(t, string(f.Folder)); len(files) > 2*maxOvertaken {
 		t.Errorf("it leaves %q", files)
 	}
 }

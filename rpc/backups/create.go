@@ -121,7 +121,7 @@ func (c Creator) ToFile(ctx context.Context, path string) (f backup.File, err er
 	return f, err
 }
 
-// temporaryPrefix begins the names of files that are not whole. They are beside those that they become.
+// temporaryPrefix begins the names of incomplete files, which are in the same directory as the final ones.
 const temporaryPrefix = ".backup-"
 
 // writeFile writes a file that appears under the name that write returns.
@@ -140,10 +140,10 @@ func writeFile(beside string, write func(io.Writer) (name string, err error)) (e
 	if err = errors.Join(err, finish(file, err == nil)); err != nil {
 		return err
 	}
-	return appear(file.Name(), name)
+	return publish(file.Name(), name)
 }
 
-// finish syncs a file that is whole, and closes it.
+// finish closes a file, and syncs it first if it is complete.
 func finish(file *os.File, whole bool) error {
 	var err error
 	if whole {
@@ -152,8 +152,8 @@ func finish(file *os.File, whole bool) error {
 	return errors.Join(err, file.Close())
 }
 
-// appear gives a file its name, for good.
-func appear(temporary, name string) error {
+// publish durably renames a file to its final name.
+func publish(temporary, name string) error {
 	if err := errors.Join(os.Chmod(temporary, fileMode), os.Rename(temporary, name)); err != nil {
 		return err
 	}

@@ -15,11 +15,11 @@ import (
 
 // A Folder holds the backups of one cluster and lineage, as files:
 //
-//	full-<lineage>-<revision>.mgb             the state at a revision, 16 hexadecimal digits
+//	full-<lineage>-<revision>.mgb             the state at a revision, in 16 hexadecimal digits
 //	log-<lineage>-<revision>-<revision>.mgb   the entries after one revision up to another
-//	backup-<time>-<lineage>-<revision>.mgb    the state at a revision, put there by the leader of the cluster, who also deletes it
-//	.backup-…                                 what is not whole; gone when somebody follows into the folder again
-//	LOCK                                      held by who follows into it
+//	backup-<time>-<lineage>-<revision>.mgb    the state at a revision; the cluster's leader writes and deletes it
+//	.backup-…                                 an incomplete file; the next Follower removes it
+//	LOCK                                      held by the Follower that writes to the directory
 type Folder string
 
 var backupName = regexp.MustCompile(`^(full-[0-9a-f]{8}-[0-9a-f]{16}|backup-[0-9TZ]{16}-[0-9a-f]{8}-[0-9a-f]{16}|log-[0-9a-f]{8}-[0-9a-f]{16}-[0-9a-f]{16})\.mgb$`)
@@ -32,7 +32,7 @@ func nameOf(f backup.File) string {
 	return fmt.Sprintf("log-%s-%016x-%016x.mgb", f.Header.Lineage, f.Header.Revision, f.Trailer.Revision)
 }
 
-// A Damaged file is one that does not begin or end as it should.
+// A Damaged file has an invalid header or trailer.
 type Damaged struct {
 	Name string
 	Err  error

@@ -29,7 +29,7 @@ const (
 	// DefaultEvery is how long entries are collected into one increment. It bounds the data lost if the cluster is
 	// lost.
 	DefaultEvery = 10 * time.Second
-	// DefaultBytes is how large an increment grows before its time, bytes as received.
+	// DefaultBytes is the size, in bytes received, at which an increment is finished early.
 	DefaultBytes = 64 << 20
 )
 
@@ -49,9 +49,9 @@ type Follower struct {
 	// Every and Bytes are the age and size at which a non-empty increment is finished; 0 uses the default.
 	Every time.Duration
 	Bytes int64
-	// FullEvery is how old the last full backup may get before another one is taken; 0 for never: increments only get more.
+	// FullEvery is the age of the last full backup at which another is taken. With 0, increments accumulate forever.
 	FullEvery time.Duration
-	// Once ends when all is there that was acknowledged before, instead of waiting for more.
+	// Once stops after all previously acknowledged writes are saved, instead of waiting for more.
 	Once bool
 	// Report receives progress messages. It is required.
 	Report func(text string)
@@ -64,14 +64,14 @@ type Follower struct {
 
 	// fullAt is when this follower took its last full backup, by its own clock.
 	fullAt time.Time
-	// skip is the revision of a full backup whose entries before it are gone.
+	// skip is the revision of a full backup whose preceding entries have been compacted.
 	skip uint64
-	// inVain counts the full backups in a row that took longer than the log goes back.
-	inVain int
+	// overtaken counts the consecutive full backups during which the log was compacted past their revision.
+	overtaken int
 }
 
-// maxInVain bounds them: each is as large as the graph, and nothing comes after it.
-const maxInVain = 3
+// maxOvertaken bounds those backups: each is as large as the graph, and no increment can follow it.
+const maxOvertaken = 3
 
 // Run follows the log until ctx is done, and then stores what it has received and exits cleanly. After its first
 // connection, it waits for unreachable servers.
@@ -96,7 +96,7 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 			reached = true
 			var progressed bool
 			if progressed, err = f.from(ctx, at); progressed {
-				tries, f.inVain = 0, 0
+				tries, f.overtaken = 0, 0
 			}
 		}
 		switch again := f.again(err); {
@@ -183,7 +183,7 @@ func (f *Follower) end(c backup.Choice, files []backup.File) position {
 	return at
 }
 
-// several reports files of more than one history.
+// several reports whether the files belong to more than one history.
 func several(files []backup.File) bool {
 	return slices.ContainsFunc(files[1:], func(g backup.File) bool { return !sameHistory(files[0], g) })
 }
@@ -289,7 +289,7 @@ func (f *Follower) gather(ctx context.Context, w *increments, came <-chan receiv
 	}
 }
 
-// stale reports a full backup that is due to be followed by another.
+// stale reports whether the next full backup is due.
 func (f *Follower) stale(full *pb.BackupHeader) bool {
 	taken := f.fullAt
 	if taken.IsZero() {
@@ -307,10 +307,10 @@ func (f *Follower) explained(ctx context.Context, at position, err error) error 
 		f.Report(fmt.Sprintf("the log after revision %d has been compacted: nothing between it and the full backup at %d can be restored", at.revision, at.full.Revision))
 		f.skip = at.full.Revision
 		return errFull
-	case reasonOf(err) == "LOG_COMPACTED" && f.inVain == maxInVain:
+	case reasonOf(err) == "LOG_COMPACTED" && f.overtaken == maxOvertaken:
 		return errors.New("the cluster compacts its log before a full backup completes, so no increment can follow one: raise --trailing-logs")
 	case reasonOf(err) == "LOG_COMPACTED":
-		f.inVain++
+		f.overtaken++
 		return f.restartFromFull(ctx, fmt.Sprintf("the log after revision %d has been compacted: taking a full backup", at.revision))
 	case status.Code(err) == codes.FailedPrecondition && reasonOf(err) != "ENCRYPTION_REQUIRED":
 		return fmt.Errorf("the directory has backups of another cluster or lineage: choose another directory: %w", err)

@@ -52,7 +52,8 @@ func (w *increments) begin() error {
 	if err != nil {
 		return errors.Join(err, file.Close(), os.Remove(file.Name()))
 	}
-	w.file, w.out = file, out
+	w.file = file
+	w.out = out
 	return nil
 }
 
@@ -69,7 +70,7 @@ func (w *increments) finish() error {
 	}
 	done := backup.File{Header: w.out.Header(), Trailer: trailer}
 	done.Name = filepath.Join(string(w.follower.Folder), nameOf(done))
-	if err := appear(file.Name(), done.Name); err != nil {
+	if err := publish(file.Name(), done.Name); err != nil {
 		return err
 	}
 	w.position.revision, w.position.instant = trailer.Revision, trailer.Instant
