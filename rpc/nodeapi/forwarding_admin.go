@@ -157,7 +157,10 @@ func isNotLeader(err error) bool {
 		return log.Kind == rpc.NoLeader && log.NotProposed
 	}
 	s, ok := status.FromError(err)
-	return err != nil && ok && s.Code() == codes.Unavailable && reasonOf(s) == "NO_LEADER"
+	if err == nil || !ok {
+		return false
+	}
+	return s.Code() == codes.Unavailable && reasonOf(s) == "NO_LEADER"
 }
 
 // unknownLeaderAsNotLeader makes "unknown member" retryable. A joining node learns the leader's id before the cluster

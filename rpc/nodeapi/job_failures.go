@@ -45,7 +45,9 @@ func (a *localAdmin) withFailures(ctx context.Context, all []*pb.ClusterJob) []*
 		if at < 0 {
 			all = append(all, f)
 		} else if j := all[at]; j.Mode != pb.ClusterJob_MODE_PAUSED && j.Mode != pb.ClusterJob_MODE_OFF {
-			f.Mode, f.Behind, f.BehindSince = j.Mode, j.Behind, j.BehindSince
+			f.Mode = j.Mode
+			f.Behind = j.Behind
+			f.BehindSince = j.BehindSince
 			all[at] = f
 		}
 	}

@@ -242,7 +242,8 @@ func (a *localAdmin) Jobs(ctx context.Context) (*pb.ClusterJobsResponse, error) 
 		if err != nil {
 			return nil, err
 		}
-		gc.Due, gc.Detail = true, "removing the rows of deleted data"
+		gc.Due = true
+		gc.Detail = "removing the rows of deleted data"
 		if _, trims := command.GetOperation().(*logpb.Command_TrimEvents); trims {
 			gc.Detail = "trimming events that are past their retention"
 		}

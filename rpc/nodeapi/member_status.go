@@ -305,11 +305,14 @@ func (a *localAdmin) fillLocalStatus(m *pb.ClusterMember) {
 // any member, or empty. Without a leader, lack of contact is not a member's own problem: any member that responds can vote.
 func fillPeerStatus(m *pb.ClusterMember, r *peerpb.StatusReply, err error, leader string) {
 	if err != nil {
-		m.State, m.Problem = pb.ClusterMember_STATE_UNREACHABLE, "unreachable: "+trimGRPCPrefix(err)
+		m.State = pb.ClusterMember_STATE_UNREACHABLE
+		m.Problem = "unreachable: " + trimGRPCPrefix(err)
 		return
 	}
-	m.Applied, m.Version = r.GetApplied(), r.GetVersion()
-	m.ReadReplica, m.MaxFeatureLevel = r.GetReadReplica(), r.GetMaxFeatureLevel()
+	m.Applied = r.GetApplied()
+	m.Version = r.GetVersion()
+	m.ReadReplica = r.GetReadReplica()
+	m.MaxFeatureLevel = r.GetMaxFeatureLevel()
 	m.LastContact = lastContact(time.Duration(r.GetLastContact()))
 	if m.State == pb.ClusterMember_STATE_JOINING {
 		return
