@@ -28,7 +28,7 @@ func newBackupMetrics(registry *prometheus.Registry) backupMetrics {
 	return m
 }
 
-// BackupsTaken says how often the leader takes a backup.
+// BackupsTaken records the interval of the leader's scheduled backups.
 func (m *Metrics) BackupsTaken(interval time.Duration) {
 	m.jobs.backups.interval.Set(interval.Seconds())
 }

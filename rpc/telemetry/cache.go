@@ -1,6 +1,6 @@
 package telemetry
 
-// Cache is how a cache has fared since the start.
+// Cache holds a cache's statistics since the start.
 type Cache struct{ Hits, Requests, Bytes int64 }
 
 // newCacheMetrics reads the cache of this node's store at each scrape.

@@ -1,9 +1,9 @@
 package telemetry
 
-// Disk is how full the disk of a node is, bytes, and what was found damaged on it.
+// Disk is a node's disk usage in bytes, and the corruption found on it.
 type Disk struct {
 	Free, Reserve, Ballast uint64
-	// Refusing: the node takes no writes.
+	// Refusing is set while the node refuses writes.
 	Refusing bool
 	// DamagedStores were moved aside and are still there.
 	DamagedStores int

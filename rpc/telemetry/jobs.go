@@ -8,13 +8,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// jobMetrics count and time what jobs of the leader do about events.
+// jobMetrics count and time the events that the leader's jobs handle.
 type jobMetrics struct {
 	events, failures, registry *prometheus.CounterVec
 	duration                   *prometheus.HistogramVec
 	// watched are requests to the observatory.
 	watched *prometheus.CounterVec
-	// archives, retrievals, vaultErrors and unwatched are there from the start.
+	// archives, retrievals, vaultErrors and unwatched have series from the start.
 	archives, retrievals, vaultErrors, unwatched prometheus.Counter
 	backups                                      backupMetrics
 }
@@ -89,7 +89,7 @@ func (m *Metrics) ObservatoryCalled(status int) {
 	m.jobs.watched.WithLabelValues(statusText(status)).Inc()
 }
 
-// ObservatoryRefused counts events that the observatory does not want.
+// ObservatoryRefused counts events that the observatory rejected.
 func (m *Metrics) ObservatoryRefused(events int) { m.jobs.unwatched.Add(float64(events)) }
 
 func statusText(status int) string {
@@ -99,7 +99,7 @@ func statusText(status int) string {
 	return strconv.Itoa(status)
 }
 
-// VaultAsked counts what the vault was asked for: `archive`, `retrieve` or another thing, which counts only when it fails.
+// VaultAsked counts a request to the vault: `archive`, `retrieve`, or another operation, which counts only if it fails.
 func (m *Metrics) VaultAsked(operation string, err error) {
 	switch {
 	case err != nil:
@@ -117,7 +117,7 @@ type JobGauges struct {
 	desc   *prometheus.Desc
 }
 
-// NewJobGauges makes them of what says how many events each job has still to see.
+// NewJobGauges returns the gauges for a function that reports each job's backlog.
 func NewJobGauges(behind func() (map[string]uint64, error)) *JobGauges {
 	return &JobGauges{behind, prometheus.NewDesc(namespace+"_job_behind_events",
 		"Events that a leader job has yet to consume; absent for a job that is off. Replicated; the leader's value is the most current.", []string{"name"}, nil)}
@@ -149,7 +149,7 @@ func NewErasureGauge(oldest func() time.Time) prometheus.Collector {
 // Describe implements prometheus.Collector.
 func (g *JobGauges) Describe(to chan<- *prometheus.Desc) { to <- g.desc }
 
-// Collect reads the state. One that cannot be read spoils this gauge, not the scrape.
+// Collect reads the state. A failure affects only this gauge, not the scrape.
 func (g *JobGauges) Collect(to chan<- prometheus.Metric) {
 	jobs, err := g.behind()
 	if err != nil {

@@ -6,9 +6,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Members is where a node stands in its cluster.
+// Members is a node's view of its cluster.
 type Members struct {
-	// Leads: this node leads. HasLeader: it knows who does.
+	// Leads is set if this node is the leader, and HasLeader if it knows the leader.
 	Leads, HasLeader bool
 	Term             uint64
 	// Committed and Applied are indexes of log entries.
@@ -19,9 +19,10 @@ type Members struct {
 	Voters, NonVoters int
 	// IntendedVoters is how many voters the cluster should have.
 	IntendedVoters int
-	// Forwarded counts commands that went to the leader, ReadIndexes those that this node, leading, found for others.
+	// Forwarded counts the commands forwarded to the leader, and ReadIndexes the read indexes that this node served to
+	// others as leader.
 	Forwarded, ReadIndexes uint64
-	// Quarantined: the state of this node is not that of the others.
+	// Quarantined is set if this node's state has diverged from that of the others.
 	Quarantined bool
 	// Others are the other members, on the leader; none elsewhere.
 	Others []Member
@@ -34,11 +35,12 @@ type Member struct {
 	ID string
 	// Lag is how many log entries it is not known to have.
 	Lag uint64
-	// Silence is since the leader sent the newest of what the member has answered, or since it leads when that is nothing.
+	// Silence is the time since the leader sent the newest request that the member has answered, or since its election
+	// if there is none.
 	Silence time.Duration
 }
 
-// newMemberMetrics asks the node at each scrape. A failure spoils these metrics, not the scrape.
+// newMemberMetrics queries the node at each scrape. A failure affects only these metrics, not the scrape.
 func newMemberMetrics(read func() (Members, error)) *collector {
 	c := &collector{prefix: "cluster_", note: " As seen by this node."}
 	leads := c.desc("leads", "1 while this node is the leader.")
@@ -88,7 +90,7 @@ func newMemberMetrics(read func() (Members, error)) *collector {
 	return c
 }
 
-// truth is 1 or 0.
+// truth converts a bool to 1 or 0.
 func truth(b bool) float64 {
 	if b {
 		return 1

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// namespace begins every name of ours.
+// namespace is the prefix of all our metric names.
 const namespace = "memory_graph"
 
 // The labels of a call that succeeded, and of one whose caller went away: neither is an error.
@@ -33,11 +33,11 @@ type Options struct {
 	Counts func() (Counts, error)
 	// Tenants reads the state of each tenant; nil leaves their gauges out.
 	Tenants func() ([]Tenant, error)
-	// Cache reads how the cache of this node's store fares; nil leaves its metrics out.
+	// Cache reads the statistics of this node's store cache; nil leaves its metrics out.
 	Cache func() Cache
 	// Disk reads how full the disk of this node is; nil leaves its metrics out.
 	Disk func() Disk
-	// Members reads where this node stands in its cluster; nil leaves its metrics out.
+	// Members reads this node's view of its cluster; nil leaves its metrics out.
 	Members func() (Members, error)
 	// Events holds the node's event counters; nil omits them.
 	Events *NodeEvents
@@ -82,7 +82,8 @@ func New(o Options) *Metrics {
 	m.makeCounters()
 	m.makeCalls()
 	m.makeHistograms()
-	m.plugins, m.jobs = newPluginMetrics(m.registry, o.Plugins), newJobMetrics(m.registry)
+	m.plugins = newPluginMetrics(m.registry, o.Plugins)
+	m.jobs = newJobMetrics(m.registry)
 	if o.Counts != nil {
 		m.registry.MustRegister(newStateGauges(o.Counts))
 	}
@@ -204,7 +205,7 @@ func (m *Metrics) makeHistograms() {
 		[]float64{1, 5, 10, 25, 50, 100, 250, 500, 1000})
 }
 
-// Registry is where further collectors of the same server belong.
+// Registry returns the registry, for further collectors of the same server.
 func (m *Metrics) Registry() *prometheus.Registry { return m.registry }
 
 // Handler answers a scrape. It offers OpenMetrics, which carries exemplars, only with the parameter exemplars=true: that
@@ -309,7 +310,7 @@ func (m *Metrics) Streams(delta int) { m.activeStreams.Add(float64(delta)) }
 // Connections keeps count of connections that are open.
 func (m *Metrics) Connections(delta int) { m.activeConnections.Add(float64(delta)) }
 
-// Why connections are closed.
+// The reasons for closing a connection.
 const (
 	AddressShare    = "address_share"
 	PartialRequests = "partial_requests"
@@ -322,5 +323,5 @@ func (m *Metrics) Closed(reason string) { m.closed.WithLabelValues(reason).Inc()
 // Buffered keeps count of changes that wait for their result.
 func (m *Metrics) Buffered(delta int) { m.buffered.Add(float64(delta)) }
 
-// LastMinute says how this node has fared.
+// LastMinute returns this node's averages over the last minute.
 func (m *Metrics) LastMinute() Minute { return m.window.minute(m.now()) }

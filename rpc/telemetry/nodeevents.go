@@ -39,7 +39,7 @@ func (e *NodeEvents) Totals() (requests, errors, writes uint64) {
 	return e.totals.requests.Load(), e.totals.errors.Load(), e.totals.writes.Load()
 }
 
-// NewNodeEvents makes counters that stand at 0.
+// NewNodeEvents returns counters that start at 0.
 func NewNodeEvents() *NodeEvents {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Namespace: namespace, Name: name, Help: help + " Counted on this node."})
@@ -97,7 +97,7 @@ func (e *NodeEvents) Describe(to chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect hands it over.
+// Collect implements prometheus.Collector.
 func (e *NodeEvents) Collect(to chan<- prometheus.Metric) {
 	for _, part := range e.parts() {
 		part.Collect(to)
@@ -111,16 +111,16 @@ func result(err error) string {
 	return resultOK
 }
 
-// LeaderChanged counts that another node leads.
+// LeaderChanged counts a change of leader.
 func (e *NodeEvents) LeaderChanged() { e.leaderChanges.Inc() }
 
-// SlowDisk counts a write of the log that takes long.
+// SlowDisk counts a slow write to the log.
 func (e *NodeEvents) SlowDisk() { e.slowWrites.Inc() }
 
-// Elected counts that this node asked for votes.
+// Elected counts an election in which this node requested votes.
 func (e *NodeEvents) Elected() { e.elections.Inc() }
 
-// Clock takes in how far the clock of this leader is ahead of the others'.
+// Clock records how far this leader's clock is ahead of the others'.
 func (e *NodeEvents) Clock(ahead time.Duration) {
 	e.clockAlarms.Inc()
 	e.clockAhead.Set(ahead.Seconds())
@@ -142,7 +142,7 @@ func (e *NodeEvents) Compared(wrong int, disputed bool) {
 	e.comparisons.WithLabelValues(found).Inc()
 }
 
-// ReadIndex takes in a question for a read index, asked of the leader, or by the leader of a majority.
+// ReadIndex records a ReadIndex request: from a follower to the leader, or from the leader to a majority.
 func (e *NodeEvents) ReadIndex(ofLeader bool, took time.Duration, err error) {
 	asked := askedMajority
 	if ofLeader {
@@ -155,11 +155,11 @@ func (e *NodeEvents) ReadIndex(ofLeader bool, took time.Duration, err error) {
 	e.readIndex.WithLabelValues(asked).Observe(took.Seconds())
 }
 
-// Certificates counts that certificates were read again, or could not be.
+// Certificates counts a reload of the certificates, by its result.
 func (e *NodeEvents) Certificates(err error) { e.certificates.WithLabelValues(result(err)).Inc() }
 
-// Secrets counts that secrets were read again, or could not be.
+// Secrets counts a reload of the secrets, by its result.
 func (e *NodeEvents) Secrets(err error) { e.secrets.WithLabelValues(result(err)).Inc() }
 
-// PeerRefused counts what the peer port turned away.
+// PeerRefused counts a refusal on the peer port.
 func (e *NodeEvents) PeerRefused() { e.peersRefused.Inc() }

@@ -27,14 +27,14 @@ func NewRaftSink(registerer prometheus.Registerer) (metrics.MetricSink, error) {
 	return renaming, nil
 }
 
-// raftSink is that of the library, but for samples without labels: there are a dozen for each log entry, and the library makes
-// and copies names for each.
+// raftSink wraps the library's sink, and handles unlabelled samples itself: each log entry causes a dozen, and the
+// library would build and copy a name for each.
 type raftSink struct {
 	*raftprom.PrometheusSink
 	registerer prometheus.Registerer
 
 	mu      sync.RWMutex
-	samples map[string]prometheus.Summary // by name as Raft says it; guarded by mu
+	samples map[string]prometheus.Summary // by Raft's name; guarded by mu
 }
 
 // AddSample takes one measurement.
@@ -68,14 +68,14 @@ func (s *raftSink) add(name string) prometheus.Summary {
 	sample := prometheus.NewSummary(prometheus.SummaryOpts{
 		Name: plain, Help: plain, MaxAge: 10 * time.Second, Objectives: map[float64]float64{0.5: 0.05, 0.9: 0.01, 0.99: 0.001},
 	})
-	// A name that is taken stays the other's: nothing of Raft's has two kinds.
+	// If the name is already registered, the existing metric keeps it: no Raft metric has two kinds.
 	_ = s.registerer.Register(sample)
 	s.samples[name] = sample
 	return sample
 }
 
-// MeasureRaft installs the sink to which Raft reports. The sink is global to the process, so only a program's main calls this, once,
-// before it starts Raft.
+// MeasureRaft installs the sink to which Raft reports. The sink is global to the process, so only a program's main
+// calls this, once, before it starts Raft.
 func MeasureRaft(sink metrics.MetricSink) error {
 	forRaft := compat.DefaultConfig(namespace)
 	forRaft.EnableHostname, forRaft.EnableRuntimeMetrics = false, false

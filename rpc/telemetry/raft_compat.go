@@ -5,9 +5,9 @@ import (
 	compat "github.com/hashicorp/go-metrics/compat"
 )
 
-// compatSink adapts a sink to go-metrics/compat, through which raft, raft-boltdb and memberlist report. That package forwards to
-// armon/go-metrics unless the build has the tag hashicorpmetrics, and the two libraries have distinct label types. With this adapter
-// the metrics arrive in either build, so a plain `go install` exports them.
+// compatSink adapts a sink to go-metrics/compat, through which raft, raft-boltdb and memberlist report. That package
+// forwards to armon/go-metrics unless the build has the tag hashicorpmetrics, and the two libraries have distinct label
+// types. With this adapter the metrics arrive in either build, so a plain `go install` exports them.
 type compatSink struct{ metrics.MetricSink }
 
 func (s compatSink) SetGaugeWithLabels(key []string, value float32, labels []compat.Label) {

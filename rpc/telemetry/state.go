@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// newStateGauges reads the replicated state once at each scrape. A failure spoils these gauges, not the scrape.
+// newStateGauges reads the replicated state once at each scrape. A failure affects only these gauges, not the scrape.
 func newStateGauges(counts func() (Counts, error)) *collector {
 	c := &collector{note: " Replicated: every node reports the same value."}
 	active := c.desc("active_sessions", "Sessions that are active.")

@@ -14,7 +14,7 @@ type Tenant struct {
 	Streams int64
 }
 
-// newTenantGauges reads the state of all tenants at each scrape. A failure spoils these gauges, not the scrape.
+// newTenantGauges reads the state of all tenants at each scrape. A failure affects only these gauges, not the scrape.
 func newTenantGauges(tenants func() ([]Tenant, error)) *collector {
 	c := &collector{prefix: "tenant_"}
 	nodes := c.desc("nodes", "Nodes of a tenant, sessions included. Replicated.", "tenant")

@@ -8,7 +8,7 @@ import (
 // windowSeconds is how far averages look back.
 const windowSeconds = 60
 
-// Minute is how a node has fared in the last minute, the running second left out unless there is no other.
+// Minute holds a node's averages over the last minute. The current second is excluded unless it is the only one.
 type Minute struct {
 	// Write and Read are averages, 0 without calls.
 	Write, Read time.Duration
@@ -25,7 +25,7 @@ type second struct {
 
 // window is a ring of the last seconds.
 type window struct {
-	since int64 // Unix seconds of its making
+	since int64 // its creation time, in Unix seconds
 
 	mu   sync.Mutex
 	ring [windowSeconds + 1]second // guarded by mu
@@ -33,7 +33,7 @@ type window struct {
 
 func newWindow(now time.Time) *window { return &window{since: now.Unix()} }
 
-// slotLocked is the second that now lies in. Callers hold mu.
+// slotLocked returns the slot of the current second. Callers hold mu.
 func (w *window) slotLocked(now time.Time) *second {
 	at := now.Unix()
 	s := &w.ring[((at%int64(len(w.ring)))+int64(len(w.ring)))%int64(len(w.ring))]
@@ -75,8 +75,10 @@ func (w *window) minute(now time.Time) Minute {
 			continue
 		}
 		sum.requests += s.requests
-		sum.writes, sum.writing = sum.writes+s.writes, sum.writing+s.writing
-		sum.reads, sum.reading = sum.reads+s.reads, sum.reading+s.reading
+		sum.writes += s.writes
+		sum.writing += s.writing
+		sum.reads += s.reads
+		sum.reading += s.reading
 	}
 	lived := min(max(now.Unix()-w.since+1, 1), windowSeconds)
 	m := Minute{RequestsPerSecond: (sum.requests + lived/2) / lived}

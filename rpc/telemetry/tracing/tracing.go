@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc/stats"
 )
 
-// scope names who makes the spans.
+// scope is the instrumentation scope of the spans.
 const scope = "github.com/globalbusinessadvisors/llm-memory-graph"
 
 // Config says where spans go.
@@ -34,7 +34,7 @@ type Config struct {
 	Share float64
 	// IgnoreParent applies Share to all calls, whatever the caller has decided.
 	IgnoreParent bool
-	// Version and Node say which program it is, and which one of them.
+	// Version and Node identify the release and the node.
 	Version, Node string
 }
 
@@ -68,7 +68,8 @@ func Open(ctx context.Context, cfg Config) (*Exporter, error) {
 	)}, nil
 }
 
-// Server makes a gRPC server trace its calls, as parts of their callers' traces. Health checks and reflection are none.
+// Server makes a gRPC server trace its calls, as parts of their callers' traces. Health checks and reflection are not
+// traced.
 func (e *Exporter) Server() grpc.ServerOption { return grpc.StatsHandler(e.StatsHandler()) }
 
 // StatsHandler returns what [Exporter.Server] installs, for transports other than gRPC.
@@ -80,7 +81,7 @@ func (e *Exporter) StatsHandler() stats.Handler {
 	)
 }
 
-// Close sends what is left, as long as ctx lasts.
+// Close exports the remaining spans, until ctx ends.
 func (e *Exporter) Close(ctx context.Context) error {
 	err := e.provider.Shutdown(ctx)
 	if err != nil {
@@ -97,7 +98,8 @@ func Hook(ctx context.Context, plugin, hook string) (_ context.Context, end func
 	return Span(ctx, hook, attribute.String("plugin", plugin))
 }
 
-// Span begins a part of the traced call that ctx belongs to; call end with what became of it. Where nothing is traced it does nothing.
+// Span starts a child span of the traced call in ctx; call end with its result. It does nothing if the call is not
+// traced.
 func Span(ctx context.Context, name string, attributes ...attribute.KeyValue) (_ context.Context, end func(error)) {
 	parent := api.SpanFromContext(ctx)
 	if !parent.IsRecording() {
@@ -106,7 +108,7 @@ func Span(ctx context.Context, name string, attributes ...attribute.KeyValue) (_
 	ctx, span := parent.TracerProvider().Tracer(scope).Start(ctx, name, api.WithAttributes(attributes...))
 	return ctx, func(err error) {
 		if err != nil {
-			// The text of an error may quote the request, which belongs into no trace.
+			// An error's text may quote the request, which must not appear in a trace.
 			span.SetStatus(codes.Error, "")
 		}
 		span.End()
