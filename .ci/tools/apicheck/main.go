@@ -67,7 +67,8 @@ func check(current module, path string, write bool) error {
 		return fmt.Errorf("the new baseline differs from its source:\n%s", strings.Join(append(broken, added...), "\n"))
 	}
 	if len(broken) > 0 {
-		return fmt.Errorf("incompatible with the Go API in %s (see docs/reference/compatibility.md):\n%s", name, strings.Join(broken, "\n"))
+		return fmt.Errorf("incompatible with the Go API in %s (see docs/reference/compatibility.md):\n%s",
+			name, strings.Join(broken, "\n"))
 	}
 	fmt.Printf("apicheck: %s: %d packages are compatible, with %d additions\n", name, len(released.public()), len(added))
 	return nil

@@ -28,7 +28,8 @@ func followAliases(released, current module) {
 				rename(is, now, name)
 			}
 			// An alias of another released type merges two types, which breaks a type switch that lists both.
-			if was.Pkg() == old && was.Name() == name && is.Pkg() != now && !released.defines(is) {
+			wasDefinedHere := was.Pkg() == old && was.Name() == name
+			if wasDefinedHere && is.Pkg() != now && !released.defines(is) {
 				rename(is, now, name)
 			}
 		}

@@ -43,7 +43,7 @@ func run(least float64, merged, module string, profiles []string, out io.Writer)
 	rooms := map[string]tally{}
 	var total tally
 	for place, b := range blocks {
-		name := room(place, module)
+		name := packageOf(place, module)
 		rooms[name] = rooms[name].plus(b)
 		total = total.plus(b)
 	}
@@ -112,8 +112,8 @@ func read(blocks map[string]block, name string) error {
 
 func generated(file string) bool { return strings.HasSuffix(file, ".pb.go") }
 
-// room names the package of a block, relative to the module.
-func room(place, module string) string {
+// packageOf returns the package of a block, relative to the module.
+func packageOf(place, module string) string {
 	file, _, _ := strings.Cut(place, ":")
 	dir := file[:strings.LastIndexByte(file, '/')+1]
 	return strings.Trim(strings.TrimPrefix(dir, module), "/")

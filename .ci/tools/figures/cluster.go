@@ -33,19 +33,19 @@ type node struct {
 	name, address, folder string
 	command               *exec.Cmd
 	ended                 chan struct{}
-	// yields says that the others come first at the processors: a machine of its own would take nothing from them.
+	// yields gives the other nodes priority for the CPU, to approximate a node on a separate machine.
 	yields bool
 }
 
 func (n *node) pid() int { return n.command.Process.Pid }
 
-// A trio is three nodes of one system, started for one run. Its folder goes when it stops.
+// A trio is three nodes of one system, started for one run. Its directory is removed when it stops.
 type trio struct {
 	bench  *bench
 	folder string
 	nodes  []*node
 	leader *node
-	// secret and gossip are those of our own nodes.
+	// secret and gossip configure memory-graph nodes.
 	secret string
 	gossip []string
 }
@@ -119,16 +119,16 @@ func (t *trio) start(n *node, program string, args []string, environment ...stri
 	return out, nil
 }
 
-// stop ends all nodes and removes their folder.
+// stop stops all nodes and removes their directory.
 func (t *trio) stop() error {
 	for _, n := range t.nodes {
-		_ = n.command.Process.Signal(syscall.SIGTERM) // it may have gone
+		_ = n.command.Process.Signal(syscall.SIGTERM) // it may have exited
 	}
 	for _, n := range t.nodes {
 		kill := time.AfterFunc(stopPatience, func() { _ = n.command.Process.Kill() })
 		<-n.ended
 		kill.Stop()
-		_ = n.command.Wait() // how it ended changes no figure
+		_ = n.command.Wait() // the exit status affects no figure
 	}
 	return os.RemoveAll(t.folder)
 }
@@ -158,7 +158,7 @@ func (b *bench) cluster(ctx context.Context, nodes int) (*trio, error) {
 				return err
 			}
 		}
-		return t.settle(ctx, func(s status) bool { return s.voters() == nodes && s.Leader != "" })
+		return t.awaitCluster(ctx, func(s status) bool { return s.voters() == nodes && s.Leader != "" })
 	})
 }
 
@@ -181,7 +181,7 @@ func (t *trio) join(n *node, gossip string, more ...string) (ready <-chan string
 	return n.watch(out), nil
 }
 
-// watch tells of the line that a node prints when it serves, and of its end.
+// watch reports the line that a node prints when it is ready, and the node's exit.
 func (n *node) watch(out io.Reader) <-chan string {
 	ready := make(chan string, 1)
 	go func() {
@@ -235,7 +235,7 @@ func (s status) voters() (count int) {
 	return count
 }
 
-// member is the one of a node's name: an id is NAME-8HEX.
+// member returns the member with a node's name: an id is NAME-8HEX.
 func (s status) member(name string) (member, bool) {
 	for _, m := range s.Members {
 		if strings.HasPrefix(m.ID, name+"-") {
@@ -245,7 +245,7 @@ func (s status) member(name string) (member, bool) {
 	return member{}, false
 }
 
-// status asks a node.
+// status returns a node's view of the cluster.
 func (t *trio) status(ctx context.Context, n *node) (s status, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
@@ -256,8 +256,8 @@ func (t *trio) status(ctx context.Context, n *node) (s status, err error) {
 	return s, json.Unmarshal(out, &s)
 }
 
-// settle waits until the cluster is as it should be, and notes who leads.
-func (t *trio) settle(ctx context.Context, enough func(status) bool) error {
+// awaitCluster waits until the cluster has formed, and records its leader.
+func (t *trio) awaitCluster(ctx context.Context, enough func(status) bool) error {
 	last := errors.New("nobody leads")
 	for end := time.Now().Add(clusterWait); time.Now().Before(end) && ctx.Err() == nil; pause(ctx, lookAgain) {
 		s, err := t.status(ctx, t.nodes[0])
@@ -337,7 +337,7 @@ func (t *trio) elect(ctx context.Context) error {
 	return errors.Join(ctx.Err(), errors.New("etcd has no leader"))
 }
 
-// askEtcd asks a node of etcd who it is and who leads.
+// askEtcd returns an etcd node's own id and that of its leader.
 func askEtcd(ctx context.Context, address string) (self, leader string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()

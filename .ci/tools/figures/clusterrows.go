@@ -11,16 +11,21 @@ import (
 	"time"
 )
 
-// What a cluster was asked for. Rates are per second, times milliseconds.
+// The targets for a cluster. Rates are per second, times in milliseconds.
 const (
-	clusterWrites, clusterBatched, followerReads = 6_000, 15_000, 10_000
-	besideRate                                   = 2_000
-	subscribedP99                                = 50
-	timesPut, timesGet, timesBeside, timesNodes  = 1, 1.5, 2, 2.6
-	cpuShare                                     = 0.3
-	joinedWithin                                 = 3 * time.Minute
-	joinedP99                                    = 2
-	joinRate                                     = "500"
+	clusterWrites  = 6_000
+	clusterBatched = 15_000
+	followerReads  = 10_000
+	besideRate     = 2_000
+	subscribedP99  = 50
+	timesPut       = 1
+	timesGet       = 1.5
+	timesBeside    = 2
+	timesNodes     = 2.6
+	cpuShare       = 0.3
+	joinedWithin   = 3 * time.Minute
+	joinedP99      = 2
+	joinRate       = "500"
 )
 
 // Where a run sends its calls, as commands name it.
@@ -56,12 +61,14 @@ func clusterRows(count int64) []row {
 	}
 }
 
-// on runs a workload of memory-graph bench against nodes that run.
+// on runs a workload of memory-graph bench against running nodes.
 func (s *session) on(t *trio, to string, args ...string) (result, error) {
 	var addresses, pids []string
 	for _, n := range t.nodes {
 		pids = append(pids, strconv.Itoa(n.pid()))
-		if to == toAll || to == toLeader && n == t.leader || to == toFollower && n != t.leader && len(addresses) == 0 {
+		isWantedLeader := to == toLeader && n == t.leader
+		isWantedFollower := to == toFollower && n != t.leader && len(addresses) == 0
+		if to == toAll || isWantedLeader || isWantedFollower {
 			addresses = append(addresses, n.address)
 		}
 	}
@@ -89,7 +96,7 @@ func started(start func(*bench, context.Context) (*trio, error), measure func(*s
 	}
 }
 
-// perNode is what every figure of a cluster tells beside its rate.
+// perNode formats the details that every cluster figure reports beside its rate.
 func perNode(r result) string {
 	text := whole(r.PerSecond) + "/s"
 	if r.Operations == r.Calls {
@@ -134,7 +141,7 @@ func subscribed(more ...string) func(*session, *trio) (string, verdict, error) {
 	}
 }
 
-// heldBack compares a server of one node with three that have peers, each with a part of one processor.
+// heldBack compares a single-node server with a cluster of three, each node limited to a fraction of one processor.
 func heldBack(s *session) (string, verdict, error) {
 	args := []string{"read", "--local", "--clients", "96", "--connections", "6"}
 	one, err := s.held(s.bench.alone, args)
@@ -150,7 +157,7 @@ func heldBack(s *session) (string, verdict, error) {
 		whole(one.PerSecond), cores(one)), judge(times >= timesNodes), nil
 }
 
-// held runs a workload on nodes that are held to a part of one processor each.
+// held runs a workload on nodes that are each limited to a fraction of one processor.
 func (s *session) held(start func(context.Context) (*trio, error), args []string) (r result, err error) {
 	t, err := start(s.ctx)
 	if err != nil {
@@ -181,7 +188,8 @@ func (b *bench) alone(ctx context.Context) (*trio, error) {
 		if err != nil {
 			return err
 		}
-		t.nodes, t.leader = []*node{n}, n
+		t.nodes = []*node{n}
+		t.leader = n
 		n.address, err = await(ctx, n.watch(out), n.name, time.After(clusterWait))
 		return err
 	})

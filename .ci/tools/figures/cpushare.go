@@ -8,14 +8,14 @@ import (
 	"strconv"
 )
 
-// cpuPeriod is in which a share of a processor is given, microseconds: short, so that a node that has used it up is not away for
+// cpuPeriod is the period of the CPU quota, in microseconds. It is short, so that a throttled node does not stall for
 // long.
 const cpuPeriod = 20_000
 
-// A share holds a process to a part of one processor by a cgroup of its own.
+// A share limits a process to a fraction of one processor, with its own cgroup.
 type share struct{ folder string }
 
-// holdTo puts a process into a new cgroup, of version 1 or 2. Without the right to it, the error is errSkipped.
+// holdTo puts a process into a new cgroup, of version 1 or 2. Without permission it returns errSkipped.
 func holdTo(pid int, part float64, name string) (*share, error) {
 	quota := int(part * cpuPeriod)
 	for _, v := range []struct {
@@ -33,7 +33,7 @@ func holdTo(pid int, part float64, name string) (*share, error) {
 		var errs []error
 		for _, f := range append(v.files, [2]string{"cgroup.procs", strconv.Itoa(pid)}) {
 			path := filepath.Join(folder, f[0])
-			if _, err := os.Stat(path); err != nil { // a file system that takes any file is no cgroup
+			if _, err := os.Stat(path); err != nil { // without the control file, this is not a cgroup
 				errs = append(errs, err)
 				break
 			}

@@ -23,10 +23,10 @@ func document(lines []line) string {
 	return b.String()
 }
 
-// cell keeps a text inside its cell.
+// cell escapes text for a table cell.
 func cell(s string) string { return strings.NewReplacer("|", `\|`, "\n", " ").Replace(s) }
 
-// machine says what was measured on.
+// machine describes the hardware.
 func machine() string {
 	facts := []string{fmt.Sprintf("%d × %s", runtime.NumCPU(), lineOf("/proc/cpuinfo", "model name"))}
 	if kb := lineOf("/proc/meminfo", "MemTotal"); kb != "" {
@@ -52,7 +52,7 @@ func lineOf(path, name string) string {
 	return ""
 }
 
-// loadAverage is that of the last minute, and of the last five.
+// loadAverage returns the load averages of the last minute and the last five.
 func loadAverage() string {
 	text, err := os.ReadFile("/proc/loadavg")
 	fields := strings.Fields(string(text))

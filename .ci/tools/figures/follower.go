@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// slice is how long writes are measured at a time while a follower comes.
+// slice is the length of each measurement of writes while a follower joins.
 const slice = "4s"
 
-// newFollower fills a lone node, measures its writes, and goes on measuring them while a node without data joins. Three nodes would be filled
-// three times as slowly here, and take the processors from the two that this is about.
+// newFollower fills a single node, and measures its writes before and while an empty node joins. Three nodes would fill
+// three times as slowly on one machine, and take CPU time from the two under test.
 func newFollower(s *session, t *trio, count int64) (string, verdict, error) {
 	filled, err := s.on(t, toLeader, "fill", "--preload", strconv.FormatInt(count, 10))
 	if err != nil {
@@ -65,7 +65,7 @@ type joining struct {
 	err  error
 }
 
-// joinLate starts one more node and tells when it is a voter that has what the others have.
+// joinLate starts one more node and reports when it is a voter that has caught up.
 func (t *trio) joinLate(ctx context.Context) (<-chan joining, error) {
 	gossip, err := ports(1)
 	if err != nil {

@@ -13,7 +13,8 @@ type growth struct {
 	// RSS is the server's, bytes; Restart how long until it serves again, milliseconds.
 	RSS     int64   `json:"server_rss_bytes"`
 	Restart float64 `json:"restart_to_ready_ms"`
-	// Content and IDs are the bytes of contents and of ids of nodes and edges, GraphBytes those of the graph's keyspaces on disk.
+	// Content and IDs are the bytes of contents and of ids of nodes and edges, GraphBytes those of the graph's
+	// keyspaces on disk.
 	Content    int64            `json:"content_bytes"`
 	IDs        int64            `json:"id_bytes"`
 	GraphBytes int64            `json:"graph_disk_bytes"`
@@ -28,7 +29,7 @@ type cost struct {
 	Large latency `json:"large_ms"`
 }
 
-// What a large graph may cost.
+// The limits for a large graph.
 const (
 	mostTimes   = 2
 	mostRSS     = 1 << 30

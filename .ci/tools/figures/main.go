@@ -1,5 +1,5 @@
-// Command figures measures the throughput and latency figures of docs/reference/benchmarks.md, and prints them as Markdown tables
-// with the command for each.
+// Command figures measures the throughput and latency figures of docs/reference/benchmarks.md, and prints them as
+// Markdown tables with the command for each.
 //
 // It runs `memory-graph bench`, pgbench and the nodes of clusters, ours and etcd's, as separate processes, and reads the JSON
 // that the benchmarks print. They verify the results; this command only compares them with the aims.
@@ -52,7 +52,7 @@ type bench struct {
 	nodes    int64
 }
 
-// A line is one line of a table: what was measured, what was wanted, what came out.
+// A line is one line of a table: the measurement, its target and its result.
 type line struct {
 	name, target, figure string
 	met                  verdict
@@ -120,11 +120,15 @@ func (b *bench) measure(ctx context.Context, r row) line {
 	l := line{name: r.name, target: r.target, met: open, load: loadAverage()}
 	run := &session{bench: b, ctx: ctx}
 	figure, met, err := r.measure(run)
-	l.figure, l.met, l.commands = figure, met, run.commands
+	l.figure = figure
+	l.met = met
+	l.commands = run.commands
 	if err != nil {
-		l.figure, l.met = "no figure: "+firstLine(err.Error()), no
+		l.figure = "no figure: " + firstLine(err.Error())
+		l.met = no
 		if errors.Is(err, errSkipped) {
-			l.figure, l.met = "not measured: "+firstLine(err.Error()), open
+			l.figure = "not measured: " + firstLine(err.Error())
+			l.met = open
 		}
 	}
 	return l

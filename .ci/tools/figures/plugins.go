@@ -12,7 +12,8 @@ import (
 	"strings"
 )
 
-// What was asked of plugins: microseconds a hook, MB an idle one, and the share of the writes that ten of them may cost.
+// The targets for plugins: microseconds per hook, MB per idle plugin, and the share of write throughput that ten may
+// cost.
 const (
 	compiledHook, moduleHook = 5, 50
 	idleMB                   = 8
@@ -29,7 +30,7 @@ func pluginRows() []row {
 	}
 }
 
-// compiledIn is what the host adds to a hook that looks at every text.
+// compiledIn measures the host's overhead for a hook that inspects every text.
 func compiledIn(s *session) (string, verdict, error) {
 	ns, err := s.goBench("./rpc/plugin", "^BenchmarkHook$/^look$", "ns/op")
 	return fmt.Sprintf("%.1f µs mean", ns/1e3), judge(ns < compiledHook*1e3), err
@@ -57,7 +58,7 @@ func (s *session) goBench(dir, name, unit string) (float64, error) {
 	return strconv.ParseFloat(string(found[1]), 64)
 }
 
-// measured is the plugin whose module is measured: it looks at every text, as guards do.
+// measured is the plugin whose module is measured. Like a guard, it inspects every text.
 const measured = "content_validator"
 
 // oneModule times the hook of a module, whose p99 must be below a limit in microseconds.
@@ -119,7 +120,8 @@ func (s *session) modules(count int) (folder string, err error) {
 	s.modulesDir = folder
 	code := filepath.Join(folder, "plugin.wasm")
 	build := exec.CommandContext(s.ctx, "go", "build", "-buildmode=c-shared", "-ldflags=-s -w", "-o", code, ".")
-	build.Dir, build.Env = source, append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
+	build.Dir = source
+	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
 	if out, err := build.CombinedOutput(); err != nil {
 		return folder, fmt.Errorf("build %s: %s%w", measured, lastLines(string(out)), err)
 	}

@@ -5,5 +5,5 @@ import (
 	"syscall"
 )
 
-// bind has the kernel kill a server when this program has died.
+// bind makes the kernel kill a server when this program dies.
 func bind(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }

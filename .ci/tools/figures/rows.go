@@ -7,22 +7,28 @@ import (
 	"strconv"
 )
 
-// A row measures one figure of the list that this server was built to.
+// A row measures one of the server's performance targets.
 type row struct {
 	name, target string
 	measure      func(*session) (figure string, met verdict, err error)
 }
 
-// What was asked for. Rates are per second, times milliseconds, sizes bytes.
+// The targets. Rates are per second, times in milliseconds, sizes in bytes.
 const (
-	writes256, writes1024, writeP95 = 12_000, 20_000, 50
-	onceLog                         = 1.5
-	imported, batched, gotten       = 20_000, 20_000, 18_000
-	streamed, heard, eventP99       = 150_000, 80_000, 20
-	mixedP95                        = 100
-	busy                            = 0.70
-	crowdRSS                        = 1.5 * (1 << 30)
-	steadyRSS                       = 64 << 20
+	writes256  = 12_000
+	writes1024 = 20_000
+	writeP95   = 50
+	onceLog    = 1.5
+	imported   = 20_000
+	batched    = 20_000
+	gotten     = 18_000
+	streamed   = 150_000
+	heard      = 80_000
+	eventP99   = 20
+	mixedP95   = 100
+	busy       = 0.70
+	crowdRSS   = 1.5 * (1 << 30)
+	steadyRSS  = 64 << 20
 )
 
 func figures() []row {
@@ -45,10 +51,10 @@ func figures() []row {
 	}
 }
 
-// told is what every figure tells beside its rate.
-func told(r result) string {
+// details formats what every figure reports beside its rate.
+func details(r result) string {
 	text := whole(r.PerSecond) + "/s"
-	// The calls of streams and imports are as long as anybody likes.
+	// Streams and imports have no meaningful latency: their calls can be of any length.
 	if r.Operations == r.Calls {
 		text += fmt.Sprintf("; p50 %s, p95 %s, p99 %s ms", short(r.Latency.P50), short(r.Latency.P95), short(r.Latency.P99))
 	}
@@ -86,7 +92,7 @@ func atRate(rate, p95 float64, args ...string) func(*session) (string, verdict, 
 		if err != nil {
 			return "", no, err
 		}
-		return told(r), judge(r.PerSecond >= rate && (p95 == 0 || r.answeredWithin(p95))), nil
+		return details(r), judge(r.PerSecond >= rate && (p95 == 0 || r.answeredWithin(p95))), nil
 	}
 }
 
@@ -115,7 +121,7 @@ func onlyTheLog(s *session) (string, verdict, error) {
 	}
 	times := r.Latency.P50 / r.Disk.Log.P50
 	figure := fmt.Sprintf("%.2f ×: p50 %s ms, bare log append p50 %s ms, append and sync p50 %s ms; %s",
-		times, short(r.Latency.P50), short(r.Disk.Log.P50), short(r.Disk.Sync.P50), told(r))
+		times, short(r.Latency.P50), short(r.Disk.Log.P50), short(r.Disk.Sync.P50), details(r))
 	return figure, judge(times <= onceLog), nil
 }
 
@@ -124,7 +130,7 @@ func steady(s *session) (string, verdict, error) {
 	if err != nil {
 		return "", no, err
 	}
-	return fmt.Sprintf("%s; RSS rose by %d MiB", told(r), r.Growth>>20), judge(r.PerSecond >= streamed && r.Growth < steadyRSS), nil
+	return fmt.Sprintf("%s; RSS rose by %d MiB", details(r), r.Growth>>20), judge(r.PerSecond >= streamed && r.Growth < steadyRSS), nil
 }
 
 func lateness(s *session) (string, verdict, error) {
@@ -134,7 +140,7 @@ func lateness(s *session) (string, verdict, error) {
 	}
 	a := r.Above
 	return fmt.Sprintf("p50 %s, p95 %s, p99 %s ms after the acknowledgement; %s writes/s, p95 %s ms; %s", short(a.P50), short(a.P95), short(a.P99),
-		whole(float64(r.Calls)/r.Seconds), short(r.Latency.P95), told(r)), judge(a.P99 < eventP99), nil
+		whole(float64(r.Calls)/r.Seconds), short(r.Latency.P95), details(r)), judge(a.P99 < eventP99), nil
 }
 
 func mixed(s *session) (string, verdict, error) {
@@ -142,7 +148,7 @@ func mixed(s *session) (string, verdict, error) {
 	if err != nil {
 		return "", no, err
 	}
-	return told(r), judge(r.answeredWithin(mixedP95)), nil
+	return details(r), judge(r.answeredWithin(mixedP95)), nil
 }
 
 func crowd(s *session) (string, verdict, error) {
@@ -150,12 +156,12 @@ func crowd(s *session) (string, verdict, error) {
 	if err != nil {
 		return "", no, err
 	}
-	return told(r), judge(r.Refused == 0 && r.ServerRSS < crowdRSS), nil
+	return details(r), judge(r.Refused == 0 && r.ServerRSS < crowdRSS), nil
 }
 
-// atBusy looks for the rate at which the server keeps 70 % of the machine's processors busy, between a rate that was less and one
-// that was more. A call costs less the more there are at once, so the next rate to try is not simply in proportion.
-// There is a verdict if p95 is not 0.
+// atBusy searches for the rate at which the server keeps 70 % of the machine's processors busy, by narrowing a lower
+// and an upper bound. Calls get cheaper with concurrency, so the next rate to try is not simply proportional. There is
+// a verdict if p95 is not 0.
 func atBusy(workload, clients string, rate, p95 float64) func(*session) (string, verdict, error) {
 	const tries = 6
 	return func(s *session) (string, verdict, error) {
@@ -190,7 +196,7 @@ func atBusy(workload, clients string, rate, p95 float64) func(*session) (string,
 			}
 			rate = low.PerSecond + (high.PerSecond-low.PerSecond)*min(max(share, 0.1), 0.9)
 		}
-		figure := fmt.Sprintf("%.0f %% CPU; %s", 100*best.ServerCores/float64(runtime.NumCPU()), told(best))
+		figure := fmt.Sprintf("%.0f %% CPU; %s", 100*best.ServerCores/float64(runtime.NumCPU()), details(best))
 		if math.Abs(best.ServerCores-want) > 0.07*want {
 			return figure + "; no rate came close to 70 % CPU", open, nil
 		}
@@ -201,7 +207,7 @@ func atBusy(workload, clients string, rate, p95 float64) func(*session) (string,
 	}
 }
 
-// keptUp is the part of the calls that were meant to begin which a server must answer, or the rate was too high for it.
+// keptUp is the share of the scheduled calls that a server must answer; otherwise the rate was too high for it.
 const keptUp = 0.98
 
 // How much faster than PostgreSQL this server is to be.
@@ -214,7 +220,7 @@ func comparisons() []row {
 	}
 }
 
-// against measures both in turn, twice, with a session for each client on both sides.
+// against measures both systems alternately, twice, with one session per client on both sides.
 func against(clients string, times float64) func(*session) (string, verdict, error) {
 	const rounds = 2
 	return func(s *session) (string, verdict, error) {

@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// errSkipped says that what a row needs is not there.
+// errSkipped reports that a prerequisite of a row is missing.
 var errSkipped = errors.New("skipped")
 
-// exitAbsent is how pgbench says that PostgreSQL is not installed.
+// exitAbsent is pgbench's exit code if PostgreSQL is not installed.
 const exitAbsent = 3
 
 // A session is the runs of one row.
@@ -25,11 +25,11 @@ type session struct {
 	bench    *bench
 	ctx      context.Context
 	commands []string
-	// modulesDir is the folder of plugins that was made for this row, which is not told of either.
+	// modulesDir is the row's temporary plugin directory. It is omitted from the printed commands.
 	modulesDir string
 }
 
-// A result is what the programs print, as far as rows look at it.
+// A result has the fields of the programs' output that rows use.
 type result struct {
 	System string `json:"system"`
 	Disk   struct {
@@ -104,8 +104,8 @@ func (s *session) postgres(args ...string) (result, error) {
 	return r, err
 }
 
-// run runs a program and reads what it prints. The folder and the output format are not told of: whoever repeats it by hand has
-// others.
+// run runs a program and parses its output. The printed command omits the directory and the output format, which differ
+// when a reader repeats it.
 func (s *session) run(program string, args []string, dataDir string, more ...string) (r result, err error) {
 	told := filepath.Base(program) + " " + strings.Join(args, " ")
 	if s.modulesDir != "" {
@@ -117,7 +117,7 @@ func (s *session) run(program string, args []string, dataDir string, more ...str
 	}
 	args = slices.Insert(slices.Clone(args), serverFlags(args), more...)
 	cmd := exec.CommandContext(s.ctx, program, args...)
-	// It has a server to stop and a folder to remove.
+	// It must stop its server and remove its directory.
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = time.Minute
 	var out, errs bytes.Buffer
@@ -138,10 +138,12 @@ func (s *session) record(command string) {
 	}
 }
 
-// lastLines is the end of what a program has said: a server that did not start says why before the program that started it gives up.
+// lastLines returns the end of a program's output. A server that fails to start prints the cause just before its parent
+// gives up.
 func lastLines(s string) string {
 	lines := strings.Split(strings.TrimSpace(s), "\n")
-	if lines = lines[max(0, len(lines)-3):]; lines[0] == "" {
+	lines = lines[max(0, len(lines)-3):]
+	if lines[0] == "" {
 		return ""
 	}
 	return strings.Join(lines, "; ") + ": "

@@ -34,5 +34,5 @@ func burst(workload string) func(*session) (string, verdict, error) {
 
 func connections(s *session) (string, verdict, error) {
 	r, err := s.ours("connections", "--clients", "10000", "--rate", "2000")
-	return told(r), judge(r.Refused == 0 && r.ServerRSS < 4e9), err
+	return details(r), judge(r.Refused == 0 && r.ServerRSS < 4e9), err
 }

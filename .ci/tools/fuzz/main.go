@@ -98,7 +98,7 @@ func fuzz(cmd *exec.Cmd, name string, said *bytes.Buffer) error {
 	return err
 }
 
-// timeWasUp says whether a target failed with nothing to say but that its time was up.
+// timeWasUp reports whether a target's only failure was its expired deadline.
 func timeWasUp(said, name string) bool {
 	_, report, failed := strings.Cut(said, "--- FAIL: "+name+" (")
 	if !failed || strings.Contains(said, "Failing input written to") || strings.Contains(said, "failure while testing seed corpus entry") {
@@ -117,7 +117,8 @@ func targets(root string) (all []target, err error) {
 			return err
 		}
 		name := entry.Name()
-		if entry.IsDir() && path != root && (strings.HasPrefix(name, ".") || name == "testdata" || name == "bin" || name == "node_modules") {
+		isIgnored := strings.HasPrefix(name, ".") || slices.Contains([]string{"testdata", "bin", "node_modules"}, name)
+		if entry.IsDir() && path != root && isIgnored {
 			return filepath.SkipDir
 		}
 		if entry.IsDir() || !strings.HasSuffix(name, "_test.go") {

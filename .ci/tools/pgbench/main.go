@@ -23,7 +23,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// exitAbsent says that there is no PostgreSQL here.
+// exitAbsent is the exit code if PostgreSQL is not installed.
 const exitAbsent = 3
 
 func main() {
@@ -56,7 +56,7 @@ type options struct {
 	parent           string
 }
 
-// A report has the names of memory-graph's.
+// A report uses the field names of `memory-graph bench`.
 type report struct {
 	System       string             `json:"system"`
 	Clients      int                `json:"clients"`
@@ -128,7 +128,8 @@ func measure(ctx context.Context, o options, s *server, pool *pgxpool.Pool, writ
 		sum.Merge(w.latency)
 		r.Acknowledged += int64(len(w.written))
 	}
-	r.Seconds, r.Operations = o.duration.Seconds(), sum.TotalCount()
+	r.Seconds = o.duration.Seconds()
+	r.Operations = sum.TotalCount()
 	r.PerSecond = float64(r.Operations) / r.Seconds
 	at := func(q float64) float64 { return float64(sum.ValueAtQuantile(q)) / 1000 }
 	r.Latency = map[string]float64{"p50": at(50), "p95": at(95), "p99": at(99), "p99_9": at(99.9), "max": float64(sum.Max()) / 1000}

@@ -33,7 +33,7 @@ type server struct {
 	log     bytes.Buffer
 }
 
-// account is who PostgreSQL runs as: it refuses to be root.
+// account is the user that runs PostgreSQL, which refuses to run as root.
 type account struct {
 	name     string
 	uid, gid int
@@ -107,7 +107,9 @@ func start(ctx context.Context, o options) (_ *server, err error) {
 	}
 	s.command = who.as(exec.Command(filepath.Join(bin, "postgres"), "-D", data, "-k", s.folder, "-c", "listen_addresses=",
 		"-c", "max_connections="+strconv.Itoa(max(100, o.clients+spareConnections))))
-	s.command.Dir, s.command.Stdout, s.command.Stderr = s.folder, &s.log, &s.log
+	s.command.Dir = s.folder
+	s.command.Stdout = &s.log
+	s.command.Stderr = &s.log
 	if err := s.command.Start(); err != nil {
 		return nil, fmt.Errorf("start postgres: %w", err)
 	}
@@ -148,7 +150,7 @@ func (s *server) stop() error {
 	return errors.Join(err, os.RemoveAll(s.folder))
 }
 
-// cpu is processor time of the server and all its processes, as far as they live.
+// cpu returns the CPU time of the server and its live child processes.
 func (s *server) cpu() time.Duration {
 	postmaster := s.command.Process.Pid
 	sum := cpuOf(postmaster, -1)
@@ -166,7 +168,7 @@ func (s *server) cpu() time.Duration {
 
 func ownCPU() time.Duration { return cpuOf(os.Getpid(), -1) }
 
-// cpuOf is the processor time of a process, if it is a child of the parent; -1: whoever that is.
+// cpuOf returns the CPU time of a process if it is a child of parent; -1 matches any parent.
 func cpuOf(pid, parent int) time.Duration {
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {

@@ -76,7 +76,7 @@ func newID() pgtype.UUID {
 	return u
 }
 
-// run writes until the given moment and counts what ends from the other on.
+// run writes until the end time, and counts the writes that complete after the warm-up.
 func (w *writer) run(ctx context.Context, pool *pgxpool.Pool, from, to time.Time) error {
 	conn, err := pool.Acquire(ctx)
 	if err != nil {
@@ -101,7 +101,7 @@ func (w *writer) run(ctx context.Context, pool *pgxpool.Pool, from, to time.Time
 	return nil
 }
 
-// readBack compares all that was acknowledged with what is there.
+// readBack compares all acknowledged writes with the stored rows.
 func readBack(ctx context.Context, pool *pgxpool.Pool, writers []*writer) (count int64, err error) {
 	var text []byte
 	for _, w := range writers {

@@ -55,7 +55,7 @@ func main() {
 	}
 }
 
-// writeDescriptor writes the file alone, without its imports and comments, in the one encoding that never varies.
+// writeDescriptor writes only the file itself, without imports and comments, in a deterministic encoding.
 func writeDescriptor(name string) error {
 	dir, base := filepath.Split(name)
 	compiler := protocompile.Compiler{
@@ -211,7 +211,7 @@ func generate(root, plugin string, names []string, all []*descriptorpb.FileDescr
 		return err
 	}
 	for _, f := range files {
-		// The stubs' file exists only for the generator: what they name as their source is the file people read.
+		// The stubs' file exists only for the generator, so the stubs name the original .proto file as their source.
 		content := stubSource.ReplaceAllString(f.GetContent(), "/$1")
 		if err := writeFile(filepath.Join(root, filepath.FromSlash(f.GetName())), content); err != nil {
 			return err

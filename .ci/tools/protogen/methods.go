@@ -40,7 +40,8 @@ func fullMethod(m protoreflect.MethodDescriptor) string {
 	return fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())
 }
 
-// readMethodRows returns the rows of methods.txt by full method name. Each of methods, whose keys are Service_Method, needs one.
+// readMethodRows returns the rows of methods.txt by full method name. Each of methods, whose keys are Service_Method,
+// needs one.
 func readMethodRows(name string, methods map[string]protoreflect.MethodDescriptor) (map[string]methodRow, error) {
 	text, err := os.ReadFile(name)
 	if err != nil {

@@ -65,7 +65,8 @@ func writeOpenAPI(root string, files linker.Files) error {
 			if method == nil {
 				return fmt.Errorf("%s %s: no method for operation %s", verb, path, op.OperationID)
 			}
-			op.Summary, op.Description = string(method.Name()), comment(method)
+			op.Summary = string(method.Name())
+			op.Description = comment(method)
 			op.Extensions = map[string]any{
 				"x-grpc-method": fullMethod(method),
 				"x-retry":       rows[fullMethod(method)].retry,
@@ -146,7 +147,9 @@ func adaptBody(op *openapi3.Operation, method protoreflect.MethodDescriptor, exa
 	if name := body.Extensions["x-originalParamName"]; name != "body" {
 		op.Extensions["x-body-field"] = name
 	}
-	body.Extensions, body.Required, body.Description = nil, false, ""
+	body.Extensions = nil
+	body.Required = false
+	body.Description = ""
 	adaptSchema(body.Content[jsonType].Schema)
 	if example != nil {
 		body.Content[jsonType].Example = example.Value.Value
@@ -190,10 +193,13 @@ func adaptParameters(op *openapi3.Operation, method protoreflect.MethodDescripto
 			}
 			name = name[strings.LastIndexByte(name, '.')+1:]
 			path = strings.Replace(path, "{"+p.Name+"}", "{"+name+"}", 1)
-			p.Extensions, p.Name = map[string]any{"x-field": p.Name}, name
+			p.Extensions = map[string]any{"x-field": p.Name}
+			p.Name = name
 		case field != nil && field.IsMap():
-			p.Name, p.Description = base, comment(field)
-			p.Style, p.Explode = openapi3.SerializationDeepObject, new(true)
+			p.Name = base
+			p.Description = comment(field)
+			p.Style = openapi3.SerializationDeepObject
+			p.Explode = new(true)
 			p.Schema = openapi3.NewObjectSchema().WithAdditionalProperties(openapi3.NewStringSchema()).NewRef()
 			p.Example = map[string]any{}
 		}
