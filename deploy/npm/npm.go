@@ -31,10 +31,10 @@ const (
 // ErrNoClient is wrapped by the error for a project without the client.
 var ErrNoClient = errors.New("the client is not installed")
 
-// Contract is the file that the client wants.
+// Contract returns the .proto file that the client needs.
 func Contract() string { return contract }
 
-// Repaired says what was done.
+// Repaired is the result of Repair.
 type Repaired struct {
 	// Path is the file that was put in place.
 	Path string `json:"path"`
@@ -45,8 +45,7 @@ type Repaired struct {
 	Changed bool `json:"changed"`
 }
 
-// Repair puts the file in place for the client that a project, the folder or one above it, has installed. Doing it again changes
-// nothing.
+// Repair installs the file for the client that is installed in a directory or one of its parents. It is idempotent.
 func Repair(project string) (Repaired, error) {
 	client, err := find(project)
 	if err != nil {
