@@ -23,6 +23,10 @@ const (
 	inDataSource
 	inURL
 	inCredential
+	// inMetadata is the metadata of a request, into which a gateway copies the request's headers.
+	inMetadata
+	// inCopiedHeaders is such a copy. Only the headers with the name of a credential are masked.
+	inCopiedHeaders
 )
 
 var (
@@ -33,6 +37,8 @@ var (
 	// settingEndings end those that are credentials only in settings and tools, or hold nothing else there.
 	settingEndings = strings.Fields(`authorizationtoken identitytoken hftoken apikeystring accesskeyid embeddingkey secretvalue
 		connectionstring authentication authconfig apiauth secrets headers`)
+	// headerEndings end those that are credentials only among headers.
+	headerEndings = strings.Fields(`token auth`)
 	// droppedMembers are left out of a request and, by the Go transport, of its tools, where all others are masked.
 	droppedMembers = strings.Fields(`authorization authorization_token api_key apiKey apiAuth authConfig domain_secrets
 		headers extra_headers request_headers`)
@@ -55,7 +61,7 @@ var (
 		chattemplatekwargs`)
 	// schemaNames are content too in a tool definition.
 	schemaNames = setOf(`parameters parameterdefinitions inputs inputexamples functiondeclarations`)
-	// dataNames hold what an application or a log added. So does a name that ends in "metadata".
+	// dataNames hold what an application or a log added.
 	dataNames = setOf(`labels tags args response responseheaders additionalheaders`)
 	urlNames  = setOf(`url uris serverurl baseurl apibase openaiapibase endpoint azureendpoint`)
 	// toolSecretNames hold only credentials in a tool definition, and are ordinary names elsewhere.
@@ -135,6 +141,8 @@ func (p Place) belowName(n plainName) Place {
 		return InContent
 	case p == inCredential:
 		return p
+	case p == inCopiedHeaders && (n.isCredential() || n.endsWith(headerEndings...)):
+		return inCredential
 	case contentNames[string(n)], n.endsWith("schema"), p == InTools && schemaNames[string(n)]:
 		return InContent
 	}
@@ -145,7 +153,11 @@ func (p Place) belowName(n plainName) Place {
 	switch {
 	case p == InData, isToolSettings:
 		return p
-	case dataNames[string(n)], n.endsWith("metadata"):
+	case p == inMetadata && n.endsWith("headers"):
+		return inCopiedHeaders
+	case n.endsWith("metadata"):
+		return inMetadata
+	case p == inMetadata, p == inCopiedHeaders, dataNames[string(n)]:
 		return InData
 	case n.isCredential(), n.endsWith(settingEndings...), string(n) == "token":
 		return inCredential

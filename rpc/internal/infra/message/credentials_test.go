@@ -39,6 +39,14 @@ func TestOrdinaryNamesStay(t *testing.T) {
 	}
 }
 
+func TestHeadersThatAGatewayCopiesIntoMetadata(t *testing.T) {
+	const headers = `{"x-api-key":"SECRET","Authorization":"SECRET","x-shop-token":"SECRET","host":"h.test","x-trace-id":"7"}`
+	wantMasked(t, `{"metadata":{"headers":`+headers+`,"api_key":"kept"}}`, InSettings)
+	wantMasked(t, `{"litellm_metadata":{"requester_custom_headers":`+headers+`}}`, InSettings)
+	wantMasked(t, `{"litellm_params":{"metadata":{"headers":`+headers+`}}}`, InData)
+	wantMasked(t, `{"metadata":{"order":{"headers":{"token":"kept"}}}}`, InSettings)
+}
+
 func TestCredentialsOfTools(t *testing.T) {
 	for _, tool := range []string{
 		`{"type":"mcp","server_url":"https://h.test/mcp?v=2&api_key=SECRET#a","authorization":"SECRET","headers":{"X-Pass":"SECRET"}}`,
