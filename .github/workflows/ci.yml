@@ -1,4 +1,4 @@
-# This workflow passes actionlint, but it has not run on GitHub. The checks are in .ci/run.
+# The checks are in .ci/run.
 # A tag vX.Y.Z publishes what the jobs built, once all of them have passed. deploy/DESIGN.md lists the settings that it needs.
 name: CI
 

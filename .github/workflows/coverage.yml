@@ -1,4 +1,4 @@
-# This workflow is separate from ci.yml, so that its schedule runs no other job and cannot publish. It has not run on GitHub.
+# This workflow is separate from ci.yml, so that its schedule runs no other job and cannot publish.
 name: Coverage
 
 on:
