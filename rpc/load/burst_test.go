@@ -82,8 +82,8 @@ func preloadedBench(t testing.TB, o Options) *bench {
 	return run
 }
 
-// BenchmarkBurst reports the median p95 of 11 bursts of 1,000 requests, half a second apart, on ten open connections to a
-// new server. It reads every write back.
+// BenchmarkBurst reports the median and the range of the p95 of 11 bursts of 1,000 requests, half a second apart, on ten open
+// connections to a new server. It reads every write back.
 func BenchmarkBurst(b *testing.B) {
 	if os.Getenv(cluster.BinaryVariable) == "" {
 		b.Skip("needs " + cluster.BinaryVariable)
@@ -115,6 +115,8 @@ func measureBursts(b *testing.B, newScript func(*bench) script) {
 	b.Log("p95 of each burst:", all)
 	slices.Sort(all)
 	b.ReportMetric(all[len(all)/2].Seconds()*1000, "p95-ms")
+	b.ReportMetric(all[0].Seconds()*1000, "lowest-ms")
+	b.ReportMetric(all[len(all)-1].Seconds()*1000, "highest-ms")
 	b.ReportMetric(0, "ns/op")
 }
 

@@ -141,3 +141,16 @@ func TestLatencyAt70PercentCPU(t *testing.T) {
 		}
 	}
 }
+
+func TestTheRateOfCallsIsTheLastBeforeTheFirstMiss(t *testing.T) {
+	// The p95 meets the target at every rate but 100.
+	b := fake(t, `rate=$6; p95=40; [ $rate = 100 ] && p95=60
+echo "{\"operations_per_second\": $rate, \"latency_ms\": {\"p95\": $p95}}"`)
+	l := b.measure(t.Context(), row{"calls", "", highestCallRate(1)})
+	if !strings.HasPrefix(l.figure, "75/s;") || !strings.HasSuffix(l.figure, "missed at 100/s, with p95 60.0 ms") {
+		t.Errorf("figure: %s", l.figure)
+	}
+	if want := "program bench calls --clients 16 --rate 50 --duration 30s"; l.commands[0] != want {
+		t.Errorf("ran %q, want %q", l.commands[0], want)
+	}
+}

@@ -43,19 +43,32 @@ func idleModule(s *session) (string, verdict, error) {
 
 // goBench runs a Go benchmark of the repository and reads one of its figures.
 func (s *session) goBench(dir, name, unit string) (float64, error) {
+	figures, err := s.goBenchFigures(dir, name, unit)
+	return figures[unit], err
+}
+
+// goBenchFigures runs a Go benchmark of the repository and reads the figures with the given units.
+func (s *session) goBenchFigures(dir, name string, units ...string) (map[string]float64, error) {
 	args := []string{"test", dir, "-run", "^$", "-bench", name, "-benchtime", "1s"}
 	s.commands = append(s.commands, "go "+strings.Join(args, " "))
 	cmd := exec.CommandContext(s.ctx, "go", args...)
 	cmd.Dir = s.bench.root
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		return 0, fmt.Errorf("%s: %s: %w", name, strings.Join(strings.Fields(string(out)), " "), err)
+		return nil, fmt.Errorf("%s: %s: %w", name, strings.Join(strings.Fields(string(out)), " "), err)
 	}
-	found := regexp.MustCompile(`([0-9.]+) ` + regexp.QuoteMeta(unit)).FindSubmatch(out)
-	if found == nil {
-		return 0, fmt.Errorf("%s tells no %s", name, unit)
+	figures := map[string]float64{}
+	for _, unit := range units {
+		found := regexp.MustCompile(`([0-9.]+) ` + regexp.QuoteMeta(unit)).FindSubmatch(out)
+		if found == nil {
+			return nil, fmt.Errorf("%s reports no %s", name, unit)
+		}
+		figures[unit], err = strconv.ParseFloat(string(found[1]), 64)
+		if err != nil {
+			return nil, err
+		}
 	}
-	return strconv.ParseFloat(string(found[1]), 64)
+	return figures, nil
 }
 
 // measured is the plugin whose module is measured. Like a guard, it inspects every text.

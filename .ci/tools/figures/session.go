@@ -20,6 +20,9 @@ var errSkipped = errors.New("skipped")
 // exitAbsent is pgbench's exit code if PostgreSQL is not installed.
 const exitAbsent = 3
 
+// minCallsDuration lets a run of RecordCall include a flush of the store. The first one comes after about 12 s.
+const minCallsDuration = 30 * time.Second
+
 // A session is the runs of one row.
 type session struct {
 	bench    *bench
@@ -71,7 +74,11 @@ type latency struct {
 // ours runs a workload of memory-graph bench.
 func (s *session) ours(args ...string) (result, error) {
 	if args[0] != "grow" && args[0] != "transfer" { // which end by themselves
-		args = slices.Insert(args, serverFlags(args), "--duration", s.bench.duration.String())
+		duration := s.bench.duration
+		if args[0] == "calls" {
+			duration = max(duration, minCallsDuration)
+		}
+		args = slices.Insert(args, serverFlags(args), "--duration", duration.String())
 	}
 	return s.check(s.run(s.bench.binary, append([]string{"bench"}, args...), "--data-dir", "-o", "json"))
 }

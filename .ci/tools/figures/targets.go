@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"runtime"
+	"strconv"
 )
 
 // targetRows are the design targets that one node can show in a few minutes.
@@ -11,6 +12,7 @@ func targetRows() []row {
 	return []row{
 		{"mixed at 70 % CPU, 1,000 clients", "p95 < 50 ms", atBusy("mixed", "1000", 3000*cores, 50)},
 		{"RecordCall at 70 % CPU, 16 clients", "p95 < 50 ms", atBusy("calls", "16", 200*cores, 50)},
+		{"RecordCall at a fixed rate, 16 clients", "the highest rate with p95 < 50 ms", highestCallRate(runtime.NumCPU())},
 		{"burst of 1,000, mixed", "p95 < 100 ms", burst("mixed")},
 		{"burst of 1,000, all writes", "p95 < 100 ms", burst("write")},
 		{"mixed, 1,000 clients that never pause", "p95 < 100 ms", mixed},
@@ -27,8 +29,31 @@ func targetRows() []row {
 // burst runs BenchmarkBurst, which needs MEMORY_GRAPH_BINARY. A failed or refused request leaves the row without a figure.
 func burst(workload string) func(*session) (string, verdict, error) {
 	return func(s *session) (string, verdict, error) {
-		p95, err := s.goBench("./rpc/load", "Burst/"+workload, "p95-ms")
-		return fmt.Sprintf("p95 %s ms, median of 11 bursts; all answered", short(p95)), judge(p95 < mixedP95), err
+		p95, err := s.goBenchFigures("./rpc/load", "Burst/"+workload, "p95-ms", "lowest-ms", "highest-ms")
+		figure := fmt.Sprintf("p95 %s ms, median of 11 bursts from %s to %s ms; all answered",
+			short(p95["p95-ms"]), short(p95["lowest-ms"]), short(p95["highest-ms"]))
+		return figure, judge(p95["p95-ms"] < mixedP95), err
+	}
+}
+
+// highestCallRate raises the rate of RecordCall in steps, and reports the last rate before the first miss. Stopping there
+// keeps a lucky run at a higher rate out of the figure.
+func highestCallRate(cores int) func(*session) (string, verdict, error) {
+	const stepPerCore, firstStep, lastStep = 25, 2, 8
+	return func(s *session) (string, verdict, error) {
+		figure := ""
+		for step := firstStep; step <= lastStep; step++ {
+			rate := step * stepPerCore * cores
+			r, err := s.ours("calls", "--clients", "16", "--rate", strconv.Itoa(rate))
+			if err != nil {
+				return "", no, err
+			}
+			if r.PerSecond < keptUp*float64(rate) || !r.answeredWithin(50) {
+				return fmt.Sprintf("%smissed at %d/s, with p95 %s ms", figure, rate, short(r.Latency.P95)), open, nil
+			}
+			figure = details(r) + "; "
+		}
+		return figure + "no higher rate was tried", open, nil
 	}
 }
 
