@@ -139,6 +139,8 @@ func TestAPage(t *testing.T) {
 		{Commit: "a", Form: "seeded", Began: began.Add(time.Minute), Seeded: []Seeded{
 			{Bug: "S10", What: "forgets <keys>", Caught: true, By: []string{"once/twice"}, Fault: "leader-killed", Seeds: 1, Seconds: 44},
 			{Bug: "S2", What: "no barrier", Seeds: 3, Seconds: 130},
+			{Bug: "S3", What: "loses writes", Caught: true, By: []string{"a/1", "a/2", "b/1", "b/2", "c/1"}, Seeds: 1},
+			{Bug: "S4", What: "keeps its id", Caught: true, By: []string{"round 1 of wiped: n3 has its old id"}, Seeds: 1},
 		}},
 	}
 	for _, r := range runs {
@@ -160,7 +162,7 @@ func TestAPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, got, _ := strings.Cut(string(page), "## Sums")
+	_, got, _ := strings.Cut(string(page), "## Latest pass")
 	const golden = "testdata/page.md"
 	if *update {
 		if err := os.WriteFile(golden, []byte(got), 0o600); err != nil {

@@ -31,14 +31,15 @@ func (l Ledger) Page() string {
 		}
 	}
 	p.printf(preamble, number(LeastOperations), LeastFaults)
-	p.sums()
+	p.latestPass()
 	p.failures()
+	p.bugs()
+	p.allVersions()
 	p.matrix()
 	p.gaps()
 	p.soak()
 	p.simulated()
 	p.seeded()
-	p.bugs()
 	return p.text.String()
 }
 
@@ -54,40 +55,47 @@ type page struct {
 
 func (p *page) printf(format string, args ...any) { fmt.Fprintf(&p.text, format, args...) }
 
-func (p *page) sums() {
-	p.printf("\n## Sums\n\n")
-	all, pass := p.all.Totals, summary{}.with(p.pass).Totals
-	if all.Cells == 0 {
+// latestPass states the result of the latest full pass.
+func (p *page) latestPass() {
+	p.printf("\n## Latest pass\n\n")
+	if p.all.Totals.Cells == 0 {
 		p.printf("No cell has run yet.\n")
 		return
 	}
-	p.printf("- Latest fully tested version%s: %s.\n", p.passRelease(), pass.verdict("**no anomaly in "+number(pass.Operations)+" operations**"))
-	if newest := p.newest(); newest != p.server {
-		p.printf("- Another version has been tested since, but has no full pass yet.\n")
+	pass := summary{}.with(p.pass).Totals
+	p.printf("The latest fully tested version%s: %s.\n", p.passRelease(),
+		pass.verdict("**no anomaly in "+number(pass.Operations)+" operations**"))
+	if p.newest() != p.server {
+		p.printf("Another version has been tested since, but has no full pass yet.\n")
 	}
-	p.printf("- All versions: %s.\n\n", all.verdict("no unexplained anomaly in "+number(all.Operations)+" operations"))
-	p.printf("| | latest fully tested version | all versions |\n|---|--:|--:|\n")
-	for _, row := range []struct {
-		name string
-		of   func(totals) string
-	}{
-		{"cells that count", func(t totals) string { return number(t.Counted) + " of " + number(t.Cells) }},
-		{"operations checked", func(t totals) string { return number(t.Operations) }},
-		{"faults verified to be active", func(t totals) string { return number(t.Faults) }},
-		{"writes acknowledged during a fault", func(t totals) string { return number(t.Meanwhile) }},
-		{"cluster hours", func(t totals) string { return fmt.Sprintf("%.1f", float64(t.Milliseconds)/3.6e6) }},
-		{"seconds with an acknowledged write", func(t totals) string { return share(t.Written, t.Windows) }},
-	} {
-		p.printf("| %s | %s | %s |\n", row.name, row.of(pass), row.of(all))
-	}
-	p.printf(`
-The last row covers only cells that ran alone, and only seconds with a connected majority and no election due.
+	p.totalsTable(pass)
+	p.printf("\nThe last row covers only cells that ran alone, and only seconds with a connected majority and no election due.\n" +
+		"The latest fully tested version can be older than this checkout. The [matrix](#fault-matrix) has a row for each fault.\n")
+}
 
-The latest fully tested version can be older than this checkout. "All versions" adds earlier versions of the server and
-of the harness, so it is weaker evidence about the current code. It covers only recorded runs, and most runs that found
-one of the [bugs](#bugs-found) were not recorded. Early cells had fewer workloads, and counted writes that were already
-in flight when a fault began.
+func (p *page) allVersions() {
+	all := p.all.Totals
+	if all.Cells == 0 {
+		return
+	}
+	p.printf("\n## All versions\n\nIn all recorded runs: %s.\n",
+		all.verdict("no unexplained anomaly in "+number(all.Operations)+" operations"))
+	p.totalsTable(all)
+	p.printf(`
+These totals add earlier versions of the server and of the harness, so they are weaker evidence about the current code.
+Most runs that found one of the [bugs](#bugs-found) were not recorded. Early cells had fewer workloads, and counted
+writes that were already in flight when a fault began.
 `)
+}
+
+func (p *page) totalsTable(t totals) {
+	p.printf("\n| | |\n|---|--:|\n")
+	p.printf("| cells that count | %s of %s |\n", number(t.Counted), number(t.Cells))
+	p.printf("| operations checked | %s |\n", number(t.Operations))
+	p.printf("| faults verified to be active | %s |\n", number(t.Faults))
+	p.printf("| writes acknowledged during a fault | %s |\n", number(t.Meanwhile))
+	p.printf("| cluster hours | %.1f |\n", float64(t.Milliseconds)/3.6e6)
+	p.printf("| seconds with an acknowledged write | %s |\n", share(t.Written, t.Windows))
 }
 
 // passRelease names the release and the commit of the latest full pass in parentheses, if they are recorded.
@@ -116,7 +124,7 @@ func (t totals) verdict(passed string) string {
 		parts = append(parts, "too little to say")
 	}
 	if t.Bugs > 0 {
-		parts = append(parts, "**"+cells(t.Bugs)+" failed because of a bug in the product**")
+		parts = append(parts, "**"+cells(t.Bugs)+" failed because of a [bug in the product](#bugs-found)**")
 	}
 	if others := t.Settled - t.Bugs; others > 0 {
 		parts = append(parts, cells(others)+" failed for reasons attributed to the harness or the machine")
@@ -296,12 +304,29 @@ func (p *page) seeded() {
 		"| | bug | detected by | fault | seeds | after |\n|---|---|---|---|--:|--:|\n")
 	for _, id := range slices.SortedFunc(maps.Keys(p.all.Seeded), func(a, b string) int { return cmp.Compare(rank(a), rank(b)) }) {
 		s := p.all.Seeded[id].Result
-		by := strings.Join(s.By, ", ")
-		if !s.Caught {
-			by = "**nothing**"
-		}
-		p.printf("| %s | %s | %s | %s | %d | %.0f s |\n", s.Bug, cell(s.What), cell(by), cell(s.Fault), s.Seeds, s.Seconds)
+		p.printf("| %s | %s | %s | %s | %d | %.0f s |\n", s.Bug, cell(s.What), cell(detectedBy(s)), cell(s.Fault), s.Seeds, s.Seconds)
 	}
+}
+
+// detectedBy names the first checks that detected a seeded bug. A fault that checks its own effect reports an error
+// instead of a check's name.
+func detectedBy(s Seeded) string {
+	const maxListed = 3
+	if !s.Caught {
+		return "**nothing**"
+	}
+	var names []string
+	for _, name := range s.By[:min(len(s.By), maxListed)] {
+		if strings.HasPrefix(name, "round ") {
+			name = "the fault's own check"
+		}
+		names = append(names, name)
+	}
+	listed := strings.Join(slices.Compact(names), ", ")
+	if len(s.By) > maxListed {
+		return fmt.Sprintf("%s and %d more", listed, len(s.By)-maxListed)
+	}
+	return listed
 }
 
 func (p *page) bugs() {
