@@ -3,6 +3,7 @@ package search
 // This file keeps the cost of a search for one user's turns close to the size of that user's history.
 
 import (
+	"iter"
 	"maps"
 	"slices"
 
@@ -33,13 +34,10 @@ func (f *filter) requireOwnTurns(view graph.View, types []pb.NodeType) error {
 	}
 	docs := make([][]posting, len(f.segments))
 	for owner := range f.owners {
-		for e, err := range view.Walk(graph.Walk{Session: owner}) {
+		for e, err := range turnsOf(view, owner) {
 			left--
 			if err != nil || left < 0 {
 				return err
-			}
-			if !isTurn(e.Type) {
-				continue
 			}
 			r, found, err := f.find(e.Position)
 			if err != nil {
@@ -60,6 +58,19 @@ func (f *filter) requireOwnTurns(view graph.View, types []pb.NodeType) error {
 	f.listedOwners = f.owners
 	f.required = append(f.required, []*postings{turns})
 	return nil
+}
+
+// turnsOf walks one type at a time, and so reads none of the session's spans, documents and context entries.
+func turnsOf(view graph.View, session graph.Position) iter.Seq2[graph.Entry, error] {
+	return func(yield func(graph.Entry, error) bool) {
+		for _, t := range []pb.NodeType{promptType, responseType, toolType} {
+			for e, err := range view.Walk(graph.Walk{Session: session, Type: t}) {
+				if !yield(e, err) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // sharedIndex returns the index for the turns of a recall, whose steps then read each page once.
