@@ -28,7 +28,7 @@ import (
 
 // A Log is the replicated log.
 type Log interface {
-	// Propose commits a command, at most once.
+	// Propose appends a command to the log, and returns its result. The command takes effect once.
 	Propose(ctx context.Context, command []byte) (fsm.Result, error)
 	// Barrier waits until this node has applied what was committed before the call.
 	Barrier(ctx context.Context, staleness time.Duration) error
@@ -148,7 +148,7 @@ func (f *Fleet) Run(ctx context.Context) {
 		select {
 		case <-changed:
 		case whole := <-fetched:
-			// The check below finds the modules that have gone missing since the fetch began.
+			// The settings may have named other modules since the fetch began; lacks finds those.
 			busy = false
 			if !whole || f.lacks() {
 				retry = time.After(retryAfter)

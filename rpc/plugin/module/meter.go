@@ -16,7 +16,7 @@ const (
 	bulkShift = 3
 )
 
-// Opcodes.
+// Opcodes and type codes of the binary format.
 const (
 	opUnreachable = 0x00
 	opBlock       = 0x02

@@ -10,8 +10,8 @@ import (
 // A scanner finds secrets in texts. It is immutable.
 type scanner struct {
 	class *[256]class
-	// by holds the formats by the first byte of their prefix. second marks the possible second bytes: bit b&63 for byte
-	// b.
+	// by holds the formats by the first byte of their prefix.
+	// second marks the bytes that may follow that byte: bit b&63 for byte b.
 	by     [256][]format
 	second [256]uint64
 	roles  [256]byteRole
