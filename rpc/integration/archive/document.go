@@ -66,7 +66,7 @@ func (e *encoder) Read(p []byte) (int, error) {
 
 // ReadDocument reads the archive that is the next value of a JSON stream. It returns the manifest, and the payload as a
 // stream whose io.EOF means that the whole object has been consumed. Members may come in any order, but the payload
-// must be last, because it is not buffered.
+// must follow the format and the manifest, because it is not buffered.
 func ReadDocument(from *jsonstream.Reader) (Manifest, io.Reader, error) {
 	var m Manifest
 	var format string

@@ -155,7 +155,7 @@ func (d *Depot) write(ctx context.Context, name string, write func(io.Writer) er
 		defer close(written)
 		err := write(in)
 		if err != nil {
-			err = fmt.Errorf("create it: %w", err) // a wrapped io.EOF must not be taken for the end of the backup
+			err = fmt.Errorf("create it: %w", err) // wrapped, so that an io.EOF is not taken for the backup's end
 		}
 		in.CloseWithError(err)
 	}()

@@ -20,8 +20,8 @@ var ErrFaulty = errors.New("the backup failed verification")
 const (
 	// firstPause is the delay after a failure. It doubles with each further failure, up to the interval.
 	firstPause = time.Minute
-	// faultyShare sets the minimum delay after an invalid backup, as a share of the interval, because each such backup
-	// stays in the repository.
+	// faultyShare divides the interval to give the minimum delay after an invalid backup, because each such backup
+	// stays in the repository until a good one follows.
 	faultyShare = 4
 	// staleAfter is the age at which an incomplete upload is removed. It exceeds the duration of any backup, because
 	// another leader may still be uploading.
@@ -61,7 +61,7 @@ type Config struct {
 // A Keeper schedules backups, so that there is always a verified one that is younger than the interval.
 //
 // It counts, compares and deletes only the backups of its own graph's lineage. A cluster that was bootstrapped again,
-// perhaps by mistake, therefore deletes no backup from which it could be restored.
+// perhaps by mistake, therefore deletes no backup of the earlier graph.
 type Keeper struct{ config Config }
 
 // New returns a Keeper, which does nothing until Run.
@@ -92,7 +92,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	}.Run(ctx)
 }
 
-// round takes a backup if one is due, and returns when the next one is.
+// round takes a backup if one is due, and returns the time until the next one.
 func (k *Keeper) round(ctx context.Context) (wait time.Duration, err error) {
 	newest, err := k.newest(ctx)
 	if err != nil {

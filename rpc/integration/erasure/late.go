@@ -44,7 +44,8 @@ func (w *Worker) catchUp(ctx context.Context) {
 	}
 }
 
-// nextLate returns a finished erasure with one more member purged.
+// nextLate returns the next state of a finished erasure: with one more member purged, or with no members if all must
+// purge again.
 func (w *Worker) nextLate(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
 	members, err := w.Members.Members()
 	if err != nil {

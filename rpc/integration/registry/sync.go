@@ -140,7 +140,7 @@ func (s *Sync) wanted(events []*pb.Event) (sessions []string, reports []report, 
 type batch struct {
 	*Sync
 	refused atomic.Int64
-	// missing is set after a "not found" response. A proxy without a backend sends the same, and trusting it would lose
+	// missing is set after a 404 or 405 response. A proxy without a backend sends the same, and trusting it would lose
 	// every event until the registry is back. A real registry has accepted a request, or passes the health check.
 	missing, accepted atomic.Bool
 	once              sync.Once

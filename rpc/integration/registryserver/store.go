@@ -14,7 +14,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// File names in the data directory.
+// The store's file in the data directory, and how long to wait for its lock.
 const (
 	fileName    = "registry.db"
 	lockTimeout = time.Second

@@ -99,8 +99,7 @@ func New(c Config) (*Server, error) {
 // Close has nothing to flush: all data is already on disk.
 func (s *Server) Close() error { return nil }
 
-// Serve serves handler, which is the server or a wrapper of it, on lis until ctx is done. It also deletes expired
-// archives.
+// Serve serves h, which is the server or a wrapper of it, on lis until ctx is done. It also deletes expired archives.
 func (s *Server) Serve(ctx context.Context, lis net.Listener, h http.Handler) error {
 	ctx, stop := context.WithCancel(ctx)
 	var sweeping sync.WaitGroup
