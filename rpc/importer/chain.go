@@ -133,9 +133,9 @@ func (cs *chains) add(s *records.StoredSession) *chain {
 	return c
 }
 
-// choose returns the chain that a graph continues, or nil. It prefers the chain of the graph's own session, and then the
-// chain with its conversation id that has most of its messages. The pairing is nil if nodes are paired by id. If another
-// conversation already uses the graph's ids, the graph gets new ones.
+// choose returns the chain that a graph continues, or nil. It prefers the chain of the graph's own session. Otherwise,
+// of the chains with the graph's conversation id, it takes the one that shares the most messages with it. The pairing
+// is nil if nodes are paired by id. If another conversation already uses the graph's ids, the graph gets new ones.
 func (cs *chains) choose(g *Graph, withID []string) (best *chain, pairs pairing) {
 	own := cs.bySession[g.sessionID()]
 	if g.conversation.ID == "" {

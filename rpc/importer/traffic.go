@@ -33,7 +33,7 @@ func eventSize(e records.Event) int {
 		len(e.Scope) + 4*recordOverhead
 }
 
-// A recorder sends events, and counts the records that they produce in a preview.
+// A recorder sends events. It uses a preview to count the records that they produce.
 type recorder struct {
 	ctx    context.Context
 	run    *importRun

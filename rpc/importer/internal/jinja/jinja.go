@@ -8,9 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// FreeNames returns the free variables of a Jinja template, in order and without duplicates: the names in {{ … }} and {%
-// … %} that it does not set itself. Attributes, filters, tests, named arguments and Jinja's own functions do not count.
-// The text is never changed, and text that is not Jinja has no variables.
+// FreeNames returns the free variables of a Jinja template, in order and without duplicates: the names in
+// {{ … }} and {% … %} that it does not set itself. Attributes, filters, tests, named arguments and Jinja's own
+// functions do not count. The text is never changed, and text that is not Jinja has no variables.
 func FreeNames(text string) []string {
 	j := &jinja{text: text, scopes: []map[string]bool{{}}}
 	for j.block() {

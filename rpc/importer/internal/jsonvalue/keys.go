@@ -74,7 +74,7 @@ func (f Fields) EitherText(key string) string {
 // EitherObject is Either for an object.
 func (f Fields) EitherObject(key string) Fields { return Fields{key: f.Either(key)}.Object(key) }
 
-// Pick returns a copy of some members, with their names in snake_case. It omits null members.
+// Pick returns a copy of some members, with their names in snake_case. It omits missing members, but keeps nulls.
 func (f Fields) Pick(keys ...string) Fields {
 	few := make(Fields)
 	for _, key := range keys {

@@ -303,7 +303,7 @@ func (s *claudeSession) writePrompt(l *claudeLog, line *claudeLine, custom []rec
 	s.HandledBy(p.Ref, agent)
 }
 
-// transfer returns the sub-agent of a side chain, taken from the call that assigned its task.
+// transfer returns the sub-agent of a side chain, from the call that assigned its task if any, and records the handoff.
 func (s *claudeSession) transfer(line *claudeLine) *records.AgentRef {
 	task := claudeTask{agent: line.agent(), by: s.answer}
 	for _, t := range slices.Backward(s.tasks) {

@@ -13,8 +13,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
-// Taskmaster reads dialogs with the annotations of Taskmaster-4: {"conversation_id": "dlg-…", "utterances": [{"speaker":
-// …, "text": …, "annotations": [{"name", "value", "context"}, …]}, …]}.
+// Taskmaster reads dialogs with the annotations of Taskmaster-4:
+//
+//	{"conversation_id": "dlg-…", "utterances": [
+//		{"speaker": …, "text": …, "annotations": [{"name", "value", "context"}, …]}, …]}
 //
 // The annotations of a user's utterance are the calls that the assistant made before it answered. Annotations whose
 // contexts end in the same number, such as api_call_3 and api_response_3, form one call. The calls belong to the next

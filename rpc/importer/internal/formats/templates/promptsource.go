@@ -18,9 +18,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
-// PromptSource reads promptsource's files: YAML with dataset, subset and, under templates, Jinja texts of the form "input
-// ||| target". The text is kept unchanged, and its free names are its variables. Templates of one file that differ only
-// in the wording of the input inherit from the first of them.
+// PromptSource reads promptsource's files: YAML with dataset, subset and, under templates, Jinja texts of the form
+// "input ||| target". The text is kept unchanged, and its free names are its variables. Templates of one file that
+// differ only in the wording of the input inherit from the first of them.
 type PromptSource struct{}
 
 // MaxTemplateFileBytes bounds a YAML file. Its nodes take up to a hundred times as much in memory.
