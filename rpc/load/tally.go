@@ -18,7 +18,7 @@ const (
 type tally struct {
 	mu      sync.Mutex // guards all
 	latency *hdrhistogram.Histogram
-	// The answered calls, their operations (a batch has many), and the bytes of the responses.
+	// The answered calls, their operations (a batch has many), and the refused calls.
 	calls, operations, refused int64
 }
 
