@@ -25,7 +25,8 @@ func restartCases() []Case {
 // compacting makes a server take a snapshot every few entries and keep the shortest possible log.
 var compacting = cluster.Compacting()
 
-// compact writes until a compacting server has taken snapshots and dropped all earlier log entries, and then kills it.
+// compact writes until a compacting server has taken snapshots and dropped all earlier log entries. It then kills
+// and restarts the server.
 func (s *Server) compact(t *testing.T) {
 	t.Helper()
 	session := s.session(t, "purpose", "compaction").GetId()

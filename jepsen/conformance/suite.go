@@ -13,7 +13,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
 )
 
-// Run runs all cases concurrently against a target. A case fails if it declares a call that it does not make.
+// Run runs the cases against a target, concurrently except for those with NeedsLog. A case fails if it declares a call
+// that it does not make.
 func Run(t *testing.T, target Target) {
 	for _, c := range Cases() {
 		if c.Durable && target.InMemory {

@@ -95,7 +95,8 @@ func (p *Peer) SendData(stream uint32, data []byte) error {
 	return nil
 }
 
-// take waits for space in the send windows, and returns its size, or 0 if there will never be any.
+// take waits for space in the send windows, reserves up to most bytes, and returns their number. It returns 0 once the
+// stream or the connection has ended.
 func (p *Peer) take(stream uint32, most int) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -263,7 +263,7 @@ func stillMissing(lacked int, did []ledger.Cell, root bool) string {
 
 func isRoot() bool { return os.Geteuid() == 0 }
 
-// leg is how long one workload runs in a soak. It is bounded because the checked history must fit into memory.
+// leg is the duration of each cell in a soak. It is bounded because the checked history must fit into memory.
 const leg = 2 * time.Minute
 
 // soak injects faults that kill no process into one cluster, until the time is up and enough cells have run. It then
