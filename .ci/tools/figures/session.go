@@ -28,7 +28,7 @@ type session struct {
 	bench    *bench
 	ctx      context.Context
 	commands []string
-	// modulesDir is the row's temporary plugin directory. It is omitted from the printed commands.
+	// modulesDir is the row's temporary plugin directory. The printed commands show it as DIR.
 	modulesDir string
 }
 
