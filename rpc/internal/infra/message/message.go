@@ -199,8 +199,10 @@ func continues(a, b Message) bool {
 		return false
 	}
 	hasToolCalls := len(a.ToolCalls)+len(b.ToolCalls) > 0
-	bothHaveText := b.Has(Text) && a.Has(Text)
-	return b.IsStep || hasToolCalls || !bothHaveText
+	if b.IsStep || hasToolCalls {
+		return true // checked first, because a grows with each merge and scanning it every time would be quadratic
+	}
+	return !b.Has(Text) || !a.Has(Text)
 }
 
 // NormalizeFinishReason translates a provider's finish reason into OpenAI's vocabulary: stop, length, tool_calls or

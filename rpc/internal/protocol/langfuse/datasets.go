@@ -62,9 +62,11 @@ func presentEach[T any](all []T, present func(T) object) []object {
 // findDataset returns the dataset with a name, which Python 2 and some JavaScript calls escape twice.
 func (a *API) findDataset(r *request, name string) (*pb.Dataset, error) {
 	d, err := a.datasets().GetDataset(r.ctx, &pb.DatasetRequest{Dataset: name})
+	if err == nil {
+		return d, nil
+	}
 	plain, _ := url.PathUnescape(name)
-	wasEscaped := plain != "" && plain != name && utf8.ValidString(plain)
-	if err != nil && wasEscaped {
+	if plain != "" && plain != name && utf8.ValidString(plain) {
 		return a.datasets().GetDataset(r.ctx, &pb.DatasetRequest{Dataset: plain})
 	}
 	return d, err

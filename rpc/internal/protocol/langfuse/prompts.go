@@ -133,8 +133,10 @@ func (a *API) addPromptID(r *request, o object) error {
 	name, _ := o["promptName"].(string)
 	version, _ := o["promptVersion"].(json.RawMessage)
 	req, invalid := selectPrompt(name, url.Values{"version": {string(version)}})
-	isValidName := name != "" && len(name) <= graph.MaxNameBytes && !strings.ContainsFunc(name, unicode.IsControl)
-	if invalid != nil || req.Version == nil || !isValidName {
+	if invalid != nil || req.Version == nil {
+		return nil
+	}
+	if name == "" || len(name) > graph.MaxNameBytes || strings.ContainsFunc(name, unicode.IsControl) {
 		return nil
 	}
 	p, err := a.prompts().GetPrompt(r.ctx, req)
