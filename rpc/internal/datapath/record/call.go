@@ -89,7 +89,8 @@ func prepare(d *txn.Draft, c *request.Call) (_ *request.Prepared, err error) {
 	return request.Prepare(d, c), nil
 }
 
-// splitOutput returns the alternative replies of a call, and its executions with those of the tools that the provider ran.
+// splitOutput returns the alternative replies of a call, and its executions, including those of the tools that the
+// provider ran.
 func splitOutput(c *request.Call) (replies []message.Message, executions []*request.Execution) {
 	executions = slices.Clone(c.Executions)
 	for _, m := range c.Output {
@@ -134,7 +135,7 @@ func (p *planner) locate(c *request.Prepared, result *Result) (*txn.Session, *de
 	return route.Session, report, err
 }
 
-// describe sets what a call has become.
+// describe fills in the result from a call's response and report.
 func (r *Result) describe(response *pb.Node, report *dedup.Report) {
 	r.SessionID = response.GetSessionId()
 	r.NodeID = response.GetId()

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// A plan of at most smallPlan traces or items is as quick as its rivals.
+	// A plan of at most smallPlan traces or items is as fast as the writes that compete with it.
 	smallPlan = 4
 	// conflictDivisor shrinks a plan that conflicts although it has fewer conditions.
 	conflictDivisor = 4

@@ -25,7 +25,8 @@ func (r *Result) checkErased(d *txn.Draft, c *request.Prepared) error {
 	return err
 }
 
-// noteErased names the session that has an earlier report of an erased call, or only the call if that is another user's.
+// noteErased records which session holds an earlier report of an erased call. If that session is another user's, it
+// records only the call's response.
 func (r *Result) noteErased(d *txn.Draft, sessionID string, c *request.Prepared) {
 	if routing.NamesOtherUser(d, sessionID, c) {
 		r.erasedResponseID = dedup.FindCall(d, c, nil).GetId()
@@ -76,7 +77,8 @@ func eraseRacing(t *txn.Txn, results []Result) error {
 	return err
 }
 
-// EraseEarlierReport erases what a refused call has shown to belong to an earlier erasure, once.
+// EraseEarlierReport erases the session or the response that noteErased recorded for a refused call. Calling it again
+// does nothing.
 func (r *Result) EraseEarlierReport(t *txn.Txn) (err error) {
 	switch {
 	case r.erasedSessionID != "":

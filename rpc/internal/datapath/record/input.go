@@ -59,8 +59,8 @@ func namedReplies(turns []*request.Message) (n uint32) {
 	return n
 }
 
-// storeMessages gives the system messages of an input and its turns from the index first on their entries, plans those
-// that are new, and advances t past them. Unless first is 0, that turn has its entry already.
+// storeMessages assigns entries to the system messages of an input, and to its turns starting at index first. It plans
+// the new messages, and advances t past them. If first is not 0, the turn at that index already has its entry.
 func (w *callWriter) storeMessages(c *request.Prepared, t *matching.Cursor, first int) {
 	for _, in := range c.Messages {
 		if in.Role.IsInstruction() {
@@ -148,7 +148,8 @@ func (w *callWriter) storeSettings(modelCall *pb.ModelCall, c *request.Call) {
 	}
 }
 
-// ownOrder returns the order that a call must store, which is none if the entry of its setting has it.
+// ownOrder returns the order that a call must store itself. It returns nil if the setting's entry already has that
+// order.
 func (w *callWriter) ownOrder(entry *pb.Node, order message.Order) []byte {
 	shared := message.Order(stored.Entry(entry).Order)
 	isSame := slices.Equal(shared, order) || shared.IsDefault() && order.IsDefault()

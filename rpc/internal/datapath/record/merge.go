@@ -140,7 +140,8 @@ func (m *merger) matchPath(path []*pb.Node) {
 	}
 }
 
-// unify makes the entry from a duplicate of the entry into, and their nodes one unless they are two calls.
+// unify treats the entry `from` as a duplicate of the entry `into`. It also merges their nodes, unless they are two
+// calls.
 func (m *merger) unify(from, into *pb.Node) {
 	m.successor[from.Id] = into.Id
 	a, b := m.draft.Node(stored.Entry(from).NodeId), m.draft.Node(m.resolve(stored.Entry(into).NodeId))

@@ -181,8 +181,8 @@ func (w *callWriter) takeOver(inferred, half *pb.Node) *pb.Node {
 	return inferred
 }
 
-// arrivalOf returns the arrival of a call that takes over an inferred response, whose node is older than the call's report.
-// half is nil unless a part of the call was reported before.
+// arrivalOf returns the arrival time of a call that takes over an inferred response. The response's node is older than
+// the call's report. half is nil unless a part of the call was reported before.
 func (w *callWriter) arrivalOf(half *pb.Node) *timestamppb.Timestamp {
 	if w.draft.Snap.System().FeatureLevel < txn.ArrivalLevel {
 		return nil
@@ -190,7 +190,8 @@ func (w *callWriter) arrivalOf(half *pb.Node) *timestamppb.Timestamp {
 	return cmp.Or(stored.ArrivedAt(half), timestamppb.New(w.draft.Snap.Now))
 }
 
-// noteReplaced names the response whose tokens another has taken over, so that event consumers can count them once.
+// noteReplaced records in n the id of the response whose tokens n has taken over, so that event consumers can count
+// them once.
 func noteReplaced(n, replaced *pb.Node) {
 	const key = "replaces_response_id" // package registry reads it
 	if recorded.TotalTokens(replaced) > 0 {

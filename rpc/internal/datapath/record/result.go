@@ -38,7 +38,7 @@ type Results struct {
 	all []Result
 }
 
-// Result is what became of one call, execution or span.
+// Result is the outcome of one call, execution or span.
 type Result struct {
 	// Err refuses this item alone, and would do so again. Nothing of it was stored.
 	Err       error

@@ -11,8 +11,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// Run plans and commits a batch. It is one stage of package ingest, which has the steps that must follow. An error concerns
-// the whole batch, of which some traces may be stored, each whole or marked as incomplete. Sending the batch again is safe.
+// Run plans and commits a batch. It is one stage of package ingest, which runs the steps that must follow. An error
+// applies to the whole batch. Some of its traces may still have been stored, each either whole or marked as incomplete.
+// Sending the batch again is safe.
 func Run(t *txn.Txn, b Batch) (Results, error) {
 	unlock, err := t.Lock(b.conversations()...)
 	if err != nil {

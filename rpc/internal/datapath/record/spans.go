@@ -151,8 +151,8 @@ func withoutTexts(s *pb.StoredSpan) *pb.StoredSpan {
 	}
 }
 
-// moveSpan moves a span to the session of a key. In a trace with several conversations it may have arrived before the
-// ancestor that says which it belongs to, and the erasure of a user must find the user's texts.
+// moveSpan moves a span to the session of a key. In a trace with several conversations, a span may arrive before the
+// ancestor that identifies its conversation. It must then move, so that the erasure of a user finds the user's texts.
 func moveSpan(d *txn.Draft, old *pb.Node, c *request.Prepared) (merge *routing.Merge) {
 	from := d.Session(old.GetSessionId())
 	if routing.HasSessionKey(d, from, c) || !from.Rearrangeable() {

@@ -200,7 +200,8 @@ func (s *span) identify() ingest.Scope {
 	return sc.Or(s.logfireScope())
 }
 
-// resourceUserMetadata is the key of a call's metadata for the user of its resource. An erasure lists it as a near miss.
+// resourceUserMetadata is the key under which a call's metadata stores the user of its resource. An erasure lists it as
+// a near miss.
 const resourceUserMetadata = "resource.user.id"
 
 // resourceUser returns the user that a span's resource names, who may be the person or only the owner of the process.

@@ -4,8 +4,8 @@ package otlp
 
 import "slices"
 
-// cutAppendedTools returns a list without the tool definitions at its end, and those. Each is the content of a tool message
-// without a call id.
+// cutAppendedTools splits a list into its messages and the tool definitions at its end. Each definition is the content
+// of a tool message without a call id.
 func cutAppendedTools(list []any) (messages, tools []any) {
 	start := len(list)
 	for start > 0 && appendedObject(list[start-1]) != nil {

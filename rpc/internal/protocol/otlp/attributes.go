@@ -246,7 +246,8 @@ func (b branch) finish() any {
 	return map[string]any(b)
 }
 
-// structured is decoded, and also reads JSON that was encoded twice, and lists and dictionaries as Python prints them.
+// structured is like decoded, but also reads JSON that was encoded twice, and lists and dictionaries as Python prints
+// them.
 func structured(v any) any {
 	text, isText := v.(string)
 	if !isText {

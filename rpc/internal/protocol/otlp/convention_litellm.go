@@ -67,8 +67,8 @@ func (s *span) liteLLMUsage() object {
 	return asObject(structured(firstValue(a.value("metadata.usage_object", langfuseMetadata+"usage_object"), a.object("metadata")["usage_object"])))
 }
 
-// withWholeInput corrects the usage details of the callback langfuse. Their input includes the cache writes, and by version
-// the cache reads, although Langfuse's form has both beside it.
+// withWholeInput corrects the usage details that LiteLLM's langfuse callback sends. Their input count includes the
+// cache writes and, in some versions, the cache reads, although Langfuse's format counts both separately.
 func withWholeInput(details object) object {
 	total, hasTotal := details.count("total")
 	output, hasOutput := details.count("output")

@@ -1,9 +1,9 @@
 package otlp
 
-// This file removes the credentials that instrumentations copy from a client's settings into a span. Those that are
-// attributes, or members of settings, are dropped before the call is read. All others are masked in what the span keeps,
-// and later in what its call stores, because digests cover them. Messages, tool arguments and documents are the users'
-// text, which plugins mask.
+// This file removes the credentials that instrumentations copy from a client's settings into a span. A credential that
+// is an attribute, or a member of settings, is dropped before the call is read. All others are masked in the stored
+// span. In the stored call they are masked later, because digests cover them. Messages, tool arguments and documents
+// are the users' text, which plugins mask.
 
 import (
 	"maps"

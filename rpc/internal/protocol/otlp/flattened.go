@@ -40,7 +40,8 @@ var (
 	blockMembers = []string{"text", "toolUse", "toolResult", "reasoningContent", "image", "document", "cachePoint"}
 )
 
-// blocksOrText decodes content that is a provider's list of blocks as JSON text. Any other JSON is what someone wrote.
+// blocksOrText decodes content that is a provider's list of blocks as JSON text. Any other JSON is the message's own
+// text.
 func blocksOrText(content any) any {
 	if _, ok := content.(string); !ok {
 		if asList(content) == nil && asObject(content) == nil {

@@ -1,6 +1,6 @@
 package otlp
 
-// This file turns a span into what is kept of it.
+// This file converts a span to its stored form.
 
 import (
 	"cmp"
@@ -215,8 +215,8 @@ func (s *span) keepContent(kept *pb.StoredSpan, a object) {
 	}
 }
 
-// shorten returns the beginning of a text, in at most so many bytes. JSON stays JSON, because plugins find what its
-// escapes hide only if they can decode it.
+// shorten truncates a text to a limit in bytes. JSON stays valid, because plugins must decode it to find text that is
+// hidden by escapes.
 func shorten(text string, bytes int) string {
 	if len(text) <= bytes {
 		return text

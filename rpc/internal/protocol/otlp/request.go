@@ -41,7 +41,7 @@ type Options struct {
 	Pipeline ingest.Pipeline
 	// WithoutContent keeps no attributes, input or output of spans.
 	WithoutContent bool
-	// Senders, if not nil, counts what the services are sent. tally is that of one request.
+	// Senders, if not nil, counts the items that the services receive. tally holds the counts of one request.
 	Senders *tally.Table
 	tally   *tally.Tally
 	// Warn, if not nil, is called for each warning and each rejection.
@@ -174,7 +174,7 @@ type reading struct {
 	call      *request.Call
 	execution *request.Execution
 	kept      *request.Span
-	// ofCall counts the span's first warnings, which concern its call or its execution.
+	// ofCall is the number of the span's leading warnings that concern its call or its execution.
 	ofCall int
 }
 
@@ -243,7 +243,7 @@ func (r *Request) addSpan(got reading) {
 		r.batch.AddCall(c)
 	}
 	for i, w := range s.warnings {
-		// The invocation has the whole of what a tool span cuts.
+		// The invocation stores in full the values that a tool span truncates.
 		r.Warn(s.id, w, (i < got.ofCall || got.kind != toolSpan) && !slices.Contains(s.notes, w))
 	}
 	if l.Call {

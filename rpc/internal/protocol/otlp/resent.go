@@ -66,7 +66,7 @@ type skippedTurns struct {
 	hasHiddenValue, hasCutValue bool
 }
 
-// readSpan translates a span, and skips what is known of it.
+// readSpan translates a span, and skips the parts that the cache recognizes.
 func (r *Request) readSpan(raw *tracepb.Span, resource object) reading {
 	v := r.recognize(raw)
 	if v == nil {
@@ -257,7 +257,7 @@ func (v *resentSpan) skipsTools() bool {
 	return isKnown && v.comparable && v.raw.DroppedAttributesCount == 0
 }
 
-// shorter returns the span without what is known of it.
+// shorter returns the span without the parts that the cache recognizes.
 func (v *resentSpan) shorter() (*tracepb.Span, skippedTurns) {
 	raw := v.raw
 	known := v.history.Known

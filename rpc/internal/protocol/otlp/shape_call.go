@@ -1,6 +1,7 @@
 package otlp
 
-// This file completes a call with what its span has by shape, where the conventions left a part of it unread.
+// This file fills in the parts of a call that no convention supplied, from the span's values that were recognized by
+// shape.
 
 import (
 	"cmp"
@@ -12,7 +13,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// readContent sets the input and the output of a call, and what else only the shape of its values shows.
+// readContent sets the input and the output of a call, and the other fields that can be found only by the shape of
+// values.
 func (s *span) readContent(c *request.Call, request requestBody, r reply) {
 	c.Output = s.output(c, r)
 	warnings := len(s.warnings)

@@ -13,7 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 )
 
-// A span is one that is being translated.
+// A span holds the state of one OTLP span during its translation.
 type span struct {
 	traceID, id, parentID, name string
 	attributes, resource        object

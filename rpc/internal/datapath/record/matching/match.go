@@ -15,7 +15,8 @@ import (
 const (
 	// maxRepeats bounds the index entries that are read for a message that a session has many times.
 	maxRepeats = 10_000
-	// Looking for runs elsewhere in a session may take so many steps for each message of the input, and so many besides.
+	// The search for runs elsewhere in a session is limited to stepsPerMessage steps for each input message, plus
+	// spareSteps.
 	stepsPerMessage = 8
 	spareSteps      = 4096
 )

@@ -16,12 +16,13 @@ const DefaultCacheBytes = 32 << 20
 // nothing.
 type Cache struct {
 	mu sync.Mutex
-	// The pieces that were used since young was last full are in young. The others are dropped when it is full again.
+	// young holds the pieces that were used since it was last full. old holds the others, and is dropped when young
+	// fills up again.
 	young, old        map[Hash]*piece
 	youngBytes, limit int
 }
 
-// NewCache returns a cache that takes at most about so many bytes.
+// NewCache returns a cache whose memory is limited to approximately the given number of bytes.
 func NewCache(bytes int) *Cache { return &Cache{young: map[Hash]*piece{}, limit: bytes / 2} }
 
 // A piece is what is known of consecutive turns of a conversation, or of tool definitions. It is never changed.

@@ -39,7 +39,7 @@ type reader struct {
 	// split is the input if that is JSON text with a list of messages.
 	split   *message.Split
 	history *History
-	// tools is nil if the request has none. RawTools are they as JSON text, or nil.
+	// tools is nil if the request has no tool definitions. rawTools holds their JSON text, or is nil.
 	tools    *Tools
 	rawTools [][]byte
 	// toolsInInput is true if they are a member of the input.
@@ -173,7 +173,8 @@ func (q *reader) decodedTools(short *pb.RecordCallRequest) *structpb.ListValue {
 	return short.Tools
 }
 
-// readUnknown translates the request without what was recognized, and also returns that shorter request.
+// readUnknown removes the recognized turns and tool definitions from the request, and translates the rest. It also
+// returns the shortened request.
 func (q *reader) readUnknown() (short *pb.RecordCallRequest, c *Call, err error) {
 	short = shallowCopy(q.req)
 	if q.split != nil {

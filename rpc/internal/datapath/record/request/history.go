@@ -84,9 +84,9 @@ func leadingInstructions(input []message.Message) (n int) {
 	return n
 }
 
-// A Reading is how a call was read from a request without what was recognized.
+// A Reading describes how a call was parsed from a request whose recognized parts were removed.
 type Reading struct {
-	// Split is the whole request as the model was sent it, or nil.
+	// Split is the whole request as it was sent to the model, or nil.
 	Split *message.Split
 	// Tools is nil if the request has no definitions that could be recognized.
 	Tools *Tools

@@ -48,7 +48,7 @@ func sentWith(d *keyed.Digester, part sentPart, last []byte) sentPart {
 	return part
 }
 
-// sentTurnsOf collects the digests of a request's turns.
+// sentTurns collects the digests of a request's turns.
 type sentTurns struct {
 	all sentPart
 	// earlier is the digest of the turns before the index first, and latest has those of the others.

@@ -14,7 +14,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
-// hasOnlyBodyUser reports whether a session knows the user that a call names only by the value in the call's body.
+// hasOnlyBodyUser reports whether a session identifies the call's user only by the value in the request body, and not
+// by the user that the call names.
 func hasOnlyBodyUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
 	named := c.SessionMetadata[subject.BodyUserKey]
 	if c.BodyUser == "" || c.BodyUser == named {
@@ -38,7 +39,8 @@ func digestsOf(s *txn.Session) []string {
 	return slices.Collect(subject.Each(s.Subjects))
 }
 
-// replaceBodyUser puts the user that a call names in place of that of its body, unless the session is held.
+// replaceBodyUser replaces the session's user from the request body with the user that the call names, unless the
+// session is under a legal hold.
 func replaceBodyUser(d *txn.Draft, session *txn.Session, c *request.Prepared) error {
 	if !hasOnlyBodyUser(d, session.ID, c) {
 		return nil

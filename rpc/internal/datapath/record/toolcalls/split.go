@@ -11,7 +11,7 @@ import (
 // Parallel holds the node ids of invocations that share their reply with others, by the id of the tool call.
 type Parallel map[string]string
 
-// ParallelOf returns those of the latest calls of a trace. The result is never nil.
+// ParallelOf returns the parallel invocations of the latest calls of a trace. The result is never nil.
 func ParallelOf(d *txn.Draft, traceID string) Parallel {
 	p := Parallel{}
 	for response := range d.Lookup(recorded.TraceKey(traceID), maxRecentResponses) {
