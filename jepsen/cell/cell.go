@@ -196,7 +196,8 @@ func (p *execution) cluster(ctx context.Context, recorder *history.Recorder) (cl
 	return err
 }
 
-// skip leaves out workloads that the cluster cannot run. The ledger lists the others, so the cell is no part of a full pass.
+// skip leaves out workloads that the cluster cannot run. The ledger lists the others, so the cell does not count toward
+// a full pass.
 func (p *execution) skip(workloads []string) {
 	p.config.Checkers = slices.DeleteFunc(slices.Clone(p.config.Checkers), func(name string) bool { return slices.Contains(workloads, name) })
 	p.cell.Workloads = p.config.Checkers

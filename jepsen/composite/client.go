@@ -139,7 +139,7 @@ func (c *client) unique() string {
 }
 
 // once returns the metadata of an idempotent write. The server keeps the key for 15 minutes, which is longer than any
-// retry and shorter than the injected clock jumps: a server that expires it by a wrong clock repeats the write.
+// retry and shorter than the one-hour clock jumps: a server that expires it by a wrong clock repeats the write.
 func once(request string) metadata.MD { return metadata.Pairs(keyHeader, request, lifeHeader, "retry") }
 
 // addresses returns the nodes that the client may call.

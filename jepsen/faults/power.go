@@ -31,7 +31,7 @@ func losePower(ctx context.Context, r *Rig, targets []*cluster.Node) (effect, er
 	}
 	before, err := r.ids(ctx, targets)
 	if err == nil {
-		// No sync completes before the power loss. A process that a signal wakes now exits by itself.
+		// No sync completes before the power loss. If a signal interrupts one, it fails and the process exits.
 		err = hang(true)
 	}
 	if err != nil {

@@ -94,8 +94,7 @@ func (r *Rig) closeVault() error {
 		return nil
 	}
 	if r.stopVaultFaults != nil {
-		// Settle reports this error
-		_ = r.stopVaultFaults()
+		_ = r.stopVaultFaults() // only Settle and Rest report this error
 	}
 	return r.vault.Kill()
 }

@@ -137,7 +137,7 @@ func (d *disk) SaveIdentity(m identity.Meta) error {
 	return nil
 }
 
-// Rows opens the rows.
+// Rows opens the state machine's store.
 func (d *disk) Rows() (*store.Store, error) { return d.rows.Open() }
 
 // Logs returns the Raft log.

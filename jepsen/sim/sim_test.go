@@ -117,7 +117,7 @@ func TestManySeeds(t *testing.T) {
 	fmt.Printf("\n%s\n%d anomalies, %.1f busy hours, %v of real time\n", sum.Table(int(done)), len(sum.Anomalies), busy.Hours(), time.Since(began).Round(time.Second))
 }
 
-// This share of the seeds simulates hours with the work of minutes, using the timing of distant nodes.
+// One in seedsPerStretch seeds simulates hours with the work of minutes, using the timing of distant nodes.
 const seedsPerStretch, stretch = 2, 60
 
 // ofMany returns the configuration for a seed. Committed seeds keep theirs.
@@ -133,7 +133,7 @@ func ofMany(seed uint64, duration time.Duration) Config {
 	return c
 }
 
-// This share of the seeds uses all cores.
+// One in seedsPerCores seeds uses all cores.
 const seedsPerCores = 8
 
 // garbagePercent is the GOGC value. It is high, because a simulated cluster has a small heap and allocates a lot.

@@ -129,7 +129,8 @@ func (d *drawing) addLane(name string, high float64) (y float64) {
 	return y
 }
 
-// faults draws each fault in its own lane, from injection to healing, and darker where it was confirmed to be active.
+// faults draws one lane per fault name. A bar runs from injection to healing, and is darker where the fault was
+// confirmed to be active.
 func (d *drawing) faults(length time.Duration, at func(time.Duration) float64) {
 	lanes := map[string]float64{}
 	type state struct {

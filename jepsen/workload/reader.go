@@ -82,7 +82,8 @@ func (r *reader) read(ctx context.Context) error {
 	return r.record(ctx, chosen)
 }
 
-// value reads a register. The result must be at least every value that any client had acknowledged or read before.
+// value reads a register. The result must not be below any value acknowledged to, or read by, any client before the
+// read began.
 func (r *reader) value(ctx context.Context, of *register) error {
 	least := of.known.Load()
 	node, at, err := r.get(ctx, of.id)
@@ -104,7 +105,7 @@ func (r *reader) value(ctx context.Context, of *register) error {
 }
 
 // record reads an acknowledged record. It must exist unless its deletion was sent, and must not exist once that was
-// acknowledged. One read in four is local, with the acknowledged revision as its minimum.
+// acknowledged. One read in four is local, with the acknowledged revision as its minimum, and must find it too.
 func (r *reader) record(ctx context.Context, of *record) error {
 	wasGone := of.gone.Load()
 	if of.revision != "" && !wasGone && r.random.IntN(4) == 0 {
