@@ -246,13 +246,15 @@ func (s *Service) ListItems(ctx context.Context, req *pb.ListDatasetItemsRequest
 }
 
 func selects(req *pb.ListDatasetItemsRequest, n *pb.Node) bool {
-	if n == nil {
+	switch {
+	case n == nil:
+		return false
+	case !req.IncludeArchived && itemOf(n).Archived:
+		return false
+	case req.SourceTraceId != "" && req.SourceTraceId != graph.OriginOf(n).GetTraceId():
 		return false
 	}
-	isListed := req.IncludeArchived || !itemOf(n).Archived
-	matchesTrace := req.SourceTraceId == "" || req.SourceTraceId == graph.OriginOf(n).GetTraceId()
-	matchesSpan := req.SourceSpanId == "" || req.SourceSpanId == itemOf(n).SourceSpanId
-	return isListed && matchesTrace && matchesSpan
+	return req.SourceSpanId == "" || req.SourceSpanId == itemOf(n).SourceSpanId
 }
 
 // DeleteItem deletes an item with its versions and results.

@@ -286,7 +286,7 @@ func isMarked(st *txn.Snapshot, turn *pb.Node, form func(key []byte) []byte) (bo
 }
 
 // appliesTo reports whether a tombstone applies to a turn that has one of its keys. It does not if the user said the
-// text again after the deletion, or if another user said it.
+// text again after the tombstone was written, or if another user said it.
 func appliesTo(st *txn.Snapshot, tombstone, turn *pb.Node) (bool, error) {
 	resent := turn.GetRecording().GetInferred()
 	if !resent && min(graph.Time(turn), turn.CreatedAt.AsTime().UnixNano()) > graph.Time(tombstone) {

@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// The relations that only [Reach] follows.
+// The relations that occur in the result of [Reach], but not in that of [Query.Walk].
 const (
 	// derivedFromSession relates a memory to the earlier members of a session that is its source.
 	derivedFromSession = "derived_from_session"

@@ -40,9 +40,8 @@ func (a *analyzer) fragments(text string, of token, emit func(token)) {
 	}
 	for start, i, joined := of.start, of.start, false; of.span > 2 && i <= of.end; i++ {
 		if i < of.end && text[i] != '.' && text[i] != '@' {
-			if i > start && !joined {
-				isCamelHump := text[i]-'A' < 26 && text[i-1]-'a' < 26
-				joined = text[i] == '_' || text[i] == '-' || isCamelHump
+			if !joined && i > start {
+				joined = text[i] == '_' || text[i] == '-' || isCamelHump(text, i)
 			}
 			continue
 		}
@@ -86,6 +85,9 @@ func (a *analyzer) fragments(text string, of token, emit func(token)) {
 	}
 }
 
+// isCamelHump reports whether the byte at i, which is not the first, is a capital after a lower-case letter.
+func isCamelHump(text string, i int) bool { return text[i]-'A' < 26 && text[i-1]-'a' < 26 }
+
 // numbered returns the term of a word that a number follows. It differs from the word's own, so that -python does not
 // exclude python3.
 func numbered(t term) term { return t ^ 1<<(64-8*termBytes) }
@@ -115,9 +117,12 @@ func alternations(word string) (n int) {
 // pathTerm returns the term of two parts with a slash or :: between them, or 0. These terms select the few nodes that
 // may have a path from the many that have its words.
 func pathTerm(text string, before, after token) term {
+	if before.end == 0 {
+		return 0
+	}
 	gap := text[before.end:after.start]
 	isPathSeparator := gap == "/" || gap == `\` || gap == "::"
-	if before.end == 0 || !isPathSeparator {
+	if !isPathSeparator {
 		return 0
 	}
 	return term(mix(uint64(before.term)*fnvPrime+uint64(after.term))) & termMask
@@ -160,17 +165,29 @@ func (q *query) addLiteral(a *analyzer, words phrase) {
 		return
 	}
 	l, parts := q.literalOf(a, words)
-	isOneIdentifier := len(words) == 1 && parts > 1
-	beginsLowerCase := isOneIdentifier && text[0]-'a' < 26 && text[1]-'a' < 26
-	camelCase := beginsLowerCase && !strings.ContainsAny(text, "-.")
-	hasCodeSign := strings.ContainsAny(text, `_@\`) || strings.Contains(text, "::")
-	isPath := parts > 2 && strings.ContainsAny(text, "/.")
-	isSpelledAsCode := camelCase || hasCodeSign || isPath
-	l.technical = isSpelledAsCode || looksLikeID(text)
-	isCompound := parts > 1 && (strings.ContainsAny(text, "/.-:=#") || words[0].span > 0)
-	if l.technical || isCompound {
+	l.technical = isTechnical(text, len(words), parts)
+	if l.technical || isCompoundClause(text, words, parts) {
 		q.literals = append(q.literals, l)
 	}
+}
+
+// isTechnical reports whether a clause is in camel case, looks like an id, has a sign of code, or is a path.
+func isTechnical(text string, words, parts int) bool {
+	isOneIdentifier := words == 1 && parts > 1
+	beginsLowerCase := isOneIdentifier && text[0]-'a' < 26 && text[1]-'a' < 26
+	isCamelCase := beginsLowerCase && !strings.ContainsAny(text, "-.")
+	if isCamelCase || looksLikeID(text) {
+		return true
+	}
+	if strings.ContainsAny(text, `_@\`) || strings.Contains(text, "::") {
+		return true
+	}
+	return parts > 2 && strings.ContainsAny(text, "/.")
+}
+
+// isCompoundClause reports whether a clause has several parts that a sign joins, or begins with a word that has parts.
+func isCompoundClause(text string, words phrase, parts int) bool {
+	return parts > 1 && (strings.ContainsAny(text, "/.-:=#") || words[0].span > 0)
 }
 
 func lowerASCII(text string) string {
@@ -195,6 +212,15 @@ func (l literal) index(text string) int {
 		return c.inWord() && (c == digit || !isDigit(inner))
 	}
 	last := l.text[len(l.text)-1]
+	mayBeVersion := !l.loose && isDigit(last)
+	endsAtBoundary := func(end int) bool {
+		if l.open {
+			return true
+		}
+		hasDot := mayBeVersion && end+1 < len(text) && text[end] == '.'
+		isLongerVersion := hasDot && isDigit(text[end+1])
+		return !isLongerVersion && !continues(last, end)
+	}
 	for from := 0; ; {
 		i := strings.Index(text[from:], l.text)
 		if i < 0 {
@@ -202,11 +228,8 @@ func (l literal) index(text string) int {
 		}
 		start, end := from+i, from+i+len(l.text)
 		_, size := utf8.DecodeLastRuneInString(text[:start])
-		precedesGroup := end+1 < len(text) && text[end] == '.' && isDigit(text[end+1])
-		longerVersion := !l.loose && isDigit(last) && precedesGroup
 		startsAtBoundary := start == 0 || !continues(l.text[0], start-size)
-		endsAtBoundary := l.open || !continues(last, end) && !longerVersion
-		if startsAtBoundary && endsAtBoundary {
+		if startsAtBoundary && endsAtBoundary(end) {
 			return start
 		}
 		from = start + max(1, len(l.text)/8) // so that a repetitive text takes linear time

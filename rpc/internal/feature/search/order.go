@@ -71,8 +71,7 @@ const maxCompounds = 16
 // words are required.
 func (q *query) selectCompounds(prose bool) {
 	for _, l := range q.literals {
-		isCompound := len(l.words) > 1 && !strings.Contains(l.text, "*")
-		if !isCompound || len(q.compounds) >= maxCompounds {
+		if len(l.words) < 2 || len(q.compounds) >= maxCompounds || strings.Contains(l.text, "*") {
 			continue
 		}
 		if !prose || l.technical || len(q.touchingNumbers(l)) > 0 {

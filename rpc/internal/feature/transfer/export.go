@@ -84,8 +84,8 @@ type export struct {
 	view     graph.View
 	revision uint64
 	send     func(*pb.ExportResponse) error
-	// A partial export has the chosen sessions, and the agents and templates that their edges reach. Both lists hold
-	// positions.
+	// A partial export has the chosen sessions, and the agents and templates that their edges reach. Both lists are
+	// sorted by position.
 	partial         bool
 	chosen, reached []graph.Position
 	// touching is how many edges begin or end in the chosen sessions.

@@ -48,15 +48,18 @@ func (s *callFilter) matchesCell(c *cell) (bool, error) {
 	is := func(filter *string, value string) bool { return filter == nil || *filter == value }
 	labels := s.selected.Labels
 	agent, template, err := s.namesOf(c)
-	matchesModel := is(req.Model, c.model) && c.hasRequested(req.RequestedModel)
-	matchesActor := is(req.Tool, c.tool) && is(req.Agent, agent)
-	matchesTemplate := is(req.Template, template.name) && is(req.TemplateVersion, template.version)
-	if !matchesModel || !matchesActor || !matchesTemplate {
+	switch {
+	case !is(req.Model, c.model) || !c.hasRequested(req.RequestedModel):
 		return false, err
-	}
-	matchesOutcome := is(req.FinishReason, c.finishReason) && is(req.Error, c.failure) && is(req.CacheCause, c.cacheCause)
-	matchesFailed := req.Failed == nil || *req.Failed == (c.failure != "")
-	if !matchesOutcome || !matchesFailed || !labels.MatchService(c.service) {
+	case !is(req.Tool, c.tool) || !is(req.Agent, agent):
+		return false, err
+	case !is(req.Template, template.name) || !is(req.TemplateVersion, template.version):
+		return false, err
+	case !is(req.FinishReason, c.finishReason) || !is(req.Error, c.failure) || !is(req.CacheCause, c.cacheCause):
+		return false, err
+	case req.Failed != nil && *req.Failed != (c.failure != ""):
+		return false, err
+	case !labels.MatchService(c.service):
 		return false, err
 	}
 	return labels.IsZero() || labels.Match(c.environment, c.release, c.tagList()), err

@@ -74,8 +74,8 @@ func (m *measure) isNew(f *Factor, g *periodSums) bool {
 }
 
 // peers returns the traces that a factor is compared with: the rest of its family in this period, or else in both
-// periods. Without a family, they are the rest of this period. Such a prompt serves another task, so it has no peers
-// for speed or cost, and none in the first period.
+// periods. Without a large enough family, they are the rest of this period. The exception is a prompt, because the rest
+// serves other tasks: it then has no peers for speed or cost, and none in the first period.
 func (m *measure) peers(f *Factor) (stats.Cluster, func(*Trace) side) {
 	own := &m.groups[f.index]
 	among := func(isPeer func(*Trace) bool) func(*Trace) side {

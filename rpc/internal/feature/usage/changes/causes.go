@@ -154,7 +154,7 @@ func (m *measure) excess(g *periodSums) float64 {
 func (m *measure) volumeRatio() float64 { return m.all.current.N / m.all.previous.N }
 
 // shareOfOrigin returns the share of the rise that began at a factor. It is 0 for a model if the traces without the
-// model got worse too.
+// model got worse to a similar degree.
 func (m *measure) shareOfOrigin(f *Factor, g, begun *periodSums) float64 {
 	share := (begun.current.Sum - begun.previous.Sum*m.volumeRatio()) / m.excess(&m.all)
 	isRare := f.Kind != "step" && g.current.N < minAffected
