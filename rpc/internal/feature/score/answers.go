@@ -38,15 +38,19 @@ type answerKey struct {
 type answerSet struct {
 	*filter
 	scale *scoring.Scale
-	// callTime is the range of the calls, or nil if the filter has that of the scores.
+	// callTime is the time range that the scored calls must lie in. It is nil if the range of the request applies to
+	// the times of the scores, which the filter then checks.
 	callTime  *selection.Range
 	answers   map[answerKey]*answer
 	truncated bool
-	// withSessions counts the scores of whole sessions. sessionCalls is the number of their calls, also bounded by maxAnswers.
+	// withSessions is true if the scores of whole sessions are included. sessionCalls is the number of calls in those
+	// sessions, which maxAnswers also bounds.
 	withSessions bool
 	sessionCalls int
 }
 
+// newAnswerSet returns an empty set. With TimeOfCall it modifies f: the time range moves from the filter to callTime,
+// because a call within the range may have been scored at any time.
 func newAnswerSet(f *filter, scale *scoring.Scale, clock usage.Clock) *answerSet {
 	s := &answerSet{filter: f, scale: scale, answers: map[answerKey]*answer{}}
 	if clock == usage.TimeOfCall {
@@ -81,7 +85,9 @@ func (s *answerSet) readIndex(ctx context.Context, index *usage.Reader) error {
 			s.add(score, "")
 			return !s.truncated, nil
 		}
-		n, err := stored.Decode(index.View.NodeAt(score.Position)) // its trace may have calls in another session
+		// The index has no call for this score in the score's own session. The scored trace may have calls in another
+		// session, so look for the answer in the graph.
+		n, err := stored.Decode(index.View.NodeAt(score.Position))
 		if err == nil && n.Node != nil {
 			err = s.addNode(n)
 		}
@@ -89,6 +95,7 @@ func (s *answerSet) readIndex(ctx context.Context, index *usage.Reader) error {
 	})
 }
 
+// addNode adds a score that was read from the graph, if the filter selects it.
 func (s *answerSet) addNode(n stored.Node) error {
 	score := n.Recording.GetScore()
 	if s.withSessions && n.SessionId != "" && score.GetResponseId()+score.GetTraceId() == "" {
@@ -155,6 +162,7 @@ func (s *answerSet) callsOf(session graph.Position) (ids []string, _ error) {
 	return ids, nil
 }
 
+// add adds a rating to the answer at score.Call.Position. It creates that answer if necessary, unless the set is full.
 func (s *answerSet) add(score usage.IndexedScore, responseID string) {
 	key := answerKey{position: score.Call.Position}
 	if key.position == 0 {

@@ -22,7 +22,8 @@ func (f *filter) count(ctx context.Context, count *paging.Count) (*pb.ListScores
 	return &pb.ListScoresResponse{Warnings: append(f.warnings(), expired...)}, err
 }
 
-// countMatches reads each candidate, unless the graph's counter has the total. That is so without filters and archives.
+// countMatches counts the matching scores. Without filters and archives, it takes the total from the graph's counter.
+// Otherwise it reads each candidate.
 func (f *filter) countMatches(ctx context.Context, count *paging.Count) error {
 	isUnfiltered := !count.OnlyOfTraces && proto.Equal(f.req, &pb.ListScoresRequest{Limit: f.req.Limit})
 	if isUnfiltered && !f.view.Any() {

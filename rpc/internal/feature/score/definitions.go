@@ -21,7 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 )
 
-// Limits of definitions. All those of a tenant fit into one reply.
+// Limits of definitions. They let all definitions of a tenant fit into one reply.
 const (
 	maxDefinitions      = 400
 	maxDefinitionBytes  = 8 << 10
@@ -59,6 +59,7 @@ func (s *Service) SetDefinition(ctx context.Context, req *pb.ScoreDefinition) (*
 // definitionsKey is the lookup key of every definition. It makes concurrent creations conflict.
 func definitionsKey() []byte { return stored.PlainKey("score definitions") }
 
+// planDefinition plans to store a definition. It replaces the one with the same config id, or else with the same name.
 func planDefinition(d *txn.Draft, n *pb.Node) (*txn.Plan, error) {
 	d.RequireKey(definitionsKey())
 	n = proto.CloneOf(n) // planning may be repeated
@@ -76,12 +77,12 @@ func planDefinition(d *txn.Draft, n *pb.Node) (*txn.Plan, error) {
 	switch {
 	case earlier == nil && len(all) >= maxDefinitions:
 		return nil, &graph.Error{Kind: graph.Exhausted, Message: fmt.Sprintf("a tenant has at most %d score definitions", maxDefinitions)}
-	case earlier == nil:
+	case earlier == nil: // a new definition
 	case earlier.Name == definition.Name:
 		d.RequireNode(n.Id)
 	case named != nil:
 		return nil, graph.Invalidf("name", "%q is that of another definition", definition.Name)
-	default:
+	default: // a rename
 		d.RequireNode(recorded.ScoreDefinitionID(earlier.Name))
 		d.Delete(recorded.ScoreDefinitionID(earlier.Name))
 	}

@@ -20,7 +20,7 @@ func (s sessionClusters) add(session graph.Position, value float64) {
 	s[session] = cluster
 }
 
-// sourceEvidence holds how bad all answers were, and how bad those with each source.
+// sourceEvidence sums the shares of bad ratings: over all answers, and over the answers that were given each source.
 type sourceEvidence struct {
 	all      sessionClusters
 	bySource map[*pb.ScoreSource]sessionClusters

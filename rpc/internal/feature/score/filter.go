@@ -29,14 +29,15 @@ type filter struct {
 	view     *facts.View
 	req      *pb.ListScoresRequest
 	selected *selection.Selection
-	// A score must be in the session unless that is 0, and have each of the lookup keys. The most selective key is first.
+	// session is the session that a score must be in, or 0 for any. keys are the lookup keys that a score must have,
+	// the most selective first.
 	session graph.Position
 	keys    [][]byte
 	// ofTrace has the scores of the selected trace and of its calls, oldest first.
 	ofTrace []graph.Position
 	// traceAnswer caches the id of the last response of each trace.
 	traceAnswer map[string]string
-	// omitted is a waiting score that the page left out because an archived one has its id.
+	// omitted is a waiting score that the page left out because an archived score has the same id.
 	omitted *pb.Score
 	// omittedSessions has the warnings about sessions that the selection cannot match.
 	omittedSessions []string
@@ -143,6 +144,7 @@ func (f *filter) resolveKey() error {
 	if key == "" || len(f.selected.Metadata) > 1 || f.selected.SessionID != "" {
 		return nil
 	}
+	// If the scope has any session, that session has the key in its metadata, and there is nothing to resolve.
 	for _, err := range f.Scope.Walk(graph.Walk{Type: stored.SessionType}) {
 		return err
 	}
@@ -261,7 +263,8 @@ func (f *filter) byArrival(positions []graph.Position, after *graph.Place) iter.
 	})
 }
 
-// accepts reports whether a node is a score that matches. Its labels are those of the call that it is about.
+// accepts reports whether a node is a score that matches. The filters on labels apply to the call that the score is
+// about.
 func (f *filter) accepts(n stored.Node) (bool, error) {
 	if !f.hasFields(n) {
 		return false, nil

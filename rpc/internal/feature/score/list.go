@@ -139,7 +139,8 @@ func (f *filter) offer(page *txn.Page[*pb.Score], n stored.Node, place graph.Pla
 	return page.Add(shown, place)
 }
 
-// omits reports whether a waiting score has the id of an archived one. An id is listed once, with the value that usage counts.
+// omits reports whether a waiting score is left out because an archived score has the same id. An id is listed once,
+// with the value that usage counts.
 func (f *filter) omits(shown *pb.Score) (bool, error) {
 	if shown.AwaitsRestoreOf == "" {
 		return false, nil

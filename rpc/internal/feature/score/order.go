@@ -44,7 +44,8 @@ func (f *filter) eachInOrder(after *graph.Place, visit visitor) error {
 	return err
 }
 
-// visitCommit assigns the places of a commit to its scores by their own creation times, and visits those after a cursor.
+// visitCommit visits the scores of one commit that follow a cursor, the latest created first. The nth score in that
+// order takes the nth place of the commit, so the order does not depend on which score has which position.
 func visitCommit(commit []stored.Node, after *graph.Place, visit visitor) (more bool, err error) {
 	sorted := slices.SortedStableFunc(slices.Values(commit), func(a, b stored.Node) int {
 		return b.Recording.GetScore().GetCreatedAt().AsTime().Compare(a.Recording.GetScore().GetCreatedAt().AsTime())

@@ -202,6 +202,8 @@ func countSources(reader inputReader, answers []*answer, reply *pb.ScoreSourcesR
 		}
 	}
 	evidence.markBeyondChance()
+	// excess orders sources by their share of the low answers minus their share of the others. Both shares are
+	// multiplied by the two totals, which keeps them integers.
 	excess := func(s *pb.ScoreSource) int32 { return s.Low*max(reply.OtherResponses, 1) - s.Others*reply.LowResponses }
 	slices.SortFunc(reply.Sources, func(a, b *pb.ScoreSource) int {
 		return cmp.Or(cmp.Compare(excess(b), excess(a)), cmp.Compare(b.Low, a.Low), cmp.Compare(a.Kind, b.Kind),

@@ -51,7 +51,8 @@ func Store(ctx context.Context, t *txn.Txn, scores []*pb.Score) (results []*pb.S
 	return results, err
 }
 
-// refuseAbsent restores the refusals of a replayed batch, which the log does not have.
+// refuseAbsent marks the scores of a replayed batch that are not stored as refused. The log does not keep the refusals
+// of the first attempt.
 func refuseAbsent(snap *txn.Snapshot, puts []*put) error {
 	for _, p := range puts {
 		found, err := under(snap.Graph, "id", p.id)

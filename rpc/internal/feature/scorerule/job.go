@@ -15,8 +15,8 @@ import (
 // syncInterval is the least time between two reads of all rules.
 const syncInterval = time.Second
 
-// A Step does some of a task's work, and returns the pause before the next step. It has stored its error in the rule's status if
-// it could.
+// A Step does some of a task's work, and returns the pause before the next step. Before it returns an error, it tries
+// to store that error in the rule's status.
 type Step = func(context.Context) (pause time.Duration, err error)
 
 // A version identifies a rule until it is replaced.
@@ -28,7 +28,8 @@ type version struct {
 
 type worker struct {
 	stop context.CancelFunc
-	// stepping is shared by a tenant's rules with the same judge, which would otherwise both pay for a trace.
+	// stepping is held during a step. A tenant's rules with the same judge share it, so that two of them do not both
+	// pay to judge the same trace.
 	stepping *sync.Mutex
 }
 

@@ -15,7 +15,7 @@ type Collector struct{ Rules *Service }
 // Describe sends nothing, which lets the registry accept the series as they come.
 func (Collector) Describe(chan<- *prometheus.Desc) {}
 
-// Collect needs no leader.
+// Collect sends the gauges of each rule. It reads local state, so it needs no leader.
 func (c Collector) Collect(to chan<- prometheus.Metric) {
 	err := c.Rules.eachRule(func(tenant *logpb.Tenant, rule *pb.StoredScoreRule) { collectRule(to, tenant.Name, rule) })
 	if err != nil {

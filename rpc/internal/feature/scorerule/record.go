@@ -24,7 +24,7 @@ import (
 const (
 	maxSelectionBytes = 16 << 10
 	maxWait           = 24 * time.Hour
-	// unusableFields are those of a ListTracesRequest that do not select new traces.
+	// unusableFields are the fields of a ListTracesRequest that do not select new traces.
 	unusableFields = "after before arrived_after arrived_before trace_ids neighbors_of limit offset page_token order_by oldest_first " +
 		"with_total with_graph whole_texts without_content"
 )
@@ -122,7 +122,8 @@ func screen(t *txn.Txn, n *pb.Node, selection *pb.ListTracesRequest) error {
 	})
 }
 
-// present returns the rule also with an error, which means that its selection has a filter of a later release.
+// present returns a rule as callers see it. An error means that the selection has a filter of a later release; the rule
+// is returned in that case too.
 func present(rule *pb.StoredScoreRule) (*pb.ScoreRule, error) {
 	if rule == nil { // a repeated request, whose rule was removed since
 		return &pb.ScoreRule{}, nil

@@ -107,7 +107,7 @@ func (t *Task) Complete(ctx context.Context, req chat.Request) (chat.Reply, erro
 	return t.Account.Complete(ctx, req)
 }
 
-// asRefusal returns a graph.Error, by which the runner knows that nothing was sent.
+// asRefusal converts an error to a graph.Error. That type shows the runner that nothing was sent to the model.
 func asRefusal(err error) error {
 	if refusal, ok := errors.AsType[*graph.Error](err); ok {
 		return refusal
@@ -115,7 +115,8 @@ func asRefusal(err error) error {
 	return &graph.Error{Kind: graph.Precondition, Message: err.Error()}
 }
 
-// checkCall refuses while an erasure is deleting, and once after any change of one, because the request was read earlier.
+// checkCall returns an error if the model must not be called now: the rule is gone, or an erasure is deleting. It also
+// refuses one call after any change to an erasure, because that call's request was built before the change.
 func (t *Task) checkCall(ctx context.Context) error {
 	st, err := t.engine.BeginRead(txn.ForTenant(ctx, t.version.tenant))
 	if err != nil {
@@ -133,7 +134,7 @@ func (t *Task) checkCall(ctx context.Context) error {
 	for _, e := range erasures {
 		isDeleting := e.Step == logpb.ErasureStep_ERASURE_STEP_DELETING
 		switch {
-		case graph.Tenant(e.OfTenant) != st.Tenant:
+		case graph.Tenant(e.OfTenant) != st.Tenant: // skip another tenant's erasure
 		case isDeleting && t.engine.Clock().Sub(time.Unix(0, e.Started)) > slowErasure:
 			return &graph.Error{Kind: graph.Precondition, Message: "waiting for the erasure " + e.Name + " to delete its records"}
 		case isDeleting || e.Change > t.erasureChange:

@@ -29,7 +29,7 @@ type flowStep struct {
 	failures   int64
 	cost       float64
 	isPriced   bool
-	// via is the edge that it counts for.
+	// via is the edge whose figures include this step.
 	via edgeKey
 	// For a call: when its agent took control, when the call and its tool invocations had ended, and the number of
 	// those invocations.
@@ -45,7 +45,7 @@ type flow struct {
 	infersAgents bool
 	// calls are ordered by their end, and tools by their start.
 	calls, tools []*flowStep
-	// named has the calls so far that name an agent, and latest the last call of each agent.
+	// named has the calls so far that name an agent. latest has the last call of each agent.
 	named  []*flowStep
 	latest map[string]*flowStep
 	// pending has the recorded hand-offs whose target has made no call since, by its normalized name.
@@ -198,7 +198,7 @@ func (f *flow) toolAround(call, own *flowStep) *flowStep {
 	return nil
 }
 
-// addTools counts the tool invocations, and divides the cost of each call among its own.
+// addTools counts the tool invocations, and divides the cost of each call among the tools that it invoked.
 func (f *flow) addTools() {
 	invoked := map[graph.Position][]*flowStep{}
 	for _, tool := range f.tools {

@@ -26,8 +26,8 @@ type agentNames struct {
 	graph string
 }
 
-// of returns the LangGraph node of an entry's call, or else its speaker. All prebuilt agents give their node the same name,
-// so those take their speaker or the name of their graph.
+// of returns the agent name for an entry's call: its LangGraph node, or else its speaker. All prebuilt agents give
+// their node the same name, so a call in such a node takes its speaker or the name of its graph.
 func (a *agentNames) of(e *entry) (_ string, err error) {
 	metadata, indexed := e.metadata.subset([]string{stored.NameMetadata, nodeMetadata})
 	if !indexed {
@@ -52,7 +52,7 @@ func (a *agentNames) of(e *entry) (_ string, err error) {
 	return cmp.Or(a.graph, node), err
 }
 
-// graphOf returns the name of the span above that of a call's node, or "".
+// graphOf returns the name of a call's graph, or "". The graph's span is the parent of the span of the call's node.
 func (a *agentNames) graphOf(call graph.Position, node string) (string, error) {
 	response, _, err := nodeAt(a.view, call)
 	if err != nil {

@@ -1,7 +1,7 @@
 package usage
 
-// This file selects by application. Only the rows of marked nodes have a service; the service of other nodes is read
-// from the graph.
+// This file selects by application. A node is marked if it was stored with an indexed service (feature level 6). Only
+// the rows of marked nodes have a service; the service of other nodes is read from the graph.
 
 import (
 	"cmp"
@@ -19,11 +19,12 @@ const maxUnmarkedCalls = 25_000
 const unmarkedWarning = "over %d calls in this range are imported chats or older than feature level 6, and count as calls without " +
 	"a service; shorten the time range to have their services read"
 
-// lacksService reports whether the service of a cell is unknown. The score of a session has none.
+// lacksService reports whether the service of a cell is unknown. It is false for the score of a session, which never
+// has a service.
 func (c *cell) lacksService() bool { return !c.isMarked && c.kind != sessionScore }
 
-// readService completes an entry that lacks its service. An unmarked span has stored none, and takes that of the first call
-// in its trace.
+// readService fills in the service of an entry that lacks it. An unmarked span has no stored service, so it takes the
+// service of the first call in its trace.
 func (r *Reader) readService(e *entry) (err error) {
 	if !e.lacksService() {
 		return nil
@@ -68,7 +69,7 @@ func (r *Reader) servicesOf(row *traceRow) ([]string, error) {
 	return sortedNames(services), err
 }
 
-// hasService reports whether a trace with some services is selected.
+// hasService reports whether the filter by service selects a trace that has these services.
 func (s *traceSearch) hasService(services []string) bool {
 	if len(services) == 0 {
 		return s.Labels.MatchService("")
@@ -88,7 +89,8 @@ func (r *Reader) addServiceTerm(ctx context.Context, f *SessionFilter) error {
 	return err
 }
 
-// sessionHasService reports whether a session has a call or a failed step of a service. Nil stands for any session.
+// sessionHasService reports whether a session has a call or a failed step of a service. It returns true if service is
+// nil.
 func (r *Reader) sessionHasService(ctx context.Context, session graph.Position, service *string) (found bool, err error) {
 	if service == nil {
 		return true, nil

@@ -61,8 +61,9 @@ func applyWithFacts(tx *derived.Tx, changes []derived.Change, newStep func(graph
 	return nil
 }
 
-// unlink derives again the archived facts that name a deleted agent or template, because no change reports the loss of an
-// archived edge. Beyond maxExpanded nodes the cells keep its position, which has no name.
+// unlink rederives the archived facts that name a deleted agent or template, because no change reports the loss of an
+// archived edge. It rederives at most maxExpanded nodes. The cells of the others keep the position of the deleted node,
+// which resolves to no name.
 func (s *step) unlink(view *facts.View, deleted *store.NodeVersion) error {
 	n, err := deleted.Node()
 	linked, otherErr := view.LinkedTo(n.GetId(), maxExpanded)
@@ -73,7 +74,8 @@ func (s *step) unlink(view *facts.View, deleted *store.NodeVersion) error {
 	return cmp.Or(err, otherErr, s.run(nil))
 }
 
-// expand begins with a change of the block's session, whose header depends on its blocks. A block is never updated.
+// expand turns the creation or removal of a block of facts into the changes of its nodes. A block is never updated. The
+// first change is for the block's session, whose header depends on its blocks.
 func expand(view *facts.View, c derived.Change) ([]derived.Change, error) {
 	at, nodes, err := view.Expand(cmp.Or(c.New, c.Old))
 	session := &store.NodeVersion{NodeRecord: graph.NodeRecord{Position: at, Session: at}, Type: sessionType}
@@ -100,7 +102,8 @@ func lacksFacts(v graph.View, at graph.Position, id string) (bool, error) {
 // maxLackingRead bounds the sessions without facts that one reply considers.
 const maxLackingRead = 100
 
-// warnings returns those about masked or unlisted values, and one if a selection may cover archived sessions that lack their facts.
+// warnings returns the warnings about masked or unlisted values. It adds another if the selection may cover archived
+// sessions that lack their facts.
 func (r *Reader) warnings(ctx context.Context, sessionID string, metadata selection.Metadata, from int64) ([]string, error) {
 	read, lacking := 0, 0
 	visit := func(place graph.Place, s *pb.Session) (bool, error) {

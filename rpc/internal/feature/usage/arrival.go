@@ -33,7 +33,7 @@ func earliestOnTime(arrival *selection.Range) int64 {
 	return max(arrival.From, math.MinInt64+lateAfter) - lateAfter
 }
 
-// earliestStart is earliestOnTime for all records.
+// earliestStart returns the earliest start of any record that arrived in a range, including the late records.
 func (r *Reader) earliestStart(arrival *selection.Range) (int64, error) {
 	earliest := earliestOnTime(arrival)
 	if arrival == nil || arrival.From >= arrival.To {

@@ -25,7 +25,8 @@ type callFilter struct {
 	// If scoped, only the sessions in scope can match.
 	scoped bool
 	scope  []graph.Position
-	// trace is the one that the query names. traced holds the nodes with its id: a call may be reported in two traces.
+	// trace is the trace that the query names. traced holds the nodes that have its id, because a call may be reported
+	// in two traces.
 	traced   map[graph.Position]bool
 	trace    traceKey
 	sessions map[graph.Position]resolvedSession

@@ -20,8 +20,9 @@ const (
 	maxIndexedValueBytes = 64
 )
 
-// indexedMetadata is the encoded metadata of a call, without its empty entries. An empty value stands for one that is
-// long or masked, and the empty key for too many entries. Queries read those from the node.
+// indexedMetadata is the encoded metadata of a call, without its empty entries. It has two markers: an empty value
+// replaces a long or masked value, and an empty key replaces all entries if they are too many. In both cases a query
+// reads the metadata from the node.
 type indexedMetadata []byte
 
 func indexMetadata(custom map[string]string) (m indexedMetadata) {
@@ -90,8 +91,9 @@ func (q *Query) hasCallDays() bool {
 		q.req.TraceId == "" && q.selected.SessionID == "" && !q.groupsBy("session")
 }
 
-// readCallDays answers such a query. It reads the entries of the UTC days that its range or its periods split, and of
-// those with values that are not indexed. scanned reports whether that was a whole day.
+// readCallDays answers a query for which hasCallDays is true. It reads single entries instead of totals for a UTC day
+// that the range or a period boundary splits, or that has values which are not indexed. scanned reports whether it read
+// the entries of a whole day.
 func (a *aggregation) readCallDays(ctx context.Context) (scanned bool, err error) {
 	for from := a.span.from; from < a.span.to; {
 		dayBucket, cells, err := a.firstDay(span{from, a.span.to})

@@ -19,8 +19,8 @@ import (
 // maxLagBytes bounds the recent writes that CallsWithValue indexes in memory.
 const maxLagBytes = 16 << 20
 
-// CallsWithValue yields at least the responses that have a value in their metadata. It does not wait for the index:
-// without it, it yields all responses that are not archived.
+// CallsWithValue yields the responses that have a value in their metadata, and possibly others. It does not wait for
+// the index. If the index is not ready, it yields all responses that are not archived.
 func (u *Service) CallsWithValue(ctx context.Context, st *txn.Snapshot, value string) iter.Seq2[stored.Node, error] {
 	rows, err := Consumer(u.MetadataKeys).RowsAt(st.Snapshot, st.Tenant, maxLagBytes)
 	if rows == nil && err == nil {
@@ -80,7 +80,7 @@ func (r *Reader) daysWithValue(ctx context.Context, value string) ([]int64, erro
 	}
 }
 
-// firstKey returns nil for an empty range.
+// firstKey returns the first key in a range, or nil if the range is empty.
 func (r *Reader) firstKey(rows derived.Range) (first []byte, err error) {
 	err = r.Rows.Scan(rows, func(key, _ []byte) (bool, error) {
 		first = slices.Clone(key)

@@ -178,7 +178,8 @@ func (t *comparedTrace) noteScored(e *entry) {
 	t.scoredCall = e.call
 }
 
-// rankAsOrigin returns nil for a step that cannot be the origin of the trace's outcome. The origin has the lowest rank.
+// rankAsOrigin returns a sort key by which the step with the lowest key is the origin of the trace's outcome. It
+// returns nil for a step that cannot be the origin.
 func (t *comparedTrace) rankAsOrigin(e *entry) []byte {
 	switch {
 	case e.failure != "":

@@ -26,7 +26,8 @@ type judgeUse struct {
 	previous, current, archived int
 }
 
-// judgeUses reads every score, because the index lacks the judge, and a judge may change and then change back.
+// judgeUses counts the ratings by judge. It reads every score from the graph, because the index lacks the judge, and a
+// judge may change and then change back.
 func (s *changeSearch) judgeUses(ratings []comparedRating) (map[recorded.JudgeVersion]judgeUse, error) {
 	// In this order, each block of archived facts is decoded once.
 	slices.SortFunc(ratings, func(a, b comparedRating) int { return cmp.Compare(a.node, b.node) })
@@ -89,7 +90,8 @@ func (s *changeSearch) changedJudge(key ratedName) ([]*pb.UntestedMeasure, error
 	return []*pb.UntestedMeasure{{Measure: "judge", Score: key.name, Detail: detail}}, nil
 }
 
-// judgesDiffer treats a masked model as equal to any model, as `score run --replace` does.
+// judgesDiffer reports whether some judges differ in version or model. It treats a masked model as equal to any model,
+// as `score run --replace` does.
 func judgesDiffer(judges []recorded.JudgeVersion) bool {
 	models := 0
 	for _, judge := range judges {

@@ -43,8 +43,8 @@ func (s *changeSearch) addRating(t *changes.Trace, e *entry) {
 	}
 }
 
-// wholeSession returns a trace that stands for a session, or nil if none of its traces is selected. It has the factors of all
-// of them, and the period of the last.
+// wholeSession returns a trace that stands for a session, or nil if no trace of the session is selected. The result has
+// the factors of all those traces, and is in the period of the last of them.
 func (s *changeSearch) wholeSession(session graph.Position) *changes.Trace {
 	if s.bySession != nil {
 		return s.bySession[int64(session)]

@@ -12,7 +12,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
-// recording returns nil for a selection that is expected to fall silent: a release, a user or a session.
+// recording returns the source of activity for the test for silence. It returns nil for a selection that is expected to
+// fall silent: a release, a user or a session.
 func (c *comparison) recording(now time.Time) *changes.Recording {
 	personalKeys := append(subject.UserKeys(), subject.User, stored.SessionKeyMetadata)
 	isPersonal := slices.ContainsFunc(personalKeys, func(key string) bool { return c.Metadata[key] != "" })
@@ -37,7 +38,8 @@ func (c *comparison) recording(now time.Time) *changes.Recording {
 	return &changes.Recording{End: time.Unix(0, end).In(c.query.zone), Traces: traces}
 }
 
-// mayHaveTraces asks the hourly totals, so that a long silence costs no scan of the traces of other applications.
+// mayHaveTraces reports whether a span can have selected traces. It reads the hourly totals, so that a long silence
+// costs no scan of the traces of other applications.
 func (c *comparison) mayHaveTraces(within span) (found bool, err error) {
 	if within.from >= within.to || !c.hasRollups() {
 		return within.from < within.to, nil

@@ -50,8 +50,8 @@ func areSpanAndCall(a, b *traceStep) bool {
 	return areGenerations && areSimultaneous && areOfOneTrace
 }
 
-// takeTotal returns where the number of matches will be after find, or nil. It counts the time index itself, because find would
-// read the rows of a trace for each step.
+// takeTotal returns a pointer that holds the number of matches once find has run, or nil if no total is wanted. It
+// counts in the time index itself, because find would read the rows of a trace for each step.
 func (l *stepListing) takeTotal() (*int64, error) {
 	total := l.total
 	if total == nil || l.traces != nil {
@@ -106,8 +106,9 @@ func (l *stepListing) addStep(uncounted map[traceKey]stepCounts, previous, t *tr
 	return nil
 }
 
-// countByRow counts and removes the traces that start in a range and need no more than their row in the time index. Their other
-// rows are sorted by a digest, and cost many times as much to read.
+// countByRow counts the steps of the traces that start in a range, and removes those traces from uncounted. It takes
+// only the traces for which the row in the time index is enough. The other rows of a trace are sorted by a digest, and
+// cost many times as much to read.
 func (l *stepListing) countByRow(uncounted map[traceKey]stepCounts, from, to graph.Place) error {
 	maps.DeleteFunc(uncounted, func(_ traceKey, c stepCounts) bool { return c.spans+c.calls+c.tools == 0 })
 	if len(uncounted) == 0 {
@@ -187,7 +188,7 @@ func (r *Reader) readCountedParts(trace traceKey) (derives derivedKinds, session
 	return derives, sessions, err
 }
 
-// countSpansOf tests each span of a trace, because some may be copies.
+// countSpansOf counts the matching spans of a trace. It tests each span, because some may be copies in another session.
 func (l *stepListing) countSpansOf(trace traceKey) error {
 	listed := len(l.found)
 	err := l.scan(kindTracePart, trace.part(partSpans), l.matches)
@@ -195,8 +196,9 @@ func (l *stepListing) countSpansOf(trace traceKey) error {
 	return err
 }
 
-// countSessionKeys returns the number of different keys among the sessions that start in a span, or with an error the number so far.
-// A key that others may mask alike counts once for each session. The index has only digests of metadata, so it reads the nodes.
+// countSessionKeys returns the number of different keys among the sessions that start in a span. With an error it
+// returns the number so far. A masked key counts once for each session, unless it is a token, because different keys
+// may have the same mask. It reads the sessions' nodes, because the index has only digests of metadata.
 func (r *Reader) countSessionKeys(ctx context.Context, started span) (int, error) {
 	var sessions []graph.Position
 	err := r.Rows.Scan(derived.Range{Kind: kindTerm, Prefix: []byte(anySession)}, func(key, _ []byte) (bool, error) {

@@ -24,7 +24,8 @@ const (
 	otherLabel = "other"
 	// maxSharedRunes bounds a label that is kept without a definition.
 	maxSharedRunes = 32
-	// minAnonymous is how many conversations without a user must share a word. They may all be one person's.
+	// minAnonymous is how many conversations without a user must have a one-word label before it counts as shared.
+	// Several are needed, because such conversations may all be one person's.
 	minAnonymous = 5
 	// maxLabelSessions bounds the sessions that are read for one label.
 	maxLabelSessions = 1000
@@ -40,7 +41,8 @@ func isShortLabel(label string) bool {
 
 type scoreLabel struct{ score, label string }
 
-// sharedKey finds the totals whose label was shared when they were written, so that its last user keeps it too.
+// sharedKey returns the lookup key of the totals that kept a label as shared. Through it the label stays shared when
+// only one user's sessions remain to be folded.
 func (l scoreLabel) sharedKey() []byte { return stored.PlainKey("shared label", l.score, l.label) }
 
 func (l scoreLabel) isIn(d *pb.DailyTotal) bool {
@@ -163,7 +165,8 @@ func FoldLabel(t *txn.Txn, score, label string) (scores int64, err error) {
 	return scores, nil
 }
 
-// planOtherLabel keeps the ids of the totals, so that an older export cannot add them again.
+// planOtherLabel plans to set the label of some totals to otherLabel. It keeps their ids, so that importing an older
+// export cannot add them again.
 func planOtherLabel(snap *txn.Snapshot, totals []graph.Position) (*txn.Plan, error) {
 	plan := &txn.Plan{Atomic: true}
 	for _, at := range totals {

@@ -195,7 +195,8 @@ func (f *fold) total(dayBucket int64, dimensions map[string]string) (*pb.Node, e
 	return total, nil
 }
 
-// addSession adds the hours of a session: those of the index or, in a reader without it, those from a page.
+// addSession adds the hour rows of a session to the totals. It reads them from the index, or takes paged if the reader
+// has no index.
 func (f *fold) addSession(ctx context.Context, at graph.Position, paged []hourRow) error {
 	var t totals
 	add := func(row hourRow) (bool, error) {

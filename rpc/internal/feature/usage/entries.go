@@ -52,7 +52,7 @@ type entry struct {
 	fact
 }
 
-// latency returns -1 if it was not stated.
+// latency returns the duration in milliseconds, or -1 if it was not stated.
 func (f *fact) latency() int64 {
 	if len(f.durations) == 0 {
 		return -1
@@ -109,7 +109,7 @@ func (r *Reader) decodeEntry(e *entry, kind byte, key, value []byte) error {
 	return cmp.Or(d.err, e.decode(value, &r.cells))
 }
 
-// getEntry reads such a row, which must exist.
+// getEntry reads and decodes a row of a kind that decodeEntry accepts. The row must exist.
 func (r *Reader) getEntry(e *entry, kind byte, key []byte) error {
 	value, err := r.Rows.Get(kind, key)
 	return cmp.Or(err, r.decodeEntry(e, kind, key, value))

@@ -71,7 +71,8 @@ func (a *aggregation) readExpired() ([]string, error) {
 	return slices.Sorted(maps.Keys(warnings)), err
 }
 
-// uncountedWarnings returns those about sessions that expired without daily totals, and may have had calls from a time on.
+// uncountedWarnings returns the warnings about sessions that expired without daily totals, and may have had calls at or
+// after from.
 func (r *Reader) uncountedWarnings(from int64) (map[string]bool, error) {
 	warnings := map[string]bool{}
 	for n, err := range stored.Lookup(r.live, dailyKey(uncountedDay)) {

@@ -19,20 +19,22 @@ import (
 
 const expiredListWarning = "the list may lack records of expired sessions: retention has deleted them, and usage keeps only their daily totals"
 
-// A pagedRequest is the valid request of a list.
+// A pagedRequest is the request of any list call, after it has been validated.
 type pagedRequest interface {
 	proto.Message
 	GetPageToken() string
 }
 
-// ExpiredWarnings returns the warnings for the last page of a list by arrival, which has some number of rows.
+// ExpiredWarnings returns the warnings about expired records for a list that is ordered by arrival. Call it for the
+// last page only. rows is the number of rows on that page.
 func ExpiredWarnings(st *txn.Snapshot, req pagedRequest, rows int) ([]string, error) {
 	r := &Reader{View: st.Graph, live: st.Graph, state: st}
 	return r.expiredWarnings(req, allTime, rows)
 }
 
-// pageSpan returns the times that a page covers between two cursors, each of which may be nil. In an order other than
-// by time, the first page covers all times, so that the daily totals are read once.
+// pageSpan returns the time range that a page covers between two cursors. upper is nil on the first page, and lower on
+// the last. In an order other than by time, the first page covers all times and later pages cover none, so that the
+// daily totals are read once.
 func pageSpan(order string, upper, lower *graph.Place) span {
 	covered := allTime
 	if order != "time" {
@@ -52,7 +54,8 @@ func pageSpan(order string, upper, lower *graph.Place) span {
 
 func (s span) intersect(other span) span { return span{max(s.from, other.from), min(s.to, other.to)} }
 
-// expiredWarnings returns a warning if expired records may belong on a page that covers some times.
+// expiredWarnings returns a warning if expired records may belong on a page. covered is the time range of the page, and
+// rows its number of rows.
 func (r *Reader) expiredWarnings(req pagedRequest, covered span, rows int) (warnings []string, err error) {
 	filters, lists := totalsOfList(req)
 	if lists == nil {
@@ -69,17 +72,20 @@ func (r *Reader) expiredWarnings(req pagedRequest, covered span, rows int) (warn
 	}
 	isEmpty := rows == 0 && req.GetPageToken() == ""
 	if !isEmpty && selected.Metadata[stored.SessionKeyMetadata] != "" {
-		// A conversation expires whole, unless a policy splits it by day.
+		// The list has records of the selected conversation. A conversation expires as a whole, so none of it is
+		// missing, unless a policy splits it by day.
 		policies, err := r.state.Policies()
 		if err != nil || !slices.ContainsFunc(policies, (*logpb.RetentionPolicy).GetPerCall) {
 			return nil, err
 		}
 	}
-	selected.Labels.Tags = nil // daily totals have none
+	// Daily totals have no tags, so any total may include records with the selected tags.
+	selected.Labels.Tags = nil
 	filter := callFilter{Reader: r, Query: &Query{req: filters, selected: selected}}
 	err = r.eachDailyTotal(covered, func(d *pb.DailyTotal, _ span) (bool, error) {
 		c, err := r.cellWith(d.Dimensions)
-		if c.lacksService() && selected.Labels.Service != nil { // it may have been any
+		// A total with an unknown service may belong to the selected service, so treat it as a match.
+		if c.lacksService() && selected.Labels.Service != nil {
 			c.service = *selected.Labels.Service
 		}
 		matches, otherErr := filter.matchesCell(&c)
@@ -95,14 +101,15 @@ func (r *Reader) expiredWarnings(req pagedRequest, covered span, rows int) (warn
 	return slices.Sorted(maps.Keys(uncounted)), err
 }
 
-// totalsOfList returns the filters of a list that daily totals can decide, and a test for the kind of its records. The
-// test is nil if the request selects by id.
+// totalsOfList returns the filters of a list that daily totals can decide. isListedKind reports whether a total counts
+// the kind of record that the list shows. It is nil if the request selects by id, because totals have no ids.
 func totalsOfList(req pagedRequest) (filters *pb.UsageRequest, lists func(*cell) bool) {
 	filters = &pb.UsageRequest{}
 	selection.Copy(filters, req)
 	if filters.SessionId+filters.TraceId != "" {
 		return nil, nil
 	}
+	// Daily totals replace every error text with expiredError, so any expired failure may match a filter by error.
 	if filters.GetError() != "" {
 		filters.Error = new(expiredError)
 	}

@@ -37,7 +37,7 @@ const (
 // the sums.
 const maxAmount = 1_000_000_000_000
 
-// maxStatedCost is the same for the cost of one call, in USD.
+// maxStatedCost is the highest cost of one call that is taken as stated, in USD.
 const maxStatedCost = 1e6
 
 // hasFacts reports whether the nodes of a type can count.
@@ -120,7 +120,7 @@ func errorOf(n *pb.Node) string {
 	return cmp.Or(custom[stored.ErrorMetadata], stored.ToolError(n), stored.Span(n).GetError())
 }
 
-// statedModel returns "" for the default.
+// statedModel returns the name of a model, or "" for "unknown", which is the default if a call states no model.
 func statedModel(name string) string {
 	if name == "unknown" {
 		return ""
@@ -128,6 +128,7 @@ func statedModel(name string) string {
 	return name
 }
 
+// amount returns a token count or a duration, or 0 if it is negative or above maxAmount.
 func amount(n int64) int64 {
 	if n < 0 || n > maxAmount {
 		return 0
@@ -144,7 +145,8 @@ func (t *totals) countOutOfRange(values ...int64) {
 	}
 }
 
-// single returns the totals of one call or invocation, without tokens. A duration of 0 is the default unless zeroIsStated.
+// single returns the totals of one call or invocation, without tokens. A duration of 0 counts as unstated unless
+// zeroIsStated.
 func single(failed bool, ms int64, zeroIsStated bool) (t totals) {
 	t.counters[count] = 1
 	t.countOutOfRange(ms)
@@ -189,7 +191,8 @@ func (f *fact) setBilling(call *pb.ModelCall, custom map[string]string) {
 		f.serviceTier = prices.NormalServiceTier(cmp.Or(custom["service_tier"], custom["usage.service_tier"]))
 		hourWrites, _ = strconv.ParseInt(custom[message.HourWritesMetadata], 10, 64) // 0 if it is absent
 	}
-	// Many instrumentations drop the counts by lifetime, but have the request.
+	// Many instrumentations drop the token counts by cache lifetime, but record the request. If each of its breakpoints
+	// lasts at least an hour, all written tokens are one-hour writes.
 	breakpoints := call.GetSent().GetBreakpoints()
 	isShort := func(b *pb.CacheBreakpoint) bool { return float64(b.TtlSeconds) < time.Hour.Seconds() }
 	if hourWrites == 0 && len(breakpoints) > 0 && !slices.ContainsFunc(breakpoints, isShort) {
@@ -200,7 +203,8 @@ func (f *fact) setBilling(call *pb.ModelCall, custom map[string]string) {
 
 var spanCallKinds = map[string]callKind{"embedding": embeddingCall, "reranker": rerankCall}
 
-// isSpanCall reports whether a span is an embedding or reranking call. One that only wraps such a call has no token usage.
+// isSpanCall reports whether a span is an embedding or reranking call. It requires token usage, which a span that only
+// wraps such a call lacks.
 func isSpanCall(s *pb.StoredSpan) bool {
 	return spanCallKinds[s.GetKind()] != chatCall && s.GetTokenUsage() != nil
 }
@@ -289,7 +293,7 @@ func (d *deriver) node(at graph.Position) (*pb.Node, graph.Position) {
 	return n, rec.Session
 }
 
-// nodeAt returns nil if there is no such node.
+// nodeAt returns the node at a position, or nil if there is none.
 func nodeAt(view graph.View, at graph.Position) (*pb.Node, graph.NodeRecord, error) {
 	rec, ok, err := view.NodeAt(at)
 	if err != nil || !ok {
@@ -384,8 +388,9 @@ func (d *deriver) callFact(session, at graph.Position, n *pb.Node) *fact {
 	return f
 }
 
-// cellOf returns the cell of a response. Its prompt gives the template, and the agent and model that it lacks. A recorded
-// call takes no model from its prompt, which may be that of an earlier call.
+// cellOf returns the cell of a response. The template comes from its prompt, and so do the agent and the model if the
+// response lacks them. A recorded call takes no model from its prompt, because an earlier call may have created the
+// prompt.
 func (d *deriver) cellOf(at graph.Position, n *pb.Node) cell {
 	c := cell{model: statedModel(n.GetResponse().GetMetadata().GetModel())}
 	c.setLabels(stored.Call(n).GetLabels())

@@ -161,8 +161,8 @@ func (c *comparison) report(period span) (*pb.HealthReport, error) {
 	return report, err
 }
 
-// bounds returns the start of the query's span, that of each further period in it, and its end. A search finds them, so they
-// agree with periodOf whatever the zone's clocks do.
+// bounds returns the start of the query's span, the start of each further period in it, and the end of the span. It
+// finds them by a binary search over periodOf, so they agree with periodOf even if the zone's clocks change.
 func (q *Query) bounds() []int64 {
 	const second = int64(time.Second)
 	bounds := []int64{q.span.from}

@@ -63,9 +63,9 @@ func Consumer(metadataKeys []string) derived.Consumer {
 // the zero header, and its members count under that until they are removed too.
 type header struct {
 	started int64
-	// values are those of the configured metadata keys.
+	// values has the value of each configured metadata key.
 	values []string
-	// terms are anySession and those of the metadata.
+	// terms has anySession and the terms of the metadata.
 	terms []term
 }
 
@@ -116,6 +116,7 @@ type step struct {
 	key         []byte // scratch
 }
 
+// ok records an error, and reports whether the step has had no error so far.
 func (s *step) ok(err error) bool {
 	s.err = cmp.Or(s.err, err)
 	return s.err == nil
@@ -171,8 +172,8 @@ func (s *step) staleHeaders(changes []derived.Change) []graph.Position {
 		switch typ := cmp.Or(c.New, c.Old).Type; {
 		case typ == sessionType:
 			stale[c.Position] = c.New != nil
-		case typ != promptType && typ != responseType:
-		case c.Old != nil && c.New != nil && !s.moved(c):
+		case typ != promptType && typ != responseType: // only turns decide the start
+		case c.Old != nil && c.New != nil && !s.moved(c): // the update leaves the start as it is
 		case c.Old != nil:
 			for _, session := range []graph.Position{c.Old.Session, cmp.Or(c.New, c.Old).Session} {
 				if !stale[session] {
@@ -417,6 +418,7 @@ func (s *step) spread(h *header, key []byte, before, after *totals) {
 		roll(kindHour, hourBucket, name, h.values[i])
 		roll(kindDay, dayBucket, name, h.values[i])
 	}
+	// appears returns 1 if a counter has risen from zero, -1 if it has fallen to zero, and otherwise 0.
 	appears := func(counter int) int64 { return min(after.counters[counter], 1) - min(before.counters[counter], 1) }
 	if n := appears(count); n != 0 {
 		s.countTerms(place, n, append(c.terms(), dayTerm(dayBucket))...)

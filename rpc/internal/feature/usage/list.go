@@ -147,13 +147,14 @@ func (l *listing) find(ctx context.Context) error {
 		return err
 	}
 	return l.eachCandidate(ctx, []class{l.class}, within, func(e *entry) (bool, error) {
-		// Entries come by their end, and none starts after its end.
+		// Entries are visited by their end, latest first, and ranked by their start. No entry starts after its end, so
+		// the scan can stop once the page is full above this end.
 		done := l.order == "time" && l.isFullAbove(graph.Place{Time: e.time, Position: math.MaxInt64})
 		return !done, l.consider(ctx, e)
 	})
 }
 
-// remainingSpan returns the span in which the entries end that follow the cursor.
+// remainingSpan returns the span that holds the end times of all entries after the cursor.
 func (l *listing) remainingSpan(ctx context.Context) (s span, err error) {
 	s = l.span
 	earliest, err := l.earliestStart(l.selected.Arrival)
@@ -229,7 +230,7 @@ func (l *listing) sortValue(e *entry) int64 {
 	return e.start
 }
 
-// tokens returns the total, which some embedding calls leave out.
+// tokens returns the total token count. Some embedding calls state none; it is then the sum of input and output.
 func (f *fact) tokens() int64 {
 	return cmp.Or(f.counters[totalTokens], f.counters[promptTokens]+f.counters[completionTokens])
 }

@@ -1,6 +1,7 @@
 package usage
 
-// This file keeps apart the sessions whose metadata masks alike. Rows are filed under resolved metadata.
+// This file keeps apart the sessions whose different metadata values have the same mask. Rows are filed under resolved
+// metadata, in which a masked value carries the digest of its original.
 
 import (
 	"cmp"
@@ -80,7 +81,8 @@ func (r *Reader) sessionUser(metadata subject.Resolved, selected string) (key, r
 	return "", ""
 }
 
-// splitUserWarning is needed because a digest covers the key, so the digests under two keys cannot be compared.
+// splitUserWarning says that one user may have two rows. A digest covers the metadata key as well as the value, so the
+// digests under two keys cannot be compared.
 const splitUserWarning = `a masked user who is recorded under both "user_id" and "user" has a row for each key; ` +
 	"select that user to get one row"
 

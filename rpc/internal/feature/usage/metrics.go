@@ -101,7 +101,8 @@ func (r *Reader) applicationCalls(ctx context.Context, start *timestamppb.Timest
 	return new(reply.GetTotal().GetCalls()), err
 }
 
-// maxScrapeHidden bounds the records under tombstones that a scrape subtracts. More could outlast it.
+// maxScrapeHidden bounds the records under tombstones that a scrape subtracts. Subtracting more could exceed the
+// timeout of the scrape.
 const maxScrapeHidden = 5000
 
 // excludeFewHidden subtracts the records under tombstones unless they are too many, and reports whether it did.

@@ -41,14 +41,15 @@ type Reader struct {
 	metConditions map[sessionCondition]bool
 	// state is nil in a reader that answers no request.
 	state *txn.Snapshot
-	// pricesDigest is that of Prices, once a list of sessions needs it.
+	// pricesDigest is the digest of Prices. It is empty until a list of sessions needs it.
 	pricesDigest string
 }
 
-// A name is that of an agent or a template, with the template's version.
+// A name is the name of an agent, or the name and version of a template.
 type name struct{ name, version string }
 
-// nameAt returns the zero name for position 0 and for a deleted node.
+// nameAt returns the name of the agent or template at a position. It returns the zero name for position 0 and for a
+// deleted node.
 func (r *Reader) nameAt(at graph.Position) (name, error) {
 	if found, ok := r.names[at]; ok || at == 0 {
 		return found, nil

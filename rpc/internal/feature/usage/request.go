@@ -46,7 +46,7 @@ var allTime = span{math.MinInt64, math.MaxInt64}
 
 func (s span) contains(t int64) bool { return s.from <= t && t < s.to }
 
-// spanOf refuses an empty range, which came from the fields prefix+"after" and prefix+"before".
+// spanOf converts a range to a span. It refuses an empty range, naming the fields prefix+"after" and prefix+"before".
 func spanOf(prefix string, r selection.Range) (span, error) {
 	if r.From >= r.To {
 		return span{}, graph.Invalidf(prefix+"before", "is exclusive, and must be later than %safter", prefix)

@@ -19,7 +19,7 @@ func (c *cell) requested() string {
 	return message.WithoutDate(c.model)
 }
 
-// hasRequested reports whether a cell is that of a step that asked for a model. Nil stands for any cell.
+// hasRequested reports whether the steps of a cell asked for a model. It returns true if model is nil.
 func (c *cell) hasRequested(model *string) bool {
 	if model == nil {
 		return true
@@ -27,7 +27,8 @@ func (c *cell) hasRequested(model *string) bool {
 	return c.kind != otherFailure && c.kind != sessionScore && c.requested() == *model
 }
 
-// findAnsweringModels lets the index, which has only `model`, find the candidates for a filter by requested model.
+// findAnsweringModels sets f.answeringModels to the models that have answered for the requested model. The index has
+// terms only for those, so they find the candidate sessions.
 func (r *Reader) findAnsweringModels(ctx context.Context, f *SessionFilter) error {
 	if f.requestedModel == nil {
 		return nil
@@ -42,7 +43,7 @@ func (r *Reader) findAnsweringModels(ctx context.Context, f *SessionFilter) erro
 	return err
 }
 
-// sessionHasRequested reports whether a step of a session asked for a model. Nil stands for any session.
+// sessionHasRequested reports whether a step of a session asked for a model. It returns true if model is nil.
 func (r *Reader) sessionHasRequested(session graph.Position, model *string) (found bool, err error) {
 	if model == nil {
 		return true, nil

@@ -272,7 +272,7 @@ func labelTerm(score, label string) term {
 	return term(appendText(appendText([]byte("l"), score), label))
 }
 
-// metadataTerm is a digest, because an entry may have 16 KiB.
+// metadataTerm returns the term of a metadata entry. It holds a digest, because an entry may have 16 KiB.
 func metadataTerm(key, value string) term {
 	sum := sha256.Sum256(append(appendText(nil, key), value...))
 	return "k" + term(sum[:16])

@@ -75,7 +75,8 @@ func (d *deriver) isExperimentInProduction(session graph.Position, call *fact) b
 	return answer != nil && !stored.IsExperiment(answer.environment)
 }
 
-// callOf returns the fact of a target's response, or nil. Of a response that is no call it has only the time and the cell.
+// callOf returns the fact of a target's response, or nil. If the response is not a call, the fact has only its time and
+// its cell.
 func (d *deriver) callOf(t scoreTarget) *fact {
 	f, known := d.targets[t]
 	if known {
@@ -131,8 +132,8 @@ func (s *step) trackAnswer(v *store.NodeVersion) {
 	}
 }
 
-// track follows the dependencies that are no edges, for a version of a node that the step adds or removes: those of
-// scores on their calls, and those of cache causes on earlier calls and messages.
+// track follows the dependencies that the graph has no edges for: scores depend on their calls, and cache causes on
+// earlier calls and messages. v is a version of a node that the step adds or removes.
 func (s *step) track(v *store.NodeVersion, added bool) {
 	if v == nil || v.Session == 0 {
 		return

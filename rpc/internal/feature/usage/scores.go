@@ -148,7 +148,9 @@ func (f scoreFilter) matchesRating(r scoring.Rating) bool {
 	if f.label == "" {
 		return true
 	}
-	relation := "" // of different labels, and of a label and a number
+	// relation is how the rating compares with the filter's value. It stays empty for two different labels, and for a
+	// label against a number.
+	relation := ""
 	if f.number != nil && !math.IsNaN(r.Number) {
 		relation = [...]string{"<", "=", ">"}[1+cmp.Compare(roundScore(r.Number), *f.number)]
 	} else if r.Label == f.label {
@@ -166,8 +168,8 @@ type ratedAnswer struct {
 	trace traceKey
 }
 
-// matchingTraces returns the traces in which an answer meets a filter, among the scores that each visits. For a filter that selects
-// the unscored, those are the traces with the score.
+// matchingTraces returns the traces in which an answer meets a filter. The function each supplies the scores. For a
+// filter that selects unscored traces, it returns the opposite: the traces that have the score.
 func (r *Reader) matchingTraces(f scoreFilter, each func(visit func(*entry) error) error) (map[traceKey]bool, error) {
 	matches, err := r.matcherOf(f)
 	if err != nil {

@@ -26,7 +26,7 @@ type SessionFilter struct {
 	excludedEnvironment          string
 	model, tool, agent, template *string
 	service, requestedModel      *string
-	// answeringModels are the values of `model` that calls of requestedModel have.
+	// answeringModels has the models that have answered calls for requestedModel.
 	answeringModels map[string]bool
 	// labels are the terms of the environment, the release, the tags and the names of scores.
 	labels []term
@@ -156,7 +156,8 @@ func (r *Reader) clauses(f *SessionFilter) ([]clause, error) {
 	return all, cmp.Or(err, otherErr, daysErr)
 }
 
-// namedClause returns the clause for the agents or templates that have a name, or nil for no name.
+// namedClause returns the clause for the agents or templates that have a name. It returns nil if name is nil. An empty
+// name selects the calls without an agent or template.
 func (r *Reader) namedClause(typ pb.NodeType, name *string, termOf func(graph.Position) term) (clause, error) {
 	if name == nil {
 		return nil, nil

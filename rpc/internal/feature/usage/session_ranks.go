@@ -211,7 +211,7 @@ func outdatedSessions(rows *derived.Tx, prices string, limit int) (sessions []gr
 	return sessions, cmp.Or(below, above)
 }
 
-// refreshRanks is the consumer's Refresh.
+// refreshRanks ranks one batch of the sessions whose prices are outdated. It is the consumer's Refresh.
 func refreshRanks(tx *derived.Tx) (more bool, err error) {
 	r, err := newRanker(tx)
 	if err != nil {
@@ -227,7 +227,8 @@ func refreshRanks(tx *derived.Tx) (more bool, err error) {
 // A sessionVisitor receives sessions with their start until it returns false.
 type sessionVisitor = func(graph.Place, *pb.Session) (more bool, err error)
 
-// eachListed calls visit, which adds to found, with at least those sessions of a filter that belong on the page.
+// eachListed visits the sessions of a filter that belong on the page, and possibly others. visit must add the matches
+// to found.
 func (r *Reader) eachListed(ctx context.Context, f *SessionFilter, found *top, visit sessionVisitor) (err error) {
 	if f.order == "time" {
 		return r.eachSession(ctx, f, found.cursor, visit)

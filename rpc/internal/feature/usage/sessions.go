@@ -25,7 +25,7 @@ const (
 	maxSkippedAsides = 2000
 )
 
-// sessionAt returns nil if there is no session at a position.
+// sessionAt returns the session at a position, or nil if there is none.
 func (r *Reader) sessionAt(at graph.Position) (*pb.Session, error) {
 	rec, ok, err := r.View.NodeAt(at)
 	if err != nil || !ok {
@@ -58,7 +58,8 @@ func (r *Reader) Session(ctx context.Context, id string, conversationOnly bool) 
 // Sessions returns the page that follows a cursor, and the cursor of the next page if there is one.
 func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Place) ([]*pb.SessionSummary, *graph.Place, error) {
 	found, byTime := top{limit: f.limit, cursor: after}, f.order == "time"
-	if f.sessionID != "" { // the index is in order of the start, so that finds the session
+	// The index is sorted by the sessions' start, so narrow the range to the start of the named session.
+	if f.sessionID != "" {
 		named, err := r.Session(ctx, f.sessionID, false)
 		if err != nil {
 			return nil, nil, err
@@ -197,7 +198,8 @@ func (r *Reader) addBeginning(s *pb.SessionSummary, at graph.Position) error {
 	return nil
 }
 
-// firstRunes returns a copy, so that a page does not keep long texts in memory.
+// firstRunes returns the first n characters of a text. It copies them, so that a page does not keep long texts in
+// memory.
 func firstRunes(text string, n int) string {
 	var runes []rune
 	for _, r := range text {
@@ -209,7 +211,7 @@ func firstRunes(text string, n int) string {
 	return string(runes)
 }
 
-// addLastActivity needs the environments of the summary.
+// addLastActivity sets LastActivityAt, ignoring asides. The environments of the summary must be set already.
 func (r *Reader) addLastActivity(s *pb.SessionSummary, at graph.Position) error {
 	var latest []int64
 	for _, typ := range []pb.NodeType{promptType, responseType, toolType} {

@@ -25,6 +25,7 @@ type line struct {
 	stated bool
 }
 
+// compare gives the lines of calls a fixed order. rank has a different value for each way of pricing a model.
 func (l line) compare(other line) int {
 	rank := func(l line) int {
 		switch {
@@ -112,7 +113,8 @@ type subtotal struct {
 // cost is nil if no call is priced.
 func (s *subtotal) cost() *float64 { return rounded(s.sum, s.priced > 0) }
 
-// rounded returns nil for an unknown amount. Rounding to 14 digits drops the noise of binary fractions.
+// rounded rounds an amount to 14 digits, which drops the noise of binary fractions. It returns nil if the amount is
+// unknown.
 func rounded(sum float64, known bool) *float64 {
 	if !known {
 		return nil

@@ -32,7 +32,7 @@ const (
 	hourCacheTokens
 	hourRewrittenTokens
 	outOfRange // stated values that the other counters leave out
-	// Of steps that were recorded from feature level 6 on, and of their traces.
+	// These count the steps that were recorded from feature level 6 on, and the traces of those steps.
 	abandonments
 	pauses
 	numCounters

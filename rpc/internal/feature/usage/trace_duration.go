@@ -25,7 +25,8 @@ type run struct {
 
 func (r run) isTimed() bool { return r.end > r.start }
 
-// duration returns the time of a trace without its pauses, or 0 if that is unknown. It is never above that of the row.
+// duration returns the time of a trace without its pauses, or 0 if that is unknown. It never exceeds the duration in
+// the trace's row, which includes pauses.
 func (s *traceSearch) duration(row *traceRow) (time.Duration, error) {
 	if !row.hasDuration() {
 		return 0, nil
@@ -34,6 +35,8 @@ func (s *traceSearch) duration(row *traceRow) (time.Duration, error) {
 	if row.isSpan || whole <= maxGap {
 		return time.Duration(whole), nil
 	}
+	// Only calls without a trace id are grouped by their prompt. If the sender stated the trace, its gaps are not
+	// pauses.
 	root, _, err := nodeAt(s.View, row.Position)
 	if err != nil || stored.TraceID(root) != "" {
 		return time.Duration(whole), err
@@ -46,7 +49,8 @@ func (s *traceSearch) duration(row *traceRow) (time.Duration, error) {
 	return time.Duration(whole - paused), err
 }
 
-// runsOf returns the steps of a trace without spans by their start. Like the row, it omits experiments on production.
+// runsOf returns the steps of a trace without spans, sorted by their start. In a production trace it omits the steps of
+// experiments, as the trace's row does.
 func (s *traceSearch) runsOf(row *traceRow) (runs []run, err error) {
 	starts := map[graph.Position]int64{}
 	parts := derived.Range{Kind: kindTracePart, Prefix: row.trace[:], To: row.trace.part(partSpans)}
@@ -64,17 +68,20 @@ func (s *traceSearch) runsOf(row *traceRow) (runs []run, err error) {
 		}
 		return true, cmp.Or(d.err, s.ctx.Err())
 	})
-	// A tool without times has the end of its call. It follows that call, which the scan has read before it,
-	// and precedes one that starts at the same instant.
+	// A tool invocation without times starts and ends at the end of its call. The stable sort keeps it after that call,
+	// which the scan read first. Sorting by end puts it before another call that starts at the same instant.
 	slices.SortStableFunc(runs, func(a, b run) int { return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(a.end, b.end)) })
 	return runs, err
 }
 
-// sumPauses adds up the long gaps between runs, except those in which a step without times can have run.
+// sumPauses adds up the gaps between runs that exceed maxGap. It skips a gap in which a step without times may have
+// been running. busyUntil is the start of the trace.
 func (s *traceSearch) sumPauses(busyUntil int64, runs []run) (paused int64, err error) {
 	d := &deriver{view: s.View}
-	// untimed has the tool invocations without a duration since the last call. One that ran lasted until the next call.
+	// untimed has the tool invocations without a duration since the last call. Unless such an invocation is still
+	// pending, it is assumed to have run until the next call.
 	var untimed []graph.Position
+	// followsTimedTool is true if a tool invocation with a duration has run since the last call.
 	followsTimedTool := false
 	for _, r := range runs {
 		if r.isTool && !r.isTimed() {
@@ -84,6 +91,8 @@ func (s *traceSearch) sumPauses(busyUntil int64, runs []run) (paused int64, err 
 			for len(untimed) > 0 && d.isPending(untimed[0]) {
 				untimed = untimed[1:]
 			}
+			// A call without a duration has only its end time. If it follows a timed tool, it is assumed to have
+			// started when the tool returned, so the gap is its own running time.
 			answersTool := followsTimedTool && !r.isTool && !r.isTimed()
 			wasBusy := len(untimed) > 0 || answersTool || d.wasRetried(r)
 			if !wasBusy {
@@ -104,7 +113,8 @@ func (d *deriver) isPending(tool graph.Position) bool {
 	return n.GetToolInvocation().GetStatus() == "pending"
 }
 
-// wasRetried reports whether attempts precede a run. A tool invocation has only the times of its last.
+// wasRetried reports whether a run is a tool invocation that was retried. An invocation stores only the times of its
+// last attempt, so the earlier attempts may have filled the gap before it.
 func (d *deriver) wasRetried(r run) bool {
 	if !r.isTool {
 		return false

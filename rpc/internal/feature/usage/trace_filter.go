@@ -96,8 +96,9 @@ func (l *traceListing) stepFilters() (filters []stepFilter, err error) {
 	return filters, nil
 }
 
-// filterBySteps prepares the filters on steps and scores. With a budget, a search that needs few traces probes each. Any other
-// finds all traces of its range that meet each filter and, if they are few, reads only their rows.
+// filterBySteps prepares the filters on steps and scores. A search that has a probe budget and needs few traces tests
+// each trace singly. Any other search finds all traces of its range that meet each filter and, if they are few, reads
+// only their rows.
 func (l *traceListing) filterBySteps(probeBudget int64) error {
 	filters, err := l.stepFilters()
 	scores, scoresErr := parseScoreFilters("score", l.req.Score)
@@ -142,8 +143,9 @@ func (l *traceListing) require(traces map[traceKey]bool) {
 	}
 }
 
-// hasSource reports whether a document of the selected source was retrieved for a trace. It first looks at the documents of
-// the trace's sessions: those are stored in the order of arrival, whereas sourcesOf reads indexes of digests at random.
+// hasSource reports whether a document of the selected source was retrieved for a trace. It first checks the documents
+// of the trace's sessions, which is cheaper: they are stored in the order of arrival, whereas sourcesOf reads indexes
+// of digests at random.
 func (l *traceListing) hasSource(row *traceRow) (bool, error) {
 	sessions, err := l.sessionsOf(row)
 	if err != nil {

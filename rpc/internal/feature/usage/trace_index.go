@@ -42,7 +42,7 @@ func (d *deriver) traceID(at graph.Position, n *pb.Node) string {
 	return d.traceID(from, response)
 }
 
-// end returns when a call or a tool invocation ended. The time of the latter is its start.
+// end returns when a call or a tool invocation ended. f.time is the end of a call, but the start of a tool invocation.
 func (f *fact) end() int64 {
 	if f.tool == "" {
 		return f.time

@@ -123,7 +123,8 @@ type traceListing struct {
 	neighbors *neighbors
 }
 
-// takeTotal returns where the number of matches will be after find, or nil. If rollups have it, find need not count.
+// takeTotal returns a pointer that holds the number of matches once find has run, or nil if no total is wanted. If the
+// rollups have that number, it sums them, and find does not count.
 func (l *traceListing) takeTotal() (*int64, error) {
 	filtersRows := l.req.Name+l.req.Source+l.req.Outcome != "" || l.req.MinDurationMs > 0 || l.Arrival != nil
 	canSum := l.hasRollups() && len(l.required)+len(l.req.Score)+len(l.edges) == 0 && !filtersRows
@@ -303,11 +304,12 @@ func (l *traceListing) shorten(text string) string {
 	return firstRunes(text, excerptRunes)
 }
 
-// userOf returns the user that the spans of a trace name, or else that of its session. A selected user is shown unmasked.
+// userOf returns the user that the spans of a trace name, or else the user of its session. A selected user is shown
+// unmasked.
 func (l *traceListing) userOf(row *traceRow, metadata subject.Resolved) string {
 	_, resolved := l.sessionUser(metadata, l.req.User)
 	user, _, _ := subject.Split(resolved)
-	if row.hasSeveralSessions { // the spans may name the user of another
+	if row.hasSeveralSessions { // the spans may name the user of another session
 		return user
 	}
 	return cmp.Or(row.user, user)

@@ -9,7 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// neighbors has the nearest places above and below one. Each is nil until there is one.
+// neighbors has the nearest places above and below the place `of`. Each is nil until a match is found on its side.
 type neighbors struct {
 	of           graph.Place
 	above, below *graph.Place

@@ -77,7 +77,7 @@ func (l *traceListing) startProbe(steps []stepFilter, scores []scoreFilter, budg
 	return nil
 }
 
-// matches reports whether a trace meets all filters. A nil probe has none.
+// matches reports whether a trace meets all filters. A nil probe matches every trace.
 func (p *traceProbe) matches(row *traceRow) (bool, error) {
 	if p == nil || len(p.steps)+len(p.scores) == 0 {
 		return true, nil
@@ -154,7 +154,8 @@ func (p *traceProbe) addStep(e *entry) error {
 	return nil
 }
 
-// hasScore does not look for the scores of a trace in its sessions, because a score outlives the step whose session it took.
+// hasScore reports whether a trace meets a score filter. It finds the scores by day, not in the trace's sessions,
+// because a score stays in its session after the scored step is deleted.
 func (p *traceProbe) hasScore(trace traceKey, sessions []graph.Position, f scoreFilter) (bool, error) {
 	if err := p.spend(traceRowCost); err != nil {
 		return false, err

@@ -111,17 +111,17 @@ type traceRow struct {
 	// user is the one that the spans name. tags is encoded as in a cell.
 	user, tags                   string
 	isPublic, hasSeveralSessions bool
-	// services has those of the marked steps, including the empty one, encoded like tags.
+	// services has the services of the marked steps, including the empty service, encoded like tags.
 	services string
 	// isTimed is false if latest is only when the server stored a call.
 	isTimed bool
-	// interruption is the last one, if the trace ended with it. Only its outcome is stored.
+	// interruption is the trace's last interruption, if the trace ended with it. Only its outcome is stored.
 	interruption interruption
 	// isProduction is set, only while the row is derived, if a call and the root are outside experiments.
 	isProduction bool
 }
 
-// encode returns nil for a trace without steps.
+// encode returns the stored form of a row, or nil for a trace without steps.
 func (t *traceRow) encode() []byte {
 	if t.Position == 0 {
 		return nil

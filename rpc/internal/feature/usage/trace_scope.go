@@ -111,7 +111,8 @@ func (s *traceSearch) listIfCheaper(rows int64) error {
 	return s.findScope()
 }
 
-// findByTime scans a time index, or visits the listed traces. A scan whose page fills too slowly changes to the latter.
+// findByTime scans a time index, or visits the listed traces. If the page of a scan fills too slowly, it abandons the
+// scan and lists the traces instead.
 func (s *traceSearch) findByTime(kind byte, matches func(value []byte) (bool, error), visit func(*traceRow) error) error {
 	if s.traces != nil {
 		return s.eachListed(visit)

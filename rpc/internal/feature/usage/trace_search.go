@@ -139,7 +139,7 @@ func (s *traceSearch) readToken(token string) error {
 	return d.err
 }
 
-// traceRow returns the zero row if there is no such trace.
+// traceRow returns the row of a trace, or the zero row if there is no such trace.
 func (r *Reader) traceRow(key traceKey) (traceRow, error) {
 	value, err := r.Rows.Get(kindTrace, key[:])
 	if err != nil {

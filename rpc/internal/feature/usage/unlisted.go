@@ -65,7 +65,8 @@ func OmittedSessions(ctx context.Context, st *txn.Snapshot, rows *derived.Tx, s 
 	return r.unlistedWarnings(ctx, s.Metadata, s.Time.From, causes)
 }
 
-// unlistedWarnings names one omitted session for each entry of a filter that has any with writes from a time on.
+// unlistedWarnings returns at most one warning for each entry of a metadata filter. The warning names a session that
+// the filter omits, and that was written to at or after from.
 func (r *Reader) unlistedWarnings(ctx context.Context, wanted selection.Metadata, from int64, causes Causes) (warnings []string, _ error) {
 	for _, key := range slices.Sorted(maps.Keys(wanted)) {
 		id, err := r.findUnlisted(ctx, wanted, key, from, causes)

@@ -30,7 +30,8 @@ func (m *measure) ranOnUsualBadDay(f *Factor) bool {
 	if density <= max(minDensity, 2*share) { // it ran beside the others, or for most of the period
 		return false
 	}
-	// Among sparse votes, one heavy user is enough for such a stretch.
+	// If votes are sparse, one heavy user is enough to form such a stretch. So a version that is also worse than the
+	// traces beside it is not excused.
 	if m.isWorseAtTheSameTime(f, current) {
 		return false
 	}
@@ -38,6 +39,7 @@ func (m *measure) ranOnUsualBadDay(f *Factor) bool {
 	if m.isAmount() {
 		value = fourthRoot
 	}
+	// Find the worst stretch of the previous period that is as long as the version's stretch, as a share of the rows.
 	length := max(minTraces, int(share/density*float64(len(previous))))
 	worst, _ := highestStretch(previous, length, value)
 	c := m.compare(m.rows, func(t *Trace) side {
@@ -61,7 +63,7 @@ func (m *measure) isWorseAtTheSameTime(f *Factor, timeline []row) bool {
 	return c.isWorse(confirmationLevel)
 }
 
-// belongsTo reports whether a trace has a family. Nil stands for all traces.
+// belongsTo reports whether a trace has a family. Every trace belongs to the nil family.
 func (t *Trace) belongsTo(family *Factor) bool { return family == nil || t.has(family) }
 
 // timelines returns the rows of a family in each period, by their start.

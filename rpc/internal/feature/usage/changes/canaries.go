@@ -12,13 +12,16 @@ import (
 const (
 	// A factor is new if its share of the traces has grown by newGrowth. One of several versions needs only rolloutGrowth.
 	newGrowth, rolloutGrowth = 20, 3
-	// screeningZScore is lower than the z-score of any canary.
+	// screeningZScore is the z-score that a factor needs to get the costly full test. It is lower than the z-score of
+	// any canary, so the screening loses none.
 	screeningZScore = 1.5
 )
 
 // canaries returns the new factors that are worse than their peers, unless one of the named causes explains that.
+// significance is the accepted probability of a false finding, over all tests.
 func (m *measure) canaries(level float64) (findings []*pb.ChangeFinding) {
-	// Sources and versions each get half of the level, so that many new sources do not hide a version.
+	// Sources and versions each get half of the significance level, so that many new sources do not hide a version.
+	// Each half is divided by the number of testable factors of its kind, which the screening counts.
 	tests := map[bool]float64{}
 	ranked := m.rank(screeningZScore, func(f *Factor, g *periodSums) float64 {
 		if !m.isNew(f, g) {
@@ -52,8 +55,11 @@ func (m *measure) hasOtherCause(f *Factor, rows []row, sideOf func(*Trace) side)
 	return m.isExplained(f, m.named) || adjust(rows, sideOf, strataOf(m.features())).vanishes()
 }
 
+// isFirstPeriod reports whether the previous period has too few traces to serve as a baseline.
 func (m *measure) isFirstPeriod() bool { return m.all.previous.N < minTraces }
 
+// isNew reports whether a release, prompt, model or source is tested as a canary. Enough traces must have it and lack
+// it, and its share of the traffic must have grown. The first period has no earlier share, so growth is not required.
 func (m *measure) isNew(f *Factor, g *periodSums) bool {
 	switch {
 	case !f.canBeCause() || min(g.current.N, m.all.current.N-g.current.N) < minAffected:
@@ -62,7 +68,8 @@ func (m *measure) isNew(f *Factor, g *periodSums) bool {
 		return false
 	case m.isAmount() && f.Kind == "source":
 		return false
-	case m.isFirstPeriod(): // models differ in price and speed by design
+	case m.isFirstPeriod():
+		// All count as new, except models for an amount: models differ in price and speed by design.
 		return !m.isAmount() || f.Kind != "model"
 	}
 	growth := newGrowth * m.volumeRatio()

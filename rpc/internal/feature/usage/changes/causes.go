@@ -68,6 +68,7 @@ func (m *measure) shift() []candidate {
 	return nil
 }
 
+// causes returns the factors that account for a large share of the rise.
 func (m *measure) causes() []candidate {
 	origins := make([]periodSums, len(m.groups))
 	for _, r := range m.rows {
@@ -93,7 +94,8 @@ func (m *measure) causes() []candidate {
 // canBeCause is false for a family, whose members are named instead, and for a tag, which is often set after the outcome.
 func (f *Factor) canBeCause() bool { return len(f.members) == 0 && f.Kind != "tag" }
 
-// gotWorse tests a factor's traces against its earlier ones, or against all earlier ones if those were better.
+// gotWorse reports whether a factor's current traces are worse than its earlier traces. If those were few, or worse
+// than the earlier mean, the baseline is all earlier traces.
 func (m *measure) gotWorse(f *Factor) bool {
 	own := m.groups[f.index].previous
 	useAll := own.N < minTraces || own.Mean() > m.all.previous.Mean()
@@ -128,7 +130,8 @@ func (m *measure) isExplained(f *Factor, by []candidate) bool {
 	})
 }
 
-// zScore takes traces as independent, so it serves only to rank and to screen.
+// zScore returns the difference of two means in standard errors. It treats traces as independent, which they are not,
+// so it serves only to rank and to screen.
 func zScore(group, rest stats.Cluster) float64 {
 	pooled := group.Plus(rest)
 	return (group.Mean() - rest.Mean()) / math.Sqrt(pooled.Variance()*(1/group.N+1/rest.N))
@@ -151,6 +154,7 @@ func (m *measure) excess(g *periodSums) float64 {
 	return g.current.Sum - g.current.N*base - (g.previous.Sum-g.previous.N*base)*m.volumeRatio()
 }
 
+// volumeRatio returns the number of current traces divided by the number of previous traces.
 func (m *measure) volumeRatio() float64 { return m.all.current.N / m.all.previous.N }
 
 // shareOfOrigin returns the share of the rise that began at a factor. It is 0 for a model if the traces without the

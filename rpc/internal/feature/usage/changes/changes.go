@@ -34,7 +34,8 @@ const (
 // A Key names something that traces can have in common.
 type Key struct {
 	Kind, Name, Version string
-	// Requested marks a model as the request names it. Outcomes are compared by those, and other measures by the reply's name.
+	// Requested is true if Name is the model that the request named, not the model in the reply. Outcomes are compared
+	// by the requested model, and other measures by the reply's model.
 	Requested bool
 }
 
@@ -233,7 +234,8 @@ func (p *Periods) measures() []*measure {
 	return slices.DeleteFunc(all, func(m *measure) bool { return len(m.rows) == 0 })
 }
 
-// abandonments has no rows if too few traces were abandoned for any finding. The other measures then keep its part of the levels.
+// abandonments returns the measure of abandoned traces. It has no rows if too few traces were abandoned for any
+// finding. It is then dropped, and takes no share of the significance levels from the other measures.
 func (p *Periods) abandonments() *measure {
 	count := 0
 	for _, t := range p.Traces {

@@ -21,6 +21,7 @@ const (
 	inNeither
 )
 
+// sideIf returns the side of a trace. If both conditions hold, the group wins.
 func sideIf(isInGroup, isInRest bool) side {
 	switch {
 	case isInGroup:
@@ -85,8 +86,9 @@ func (m *measure) compare(rows []row, sideOf func(*Trace) side) contrast {
 	return c
 }
 
-// compareWithPeers is like compare, but tests scores again with a limit on the weight of a session. Without it, one user who rates
-// many answers has most of a small group's weight, and the group counts as few sessions. The two tests share most of their errors.
+// compareWithPeers is like compare, but tests scores again with a limit on the weight of a session. Without the limit,
+// one user who rates many answers has most of a small group's weight, and the group counts as few sessions. The lower
+// p-value is taken without a correction, because the two tests share most of their errors.
 func (m *measure) compareWithPeers(rows []row, sideOf func(*Trace) side) contrast {
 	c := m.compare(rows, sideOf)
 	isTestable := min(c.group.Clusters, c.rest.Clusters) >= minAffected

@@ -27,7 +27,8 @@ const (
 	maxUnsampled   = 2000
 )
 
-// A row is a trace with its value; a higher value is worse. The figures of a finding are sums of the field shown.
+// A row is a trace in one measure. The tests use value, which is higher if the trace is worse. The figures of a finding
+// are sums of shown.
 type row struct {
 	*Trace
 	value, shown, weight float64
@@ -61,7 +62,7 @@ type measure struct {
 	total  contrast
 	all    periodSums
 	groups []periodSums
-	// named has the causes of its findings so far.
+	// named has the causes that the measure's findings have named so far.
 	named []candidate
 }
 
@@ -71,7 +72,7 @@ func (m *measure) isRate() bool { return m.isOutcome() || m.name == lowScores }
 
 func (m *measure) isAmount() bool { return isOneOf(m.name, latency, cost, tokens) }
 
-// findings tests the measure with its part of the accepted probabilities of error.
+// findings runs all tests of the measure. part is the measure's share of each significance level.
 func (m *measure) findings(part float64) (findings []*pb.ChangeFinding, err error) {
 	m.total = m.compare(m.rows, byPeriod)
 	m.all = periodSums{previous: m.total.rest.Total, current: m.total.group.Total}
@@ -98,7 +99,8 @@ func (m *measure) findings(part float64) (findings []*pb.ChangeFinding, err erro
 
 func (m *measure) isSampled() bool { return m.sample != nil && len(m.sample) < len(m.rows) }
 
-// sampleSources reads the sources of the rows. Only those of scored answers are indexed, so other measures take a weighted sample.
+// sampleSources reads the sources of the rows. Only the sources of scored answers are indexed, so measures other than
+// scores read a weighted sample.
 func (m *measure) sampleSources() error {
 	if m.periods.Sources == nil || m.score.OfSessions || m.all.current.Sum == 0 {
 		return nil
@@ -144,7 +146,7 @@ func sampleOf(rows []row, mean float64) (sample []row) {
 	return sample
 }
 
-// isAmong reports whether a trace is in a random sample whose expected size is some, out of all traces.
+// isAmong reports whether a trace is in a random sample. The sample is drawn from `all` traces, and has about `some`.
 func (t *Trace) isAmong(some, all float64) bool {
 	return float64(binary.BigEndian.Uint32(t.Digest[:]))*all < some*(1<<32)
 }

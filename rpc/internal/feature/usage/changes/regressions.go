@@ -81,7 +81,8 @@ func (f *Factor) byOwnPeriod(t *Trace) side {
 	return byPeriod(t)
 }
 
-// isKnown reports whether a model or source has a past to compare with. One that all traces have is tested with the total.
+// isKnown reports whether a model or source has a past to compare with. A factor that nearly all traces have is left
+// out, because the test of the total covers it.
 func (m *measure) isKnown(f *Factor, g *periodSums) bool {
 	isTestedSource := f.Kind == "source" && f.canBeCause() && !m.isAmount()
 	others := m.all.current.N - g.current.N

@@ -51,7 +51,8 @@ func (r *Recording) silence() ([]*pb.ChangeFinding, error) {
 	}}, nil
 }
 
-// lastActivity returns the zero time if there is no trace. It stops at any activity that rules out a silence.
+// lastActivity returns when a trace was last active, or the zero time if there is no trace. It searches ever longer
+// ranges before End, and stops at any activity that rules out a silence.
 func (r *Recording) lastActivity() (last time.Time, err error) {
 	note := func(_ int64, active time.Time) {
 		if active.After(last) {

@@ -31,7 +31,7 @@ type doubt struct {
 	p              float64
 }
 
-// newVersions returns the most used ones. It counts all traces, as one may have no score yet.
+// newVersions returns the most used new versions. It counts all traces, because a version may have no score yet.
 func (p *Periods) newVersions() (versions []newVersion) {
 	if len(p.Scores) == 0 {
 		return nil
@@ -52,7 +52,8 @@ func (p *Periods) newVersions() (versions []newVersion) {
 	return versions
 }
 
-// doubts returns those of the versions that have too few scores, or worse ones that neither the traffic nor a named cause explains.
+// doubts returns the versions that have too few scores, and the versions whose scores look worse although neither the
+// traffic nor a named cause explains that.
 func (m *measure) doubts(versions []newVersion) (all []doubt) {
 	if m.score.Name == "" {
 		return nil
