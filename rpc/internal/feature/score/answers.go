@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -81,7 +82,7 @@ func (s *answerSet) readIndex(ctx context.Context, index *usage.Reader) error {
 		scores.Time = *s.callTime
 	}
 	return index.EachScore(ctx, scores, func(score usage.IndexedScore) (bool, error) {
-		if score.Call.Position != 0 {
+		if hasCall := score.Call.Position != 0; hasCall {
 			s.add(score, "")
 			return !s.truncated, nil
 		}
@@ -98,10 +99,12 @@ func (s *answerSet) readIndex(ctx context.Context, index *usage.Reader) error {
 // addNode adds a score that was read from the graph, if the filter selects it.
 func (s *answerSet) addNode(n stored.Node) error {
 	score := n.Recording.GetScore()
-	if s.withSessions && n.SessionId != "" && score.GetResponseId()+score.GetTraceId() == "" {
+	hasNoSession := n.SessionId == ""
+	isOfWholeSession := !hasNoSession && score.GetResponseId() == "" && score.GetTraceId() == ""
+	if s.withSessions && isOfWholeSession {
 		return s.addSessionScore(n)
 	}
-	if ok, err := s.accepts(n); err != nil || !ok || n.SessionId == "" {
+	if ok, err := s.accepts(n); err != nil || !ok || hasNoSession {
 		return err
 	}
 	id, err := s.responseOf(score)
@@ -117,9 +120,16 @@ func (s *answerSet) addNode(n stored.Node) error {
 	}
 	s.add(usage.IndexedScore{
 		Position: n.Record.Position, Call: usage.ScoredCall{Session: n.Record.Session, Position: response.Record.Position},
-		Number: *cmp.Or(score.Number, new(math.NaN())), Label: score.Label,
+		Number: numberOrNaN(score), Label: score.Label,
 	}, id)
 	return nil
+}
+
+func numberOrNaN(score *pb.StoredScore) float64 {
+	if score.Number == nil {
+		return math.NaN()
+	}
+	return *score.Number
 }
 
 // addSessionScore adds the score of a whole session, if one of its calls is selected.
@@ -142,10 +152,7 @@ func (s *answerSet) addSessionScore(n stored.Node) error {
 		s.sessionCalls += len(responses)
 		s.answers[key] = &answer{call: usage.ScoredCall{Session: session}, responses: responses}
 	}
-	s.add(usage.IndexedScore{
-		Position: n.Record.Position, Call: usage.ScoredCall{Position: session},
-		Number: *cmp.Or(score.Number, new(math.NaN())), Label: score.Label,
-	}, "")
+	s.answers[key].addRating(n.Record.Position, scoring.Rating{Number: numberOrNaN(score), Label: score.Label})
 	return nil
 }
 
@@ -165,7 +172,7 @@ func (s *answerSet) callsOf(session graph.Position) (ids []string, _ error) {
 // add adds a rating to the answer at score.Call.Position. It creates that answer if necessary, unless the set is full.
 func (s *answerSet) add(score usage.IndexedScore, responseID string) {
 	key := answerKey{position: score.Call.Position}
-	if key.position == 0 {
+	if isGone := key.position == 0; isGone {
 		key.id = responseID
 	}
 	a := s.answers[key]
@@ -177,8 +184,12 @@ func (s *answerSet) add(score usage.IndexedScore, responseID string) {
 		a = &answer{call: score.Call, id: responseID}
 		s.answers[key] = a
 	}
-	a.newest = max(a.newest, score.Position)
-	a.ratings = append(a.ratings, scoring.Rating{Number: score.Number, Label: score.Label})
+	a.addRating(score.Position, scoring.Rating{Number: score.Number, Label: score.Label})
+}
+
+func (a *answer) addRating(score graph.Position, rating scoring.Rating) {
+	a.newest = max(a.newest, score)
+	a.ratings = append(a.ratings, rating)
 }
 
 // sorted returns the answers grouped by session, newest first.

@@ -256,7 +256,8 @@ func (f *filter) byArrival(positions []graph.Position, after *graph.Place) iter.
 		}
 		slices.SortFunc(places, txn.ComparePlaces)
 		for _, place := range slices.Backward(places) {
-			if (after == nil || txn.ComparePlaces(place, *after) < 0) && !yield(place.Position, nil) {
+			followsCursor := after == nil || txn.ComparePlaces(place, *after) < 0
+			if followsCursor && !yield(place.Position, nil) {
 				return
 			}
 		}

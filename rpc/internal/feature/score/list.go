@@ -24,6 +24,7 @@ func OfResponse(v stored.View, id string) ([]*pb.StoredScore, error) { return un
 // OfRun returns the scores whose target is a dataset run.
 func OfRun(v stored.View, id string) ([]*pb.StoredScore, error) { return under(v, "run", id) }
 
+// under returns the scores that have the lookup key of a field and its value.
 func under(v stored.View, field, value string) (all []*pb.StoredScore, err error) {
 	for n, err := range stored.Lookup(v, recorded.ScoreKey(field, value)) {
 		if err != nil {
@@ -82,7 +83,8 @@ func presentWithTarget(v *facts.View, n *pb.Node) (shown *pb.Score, err error) {
 // presentWithKey is presentWithTarget, and adds the session key to the score of a session.
 func presentWithKey(v *facts.View, n *pb.Node) (*pb.Score, error) {
 	shown, err := presentWithTarget(v, n)
-	if err != nil || n.SessionId == "" || shown.ResponseId+shown.TraceId != "" {
+	isOfSession := n.SessionId != "" && shown.ResponseId == "" && shown.TraceId == ""
+	if err != nil || !isOfSession {
 		return shown, err
 	}
 	session, err := stored.Decode(v.NodeByID(n.SessionId))

@@ -147,7 +147,7 @@ func originOf(req *pb.Score) (*pb.Origin, error) {
 		return &pb.Origin{SourceIds: []string{stored.RunNodeID(req.RunId)}}, nil
 	case req.TraceId != "":
 		return &pb.Origin{TraceId: req.TraceId}, nil
-	case req.CallId+req.ResponseId != "":
+	case req.CallId != "" || req.ResponseId != "":
 		return &pb.Origin{CallIds: []string{cmp.Or(req.CallId, req.ResponseId)}}, nil
 	case req.SessionId != "":
 		id, err := graph.CheckSessionID("session_id", req.SessionId)

@@ -137,7 +137,8 @@ func (s *callFilter) findScope(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			s.traced[n.Record.Position], s.scope = true, append(s.scope, n.Record.Session)
+			s.traced[n.Record.Position] = true
+			s.scope = append(s.scope, n.Record.Session)
 		}
 		s.trace = traceKeyOf(id)
 		err := s.eachSessionOf(s.trace, func(at graph.Position) (bool, error) {

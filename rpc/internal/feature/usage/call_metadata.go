@@ -57,7 +57,9 @@ func (m indexedMetadata) subset(keys []string) (subject.Resolved, bool) {
 	found := subject.Resolved{}
 	for key, value := range m.all() {
 		i := slices.Index(keys, string(key))
-		if len(key) == 0 || i >= 0 && len(value) == 0 {
+		hasTooManyEntries := len(key) == 0
+		lacksWantedValue := i >= 0 && len(value) == 0
+		if hasTooManyEntries || lacksWantedValue {
 			return nil, false
 		}
 		if i >= 0 {

@@ -38,10 +38,10 @@ func ExpiredWarnings(st *txn.Snapshot, req pagedRequest, rows int) ([]string, er
 func pageSpan(order string, upper, lower *graph.Place) span {
 	covered := allTime
 	if order != "time" {
-		if upper != nil {
-			return span{}
+		if isFirstPage := upper == nil; isFirstPage {
+			return allTime
 		}
-		return covered
+		return span{}
 	}
 	if lower != nil {
 		covered.from = lower.Time
@@ -57,8 +57,8 @@ func (s span) intersect(other span) span { return span{max(s.from, other.from), 
 // expiredWarnings returns a warning if expired records may belong on a page. covered is the time range of the page, and
 // rows its number of rows.
 func (r *Reader) expiredWarnings(req pagedRequest, covered span, rows int) (warnings []string, err error) {
-	filters, lists := totalsOfList(req)
-	if lists == nil {
+	filters, isListedKind := totalsOfList(req)
+	if selectsByID := isListedKind == nil; selectsByID {
 		return nil, nil
 	}
 	selected, err := selection.Of(req)
@@ -89,7 +89,7 @@ func (r *Reader) expiredWarnings(req pagedRequest, covered span, rows int) (warn
 			c.service = *selected.Labels.Service
 		}
 		matches, otherErr := filter.matchesCell(&c)
-		if matches && lists(&c) {
+		if matches && isListedKind(&c) {
 			warnings = []string{expiredListWarning}
 		}
 		return warnings == nil, cmp.Or(err, otherErr)
@@ -103,10 +103,10 @@ func (r *Reader) expiredWarnings(req pagedRequest, covered span, rows int) (warn
 
 // totalsOfList returns the filters of a list that daily totals can decide. isListedKind reports whether a total counts
 // the kind of record that the list shows. It is nil if the request selects by id, because totals have no ids.
-func totalsOfList(req pagedRequest) (filters *pb.UsageRequest, lists func(*cell) bool) {
+func totalsOfList(req pagedRequest) (filters *pb.UsageRequest, isListedKind func(*cell) bool) {
 	filters = &pb.UsageRequest{}
 	selection.Copy(filters, req)
-	if filters.SessionId+filters.TraceId != "" {
+	if filters.SessionId != "" || filters.TraceId != "" {
 		return nil, nil
 	}
 	// Daily totals replace every error text with expiredError, so any expired failure may match a filter by error.
@@ -121,7 +121,7 @@ func totalsOfList(req pagedRequest) (filters *pb.UsageRequest, lists func(*cell)
 	case *pb.ListToolInvocationsRequest:
 		return filters, func(c *cell) bool { return c.class() == toolClass }
 	case *pb.ListScoresRequest:
-		if req.ResponseId+req.CallId+req.SpanId+req.RunId != "" {
+		if cmp.Or(req.ResponseId, req.CallId, req.SpanId, req.RunId) != "" {
 			return nil, nil
 		}
 		return filters, func(c *cell) bool { return c.class() == scoreClass && allows(req.Name, c.score) }

@@ -153,7 +153,8 @@ func single(failed bool, ms int64, zeroIsStated bool) (t totals) {
 	if failed {
 		t.counters[failures] = 1
 	}
-	if amount(ms) > 0 || ms == 0 && zeroIsStated {
+	isStatedZero := ms == 0 && zeroIsStated
+	if amount(ms) > 0 || isStatedZero {
 		t.counters[durationSum], t.durations = ms, histogram{{binOf(ms), 1}}
 	}
 	return t

@@ -123,7 +123,8 @@ func (a *aggregation) readRows(ctx context.Context) (scans bool, err error) {
 		a.rollupKey = a.metadataKeys[0]
 		// The sessions of one user are fewer rows than the rollups of all users.
 		_, filtered := a.selected.Metadata[a.rollupKey]
-		hasRollups := slices.Contains(a.MetadataKeys, a.rollupKey) || a.rollupKey == userKey && !filtered
+		coversAllUsers := a.rollupKey == userKey && !filtered
+		hasRollups := slices.Contains(a.MetadataKeys, a.rollupKey) || coversAllUsers
 		scans = scans || !hasRollups
 	}
 	switch {
@@ -226,7 +227,8 @@ func (a *aggregation) readEntries(ctx context.Context, within span) error {
 		if err == nil && len(a.callKeys) > 0 {
 			a.callMetadata, err = a.callMetadataOf(e)
 		}
-		if err != nil || needsSession && a.session == nil {
+		lacksSession := needsSession && a.session == nil
+		if err != nil || lacksSession {
 			return true, err
 		}
 		for _, name := range a.callKeys {

@@ -63,7 +63,8 @@ func (s *traceSearch) runsOf(row *traceRow) (runs []run, err error) {
 		case partLastCall, partToolEnd:
 			inExperiment := d.flag()
 			if !inExperiment || stored.IsExperiment(row.environment) {
-				runs = append(runs, run{start: starts[node], end: ^d.ordered(), node: node, isTool: p == partToolEnd})
+				endTime := ^d.ordered() // the key has the complement, so that the latest end sorts first
+				runs = append(runs, run{start: starts[node], end: endTime, node: node, isTool: p == partToolEnd})
 			}
 		}
 		return true, cmp.Or(d.err, s.ctx.Err())

@@ -58,7 +58,8 @@ func (r *Reader) listTraces(ctx context.Context, req *pb.ListTracesRequest, limi
 	if err := l.begin(r.state, req, req.TraceIds); err != nil {
 		return nil, err
 	}
-	if l.readsWholeRange() || req.WithGraph && l.cursor == nil {
+	buildsGraph := req.WithGraph && l.cursor == nil
+	if l.readsWholeRange() || buildsGraph {
 		if err := l.listIfCheaper(wholeRange); err != nil {
 			return nil, err
 		}
@@ -126,7 +127,7 @@ type traceListing struct {
 // takeTotal returns a pointer that holds the number of matches once find has run, or nil if no total is wanted. If the
 // rollups have that number, it sums them, and find does not count.
 func (l *traceListing) takeTotal() (*int64, error) {
-	filtersRows := l.req.Name+l.req.Source+l.req.Outcome != "" || l.req.MinDurationMs > 0 || l.Arrival != nil
+	filtersRows := cmp.Or(l.req.Name, l.req.Source, l.req.Outcome) != "" || l.req.MinDurationMs > 0 || l.Arrival != nil
 	canSum := l.hasRollups() && len(l.required)+len(l.req.Score)+len(l.edges) == 0 && !filtersRows
 	if l.total == nil || !canSum {
 		return l.total, nil
@@ -202,7 +203,9 @@ func (l *traceListing) movedWarnings() (warnings []string, err error) {
 }
 
 func (l *traceListing) matches(row *traceRow) (bool, error) {
-	if !allows(l.req.Name, row.name) || l.req.Failed != nil && *l.req.Failed != (row.failure != 0) {
+	hasFailed := row.failure != 0
+	matchesFailed := l.req.Failed == nil || *l.req.Failed == hasFailed
+	if !allows(l.req.Name, row.name) || !matchesFailed {
 		return false, nil
 	}
 	if !allows(l.req.Outcome, row.outcome()) {

@@ -41,7 +41,8 @@ func (s *step) unlistedTerms(n *pb.Node, metadata subject.Resolved) (terms []ter
 // holdsNoCalls reports whether the server created a session for shared spans or for checkpoints.
 func holdsNoCalls(n *pb.Node) bool {
 	rollover := n.GetRecording().GetRollover()
-	return recorded.HoldsSharedSpans(n) || rollover != nil && rollover.Day == ""
+	isForCheckpoints := rollover != nil && rollover.Day == ""
+	return recorded.HoldsSharedSpans(n) || isForCheckpoints
 }
 
 // Causes selects the unlisted sessions that a read warns of.

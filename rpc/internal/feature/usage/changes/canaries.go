@@ -19,10 +19,10 @@ const (
 
 // canaries returns the new factors that are worse than their peers, unless one of the named causes explains that.
 // significance is the accepted probability of a false finding, over all tests.
-func (m *measure) canaries(level float64) (findings []*pb.ChangeFinding) {
+func (m *measure) canaries(significance float64) (findings []*pb.ChangeFinding) {
 	// Sources and versions each get half of the significance level, so that many new sources do not hide a version.
 	// Each half is divided by the number of testable factors of its kind, which the screening counts.
-	tests := map[bool]float64{}
+	var sourceTests, versionTests float64
 	ranked := m.rank(screeningZScore, func(f *Factor, g *periodSums) float64 {
 		if !m.isNew(f, g) {
 			return 0
@@ -31,14 +31,25 @@ func (m *measure) canaries(level float64) (findings []*pb.ChangeFinding) {
 		if peers.N < minAffected {
 			return 0
 		}
-		tests[f.Kind == "source"]++
-		return indicator(m.isLarge(g.current, peers)) * zScore(g.current, peers)
+		if f.Kind == "source" {
+			sourceTests++
+		} else {
+			versionTests++
+		}
+		if !m.isLarge(g.current, peers) {
+			return 0
+		}
+		return zScore(g.current, peers)
 	})
 	for _, f := range ranked {
 		_, sideOf := m.peers(f.Factor)
 		rows := m.rowsFor(f.Factor)
 		c := m.compareWithPeers(rows, sideOf)
-		if !c.isWorse(level/2/tests[f.Kind == "source"]) || m.isIncumbent(f.Factor, sideOf) || m.ranOnUsualBadDay(f.Factor) {
+		tests := versionTests
+		if f.Kind == "source" {
+			tests = sourceTests
+		}
+		if !c.isWorse(significance/2/tests) || m.isIncumbent(f.Factor, sideOf) || m.ranOnUsualBadDay(f.Factor) {
 			continue
 		}
 		if m.hasOtherCause(f.Factor, rows, sideOf) {
@@ -88,9 +99,9 @@ func (m *measure) peers(f *Factor) (stats.Cluster, func(*Trace) side) {
 	among := func(isPeer func(*Trace) bool) func(*Trace) side {
 		return func(t *Trace) side {
 			if t.has(f) {
-				return sideIf(t.IsCurrent, false)
+				return inGroupIf(t.IsCurrent)
 			}
-			return sideIf(false, isPeer(t))
+			return inRestIf(isPeer(t))
 		}
 	}
 	if f.Family != nil {
@@ -120,7 +131,7 @@ func (m *measure) isIncumbent(f *Factor, sideOf func(*Trace) side) bool {
 			firstPeer = min(firstPeer, r.Start)
 		}
 	}
-	earlier, _ := samples(m.rows, func(t *Trace) side { return sideIf(t.Start < firstPeer && t.has(f), false) }, plain)
+	earlier, _ := samples(m.rows, func(t *Trace) side { return inGroupIf(t.Start < firstPeer && t.has(f)) }, plain)
 	return earlier.Clusters >= 2*minAffected
 }
 

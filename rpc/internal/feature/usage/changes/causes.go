@@ -86,7 +86,8 @@ func (m *measure) causes() []candidate {
 		return 0
 	})
 	isInnocent := func(c candidate) bool {
-		return !m.isOrigin(c.Factor) && !m.gotWorse(c.Factor) || m.ranOnUsualBadDay(c.Factor)
+		lacksEvidence := !m.isOrigin(c.Factor) && !m.gotWorse(c.Factor)
+		return lacksEvidence || m.ranOnUsualBadDay(c.Factor)
 	}
 	return m.unexplained(slices.DeleteFunc(ranked, isInnocent))
 }
@@ -101,9 +102,9 @@ func (m *measure) gotWorse(f *Factor) bool {
 	useAll := own.N < minTraces || own.Mean() > m.all.previous.Mean()
 	c := m.compare(m.rowsFor(f), func(t *Trace) side {
 		if t.IsCurrent {
-			return sideIf(t.has(f), false)
+			return inGroupIf(t.has(f))
 		}
-		return sideIf(false, useAll || t.has(f))
+		return inRestIf(useAll || t.has(f))
 	})
 	return c.p <= causeLevel
 }

@@ -32,6 +32,11 @@ func sideIf(isInGroup, isInRest bool) side {
 	return inNeither
 }
 
+// inGroupIf and inRestIf put a trace on one side if a condition holds, and otherwise on neither.
+func inGroupIf(holds bool) side { return sideIf(holds, false) }
+func inRestIf(holds bool) side  { return sideIf(false, holds) }
+
+// byPeriod puts the current traces in the group, and the previous traces in the rest.
 func byPeriod(t *Trace) side { return sideIf(t.IsCurrent, true) }
 
 // inUse divides the traces into those of this period that have the factor, and all others.

@@ -136,7 +136,11 @@ func (m *measure) amount(value float64) string {
 	case latency:
 		return (time.Duration(math.Round(value)) * time.Millisecond).String()
 	case cost:
-		return fmt.Sprintf("%.*f %s", 4+2*int(indicator(value < 0.001)), value, m.periods.Currency)
+		decimals := 4
+		if value < 0.001 {
+			decimals = 6
+		}
+		return fmt.Sprintf("%.*f %s", decimals, value, m.periods.Currency)
 	case tokens:
 		return fmt.Sprintf("%.0f tokens", value)
 	}

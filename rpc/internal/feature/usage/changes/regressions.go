@@ -9,18 +9,31 @@ const maxEarlierGap = 0.25
 
 // regressions returns the known factors that got worse while the rest did not, unless one of the named factors explains that.
 func (m *measure) regressions(level float64) (findings []*pb.ChangeFinding) {
-	tests := map[bool]float64{} // by isSuspect; each kind gets half of the level
+	// Suspects and other factors each get half of the significance level. Each half is divided by the number of
+	// testable factors of its kind, which the screening counts.
+	var suspectTests, otherTests float64
 	ranked := m.rank(screeningZScore, func(f *Factor, g *periodSums) float64 {
 		if !m.isKnown(f, g) {
 			return 0
 		}
-		tests[m.isSuspect(f)]++
-		return indicator(m.isLarge(g.current, g.previous) && m.standsOut(g)) * zScore(g.current, g.previous)
+		if m.isSuspect(f) {
+			suspectTests++
+		} else {
+			otherTests++
+		}
+		if !m.isLarge(g.current, g.previous) || !m.standsOut(g) {
+			return 0
+		}
+		return zScore(g.current, g.previous)
 	})
 	for _, f := range ranked {
 		rows := m.rowsFor(f.Factor)
 		c := m.compare(rows, f.byOwnPeriod)
-		ownLevel := level / 2 / tests[m.isSuspect(f.Factor)]
+		tests := otherTests
+		if m.isSuspect(f.Factor) {
+			tests = suspectTests
+		}
+		ownLevel := level / 2 / tests
 		if !c.isWorse(ownLevel) || m.followsTheRest(f.Factor, ownLevel) || m.failedElsewhere(f) {
 			continue
 		}
@@ -47,7 +60,10 @@ func (m *measure) sourcesBelowPeers(level float64) (findings []*pb.ChangeFinding
 		}
 		tests++
 		peers, _ := m.peers(f)
-		return indicator(m.differs(g.current, peers) && m.wasLikePeers(f)) * zScore(g.current, peers)
+		if !m.differs(g.current, peers) || !m.wasLikePeers(f) {
+			return 0
+		}
+		return zScore(g.current, peers)
 	})
 	for _, f := range ranked {
 		_, sideOf := m.peers(f.Factor)

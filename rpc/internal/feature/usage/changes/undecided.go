@@ -43,7 +43,10 @@ func (p *Periods) newVersions() (versions []newVersion) {
 	m.sumGroups()
 	ranked := m.rank(minAffected, func(f *Factor, g *periodSums) float64 {
 		mayBeOld := m.isFirstPeriod() && f.Kind == "model"
-		return indicator(m.isNew(f, g) && !mayBeOld) * g.current.N
+		if !m.isNew(f, g) || mayBeOld {
+			return 0
+		}
+		return g.current.N
 	})
 	for _, f := range ranked {
 		used, _ := samples(m.rows, f.inUse, plain)

@@ -53,8 +53,9 @@ func Update(req *pb.UpdatePricesRequest) (*logpb.UpdatePrices, error) {
 		if err != nil {
 			return nil, err
 		}
-		if base := baseTier(p); len(tiers) == 0 || cmp.Or(p.Input, p.Output, p.CachedInput, p.CacheCreation, p.CacheCreationHour, p.PerCall) != nil {
-			if err := checkAmounts(field, base); err != nil {
+		hasBasePrice := cmp.Or(p.Input, p.Output, p.CachedInput, p.CacheCreation, p.CacheCreationHour, p.PerCall) != nil
+		if len(tiers) == 0 || hasBasePrice {
+			if err := checkAmounts(field, baseTier(p)); err != nil {
 				return nil, err
 			}
 		}
