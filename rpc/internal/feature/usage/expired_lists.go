@@ -25,8 +25,8 @@ type pagedRequest interface {
 	GetPageToken() string
 }
 
-// ExpiredWarnings returns the warnings about expired records for a list that is ordered by arrival. Call it for the
-// last page only. rows is the number of rows on that page.
+// ExpiredWarnings returns the warnings about expired records for the last page, or the count, of a list that is ordered
+// by arrival. rows is the number of records on that page or in that count.
 func ExpiredWarnings(st *txn.Snapshot, req pagedRequest, rows int) ([]string, error) {
 	r := &Reader{View: st.Graph, live: st.Graph, state: st}
 	return r.expiredWarnings(req, allTime, rows)

@@ -154,8 +154,8 @@ func (p *traceProbe) addStep(e *entry) error {
 	return nil
 }
 
-// hasScore reports whether a trace meets a score filter. It finds the scores by day, not in the trace's sessions,
-// because a score stays in its session after the scored step is deleted.
+// hasScore reports whether a trace meets a score filter. It finds the scores by day, not in the trace's sessions: a
+// score takes its session from a step, and stays there after that step is gone.
 func (p *traceProbe) hasScore(trace traceKey, sessions []graph.Position, f scoreFilter) (bool, error) {
 	if err := p.spend(traceRowCost); err != nil {
 		return false, err
