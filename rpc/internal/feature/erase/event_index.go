@@ -117,8 +117,8 @@ func removeBlocks(tx *derived.Tx, before graph.Revision) error {
 	return err
 }
 
-// revisionsOf returns, in order, ranges that hold all events of some sessions, none of which is older than since. The
-// last range is what the index lacks.
+// revisionsOf returns, in order, ranges of revisions that hold all events of some sessions. None of those events may be
+// older than since. The last range covers the revisions that are not indexed yet.
 func revisionsOf(rows *store.Store, t graph.Tenant, sessions map[graph.Position]bool, since graph.Revision) ([]fsm.Revisions, error) {
 	snap := rows.Snapshot()
 	defer snap.Close()

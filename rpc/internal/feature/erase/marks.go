@@ -61,8 +61,9 @@ func (p *erasurePlan) addMark(list *[]byte, limit int, mark []byte) {
 	}
 }
 
-// addMarks adds the marks of the findings. It moves the beginning of the erased data back to the oldest trace: a merge
-// may have brought that from an older session, and its parts may have waited before.
+// addMarks adds the marks of the findings. It also moves the draft's FirstTime back to pending.TTL before the oldest
+// trace: a merge may have brought that trace from an older session, and its parts may have waited that long for a
+// session.
 func (p *erasurePlan) addMarks() {
 	for _, mark := range p.findings.CallMarks {
 		p.addMark(&p.draft.CallDigests, maxCallMarks, mark)
@@ -79,8 +80,8 @@ func (p *erasurePlan) addMarks() {
 	}
 }
 
-// Resolve completes an erasure before its first deletion, and returns nil if that is done already. It adds what only
-// archives show or was written since the request, and stores the marks.
+// Resolve completes an erasure before its first deletion, and returns nil if that is done already. It adds the records
+// that only archives show and the records written since the request, and stores the marks.
 func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, error) {
 	engine := e.service.Engine
 	tenant := graph.Tenant(of.OfTenant)
@@ -132,8 +133,8 @@ func (p replayPlan) wasMerged(st *txn.Snapshot, found stored.Node, isErased func
 	return found.Type == stored.ResponseType || !p.bySubject || len(st.Digester().Users(metadata, digests)) == 0, err
 }
 
-// addMerged adds the sessions that were merged into one of the receipt's after the backup was taken, and as tasks the
-// erased calls that share a session with others.
+// addMerged adds the sessions that were merged into one of the receipt's sessions after the backup was taken. An erased
+// call whose session also has calls that stay is added to the draft's tasks instead.
 func (p replayPlan) addMerged(st *txn.Snapshot) error {
 	erased := map[string]bool{}
 	marks := markSet(slices.Concat(p.draft.CallDigests, p.draft.LateDigests))
@@ -196,8 +197,8 @@ func pendingOf(v stored.View, draft erasure.Draft) (ids []string, err error) {
 	return ids, nil
 }
 
-// erasePending deletes the parts that wait in the traces of an erasure. The deletion of a session only finds those of the
-// traces in which it has a call.
+// erasePending deletes the parts that wait in the traces of an erasure. Deleting the sessions is not enough: that finds
+// the waiting parts only of the traces in which a session has a call.
 func (a remover) erasePending(ctx context.Context, t graph.Tenant, of *logpb.Erasure) error {
 	snap := a.machine.Store().Snapshot()
 	ids, err := pendingOf(snap.View(t), erasure.DraftOf(of))

@@ -28,7 +28,7 @@ type erasurePlan struct {
 	draft erasure.Draft
 	// marked has the marks of the draft.
 	marked map[string]bool
-	// findings are those of the last addOwned.
+	// findings is the result of the last call of addOwned.
 	findings *ownership.Findings
 	// callsWithValue, if not nil, yields the responses that may make their session a near miss.
 	callsWithValue func(value string) iter.Seq2[stored.Node, error]
@@ -117,7 +117,8 @@ func isSubject(e *logpb.Erasure, draft *erasure.Draft, text string) bool {
 	return equal(e.Subject) || equal(draft.MaskedSubject) || slices.ContainsFunc(draft.OtherSubjects, equal)
 }
 
-// addRequested is add for a caller's request, which a legal hold or too many sessions refuse.
+// addRequested adds a session for a caller's request. Unlike add, it refuses a session under a legal hold, and a
+// session beyond the limit of one erasure.
 func (p *erasurePlan) addRequested(st *txn.Snapshot, at graph.Position) error {
 	if len(p.Sessions) == graph.MaxErasedSessions {
 		return &graph.Error{Kind: graph.Exhausted, Message: fmt.Sprintf(

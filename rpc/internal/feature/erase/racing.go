@@ -15,8 +15,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// eraseRacing must run after the marks are stored. Each session gets an erasure of its own, because the replay of a receipt
-// spares the sessions that were created after its erasure began.
+// eraseRacing erases those sessions, and must run after the marks are stored. Each session gets a separate erasure,
+// because the replay of a receipt keeps the sessions that were created after its erasure began.
 func (a *Service) eraseRacing(ctx context.Context, p *erasurePlan) error {
 	if p.draft.MaskedSubject == nil || p.draft.DeletedRevision != 0 { // not by subject, or a replay
 		return nil

@@ -47,7 +47,8 @@ func (a remover) eraseRecords(ctx context.Context, of *logpb.Erasure) error {
 	return nil
 }
 
-// deleteOwned deletes the records of a subject in the current state, and adds them to it.
+// deleteOwned deletes the records outside sessions that a subject owns in the current state, and appends their ids to
+// s.Deleted.
 func (a remover) deleteOwned(ctx context.Context, of *logpb.Erasure, s *ownership.Subject) error {
 	st := a.open(ctx, of)
 	defer st.Close()
@@ -83,7 +84,8 @@ func (a remover) deleteOwned(ctx context.Context, of *logpb.Erasure, s *ownershi
 	return a.propose(ctx, st.Tenant, txn.WriteRecords(&removal.WriteRecords))
 }
 
-// removeName removes the subject's name from a store item that stays. Its digest stays, for an erasure with include_shared.
+// removeName removes the subject's name from a store item that stays. The item keeps the subject's digest, so that an
+// erasure with include_shared can still find it.
 func (a remover) removeName(ctx context.Context, st *txn.Snapshot, n stored.Node, s *ownership.Subject) error {
 	isSubject := func(name string) bool {
 		return s.IsIn != nil && s.IsIn(nil, []string{st.Digester().DigestOfName(name)})
@@ -100,8 +102,8 @@ func (a remover) removeName(ctx context.Context, st *txn.Snapshot, n stored.Node
 	}))
 }
 
-// EraseParts erases the calls and spans of an erasure from the sessions that stay, and moves those of other subjects
-// out of the erasure's sessions.
+// EraseParts erases the calls and spans of an erasure from the sessions that stay, and moves the calls and spans of
+// other subjects out of the erasure's sessions.
 func (e Graph) EraseParts(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, error) {
 	ctx = txn.ForTenant(ctx, graph.Tenant(of.OfTenant))
 	next, draft := proto.CloneOf(of), erasure.DraftOf(of)

@@ -26,7 +26,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// A remover removes the records and traces of erased sessions from a state machine, on a server or offline.
+// A remover removes erased sessions from a state machine, on a server or offline: their records, and their ids in
+// events and idempotency records.
 type remover struct {
 	machine *fsm.Machine
 	// propose applies a command and returns its refusal, if any.
@@ -40,8 +41,9 @@ func (e Graph) remover() remover {
 	}}
 }
 
-// Again replays the erasures of receipts, and those that were in progress when the backup was taken. When it returns
-// nil, their sessions are in no read, event or new backup. The worker then completes them like any other.
+// Again replays the erasures of receipts, and the erasures that were in progress when the backup was taken. When it
+// returns nil, their sessions are in no read, event or new backup. The worker then completes them like any other
+// erasure.
 func (e Graph) Again(ctx context.Context, all []erasure.Receipt) error {
 	s, engine := e.service, e.service.Engine
 	s.replaying.Lock()
@@ -61,18 +63,20 @@ func (e Graph) Again(ctx context.Context, all []erasure.Receipt) error {
 
 // Replay is the result of applying erasures to a restored graph.
 type Replay struct {
-	// Erasures counts those that had something to remove or to refuse, and Sessions the sessions removed.
+	// Erasures counts the erasures that had records to remove or late writes to refuse. Sessions counts the sessions
+	// that were removed.
 	Erasures, Sessions int
 	// Held lists the sessions that remain because their erasure never finished and they are under a legal hold.
 	Held []string
 }
 
-// maxReplayRecords is how many unfinished erasures a replay leaves at most, so that new ones can still start. Further
-// erasures are applied without a record of their own; the purges of the others cover them.
+// maxReplayRecords is the most unfinished erasures that a replay leaves in the state. It is below the limit of the
+// state, so that new erasures can still start. A replay applies any further erasures without storing a record of them:
+// the disk purges of the recorded erasures remove their data too.
 const maxReplayRecords = graph.MaxErasures - 32
 
-// replay applies the erasures of receipts that the state does not know, and continues the known ones that began before
-// a revision. It records each erasure before it deletes, so it can resume after a crash.
+// replay applies the erasures of the receipts that the state has no record of, and continues the recorded erasures that
+// began before the revision before. It records each erasure before it deletes, so it can resume after a crash.
 func (a remover) replay(ctx context.Context, receipts []erasure.Receipt, before uint64) (done Replay, err error) {
 	if receipts, err = a.replayTenants(ctx, receipts); err != nil {
 		return done, err
@@ -132,7 +136,8 @@ type replayPlan struct {
 	bySubject bool
 }
 
-// plan returns an erasure for each receipt that has something to remove, followed by those that only refuse late writes.
+// plan returns an erasure for each receipt that has something to remove. After these come the erasures that are needed
+// only for their marks, by which the cluster refuses late writes (see marks.go).
 func (a remover) plan(ctx context.Context, receipts map[string]erasure.Receipt) (planned []*logpb.Erasure, err error) {
 	snap := a.machine.Store().Snapshot()
 	defer snap.Close()
@@ -172,7 +177,8 @@ func (a remover) plan(ctx context.Context, receipts map[string]erasure.Receipt) 
 	return append(planned, marksOnly...), nil
 }
 
-// needsMarks reports whether an erasure with nothing to remove must still be recorded, so that the worker stores its marks.
+// needsMarks reports whether an erasure with nothing to remove must still be recorded, so that the worker stores its
+// marks. Such an erasure gets a placeholder: see addPlaceholder.
 func (p replayPlan) needsMarks(st *txn.Snapshot) (bool, error) {
 	marks := marksIn(slices.Concat(p.draft.CallDigests, p.draft.LateDigests))
 	if p.draft.Resolved || len(marks) == 0 {
@@ -185,11 +191,14 @@ func (p replayPlan) needsMarks(st *txn.Snapshot) (bool, error) {
 	if len(p.receipt.Sessions) == 0 {
 		return true, nil
 	}
-	_, imported, err := st.Graph.NodeByID(p.receipt.Sessions[0]) // as the placeholder, it would lose its archives
+	// The first session of the receipt would be the placeholder. If a session with that id exists, it was imported
+	// again after the erasure, and the worker would delete its archives.
+	_, imported, err := st.Graph.NodeByID(p.receipt.Sessions[0])
 	return !imported, err
 }
 
-// addPlaceholder gives a plan the session or memory that every erasure needs: one of the receipt's, which does not exist.
+// addPlaceholder makes an empty plan valid, because every erasure must have a session or a memory. The placeholder is
+// the first session of the receipt, which does not exist in this graph, or else a count of one memory.
 func (p replayPlan) addPlaceholder() {
 	if len(p.receipt.Sessions) > 0 {
 		p.Sessions = []*logpb.ErasedSession{{Id: p.receipt.Sessions[0]}}
@@ -210,14 +219,18 @@ func newReplayPlan(st *txn.Snapshot, r erasure.Receipt, t graph.Tenant) replayPl
 	p.AllDeleted = r.AllDeleted
 	p.BeganAt = r.Began()
 	p.TenantName = r.Tenant
-	if p.BeganAt > uint64(st.Revision)+fsm.RevisionLeap/2 { // the receipt is from a cluster that was itself restored later
+	// A restore moves revisions ahead by RevisionLeap. A receipt that is more than half a leap ahead of this graph is
+	// therefore from a cluster that was itself restored later, and the current revision replaces its revision.
+	if p.BeganAt > uint64(st.Revision)+fsm.RevisionLeap/2 {
 		p.BeganAt = uint64(st.Revision)
 	}
 	p.draft.MaskedSubject = r.MaskedSubject
 	p.draft.Unmatched = r.Unmatched
 	p.draft.Marks = r.Marks
 	p.draft.Sharing = r.Sharing
-	p.draft.Resolved = time.Since(r.Started) > markTTL // new marks would refuse what the subject has sent since
+	// The worker stores no marks for a resolved erasure. Once the original marks have expired, new marks would refuse
+	// what the subject has sent since.
+	p.draft.Resolved = time.Since(r.Started) > markTTL
 	if !r.Finished.IsZero() {
 		p.draft.SourceLineage, p.draft.SourceRevision = r.Lineage, r.Revision
 	}
@@ -244,7 +257,8 @@ func replayedSubject(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
 	return s
 }
 
-// addWaiting keeps a plan whose only records in the backup are parts of traces or of other sessions.
+// addWaiting adds a placeholder to a plan without sessions, so that it is not dropped as empty, if the backup still has
+// parts to erase: parts that wait in a trace, or calls and spans in sessions that stay.
 func (p replayPlan) addWaiting(st *txn.Snapshot) error {
 	if len(p.Sessions) > 0 {
 		return nil
@@ -300,7 +314,8 @@ func (a remover) addDeleted(st *txn.Snapshot, t graph.Tenant, plans []replayPlan
 	return err
 }
 
-// remove deletes the sessions of erasures with all their rows and traces, and notes that in the erasures' records.
+// remove deletes the sessions of erasures with all their rows, and removes their ids from events and idempotency
+// records. It then marks each erasure as deleted, unless a legal hold has kept one of its sessions.
 func (a remover) remove(ctx context.Context, all []*logpb.Erasure, receipts map[string]erasure.Receipt) (done Replay, err error) {
 	done.Erasures = len(all)
 	if len(all) == 0 {
@@ -379,8 +394,9 @@ const (
 	sessionHeld
 )
 
-// removeSession deletes one session. finished is when its erasure finished in the source cluster, or zero. A legal hold
-// from before that time was released there, or the erasure could not have finished.
+// removeSession deletes one session. finished is when its erasure finished in the source cluster, or zero. It releases
+// a legal hold from before that time: the source cluster released that hold too, or the erasure could not have
+// finished.
 func (a remover) removeSession(ctx context.Context, t graph.Tenant, s *logpb.ErasedSession, finished time.Time) (removal, error) {
 	state, archive, err := a.sessionState(t, s)
 	if err != nil || state == 0 {
@@ -450,9 +466,12 @@ func (a remover) sweep(ctx context.Context) error {
 	}
 }
 
-// eraseTraces deletes the erasures' memories and waiting parts, and removes the ids of their sessions from events and idempotency records.
+// eraseTraces deletes the erasures' memories, system prompts and waiting parts, and removes the ids of their sessions
+// from events and idempotency records. "Traces" means these leftover ids, as in [fsm.Machine.Traces], not traces of
+// spans.
 func (a remover) eraseTraces(ctx context.Context, t graph.Tenant, of ...*logpb.Erasure) error {
-	sessions := map[graph.Position]bool{0: false} // an empty map would select all sessions
+	// The entry for position 0 selects no session. It keeps the map from being empty, which would select all sessions.
+	sessions := map[graph.Position]bool{0: false}
 	since := graph.Revision(math.MaxUint64)
 	for _, e := range of {
 		if err := cmp.Or(a.eraseRecords(ctx, e), a.eraseSystemPrompts(ctx, e), a.erasePending(ctx, t, e)); err != nil {

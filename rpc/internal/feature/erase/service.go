@@ -150,7 +150,8 @@ func (a *Service) start(ctx context.Context, req *pb.EraseRequest) (*logpb.Erasu
 		return nil, &graph.Error{Kind: graph.NotFound, Reason: "ONLY_SHARED", Message: fmt.Sprintf(
 			"the subject has only records that others share (%d): a dry run lists them, and include_shared erases store items", p.draft.ToReviewCount)}
 	}
-	// Nodes of the previous release show a draft as if it were the receipt, so it is stored for them only if it must be.
+	// Nodes of the previous release show a draft as if it were the receipt. Below feature level 2, the draft is
+	// therefore stored only if it has a warning about unmatched sessions.
 	if a.Engine.AtLevel2() || p.draft.Unmatched != nil {
 		p.draft.Store(p.Erasure)
 	}
@@ -267,7 +268,8 @@ func (a *Service) Key(ctx context.Context, _ *pb.ErasureKeyRequest) (*pb.Erasure
 	return &pb.ErasureKey{Ed25519PublicKey: erasure.PublicKey(key[:])}, nil
 }
 
-// erasures returns those of the caller's tenant, for an operator also the deletions of tenants, and the cluster's key.
+// erasures returns the erasures of the caller's tenant, and the cluster's key. An operator also gets the deletions of
+// tenants.
 func (a *Service) erasures(ctx context.Context) (own []*logpb.Erasure, secret []byte, err error) {
 	st, err := a.Engine.BeginRead(ctx)
 	if err != nil {

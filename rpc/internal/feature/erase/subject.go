@@ -25,7 +25,8 @@ import (
 // maxToReview bounds the records that a receipt lists for review, and its near misses.
 const maxToReview = 1000
 
-// maxListBytes is the part of a receipt's limit that its lists may take, and sessionBytes what a session id takes.
+// maxListBytes is how much of a receipt's size limit its lists may take. sessionBytes is the size of one session id in
+// a receipt.
 const (
 	maxListBytes = 960_000
 	sessionBytes = 39
@@ -65,7 +66,7 @@ func (a *Service) archiveReader(ctx context.Context) func(*logpb.ArchiveState, f
 	}
 }
 
-// subjectOf returns the subject of a stored erasure, which has it only as salted hashes.
+// subjectOf returns the subject of a stored erasure. The erasure names its subject only by salted hashes.
 func subjectOf(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
 	var late pb.PutDatasetRunRequest
 	_ = proto.Unmarshal(draft.Tasks, &late) // setTasks encoded it
@@ -79,6 +80,7 @@ func subjectOf(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
 	for _, session := range e.Sessions {
 		s.Sessions = append(s.Sessions, session.Id)
 		if isSubject(e, &draft, "session "+session.Id) {
+			// The request named this session, so no metadata identifies a subject.
 			s.IsIn = nil
 		}
 	}
@@ -88,6 +90,7 @@ func subjectOf(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
 	return s
 }
 
+// namesSubject reports whether a metadata entry, or one of the digests, names the subject of an erasure.
 func namesSubject(e *logpb.Erasure, draft *erasure.Draft, metadata map[string]string, digests []string) bool {
 	for key, value := range metadata {
 		if isSubject(e, draft, subjectText(key, value)) {
@@ -157,7 +160,8 @@ func (p *erasurePlan) addToReview(f *ownership.Finding) {
 	}
 }
 
-// findNearMisses runs only for the request, because later steps know the subject only by its hashes.
+// findNearMisses adds the near misses of a subject to the draft. It runs only when the request is planned, because
+// later steps know the subject only by its hashes.
 func (p *erasurePlan) findNearMisses(st *txn.Snapshot, s ownership.Subject, key, value string) error {
 	misses, err := ownership.NearMisses(s, p.findings, key, value)
 	p.addNearMisses(misses)
@@ -170,7 +174,7 @@ func (p *erasurePlan) findNearMisses(st *txn.Snapshot, s ownership.Subject, key,
 	return err
 }
 
-// addNearMisses adds those that the draft does not list yet.
+// addNearMisses adds the near misses that the draft does not list yet. Beyond maxToReview, it only counts them.
 func (p *erasurePlan) addNearMisses(misses []ownership.Finding) {
 	seen := map[string]bool{}
 	for _, r := range p.draft.NearMisses {
@@ -189,7 +193,7 @@ func (p *erasurePlan) addNearMisses(misses []ownership.Finding) {
 	p.fitReceipt()
 }
 
-// nearMissHint returns what the refusal of a subject without records says of its near misses.
+// nearMissHint describes the first near misses, for the error about a subject that has no records.
 func (p *erasurePlan) nearMissHint() (hint string) {
 	const maxNamed = 5
 	for _, r := range p.draft.NearMisses[:min(len(p.draft.NearMisses), maxNamed)] {

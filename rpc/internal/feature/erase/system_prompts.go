@@ -1,6 +1,7 @@
 package erase
 
-// This file erases imported system prompts. The draft lists them, because nothing leads to them once the sessions are gone.
+// This file erases imported system prompts. The draft lists their ids, because they cannot be found through the
+// sessions once those are deleted.
 
 import (
 	"context"
@@ -16,8 +17,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// addTemplates lists the templates of the erased sessions as system prompts to erase, or as near misses. One that is
-// listed stays so: in a backup it may still be shared with the sessions of another receipt.
+// addTemplates adds each template of the erased sessions to the draft, as a system prompt to erase or as a near miss (a
+// related record that stays). A template that the draft already lists for erasure stays listed, although in a backup it
+// may still be shared with the sessions of another receipt.
 func (p *erasurePlan) addTemplates(st *txn.Snapshot) error {
 	listed := slices.Sorted(slices.Values(p.draft.SystemPrompts))
 	templates, err := ownership.Templates(st, p.findings, nil)
@@ -72,12 +74,15 @@ func (a remover) eraseSystemPrompts(ctx context.Context, of *logpb.Erasure) erro
 	return nil
 }
 
-// deleteUnused is refused if the template was edited since the snapshot, or gained a live or an archived edge.
+// deleteUnused deletes a template. The command is refused if the template was edited since the snapshot, or has gained
+// a live or an archived edge.
 func (a remover) deleteUnused(ctx context.Context, st *txn.Snapshot, f ownership.Finding) error {
 	rec, _, err := st.Graph.NodeAt(f.Position)
 	if err != nil {
 		return err
 	}
+	// The condition requires that the newest block with archived edges of the template is still the newest. Lookup
+	// yields that block first.
 	archivedEdges := &logpb.KeyCondition{Key: facts.EdgesKey(f.ID)}
 	for at, err := range st.Graph.Lookup(0, archivedEdges.Key) {
 		if err != nil {
@@ -94,7 +99,8 @@ func (a remover) deleteUnused(ctx context.Context, st *txn.Snapshot, f ownership
 	}))
 }
 
-// CorrectDraft moves the listed system prompts that EraseTraces had to keep to the near misses of an erasure.
+// CorrectDraft updates the draft of an erasure after EraseTraces. A listed system prompt that still exists was used or
+// edited meanwhile, so the draft lists it as a near miss instead of as erased.
 func (e Graph) CorrectDraft(ctx context.Context, of *logpb.Erasure) error {
 	st := e.remover().open(ctx, of)
 	defer st.Close()

@@ -232,6 +232,7 @@ func (a remover) replayDeletion(ctx context.Context, r erasure.Receipt) error {
 // and whether any was archived. Its legal holds are void: the deletion could not have started before their release.
 func (a remover) replayEmptyTenant(ctx context.Context, t graph.Tenant) (sessions int, archived bool, err error) {
 	err = a.emptyTenant(ctx, t, sequentially, func(s *logpb.ErasedSession) error {
+		// With the latest possible time as the end of the erasure, removeSession releases every hold.
 		outcome, err := a.removeSession(ctx, t, s, time.Unix(0, math.MaxInt64))
 		sessions, archived = sessions+1, archived || outcome == stubDeleted
 		return err

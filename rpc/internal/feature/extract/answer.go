@@ -34,8 +34,8 @@ var (
 	outputStart = regexp.MustCompile(`\{\s*"(?:facts|forget)"\s*:`)
 )
 
-// withoutReasoning returns the last output after any reasoning, as JSON, or else the text that remains. Reasoning is
-// not recorded, because it may quote the memories of other sessions.
+// withoutReasoning returns the text of an answer without the model's reasoning. If the rest contains JSON outputs, it
+// returns only the last. Reasoning is not recorded, because it may quote the memories of other sessions.
 func (a answer) withoutReasoning() string {
 	if _, err := parseOutput(a.text); err == nil {
 		return a.text

@@ -32,7 +32,7 @@ const (
 	maxFailures = 3
 )
 
-// A session is one that can be extracted from, as a snapshot has it.
+// A session is the state, in one snapshot, of a session that is neither archived nor under a legal hold.
 type session struct {
 	stored.Node
 	guard    *txn.Guard
@@ -110,7 +110,8 @@ type batch struct {
 	digest   []byte
 	siblings int64
 	passages []passage
-	// bytes counts the batch's own passages, and requestBytes the others.
+	// bytes is the size of the batch's own passages, and requestBytes the size of the requests to forget from other
+	// chats.
 	bytes, requestBytes int
 	// skipped says which of its messages are not read in full, and why.
 	skipped []string
@@ -230,8 +231,8 @@ func (r *run) newBatch(t *txn.Txn, st *txn.Snapshot, s *session, done progress) 
 	return b, nil
 }
 
-// skipsExperiment reports whether a prompt is left out because it was sent only in experiments. A request gets a
-// warning about that.
+// skipsExperiment reports whether a prompt is left out because it was sent only in experiments. If so, it adds a
+// warning to the reply, unless the job runs the extraction.
 func (r *run) skipsExperiment(experiments *recorded.Experiments, prompt stored.Node) bool {
 	skips := !r.includesExperiments && experiments.Own(prompt.Node)
 	if skips && !r.byJob {
@@ -291,7 +292,8 @@ func (r *run) readMessage(t *txn.Txn, st *txn.Snapshot, s *session, prompt store
 
 func dateOf(unixNanos int64) string { return time.Unix(0, unixNanos).UTC().Format(time.DateOnly) }
 
-// readRoles finds the prompts with a role of the application's own, such as "critic". Only their entries have the role.
+// readRoles finds the prompts with an application-defined role, such as "critic". It reads the context entries, because
+// a prompt node does not store its role.
 func (r *run) readRoles(st *txn.Snapshot, s *session) error {
 	for n, err := range stored.Walk(st.Graph, graph.Walk{Session: s.Record.Position, Type: stored.EntryType, OldestFirst: true, From: r.entriesRead}) {
 		if err != nil {

@@ -25,7 +25,8 @@ const (
 	maxFacts = 100
 	// maxFactBytes bounds the text and the quote of a fact, and the text of a memory that a fact may supersede.
 	maxFactBytes = 1000
-	// maxShown bounds the memories that the model sees, and maxCandidates the candidates for them from each source.
+	// maxShown bounds the memories that the model sees. They are chosen from at most maxCandidates nearest and
+	// maxCandidates newest memories.
 	maxShown, maxCandidates = 100, 100
 	// maxInputBytes bounds the messages, the memories and a team's instructions together. A memory's id and date take at most as many
 	// tokens as shownOverhead bytes of text.
@@ -113,8 +114,8 @@ func (r *run) nearest(ctx context.Context, text string, floor float64) (ids []st
 	return ids, err
 }
 
-// nearFacts returns the ids of the memories that an output names, or that its facts resemble. A fact is worded like the memory that it
-// replaces, which its message need not be.
+// nearFacts returns the ids of the memories that an output names, or that its facts resemble. A fact is worded like the
+// memory that it replaces, whereas the message that states the fact may use other words.
 func (r *run) nearFacts(ctx context.Context, out output, shown []string) (ids []string, err error) {
 	for _, request := range out.requests {
 		if request.MemoryID != "" {

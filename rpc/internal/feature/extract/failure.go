@@ -36,7 +36,8 @@ func (a *attempt) probeIfSuspect(ctx context.Context) error {
 	return jobfailure.WithCodeOf(refusal, err)
 }
 
-// isForbidden is true for status 403, which may concern the key, or one input that moderation has flagged.
+// isForbidden reports whether an error has status 403. The cause may be the API key, or a single input that moderation
+// has flagged.
 func isForbidden(err error) bool {
 	status, ok := errors.AsType[*outbound.StatusError](err)
 	return ok && status.Status == http.StatusForbidden

@@ -13,7 +13,8 @@ import (
 
 const (
 	maxInstructionBytes = 2000
-	// instructionsOption precedes the name of a prompt in a rule. It has no value, which a condition on metadata must have.
+	// instructionsOption precedes the name of a prompt in a rule. The option has no value, which distinguishes it from
+	// a condition on metadata.
 	instructionsOption = "instructions:"
 	reasonInstructions = "EXTRACTION_INSTRUCTIONS"
 )

@@ -150,7 +150,7 @@ func (s *sweep) endsAll(ctx context.Context, err error) bool {
 	return txn.HasReason(err, reasonUnavailable) || ctx.Err() != nil
 }
 
-// fail replaces the last failure. It logs the previous failure, which may never be reported again.
+// fail stores err in *last. It logs the failure that it overwrites, which may never be reported again.
 func (j *Job) fail(last *error, err error) {
 	if *last != nil {
 		j.Logger.Warn("extraction failed", "error", *last)
@@ -182,7 +182,7 @@ type dueSession struct {
 	id      string
 	updated int64
 	rule    *rule
-	// onlyBeforeRequests is true in the latter case.
+	// onlyBeforeRequests is true if the session is due because of such a request to forget.
 	onlyBeforeRequests bool
 }
 

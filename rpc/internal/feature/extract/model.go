@@ -103,8 +103,8 @@ func newModel(c Config) (*model, error) {
 	return &model{client: client, name: c.Model, timeout: c.Timeout, format: responseFormat(c.Forget)}, nil
 }
 
-// complete makes one call. A retry has the endpoint's own temperature: at 0, a model that repeats itself without end would
-// do so again.
+// complete makes one call, at temperature 0. A retry uses the endpoint's default temperature instead: at 0, a model
+// that repeated itself without end would do so again.
 func (m *model) complete(ctx context.Context, system, input string, maxTokens int, retry bool) (answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.timeout)
 	defer cancel()

@@ -85,8 +85,8 @@ func otherUserKey(key string) string {
 	return key
 }
 
-// checkOneUser refuses a session that has several values for a placeholder. It keeps only the first, and a message does
-// not say whose it is, so facts would be filed under the wrong user.
+// checkOneUser refuses a session that has several values for a placeholder. The metadata of a session keeps only the
+// first value, and a message does not name its user, so facts would be filed under the wrong user.
 func (r *run) checkOneUser(st *txn.Snapshot, s *session) error {
 	for i, element := range r.template {
 		if key, ok := placeholder(element); ok && st.Digester().HasSeveral(s.metadata, s.digests, key) {

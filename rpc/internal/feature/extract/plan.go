@@ -33,7 +33,8 @@ type candidate struct {
 	proposal
 	// text is its normalized text.
 	text string
-	// old is the current memory that it would supersede, and known the one that has its text. Both may be nil.
+	// old is the current memory that it would supersede, and known is the memory that already has its text. Both may be
+	// nil.
 	old, known *pb.Memory
 }
 

@@ -230,7 +230,7 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	unprocessed := chat.IsOutage(err) || chat.IsBadRequest(err)
 	a.logOnce(answer.warnings)
 	hasUnknownCause := err != nil && !unprocessed || isForbidden(err)
-	// A suspect's probe came first. A second one would wait behind the request that timed out.
+	// A suspect session was probed before the call. A second probe would wait behind the request that timed out.
 	if hasUnknownCause && !a.isSuspect && a.probe(ctx) != nil {
 		_, unprocessed = errors.AsType[*outbound.StatusError](err)
 	}
@@ -254,7 +254,8 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 		return a.modelError(err, answer)
 	}
 	a.output = parsed
-	a.facts = slices.DeleteFunc(a.facts, func(f fact) bool { // those of another chat's request are stored already
+	// Drop the facts that quote only a request from another chat: the extraction of that chat has stored them.
+	a.facts = slices.DeleteFunc(a.facts, func(f fact) bool {
 		return quoted(a.passages, f.Quote) != nil && quoted(a.ownPassages(), f.Quote) == nil
 	})
 	return nil
@@ -266,7 +267,8 @@ func (a *attempt) claim(tokens int64) error {
 	state.CallId = "extraction-" + txn.NewID()
 	state.InputDigest = a.inputDigest
 	state.ByJob = a.byJob
-	limit := int64(math.MaxInt64) // the second call for a batch belongs to the first
+	// The budget limits only the first call of an attempt, so that a second call can finish the work.
+	limit := int64(math.MaxInt64)
 	if !a.claimed {
 		state.Failures++
 		limit = a.config.DailyTokens

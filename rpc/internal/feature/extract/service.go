@@ -23,7 +23,7 @@ import (
 
 const (
 	action = "extracting memories"
-	// featureLevel is that of the extraction nodes.
+	// featureLevel is the feature level that extraction nodes need.
 	featureLevel = 3
 	// maxSteps bounds the model calls of one request.
 	maxSteps = 8
@@ -78,7 +78,7 @@ type Memories interface {
 type Dependencies struct {
 	Graph    Graph
 	Memories Memories
-	// Sessions finds those of a user. It may be nil.
+	// Sessions finds the sessions of a user. It may be nil.
 	Sessions selection.Index
 	// GetPrompt reads a managed prompt of the context's tenant.
 	GetPrompt func(context.Context, *pb.PromptRequest) (*pb.Prompt, error)
@@ -101,7 +101,7 @@ type Extractor struct {
 	background sync.WaitGroup
 }
 
-// New returns an extractor. Without a URL, it refuses every request. Set its Dependencies before the first.
+// New returns an extractor. Without a URL, it refuses every request. Set its Dependencies before the first request.
 func New(c Config) (x *Extractor, err error) {
 	x = &Extractor{config: c}
 	if c.URL == "" {

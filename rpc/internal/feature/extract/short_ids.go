@@ -24,7 +24,8 @@ func withShortIDs(memories []shownMemory) []shownMemory {
 // idMember matches a member that names a short id. It cannot match within a string, where quotation marks are escaped.
 var idMember = regexp.MustCompile(`(?i)("(?:supersedes|memory_id)"\s*:\s*)"\s*(m\d+)\s*"`)
 
-// withStoredIDs replaces the short ids in an answer with those of the shown memories, which is how every release records it.
+// withStoredIDs replaces the short ids in an answer with the ids of the shown memories. Every release records answers
+// with those ids.
 func withStoredIDs(answer string, shown []string) string {
 	return idMember.ReplaceAllStringFunc(answer, func(member string) string {
 		parts := idMember.FindStringSubmatch(member)

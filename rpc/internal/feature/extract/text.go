@@ -20,8 +20,9 @@ func tag(name string) string { return `(?:<|\\u003c|&lt;)` + name + `(?:\s[^>]*)
 
 const toolTags = `(?:tool[_-](?:result|response|output)s?|function[_-](?:result|response)s?|observation|system-reminder)`
 
-// blocks match what applications put into a user's turn, in the order of removal. A block that lacks a tag reaches to that
-// end of the text. A tool's output can hold the closing tag, so its block ends at the last one.
+// blocks match what applications put into a user's turn, in the order of removal. A block without its closing tag
+// reaches to the end of the text, and a block without its opening tag begins at the start. A tool's output can contain
+// the closing tag, so a tool block ends at the last closing tag.
 var blocks = []*regexp.Regexp{
 	regexp.MustCompile(`(?is)` + tag("recalled-context") + `.*?(?:` + tag("/recalled-context") + `|$)`),
 	regexp.MustCompile(`(?is)` + tag(toolTags) + `(?:.*` + tag("/"+toolTags) + `|.*)`),

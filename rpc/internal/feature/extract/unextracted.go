@@ -32,7 +32,8 @@ func (x *Extractor) Unextracted(st *txn.Snapshot, tenant string) memory.Unextrac
 	}
 }
 
-// unextractedIn returns nil for a session that no such rule reads.
+// unextractedIn returns the function that reads the unextracted messages of one session. It returns nil if no rule
+// matches the session, or if the matching rule has its own instructions.
 func (x *Extractor) unextractedIn(st *txn.Snapshot, tenant string, at graph.Position) (memory.UnextractedText, error) {
 	n, err := stored.Decode(st.Graph.NodeAt(at))
 	metadata, resolveErr := st.Digester().Resolve(st.Graph, n.Node)

@@ -29,7 +29,8 @@ func newBlock(limit, budget int) *block {
 
 func (b *block) full() bool { return len(b.ids) == b.limit || b.left < minLineChars }
 
-// add adds an item, or its snippet if the item is larger than most. It reports whether the block has the whole text.
+// add adds an item, or its snippet if the item has more than `most` characters. It reports whether the block has the
+// whole text.
 func (b *block) add(c candidate, most int) (whole bool) {
 	words := strings.Join(strings.Fields(c.Text), " ")
 	if b.ids[c.Id] || b.seen[words] || b.full() {
@@ -93,7 +94,7 @@ func (b *block) addInOrder(items []candidate) {
 	}
 }
 
-// addLeaving is addInOrder, but leaves space for a number of further characters and items.
+// addLeaving is like addInOrder, but reserves chars characters and count items for a later addition.
 func (b *block) addLeaving(items []candidate, chars, count int) {
 	b.left -= chars
 	b.limit -= count

@@ -26,8 +26,8 @@ type condition func(json.RawMessage) bool
 
 func rawValue(text string) json.RawMessage { return bytes.TrimSpace([]byte(text)) }
 
-// A compiler turns filters into conditions. Values keep no digests, so the original of a masked string cannot be
-// matched. If it may have been the wanted string, the lookup gets a warning.
+// A compiler turns filters into conditions. The JSON value of a memory has no digests, so a masked string in it cannot
+// be compared with its original. If the masked string may have been the wanted string, the lookup gets a warning.
 type compiler struct{ lookup *subject.Lookup }
 
 // equalTo returns the condition that a value is want or, with same false, that it is not.

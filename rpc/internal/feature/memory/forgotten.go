@@ -20,7 +20,7 @@ import (
 
 // Bounds of the search for other turns that repeat a deleted memory. Its sources are marked regardless.
 const (
-	// maxRepeatTurns is how many of a session's newest prompts are searched, and likewise of its responses.
+	// maxRepeatTurns is how many of a session's newest prompts are searched, and how many of its newest responses.
 	maxRepeatTurns = 500
 	// maxReaders is how many of the newest nodes that recalled the memory have their sessions searched.
 	maxReaders = 64
@@ -70,7 +70,7 @@ func analyzeTurn(n *pb.Node) analyzedTurn {
 	return turn
 }
 
-// turn returns a turn without an id if the node does not exist.
+// turn returns the cached analysis of a node. Its id is empty if the node does not exist.
 func (p *planner) turn(id string) analyzedTurn {
 	if _, known := p.turns.byID[id]; !known {
 		s, err := stored.Decode(p.Snap.Graph.NodeByID(id))
@@ -112,8 +112,9 @@ func statementOf(m *pb.Memory) string {
 	return PlainQuery(clip(text, 2*snippetChars))
 }
 
-// sourceDigests returns the text keys of the turns that stated a memory, and the earlier keys if a source is gone. The
-// source of a store item only names the run that wrote it, so it must share a word, as must the prompt of a source.
+// sourceDigests returns the text keys of the turns that stated a memory. If a source is gone, it includes the earlier
+// keys. The source of a store item only names the run that wrote the item, so it counts only if it shares a word with
+// the memory. The same holds for the prompt that a source answers.
 func (p *planner) sourceDigests(n *pb.Node, earlier [][]byte) (keys [][]byte) {
 	m := stored.Memory(n)
 	if !keepsHistory(p.Snap) || len(m.SessionIds) == 0 {
@@ -202,8 +203,9 @@ func (p *planner) sessionsAround(m *pb.Memory) []string {
 	return ids
 }
 
-// repeatsOf returns the keys of the turns around a memory that have most of its words. In a session that is itself a
-// source, one word is enough. If that session is archived, its own key is returned.
+// repeatsOf returns the keys of the turns, in the sessions of sessionsAround, that have most of a memory's words. In a
+// session that is itself a source of the memory, one word is enough. If such a session is archived, the result has the
+// key of the session's id.
 func (p *planner) repeatsOf(n *pb.Node) (keys [][]byte) {
 	m := stored.Memory(n)
 	overlap := overlapWith(m)
@@ -260,7 +262,7 @@ func IsForgotten(st *txn.Snapshot, turn *pb.Node) (bool, error) {
 	return isMarked(st, turn, func(key []byte) []byte { return key })
 }
 
-// isMarked is IsForgotten for the tombstones that store each key in a certain form.
+// isMarked is like IsForgotten, but passes each key through form before it looks for tombstones with that key.
 func isMarked(st *txn.Snapshot, turn *pb.Node, form func(key []byte) []byte) (bool, error) {
 	if count, err := st.Graph.CountNodes(0, stored.ForgottenType); err != nil || count == 0 {
 		return false, err

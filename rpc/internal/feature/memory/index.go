@@ -18,7 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
-// Name is that of the consumer of derived data.
+// Name is the name of the consumer of derived data that indexes memories.
 const Name = "memories"
 
 // The kinds of derived rows. Each key ends with the position of the memory, and each value is its expiry.
@@ -93,7 +93,8 @@ func entryPrefixes(d subject.Digester, key string, values []string) (prefixes []
 	return prefixes
 }
 
-// pinnedPrefix cannot collide with the prefix of a namespace, because those have an empty key.
+// pinnedPrefix returns the prefix of the group of pinned memories. It cannot collide with the prefix of a namespace,
+// which is made with an empty key.
 func pinnedPrefix() []byte { return graph.MemoryKey(nil, "pinned", false) }
 
 func number(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
@@ -180,7 +181,8 @@ type Cursor struct {
 	Skip int
 }
 
-// Page returns the memories from a cursor on for which fits returns true, and the next cursor, whose At is 0 at the end.
+// Page returns the selected memories from a cursor on. The page ends before the first memory for which fits returns
+// false. It also returns the next cursor, whose At is 0 after the last page.
 func (s *Selection) Page(
 	rows *derived.Reader, v graph.View, from Cursor, fits func(*pb.Node) (bool, error),
 ) (page []*pb.Memory, next Cursor, err error) {

@@ -33,7 +33,7 @@ func (j *join) require(prefixes ...[]byte) {
 	j.conditions = append(j.conditions, either)
 }
 
-// before reports whether a list has one position before another.
+// before reports whether position a comes before position b in the order of the join.
 func (j *join) before(a, b graph.Position) bool { return a != b && a < b != j.reverse }
 
 // scan visits the members of a group from a position on, or from the start if that is 0.

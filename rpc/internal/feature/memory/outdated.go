@@ -104,8 +104,9 @@ func (o *outdatedCheck) statedQuarantined(turn *pb.Node) bool {
 	})
 }
 
-// sawOutdatedFact reports whether a turn is an answer whose call was given such a fact, as a memory or as the user's message.
-// Every call gets the whole profile, so a fact with a successor counts only if the answer shares a word with it.
+// sawOutdatedFact reports whether a turn is an answer whose call was given an outdated fact, as a memory or as a
+// recalled message of the user. Every call gets the whole profile, so a superseded fact counts only if the answer
+// shares a word with it.
 func (o *outdatedCheck) sawOutdatedFact(turn *pb.Node) bool {
 	terms := sync.OnceValue(func() search.Terms { return search.TermsOf(textOf(turn)) })
 	mayRepeat := func(superseded *pb.Memory) bool {
@@ -136,7 +137,8 @@ func (o *outdatedCheck) recalledFor(turn *pb.Node) []string {
 	if call == nil {
 		return nil
 	}
-	// A block is in the question, or else in a message outside the conversation, which is a run of its own.
+	// A block of recalled text is in the prompt that the turn answers, or else in a message outside the conversation.
+	// Such a message forms a separate run of the context.
 	messages := []string{turn.GetResponse().GetPromptId()}
 	for _, run := range call.Context {
 		messages = append(messages, stored.Entry(o.nodes.Node(run.LastEntryId)).GetNodeId())

@@ -297,8 +297,9 @@ func (p *planner) inherit(n, old *pb.Node) {
 	subject.AddNames(n, old.GetRecording().GetOwnership().GetUsers())
 }
 
-// inheritMetadata gives each successor that names no metadata that of its predecessor, so that it stays with the same
-// user. It runs before the plugins, which may have been enabled since the predecessor was stored.
+// inheritMetadata copies the metadata of a superseded memory to a successor whose put has no metadata, so that the
+// successor stays with the same user. It runs before the plugins, which may have been enabled since the predecessor was
+// stored.
 func (b *Batch) inheritMetadata(state *txn.Snapshot) error {
 	p := newPlanner(state)
 	for _, put := range b.Puts {
@@ -390,8 +391,8 @@ func (p *Put) isCoveredBy(n *pb.Node, lookup *subject.Lookup) bool {
 	})
 }
 
-// addSources gives a new version of a memory the sessions and subjects of its sources. A source that the old version has
-// too may be gone, so the old version stands in for it.
+// addSources gives a new version of a memory the sessions and subjects of its sources. A source that the old version
+// also has may have been deleted, so its sessions and subjects are copied from the old version instead.
 func (p *planner) addSources(n, old *pb.Node, path string) {
 	r := n.Recording
 	m := stored.Memory(n)

@@ -27,7 +27,8 @@ func (r *Recaller) withoutQuarantined(text, sessionID string) string {
 	return strings.Join(strings.Fields(blanked), " ")
 }
 
-// quotesQuarantined reports whether a fact was extracted from such a document in a turn, and not from the user's words.
+// quotesQuarantined reports whether a fact was extracted from a quarantined document that is pasted into a turn, and
+// not from the user's words.
 func (r *Recaller) quotesQuarantined(m *pb.Memory, turn *pb.Node) bool {
 	quoted := r.QuarantinedDocuments(turn.SessionId).Quoted(turn.GetPrompt().GetContent(), m.Metadata[stored.QuoteMetadata])
 	return len(quoted) > 0

@@ -32,9 +32,10 @@ const (
 	datedRelevance = 0.5
 	// snippetChars is how much is kept of a text that does not fit.
 	snippetChars = 200
-	// maxUnranked bounds the pinned memories that a recall reads, and likewise those for fill.
+	// maxUnranked bounds the memories that one pass reads without ranking, such as the pinned memories or those for
+	// fill.
 	maxUnranked = 3 * maxItems
-	// maxCorrections bounds the superseded memories that it reads for one source.
+	// maxCorrections bounds the superseded memories that a recall reads for one source.
 	maxCorrections = 16
 	// maxExperimentTraces bounds experiment_trace_ids.
 	maxExperimentTraces = 16
@@ -89,7 +90,7 @@ type Recaller struct {
 	// Unextracted is nil unless the recall includes recent messages.
 	Unextracted UnextractedText
 
-	// filterErr is the first error of the test of a turn.
+	// filterErr is the first error that occurred while turns were filtered.
 	filterErr error
 	// corrections caches the superseded memories of a source.
 	corrections map[string][]*pb.Memory
@@ -176,7 +177,7 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	return reply, cmp.Or(err, singleUser.err, r.filterErr)
 }
 
-// limitOf returns the most items of a reply.
+// limitOf returns the maximum number of items in a reply.
 func limitOf(req *pb.RecallRequest) int32 {
 	if req.Fill || req.Profile {
 		return cmp.Or(req.Limit, maxItems)

@@ -16,7 +16,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 )
 
-// turnFilter returns the test of a turn for what the index cannot decide. Its errors go to r.filterErr.
+// turnFilter returns a predicate for the conditions on a turn that the index cannot decide. The predicate stores its
+// first error in r.filterErr.
 func (r *Recaller) turnFilter(req *pb.RecallRequest) (func(*pb.Node) bool, error) {
 	accept := isTurn
 	// An empty value must not widen a recall to the sessions without the key, which a search would select.
@@ -133,8 +134,9 @@ func (r *Recaller) selectedByTime(hits []*pb.SearchHit) (dated []candidate, _ er
 	return dated, nil
 }
 
-// isUndated reports whether a turn may be older than its timestamp. A session without a key is not linked to the archived
-// session whose history it repeats.
+// isUndated reports whether a turn may be older than its timestamp. If the scope has archived turns, that is so for
+// resent history in a session without a key: such a session is not linked to the archived session whose history it may
+// repeat.
 func (r *Recaller) isUndated(turn stored.Node) (bool, error) {
 	if r.archiveWarning != "" && recorded.IsHistory(turn.Node) {
 		session, err := stored.Decode(r.View.NodeAt(turn.Record.Session))
@@ -229,8 +231,9 @@ func (r *Recaller) turn(hit *pb.SearchHit, at graph.Position) (c candidate, err 
 	return c, err
 }
 
-// correctionOf returns the id of the memory that superseded one that was derived from a turn, or "". A memory that names
-// the turn's prompt or its whole session counts if the turn repeats one of its words.
+// correctionOf looks for a superseded memory that was derived from a turn, and returns the id of its successor, or "".
+// A memory whose source is the turn's prompt or its whole session counts only if the turn has one of the memory's
+// words.
 func (r *Recaller) correctionOf(turn *pb.Node, text string) (string, error) {
 	terms := sync.OnceValue(func() search.Terms { return search.TermsOf(text) })
 	for _, source := range []string{turn.Id, turn.GetResponse().GetPromptId(), turn.SessionId} {
@@ -247,8 +250,8 @@ func (r *Recaller) correctionOf(turn *pb.Node, text string) (string, error) {
 	return "", nil
 }
 
-// mayHaveCorrections reports whether a superseded memory may derive from a session. That takes one seek, whereas the index
-// needs one for each source and segment.
+// mayHaveCorrections reports whether a superseded memory may derive from a session. This check takes one seek, whereas
+// a search of the index takes a seek for each source and segment.
 func (r *Recaller) mayHaveCorrections(sessionID string) (bool, error) {
 	if may, known := r.corrected[sessionID]; known {
 		return may, nil

@@ -19,7 +19,7 @@ import (
 // Type is the node type of memories.
 const Type = stored.MemoryType
 
-// Limits of a request. Those of the metadata leave space for the entries that plugins see and add.
+// Limits of a request. The metadata limits leave space for the entries that plugins see and add.
 const (
 	MaxBatch           = 1000
 	maxMetadataEntries = 48
@@ -30,7 +30,7 @@ const (
 type Put struct {
 	// Memory has the id that a new memory would get. Plugins may change its value and metadata before it is planned.
 	*pb.Memory
-	// SubjectDigests are those of the metadata entries that plugins changed.
+	// SubjectDigests are the digests of the metadata entries that plugins changed.
 	SubjectDigests [][]byte
 	// Path is the prefix of its fields in the request.
 	Path      string

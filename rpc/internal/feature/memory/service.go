@@ -42,7 +42,8 @@ type Service struct {
 	Quarantines *quarantine.Service
 	// BeforeDelete, if not nil, is called before memories are deleted or expire, and before a quarantined one is replaced.
 	BeforeDelete func(context.Context)
-	// Unextracted finds the recent messages of a profile. It may be nil, and returns nil if the tenant has no rule for them.
+	// Unextracted finds the recent messages of a profile. The field may be nil. The function returns nil if the tenant
+	// has no extraction rule for such messages.
 	Unextracted func(st *txn.Snapshot, tenant string) UnextractedText
 }
 
@@ -61,7 +62,7 @@ func (m *Service) Delete(ctx context.Context, req *pb.MemoryRef) (*emptypb.Empty
 	return &emptypb.Empty{}, txn.RenameField(err, "deletes[0].", "")
 }
 
-// DeleteNode is Delete for a request of MemoryGraphService, which identifies a retry.
+// DeleteNode deletes a memory for a request of MemoryGraphService. req is that request, by which a retry is recognized.
 func (m *Service) DeleteNode(ctx context.Context, req proto.Message, id string) error {
 	_, err := m.write(ctx, req, &pb.BatchMemoriesRequest{Deletes: []*pb.MemoryRef{{Id: id}}}, stored.NotFound("node", "Node", id))
 	return err

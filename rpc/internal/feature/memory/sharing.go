@@ -42,8 +42,8 @@ func (p *planner) noteWriter(n, old *pb.Node) {
 	}
 }
 
-// noteReader records that a conversation has read store items. That writes an item once for another user, and once for
-// each of up to 256 conversations whose user is not known yet.
+// noteReader records that a conversation has read store items. An item is rewritten when the first other user reads it,
+// and once for each of up to 256 conversations whose user is not known yet.
 func (m *Service) noteReader(ctx context.Context, t *txn.Txn, sessionKey string, memories []*pb.Memory) error {
 	byWriter := map[string][]string{}
 	err := t.View(func(st *txn.Snapshot) error {
@@ -79,7 +79,8 @@ func (m *Service) addReader(ctx context.Context, sessionKey string, ids []string
 	})
 }
 
-// withReader returns an unmarked store item with a further reader, or no node if that adds nothing.
+// withReader returns a store item with the conversation of sessionKey recorded as a reader. It returns no node if that
+// changes nothing, or if the metadata of the item names a user.
 func (p *planner) withReader(id, sessionKey string) (none stored.Node) {
 	d := p.Snap.Digester()
 	s, err := stored.Decode(p.Snap.Graph.NodeByID(id))

@@ -59,7 +59,7 @@ func editEach(t *txn.Txn, count int, edit func(p *planner, i int)) (err error) {
 	return err
 }
 
-// addSubjects plans a record with more subjects, if it lacks any. Its version and its times stay.
+// addSubjects plans to add to a record the subject digests and names that it lacks. Its version and its times stay.
 func (p *planner) addSubjects(at graph.Position, digests [][]byte, names []string) {
 	s, err := stored.Decode(p.Snap.Graph.NodeAt(at))
 	if !p.OK(err) || graph.OriginOf(s.Node) == nil {

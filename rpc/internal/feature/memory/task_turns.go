@@ -15,7 +15,8 @@ type taskTurns struct {
 	walked map[string]int
 }
 
-// turnsOfTraces returns the ids of those turns, for the newest recorded.MaxTraceResponses calls of each trace.
+// turnsOfTraces returns the ids of the turns that the newest recorded.MaxTraceResponses calls of each trace produced or
+// were sent.
 func turnsOfTraces(v stored.View, traceIDs []string) (map[string]bool, error) {
 	t := taskTurns{nodes: stored.NewCache(v), ids: map[string]bool{}, walked: map[string]int{}}
 	for _, id := range traceIDs {

@@ -62,7 +62,8 @@ func RequestsToForget(st *txn.Snapshot, user subject.Users, after int64) (prompt
 	return prompts, nil
 }
 
-// withdraw gives the memory and the request a tombstone each, because an erasure of a session deletes those that derive from it.
+// withdraw plans a withdrawal. The memory and the request get separate tombstones, because the erasure of a session
+// deletes the tombstones that derive from that session.
 func (p *planner) withdraw(w Withdrawal) {
 	// asked is not stored. It describes the request as a memory, from which a tombstone can be made.
 	asked := &pb.Memory{Id: w.Request.Id, Text: "request", SourceIds: []string{w.Request.Id}}
@@ -104,8 +105,9 @@ func (p *planner) withdraw(w Withdrawal) {
 	p.addTombstone(request, p.exceptLaterPrompts(keys, sessions, w.Request))
 }
 
-// exceptLaterPrompts removes the keys of what the user wrote after a request, which may state the fact again. A tombstone has
-// the time of the extraction, and would mark that too. Earlier turns with the same text are marked by their ids instead.
+// exceptLaterPrompts removes the keys of the prompts that the user wrote after a request, which may state the fact
+// again. A tombstone has the time of the extraction, not of the request, so it would mark those prompts too. Earlier
+// turns with the same text are marked by their ids instead.
 func (p *planner) exceptLaterPrompts(keys [][]byte, sessions []string, request *pb.Node) [][]byte {
 	isLater := map[string]bool{}
 	var earlier []analyzedTurn

@@ -15,7 +15,7 @@ import (
 
 // A Filter withholds the affected nodes of one snapshot. After an error it withholds every node, and keeps that error.
 type Filter struct {
-	// ids are those of the quarantines, in the order of the taint's baselines.
+	// ids are the ids of the quarantines, in the order of the taint's baselines.
 	ids   []string
 	taint *provenance.Taint
 	err   error
@@ -24,7 +24,7 @@ type Filter struct {
 	documents map[string]*recorded.DocumentTexts
 }
 
-// NewFilter returns the filter of a snapshot. That of a nil service allows everything.
+// NewFilter returns the filter of a snapshot. If the service is nil, the filter allows everything.
 func (s *Service) NewFilter(st *txn.Snapshot) *Filter {
 	if s == nil {
 		return &Filter{}
@@ -49,7 +49,8 @@ func (s *Service) NewFilter(st *txn.Snapshot) *Filter {
 // Allows reports whether no quarantine affects the node with an id.
 func (f *Filter) Allows(id string) bool { return f.quarantineOf(id) == "" && f.err == nil }
 
-// Narrow returns a test for the nodes that accept, which may be nil, and the filter both allow.
+// Narrow returns a predicate for the nodes that pass both accept and the filter. accept may be nil. Without a
+// quarantine or an error, Narrow returns accept itself.
 func (f *Filter) Narrow(accept func(*pb.Node) bool) func(*pb.Node) bool {
 	if f.taint == nil && f.err == nil {
 		return accept
@@ -57,8 +58,8 @@ func (f *Filter) Narrow(accept func(*pb.Node) bool) func(*pb.Node) bool {
 	return func(n *pb.Node) bool { return (accept == nil || accept(n)) && f.Allows(n.Id) }
 }
 
-// DocumentsOf returns the affected documents that the messages of a session may contain: its own, and those of the
-// sessions that it continues, whose messages it repeats.
+// DocumentsOf returns the affected documents that the messages of a session may contain. These include the documents of
+// the sessions that it continues, because it repeats their messages.
 func (f *Filter) DocumentsOf(sessionID string) *recorded.DocumentTexts {
 	const maxContinued = 32
 	if known := f.documents[sessionID]; known != nil {
@@ -129,6 +130,8 @@ func (s *Service) cacheOf(st *txn.Snapshot, id string) *cached {
 	return c.(*cached)
 }
 
+// get returns the cached walk of quarantine n, and makes it on first use. It updates the walk with the documents and
+// lists that were stored since.
 func (c *cached) get(st *txn.Snapshot, n *pb.Node) (*walk, error) {
 	c.firstWalk.Lock()
 	defer c.firstWalk.Unlock()

@@ -30,7 +30,8 @@ import (
 // idsPerList keeps a list of the longest ids within the size of a node.
 const idsPerList = 2000
 
-// listKey returns the lookup key of a quarantine's lists, and for "" that of the quarantines.
+// listKey returns the lookup key of the lists of ids that a quarantine has reached. For an empty id, it returns the
+// lookup key of the quarantines themselves.
 func listKey(quarantineID string) []byte { return stored.PlainKey("quarantine", quarantineID) }
 
 func newNode(q *pb.StoredQuarantine) *pb.Node {
@@ -39,7 +40,8 @@ func newNode(q *pb.StoredQuarantine) *pb.Node {
 	}}
 }
 
-// load returns the nodes under a listKey, newest first, and the condition that none is added.
+// load returns the lists of a quarantine or, for an empty id, all quarantines, newest first. It also returns the
+// condition that no such node is added.
 func load(v stored.View, quarantineID string) (all []*pb.Node, unchanged []*logpb.KeyCondition, err error) {
 	condition := &logpb.KeyCondition{Key: listKey(quarantineID)}
 	for n, err := range stored.Lookup(v, condition.Key) {
@@ -160,7 +162,8 @@ func (w *walk) sources(v stored.View) (seeds []provenance.Reached, err error) {
 	return seeds, nil
 }
 
-// readLists takes in the lists that were stored since it was last called, without the memories that were replaced since.
+// readLists reads the lists that were stored since its last call. It skips a listed memory that was replaced after its
+// list was stored.
 func (w *walk) readLists(v stored.View) error {
 	var lists []stored.Node
 	for list, err := range stored.Lookup(v, listKey(w.node.Id)) {
@@ -243,7 +246,8 @@ func (w *walk) summary() *pb.Quarantine {
 	}
 }
 
-// page is summary with a page of the affected nodes. The pages of one source share their tokens.
+// page returns the summary with a page of the affected nodes. Page tokens depend only on the source, so they are valid
+// for all quarantines and dry runs of that source.
 func (w *walk) page(ctx context.Context, st *txn.Snapshot, limit int32, token string) (*pb.Quarantine, error) {
 	reply := w.summary()
 	page := txn.NewPage[*pb.AffectedNode](ctx, cmp.Or(int(limit), defaultLimit))

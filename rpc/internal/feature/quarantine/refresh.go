@@ -51,8 +51,8 @@ func (s *Service) Refresh(ctx context.Context) error {
 	return err
 }
 
-// KeepReached is Refresh for a request that is about to remove a path from a source, or has imported one. Without a quarantine it
-// costs one lookup.
+// KeepReached runs Refresh for a request that is about to remove a provenance path from a source, or that has imported
+// such a path. Without a quarantine it costs one lookup.
 func (s *Service) KeepReached(ctx context.Context) error {
 	st, err := s.beginReadIfAny(ctx)
 	if st == nil {

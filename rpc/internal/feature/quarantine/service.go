@@ -48,7 +48,7 @@ const (
 	defaultLimit, maxLimit = 100, 1000
 	maxReasonBytes         = 4096
 	maxChecked             = 10_000
-	// maxQuarantines bounds those of a tenant, because every recall reads them.
+	// maxQuarantines bounds the quarantines of a tenant, because every recall reads them.
 	maxQuarantines = 256
 )
 

@@ -127,7 +127,8 @@ func PermitPlugin(rows *store.Store, next *logpb.PluginSetting) error {
 	return nil
 }
 
-// earlierCheckpoints names a session under a policy that has checkpoints from before the policy applied, or returns "".
+// earlierCheckpoints returns a message that names a session under policy p with checkpoints from before the policy
+// applied, or "" if there is no such session.
 func earlierCheckpoints(st *txn.Snapshot, all []*logpb.RetentionPolicy, p *logpb.RetentionPolicy) (string, error) {
 	count := func(session graph.Position) (int64, error) {
 		records, err := st.Graph.CountNodes(session, stored.CheckpointType)

@@ -24,6 +24,7 @@ type Service struct {
 	EncryptedAtRest bool
 }
 
+// ListPolicies returns the tenant's policies, each with the requirement of its level that is not met, if any.
 func (s *Service) ListPolicies(ctx context.Context, _ *pb.ListRetentionPoliciesRequest) (*pb.ListRetentionPoliciesResponse, error) {
 	st, err := s.Engine.BeginRead(ctx)
 	if err != nil {
@@ -141,7 +142,8 @@ func policyTenant(ctx context.Context) uint32 {
 	return 0
 }
 
-// checkRemoval refuses to remove a policy whose sessions would fall to a default that deletes them sooner.
+// checkRemoval refuses to remove a policy if the default policy, which would then apply to its sessions, deletes them
+// sooner.
 func checkRemoval(st *txn.Snapshot, name string) error {
 	all, err := st.Policies()
 	if err != nil {

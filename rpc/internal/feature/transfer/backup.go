@@ -87,8 +87,8 @@ var errBehindLog = &graph.Error{Kind: graph.Precondition, Reason: "BACKUP_BEHIND
 	Message: "the backup would lack writes that are in this node's log and may have been acknowledged: retry once the node " +
 		"has a leader and has caught up; if the quorum is lost for good, stop the node and run `memory-graph cluster recover`"}
 
-// checkNotBehindLog refuses a backup that would silently omit the end of this node's log. A linearizable one has every
-// acknowledged write anyway.
+// checkNotBehindLog refuses a backup that would silently omit the end of this node's log. A linearizable backup needs
+// no check, because it has every acknowledged write.
 func (b *BackupService) checkNotBehindLog(ctx context.Context) error {
 	if b.WaitLogApplied == nil || txn.CallOf(ctx).Consistency == txn.Linearizable {
 		return nil
@@ -216,7 +216,7 @@ func (f *logFollower) follow(ctx context.Context, now graph.Revision) error {
 	}
 }
 
-// upTo sends the entries up to a state, the last of them with its digest.
+// upTo sends the entries up to a state. The last entry carries the digest of that state.
 func (f *logFollower) upTo(ctx context.Context, sys store.System) error {
 	digest := fsm.Digest(sys)
 	for f.after < fsm.Revision(sys) {

@@ -20,8 +20,8 @@ import (
 // maxExportBytes is how large a message of an export grows before it is sent.
 const maxExportBytes = 1 << 20
 
-// Export streams sessions, nodes and edges as of one revision. It holds the index entries of one session at a time, and of
-// an export of some sessions their positions.
+// Export streams sessions, nodes and edges as of one revision. It keeps the index entries of one session at a time in
+// memory. A partial export also keeps the positions of its sessions.
 func (s *Service) Export(req *pb.ExportRequest, stream grpc.ServerStreamingServer[pb.ExportResponse]) error {
 	ctx := stream.Context()
 	filter, err := newExportFilter(req)
@@ -199,6 +199,7 @@ func (ex *export) run() error {
 		if err := ex.visit(all, ex.node); err != nil {
 			return err
 		}
+		// An evicted session has no members, so its list has only the session itself.
 		if ex.facts != nil && len(all) == 1 {
 			if err := ex.archivedFacts(session); err != nil {
 				return err

@@ -109,7 +109,8 @@ func (f *exportFilter) selectStandalone() func(*pb.Node) bool {
 	}
 }
 
-// mayName reports whether the export may show the user with a digest: that of a subject names no other.
+// mayName reports whether the export may show the name of the user with a digest. The export of a subject names no
+// other user.
 func (f *exportFilter) mayName(digest string) bool {
 	return f.matcher == nil || f.matcher.IsIn(nil, []string{digest})
 }
@@ -170,6 +171,8 @@ func (ex *export) parts() error {
 	return nil
 }
 
+// partOf sends some members of a session, after the session node without its metadata. It leaves out, and counts, their
+// edges to other nodes.
 func (ex *export) partOf(sessionID string, members []graph.Position) error {
 	n, rec, err := stored.Get(ex.view, "session", "Session", sessionID)
 	if err != nil {

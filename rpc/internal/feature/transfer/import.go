@@ -85,8 +85,8 @@ func (im *importStream) withResumeToken(err error) error {
 	}}
 }
 
-// chunk validates one message and starts to commit it, unless an earlier stream has committed it. The error is that of
-// this chunk or of the previous one.
+// chunk validates one message and starts to commit it, unless an earlier stream has committed it. The error may come
+// from this chunk or from the previous chunk.
 func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error {
 	if req.ResumeToken != "" {
 		if err := cmp.Or(im.wait(), im.resume(req.ResumeToken)); err != nil {
@@ -324,8 +324,8 @@ func (im *importStream) resume(token string) error {
 	return err
 }
 
-// dropForgedWriters removes written_by from the records of an import unless the caller is an operator. Apply gives a
-// record without one the caller's credential, and overwrites the field in every other command.
+// dropForgedWriters removes written_by from the records of an import unless the caller is an operator. In an import,
+// apply fills an empty written_by with the caller's credential. In every other command it overwrites the field.
 func dropForgedWriters(c *txn.Call, req *pb.ImportRequest) {
 	if c.Identity.Role == auth.Operator {
 		return

@@ -24,11 +24,13 @@ import (
 const (
 	maxIDKeys    = 16
 	maxAnswerIDs = 16
-	// maxContinued bounds the sessions that are returned for one id.
+	// maxContinued bounds each of three groups of sessions in a result: the chats with the id of the conversation, the
+	// successors of its session, and the sessions with its calls.
 	maxContinued = 100
 )
 
-// findConversations returns what the server has of each conversation.
+// findConversations returns, for each conversation, the stored sessions that it may continue, and the time of a recent
+// erasure that covers it.
 func (s *Service) findConversations(ctx context.Context, list []*pb.ImportConversation) (results []*pb.ImportConversationResult, err error) {
 	err = txn.AtMost("conversations", len(list), graph.MaxImportRecords)
 	for i, c := range list {
@@ -48,6 +50,8 @@ func (s *Service) findConversations(ctx context.Context, list []*pb.ImportConver
 	return results, err
 }
 
+// conversationResult returns the result for one conversation. sessionsWithID are the imported sessions that have its id
+// in their metadata, oldest first.
 func conversationResult(d *txn.Draft, c *pb.ImportConversation, withID []importedSession) *pb.ImportConversationResult {
 	result := &pb.ImportConversationResult{CallSessionIds: callSessions(d, c, withID)}
 	if at := erased.ConversationAt(d, c); !at.IsZero() {
@@ -58,6 +62,7 @@ func conversationResult(d *txn.Draft, c *pb.ImportConversation, withID []importe
 			result.SessionIds = append(result.SessionIds, s.id)
 		}
 	}
+	// The successors have their own limit, in addition to the chats above.
 	limit := len(result.SessionIds) + maxContinued
 	for n, err := range stored.Lookup(d.Snap.Graph, recorded.SuccessorKey(c.SessionId)) {
 		if !d.OK(err) || len(result.SessionIds) == limit {
@@ -70,7 +75,8 @@ func conversationResult(d *txn.Draft, c *pb.ImportConversation, withID []importe
 	return result
 }
 
-// callSessions returns the sessions that may have the answers of a conversation as calls, in the order of their ids.
+// callSessions returns the sorted ids of the sessions in which the answers of a conversation may be stored as calls. It
+// finds them by the ids of the answers, by session key, and by metadata.
 func callSessions(d *txn.Draft, c *pb.ImportConversation, withID []importedSession) (ids []string) {
 	add := func(id string) {
 		if id == "" || len(ids) == maxContinued || slices.Contains(ids, id) {
@@ -89,7 +95,9 @@ func callSessions(d *txn.Draft, c *pb.ImportConversation, withID []importedSessi
 			add(n.Id)
 		}
 	}
-	for _, s := range slices.Backward(withID) { // the key of a counter has a suffix
+	// If the id of a conversation is a mere counter, the importer adds a suffix to the session key to make it unique.
+	// The lookup by key misses such a session, but its metadata has the plain id.
+	for _, s := range slices.Backward(withID) {
 		if !s.isChat {
 			add(s.id)
 		}
@@ -98,12 +106,14 @@ func callSessions(d *txn.Draft, c *pb.ImportConversation, withID []importedSessi
 	return ids
 }
 
-// isImportedChat reports whether a session was imported as records. Those of request logs belong to the recorder.
+// isImportedChat reports whether a session was imported as nodes and edges. The sessions of an imported request log are
+// written by the recorder instead, which gives each a key id.
 func isImportedChat(n *pb.Node) bool {
 	return n.GetSession().GetMetadata()[recorded.ImportFormatMetadata] != "" && n.GetRecording().GetKeyId() == nil
 }
 
-// An importedSession has the entry that names its user, if any. The value is as in [subject.Resolved].
+// An importedSession describes a session that a conversation may continue. userKey and user are the metadata entry that
+// names its user, and are empty if there is none. user has the format of a value in [subject.Resolved].
 type importedSession struct {
 	id, userKey, user string
 	isChat            bool
@@ -115,6 +125,8 @@ func describeSession(st *txn.Snapshot, n *pb.Node) (importedSession, error) {
 	return importedSession{id: n.GetId(), userKey: key, user: resolved[key], isChat: isImportedChat(n)}, err
 }
 
+// mayBelongTo reports whether the session may belong to a user. It may if either user is unknown. A masked user is
+// compared by its digest or, without a digest, by the text around the placeholders.
 func (s importedSession) mayBelongTo(d subject.Digester, user string) bool {
 	value, digest, _ := subject.Split(s.user)
 	switch {

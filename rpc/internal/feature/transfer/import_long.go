@@ -20,8 +20,8 @@ import (
 // chunksPerCommand keeps a command of chunk nodes below the size of a request.
 const chunksPerCommand = 3
 
-// isLongImport reports whether a message is one node with a text over the content limit. Such a node has a recording, which
-// clients of the first release do not send, so for them the limit holds as before.
+// isLongImport reports whether a message is one node with a text over the content limit. Such a node must have a
+// recording. Clients of the first release send no recordings, so the content limit still applies to them.
 func isLongImport(req *pb.ImportRequest) bool {
 	return len(req.Nodes) == 1 && len(req.Edges) == 0 && stored.HasLongText(req.Nodes[0])
 }
@@ -61,7 +61,8 @@ func (s *Service) proposeLongImport(ctx context.Context, w *txn.Write, n *pb.Nod
 	if err := graph.CheckImport("nodes[0]", n); err != nil {
 		return fsm.Result{}, err
 	}
-	// A stored node has its chunks, or else differs and must not get any.
+	// If the node is stored already, no chunks are written: either it has them, or it differs from this node and must
+	// not get them.
 	exists, err := s.isStored(ctx, n)
 	if err != nil {
 		return fsm.Result{}, err

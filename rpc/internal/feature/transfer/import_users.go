@@ -1,6 +1,6 @@
 package transfer
 
-// This file applies to imported sessions the rules for the users of recorded ones.
+// This file treats the users of imported sessions by the same rules as the users of recorded sessions.
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 package transfer
 
-// Subject digests never leave the cluster. An export describes what it lacks without them, and an import derives new
+// Subject digests never leave the cluster. An export has a description in their place, and an import derives new
 // digests from that description.
 
 import (
@@ -45,7 +45,9 @@ func (ex *export) describeSubjects(n stored.Node) error {
 	o := n.Recording.GetOwnership()
 	derived := o.GetDerived() && stored.Memory(n.Node).GetSupersededBy() == ""
 	subject.SetOwnership(n.Node, &pb.Ownership{Users: users, Shared: shared || o.GetShared(), Derived: derived})
-	if shared && ex.owned == nil { // it outlives the erasure of its source, after which include_shared must find it
+	// A shared item outlives the erasure of its source session. It gets the names of the users of that session, so that
+	// a later erasure with include_shared still finds it.
+	if shared && ex.owned == nil {
 		for _, id := range stored.Memory(n.Node).SessionIds {
 			source, err := stored.In(ex.view)(id)
 			if err != nil {
@@ -67,7 +69,8 @@ type description struct {
 	lost      []string
 	thread    string
 	ownership *pb.Ownership
-	// keepsNames is false if plugins are active, which do not see the names of users. Only their digests are stored then.
+	// keepsNames is false if plugins are active, because plugins do not see the names of users. Only the digests of the
+	// names are stored then.
 	keepsNames bool
 }
 
@@ -86,7 +89,8 @@ func takeDescription(n *pb.Node) description {
 	return d
 }
 
-// restoreSubjects gives the sessions and memories of an import the digests that this cluster can have of them.
+// restoreSubjects gives the sessions and memories of an import their subject digests, as far as this cluster can derive
+// them.
 func (s *Service) restoreSubjects(ctx context.Context, op *logpb.Import) error {
 	var st *txn.Snapshot
 	threads := map[string]string{} // exports of release 0.2.0 name a thread only in its checkpoints
@@ -122,8 +126,8 @@ func (s *Service) restoreSubjects(ctx context.Context, op *logpb.Import) error {
 	return nil
 }
 
-// restoreSubjectsOf is restoreSubjects for one node. If that is stored already, it gets what the export left out or the
-// earlier import added, so that the two compare as equal.
+// restoreSubjectsOf is restoreSubjects for one node. If the node is stored already, the imported copy gets the fields
+// that the export left out or the earlier import added, so that the two compare as equal.
 func restoreSubjectsOf(st *txn.Snapshot, op *logpb.Import, n *pb.Node, d description) error {
 	lost := d.lost
 	thread := d.thread
