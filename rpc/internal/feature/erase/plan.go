@@ -90,7 +90,8 @@ func (p *erasurePlan) isEmpty() bool { return len(p.Sessions) == 0 && p.Memories
 
 // addRevision lowers the first revision of the erased data to the creation of a record.
 func (p *erasurePlan) addRevision(created graph.Revision) {
-	if p.isEmpty() && !p.draft.HasParts || uint64(created) < p.draft.FirstRevision {
+	isFirstRecord := p.isEmpty() && !p.draft.HasParts
+	if isFirstRecord || uint64(created) < p.draft.FirstRevision {
 		p.draft.FirstRevision = uint64(created)
 	}
 }
@@ -155,6 +156,7 @@ func (p *erasurePlan) add(st *txn.Snapshot, at graph.Position) error {
 	}
 	p.addRevision(n.Record.Created)
 	p.Sessions = append(p.Sessions, &logpb.ErasedSession{Id: n.Id, Position: uint64(at)})
-	p.Nodes, p.Edges = p.Nodes+nodes, p.Edges+edges
+	p.Nodes += nodes
+	p.Edges += edges
 	return err
 }

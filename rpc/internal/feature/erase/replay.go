@@ -3,10 +3,8 @@ package erase
 // This file replays erasures: it applies them again to a graph that was restored from a backup taken before them.
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -18,11 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -51,7 +45,8 @@ func (e Graph) Again(ctx context.Context, all []erasure.Receipt) error {
 	if err := engine.AwaitConsistency(ctx); err != nil {
 		return err
 	}
-	done, err := e.remover().replay(ctx, all, e.Now().Before)
+	restoreRevision := e.Now().Before // above every revision from before the restore
+	done, err := e.remover().replay(ctx, all, restoreRevision)
 	if done.Sessions > 0 {
 		e.service.Logger.Info("erased sessions again that the restored backup contained", "erasures", done.Erasures, "sessions", done.Sessions)
 	}
@@ -76,7 +71,7 @@ type Replay struct {
 const maxReplayRecords = graph.MaxErasures - 32
 
 // replay applies the erasures of the receipts that the state has no record of, and continues the recorded erasures that
-// began before the revision before. It records each erasure before it deletes, so it can resume after a crash.
+// began before the given revision. It records each erasure before it deletes, so it can resume after a crash.
 func (a remover) replay(ctx context.Context, receipts []erasure.Receipt, before uint64) (done Replay, err error) {
 	if receipts, err = a.replayTenants(ctx, receipts); err != nil {
 		return done, err
@@ -85,7 +80,8 @@ func (a remover) replay(ctx context.Context, receipts []erasure.Receipt, before 
 	if err != nil {
 		return done, err
 	}
-	byName, unfinished := mergeReceipts(receipts), 0
+	byName := mergeReceipts(receipts)
+	unfinished := 0
 	unknown := maps.Clone(byName)
 	var pending []*logpb.Erasure
 	for _, e := range known {
@@ -101,7 +97,8 @@ func (a remover) replay(ctx context.Context, receipts []erasure.Receipt, before 
 	if err != nil {
 		return done, err
 	}
-	for _, e := range planned[:min(len(planned), max(0, maxReplayRecords-unfinished))] {
+	freeRecords := max(0, maxReplayRecords-unfinished)
+	for _, e := range planned[:min(len(planned), freeRecords)] {
 		record := proto.CloneOf(e)
 		record.Sessions = record.Sessions[:min(len(e.Sessions), graph.MaxErasedSessions)]
 		if err := a.propose(ctx, 0, txn.SetErasure(record)); err != nil {
@@ -128,192 +125,6 @@ func mergeReceipts(all []erasure.Receipt) map[string]erasure.Receipt {
 	return byName
 }
 
-// A replayPlan selects the sessions of one receipt.
-type replayPlan struct {
-	*erasurePlan
-	receipt erasure.Receipt
-	// bySubject is false if the request named a session.
-	bySubject bool
-}
-
-// plan returns an erasure for each receipt that has something to remove. After these come the erasures that are needed
-// only for their marks, by which the cluster refuses late writes (see marks.go).
-func (a remover) plan(ctx context.Context, receipts map[string]erasure.Receipt) (planned []*logpb.Erasure, err error) {
-	snap := a.machine.Store().Snapshot()
-	defer snap.Close()
-	st := txn.NewSnapshot(ctx, snap, graph.DefaultTenant)
-	byTenant := map[graph.Tenant][]replayPlan{}
-	for _, name := range slices.Sorted(maps.Keys(receipts)) {
-		r := receipts[name]
-		t := tenantOfReceipt(r)
-		byTenant[t] = append(byTenant[t], newReplayPlan(st, r, t))
-	}
-	var marksOnly []*logpb.Erasure
-	for _, t := range slices.Sorted(maps.Keys(byTenant)) {
-		st := txn.NewSnapshot(ctx, snap, t)
-		if err := errors.Join(addRestored(st, byTenant[t]), a.addDeleted(st, t, byTenant[t])); err != nil {
-			return nil, err
-		}
-		for _, p := range byTenant[t] {
-			if err := cmp.Or(p.addMerged(st), p.addOwned(st, replayedSubject(p.Erasure, p.draft)), p.addWaiting(st)); err != nil {
-				return nil, err
-			}
-			if !p.isEmpty() {
-				p.draft.Store(p.Erasure)
-				planned = append(planned, p.Erasure)
-				continue
-			}
-			needed, err := p.needsMarks(st)
-			if err != nil {
-				return nil, err
-			}
-			if needed {
-				p.addPlaceholder()
-				p.draft.Store(p.Erasure)
-				marksOnly = append(marksOnly, p.Erasure)
-			}
-		}
-	}
-	return append(planned, marksOnly...), nil
-}
-
-// needsMarks reports whether an erasure with nothing to remove must still be recorded, so that the worker stores its
-// marks. Such an erasure gets a placeholder: see addPlaceholder.
-func (p replayPlan) needsMarks(st *txn.Snapshot) (bool, error) {
-	marks := marksIn(slices.Concat(p.draft.CallDigests, p.draft.LateDigests))
-	if p.draft.Resolved || len(marks) == 0 {
-		return false, nil
-	}
-	markedAt, err := fsm.KeyErasedAt(st.Snapshot, graph.Tenant(p.OfTenant), marks[len(marks)-1], time.Now().UnixNano())
-	if err != nil || markedAt >= p.receipt.Started.UnixNano() {
-		return false, err
-	}
-	if len(p.receipt.Sessions) == 0 {
-		return true, nil
-	}
-	// The first session of the receipt would be the placeholder. If a session with that id exists, it was imported
-	// again after the erasure, and the worker would delete its archives.
-	_, imported, err := st.Graph.NodeByID(p.receipt.Sessions[0])
-	return !imported, err
-}
-
-// addPlaceholder makes an empty plan valid, because every erasure must have a session or a memory. The placeholder is
-// the first session of the receipt, which does not exist in this graph, or else a count of one memory.
-func (p replayPlan) addPlaceholder() {
-	if len(p.receipt.Sessions) > 0 {
-		p.Sessions = []*logpb.ErasedSession{{Id: p.receipt.Sessions[0]}}
-	} else {
-		p.Memories = max(p.Memories, 1)
-	}
-}
-
-// tenantOfReceipt returns the tenant whose sessions a receipt is for.
-func tenantOfReceipt(r erasure.Receipt) graph.Tenant {
-	return max(graph.Tenant(r.TenantID), graph.DefaultTenant)
-}
-
-func newReplayPlan(st *txn.Snapshot, r erasure.Receipt, t graph.Tenant) replayPlan {
-	p := replayPlan{erasurePlan: newErasurePlan(st, r.Erasure, t), receipt: r}
-	p.Subject = r.Subject
-	p.Salt = r.Salt
-	p.AllDeleted = r.AllDeleted
-	p.BeganAt = r.Began()
-	p.TenantName = r.Tenant
-	// A restore moves revisions ahead by RevisionLeap. A receipt that is more than half a leap ahead of this graph is
-	// therefore from a cluster that was itself restored later, and the current revision replaces its revision.
-	if p.BeganAt > uint64(st.Revision)+fsm.RevisionLeap/2 {
-		p.BeganAt = uint64(st.Revision)
-	}
-	p.draft.MaskedSubject = r.MaskedSubject
-	p.draft.Unmatched = r.Unmatched
-	p.draft.Marks = r.Marks
-	p.draft.Sharing = r.Sharing
-	// The worker stores no marks for a resolved erasure. Once the original marks have expired, new marks would refuse
-	// what the subject has sent since.
-	p.draft.Resolved = time.Since(r.Started) > markTTL
-	if !r.Finished.IsZero() {
-		p.draft.SourceLineage, p.draft.SourceRevision = r.Lineage, r.Revision
-	}
-	p.bySubject = !slices.ContainsFunc(r.Sessions, func(id string) bool { return bytes.Equal(r.Subject, erasure.Subject(r.Salt, "session "+id)) })
-	return p
-}
-
-// covers reports whether the erasure is for a session: the receipt lists it, or it belongs to the subject and had been
-// deleted before the erasure. A session created after the erasure began stays.
-func (p replayPlan) covers(s *pb.Session, created graph.Revision, digests string) bool {
-	r := &p.receipt
-	if uint64(created) > r.Began() {
-		return false
-	}
-	if _, listed := slices.BinarySearch(r.Sessions, s.Id); listed || !p.bySubject {
-		return listed
-	}
-	return namesSubject(p.Erasure, &p.draft, s.Metadata, slices.Collect(subject.Each(digests)))
-}
-
-func replayedSubject(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
-	s := subjectOf(e, draft)
-	s.InBackup = true
-	return s
-}
-
-// addWaiting adds a placeholder to a plan without sessions, so that it is not dropped as empty, if the backup still has
-// parts to erase: parts that wait in a trace, or calls and spans in sessions that stay.
-func (p replayPlan) addWaiting(st *txn.Snapshot) error {
-	if len(p.Sessions) > 0 {
-		return nil
-	}
-	ids, err := pendingOf(st.Graph, p.draft)
-	if len(ids) > 0 || p.draft.HasParts {
-		p.addPlaceholder()
-	}
-	return err
-}
-
-// addRestored adds every existing session to the plans that cover it.
-func addRestored(st *txn.Snapshot, plans []replayPlan) error {
-	for n, err := range stored.Walk(st.Graph, graph.Walk{Type: stored.SessionType, OldestFirst: true}) {
-		if err != nil {
-			return err
-		}
-		state, _, err := st.Graph.Session(n.Record.Position)
-		for _, p := range plans {
-			if err == nil && p.covers(n.GetSession(), n.Record.Created, state.SubjectDigests) {
-				err = p.add(st, n.Record.Position)
-			}
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// addDeleted adds the listed sessions that were deleted before the backup was taken and that its events or
-// memories refer to.
-func (a remover) addDeleted(st *txn.Snapshot, t graph.Tenant, plans []replayPlan) error {
-	gone := map[string]bool{}
-	for _, p := range plans {
-		for _, id := range p.receipt.Sessions {
-			_, exists, err := st.Graph.NodeByID(id)
-			if err != nil {
-				return err
-			}
-			gone[id] = !exists
-		}
-	}
-	at, err := a.machine.FormerPositions(t, gone)
-	for _, p := range plans {
-		for _, id := range p.receipt.Sessions {
-			remembered, failed := hasDerivedMemories(st, id)
-			if err = cmp.Or(err, failed); at[id] != 0 || gone[id] && remembered {
-				p.Sessions, p.draft.FirstRevision = append(p.Sessions, &logpb.ErasedSession{Id: id, Position: uint64(at[id])}), 0
-			}
-		}
-	}
-	return err
-}
-
 // remove deletes the sessions of erasures with all their rows, and removes their ids from events and idempotency
 // records. It then marks each erasure as deleted, unless a legal hold has kept one of its sessions.
 func (a remover) remove(ctx context.Context, all []*logpb.Erasure, receipts map[string]erasure.Receipt) (done Replay, err error) {
@@ -321,11 +132,12 @@ func (a remover) remove(ctx context.Context, all []*logpb.Erasure, receipts map[
 	if len(all) == 0 {
 		return done, nil
 	}
-	byTenant, drafts := map[graph.Tenant][]*logpb.Erasure{}, map[string]erasure.Draft{}
+	byTenant := map[graph.Tenant][]*logpb.Erasure{}
+	drafts := map[string]erasure.Draft{} // of the erasures that no legal hold has blocked
 	for _, e := range all {
 		t := graph.Tenant(e.OfTenant)
 		draft := erasure.DraftOf(e)
-		held := len(done.Held)
+		heldBefore := len(done.Held)
 		byTenant[t] = append(byTenant[t], e)
 		finished := receipts[e.Name].Finished
 		if e.WholeTenant {
@@ -334,7 +146,9 @@ func (a remover) remove(ctx context.Context, all []*logpb.Erasure, receipts map[
 				return done, fmt.Errorf("erasure %s of tenant %s: %w", e.Name, e.TenantName, err)
 			}
 			done.Sessions += sessions
-			draft.ArchivesUnknown = draft.ArchivesUnknown || archived && draft.SourceLineage == ""
+			if archived && draft.SourceLineage == "" { // the erasure never finished in the source cluster
+				draft.ArchivesUnknown = true
+			}
 		}
 		if draft.HasParts {
 			err := a.eraseParts(ctx, e, replayedSubject(e, draft))
@@ -353,10 +167,12 @@ func (a remover) remove(ctx context.Context, all []*logpb.Erasure, receipts map[
 				done.Held = append(done.Held, s.Id)
 			case sessionDeleted, stubDeleted:
 				done.Sessions++
-				draft.ArchivesUnknown = draft.ArchivesUnknown || outcome == stubDeleted && finished.IsZero()
+				if outcome == stubDeleted && finished.IsZero() {
+					draft.ArchivesUnknown = true
+				}
 			}
 		}
-		if len(done.Held) == held {
+		if len(done.Held) == heldBefore {
 			drafts[e.Name] = draft
 		}
 	}
@@ -406,7 +222,8 @@ func (a remover) removeSession(ctx context.Context, t graph.Tenant, s *logpb.Era
 		if finished.IsZero() || hold.Since > finished.UnixNano() {
 			return sessionHeld, nil
 		}
-		if err := a.propose(ctx, t, &logpb.Command{Operation: &logpb.Command_SetHold{SetHold: &logpb.SetHold{SessionId: s.Id}}}); err != nil {
+		release := &logpb.SetHold{SessionId: s.Id} // an empty reason releases the hold
+		if err := a.propose(ctx, t, &logpb.Command{Operation: &logpb.Command_SetHold{SetHold: release}}); err != nil {
 			return sessionHeld, err
 		}
 	}

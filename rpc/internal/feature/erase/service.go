@@ -203,7 +203,7 @@ func checkTarget(sessionID, key, value string) (string, error) {
 	switch {
 	case sessionID != "" && key == subject.User:
 		return "", graph.Invalidf("user", "must be empty with a session_id")
-	case sessionID != "" && key+value != "":
+	case sessionID != "" && (key != "" || value != ""):
 		return "", graph.Invalidf("metadata_key", "must be empty with a session_id")
 	case sessionID != "":
 		return graph.CheckSessionID("session_id", sessionID)
@@ -282,7 +282,8 @@ func (a *Service) erasures(ctx context.Context) (own []*logpb.Erasure, secret []
 		if paused && e.Finished == 0 {
 			e.Problem = "the erasure job is paused; an operator resumes it with `memory-graph cluster jobs resume erasure`"
 		}
-		if e.OfTenant == uint32(txn.TenantOf(ctx)) || e.WholeTenant && txn.CallOf(ctx).Identity.Role == auth.Operator {
+		isOfCallersTenant := e.OfTenant == uint32(txn.TenantOf(ctx))
+		if isOfCallersTenant || (e.WholeTenant && txn.CallOf(ctx).Identity.Role == auth.Operator) {
 			own = append(own, e)
 		}
 	}

@@ -28,7 +28,7 @@ func (p *erasurePlan) addTemplates(st *txn.Snapshot) error {
 		switch _, isListed := slices.BinarySearch(listed, f.ID); {
 		case isListed:
 			continue
-		case f.Action != ownership.Erase:
+		case f.Action != ownership.Erase: // a near miss: f.Reason already says why it stays
 		case st.System().FeatureLevel < txn.UnlinkedLevel:
 			f.Reason += fmt.Sprintf(", but erasing it needs feature level %d", txn.UnlinkedLevel)
 		case len(p.Sessions)+len(p.draft.SystemPrompts) >= graph.MaxErasedSessions:
@@ -39,7 +39,9 @@ func (p *erasurePlan) addTemplates(st *txn.Snapshot) error {
 		}
 		misses = append(misses, f)
 	}
-	if p.draft.NearMissCount == int64(len(p.draft.NearMisses)) { // otherwise an earlier pass may have counted them
+	// If the draft has counted more near misses than it lists, an earlier pass may have counted these already.
+	listsAllNearMisses := p.draft.NearMissCount == int64(len(p.draft.NearMisses))
+	if listsAllNearMisses {
 		p.addNearMisses(misses)
 	}
 	return err

@@ -49,7 +49,8 @@ func (a *Service) DeleteTenant(ctx context.Context, t *logpb.Tenant, name string
 
 // deleteTenant returns the command that starts the plan's erasure of a tenant.
 func (p *erasurePlan) deleteTenant(t *logpb.Tenant) *logpb.Command {
-	p.TenantName, p.draft.FirstRevision = t.Name, t.CreatedAfter+1
+	p.TenantName = t.Name
+	p.draft.FirstRevision = t.CreatedAfter + 1
 	p.draft.Store(p.Erasure)
 	return &logpb.Command{Operation: &logpb.Command_DeleteTenant{DeleteTenant: &logpb.DeleteTenant{Erasure: p.Erasure, Change: t.Change}}}
 }
@@ -75,10 +76,12 @@ func (p *erasurePlan) addTenant(st *txn.Snapshot) (held *logpb.ArchiveState, hol
 			return nil, 0, err
 		}
 		if row.State.Hold != nil {
-			held, holds = row.State, holds+1
+			held = row.State
+			holds++
 		}
 		if stored.IsEvicted(row.State) {
-			p.Nodes, p.Edges = p.Nodes+row.State.Nodes-1, p.Edges+row.State.Edges // the session itself is in the graph
+			p.Nodes += row.State.Nodes - 1 // the session itself is in the graph
+			p.Edges += row.State.Edges
 		}
 	}
 	return held, holds, nil
@@ -115,7 +118,8 @@ func (a remover) nextRecords(t graph.Tenant, walk *graph.Walk) (page []*logpb.Er
 		if err != nil {
 			return nil, err
 		}
-		page, walk.From = append(page, &logpb.ErasedSession{Id: n.Id, Position: uint64(entry.Position)}), &entry.Place
+		page = append(page, &logpb.ErasedSession{Id: n.Id, Position: uint64(entry.Position)})
+		walk.From = &entry.Place
 	}
 	return page, nil
 }
@@ -206,7 +210,9 @@ func (a remover) replayTenants(ctx context.Context, receipts []erasure.Receipt) 
 		if err != nil {
 			return nil, err
 		}
-		if r.TenantID == 0 || t != nil && t.State < tenancy.Deleting {
+		isDefaultTenant := r.TenantID == 0
+		tenantStays := t != nil && t.State < tenancy.Deleting
+		if isDefaultTenant || tenantStays {
 			rest = append(rest, r)
 		}
 	}
@@ -234,7 +240,8 @@ func (a remover) replayEmptyTenant(ctx context.Context, t graph.Tenant) (session
 	err = a.emptyTenant(ctx, t, sequentially, func(s *logpb.ErasedSession) error {
 		// With the latest possible time as the end of the erasure, removeSession releases every hold.
 		outcome, err := a.removeSession(ctx, t, s, time.Unix(0, math.MaxInt64))
-		sessions, archived = sessions+1, archived || outcome == stubDeleted
+		sessions++
+		archived = archived || outcome == stubDeleted
 		return err
 	})
 	return sessions, archived, err

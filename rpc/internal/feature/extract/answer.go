@@ -45,8 +45,9 @@ func (a answer) withoutReasoning() string {
 	if found == nil || a.finishReason == "length" { // then the last list may be a draft
 		return text
 	}
+	listStart := found[len(found)-1][1] - 1 // the last match ends with the list's opening bracket
 	var list json.RawMessage
-	if json.NewDecoder(strings.NewReader(text[found[len(found)-1][1]-1:])).Decode(&list) != nil {
+	if json.NewDecoder(strings.NewReader(text[listStart:])).Decode(&list) != nil {
 		return text
 	}
 	return `{"facts":` + string(list) + forgetMember(text) + "}"

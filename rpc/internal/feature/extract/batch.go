@@ -127,7 +127,7 @@ func (r *run) nextBatch(t *txn.Txn, st *txn.Snapshot, s *session) (*batch, error
 	var retry, abandoned []stored.Node
 	for _, n := range p.open {
 		switch state := n.Recording.GetExtraction(); {
-		case n.Id == r.previewed:
+		case n.Id == r.previewed: // this dry run has shown the batch already
 		case state.GetLeasedUntil().AsTime().After(st.Now) && !(r.byJob && state.GetByJob()):
 			return nil, errInProgress()
 		case state.GetFailures() < maxFailures:
@@ -179,7 +179,8 @@ func (r *run) reopen(t *txn.Txn, st *txn.Snapshot, s *session, n stored.Node) (*
 		end := min(cmp.Or(int(m.End), whole), len(p.Text))
 		p.Text = p.Text[min(int(m.Start), end):end]
 		if over := b.bytes + len(p.Text) - 2*maxBatchBytes; over > 0 { // an update has made it longer
-			p.Text, skipped = p.Text[:len(p.Text)-over], "message "+prompt.Id+" has grown since its batch was made, and is read in part"
+			p.Text = p.Text[:len(p.Text)-over]
+			skipped = "message " + prompt.Id + " has grown since its batch was made, and is read in part"
 		}
 		b.add(p, skipped, m.End == 0)
 	}
@@ -323,7 +324,8 @@ func (r *run) isResent(st *txn.Snapshot, s *session, prompt stored.Node) (bool, 
 		r.resent = map[string]bool{}
 		for id := range p.covered {
 			n, readErr := stored.Decode(st.Graph.NodeByID(id))
-			r.resent[string(stored.PlainKey(n.GetPrompt().GetContent()))], err = true, cmp.Or(err, readErr)
+			err = cmp.Or(err, readErr)
+			r.resent[string(stored.PlainKey(n.GetPrompt().GetContent()))] = true
 		}
 		if err != nil {
 			return false, err

@@ -213,7 +213,8 @@ func (r *run) propose(t *txn.Txn, s *session, f fact, b *batch, shown []string) 
 	}
 	var originals [][]byte
 	m.Metadata, originals = copyMetadata(s.metadata)
-	m.Metadata[stored.QuoteMetadata], m.Metadata[stored.ExtractedByMetadata] = f.Quote[:cutAt(f.Quote, maxFactBytes)], r.model.name
+	m.Metadata[stored.QuoteMetadata] = f.Quote[:cutAt(f.Quote, maxFactBytes)]
+	m.Metadata[stored.ExtractedByMetadata] = r.model.name
 	changed, err := t.ScreenMemory(m, "")
 	if err == nil {
 		err = graph.CheckMemory(m)
@@ -222,7 +223,8 @@ func (r *run) propose(t *txn.Txn, s *session, f fact, b *batch, shown []string) 
 		p.rejected = f.reject("refused", err.Error())
 		return p, nil
 	}
-	p.put, p.source = &memory.Put{Memory: m, SubjectDigests: append(originals, changed...)}, source.prompt
+	p.put = &memory.Put{Memory: m, SubjectDigests: append(originals, changed...)}
+	p.source = source.prompt
 	p.message = slices.IndexFunc(b.passages, func(other passage) bool { return other.prompt == source.prompt })
 	return p, err
 }

@@ -86,7 +86,8 @@ func (a *attempt) planFacts(st *txn.Snapshot, proposals []proposal) (o outcome, 
 
 // lookUp reads the stored memories that concern a candidate.
 func (r *run) lookUp(st *txn.Snapshot, s *session, c *candidate) error {
-	c.put, c.text = &memory.Put{Memory: proto.CloneOf(c.put.Memory), SubjectDigests: c.put.SubjectDigests}, normalize(c.put.Text)
+	c.text = normalize(c.put.Text)
+	c.put = &memory.Put{Memory: proto.CloneOf(c.put.Memory), SubjectDigests: c.put.SubjectDigests}
 	source, err := stored.Decode(st.Graph.NodeByID(c.source.Id))
 	if err != nil || source.GetPrompt().GetContent() != c.source.GetPrompt().GetContent() {
 		c.rejected = c.reject("quote_not_found", "its message was changed or deleted in the meantime")
@@ -159,7 +160,8 @@ func shareClaims(all []candidate) (valid []*candidate) {
 		}
 		for _, other := range all {
 			if other.rejected == nil && other.text == c.text {
-				c.old, c.Pinned = cmp.Or(c.old, other.old), c.Pinned || other.Pinned
+				c.old = cmp.Or(c.old, other.old)
+				c.Pinned = c.Pinned || other.Pinned
 			}
 		}
 		valid = append(valid, c)
@@ -206,7 +208,8 @@ func (o *outcome) successorOf(m *pb.Memory) *memory.Put {
 func (o *outcome) accept(c *candidate) {
 	c.put.Pinned = c.Pinned
 	if old := c.old; old != nil && o.successorOf(old) == nil {
-		c.put.Supersedes, c.put.Pinned = old.Id, c.Pinned || old.Pinned
+		c.put.Supersedes = old.Id
+		c.put.Pinned = c.Pinned || old.Pinned
 		if old.Key != old.Id { // the application reads it by that key
 			c.put.Key = old.Key
 		}

@@ -385,7 +385,8 @@ func (a *attempt) commit() error {
 	if err != nil {
 		return err
 	}
-	a.reply.Rejected, a.reply.Warnings = append(a.reply.Rejected, o.rejected...), append(a.reply.Warnings, a.skipped...)
+	a.reply.Rejected = append(a.reply.Rejected, o.rejected...)
+	a.reply.Warnings = append(a.reply.Warnings, a.skipped...)
 	a.reply.ForgottenIds = append(a.reply.ForgottenIds, o.forgotten...)
 	for _, warning := range o.warnings {
 		a.warn(warning)

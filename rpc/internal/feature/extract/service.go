@@ -257,7 +257,8 @@ func replayed(t *txn.Txn) *pb.ExtractMemoriesResponse {
 	reply := &pb.ExtractMemoriesResponse{More: true}
 	for _, n := range t.Replayed.Nodes {
 		m := stored.Memory(n)
-		reply.Memories, reply.Namespace = append(reply.Memories, m), m.GetNamespace()
+		reply.Memories = append(reply.Memories, m)
+		reply.Namespace = m.GetNamespace()
 		for _, id := range m.GetSessionIds() {
 			reply.SessionId = id
 		}

@@ -106,7 +106,8 @@ func (b *block) addLeaving(items []candidate, chars, count int) {
 func (b *block) reply() *pb.RecallResponse {
 	reply := &pb.RecallResponse{Items: slices.Concat(b.memories, b.turns)}
 	for _, item := range reply.Items {
-		reply.Text, reply.MemoryIds = reply.Text+line(item), append(reply.MemoryIds, item.Id)
+		reply.Text += line(item)
+		reply.MemoryIds = append(reply.MemoryIds, item.Id)
 	}
 	if reply.Text != "" {
 		reply.Text = graph.RecalledOpen + "\n" + reply.Text + graph.RecalledClose

@@ -234,7 +234,8 @@ func (p *planner) repeatsOf(n *pb.Node) (keys [][]byte) {
 				continue
 			}
 			p.turns.repeats++
-			if isOrigin || len(users) > 0 && len(sessionUsers) > 0 {
+			bothHaveUsers := len(users) > 0 && len(sessionUsers) > 0
+			if isOrigin || bothHaveUsers {
 				keys = append(keys, turn.key)
 			} else { // an erasure of that session's user would not find a digest of its text
 				keys = append(keys, idKey(turn.id))

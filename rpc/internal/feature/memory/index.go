@@ -205,12 +205,14 @@ func (s *Selection) Page(
 	resume, err := j.each(from.At, func(at graph.Position) (bool, error) {
 		n, err := stored.Decode(v.NodeAt(at))
 		full := false
-		switch read, bytes = read+1, bytes+len(n.Record.Wire); {
+		read++
+		bytes += len(n.Record.Wire)
+		switch {
 		case err != nil:
 			return false, err
 		case read > maxPageRows || bytes > maxPageBytes:
 			full = true
-		case !s.Accepts(n.Node):
+		case !s.Accepts(n.Node): // skip the memory
 		case next.Skip > 0:
 			next.Skip--
 		case len(page) == limit:
@@ -266,7 +268,8 @@ func ListNamespaces(rows *derived.Reader, req *pb.ListNamespacesRequest, now tim
 		}
 		seen++
 		if seen > req.Offset {
-			reply.Namespaces, bytes = append(reply.Namespaces, &pb.MemoryNamespace{Elements: namespace}), bytes+len(r.From)
+			reply.Namespaces = append(reply.Namespaces, &pb.MemoryNamespace{Elements: namespace})
+			bytes += len(r.From)
 		}
 	}
 }

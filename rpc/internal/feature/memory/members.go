@@ -34,7 +34,12 @@ func (j *join) require(prefixes ...[]byte) {
 }
 
 // before reports whether position a comes before position b in the order of the join.
-func (j *join) before(a, b graph.Position) bool { return a != b && a < b != j.reverse }
+func (j *join) before(a, b graph.Position) bool {
+	if j.reverse {
+		return a > b
+	}
+	return a < b
+}
 
 // scan visits the members of a group from a position on, or from the start if that is 0.
 func (j *join) scan(g *group, from graph.Position, visit func(graph.Position) (bool, error)) error {

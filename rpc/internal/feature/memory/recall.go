@@ -142,7 +142,8 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	}
 	var memories []candidate
 	for _, m := range ranked {
-		if req.Profile || m.Relevance > 0 && m.Relevance >= floor {
+		isRelevant := m.Relevance > 0 && m.Relevance >= floor
+		if req.Profile || isRelevant {
 			memories = append(memories, candidate{r.memoryItem(m.Node, m.Relevance), r.Question.Snippet(textOf(m.Node))})
 		}
 	}
@@ -228,7 +229,7 @@ func (r *Recaller) addPinned(b *block, relevant []candidate, scope *search.Memor
 		switch {
 		case err != nil:
 			return false, err
-		case b.ids[n.Id]:
+		case b.ids[n.Id]: // it was added as a relevant memory
 		case b.full():
 			return false, nil
 		case !b.add(candidate{r.memoryItem(n.Node, r.Question.MemoryRelevance(n)), clip(textOf(n.Node), snippetChars)}, b.left):

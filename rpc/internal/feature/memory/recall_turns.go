@@ -168,7 +168,13 @@ func (r *Recaller) relevant(hits []*pb.SearchHit, floor float64) (all []candidat
 		}
 	}
 	all = slices.DeleteFunc(all, func(c candidate) bool { return c.Text == "" || c.Relevance == 0 || c.Relevance < floor })
-	slices.SortStableFunc(all, func(a, b candidate) int { return min(len(a.SupersededBy), 1) - min(len(b.SupersededBy), 1) })
+	rank := func(c candidate) int {
+		if c.SupersededBy != "" {
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(all, func(a, b candidate) int { return rank(a) - rank(b) })
 	return all, nil
 }
 

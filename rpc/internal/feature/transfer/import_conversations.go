@@ -52,12 +52,12 @@ func (s *Service) findConversations(ctx context.Context, list []*pb.ImportConver
 
 // conversationResult returns the result for one conversation. sessionsWithID are the imported sessions that have its id
 // in their metadata, oldest first.
-func conversationResult(d *txn.Draft, c *pb.ImportConversation, withID []importedSession) *pb.ImportConversationResult {
-	result := &pb.ImportConversationResult{CallSessionIds: callSessions(d, c, withID)}
+func conversationResult(d *txn.Draft, c *pb.ImportConversation, sessionsWithID []importedSession) *pb.ImportConversationResult {
+	result := &pb.ImportConversationResult{CallSessionIds: callSessions(d, c, sessionsWithID)}
 	if at := erased.ConversationAt(d, c); !at.IsZero() {
 		result.ErasedAt = timestamppb.New(at)
 	}
-	for _, s := range slices.Backward(withID) {
+	for _, s := range slices.Backward(sessionsWithID) {
 		if s.isChat && len(result.SessionIds) < maxContinued && s.mayBelongTo(d.Snap.Digester(), c.User) {
 			result.SessionIds = append(result.SessionIds, s.id)
 		}
@@ -77,7 +77,7 @@ func conversationResult(d *txn.Draft, c *pb.ImportConversation, withID []importe
 
 // callSessions returns the sorted ids of the sessions in which the answers of a conversation may be stored as calls. It
 // finds them by the ids of the answers, by session key, and by metadata.
-func callSessions(d *txn.Draft, c *pb.ImportConversation, withID []importedSession) (ids []string) {
+func callSessions(d *txn.Draft, c *pb.ImportConversation, sessionsWithID []importedSession) (ids []string) {
 	add := func(id string) {
 		if id == "" || len(ids) == maxContinued || slices.Contains(ids, id) {
 			return
@@ -97,7 +97,7 @@ func callSessions(d *txn.Draft, c *pb.ImportConversation, withID []importedSessi
 	}
 	// If the id of a conversation is a mere counter, the importer adds a suffix to the session key to make it unique.
 	// The lookup by key misses such a session, but its metadata has the plain id.
-	for _, s := range slices.Backward(withID) {
+	for _, s := range slices.Backward(sessionsWithID) {
 		if !s.isChat {
 			add(s.id)
 		}

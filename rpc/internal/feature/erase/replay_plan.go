@@ -1,0 +1,214 @@
+package erase
+
+// This file selects what the replay of a receipt must remove from a restored graph.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// A replayPlan selects the sessions of one receipt.
+type replayPlan struct {
+	*erasurePlan
+	receipt erasure.Receipt
+	// bySubject is false if the request named a session.
+	bySubject bool
+}
+
+// plan returns an erasure for each receipt that has something to remove. After these come the erasures that are needed
+// only for their marks, by which the cluster refuses late writes (see marks.go).
+func (a remover) plan(ctx context.Context, receipts map[string]erasure.Receipt) (planned []*logpb.Erasure, err error) {
+	snap := a.machine.Store().Snapshot()
+	defer snap.Close()
+	st := txn.NewSnapshot(ctx, snap, graph.DefaultTenant)
+	byTenant := map[graph.Tenant][]replayPlan{}
+	for _, name := range slices.Sorted(maps.Keys(receipts)) {
+		r := receipts[name]
+		t := tenantOfReceipt(r)
+		byTenant[t] = append(byTenant[t], newReplayPlan(st, r, t))
+	}
+	var marksOnly []*logpb.Erasure
+	for _, t := range slices.Sorted(maps.Keys(byTenant)) {
+		st := txn.NewSnapshot(ctx, snap, t)
+		if err := errors.Join(addRestored(st, byTenant[t]), a.addDeleted(st, t, byTenant[t])); err != nil {
+			return nil, err
+		}
+		for _, p := range byTenant[t] {
+			if err := cmp.Or(p.addMerged(st), p.addOwned(st, replayedSubject(p.Erasure, p.draft)), p.addWaiting(st)); err != nil {
+				return nil, err
+			}
+			if !p.isEmpty() {
+				p.draft.Store(p.Erasure)
+				planned = append(planned, p.Erasure)
+				continue
+			}
+			needed, err := p.needsMarks(st)
+			if err != nil {
+				return nil, err
+			}
+			if needed {
+				p.addPlaceholder()
+				p.draft.Store(p.Erasure)
+				marksOnly = append(marksOnly, p.Erasure)
+			}
+		}
+	}
+	return append(planned, marksOnly...), nil
+}
+
+// needsMarks reports whether an erasure with nothing to remove must still be recorded, so that the worker stores its
+// marks. Such an erasure gets a placeholder: see addPlaceholder.
+func (p replayPlan) needsMarks(st *txn.Snapshot) (bool, error) {
+	marks := marksIn(slices.Concat(p.draft.CallDigests, p.draft.LateDigests))
+	if p.draft.Resolved || len(marks) == 0 {
+		return false, nil
+	}
+	markedAt, err := fsm.KeyErasedAt(st.Snapshot, graph.Tenant(p.OfTenant), marks[len(marks)-1], time.Now().UnixNano())
+	if err != nil || markedAt >= p.receipt.Started.UnixNano() {
+		return false, err
+	}
+	if len(p.receipt.Sessions) == 0 {
+		return true, nil
+	}
+	// The first session of the receipt would be the placeholder. If a session with that id exists, it was imported
+	// again after the erasure, and the worker would delete its archives.
+	_, exists, err := st.Graph.NodeByID(p.receipt.Sessions[0])
+	return !exists, err
+}
+
+// addPlaceholder makes an empty plan valid, because every erasure must have a session or a memory. The placeholder is
+// the first session of the receipt, which does not exist in this graph, or else a count of one memory.
+func (p replayPlan) addPlaceholder() {
+	if len(p.receipt.Sessions) > 0 {
+		p.Sessions = []*logpb.ErasedSession{{Id: p.receipt.Sessions[0]}}
+	} else {
+		p.Memories = max(p.Memories, 1)
+	}
+}
+
+// tenantOfReceipt returns the tenant whose sessions a receipt is for.
+func tenantOfReceipt(r erasure.Receipt) graph.Tenant {
+	return max(graph.Tenant(r.TenantID), graph.DefaultTenant)
+}
+
+func newReplayPlan(st *txn.Snapshot, r erasure.Receipt, t graph.Tenant) replayPlan {
+	p := replayPlan{erasurePlan: newErasurePlan(st, r.Erasure, t), receipt: r}
+	p.Subject = r.Subject
+	p.Salt = r.Salt
+	p.AllDeleted = r.AllDeleted
+	p.BeganAt = r.Began()
+	p.TenantName = r.Tenant
+	// A restore moves revisions ahead by RevisionLeap. A receipt that is more than half a leap ahead of this graph is
+	// therefore from a cluster that was itself restored later, and the current revision replaces its revision.
+	if p.BeganAt > uint64(st.Revision)+fsm.RevisionLeap/2 {
+		p.BeganAt = uint64(st.Revision)
+	}
+	p.draft.MaskedSubject = r.MaskedSubject
+	p.draft.Unmatched = r.Unmatched
+	p.draft.Marks = r.Marks
+	p.draft.Sharing = r.Sharing
+	// The worker stores no marks for a resolved erasure. Once the original marks have expired, new marks would refuse
+	// what the subject has sent since.
+	p.draft.Resolved = time.Since(r.Started) > markTTL
+	if !r.Finished.IsZero() {
+		p.draft.SourceLineage, p.draft.SourceRevision = r.Lineage, r.Revision
+	}
+	isRequestedSession := func(id string) bool { return bytes.Equal(r.Subject, erasure.Subject(r.Salt, "session "+id)) }
+	p.bySubject = !slices.ContainsFunc(r.Sessions, isRequestedSession)
+	return p
+}
+
+// covers reports whether the erasure is for a session: the receipt lists it, or it belongs to the subject and had been
+// deleted before the erasure. A session created after the erasure began stays.
+func (p replayPlan) covers(s *pb.Session, created graph.Revision, digests string) bool {
+	r := &p.receipt
+	if uint64(created) > r.Began() {
+		return false
+	}
+	if _, listed := slices.BinarySearch(r.Sessions, s.Id); listed || !p.bySubject {
+		return listed
+	}
+	return namesSubject(p.Erasure, &p.draft, s.Metadata, slices.Collect(subject.Each(digests)))
+}
+
+func replayedSubject(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
+	s := subjectOf(e, draft)
+	s.InBackup = true
+	return s
+}
+
+// addWaiting adds a placeholder to a plan without sessions, so that it is not dropped as empty, if the backup still has
+// parts to erase: parts that wait in a trace, or calls and spans in sessions that stay.
+func (p replayPlan) addWaiting(st *txn.Snapshot) error {
+	if len(p.Sessions) > 0 {
+		return nil
+	}
+	ids, err := pendingOf(st.Graph, p.draft)
+	if len(ids) > 0 || p.draft.HasParts {
+		p.addPlaceholder()
+	}
+	return err
+}
+
+// addRestored adds every existing session to the plans that cover it.
+func addRestored(st *txn.Snapshot, plans []replayPlan) error {
+	for n, err := range stored.Walk(st.Graph, graph.Walk{Type: stored.SessionType, OldestFirst: true}) {
+		if err != nil {
+			return err
+		}
+		state, _, err := st.Graph.Session(n.Record.Position)
+		for _, p := range plans {
+			if err == nil && p.covers(n.GetSession(), n.Record.Created, state.SubjectDigests) {
+				err = p.add(st, n.Record.Position)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addDeleted adds the listed sessions that were deleted before the backup was taken and that its events or
+// memories refer to.
+func (a remover) addDeleted(st *txn.Snapshot, t graph.Tenant, plans []replayPlan) error {
+	gone := map[string]bool{}
+	for _, p := range plans {
+		for _, id := range p.receipt.Sessions {
+			_, exists, err := st.Graph.NodeByID(id)
+			if err != nil {
+				return err
+			}
+			gone[id] = !exists
+		}
+	}
+	at, err := a.machine.FormerPositions(t, gone)
+	for _, p := range plans {
+		for _, id := range p.receipt.Sessions {
+			remembered, failed := hasDerivedMemories(st, id)
+			err = cmp.Or(err, failed)
+			isInEvents := at[id] != 0
+			isInMemories := gone[id] && remembered
+			if isInEvents || isInMemories {
+				p.Sessions = append(p.Sessions, &logpb.ErasedSession{Id: id, Position: uint64(at[id])})
+				p.draft.FirstRevision = 0 // the revision that created a deleted session is unknown
+			}
+		}
+	}
+	return err
+}
