@@ -17,10 +17,10 @@ import (
 
 // A change is one of these constants, or the name of a setting to drop. The two limits are renamed to each other.
 const (
-	useResponses    = "responses"
-	signToolCalls   = "thought_signature"
-	limit           = "max_tokens"
-	completionLimit = "max_completion_tokens"
+	useResponses        = "responses"
+	signToolCalls       = "thought_signature"
+	maxTokens           = "max_tokens"
+	maxCompletionTokens = "max_completion_tokens"
 )
 
 // maxRemembered bounds the changes that a client remembers. Forgetting one costs a refused request.
@@ -30,7 +30,7 @@ var (
 	droppable = strings.Fields(`temperature top_p top_k min_p top_a typical_p stop seed n frequency_penalty presence_penalty
 		repetition_penalty repeat_penalty repeat_last_n length_penalty mirostat mirostat_tau mirostat_eta min_tokens
 		logit_bias logprobs top_logprobs reasoning_effort verbosity parallel_tool_calls`)
-	allChanges = append([]string{useResponses, signToolCalls, limit, completionLimit}, droppable...)
+	allChanges = append([]string{useResponses, signToolCalls, maxTokens, maxCompletionTokens}, droppable...)
 
 	// spelling unifies the names in a lower-case refusal, which may be JSON within JSON. The patterns match its result.
 	spelling       = strings.NewReplacer(`\n`, " ", `\/`, "/", `\u0027`, "'", "reasoning.effort", "reasoningeffort", "stop_sequences", "stop", "_", "")
@@ -64,13 +64,19 @@ func (a *adaptation) add(change string) bool {
 // learn adds the change that the body of a refusal asks for, and reports whether there is one.
 func (a *adaptation) learn(refusal string) bool {
 	text := normalize(refusal)
-	switch {
-	case wantsResponses.MatchString(text) && a.add(useResponses):
-		return true
-	case wantsSignature.MatchString(text):
+	if wantsResponses.MatchString(text) {
+		if a.add(useResponses) {
+			return true
+		}
+	}
+	if wantsSignature.MatchString(text) {
 		return a.add(signToolCalls)
-	case strings.Contains(text, "both") && strings.Contains(text, "topp") && a.add("top_p"): // Claude takes it or a temperature
-		return true
+	}
+	// Claude refuses a request that has both temperature and top_p, which normalize spells "topp".
+	if strings.Contains(text, "both") && strings.Contains(text, "topp") {
+		if a.add("top_p") {
+			return true
+		}
 	}
 	var body struct{ Error struct{ Param string } }
 	_ = json.Unmarshal([]byte(refusal), &body) // only some providers name the parameter
@@ -85,18 +91,20 @@ func (a *adaptation) learn(refusal string) bool {
 
 // learnLimit does not rename a limit that is merely too large, because the endpoint might ignore the other name.
 func (a *adaptation) learnLimit(text string) bool {
-	namesOld := strings.Contains(text, normalize(limit))
-	namesNew := strings.Contains(text, normalize(completionLimit))
+	namesOld := strings.Contains(text, normalize(maxTokens))
+	namesNew := strings.Contains(text, normalize(maxCompletionTokens))
 	isUnsupported := unsupported.MatchString(text)
-	refusesOld := namesNew || namesOld && isUnsupported
-	if refusesOld && a.add(limit) {
+	// A refusal may name the parameter that it rejects, the one to use instead, or both. add succeeds only for a name
+	// that the request has, which decides the direction.
+	refusesOld := namesNew || (namesOld && isUnsupported)
+	if refusesOld && a.add(maxTokens) {
 		if !a.KeepTemperature {
 			a.add("temperature")
 		}
 		return true
 	}
 	refusesNew := namesNew && (namesOld || isUnsupported)
-	return refusesNew && a.add(completionLimit)
+	return refusesNew && a.add(maxCompletionTokens)
 }
 
 // apply returns the changed chat request, and a reply that only describes the changes.
@@ -110,9 +118,12 @@ func (a *adaptation) apply() (body map[string]any, notes Reply) {
 			if sign(body) {
 				notes.warn("needs thought signatures, so earlier tool calls have a placeholder instead of their reasoning")
 			}
-		case limit, completionLimit:
-			other := map[string]string{limit: completionLimit, completionLimit: limit}[change]
-			body[other] = cmp.Or(body[completionLimit], body[limit])
+		case maxTokens, maxCompletionTokens:
+			other := maxTokens
+			if change == maxTokens {
+				other = maxCompletionTokens
+			}
+			body[other] = cmp.Or(body[maxCompletionTokens], body[maxTokens])
 			delete(body, change)
 			notes.warn("refuses " + change + ", so it was sent as " + other)
 		default:

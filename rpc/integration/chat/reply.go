@@ -89,7 +89,7 @@ func (b replyBody) failure() (status int, body string) {
 	status, _ = strconv.Atoi(code) // a code may be a name
 	switch {
 	case status/100 == 4, status/100 == 5:
-	case text+explanation == "":
+	case text == "" && explanation == "":
 		return 0, ""
 	case code == "rate_limit_exceeded":
 		status = http.StatusTooManyRequests

@@ -70,8 +70,8 @@ func responsesRequest(chat map[string]any, notes *Reply) (map[string]any, error)
 		case "messages", "store":
 		case "model", "temperature", "top_p", "parallel_tool_calls", "service_tier":
 			body[name] = value
-		case limit, completionLimit:
-			body["max_output_tokens"] = cmp.Or(chat[completionLimit], value)
+		case maxTokens, maxCompletionTokens:
+			body["max_output_tokens"] = cmp.Or(chat[maxCompletionTokens], value)
 		case "reasoning_effort":
 			body["reasoning"] = map[string]any{"effort": value}
 		case "verbosity":

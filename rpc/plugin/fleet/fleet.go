@@ -131,12 +131,14 @@ func (f *Fleet) Run(ctx context.Context) {
 	// Fetch modules in the background, so that an unresponsive member does not delay later settings.
 	var fetching sync.WaitGroup
 	defer fetching.Wait()
-	fetched, busy := make(chan bool, 1), false
+	fetched := make(chan bool, 1)
+	busy := false
 	var retry <-chan time.Time
 	for due, seen := true, uint64(0); ; {
 		changed := f.config.Machine.Changed()
 		if now := f.config.Machine.Store().PluginsVersion(); due || now != seen {
-			due, retry = false, nil
+			due = false
+			retry = nil
 			if f.follow(ctx) {
 				seen = now
 			}
@@ -147,10 +149,10 @@ func (f *Fleet) Run(ctx context.Context) {
 		}
 		select {
 		case <-changed:
-		case whole := <-fetched:
+		case hasAll := <-fetched:
 			// The settings may have named other modules since the fetch began; lacks finds those.
 			busy = false
-			if !whole || f.lacks() {
+			if !hasAll || f.lacks() {
 				retry = time.After(retryAfter)
 			} else if f.failed() {
 				retry = time.After(restartAfter)
@@ -177,7 +179,7 @@ func (f *Fleet) lacks() bool {
 // absent reports whether this node lacks the bytes of an installed module. A module that it has, but that the operator
 // does not allow, is not fetched.
 func (f *Fleet) absent(s *logpb.PluginSetting) bool {
-	if len(s.Manifest) == 0 || f.find(s.Name, s.Digest) != nil {
+	if !isInstalled(s) || f.find(s.Name, s.Digest) != nil {
 		return false
 	}
 	_, err := f.config.Shelf.Get(s.Digest)
@@ -235,7 +237,8 @@ func (f *Fleet) followLocked(ctx context.Context, hurry context.CancelFunc) bool
 	wanted, kept := make([]plugin.Setting, 0, len(settings)), map[string]bool{}
 	for _, s := range settings {
 		w := f.settingOf(s)
-		wanted, kept[s.Digest] = append(wanted, w), true
+		wanted = append(wanted, w)
+		kept[s.Digest] = true
 		f.hostLocked(f.wantedSource(s, w.Digest))
 	}
 	for _, s := range f.ownSources() {
@@ -255,11 +258,10 @@ func (f *Fleet) followLocked(ctx context.Context, hurry context.CancelFunc) bool
 // lacks it.
 func (f *Fleet) wantedSource(s *logpb.PluginSetting, digest string) plugin.Source {
 	source := f.find(s.Name, digest)
-	isInstalled := len(s.Manifest) > 0
-	if s.Enabled && !isInstalled {
+	if s.Enabled && !isInstalled(s) {
 		f.keepCopy(source)
 	}
-	mayBeOnShelf := isInstalled || s.Enabled
+	mayBeOnShelf := isInstalled(s) || s.Enabled
 	if source != nil || !mayBeOnShelf {
 		return source
 	}
@@ -433,7 +435,8 @@ func (f *Fleet) fetchLacking(ctx context.Context) bool {
 	if err != nil {
 		return true // follow reports the error, and fetching would not help
 	}
-	whole, more := true, false
+	hasAll := true
+	fetchedAny := false
 	for _, s := range settings {
 		if !f.absent(s) {
 			continue
@@ -444,11 +447,13 @@ func (f *Fleet) fetchLacking(ctx context.Context) bool {
 		}
 		if err != nil {
 			f.config.Logger.Warn("this node lacks a plugin", "plugin", s.Name, "digest", s.Digest, "error", err)
+			hasAll = false
+			continue
 		}
-		whole, more = whole && err == nil, more || err == nil
+		fetchedAny = true
 	}
-	if more {
+	if fetchedAny {
 		f.follow(ctx) // if this times out, Run continues the work
 	}
-	return whole
+	return hasAll
 }

@@ -78,13 +78,17 @@ func (v *view) setting(name string) *logpb.PluginSetting {
 
 // metadata returns the metadata of the plugin with the given digest. If the digest is empty or no member has it, it
 // uses the first member that has any version, starting with this node.
-func (v *view) metadata(name, digest, self string) (m sdk.Metadata, has string, known bool) {
+func (v *view) metadata(name, digest, self string) (m sdk.Metadata, foundDigest string, known bool) {
 	reports := slices.Clone(v.reports)
 	slices.SortStableFunc(reports, func(a, b report) int {
 		return cmp.Compare(rank(a, name, digest, self), rank(b, name, digest, self))
 	})
 	for _, r := range reports {
-		if p := r.plugins[name]; len(p.GetMetadata()) > 0 && json.Unmarshal(p.GetMetadata(), &m) == nil {
+		p := r.plugins[name]
+		if len(p.GetMetadata()) == 0 {
+			continue
+		}
+		if err := json.Unmarshal(p.GetMetadata(), &m); err == nil {
 			return m, p.GetDigest(), true
 		}
 	}
@@ -108,13 +112,16 @@ func (f *Fleet) plugin(v *view, name string) *pb.Plugin {
 	if s == nil {
 		s = defaults(m, digest)
 	}
-	if !known && json.Unmarshal(s.Manifest, &m) != nil { // without the manifest, the secrets cannot be identified
-		s = proto.CloneOf(s)
-		s.Config = nil
+	if !known {
+		if err := json.Unmarshal(s.Manifest, &m); err != nil {
+			// Without metadata the secrets cannot be identified, so the whole configuration is hidden.
+			s = proto.CloneOf(s)
+			s.Config = nil
+		}
 	}
 	p := &pb.Plugin{
 		Name: name, Digest: s.Digest, Enabled: s.Enabled, Priority: s.Priority, OnError: s.OnError,
-		Config: string(plugin.HideSecrets(m, s.Config)), Installed: len(s.Manifest) > 0,
+		Config: string(plugin.HideSecrets(m, s.Config)), Installed: isInstalled(s),
 	}
 	if known {
 		p.Version = m.Version
@@ -130,6 +137,10 @@ func (f *Fleet) plugin(v *view, name string) *pb.Plugin {
 	return p
 }
 
+// isInstalled reports whether a setting names a module that was sent to the cluster, which members can fetch from each
+// other. The setting of a plugin from a directory or from the binary has no manifest.
+func isInstalled(s *logpb.PluginSetting) bool { return len(s.Manifest) > 0 }
+
 func hookNames(m sdk.Metadata) []string {
 	names := make([]string, len(m.Hooks))
 	for i, h := range m.Hooks {
@@ -139,12 +150,14 @@ func hookNames(m sdk.Metadata) []string {
 }
 
 func memberOf(r report, name string) *pb.PluginMember {
-	has := r.plugins[name]
-	m := &pb.PluginMember{NodeId: r.member.NodeID, State: has.GetState(), Digest: has.GetDigest(), Problem: has.GetProblem()}
+	status := r.plugins[name]
+	m := &pb.PluginMember{
+		NodeId: r.member.NodeID, State: status.GetState(), Digest: status.GetDigest(), Problem: status.GetProblem(),
+	}
 	switch {
 	case r.err != nil:
 		m.State, m.Problem = stateUnknown, "it does not answer: "+r.err.Error()
-	case has.GetDigest() == "":
+	case status.GetDigest() == "":
 		m.State = stateMissing
 	}
 	return m
@@ -199,7 +212,7 @@ func (f *Fleet) Show(ctx context.Context, name string) (*pb.Plugin, error) {
 // Enable enables a plugin on every member.
 func (f *Fleet) Enable(ctx context.Context, req *pb.EnablePluginRequest) (*pb.Plugin, error) {
 	return f.change(ctx, req.GetName(), func(v *view, s *logpb.PluginSetting) error {
-		if len(s.Manifest) == 0 { // an installed module keeps its digest
+		if !isInstalled(s) { // an installed module keeps its digest
 			if err := f.choose(v, s); err != nil {
 				return err
 			}
@@ -209,8 +222,11 @@ func (f *Fleet) Enable(ctx context.Context, req *pb.EnablePluginRequest) (*pb.Pl
 			}
 		}
 		s.Enabled = true
-		if err := f.fill(v, s, req.GetSettings()); err != nil || req.GetForce() {
+		if err := f.fill(v, s, req.GetSettings()); err != nil {
 			return err
+		}
+		if req.GetForce() {
+			return nil
 		}
 		if lacking := f.lacking(v, s); len(lacking) > 0 {
 			return refusal(reasonMissing, s.Name, "%s would refuse operations that need plugin %s: it is not installed with digest %s", strings.Join(lacking, ", "), s.Name, s.Digest)
@@ -243,13 +259,13 @@ func (f *Fleet) choose(v *view, s *logpb.PluginSetting) (err error) {
 
 // lacking returns the responding members that lack a plugin and cannot fetch it.
 func (f *Fleet) lacking(v *view, s *logpb.PluginSetting) (ids []string) {
-	if len(s.Manifest) > 0 {
+	if isInstalled(s) {
 		return nil
 	}
 	for _, r := range v.reports {
-		has := r.plugins[s.Name].GetDigests()
+		digests := r.plugins[s.Name].GetDigests()
 		matches := func(d string) bool { return d == s.Digest || (isBuiltIn(d) && isBuiltIn(s.Digest)) }
-		if r.err == nil && !slices.ContainsFunc(has, matches) {
+		if r.err == nil && !slices.ContainsFunc(digests, matches) {
 			ids = append(ids, r.member.NodeID)
 		}
 	}
@@ -305,8 +321,11 @@ func (f *Fleet) Disable(ctx context.Context, name string) (*pb.Plugin, error) {
 // Configure changes settings of a plugin.
 func (f *Fleet) Configure(ctx context.Context, name string, settings *pb.PluginSettings) (*pb.Plugin, error) {
 	return f.change(ctx, name, func(v *view, s *logpb.PluginSetting) error {
-		if err := f.fill(v, s, settings); err != nil || !s.Enabled {
+		if err := f.fill(v, s, settings); err != nil {
 			return err
+		}
+		if !s.Enabled {
+			return nil
 		}
 		return f.tryEverywhere(ctx, v, s)
 	})
@@ -314,13 +333,16 @@ func (f *Fleet) Configure(ctx context.Context, name string, settings *pb.PluginS
 
 // fill copies the settings that the request specifies into s.
 func (f *Fleet) fill(v *view, s *logpb.PluginSetting, given *pb.PluginSettings) error {
-	if given.GetPriority() != 0 || given != nil && given.Priority != nil {
+	if given == nil {
+		return nil
+	}
+	if given.Priority != nil {
 		s.Priority = given.GetPriority()
 	}
-	if given != nil && given.OnError != nil {
+	if given.OnError != nil {
 		s.OnError = given.GetOnError()
 	}
-	if given == nil || given.Config == nil {
+	if given.Config == nil {
 		return nil
 	}
 	m, _ := f.metadataOf(v, s)
@@ -342,7 +364,7 @@ func (f *Fleet) metadataOf(v *view, s *logpb.PluginSetting) (m sdk.Metadata, exa
 }
 
 // change updates the setting of a plugin, and returns once that is in effect on this node.
-func (f *Fleet) change(ctx context.Context, name string, make func(*view, *logpb.PluginSetting) error) (*pb.Plugin, error) {
+func (f *Fleet) change(ctx context.Context, name string, edit func(*view, *logpb.PluginSetting) error) (*pb.Plugin, error) {
 	err := retryOnConflict(func() error {
 		v, err := f.look(ctx)
 		if err != nil {
@@ -357,8 +379,11 @@ func (f *Fleet) change(ctx context.Context, name string, make func(*view, *logpb
 			}
 			next = defaults(m, digest)
 		}
-		if err := make(v, next); err != nil || before != nil && proto.Equal(before, next) {
+		if err := edit(v, next); err != nil {
 			return err
+		}
+		if before != nil && proto.Equal(before, next) {
+			return nil
 		}
 		return f.set(ctx, next)
 	})
@@ -371,7 +396,8 @@ func (f *Fleet) change(ctx context.Context, name string, make func(*view, *logpb
 // retryOnConflict applies a change, and retries it after a concurrent update.
 func retryOnConflict(change func() error) (err error) {
 	for range maxTries {
-		if err = change(); !errors.Is(err, graph.Stale) {
+		err = change()
+		if !errors.Is(err, graph.Stale) {
 			break
 		}
 	}
@@ -415,22 +441,24 @@ func (f *Fleet) Reload(ctx context.Context) (*pb.ReloadPluginsResponse, error) {
 	}
 	all := &pb.ReloadPluginsResponse{}
 	for _, m := range members {
-		found := f.reread
-		if m.NodeID != f.config.NodeID {
-			found = func() *peerpb.RereadReply {
-				reply, err := ask(f, m, func(c graphgrpc.PluginPeerServiceClient) (*peerpb.RereadReply, error) {
-					return c.Reread(ctx, &peerpb.RereadRequest{})
-				})
-				if err != nil {
-					return &peerpb.RereadReply{Problems: []string{"it does not answer: " + err.Error()}}
-				}
-				return reply
-			}
-		}
-		r := found()
+		r := f.rereadAt(ctx, m)
 		all.Members = append(all.Members, &pb.PluginReload{NodeId: m.NodeID, Plugins: r.GetPlugins(), Problems: r.GetProblems()})
 	}
 	return all, nil
+}
+
+// rereadAt makes one member reread its plugin directories. A failed request becomes a problem in the reply.
+func (f *Fleet) rereadAt(ctx context.Context, m Member) *peerpb.RereadReply {
+	if m.NodeID == f.config.NodeID {
+		return f.reread()
+	}
+	reply, err := ask(f, m, func(c graphgrpc.PluginPeerServiceClient) (*peerpb.RereadReply, error) {
+		return c.Reread(ctx, &peerpb.RereadRequest{})
+	})
+	if err != nil {
+		return &peerpb.RereadReply{Problems: []string{"it does not answer: " + err.Error()}}
+	}
+	return reply
 }
 
 // Install sends a module to all members, and makes it the current version of its plugin.
@@ -458,7 +486,8 @@ func (f *Fleet) Install(ctx context.Context, module []byte) (*pb.Plugin, error) 
 			next.Digest = source.Digest()
 			next.Config = f.unexposed(v, before, m)
 		}
-		next.Manifest, next.Hooks = manifest, hookNames(m)
+		next.Manifest = manifest
+		next.Hooks = hookNames(m)
 		if next.Enabled {
 			if err := f.tryEverywhere(ctx, v, next); err != nil {
 				return err
@@ -475,11 +504,13 @@ func (f *Fleet) Install(ctx context.Context, module []byte) (*pb.Plugin, error) 
 // unexposed returns a plugin's configuration without the secrets that its replacement would show, because that has no
 // secrets or names them differently.
 func (f *Fleet) unexposed(v *view, s *logpb.PluginSetting, next sdk.Metadata) []byte {
-	was, _, known := v.metadata(s.Name, s.Digest, f.config.NodeID)
-	if !known && json.Unmarshal(s.Manifest, &was) != nil {
-		return []byte("{}")
+	current, _, known := v.metadata(s.Name, s.Digest, f.config.NodeID)
+	if !known {
+		if err := json.Unmarshal(s.Manifest, &current); err != nil {
+			return []byte("{}") // the secrets cannot be identified, so nothing is kept
+		}
 	}
-	return plugin.WithoutExposed(was, next, s.Config)
+	return plugin.WithoutExposed(current, next, s.Config)
 }
 
 // Remove deletes the settings of a disabled plugin.

@@ -175,10 +175,10 @@ func (o *OpenCalls) AddCalls(
 // Find returns the open call with that id or, without an id, with that name. It takes the earliest match in the latest
 // response that has one, because ids repeat within real sessions.
 func (o *OpenCalls) Find(id, name string) *records.CallRef {
-	return o.LookBack(func(c *records.CallRef) bool { return !c.Settled && setResult(c, id, name) })
+	return o.LookBack(func(c *records.CallRef) bool { return !c.Settled && matchesResult(c, id, name) })
 }
 
-func setResult(c *records.CallRef, id, name string) bool {
+func matchesResult(c *records.CallRef, id, name string) bool {
 	if id != "" {
 		return c.CallID == id
 	}
@@ -195,11 +195,11 @@ func (o *OpenCalls) LookBack(matches func(*records.CallRef) bool) *records.CallR
 	return nil
 }
 
-// AnyMessage reports whether an object of the list is such.
-func AnyMessage(list []json.RawMessage, such func(jsonvalue.Fields) bool) bool {
+// AnyMessage reports whether an object of the list matches.
+func AnyMessage(list []json.RawMessage, matches func(jsonvalue.Fields) bool) bool {
 	return slices.ContainsFunc(list, func(raw json.RawMessage) bool {
 		f, err := jsonvalue.ParseFields(raw)
-		return err == nil && such(f)
+		return err == nil && matches(f)
 	})
 }
 

@@ -45,7 +45,8 @@ func isLoggedCall(s *records.Builder, c *Conversation, call modelCall) bool {
 	body, _ := providerBody(c, call)
 	first := call.output[0]
 	isOneAnswer := len(call.output) == 1 && first.problem == nil && first.Role == message.Assistant
-	return body != nil || isOneAnswer && call.settings.Model+first.Model != ""
+	namesModel := call.settings.Model != "" || first.Model != ""
+	return body != nil || (isOneAnswer && namesModel)
 }
 
 // logCall adds a call to the events of a session. id identifies the call if its provider gave it no id.

@@ -343,7 +343,10 @@ func readInput(s *records.Builder, c *Conversation, config jsonvalue.Fields, nam
 	for i, f := range withNamedUsers(s, c.messages, name) {
 		fallback := message.Role("")
 		if s.FormatName == dialectKdConv {
-			fallback = []message.Role{message.User, message.Assistant}[i%2]
+			fallback = message.User
+			if i%2 == 1 {
+				fallback = message.Assistant
+			}
 		}
 		m := ReadMessage(s, s.Source.Columns.Rename(f), name+", message "+strconv.Itoa(i+1), fallback)
 		isTreeRoot := c.key == "mapping" && !f.Present("role") && !f.Present("message")

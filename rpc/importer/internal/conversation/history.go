@@ -82,7 +82,8 @@ func (t *Transcript) addCall(c modelCall) {
 	alone := !c.isState && len(slices.DeleteFunc(slices.Clone(input), func(m *Message) bool { return m.Role.IsInstruction() })) == 1
 	for i, m := range input {
 		m.Key = c.key + " " + strconv.Itoa(i)
-		if alone && m.Role == message.User || !t.replays(r, m, input[i+1:]) {
+		isNewQuestion := alone && m.Role == message.User
+		if isNewQuestion || !t.replays(r, m, input[i+1:]) {
 			t.addNew(r, m)
 		}
 	}
@@ -156,7 +157,7 @@ func (t *Transcript) replays(r *replay, m *Message, later []*Message) bool {
 		t.last = a
 	case message.Tool:
 		at := slices.IndexFunc(r.waiting, func(c *records.CallRef) bool {
-			return setResult(c, p.ToolCallID, p.Name) || c.CallID == "" && setResult(c, "", p.Name)
+			return matchesResult(c, p.ToolCallID, p.Name) || c.CallID == "" && matchesResult(c, "", p.Name)
 		})
 		if at < 0 {
 			return p.ToolCallID != "" && t.LookBack(func(c *records.CallRef) bool { return c.Settled && c.CallID == p.ToolCallID }) != nil

@@ -74,7 +74,10 @@ func (c *Conversation) previousID() string {
 
 // chainID returns the id by which a later call may continue this one, or "".
 func (c *Conversation) chainID() string {
-	if c.rest.Present("custom_id") || string(c.rest["store"]) == "false" && c.previousID() == "" {
+	if c.rest.Present("custom_id") { // a request of a batch
+		return ""
+	}
+	if string(c.rest["store"]) == "false" && c.previousID() == "" {
 		return ""
 	}
 	return c.responseBody().FirstText("id")

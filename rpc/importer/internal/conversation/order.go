@@ -163,13 +163,14 @@ func orderTies(s *records.Builder, steps []step, reversed bool, name string) {
 		if n > 1 {
 			other := slices.Clone(run)
 			slices.Reverse(other)
-			as := misfits(before, slices.Concat(run, next)...)
-			otherwise := misfits(before, slices.Concat(other, next)...)
-			turns := otherwise < as && (reversed || otherwise == 0)
-			if turns {
+			misfitsAsIs := misfits(before, slices.Concat(run, next)...)
+			misfitsReversed := misfits(before, slices.Concat(other, next)...)
+			shouldReverse := misfitsReversed < misfitsAsIs && (reversed || misfitsReversed == 0)
+			if shouldReverse {
 				copy(run, other)
 			}
-			if turns || reversed && as == otherwise {
+			isUndecided := reversed && misfitsAsIs == misfitsReversed
+			if shouldReverse || isUndecided {
 				s.NoteOnce("ties", name, "has rows with equal times and no ids to order them; their order is inferred from their roles and may be wrong")
 			}
 		}

@@ -16,7 +16,8 @@ const maxUsers = 32
 func describingPairs(f jsonvalue.Fields) []records.Pair {
 	describing := jsonvalue.Fields{}
 	for key, raw := range f {
-		if key != "role" && raw[0] != '[' && !slices.Contains(payloadKeys, key) {
+		isList := raw[0] == '['
+		if key != "role" && !isList && !slices.Contains(payloadKeys, key) {
 			describing[key] = raw
 		}
 	}
@@ -47,14 +48,23 @@ func usersOf(s *records.Builder, rows []row) (users []string) {
 // splitByUser separates the messages of users who each have their own questions and answers under one conversation id,
 // or under none.
 func splitByUser(g rowGroup) []rowGroup {
-	isShared := func(r row) bool { return r.call != nil || g.id != "" && userOf(r.fields) == "" }
+	hasID := g.id != ""
+	preventsSplit := func(r row) bool {
+		if r.call != nil {
+			return true
+		}
+		return hasID && userOf(r.fields) == "" // the message may be addressed to all users of the conversation
+	}
+	isAnswer := func(r row) bool { return !r.asks() }
 	parts := groupBy(g.rows, func(r row) string { return userOf(r.fields) })
-	if len(parts) == 1 || slices.ContainsFunc(g.rows, isShared) {
+	if len(parts) == 1 || slices.ContainsFunc(g.rows, preventsSplit) {
 		return []rowGroup{g}
 	}
 	for i, part := range parts {
-		isAnswered := g.id == "" || slices.ContainsFunc(part.rows, func(r row) bool { return !r.asks() })
-		if !isAnswered || !slices.ContainsFunc(part.rows, row.asks) {
+		// Rows with a common id stay together unless each user has an answer. Without an id, nothing ties the users
+		// together, so a question is enough.
+		lacksAnswer := hasID && !slices.ContainsFunc(part.rows, isAnswer)
+		if lacksAnswer || !slices.ContainsFunc(part.rows, row.asks) {
 			return []rowGroup{g}
 		}
 		parts[i].id = cmp.Or(g.id, part.id)

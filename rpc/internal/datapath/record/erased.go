@@ -35,7 +35,7 @@ func (r *Result) noteErased(d *txn.Draft, sessionID string, c *request.Prepared)
 	}
 }
 
-func (r *Result) hasErasedReport() bool { return r.erasedSessionID+r.erasedResponseID != "" }
+func (r *Result) hasErasedReport() bool { return r.erasedSessionID != "" || r.erasedResponseID != "" }
 
 // EraseLate erases what the items of a committed batch have shown to belong to an erasure, and refuses those items.
 func EraseLate(t *txn.Txn, results Results) error {

@@ -185,10 +185,12 @@ func (m *merger) unifyResponses(inferred, kept *pb.Node) {
 		if survivor.SessionId != m.into.ID {
 			duplicate, survivor = survivor, duplicate
 		}
-		switch had, has := duplicate.GetRecording().GetResultDigest(), survivor.GetRecording().GetResultDigest(); {
-		case had != nil && has == nil:
+		duplicateResult := duplicate.GetRecording().GetResultDigest()
+		survivorResult := survivor.GetRecording().GetResultDigest()
+		switch {
+		case duplicateResult != nil && survivorResult == nil:
 			duplicate, survivor = survivor, duplicate
-		case had != nil && !slices.Equal(had, has):
+		case duplicateResult != nil && !slices.Equal(duplicateResult, survivorResult):
 			continue
 		}
 		m.successor[duplicate.Id] = survivor.Id

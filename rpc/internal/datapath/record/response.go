@@ -259,7 +259,8 @@ func (w *callWriter) putResponse(n *pb.Node, c *request.Prepared, withOutput boo
 		n.NodeData = bare.NodeData
 		n.Recording = bare.Recording
 		l = nil
-		n.Recording.Refused = n.Recording.Refused || withOutput && !before.GetRecording().GetInferred()
+		losesOutput := withOutput && !before.GetRecording().GetInferred()
+		n.Recording.Refused = n.Recording.Refused || losesOutput
 	}
 	n.Recording.Call.Labels = recorded.LabelsOf(n.Recording.Call.Labels).Or(recorded.Labels{}).Stored() // masked tags may be equal
 	if l != nil || !proto.Equal(n.GetResponse(), before.GetResponse()) || !proto.Equal(n.Recording, before.GetRecording()) {

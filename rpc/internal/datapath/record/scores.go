@@ -137,7 +137,7 @@ func (p *ScorePlanner) target(r *pb.Recording, sessionKeys [][]byte) (_ *txn.Ses
 		if response.GetResponse() == nil || stored.TraceOrTurnID(response) != s.TraceId {
 			response = p.find(recorded.ChoiceKey(s.TraceId, s.SpanId, 0))
 		}
-	case s.CallId+s.ResponseId != "": // providers call their own id a response id
+	case s.CallId != "" || s.ResponseId != "": // providers call their own id a response id
 		response = p.find(recorded.CallKey(cmp.Or(s.CallId, s.ResponseId), 0))
 	}
 	switch ids := r.GetOrigin().GetSessionIds(); {
@@ -170,17 +170,17 @@ func (p *ScorePlanner) awaitedRestore(score *pb.Node) string {
 func (p *ScorePlanner) place(n *pb.Node, sessionKeys [][]byte) error {
 	r := n.Recording
 	s := n.Recording.GetScore()
-	in, response := p.target(r, sessionKeys)
+	session, response := p.target(r, sessionKeys)
 	switch {
 	case response != nil && response.Type != stored.ResponseType:
 		return graph.Invalidf("response_id", "%s is %v, not a response", response.Id, response.Type)
-	case in != nil && !in.Guarded:
-		return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonSessionArchived, ResourceType: "session", ResourceName: in.ID,
-			Message: "session " + in.ID + " is archived: restore it before scoring it"}
-	case in != nil && n.SessionId == "" && p.hasArchivedVersion(s.Id): // both would count
-		r.Origin.SessionIds = []string{in.ID} // an erasure must find it while it waits
-	case in != nil:
-		n.SessionId = in.ID
+	case session != nil && !session.Guarded:
+		return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonSessionArchived, ResourceType: "session", ResourceName: session.ID,
+			Message: "session " + session.ID + " is archived: restore it before scoring it"}
+	case session != nil && n.SessionId == "" && p.hasArchivedVersion(s.Id): // both would count
+		r.Origin.SessionIds = []string{session.ID} // an erasure must find it while it waits
+	case session != nil:
+		n.SessionId = session.ID
 		s.ResponseId = response.GetId()
 		r.Origin = nil
 		r.SubjectDigests = nil
@@ -222,7 +222,10 @@ func (p *ScorePlanner) attach(old *pb.Node) bool {
 	for _, key := range r.GetOrigin().GetMetadata() { // its one entry is the session key
 		sessionKeys = append([][]byte{recorded.AwaitKey(r.Keys[len(r.Keys)-1])}, p.draft.Digests().SessionKeys(key)...)
 	}
-	if p.place(n, sessionKeys) != nil || n.SessionId == old.SessionId && s.ResponseId == old.Recording.GetScore().ResponseId {
+	if err := p.place(n, sessionKeys); err != nil {
+		return false
+	}
+	if n.SessionId == old.SessionId && s.ResponseId == old.Recording.GetScore().ResponseId {
 		return false
 	}
 	versions := p.Versions(s.Id)

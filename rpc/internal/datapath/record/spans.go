@@ -31,7 +31,8 @@ func planSpan(d *txn.Draft, s *request.Span, result *Result) error {
 	}
 	loose := routing.Loose(d, c)
 	if err := result.checkErased(d, c); err != nil {
-		if loose != nil && s.SessionKey+s.User != "" {
+		namesOwner := s.SessionKey != "" || s.User != ""
+		if loose != nil && namesOwner {
 			result.erasedSessionID = loose.ID
 		}
 		return err
@@ -98,7 +99,8 @@ func putSpan(d *txn.Draft, session *txn.Session, notes *request.Notes, s *reques
 		s.Update.Stamp(n.Recording.Span)
 	}
 	n.Recording.Keys = recorded.SpanKeys(n.Recording.Span)
-	if s.Update == nil || s.StartTime != nil && s.EndTime != nil { // otherwise another update is likely
+	hasBothTimes := s.StartTime != nil && s.EndTime != nil
+	if s.Update == nil || hasBothTimes { // otherwise another update is likely
 		shareText(d, n)
 	}
 	d.Put(n, "")

@@ -200,7 +200,10 @@ func (w *callWriter) revisit(c *request.Prepared, i int) {
 // isOfEarlierDay reports whether the reply at index i of an input is resent from another session of the series: no call
 // of this day asked its question, and the conversation has moved on or the previous session has the reply.
 func (w *callWriter) isOfEarlierDay(c *request.Prepared, i int, t *matching.Cursor) bool {
-	if routing.RolloverOf(w.draft, w.session.ID) == nil || t.PromptID != "" && !w.draft.Node(t.PromptID).GetRecording().GetInferred() {
+	if routing.RolloverOf(w.draft, w.session.ID) == nil {
+		return false
+	}
+	if t.PromptID != "" && !w.draft.Node(t.PromptID).GetRecording().GetInferred() {
 		return false
 	}
 	return slices.ContainsFunc(c.Turns[i:], func(in *request.Message) bool { return in.Role.IsPrompt() }) ||

@@ -134,12 +134,12 @@ func separateSpans(d *txn.Draft, traceID string, members []recorded.Member) (mor
 		sharedSession(d, traceID, all)
 	}
 	for _, m := range members {
-		of := owners[m.SpanID]
-		if m.Type != stored.SpanType || m.Scoped || len(of) == 0 {
+		ownerIDs := owners[m.SpanID]
+		if m.Type != stored.SpanType || m.Scoped || len(ownerIDs) == 0 {
 			continue
 		}
-		isWithOwner := len(of) == 1 && parties[of[0]] == parties[m.SessionID]
-		sharesNoContent := len(of) > 1 && !m.HasContent
+		isWithOwner := len(ownerIDs) == 1 && parties[ownerIDs[0]] == parties[m.SessionID]
+		sharesNoContent := len(ownerIDs) > 1 && !m.HasContent
 		if recorded.HoldsSharedSpans(d.Node(m.SessionID)) || isWithOwner || sharesNoContent {
 			continue
 		}
@@ -149,8 +149,8 @@ func separateSpans(d *txn.Draft, traceID string, members []recorded.Member) (mor
 		if from := d.Session(m.SessionID); from == nil || from.Held {
 			continue
 		}
-		session := d.Session(of[0])
-		if len(of) > 1 {
+		session := d.Session(ownerIDs[0])
+		if len(ownerIDs) > 1 {
 			session = sharedSession(d, traceID, all)
 		}
 		if session != nil {

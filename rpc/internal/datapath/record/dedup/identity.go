@@ -161,7 +161,9 @@ func contradicts(d *txn.Draft, c *request.Prepared, response *pb.Node) bool {
 	if s := d.Session(response.SessionId); s == nil || s.Foreign {
 		return s == nil
 	}
-	return Differ(earlier.OutputDigest, c.OutputDigest) || c.SpanID+earlier.SpanId == "" && Differ(earlier.InputDigest, c.InputDigest)
+	neitherIsSpan := c.SpanID == "" && earlier.SpanId == ""
+	otherInput := neitherIsSpan && Differ(earlier.InputDigest, c.InputDigest)
+	return otherInput || Differ(earlier.OutputDigest, c.OutputDigest)
 }
 
 // areLogsOfTwoModels reports whether a call and a response were both imported, and state different models. Live reports are

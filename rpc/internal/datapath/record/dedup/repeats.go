@@ -84,7 +84,7 @@ func sameCall(a, b *pb.ModelCall) bool {
 		return a.CallId == b.CallId || a.CallId == "" || b.CallId == ""
 	}
 	sameOutcome := a.Failed == b.Failed && !Differ(a.OutputDigest, b.OutputDigest)
-	inputsFit := a.SpanId+b.SpanId != "" || !Differ(a.InputDigest, b.InputDigest)
+	inputsFit := a.SpanId != "" || b.SpanId != "" || !Differ(a.InputDigest, b.InputDigest)
 	return sameOutcome && inputsFit
 }
 
@@ -161,7 +161,11 @@ func CountedCopy(d *txn.Draft, n *pb.Node, lookup func(key []byte) iter.Seq2[gra
 			call := stored.Call(other.Node)
 			countsElsewhere := call != nil && !other.Recording.Inferred && other.SessionId != n.SessionId
 			isCopy := countsElsewhere && sameKeptCall(d, other.Node, n) && mayRepeat(d, n.SessionId, other.SessionId)
-			if isCopy && (call.CallId+call.SpanId != "" || !differInUser(d.Node(n.SessionId), d.Node(other.SessionId))) {
+			if !isCopy {
+				continue
+			}
+			hasID := call.CallId != "" || call.SpanId != ""
+			if hasID || !differInUser(d.Node(n.SessionId), d.Node(other.SessionId)) {
 				return other.Node
 			}
 		}
@@ -178,7 +182,8 @@ func differInUser(a, b *pb.Node) bool {
 // DiscountSpanIfArchived discounts the tokens and the failure of a span that already counts in an archived session.
 func DiscountSpanIfArchived(d *txn.Draft, n *pb.Node) {
 	s := stored.Span(n)
-	if s.TokenUsage == nil && !s.Failed || !recorded.FactsOf(d).Any() {
+	countsInUsage := s.TokenUsage != nil || s.Failed
+	if !countsInUsage || !recorded.FactsOf(d).Any() {
 		return
 	}
 	earlier, err := stored.First(stored.At(recorded.FactsOf(d), recorded.FactsOf(d).LookupArchived(recorded.SpanKey(s.TraceId, s.SpanId))))

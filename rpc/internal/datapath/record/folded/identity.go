@@ -113,7 +113,7 @@ func (i *identity) addCall(n *pb.Node) {
 	if c.CallId != "" {
 		i.addCallID(n)
 	}
-	if c.SpanId+c.CallId == "" && len(n.Recording.Keys) > 0 {
+	if c.SpanId == "" && c.CallId == "" && len(n.Recording.Keys) > 0 {
 		i.addContent(n)
 	}
 	for _, r := range c.Reports { // a merged call has only the ids of its first report

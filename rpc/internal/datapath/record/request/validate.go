@@ -81,7 +81,9 @@ func (v *Validator) messages(field string, list []message.Message, most int) {
 }
 
 func (v *Validator) message(m message.Message) {
-	if role, known := message.ParseRole(string(m.Role)); known && role != m.Role || m.Role == "" {
+	role, known := message.ParseRole(string(m.Role))
+	isAlias := known && role != m.Role
+	if isAlias || m.Role == "" {
 		v.fail(".role", "%.40q is not a role", m.Role)
 	}
 	v.Name(".role", string(m.Role))
@@ -112,7 +114,9 @@ func Place(field string, m message.Message) string { return fmt.Sprintf("%s[%d]"
 // Validate returns the first fault of a call.
 func (c *Call) Validate(now time.Time) error {
 	v := Validator{Now: now}
-	if len(c.Input)+len(c.Output) == 0 && c.Error+c.CallID+c.SpanID == "" {
+	hasMessages := len(c.Input) > 0 || len(c.Output) > 0
+	hasID := c.CallID != "" || c.SpanID != ""
+	if !hasMessages && !hasID && c.Error == "" {
 		v.fail("input", "is required in a call without output, error and call_id")
 	}
 	v.Text("session_key", c.SessionKey, recorded.MaxSessionKeyBytes)
@@ -178,7 +182,8 @@ func (v *Validator) template(t *Template) {
 
 // Execution checks a run of a tool. path precedes the names of its fields.
 func (v *Validator) Execution(path string, e *Execution) {
-	if e.ToolCallID+e.Name == "" || e.Create && e.Name == "" {
+	needsName := e.ToolCallID == "" || e.Create
+	if needsName && e.Name == "" {
 		v.fail(path+"name", "or tool_call_id is required")
 	}
 	for _, f := range [][2]string{{"tool_call_id", e.ToolCallID}, {"name", e.Name}, {"trace_id", e.TraceID}, {"span_id", e.SpanID}} {
@@ -196,7 +201,7 @@ func (v *Validator) documents(all []*pb.Document) {
 	v.count("documents", len(all), recorded.MaxDocuments)
 	for i, d := range all {
 		path := fmt.Sprintf("documents[%d].", i)
-		if d.GetId()+d.GetSource() == "" && d.GetText() == "" {
+		if d.GetId() == "" && d.GetSource() == "" && d.GetText() == "" {
 			v.fail(path+"text", "or an id or a source is required")
 		}
 		if score := d.GetScore(); math.IsNaN(score) || math.IsInf(score, 0) {

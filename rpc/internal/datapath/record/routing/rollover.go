@@ -100,7 +100,10 @@ func head(d *txn.Draft, n *pb.Node, key []byte) *pb.Node {
 // RollOver returns the session that takes a call in place of s, and plans it if it is new. from is the session that has
 // the call so far, or nil. A session under a legal hold keeps its calls, so that the hold covers them.
 func RollOver(d *txn.Draft, s *txn.Session, c *request.Prepared, from *txn.Session) (*txn.Session, error) {
-	if s == nil || s.Held && s.Active {
+	if s == nil {
+		return nil, nil
+	}
+	if s.Held && s.Active {
 		return s, nil
 	}
 	if PerCallPolicy(d, s, c.SessionMetadata) == nil {

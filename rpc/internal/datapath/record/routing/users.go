@@ -30,8 +30,15 @@ func NamesOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
 		kept := d.Node(sessionID).GetSession().GetMetadata()[key]
 		sent := c.SessionMetadata[key]
 		bothStated := kept != "" && sent != ""
-		if bothStated && (kept == sent || d.HasNoDigests(sessionID)) {
-			return kept != sent
+		if !bothStated {
+			continue
+		}
+		if kept == sent {
+			return false
+		}
+		// The stored value may differ only because it is masked, so the digests decide if the session has any.
+		if d.HasNoDigests(sessionID) {
+			return true
 		}
 	}
 	return d.UsersOf(sessionID).Differ(d.Snap.Digester().Users(c.SessionMetadata, nil))
@@ -42,12 +49,15 @@ func IsMisplaced(d *txn.Draft, c *request.Prepared) bool {
 	if !c.SeveralUsers && c.ProvisionalKey == "" {
 		return false
 	}
-	in := d.Session(d.Newest(c.ChoiceKey(c.SpanID)).GetSessionId())
-	canLeave := in != nil && !in.Held && !in.Foreign
-	if !canLeave || HasSessionKey(d, in, c) {
+	response := d.Newest(c.ChoiceKey(c.SpanID))
+	current := d.Session(response.GetSessionId())
+	canLeave := current != nil && !current.Held && !current.Foreign
+	if !canLeave || HasSessionKey(d, current, c) {
 		return false
 	}
 	provisional := &request.Prepared{SessionKeys: d.Digests().SessionKeys(c.ProvisionalKey)}
-	hasOtherUser := c.SeveralUsers && NamesOtherUser(d, in.ID, c)
-	return hasOtherUser || in.Active && HasSessionKey(d, in, provisional)
+	if c.SeveralUsers && NamesOtherUser(d, current.ID, c) {
+		return true
+	}
+	return current.Active && HasSessionKey(d, current, provisional)
 }

@@ -128,7 +128,8 @@ func (w Writer) interrupt(n *pb.Node, e *request.Execution, outcome string) *pb.
 	t := n.GetToolInvocation()
 	r := n.Recording
 	// A history has a result for a cancelled run too, because providers require one.
-	isOpen := t.Status == statusPending || t.Status == statusSuccess && outcome == stored.Abandoned
+	isCancelledWithResult := t.Status == statusSuccess && outcome == stored.Abandoned
+	isOpen := t.Status == statusPending || isCancelledWithResult
 	if isOpen && r.ExecutionDigest == nil {
 		r.Outcome = outcome
 		t.Timestamp = cmp.Or(stored.Timestamp(e.Start, e.End), t.Timestamp)
