@@ -1,20 +1,18 @@
 package fleet
 
+// This file has the requests that change plugins, and the checks that precede a change.
+
 import (
-	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
@@ -31,182 +29,12 @@ const (
 	reasonEnabled = "PLUGIN_ENABLED"
 )
 
-// States of a member, in addition to those of [plugin.State].
-const (
-	stateMissing = "missing"
-	stateUnknown = "unknown"
-)
-
-// maxTries limits the attempts of a change that conflicts with concurrent ones.
-const maxTries = 8
-
 func refusal(reason, name, format string, args ...any) error {
 	return &graph.Error{Kind: graph.Precondition, Reason: reason, Message: fmt.Sprintf(format, args...), ResourceType: "plugin", ResourceName: name}
 }
 
 func unknownPlugin(name string) error {
 	return &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("no member has a plugin %q", name), ResourceType: "plugin", ResourceName: name}
-}
-
-// A view holds the plugin settings and the members' reports.
-type view struct {
-	settings []*logpb.PluginSetting
-	reports  []report
-}
-
-// look reads the current settings, and requests the members' reports.
-func (f *Fleet) look(ctx context.Context) (*view, error) {
-	if err := f.config.Log.Barrier(ctx, 0); err != nil {
-		return nil, err
-	}
-	settings, err := f.settings()
-	if err != nil {
-		return nil, err
-	}
-	reports, err := f.reports(ctx)
-	return &view{settings, reports}, err
-}
-
-func (v *view) setting(name string) *logpb.PluginSetting {
-	for _, s := range v.settings {
-		if s.Name == name {
-			return s
-		}
-	}
-	return nil
-}
-
-// metadata returns the metadata of the plugin with the given digest. If the digest is empty or no member has it, it
-// uses the first member that has any version, starting with this node.
-func (v *view) metadata(name, digest, self string) (m sdk.Metadata, foundDigest string, known bool) {
-	reports := slices.Clone(v.reports)
-	slices.SortStableFunc(reports, func(a, b report) int {
-		return cmp.Compare(rank(a, name, digest, self), rank(b, name, digest, self))
-	})
-	for _, r := range reports {
-		p := r.plugins[name]
-		if len(p.GetMetadata()) == 0 {
-			continue
-		}
-		if err := json.Unmarshal(p.GetMetadata(), &m); err == nil {
-			return m, p.GetDigest(), true
-		}
-	}
-	return sdk.Metadata{Name: name}, "", false
-}
-
-func rank(r report, name, digest, self string) int {
-	switch {
-	case r.plugins[name].GetDigest() == digest:
-		return 0
-	case r.member.NodeID == self:
-		return 1
-	}
-	return 2
-}
-
-// plugin returns the full description of one plugin.
-func (f *Fleet) plugin(v *view, name string) *pb.Plugin {
-	s := v.setting(name)
-	m, digest, known := v.metadata(name, s.GetDigest(), f.config.NodeID)
-	if s == nil {
-		s = defaults(m, digest)
-	}
-	if !known {
-		if err := json.Unmarshal(s.Manifest, &m); err != nil {
-			// Without metadata the secrets cannot be identified, so the whole configuration is hidden.
-			s = proto.CloneOf(s)
-			s.Config = nil
-		}
-	}
-	p := &pb.Plugin{
-		Name: name, Digest: s.Digest, Enabled: s.Enabled, Priority: s.Priority, OnError: s.OnError,
-		Config: string(plugin.HideSecrets(m, s.Config)), Installed: isInstalled(s),
-	}
-	if known {
-		p.Version = m.Version
-		p.Author = m.Author
-		p.Description = m.Description
-		p.ConfigSchema = string(m.ConfigSchema)
-		p.Capabilities = m.Capabilities
-		p.Hooks = hookNames(m)
-	}
-	for _, r := range v.reports {
-		p.Members = append(p.Members, memberOf(r, name))
-	}
-	return p
-}
-
-// isInstalled reports whether a setting names a module that was sent to the cluster, which members can fetch from each
-// other. The setting of a plugin from a directory or from the binary has no manifest.
-func isInstalled(s *logpb.PluginSetting) bool { return len(s.Manifest) > 0 }
-
-func hookNames(m sdk.Metadata) []string {
-	names := make([]string, len(m.Hooks))
-	for i, h := range m.Hooks {
-		names[i] = string(h)
-	}
-	return names
-}
-
-func memberOf(r report, name string) *pb.PluginMember {
-	status := r.plugins[name]
-	m := &pb.PluginMember{
-		NodeId: r.member.NodeID, State: status.GetState(), Digest: status.GetDigest(), Problem: status.GetProblem(),
-	}
-	switch {
-	case r.err != nil:
-		m.State, m.Problem = stateUnknown, "it does not answer: "+r.err.Error()
-	case status.GetDigest() == "":
-		m.State = stateMissing
-	}
-	return m
-}
-
-// defaults returns the settings of an unconfigured plugin, which come from its metadata.
-func defaults(m sdk.Metadata, digest string) *logpb.PluginSetting {
-	return &logpb.PluginSetting{
-		Name: m.Name, Digest: digest, Priority: int32(m.Priority), OnError: string(cmp.Or(m.OnError, sdk.OnErrorRefuse)), Config: []byte("{}"),
-	}
-}
-
-// List returns every plugin that is configured, or installed on a member.
-func (f *Fleet) List(ctx context.Context) (*pb.ListPluginsResponse, error) {
-	v, err := f.look(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var names []string
-	for _, s := range v.settings {
-		names = append(names, s.Name)
-	}
-	for _, r := range v.reports {
-		for name, p := range r.plugins {
-			if len(p.GetDigests()) > 0 {
-				names = append(names, name)
-			}
-		}
-	}
-	slices.Sort(names)
-	all := &pb.ListPluginsResponse{}
-	for _, name := range slices.Compact(names) {
-		all.Plugins = append(all.Plugins, f.plugin(v, name))
-	}
-	slices.SortStableFunc(all.Plugins, func(a, b *pb.Plugin) int { return cmp.Compare(a.Priority, b.Priority) })
-	return all, nil
-}
-
-// Show returns the details of one plugin.
-func (f *Fleet) Show(ctx context.Context, name string) (*pb.Plugin, error) {
-	v, err := f.look(ctx)
-	if err != nil {
-		return nil, err
-	}
-	p := f.plugin(v, name)
-	if p.Digest == "" {
-		return nil, unknownPlugin(name)
-	}
-	return p, nil
 }
 
 // Enable enables a plugin on every member.
@@ -361,76 +189,6 @@ func (f *Fleet) metadataOf(v *view, s *logpb.PluginSetting) (m sdk.Metadata, exa
 	}
 	m, digest, _ := v.metadata(s.Name, s.Digest, f.config.NodeID)
 	return m, digest == s.Digest
-}
-
-// change updates the setting of a plugin, and returns once that is in effect on this node.
-func (f *Fleet) change(ctx context.Context, name string, edit func(*view, *logpb.PluginSetting) error) (*pb.Plugin, error) {
-	err := retryOnConflict(func() error {
-		v, err := f.look(ctx)
-		if err != nil {
-			return err
-		}
-		before := v.setting(name)
-		next := proto.CloneOf(before)
-		if before == nil {
-			m, digest, known := v.metadata(name, "", f.config.NodeID)
-			if !known {
-				return unknownPlugin(name)
-			}
-			next = defaults(m, digest)
-		}
-		if err := edit(v, next); err != nil {
-			return err
-		}
-		if before != nil && proto.Equal(before, next) {
-			return nil
-		}
-		return f.set(ctx, next)
-	})
-	if err != nil {
-		return nil, err
-	}
-	return f.Show(ctx, name)
-}
-
-// retryOnConflict applies a change, and retries it after a concurrent update.
-func retryOnConflict(change func() error) (err error) {
-	for range maxTries {
-		err = change()
-		if !errors.Is(err, graph.Stale) {
-			break
-		}
-	}
-	return err
-}
-
-// set commits a setting.
-func (f *Fleet) set(ctx context.Context, s *logpb.PluginSetting) error {
-	if f.config.Permit != nil {
-		if err := f.config.Permit(s); err != nil {
-			return err
-		}
-	}
-	return f.propose(ctx, &logpb.Command{Operation: &logpb.Command_SetPlugin{SetPlugin: &logpb.SetPlugin{Setting: s}}})
-}
-
-// propose commits a command, and waits until it is in effect on this node.
-func (f *Fleet) propose(ctx context.Context, c *logpb.Command) error {
-	c.RequestId = fsm.MintRequestID(time.Now(), rand.Reader)
-	c.Fingerprint = c.RequestId
-	command, err := fsm.EncodeCommand(c)
-	if err != nil {
-		return err
-	}
-	result, err := f.config.Log.Propose(ctx, command)
-	if err = cmp.Or(err, result.Err); err != nil {
-		return err
-	}
-	if err := f.config.Machine.WaitRevision(ctx, result.Revision); err != nil {
-		return err
-	}
-	f.follow(context.Background())
-	return nil
 }
 
 // Reload makes every member reread its plugin directories.
