@@ -15,7 +15,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// A change is one of these constants, or the name of a setting to drop. The two limits are renamed to each other.
+// A change is one of these constants, or the name of a setting to drop. maxTokens and maxCompletionTokens are the old
+// and the new name of the token limit. As a change, each means that the endpoint refuses that name, so the limit is
+// sent under the other one.
 const (
 	useResponses        = "responses"
 	signToolCalls       = "thought_signature"
@@ -50,7 +52,8 @@ type adaptation struct {
 
 func (a *adaptation) has(change string) bool { return slices.Contains(a.changes, change) }
 
-// add reports whether a change is new, and applies to the request.
+// add records a change and returns true, unless the change is recorded already or concerns a setting that the request
+// does not have.
 func (a *adaptation) add(change string) bool {
 	_, sent := a.Body[change]
 	applies := sent || change == useResponses || change == signToolCalls
@@ -61,7 +64,7 @@ func (a *adaptation) add(change string) bool {
 	return true
 }
 
-// learn adds the change that the body of a refusal asks for, and reports whether there is one.
+// learn adds the change that the body of a refusal asks for, and reports whether it added one.
 func (a *adaptation) learn(refusal string) bool {
 	text := normalize(refusal)
 	if wantsResponses.MatchString(text) {
@@ -78,6 +81,7 @@ func (a *adaptation) learn(refusal string) bool {
 			return true
 		}
 	}
+	// Drop the first droppable setting that the refusal names, in its parameter field or else in its text.
 	var body struct{ Error struct{ Param string } }
 	_ = json.Unmarshal([]byte(refusal), &body) // only some providers name the parameter
 	for _, named := range word.FindAllString(cmp.Or(normalize(body.Error.Param), text), -1) {
@@ -89,7 +93,9 @@ func (a *adaptation) learn(refusal string) bool {
 	return a.learnLimit(text)
 }
 
-// learnLimit does not rename a limit that is merely too large, because the endpoint might ignore the other name.
+// learnLimit switches the token limit to its other name if the normalized refusal rejects the present name, and reports
+// whether it did. It does not rename a limit that is merely too large, because the endpoint might ignore the other
+// name.
 func (a *adaptation) learnLimit(text string) bool {
 	namesOld := strings.Contains(text, normalize(maxTokens))
 	namesNew := strings.Contains(text, normalize(maxCompletionTokens))
@@ -98,7 +104,7 @@ func (a *adaptation) learnLimit(text string) bool {
 	// that the request has, which decides the direction.
 	refusesOld := namesNew || (namesOld && isUnsupported)
 	if refusesOld && a.add(maxTokens) {
-		if !a.KeepTemperature {
+		if !a.KeepTemperature { // models that refuse max_tokens usually refuse a temperature too
 			a.add("temperature")
 		}
 		return true
@@ -134,7 +140,8 @@ func (a *adaptation) apply() (body map[string]any, notes Reply) {
 	return body, notes
 }
 
-// sign gives Gemini's placeholder to the tool calls without a signature, and reports whether there were any.
+// sign gives Gemini's placeholder signature to the tool calls that lack a signature, and reports whether it changed
+// any.
 func sign(body map[string]any) (signed bool) {
 	var messages []map[string]any
 	if convert(body["messages"], &messages) != nil {

@@ -35,7 +35,7 @@ type Request struct {
 type Client struct {
 	host                *outbound.Client
 	path, responsesPath string
-	// deployment is the one in an Azure URL. The Responses API takes it as the model, and not in its path.
+	// deployment is the deployment name in an Azure URL. The Responses API takes it as the model, not in the path.
 	deployment string
 	changes    changeCache
 }
@@ -65,7 +65,7 @@ func New(c outbound.Config) (*Client, error) {
 // Close closes the idle connections.
 func (c *Client) Close() { c.host.Close() }
 
-// Complete makes one call. Beside an error, it returns what could be read of the reply.
+// Complete makes one call. With an error, it also returns what could be read of the reply.
 func (c *Client) Complete(ctx context.Context, r Request) (Reply, error) {
 	a := &adaptation{Request: r}
 	if r.Adapt {

@@ -76,7 +76,8 @@ func billedTokens(usage map[string]any) *message.Usage {
 	return counts.Usage
 }
 
-// failure returns an error within a reply of status 200, as the status and the body of a refusal. Without one, the status is 0.
+// failure returns an error within a reply of status 200, as the status and the body of a refusal. If the reply has no
+// error, the status is 0.
 func (b replyBody) failure() (status int, body string) {
 	reported := b.Error
 	if reported == nil && len(b.Choices) > 0 {
@@ -88,7 +89,7 @@ func (b replyBody) failure() (status int, body string) {
 	code := message.JSONText(details["code"])
 	status, _ = strconv.Atoi(code) // a code may be a name
 	switch {
-	case status/100 == 4, status/100 == 5:
+	case status/100 == 4, status/100 == 5: // the code is an HTTP status already
 	case text == "" && explanation == "":
 		return 0, ""
 	case code == "rate_limit_exceeded":

@@ -67,7 +67,7 @@ func responsesRequest(chat map[string]any, notes *Reply) (map[string]any, error)
 	body := map[string]any{"store": false}
 	for _, name := range slices.Sorted(maps.Keys(chat)) {
 		switch value := chat[name]; name {
-		case "messages", "store":
+		case "messages", "store": // messages become the input below, and store is always false
 		case "model", "temperature", "top_p", "parallel_tool_calls", "service_tier":
 			body[name] = value
 		case maxTokens, maxCompletionTokens:
@@ -145,7 +145,7 @@ func responsesInput(messages []chatMessage) (items []map[string]any, err error) 
 	return items, nil
 }
 
-// responsesContent returns a string or a list of input parts. An assistant's message cannot have those.
+// responsesContent returns a string or a list of input parts. An assistant's message cannot have input parts.
 func (m chatMessage) responsesContent() (any, error) {
 	var parts []object
 	hasParts := json.Unmarshal(m.Content, &parts) == nil && len(parts) > 0

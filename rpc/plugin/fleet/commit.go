@@ -20,7 +20,8 @@ import (
 // maxTries limits the attempts of a change that conflicts with concurrent ones.
 const maxTries = 8
 
-// change updates the setting of a plugin, and returns once that is in effect on this node.
+// change applies edit to a copy of a plugin's setting, or to its defaults, and commits the result if it is new. It
+// returns once the setting is in effect on this node.
 func (f *Fleet) change(ctx context.Context, name string, edit func(*view, *logpb.PluginSetting) error) (*pb.Plugin, error) {
 	err := retryOnConflict(func() error {
 		v, err := f.look(ctx)

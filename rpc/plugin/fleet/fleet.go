@@ -126,7 +126,7 @@ const (
 // Run reconciles the host with the cluster's settings until ctx is done.
 func (f *Fleet) Run(ctx context.Context) {
 	first, cancel := context.WithTimeout(ctx, firstFetch)
-	f.fetchLacking(first) // operations wait until the host has the settings
+	f.fetchLacking(first) // operations wait during this fetch, until the host has the settings
 	cancel()
 	// Fetch modules in the background, so that an unresponsive member does not delay later settings.
 	var fetching sync.WaitGroup
@@ -228,7 +228,8 @@ func (f *Fleet) follow(ctx context.Context) bool {
 
 // followLocked is one round of follow, until ctx ends.
 func (f *Fleet) followLocked(ctx context.Context, hurry context.CancelFunc) bool {
-	version := f.config.Machine.Store().PluginsVersion() // first: the settings are at least as new
+	// Read the version first, so that the settings are at least as new.
+	version := f.config.Machine.Store().PluginsVersion()
 	settings, err := f.settings()
 	if err != nil {
 		f.config.Logger.Error("cannot read plugin settings; running plugins are unchanged", "error", err)
@@ -315,7 +316,8 @@ func (f *Fleet) settingOf(s *logpb.PluginSetting) plugin.Setting {
 		Name: s.Name, Digest: s.Digest, Enabled: s.Enabled, Priority: int(s.Priority), OnError: sdk.OnError(s.OnError), Config: s.Config,
 	}
 	hooks := s.Hooks
-	if m := (sdk.Metadata{}); len(hooks) == 0 && json.Unmarshal(s.Manifest, &m) == nil { // set by a release that did not know them
+	// An older release stored no hooks in the setting, so take them from the manifest.
+	if m := (sdk.Metadata{}); len(hooks) == 0 && json.Unmarshal(s.Manifest, &m) == nil {
 		hooks = hookNames(m)
 	}
 	for _, hook := range hooks {

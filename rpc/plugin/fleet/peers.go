@@ -102,7 +102,7 @@ func inParts(module []byte, send func(*peerpb.ModulePart) error) error {
 	}
 }
 
-// gather is the reverse of inParts.
+// gather receives the parts that inParts sends, and joins them. Only the first part has the digest.
 func gather(receive func() (*peerpb.ModulePart, error)) (digest string, module []byte, err error) {
 	for {
 		part, err := receive()

@@ -40,12 +40,12 @@ func unknownPlugin(name string) error {
 // Enable enables a plugin on every member.
 func (f *Fleet) Enable(ctx context.Context, req *pb.EnablePluginRequest) (*pb.Plugin, error) {
 	return f.change(ctx, req.GetName(), func(v *view, s *logpb.PluginSetting) error {
-		if !isInstalled(s) { // an installed module keeps its digest
+		if !isInstalled(s) { // only Install changes the digest of an installed module
 			if err := f.choose(v, s); err != nil {
 				return err
 			}
 			s.Hooks = nil
-			if m, exact := f.metadataOf(v, s); exact { // another version may have had others
+			if m, exact := f.metadataOf(v, s); exact { // the metadata of another version may list other hooks
 				s.Hooks = hookNames(m)
 			}
 		}
@@ -63,8 +63,8 @@ func (f *Fleet) Enable(ctx context.Context, req *pb.EnablePluginRequest) (*pb.Pl
 	})
 }
 
-// choose sets a setting's digest to the version that is available now: this node's local one, else one that was sent to
-// it, else another member's.
+// choose sets a setting's digest to the version that is available now. It prefers this node's local plugin, then a
+// module that was sent to this node, and then another member's plugin.
 func (f *Fleet) choose(v *view, s *logpb.PluginSetting) (err error) {
 	for _, own := range f.ownSources() {
 		if own.Metadata().Name == s.Name {
@@ -72,7 +72,9 @@ func (f *Fleet) choose(v *view, s *logpb.PluginSetting) (err error) {
 			return nil
 		}
 	}
-	if sent := f.find(s.Name, s.Digest); sent != nil { // reinstalled after a removal: members that lose the module fetch it
+	// The module was installed, and its setting has been removed since. Restoring the manifest marks it as installed
+	// again, so that members that lose the module fetch it.
+	if sent := f.find(s.Name, s.Digest); sent != nil {
 		s.Manifest, err = json.Marshal(sent.Metadata())
 		return err
 	}
@@ -119,6 +121,7 @@ func (f *Fleet) tryEverywhere(ctx context.Context, v *view, s *logpb.PluginSetti
 	return ctx.Err()
 }
 
+// tryAt test-starts a plugin on one member. It returns errMissing if the member lacks the plugin or does not respond.
 func (f *Fleet) tryAt(ctx context.Context, r report, s *logpb.PluginSetting) error {
 	if r.member.NodeID == f.config.NodeID {
 		return f.try(ctx, s)
@@ -181,10 +184,11 @@ func (f *Fleet) fill(v *view, s *logpb.PluginSetting, given *pb.PluginSettings) 
 	return nil
 }
 
-// metadataOf returns the metadata of a setting's plugin. exact is false if no member has that digest and another
-// version was used.
+// metadataOf returns the metadata of a setting's plugin. exact is false if the metadata is not that of the setting's
+// digest, because no member reports that version.
 func (f *Fleet) metadataOf(v *view, s *logpb.PluginSetting) (m sdk.Metadata, exact bool) {
-	if source := f.find(s.Name, s.Digest); source != nil { // members report only the running version
+	// Members report the metadata of only the running version, so look on this node first.
+	if source := f.find(s.Name, s.Digest); source != nil {
 		return source.Metadata(), true
 	}
 	m, digest, _ := v.metadata(s.Name, s.Digest, f.config.NodeID)
@@ -259,8 +263,8 @@ func (f *Fleet) Install(ctx context.Context, module []byte) (*pb.Plugin, error) 
 	return f.Show(ctx, m.Name)
 }
 
-// unexposed returns a plugin's configuration without the secrets that its replacement would show, because that has no
-// secrets or names them differently.
+// unexposed returns a plugin's configuration without the secrets that the next version would show. That happens if the
+// next version declares no secrets, or declares them under other names.
 func (f *Fleet) unexposed(v *view, s *logpb.PluginSetting, next sdk.Metadata) []byte {
 	current, _, known := v.metadata(s.Name, s.Digest, f.config.NodeID)
 	if !known {

@@ -183,7 +183,8 @@ func (s *Shelf) filesLocked() ([]fs.FileInfo, error) {
 	return all, nil
 }
 
-// keepsUnwanted is how long a module is kept if no setting names it: one that is being installed has no setting yet.
+// keepsUnwanted is how long a module is kept if no setting names it: a module that is being installed has no setting
+// yet.
 const keepsUnwanted = time.Hour
 
 // Clean removes the modules that are no longer needed.

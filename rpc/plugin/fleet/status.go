@@ -69,6 +69,7 @@ func (v *view) metadata(name, digest, self string) (m sdk.Metadata, foundDigest 
 	return sdk.Metadata{Name: name}, "", false
 }
 
+// rank orders the reports for metadata: first the members that run the digest, then this node, then the others.
 func rank(r report, name, digest, self string) int {
 	switch {
 	case r.plugins[name].GetDigest() == digest:

@@ -191,7 +191,8 @@ func holdsAnswer(f jsonvalue.Fields, key string, depth int) bool {
 	return f.Filled(key) && streamOf(f[key]) != nil
 }
 
-// withDetails completes the messages of one call. The first that the model wrote gets the tokens, so they count once.
+// withDetails adds the details of a call to its messages. Only the model's first message gets the tokens, the latency
+// and the cost, so that they count once.
 func withDetails(list []*Message, d Details, where string) []*Message {
 	if len(list) == 0 {
 		list = []*Message{NewMessage(where, message.Assistant, "")}
@@ -222,6 +223,7 @@ func MergeItems(list []*Message) []*Message {
 	return merged
 }
 
+// absorb merges the next message into m if both are parts of one reply, and reports whether it did.
 func (m *Message) absorb(next *Message) bool {
 	joinable := m.isItem || next.isItem && len(m.Parsed) == 1
 	if !joinable || len(m.Parsed) == 0 || len(next.Parsed) == 0 {

@@ -41,7 +41,8 @@ func newCallChain(chat *records.Chat) *callChain {
 	return c
 }
 
-// FirstAnswerIDs returns the id of a chat's first answer, and those that it may have without --column or --timezone.
+// FirstAnswerIDs returns the id of a chat's first answer, and the ids that an import without --column or --timezone may
+// have given it.
 func FirstAnswerIDs(chat *records.Chat) (ids []string) {
 	at := slices.IndexFunc(chat.Turns, func(t *records.Turn) bool { return t.Response != nil })
 	if at < 0 {
@@ -63,8 +64,8 @@ func FirstAnswerIDs(chat *records.Chat) (ids []string) {
 	return ids
 }
 
-// readingsOf returns what contentOf reads of a response, with and without each of its token counts, its model, and its zone or
-// else its time: at most 16 versions.
+// readingsOf returns the versions of a response that other import options may have produced, at most 16. They have only
+// the fields that contentOf reads, with and without each token count, the model, and the time zone or else the time.
 func readingsOf(r *pb.ResponseNode, offset time.Duration) (all []*pb.ResponseNode) {
 	times := []*timestamppb.Timestamp{r.Timestamp, nil}
 	if offset != 0 {
@@ -109,7 +110,7 @@ func AsCalls(chat *records.Chat, where string, agents map[string]string) (events
 	return events, unanswered
 }
 
-// inputOf returns the turns between an answer and the previous one of its branch, which may be nil.
+// inputOf returns the turns between an answer and the previous answer of its branch, and that previous answer or nil.
 func inputOf(answer *records.Turn) (input []*records.Turn, previous *records.Turn) {
 	for previous = answer.Parent; previous != nil && previous.Response == nil; previous = previous.Parent {
 		input = append(input, previous)
@@ -214,7 +215,8 @@ func (c *callChain) answer(t *records.Turn) *pb.ImportAnswer {
 	return a
 }
 
-// setOutput sets the answer of a call, and the outcomes of its tool calls. For the last answer, no later input has them.
+// setOutput sets the answer of a call, and the outcomes of its tool calls. The outcomes go with the call because the
+// last answer has no later input that would carry them.
 func setOutput(call *pb.RecordCallRequest, t *records.Turn) {
 	output := t.Message
 	if thinking := t.Response.Metadata.Custom["thinking"]; thinking != "" && !output.Has(message.Reasoning) {
@@ -250,7 +252,8 @@ func interval(at *timestamppb.Timestamp, milliseconds int64) (start, end *timest
 	return timestamppb.New(end.AsTime().Add(-offset.Abs())), end
 }
 
-// sessionMetadata has only the user after the first call, so that the title of an erased beginning does not return.
+// sessionMetadata returns the session metadata of a call. Calls after the first get only the user and the format, so
+// that they do not bring back the title of a conversation whose beginning was erased.
 func (c *callChain) sessionMetadata(isFirst bool) map[string]string {
 	all := c.Session.Metadata
 	required := append(subject.UserKeys(), records.FormatKey)

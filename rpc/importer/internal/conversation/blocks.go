@@ -45,7 +45,7 @@ type ResultBlock struct {
 	Metadata       []records.Pair
 }
 
-// Text are the texts, joined by line breaks.
+// Text returns the texts, joined by line breaks.
 func (b *Blocks) Text() string { return strings.Join(b.Texts, "\n") }
 
 // Says is false for content that holds nothing but tool results.
@@ -82,7 +82,7 @@ func ReadBlocks(raw json.RawMessage) *Blocks {
 	return b
 }
 
-// element reads one block, so that an invalid one loses no other.
+// element reads one block, so that an invalid block does not cause the loss of the others.
 func (b *Blocks) element(i int, raw json.RawMessage) {
 	f, _ := jsonvalue.ParseFields(raw)
 	parsed, err := message.Parse(map[string]any{"role": "assistant", "content": rawjson.Value(raw)}, "")
@@ -90,7 +90,7 @@ func (b *Blocks) element(i int, raw json.RawMessage) {
 		b.Faults = append(b.Faults, fmt.Sprintf("content[%d]: %s", i, bad.Problem))
 		return
 	}
-	if string(raw) == `""` || string(f["text"]) == `""` { // stored texts have a line break for it
+	if string(raw) == `""` || string(f["text"]) == `""` { // an empty text adds a line break to the stored content
 		b.Texts = append(b.Texts, "")
 	}
 	hosted := new(Message).readOtherParts(&parsed[0])
@@ -145,7 +145,8 @@ const maxLookBack = 1000
 // ErrNoCall is the error for a tool result that matches no call.
 var ErrNoCall = errors.New("answers no tool call of this conversation")
 
-// AddCalls writes the calls of a response, in order. Parts of the key come before the index of the call in it.
+// AddCalls writes the calls of a response, in order. The key of each call is spec.Key, followed by the call's index and
+// the digest of its result.
 func (o *OpenCalls) AddCalls(
 	s *records.Session, of *records.ResponseRef, calls []CallBlock, spec records.CallSpec,
 ) []*records.CallRef {
@@ -178,6 +179,8 @@ func (o *OpenCalls) Find(id, name string) *records.CallRef {
 	return o.LookBack(func(c *records.CallRef) bool { return !c.Settled && matchesResult(c, id, name) })
 }
 
+// matchesResult reports whether a tool result belongs to a call: by its id or, without an id, by its tool name. A
+// result with neither matches any call.
 func matchesResult(c *records.CallRef, id, name string) bool {
 	if id != "" {
 		return c.CallID == id
@@ -203,7 +206,7 @@ func AnyMessage(list []json.RawMessage, matches func(jsonvalue.Fields) bool) boo
 	})
 }
 
-// AddResults writes the results of a message. One that answers no call is reported.
+// AddResults writes the results of a message. It reports a result that answers no call.
 func (o *OpenCalls) AddResults(s *records.Session, where string, results []ResultBlock, time *timestamppb.Timestamp) {
 	for _, r := range results {
 		call := o.Find(r.ID, r.Name)

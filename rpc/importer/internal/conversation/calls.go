@@ -78,14 +78,14 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 		if s.CallIDs.Add(given) {
 			s.CallIDs.Add(content)
 		}
-		if s.CallIDs.IDs[content] { // else a mock or a local server has given the id to another call before
+		if s.CallIDs.IDs[content] { // otherwise a mock or a local server has reused the id of an earlier call
 			req.CallId = given
 		}
 	}
 	if body == nil && (answer.failure == "" || answer.Parsed[0].Size() > 0) {
 		req.Output = jsonValue(chatForm(messagesOf(call.output)))
 	} else if len(parsed.Messages) > 1 {
-		req.FinishReason = "" // each choice has its own
+		req.FinishReason = "" // each choice has its own finish reason
 	}
 	if parsed.Usage == nil {
 		req.Usage = usageValue(answer.Usage)

@@ -34,7 +34,7 @@ const (
 	dialectShareGPT  = "sharegpt"
 )
 
-// A Format reads conversations by their shape. All its rows in formatTable are this one reader: the name says only
+// A Format reads conversations by their shape. Several entries of formatTable use this one reader: the name says only
 // which producer an item looks like, for --format, for the session's import_format, and for the ids.
 type Format struct{ Name string }
 
@@ -185,7 +185,8 @@ func (Format) Read(it *input.Item, out *records.Builder) error {
 	return nil
 }
 
-// id returns the application's id of a list of messages, or "". Beside an answer, "id" is that of the call.
+// id returns the application's id of a list of messages, or "". In an item with an answer, "id" identifies the call
+// instead.
 func (c *Conversation) id() string {
 	if len(c.messages) == 0 || len(c.answers) > 0 {
 		return ""

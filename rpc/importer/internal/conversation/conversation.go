@@ -34,7 +34,7 @@ type Conversation struct {
 	answers  []member
 	// answerID identifies an answer that is not part of the item, and so not of the session's identity.
 	answerID string
-	// answered has the time of the row that had the answer, if that was another.
+	// answered has the time fields of the row with the answer, if the answer came in a separate row.
 	answered jsonvalue.Fields
 }
 

@@ -40,11 +40,12 @@ func IDIn(f jsonvalue.Fields) string {
 	return id
 }
 
-// payloadKeys are members with what a user, a model or a tool wrote. An id in there is data.
+// payloadKeys are members with what a user, a model or a tool wrote. An id inside them is content, not the id of the
+// conversation.
 var payloadKeys = []string{"content", "parts", "text", "value", "args", "arguments", "input", "output", "result", "artifact", "function", "function_call", "action"}
 
 // nestedConversationID finds the id in an object of a row, as in context.conversationId, or in a column with such a path for
-// a name. Only names that end in "id" count there.
+// a name. In those places, only names that end in "id" count.
 func nestedConversationID(f jsonvalue.Fields, depth int) string {
 	var below []string
 	best := slices.Index(conversationIDs, "sessionid") + 1

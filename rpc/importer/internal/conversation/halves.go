@@ -36,7 +36,8 @@ func IsChunk(it *input.Item) bool {
 	return event != nil
 }
 
-// IsAnswer recognizes an answer without its request. That of a batch belongs to a request in another file.
+// IsAnswer recognizes an answer without its request. It excludes the results of a batch, whose requests are in another
+// file.
 func IsAnswer(it *input.Item) bool {
 	c := Of(it)
 	onlyAnswers := c != nil && !c.hasRequest() && len(c.answers) > 0

@@ -117,7 +117,7 @@ func singles(list []*Message) (all []*Message) {
 	return all
 }
 
-// replays reports whether a message was written before, and moves on to it.
+// replays reports whether a message was written before, and if so advances the replay to it.
 func (t *Transcript) replays(r *replay, m *Message, later []*Message) bool {
 	if m.problem != nil {
 		return false

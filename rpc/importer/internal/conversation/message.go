@@ -58,7 +58,7 @@ type Details struct {
 	host, tier string
 }
 
-// fill takes from other what d lacks.
+// fill copies from other the details that d lacks.
 func (d *Details) fill(other Details) {
 	d.Time = cmp.Or(d.Time, other.Time)
 	d.Model = cmp.Or(d.Model, other.Model)
@@ -247,7 +247,7 @@ func wraps(f jsonvalue.Fields, inner jsonvalue.Fields) bool {
 	return role != "" && contentKey(inner) != ""
 }
 
-// ReadMessage reads an unwrapped message. fallback is the role of one that names none.
+// ReadMessage reads an unwrapped message. fallback is the role of a message that names no role.
 func ReadMessage(s *records.Builder, f jsonvalue.Fields, where string, fallback message.Role) *Message {
 	if f == nil {
 		return &Message{Where: where, problem: jsonvalue.ErrNoObject}

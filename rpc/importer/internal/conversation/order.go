@@ -60,7 +60,7 @@ func orderRows(s *records.Builder, steps []step, name string) {
 	}
 	first, last := steps[0], steps[len(steps)-1]
 	switch {
-	case numbered:
+	case numbered: // a column or the ids have given the order
 	case timed && byTime(first, last) != 0:
 		orderTies(s, steps, reversed, name)
 	case !reversed && first.role() == message.Assistant && last.role() == message.User:
@@ -158,7 +158,7 @@ func orderTies(s *records.Builder, steps []step, reversed bool, name string) {
 		run := steps[:n]
 		next := steps[n:min(n+1, len(steps))]
 		if n+1 < len(steps) && byTime(steps[n], steps[n+1]) == 0 {
-			next = nil // its place is not known yet
+			next = nil // the next step is in another tie, so its position is not known yet
 		}
 		if n > 1 {
 			other := slices.Clone(run)

@@ -46,8 +46,8 @@ func rowsOfMessages(messages []jsonvalue.Fields) []row {
 	return rows
 }
 
-// rowsOfValues reads the values of a file as rows. The chunks of a stream become one: those with the same request id, or
-// else adjacent ones.
+// rowsOfValues reads the values of a file as rows. The chunks of a stream become one row. Chunks belong to one stream
+// if they have the same request id or, without an id, if they are adjacent.
 func rowsOfValues(list []json.RawMessage, columns *input.Columns) (rows []row) {
 	streams, open := map[int][]json.RawMessage{}, map[string]int{} // the chunks by row, and the rows by request id
 	for i, raw := range list {
@@ -116,8 +116,8 @@ func readRows(list []json.RawMessage, out *records.Builder) error {
 	return nil
 }
 
-// groupRows splits rows by the conversation that they name; one that names none stays with the row before. In a table,
-// rows that name no conversation are split by a column such as user_id if each part then has a question.
+// groupRows splits rows by the conversation that they name. A row that names no conversation stays with the row before.
+// In a table, rows that name no conversation are split by a column such as user_id if each part then has a question.
 func groupRows(rows []row, isTable bool) []rowGroup {
 	groups := groupBy(rows, func(r row) string {
 		if r.call != nil {

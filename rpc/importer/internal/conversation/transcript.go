@@ -22,7 +22,7 @@ type Transcript struct {
 	Settings records.PromptSpec
 	// at is the prompt that the next response answers and the next prompt follows.
 	at *records.PromptRef
-	// lost is true if the last user message could not be read, so the next response does not answer the prompt at.
+	// lost is true if the last user message could not be read, so the next response must not be attached to t.at.
 	lost bool
 	// Now is the latest time seen; a message that has none gets it.
 	Now  *timestamppb.Timestamp
@@ -93,7 +93,7 @@ func (t *Transcript) Add(m *Message) {
 	}
 }
 
-// custom returns the members of a message that map to no record field.
+// customFor returns the members of a message that map to no record field.
 func (m *Message) customFor(p message.Message) []records.Pair {
 	pairs := slices.Clone(m.custom)
 	var thoughts []string
@@ -194,7 +194,8 @@ func (t *Transcript) addResult(m *Message, p message.Message, call *records.Call
 	}
 }
 
-// extraCall adds a call that no message made to the last response, or to an empty one if the prompt has none.
+// extraCall adds a tool call that no message made. It goes to the last response, or to a new empty response if the
+// prompt has no response yet.
 func (t *Transcript) extraCall(m *Message, spec records.CallSpec) *records.CallRef {
 	if t.last == nil || t.last.prompt != t.at {
 		t.addResponse(&Message{Where: m.Where, Key: "before " + m.Key,
@@ -257,7 +258,7 @@ func inTreeOrder(list []*Message) (ordered []*Message, isTree bool) {
 		return list, false
 	}
 	visited := map[*Message]bool{}
-	stack := slices.Clone(list) // what no root leads to, in a cycle, comes last
+	stack := slices.Clone(list) // messages in a cycle are not reachable from a root, and come last
 	slices.Reverse(stack)
 	push := func(id string) {
 		siblings := children[id]

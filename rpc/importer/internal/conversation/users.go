@@ -9,10 +9,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// maxUsers is how many values of one key a session keeps.
+// maxUsers bounds the users that are collected for a conversation. A session keeps no more values of one key.
 const maxUsers = 32
 
-// describingPairs returns the members of a row other than its content.
+// describingPairs returns the members of a row that describe its message: all but the role, the lists and the content.
 func describingPairs(f jsonvalue.Fields) []records.Pair {
 	describing := jsonvalue.Fields{}
 	for key, raw := range f {
@@ -26,9 +26,11 @@ func describingPairs(f jsonvalue.Fields) []records.Pair {
 
 func userOf(f jsonvalue.Fields) string { return records.UserIn(describingPairs(f)) }
 
+// asks reports whether a row is a question: a call, or a message of a user.
 func (r row) asks() bool { return r.call != nil || HasRole(r.fields, message.User) }
 
-// usersOf returns the users of the questions among some rows. The row of an answer may have the name of a bot there.
+// usersOf returns the distinct users of the rows that are questions or have a named speaker. It skips answers, because
+// their user column may hold the name of a bot.
 func usersOf(s *records.Builder, rows []row) (users []string) {
 	for _, r := range rows {
 		if !r.asks() && !isNamed(r.fields) {
@@ -45,8 +47,8 @@ func usersOf(s *records.Builder, rows []row) (users []string) {
 	return users
 }
 
-// splitByUser separates the messages of users who each have their own questions and answers under one conversation id,
-// or under none.
+// splitByUser splits a group by user, if the users have separate conversations under one conversation id or under no
+// id. Otherwise it returns the group whole.
 func splitByUser(g rowGroup) []rowGroup {
 	hasID := g.id != ""
 	preventsSplit := func(r row) bool {

@@ -15,7 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// sharedAsidesPrefix and a date are the key of the session for the asides that have no other.
+// sharedAsidesPrefix and a date are the key of the session for the asides that have no other session.
 const sharedAsidesPrefix = "memory-graph-asides-"
 
 // locateAside is [planner.locate] for a call that the server makes about a session. A closed session gets no successor.
@@ -60,7 +60,8 @@ func planClientAside(d *txn.Draft, c *request.Prepared, result *Result) error {
 	return nil
 }
 
-// sessionOfAside returns the session of the record with an id if that can be written to, and otherwise the day's shared one.
+// sessionOfAside returns the session of the record with an id if that session is writable, and otherwise the day's
+// shared session.
 func sessionOfAside(d *txn.Draft, about string) (*txn.Session, error) {
 	if about != "" {
 		n, err := recorded.FindNode(d.Snap.Graph, about)

@@ -18,7 +18,7 @@ const (
 // the first conflict a plan depends only on each call's strongest evidence. Later conflicts shrink it, and commits double it.
 type contention struct {
 	isContended bool
-	// limit is the size of the next plan. attempted is the size of the last plan, unless that has committed.
+	// limit is the size of the next plan. attempted is the size of the last plan, or 0 if it has committed.
 	limit     int
 	attempted int
 }

@@ -51,7 +51,8 @@ func knownDocument(d *txn.Draft, session *txn.Session, digest []byte, retrieved 
 	return known
 }
 
-// editIfEarlier returns a version of a document that was retrieved at a time, or nil if it was retrieved no later.
+// editIfEarlier returns an edited copy of a document with an earlier retrieval time. It returns nil if the stored time
+// is not later than retrieved, or the document is nil or cannot be edited.
 func editIfEarlier(d *txn.Draft, document *pb.Node, retrieved time.Time) *pb.Node {
 	if document == nil || !retrieved.Before(recorded.RetrievedAt(document)) {
 		return nil

@@ -50,8 +50,8 @@ func EraseLate(t *txn.Txn, results Results) error {
 	return eraseRacing(t, results.all)
 }
 
-// eraseRacing refuses and erases the committed items whose subject was marked after they were planned. A mark is no
-// condition of a plan. The erasure itself finds the items that were committed before its mark.
+// eraseRacing refuses and erases the committed items whose subject was marked after they were planned. An erasure mark
+// is not a condition of a plan. The erasure itself finds the items that were committed before its mark.
 func eraseRacing(t *txn.Txn, results []Result) error {
 	if possible, err := t.MayBeErased(); err != nil || !possible {
 		return err

@@ -119,7 +119,8 @@ func (w *callWriter) putEntry(m message.Message, digest []byte, parentID, nodeID
 	return n
 }
 
-// sideEntry returns the entry of a message outside the tree, which a session has once, and plans it if it is new.
+// sideEntry returns the entry of a message outside the tree, and plans it if it is new. A session stores each such
+// message once.
 func (w *callWriter) sideEntry(m message.Message, digest []byte, field string) *pb.Node {
 	if e := w.tree.Child("", digest); e != nil {
 		return e
@@ -211,7 +212,8 @@ func (w *callWriter) storeMessage(m message.Message, field string) string {
 	return n.Id
 }
 
-// noteNew keeps a message for linkRecalled. A model cannot recall its own reply.
+// noteNew keeps a newly stored message for linkRecalled. It skips replies and settings, which hold no recalled
+// memories.
 func (w *callWriter) noteNew(m message.Message, nodeID string) {
 	mayHoldMemories := m.Role != message.Assistant && m.Role != keyed.ToolsRole && m.Role != keyed.ParametersRole
 	if w.draft.StepOf(nodeID) != nil && mayHoldMemories {

@@ -32,7 +32,7 @@ type merger struct {
 	edited map[string]*pb.Node
 }
 
-// resolve returns the node that stays in the place of one. A successor may itself have been removed since.
+// resolve returns the id of the node that stays in the place of a node. A successor may itself have been removed since.
 func (m *merger) resolve(id string) string {
 	for m.successor[id] != "" {
 		id = m.successor[id]
@@ -40,6 +40,7 @@ func (m *merger) resolve(id string) string {
 	return id
 }
 
+// merge plans to move the members of the session from into session, and to unify the messages that both have.
 func merge(d *txn.Draft, session, from *txn.Session, members []*pb.Node) {
 	m := &merger{draft: d, into: session, successor: map[string]string{}, parent: map[string]string{}, edited: map[string]*pb.Node{}}
 	isParent := map[string]bool{}
@@ -166,8 +167,8 @@ func (m *merger) unify(from, into *pb.Node) {
 	}
 }
 
-// unifyResponses removes an inferred response in favor of another. Of each pair of invocations the one with the result
-// stays, because an entry refers to it.
+// unifyResponses removes an inferred response in favor of another response. Of each pair of tool invocations, the one
+// with the result stays, because an entry refers to it.
 func (m *merger) unifyResponses(inferred, kept *pb.Node) {
 	m.successor[inferred.Id] = kept.Id
 	m.version(kept)

@@ -37,8 +37,9 @@ func revertToSentStatus(s *pb.StoredSpan) {
 	s.TimedOut = false
 }
 
-// setCallOutcome adds the outcome of one report to a response. A failure outranks an interruption, and that a success. It returns
-// the report's finish reason, which is the stated one unless that is empty or contradicts the outcome.
+// setCallOutcome adds the outcome of one report to a response. A failure outranks an interruption, and an interruption
+// outranks a success. It returns the report's finish reason, which is the stated one unless that is empty or
+// contradicts the outcome.
 func setCallOutcome(n *pb.Node, outcome, stated string) (reason string) {
 	r := n.Recording
 	switch {
@@ -58,7 +59,8 @@ func setCallOutcome(n *pb.Node, outcome, stated string) (reason string) {
 	return stated
 }
 
-// AbandonUnanswered presumes that the calls of some model spans were abandoned, except those of which another report shows more.
+// AbandonUnanswered marks the calls of some model spans as abandoned, unless a report of the call shows a reply or
+// another outcome.
 func AbandonUnanswered(t *txn.Txn, traceID string, spanIDs []string) error {
 	const callsAtOnce = 16
 	for some := range slices.Chunk(spanIDs, callsAtOnce) {
@@ -77,7 +79,8 @@ func AbandonUnanswered(t *txn.Txn, traceID string, spanIDs []string) error {
 	return nil
 }
 
-// presumeAbandoned leaves a response as it is if its session is closed or under a legal hold.
+// presumeAbandoned marks a response as abandoned if no report shows a reply or another outcome. It changes nothing in a
+// session that is closed or under a legal hold.
 func presumeAbandoned(d *txn.Draft, response *pb.Node) {
 	isUndecided := stored.Call(response) != nil && stored.Outcome(response) == stored.Succeeded && !showsReply(response)
 	if !isUndecided || !keepsOutcomes(d) {
@@ -90,7 +93,8 @@ func presumeAbandoned(d *txn.Draft, response *pb.Node) {
 	}
 }
 
-// isPresumedAbandoned is false for a reported cancellation, which always states a finish reason.
+// isPresumedAbandoned reports whether presumeAbandoned set the outcome of a response. A cancellation that the sender
+// reported differs in that it always states a finish reason.
 func isPresumedAbandoned(n *pb.Node) bool {
 	return n.Recording.Outcome == stored.Abandoned && stored.Unstated(n, recorded.FinishField)
 }

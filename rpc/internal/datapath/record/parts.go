@@ -115,7 +115,7 @@ func remove(d *txn.Draft, session *txn.Session, ids ...string) {
 }
 
 // moveCall copies a call with its context into a new session, removes what only it needed from the old one, and returns
-// the new session. The nodes get new ids, because none can change its session.
+// the new session. The nodes get new ids, because a node cannot change its session.
 func moveCall(d *txn.Draft, c *request.Prepared) (sessionID string) {
 	from := d.Session(d.Newest(c.ChoiceKey(c.SpanID)).SessionId)
 	responses := map[string]bool{}

@@ -17,7 +17,8 @@ import (
 const (
 	// maxScannedBytes bounds the beginning of a text that is searched.
 	maxScannedBytes = graph.MaxContentBytes
-	// A passage is recognized by its first maxPassageBytes. A shorter one than minPassageBytes may occur by chance.
+	// A passage is recognized by its first maxPassageBytes. One shorter than minPassageBytes is ignored, because it may
+	// occur by chance.
 	minPassageBytes, maxPassageBytes = 8, 1024
 	// maxComparisons bounds the digests that are computed for one text, and maxBlocks its recall blocks.
 	maxComparisons, maxBlocks = 20_000, 16
@@ -96,7 +97,7 @@ func anchorOf(folded string) uint32 {
 	return uint32(binary.LittleEndian.Uint64([]byte(folded[:minPassageBytes])) * 0x9e3779b97f4a7c15 >> 44)
 }
 
-// fingerprints returns those of the passages that are long enough.
+// fingerprints returns the fingerprints of the passages that are long enough.
 func fingerprints(d *keyed.Digester, passages ...string) (all []fingerprint) {
 	for _, passage := range passages {
 		text := fold(passage[:min(len(passage), 8*maxPassageBytes)]).text

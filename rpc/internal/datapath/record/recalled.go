@@ -183,8 +183,8 @@ func newPassage(item readItem, at recorded.ByteRange, text string) *pb.RecalledP
 	}
 }
 
-// choose takes reads that returned the same words, newest first, and returns the one that the call holds, or nil if that
-// is in doubt. If they returned different memories, only the call's user can decide.
+// choose takes reads that returned the same words, newest first, and returns the read that the call's input quotes, or
+// nil if that is in doubt. If the reads returned different memories, it chooses by the call's user.
 func (l *linker) choose(reads [][]readItem) []readItem {
 	var distinct, own [][]readItem
 	for _, read := range reads {
@@ -206,7 +206,8 @@ func (l *linker) choose(reads [][]readItem) []readItem {
 	return own[0]
 }
 
-// owner reports whether one of some items names the call's user, and whether one names another under the same key.
+// owner reports whether any item belongs to the call's user (mine), and whether any names another user under the same
+// metadata key (foreign).
 func (l *linker) owner(items []readItem) (mine, foreign bool) {
 	lookup := l.draft.Snap.NewLookup()
 	session := l.draft.Node(l.session.ID).GetSession().GetMetadata()

@@ -40,7 +40,8 @@ type readItem struct {
 
 func sameVersion(a, b readItem) bool { return a.ID == b.ID && a.Version == b.Version }
 
-// The names of receipts take the place of a trace id, and are not valid UTF-8 as that is.
+// The names of receipts take the place of a trace id, and cannot collide with one: a trace id is valid UTF-8, and these
+// names are not.
 func blockName(d *keyed.Digester, folded string) string {
 	return "\xffblock" + string(d.Sum("block", folded))
 }
@@ -154,7 +155,8 @@ func mainString(text string) (best string) {
 	return best
 }
 
-// putReceipt plans a receipt. It leaves half of a tenant's pending nodes to traces, which lose data without them.
+// putReceipt plans a receipt. It leaves half of a tenant's pending nodes to traces, which lose data if they cannot
+// store their parts.
 func putReceipt(d *txn.Draft, name, sessionKey string, items []readItem) {
 	if len(items) == 0 || !d.KeepsTraces() {
 		return

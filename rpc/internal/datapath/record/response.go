@@ -28,7 +28,8 @@ func (w *callWriter) newResponse(promptID string) *pb.Node {
 	return n
 }
 
-// respond plans the response of a call, or completes known, and returns its id.
+// respond plans the response of a call and returns its id. If an earlier report stored the response (known), it
+// completes that one.
 func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 	n := w.draft.Edit(known)
 	if known != nil && n == nil {
@@ -153,8 +154,8 @@ func withoutStated(c *request.Prepared, response *pb.Node) *request.Prepared {
 	return &rest
 }
 
-// refreshes reports whether an output should replace the copy of it that a history gave, which may have been trimmed or
-// lack parts. It must neither undo a change nor lose reasoning.
+// refreshes reports whether an output should replace the copy of it that came from a resent history, which may be
+// trimmed or lack parts. The copy stays if it was changed, or has reasoning that the output lacks.
 func refreshes(n *pb.Node, output message.Message) bool {
 	return len(n.Recording.Changed) == 0 && (!n.Recording.HasReasoning || output.Has(message.Reasoning))
 }

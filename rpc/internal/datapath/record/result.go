@@ -32,7 +32,7 @@ func (b Batch) split(all []Result, marks []*pending.Entry) Results {
 // Results has one entry for each call, execution and span of a batch.
 type Results struct {
 	Calls, Executions, Spans []Result
-	// Marks show the traces that need more as incomplete. The caller removes them with [pending.Update].
+	// Marks flag as incomplete the traces for which NeedsMore was true. The caller removes them with [pending.Update].
 	Marks []*pending.Entry
 	// all is the array that the three lists share.
 	all []Result
@@ -58,7 +58,7 @@ type Result struct {
 	Merge *routing.Merge
 	// HasOtherReports is true if the response has reports of several reporters.
 	HasOtherReports bool
-	// Unstored names the stated values that were left out, because the call was stored with others.
+	// Unstored names the stated values that were left out, because the call was stored with other values.
 	Unstored []string
 	// checked is the call as the plan compared it with the erased subjects, if it has session metadata.
 	checked *request.Prepared
@@ -67,6 +67,6 @@ type Result struct {
 	// erasedSessionID is set beside Err if the call's key or subject was erased, and an earlier report of the call, which
 	// lacked it, is in this session.
 	erasedSessionID string
-	// erasedResponseID takes its place if the session is another user's.
+	// erasedResponseID is set instead of erasedSessionID if the session is another user's.
 	erasedResponseID string
 }

@@ -17,8 +17,8 @@ import (
 const maxRetractResponses = 1000
 
 // RetractInputs removes the stored input of each call whose span is now reported with more messages, and the nodes that
-// only that input had. Log records do not say how many there are, so an input may have been stored in part. Recording
-// the calls afterwards stores their new inputs. A [request.Update] may replace an input by any other.
+// only that input had. Log records do not say how many messages an input has, so an input may have been stored in part.
+// Recording the calls afterwards stores their new inputs. A [request.Update] may replace an input by any other.
 func RetractInputs(t *txn.Txn, calls []*request.Call) error {
 	for len(calls) > 0 {
 		done := 0

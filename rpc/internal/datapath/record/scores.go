@@ -115,7 +115,8 @@ func (p *ScorePlanner) replace(versions []*pb.Node, n *pb.Node) error {
 	return nil
 }
 
-// find returns the newest node under the first of the keys that has one. The plan depends only on the keys without one.
+// find returns the newest node under the first key that has a node. Only the keys without a node stay conditions of the
+// plan.
 func (p *ScorePlanner) find(keys ...[]byte) *pb.Node {
 	for _, key := range keys {
 		if n := p.draft.Newest(key); n != nil {
@@ -131,7 +132,7 @@ func (p *ScorePlanner) target(r *pb.Recording, sessionKeys [][]byte) (_ *txn.Ses
 	s := r.GetScore()
 	response = p.draft.Node(s.ResponseId)
 	switch {
-	case response != nil:
+	case response != nil: // the score names the node of its response
 	case s.SpanId != "":
 		response = p.draft.Node(s.SpanId) // a call without a stored span is shown as a span with the id of its response
 		if response.GetResponse() == nil || stored.TraceOrTurnID(response) != s.TraceId {
@@ -177,7 +178,7 @@ func (p *ScorePlanner) place(n *pb.Node, sessionKeys [][]byte) error {
 	case session != nil && !session.Guarded:
 		return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonSessionArchived, ResourceType: "session", ResourceName: session.ID,
 			Message: "session " + session.ID + " is archived: restore it before scoring it"}
-	case session != nil && n.SessionId == "" && p.hasArchivedVersion(s.Id): // both would count
+	case session != nil && n.SessionId == "" && p.hasArchivedVersion(s.Id): // attached now, both versions would count
 		r.Origin.SessionIds = []string{session.ID} // an erasure must find it while it waits
 	case session != nil:
 		n.SessionId = session.ID
@@ -232,7 +233,8 @@ func (p *ScorePlanner) attach(old *pb.Node) bool {
 	return len(versions) > 0 && versions[0].Id == old.Id && p.replace(versions, n) == nil
 }
 
-// AttachScores moves those of some scores whose target has arrived, and deletes the others if they have expired.
+// AttachScores moves each given score whose target has arrived into the target's session, and deletes the others if
+// they have expired.
 func AttachScores(t *txn.Txn, scores []graph.Position) error {
 	scores = slices.Compact(slices.Sorted(slices.Values(scores)))
 	for len(scores) > 0 {

@@ -24,7 +24,8 @@ type Sequence struct {
 	AfterPlan func(*Result) error
 }
 
-// commitInOrder commits the items. A plan that is refused is made again with fewer, until the item at fault is alone.
+// commitInOrder commits the items. A plan that is refused is made again with fewer items, until the item at fault is
+// alone.
 func (b Batch) commitInOrder(t *txn.Txn, results []Result) error {
 	order := b.Sequence.Order
 	races := &contention{limit: len(order)}

@@ -24,8 +24,8 @@ const (
 // basesKey finds the spans of a session that others may share text with.
 func basesKey(sessionID string) []byte { return stored.PlainKey("spans with state", sessionID) }
 
-// shareText replaces what a new span repeats by copies. Only the kinds that carry an agent's state take part, so
-// that a long tool result does not displace the bases.
+// shareText replaces the text that a new span repeats with references to the earlier occurrence. Only the kinds that
+// carry an agent's state take part, so that a long tool result does not displace the bases.
 func shareText(d *txn.Draft, n *pb.Node) {
 	s := n.Recording.Span
 	text := stored.SpanText{Input: s.Input, Output: s.Output}

@@ -1,6 +1,7 @@
 package record
 
-// This file keeps spans. A span is a hidden member of a session: that of its call, of its session key, or else of its trace.
+// This file keeps spans. A span is a hidden member of a session: the session of its call, of its session key, or else
+// of its trace.
 
 import (
 	"google.golang.org/protobuf/proto"
@@ -107,7 +108,7 @@ func putSpan(d *txn.Draft, session *txn.Session, notes *request.Notes, s *reques
 	return n
 }
 
-// newSpan returns the node of a span, and plans its documents. If a plugin refuses one of its texts, it has none.
+// newSpan returns the node of a span, and plans its documents. If a plugin refuses one text, the span keeps no texts.
 func newSpan(d *txn.Draft, session *txn.Session, notes *request.Notes, s *request.Span) *pb.Node {
 	n := txn.NewNode(session.ID, stored.SpanType)
 	n.Recording.Span = proto.CloneOf(s.StoredSpan)

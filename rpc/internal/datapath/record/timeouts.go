@@ -16,7 +16,7 @@ import (
 const (
 	// timeoutError is the error of such a step.
 	timeoutError = "cancelled by the timeout of an enclosing span"
-	// maxTimeoutDepth bounds the spans above a step that are read, and maxTimeoutSpans those below a timeout.
+	// maxTimeoutDepth bounds the spans above a step that are read, and maxTimeoutSpans the spans below a timeout.
 	maxTimeoutDepth = 64
 	maxTimeoutSpans = 1000
 	// maxTimeoutBytes bounds the nodes that one command replaces.

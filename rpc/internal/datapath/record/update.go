@@ -34,7 +34,8 @@ func errNotUpdated(why string) error {
 	return &graph.Error{Kind: graph.Precondition, Message: "the update was not stored: " + why}
 }
 
-// checkErasedUpdate refuses an update of a span that may have been erased while it ran. Its end does not show that.
+// checkErasedUpdate refuses an update of a span that may have been erased while it ran. The update's end time cannot
+// show that, so an update without a start time or a stored span is checked as undated.
 func checkErasedUpdate(d *txn.Draft, traceID, spanID string, start time.Time) error {
 	if !start.IsZero() || keptSpan(d, traceID, spanID) != nil {
 		return nil

@@ -16,9 +16,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// SeparateUsers moves the calls of some amendments out of the sessions of other users or keys. It then gives each span of
-// some traces to the user whose calls it is above or beside, or to a session of its own if there are several.
-// It returns the calls that name no user and remain in a user's session.
+// SeparateUsers moves the calls of some amendments out of the sessions of other users or keys. It then gives each span
+// of some traces to the user whose calls are below or beside it. A span with calls of several users goes to a shared
+// session. It returns the calls that name no user and remain in a user's session.
 func SeparateUsers(t *txn.Txn, amendments []*request.Call, traceIDs []string) (unattributed []recorded.Member, _ error) {
 	for _, c := range amendments {
 		if !c.SeveralUsers && c.ProvisionalKey == "" {
@@ -82,7 +82,8 @@ func unattributedCalls(d *txn.Draft, members []recorded.Member) (calls []recorde
 	return calls
 }
 
-// reassign moves a misplaced call to a new session, amends it, and merges that session into its user's.
+// reassign moves a misplaced call to a new session, amends it, and merges that session into the session of the call's
+// user.
 func reassign(t *txn.Txn, amendment *request.Call) (moved bool, err error) {
 	var m routing.Merge
 	err = txn.RunDraft(t, func(d *txn.Draft) {

@@ -25,7 +25,7 @@ type callWriter struct {
 	settings map[message.Role]setting
 	// newMessages are the messages that are stored for the first time.
 	newMessages []newMessage
-	// originals caches those of the input originalsFor.
+	// originals caches the result of tree.Originals for the call originalsFor.
 	originals    []matching.Original
 	originalsFor *request.Prepared
 	// parallel is nil until a new turn needs it.

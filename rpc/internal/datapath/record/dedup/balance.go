@@ -23,13 +23,13 @@ const maxBalancedSpans = 4096
 type Balance struct {
 	draft *txn.Draft
 	span  *pb.StoredSpan
-	// Response is that of a model span, or nil.
+	// Response is the response of the span if that is a model span, or nil.
 	Response *pb.Node
 	stated   *pb.TokenUsage
 	// inner is the report of Response by a span below, or nil. calls are all the others.
 	inner *innerCall
 	calls []innerCall
-	// seen has the ids of the spans that were read, and counted those of the calls' nodes.
+	// seen has the ids of the spans that were read, and counted has the ids of the calls' nodes.
 	seen, counted map[string]bool
 }
 
@@ -85,7 +85,7 @@ func (b *Balance) addBelow(parent *pb.StoredSpan, isStep bool) {
 	}
 }
 
-// addCallsOf adds the calls that name a span. RecordCall can name one of any kind.
+// addCallsOf adds the calls that name a span. RecordCall can name a span of any kind.
 func (b *Balance) addCallsOf(s *pb.StoredSpan, isStep, hasCallsBelow bool) {
 	for n := range b.draft.Lookup(recorded.ChoiceKey(s.TraceId, s.SpanId, 0), txn.MaxCandidates) {
 		isTotal := hasCallsBelow && n.Recording.Inferred
@@ -164,9 +164,9 @@ func (b *Balance) deduct(steps []innerCall) {
 	}
 	n.GetResponse().TokenUsage = rest
 	call := n.Recording.Call
-	call.Cost = nil // it may be that of the total
+	call.Cost = nil // the cost may have been stated for the total
 	call.HourCacheTokens = min(call.HourCacheTokens, rest.CacheCreationTokens)
-	call.Partial = call.Partial || call.SpanId == b.span.SpanId // the input is that of the total
+	call.Partial = call.Partial || call.SpanId == b.span.SpanId // the stored input came from the span of the total
 	b.draft.Put(n, "")
 }
 

@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	// MaxSaveDelay is how far the time at which an application saved an answer may be from that of its recorded call.
+	// MaxSaveDelay is how far the time at which an application saved an answer may be from the time of its recorded
+	// call.
 	MaxSaveDelay = 5 * time.Minute
 	// minUniqueIDBytes is the length from which the id of a message is taken to be unique beyond its conversation.
 	minUniqueIDBytes = 16
@@ -46,7 +47,7 @@ func findAnswer(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 		}
 	}
 	n := atPosition(d, c, own)
-	// An application's id of a message may differ from the provider's, but not from its own.
+	// An application's id of a message may differ from the provider's, but two ids from the application must be equal.
 	bothHaveIDs := c.CallID != c.AnswerID && !strings.HasPrefix(stored.Call(n).GetCallId(), recorded.DerivedCallPrefix)
 	isOtherMessage := bothHaveIDs && recorded.IsFromChat(n)
 	isMatch := mayShare(n) && HasModel(n, c.Model) && hasTimeAndTokens(d, n, c)

@@ -33,7 +33,7 @@ const (
 // A side is one report, with what is known of its call.
 type side struct {
 	*pb.CallReport
-	// start and end are those of the report or, if it is undated, the time of its arrival.
+	// start and end are the times of the report or, if it is undated, the time of its arrival.
 	start, end                     int64
 	model, callID, service         string
 	promptTokens, completionTokens int64
@@ -157,7 +157,7 @@ func shareReporter(a, b []*pb.CallReport) bool {
 	})
 }
 
-// highestVerdict limits a verdict by whom a call and a response belong to.
+// highestVerdict returns the strongest verdict that the users and the sessions of a call and a response allow.
 func highestVerdict(d *txn.Draft, c *request.Prepared, own *txn.Session, n *pb.Node, linked bool) verdict {
 	s := d.Session(n.SessionId)
 	switch otherUser := hasOtherUser(d, c, own, n); {
@@ -336,7 +336,7 @@ func isShifted(a, b side) bool {
 	return timesFit && sameTexts && restFits
 }
 
-// isNested reports whether the span of one report is directly below that of the other.
+// isNested reports whether the span of one report is directly below the other's span.
 func isNested(a, b *pb.CallReport) bool {
 	areSpans := a.Span != 0 && b.Span != 0
 	return areSpans && (a.Span == b.ParentSpan || b.Span == a.ParentSpan)

@@ -32,13 +32,14 @@ const (
 	// maxLaneCandidates and maxTraceCandidates bound the stored responses that are read of a lane and of a trace.
 	maxLaneCandidates  = 256
 	maxTraceCandidates = 8
-	// maxUntimedCandidates bounds those of a lane without a time bucket.
+	// maxUntimedCandidates bounds the responses that are read of a lane without a time bucket.
 	maxUntimedCandidates = 4
 	// A lane with more than maxGuardedLane responses is not a condition of a plan, which might otherwise never commit.
 	maxGuardedLane = 16
 )
 
-// evidenceDigests returns the digests that a report is indexed under, and how many of the first are of its strongest evidence.
+// evidenceDigests returns the digests that a report is indexed under, strongest evidence first. strongest is the number
+// of digests of that evidence.
 func evidenceDigests(d *txn.Draft, s side) (digests [][]byte, strongest int) {
 	add := func(evidence string, at int64) {
 		for bucket := (at - evidenceWindow/2) / evidenceBucket; bucket <= (at+evidenceWindow/2)/evidenceBucket; bucket++ {

@@ -13,8 +13,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// IdentityKeys returns the lookup keys of a call: that of its span and that of its id, each nil if it has none. A call
-// with neither is identified by its entire content.
+// IdentityKeys returns the lookup keys of a call: exact for its span, and byID for its call id. A key is nil if the
+// call lacks that id. A call with neither is identified by its entire content.
 func IdentityKeys(d *txn.Draft, c *request.Prepared) (exact, byID []byte) {
 	if c.CallID != "" {
 		byID = recorded.CallKey(c.CallID, c.Choice)
@@ -66,7 +66,7 @@ func FindCall(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 	return findNested(d, c, own)
 }
 
-// hasOtherID reports whether a response has a call id, and no report gave it the one with the lookup key byID. Calls can
+// hasOtherID reports whether a response has a call id, and no report gave it the id whose lookup key is byID. Calls can
 // share a span: a log record that is emitted when a stream ends has the id of the span around the call.
 func hasOtherID(response *pb.Node, byID []byte) bool {
 	return byID != nil && response.Recording.Call.CallId != "" && !stored.HasKey(response, byID)

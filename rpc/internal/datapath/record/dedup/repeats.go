@@ -48,13 +48,13 @@ func DiscountRepeats(t *txn.Txn, sessionID string, archivedAt graph.Revision) er
 	})
 }
 
-// repeatKeys returns the lookup keys that another report of a call would have, and none for a response without a call.
+// repeatKeys returns the lookup keys that another report of a call would have, or nil for a response without a call.
 func repeatKeys(n *pb.Node) [][]byte {
 	call := stored.Call(n)
 	if call == nil || len(n.Recording.Keys) == 0 {
 		return nil
 	}
-	keys := [][]byte{n.Recording.Keys[0]} // see identify
+	keys := [][]byte{n.Recording.Keys[0]} // callWriter.identify adds the identity key first
 	if call.CallId != "" {
 		keys = append(keys, recorded.CallKey(call.CallId, int(call.Choice)))
 	}
@@ -88,8 +88,8 @@ func sameCall(a, b *pb.ModelCall) bool {
 	return sameOutcome && inputsFit
 }
 
-// mayRepeat reports whether a call of the archived session could have been routed to another: the recorder created that,
-// and their keys do not differ.
+// mayRepeat reports whether a call of the archived session could have been routed to another session: the recorder
+// created the other session, and their session keys do not differ.
 func mayRepeat(d *txn.Draft, otherID, archivedID string) bool {
 	other := d.Node(otherID)
 	archived := d.Node(archivedID)
@@ -121,7 +121,7 @@ func recount(d *txn.Draft, response *pb.Node) bool {
 	return !d.Node(response.Id).GetRecording().GetInferred()
 }
 
-// setInferred decides whether usage leaves out a response of the session and its tool invocations.
+// setInferred sets whether usage leaves out a response and its tool invocations.
 func setInferred(d *txn.Draft, response *pb.Node, inferred bool) {
 	if n := d.Edit(response); n != nil && n.Recording.Inferred != inferred {
 		n.Recording.Inferred = inferred
@@ -131,7 +131,7 @@ func setInferred(d *txn.Draft, response *pb.Node, inferred bool) {
 }
 
 // DiscountIfArchived discounts a planned response whose call already counts in an archived session. Facts do not change, so
-// a report with more tokens keeps those for [DiscountRepeats].
+// a report with more tokens keeps its tokens for [DiscountRepeats].
 func DiscountIfArchived(d *txn.Draft, notes *request.Notes, n *pb.Node) {
 	if !recorded.FactsOf(d).Any() {
 		return
@@ -213,7 +213,7 @@ func IsRepeatedTool(d *txn.Draft, response *pb.Node, c message.ToolCall) bool {
 	return d.OK(err) && other != nil && mayRepeat(d, response.SessionId, other.SessionId)
 }
 
-// SetToolsInferred decides whether usage leaves out the tool invocations of a response.
+// SetToolsInferred sets whether usage leaves out the tool invocations of a response.
 func SetToolsInferred(d *txn.Draft, response *pb.Node, inferred bool) {
 	for _, id := range response.Recording.ToolInvocationIds {
 		if d.Node(id).GetRecording().GetInferred() == inferred {

@@ -228,8 +228,9 @@ func userDigest(d *txn.Draft, user string, r *pb.CallReport) []byte {
 	return d.Digests().Sum("user", user, strconv.FormatInt(r.End, 10))[:reportDigestBytes]
 }
 
-// isRedundant reports whether a response that log records or the start of a Langfuse generation made can be deleted in
-// favor of another of the same call: that has its texts, and no context refers to it.
+// isRedundant reports whether a partial response can be deleted in favor of another response of the same call. Log
+// records or the start of a Langfuse generation make such a response. It can be deleted if the other has its texts, and
+// no context refers to it.
 func isRedundant(d *txn.Draft, partial, other *pb.Node) bool {
 	a, b := partial.Recording.Call, other.Recording.Call
 	session := d.Session(partial.SessionId)

@@ -34,7 +34,7 @@ func check(d *txn.Draft, key []byte, date time.Time, field, what string) error {
 	return &graph.Error{Kind: graph.Precondition, Reason: recorded.ReasonErased, Field: field, Message: message}
 }
 
-// CheckKey refuses a report that is dated before the erasure of its session key. One without a date is new.
+// CheckKey refuses a report that is dated before the erasure of its session key. A report without a date counts as new.
 func CheckKey(d *txn.Draft, keys [][]byte, date time.Time) error {
 	if len(keys) == 0 || date.IsZero() {
 		return nil

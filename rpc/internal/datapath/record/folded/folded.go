@@ -35,7 +35,8 @@ func Digests(snap *txn.Snapshot, session graph.Position) ([]*logpb.RecordWrite, 
 				return nil, err
 			}
 			kept := identify(d, n.Node).kept
-			isCopy := n.GetRecording().GetFolded() && isAnyStored(d, kept) // or a nightly import would add digests forever
+			// Storing the digests of a copy again would let a nightly import add digests forever.
+			isCopy := n.GetRecording().GetFolded() && isAnyStored(d, kept)
 			if !isCopy && !n.GetRecording().GetInferred() {
 				digests = append(digests, kept...)
 			}
@@ -78,7 +79,7 @@ func hasDigests(d *txn.Draft) bool {
 	return d.OK(err) && count > 0
 }
 
-// mark accepts nil.
+// mark marks a record as folded if the daily totals count it already. n may be nil.
 func mark(d *txn.Draft, n *pb.Node) {
 	if !slices.Contains(countedTypes, n.GetType()) || n.GetRecording().GetFolded() {
 		return

@@ -125,8 +125,8 @@ func (i *identity) addCall(n *pb.Node) {
 	}
 }
 
-// addCallID includes the digests of the texts, because some model servers reuse ids. As with stored calls, two session
-// keys make two calls, and a call without a key matches any.
+// addCallID identifies a call by its call id. It includes the digests of the texts, because some model servers reuse
+// ids. As with stored calls, two session keys make two calls, and a call without a key matches any key.
 func (i *identity) addCallID(n *pb.Node) {
 	c := recorded.KeptCall(stored.Call(n))
 	id := fmt.Sprintf("%t %d %s", c.Failed, c.Choice, c.CallId)
@@ -179,7 +179,8 @@ func (i *identity) addToolCall(n *pb.Node) {
 	}
 }
 
-// addScore identifies a score in a session. One that reuses an id for a call that counts is new.
+// addScore identifies a score in a session. A score that reuses an id is new if its target is a call that is not
+// folded.
 func (i *identity) addScore(n *pb.Node) {
 	s := n.Recording.GetScore()
 	i.keep("score", s.Id, s.Name, s.CallId, s.TraceId)
@@ -190,7 +191,7 @@ func (i *identity) addScore(n *pb.Node) {
 	}
 }
 
-// sessionKey returns "" for a masked key too.
+// sessionKey returns the session key of a record, or "" if its session has no key or a masked one.
 func (i *identity) sessionKey(n *pb.Node) string {
 	key := i.draft.Node(n.SessionId).GetSession().GetMetadata()[stored.SessionKeyMetadata]
 	if mask.In(key) {

@@ -13,12 +13,14 @@ import (
 type Cursor struct {
 	// EntryID is the last entry, and PromptID the last prompt.
 	EntryID, PromptID string
-	// ReplyID is the response of the last reply. Calls are its tool calls that have no result yet; the others have no name.
+	// ReplyID is the response of the last reply. Calls are its tool calls. Answer clears the name of each call that has
+	// a result.
 	ReplyID string
 	Calls   []message.ToolCall
 }
 
-// Answer returns the index of the tool call that a result answers, or -1: by id, else the first open one of that name.
+// Answer returns the index of the tool call that a result answers, or -1: by id, else the first open call of that name.
+// It marks that call as answered.
 func (t *Cursor) Answer(m message.Message) int {
 	i := slices.IndexFunc(t.Calls, func(c message.ToolCall) bool { return c.Name != "" && m.ToolCallID != "" && c.ID == m.ToolCallID })
 	if i < 0 {
@@ -35,7 +37,7 @@ func (t *Cursor) Answer(m message.Message) int {
 }
 
 // SetContext stores the entries of an input as runs. The inherited runs come after its leading system messages. A
-// message without an entry is in the run of the next one that has one.
+// message without an entry belongs to the run of the next message that has an entry.
 func SetContext(modelCall *pb.ModelCall, input []*request.Message, inherited []*pb.ContextRun) {
 	count := 0
 	skipped := uint32(0)
@@ -68,7 +70,7 @@ func SetContext(modelCall *pb.ModelCall, input []*request.Message, inherited []*
 	inherit()
 }
 
-// AppendRun adds an entry to a context, and extends the last run if the entry follows that.
+// AppendRun adds an entry to a context, and extends the last run if the entry follows that run.
 func AppendRun(runs []*pb.ContextRun, entry *pb.Node) []*pb.ContextRun {
 	if n := len(runs); n > 0 && runs[n-1].LastEntryId == stored.Entry(entry).ParentId {
 		runs[n-1] = &pb.ContextRun{LastEntryId: entry.Id, Count: runs[n-1].Count + 1}

@@ -58,8 +58,9 @@ func (m *Matcher) LongestRun(i int, parentID string) []*pb.Node {
 	return best
 }
 
-// mayBeRetracted reports whether an entry is of an input from log records that has only some of the turns before i. That
-// input is retracted when its other records arrive, so an input that has them must not depend on it.
+// mayBeRetracted reports whether an entry belongs to an incomplete input from log records, which has only some of the
+// turns before i. That input is retracted when its other records arrive, so a fuller input must not depend on the
+// entry.
 func (m *Matcher) mayBeRetracted(i int, entry *pb.Node) bool {
 	if !stored.Entry(entry).Provisional {
 		return false
@@ -103,7 +104,8 @@ func (m *Matcher) convincing(i, n int) bool {
 }
 
 // SplitReplies returns a call in whose input a text and the tool calls after it are two messages again, wherever the
-// session has them as the outputs of two calls, as after a hand-off. The parser joins them, because it cannot know that.
+// session has them as the outputs of two calls, as after a hand-off. The parser joins them, because it cannot know that
+// they came from two calls.
 func (t Tree) SplitReplies(c *request.Prepared) *request.Prepared {
 	split := *c
 	split.Messages = nil

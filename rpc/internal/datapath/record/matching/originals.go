@@ -99,7 +99,8 @@ func (e *earlierEntries) node(id string) stored.Node {
 	return n
 }
 
-// digestOf returns "" if the digest is unknown. The facts of release 0.4.0 have only that of the output of a call with an id.
+// digestOf returns "" if the digest is unknown. The facts of release 0.4.0 keep a digest only for the output of a call
+// that has an id.
 func (e *earlierEntries) digestOf(entry *pb.ContextEntry) string {
 	if len(entry.GetDigest()) > 0 {
 		return shortDigest(entry.Digest)

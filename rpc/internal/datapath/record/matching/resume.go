@@ -19,7 +19,7 @@ import (
 // Resume looks for the call that produced the last reply of an input. If that call had the same turns, its context stands
 // for them: Resume then advances the cursor to the reply and returns its index. Otherwise it returns 0.
 //
-// The reply gets its entry, and so does the last turn of each run before it. The other turns get none.
+// The reply gets its entry, and so does the last turn of each run before it. The other turns get no entry.
 func (t Tree) Resume(c *request.Prepared, at *Cursor) (reply int) {
 	reply = request.LastReply(c.Turns)
 	needsMatching := c.PreviousCallID != "" || c.Assembled || c.MatchAll

@@ -24,7 +24,7 @@ type packer struct {
 	draft   *txn.Draft
 	source  stored.View
 	session stored.Node
-	// SpanKeys has the lookup keys by which the spans of the session find their calls and tool invocations.
+	// spanKeys has the lookup keys by which the spans of the session find their calls and tool invocations.
 	spanKeys map[string]bool
 	// repeated has the ids of the calls and tool invocations that count in another session.
 	repeated map[string]bool

@@ -42,9 +42,9 @@ const (
 // An Entry is parts of a trace that wait for others. It is stored in hidden nodes outside any session, which are
 // deleted with a session that has a response of the trace or one of SessionKeys.
 //
-// The data is sealed with AES-GCM under a key derived from the cluster's, because it holds session keys and metadata
-// that plugins see only when a session is written. It is then cut into pieces. Each node holds 16 bytes that all
-// its pieces share, and one piece.
+// The data is sealed with AES-GCM under a key derived from the cluster's key, because it holds session keys and
+// metadata that plugins see only when a session is written. It is then cut into pieces. Each node holds 16 bytes that
+// all its pieces share, and one piece.
 type Entry struct {
 	TraceID     string
 	SessionKeys []string
@@ -55,7 +55,7 @@ type Entry struct {
 	Scope bool
 	// Err is set by [Update] if a limit or an erasure refuses it.
 	Err error
-	// NodeIDs are those of a stored entry.
+	// NodeIDs are the ids of the nodes that hold a stored entry.
 	NodeIDs []string
 }
 
@@ -129,7 +129,7 @@ func Load(snap *txn.Snapshot, traceIDs []string) (all []*Entry, err error) {
 	return slices.DeleteFunc(all, func(g *Entry) bool { return g.Data == nil }), d.Err
 }
 
-// Expired returns some of what has waited for TTL, oldest first.
+// Expired returns one portion of the entries that have waited for TTL, oldest first.
 func Expired(t *txn.Txn) (all []*Entry, err error) {
 	err = txn.RunDraft(t, func(d *txn.Draft) {
 		for some := range storedUntil(d, All(d.View), d.Snap.Now.Add(-TTL).UnixNano()) {
@@ -145,7 +145,8 @@ func All(v graph.View) iter.Seq2[stored.Node, error] {
 	return stored.Walk(v, graph.Walk{Type: stored.PendingType, OldestFirst: true})
 }
 
-// Read returns the entry in one node. Its Data is nil unless the node holds all of it. secret is the tenant's for calls.
+// Read returns the entry in one node. Its Data is nil unless the node holds all of it. secret is the tenant's secret
+// for the digests of calls.
 func Read(secret []byte, n *pb.Node) *Entry { return unseal(newAEAD(secret), []*pb.Node{n})[0] }
 
 // Each visits the entries in some nodes, which are in the order of [All].

@@ -30,19 +30,19 @@ type piece struct {
 	// turns counts the elements of the request's list. One may hold several messages, and several may be one message.
 	turns    int
 	messages []knownMessage
-	// gaps are those of messages alone.
+	// gaps covers only the messages of this piece.
 	gaps message.Gaps
 	// content and sent cover the earlier turns too. content does not depend on how the JSON was written.
 	content []byte
 	sent    sentPart
-	// order is that of tool definitions.
+	// order is the order of the members in tool definitions.
 	order message.Order
 }
 
 // A knownMessage is what matching needs of a message.
 type knownMessage struct {
 	digest [graph.LookupKeyBytes]byte
-	// role is never one of the application's own.
+	// role is a standard role. A role that the application defines is kept as user.
 	role             message.Role
 	reasoning, named bool
 }

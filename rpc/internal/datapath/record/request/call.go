@@ -28,7 +28,8 @@ type Call struct {
 	Service, TraceID, SpanID string
 	// ParentSpanID lets a model span and the model span directly above it count as one call, if they agree.
 	ParentSpanID string
-	// Reporter names the instrumentation. Reports without common ids are merged only if both have one, and those differ.
+	// Reporter names the instrumentation. Reports without common ids are merged only if both name a reporter, and the
+	// reporters differ.
 	Reporter string
 	// SharedSpan is true if the span may be around several calls, such as a failed attempt and its retry.
 	SharedSpan bool
@@ -41,7 +42,7 @@ type Call struct {
 	// About is as in RecordAsideRequest.
 	Aside bool
 	About string
-	// IgnoreTrace keeps the call from joining a session only because that has a call of its trace.
+	// IgnoreTrace keeps the call from joining a session only because that session has a call of its trace.
 	IgnoreTrace bool
 	// Instrumentation, with Service, is the sender that the call is counted for. It is not stored.
 	Instrumentation string
@@ -98,7 +99,7 @@ type Call struct {
 	Host       string
 	HourWrites int64
 
-	// These are stored from feature level 5 on. Omitted is that of [message.Request].
+	// These are stored from feature level 5 on. Omitted is as in [message.Request].
 	RequestedModel              string
 	Omitted                     []string
 	ToolsOrder, ParametersOrder message.Order
@@ -107,7 +108,7 @@ type Call struct {
 	Resent resent
 	// Shortened is set if the request left out the input of an earlier call.
 	Shortened *shortened
-	// MatchAll matches the input from its first message. Tests compare the result with that of resuming.
+	// MatchAll matches the input from its first message. Tests compare the result with the result of resuming.
 	MatchAll bool
 }
 
@@ -160,7 +161,7 @@ type Span struct {
 	// StoredSpan must fit into a node. Its documents are set when it is planned.
 	*pb.StoredSpan
 	Documents []*pb.Document
-	// SessionKey and User are the span's own, or those of an ancestor.
+	// SessionKey and User come from the span, or else from an ancestor.
 	SessionKey, User string
 	// SessionMetadata is added to the session of a span without a User.
 	SessionMetadata map[string]string
@@ -170,13 +171,13 @@ type Span struct {
 	Unattributed bool
 	// SeveralUsers is as in [Call].
 	SeveralUsers bool
-	// OfCall marks the span of a call in the same batch. It is not kept if that is refused.
+	// OfCall marks the span of a call in the same batch. The span is not kept if the call is refused.
 	OfCall bool
 	// Move marks a span that is kept already and only names its ids. It moves to the session of its key.
 	Move bool
 	// Update, if not nil, merges the span into the one that is kept.
 	Update *Update
-	// Sender has the service of the span, and is whom an embedding or reranking call is counted for.
+	// Sender has the service of the span. An embedding or reranking call is counted for this sender.
 	Sender tally.Sender
 }
 

@@ -31,7 +31,7 @@ type shortened struct {
 	sameSystem, sameTools bool
 	// reading has the parts of the request as they were sent.
 	reading Reading
-	// sessionID is that of the earlier call. The planner sets it.
+	// sessionID is the session of the earlier call. The planner sets it.
 	sessionID string
 }
 
@@ -207,7 +207,8 @@ func knownInput(d *txn.Draft, r *Recognizer, before *pb.ModelCall, useCache bool
 }
 
 // pathUpTo returns the messages of an entry and of some of its ancestors. The content of the piece is the id of the entry
-// before them. It stops at an entry that is cached, so each call of a conversation reads only the entries of the last.
+// before them. It stops at an entry that is cached, so each call of a conversation reads only the entries that the
+// previous call added.
 func pathUpTo(d *txn.Draft, r *Recognizer, id string, most int, useCache bool) *piece {
 	keyOf := func(id string) Hash { return r.tenant.Then(HashOfText("entry")).Then(HashOfText(id)) }
 	cached := func(id string) *piece {
@@ -249,7 +250,8 @@ func CheckContinued(d *txn.Draft, session *txn.Session, c *Prepared) bool {
 	return true
 }
 
-// sentSince returns the digests of the whole request as it would have been sent, from those of the earlier one.
+// sentSince returns the digests of the whole request as it would have been sent, from the digests of the earlier
+// request.
 func (s *shortened) sentSince(before *pb.SentRequest, input []message.Message) *pb.SentRequest {
 	split := s.reading.Split
 	if before == nil || split == nil {

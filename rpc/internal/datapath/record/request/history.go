@@ -44,7 +44,8 @@ func (r *Recognizer) History(form string, turns []Hash) *History {
 	for i, turn := range turns {
 		key = key.Then(turn)
 		h.keys[i] = key
-		// The key of a piece includes the turn after it, which proves that this one does not continue its last message.
+		// The key of a piece includes the turn after it, which proves that that turn does not continue the piece's last
+		// message.
 		if p := r.cache.get(key); p != nil && h.Known+p.turns == i {
 			h.pieces = append(h.pieces, p)
 			h.Known = i
@@ -53,7 +54,7 @@ func (r *Recognizer) History(form string, turns []Hash) *History {
 	return h
 }
 
-// Gaps returns those of the known turns.
+// Gaps returns the gaps of the known turns.
 func (h *History) Gaps() (gaps message.Gaps) {
 	for _, p := range h.pieces {
 		gaps.Extend(p.gaps)
@@ -216,7 +217,8 @@ type resent struct {
 	key []byte
 	// The messages of the pieces belong after the leading system messages of the call's input.
 	Pieces []*piece
-	// ToolsDigest is the digest of the tool definitions, or nil. With RawTools the call's own are JSON text as it was sent.
+	// ToolsDigest is the digest of the tool definitions, or nil. If RawTools is true, the call's Tools are JSON text as
+	// it was sent.
 	ToolsDigest []byte
 	RawTools    bool
 	whole       func() (*Call, error)

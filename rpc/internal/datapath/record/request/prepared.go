@@ -36,7 +36,7 @@ type Message struct {
 	Entry *pb.Node
 	// Resent is true if the message was recognized and not parsed. Of its Message only the role is set.
 	Resent bool
-	// Reasoning is true if it has any, and Named if it is a reply that names its speaker.
+	// Reasoning is true if the message has reasoning, and Named if it is a reply that names its speaker.
 	Reasoning, Named bool
 }
 
@@ -118,7 +118,8 @@ const (
 	ImpliedReply  = "implied"
 )
 
-// HistoryKey returns the lookup key of the reply at an index of the turns; that after the last is the output.
+// HistoryKey returns the lookup key of the reply at an index of the turns. The index len(c.Turns) stands for the call's
+// output.
 func HistoryKey(d *txn.Draft, c *Prepared, kind string, i int) []byte {
 	if i == len(c.Turns) {
 		return d.Digests().Sum(kind, c.Service, string(d.Digests().Sum("history", string(c.Turns[i-1].history), string(c.OutputDigest))))

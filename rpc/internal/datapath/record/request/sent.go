@@ -23,7 +23,7 @@ const (
 
 // A sentPart describes the system prompt, the tool definitions, or the turns up to one. It is never changed.
 type sentPart struct {
-	// digest is a chain over the digests of the part's items, and last that of its last item.
+	// digest is a chain over the digests of the part's items, and last is the digest of its last item.
 	digest, last []byte
 	breakpoints  []breakpoint
 }
@@ -51,7 +51,7 @@ func sentWith(d *keyed.Digester, part sentPart, last []byte) sentPart {
 // sentTurns collects the digests of a request's turns.
 type sentTurns struct {
 	all sentPart
-	// earlier is the digest of the turns before the index first, and latest has those of the others.
+	// earlier is the digest of the turns before the index first, and latest has the digest of each later turn.
 	first           int
 	earlier, latest []byte
 }

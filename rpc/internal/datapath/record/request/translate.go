@@ -124,7 +124,7 @@ func (c *Call) addBodyUser(user string) {
 	}
 }
 
-// SetAnswer makes a call that of an answer in an imported chat.
+// SetAnswer marks a call as an answer in an imported chat.
 func (c *Call) SetAnswer(a *pb.ImportAnswer) error {
 	v := &Validator{}
 	if a.Id == "" {

@@ -21,7 +21,7 @@ type Update struct {
 	RootID string
 	// FirstToken is the time of the first token in RFC 3339, or empty.
 	FirstToken string
-	// InputTokens are those of its call, for a span that an earlier update showed to be an embedding.
+	// InputTokens is the call's input token count, for a span that an earlier update showed to be an embedding.
 	InputTokens int64
 }
 

@@ -1,6 +1,7 @@
 package routing
 
-// A call that names a user and has another in its request body shows that both are one person.
+// This file handles a call that names one user id in its metadata and another in its request body. Such a call shows
+// that both ids belong to one person.
 
 import (
 	"maps"
@@ -49,7 +50,8 @@ func replaceBodyUser(d *txn.Draft, session *txn.Session, c *request.Prepared) er
 	if n == nil {
 		return nil
 	}
-	if user := c.SessionMetadata[subject.BodyUserKey]; user != "" { // a user_id outranks it in place
+	// If the call names only a user_id, that takes precedence and the body user can stay.
+	if user := c.SessionMetadata[subject.BodyUserKey]; user != "" {
 		named := &pb.Session{Id: n.Id, Metadata: map[string]string{subject.BodyUserKey: user}}
 		screened := &txn.Session{}
 		if err := screenSession(d, screened, named); err != nil {

@@ -142,7 +142,8 @@ func recentSessions(d *txn.Draft, key []byte, c *request.Prepared) (ids []string
 	return ids
 }
 
-// Loose returns the session of a trace's spans if it has neither a key nor a call. Those spans came first.
+// Loose returns the session of a trace's spans if it has neither a key nor a call. Such a session exists when spans
+// arrive before the calls of their trace.
 func Loose(d *txn.Draft, c *request.Prepared) *txn.Session {
 	if c.TraceID == "" || !d.KeepsTraces() {
 		return nil
@@ -187,8 +188,8 @@ func HasSessionKey(d *txn.Draft, s *txn.Session, c *request.Prepared) bool {
 	return s != nil && slices.ContainsFunc(c.SessionKeys, func(key []byte) bool { return stored.HasKey(d.Node(s.ID), key) })
 }
 
-// newestToJoin returns the newest node with a key of a call's trace whose session the call may join, or nil. Among several
-// users, a call without one says nothing about a session with one, and the reverse.
+// newestToJoin returns the newest node under a lookup key of the call's trace whose session the call may join, or nil.
+// If the trace has several users, a response counts only if both the call and its session name a user, or neither does.
 func newestToJoin(d *txn.Draft, key []byte, c *request.Prepared) *pb.Node {
 	for n := range d.Lookup(key, txn.MaxCandidates) {
 		if NamesOtherUser(d, n.SessionId, c) || recorded.HoldsSharedSpans(d.Node(n.SessionId)) {

@@ -27,10 +27,11 @@ func DateOf(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 // RolloverOf returns the position of a session in its series, or nil.
 func RolloverOf(d *txn.Draft, id string) *pb.Rollover { return d.Node(id).GetRecording().GetRollover() }
 
-// SeriesOf returns the id of a session's series, or its own if it is in none.
+// SeriesOf returns the id of a session's series, or the session's id if it is in no series.
 func SeriesOf(d *txn.Draft, id string) string { return cmp.Or(RolloverOf(d, id).GetSeriesId(), id) }
 
-// PerCallPolicy returns the policy of a session with the metadata of a call, or nil if that is not per call. s may be nil.
+// PerCallPolicy returns the retention policy of a session if it is a per-call policy, and otherwise nil. The call's
+// metadata selects the policy if s is nil or names no policy.
 func PerCallPolicy(d *txn.Draft, s *txn.Session, metadata map[string]string) *logpb.RetentionPolicy {
 	if s != nil {
 		if own := d.Node(s.ID).GetSession().GetMetadata(); own[retention.MetadataKey] != "" {
@@ -87,7 +88,8 @@ func HasMessage(d *txn.Draft, s *txn.Session, digest []byte) bool {
 	return len(matching.TreeOf(d, s).Entries(digest[:graph.LookupKeyBytes/2], 1)) > 0
 }
 
-// head returns the session with the latest day in the series of n, if that has the session key too, and otherwise n.
+// head returns the session with the latest day in the series of n, if that session has the session key too, and
+// otherwise n.
 func head(d *txn.Draft, n *pb.Node, key []byte) *pb.Node {
 	if r := RolloverOf(d, n.Id); r != nil {
 		if head := cmp.Or(d.Newest(recorded.HeadKey(r.SeriesId)), d.Node(r.SeriesId)); stored.HasKey(head, key) {

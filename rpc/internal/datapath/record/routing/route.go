@@ -94,7 +94,7 @@ func forDayOfCall(d *txn.Draft, c *request.Prepared, found Candidates) (Candidat
 // A Merge names a session without a key, and the session that it belongs to.
 type Merge struct {
 	From, Into string
-	// Anchor, if not empty, is a node of Into. It leads to the session that a concurrent merge has moved Into to.
+	// Anchor, if not empty, is a node of Into. If a concurrent merge has moved Into, the node shows the new session.
 	Anchor string
 }
 
@@ -133,7 +133,8 @@ func Span(d *txn.Draft, notes *request.Notes, s *request.Span, c *request.Prepar
 	return session, Annotate(d, session, notes, c, session == loose)
 }
 
-// MergeOfLoose returns the merge of a loose session into that of a later span of its trace, or nil. Both may be nil.
+// MergeOfLoose returns the merge of a loose session into the session of a later span of its trace, or nil. Both
+// sessions may be nil.
 func MergeOfLoose(d *txn.Draft, loose, into *txn.Session) *Merge {
 	if loose == nil || into == nil || loose == into {
 		return nil

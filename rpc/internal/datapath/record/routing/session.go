@@ -15,8 +15,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
-// Create plans a new session. One that continues a closed or archived session inherits its key and metadata, so
-// that retention and the erasure of a subject cover both.
+// Create plans a new session. If it continues a closed or archived session (previous), it inherits that session's key
+// and metadata, so that retention and the erasure of a subject cover both.
 func Create(d *txn.Draft, c *request.Prepared, previous *txn.Session) (*txn.Session, error) {
 	if PerCallPolicy(d, previous, c.SessionMetadata) == nil {
 		return CreateInSeries(d, c, previous, nil)
@@ -50,7 +50,8 @@ func CreateInSeries(d *txn.Draft, c *request.Prepared, previous *txn.Session, ro
 	if err := screenSession(d, s, data); err != nil {
 		return nil, err
 	}
-	if previous != nil { // after its own, because a filter uses the first digest of a key
+	// The inherited digests follow the session's own, because a filter uses the first digest of a key.
+	if previous != nil {
 		s.Subjects = subject.Join(s.Subjects, inheritedSubjects(d, previous, sent))
 		if hasOnlyBodyUser(d, previous.ID, c) {
 			s.Subjects = d.Snap.Digester().AddReplaced(s.Subjects, c.BodyUser)
@@ -79,7 +80,7 @@ func setSessionKeys(n *pb.Node, c *request.Prepared) {
 }
 
 // Annotate gives the session the call's metadata under the keys that it lacks. If no session has the call's key
-// (keyIsFree), a session without one takes it.
+// (keyIsFree), a session without a key takes it.
 func Annotate(d *txn.Draft, session *txn.Session, notes *request.Notes, c *request.Prepared, keyIsFree bool) error {
 	if err := replaceBodyUser(d, session, c); err != nil {
 		return err
@@ -146,7 +147,7 @@ func AddSubjectsOf(d *txn.Draft, session, from *txn.Session) {
 	}
 }
 
-// WithOtherSubjects adds to a session's subject digests those of the sent entries that its metadata does not have. A key
+// WithOtherSubjects adds to a session's subject digests the digests of the sent entries that its metadata lacks. A key
 // keeps its first value, but the erasure of a second user of the session must find it too.
 func WithOtherSubjects(d *txn.Draft, subjects string, sent, stored map[string]string) string {
 	for key, value := range sent {
@@ -158,7 +159,7 @@ func WithOtherSubjects(d *txn.Draft, subjects string, sent, stored map[string]st
 }
 
 // screenSession passes new metadata of a session to the plugins. The erasure of a subject must still find the session
-// by the entries that they mask, so it keeps digests of those.
+// by the entries that they mask, so the session keeps digests of those entries.
 func screenSession(d *txn.Draft, of *txn.Session, s *pb.Session) error {
 	sent := maps.Clone(s.Metadata)
 	refusal, err := d.Txn.ScreenSession(s)
@@ -178,7 +179,7 @@ func CopiedMetadata(d *txn.Draft, source *txn.Session) map[string]string {
 }
 
 // inheritedSubjects returns the digests that a session passes on to its successor. The call's user replaces a masked
-// user, as it replaces a visible one. Another user does not inherit a replaced one.
+// user, as it replaces a visible one. A successor with another user does not inherit the digests of replaced users.
 func inheritedSubjects(d *txn.Draft, previous *txn.Session, ofCall map[string]string) string {
 	subjects := previous.Subjects
 	metadata := d.Node(previous.ID).GetSession().GetMetadata()

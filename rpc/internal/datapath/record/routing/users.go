@@ -20,8 +20,9 @@ func HaveOtherUsers(d *txn.Draft, a, b *txn.Session) bool {
 	return d.UsersOf(a.ID).Differ(d.UsersOf(b.ID))
 }
 
-// NamesOtherUser reports whether a session and a call each name a user, and not the same. Two users can have the same
-// trace, or the same history, such as a greeting.
+// NamesOtherUser reports whether a session and a call each name a user, and the users differ. Routing checks this
+// before it joins a call to a session by trace or by history, because two users can share a trace, or have the same
+// history, such as a greeting.
 func NamesOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
 	if !d.KeepsTraces() || !c.NamesUser() || hasOnlyBodyUser(d, sessionID, c) {
 		return false
@@ -44,7 +45,8 @@ func NamesOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
 	return d.UsersOf(sessionID).Differ(d.Snap.Digester().Users(c.SessionMetadata, nil))
 }
 
-// IsMisplaced reports whether a call joined the session of another user or key by its trace, before its own was known.
+// IsMisplaced reports whether a stored call is in the session of another user or session key, and can leave it. That
+// happens if the call was routed by its trace before its own user or key was known.
 func IsMisplaced(d *txn.Draft, c *request.Prepared) bool {
 	if !c.SeveralUsers && c.ProvisionalKey == "" {
 		return false

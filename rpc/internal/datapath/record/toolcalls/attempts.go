@@ -16,12 +16,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// An attempt is the relation of an execution to the one that decided the outcome of an invocation.
+// An attempt is the relation of an execution to the execution that decided the outcome of an invocation.
 type attempt int
 
 const (
 	sameAttempt attempt = iota
-	// earlierAttempt ended before the deciding one began, and laterAttempt began after that had failed.
+	// earlierAttempt ended before the deciding one began, and laterAttempt began after the deciding one had failed.
 	earlierAttempt
 	laterAttempt
 )

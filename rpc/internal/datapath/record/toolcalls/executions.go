@@ -97,8 +97,8 @@ func (w Writer) addInvocation(e *request.Execution, responses iter.Seq[*pb.Node]
 	return w.complete(n, e)
 }
 
-// callerOf returns the response that asked for an execution, or nil. That is the last one that ended before it, unless the
-// execution is Streamed.
+// callerOf returns the response that asked for an execution, or nil. That is the last response that ended before it,
+// unless the execution is Streamed.
 func callerOf(d *txn.Draft, e *request.Execution, responses iter.Seq[*pb.Node]) (caller *pb.Node) {
 	start := stored.FirstTime(e.Requested, e.Start, e.End, d.Snap.Now)
 	fitsBetter := func(at, best time.Time) bool {

@@ -98,7 +98,8 @@ func setOutcome(n *pb.Node, text *string, failed bool) {
 }
 
 // StoreResult joins a tool result with its invocation. It returns the invocation's id, or "" if a plugin refuses. handled
-// is false if the result needs a node of its own: the invocation is gone or has another one, as when a client shortens it.
+// is false if the result needs a node of its own: the invocation is gone or has another result, as when a client
+// shortens it.
 func (w Writer) StoreResult(tool *pb.Node, in *request.Message, field string) (id string, handled bool) {
 	if tool.GetToolInvocation() == nil {
 		return "", false
@@ -120,8 +121,8 @@ func (w Writer) StoreResult(tool *pb.Node, in *request.Message, field string) (i
 	return n.Id, true
 }
 
-// StoreHosted plans the invocations of the hosted tools in a planned response, after those of its tool calls, unless a
-// history has given it those already.
+// StoreHosted plans the invocations of the hosted tools in a planned response, after the invocations of its tool calls.
+// It does nothing if a resent history has added them already.
 func (w Writer) StoreHosted(response *pb.Node, m message.Message, field string) {
 	r := response.Recording
 	if len(r.ToolInvocationIds) != len(m.ToolCalls) {
