@@ -16,8 +16,10 @@ const maxUsers = 32
 func describingPairs(f jsonvalue.Fields) []records.Pair {
 	describing := jsonvalue.Fields{}
 	for key, raw := range f {
-		isList := raw[0] == '['
-		if key != "role" && !isList && !slices.Contains(payloadKeys, key) {
+		if key == "role" || slices.Contains(payloadKeys, key) {
+			continue
+		}
+		if isList := raw[0] == '['; !isList {
 			describing[key] = raw
 		}
 	}
