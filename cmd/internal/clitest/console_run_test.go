@@ -188,8 +188,16 @@ func TestEditedItemsFailOnlyTheGateThatRequiresEvidence(t *testing.T) {
 	report := s.command("dataset", "compare", "fees", "before", "after", "-o", "json")
 	idOf := func(side string) string { return submatchOf(t, report, `"`+side+`":\s*\{\s*"id":\s*"(.*?)"`) }
 	results := "dataset-results?baseline=" + idOf("baseline") + "&candidate=" + idOf("candidate")
-	page.open(results).want(200, "1 of 2 paired items were edited")
+	page.open(results).want(200, "1 of 2 paired items were edited", `repeat the run "before"`, "the item was edited")
+	for format, want := range map[string]string{"table": " (edited)", "csv": ",true"} {
+		if got := s.command("dataset", "compare", "fees", "before", "after", "-o", format); strings.Count(got, want) != 1 {
+			t.Errorf("want %q once in:\n%s", want, got)
+		}
+	}
 	run("before", "Paris")
 	gate("--require-evidence", 0, false)
-	page.open(results).want(200).without("were edited")
+	page.open(results).want(200).without("were edited").without("was edited")
+	run("after", "Rome")
+	replayServer(s.api).must(t, "id,input,expected\n2,b,Paris\n", "dataset", "import", "fees", "-")
+	page.open(results).want(200, `repeat the run "after"`)
 }

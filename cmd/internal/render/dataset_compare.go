@@ -18,6 +18,8 @@ const FormatMarkdown Format = "markdown"
 const (
 	maxMarkdownItems = 50
 	maxMarkdownRunes = 120
+	// editedReason is how the server begins the reason of a pair whose item was edited.
+	editedReason = "the item was edited"
 )
 
 // worseFirst returns pairs in the order of the values of DatasetRunPair.change.
@@ -28,6 +30,9 @@ func worseFirst(pairs []*pb.DatasetRunPair) []*pb.DatasetRunPair {
 	})
 }
 
+// isEdited reports whether the runs tested different versions of a pair's item.
+func isEdited(pair *pb.DatasetRunPair) bool { return strings.HasPrefix(pair.Reason, editedReason) }
+
 func pairsSheet(reply *pb.CompareDatasetRunsResponse) Sheet {
 	var items [][]*pb.DatasetRunItem
 	for _, pair := range reply.Pairs {
@@ -37,6 +42,12 @@ func pairsSheet(reply *pb.CompareDatasetRunsResponse) Sheet {
 	s.heading = append(s.heading, "change")
 	for i, pair := range reply.Pairs {
 		s.rows[i] = append(s.rows[i], pair.Change)
+	}
+	if slices.ContainsFunc(reply.Pairs, isEdited) {
+		s.heading = append(s.heading, "edited")
+		for i, pair := range reply.Pairs {
+			s.rows[i] = append(s.rows[i], fmt.Sprint(isEdited(pair)))
+		}
 	}
 	return s
 }
@@ -119,8 +130,12 @@ func comparedItems(reply *pb.CompareDatasetRunsResponse) Sheet {
 	names, _ := runScoreNames(reply.Baseline, reply.Candidate)
 	s := Sheet{heading: []string{"item", "change", "scores", "baseline", "candidate"}}
 	for _, p := range worseFirst(reply.Pairs) {
+		change := p.Change
+		if isEdited(p) {
+			change += " (edited)"
+		}
 		s.rows = append(s.rows, []string{
-			cmp.Or(p.Baseline, p.Candidate).GetItemId(), p.Change, scoreChanges(p, names), outputCell(p.Baseline), outputCell(p.Candidate),
+			cmp.Or(p.Baseline, p.Candidate).GetItemId(), change, scoreChanges(p, names), outputCell(p.Baseline), outputCell(p.Candidate),
 		})
 	}
 	return s
@@ -165,8 +180,12 @@ func RunComparisonMarkdown(reply *pb.CompareDatasetRunsResponse, notes []string)
 	items := Sheet{heading: []string{"item", "change", "reason", "baseline", "candidate"}}
 	listed := int(v.Worse + v.Crashed + v.Missing + v.Changed)
 	for _, p := range worseFirst(reply.Pairs)[:min(listed, len(reply.Pairs), maxMarkdownItems)] {
+		reason := cmp.Or(p.Reason, p.Candidate.GetError())
+		if p.Reason == editedReason && p.Candidate.GetError() != "" {
+			reason += "; " + p.Candidate.GetError()
+		}
 		items.rows = append(items.rows, []string{
-			markdownCell(cmp.Or(p.Baseline, p.Candidate).GetItemId()), p.Change, markdownCell(cmp.Or(p.Reason, p.Candidate.GetError())),
+			markdownCell(cmp.Or(p.Baseline, p.Candidate).GetItemId()), p.Change, markdownCell(reason),
 			markdownCell(valueCell(p.Baseline.GetOutput())), markdownCell(valueCell(p.Candidate.GetOutput())),
 		})
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -21,6 +22,9 @@ type comparedItem struct {
 	numbered bool
 	// before and after are the means of the two runs. One may be nil, and both are until the item is loaded.
 	before, after *outcome
+	// current is the content of the stored item. It and isEdited are valid once wasEdited has set hasContents.
+	current               contentDigest
+	hasContents, isEdited bool
 }
 
 // A pair has all results of an item with numbered repetitions, or else one from each run. Either side may be empty.
@@ -65,7 +69,7 @@ func (s *Service) CompareRuns(ctx context.Context, req *pb.CompareDatasetRunsReq
 		if isFirst {
 			r.ok(c.checkNames(reply.Baseline.Summary, reply.Candidate.Summary))
 			reply.Verdict = c.verdict()
-			r.addEditedItems(reply.Verdict, pairs)
+			r.addEditedItems(reply, pairs)
 			r.warnings = append(r.warnings, c.judgeWarnings(reply.Baseline, reply.Candidate)...)
 		}
 		r.fits(reply)
@@ -190,9 +194,13 @@ func (r *reader) showPair(c *comparison, p *pair) *pb.DatasetRunPair {
 		change, _ := c.classify(baseline, candidate)
 		return change == p.change
 	}
+	reason := p.reason
+	if r.wasEdited(p) {
+		reason = strings.TrimSuffix(editedReason+"; "+reason, "; ")
+	}
 	return &pb.DatasetRunPair{
 		Baseline:  r.showExample(c, p.baseline, p.candidate, func(o *outcome) bool { return showsChange(o, p.item.after) }),
 		Candidate: r.showExample(c, p.candidate, p.baseline, func(o *outcome) bool { return showsChange(p.item.before, o) }),
-		Change:    p.change.String(), Reason: p.reason,
+		Change:    p.change.String(), Reason: reason,
 	}
 }

@@ -253,13 +253,30 @@ func TestEditedItemsAreMissingEvidence(t *testing.T) {
 			f.want(fmt.Sprint("same 8 ", c.want, " ", c.want), v.Outcome, v.Same, v.EditedItems, len(v.MissingEvidence))
 			for _, gap := range v.MissingEvidence {
 				f.want("edited_items true", gap.Kind, strings.Contains(gap.Message, "1 of 8 paired items"))
+				f.want("true", strings.Contains(gap.Message, "repeat both runs"))
 			}
 			run("a")
-			f.want("1", verdict().EditedItems)
+			f.want("1 true", verdict().EditedItems, strings.Contains(verdict().MissingEvidence[0].Message, `repeat the run "b"`))
 			run("b")
 			f.want("0 0", verdict().EditedItems, len(verdict().MissingEvidence))
 		})
 	}
+}
+
+func TestAnEditedPairIsMarkedOnEveryPage(t *testing.T) {
+	f := start(t)
+	f.putResults("a", scored(1), scored(1), scored(1))
+	f.g.Now = f.g.Now.Add(time.Minute)
+	do(f, f.PutItem, `{"dataset": "d", "id": "1", "input": "new"}`)
+	f.putResults("b", scored(1), scored(1), scored(1))
+	var reasons []string
+	token := ""
+	for range 3 {
+		page := do(f, f.CompareRuns, `{%s, "limit": 1, "page_token": %q}`, bothRuns, token)
+		reasons = append(reasons, page.Pairs[0].Reason)
+		token = page.NextPageToken
+	}
+	f.want("|the item was edited|", strings.Join(reasons, "|"))
 }
 
 func TestAResultCountsWithTheVersionThatItRead(t *testing.T) {

@@ -17,6 +17,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
+// editedReason begins the reason of such a pair. The command line looks for it.
+const editedReason = "the item was edited"
+
 // A contentDigest identifies what a result was tested against. It is zero if that is unknown.
 type contentDigest [sha256.Size]byte
 
@@ -32,6 +35,11 @@ func digestOfContent(texts ...string) contentDigest {
 	}
 	encoded, _ := json.Marshal(values) // it takes all decoded JSON
 	return sha256.Sum256(encoded)
+}
+
+func contentOfItem(version *pb.Node) contentDigest {
+	item := itemOf(version)
+	return digestOfContent(item.Input, item.Variables, item.ExpectedOutput)
 }
 
 // itemTime returns the time at which a result read its item, or zero if the application holds the item.
@@ -67,13 +75,13 @@ func (r *reader) findContents(it *comparedItem) {
 		return
 	}
 	assign := func(version *pb.Node) {
-		item := itemOf(version)
-		content := digestOfContent(item.Input, item.Variables, item.ExpectedOutput)
+		content := contentOfItem(version)
 		for len(pending) > 0 && !since(version).After(pending[0].itemTime) {
 			pending[0].content = content
 			pending = pending[1:]
 		}
 	}
+	it.current = contentOfItem(current)
 	assign(current)
 	for version := range r.lookup(versions.of(current.GetId())) {
 		assign(version)
@@ -92,25 +100,58 @@ func contentsOf(side []*outcome) map[contentDigest]bool {
 	return contents
 }
 
+// wasEdited reports whether the runs tested different versions of a pair's item. The pair must be classified.
+func (r *reader) wasEdited(p *pair) bool {
+	if len(p.baseline) == 0 || len(p.candidate) == 0 {
+		return false
+	}
+	if it := p.item; !it.hasContents {
+		r.findContents(it)
+		before := contentsOf(it.baseline)
+		after := contentsOf(it.candidate)
+		it.isEdited = len(before) > 0 && len(after) > 0 && !maps.Equal(before, after)
+		it.hasContents = true
+	}
+	return p.item.isEdited
+}
+
+// isOutdated reports whether any result of one run is known to have tested other content than the item has now.
+func (it *comparedItem) isOutdated(side []*outcome) bool {
+	contents := contentsOf(side)
+	delete(contents, it.current)
+	return it.current != contentDigest{} && len(contents) > 0
+}
+
 // addEditedItems counts the items that differ between the runs, as missing evidence. The pairs must be classified.
-func (r *reader) addEditedItems(v *pb.DatasetVerdict, pairs []*pair) {
+func (r *reader) addEditedItems(reply *pb.CompareDatasetRunsResponse, pairs []*pair) {
+	v := reply.Verdict
 	paired := map[*comparedItem]bool{}
+	var isBaselineOutdated, isCandidateOutdated bool
 	for _, p := range pairs {
 		if len(p.baseline) == 0 || len(p.candidate) == 0 || paired[p.item] {
 			continue
 		}
 		paired[p.item] = true
-		r.findContents(p.item)
-		before := contentsOf(p.item.baseline)
-		after := contentsOf(p.item.candidate)
-		if len(before) > 0 && len(after) > 0 && !maps.Equal(before, after) {
+		if r.wasEdited(p) {
 			v.EditedItems++
+			isBaselineOutdated = isBaselineOutdated || p.item.isOutdated(p.item.baseline)
+			isCandidateOutdated = isCandidateOutdated || p.item.isOutdated(p.item.candidate)
 		}
 	}
-	if v.EditedItems > 0 {
-		const format = "the input, variables or expected output of %d of %d paired items were edited between the runs; " +
-			"repeat the older run"
-		gap := &pb.EvidenceGap{Kind: "edited_items", Message: fmt.Sprintf(format, v.EditedItems, len(paired))}
-		v.MissingEvidence = slices.Insert(v.MissingEvidence, 0, gap)
+	if v.EditedItems == 0 {
+		return
 	}
+	outdated := "the run whose items are outdated" // the application holds them
+	switch {
+	case isBaselineOutdated && isCandidateOutdated:
+		outdated = "both runs"
+	case isBaselineOutdated:
+		outdated = fmt.Sprintf("the run %q", reply.Baseline.Name)
+	case isCandidateOutdated:
+		outdated = fmt.Sprintf("the run %q", reply.Candidate.Name)
+	}
+	const format = "the input, variables or expected output of %d of %d paired items were edited between the runs; " +
+		"repeat %s on the current items, under a new name if a judge has changed too"
+	gap := &pb.EvidenceGap{Kind: "edited_items", Message: fmt.Sprintf(format, v.EditedItems, len(paired), outdated)}
+	v.MissingEvidence = slices.Insert(v.MissingEvidence, 0, gap)
 }
