@@ -101,10 +101,11 @@ func TestAChangedJudgeFailsOnlyTheCheckThatRequiresEvidence(t *testing.T) {
 	}
 	postRows(t, "http://"+s.api+"/v1/calls:batch", "calls", calls)
 	postRows(t, "http://"+s.api+"/v1/scores/batch", "scores", scores)
+	const command = "memory-graph score run --replace --score polite --after 2025-03-01T00:00:00Z --model m polite"
 	for flags, code := range map[string]int{"--check": exitOK, "--check -o markdown": exitOK, "--require-evidence": exitFailed} {
 		args := "changes --after 2025-03-02T00:00:00Z --before 2025-03-03T00:00:00Z " + flags + " --address " + s.api
 		r := execute(t, "", strings.Fields(args)...)
-		if r.code != code || !strings.Contains(r.out, "A judge changed\n") || !strings.Contains(r.out, "score run --replace") {
+		if r.code != code || !strings.Contains(r.out, "A judge changed\n") || !strings.Contains(r.out, command) {
 			t.Errorf("%s: got %d, want %d:\n%s%s", flags, r.code, code, r.out, r.err)
 		}
 	}

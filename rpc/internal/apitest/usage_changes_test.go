@@ -287,16 +287,17 @@ func TestChangesNameAJudgeThatChanged(t *testing.T) {
 	parts := map[string]string{
 		"back":    "(version 1 with large gave 40 scores before and 39 now; version 2 with large gave 0 scores before and 1 now)",
 		"<model>": "(version 1 with small gave 40 scores before and 0 now; version 1 with large gave 0 scores before and 40 now)",
-		"solved":  "since 2025-03-08T00:20:00Z again with memory-graph score run --replace.",
+		"solved":  "again: memory-graph score run --replace --score solved --after 2025-03-08T00:20:00Z --model large solved",
 		"many":    "; and 75 more)",
 	}
 	want("at first", &pb.PeriodRequest{}, parts)
-	w.page("health?"+secondDay, "No clear rise", `<p class="alert warn"><b>A judge changed.</b> <bdi>&lt;model&gt;: its judge`).without("Not tested")
+	w.page("health?"+secondDay, "No clear rise", `<p class="alert warn"><b>A judge changed.</b> <bdi>&lt;model&gt;: several`,
+		`--score &#39;&#34;&lt;model&gt;&#34;&#39;`, `--model large &#39;&lt;model&gt;&#39;`).without("Not tested")
 	put(replaced)
 	delete(parts, "many")
 	want("after replacing", &pb.PeriodRequest{}, parts)
 	a.archiveEverySession()
-	parts["solved"] = "--replace, after you restore their archived sessions."
+	parts["solved"] = "again, after you restore their archived sessions: memory-graph"
 	want("after archival", &pb.PeriodRequest{}, parts)
 	parts = map[string]string{"<model>": "before and 20 now", "solved": "before and 20 now"}
 	want("without staging", &pb.PeriodRequest{ExcludeEnvironment: "staging"}, parts)

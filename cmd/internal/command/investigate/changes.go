@@ -34,7 +34,8 @@ The environment experiment is left out unless --environment names it.`,
 			selection.ExcludeExperiments()
 			cmd.Flags().StringArrayVar(&req.LowScore, "low-score", nil, "what counts as a low score, such as tone=rude; may be repeated")
 			cmd.Flags().BoolVar(&check.requested, "check", false, "exit with 1 if something got worse")
-			cmd.Flags().BoolVar(&check.requireEvidence, "require-evidence", false, "like --check, and also exit with 1 if there is too little evidence")
+			cmd.Flags().BoolVar(&check.requireEvidence, "require-evidence", false,
+				"like --check, and also exit with 1 if there is too little evidence; an undecided version changes no exit code")
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
 			if err := selection.Fill(ctx, c, req); err != nil {

@@ -141,13 +141,15 @@ func TestACanaryWithSparseVotesIsFoundOrUndecided(t *testing.T) {
 
 func TestOnlyAVersionThatScoresCannotDecideIsUndecided(t *testing.T) {
 	const intro = "helpful: too few scores to decide whether a new version is worse. The prompt support 2 "
-	const figures = intro + "has bad scores in %s, against 30 of 300 traces (10%%) without it (rated sessions: %d)."
+	const advice = " A version needs this score in at least 10 sessions, and in more if it looks worse. " +
+		"Collect or add scores of this name, and compare again."
+	const figures = intro + "has bad scores in %s, against 30 of 300 traces (10%%) without it (rated sessions: %d)." + advice
 	// The version has 30 of the second week's 330 sessions. A tenth of the others have a bad vote.
 	for name, c := range map[string]struct {
 		rated, bad         int
 		verdict, undecided string
 	}{
-		"no votes":       {0, 0, "steady", intro + "has no score yet."},
+		"no votes":       {0, 0, "steady", intro + "has no score yet." + advice},
 		"few votes":      {4, 4, "steady", fmt.Sprintf(figures, "4 of 4 traces (100%)", 4)},
 		"a little worse": {20, 6, "steady", fmt.Sprintf(figures, "6 of 20 traces (30%)", 20)},
 		"as good":        {20, 2, "steady", ""},

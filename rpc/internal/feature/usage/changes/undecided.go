@@ -119,5 +119,9 @@ func undecided(doubts []doubt, findings []*pb.ChangeFinding) (entries []*pb.Unte
 		name := strings.TrimSpace(d.Kind + " " + d.Name + " " + d.Version)
 		entries[len(entries)-1].Detail += fmt.Sprintf(" The %s %s.", name, d.figures)
 	}
+	for _, entry := range entries {
+		entry.Detail += fmt.Sprintf(" A version needs this score in at least %d sessions, and in more if it looks worse. "+
+			"Collect or add scores of this name, and compare again.", minRatedSessions)
+	}
 	return entries
 }
