@@ -135,7 +135,10 @@ func TestSheetShowsAnAgentsQuestionsAndKeepsLongInputs(t *testing.T) {
 	const all = "dataset-items?as_json=true&include_archived=true"
 	before := u.api(all, "").want(200, `lastusermessage\":\"mine`).text
 	u.upload("a.xlsx", sheet, "replace", "1").want(200, "0 archived")
-	u.upload("a.xlsx", sheet, "dataset", "new").want(400, "row 3", "has no item with the row")
+	if text := u.upload("a.xlsx", sheet).want(200).text; strings.Contains(text, "was ignored") || strings.Contains(text, "is now text") {
+		t.Errorf("an unchanged sheet got a note: %s", text)
+	}
+	u.upload("a.xlsx", sheet, "dataset", "new").want(400, "row 3", "has no item with the row", "deleted or erased")
 	u.api("datasets/new", "").want(404)
 	u.api("datasets", `{"name":"other"}`).want(200)
 	u.upload("a.xlsx", sheet, "dataset", "other").want(400, "has no item with the row")
@@ -144,7 +147,8 @@ func TestSheetShowsAnAgentsQuestionsAndKeepsLongInputs(t *testing.T) {
 
 	edited := fmt.Sprintf("id,%s,input,expected_output,variables,json_columns\nagent,ignored,%s,Yes.,%s,input\n",
 		question, rows[1]["input"], rows[1]["variables"])
-	u.upload("a.csv", edited, "replace", "1").want(200)
+	u.upload("a.csv", "id,input\nshort,\""+strings.ReplaceAll(rows[4]["input"], `"`, `""`)+"\"\n").want(200, "is now text", "name it: 1")
+	u.upload("a.csv", edited, "replace", "1").want(200, "and was ignored: 1")
 	lines := u.open(casesAsLines).want(200, `"expected_output":"Yes."`, `"content":"`+long, fmt.Sprintf(`"variables":{"history":"%s"}`, long))
 	if strings.Contains(lines.text, "ignored") {
 		t.Error("the column of questions was stored")

@@ -89,5 +89,6 @@ func TestImportedDatasetItemsAreErasedWithTheirSources(t *testing.T) {
 	}
 
 	items += `{"input": "fig", "source_trace_id": "unknown"}`
-	run(items, "dataset import items - -o json", `"item_count": 5`, "the source of 3 of 5 rows is not in this cluster")
+	run(items, "dataset import items - -o json", `"item_count": 5`, `the source of 3 of 5 rows is not in this cluster (first: item "copy-`)
+	run(items, "dataset import items -", "", "may have been erased")
 }

@@ -90,7 +90,6 @@ func textOf(value json.RawMessage) (text string) {
 // item reads a row. Without an id, its content and its dataset decide the id.
 func (r itemRow) item(dataset string, hasCaseColumn bool) (*pb.DatasetItem, error) {
 	id := textOf(r.take("id"))
-	r.take(questionColumn)
 	item := &pb.DatasetItem{
 		Dataset:          dataset,
 		SourceResponseId: textOf(r.take("source_response_id")),
@@ -144,6 +143,8 @@ type fileItem struct {
 	// isVariables is set if the columns became variables.
 	isVariables bool
 	header      []string
+	// question is the cell of questionColumn.
+	question string
 	// The values that the sheet left out, which the stored item must supply.
 	keepsInput, keepsVariables bool
 }
@@ -152,7 +153,7 @@ func (i fileItem) needsStoredItem() bool { return i.keepsInput || i.keepsVariabl
 
 func (i fileItem) lacksStoredItem(dataset string) error {
 	return cli.Usagef("%s: a value of this row was too long for the sheet, and dataset %q has no item with the row's id; "+
-		"import the sheet into its own dataset, remove the row, or %s", i.where, dataset, sheetAlternative)
+		"remove the row if its item was deleted or erased; to copy items to another dataset, %s", i.where, dataset, sheetAlternative)
 }
 
 // An ItemFile is a file of dataset items.
@@ -185,6 +186,7 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 		if err := itemRow(row).decodeMarked(unknownMarks); err != nil {
 			return err
 		}
+		read.question = textOf(itemRow(row).take(questionColumn))
 		read.isChat = row.Values["messages"] != nil
 		hasCaseColumn = hasCaseColumn || containsAny(row.Header, caseColumns) || containsAny(slices.Collect(maps.Keys(row.Values)), caseColumns)
 		item, err := itemRow(row).item(dataset, hasCaseColumn)

@@ -5,9 +5,11 @@ package improve
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -39,6 +41,17 @@ func membersDigest(value string) digest {
 	return sha256.Sum256(fmt.Appendf(nil, "%x", members)) // fmt sorts the keys
 }
 
+// wordsDigest ignores the spaces and line breaks of a text.
+func wordsDigest(text string) digest {
+	return sha256.Sum256([]byte(strings.Join(strings.Fields(text), " ")))
+}
+
+// isJSONAsText reports whether a value is a string that spells a stored JSON value.
+func isJSONAsText(value string, stored digest) bool {
+	text := textOf(json.RawMessage(value))
+	return valueDigest(value) != stored && json.Valid([]byte(text)) && valueDigest(text) == stored
+}
+
 // A testCase identifies what an item asks.
 type testCase struct{ input, variables digest }
 
@@ -48,6 +61,7 @@ func hasCase(item *pb.DatasetItem) bool { return item.Json.Input+item.Json.Varia
 type itemState struct {
 	testCase
 	expected, metadata digest
+	question           digest
 	sources            [3]string
 	archived           bool
 	collected          bool
@@ -58,6 +72,7 @@ func stateOf(item *pb.DatasetItem) *itemState {
 		testCase:  testCase{valueDigest(item.Json.GetInput()), membersDigest(item.Json.GetVariables())},
 		expected:  valueDigest(item.Json.GetExpectedOutput()),
 		metadata:  membersDigest(item.Json.GetMetadata()),
+		question:  wordsDigest(questionCell(item)),
 		sources:   [3]string{item.SourceResponseId, item.SourceTraceId, item.SourceSpanId},
 		archived:  item.GetArchived(),
 		collected: hasSource(item),
@@ -72,6 +87,8 @@ type merge struct {
 	stored  map[string]*itemState
 	// The ids of the rows that got another id, that were archived, and that have an empty cell for a stored value.
 	renamed, archived, emptied []string
+	// The ids of the rows that turn a JSON value into text, and whose cell of questionColumn was edited.
+	unmarked, reworded []string
 }
 
 // derivedID is the id of a row whose own id is taken by another dataset.
@@ -83,6 +100,7 @@ func (m *merge) derivedID(id string) string {
 // match reads the dataset, and gives each row the id under which an earlier import stored it.
 func (m *merge) match(ctx context.Context, rows []fileItem) error {
 	all := &pb.ListDatasetItemsRequest{Dataset: m.dataset, IncludeArchived: true, AsJson: true, Limit: itemsPerPage}
+	all.ChatRequest = slices.ContainsFunc(rows, func(row fileItem) bool { return row.question != "" })
 	for page, err := range client.Pages(ctx, datasets(m.Call).ListItems, all) {
 		if err != nil {
 			return err
@@ -102,8 +120,22 @@ func (m *merge) match(ctx context.Context, rows []fileItem) error {
 		if row.isVariables && old != nil && old.input != noValue {
 			return cli.Usagef("%s: item %q has an input, but the file has no such column; --column NAME=input names it", row.where, row.Id)
 		}
+		if old != nil {
+			m.noteSurprises(row, old)
+		}
 	}
 	return nil
+}
+
+// noteSurprises finds the edits of a sheet that have no effect, or one that the sheet does not show.
+func (m *merge) noteSurprises(row fileItem, old *itemState) {
+	hasSameInput := row.Json.Input == "" || valueDigest(row.Json.Input) == old.input
+	if hasSameInput && row.question != "" && wordsDigest(row.question) != old.question {
+		m.reworded = append(m.reworded, row.Id)
+	}
+	if isJSONAsText(row.Json.Input, old.input) || isJSONAsText(row.Json.ExpectedOutput, old.expected) {
+		m.unmarked = append(m.unmarked, row.Id)
+	}
 }
 
 func isMetadataColumn(name string) bool {
@@ -187,6 +219,8 @@ func (m *merge) finish(ctx context.Context, rows []fileItem) error {
 		}
 	}
 	m.report("note: rows that got a new id, because another dataset has theirs", m.renamed)
+	m.report(fmt.Sprintf("note: rows whose %q differs from their input, and was ignored", questionColumn), m.reworded)
+	m.report("warning: rows whose JSON input or expected output is now text, because "+marksColumn+" does not name it", m.unmarked)
 	m.report("warning: older items that have the same input as a row, and stay beside it", outdated)
 	if !m.replace {
 		m.report("warning: rows whose items stay archived, unless --replace restores them", m.archived)

@@ -163,6 +163,11 @@ func metadataColumns(items []*pb.DatasetItem) []string {
 	return memberColumns(keys)
 }
 
+// questionCell needs an item that was read with its chat request.
+func questionCell(item *pb.DatasetItem) string {
+	return tablefile.ReadableCell(evaluate.LastUserMessage(item))
+}
+
 // A sheet collects the items of a workbook.
 type sheet struct {
 	items []*pb.DatasetItem
@@ -176,7 +181,7 @@ type sheet struct {
 
 // add takes an item that was read with its chat request, and removes what the sheet does not hold.
 func (s *sheet) add(item *pb.DatasetItem) {
-	question := tablefile.ReadableCell(evaluate.LastUserMessage(item))
+	question := questionCell(item)
 	item.ChatRequest = nil
 	values := item.Json
 	input, isJSON := cellOf(values.Input)

@@ -69,8 +69,9 @@ func (m *merge) putItems(ctx context.Context, items []fileItem) (linked int, _ e
 	var missing []string
 	defer func() {
 		if len(missing) > 0 {
-			fmt.Fprintf(m.Stderr, "warning: the source of %d of %d rows is not in this cluster (first: %s). They are stored, but an "+
-				"erasure of their user may miss them; delete them if that user was erased\n", len(missing), len(items), missing[0])
+			fmt.Fprintf(m.Stderr, "warning: the source of %d of %d rows is not in this cluster (first: %s), and may have been erased. "+
+				"They are stored, and an erasure of their user may miss them. If that user was erased, "+
+				"delete each with: memory-graph dataset delete DATASET --item ID\n", len(missing), len(items), missing[0])
 		}
 	}()
 	for _, item := range items {
@@ -83,7 +84,7 @@ func (m *merge) putItems(ctx context.Context, items []fileItem) (linked int, _ e
 		case found:
 			linked++
 		case namesSource:
-			missing = append(missing, item.where)
+			missing = append(missing, fmt.Sprintf("item %q in %s", item.Id, item.where))
 		}
 	}
 	return linked, nil
