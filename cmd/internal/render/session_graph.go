@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 
@@ -131,15 +132,22 @@ func (g *SessionGraph) Diagram(format Format) (text string, warnings []string) {
 		d.addNode(0, &pb.ProvenanceNode{Type: pb.NodeType_NODE_TYPE_SESSION, Archived: true}, true)
 		warnings = append(warnings, "the session is archived; restore it with: memory-graph archive restore "+g.id)
 	}
+	incomplete := 0
 	for _, n := range g.nodes {
+		if n.Truncated || n.allEdges > n.drawnEdges {
+			incomplete++
+		}
 		d.addNode(n.number, n.ProvenanceNode, n.isElsewhere, n.notes()...)
 		if n.quarantined || n.Status == "failed" {
 			fmt.Fprintf(d, d.mark, n.number)
 		}
 	}
+	if incomplete > 0 {
+		warnings = append(warnings, fmt.Sprintf(`the diagram leaves out edges of %d nodes, whose labels say "more edges"`, incomplete))
+	}
 	for _, e := range g.edges {
 		line := d.edge
-		if e.id == "" {
+		if e.relation != strings.ToUpper(e.relation) { // a stored edge is in capitals, and has no id once it is archived
 			line = d.dottedEdge
 		}
 		fmt.Fprintf(d, line, g.byID[e.from].number, g.byID[e.to].number, d.escapeRelation(e.relation))

@@ -50,7 +50,7 @@ func TestTheGraphOfASessionFollowsArchivalAndErasure(t *testing.T) {
 	w.call(graphOf(live), "").want(200, "REFERENCES", "other session")
 	f.archiveNow(archived.SessionId)
 	w.call(graphOf(archived), "").want(200, "This session is archived").without("zebra")
-	w.call(graphOf(live), "").want(200, "REFERENCES", ">archived<").without("zebra")
+	w.call(graphOf(live), "").want(200, "REFERENCES", ">archived<").without("zebra", `class="dotted"`)
 	must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{User: "ada"}))
 	f.finishErasures()
 	w.call(graphOf(archived), "").want(404)

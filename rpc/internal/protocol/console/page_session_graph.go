@@ -30,6 +30,9 @@ type graphEdge struct {
 	From, To *graphCard
 }
 
+// IsStored reports whether the edge is a stored one, whose relation is in capitals. An archived one has no id.
+func (e *graphEdge) IsStored() bool { return e.Relation == strings.ToUpper(e.Relation) }
+
 // IsFar reports whether the card stands for a node of another page or session.
 func (c *graphCard) IsFar() bool { return c.Place == "other_page" || c.Place == "other_session" }
 

@@ -98,8 +98,8 @@ func drawSession(cards []*graphCard, edges []*graphEdge) *sessionPicture {
 			p.addDirect(e)
 		}
 	}
-	// Dotted wires come first, because their casings would interrupt the others.
-	slices.SortStableFunc(p.Lines, func(a, b graphWire) int { return cmp.Compare(a.Id, b.Id) })
+	// Dotted wires come first, because their casings would interrupt the others. Their relations are in lower case.
+	slices.SortStableFunc(p.Lines, func(a, b graphWire) int { return cmp.Compare(b.Relation, a.Relation) })
 	p.Width = sideX + sideCardWidth
 	return p
 }
