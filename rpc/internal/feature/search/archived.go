@@ -79,7 +79,8 @@ func (s *searcher) selectsArchived(rows *derived.Reader) (bool, error) {
 	return false, nil
 }
 
-// latestTime bounds the times of an archive's nodes. A client's clock may be ahead of the last write.
+// latestTime bounds the times of an archive's nodes. It adds an hour to the last write, because a client's clock may be
+// ahead.
 func latestTime(archive *logpb.ArchiveState) int64 {
 	return archive.GetSession().GetUpdatedAt().AsTime().Add(time.Hour).UnixNano()
 }

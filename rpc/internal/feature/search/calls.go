@@ -40,7 +40,8 @@ type callFilter struct {
 	*index
 	view   stored.View
 	wanted selection.Labels
-	// responses is nil for a service, and for a label that must be absent, which the index cannot decide.
+	// responses lists the responses that have the labels. It is nil if the filter names a service or a label that must
+	// be absent, because the index cannot decide either condition.
 	responses *postings
 	// decoded caches the lists of responses by segment, and retrieved the documents of those responses by session.
 	decoded   map[int][]posting
@@ -181,7 +182,7 @@ func traceOf(view graph.View, at graph.Position, n *pb.Node) (string, error) {
 	return "", nil
 }
 
-// traceSignal returns the signal that makes hits of the responses of a trace, if the query is the id of one. The words of
+// traceSignal returns the signal that makes hits of the responses of a trace, if the query is a trace id. The words of
 // the query still match, because an application may choose any text as an id.
 func traceSignal(view stored.View, query string) (signals []Signal, warnings []string, err error) {
 	id := strings.TrimSpace(query)
@@ -194,7 +195,7 @@ func traceSignal(view stored.View, query string) (signals []Signal, warnings []s
 			if err != nil {
 				return nil, nil, err
 			}
-			if stored.TraceID(n.Node) == "" { // the id of a turn is that of a node, which idSignal finds
+			if stored.TraceID(n.Node) == "" { // a turn's id is a node id, which idSignal finds
 				continue
 			}
 			if len(matches) == maxTraceHits {

@@ -72,7 +72,7 @@ type Question struct {
 	margins map[graph.Position]float64
 }
 
-// A clue is a word with its postings and its rarity within a scope.
+// A clue is a word with its postings and its rarity within a scope of memories.
 type clue struct {
 	contentWord
 	*postings
@@ -156,7 +156,7 @@ func rarity(docs, all int) float64 {
 	return math.Log(1 + (float64(max(all-docs, 0))+0.5)/(float64(docs)+0.5))
 }
 
-// lookIn finds the words of the whole question that the memories of a scope have.
+// lookIn sets the clues: the words of the whole question that occur in the memories of a scope.
 func (q *Question) lookIn(scope *Memories) error {
 	occupied := *scope.index // most segments have no memory of one user
 	occupied.segments = nil

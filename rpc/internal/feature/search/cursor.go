@@ -24,7 +24,7 @@ type Cursor struct {
 	Last [2]int64
 }
 
-// CursorOf returns the cursor in a page token, or without one the cursor after offset results.
+// CursorOf returns the cursor in a page token, or, if the token is empty, the cursor after offset results.
 func CursorOf(tokens txn.Tokens, token string, offset int32) (c Cursor, err error) {
 	if token == "" {
 		return Cursor{Offset: int64(offset)}, nil
@@ -49,7 +49,8 @@ func (c *Cursor) Token(tokens txn.Tokens) string {
 	return tokens.SignBytes(encoded)
 }
 
-// restrictToCursor leaves out what is newer than the first page, or before the key.
+// restrictToCursor leaves out the nodes that were stored after the first page, and the nodes up to the cursor's sort
+// key.
 func (s *searcher) restrictToCursor(c Cursor) {
 	if c.Newest != 0 {
 		s.test(func(d document) bool { return d.position <= c.Newest })

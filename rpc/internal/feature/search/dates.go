@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// A date is named in a query. Year and day are 0 if it does not give them.
+// A date is named in a query. Year and day are 0 if the query does not give them.
 type date struct {
 	year  int
 	month time.Month
@@ -48,12 +48,12 @@ func datesIn(text string) (dates []date) {
 	return dates
 }
 
-// How well a time matches, if not fully.
+// These are the scores of a time that matches only in part. A full match scores 1.
 const (
 	// nearTime is for another day in the month of a date, or for the other reading of a phrase, such as "last week" as
 	// the last seven days.
 	nearTime = 0.6
-	// earlierYear is for a month that is named without a year, in any year but that of its latest occurrence.
+	// earlierYear is for a month that is named without a year, in any year before the month's latest occurrence.
 	earlierYear = 0.9
 )
 
@@ -190,7 +190,8 @@ func (t namedTimes) match(unixNanos int64) float64 {
 	return max(byDate, byPeriod)
 }
 
-// overlaps reports whether a day between two times may match well.
+// overlaps reports whether a day between two times may match better than nearTime. It checks at most maxDays days, and
+// reports true for a longer range.
 func (t namedTimes) overlaps(from, to int64) bool {
 	const day, maxDays = int64(24 * time.Hour), 366
 	for i := from / day; i <= to/day; i++ {

@@ -1,6 +1,6 @@
 package search
 
-// This file ends the searches of a call early enough for a reply without them.
+// This file ends the searches of a call early enough that the call can still reply without their results.
 
 import (
 	"context"
@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// KeepDeadline gives the embedding endpoint half of the time until the call's deadline, and all searches three quarters.
-// The caller calls stop when they have ended.
+// KeepDeadline gives the embedding endpoint half of the time until the call's deadline, and all searches three
+// quarters. The caller calls stop when the searches have ended.
 func (r *Run) KeepDeadline() (stop func()) {
 	deadline, limited := r.ctx.Deadline()
 	if !limited {
@@ -24,7 +24,8 @@ func (r *Run) KeepDeadline() (stop func()) {
 // Err returns an error once the searches must end.
 func (r *Run) Err() error { return r.ctx.Err() }
 
-// WarnIfLate turns the error of a search that KeepDeadline has ended into a warning, and returns any other.
+// WarnIfLate turns the error of a search that KeepDeadline has ended into a warning, and returns any other error
+// unchanged.
 func (r *Run) WarnIfLate(err error, warning string) error {
 	if r.vectorDeadline.IsZero() || !errors.Is(err, context.DeadlineExceeded) {
 		return err

@@ -10,9 +10,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
-// This file decides what of a node is searched and filtered. The texts come from the table of record kinds; a filter
-// needs labels in labelsOf and in newFilter. A change to the terms of a node that a release could store needs a new
-// formatVersion.
+// This file decides which parts of a node are searched and filtered. The texts come from the table of record kinds; a
+// filter needs labels in labelsOf and in newFilter. A change to the terms of a node that a release could store needs a
+// new formatVersion.
 
 const (
 	sessionType  = stored.SessionType
@@ -40,7 +40,7 @@ func isTurn(t pb.NodeType) bool { return t == promptType || t == responseType ||
 // A field is one text of a node.
 type field struct{ name, text string }
 
-// fieldsOf returns the texts of a node. A text that is stored in chunks is whole if the view has them all.
+// fieldsOf returns the texts of a node. A text that is stored in chunks is complete if the view has all its chunks.
 func fieldsOf(v graph.View, n *pb.Node) (fields []field, err error) {
 	for _, named := range stored.KindOf(n.Type).Searched {
 		if text := stored.Value(n, named.Path); text != "" && (named.Name != "key" || text != n.Id) {

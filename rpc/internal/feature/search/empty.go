@@ -40,7 +40,8 @@ func (s *searcher) explainEmpty(rows *derived.Reader) (warnings []string, err er
 	if s.filter == nil || !s.types[sessionType] {
 		return warnings, nil
 	}
-	// A search by sessions is mostly for their turns, so it warns only if the query has an at sign or a digit.
+	// A search that groups by session mostly looks for turns, not titles, so it warns of masked titles only if the
+	// query has an at sign or a digit.
 	if len(s.request.Types) == 0 && len(mask.Hints(s.request.Q)) == 1 {
 		return warnings, nil
 	}
@@ -57,7 +58,8 @@ func (s *searcher) explainEmpty(rows *derived.Reader) (warnings []string, err er
 	return warnings, nil
 }
 
-// emptiedByExclusions reports whether the query has only exclusions, or has a hit by its words without them.
+// emptiedByExclusions reports whether the query has only exclusions, or would have a hit by its words if the exclusions
+// were removed.
 func (s *searcher) emptiedByExclusions(rows *derived.Reader) (bool, error) {
 	q := *s.query
 	if len(q.excluded) == 0 || len(q.words) == 0 {

@@ -56,8 +56,8 @@ func Validate(req *pb.SearchRequest) error {
 	return err
 }
 
-// selectionOf converts the fields that a search defines differently: an inclusive `before`, and the labels that must be
-// absent.
+// selectionOf returns the filters of a request. It converts the fields that a search defines differently from other
+// calls: `before` is inclusive, and a label that must be absent becomes a filter for the empty value.
 func selectionOf(req *pb.SearchRequest) (*selection.Selection, error) {
 	selected, err := selection.Of(req)
 	if err != nil {
@@ -86,10 +86,11 @@ func selectionOf(req *pb.SearchRequest) (*selection.Selection, error) {
 type filter struct {
 	*index
 	types [256]bool
-	// required holds, for each condition, the terms of which a document must have one. It must have none of excluded.
+	// required holds, for each condition, the terms of which a document must have one. No document meets a nil
+	// condition. A document must have none of the terms in excluded.
 	required [][]*postings
 	excluded []*postings
-	// tests need the document's page, so they run only for a document that scores high enough.
+	// tests are the conditions that need the document's page, so they run only for a document that scores high enough.
 	tests []func(document) (bool, error)
 	// masks caches, for each segment, how many conditions of required each document meets.
 	masks map[int][]uint8
@@ -335,7 +336,8 @@ func (f *filter) mask(segment int) []uint8 {
 	return mask
 }
 
-// admits reports whether a document passes the filter, and extra if that is not nil. Its segment's head must be loaded.
+// admits reports whether a document passes the filter and the optional test extra. The head of the document's segment
+// must be loaded.
 func (f *filter) admits(r ref, extra func(document) bool) (bool, error) {
 	if !f.types[f.segments[r.segment].nodeType(r.doc)] {
 		return false, nil
@@ -368,7 +370,7 @@ const (
 	maxNameParts  = 4
 )
 
-// speakerOf returns the speaker that a query names, or nil unless there is exactly one.
+// speakerOf returns the speaker that a query names, or nil if the query names no speaker or several.
 func (x *index) speakerOf(q *query) (found *speaker, err error) {
 	named := false
 	err = x.tx.Scan(derived.Range{Kind: kindName}, func(_, _ []byte) (bool, error) {

@@ -18,7 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
-// Name is that of the consumer of derived data.
+// Name identifies the search index among the consumers of derived data.
 const Name = "search"
 
 // formatVersion must rise when a row format changes, or a node yields other terms. A removal analyzes the old text again,
@@ -37,12 +37,12 @@ type writer struct {
 	*index
 	analyzer  *analyzer
 	stepBytes int
-	// hasAgents is false if no node can have an agent, which saves a seek for each.
+	// hasAgents is false if no node can have an agent, which saves a seek for each node.
 	hasAgents bool
 	// names holds the changes to the counts of names.
 	names map[nameKey]int64
 
-	// occurrences holds those of the new nodes, and spare is the second buffer for sorting them.
+	// occurrences holds the term occurrences of the new nodes, and spare is the second buffer for sorting them.
 	occurrences, spare []occurrence
 }
 
@@ -102,7 +102,7 @@ func (w *writer) apply(tx *derived.Tx, changes []derived.Change) (err error) {
 	return w.saveNames()
 }
 
-// release ends a step. A buffer that outlasts it is no larger than a step.
+// release ends a step. It keeps the buffers for the next step only if they are no larger than a step.
 func (w *writer) release() {
 	w.index = nil
 	if cap(w.occurrences) > w.stepBytes/16 {
@@ -110,7 +110,8 @@ func (w *writer) release() {
 	}
 }
 
-// countNames decodes both sides of a change, and counts the names of speakers and agents that come and go.
+// countNames decodes both sides of a change, and counts the names of speakers and agents that the change adds or
+// removes.
 func (w *writer) countNames(c derived.Change) (before, after *pb.Node, err error) {
 	count := func(v *store.NodeVersion, by int64) (*pb.Node, error) {
 		if v == nil {

@@ -2,7 +2,8 @@ package search
 
 // This file handles the languages other than English. A word's own term does not depend on its language, so the form as
 // written is found whatever the detection says. A text in another language also gets the stem of each word in that
-// language. A query is too short to show its language, so it looks for the stems of all that use its script.
+// language. A query is too short to show its language, so it looks for the stems of every language that uses its
+// script.
 
 import (
 	_ "embed"
@@ -58,7 +59,7 @@ var languages = []language{
 	{"hi", unicode.Devanagari, affixes("", "ियों ियां ियाँ ाओं ाएं ाएँ ों ें ा ि ी ु ू े ो", 1)},
 }
 
-// A languageSet has a bit for each position in languages, and the bits below.
+// A languageSet has a bit for each position in languages, and the three flags that follow.
 type languageSet uint32
 
 const (
@@ -161,8 +162,9 @@ func spelling(word string) string {
 }
 
 // IsFunctionWord reports whether a word is an article, pronoun, preposition, conjunction, auxiliary or question word of
-// a common language. In Chinese, Japanese and Korean a word is one character or two. It reports false for those that are
-// also English words or names, such as "car" and "die"; a parsed query lacks these if it is in their language.
+// a common language. In Chinese, Japanese and Korean a word is one character or two. It reports false for function
+// words that are also English words or names, such as "car" and "die". Parsing removes those words from a query that is
+// in their language.
 func IsFunctionWord(word string) bool { return functionTraits(word)&(stopTrait|foreignTrait) != 0 }
 
 // functionTraits returns the traits that say whether a word is a function word, and of which kind of language.
@@ -231,7 +233,8 @@ func (d *detector) add(text string, t token) {
 }
 
 // languages returns the languages with the most function words, if they have at least minWords and a fair share of the
-// text. They also need as many as the text has English function words, up to three.
+// text. A language also needs at least as many function words as English has in the text, but three are always enough
+// for that.
 func (d *detector) languages(minWords int) (set languageSet) {
 	const wordsPerFunctionWord = 16
 	most := slices.Max(d.counts[:])
@@ -283,7 +286,8 @@ func (a *analyzer) stems(terms []term, word string, of traits, set languageSet) 
 	return terms
 }
 
-// stem returns the term of a word's stem in a language, which no English word has, or 0 if a guessed stem is too short.
+// stem returns the term of a word's stem in a language, or 0 if a guessed stem is too short. No English word has the
+// same term.
 func (a *analyzer) stem(word string, language int, guess bool) term {
 	tag, key := uint64(2+language), hashOf(word)+uint64(2+language)
 	if guess {

@@ -11,7 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// closingTurns is how many turns from the end of a conversation are returned, besides its first.
+// closingTurns is how many turns from the end of a conversation are returned, besides its first turn.
 const closingTurns = 6
 
 var (
@@ -21,7 +21,7 @@ var (
 		`|(?:we|i) (?:leave|left) off|where were we|what were we (?:talking about|discussing|working on|doing)` +
 		`|last time,? (?:we|you)|we last (?:talk|spoke|speak|chat|discuss)\w*)\b`)
 	lastTime = regexp.MustCompile(`(?i)\b(?:we|you|ask|asked|say|said)\b[^.?!\n]{0,80}\b(last time)\b`)
-	// continuingVerb and reportingVerb name no subject.
+	// A word that matches continuingVerb or reportingVerb is not a subject of the question.
 	continuingVerb = regexp.MustCompile(`(?i)^(?:continue|resume|pick|let|please|cover|covered)$`)
 )
 

@@ -17,7 +17,8 @@ const (
 	// A query has at most maxLiterals literals, each of up to maxLiteralBytes.
 	maxLiterals     = 4
 	maxLiteralBytes = 1024
-	// For each literal a search reads at most maxExactReads nodes, until it has found it in a full page of them.
+	// For each literal a search reads at most maxExactReads nodes, and stops once a full page of nodes contains the
+	// literal.
 	maxExactReads = 256
 	// minDigits is the shortest run of digits within a word that becomes a term.
 	minDigits = 3
@@ -88,8 +89,8 @@ func (a *analyzer) fragments(text string, of token, emit func(token)) {
 // isCamelHump reports whether the byte at i, which is not the first, is a capital after a lower-case letter.
 func isCamelHump(text string, i int) bool { return text[i]-'A' < 26 && text[i-1]-'a' < 26 }
 
-// numbered returns the term of a word that a number follows. It differs from the word's own, so that -python does not
-// exclude python3.
+// numbered returns the term of a word that a number follows. It differs from the word's own term, so that -python does
+// not exclude python3.
 func numbered(t term) term { return t ^ 1<<(64-8*termBytes) }
 
 var version = regexp.MustCompile(`^[vV]\d+(\.\d+)+$`)
@@ -134,7 +135,7 @@ type literal struct {
 	text  string
 	words phrase
 	path  []term
-	// technical is false for what prose has too, such as "follow-up" and "and/or".
+	// technical is false for a literal that also occurs in prose, such as "follow-up" and "and/or".
 	technical bool
 	// loose accepts a match anywhere but within a longer number. open accepts a match whatever follows it.
 	loose, open bool
@@ -285,8 +286,8 @@ func (s *searcher) exactSignal() Signal {
 	}}
 }
 
-// nodesWith reads the best of the nodes that may contain a literal, and returns those that do. It first reads the nodes
-// that have the literal's identifiers whole, because many more have only their parts.
+// nodesWith reads the best of the nodes that may contain a literal, and returns the nodes that contain it. It first
+// reads the nodes that have the literal's identifiers whole, because many more have only their parts.
 func (s *searcher) nodesWith(l literal) (found []graph.Position, err error) {
 	read, spent := map[ref]bool{}, 0
 	for _, byParts := range []bool{false, true} {

@@ -19,7 +19,7 @@ func (x *index) digester() subject.Digester {
 	return subject.Digester{Key: x.tx.Secret, Tenant: x.tx.Tenant}
 }
 
-// memoryLabels returns none for any other node.
+// memoryLabels returns the labels of a memory, or nil if the node is not a memory.
 func (x *index) memoryLabels(n *pb.Node) (labels []term) {
 	m := stored.Memory(n)
 	if m == nil {
@@ -164,7 +164,7 @@ func (s *Memories) with(terms ...term) (*Memories, error) {
 	return found, nil
 }
 
-// members returns those in a list of a segment.
+// members returns the postings of a segment's list whose documents are in the set.
 func (s *Memories) members(segment int, l list) []posting {
 	rest := s.docs[segment]
 	return slices.DeleteFunc(l.decode(nil), func(p posting) bool {
@@ -191,7 +191,8 @@ func (s *Memories) without(subset *Memories) *Memories {
 	return rest
 }
 
-// within returns the members among postings that have a list for each of the segments with these numbers.
+// within returns the postings of p whose documents are in the set. p covers only some segments: p.lists[n] belongs to
+// the segment numbers[n].
 func (s *Memories) within(p *postings, numbers []int) *postings {
 	found := *p
 	found.lists, found.docs = make([]list, len(s.docs)), 0
@@ -216,7 +217,7 @@ func (s *Memories) NewestFirst() iter.Seq2[graph.Position, error] {
 	}
 }
 
-// restrictMemories keeps the members of a set, unless that is nil.
+// restrictMemories keeps only the members of a set. A nil set restricts nothing.
 func (f *filter) restrictMemories(s *Memories) {
 	if s == nil {
 		return

@@ -40,7 +40,8 @@ const (
 	// For a memory from the time that the question names, dateGain is the share of the gap to relevance 1 that is
 	// added.
 	dateGain = 0.5
-	// tieGain is the same for words that are rare in the scope. It only orders memories that are otherwise equal.
+	// tieGain is the corresponding share for words that are rare in the scope. It only orders memories that are
+	// otherwise equal.
 	tieGain = 0.01
 )
 
@@ -177,7 +178,8 @@ func (q *Question) MemoryRelevance(n stored.Node) float64 {
 	return relevance + (ceiling-relevance)*(dateGain*dated+tieGain*rarity)
 }
 
-// givenKey returns the key of a memory, or "" if its put had none.
+// givenKey returns the key of a memory, or "" if the memory was stored without a key, in which case the key equals the
+// id.
 func givenKey(m *pb.Memory) string {
 	if m.Key == m.Id {
 		return ""

@@ -6,12 +6,14 @@ const (
 	// Neighboring segments merge when together they are mergeFactor times the largest of them, so a posting is rewritten a
 	// logarithmic number of times.
 	mergeFactor = 3
-	// segmentSteps bounds a merge, in multiples of the nodes of a full step, and so the work and memory of a step and of a
-	// later removal. It must hold mergeFactor segments of a full step, which have about 3/8 of the size of their nodes.
+	// segmentSteps bounds the size of a merged segment, in multiples of the bytes of nodes in a full step. That also
+	// bounds the work and memory of a step and of a later removal. The bound must fit mergeFactor segments of a full
+	// step, which have about 3/8 of the size of their nodes.
 	segmentSteps = 2
 )
 
-// mergeSegments merges runs of small segments up to maxBytes, and compacts those whose documents are mostly removed.
+// mergeSegments merges runs of small segments up to maxBytes, and compacts the segments whose documents are mostly
+// removed.
 func (x *index) mergeSegments(maxBytes uint64) error {
 	for end := 1; end <= len(x.segments); end++ {
 		start := end
@@ -35,7 +37,8 @@ func (x *index) mergeSegments(maxBytes uint64) error {
 	return nil
 }
 
-// merge replaces the segments [start, end) by one without removed documents, or by none.
+// merge replaces the segments [start, end) by one segment without the removed documents. If no document remains, it
+// only deletes the segments.
 func (x *index) merge(start, end int) error {
 	var docs []document
 	var sources []*mergeSource
@@ -86,7 +89,8 @@ func (x *index) deleteSegment(s *segment) {
 type mergeSource struct {
 	segment  *segment
 	renumber []int32
-	// list is the current one, and has no documents after the last. rest follows it in its page, and bucket is the next page.
+	// list is the current list, which is empty once the segment is exhausted. rest is the remainder of the list's page,
+	// and bucket is the next page.
 	list   list
 	rest   []byte
 	bucket int

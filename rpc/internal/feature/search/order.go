@@ -80,8 +80,8 @@ func (q *query) selectCompounds(prose bool) {
 	}
 }
 
-// touchingNumbers returns the short numbers at the ends of a time or a date. In a text they may touch a letter, as 11 and
-// 33 do in 09T11:22:33Z, and are then no terms.
+// touchingNumbers returns the short numbers at the ends of a time or a date. In a text they may touch a letter, as 11
+// and 33 do in 09T11:22:33Z, and are then not indexed as terms.
 func (q *query) touchingNumbers(l literal) (numbers []word) {
 	for _, ends := range [][2]int{{0, 0}, {len(l.words) - 1, len(l.words) - 2}} {
 		w := l.words[ends[0]]
@@ -143,7 +143,7 @@ func (s *searcher) first(k int) ([]match, error) {
 			return nil, err
 		}
 		for doc := range scores {
-			if s.request.OrderBy == newestFirst { // most documents are in order of time, and the others then need no test
+			if s.request.OrderBy == newestFirst { // scan backwards: most documents are in time order, so older ones skip the filters
 				doc = len(scores) - 1 - doc
 			}
 			if scores[doc] == 0 {

@@ -16,7 +16,7 @@ import (
 const (
 	minListedNodes     = 2048
 	textsPerListedNode = 16
-	// nodesPerSession is a guess, which saves a walk that would exceed the bound.
+	// nodesPerSession is an estimate, used to skip a walk that would probably exceed the bound.
 	nodesPerSession = 16
 )
 
@@ -73,7 +73,8 @@ func turnsOf(view graph.View, session graph.Position) iter.Seq2[graph.Entry, err
 	}
 }
 
-// sharedIndex returns the index for the turns of a recall, whose steps then read each page once.
+// sharedIndex returns the index for the turns of a recall, and caches its pages, so that the steps of the recall read
+// each page only once.
 func (r *Run) sharedIndex() (*index, error) {
 	if r.index == nil {
 		x, err := openIndex(r.Rows.WithContext(r.ctx))

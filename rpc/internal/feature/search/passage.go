@@ -46,7 +46,7 @@ func (f frequency) count() int {
 // passages returns the bit set of passages, for a text with n passages.
 func (f frequency) passages(n int) uint32 { return uint32(f>>1) & (1<<n - 1) }
 
-// plus combines the occurrences of one term. The method either does so for two terms that stand for the same word.
+// plus combines the occurrences of one term: it adds counts, and unites sets of passages.
 func (f frequency) plus(g frequency) frequency {
 	if (f|g)&1 == 0 {
 		return f + g
@@ -61,7 +61,8 @@ func (f frequency) either(g frequency) frequency {
 	return f | g
 }
 
-// both combines the parts of an identifier. If no passage has both, the first passage of f stands for them.
+// both combines the frequencies of two parts of an identifier. If no passage has both parts, the result is the first
+// passage of f.
 func (f frequency) both(g frequency) frequency {
 	switch set := f &^ 1; {
 	case f&g&1 == 0:

@@ -25,8 +25,8 @@ func plainText(text string) string {
 	return withoutTerminalCodes(text, `\`)
 }
 
-// withoutTerminalCodes removes the codes that begin with lead. One that moves the cursor becomes a space. A color does
-// not, because tools color parts of words.
+// withoutTerminalCodes removes the codes that begin with lead. A code that moves the cursor becomes a space. A color
+// code does not, because tools color parts of words.
 func withoutTerminalCodes(text, lead string) string {
 	var out strings.Builder
 	copied := 0
@@ -88,7 +88,8 @@ func unescapeStrings(text string, depth int) string {
 	return out.String()
 }
 
-// opensLiteral reports whether a quote after a text begins a literal, and is no apostrophe or quotation in prose.
+// opensLiteral reports whether a quote after a text begins a literal, rather than being an apostrophe or a quotation
+// mark in prose.
 func opensLiteral(before string) bool {
 	before = strings.TrimRight(strings.TrimSuffix(before, "b"), " \t") // b marks Python's bytes
 	return before == "" || strings.IndexByte("{[(,:=\n", before[len(before)-1]) >= 0
@@ -106,8 +107,8 @@ func literalEnd(text string, start int) int {
 	return len(text)
 }
 
-// unescape resolves the escapes of one literal. It returns it unchanged if it has a drive letter or a backslash that
-// begins no escape, because it is then a path or a pattern that was not escaped.
+// unescape resolves the escapes of one literal. It returns the literal unchanged if the literal has a drive letter or a
+// backslash that begins no escape, because it is then a path or a pattern that was not escaped.
 func unescape(literal string) string {
 	first := strings.IndexByte(literal, '\\')
 	if first < 0 {
@@ -157,7 +158,8 @@ func fromLatin1(b []byte) string {
 	return out.String()
 }
 
-// unicodeEscape decodes \uXXXX or a surrogate pair at the start of a text. Without one it returns the backslash.
+// unicodeEscape decodes \uXXXX or a surrogate pair at the start of a text. If the text begins with neither, it returns
+// the backslash and the size 1.
 func unicodeEscape(text string) (r rune, size int) {
 	const length = len(`\u0000`)
 	unit := func(s string) rune {

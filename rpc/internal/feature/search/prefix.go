@@ -19,9 +19,10 @@ const (
 
 // A prefix is the beginning of a word or an identifier.
 type prefix struct {
-	// written is the word of the query, and folded the same as analyzer.fold returns it.
+	// written is the word of the query, and folded is that word after analyzer.fold.
 	written, folded string
-	// starred is set if only the beginning counts, and fallback if it counts only when no node has the word itself.
+	// starred is set if a star follows the word, so that only the beginning counts. fallback is set if the prefix
+	// counts only when no node has the word itself.
 	starred, fallback bool
 }
 
@@ -41,8 +42,8 @@ func looksLikeID(word string) bool {
 	return false
 }
 
-// prefixOf returns the prefix of a word that is followed by a star or looks like an id, or nil. A star also before the
-// word is emphasis.
+// prefixOf returns the prefix of a word that is followed by a star or looks like an id, or nil. A word between two
+// stars is emphasis, not a prefix.
 func (a *analyzer) prefixOf(q *query, w word) *prefix {
 	written := q.text[w.start:w.end]
 	starred := strings.HasPrefix(strings.TrimLeft(q.text[w.end:min(len(q.text), w.end+2)], "_-."), "*") &&
@@ -58,12 +59,13 @@ func (a *analyzer) prefixOf(q *query, w word) *prefix {
 		q.shortPrefix = true
 		return nil
 	}
-	// Serial numbers share long beginnings, and most of their range would be read in vain. Hashes do not.
+	// Serial numbers share long beginnings, so most nodes in their range would be read in vain. Their prefix is
+	// therefore only a fallback. Hashes do not share beginnings, so their prefix always counts.
 	p.fallback = !starred && !(isHex(written) && alternations(written) > 0)
 	return p
 }
 
-// end returns the end of the word that has the prefix from a token on, or 0.
+// end returns the offset at which the match ends if the text has the prefix at the token, and otherwise 0.
 func (p *prefix) end(a *analyzer, text string, t token) int {
 	if b := text[t.start]; t.span == extraSpan || b < utf8.RuneSelf && b|0x20 != p.folded[0]|0x20 {
 		return 0
@@ -84,7 +86,8 @@ func (p *prefix) in(a *analyzer, fields []field) (found bool) {
 	return found
 }
 
-// englishEndings are those that the stemmer removes. A prefix that reaches into one is longer than the word's term.
+// englishEndings are the endings that the stemmer removes. A prefix that reaches into an ending is longer than the
+// word's term.
 const englishEndings = "ings ed es ations ness ment ly ity ive ful ence ance able ible ous ism ize er al ent ant ic ate"
 
 // rangesOfPrefix returns the terms of the words that begin with a text.
@@ -165,7 +168,8 @@ func (s *searcher) postingsOfPrefix(p *prefix) (*postings, error) {
 	})
 }
 
-// postingsWithPrefix is postingsOfWord, with the postings of the word's prefix if that counts.
+// postingsWithPrefix returns the result of postingsOfWord, and appends the postings of the word's prefix if the prefix
+// counts.
 func (s *searcher) postingsWithPrefix(w word) ([]*postings, error) {
 	either, err := s.postingsOfWord(w)
 	if err != nil || w.prefix == nil {

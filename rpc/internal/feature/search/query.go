@@ -33,7 +33,7 @@ func (w word) in(terms map[term]bool) bool {
 // A phrase is words that follow each other.
 type phrase []word
 
-// query is a parsed query. Every text parses: what is no operator is a word or a separator.
+// query is a parsed query. Every text parses: anything that is not an operator is a word or a separator.
 type query struct {
 	text string
 	// asks is set if the text ends with a question mark. In a question, quotes enclose titles and do not make a phrase
@@ -127,7 +127,7 @@ func (a *analyzer) parse(text string) *query {
 	return q
 }
 
-// selectWords removes the stop words unless there is no other word, and adds the stems of the others.
+// selectWords removes the stop words unless there is no other word, and adds the stems of the remaining words.
 func (a *analyzer) selectWords(q *query) {
 	q.markFunctionWords()
 	if slices.ContainsFunc(q.words, func(w word) bool { return !w.stop }) {
@@ -145,8 +145,8 @@ func (a *analyzer) selectWords(q *query) {
 	}
 }
 
-// markFunctionWords makes stop words of the function words of the query's language. It takes two of them to show the
-// language, because one may be a name or a technical term.
+// markFunctionWords makes stop words of the function words of the query's language. It takes two function words to show
+// the language, because one may be a name or a technical term.
 func (q *query) markFunctionWords() {
 	var d detector
 	for _, w := range q.words {
@@ -197,7 +197,7 @@ func blank(text []byte) {
 // quote that is not closed, or that is inside a word, is a separator.
 func clause(text string, i int) (start, end, after int, quoted bool) {
 	r, size := utf8.DecodeRuneInString(text[i:])
-	if strings.ContainsRune(quotes, r) { // first: a search from every word would take quadratic time
+	if strings.ContainsRune(quotes, r) { // checked first: a scan for quotes at every word would be quadratic
 		if n := strings.IndexAny(text[i+size:], quotes); n >= 0 {
 			_, closing := utf8.DecodeRuneInString(text[i+size+n:])
 			return i + size, i + size + n, i + size + n + closing, true

@@ -16,11 +16,13 @@ const (
 	dateWeight    = 0.5
 	// roleWeight replaces speakerWeight for the side of a conversation that a question is about.
 	roleWeight = 0.25
-	// nameWeight scales a query's word that names a speaker. It stays a term, because an agent may be called Billing.
+	// nameWeight scales a query's word that names a speaker. The word is still scored, because an agent may be called
+	// Billing.
 	nameWeight = 0.1
 )
 
-// neighborWeights is how much of the terms of the two turns before and the two after count for a turn.
+// neighborWeights weighs the terms that count for a turn: the terms of the two turns before it, of the turn itself, and
+// of the two turns after it.
 var neighborWeights = [...]float64{0.25, 0.5, 1, 0.25, 0.125}
 
 // A neighbor longer than neighborWords counts less: a long turn is about more than the turns next to it.
@@ -142,7 +144,7 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 	return pool, scale, nil
 }
 
-// add ignores a share that is negative or not a number.
+// add adds a signal's share to the score. It ignores a share that is negative or not a number.
 func (c *candidate) add(signal string, share float64) {
 	if share > 0 {
 		if c.signals == nil {
@@ -165,7 +167,7 @@ func (s *searcher) addSpeaker(c *candidate) error {
 }
 
 // furtherCandidates returns the scores of each signal, and the documents that are candidates although their words alone
-// may not rank among the seeds: those of the signals, and the best matches at the dates that the query names.
+// may not rank among the seeds: the matches of the signals, and the best matches at the dates that the query names.
 func (s *searcher) furtherCandidates(times namedTimes, signals []Signal) (scores []Scores, refs []ref, err error) {
 	if !times.isEmpty() {
 		dated, err := s.top(datedSeeds, func(d document) bool { return times.match(d.time) > 0 })

@@ -51,7 +51,7 @@ func (x *index) postingsOfAny(terms []term) (*postings, error) {
 	return p, err
 }
 
-// rangesOf returns the ranges, and one for each term, sorted by their first term.
+// rangesOf adds a range for each term to the given ranges, and sorts all ranges by their first term.
 func rangesOf(terms []term, ranges ...termRange) []termRange {
 	for _, t := range terms {
 		ranges = append(ranges, termRange{t, t})
@@ -98,13 +98,13 @@ func (x *index) commonList(s *segment, terms []term) (common list, err error) {
 	return common, nil
 }
 
-// postingsOfWord returns the postings of the whole word and, for an identifier, those of its parts.
+// postingsOfWord returns the postings of the whole word and, for an identifier, the postings of its parts.
 func (x *index) postingsOfWord(w word) ([]*postings, error) {
 	whole, err := x.postingsOfAny(append([]term{w.term}, w.stems...))
 	if err != nil || len(w.parts) == 0 {
 		return []*postings{whole}, err
 	}
-	// The last part first: in an id it is the rarest, and an empty intersection ends the look-ups in a segment.
+	// Look up the last part first: in an id it is the rarest, and an empty intersection ends the look-ups in a segment.
 	terms := slices.Clone(w.parts)
 	slices.Reverse(terms)
 	parts, err := x.postingsOf(terms...)
@@ -179,7 +179,7 @@ func (h worstFirst) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
 func (h *worstFirst) Push(m any)        { *h = append(*h, m.(match)) }
 func (h *worstFirst) Pop() any          { panic("the worst match is replaced, not removed") }
 
-// offer adds a match, in place of the worst if there are k.
+// offer adds a match. If the heap already has k matches, the new match replaces the worst.
 func (h *worstFirst) offer(m match, k int) {
 	if len(*h) < k {
 		heap.Push(h, m)

@@ -12,15 +12,15 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// An update or a removal rewrites the pages of its terms at once. Nothing of the old text waits for a merge, so
-// statistics are exact and an erasure has nothing more to force.
+// An update or a removal rewrites the pages of its terms immediately. No term of the old text remains until a merge, so
+// statistics are exact and an erasure does not need to force a merge.
 
 // segmentEdits holds the edits of one step, by the index of their segment.
 type segmentEdits map[int]*segmentEdit
 
 type segmentEdit struct {
 	docs map[int]document
-	// postings replace those of their documents. A frequency of 0 removes one.
+	// postings replace the stored postings of the same term and document. A frequency of 0 removes the posting.
 	postings map[term][]posting
 	// purged are the documents that are removed from every list of the segment, without reading their old terms: the
 	// chunks of their text are gone, or the step rewrites most of the segment's pages anyway.
@@ -41,7 +41,7 @@ func (w *writer) edit(edits segmentEdits, at graph.Position, before, after *pb.N
 		e = &segmentEdit{docs: map[int]document{}, postings: map[term][]posting{}, purged: map[int32]bool{}}
 		edits[r.segment] = e
 	}
-	if _, planned := e.docs[r.doc]; planned { // by the change of a chunk, and to the same version
+	if _, planned := e.docs[r.doc]; planned { // the change of a chunk has already planned the same version
 		return nil
 	}
 	// counts has the frequency of each term before and after.
@@ -77,8 +77,8 @@ func (w *writer) edit(edits segmentEdits, at graph.Position, before, after *pb.N
 	return err
 }
 
-// editOwners reindexes the nodes whose text is partly in a chunk that was added or removed. An import may bring a chunk
-// late.
+// editOwners reindexes the nodes whose text is partly in a chunk that was added or removed. An import may store a chunk
+// after the node that refers to it.
 func (w *writer) editOwners(edits segmentEdits, chunk *store.NodeVersion) error {
 	n, err := chunk.Node()
 	if err != nil {

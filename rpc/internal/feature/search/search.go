@@ -32,18 +32,19 @@ type Options struct {
 	vectors func(*searcher) Signal
 	// Accept, if not nil, must accept a node for it to be a hit.
 	Accept func(*pb.Node) bool
-	// Fits, if not nil, is called with each result before it joins the reply. If it returns false the page ends early. It
-	// must accept the first.
+	// Fits, if not nil, is called with each result before it joins the reply. If it returns false the page ends early.
+	// It must accept the first result.
 	Fits func(proto.Message) (bool, error)
 	// Bounded ends a page that has read and rejected too many nodes.
 	Bounded bool
 	// warnOfArchives makes an empty answer mention archived sessions. A recall uses [Turns.ArchiveWarning].
 	warnOfArchives bool
-	// index, if not nil, is open already.
+	// index, if not nil, is an open index that the search uses instead of opening one.
 	index *index
 }
 
-// A search retrieves firstRound matches, and eight times as many as long as it needs more, up to maxCandidates.
+// A search first retrieves firstRound matches. While it needs more, each round retrieves eight times as many, up to
+// maxCandidates.
 const firstRound, maxCandidates = 64, 32768
 
 // hitsPerSession bounds the hits of a session in a grouped reply.
@@ -65,7 +66,7 @@ type searcher struct {
 	topics int
 	// ignoresWords is true if the query exceeds maxWords or maxTerms.
 	ignoresWords bool
-	// byWord has the postings of each word, of which a document needs one to have it.
+	// byWord has the alternative postings of each word. A document has the word if it is in any of them.
 	byWord map[term][]*postings
 	// prefixes and requiredLiterals are checked in the text. rejected is the cost of the nodes that failed a check.
 	prefixes         []*prefix
@@ -214,7 +215,7 @@ type page struct {
 	// last, checksum and skippedChecksum are for the cursor. skippedChecksum covers only the earlier pages.
 	last                      [2]int64
 	checksum, skippedChecksum uint64
-	// groups holds the sessions so far; nil for those of earlier pages.
+	// groups holds the sessions that were seen so far. The value is nil for a session that an earlier page returned.
 	groups map[graph.Position]*pb.SearchSession
 }
 

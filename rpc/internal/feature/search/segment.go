@@ -66,7 +66,7 @@ func (s *segment) bucket(t term) int { return int(t >> (64 - s.bits)) }
 
 func (s *segment) docPages() int { return (int(s.docs) + docsPerPage - 1) / docsPerPage }
 
-// length and nodeType need the head. The type of a removed document is 0.
+// length and nodeType require that the segment's head is loaded. The type of a removed document is 0.
 func (s *segment) length(doc int) int           { return int(le.Uint16(s.head[doc*headBytes:])) }
 func (s *segment) nodeType(doc int) pb.NodeType { return pb.NodeType(s.head[doc*headBytes+2]) }
 
@@ -76,7 +76,7 @@ type document struct {
 	time              int64
 	// actor is the agent of a prompt or response, and the response of a tool invocation.
 	actor graph.Position
-	// speaker is the speakerHash of its name, or 0.
+	// speaker is the speakerHash of the speaker's name, or 0 if there is no name.
 	speaker uint32
 	// length counts the words that are not stop words. It is at least 1 if there is any word.
 	length   int
@@ -95,11 +95,12 @@ func (d document) put(page, head []byte, doc int) {
 // index is the search index of one tenant in one state.
 type index struct {
 	tx *derived.Tx
-	// texts counts the documents with words, and length their words. lastID is that of the newest segment.
+	// texts counts the documents that have words, and length counts their words. lastID is the id of the newest
+	// segment.
 	texts, length, sessions, lastID uint64
 	// segments are in order of position.
 	segments []*segment
-	// listedTurns is the last list of requireOwnTurns, and listedOwners what it was made for.
+	// listedTurns caches the last list that requireOwnTurns made, and listedOwners is the set of sessions in that list.
 	listedTurns  *postings
 	listedOwners map[graph.Position]bool
 }

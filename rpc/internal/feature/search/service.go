@@ -34,14 +34,14 @@ type Service struct {
 	Clock func() time.Time
 	// Off refuses searches on this node.
 	Off bool
-	// Progress returns how much of the data an index has passed.
+	// Progress returns the share of the data that an index has processed.
 	Progress func(consumer string) (float64, error)
 	// Scanning is a semaphore for the calls that scan records one by one.
 	Scanning chan struct{}
 	// Embed is nil unless an embedding endpoint is configured.
 	Embed Embedder
-	// OmittedSessions and OmittedMemories warn of the records that were sent the metadata of a filter, but do not show it.
-	// Both are set, or neither.
+	// OmittedSessions and OmittedMemories warn of records that were written with the metadata of a filter but do not
+	// show that metadata. Either both fields are set, or neither is.
 	OmittedSessions, OmittedMemories selection.Omissions
 }
 
@@ -125,8 +125,8 @@ type Run struct {
 	index *index
 }
 
-// Begin opens the index for a request that has passed Prepare. Plugins see its whole text here, because a search cuts
-// pieces out of it, after which they might not recognize the rest.
+// Begin opens the index for a request that has passed Prepare. Plugins screen the whole query text here, because a
+// search removes pieces of the text, and a plugin might not recognize the rest.
 func (s *Service) Begin(ctx context.Context, req *pb.SearchRequest) (run *Run, err error) {
 	if s.Off {
 		return nil, errSearchOff
@@ -208,9 +208,9 @@ func (r *Run) stopScanning() {
 	}
 }
 
-// Prepare waits for the call's consistency, and shows the search to plugins as a query whose content filter is the text.
-// They may refuse it, change the text, or narrow it: a hit must also match the query that they return. The caller passes
-// the number of results to finish.
+// Prepare waits for the call's consistency, and shows the search to plugins as a query whose content filter is the
+// text. Plugins may refuse the search, change the text, or narrow it: a hit must also match the query that they return.
+// The caller passes the number of results to finish.
 func (s *Service) Prepare(ctx context.Context, req *pb.SearchRequest) (finish func(nodes int), o Options, err error) {
 	query := &pb.QueryRequest{After: req.After, Before: req.Before, Filters: map[string]string{"content": req.Q}}
 	if req.SessionId != "" {

@@ -21,7 +21,7 @@ const (
 	literalWeight = 1e6
 )
 
-// A highlight is a range of a text that matches the query. Those of the same word of the query have the same id.
+// A highlight is a range of a text that matches the query. Highlights of the same word of the query have the same id.
 type highlight struct {
 	start, end int
 	id         term
@@ -80,7 +80,7 @@ func (s *searcher) snippet(hit *pb.SearchHit, fields []field) {
 	start := 0
 	var highlights []highlight
 	for _, f := range fields {
-		var passage []highlight // the latest occurrence of each word in it
+		var passage []highlight // the latest occurrence of each word in the passage
 		all := s.highlightsOf(f.text)
 		for _, h := range all {
 			passage = append(slices.DeleteFunc(passage, func(o highlight) bool {
@@ -90,7 +90,7 @@ func (s *searcher) snippet(hit *pb.SearchHit, fields []field) {
 			for _, o := range passage {
 				weight += o.weight
 			}
-			if weight > bestWeight*(1+1e-9) { // the order of a sum must not prefer a later passage
+			if weight > bestWeight*(1+1e-9) { // a rounding error in the sum must not favor a later passage
 				best, bestWeight = f, weight
 				highlights = all
 				start = passage[0].start

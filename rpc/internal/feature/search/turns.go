@@ -52,7 +52,7 @@ type Turns struct {
 	accept  func(*pb.Node) bool
 }
 
-// SelectTurns returns the turns that pass the filters of a request, and accept.
+// SelectTurns returns the turns that pass the filters of a request and the test accept.
 func (r *Run) SelectTurns(req *pb.SearchRequest, accept func(*pb.Node) bool) Turns {
 	return Turns{run: r, request: req, accept: accept}
 }
@@ -65,7 +65,7 @@ func (t Turns) filter() (*filter, error) {
 	return newFilter(x, t.run.State.Graph, t.request, &query{})
 }
 
-// AtTimeOf returns distinct turns of the time that a question names, if it has no other subject.
+// AtTimeOf returns distinct turns of the time that a question names, if the question has no other subject.
 func (t Turns) AtTimeOf(q *Question) (hits []*pb.SearchHit, err error) {
 	if !q.onlyTime {
 		return nil, nil
@@ -98,8 +98,8 @@ func (t Turns) AtTimeOf(q *Question) (hits []*pb.SearchHit, err error) {
 	return hits, nil
 }
 
-// documentsAt returns up to maxCandidates documents of the named times, those that were stored last. Without a named time, any
-// time counts.
+// documentsAt returns up to maxCandidates documents of the named times, beginning with the one that was stored last.
+// Without a named time, any time counts.
 func (t Turns) documentsAt(times namedTimes) ([]document, error) {
 	return t.documentsWhere(
 		func(s *segment) bool { return times.isEmpty() || times.overlaps(s.earliest, s.latest) },

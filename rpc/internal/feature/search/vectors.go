@@ -20,11 +20,13 @@ type Embedder func(ctx context.Context, text string, forRecall bool) (QueryVecto
 // Positions yields nodes, and stops after an error.
 type Positions = iter.Seq2[graph.Position, error]
 
-// A QueryVector is compared with the vectors of some nodes, or of all if nodes is nil. Warnings say which it left out.
+// A QueryVector is compared with the vectors of some nodes, or of all nodes if nodes is nil. The warnings say which
+// nodes the comparison left out.
 type QueryVector interface {
 	// Scores returns the values of a search's signal.
 	Scores(view *store.View, nodes Positions, admits func(graph.Position) (bool, error)) (s Scores, warnings []string, err error)
-	// Margins returns how far each node with a vector is above the similarity that a recall needs. Equal vectors have 1.
+	// Margins returns how far each node with a vector is above the similarity that a recall needs. Equal vectors have
+	// the margin 1.
 	Margins(view *store.View, nodes Positions) (margins map[graph.Position]float64, warnings []string, err error)
 }
 
@@ -144,8 +146,8 @@ func (s *searcher) vectorScope() (Positions, error) {
 	}, nil
 }
 
-// VectorProblem returns why a recall cannot find a tenant's memories by meaning, or "". It tests the endpoint, and compares
-// its vector with those of the oldest and the newest memories.
+// VectorProblem returns why a recall cannot find a tenant's memories by meaning, or "". It tests the endpoint, and
+// compares the endpoint's vector with the vectors of the oldest and the newest memories.
 func (s *Service) VectorProblem(ctx context.Context, view *store.View) (string, error) {
 	const sampled = 100
 	if s.Embed == nil {

@@ -44,7 +44,8 @@ func (s *searcher) readTexts(at graph.Position) (*pb.Node, []field, error) {
 	return n, fields, err
 }
 
-// read makes the checks that need the node. If there are none, it reads the node only if it is wanted.
+// read loads a candidate's node, and reports in ok whether the node passes the checks that the index cannot make. If
+// there are no such checks, it loads the node only if wanted is set.
 func (s *searcher) read(c *candidate, wanted bool) (n *pb.Node, fields []field, ok bool, err error) {
 	q := s.query
 	checks := len(q.required) + len(q.excluded) + len(s.prefixes) + len(s.requiredLiterals)
