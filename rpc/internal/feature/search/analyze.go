@@ -195,7 +195,9 @@ func (a *analyzer) word(text string, start int) (end int) {
 		if !c.inWord() && c != mark {
 			break
 		}
-		capitals = capitals || c == upper && end > start
+		if c == upper && end > start {
+			capitals = true
+		}
 		end += size
 	}
 	if capitals && end-start <= maxCamelCase && !looksRandom(text[start:end]) {
@@ -204,7 +206,9 @@ func (a *analyzer) word(text string, start int) (end int) {
 			after, _ := classAt(text, i+size)
 			// The S of HTTPServer begins a part, but the L of URLs does not.
 			endsAcronym := before == upper && after == lower
-			if c == upper && (before == lower || endsAcronym && text[i+size:end] != "s") {
+			followsAcronym := c == upper && endsAcronym && text[i+size:end] != "s"
+			followsLowerCase := c == upper && before == lower
+			if followsLowerCase || followsAcronym {
 				a.parts = append(a.parts, a.token(text, start, i))
 				start = i
 			}
@@ -375,10 +379,12 @@ func (a *analyzer) allTerms(text string, emit func(token)) {
 	joinedUntil := 0
 	a.tokens(text, func(t token) {
 		emit(t)
-		if t.span > 2 || t.traits&mixedTrait != 0 && t.end > joinedUntil {
+		isOutermost := t.end > joinedUntil // not a part of the identifier that was just emitted
+		isMixedWord := isOutermost && t.traits&mixedTrait != 0
+		if t.span > 2 || isMixedWord {
 			a.fragments(text, t, emit)
 		}
-		if t.end > joinedUntil {
+		if isOutermost {
 			d.add(text, t)
 		}
 		if t.span > 0 {

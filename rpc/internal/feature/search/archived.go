@@ -42,8 +42,11 @@ func (s *searcher) selectsArchived(rows *derived.Reader) (bool, error) {
 	evicted := 0
 	matches := func(at graph.Position) (bool, error) {
 		archive, err := view.Archive(at)
-		if err := cmp.Or(err, s.ctx.Err()); err != nil || !stored.IsEvicted(archive) || latestTime(archive) < selected.Time.From {
+		if err := cmp.Or(err, s.ctx.Err()); err != nil {
 			return false, err
+		}
+		if !stored.IsEvicted(archive) || latestTime(archive) < selected.Time.From {
+			return false, nil
 		}
 		evicted++
 		if evicted > maxArchivesRead {

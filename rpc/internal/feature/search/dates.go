@@ -39,11 +39,14 @@ func datesIn(text string) (dates []date) {
 	}
 	for _, m := range namedDate.FindAllStringSubmatch(text, maxDates) {
 		name := strings.ToLower(m[3])
-		if ambiguous := len(name) == 3 || name == "march"; ambiguous && m[1]+m[2]+m[4]+m[5] == "" {
+		preposition, dayBefore, dayAfter, year := m[1], m[2], m[4], m[5]
+		isAmbiguous := len(name) == 3 || name == "march"
+		hasContext := cmp.Or(preposition, dayBefore, dayAfter, year) != ""
+		if isAmbiguous && !hasContext {
 			continue
 		}
 		month := strings.Index("jan feb mar apr may jun jul aug sep oct nov dec", name[:3])/4 + 1
-		dates = append(dates, date{number(m[5]), time.Month(month), max(number(m[2]), number(m[4]))})
+		dates = append(dates, date{number(year), time.Month(month), max(number(dayBefore), number(dayAfter))})
 	}
 	return dates
 }
@@ -81,22 +84,25 @@ var relativeTime = regexp.MustCompile(`(?i)\b(?:(this|the last|last|past|previou
 func timesIn(text string, now time.Time) namedTimes {
 	t := namedTimes{today: now.UTC().Truncate(24 * time.Hour), dates: datesIn(text)}
 	for _, m := range relativeTime.FindAllStringSubmatch(strings.ToLower(text), maxDates) {
-		count, unit := countOf(m[2]+m[4]), m[3]+m[5]
+		// Only one alternative of the pattern matches, and the groups of the others are empty.
+		qualifier, countLast, countAgo, namedDay, year := m[1], m[2], m[4], m[6], m[7]
+		count := countOf(cmp.Or(countLast, countAgo))
+		unit := cmp.Or(m[3], m[5])
 		switch {
-		case strings.Contains(m[0], "-"): // an ISO date
-		case m[7] != "":
-			t.addCalendar("year", t.today.Year()-countOf(m[7]), 1)
-		case m[1] == "this", m[6] == "today":
+		case strings.Contains(m[0], "-"): // an ISO date, which datesIn handles
+		case year != "":
+			t.addCalendar("year", t.today.Year()-countOf(year), 1)
+		case qualifier == "this", namedDay == "today":
 			t.addCalendar(cmp.Or(unit, "day"), 0, 1)
-		case m[6] == "day before yesterday":
+		case namedDay == "day before yesterday":
 			t.addCalendar("day", 2, 1)
-		case m[6] != "":
+		case namedDay != "":
 			t.addCalendar("day", 1, 1)
-		case m[4] != "":
+		case countAgo != "":
 			t.addCalendar(unit, count, 1)
 			t.addCalendar(unit, count-1, nearTime)
 			t.addCalendar(unit, count+1, nearTime)
-		case m[2] != "", m[1] == "past", m[1] == "the last":
+		case countLast != "", qualifier == "past", qualifier == "the last":
 			t.addRolling(unit, count, 1)
 		default:
 			t.addCalendar(unit, 1, 1)
@@ -106,6 +112,7 @@ func timesIn(text string, now time.Time) namedTimes {
 	return t
 }
 
+// countOf returns the value of a number in digits or words. Any other text, such as "a", "one" or "", counts as 1.
 func countOf(text string) int {
 	if n, err := strconv.Atoi(text); err == nil {
 		return n
@@ -169,8 +176,10 @@ func (t namedTimes) match(unixNanos int64) float64 {
 	at := time.Unix(0, unixNanos).UTC()
 	var byDate, byPeriod float64
 	for _, d := range t.dates {
+		isOtherYear := d.year != 0 && d.year != at.Year()
 		switch {
-		case d.month != at.Month() || d.year != 0 && d.year != at.Year():
+		case isOtherYear || d.month != at.Month():
+			continue
 		case d.day != 0 && max(d.day-at.Day(), at.Day()-d.day) > 1:
 			byDate = max(byDate, nearTime)
 		case d.year == 0 && at.Before(shift(t.today, "year", -1)):

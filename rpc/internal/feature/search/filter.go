@@ -112,8 +112,12 @@ func newFilter(x *index, view stored.View, req *pb.SearchRequest, q *query) (*fi
 	f := &filter{index: x, masks: map[int][]uint8{}, lookup: &subject.Lookup{}}
 	f.lookup.Digester = subject.Digester{Key: x.tx.Secret, Tenant: x.tx.Tenant}
 	for _, t := range searchable() {
-		byDefault := !stored.KindOf(t).SearchedOnRequest || t == sessionType && req.GroupBySession
-		f.types[t] = slices.Contains(req.Types, t) || byDefault && len(req.Types) == 0
+		isGroupType := t == sessionType && req.GroupBySession
+		if len(req.Types) == 0 {
+			f.types[t] = !stored.KindOf(t).SearchedOnRequest || isGroupType
+		} else {
+			f.types[t] = slices.Contains(req.Types, t)
+		}
 	}
 	var conditions []word
 	for _, l := range []field{{"session", req.SessionId}, {"model", req.Model}, {"status", strings.ToLower(req.Status)}} {
@@ -309,6 +313,8 @@ func (f *filter) admitsTypeIn(s *segment) bool {
 	return false
 }
 
+// mask returns, for each document of a segment, how many required conditions it meets before the first that it fails.
+// An excluded document has math.MaxUint8.
 func (f *filter) mask(segment int) []uint8 {
 	mask := f.masks[segment]
 	if mask != nil {

@@ -247,14 +247,16 @@ func (x *index) postingsOfLiteral(l literal, byParts bool) (*postings, error) {
 	return x.readPostings(nil, func(s *segment) (list, error) {
 		common, err := x.commonList(s, l.path[:min(len(l.path), maxConditions)])
 		for i, w := range l.words[:min(len(l.words), maxConditions)] {
-			if err != nil || common.docs == 0 && i+len(l.path) > 0 {
+			isFirstList := i == 0 && len(l.path) == 0
+			intersectionIsEmpty := !isFirstList && common.docs == 0
+			if err != nil || intersectionIsEmpty {
 				break
 			}
 			var whole, parts list
 			if whole, err = x.list(s, w.term); err == nil && byParts {
 				parts, err = x.commonList(s, w.parts)
 			}
-			if either := unite([]list{whole, parts}); i+len(l.path) > 0 {
+			if either := unite([]list{whole, parts}); !isFirstList {
 				common = intersectLists(common, either)
 			} else {
 				common = either
@@ -291,7 +293,8 @@ func (s *searcher) exactSignal() Signal {
 func (s *searcher) nodesWith(l literal) (found []graph.Position, err error) {
 	read, spent := map[ref]bool{}, 0
 	for _, byParts := range []bool{false, true} {
-		if byParts && (len(found) == MaxLimit || !slices.ContainsFunc(l.words, func(w word) bool { return len(w.parts) > 0 })) {
+		hasParts := func(w word) bool { return len(w.parts) > 0 }
+		if byParts && (len(found) == MaxLimit || !slices.ContainsFunc(l.words, hasParts)) {
 			break
 		}
 		possible, err := s.postingsOfLiteral(l, byParts)

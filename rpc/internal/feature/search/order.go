@@ -106,7 +106,8 @@ func (s *searcher) conditionsByTime() (conditions [][]*postings, err error) {
 		for _, w := range numbers {
 			delete(words, w.term)
 		}
-		if isDigit(l.text[0]) || len(numbers) > 0 && numbers[0].start == whole[0].start {
+		beginsWithTouchingNumber := len(numbers) > 0 && numbers[0].start == whole[0].start
+		if isDigit(l.text[0]) || beginsWithTouchingNumber {
 			whole = whole[1:]
 		}
 		if l.open || isDigit(q.text[last.start]) {

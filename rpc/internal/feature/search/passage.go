@@ -54,6 +54,7 @@ func (f frequency) plus(g frequency) frequency {
 	return f | g
 }
 
+// either combines two terms that stand for the same word: it takes the higher count, and unites sets of passages.
 func (f frequency) either(g frequency) frequency {
 	if (f|g)&1 == 0 {
 		return max(f, g)

@@ -67,7 +67,9 @@ func (a *analyzer) prefixOf(q *query, w word) *prefix {
 
 // end returns the offset at which the match ends if the text has the prefix at the token, and otherwise 0.
 func (p *prefix) end(a *analyzer, text string, t token) int {
-	if b := text[t.start]; t.span == extraSpan || b < utf8.RuneSelf && b|0x20 != p.folded[0]|0x20 {
+	first := text[t.start]
+	beginsDifferently := first < utf8.RuneSelf && first|0x20 != p.folded[0]|0x20 // 0x20 is the case bit of ASCII
+	if t.span == extraSpan || beginsDifferently {
 		return 0
 	}
 	if bytes.HasPrefix(a.fold(text[t.start:t.end]), []byte(p.folded)) {
@@ -179,8 +181,11 @@ func (s *searcher) postingsWithPrefix(w word) ([]*postings, error) {
 		return either, nil
 	}
 	longer, err := s.postingsOfPrefix(w.prefix)
-	if err != nil || longer.docs == 0 && !w.prefix.starred {
+	if err != nil {
 		return either, err
+	}
+	if longer.docs == 0 && !w.prefix.starred {
+		return either, nil
 	}
 	if !slices.Contains(s.prefixes, w.prefix) {
 		s.prefixes = append(s.prefixes, w.prefix)

@@ -22,12 +22,12 @@ type word struct {
 
 // in reports whether a text with these terms, from allTerms, has the word.
 func (w word) in(terms map[term]bool) bool {
-	has := func(t term) bool { return terms[t] }
-	lacks := func(t term) bool { return !terms[t] }
-	if terms[w.term] || slices.ContainsFunc(w.stems, has) {
+	isPresent := func(t term) bool { return terms[t] }
+	isMissing := func(t term) bool { return !terms[t] }
+	if terms[w.term] || slices.ContainsFunc(w.stems, isPresent) {
 		return true
 	}
-	return len(w.parts) > 0 && !slices.ContainsFunc(w.parts, lacks)
+	return len(w.parts) > 0 && !slices.ContainsFunc(w.parts, isMissing)
 }
 
 // A phrase is words that follow each other.
@@ -243,14 +243,15 @@ func (p phrase) in(a *analyzer, text string) (found bool) {
 	var open []partial
 	at := 0
 	a.tokens(text, func(t token) {
-		if found || t.character && t.span > 0 {
+		if isCharacterPair := t.character && t.span > 0; found || isCharacterPair {
 			return
 		}
 		advance := func(m partial) {
 			w := p[m.words]
 			matchesWhole := m.parts == 0 && t.term == w.term
 			matchesPart := t.span == 0 && m.parts < len(w.parts) && t.term == w.parts[m.parts]
-			if matchesWhole || matchesPart && m.parts+1 == len(w.parts) {
+			matchesLastPart := matchesPart && m.parts+1 == len(w.parts)
+			if matchesWhole || matchesLastPart {
 				m = partial{m.words + 1, 0, at + max(t.span, 1)}
 			} else if matchesPart {
 				m = partial{m.words, m.parts + 1, at + 1}

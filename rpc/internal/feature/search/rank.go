@@ -93,7 +93,7 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 	}
 	s.countTerms(pool)
 	var bestSession float64
-	complete := false
+	oneHasAllWords := false
 	for _, r := range runs {
 		s.scoreRun(r)
 	}
@@ -107,11 +107,14 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 			continue
 		}
 		scale, bestSession = max(scale, c.words, c.context), max(bestSession, c.run)
-		complete = complete || len(s.terms) >= s.topics && !slices.Contains(c.frequencies, 0)
+		if !oneHasAllWords && len(s.terms) >= s.topics {
+			oneHasAllWords = !slices.Contains(c.frequencies, 0)
+		}
 	}
 	// In a look-up of a few words, or of words that one node has, a hit without any of them would be unexpected.
-	question := !complete && s.topics >= questionWords || s.query.asks
-	contextHits := !s.request.MatchesOnly && question
+	isLookUp := oneHasAllWords || s.topics < questionWords
+	isQuestion := s.query.asks || !isLookUp
+	contextHits := !s.request.MatchesOnly && isQuestion
 	var role pb.NodeType
 	if s.speaker == nil {
 		role = askedRole(s.query.text)

@@ -126,7 +126,8 @@ func (s *searcher) loadTerms() error {
 		if s.byWord[w.term] != nil {
 			continue
 		}
-		if len(s.byWord) >= maxWords && (s.options.Bounded || i < len(s.query.words)-tailWords) {
+		isRecallTail := !s.options.Bounded && i >= len(s.query.words)-tailWords
+		if len(s.byWord) >= maxWords && !isRecallTail {
 			s.ignoresWords = true
 			continue
 		}

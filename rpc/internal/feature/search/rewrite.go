@@ -56,8 +56,10 @@ func (w *writer) edit(edits segmentEdits, at graph.Position, before, after *pb.N
 	}
 	w.occurrences = w.occurrences[:0]
 	// With more terms than pages, one pass over the segment is cheaper than finding the terms of a removed text.
-	mostPages := after == nil && (len(e.purged) > 0 || len(e.postings)+proto.Size(before)/bytesPerTerm > 1<<w.segments[r.segment].bits)
-	if before == nil || len(textAttachments(before)) > 0 || mostPages {
+	pages := 1 << w.segments[r.segment].bits
+	touchesMostPages := func() bool { return len(e.purged) > 0 || len(e.postings)+proto.Size(before)/bytesPerTerm > pages }
+	isPassCheaper := after == nil && touchesMostPages()
+	if before == nil || len(textAttachments(before)) > 0 || isPassCheaper {
 		e.purged[int32(r.doc)] = true
 	} else if w.occurrences, _, err = w.terms(w.occurrences, r.doc, before); err != nil {
 		return err
@@ -139,7 +141,9 @@ func (x *index) rewrite(i int, e *segmentEdit) error {
 		buckets[s.bucket(t)] = append(buckets[s.bucket(t)], t)
 	}
 	for bucket := range 1 << s.bits {
-		if terms := buckets[bucket]; (len(terms) > 0 || len(e.purged) > 0) && s.removed < s.docs {
+		terms := buckets[bucket]
+		mayChange := len(terms) > 0 || len(e.purged) > 0
+		if hasLiveDocs := s.removed < s.docs; mayChange && hasLiveDocs {
 			if err := x.rewriteBucket(s, bucket, terms, e); err != nil {
 				return err
 			}
@@ -165,7 +169,8 @@ func (x *index) rewriteBucket(s *segment, bucket int, edited []term, e *segmentE
 				return err
 			}
 		}
-		if len(rest) == 0 || len(edited) > 0 && edited[0] < l.term { // a term that the segment does not have yet
+		editSortsFirst := len(edited) > 0 && edited[0] < l.term
+		if len(rest) == 0 || editSortsFirst { // a term that the segment does not have yet
 			l, next = list{term: edited[0]}, rest
 		}
 		var changes []posting

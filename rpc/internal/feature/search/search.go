@@ -84,8 +84,11 @@ func Search(ctx context.Context, rows *derived.Reader, req *pb.SearchRequest, o 
 	defer analyzers.Put(a)
 	s := &searcher{ctx: ctx, request: req, options: o, analyzer: a, query: a.parse(req.Q)}
 	reply, next, err = s.run(rows)
-	if err != nil || o.From != (Cursor{}) || !isEmpty(reply) {
+	if err != nil {
 		return reply, next, err
+	}
+	if isFirstPage := o.From == (Cursor{}); !isFirstPage || !isEmpty(reply) {
+		return reply, next, nil
 	}
 	reasons, err := s.explainEmpty(rows)
 	reply.Warnings = append(reply.Warnings, reasons...)
@@ -230,14 +233,16 @@ func (p *page) add(c *candidate) error {
 		p.stopped = !p.more
 		return nil
 	}
-	onPage := grouped || p.skipped == int(p.options.From.Offset) && p.results < p.limit
+	isPastOffset := p.skipped == int(p.options.From.Offset)
+	hasSpace := isPastOffset && p.results < p.limit
+	onPage := grouped || hasSpace
 	n, fields, ok, err := p.read(c, onPage)
 	if err != nil || !ok {
 		p.last = c.order
 		return err
 	}
 	if !onPage {
-		p.more = p.skipped == int(p.options.From.Offset)
+		p.more = isPastOffset
 		if !p.more {
 			p.skipped++
 			p.countResult(c)

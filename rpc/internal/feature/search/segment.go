@@ -161,7 +161,9 @@ func (x *index) loadHead(s *segment) (err error) {
 	if s.head != nil {
 		return nil
 	}
-	if s.head, err = x.tx.Get(kindHead, s.key(0)); err == nil && len(s.head) != int(s.docs)*headBytes+s.docPages()*8 {
+	s.head, err = x.tx.Get(kindHead, s.key(0))
+	wantBytes := int(s.docs)*headBytes + s.docPages()*8
+	if err == nil && len(s.head) != wantBytes {
 		err = errDamaged
 	}
 	s.pages = make([][]byte, s.docPages())
@@ -172,7 +174,9 @@ func (x *index) docPage(s *segment, page int) (b []byte, err error) {
 	if err := x.loadHead(s); err != nil || s.pages[page] != nil {
 		return s.pages[page], err
 	}
-	if b, err = x.tx.Get(kindDocs, s.key(page)); err == nil && len(b) != min(int(s.docs)-page*docsPerPage, docsPerPage)*docBytes {
+	b, err = x.tx.Get(kindDocs, s.key(page))
+	docsInPage := min(int(s.docs)-page*docsPerPage, docsPerPage)
+	if err == nil && len(b) != docsInPage*docBytes {
 		return nil, errDamaged
 	}
 	s.pages[page] = b

@@ -70,15 +70,19 @@ func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.Sear
 	if options.From, err = CursorOf(pages, req.PageToken, 0); err != nil {
 		return nil, err
 	}
-	if memories, err := run.State.Graph.CountNodes(0, stored.MemoryType); err != nil {
+	memories, err := run.State.Graph.CountNodes(0, stored.MemoryType)
+	if err != nil {
 		return nil, err
-	} else if now := s.Clock(); memories > 0 { // with a test, the search also reads the nodes of earlier pages
+	}
+	// Accept makes the search also read the nodes of earlier pages, so add this test only if there are memories.
+	if now := s.Clock(); memories > 0 {
 		options.Accept = Both(options.Accept, func(n *pb.Node) bool {
 			return n.Type != stored.MemoryType || stored.Current(stored.Memory(n), now)
 		})
 	}
 	var warnings []string
-	if options.Signals, warnings, err = traceSignal(run.State.Graph, req.Q); err == nil && options.Signals == nil {
+	options.Signals, warnings, err = traceSignal(run.State.Graph, req.Q)
+	if err == nil && options.Signals == nil {
 		options.Signals, warnings, err = idSignal(run.State.Graph, run.Rows, req.Q)
 	}
 	if err != nil {

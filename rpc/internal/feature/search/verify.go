@@ -37,8 +37,11 @@ func (s *searcher) node(at graph.Position) (*pb.Node, bool, error) {
 // readTexts returns a node with its texts, or nil if it is gone or Options.Accept refuses it.
 func (s *searcher) readTexts(at graph.Position) (*pb.Node, []field, error) {
 	n, ok, err := s.node(at)
-	if !ok || s.options.Accept != nil && !s.options.Accept(n) {
+	if !ok {
 		return nil, nil, err
+	}
+	if s.options.Accept != nil && !s.options.Accept(n) {
+		return nil, nil, nil
 	}
 	fields, err := fieldsOf(s.view, n)
 	return n, fields, err
@@ -56,12 +59,15 @@ func (s *searcher) read(c *candidate, wanted bool) (n *pb.Node, fields []field, 
 	if n == nil || err != nil {
 		return nil, nil, false, err
 	}
-	has := func(p phrase) bool {
-		return slices.ContainsFunc(fields, func(f field) bool { return s.ctx.Err() == nil && p.in(s.analyzer, f.text) }) ||
-			p[0].prefix != nil && p[0].prefix.in(s.analyzer, fields)
+	hasPhrase := func(p phrase) bool {
+		if slices.ContainsFunc(fields, func(f field) bool { return s.ctx.Err() == nil && p.in(s.analyzer, f.text) }) {
+			return true
+		}
+		return p[0].prefix != nil && p[0].prefix.in(s.analyzer, fields)
 	}
-	ok = !slices.ContainsFunc(q.required, func(p phrase) bool { return !has(p) }) && !slices.ContainsFunc(q.excluded, has) &&
-		(c.signaled || s.confirms(c, fields))
+	lacksPhrase := func(p phrase) bool { return !hasPhrase(p) }
+	passesPhrases := !slices.ContainsFunc(q.required, lacksPhrase) && !slices.ContainsFunc(q.excluded, hasPhrase)
+	ok = passesPhrases && (c.signaled || s.confirms(c, fields))
 	if !ok {
 		s.rejected += readCost(fields)
 	}
@@ -83,16 +89,20 @@ func (s *searcher) confirms(c *candidate, fields []field) bool {
 		}
 		return all
 	})
-	has := func(w word) bool {
+	hasWord := func(w word) bool {
 		if !slices.Contains(s.prefixes, w.prefix) {
 			return w.in(terms())
 		}
-		return w.prefix.in(s.analyzer, fields) || !w.prefix.starred && w.in(terms())
+		if w.prefix.in(s.analyzer, fields) {
+			return true
+		}
+		return !w.prefix.starred && w.in(terms())
 	}
 	if byTime(s.request.OrderBy) {
-		return !slices.ContainsFunc(s.query.words, func(w word) bool { return slices.Contains(s.prefixes, w.prefix) && !has(w) })
+		lacksPrefix := func(w word) bool { return slices.Contains(s.prefixes, w.prefix) && !hasWord(w) }
+		return !slices.ContainsFunc(s.query.words, lacksPrefix)
 	}
-	return slices.ContainsFunc(s.query.words, has)
+	return slices.ContainsFunc(s.query.words, hasWord)
 }
 
 // atBound reports whether the page has reached its limit of rejected nodes.
