@@ -44,7 +44,8 @@ func storedNames(list *pb.AliasNames) *logpb.TenantAliasNames {
 	return &logpb.TenantAliasNames{Names: list.Names}
 }
 
-// SetAliases replaces the attribute names of the call's tenant, and returns them with the lists that it kept.
+// SetAliases replaces the attribute names of the call's tenant, and returns all aliases, including the lists that the
+// request left unchanged.
 func (s *Service) SetAliases(ctx context.Context, req *pb.Aliases) (*pb.Aliases, error) {
 	if err := checkAliases(req); err != nil {
 		return nil, err
@@ -82,7 +83,7 @@ func checkAliases(req *pb.Aliases) error {
 	)
 }
 
-// aliasLists has the list of each name, by its letters and digits in lower case.
+// aliasLists maps each name to the list that contains it. The key is the name's letters and digits in lower case.
 type aliasLists map[string]string
 
 func (seen aliasLists) add(list string, names []string) error {

@@ -37,7 +37,7 @@ func (s *Service) getDerived(ctx context.Context, req *pb.GetTraceRequest) (repl
 	return reply, err
 }
 
-// byStart merges two sources.
+// byStart merges two sources of spans in order of start time.
 func byStart(first, second spanSource) spanSource {
 	return func(traceID string, after *graph.Place) iter.Seq2[stored.Node, error] {
 		return func(yield func(stored.Node, error) bool) {
@@ -65,8 +65,9 @@ func placeOf(span stored.Node) graph.Place {
 	return graph.Place{Time: stored.Span(span.Node).GetStartTime().AsTime().UnixNano(), Position: span.Record.Position}
 }
 
-// mayLackModelSpans reports whether a trace has a call that no model span seems to show. Other traces then need not
-// wait for the index. The index makes the final decision, and reports any read error that is ignored here.
+// mayLackModelSpans reports whether a trace has a call that no model span seems to show. A trace without such a call is
+// then served without waiting for the index. The index makes the final decision, and reports any read error that is
+// ignored here.
 func mayLackModelSpans(t recorded.Trace) bool {
 	response, err := stored.First(stored.Lookup(t.View, recorded.TraceKey(t.ID)))
 	if response == nil {
@@ -77,7 +78,7 @@ func mayLackModelSpans(t recorded.Trace) bool {
 	return stored.Span(span).GetKind() != "llm" && len(call.GetReports()) <= 1
 }
 
-// mayBeDerived reports whether an id can be that of a derived span, so that most unknown ids need not wait for the
+// mayBeDerived reports whether an id can belong to a derived span, so that most unknown ids need not wait for the
 // index.
 func mayBeDerived(st *txn.Snapshot, spanID string) bool {
 	const indexLevel = 2
@@ -113,7 +114,7 @@ func (p *page) addNodes(span *pb.Span, n *pb.Node) (err error) {
 	span.Model = cmp.Or(stored.Model(call.Node), s.Model)
 	span.TokenUsage = call.GetResponse().GetTokenUsage()
 	if metadata := call.GetResponse().GetMetadata(); isDerived && metadata != nil {
-		metadata.Model = s.Model // it may be the prompt's
+		metadata.Model = s.Model // the model may be stated only on the prompt
 	}
 	if err != nil {
 		return err
@@ -130,7 +131,8 @@ func (p *page) addNodes(span *pb.Span, n *pb.Node) (err error) {
 	return p.addCost(span, call.Node)
 }
 
-// repeatsCall reports whether another model span reported the call of a span first, and so has its cost.
+// repeatsCall reports whether another model span reported the call of a span first, in which case that other span shows
+// the call's cost.
 func (p *page) repeatsCall(s *pb.StoredSpan, call *pb.ModelCall) (bool, error) {
 	if call.GetTraceId() != s.TraceId {
 		return true, nil

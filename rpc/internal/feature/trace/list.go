@@ -113,7 +113,7 @@ func listByArrival(ctx context.Context, st *txn.Snapshot, req *pb.ListSpansReque
 	p := &page{state: st, isTable: true}
 	spans := txn.NewPage[*pb.Span](ctx, cmp.Or(int(req.PageSize), txn.DefaultLimit))
 	walk := graph.Walk{Session: session.Position, Type: stored.SpanType}
-	if cursor.Place != nil { // of the spans that tie with the cursor, the first was archived last
+	if cursor.Place != nil { // among spans with the cursor's time, the first one was archived last
 		walk.From = &graph.Place{Time: cursor.Place.Time, Position: math.MaxInt64}
 		for n, err := range stored.Walk(p.view(), walk) {
 			if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// PutMedia stores a file, or copies one that another session has.
+// PutMedia stores a file, or, if the request has no data, copies the stored file with the same SHA-256.
 func (s *Service) PutMedia(ctx context.Context, req *pb.PutMediaRequest) (*pb.Media, error) {
 	const action = "storing media"
 	contentType, err := checkMedia(req)

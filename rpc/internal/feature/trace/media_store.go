@@ -1,7 +1,8 @@
 package trace
 
-// This file keeps the files that spans refer to. Each session has its own copy, so a file lasts until the last of them is
-// erased. A file that precedes its trace gets a session without a key, which the trace's first span takes over.
+// This file keeps the files that spans refer to. Each session has its own copy, so a file lasts until the last of those
+// sessions is erased. A file that precedes its trace gets a session without a key, which the trace's first span takes
+// over.
 
 import (
 	"cmp"
@@ -22,7 +23,8 @@ import (
 
 const mediaPieceBytes = 512 << 10
 
-// putMedia stores a file for the trace or the dataset item that a request names, and updates m to what plugins left of it.
+// putMedia stores a file for the trace or the dataset item that a request names, and replaces m.Data with the content
+// as plugins changed it.
 func putMedia(t *txn.Txn, m *pb.Media, to *pb.PutMediaRequest) error {
 	v := request.Validator{}
 	v.Name("trace_id", to.TraceId)
@@ -47,7 +49,8 @@ func putMedia(t *txn.Txn, m *pb.Media, to *pb.PutMediaRequest) error {
 	return err
 }
 
-// screenMedia passes a text file to the plugins, like one within a message.
+// screenMedia passes a text file to the plugins, in the same way as a file that is embedded in a message. binary is
+// true if the plugins did not see the content.
 func screenMedia(t *txn.Txn, m *pb.Media) (binary bool, err error) {
 	if !t.HasPlugins() {
 		return true, nil
@@ -91,7 +94,7 @@ func putTraceMedia(d *txn.Draft, m *pb.Media, to *pb.PutMediaRequest, binary boo
 	return nil
 }
 
-// putItemMedia plans the copy of a dataset item, which is outside any session.
+// putItemMedia plans a dataset item's copy of a file. That copy is outside any session.
 func putItemMedia(d *txn.Draft, m *pb.Media, itemID string) {
 	for i, n := range mediaPieces(m, "") {
 		if key := stored.PlainKey("media of item", m.MediaId, itemID, strconv.Itoa(i)); d.Newest(key) == nil {
@@ -102,7 +105,7 @@ func putItemMedia(d *txn.Draft, m *pb.Media, itemID string) {
 	}
 }
 
-// mediaPieces returns the nodes of a new copy of a file, at least one.
+// mediaPieces returns the nodes of a new copy of a file. Even an empty file has one node.
 func mediaPieces(m *pb.Media, traceID string) (pieces []*pb.Node) {
 	count := uint32(max(0, len(m.Data)-1)/mediaPieceBytes + 1) // #nosec G115 -- a request is bounded
 	for i := range count {

@@ -90,7 +90,8 @@ func (p *page) storedSpans(traceID string, after *graph.Place) iter.Seq2[stored.
 	return recorded.SpansWithFacts(p.view(), p.state.Graph, traceID, after)
 }
 
-// A spanSource yields the spans of a trace by their start, after a place unless that is nil.
+// A spanSource yields the spans of a trace in order of start time. It begins behind the cursor after, or at the first
+// span if after is nil.
 type spanSource func(traceID string, after *graph.Place) iter.Seq2[stored.Node, error]
 
 // get answers a request. span is the span that the request names, or else any span of its trace.
