@@ -67,7 +67,8 @@ func checkList(req *pb.ListSpansRequest) (byTime bool, err error) {
 		return false, graph.Invalidf("session_id", "is %d bytes, at most %d", n, graph.MaxIDBytes)
 	}
 	plain := &pb.ListSpansRequest{SessionId: req.SessionId, SpanId: req.SpanId, PageSize: req.PageSize, PageToken: req.PageToken, OrderBy: req.OrderBy}
-	byTime = req.OrderBy == "time" || !proto.Equal(req, plain)
+	needsIndex := !proto.Equal(req, plain) // the request sets a field that a listing by arrival does not support
+	byTime = req.OrderBy == "time" || needsIndex
 	switch {
 	case req.OrderBy == "arrival" && byTime:
 		err = graph.Invalidf("order_by", "must be time with an offset, a total or a filter other than session_id")

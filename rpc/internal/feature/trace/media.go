@@ -50,12 +50,14 @@ func (s *Service) PutMedia(ctx context.Context, req *pb.PutMediaRequest) (*pb.Me
 // checkMedia returns the content type without its parameters, which may hold a file name that plugins would not see.
 func checkMedia(req *pb.PutMediaRequest) (contentType string, err error) {
 	contentType, _, err = mime.ParseMediaType(req.GetContentType())
-	switch sum := sha256.Sum256(req.GetData()); {
+	sum := sha256.Sum256(req.GetData())
+	isWrongSum := len(req.GetData()) > 0 && !bytes.Equal(req.GetSha256(), sum[:])
+	switch {
 	case err != nil || !strings.Contains(contentType, "/") || len(contentType) > graph.MaxNameBytes:
 		return "", graph.Invalidf("content_type", "%.80q is not a media type such as image/png", req.GetContentType())
 	case len(req.Data) > stored.MaxMediaBytes:
 		return "", graph.Invalidf("data", "is %d bytes, at most %d", len(req.Data), stored.MaxMediaBytes)
-	case len(req.Sha256) != len(sum) || len(req.Data) > 0 && !bytes.Equal(req.Sha256, sum[:]):
+	case len(req.Sha256) != len(sum) || isWrongSum:
 		return "", graph.Invalidf("sha256", "is not the SHA-256 of the file")
 	case req.TraceId == "" && req.DatasetItemId == "":
 		return "", graph.Invalidf("trace_id", "is required without a dataset_item_id")

@@ -68,7 +68,8 @@ func screenMedia(t *txn.Txn, m *pb.Media) (binary bool, err error) {
 }
 
 func putTraceMedia(d *txn.Draft, m *pb.Media, to *pb.PutMediaRequest, binary bool) (err error) {
-	session := cmp.Or(d.Session(d.Newest(recorded.SpanKey(to.TraceId, to.SpanId)).GetSessionId()), routing.OfTrace(d, request.InTrace(to.TraceId)))
+	span := d.Newest(recorded.SpanKey(to.TraceId, to.SpanId))
+	session := cmp.Or(d.Session(span.GetSessionId()), routing.OfTrace(d, request.InTrace(to.TraceId)))
 	if session == nil {
 		if err := erased.CheckTrace(d, to.TraceId, time.Time{}); err != nil {
 			return err

@@ -179,8 +179,11 @@ func (p *page) read(spans iter.Seq2[stored.Node, error], isFirst bool) error {
 			err = p.add(n)
 		}
 		needsMoreForSummary := isFirst && count < summarizedSpans
-		if err != nil || p.full && !needsMoreForSummary {
+		if err != nil {
 			return err
+		}
+		if p.full && !needsMoreForSummary {
+			return nil
 		}
 		if isFirst {
 			p.summarize(n.Node)
@@ -192,7 +195,8 @@ func (p *page) read(spans iter.Seq2[stored.Node, error], isFirst bool) error {
 
 func (p *page) summarize(n *pb.Node) {
 	s, r := stored.Span(n), p.reply
-	if r.SessionId == "" || s.Kind == "llm" && !p.hasCall {
+	isFirstModelSpan := s.Kind == "llm" && !p.hasCall
+	if r.SessionId == "" || isFirstModelSpan {
 		r.SessionId = n.SessionId
 		p.hasCall = s.Kind == "llm"
 	}
@@ -206,7 +210,8 @@ func (p *page) summarize(n *pb.Node) {
 func (p *page) add(n stored.Node) error {
 	most := graph.MaxContextBytes - txn.MaxPageBytes
 	if p.size > 0 {
-		most, p.full = txn.MaxPageBytes, len(p.reply.Spans) == p.size
+		most = txn.MaxPageBytes
+		p.full = len(p.reply.Spans) == p.size
 	}
 	if p.full {
 		return nil
@@ -282,7 +287,8 @@ func valueOf(v any, depth int) *structpb.Value {
 	switch v := v.(type) {
 	case json.Number:
 		f, err := v.Float64()
-		if err != nil || math.Abs(f) >= 1<<53 && !strings.ContainsAny(string(v), ".eE") {
+		isInexactInteger := math.Abs(f) >= 1<<53 && !strings.ContainsAny(string(v), ".eE")
+		if err != nil || isInexactInteger {
 			return structpb.NewStringValue(string(v))
 		}
 		return structpb.NewNumberValue(f)
