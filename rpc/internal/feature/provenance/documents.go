@@ -45,8 +45,8 @@ func (r *reader) documentsOf(n *node) []*pb.DocumentUse {
 	return uses
 }
 
-// inContext returns, by node id, whether the input of a call has each document with a text, and how it altered those that
-// it has in another form.
+// inContext compares the documents that have a text with the input of a call. By node id, whole says whether the input
+// contains the document, and altered says how the document was changed if the input contains it in another form.
 func (r *reader) inContext(response *node) (whole map[string]bool, altered map[string]string) {
 	if response.Archived {
 		return response.inContext, response.altered
@@ -96,8 +96,8 @@ func retrievedDocuments(r *reader, n *node) iter.Seq[link] {
 	}
 }
 
-// retrievers yields the responses that retrieved a document, earliest first within each session: those of its own
-// session, and then those of its copies.
+// retrievers yields the responses that retrieved a document, earliest first within each session: first the responses in
+// the document's session, and then the responses that retrieved its copies.
 func retrievers(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
 		if n.Type != stored.DocumentType {
@@ -122,7 +122,8 @@ func retrievers(r *reader, n *node) iter.Seq[link] {
 	}
 }
 
-// withCopies yields a document, and then those with the same id, source and text in other sessions, newest first.
+// withCopies yields a document, and then the documents with the same id, source and text in other sessions, newest
+// first.
 func (r *reader) withCopies(n *node) iter.Seq[*node] {
 	return func(yield func(*node) bool) {
 		if !yield(n) || len(n.digest) == 0 || r.unbounded {

@@ -66,7 +66,7 @@ func (r *reader) properties(rec graph.EdgeRecord) map[string]string {
 	return e.GetProperties()
 }
 
-// deletedSources yields the nodes that a node still names although they, and so their edges, are gone.
+// deletedSources yields the nodes that a node still names although they were deleted, together with their edges.
 func deletedSources(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
 		ifDeleted := func(id string, t pb.NodeType, relation string) bool {

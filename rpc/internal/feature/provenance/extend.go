@@ -1,6 +1,7 @@
 package provenance
 
-// This file brings baselines up to date, at a cost that follows the changes and not the reach of a source.
+// This file brings baselines up to date, at a cost that grows with the number of changes, not with the number of nodes
+// that a source has reached.
 
 import (
 	"maps"
@@ -14,9 +15,9 @@ import (
 // An Extension is the difference between a baseline and a later state. Only one goroutine may extend a baseline.
 type Extension struct {
 	Of *Baseline
-	// Seeds are affected. The caller may supply some.
+	// Seeds are the affected nodes at which the search for dependents starts. The caller may supply initial seeds.
 	Seeds []Reached
-	// Reached has the nodes that are new to the baseline, and some that it has.
+	// Reached has the nodes that are new to the baseline, and may also have nodes that the baseline already contains.
 	Reached map[string]*Reached
 	// Replaced has the ids of reached memories that were put again. They stay affected only if they are in Reached.
 	Replaced map[string]bool
@@ -89,7 +90,8 @@ func (e *Extension) examine(n *node, sources []link) {
 	}
 }
 
-// Apply makes the baseline that of the state with a last position and commit timestamp.
+// Apply merges the extension into its baseline, which then describes the state with the given last position and commit
+// timestamp.
 func (e *Extension) Apply(position graph.Position, instant int64) {
 	b := e.Of
 	b.mu.Lock()

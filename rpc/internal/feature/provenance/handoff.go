@@ -9,8 +9,9 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// A TRANSFERS_TO edge names the agent that takes over, not the prompt or response with which it does. That is inferred: the
-// agent's next one in the session or, failing that, the one with which it begins in another session right afterwards.
+// A TRANSFERS_TO edge names the agent that takes over, but not the turn (prompt or response) with which the agent
+// continues. That turn is inferred: it is the agent's next turn in the session or, failing that, the agent's first turn
+// in another session right afterwards.
 
 const (
 	continuesHandoff = "continues_handoff"
@@ -80,7 +81,7 @@ func handoffSuccessors(r *reader, n *node) iter.Seq[link] {
 	}
 }
 
-// handoffsBefore yields the hand-offs whose successor a node is.
+// handoffsBefore yields the hand-offs that a node continues.
 func handoffsBefore(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
 		if !isTurn(n.Type) {

@@ -6,12 +6,13 @@ import (
 )
 
 // A response without a recorded context is assumed to have seen the conversation so far: its prompt, the prompts before
-// it along FOLLOWS edges, their responses, and the tool invocations of those.
+// it along FOLLOWS edges, their responses, and the tool invocations of those responses.
 
 func needsInference(n *node) bool { return n.Type == responseType && !hasContext(n) }
 
-// assumedSeen reports whether a response is assumed to have seen another one, which answers the same prompt or an earlier
-// one. Two answers to one prompt are alternatives, unless the first left work to do or came from another agent.
+// assumedSeen reports whether the response later is assumed to have seen the response earlier, which answers the same
+// prompt or an earlier prompt. Two answers to one prompt are alternatives, unless the first left work to do or came
+// from another agent.
 func (r *reader) assumedSeen(earlier, later *node) bool {
 	prompts := r.adjacent(later, respondsTo, outgoing)
 	if !slices.ContainsFunc(r.adjacent(earlier, respondsTo, outgoing), func(p *node) bool { return slices.Contains(prompts, p) }) {
@@ -22,8 +23,8 @@ func (r *reader) assumedSeen(earlier, later *node) bool {
 		!slices.Equal(r.adjacent(earlier, handledBy, outgoing), r.adjacent(later, handledBy, outgoing)))
 }
 
-// turns yields some prompts and then those that they follow (outgoing) or that follow them (incoming), nearest first and
-// each once.
+// turns yields some prompts and then the prompts before them (outgoing) or after them (incoming) along FOLLOWS edges,
+// nearest first and each once.
 func (r *reader) turns(first []*node, direction bool) iter.Seq[*node] {
 	return func(yield func(*node) bool) {
 		var queue []*node

@@ -38,7 +38,8 @@ const (
 )
 
 // References returns the references of a response. complete is false if a document is absent, and so may arrive later.
-// Unless hasPassages, no message of the session has recalled passages, and the context is not read.
+// The caller sets hasPassages to false if no message of the session has recalled passages, which saves reading the
+// context.
 func (in *InputReader) References(responseID string, hasPassages bool) (all []Reference, complete bool, err error) {
 	r := in.current()
 	n := r.byID(responseID)
@@ -77,8 +78,8 @@ type Prompt struct {
 	Template      graph.Position
 }
 
-// Resolve returns the inputs of a call with these references. It reads no document, so those have only their id and name
-// until they are passed to Describe.
+// Resolve returns the inputs of a call with these references. It reads no document, so the returned documents have only
+// their id and name until they are passed to Describe.
 func (in *InputReader) Resolve(references []Reference, p Prompt) (map[InputKey]*pb.ProvenanceNode, error) {
 	r := in.current()
 	inputs := map[InputKey]*pb.ProvenanceNode{}

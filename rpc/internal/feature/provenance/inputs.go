@@ -13,10 +13,11 @@ import (
 // An InputKey identifies a document, a memory or a prompt version across sessions.
 type InputKey struct{ Kind, name, version string }
 
-// An InputReader finds what the calls behind responses were given. It is fastest for the responses of a session in a row.
+// An InputReader finds the inputs of the calls that produced responses. It is fastest if the responses of one session
+// are read consecutively.
 type InputReader struct {
 	reader *reader
-	// exchange is that of the last trace that was read, within one session.
+	// exchange caches the exchange of the last trace that was read. traceID and session identify it.
 	exchange *recorded.Exchange
 	traceID  string
 	session  graph.Position
@@ -66,7 +67,8 @@ func (in *InputReader) Inputs(responseID string) (map[InputKey]*pb.ProvenanceNod
 	return inputs, r.err
 }
 
-// documents yields the documents of a call. The answer of a trace also has those of its other calls in the session.
+// documents yields the documents of a call. The answer of a trace also has the documents of the trace's other calls in
+// the session.
 func (in *InputReader) documents(r *reader, n *node) iter.Seq[link] {
 	count, err := r.view.CountNodes(n.session, stored.DocumentType)
 	r.spend(0, err)
@@ -100,8 +102,9 @@ func (in *InputReader) TraceSources(traceID string) (sources []string, err error
 // maxComparedDocuments bounds the documents of a session that MayHaveSource reads.
 const maxComparedDocuments = 1000
 
-// MayHaveSource returns false if no document of a session has a source, as TraceSources names it. It cannot use the lookup
-// key of the source, which an imported document and one that a plugin has renamed do not have.
+// MayHaveSource reports whether a session may have a document with the given source, as TraceSources names it. It
+// compares the documents one by one, because imported documents and documents that a plugin has renamed lack the lookup
+// key of their source. After maxComparedDocuments it stops and returns true.
 func MayHaveSource(v graph.View, session graph.Position, source string) (bool, error) {
 	compared := 0
 	for n, err := range stored.Walk(v, graph.Walk{Session: session, Type: stored.DocumentType}) {

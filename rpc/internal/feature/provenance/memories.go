@@ -14,7 +14,7 @@ const memoryType = pb.NodeType_NODE_TYPE_MEMORY
 // have no edges, so these relations are ids in the nodes.
 func memorySources(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
-		for _, id := range n.call.GetMemoryIds() { // deletedSources has those that are gone
+		for _, id := range n.call.GetMemoryIds() { // deletedSources yields the deleted memories
 			if m := r.byID(id); m != nil && m.Type == memoryType && !yield(recalled(m, n, m)) {
 				return
 			}
@@ -37,7 +37,8 @@ func memorySources(r *reader, n *node) iter.Seq[link] {
 	}
 }
 
-// recalled returns the link to one end of a recall. A put may have replaced the text that the response saw.
+// recalled returns the link between a response and a memory that it recalled; to is either of the two. The link has the
+// property updated_since if a later put may have replaced the text that the response saw.
 func recalled(to, response, memory *node) link {
 	l := link{node: to, relation: "recalled"}
 	if memory.updated > response.created {

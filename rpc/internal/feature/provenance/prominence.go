@@ -55,7 +55,8 @@ func setProminence(reply *pb.ProvenanceResponse) {
 
 func hasSource(n *pb.ProvenanceNode) bool { return n.Prominence != "" }
 
-// markHistory marks the earlier messages among the children of a node. isRelated reports whether the node did more than see one.
+// markHistory marks the earlier messages among the children of a node. isRelated reports whether the node has a
+// relation other than "saw" to a child.
 func markHistory(children []*pb.ProvenanceNode, isRelated func(id string) bool) {
 	var earlier []*pb.ProvenanceNode
 	messages, sources := shownMessages, shownSources

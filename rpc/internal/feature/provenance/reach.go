@@ -1,6 +1,6 @@
 package provenance
 
-// This file finds all that a source has reached, without the bounds of a walk. tainted.go has the inverse.
+// This file finds every node that a source has reached, without the bounds of a walk. tainted.go has the inverse.
 
 import (
 	"cmp"
@@ -22,7 +22,7 @@ const (
 	ReachedEarlier = "reached_earlier"
 )
 
-// A Reached is a node that depends on a source, or is one. A node that is not in the graph has no Position.
+// A Reached is a node that depends on a source, or is itself a source. A node that is not in the graph has no Position.
 type Reached struct {
 	ID, ViaID, Relation string
 	// Inferred is true if every path to it has an inferred relation.
@@ -56,19 +56,19 @@ type reacher struct {
 	reached map[string]*Reached
 	// known reports the nodes that an earlier reach has expanded.
 	known func(*node) bool
-	// session is that of the node that was expanded last.
+	// session is the session of the node that was expanded last.
 	session graph.Position
 	// uninferred has the responses of a session that have no recorded context and may not be reached yet, newest first.
-	// derived has the same for the memories whose source is the session.
+	// derived has the memories whose source is the session and that may not be reached yet.
 	uninferred, derived map[graph.Position][]*node
 }
 
-// Reach returns the seeds and all that depends on them, by id. The copies of a document must each be a seed.
+// Reach returns the seeds and all nodes that depend on them, by id. The copies of a document must each be a seed.
 func Reach(v stored.View, seeds []Reached) (map[string]*Reached, error) {
 	return reachBeyond(v, seeds, func(*node) bool { return false })
 }
 
-// reachBeyond is [Reach] without the known nodes that are no seeds.
+// reachBeyond is like [Reach], but neither returns nor expands a known node unless that node is a seed.
 func reachBeyond(v stored.View, seeds []Reached, known func(*node) bool) (map[string]*Reached, error) {
 	w := &reacher{reached: map[string]*Reached{}, known: known}
 	w.reset(v)
@@ -152,7 +152,7 @@ func (w *reacher) expand(id string, follow []neighbours, inferred bool) (added [
 		}
 	}
 	n := w.byID(id)
-	if n == nil { // memories and calls may still name it
+	if n == nil { // the node is gone, but memories and calls may still name its id
 		n, follow = &node{ProvenanceNode: &pb.ProvenanceNode{Id: id, Type: memoryType}}, []neighbours{memoryDependents}
 	}
 	for _, next := range follow {
@@ -186,7 +186,7 @@ func (w *reacher) inferredReaders(r *reader, n *node) iter.Seq[link] {
 	return inferredReaders(r, n)
 }
 
-// sessionMemories yields the memories that were derived from the whole session of a node, after that was stored.
+// sessionMemories yields the memories that were derived from the whole session of a node, after the node was stored.
 func (w *reacher) sessionMemories(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
 		if n.session == 0 || graph.Hidden(n.Type) {

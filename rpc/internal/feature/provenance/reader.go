@@ -31,7 +31,7 @@ const (
 
 var errBudget = errors.New("the walk has used its budget")
 
-// A node is what a walk keeps of a stored node. One that is not in the graph has no position.
+// A node is what a walk keeps of a stored node. A node that is not in the graph has no position.
 type node struct {
 	*pb.ProvenanceNode
 	at, session graph.Position
@@ -40,7 +40,7 @@ type node struct {
 	parentID string
 	call     *pb.ModelCall
 	entry    *pb.ContextEntry
-	// fromHistory means that only the input of a later call reported it.
+	// fromHistory is set if the node is known only from the input of a later call.
 	fromHistory bool
 	// digest is the lookup key that a document shares with its copies.
 	digest []byte
@@ -50,10 +50,10 @@ type node struct {
 	keys [][]byte
 	// recalled are the passages of a message that came from memories.
 	recalled []*pb.RecalledPassage
-	// inContext and altered are what an archived response has kept of [reader.inContext].
+	// inContext and altered are the results of [reader.inContext] that an archived response has kept.
 	inContext map[string]bool
 	altered   map[string]string
-	// created is the commit timestamp. The rest is of a memory.
+	// created is the commit timestamp. The remaining fields are set only for a memory.
 	created, updated int64
 	sourceIDs        []string
 	supersedes       string
@@ -71,8 +71,8 @@ type reader struct {
 	view  stored.View
 	steps int
 	err   error
-	// unbounded lifts the budget, and leaves out the properties of links that are costly to find and the copies of
-	// documents.
+	// unbounded lifts the budget, and leaves out the copies of documents and the link properties that are costly to
+	// find.
 	unbounded bool
 	// unwanted, if not nil, reports the nodes that need not be yielded now or later.
 	unwanted func(*node) bool

@@ -13,8 +13,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// recalledInContext yields what the messages of a response's context hold. If they hold several versions of a memory,
-// the walk keeps the first: that of a system prompt, or else of the latest message.
+// recalledInContext yields the memories and turns that the messages of a response's context quote. If the messages
+// quote several versions of a memory, the walk keeps the first: the version in a system prompt, or else the version in
+// the latest message.
 func recalledInContext(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
 		for seen := range recordedContext(r, n) {
@@ -42,7 +43,8 @@ func deletedSource(passage *pb.RecalledPassage) *node {
 	return &node{ProvenanceNode: s}
 }
 
-// mayHaveSeen is false if a memory was put after a call. A later call may have stored the message that both have.
+// mayHaveSeen reports whether a call can have seen a recalled passage. Calls share stored messages, so a later call may
+// have linked the message to a memory that was put after this call.
 func mayHaveSeen(response *node, passage *pb.RecalledPassage) bool {
 	return passage.InBlock || passage.Version <= response.time
 }

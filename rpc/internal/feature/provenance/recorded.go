@@ -14,7 +14,7 @@ const saw = "saw"
 
 func hasContext(n *node) bool { return len(n.call.GetContext()) > 0 }
 
-// runsOf returns the context of a response, after its tool definitions.
+// runsOf returns the runs of a response's context, preceded by a run for its tool definitions.
 func runsOf(n *node) []*pb.ContextRun {
 	if id := n.call.GetToolsEntryId(); id != "" {
 		return slices.Concat([]*pb.ContextRun{{LastEntryId: id, Count: 1}}, n.call.Context)
@@ -80,7 +80,7 @@ func isInstruction(e *pb.ContextEntry) bool {
 
 // sessionContexts is the reverse index of the contexts of a session, which the store does not have.
 type sessionContexts struct {
-	// holding are the entries of each message, by the message's id.
+	// holding has the context entries of each message, by the message's id.
 	holding map[string][]*treeEntry
 	// longest is the length of the longest run.
 	longest uint32
@@ -140,8 +140,8 @@ func (r *reader) prune(entries []*treeEntry) {
 
 func anyType(pb.NodeType) bool { return true }
 
-// recordedReaders yields the recorded calls that saw a message, earliest first: those with a run that ends at a
-// descendant of the message's entry, and is long enough to reach it.
+// recordedReaders yields the recorded calls that saw a message, earliest first. A call saw the message if one of its
+// runs ends at a descendant of the message's entry, and is long enough to include that entry.
 func recordedReaders(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
 		if n.session == 0 || n.Type == sessionType {

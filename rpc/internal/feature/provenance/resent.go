@@ -1,7 +1,7 @@
 package provenance
 
-// Under a per-call retention policy, each day of a conversation is a session with its own copy of the history. This file
-// relates a copy to the equal messages of the nearest earlier day that has any.
+// Under a per-call retention policy, each day of a conversation is a session with its own copy of the history. This
+// file relates a copy to the equal messages of the nearest earlier day that has such messages.
 
 import (
 	"iter"
@@ -61,7 +61,8 @@ func (r *reader) seriesOf(session graph.Position) []graph.Position {
 	return days
 }
 
-// equalMessages returns the ids of the messages that equal a node on the nearest earlier (step -1) or later (1) day with any.
+// equalMessages returns the ids of the messages that equal a node, from the nearest day that has such messages. It
+// searches earlier days if step is -1, and later days if step is 1.
 func (r *reader) equalMessages(n *node, step int) []string {
 	days := r.seriesOf(n.session)
 	i := slices.Index(days, n.session)

@@ -22,7 +22,7 @@ type Service struct {
 	Graph Graph
 }
 
-// Provenance returns what is behind a node, or what came of it.
+// Provenance returns the sources of a node, or the nodes that were derived from it.
 func (s *Service) Provenance(ctx context.Context, req *pb.ProvenanceRequest) (*pb.ProvenanceResponse, error) {
 	query, err := NewQuery(req)
 	if err != nil {

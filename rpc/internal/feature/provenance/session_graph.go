@@ -1,7 +1,8 @@
 package provenance
 
-// This file adds the edges of a page of turns, and the nodes at their other ends. It never follows the edges that lead to an
-// agent or a template, so a page does not cost what other sessions did with those.
+// This file adds the edges of a page of turns, and the nodes at their other ends. It never follows the edges that lead
+// to an agent or a template, so the cost of a page does not depend on how often other sessions used that agent or
+// template.
 
 import (
 	"slices"
@@ -23,7 +24,7 @@ const (
 )
 
 const (
-	// maxNeighbours bounds the nodes that one relation of one node brings to the page.
+	// maxNeighbours bounds the nodes that one relation of one node adds to the page.
 	maxNeighbours = 12
 	// A page has at most edgesPerNode times its node limit in edges, not counting the automatic edges between its own
 	// nodes.
@@ -78,7 +79,8 @@ func newSessionGraph(page turnPage, members []*node, isFirstPage bool) *pb.Sessi
 	if isFirstPage && len(g.tiesOfSession()) > 0 {
 		g.show(g.session, placeShared)
 	}
-	// The page's own nodes bring neighbours, and so do the shared ones among those, such as the parent of a template.
+	// Round 0 adds the neighbours of the page's own nodes. Round 1 adds the neighbours of the shared nodes among them,
+	// such as the parent of a template. Round 2 only finds the ties of the nodes that were added last.
 	expanded := 0
 	for round := range 3 {
 		pending := g.shown[expanded:]
@@ -188,17 +190,20 @@ func (g *sessionGraph) tiesOf(s *shownNode) []tie {
 	case n.session != 0:
 		return g.derivedMemories(n)
 	}
-	// The edges from an agent or a template to a session are that session's, which finds them at its own end.
+	// An edge from an agent or a template into a session belongs to that session's graph, which finds the edge from the
+	// other end.
 	return slices.DeleteFunc(g.storedTies(n, 0, outgoing), func(t tie) bool { return t.record.ToSession != 0 })
 }
 
-// tiesOfSession names the type of the incoming edges, and so skips the BELONGS_TO of every member.
+// tiesOfSession returns the ties of the session node. It asks only for REFERENCES edges, and so does not scan the
+// BELONGS_TO edge of every member.
 func (g *sessionGraph) tiesOfSession() []tie {
 	n := g.session
 	return slices.Concat(g.storedTies(n, references, outgoing), g.storedTies(n, references, incoming), g.derivedMemories(n))
 }
 
-// mayScan counts a row of a scan that has read some already, or else marks the node as truncated.
+// mayScan reports whether a scan that has read the given number of rows may read another, and counts that row. If the
+// scan must stop, it marks the node as truncated.
 func (g *sessionGraph) mayScan(n *node, rows int) bool {
 	if rows >= maxScan || rows >= maxNeighbours && g.scanned >= maxPageScan {
 		n.Truncated = true

@@ -18,7 +18,7 @@ import (
 const (
 	defaultTurns, maxTurns = 10, 100
 	nodesPerTurn           = 12
-	// maxCallLookBack is how far before a node the beginning of its call is sought.
+	// maxCallLookBack bounds how many earlier nodes are read to find the beginning of a node's call.
 	maxCallLookBack = 8
 )
 
@@ -105,7 +105,7 @@ func (p turnPage) read(from *graph.Place) (members []*node, next *graph.Place) {
 	return members, nil
 }
 
-// previous returns the cursor of the page that ends at another's cursor, or nil if there is none.
+// previous returns the cursor of the page that ends at the cursor from, or nil if there is no earlier page.
 func (p turnPage) previous(from *graph.Place) (cursor *graph.Place) {
 	if from == nil {
 		return nil

@@ -14,7 +14,8 @@ import (
 // maxTextRunes bounds each text of a reply.
 const maxTextRunes = 240
 
-// shorten returns the beginning of a text in memory of its own, so that the whole text can be freed.
+// shorten returns at most maxTextRunes characters of a text. It copies a shortened text, so that the original can be
+// freed.
 func shorten(text string) string {
 	runes := 0
 	for i := range text {
@@ -66,7 +67,7 @@ func Summarize(n *pb.Node) *pb.ProvenanceNode {
 		s.Role = r.GetRole()
 		s.Name = r.GetName()
 		s.Text = r.GetText()
-		s.Text = message.MaskCredentials(s.Text, recorded.PlaceOf(message.Role(s.Role))) // releases before 0.8.0 stored them
+		s.Text = message.MaskCredentials(s.Text, recorded.PlaceOf(message.Role(s.Role))) // releases before 0.8.0 stored credentials
 		if stored.IsAppendedBlock(s.Role, s.Name) {
 			s.Role = "user"
 		}

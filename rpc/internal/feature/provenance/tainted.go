@@ -21,11 +21,11 @@ type Baseline struct {
 	DocumentKeys [][]byte
 	DocumentName string
 
-	// mu guards the rest against a [Taint].
+	// mu guards the fields below, which a [Taint] reads concurrently.
 	mu        sync.RWMutex
 	Reached   map[string]*Reached
 	bySession map[graph.Position][]string
-	// listed has the instants at which other walks reached nodes.
+	// listed has, by node id, the commit timestamps at which other walks reached nodes.
 	listed map[string]int64
 	// Position and Instant are the last position and the commit timestamp of that state.
 	Position graph.Position
@@ -44,8 +44,8 @@ func (b *Baseline) AddListed(ids []string, instant int64) {
 	}
 }
 
-// CoverNewDocuments makes a [Taint] cover the dependents of the source documents after a position. A late span adds a document
-// upstream of older nodes, which a Taint does not walk through. instant is that of the view.
+// CoverNewDocuments makes a [Taint] cover the dependents of the source documents after a position. A late span adds a
+// document upstream of older nodes, which a Taint does not walk through. instant is the commit timestamp of the view.
 func (b *Baseline) CoverNewDocuments(v stored.View, after graph.Position, instant int64) error {
 	b.mu.RLock()
 	after = max(after, b.Position)
@@ -100,19 +100,21 @@ func (b *Baseline) isListed(n *node) bool {
 	return ok && n.updated <= instant
 }
 
-// hasReached leaves out the nodes that are only listed, which an extension has yet to follow.
+// hasReached reports whether the current version of a node is in Reached. A node that is only listed does not count,
+// because an extension has yet to follow it.
 func (b *Baseline) hasReached(n *node) bool {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	return b.Reached[n.Id] != nil && n.updated <= b.Instant // a put replaces the value and the sources of a memory
 }
 
-// A Taint decides whether nodes depend on the sources of some baselines. It walks upstream only through what was
-// written since those, so its cost grows neither with the history of a node nor with the reach of a source.
+// A Taint decides whether nodes depend on the sources of some baselines. It walks upstream only through the nodes that
+// were written since those baselines, so its cost grows neither with the history of a node nor with the reach of a
+// source.
 type Taint struct {
 	reader    *reader
 	baselines []*Baseline
-	// position and instant are those of the oldest baseline.
+	// position and instant are the Position and Instant of the oldest baseline.
 	position graph.Position
 	instant  int64
 	clean    map[*node]bool
@@ -165,8 +167,9 @@ func (t *Taint) covering(n *node) int {
 	return slices.IndexFunc(t.baselines, func(b *Baseline) bool { return b.covers(n) })
 }
 
-// mayHaveChanged reports whether a node may have sources that a baseline did not see. An older node gains one through a
-// late span or edge, which only its session shows. Asking that for every message of a context would be quadratic.
+// mayHaveChanged reports whether a node may have sources that a baseline did not see. An older node gains a source
+// through a late span or edge, which shows only in the update time of its session. That time is checked only if
+// askSession is set, because checking it for every message of a context would make the walk quadratic.
 func (t *Taint) mayHaveChanged(n *node, askSession bool) bool {
 	if facts.StoredAt(n.at) > t.position || n.at != 0 && n.Type == memoryType {
 		return true
