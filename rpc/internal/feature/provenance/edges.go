@@ -43,9 +43,9 @@ func edgeDependents(r *reader, n *node) iter.Seq[link] { return edgeLinks(r, n, 
 func edgeLinks(r *reader, n *node, downstream bool) iter.Seq[link] {
 	return func(yield func(link) bool) {
 		for _, kind := range edgeRelations {
-			in := downstream != kind.reversed
-			for e := range r.edges(graph.EdgeWalk{Node: n.at, Type: kind.EdgeType, Incoming: in}) {
-				l := link{node: r.otherEnd(e, in), relation: kind.name}
+			isIncoming := downstream != kind.reversed
+			for e := range r.edges(graph.EdgeWalk{Node: n.at, Type: kind.EdgeType, Incoming: isIncoming}) {
+				l := link{node: r.otherEnd(e, isIncoming), relation: kind.name}
 				if kind.properties {
 					l.properties = r.properties(e)
 				}
@@ -70,8 +70,11 @@ func (r *reader) properties(rec graph.EdgeRecord) map[string]string {
 func deletedSources(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
 		ifDeleted := func(id string, t pb.NodeType, relation string) bool {
-			return id == "" || r.byID(id) != nil ||
-				yield(link{node: &node{ProvenanceNode: &pb.ProvenanceNode{Id: id, Type: t, Deleted: true}}, relation: relation})
+			if id == "" || r.byID(id) != nil {
+				return true
+			}
+			placeholder := &node{ProvenanceNode: &pb.ProvenanceNode{Id: id, Type: t, Deleted: true}}
+			return yield(link{node: placeholder, relation: relation})
 		}
 		if n.Type == toolType {
 			ifDeleted(n.parentID, responseType, "invoked_by")

@@ -89,7 +89,11 @@ func handoffsBefore(r *reader, n *node) iter.Seq[link] {
 		}
 		for handled := range r.edges(graph.EdgeWalk{Node: n.at, Type: handledBy}) {
 			for _, e := range r.candidateHandoffs(n, handled) {
-				if r.successor(e) == n && !yield(link{node: r.byPosition(e.From), relation: continuesHandoff, inferred: true, properties: r.properties(e)}) {
+				if r.successor(e) != n {
+					continue
+				}
+				from := r.byPosition(e.From)
+				if !yield(link{node: from, relation: continuesHandoff, inferred: true, properties: r.properties(e)}) {
 					return
 				}
 			}

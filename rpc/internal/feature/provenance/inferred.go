@@ -18,9 +18,11 @@ func (r *reader) assumedSeen(earlier, later *node) bool {
 	if !slices.ContainsFunc(r.adjacent(earlier, respondsTo, outgoing), func(p *node) bool { return slices.Contains(prompts, p) }) {
 		return earlier != later && earlier.time <= later.time
 	}
-	return compareNodes(earlier, later) < 0 && (len(r.adjacent(earlier, invokes, outgoing)) > 0 ||
-		len(r.adjacent(earlier, transfersTo, outgoing)) > 0 ||
-		!slices.Equal(r.adjacent(earlier, handledBy, outgoing), r.adjacent(later, handledBy, outgoing)))
+	if compareNodes(earlier, later) >= 0 {
+		return false
+	}
+	leftWork := len(r.adjacent(earlier, invokes, outgoing)) > 0 || len(r.adjacent(earlier, transfersTo, outgoing)) > 0
+	return leftWork || !slices.Equal(r.adjacent(earlier, handledBy, outgoing), r.adjacent(later, handledBy, outgoing))
 }
 
 // turns yields some prompts and then the prompts before them (outgoing) or after them (incoming) along FOLLOWS edges,
@@ -32,7 +34,8 @@ func (r *reader) turns(first []*node, direction bool) iter.Seq[*node] {
 		enqueue := func(prompts []*node) {
 			for _, p := range prompts {
 				if !queued[p] {
-					queue, queued[p] = append(queue, p), true
+					queue = append(queue, p)
+					queued[p] = true
 				}
 			}
 		}

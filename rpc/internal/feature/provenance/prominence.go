@@ -43,7 +43,7 @@ func setProminence(reply *pb.ProvenanceResponse) {
 	for _, n := range slices.Backward(reply.Nodes) { // children first
 		isFailedTool := n.Type == toolType && n.Status == "failed"
 		switch {
-		case n.Depth == 0:
+		case n.Depth == 0: // the start of the walk gets no prominence
 		case n.Type == stored.DocumentType, n.Type == memoryType, isFailedTool:
 			n.Prominence = likelySource
 		case slices.ContainsFunc(children[n.Id], hasSource):
@@ -62,7 +62,7 @@ func markHistory(children []*pb.ProvenanceNode, isRelated func(id string) bool) 
 	messages, sources := shownMessages, shownSources
 	for _, n := range slices.Backward(children) {
 		switch {
-		case isRelated(n.Id), message.Role(n.Role).IsInstruction():
+		case isRelated(n.Id), message.Role(n.Role).IsInstruction(): // never folded
 		case hasSource(n) && sources > 0:
 			sources--
 		case messages > 0:

@@ -180,8 +180,12 @@ func (w *reacher) inferredReaders(r *reader, n *node) iter.Seq[link] {
 	if n.Type == toolType {
 		response = cmp.Or(r.byID(n.parentID), n)
 	}
-	if len(left) == 0 || response.Type == responseType && left[0].time < response.time {
-		return slices.Values([]link(nil))
+	noLinks := slices.Values([]link(nil))
+	if len(left) == 0 {
+		return noLinks
+	}
+	if allAreOlder := response.Type == responseType && left[0].time < response.time; allAreOlder {
+		return noLinks
 	}
 	return inferredReaders(r, n)
 }

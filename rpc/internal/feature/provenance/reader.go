@@ -188,12 +188,12 @@ func (r *reader) otherEnd(e graph.EdgeRecord, incoming bool) *node {
 const outgoing, incoming = false, true
 
 // adjacent returns the nodes that a node's edges of one type lead to. Callers must not modify the result.
-func (r *reader) adjacent(n *node, t pb.EdgeType, in bool) []*node {
-	w := graph.EdgeWalk{Node: n.at, Type: t, Incoming: in}
+func (r *reader) adjacent(n *node, t pb.EdgeType, isIncoming bool) []*node {
+	w := graph.EdgeWalk{Node: n.at, Type: t, Incoming: isIncoming}
 	all, cached := r.adjacency[w]
 	if !cached {
 		for e := range r.edges(w) {
-			if other := r.otherEnd(e, in); other != nil {
+			if other := r.otherEnd(e, isIncoming); other != nil {
 				all = append(all, other)
 			}
 		}

@@ -105,7 +105,8 @@ func (r *reader) contextsOf(session graph.Position) *sessionContexts {
 	r.contexts[session] = c
 	var entries []*node
 	for e := range r.nodes(graph.Walk{Session: session, Type: entryType}, anyType) {
-		entries, tree[e.Id] = append(entries, e), &treeEntry{}
+		entries = append(entries, e)
+		tree[e.Id] = &treeEntry{}
 	}
 	if len(entries) == 0 {
 		return c
@@ -119,7 +120,8 @@ func (r *reader) contextsOf(session graph.Position) *sessionContexts {
 	for n := range r.nodes(graph.Walk{Session: session, Type: responseType}, anyType) {
 		for _, run := range runsOf(n) {
 			if last := tree[run.LastEntryId]; last != nil {
-				last.runs, c.longest = append(last.runs, runOfResponse{n, run.Count}), max(c.longest, run.Count)
+				last.runs = append(last.runs, runOfResponse{n, run.Count})
+				c.longest = max(c.longest, run.Count)
 			}
 		}
 	}
@@ -164,7 +166,8 @@ func recordedReaders(r *reader, n *node) iter.Seq[link] {
 				}
 				next = append(next, e.children...)
 			}
-			visited, level = append(visited, level...), next
+			visited = append(visited, level...)
+			level = next
 		}
 		r.prune(visited)
 		slices.SortFunc(readers, compareNodes)

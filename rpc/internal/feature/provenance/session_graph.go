@@ -205,7 +205,11 @@ func (g *sessionGraph) tiesOfSession() []tie {
 // mayScan reports whether a scan that has read the given number of rows may read another, and counts that row. If the
 // scan must stop, it marks the node as truncated.
 func (g *sessionGraph) mayScan(n *node, rows int) bool {
-	if rows >= maxScan || rows >= maxNeighbours && g.scanned >= maxPageScan {
+	limit := maxScan
+	if g.scanned >= maxPageScan {
+		limit = maxNeighbours
+	}
+	if rows >= limit {
 		n.Truncated = true
 		return false
 	}
@@ -214,16 +218,17 @@ func (g *sessionGraph) mayScan(n *node, rows int) bool {
 }
 
 // storedTies returns the stored edges of one type, or of all types for 0.
-func (g *sessionGraph) storedTies(n *node, t pb.EdgeType, in bool) (ties []tie) {
-	for e := range g.edges(graph.EdgeWalk{Node: n.at, Type: t, Incoming: in}) {
+func (g *sessionGraph) storedTies(n *node, t pb.EdgeType, isIncoming bool) (ties []tie) {
+	for e := range g.edges(graph.EdgeWalk{Node: n.at, Type: t, Incoming: isIncoming}) {
 		if e.Type == pb.EdgeType_EDGE_TYPE_BELONGS_TO {
 			continue
 		}
 		if !g.mayScan(n, len(ties)) {
 			break
 		}
-		found := tie{relation: strings.TrimPrefix(e.Type.String(), "EDGE_TYPE_"), incoming: in, record: e, otherAt: e.To}
-		if in {
+		relation := strings.TrimPrefix(e.Type.String(), "EDGE_TYPE_")
+		found := tie{relation: relation, incoming: isIncoming, record: e, otherAt: e.To}
+		if isIncoming {
 			found.otherAt = e.From
 		}
 		ties = append(ties, found)

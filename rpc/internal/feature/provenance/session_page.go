@@ -65,7 +65,8 @@ func (s *Service) GetSessionGraph(ctx context.Context, req *pb.GetSessionGraphRe
 	}
 	members, next := page.read(from)
 	previous := page.previous(from)
-	reply := newSessionGraph(page, members, previous == nil)
+	isFirstPage := previous == nil
+	reply := newSessionGraph(page, members, isFirstPage)
 	reply.NextPageToken = tokens.Token(next)
 	reply.PreviousPageToken = tokens.Token(previous)
 	if r.err != nil {

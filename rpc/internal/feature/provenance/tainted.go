@@ -146,7 +146,8 @@ func (t *Taint) Source(id string) (int, error) {
 	queue, queued := []*node{start}, map[*node]bool{start: true}
 	for next := 0; next < len(queue); next++ {
 		n := queue[next]
-		for l := range t.reader.sources(n, n.at > t.position || n.updated > t.instant) {
+		isNew := n.at > t.position || n.updated > t.instant
+		for l := range t.reader.sources(n, isNew) {
 			source := l.node
 			if queued[source] || t.clean[source] {
 				continue
@@ -155,7 +156,8 @@ func (t *Taint) Source(id string) (int, error) {
 				return i, t.reader.err
 			}
 			if t.mayHaveChanged(source, n.Type == memoryType) {
-				queue, queued[source] = append(queue, source), true
+				queue = append(queue, source)
+				queued[source] = true
 			}
 		}
 	}
@@ -171,7 +173,8 @@ func (t *Taint) covering(n *node) int {
 // through a late span or edge, which shows only in the update time of its session. That time is checked only if
 // askSession is set, because checking it for every message of a context would make the walk quadratic.
 func (t *Taint) mayHaveChanged(n *node, askSession bool) bool {
-	if facts.StoredAt(n.at) > t.position || n.at != 0 && n.Type == memoryType {
+	isStoredMemory := n.at != 0 && n.Type == memoryType
+	if facts.StoredAt(n.at) > t.position || isStoredMemory {
 		return true
 	}
 	if !askSession || n.session == 0 {

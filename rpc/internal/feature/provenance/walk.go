@@ -112,7 +112,8 @@ func (q Query) Walk(v stored.View, start *pb.Node) (*pb.ProvenanceResponse, erro
 	for i := 0; i < len(w.queue); i++ {
 		n := w.queue[i]
 		// An agent serves unrelated conversations, so a path through it would join them all.
-		if n.at == 0 || n.Type == agentType && i > 0 {
+		isAgentOnPath := n.Type == agentType && i > 0
+		if isPlaceholder := n.at == 0; isPlaceholder || isAgentOnPath {
 			continue
 		}
 		n.Truncated = !w.expand(n)
@@ -128,8 +129,10 @@ func (q Query) Walk(v stored.View, start *pb.Node) (*pb.ProvenanceResponse, erro
 }
 
 func (w *walker) add(n *node, depth int32) {
-	n.Depth, w.reached[n.Id] = depth, true
-	w.queue, w.reply.Nodes = append(w.queue, n), append(w.reply.Nodes, n.ProvenanceNode)
+	n.Depth = depth
+	w.reached[n.Id] = true
+	w.queue = append(w.queue, n)
+	w.reply.Nodes = append(w.reply.Nodes, n.ProvenanceNode)
 	w.bytes += proto.Size(n.ProvenanceNode)
 	if n.Archived {
 		w.reply.Warnings = recorded.AddRestoreHint(w.reply.Warnings, n.SessionId)
@@ -185,7 +188,8 @@ func (w *walker) expand(n *node) (complete bool) {
 			continue
 		}
 		canAddNode := int(n.Depth) != w.depth && len(w.queue) != w.limit
-		if w.bytes > maxReplyBytes || !known && !canAddNode {
+		nodeFits := known || canAddNode
+		if w.bytes > maxReplyBytes || !nodeFits {
 			complete = false
 			break
 		}
