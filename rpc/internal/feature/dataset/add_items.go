@@ -147,8 +147,8 @@ func (p *planner) addCall(req *pb.AddDatasetItemsRequest, id string, seen map[st
 	}
 }
 
-// selectedCall returns the response with an id or a call id, or the one that stands for a trace or a turn: its answer if
-// that is what was judged, and otherwise preferably the call that erred.
+// selectedCall returns the response with an id or a call id, or the response that stands for a trace or a turn. That is
+// the answer if the answer was judged, and otherwise preferably the call that made the error.
 func (r *reader) selectedCall(req *pb.AddDatasetItemsRequest, id string) *pb.Node {
 	if !r.ok(checkName("ids", id, true)) {
 		return nil
@@ -180,7 +180,7 @@ func judgesAnswers(req *pb.AddDatasetItemsRequest) bool {
 	return req.ExpectAnswers || len(req.Traces.GetScore()) > 0 && !byFailure
 }
 
-// expectedOutput returns the correction of a response, or else its answer if that is wanted, or else null.
+// expectedOutput returns the correction of a response, or else its answer if wantsAnswer is set, or else null.
 func (r *reader) expectedOutput(response *pb.Node, wantsAnswer bool) *structpb.Value {
 	if correction := r.correction(response); correction != nil {
 		return structpb.NewStringValue(correction.Text)
@@ -195,7 +195,8 @@ func (r *reader) expectedOutput(response *pb.Node, wantsAnswer bool) *structpb.V
 	return valueOf(r.answerOf(call))
 }
 
-// correction returns the newest correction of a response, or nil. That of a trace belongs to its answer.
+// correction returns the newest correction of a response, or nil. A correction of a trace counts for the trace's
+// answer.
 func (r *reader) correction(response *pb.Node) (newest *pb.StoredScore) {
 	all, err := score.OfResponse(r.Graph, response.Id)
 	r.ok(err)

@@ -10,8 +10,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// ArchivedResults is a [recorded.Annotator]. It keeps the texts that the results of experiments show from their spans and calls.
-// source has the session.
+// ArchivedResults is a [recorded.Annotator]. It keeps the texts that the results of experiments show from their spans
+// and calls. source is the view that contains the session.
 func ArchivedResults(ctx context.Context, st *txn.Snapshot, source stored.View) recorded.Annotator {
 	r := newReader(ctx, st)
 	hasResults := r.hasAny(stored.RunItemType)
@@ -37,7 +37,8 @@ func ArchivedResults(ctx context.Context, st *txn.Snapshot, source stored.View) 
 	}
 }
 
-// isShown reports whether a span is that of a result, or a response is a call of a result that has no output of its own.
+// isShown reports whether a span is the root span of a result, or a response is a call of a result that has no output
+// of its own.
 func (r *reader) isShown(n *pb.Node) bool {
 	span := stored.Span(n)
 	for _, name := range []string{n.Id, stored.TraceOrTurnID(n), stored.Call(n).GetCallId()} {

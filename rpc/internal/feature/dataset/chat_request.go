@@ -29,7 +29,7 @@ func chatRequest(it *pb.StoredDatasetItem) *pb.ChatRequest {
 		return &pb.ChatRequest{Refusal: "its input is not a text, a list of messages or a request: " + err.Error()}
 	}
 	var copied struct{ Parameters json.RawMessage }
-	_ = json.Unmarshal(raw, &copied) // only the copy of a call has them
+	_ = json.Unmarshal(raw, &copied) // only an item that was copied from a call has parameters
 	r.Omitted = slices.DeleteFunc(r.Omitted, func(name string) bool { return name == "parameters" })
 	return recorded.ChatRequest(r, nil, copied.Parameters, !it.Incomplete)
 }

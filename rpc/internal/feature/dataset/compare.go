@@ -20,7 +20,8 @@ type comparedItem struct {
 	baseline, candidate []*outcome
 	// numbered is set if any result has the number of its repetition.
 	numbered bool
-	// before and after are the means of the two runs. One may be nil, and both are until the item is loaded.
+	// before and after are the means of the two runs. Both are nil until the item is loaded; afterwards at most one is
+	// nil.
 	before, after *outcome
 	// current is the content of the stored item. It and isEdited are valid once wasEdited has set hasContents.
 	current               contentDigest
@@ -86,7 +87,8 @@ func (s *Service) CompareRuns(ctx context.Context, req *pb.CompareDatasetRunsReq
 	})
 }
 
-// judgeWarnings names the compared scores that two judges gave. `dataset run` stores a digest of each judge in the run's metadata.
+// judgeWarnings returns a warning for each compared score whose judge differs between the runs. `dataset run` stores a
+// digest of each judge in the run's metadata.
 func (c *comparison) judgeWarnings(baseline, candidate *pb.DatasetRun) (warnings []string) {
 	const format = "The judge %q had another model or prompt in each run, so its scores are not comparable. " +
 		"Repeat a run under a new name with the other's judge and --judge-model."
@@ -143,7 +145,7 @@ func (it *comparedItem) pairs() (all []*pair) {
 	return all
 }
 
-// position returns that of the oldest result in the baseline, or else in the candidate.
+// position returns the position of the oldest result in the baseline, or else in the candidate.
 func (p *pair) position() graph.Position {
 	all := slices.Concat(p.candidate, p.baseline)
 	return all[len(all)-1].at
@@ -172,7 +174,8 @@ func (r *reader) load(c *comparison, it *comparedItem) {
 	c.add(cmp.Or(it.before, &outcome{}), it.after)
 }
 
-// classify sets and counts the change of a pair. Its own results decide what crashed or is missing, and the item's means the rest.
+// classify sets and counts the change of a pair. The pair's own results decide whether it crashed or is missing. The
+// item's means decide every other change.
 func (r *reader) classify(c *comparison, p *pair) {
 	r.load(c, p.item)
 	p.change, p.reason = c.classify(c.average(p.baseline), c.average(p.candidate))

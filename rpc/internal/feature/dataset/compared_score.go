@@ -18,7 +18,8 @@ type comparedScore struct {
 	goodIsZero bool
 	// hasNumbers is false if all values are labels.
 	hasNumbers bool
-	// scored counts the items that have the score in the candidate, and paired those that have it in both runs.
+	// scored counts the items that have the score in the candidate, and paired counts the items that have it in both
+	// runs.
 	scored, paired int
 	// baseline and candidate have the means of the items with a number in both runs.
 	baseline, candidate                 []float64

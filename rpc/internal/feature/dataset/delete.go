@@ -1,8 +1,9 @@
 package dataset
 
-// An experiment's calls repeat the text of their item, and outlive it. An erasure reaches them only through the item and
-// its results, so a deleted result leaves a tombstone of each. A tombstone has ids and digests, but no text, and is in no
-// list. It has neither dataset nor run, and is erased like the record that it stands for.
+// An experiment's calls repeat the text of their item, and outlive it. An erasure reaches them only through the item
+// and its results, so a deleted result leaves a tombstone of the result and a tombstone of the item. A tombstone has
+// ids and digests, but no text, and is in no list. It has neither dataset nor run, and is erased like the record that
+// it stands for.
 
 import (
 	"context"
@@ -59,7 +60,8 @@ func (d *deletion) deleteTree(n *pb.Node) bool {
 	return true
 }
 
-// tombstoneID differs between items that had the same id at different times.
+// tombstoneID returns the id of an item's tombstone. The id differs between items that had the same id at different
+// times.
 func tombstoneID(item *pb.Node) string {
 	return stored.DerivedID("deleted item", item.Id, fmt.Sprint(item.CreatedAt.AsTime().UnixNano()))
 }
@@ -70,7 +72,7 @@ func hasSubjects(item *pb.Node) bool {
 	return o.GetTraceId() != "" || len(o.GetSessionIds())+len(o.GetMetadata())+len(item.GetRecording().GetSubjectDigests()) > 0
 }
 
-// keepReplacedCalls leaves a tombstone of a stored result if the sent one removes its trace or any of its call ids.
+// keepReplacedCalls leaves a tombstone of a stored result if the sent result removes its trace or any of its call ids.
 func (d *deletion) keepReplacedCalls(id string, sent *pb.DatasetRunItem) {
 	isRemoved := func(call string) bool { return !slices.Contains(sent.CallIds, call) }
 	old := graph.OriginOf(d.node(id, stored.RunItemType).Node)
@@ -80,7 +82,8 @@ func (d *deletion) keepReplacedCalls(id string, sent *pb.DatasetRunItem) {
 	}
 }
 
-// saveResultTombstone does nothing for a result without calls, or whose item has no subject.
+// saveResultTombstone plans the tombstones of a result and of its item. It does nothing for a result without calls, or
+// whose item has no subject.
 func (d *deletion) saveResultTombstone(id string) {
 	_, old := d.edit(id, stored.RunItemType)
 	result, origin := resultOf(old), originOf(old)

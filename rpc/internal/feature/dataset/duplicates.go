@@ -7,7 +7,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// itemsReadPerCall keeps the cost of counting duplicates proportional to the selection. Skipping them reads all items.
+// itemsReadPerCall keeps the cost of counting duplicates proportional to the selection. A request that skips duplicates
+// reads all items.
 const itemsReadPerCall = 100
 
 // A caseSet finds the items that repeat the test case of another.
@@ -32,8 +33,9 @@ func (r *reader) cases(req *pb.AddDatasetItemsRequest, selected int) caseSet {
 	return set
 }
 
-// add reports whether an item is a duplicate. The first item of a case that has an expected output is never one, so
-// that skipping duplicates loses no correction. An item is not a duplicate of itself, so a plan can be repeated.
+// add reports whether an item is a duplicate. The first item of a case that has an expected output is never a
+// duplicate, so that skipping duplicates loses no correction. An item is not a duplicate of itself, so a plan can be
+// repeated.
 func (set caseSet) add(it *pb.StoredDatasetItem) (isDuplicate bool) {
 	key := caseKey(it)
 	known, isKnown := set[key]

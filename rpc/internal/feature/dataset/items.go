@@ -36,7 +36,7 @@ func (r *reader) item(id string) *pb.Node {
 	return n
 }
 
-// asOf returns an item as it was at a time, or nil if it did not exist. No time means now.
+// asOf returns an item as it was at a time, or nil if it did not exist. A nil time means now.
 func (r *reader) asOf(n *pb.Node, at *timestamppb.Timestamp) *pb.Node {
 	existed := func(version *pb.Node) bool {
 		return !cmp.Or(itemOf(version).UpdatedAt, n.GetCreatedAt()).AsTime().After(at.AsTime())
@@ -88,7 +88,7 @@ func (s *Service) PutItem(ctx context.Context, req *pb.DatasetItem) (*pb.Dataset
 	})
 }
 
-// putItem returns the item as it will be stored.
+// putItem plans to create or update an item, and returns the item as it will be stored.
 func (p *planner) putItem(req *pb.DatasetItem) *pb.StoredDatasetItem {
 	values := cmp.Or(proto.CloneOf(req.Json), &pb.DatasetItemJson{
 		Input: p.textOf(req.Input), ExpectedOutput: p.textOf(req.ExpectedOutput), Metadata: p.textOf(req.Metadata),
@@ -139,8 +139,9 @@ func (p *planner) putItem(req *pb.DatasetItem) *pb.StoredDatasetItem {
 	return it
 }
 
-// source returns the call that a put names. It is nil if the item has that source already, which may be gone by now.
-// A put with an input copies nothing, so the result has only the response, which may be archived.
+// source returns the call that a put names. It returns nil if the item already has that source, because the call may
+// have been deleted since. A put with an input copies nothing, so the result has only the response, which may be
+// archived.
 func (r *reader) source(req *pb.DatasetItem, hasInput bool) *recorded.Context {
 	id := req.SourceResponseId
 	if id == "" || id == itemOf(r.node(stored.ItemNodeID(req.Id), stored.ItemType).Node).SourceResponseId {

@@ -125,8 +125,9 @@ func (r *reader) originKeys(o *pb.Origin) (keys [][]byte) {
 	return keys
 }
 
-// KeepOrigins adds a session to the origin of the records that named one of its traces or calls before that arrived. Call
-// it before the session is deleted or archived: until then an erasure finds those records through the session.
+// KeepOrigins adds a session to the origin of the records that named one of its traces or calls before the trace or
+// call arrived. Call KeepOrigins before the session is deleted or archived: until then an erasure finds those records
+// through the session.
 func (s *Service) KeepOrigins(ctx context.Context, sessionID string) error {
 	t, err := s.Graph.Begin(ctx, action, nil)
 	for more := true; more && err == nil; {

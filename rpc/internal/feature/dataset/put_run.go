@@ -170,13 +170,14 @@ func (p *planner) saveRun(sent *pb.DatasetRun, dataset string) *pb.StoredDataset
 	return run
 }
 
-// replacesResult reports whether a result is that of a new execution of its task.
+// replacesResult reports whether a sent result comes from a new execution of its task.
 func replacesResult(sent *pb.DatasetRunItem, old *pb.Origin) bool {
 	hasOtherTrace := sent.TraceId != "" && removesTrace(sent, old)
 	return sent.Output != nil || sent.Error != "" || hasOtherTrace
 }
 
-// removesTrace reports whether a result lacks the stored trace. Only a numbered repetition can.
+// removesTrace reports whether a sent result lacks the trace of the stored result. That is possible only for a numbered
+// repetition, because the id of any other result is derived from its trace id.
 func removesTrace(sent *pb.DatasetRunItem, old *pb.Origin) bool {
 	return old.GetTraceId() != "" && old.GetTraceId() != sent.TraceId
 }

@@ -27,7 +27,7 @@ const (
 	runs        list = "runs"         // likewise
 	namedRuns   list = "named runs"   // of a dataset id followed by a name
 	results     list = "results"      // of a run
-	versions    list = "versions"     // the earlier ones of an item
+	versions    list = "versions"     // the earlier versions of an item
 	naming      list = "naming"       // of a trace id or a call id
 	awaiting    list = "awaiting"     // the results that await a call which has no key under naming
 	self        list = "self"         // of a node id, for the condition that it is free
@@ -127,7 +127,7 @@ func (r *reader) count(key []byte) int32 { return length(r.positions(key)) }
 
 func length[T any](all []T) int32 { return int32(min(len(all), math.MaxInt32)) } // #nosec G115 -- bounded
 
-// fits charges a message to the reply, and reports whether that has space for it.
+// fits charges a message to the reply, and reports whether the reply has space for the message.
 func (r *reader) fits(m proto.Message) bool {
 	full, err := r.budget.Add(m)
 	return r.ok(err) && !full
@@ -139,14 +139,15 @@ type pageRequest interface {
 	GetPageToken() string
 }
 
-// page returns the part of some nodes that a request asks for. It sorts all. An offset applies to the first page.
+// page returns the part of some nodes that a request asks for. It sorts the slice all in place. An offset applies to
+// the first page.
 func page[T proto.Message](
 	r *reader, req pageRequest, all []graph.Position, newestFirst bool, show func(*pb.Node) T,
 ) (found []T, next string) {
 	return pageOfKeys(r, req, all, newestFirst, func(at graph.Position) T { return show(r.at(at)) })
 }
 
-// pageOfKeys is page for sort keys that need not be those of nodes.
+// pageOfKeys is page for sort keys that need not be positions of nodes.
 func pageOfKeys[T proto.Message](
 	r *reader, req pageRequest, all []graph.Position, newestFirst bool, show func(graph.Position) T,
 ) (found []T, next string) {

@@ -23,7 +23,7 @@ type outcome struct {
 	// itemTime is when a result read its stored item, and content identifies what the item held then.
 	itemTime time.Time
 	content  contentDigest
-	// A mean has the number of its completed results, and their values.
+	// These are set only in a mean: completed counts the results that did not crash, and values has their scores.
 	completed int
 	values    tally
 }
@@ -31,7 +31,8 @@ type outcome struct {
 // maxUnscoredShare is the share of a run's repetitions that may lack a score before the evidence counts as missing.
 const maxUnscoredShare = 0.1
 
-// A coverage counts the completed repetitions of the items that have a score, and those of them that lack it.
+// A coverage counts the completed repetitions of the items that have a score, and how many of those repetitions lack
+// the score.
 type coverage struct{ completed, unscored int }
 
 func (c *coverage) add(mean *outcome, name string) {
@@ -48,7 +49,7 @@ func (c *coverage) gap(run, name string) *pb.EvidenceGap {
 	return &pb.EvidenceGap{Kind: "unscored", Score: name, Message: message}
 }
 
-// outcome leaves out texts and corrections, which are not ratings.
+// outcome returns what a comparison needs of a task. It leaves out texts and corrections, which are not ratings.
 func (t *task) outcome() *outcome {
 	scores := maps.Clone(t.Scores)
 	for _, name := range t.textScores {
@@ -59,7 +60,8 @@ func (t *task) outcome() *outcome {
 
 func (o *outcome) hasCrashed() bool { return o.crashed }
 
-// average combines the results of one item. Those that crashed count only if all did. It returns nil for none.
+// average combines the results of one item. Crashed results count only if all results crashed. It returns nil if there
+// are no results.
 func (c *comparison) average(all []*outcome) *outcome {
 	completed := slices.DeleteFunc(slices.Clone(all), (*outcome).hasCrashed)
 	if len(completed) == 0 {

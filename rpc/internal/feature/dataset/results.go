@@ -54,9 +54,9 @@ func (r *reader) response(id string) *pb.Node {
 // A task is a result with what was recorded of its work.
 type task struct {
 	*pb.DatasetRunItem
-	// root is its span, and last the answer of its last trace. Either may be nil.
+	// root is the result's span, and last is the answer of the result's last trace. Either may be nil.
 	root, last *pb.Node
-	// spans has the ids of its span and of those below it.
+	// spans has the ids of the result's span and of that span's descendants.
 	spans map[string]bool
 	// calls has the responses and the embedding and rerank spans, by node id.
 	calls    map[string]*pb.Node
@@ -165,7 +165,8 @@ func sum(a, b *float64) *float64 {
 	return new(rounded(*a + *b))
 }
 
-// showResult also adds the texts: those of the item as the task saw it, or else those of the span or the last call.
+// showResult returns a result with its cost, scores and texts. The texts come from the item as the task saw it, or else
+// from the span or the last call.
 func (r *reader) showResult(n *pb.Node) *pb.DatasetRunItem {
 	t := r.task(n)
 	if id := stored.ItemNodeID(t.ItemId); slices.Contains(graph.OriginOf(n).GetSourceIds(), id) {

@@ -81,7 +81,8 @@ func (s *Service) ListRuns(ctx context.Context, req *pb.ListDatasetRunsRequest) 
 // maxProbedResults bounds the results that are read to find the prompt version of a run.
 const maxProbedResults = 100
 
-// usesPrompt reports whether the first result of a run that used a prompt used a version of it. Version 0 is any.
+// usesPrompt reports whether a run used a version of a prompt. The first result that used the prompt decides. Version 0
+// matches any version.
 func (r *reader) usesPrompt(runID, name string, version int32) bool {
 	all := r.positions(results.of(runID))
 	for _, at := range slices.Backward(all[max(0, len(all)-maxProbedResults):]) {

@@ -16,7 +16,8 @@ import (
 // maxLabels bounds the labels in the summary of a score, as in usage.
 const maxLabels = 50
 
-// addScores adds the scores of a task's calls and trace under the names that it lacks.
+// addScores adds the scores of a task's calls and trace to the task, unless the task already has a score with that
+// name.
 func (r *reader) addScores(t *task) {
 	var all []*pb.StoredScore
 	if t.TraceId != "" {
@@ -46,8 +47,8 @@ func (r *reader) addScores(t *task) {
 	}
 }
 
-// combinedValue returns the value of the scores with one name, which are ordered newest first. Each rater's newest number
-// counts, and several raters give their mean. Of labels and texts, the newest counts.
+// combinedValue returns the value of the scores with one name, which are ordered newest first. Each rater's newest
+// number counts, and several raters give their mean. For labels and texts, only the newest value counts.
 func combinedValue(all []*pb.StoredScore) *structpb.Value {
 	type rater struct{ source, credential string }
 	seen := map[rater]bool{}

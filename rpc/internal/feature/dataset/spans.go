@@ -18,7 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// Langfuse's SDKs describe an experiment in attributes of its spans. The newest send nothing else.
+// Langfuse's SDKs describe an experiment in attributes of its spans. The newest SDKs send no other request for it.
 const (
 	experimentPrefix  = "langfuse.experiment."
 	expectedOutputKey = experimentPrefix + "item.expected_output"
@@ -61,13 +61,14 @@ func RunsIn(req *tracecollector.ExportTraceServiceRequest) (puts []*pb.PutDatase
 	return puts
 }
 
-// hasRunIDPerItem recognizes Langfuse's Python SDK 3, which generates an experiment id for each item of local data. Only
-// the name identifies such a run. By default it includes the time at which the run began.
+// hasRunIDPerItem recognizes Langfuse's Python SDK 3, which generates an experiment id for each item of local data.
+// Only the name identifies such a run. By default the name includes the time at which the run began.
 func hasRunIDPerItem(scope *commonpb.InstrumentationScope) bool {
 	return scope.GetName() == "langfuse-sdk" && strings.HasPrefix(scope.GetVersion(), "3.")
 }
 
-// resultIn returns the result of which a span is the root, or nil. The other spans of the task repeat its attributes.
+// resultIn returns the run and the result that a span describes, or nil unless the span is the root of its task. The
+// task's other spans repeat the root's attributes.
 func resultIn(span *tracepb.Span) (*pb.DatasetRun, *pb.DatasetRunItem) {
 	a := map[string]string{}
 	for _, attribute := range span.GetAttributes() {
@@ -85,7 +86,8 @@ func resultIn(span *tracepb.Span) (*pb.DatasetRun, *pb.DatasetRunItem) {
 	}
 	flattened := &structpb.Struct{Fields: map[string]*structpb.Value{}}
 	for key, value := range a {
-		// A run on a dataset has had its metadata from a request, if its SDK is one that flattens it.
+		// An SDK that flattens metadata sends the metadata of a run on a dataset in a separate request, so only a run
+		// without a dataset takes its metadata from these attributes.
 		if name, found := strings.CutPrefix(key, "metadata."); found && run.Dataset == "" {
 			flattened.Fields[name], run.Metadata = structpb.NewStringValue(value), structpb.NewStructValue(flattened)
 		}

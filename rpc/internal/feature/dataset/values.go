@@ -78,7 +78,8 @@ func (r *reader) textOf(v *structpb.Value) string {
 	return r.encode(v.AsInterface())
 }
 
-// setText passes a text, unless it is nil, through the plugins, and stores the result in a field of a node.
+// setText passes a text through the plugins, and stores the result in a field of a node. A nil text leaves the field
+// unchanged.
 func (p *planner) setText(n *pb.Node, field string, to, text *string) {
 	if text == nil || p.err != nil {
 		return
@@ -99,7 +100,7 @@ func (p *planner) setValue(n *pb.Node, field string, to *string, v *structpb.Val
 	p.setJSON(n, field, to, p.textOf(v))
 }
 
-// setJSON is setText for JSON. An empty text leaves the field, and null clears it.
+// setJSON is setText for JSON. An empty text leaves the field unchanged, and null clears it.
 func (p *planner) setJSON(n *pb.Node, field string, to *string, text string) {
 	if text == "" {
 		return

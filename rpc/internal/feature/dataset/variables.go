@@ -175,7 +175,7 @@ func (m *matcher) find(template chatMessage, from, step int) int {
 			continue
 		}
 		probed++
-		// The stated values do not fit if the text was masked, or if they are those of another call of the same turn.
+		// The stated values do not fit if the text was masked, or if they belong to another call of the same turn.
 		for _, known := range []map[string]string{m.stated, nil} {
 			if values, ok := matchText(string(template.Content), string(m.input[i].Content), known); ok {
 				maps.Copy(m.values, values)
@@ -186,8 +186,8 @@ func (m *matcher) find(template chatMessage, from, step int) int {
 	return -1
 }
 
-// matchText returns the values that make a template a part of a text. It leaves out the known ones, and those that the
-// text does not determine.
+// matchText returns the values that make a template a part of a text. It leaves out the known variables, and the
+// variables whose values the text does not determine.
 func matchText(template, text string, known map[string]string) (values map[string]any, ok bool) {
 	literals, names := splitTemplate(template, known)
 	first, last := literals[0], literals[len(names)]

@@ -19,7 +19,7 @@ import (
 // significanceLevel is the accepted probability of a false difference, over all scores of a comparison.
 const significanceLevel = 0.05
 
-// A pairChange is the value of DatasetRunPair.change. Lower ones need attention first.
+// A pairChange is the value of DatasetRunPair.change. Lower values need attention first.
 type pairChange int
 
 const (
@@ -39,7 +39,7 @@ func (c pairChange) String() string {
 // A comparison classifies pairs of results, and sums them up as a verdict.
 type comparison struct {
 	req *pb.CompareDatasetRunsRequest
-	// goodLabels is by the name of a score.
+	// goodLabels maps the name of a score to its good labels.
 	goodLabels map[string][]string
 	counts     [unpaired + 1]int32
 	definition func(name string) *pb.ScoreDefinition
@@ -90,7 +90,8 @@ func (c *comparison) selects(name string) bool {
 	return len(c.req.Scores) == 0 || slices.Contains(c.req.Scores, name)
 }
 
-// ratings returns the scores of a result. One with a number and a label counts by its label, if only that has a stated meaning.
+// ratings returns the scores of a result. A score with a number and a label counts by its label if the labels have a
+// stated meaning and the numbers have no stated direction.
 func (c *comparison) ratings(o *outcome) map[string]*structpb.Value {
 	for name, value := range o.scores {
 		s := c.score(name)
@@ -184,7 +185,8 @@ func changeOf(improvement, tolerance float64) pairChange {
 	return same
 }
 
-// level returns the significance level of one score, with Bonferroni's correction for those that differ.
+// level returns the significance level of one score, with Bonferroni's correction for the number of scores that differ
+// between the runs.
 func (c *comparison) level() float64 {
 	var tests float64
 	for _, s := range c.scores {

@@ -35,7 +35,7 @@ type planner struct {
 // A change is the work of a request.
 type change[T any] struct {
 	lock string
-	// plan clears Final if it needs another command. committed, if not nil, is called after each.
+	// plan clears Final if it needs another command. committed, if not nil, is called after each command.
 	plan      func(*planner)
 	committed func()
 	// reply gets the node that the last plan names as its result.
@@ -104,7 +104,8 @@ func (p *planner) watch(key []byte) {
 	p.plan.Keys = append(p.plan.Keys, condition)
 }
 
-// edit returns a stored node, or nil, and the node to save in its place.
+// edit returns the stored node with an id, or nil if there is none, and a copy or a new node for the caller to change
+// and save. The plan then depends on the stored node being unchanged.
 func (p *planner) edit(id string, t pb.NodeType) (old, n *pb.Node) {
 	found := p.node(id, t)
 	if found.Node == nil {
@@ -115,8 +116,9 @@ func (p *planner) edit(id string, t pb.NodeType) (old, n *pb.Node) {
 	return found.Node, proto.CloneOf(found.Node)
 }
 
-// save plans a node as a member of some lists, and reports whether it replaces a different one. Only then does it set
-// updated: until its first update, a record has the commit timestamp of its creation.
+// save plans to write a node as a member of some lists, and reports whether the node replaces a stored version that
+// differs. It sets *updated only in that case: until its first update, a record has the commit timestamp of its
+// creation.
 func (p *planner) save(old, n *pb.Node, updated **timestamppb.Timestamp, lists ...[]byte) (replaced bool) {
 	n.Recording.Keys = append(slices.Concat(lists, p.originKeys(n.Recording.Origin)), self.of(n.Id))
 	if size := proto.Size(n.Recording); size > maxRecordBytes {
