@@ -70,7 +70,9 @@ func (s *Service) AddItems(ctx context.Context, req *pb.AddDatasetItemsRequest) 
 func (s *Service) selectCalls(ctx context.Context, req *pb.AddDatasetItemsRequest) (ids, warnings []string, err error) {
 	calls, traces := proto.CloneOf(req.Calls), proto.CloneOf(req.Traces)
 	hasList := calls != nil || traces != nil
-	if hasList == (len(req.Ids) > 0) || calls != nil && traces != nil {
+	hasBothLists := calls != nil && traces != nil
+	hasEitherIDsOrList := hasList != (len(req.Ids) > 0)
+	if !hasEitherIDsOrList || hasBothLists {
 		return nil, nil, graph.Invalidf("request", "needs exactly one of ids, calls and traces")
 	}
 	ids = req.Ids
@@ -177,7 +179,8 @@ func (r *reader) selectedCall(req *pb.AddDatasetItemsRequest, id string) *pb.Nod
 // judgesAnswers reports whether a request expects the recorded answers, or selects traces by score and not by failure.
 func judgesAnswers(req *pb.AddDatasetItemsRequest) bool {
 	byFailure := req.Traces.GetFailed() || req.Traces.GetFailedStep() != "" || req.Traces.GetError() != ""
-	return req.ExpectAnswers || len(req.Traces.GetScore()) > 0 && !byFailure
+	onlyByScore := len(req.Traces.GetScore()) > 0 && !byFailure
+	return req.ExpectAnswers || onlyByScore
 }
 
 // expectedOutput returns the correction of a response, or else its answer if wantsAnswer is set, or else null.

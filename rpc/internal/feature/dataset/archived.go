@@ -20,7 +20,7 @@ func ArchivedResults(ctx context.Context, st *txn.Snapshot, source stored.View) 
 		span := stored.Span(kept)
 		mayBeShown := hasResults && (span != nil || n.Type == stored.ResponseType)
 		switch {
-		case !mayBeShown || !r.isShown(n.Node):
+		case !mayBeShown || !r.isShown(n.Node): // no result shows this text, so it is not kept
 		case span == nil:
 			kept.GetResponse().Content = n.GetResponse().Content
 		default:
@@ -47,10 +47,18 @@ func (r *reader) isShown(n *pb.Node) bool {
 			case result.GetRunId() == "": // an item, or a deleted result
 			case span == nil && result.Output == "":
 				return true
-			case span != nil && (span.SpanId == result.SpanId || result.SpanId+span.ParentSpanId == ""):
+			case span != nil && isRootOfResult(span, result.SpanId):
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// isRootOfResult reports whether a span is the one that a result names. A result that names none has the trace's root.
+func isRootOfResult(span *pb.StoredSpan, resultSpanID string) bool {
+	if span.GetSpanId() == resultSpanID {
+		return true
+	}
+	return resultSpanID == "" && span.GetParentSpanId() == ""
 }

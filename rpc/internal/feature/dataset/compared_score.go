@@ -61,7 +61,8 @@ func (s *comparedScore) improvement(before, after float64) float64 {
 // worst returns the worst value of the score, or nil if that is unknown. Values between 0 and 1 imply that range.
 func (s *comparedScore) worst() *float64 {
 	lowest, highest := s.Definition().Min, s.Definition().Max
-	if from, to := s.Range(); from == 0 && to == 1 || !s.hasNumbers {
+	from, to := s.Range()
+	if isUnitRange := from == 0 && to == 1; isUnitRange || !s.hasNumbers {
 		lowest, highest = new(0.0), new(1.0)
 	}
 	if s.LowerIsBetter() {

@@ -94,7 +94,9 @@ func (p *planner) putItem(req *pb.DatasetItem) *pb.StoredDatasetItem {
 		Input: p.textOf(req.Input), ExpectedOutput: p.textOf(req.ExpectedOutput), Metadata: p.textOf(req.Metadata),
 		Variables: p.textOf(req.Variables),
 	})
-	dataset, source, id := p.dataset(req.Dataset).GetId(), p.source(req, values.Input != ""), req.Id
+	dataset := p.dataset(req.Dataset).GetId()
+	source := p.source(req, values.Input != "")
+	id := req.Id
 	if id == "" && source != nil && values.Input == "" {
 		id = copiedItemID(dataset, source.Response.Id)
 	}
@@ -115,7 +117,7 @@ func (p *planner) putItem(req *pb.DatasetItem) *pb.StoredDatasetItem {
 	if source != nil {
 		it.SourceResponseId = source.Response.Id
 		p.deriveFrom(n, source.Response.SessionId)
-		if values.Input+it.Input == "" {
+		if values.Input == "" && it.Input == "" {
 			p.copyCall(source, it, values)
 		}
 	}
@@ -132,7 +134,8 @@ func (p *planner) putItem(req *pb.DatasetItem) *pb.StoredDatasetItem {
 	}
 	if p.save(old, n, &it.UpdatedAt, lists...) {
 		version := &pb.Node{Id: txn.NewID(), Type: stored.ItemType, Recording: old.Recording}
-		version.Recording.Keys, originOf(version).SourceIds = [][]byte{versions.of(n.Id)}, []string{n.Id}
+		version.Recording.Keys = [][]byte{versions.of(n.Id)}
+		originOf(version).SourceIds = []string{n.Id}
 		p.add(txn.Create(version), version)
 	}
 	p.plan.ResultID = n.Id
@@ -213,7 +216,8 @@ func (r *reader) copyCall(call *recorded.Context, it *pb.StoredDatasetItem, valu
 			values.Variables = cmp.Or(values.Variables, found)
 		}
 	}
-	isWhole := call.Complete || it.Inferred && call.Len() < recorded.MaxMessages
+	isFullyInferred := it.Inferred && call.Len() < recorded.MaxMessages
+	isWhole := call.Complete || isFullyInferred
 	it.Incomplete = !isWhole || lacksMessage
 }
 
@@ -231,7 +235,7 @@ func (s *Service) ListItems(ctx context.Context, req *pb.ListDatasetItemsRequest
 			candidates = allItems
 		}
 		all := r.positions(candidates.of(r.optionalDataset(req.Dataset)))
-		if req.AsOf != nil || req.SourceTraceId+req.SourceSpanId != "" {
+		if req.AsOf != nil || req.SourceTraceId != "" || req.SourceSpanId != "" {
 			all = slices.DeleteFunc(all, func(at graph.Position) bool { return !selects(req, r.asOf(r.at(at), req.AsOf)) })
 		}
 		found, next := page(r, req, all, req.NewestFirst, func(n *pb.Node) *pb.DatasetItem {

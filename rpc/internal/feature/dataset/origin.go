@@ -134,7 +134,8 @@ func (s *Service) KeepOrigins(ctx context.Context, sessionID string) error {
 		_, err = t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
 			p := &planner{reader: newReader(ctx, st), txn: t, plan: &txn.Plan{}}
 			p.keepOrigins(p.node(sessionID, stored.SessionType))
-			more, p.plan.Atomic = p.full(), len(p.plan.Steps) > 0
+			more = p.full()
+			p.plan.Atomic = len(p.plan.Steps) > 0
 			return p.plan, p.err
 		})
 	}
@@ -142,7 +143,10 @@ func (s *Service) KeepOrigins(ctx context.Context, sessionID string) error {
 }
 
 func (p *planner) keepOrigins(session stored.Node) {
-	if session.Node == nil || !p.hasAny(stored.ItemType) && !p.hasAny(stored.RunItemType) {
+	if session.Node == nil {
+		return
+	}
+	if !p.hasAny(stored.ItemType) && !p.hasAny(stored.RunItemType) {
 		return
 	}
 	names, planned := map[string]bool{}, map[string]bool{}
@@ -198,7 +202,9 @@ func eraseLate(ctx context.Context, t *txn.Txn, results []*pb.DatasetRunItem) (o
 			switch {
 			case !r.isErased(recorded.NodeMark(id)) || r.node(id, stored.ItemType).Node != nil:
 				others = append(others, result)
-			case len(result.CallIds) > 0 || result.TraceId != "" && !r.isErased(recorded.TaskMark(result.TraceId)):
+			case len(result.CallIds) > 0:
+				late = append(late, result)
+			case result.TraceId != "" && !r.isErased(recorded.TaskMark(result.TraceId)):
 				late = append(late, result)
 			}
 		}

@@ -129,7 +129,8 @@ func putRun(req *pb.PutDatasetRunRequest, fromSpans bool) change[*pb.DatasetRunR
 		for next = done; next < len(req.Items) && p.err == nil; next++ {
 			sent := req.Items[next]
 			id := resultID(run.Id, sent)
-			if next > done && p.full() || planned[id] {
+			isPlanFull := next > done && p.full() // a plan takes at least one result
+			if isPlanFull || planned[id] {
 				break
 			}
 			planned[id] = true
@@ -197,7 +198,7 @@ func (p *planner) saveResult(run *pb.StoredDatasetRun, sent *pb.DatasetRunItem, 
 	}
 	addOnce(&originOf(n).SourceIds, stored.RunNodeID(run.Id))
 	switch item := p.node(stored.ItemNodeID(sent.ItemId), stored.ItemType); {
-	case run.DatasetId == "":
+	case run.DatasetId == "": // a run without a dataset has no stored items
 	case itemOf(item.Node).DatasetId == run.DatasetId:
 		p.belongTo(n, item.Id)
 	case !fromSpans:
@@ -208,7 +209,10 @@ func (p *planner) saveResult(run *pb.StoredDatasetRun, sent *pb.DatasetRunItem, 
 			originOf(n).TraceId = ""
 			result.SpanId = sent.SpanId
 		}
-		result.Output, result.Error, result.Scores, originOf(n).CallIds = "", "", "", nil
+		originOf(n).CallIds = nil
+		result.Output = ""
+		result.Error = ""
+		result.Scores = ""
 		result.ScoreReasons = ""
 		result.LatencyMs, result.ItemAsOf = sent.LatencyMs, sent.ItemAsOf
 		if old != nil && sent.ItemAsOf == nil {

@@ -72,6 +72,7 @@ func read[T any](ctx context.Context, s *Service, reply func(*reader) *T) (*T, e
 	return result, nil
 }
 
+// ok keeps the first error, including the context's, and reports whether there has been none.
 func (r *reader) ok(err error) bool {
 	r.err = cmp.Or(r.err, err, r.ctx.Err())
 	return r.err == nil

@@ -101,15 +101,18 @@ func (r *reader) task(n *pb.Node) *task {
 		r.ok(err)
 		t.last = cmp.Or(t.calls[answer.GetId()], t.last)
 	}
-	if span := stored.Span(t.root); span.GetEndTime().AsTime().After(span.GetStartTime().AsTime()) {
+	span := stored.Span(t.root)
+	if span.GetEndTime().AsTime().After(span.GetStartTime().AsTime()) {
 		latency = new(float64(span.EndTime.AsTime().Sub(span.StartTime.AsTime()).Microseconds()) / 1000)
 	}
-	if span := stored.Span(t.root); span.GetFailed() || span.GetSentStatus() == stored.SentError && span.Outcome != "" {
+	wasSentAsError := span.GetSentStatus() == stored.SentError && span.Outcome != ""
+	if span.GetFailed() || wasSentAsError {
 		t.Error = cmp.Or(t.Error, span.Error, "error")
 	} else if text, failed := stored.Failure(t.last); failed && span == nil && t.Output == nil {
 		t.Error = cmp.Or(t.Error, text, "error")
 	}
-	t.LatencyMs, t.ResponseId = cmp.Or(t.LatencyMs, latency), t.last.GetId()
+	t.LatencyMs = cmp.Or(t.LatencyMs, latency)
+	t.ResponseId = t.last.GetId()
 	r.addScores(t)
 	return t
 }
@@ -123,7 +126,7 @@ func (r *reader) addTrace(t *task) {
 		t.HasTrace = true
 		span := stored.Span(n)
 		children[span.GetParentSpanId()] = append(children[span.GetParentSpanId()], span.GetSpanId())
-		if span.GetSpanId() == t.SpanId || t.SpanId+span.GetParentSpanId() == "" {
+		if isRootOfResult(span, t.SpanId) {
 			t.root = n
 		}
 		if span.GetKind() == "embedding" || span.GetKind() == "reranker" {
@@ -180,7 +183,7 @@ func (r *reader) showResult(n *pb.Node) *pb.DatasetRunItem {
 		t.ExpectedOutput = cmp.Or(t.ExpectedOutput, valueOf(stored.Span(t.root).GetAttributes()[expectedOutputKey]))
 	}
 	switch {
-	case t.Output != nil || t.Error != "":
+	case t.Output != nil || t.Error != "": // the result needs no text from its call
 	case stored.HasAnswer(t.last) && t.last.GetResponse().Content == "": // archived before the result was put
 		r.warnings = recorded.AddRestoreHint(r.warnings, t.last.SessionId)
 	case t.last != nil:
@@ -211,7 +214,8 @@ func (r *reader) summarize(runID string) *pb.DatasetRunSummary {
 			s.Errors++
 		}
 		if t.LatencyMs != nil {
-			latency, timed = latency+*t.LatencyMs, timed+1
+			latency += *t.LatencyMs
+			timed++
 			s.MeanLatencyMs = new(latency / timed)
 		}
 		span := stored.Span(t.root)

@@ -30,7 +30,8 @@ func (r *reader) run(dataset, ref string) *pb.Node {
 	r.ok(checkName("run", ref, true))
 	id := r.optionalDataset(dataset)
 	n := cmp.Or(r.namedRun(id, ref), r.node(stored.RunNodeID(ref), stored.RunType).Node)
-	if n == nil || id != "" && runOf(n).DatasetId != id {
+	inOtherDataset := id != "" && runOf(n).DatasetId != id
+	if n == nil || inOtherDataset {
 		r.ok(stored.NotFound("dataset run", "Dataset run", ref))
 	}
 	return n

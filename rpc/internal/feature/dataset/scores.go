@@ -100,7 +100,8 @@ func (t tally) summaries() map[string]*pb.ScoreSummary {
 		var total, numbers float64
 		for _, v := range values {
 			if number, ok := numberOf(v); ok {
-				total, numbers = total+number, numbers+1
+				total += number
+				numbers++
 				s.Mean = new(total / numbers)
 			} else if label := v.GetStringValue(); len(label) <= graph.MaxNameBytes {
 				s.Labels[label]++

@@ -89,7 +89,8 @@ func resultIn(span *tracepb.Span) (*pb.DatasetRun, *pb.DatasetRunItem) {
 		// An SDK that flattens metadata sends the metadata of a run on a dataset in a separate request, so only a run
 		// without a dataset takes its metadata from these attributes.
 		if name, found := strings.CutPrefix(key, "metadata."); found && run.Dataset == "" {
-			flattened.Fields[name], run.Metadata = structpb.NewStringValue(value), structpb.NewStructValue(flattened)
+			flattened.Fields[name] = structpb.NewStringValue(value)
+			run.Metadata = structpb.NewStructValue(flattened)
 		}
 	}
 	result := &pb.DatasetRunItem{ItemId: cmp.Or(a["item.id"], root), TraceId: hex.EncodeToString(span.TraceId), SpanId: root}

@@ -51,7 +51,7 @@ func newComparison(req *pb.CompareDatasetRunsRequest) (*comparison, error) {
 	if max(len(req.Scores), len(req.LowerIsBetter), len(req.GoodLabels)) > maxScores {
 		return nil, graph.Invalidf("scores", "and lower_is_better and good_labels have at most %d entries each", maxScores)
 	}
-	if !(req.Tolerance >= 0) {
+	if !(req.Tolerance >= 0) { // also refuses NaN
 		return nil, graph.Invalidf("tolerance", "must be 0 or more")
 	}
 	for _, entry := range req.GoodLabels {
