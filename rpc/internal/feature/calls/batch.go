@@ -28,7 +28,7 @@ type batchCall struct {
 	result record.Result
 }
 
-// RecordCalls stores what RecordCall would for each call in turn.
+// RecordCalls stores a batch of calls, with the same result as one RecordCall for each call in order.
 func (s *Service) RecordCalls(ctx context.Context, req *pb.RecordCallsRequest) (*pb.RecordCallsResponse, error) {
 	if err := reserveBatch(ctx, req.Calls); err != nil {
 		return nil, err
@@ -41,7 +41,8 @@ func (s *Service) RecordCalls(ctx context.Context, req *pb.RecordCallsRequest) (
 	if callersKey(ctx) == "" {
 		return s.storeBatch(ctx, calls, req.StopOnError, s.store)
 	}
-	// The key has its own command: with one that is refused, it would store one call's error for the whole batch.
+	// The idempotency key is committed in a separate command. If it shared a command with a call that is refused, that
+	// call's error would be stored as the result of the whole batch.
 	keyed, err := s.Graph.Begin(ctx, "recording calls", outline)
 	if err != nil {
 		return nil, err
@@ -57,8 +58,8 @@ func (s *Service) RecordCalls(ctx context.Context, req *pb.RecordCallsRequest) (
 	return reply, err
 }
 
-// callersKey returns the idempotency key that the application chose, if any. A batch needs none for its retries, because
-// each call is recognized by its ids or its content.
+// callersKey returns the idempotency key that the application chose, if any. A batch needs no key for its retries,
+// because each call is recognized by its ids or its content.
 func callersKey(ctx context.Context) string {
 	if c := txn.CallOf(ctx); !c.ShortLived {
 		return c.IdempotencyKey
@@ -86,7 +87,8 @@ func reserveBatch(ctx context.Context, calls []*pb.RecordCallRequest) error {
 	return txn.CallOf(ctx).ReserveReply(bytes + values*request.BytesPerValue)
 }
 
-// readBatch translates the calls. outline stands for the request, like that of [request.Recognizer.ReadRequest].
+// readBatch translates the calls. outline stands for the request in its fingerprint, like the outline that
+// [request.Recognizer.ReadRequest] returns.
 func (s *Service) readBatch(
 	ctx context.Context, tenant subject.Digester, req *pb.RecordCallsRequest,
 ) (calls []*batchCall, outline *pb.RecordCallsRequest) {
@@ -101,7 +103,7 @@ func (s *Service) readBatch(
 		calls = append(calls, &batchCall{call: call, result: record.Result{Err: err}})
 		outline.Calls = append(outline.Calls, cmp.Or(short, &pb.RecordCallRequest{}))
 	}
-	// An embedding call without ids gets the same ones whenever its batch is sent.
+	// An embedding call without ids gets the same derived ids whenever its batch is sent.
 	var digest []byte
 	for i, c := range calls {
 		if !req.Calls[i].Embedding || c.result.Err != nil {
@@ -157,7 +159,7 @@ func (s *Service) storeBatch(ctx context.Context, calls []*batchCall, stopOnErro
 	return s.batchReply(calls, stopOnError)
 }
 
-// batchOf returns the batch of some calls, and the index of each among its items.
+// batchOf returns the batch of some calls, and the index of each call among the batch's items.
 func batchOf(calls []*batchCall) (b record.Batch, order []int) {
 	order = make([]int, len(calls))
 	for i, c := range calls {

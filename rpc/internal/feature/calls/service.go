@@ -34,11 +34,12 @@ type Service struct {
 	Pipeline ingest.Pipeline
 	// Cache may be nil.
 	Cache *request.Cache
-	// CallError returns an error as that of one call of a batch, or nil if it concerns the whole request.
+	// CallError converts an error into the result of one call of a batch. It returns nil if the error concerns the
+	// whole request.
 	CallError func(error) *pb.RecordCallError
 	// AddTemplate completes a context whose request asks for its template.
 	AddTemplate func(context.Context, *txn.Snapshot, *pb.GetContextResponse) error
-	// MatchAll is that of every [request.Call].
+	// MatchAll is copied into the field of the same name of a [request.Call].
 	MatchAll bool
 }
 
@@ -66,8 +67,9 @@ func (s *Service) RecordCall(ctx context.Context, req *pb.RecordCallRequest) (*p
 	if txn.CallOf(ctx).IdempotencyKey == "" {
 		return s.record(ctx, call, nil)
 	}
-	// Below feature level 3 the fingerprint is that of the whole request, as in earlier releases. The first attempt of a
-	// retry may have had the other kind.
+	// Below feature level 3 the fingerprint covers the whole request, as in earlier releases; from level 3 on it covers
+	// the outline. The level may have changed since the first attempt of a retry, so after a mismatch the other kind is
+	// tried.
 	ofOutline := s.Graph.FeatureLevel() >= txn.TraceLevel
 	attempt := func(ofOutline bool) (*pb.RecordCallResponse, error) {
 		if ofOutline {
@@ -86,7 +88,7 @@ func (s *Service) RecordCall(ctx context.Context, req *pb.RecordCallRequest) (*p
 	return reply, err
 }
 
-// record stores a call. req is what its fingerprint is taken of.
+// record stores a call. The call's fingerprint is computed from req.
 func (s *Service) record(ctx context.Context, call *request.Call, req proto.Message) (*pb.RecordCallResponse, error) {
 	t, err := s.Graph.Begin(ctx, "recording a call", req)
 	if err != nil {
