@@ -19,7 +19,7 @@ const (
 	// maxCandidates is how many earlier responses of its session can affect the cause of a call.
 	maxCandidates = 128
 	// maxRefreshed is how many responses are diagnosed again when a system message is deleted. The sweep of a session
-	// deletes these in many steps, each of which would otherwise read all of the session.
+	// deletes its system messages in many steps, each of which would otherwise read all of the session.
 	maxRefreshed = 1000
 	// maxCachedTexts bounds the system messages in memory, each of at most 1 MB.
 	maxCachedTexts = 2 * maxRecent
@@ -29,7 +29,7 @@ const (
 type Analyzer struct {
 	view    graph.View
 	removed map[graph.Position]bool
-	// calls has nil for a response that is no candidate.
+	// calls caches the calls by position. The value is nil for a response that cannot have filled a cache.
 	calls   map[graph.Position]*call
 	asides  map[graph.Position]bool
 	entries map[string]*pb.ContextEntry
@@ -74,7 +74,8 @@ func (a *Analyzer) Cause(session, at graph.Position, response *pb.Node) (cause s
 	return d.cause, d.lostTokens
 }
 
-// KeepCause stores the cause of a response in its facts, because they lack the texts from which the cause is derived.
+// KeepCause stores the cause of a response in the facts that remain after archival, because those facts lack the texts
+// from which the cause is derived.
 func (a *Analyzer) KeepCause(n stored.Node, kept *pb.Node) error {
 	if to := kept.Recording.Archived; n.GetResponse() != nil && !kept.Recording.Inferred {
 		to.CacheCause, to.LostTokens = a.Cause(n.Record.Session, n.Record.Position, n.Node)
@@ -82,8 +83,8 @@ func (a *Analyzer) KeepCause(n stored.Node, kept *pb.Node) error {
 	return a.err
 }
 
-// Dependents returns the responses whose cause may change when a node is added, changed or removed. It leaves out those
-// that it has returned before.
+// Dependents returns the responses whose cause may change when a node is added, changed or removed. It leaves out the
+// responses that it has returned before.
 func (a *Analyzer) Dependents(session, at graph.Position, n *pb.Node) (dependents []graph.Position) {
 	place := graph.Place{Time: graph.Time(n), Position: at}
 	walk, limit := graph.Walk{Session: session, From: &place, OldestFirst: true}, maxCandidates

@@ -1,7 +1,7 @@
 package promptcache
 
-// This file reads the input of a call as ids of context entries. An entry names only the one before it, so a run is read
-// backward, and only as far as a comparison needs.
+// This file reads the input of a call as ids of context entries. An entry names only the preceding entry, so a run is
+// read backward, and only as far as a comparison needs.
 
 import (
 	"bytes"
@@ -105,7 +105,8 @@ func (a *Analyzer) turn(c *call, i int) string {
 	return r.ids[r.end-1-i]
 }
 
-// lastReply returns the index of the last assistant turn, or -1. A final one is a prefill, which no call produced.
+// lastReply returns the index of the last assistant turn, or -1. It ignores the final turn, because an assistant
+// message there is a prefill, which no call produced.
 func (a *Analyzer) lastReply(c *call) int {
 	for i := c.turns - 2; i >= 0; i-- {
 		if a.entry(a.turn(c, i)).GetRole() == string(message.Assistant) {

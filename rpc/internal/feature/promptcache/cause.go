@@ -38,12 +38,13 @@ type diagnosis struct {
 	*match
 }
 
-// hits reports whether the provider read about that many tokens from its cache, or more.
+// hits reports whether the provider read at least about the given number of tokens from its cache.
 func (c *call) hits(tokens int64) bool {
 	return c.cachedTokens > 0 && tokens-c.cachedTokens <= min(tokens/10, maxShortfall)
 }
 
-// cacheableTokens returns how much of its input a call left in the cache. A provider that bills writes reports it.
+// cacheableTokens returns how much of its input a call left in the cache. A provider that bills cache writes reports
+// that amount; otherwise the whole input counts.
 func (c *call) cacheableTokens() int64 {
 	hasBreakpoints := len(c.recorded.GetSent().GetBreakpoints()) > 0
 	if c.writtenTokens > 0 || hasBreakpoints && c.cachedTokens > 0 {
@@ -81,7 +82,8 @@ func (a *Analyzer) diagnose(c *call) diagnosis {
 	return d
 }
 
-// compare returns why a call did not reuse the input of an earlier one, and how much of it.
+// compare returns why a call did not reuse the input of an earlier one, and how many tokens it could have reused but
+// did not.
 func (a *Analyzer) compare(c *call, m *match) (cause string, lostTokens int64) {
 	reusable := min(m.earlier.cacheableTokens(), c.promptTokens)
 	lostTokens = max(0, reusable-c.cachedTokens)
@@ -127,7 +129,7 @@ func (a *Analyzer) isShortened(c *call, m *match) bool {
 	return c.turns < m.earlier.turns
 }
 
-// bytesDiffer compares two digests of a [pb.SentRequest]. One is empty if the server did not see the bytes.
+// bytesDiffer compares two digests of a [pb.SentRequest]. A digest is empty if the server did not see the bytes.
 func bytesDiffer(x, y []byte) bool { return len(x) > 0 && len(y) > 0 && !bytes.Equal(x, y) }
 
 // turnsReformatted reports whether a request is known to repeat the turns of another with other bytes.

@@ -67,7 +67,8 @@ func (s *Service) DiffContexts(ctx context.Context, req *pb.DiffContextsRequest)
 	return reply, nil
 }
 
-// A transcript is a context as text. Headings have no numbers, which a dropped message would all change.
+// A transcript is a context as text. Headings are not numbered, because one dropped message would change all later
+// numbers.
 type transcript struct {
 	id               string
 	text             strings.Builder
@@ -144,7 +145,7 @@ func (t *transcript) heading(words ...string) {
 	t.line("[" + strings.Join(strings.Fields(strings.Join(words, " ")), " ") + "]")
 }
 
-// body adds indented text, which cannot pass for a heading.
+// body adds indented text, so that the text cannot be mistaken for a heading.
 func (t *transcript) body(text string) {
 	for line := range strings.SplitSeq(text, "\n") {
 		for len(line) > maxLineBytes {

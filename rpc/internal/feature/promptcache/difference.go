@@ -30,7 +30,7 @@ const (
 // excerptBytes is how far an excerpt reaches on each side of a difference.
 const excerptBytes = 60
 
-// difference returns nil unless the cause is a change.
+// difference returns the first difference between a call and the earlier call, or nil if the cause is not a change.
 func (a *Analyzer) difference(c *call, d diagnosis) (diff *pb.CacheDifference) {
 	switch d.cause {
 	case modelChanged:
@@ -59,7 +59,7 @@ func (a *Analyzer) difference(c *call, d diagnosis) (diff *pb.CacheDifference) {
 
 func index(i int) *int32 { return new(int32(i)) } // #nosec G115 -- a call is at most 32 MiB
 
-// at returns "" past the end of a list.
+// at returns the element at an index, or "" past the end of the list.
 func at(list []string, i int) string {
 	if i < len(list) {
 		return list[i]
@@ -67,7 +67,7 @@ func at(list []string, i int) string {
 	return ""
 }
 
-// firstUnequal returns -1 for equal lists.
+// firstUnequal returns the first index at which two lists differ, or -1 for equal lists.
 func firstUnequal(x, y []string, equal func(x, y string) bool) int {
 	for i := range max(len(x), len(y)) {
 		if !equal(at(x, i), at(y, i)) {
@@ -104,7 +104,8 @@ func messageDifference(was, is recorded.Item) *pb.CacheDifference {
 	return textDifference(before, after)
 }
 
-// wholeText returns a message as JSON, unless it is absent or its text is enough to distinguish it from another.
+// wholeText returns a message as JSON. It returns only the text if the message is absent, or if that text distinguishes
+// it from the other message.
 func wholeText(it, other recorded.Item) string {
 	if text := it.Text(); it.Role == "" || text != "" && text != other.Text() {
 		return text
@@ -150,7 +151,7 @@ func definitions(text string) (texts, names []string) {
 	return texts, names
 }
 
-// decodeJSON returns nil for other text.
+// decodeJSON returns the value of a JSON text, or nil if the text is not JSON.
 func decodeJSON(text string) (value any) {
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.UseNumber()
@@ -160,7 +161,8 @@ func decodeJSON(text string) (value any) {
 	return value
 }
 
-// sortKeys returns a text in which the JSON from the first bracket to the last, if it is that, has its keys in order.
+// sortKeys sorts the object keys in the part of a text from the first bracket to the last. If that part is not JSON, it
+// returns the text unchanged.
 func sortKeys(text string) string {
 	start, end := strings.IndexAny(text, "{["), strings.LastIndexAny(text, "}]")+1
 	if start < 0 || end <= start {

@@ -48,8 +48,8 @@ func (a *Analyzer) diagnoseImported(c *call) diagnosis {
 	return d
 }
 
-// previousImported returns the latest earlier call of the same branch, and prefers a recent one of the same model. Other
-// branches, such as those of subagents, have their own prefixes.
+// previousImported returns the latest earlier call of the same branch, and prefers a recent call of the same model.
+// Other branches, such as a subagent's, have their own prefixes.
 func (a *Analyzer) previousImported(c *call) (latest *call, isFirst bool) {
 	var branch []string
 	var seen, related int
@@ -83,7 +83,7 @@ func (a *Analyzer) previousImported(c *call) (latest *call, isFirst bool) {
 	return latest, related == 0
 }
 
-// branchOf returns the id of a prompt, and those of the maxRecent prompts that lead to it.
+// branchOf returns the id of a prompt, and the ids of up to maxRecent prompts that lead to it.
 func (a *Analyzer) branchOf(promptID string) []string {
 	ids := []string{promptID}
 	rec, found, err := a.view.NodeByID(promptID)

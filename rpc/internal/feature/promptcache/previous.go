@@ -21,7 +21,7 @@ const (
 // A match compares a call with an earlier one.
 type match struct {
 	earlier *call
-	// isParent says that the earlier call produced the last reply of the later one's input.
+	// isParent is set if the earlier call produced the last reply in the later call's input.
 	isParent                         bool
 	sameModel, sameTools, sameSystem bool
 	// sharedTurns is counted only if everything before the turns is the same.
@@ -30,7 +30,9 @@ type match struct {
 
 func (m *match) sameHead() bool { return m.sameModel && m.sameTools && m.sameSystem }
 
-// rank orders matches by their shared prefix. Each model has a cache of its own.
+// rank returns a sort key that is higher for a longer shared prefix: first the number of leading parts that are equal
+// (model, tools, system prompt), then the shared turns, then whether the earlier call is the parent. The model comes
+// first because each model has a separate cache.
 func (m *match) rank() []int {
 	parts := slices.Index([]bool{m.sameModel, m.sameTools, m.sameSystem, false}, false)
 	if m.isParent {
@@ -77,20 +79,21 @@ func (a *Analyzer) previous(c *call) (best *match, isFirst bool) {
 	return best, isFirst && (reply == nil || seen < maxRecent)
 }
 
-// mayHaveCall is false without a reply, and for one that no recorded call produced, such as a few-shot example.
+// mayHaveCall reports whether a recorded call may have produced a reply. It is false for a nil reply, and for a reply
+// that no recorded call produced, such as a few-shot example.
 func (a *Analyzer) mayHaveCall(reply *pb.ContextEntry) bool {
 	return reply != nil && !a.node(reply.NodeId).GetRecording().GetInferred()
 }
 
 // produced reports whether a reply, which may be nil, is the call's output. A repeated call that gives the same reply
-// shares the entry of the first.
+// shares the entry of the first call.
 func (c *call) produced(reply *pb.ContextEntry) bool {
 	return reply != nil && (reply.NodeId == c.id ||
 		reply.ParentId == c.recorded.ParentEntryId && bytes.Equal(reply.Digest, c.recorded.OutputDigest))
 }
 
-// match returns nil if one of the calls is a side call of the other, such as the generation of a title. reply is the later
-// call's last reply.
+// match compares a call with an earlier call. It returns nil if one of the calls is a side call of the other, such as
+// the generation of a title. reply is the later call's last reply.
 func (a *Analyzer) match(earlier, c *call, reply *pb.ContextEntry) *match {
 	a.open(earlier)
 	was, is := earlier.recorded, c.recorded
@@ -117,8 +120,8 @@ func (a *Analyzer) match(earlier, c *call, reply *pb.ContextEntry) *match {
 	return nil
 }
 
-// similarSystem reports whether the system prompts of two calls are versions of one: they have a message in common, or their
-// first ones are mostly a common beginning and end.
+// similarSystem reports whether the system prompts of two calls are versions of the same prompt: they have a message in
+// common, or a common prefix and suffix make up most of their first messages.
 func (a *Analyzer) similarSystem(x, y *call) bool {
 	if len(x.system) == 0 || len(y.system) == 0 {
 		return false
