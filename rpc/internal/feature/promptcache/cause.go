@@ -47,7 +47,8 @@ func (c *call) hits(tokens int64) bool {
 // that amount; otherwise the whole input counts.
 func (c *call) cacheableTokens() int64 {
 	hasBreakpoints := len(c.recorded.GetSent().GetBreakpoints()) > 0
-	if c.writtenTokens > 0 || hasBreakpoints && c.cachedTokens > 0 {
+	readUpToBreakpoint := hasBreakpoints && c.cachedTokens > 0
+	if c.writtenTokens > 0 || readUpToBreakpoint {
 		return c.cachedTokens + c.writtenTokens
 	}
 	return c.promptTokens
@@ -138,6 +139,7 @@ func turnsReformatted(was, is *pb.SentRequest) bool {
 		return false
 	}
 	count := func(s *pb.SentRequest) int { return int(s.EarlierCount) + len(s.Latest)/len(s.Turns) }
-	return count(was) == int(is.EarlierCount) && bytesDiffer(was.Turns, is.Earlier) ||
-		count(was) == count(is) && bytesDiffer(was.Turns, is.Turns)
+	historyDiffers := count(was) == int(is.EarlierCount) && bytesDiffer(was.Turns, is.Earlier)
+	repetitionDiffers := count(was) == count(is) && bytesDiffer(was.Turns, is.Turns)
+	return historyDiffers || repetitionDiffers
 }

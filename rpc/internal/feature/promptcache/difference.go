@@ -107,7 +107,11 @@ func messageDifference(was, is recorded.Item) *pb.CacheDifference {
 // wholeText returns a message as JSON. It returns only the text if the message is absent, or if that text distinguishes
 // it from the other message.
 func wholeText(it, other recorded.Item) string {
-	if text := it.Text(); it.Role == "" || text != "" && text != other.Text() {
+	text := it.Text()
+	if isAbsent := it.Role == ""; isAbsent {
+		return text
+	}
+	if text != "" && text != other.Text() {
 		return text
 	}
 	return message.JSONText(it.Message.Chat())

@@ -53,7 +53,7 @@ func (a *Analyzer) previous(c *call) (best *match, isFirst bool) {
 		seen++
 		var m *match
 		switch earlier := a.candidateAt(at); {
-		case earlier == nil || earlier.start.After(c.start):
+		case earlier == nil || earlier.start.After(c.start): // it cannot have filled the cache for c
 		case !earlier.hasInput():
 			isFirst = false
 		case seen <= maxRecent || earlier.produced(reply):
@@ -72,7 +72,10 @@ func (a *Analyzer) previous(c *call) (best *match, isFirst bool) {
 				limit = min(limit, seen+maxAlternatives)
 			}
 		}
-		if seen == limit || seen == maxRecent && !a.mayHaveCall(reply) {
+		if seen == limit {
+			break
+		}
+		if seen == maxRecent && !a.mayHaveCall(reply) { // among older responses, only the parent could match
 			break
 		}
 	}
@@ -88,8 +91,13 @@ func (a *Analyzer) mayHaveCall(reply *pb.ContextEntry) bool {
 // produced reports whether a reply, which may be nil, is the call's output. A repeated call that gives the same reply
 // shares the entry of the first call.
 func (c *call) produced(reply *pb.ContextEntry) bool {
-	return reply != nil && (reply.NodeId == c.id ||
-		reply.ParentId == c.recorded.ParentEntryId && bytes.Equal(reply.Digest, c.recorded.OutputDigest))
+	if reply == nil {
+		return false
+	}
+	if reply.NodeId == c.id {
+		return true
+	}
+	return reply.ParentId == c.recorded.ParentEntryId && bytes.Equal(reply.Digest, c.recorded.OutputDigest)
 }
 
 // match compares a call with an earlier call. It returns nil if one of the calls is a side call of the other, such as

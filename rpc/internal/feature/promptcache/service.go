@@ -141,7 +141,7 @@ func (s *Service) overestimates(ctx context.Context, req *pb.GetCacheReportReque
 	for _, row := range selected.GetRows() {
 		doubt := fmt.Sprintf("the loss of model %q may be too high: ", row.Group["model"])
 		switch {
-		case row.LostTokens == 0:
+		case row.LostTokens == 0: // there is no loss to overestimate
 		case row.PromptTokens < usualMinTokens*(row.Calls-row.FailedCalls):
 			warnings = append(warnings, doubt+"its average input is shorter than most providers cache")
 		case neverCached[row.Group["model"]]:
