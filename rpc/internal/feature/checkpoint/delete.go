@@ -86,7 +86,7 @@ func nameOf(r *pb.CheckpointRecord) checkpointName {
 
 // A history is the records of a thread, without their data.
 type history struct {
-	// nodes is by descending checkpoint id, each checkpoint before its tasks.
+	// nodes is sorted by descending checkpoint id, each checkpoint before its tasks.
 	nodes       []*pb.Node
 	checkpoints map[checkpointName]*pb.CheckpointRecord
 }
@@ -136,7 +136,8 @@ func (h history) keepLatest() func(checkpointName) bool {
 	return func(name checkpointName) bool { return kept[name] || name.id > latest[name.namespace] }
 }
 
-// withoutRuns selects the checkpoints of all other runs, and fails if one of them needs a checkpoint of these.
+// withoutRuns selects the checkpoints that do not belong to the given runs. It fails if a selected checkpoint needs a
+// checkpoint of those runs.
 func (h history) withoutRuns(runIDs []string) (func(checkpointName) bool, error) {
 	runs := map[string]bool{}
 	for _, id := range runIDs {
@@ -153,7 +154,7 @@ func (h history) withoutRuns(runIDs []string) (func(checkpointName) bool, error)
 	return func(name checkpointName) bool { return !runs[h.checkpoints[name].GetRunId()] }, nil
 }
 
-// deleteBlobsExcept deletes the blobs that cannot be reached from needed, each before those that it refers to.
+// deleteBlobsExcept deletes the blobs that cannot be reached from needed, each before the blobs that it refers to.
 func (t threadView) deleteBlobsExcept(needed [][]byte) {
 	unreached := map[string]*pb.Node{}
 	for n := range t.walk(t.Position, stored.BlobType) {

@@ -1,7 +1,7 @@
 package checkpoint
 
-// This file counts the deletions of a thread, so that a run that began before one cannot save its state again. The count
-// is a lookup key of the session, which every release stores.
+// This file counts the deletions of a thread, so that a run that began before a deletion cannot save its state again.
+// The count is a lookup key of the session, which every release stores.
 
 import (
 	"bytes"
@@ -36,7 +36,8 @@ func firstSessionID(session *pb.Node) string {
 	return cmp.Or(session.GetRecording().GetRollover().GetMovedFrom(), session.Id)
 }
 
-// Generation identifies the history of the thread in a session, which may be nil. It changes when that is deleted.
+// Generation identifies the history of the thread in a session, which may be nil. The generation changes when the
+// thread is deleted.
 func Generation(session *pb.Node) string {
 	if session == nil {
 		return ""

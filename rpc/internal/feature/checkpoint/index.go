@@ -11,7 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
-// Name is that of the consumer of derived data.
+// Name identifies the checkpoint index among the consumers of derived data.
 const Name = "checkpoints"
 
 // kindOrder is the kind of the derived rows. Their key is a session or 0, the inverted rank of a checkpoint, and its position.
@@ -52,7 +52,8 @@ func rowKey(session graph.Position, rest ...uint64) []byte {
 	return key
 }
 
-// byRank yields the positions of the checkpoints of a session, or of all if that is 0, from a rank down.
+// byRank yields the positions of the checkpoints of a session, or of all sessions if session is 0, in descending order
+// of rank from highest.
 func byRank(rows *derived.Tx, session graph.Position, highest uint64) iter.Seq2[graph.Position, error] {
 	return func(yield func(graph.Position, error) bool) {
 		r := derived.Range{Kind: kindOrder, Prefix: rowKey(session), From: rowKey(session, ^highest)}

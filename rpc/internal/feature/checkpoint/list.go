@@ -23,20 +23,21 @@ const (
 	maxBlobDigests = 4096
 )
 
-// A listed is the sort key of a checkpoint in a list. A page token holds the JSON of the last one.
+// A listed is the sort key of a checkpoint in a list. A page token holds the last key of its page as JSON.
 type listed struct{ ID, Session, Namespace string }
 
 func (a listed) compare(b listed) int {
 	return cmp.Or(strings.Compare(b.ID, a.ID), strings.Compare(a.Session, b.Session), strings.Compare(a.Namespace, b.Namespace))
 }
 
-// list returns a page of checkpoints with the records of their tasks. rows are those of the [Consumer], or nil.
+// list returns a page of checkpoints with the records of their tasks. rows is the index that the [Consumer] maintains,
+// or nil to list without that index.
 func list(snap *txn.Snapshot, rows *derived.Tx, req *pb.ListCheckpointsRequest) (*pb.ListCheckpointsResponse, error) {
 	if req.Limit < 0 || req.Limit > maxItems {
 		return nil, graph.Invalidf("limit", "is %d, must be 0 to %d", req.Limit, maxItems)
 	}
 	var after listed
-	pages := snap.PageTokens(&pb.ListCheckpointsRequest{}) // a place means the same under any filter
+	pages := snap.PageTokens(&pb.ListCheckpointsRequest{}) // a cursor is valid under any filter
 	if req.PageToken != "" {
 		text, err := pages.VerifyBytes(req.PageToken)
 		if err = cmp.Or(err, json.Unmarshal(text, &after)); err != nil {
@@ -131,7 +132,7 @@ func (t threadView) candidates(rows *derived.Tx, req *pb.ListCheckpointsRequest,
 	return t.each(stored.At(t.view, t.view.LookupFrom(from[:namespacePrefixBytes], from))), true
 }
 
-// getBlobs returns blobs of a thread and, as far as they fit into a page, those that they need.
+// getBlobs returns blobs of a thread and, as far as they fit into a page, the blobs that they refer to.
 func getBlobs(snap *txn.Snapshot, req *pb.GetCheckpointBlobsRequest) (*pb.GetCheckpointBlobsResponse, error) {
 	if len(req.Digests) > maxBlobDigests || slices.ContainsFunc(req.Digests, func(d []byte) bool { return len(d) != graph.LookupKeyBytes }) {
 		return nil, graph.Invalidf("digests", "must be at most %d digests of %d bytes", maxBlobDigests, graph.LookupKeyBytes)

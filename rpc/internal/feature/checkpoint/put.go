@@ -72,8 +72,8 @@ func (t *threadWriter) has(digest []byte) bool {
 	return t.present[string(digest)]
 }
 
-// require checks only direct references. A stored blob has all that it needs, because a blob is created after the blobs
-// that it refers to, and deleted before them.
+// require returns an error if a referenced blob is missing. It checks only direct references. A stored blob has all
+// that it needs, because a blob is created after the blobs that it refers to, and deleted before them.
 func (t *threadWriter) require(refs [][]byte) error {
 	if i := slices.IndexFunc(refs, func(digest []byte) bool { return !t.has(digest) }); i >= 0 {
 		return blobMissing(refs[i])
@@ -113,7 +113,7 @@ func (t threadView) withKeys(recording *pb.Recording) *pb.Recording {
 	return recording
 }
 
-// putRecord appends the record of a task, or stores a checkpoint in place of one with its id.
+// putRecord appends the record of a task, or stores a checkpoint in place of any checkpoint with the same id.
 func (t *threadWriter) putRecord(r *pb.CheckpointRecord) error {
 	if err := t.require(r.Refs); err != nil {
 		return err

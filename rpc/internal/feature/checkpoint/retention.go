@@ -44,7 +44,8 @@ func (s *Service) applyPolicy(ctx context.Context, name string, thread threadSes
 	return err
 }
 
-// planExpiry deletes the checkpoints from before a time, except the latest and those from which others rebuild a value.
+// planExpiry deletes the checkpoints from before a time, except the latest checkpoints and the ancestors from which a
+// kept checkpoint rebuilds a value.
 func planExpiry(snap *txn.Snapshot, name string, before time.Time) (*txn.Plan, error) {
 	t, err := openThread(snap, name)
 	if err != nil || t.sessionID == "" || t.Held {
@@ -66,8 +67,9 @@ func planExpiry(snap *txn.Snapshot, name string, before time.Time) (*txn.Plan, e
 	return t.Plan, t.err
 }
 
-// moveFrom plans to copy what the session lacks of a thread. If that fits into the plan, the session takes the thread
-// over. The id of a copy follows from the original's version, so an interrupted move continues.
+// moveFrom plans to copy the checkpoints and blobs of a thread that this session lacks. If all fit into the plan, this
+// session takes over the thread. The id of a copy is derived from the original's content, so a repeated move skips the
+// copies that an interrupted move has made.
 func (t threadView) moveFrom(from threadView) (done bool) {
 	types := []pb.NodeType{stored.CheckpointType, stored.BlobType}
 	outdated := map[string]bool{}

@@ -54,7 +54,7 @@ func (s *Service) put(ctx context.Context, req *pb.PutCheckpointsRequest) (*pb.P
 		return nil, err
 	}
 	if thread.MustMove || thread.KeepDays > 0 {
-		_ = s.applyPolicy(ctx, req.Thread, thread) // the put is committed, and a later one tries again
+		_ = s.applyPolicy(ctx, req.Thread, thread) // the put is committed, and a later put applies the policy again
 	}
 	if t.Replayed != nil {
 		thread.Session = txn.FirstNode(*t.Replayed)
@@ -62,7 +62,7 @@ func (s *Service) put(ctx context.Context, req *pb.PutCheckpointsRequest) (*pb.P
 	return &pb.PutCheckpointsResponse{SessionId: thread.Session.GetId(), Generation: Generation(thread.Session)}, nil
 }
 
-// Delete deletes checkpoints of a thread, or those of some runs.
+// Delete deletes checkpoints of a thread, or the checkpoints of some runs.
 func (s *Service) Delete(ctx context.Context, req *pb.DeleteCheckpointsRequest) (*pb.DeleteCheckpointsResponse, error) {
 	return withRestore(ctx, s, req, s.delete)
 }
@@ -113,7 +113,7 @@ func (s *Service) list(ctx context.Context, req *pb.ListCheckpointsRequest) (*pb
 	return list(snap, nil, req)
 }
 
-// GetBlobs returns blobs and those that they need.
+// GetBlobs returns blobs, and the blobs that they refer to.
 func (s *Service) GetBlobs(ctx context.Context, req *pb.GetCheckpointBlobsRequest) (*pb.GetCheckpointBlobsResponse, error) {
 	return withRestore(ctx, s, req, s.getBlobs)
 }

@@ -21,9 +21,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// A threadSession is the one session, of those with a session key, that has the checkpoints.
+// A threadSession is the session that has a thread's checkpoints. Several sessions may share the thread's session key,
+// but only one has the checkpoints.
 type threadSession struct {
-	// Guard has the id of the session, and is nil for a thread without one. Position is 0 until the session is stored.
+	// Guard has the id of the session, and is nil for a thread without a session. Position is 0 until the session is
+	// stored.
 	Guard    *txn.Guard
 	Position graph.Position
 	Held     bool
@@ -70,8 +72,8 @@ func annotateLatestDay(d *txn.Draft, session *txn.Session, req *pb.PutCheckpoint
 	return routing.Annotate(d, s, &request.Notes{}, &request.Prepared{Call: &request.Call{SessionMetadata: req.SessionMetadata}}, false)
 }
 
-// moveThread returns the session of a thread and, if that must move, the session for its checkpoints. Both have the same
-// plan, which creates the second unless an interrupted move has.
+// moveThread returns the session of a thread and, if its checkpoints must move, the target session. Both share one
+// plan, which creates the target unless an interrupted move has already created it.
 func moveThread(t *txn.Txn, snap *txn.Snapshot, name string) (from, to threadSession, err error) {
 	d := txn.NewDraft(t, snap)
 	old, err := openSession(d, name)
@@ -91,7 +93,7 @@ func moveThread(t *txn.Txn, snap *txn.Snapshot, name string) (from, to threadSes
 	return from, to, err
 }
 
-// handOver returns the writes that make another session that of the thread, in the same generation.
+// handOver returns the writes that transfer the thread to another session, and keep its generation.
 func (t threadSession) handOver(to threadSession) []*txn.Step {
 	old := proto.CloneOf(t.Session)
 	marks := recorded.ThreadKeys(old.Recording.SessionKeys)
@@ -107,7 +109,7 @@ func (t threadSession) handOver(to threadSession) []*txn.Step {
 
 func (t threadSession) replaceSession(session *pb.Node) *txn.Step {
 	write := txn.Replace(session)
-	write.SubjectDigests = []byte(t.subjects) // a replacement sets them
+	write.SubjectDigests = []byte(t.subjects) // a replacement overwrites the digests, so repeat them
 	return &txn.Step{RecordWrite: write, Session: t.Guard}
 }
 
@@ -172,7 +174,7 @@ func sessionOfThread(d *txn.Draft, name string) *txn.Session {
 	return nil
 }
 
-// openSession returns the session of a thread, or nil. It also returns an error if that is archived.
+// openSession returns the session of a thread, or nil. It also returns an error if the session is archived.
 func openSession(d *txn.Draft, name string) (*txn.Session, error) {
 	if err := checkThread(name); err != nil {
 		return nil, err

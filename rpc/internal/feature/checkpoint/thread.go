@@ -43,7 +43,7 @@ func openThread(snap *txn.Snapshot, name string) (threadView, error) {
 	return newThreadView(snap, thread), err
 }
 
-// add plans a write. A command may end after any of them.
+// add plans a write. A large plan may be split into commands after any such write.
 func (t threadView) add(w *logpb.RecordWrite) *txn.Step {
 	step := &txn.Step{RecordWrite: w, Session: t.Guard}
 	t.Plan.Steps = append(t.Plan.Steps, step)
@@ -72,7 +72,7 @@ func (r *reader) withPrefix(prefix []byte) iter.Seq[*pb.Node] {
 	return r.each(stored.Lookup(r.view, prefix))
 }
 
-// walk yields the nodes of a type in a session, or in all sessions if that is 0.
+// walk yields the nodes of a type in a session, or in all sessions if session is 0.
 func (r *reader) walk(session graph.Position, t pb.NodeType) iter.Seq[*pb.Node] {
 	return r.each(stored.Walk(r.view, graph.Walk{Session: session, Type: t}))
 }
@@ -128,8 +128,8 @@ func rank(id string) (n uint64) {
 	return n
 }
 
-// records returns the stored records of the checkpoint that r names, by task and sequence: all of them, or only those
-// of r's task. The checkpoint itself has the empty task id.
+// records returns the stored records of the checkpoint that r names, by task and sequence: all of them, or only the
+// records of r's task. The checkpoint itself has the empty task id.
 func (t threadView) records(r *pb.CheckpointRecord, allTasks bool) (nodes []*pb.Node) {
 	prefix := t.taskKey(r)
 	if allTasks {
