@@ -95,7 +95,8 @@ func (t threadView) readHistory() history {
 	h := history{checkpoints: map[checkpointName]*pb.CheckpointRecord{}}
 	for n := range t.walk(t.Position, stored.CheckpointType) {
 		if r := stored.Checkpoint(n); r != nil {
-			h.nodes, r.Data = append(h.nodes, n), nil
+			h.nodes = append(h.nodes, n)
+			r.Data = nil
 			if r.TaskId == "" {
 				h.checkpoints[nameOf(r)] = r
 			}
@@ -121,7 +122,8 @@ func (h history) keepLatest() func(checkpointName) bool {
 	kept := map[checkpointName]bool{}
 	for namespace, id := range latest {
 		r := h.checkpoints[checkpointName{namespace, id}]
-		if r.CallerId != "" && r.CallerId < latest[""] {
+		const rootNamespace = ""
+		if callerIsOutdated := r.CallerId != "" && r.CallerId < latest[rootNamespace]; callerIsOutdated {
 			continue
 		}
 		for wanted := slices.Clone(r.Inherited); r != nil && !kept[nameOf(r)]; r = h.parent(r) {
@@ -159,7 +161,8 @@ func (t threadView) deleteBlobsExcept(needed [][]byte) {
 	unreached := map[string]*pb.Node{}
 	for n := range t.walk(t.Position, stored.BlobType) {
 		if b := n.GetRecording().GetBlob(); b != nil {
-			unreached[string(b.Digest)], b.Data = n, nil
+			unreached[string(b.Digest)] = n
+			b.Data = nil
 		}
 	}
 	for ; len(needed) > 0; needed = needed[1:] {

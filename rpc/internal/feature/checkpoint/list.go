@@ -47,7 +47,8 @@ func list(snap *txn.Snapshot, rows *derived.Tx, req *pb.ListCheckpointsRequest) 
 	t, reply := newThreadView(snap, threadSession{}), &pb.ListCheckpointsResponse{}
 	if req.Thread != "" {
 		var err error
-		if t, err = openThread(snap, req.Thread); err != nil || t.sessionID == "" {
+		t, err = openThread(snap, req.Thread)
+		if err != nil || t.sessionID == "" {
 			return reply, err
 		}
 		reply.Generation = Generation(t.Session)
@@ -62,7 +63,8 @@ func list(snap *txn.Snapshot, rows *derived.Tx, req *pb.ListCheckpointsRequest) 
 		}
 		thread := threadView{reader: t.reader, sessionID: c.Session}
 		for _, n := range thread.records(&pb.CheckpointRecord{Namespace: c.Namespace, CheckpointId: c.ID}, true) {
-			reply.Records, bytes = append(reply.Records, stored.Checkpoint(n)), bytes+proto.Size(stored.Checkpoint(n))
+			reply.Records = append(reply.Records, stored.Checkpoint(n))
+			bytes += proto.Size(stored.Checkpoint(n))
 		}
 		after = c
 		if !slices.Contains(reply.SessionIds, c.Session) {

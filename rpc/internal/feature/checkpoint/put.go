@@ -51,7 +51,8 @@ func planPut(snap *txn.Snapshot, thread threadSession, req *pb.PutCheckpointsReq
 	for i := 0; err == nil && i < len(req.Records); i++ {
 		err = t.putRecord(proto.CloneOf(req.Records[i]))
 	}
-	t.Plan.Final, t.Plan.ResultID = true, t.sessionID
+	t.Plan.Final = true
+	t.Plan.ResultID = t.sessionID
 	return t.Plan, cmp.Or(t.err, err)
 }
 
@@ -65,7 +66,7 @@ type threadWriter struct {
 	last map[[3]string]*txn.Step
 }
 
-func (t *threadWriter) has(digest []byte) bool {
+func (t *threadWriter) hasBlob(digest []byte) bool {
 	if !t.present[string(digest)] && t.blob(digest) != nil {
 		t.present[string(digest)] = true
 	}
@@ -75,14 +76,14 @@ func (t *threadWriter) has(digest []byte) bool {
 // require returns an error if a referenced blob is missing. It checks only direct references. A stored blob has all
 // that it needs, because a blob is created after the blobs that it refers to, and deleted before them.
 func (t *threadWriter) require(refs [][]byte) error {
-	if i := slices.IndexFunc(refs, func(digest []byte) bool { return !t.has(digest) }); i >= 0 {
+	if i := slices.IndexFunc(refs, func(digest []byte) bool { return !t.hasBlob(digest) }); i >= 0 {
 		return blobMissing(refs[i])
 	}
 	return nil
 }
 
 func (t *threadWriter) putBlob(b *pb.CheckpointBlob) error {
-	if t.has(b.Digest) {
+	if t.hasBlob(b.Digest) {
 		return nil
 	}
 	if err := t.require(b.Refs); err != nil {
@@ -126,7 +127,8 @@ func (t *threadWriter) putRecord(r *pb.CheckpointRecord) error {
 	} else if all := t.records(r, false); len(all) > 0 {
 		last = all[len(all)-1]
 	}
-	r.Thread, r.Sequence = t.name, stored.Checkpoint(last).GetSequence()
+	r.Thread = t.name
+	r.Sequence = stored.Checkpoint(last).GetSequence()
 	if proto.Equal(r, stored.Checkpoint(last)) {
 		return nil
 	}

@@ -124,7 +124,8 @@ func describeThread(d *txn.Draft, s *txn.Session, err error) (threadSession, err
 		if policy := routing.PerCallPolicy(d, s, nil); policy != nil && !s.Held {
 			// The period of gdpr starts at a session's creation, and a move would restart it.
 			t.MustMove = routing.DayOfSession(d, s) != recorded.ThreadDay && policy.Level != retention.GDPR
-			if policy.AutoDelete && s.Guarded && routing.DateOf(time.Unix(0, s.Updated)) < routing.DateOf(d.Snap.Now) {
+			isFirstWriteToday := routing.DateOf(time.Unix(0, s.Updated)) < routing.DateOf(d.Snap.Now)
+			if policy.AutoDelete && s.Guarded && isFirstWriteToday {
 				t.KeepDays = int(policy.Days)
 			}
 		}
@@ -134,7 +135,7 @@ func describeThread(d *txn.Draft, s *txn.Session, err error) (threadSession, err
 
 // checkThreadRequest validates what [routeThread] uses of a request.
 func checkThreadRequest(req *pb.PutCheckpointsRequest) error {
-	if _, has := req.SessionMetadata[recorded.SessionKeyMetadata]; has {
+	if _, hasKey := req.SessionMetadata[recorded.SessionKeyMetadata]; hasKey {
 		return graph.Invalidf("session_metadata", "must not have the key %s, which is the thread", recorded.SessionKeyMetadata)
 	}
 	v := &request.Validator{}
