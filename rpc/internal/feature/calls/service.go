@@ -39,7 +39,7 @@ type Service struct {
 	CallError func(error) *pb.RecordCallError
 	// AddTemplate completes a context whose request asks for its template.
 	AddTemplate func(context.Context, *txn.Snapshot, *pb.GetContextResponse) error
-	// MatchAll is copied into the field of the same name of a [request.Call].
+	// MatchAll makes RecordCall match each input from its first message; see [request.Call].
 	MatchAll bool
 }
 

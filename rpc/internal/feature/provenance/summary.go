@@ -67,7 +67,8 @@ func Summarize(n *pb.Node) *pb.ProvenanceNode {
 		s.Role = r.GetRole()
 		s.Name = r.GetName()
 		s.Text = r.GetText()
-		s.Text = message.MaskCredentials(s.Text, recorded.PlaceOf(message.Role(s.Role))) // releases before 0.8.0 stored credentials
+		// Releases before 0.8.0 stored credentials unmasked.
+		s.Text = message.MaskCredentials(s.Text, recorded.PlaceOf(message.Role(s.Role)))
 		if stored.IsAppendedBlock(s.Role, s.Name) {
 			s.Role = "user"
 		}

@@ -144,7 +144,8 @@ func (s *searcher) first(k int) ([]match, error) {
 			return nil, err
 		}
 		for doc := range scores {
-			if s.request.OrderBy == newestFirst { // scan backwards: most documents are in time order, so older ones skip the filters
+			// Most documents are in order of time, so after the newest ones the rest need no filter test.
+			if s.request.OrderBy == newestFirst {
 				doc = len(scores) - 1 - doc
 			}
 			if scores[doc] == 0 {
