@@ -26,7 +26,7 @@ const (
 // NoReplyWarning is stored with a span, and is compared when its parent arrives.
 const NoReplyWarning = "the span has neither a reply nor an error; the call takes the answer or the failure of the parent span"
 
-// NoAnswerReason is that of a warning that a call succeeded, and its span has the input but not the output.
+// NoAnswerReason is the reason of the warning that a call succeeded, but its span has only the input and no output.
 const NoAnswerReason = "no_answer"
 
 // An AnswerReader returns the model's reply in a kept span, or nil. output is the span's whole output.
@@ -97,7 +97,7 @@ func (t *trace) findAnswers(kept recorded.Trace, read AnswerReader) error {
 	return nil
 }
 
-// addAnswer gives an answer to the call of a link. own is that call if the request has it.
+// addAnswer gives an answer to the call of a link. own is the request's report of that call, or nil.
 func (t *trace) addAnswer(l *Link, own *request.Call, answer []message.Message) {
 	if len(answer) != 1 || answer[0].Role != message.Assistant {
 		return
@@ -105,7 +105,7 @@ func (t *trace) addAnswer(l *Link, own *request.Call, answer []message.Message) 
 	t.amend(l, own).Output = answer
 }
 
-// amend returns the report that completes the call of a link: own, or a new amendment if that is nil.
+// amend returns the report that completes the call of a link: own, or a new amendment if own is nil.
 func (t *trace) amend(l *Link, own *request.Call) *request.Call {
 	if own == nil {
 		own = &request.Call{Amendment: true, TraceID: t.id, SpanID: l.Span, End: l.End}
@@ -114,8 +114,8 @@ func (t *trace) amend(l *Link, own *request.Call) *request.Call {
 	return own
 }
 
-// addToolCallIDs completes the call above a span that repeats its reply. Without their ids, the tool calls would not match
-// their copies in the next input. c may be nil.
+// addToolCallIDs copies the ids of tool calls from a span that repeats a reply to c, the call above it, which may be nil.
+// Without their ids, the tool calls would not match their copies in the next input.
 func (l *Link) addToolCallIDs(c *request.Call) {
 	if c == nil || len(c.Output) != 1 {
 		return

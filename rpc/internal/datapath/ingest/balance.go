@@ -14,7 +14,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// findOuterCalls sets the model spans that have a span below them, if either is the request's. They are innermost first.
+// findOuterCalls sets outerCalls, innermost first, to the model spans that have a span below them, where the request
+// brought one of the two spans.
 func (t *trace) findOuterCalls(d *txn.Draft) {
 	heights := map[string]int{}
 	for id := range t.own {
@@ -58,7 +59,8 @@ func (r *round) balance() error {
 	return nil
 }
 
-// countOnce also gives the call that counts the tool runs that were joined with its wrapper. b may be nil.
+// countOnce deduplicates the tokens of b, which may be nil. It also carries the tool runs that were joined with a wrapper
+// over to the call that counts.
 func countOnce(d *txn.Draft, b *dedup.Balance) {
 	if b == nil {
 		return

@@ -19,7 +19,7 @@ type Batch struct {
 	Runs   []*pb.PutDatasetRunRequest
 	// Reporter receives the problems of the parts and the scores. If it is nil, [Pipeline.Warn] does.
 	Reporter Reporter
-	// ReadAnswer is [Link.Answer] for a kept span. A batch with spans needs it.
+	// ReadAnswer is [Link.Answer] for a kept span. It must be set if the batch has spans.
 	ReadAnswer AnswerReader
 
 	traces map[string]*trace
@@ -41,7 +41,7 @@ type Score struct {
 
 // Results is the outcome of a batch, apart from what its Reporter receives.
 type Results struct {
-	// Calls and Spans have an entry for each of those in [Batch.Items].
+	// Calls and Spans have one result for each call and each span in [Batch.Items].
 	Calls, Spans []record.Result
 	// RunRefusal says why a run was not stored.
 	RunRefusal error

@@ -62,8 +62,9 @@ func tracesWithLinks(all []*pending.Entry) (traceIDs []string) {
 	return traceIDs
 }
 
-// storeExpired gives a tool run that no call has named to the response before it in its trace, and an input without a
-// choice to the call of its span. It then adopts the spans whose traces have a session.
+// storeExpired stores what it can of expired parts. A tool run that no call has named goes to the response before it in
+// its trace, and an input without a choice goes to the call of its span. It then adopts the spans whose traces have a
+// session.
 func (p Pipeline) storeExpired(ctx context.Context, t *txn.Txn, expired []*pending.Entry, warn func(string)) error {
 	var batch record.Batch
 	spansByTrace := map[string][]string{}
@@ -106,7 +107,7 @@ func (p Pipeline) storeExpired(ctx context.Context, t *txn.Txn, expired []*pendi
 	return p.Adopt(ctx, t, tracesWithLinks(expired)...)
 }
 
-// unansweredInputs returns an amendment with the waiting input of each of some spans that has no choice.
+// unansweredInputs returns an amendment with the waiting input for each given span whose log records have no choice.
 func unansweredInputs(snap *txn.Snapshot, traceID string, spanIDs []string) (amendments []*request.Call, _ error) {
 	all, err := waitingIn(snap, traceID)
 	t := newTrace(traceID)

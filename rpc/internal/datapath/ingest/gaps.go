@@ -10,7 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
-// A guess is the only user and the only session key of a trace. Each is empty if there are none or several.
+// A guess is the only user and the only session key of a trace. Each is empty if the trace has none or several.
 type guess struct {
 	user, session string
 	// hasRoot is true once the root has arrived, and rootHasUser if that names the user.
@@ -19,7 +19,8 @@ type guess struct {
 	until time.Time
 }
 
-// treeOf returns the tree of some links. It guesses only if the spans are kept, which a correction needs.
+// treeOf returns the tree of some links. It adds a guess only if the spans are kept, because a wrong guess can be
+// corrected only from kept spans.
 func (t *trace) treeOf(links map[string]*Link) tree {
 	all := newTree(links)
 	if !t.keeps || all.users > 1 {
@@ -56,7 +57,8 @@ func (g guess) complete(s Scope, l *Link) Scope {
 	return s
 }
 
-// loadAcrossGaps adds the kept spans to which the request's spans give a guess, or else the root that their own guess needs.
+// loadAcrossGaps loads the kept spans that can gain a guess from the request's spans. Otherwise it loads the root, if a
+// span of the request needs a guess.
 func (t *trace) loadAcrossGaps(kept recorded.Trace, now tree) error {
 	if now.guess.user+now.guess.session == "" {
 		return nil
@@ -80,7 +82,7 @@ func (t *trace) loadAcrossGaps(kept recorded.Trace, now tree) error {
 	return nil
 }
 
-// loadAll adds all kept spans. It reads none if the index has no more than are known.
+// loadAll adds all kept spans. It skips reading them if the index lists no more spans than are known already.
 func (t *trace) loadAll(kept recorded.Trace) error {
 	known := len(t.links) - len(t.spans)
 	for _, err := range kept.View.Lookup(0, recorded.TraceSpansKey(t.id)) {
@@ -100,7 +102,7 @@ func (t *trace) bringsScope() bool {
 	return slices.ContainsFunc(t.scopes, func(l *Link) bool { return t.own[l.Span] }) || len(t.newScopes()) > 0
 }
 
-// firstKey returns the session key that has waited longest. No other can have been the only one.
+// firstKey returns the session key that has waited longest. Only that key can ever have been the trace's only key.
 func (t *trace) firstKey() (key string) {
 	for _, l := range t.scopes {
 		key = cmp.Or(key, l.Session)

@@ -77,7 +77,8 @@ func (r *round) needsMore() func(string, int, record.Result) bool {
 	}
 }
 
-// inheritUsers gives each item that names no user the user of its span. It takes nothing else, because it has chosen its session.
+// inheritUsers gives each item that names no user the user of its span. An item inherits nothing else, because it has
+// chosen its own session.
 func inheritUsers(t *txn.Txn, calls []*request.Call) error {
 	heirs := map[string][]*request.Call{} // by trace
 	keysWithUser := map[string]bool{}
@@ -129,7 +130,8 @@ func inheritUsersIn(snap *txn.Snapshot, traceID string, calls []*request.Call) e
 	return nil
 }
 
-// inheritUser gives a call the user of a scope, unless its key is another conversation's or has a user already.
+// inheritUser gives a call the user of a scope, unless the call's session key differs from the scope's, or has a user
+// already.
 func inheritUser(snap *txn.Snapshot, c *request.Call, from Scope) error {
 	isOtherConversation := c.SessionKey != "" && from.Session != "" && c.SessionKey != from.Session
 	if from.User == "" || isOtherConversation {

@@ -98,7 +98,7 @@ func (t *trace) loadAncestors(kept recorded.Trace, id string, visited map[string
 	return nil
 }
 
-// loadDescendants adds the spans below one, as far as they lack a part of its scope.
+// loadDescendants adds the kept spans below a span. It stops descending where no part of the inherited scope is left.
 func (t *trace) loadDescendants(kept recorded.Trace, id string, inherited Scope, depth int) error {
 	if inherited.Equal(Scope{}) || depth == 0 {
 		return nil
@@ -118,7 +118,7 @@ func (t *trace) loadDescendants(kept recorded.Trace, id string, inherited Scope,
 	return nil
 }
 
-// addKept adds the links of some spans, all of them if most is negative. visit may be nil.
+// addKept adds the links of up to most spans, or of all spans if most is negative. visit may be nil.
 func (t *trace) addKept(spans iter.Seq2[stored.Node, error], most int, visit func(*Link)) error {
 	for n, err := range spans {
 		if err != nil || most == 0 {
@@ -157,7 +157,8 @@ func (t *trace) linkOf(s *pb.StoredSpan) *Link {
 	return l
 }
 
-// scopeSpans returns the first span that has each pair of a session key and a user: one that waits, or else one to be kept.
+// scopeSpans maps each pair of a session key and a user to the first span that has it. Waiting spans come before the
+// spans that are about to be kept.
 func (t *trace) scopeSpans() map[[2]string]*Link {
 	first := map[[2]string]*Link{}
 	links := slices.Clone(t.scopes)
@@ -172,7 +173,7 @@ func (t *trace) scopeSpans() map[[2]string]*Link {
 	return first
 }
 
-// newScopes returns the links of the spans to be kept whose session key and user must wait and do not yet.
+// newScopes returns the links of the spans to be kept whose session key and user must wait, and are not waiting yet.
 func (t *trace) newScopes() (links []*Link) {
 	for _, l := range t.scopeSpans() {
 		if !l.Transient && !slices.Contains(t.scopes, l) {
@@ -229,8 +230,9 @@ func (t *trace) moves(now tree) (spans []*request.Span) {
 	return spans
 }
 
-// mayShareSpans reports whether a request can have changed who owns the spans of a trace with several users. Deciding
-// that reads the whole trace, so beyond a few users it waits for a root, or until their number has doubled.
+// mayShareSpans reports whether a request can have changed who owns the spans of a trace with several users. Deciding the
+// owners reads the whole trace. So beyond a few users, it reports true only when a root arrives or the number of users
+// has doubled.
 func (t *trace) mayShareSpans(now tree) bool {
 	const fewUsers = 32
 	before := newTree(t.before).users

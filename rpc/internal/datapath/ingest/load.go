@@ -38,7 +38,7 @@ func (r *round) loadWaiting() error {
 	})
 }
 
-// addGrownTraces adds the grown traces in which a span or a tool run need wait no longer.
+// addGrownTraces adds to the batch those grown traces in which a waiting span or tool run can now be stored.
 func (b *Batch) addGrownTraces(snap *txn.Snapshot) error {
 	ids := slices.Compact(slices.Sorted(slices.Values(b.grown)))
 	b.grown = nil
@@ -94,8 +94,8 @@ func (b *Batch) loadParts(snap *txn.Snapshot) error {
 	return nil
 }
 
-// decideKeeping sets whether the spans of a trace are kept, and reports whether the batch needs the parts that wait in it.
-// Spans that only wait themselves do not.
+// decideKeeping sets whether the spans of a trace are kept, and reports whether the batch needs the trace's waiting
+// parts. It does not need them if its spans will only wait themselves.
 func (b *Batch) decideKeeping(snap *txn.Snapshot, t *trace) (needed bool, err error) {
 	if t.id == "" || !b.keepsSpans {
 		return t.id != "", nil
@@ -121,7 +121,8 @@ func (b *Batch) loadKept(snap *txn.Snapshot) error {
 	return nil
 }
 
-// loadOuterCalls waits until the batch's spans are committed, so that of two concurrent batches one sees the spans of both.
+// loadOuterCalls finds the model spans to balance. It skips the first round, in which the batch's spans are not committed
+// yet, so that of two concurrent batches one sees the spans of both.
 func (r *round) loadOuterCalls(snap *txn.Snapshot) error {
 	if r.isFirst || snap.System().FeatureLevel < txn.BalanceLevel {
 		return nil

@@ -38,20 +38,21 @@ type Link struct {
 	Call      bool   `json:"call,omitempty"`
 	Model     string `json:"model,omitempty"`
 	NoContent bool   `json:"no_content,omitempty"`
-	// Transient: no other part needs the link to find its scope.
+	// Transient is true if no other part needs the link to find its scope.
 	Transient bool `json:"-"`
-	// unanswered: the span has the input of a call that succeeded, but not its output.
+	// unanswered is true if the span has the input of a call that succeeded, but not its output.
 	unanswered bool
-	// mayHaveFailed: the call is unanswered, and nothing shows that the provider replied.
+	// mayHaveFailed is true if the call is unanswered, and nothing shows that the provider replied.
 	mayHaveFailed bool
-	// Answer returns the model's reply in the span. It is nil unless the span is of this batch, and may have that of a call below it.
+	// Answer returns the model's reply in the span. It is set only for a span of this batch that may repeat the reply of
+	// a call below it.
 	Answer func() []message.Message `json:"-"`
 }
 
 // endedEarly reports whether the span failed, paused or was abandoned.
 func (l *Link) endedEarly() bool { return l.Failed || l.Outcome != "" }
 
-// Bare returns what is kept of any span.
+// Bare returns the span without content: the fields that are kept for every span.
 func (l *Link) Bare(traceID string) *request.Span {
 	return &request.Span{Sender: tally.Sender{Service: l.Service}, StoredSpan: &pb.StoredSpan{
 		TraceId: traceID, SpanId: l.Span, ParentSpanId: l.Parent, Name: l.Name, Kind: l.Kind, Failed: l.Failed, Error: l.Error,
@@ -103,7 +104,7 @@ func (p parts) entry(traceID string) *pending.Entry {
 	return entry
 }
 
-// partsOf decodes an entry. One that is not part of a trace, such as a receipt, has none.
+// partsOf decodes an entry. An entry that is not part of a trace, such as a receipt, has no parts.
 func partsOf(entry *pending.Entry) (p parts) {
 	if json.Unmarshal(entry.Data, &p) != nil {
 		return parts{}

@@ -91,7 +91,7 @@ type round struct {
 	results  *Results
 	isFirst  bool
 
-	// traces are those with something new.
+	// traces are the batch's traces that have something new in this round.
 	traces []*trace
 	// The calls of those traces are the batch's own, those assembled from log records, and amendments.
 	own, assembled, amendments []*request.Call

@@ -74,7 +74,7 @@ func (r *round) report() error {
 	return nil
 }
 
-// reportCall also keeps the log records of a refused call from waiting.
+// reportCall reports the outcome of a call. If the call was refused, it also drops its log records, so they do not wait.
 func (r *round) reportCall(c *request.Call, result record.Result, isOwn bool) {
 	r.reportParts(c.SpanID, result)
 	switch t := r.batch.traces[c.TraceID]; {

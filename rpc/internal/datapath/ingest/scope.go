@@ -16,8 +16,8 @@ import (
 // maxAncestors bounds the walk from a span to its root, which may be a cycle.
 const maxAncestors = 256
 
-// A Rank says how reliably an attribute names the end user or the conversation. A lower one outranks a higher one, also from
-// a span further up.
+// A Rank says how reliably an attribute names the end user or the conversation. A lower rank wins over a higher rank,
+// even if it comes from a span further up.
 type Rank int
 
 // A Scope holds the values that a call inherits. Each comes from the nearest ancestor span that has it, unless another
@@ -47,13 +47,13 @@ func (s Scope) Or(other Scope) Scope {
 	return s
 }
 
-// Equal ignores the ranks.
+// Equal reports whether two scopes have the same values. It ignores the ranks.
 func (s Scope) Equal(other Scope) bool {
 	sameOwner := s.Session == other.Session && s.User == other.User
 	return sameOwner && s.Agent == other.Agent && s.Labels.Equal(other.Labels)
 }
 
-// without returns the part of a scope that passes a span with its own.
+// without returns the part of an inherited scope that a span's own scope does not override.
 func (s Scope) without(own Scope) Scope {
 	unless := func(value, own string) string {
 		if own != "" {
@@ -75,7 +75,7 @@ func (s Scope) without(own Scope) Scope {
 	return s
 }
 
-// Apply gives a call what it lacks.
+// Apply gives a call the values of the scope that the call lacks.
 func (s Scope) Apply(c *request.Call) {
 	c.SessionKey = cmp.Or(c.SessionKey, s.Session)
 	c.Agent = cmp.Or(c.Agent, s.Agent)
@@ -175,7 +175,8 @@ func (t tree) statedScope(spanID string) (s Scope, hasGap bool) {
 	return s.Or(t.root), false
 }
 
-// scopeAround is scopeOf for a span that may not have arrived. That has the scope of the root, unless the trace has several users.
+// scopeAround is scopeOf for a span that may not have arrived. If it finds no user, it returns the scope of the root,
+// unless the trace has several users.
 func (t tree) scopeAround(spanID string) Scope {
 	if s := t.scopeOf(spanID); s.User != "" || t.users > 1 {
 		return s
@@ -200,8 +201,8 @@ func (t tree) isTooDeep(spanID string) bool {
 	return spanID != ""
 }
 
-// place gives a call its scope. A trace may hold several conversations, so once it has a key, sharing the trace is no
-// longer evidence that a call without one belongs to that session.
+// place gives a call its scope. A trace may hold several conversations. So once the trace has a session key, a call
+// without a key does not join that session merely because it shares the trace.
 func (t tree) place(c *request.Call) *request.Call {
 	if own := t.links[c.SpanID]; own != nil { // an ancestor may outrank what the span says
 		if c.SessionKey == own.Session {

@@ -12,14 +12,16 @@ import (
 // A trace is one request's view of a trace: the request's own parts, and the waiting ones.
 type trace struct {
 	id string
-	// calls, executions and arrived are those of the request, until the first round has handled them.
+	// calls, executions and arrived are the request's own parts. They are cleared after the first round.
 	calls      []*request.Call
 	executions []*request.Execution
 	arrived    parts
-	// own has the ids of the request's spans. spans are those that are not kept yet, with the links that waited for an AI span.
+	// own has the ids of the request's spans. spans are the spans that are not kept yet, including those that waited as
+	// links for an AI span.
 	own   map[string]bool
 	spans []*request.Span
-	// keeps is true once the trace has an AI span or a call, from feature level 3 on. adopted held the links among spans.
+	// keeps is true once the trace has an AI span or a call, from feature level 3 on. adopted has the waiting entries
+	// whose links were added to spans.
 	keeps   bool
 	adopted []*pending.Entry
 	// scopes has the scopes that wait.
@@ -34,15 +36,16 @@ type trace struct {
 	// known has the ids of the fragments, and of the executions that waited. stored has the ids of the links
 	// and fragments that wait.
 	known, stored map[string]bool
-	// before has the links whose effect is recorded. changed has the spans with a link or a fragment whose effect is not.
+	// before has the links whose effect is recorded. changed has the ids of the spans with a link or a fragment whose
+	// effect is not recorded yet.
 	before  map[string]*Link
 	changed map[string]bool
 	waiting []waitingExecution
-	// retry: a waiting execution is new, or may match now.
+	// retry is true if a waiting execution is new, or may match now.
 	retry bool
-	// ignoresKey: the request gives a Langfuse trace a second session key.
+	// ignoresKey is true if the request gives a Langfuse trace a second session key.
 	ignoresKey bool
-	// warnedOfDepth: the reply already reports a span with too many ancestors.
+	// warnedOfDepth is true if the reply already reports a span with too many ancestors.
 	warnedOfDepth bool
 }
 
@@ -110,8 +113,8 @@ func (t *trace) addStored(p parts, from *pending.Entry) {
 	}
 }
 
-// begin adds the request's own parts, after those that waited. Other requests record the effect of those. Its
-// own count as new even if they are stored, because an earlier attempt may have failed halfway.
+// begin adds the request's own parts, after the waiting parts, whose effect other requests record. The request's own
+// parts count as new even if they are stored, because an earlier attempt may have failed halfway.
 func (t *trace) begin() {
 	t.before = maps.Clone(t.links)
 	t.retry = true
@@ -174,7 +177,8 @@ func (t *trace) prepare(e *request.Execution, now tree) *request.Execution {
 	return e
 }
 
-// unstored returns the request's fragments that must wait and do not yet, and those of its links that mustWait accepts.
+// unstored returns the request's parts that must wait and are not stored yet: its fragments, and the links that mustWait
+// accepts.
 func (t *trace) unstored(mustWait func(*Link) bool) (p parts) {
 	for _, l := range t.arrived.Links {
 		if mustWait(l) && !t.stored[l.Span] {

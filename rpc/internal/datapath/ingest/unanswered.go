@@ -20,7 +20,8 @@ func hasNoReply(warnings []*pb.Warning) bool {
 	return slices.ContainsFunc(warnings, func(w *pb.Warning) bool { return w.Message == NoReplyWarning })
 }
 
-// abandonUnanswered follows the commit, so that of two concurrent requests one sees both a call and its parent.
+// abandonUnanswered marks the calls without a reply as abandoned. It runs after the commit, so that of two concurrent
+// requests one sees both a call and its parent.
 func (r *round) abandonUnanswered() error {
 	byTrace := map[string][]*pb.StoredSpan{}
 	for _, s := range r.planned.Spans {

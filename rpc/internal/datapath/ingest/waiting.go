@@ -26,7 +26,8 @@ func (r *round) screenFragments() error {
 	return pending.Screen(r.txn, messages, nil)
 }
 
-// storeScopes lets the new session keys and users of kept spans wait. They are stored before the spans, which refer to them.
+// storeScopes stores the new session keys and users of kept spans as waiting parts. They are stored before the spans,
+// which refer to them.
 func (r *round) storeScopes() error {
 	var change waitingChange
 	for _, t := range r.traces {
@@ -44,8 +45,8 @@ func (r *round) storeScopes() error {
 	return r.commitWaiting(change)
 }
 
-// updateWaiting stores what must wait. It deletes the executions that have found their invocations, the links that are kept
-// now, and the marks of incomplete traces. After items, it leaves their traces to the next round.
+// updateWaiting stores what must wait. It deletes the executions that have found their invocations, the links that are
+// kept now, and the marks of incomplete traces. A round that stored items only queues their traces for the next round.
 func (r *round) updateWaiting() error {
 	if r.storesItems() {
 		r.noteGrownTraces()

@@ -15,9 +15,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// addUnnamedSessions extends a subject with a metadata key along its conversations, up to a session with a user or with that
-// key. A request body's user that the subject replaced does not count. If the source is a scan, successors has the sessions that
-// continue each session.
+// addUnnamedSessions adds the adjacent sessions of the subject's conversations. It stops at a session that has a user or
+// the subject's metadata key. A request body's user that the subject replaced does not count as a user. If the source is
+// a scan, successors has the sessions that continue each session.
 func (s *Subject) addUnnamedSessions(key string, successors map[string][]string) error {
 	f := newFinder(s.source.st, *s)
 	keys := append(subject.UserKeys(), key)
@@ -62,7 +62,8 @@ func (f *finder) adjacent(s *session, successors map[string][]string) (ids []str
 	return ids
 }
 
-// hasAnyKey ignores the users that ofSubject, the digests of another session, has as replaced.
+// hasAnyKey reports whether a session has a value under any of the keys. It ignores the users that are marked as replaced
+// in ofSubject, the digests of another session.
 func (f *finder) hasAnyKey(s *session, keys, ofSubject []string) bool {
 	return slices.ContainsFunc(keys, func(key string) bool {
 		return !f.st.Digester().HasOnlyReplaced(s.metadata, s.digests, key, ofSubject)
@@ -145,7 +146,8 @@ func (f *finder) sessionsOfConversations(ids map[string]bool) iter.Seq[stored.No
 	return slices.Values(all)
 }
 
-// conversationOf returns a value that the sessions with one key, or else of one series, have in common.
+// conversationOf returns an id of a session's conversation. Sessions share it if they have the same session key or,
+// without a key, the same series.
 func conversationOf(n stored.Node) string {
 	if keys := n.GetRecording().GetSessionKeys(); len(keys) > 0 {
 		return string(keys[len(keys)-1]) // unless it is masked, the last is the same in every cluster

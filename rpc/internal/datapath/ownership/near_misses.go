@@ -32,7 +32,8 @@ const (
 	manyWordsTerm = "many words"
 )
 
-// isSearched leaves out long texts, and the counters and digests that an importer adds.
+// isSearched reports whether a metadata entry is searched. Long texts are not, nor are the counters and digests that an
+// importer adds.
 func isSearched(key, value string) bool {
 	return len(value) <= maxNearBytes && !strings.HasPrefix(key, "import_")
 }
@@ -79,7 +80,8 @@ type nearFinder struct {
 	*finder
 	value     string
 	spellings []string
-	// exactKeys name a subject, so a longer value under them names another one.
+	// exactKeys are the keys that name a subject. Only an exact value matches there: a longer value names another
+	// subject.
 	exactKeys []string
 	// asWords matches the lower case of the value between word boundaries.
 	asWords *regexp.Regexp
@@ -143,7 +145,8 @@ func (f nearFinder) candidateSessions(words []string) iter.Seq2[stored.Node, err
 	return stored.At(f.st.Graph, f.source.oldestFirst(positions))
 }
 
-// withRarest raises its limit stepwise, so that a word which all sessions have costs no more than the rarest.
+// withRarest returns the sessions that have the rarest of some words. It raises its limit stepwise, so that a word which
+// all sessions have costs no more than the rarest.
 func (f nearFinder) withRarest(words []string) []graph.Position {
 	for limit := 16; limit < maxCandidates; limit *= 4 {
 		for _, word := range words {

@@ -95,14 +95,14 @@ const (
 	Keep Action = "keep"
 )
 
-// A Finding is the decision about one record. That about a session holds for the members that have none.
+// A Finding is the decision about one record. A session's finding also holds for its members that have no finding.
 type Finding struct {
 	ID     string
 	Type   pb.NodeType
 	Action Action
 	// Reason says why, and SourceID names the record through which it was found.
 	Reason, SourceID string
-	// Mixed is true if it holds the words of others too.
+	// Mixed is true if the record holds the words of others too.
 	Mixed bool
 	// SessionID is the session of a member, and MoveTo the session in which a span stays.
 	SessionID, MoveTo string
@@ -160,7 +160,7 @@ func (f *Findings) Exported(types ...pb.NodeType) iter.Seq2[stored.Node, error] 
 // RecordMark returns the mark of a record outside sessions.
 func RecordMark(id string) []byte { return stored.PlainKey("memory", id)[:recorded.MarkBytes] }
 
-// A finder keeps the first error of its reads.
+// A finder holds the state of one search. It keeps the first error of its reads.
 type finder struct {
 	Subject
 	Findings
@@ -260,7 +260,7 @@ func (f *finder) each(nodes iter.Seq2[stored.Node, error]) iter.Seq[stored.Node]
 	}
 }
 
-// add records a finding. It replaces an earlier one about the same record, unless that erases it.
+// add records a finding. It replaces an earlier finding about the same record, unless the earlier action is Erase.
 func (f *finder) add(found Finding) {
 	rec, _, err := f.st.Graph.NodeByID(found.ID)
 	f.ok(err)

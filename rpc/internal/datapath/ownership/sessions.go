@@ -25,7 +25,8 @@ type session struct {
 	digests  []string
 	users    subject.Users
 	archive  *logpb.ArchiveState
-	// result is one whose task the session holds. hasNewCopies is true until addCopies has seen them.
+	// result is the finding about a result whose task the session holds. hasNewCopies is true if the session has copies
+	// that addCopies has not seen yet.
 	result       Finding
 	hasNewCopies bool
 	// hasTombstone is true if the tombstone of an erased result names one of its calls.
@@ -144,7 +145,8 @@ func (f *finder) addSession(s *session, reason, sourceID string) {
 	})
 }
 
-// addDerivedSession is addSession for one that does not name the subject, whose legal hold must not block the erasure.
+// addDerivedSession is addSession for a session that does not name the subject. If the session is under a legal hold, it
+// is listed for review instead, because its hold must not block the erasure.
 func (f *finder) addDerivedSession(s *session, reason, sourceID string) {
 	if s.archive.GetHold() != nil {
 		f.review(s, reason+", but is under a legal hold")
@@ -251,8 +253,9 @@ func (f *finder) searchTraces() {
 	}
 }
 
-// addSessionsOfTrace adds the session of a trace's shared spans, and those that name neither a key nor a user: they wait
-// for a parent span. If the trace also holds another conversation, they may belong to that.
+// addSessionsOfTrace adds the session of a trace's shared spans, and the sessions that name neither a key nor a user
+// because they wait for a parent span. If the trace also holds another conversation, the latter may belong to it, and are
+// only listed for review.
 func (f *finder) addSessionsOfTrace(members []recorded.Member) {
 	var anonymous []*session
 	seen := map[string]bool{}

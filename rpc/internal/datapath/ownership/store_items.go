@@ -100,9 +100,9 @@ func (f *finder) byThread(sessions iter.Seq2[stored.Node, error]) map[string][]s
 	return threads
 }
 
-// SharedItems returns a test for the store items that others than their last writer's user wrote or read. An export
-// states that, because it lacks the digests that show it.
-// It uses the index of owned, which is nil unless a subject was searched in the snapshot.
+// SharedItems returns a test for whether anyone but the user of its last writer wrote or read a store item. An export
+// states the result, because it lacks the digests from which the result follows. The test uses the index of owned, which
+// is nil unless a subject was searched in the snapshot.
 func SharedItems(st *txn.Snapshot, owned *Findings) func(*pb.Node) (bool, error) {
 	f := newFinder(st, Subject{source: Scan(st)})
 	if owned != nil {

@@ -97,7 +97,7 @@ func (f *finder) searchTasks() {
 	f.Tasks = nil
 }
 
-// addResult notes a result whose task the session holds. It prefers one with the words of others.
+// addResult notes a result whose task the session holds. Among several, it prefers a result with the words of others.
 func (s *session) addResult(result *Finding) {
 	if result != nil && !s.result.Mixed {
 		s.result = *result
@@ -172,7 +172,8 @@ func (f *finder) addCopy(m recorded.Member) {
 	}
 }
 
-// addCopies adds each session that has nothing but copies, and from any other only those.
+// addCopies adds the copies to the findings: the whole session if it has nothing but copies, and otherwise only the
+// copies.
 func (f *finder) addCopies() {
 	for _, id := range slices.Sorted(maps.Keys(f.copies)) {
 		s := f.session(id)

@@ -97,8 +97,8 @@ func AddRestoreHint(warnings []string, sessionID string) []string {
 	return warnings
 }
 
-// ExplainMissing returns the error for an id that was not found: one that names the session if the id is archived, or else
-// the same. Its kind stays NotFound, which clients of earlier releases expect.
+// ExplainMissing returns the error for an id that was not found. If the id is archived, the error names its session;
+// otherwise it is missing itself. Its kind stays NotFound, which clients of earlier releases expect.
 func ExplainMissing(v stored.View, missing *graph.Error) *graph.Error {
 	archived := WithFacts(v)
 	if !archived.Any() {
@@ -155,8 +155,8 @@ func SpansWithFacts(v *facts.View, live *store.View, traceID string, after *grap
 // An Annotator adds to the facts of a node what a feature needs of its texts.
 type Annotator func(whole stored.Node, kept *pb.Node) error
 
-// UnscopedArchivedSession returns the session of a trace's archived call if it lacks a key or a user that has now
-// arrived, or else "".
+// UnscopedArchivedSession returns the session of a trace's archived call if that session lacks a key or a user that has
+// now arrived, or else "".
 func UnscopedArchivedSession(snap *txn.Snapshot, v *facts.View, traceID string, hasKey, hasUser bool) (string, error) {
 	if !hasKey && !hasUser || !v.Any() {
 		return "", nil

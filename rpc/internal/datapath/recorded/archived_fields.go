@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// maxLabelBytes bounds a value that is kept as a label, where a longer one is likely to be a message.
+	// maxLabelBytes bounds a value that is kept as a label. A longer value is likely to be a message.
 	maxLabelBytes = 256
-	// keptErrorRunes is as much of an error as decides its group.
+	// keptErrorRunes is the length of the prefix of an error that decides its group.
 	keptErrorRunes = 4096
 	// keptDigestBytes is enough to distinguish the few calls that share an id, and the messages of one conversation.
 	keptDigestBytes = 4

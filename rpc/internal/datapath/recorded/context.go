@@ -28,11 +28,12 @@ type Context struct {
 	Inferred bool
 	// entries has one element for each message; those that were not loaded are nil.
 	entries []*pb.ContextEntry
-	// waypoints and reached have ids of entries by their index: those of the page token, and those that were read.
+	// waypoints and reached map indexes to ids of entries. waypoints comes from the page token, and reached from reading.
 	waypoints, reached map[int]string
 }
 
-// ReadContext returns the context of the response with an id or, if there is none, of the newest with that call id.
+// ReadContext returns the context of the response with an id or, if there is none, of the newest response with that call
+// id.
 func ReadContext(v stored.View, id string) (*Context, error) {
 	c, err := openContext(v, id)
 	if err != nil {

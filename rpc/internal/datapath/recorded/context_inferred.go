@@ -113,7 +113,7 @@ func importedCallID(tool stored.Node) string {
 	return cmp.Or(tool.GetToolInvocation().GetMetadata()["tool_call_id"], tool.Id)
 }
 
-// message is item, with what an import keeps in other places than a recorded call does.
+// message is shownItem, plus the system prompts and tool calls that an import stores differently from a recorded call.
 func (c *Context) message(e *pb.ContextEntry) Item {
 	it := shownItem(c.Cache, e)
 	if !c.Inferred || stored.Call(c.Response) != nil {

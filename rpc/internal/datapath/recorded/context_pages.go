@@ -62,7 +62,7 @@ func (c *Context) digestOfRuns() []byte {
 	return stored.PlainKey(string(graph.Encode(&pb.ModelCall{Context: stored.Call(c.Response).GetContext()})))[:8]
 }
 
-// resume takes the waypoints of a token, and returns the index of its page. A token of release 0.2.0 has only that.
+// resume takes the waypoints of a token, and returns the index of its page. A token of release 0.2.0 has only the index.
 func (c *Context) resume(tokens txn.Tokens, token string) (int, error) {
 	if !strings.Contains(token, ".") {
 		return tokens.Index(token, c.Len())

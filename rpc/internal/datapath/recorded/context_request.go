@@ -65,7 +65,7 @@ func (c *Context) missing() []string {
 	return slices.Compact(names)
 }
 
-// listWarning returns no warning for an empty list.
+// listWarning returns one warning that lists some names, or nil if there are no names.
 func listWarning(reason, what string, names []string) []*pb.Warning {
 	const maxListBytes = 2048
 	if len(names) == 0 {

@@ -148,7 +148,7 @@ func DocumentMarks(documents []*pb.Document) (inContext map[string]bool, altered
 	return inContext, altered
 }
 
-// Document returns a document as GetContext shows it. input is that of [Context.NormalizedInput].
+// Document returns a document as GetContext shows it. input is the result of [Context.NormalizedInput].
 func (c *Context) Document(n *pb.Node, input string) *pb.Document {
 	kept := n.Recording.GetDocument()
 	d := &pb.Document{NodeId: n.Id, Id: kept.GetId(), Source: kept.GetSource(), Text: c.Text(n, stored.ContentField)}

@@ -8,7 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// EntryPath returns an entry and its ancestors, at most so many, in the order of the conversation.
+// EntryPath returns an entry and its ancestors, up to most entries, in the order of the conversation.
 func EntryPath(d *txn.Draft, id string, most int) (entries []*pb.Node) {
 	for n := d.Node(id); stored.Entry(n) != nil && len(entries) < most; n = d.Node(stored.Entry(n).ParentId) {
 		entries = append(entries, n)

@@ -76,7 +76,8 @@ func (t Trace) Documents() ([]*pb.DocumentUse, error) {
 	return uses, x.Err
 }
 
-// isApplicationCall decides which responses the rule considers, unless a trace has only others.
+// isApplicationCall reports whether a response stands for a model call. The rule considers other responses only in a
+// trace that has no such call.
 func isApplicationCall(n stored.Node) bool { return stored.IsCall(n.Node) }
 
 // isProductionCall reports whether a response is a call, and neither it nor a span above it belongs to an experiment.
@@ -412,7 +413,7 @@ func (x *Exchange) Documents() (uses []*pb.DocumentUse) {
 	return uses
 }
 
-// kept returns the call that [KeepExchanges] has named, unless a later one has arrived since.
+// kept returns the call that [KeepExchanges] named at archival. It is zero if a later call has arrived since.
 func (x *Exchange) kept(id func(*pb.ArchivedNode) string) stored.Node {
 	for _, n := range x.Calls {
 		if n.Id == id(x.Calls[len(x.Calls)-1].GetRecording().GetArchived()) {
@@ -422,7 +423,8 @@ func (x *Exchange) kept(id func(*pb.ArchivedNode) string) stored.Node {
 	return stored.Node{}
 }
 
-// KeepExchanges returns an [Annotator] that keeps the result of the rule, which depends on texts.
+// KeepExchanges returns an [Annotator] that stores which calls asked and answered. The rule needs their texts, which the
+// facts lack.
 func KeepExchanges(v stored.View) Annotator {
 	type result struct{ askedID, answerID string }
 	results := map[string]result{}

@@ -43,8 +43,8 @@ func isLabel(text string) bool {
 	return text != "" && len(text) <= maxLabelReplyBytes && !isProse(text)
 }
 
-// outweighs reports whether a reply is more likely to be an answer than a label is. A rewritten question is not, nor
-// is a search query, if the label is a figure.
+// outweighs reports whether a reply is more likely to be the answer than a label is. A reply that may be a rewritten
+// question does not outweigh the label. Nor does a reply that may be a search query, if the label is a figure.
 func outweighs(reply, label string) bool {
 	if !isLabel(reply) {
 		return reply != ""
@@ -69,7 +69,8 @@ func mainText(text string, members []string) string {
 	return textIn([]byte(strings.TrimSpace(text)), members, maxTextDepth)
 }
 
-// textIn takes the last element of a list of messages, and the longest of a list of arguments.
+// textIn returns the text of a JSON value under some members. Of a list of messages it takes the last, and of a list of
+// arguments the longest.
 func textIn(raw []byte, members []string, depth int) (text string) {
 	if s, ok := rawjson.String(raw); ok || depth == 0 {
 		return s
@@ -127,7 +128,8 @@ func sharesPhrase(prompt, other string) bool {
 	return false
 }
 
-// isOriginOf reports whether some letters were cut from a reply, or built around it. A label may be among them by chance.
+// isOriginOf reports whether the returned letters were cut from a reply, or built around it. A reply that is a label may
+// occur in them by chance, so it must make up half of them.
 func isOriginOf(reply, returned string) bool {
 	own := letters(reply)
 	switch {

@@ -44,7 +44,7 @@ func (x *Experiments) ok(err error) bool {
 	return x.Err == nil
 }
 
-// ofPrompt considers the calls that answered a prompt or one that follows it.
+// ofPrompt returns the audience of the calls that answered a prompt or a prompt that follows it.
 func (x *Experiments) ofPrompt(at graph.Position) audience {
 	found, known := x.prompts[at]
 	if known {

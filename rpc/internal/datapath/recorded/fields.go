@@ -53,7 +53,7 @@ func MarkChanged(n *pb.Node, field string) {
 	}
 }
 
-// AddMissing copies the entries whose keys to lacks, as far as the limits of metadata allow.
+// AddMissing copies each entry of from whose key is missing in to, as far as the limits of metadata allow.
 func AddMissing(to, from map[string]string) {
 	for _, key := range slices.Sorted(maps.Keys(from)) {
 		if _, has := to[key]; !has {

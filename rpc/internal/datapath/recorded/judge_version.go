@@ -12,7 +12,8 @@ type JudgeVersion struct {
 	PromptVersion int32  `json:"prompt_version"`
 }
 
-// JudgeOf returns false unless a judge gave the score, which may be nil, and its metadata names the model.
+// JudgeOf returns the judge version of a score, which may be nil. It returns false unless a judge gave the score and its
+// metadata names the model.
 func JudgeOf(score *pb.StoredScore) (JudgeVersion, bool) {
 	var judge JudgeVersion
 	if score.GetSource() != "judge" || json.Unmarshal([]byte(score.Metadata), &judge) != nil {

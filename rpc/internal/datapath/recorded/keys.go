@@ -24,10 +24,11 @@ func ChoiceKey(traceID, spanID string, choice int) []byte {
 	return stored.PlainKey("span", traceID, spanID, strconv.Itoa(choice))
 }
 
-// IncompleteKey derives from the key of a trace's spans, so that the deletion of their session finds the marks.
+// IncompleteKey finds the marks of an incomplete trace. It derives from the key of the trace's spans, so that the
+// deletion of their session finds the marks.
 func IncompleteKey(traceID string) []byte { return graph.PendingKey(TraceSpansKey(traceID)) }
 
-// AnyIncompleteKey is a key of every mark. It saves a lookup for each trace while there is none.
+// AnyIncompleteKey is a key of every mark of an incomplete trace. While no mark exists, it saves a lookup for each trace.
 func AnyIncompleteKey() []byte { return stored.PlainKey("incomplete traces") }
 
 // SpanKeys returns the lookup keys of a span.
@@ -51,7 +52,8 @@ func SpanKeys(s *pb.StoredSpan) [][]byte {
 // SpanKey finds a stored span.
 func SpanKey(traceID, spanID string) []byte { return stored.PlainKey("kept span", traceID, spanID) }
 
-// TraceSpansKey begins like the key of the trace's responses, so that the mark of an erased trace finds both.
+// TraceSpansKey finds the spans of a trace. It begins like the key of the trace's responses, so that the mark of an
+// erased trace finds both.
 func TraceSpansKey(traceID string) []byte {
 	return slices.Concat(TraceMark(traceID), stored.PlainKey("spans", traceID)[:graph.LookupKeyBytes-MarkBytes])
 }
@@ -65,7 +67,7 @@ func startKey(traceID string, start int64) []byte {
 	return binary.BigEndian.AppendUint64(prefix, ^uint64(max(start, 0)))
 }
 
-// BelowKey finds the spans directly below one.
+// BelowKey finds the spans directly below a parent span.
 func BelowKey(traceID, parentID string) []byte {
 	return stored.PlainKey("spans below", traceID, parentID)
 }

@@ -72,8 +72,8 @@ type location struct {
 	cut    bool
 }
 
-// locate returns the location of each text. A passage that several have belongs to the longest that is whole, so an unused
-// document is not found in a similar one. A reply that quotes a part of a text does not count.
+// locate returns the location of each text. A passage that several texts share belongs to the longest text that the input
+// has in full, so an unused document is not found in a similar one. A reply that quotes a part of a text does not count.
 func locate(messages []message.Message, texts []string) []location {
 	var unclaimed []byte // claimed bytes become zero
 	var replies []ByteRange

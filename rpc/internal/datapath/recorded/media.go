@@ -10,7 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// MediaKey finds the last piece of each copy of a file. That is written last, so the copy is complete.
+// MediaKey finds the last piece of each copy of a file. That piece is written last, so a copy that has it is complete.
 func MediaKey(id string) []byte { return stored.PlainKey("media", id) }
 
 // PieceKey finds a piece in every session, because a merge or an import changes the session of a node.
@@ -18,7 +18,7 @@ func PieceKey(id string, index uint32) []byte {
 	return stored.PlainKey("media piece", id, strconv.Itoa(int(index)))
 }
 
-// TraceMediaKey begins with the mark of the trace, like [TraceSpansKey].
+// TraceMediaKey finds the files of a trace. It begins with the mark of the trace, like [TraceSpansKey].
 func TraceMediaKey(traceID string) []byte {
 	return slices.Concat(TraceMark(traceID), stored.PlainKey("media of", traceID)[:graph.LookupKeyBytes-MarkBytes])
 }
@@ -26,7 +26,7 @@ func TraceMediaKey(traceID string) []byte {
 // maxMediaCopies is how many of the newest copies of a file are searched for one in a given session.
 const maxMediaCopies = 64
 
-// FindPiece returns the node with a lookup key in a session, or nil. It decodes no other.
+// FindPiece returns the node with a lookup key in a session, or nil. It does not decode the nodes of other sessions.
 func FindPiece(v stored.View, key []byte, session graph.Position) (*pb.Node, error) {
 	seen := 0
 	for at, err := range v.Lookup(0, key) {

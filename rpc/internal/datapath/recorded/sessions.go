@@ -11,7 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// IsAnonymous reports whether the recorder made a session for calls that said nothing of whose they are.
+// IsAnonymous reports whether the recorder made a session for calls that named no session key and no subject.
 func IsAnonymous(snap *txn.Snapshot, session stored.Node) (bool, error) {
 	state, _, err := snap.Graph.Session(session.Record.Position)
 	if r := session.GetRecording(); r.GetKeyId() == nil || len(r.SessionKeys) > 0 || len(state.SubjectDigests) > 1 {

@@ -107,7 +107,7 @@ func (t Trace) countedNode(key []byte) (newest *pb.Node, _ error) {
 	return newest, nil
 }
 
-// Below yields the spans directly below one, or the roots if its id is empty.
+// Below yields the spans directly below the span with an id, or the roots if the id is empty.
 func (t Trace) Below(id string) iter.Seq2[stored.Node, error] {
 	return stored.Lookup(t.View, BelowKey(t.ID, id))
 }

@@ -93,8 +93,8 @@ func ArrivalOf(req proto.Message) (*Range, error) {
 // HasArrival reports whether the selection includes the records that arrived at an instant.
 func (s *Selection) HasArrival(t int64) bool { return s.Arrival == nil || s.Arrival.Contains(t) }
 
-// Copy sets each field of a request that another request has set under the same name and type, and returns the former.
-// They share maps and lists.
+// Copy copies to a request each set field of from that has the same name and type in both, and returns to. The two
+// requests then share maps and lists.
 func Copy[M proto.Message](to M, from proto.Message) M {
 	target := to.ProtoReflect()
 	for field, value := range from.ProtoReflect().Range {
@@ -191,7 +191,8 @@ func NewRange(prefix string, after, before *timestamppb.Timestamp) (Range, error
 // Contains reports whether an instant is in the range.
 func (r Range) Contains(t int64) bool { return r.From <= t && t < r.To }
 
-// Labels are the conditions on the labels of a call. Nil matches any call, and an empty value those without the label.
+// Labels are the conditions on the labels of a call. Nil matches any call, and an empty value matches the calls without
+// that label.
 type Labels struct {
 	Environment, Release, Service *string
 	Tags                          []string

@@ -15,7 +15,7 @@ import (
 
 // Metadata entries that have a meaning.
 const (
-	// NameMetadata is the custom metadata with the speaker of a message, and ErrorMetadata that with the error of a call.
+	// NameMetadata is the custom metadata key for the speaker of a message, and ErrorMetadata for the error of a call.
 	NameMetadata  = "name"
 	ErrorMetadata = "error"
 	// ExecutionErrorMetadata keeps the error of a tool's first failed execution. The invocation's own error becomes what
@@ -32,7 +32,7 @@ const UnknownModel = "unknown"
 const ExperimentEnvironment = "experiment"
 
 // InEnvironment reports whether a filter for an environment covers a stated one. Langfuse's SDKs have their own name for
-// that of experiments.
+// the environment of experiments.
 func InEnvironment(stated, wanted string) bool {
 	return stated == wanted || wanted == ExperimentEnvironment && stated == "sdk-experiment"
 }
@@ -169,7 +169,8 @@ func TraceID(n *pb.Node) string {
 	return cmp.Or(n.GetRecording().GetCall().GetTraceId(), n.GetRecording().GetTraceId(), Span(n).GetTraceId())
 }
 
-// TraceOrTurnID is TraceID, but a response without a trace belongs to a turn, which has the id of its prompt or else its own.
+// TraceOrTurnID is TraceID, but a response without a trace belongs to a turn. The id of a turn is the id of its prompt
+// or, without a prompt, of the response.
 func TraceOrTurnID(n *pb.Node) string {
 	return cmp.Or(TraceID(n), n.GetResponse().GetPromptId(), n.GetId())
 }

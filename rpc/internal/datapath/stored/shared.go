@@ -179,7 +179,8 @@ func restore(base SpanText, chain []*pb.StoredSpan) (SpanText, bool) {
 	return text, utf8.ValidString(text.Input) && utf8.ValidString(text.Output)
 }
 
-// Unshare gives a span its whole text in place of its copies, and reports whether it has that now. It ignores other nodes.
+// Unshare gives a span its whole text in place of its copies, and reports whether the text is now complete. It ignores
+// nodes that are not spans.
 func (r *SpanReader) Unshare(n *pb.Node) (whole bool, err error) {
 	text, whole, err := r.Text(n)
 	if s := Span(n); whole && s != nil {

@@ -100,9 +100,9 @@ func (d Digester) candidates(digests []string, key, masked string) (found []stri
 	return found
 }
 
-// The subject digests of a memory have no order, and include those of its sources and earlier versions. So one more
-// element repeats those of its present metadata: this tag, and then the stored form. It is not a field of its own because
-// nodes of release 0.2.0 would not store that.
+// The subject digests of a memory have no order, and include the digests of its sources and earlier versions. So one
+// extra element repeats the digests of its present metadata: originalsTag, and then the stored form. The element is not a
+// separate field because nodes of release 0.2.0 would not store a new field.
 const originalsTag = "\xff\xff\xff\xff\xff\xff\xff\xff"
 
 func isOriginals(element []byte) bool { return bytes.HasPrefix(element, []byte(originalsTag)) }
@@ -126,7 +126,7 @@ func (d Digester) Unlisted(n *pb.Node) []string {
 	return d.ResolveMemory(n).Unlisted(digests)
 }
 
-// Unlisted removes from digests those of the originals of masked values, and returns the rest.
+// Unlisted returns digests without the digests of the originals of masked values.
 func (r Resolved) Unlisted(digests []string) []string {
 	for _, resolved := range r {
 		_, original, _ := Split(resolved)
@@ -149,8 +149,8 @@ func (d Digester) AsSent(metadata Resolved, digests []string, wanted map[string]
 	return sent
 }
 
-// originals returns the digests of the originals of a memory's masked entries. If it does not say which they are, a key
-// with one digest leaves no doubt.
+// originals returns the digests of the originals of a memory's masked entries. If the memory does not list them, it takes
+// the digest of each key that has only one candidate.
 func (d Digester) originals(n *pb.Node) (digests []string) {
 	if listed, found := listedOriginals(n); found {
 		return listed
@@ -164,8 +164,9 @@ func (d Digester) originals(n *pb.Node) (digests []string) {
 	return digests
 }
 
-// SetOriginals records in a memory which digests are those of its masked entries. changed has those of the entries that
-// plugins changed. A masked value that the caller passed back keeps its original in the earlier versions, which may be nil.
+// SetOriginals records in a memory which digests belong to its masked entries. changed has the digests of the entries
+// that plugins changed. If the caller passed a masked value back, its original is taken from the earlier versions, which
+// may be nil.
 func (d Digester) SetOriginals(n *pb.Node, changed [][]byte, earlier ...*pb.Node) {
 	r := n.Recording
 	metadata := metadataOf(n)
@@ -273,7 +274,8 @@ func Listed(resolved string) []string {
 	return []string{value}
 }
 
-// Sought returns the values of [Listed] under which an index has all that [Lookup.Has] accepts, or warns about, for an entry.
+// Sought returns the values to look up in an index that was built with [Listed]. They find every record that [Lookup.Has]
+// accepts, or warns about, for an entry.
 func (d Digester) Sought(key, value string) []string {
 	known, unknown := d.Aliases(key, value)
 	return append(unknown, value, known)

@@ -61,7 +61,7 @@ func (d Digester) Users(metadata map[string]string, digests []string) Users {
 	return users
 }
 
-// Under returns those of some digests that are of a value under a key.
+// Under returns the digests that belong to a value under a metadata key.
 func (d Digester) Under(key string, digests []string) []string {
 	if len(digests) == 0 {
 		return nil

@@ -53,7 +53,7 @@ type Call struct {
 	Ticket *admission.Ticket
 	// Tally is nil unless the request ingests the data of senders.
 	Tally *tally.Tally
-	// Revision is that of the reply, 0 until it is known.
+	// Revision is the revision of the reply, or 0 until it is known.
 	Revision atomic.Uint64
 	// Redirect is nil unless the request may be run again on the leader.
 	Redirect *Redirect
@@ -131,5 +131,5 @@ func BeginTally(ctx context.Context, table *tally.Table) *tally.Tally {
 	return c.Tally
 }
 
-// Tally returns that of the request, or nil.
+// Tally returns the request's tally, or nil.
 func (t *Txn) Tally() *tally.Tally { return CallOf(t.ctx).Tally }

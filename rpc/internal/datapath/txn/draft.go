@@ -257,7 +257,8 @@ func (d *Draft) ConditionBytes() int {
 // Reads returns the number of stored nodes and index ranges that the draft has read.
 func (d *Draft) Reads() int { return len(d.Nodes) - len(d.puts) + len(d.indexReads) }
 
-// TimeOf returns the time by which a node is listed. A planned node without one will get that of its commit.
+// TimeOf returns the time by which a node is listed. A planned node without a time will get the time of its commit, so
+// TimeOf returns the current time for it.
 func (d *Draft) TimeOf(n *pb.Node) time.Time {
 	if ns := graph.Time(n); ns != 0 {
 		return time.Unix(0, ns)
@@ -300,7 +301,7 @@ func (d *Draft) Policies() []*logpb.RetentionPolicy {
 	return d.policies
 }
 
-// SpanTexts returns a reader of the texts that spans share. It returns no error, because the draft keeps that.
+// SpanTexts returns a reader of the texts that spans share. The reader returns no errors, because the draft keeps them.
 func (d *Draft) SpanTexts() *stored.SpanReader {
 	if d.spanTexts == nil {
 		d.spanTexts = &stored.SpanReader{Read: func(id string) (*pb.Node, error) { return d.Node(id), nil }}

@@ -106,7 +106,8 @@ func withoutStored[R any](records []R, all []hookRecord, isStored func(R) (bool,
 	return left, nil
 }
 
-// ScreenImport runs the before-hooks on an import command, and removes from it what skipStored does.
+// ScreenImport runs the before-hooks on an import command, and removes the stored records that a plugin modified or
+// refused.
 func (e *Engine) ScreenImport(ctx context.Context, c *logpb.Command) error {
 	_, err := e.runBeforeHooks(ctx, c)
 	return err

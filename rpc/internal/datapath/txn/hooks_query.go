@@ -35,8 +35,8 @@ func (e *Engine) RunQueryHooks(ctx context.Context, req *pb.QueryRequest) (after
 	}, nil
 }
 
-// ScreenQueryText returns the text of a query as it may leave the server. Plugins see it as a prompt, because one that
-// masks what is stored need not look at queries. Call it after RunQueryHooks, which waits for the plugin settings.
+// ScreenQueryText returns the text of a query as it may leave the server. Plugins see it as a prompt, because a plugin
+// that masks what is stored may ignore queries. Call it after RunQueryHooks, which waits for the plugin settings.
 func (e *Engine) ScreenQueryText(ctx context.Context, text string) (string, error) {
 	if e.Plugins == nil || e.Plugins.Idle() {
 		return text, nil

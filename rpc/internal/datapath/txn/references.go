@@ -95,7 +95,8 @@ func parentOf(n *pb.Node, imported bool) reference {
 	}
 }
 
-// erasureHistory caches whether a store has ever recorded an erasure. One that has always keeps a record.
+// erasureHistory caches whether a store has ever recorded an erasure. After its first erasure, a store always keeps a
+// record of at least one.
 type erasureHistory struct {
 	found atomic.Bool
 	// emptyAt is 1 plus the store's ErasuresVersion when it was last seen without erasures.

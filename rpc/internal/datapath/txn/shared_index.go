@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// A sharedIndex lets the calls of one request use the read index of the first. That index covers all that was
+// A sharedIndex lets the calls of one request reuse the read index of the first call. That index covers all that was
 // acknowledged before the request, and this node applies the request's own writes before they return.
 type sharedIndex struct {
 	applied atomic.Bool

@@ -84,7 +84,7 @@ func (e *Engine) OpenSnapshot(ctx context.Context) (*Snapshot, error) {
 	return st, err
 }
 
-// bind makes a state that of a call.
+// bind restricts a state to the tenant of a call, and makes its revision the revision of the reply.
 func (e *Engine) bind(ctx context.Context, snap *store.Snapshot) (*Snapshot, error) {
 	c := CallOf(ctx)
 	if err := cmp.Or(snap.Err(), e.recheckTenant(c)); err != nil {

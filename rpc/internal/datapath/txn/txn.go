@@ -79,7 +79,8 @@ func (t *Txn) lookupResult() error {
 }
 
 // View calls read with a linearizable snapshot, whatever consistency the caller asked for: a plan that finds nothing new
-// is acknowledged without a commit. Only the first needs a read index, because a proposal returns after its apply.
+// is acknowledged without a commit. Only the first view needs a read index, because a proposal returns after this node
+// has applied it.
 func (t *Txn) View(read func(*Snapshot) error) error {
 	if err := t.catchUp(); err != nil {
 		return err

@@ -33,7 +33,8 @@ func refuseUnscreened(policies []*logpb.RetentionPolicy, s *pb.Session, what str
 		p.Name, what)}
 }
 
-// SkipPlugins keeps the writes from the plugins. Their sessions are not known yet, so any pci policy refuses that.
+// SkipPlugins hides the transaction's writes from the plugins. It refuses if the tenant has any pci policy, because the
+// sessions of the writes are not known yet.
 func (t *Txn) SkipPlugins() error {
 	return t.View(func(st *Snapshot) error {
 		policies, err := st.Policies()

@@ -24,7 +24,7 @@ import (
 type Write struct {
 	engine *Engine
 	tenant graph.Tenant
-	// credential is the caller's, and empty for a command that the server itself issues.
+	// credential is the id of the caller's credential, and empty for a command that the server itself issues.
 	credential string
 	id         []byte
 	// request is the request as it was received. computeFingerprint replaces it by fingerprint, its HMAC, which detects
@@ -151,7 +151,7 @@ func (w *Write) Propose(ctx context.Context, c *logpb.Command) (fsm.Result, erro
 	return done, err
 }
 
-// ProposeEncoded is propose for a command that encode has already encoded. It runs no hooks.
+// ProposeEncoded is Propose for a command that Encode has already encoded. It runs no hooks.
 func (w *Write) ProposeEncoded(ctx context.Context, c *logpb.Command, encoded []byte) (fsm.Result, error) {
 	if stored, ok, err := w.LookupResult(ctx); err != nil || ok {
 		return stored, err
