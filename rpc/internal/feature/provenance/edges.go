@@ -66,7 +66,8 @@ func (r *reader) properties(rec graph.EdgeRecord) map[string]string {
 	return e.GetProperties()
 }
 
-// deletedSources yields the nodes that a node still names although they were deleted, together with their edges.
+// deletedSources yields the nodes that a node still names although they were deleted. No edge leads to them,
+// because a node's edges are deleted with it.
 func deletedSources(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
 		ifDeleted := func(id string, t pb.NodeType, relation string) bool {

@@ -14,8 +14,8 @@ import (
 // maxTextRunes bounds each text of a reply.
 const maxTextRunes = 240
 
-// shorten returns at most maxTextRunes characters of a text. It copies a shortened text, so that the original can be
-// freed.
+// shorten cuts a text after maxTextRunes characters, and marks the cut with an ellipsis. It copies a shortened text, so
+// that the original can be freed.
 func shorten(text string) string {
 	runes := 0
 	for i := range text {
