@@ -175,8 +175,8 @@ func (t tree) statedScope(spanID string) (s Scope, hasGap bool) {
 	return s.Or(t.root), false
 }
 
-// scopeAround is scopeOf for a span that may not have arrived. If it finds no user, it returns the scope of the root,
-// unless the trace has several users.
+// scopeAround is scopeOf for a span that may not have arrived. If it finds no user, and the trace does not have
+// several, it returns the scope of a root that names a user, or else the empty scope.
 func (t tree) scopeAround(spanID string) Scope {
 	if s := t.scopeOf(spanID); s.User != "" || t.users > 1 {
 		return s

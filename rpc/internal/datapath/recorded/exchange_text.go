@@ -129,7 +129,7 @@ func sharesPhrase(prompt, other string) bool {
 }
 
 // isOriginOf reports whether the returned letters were cut from a reply, or built around it. A reply that is a label may
-// occur in them by chance, so it must make up half of them.
+// occur in them by chance, so it must make up at least half of them.
 func isOriginOf(reply, returned string) bool {
 	own := letters(reply)
 	switch {
