@@ -17,6 +17,7 @@ type Batch struct {
 	gen         *generation
 	stored      reader // the engine rows under live
 	live        snapshot
+	memo        memo // reads live
 	system      System
 	expiry      []byte // Store.expiry as of this batch
 	savedSystem System
@@ -58,11 +59,13 @@ func (s *Store) Begin() *Batch {
 	}
 	stored := g.engine.live()
 	live := cachedReader{unpacked{stored}, g.cache}
-	d.rows.base = live
-	return &Batch{
+	b := &Batch{
 		store: s, gen: g, stored: stored, live: live, batchBuffers: d, system: s.system, savedSystem: s.system,
 		expiry: s.expiry, savedExpiry: s.expiry, highest: s.system.Position, deleted: g.cache.tombstones(), txs: map[graph.Tenant]*Tx{},
 	}
+	b.memo.reader = live
+	d.rows.base = &b.memo
+	return b
 }
 
 // System returns the batch's copy of the system row. The caller may modify it, and Commit stores it.
@@ -176,7 +179,7 @@ func (b *Batch) loadPrevious(w *write) error {
 			return nil
 		}
 	}
-	v, _, err := b.live.get(w.key)
+	v, _, err := b.memo.get(w.key)
 	w.before = v
 	return withKey(w.key, err)
 }

@@ -254,6 +254,7 @@ func (d *DerivedBatch) Commit() error {
 		}
 		shrunk += len(w.before) - len(w.value)
 	}
+	writes = slices.DeleteFunc(writes, (*write).keepsValue)
 	d.state.sets = d.Sets
 	state := d.state.encode()
 	if len(writes) == 0 && bytes.Equal(state, d.stored) {

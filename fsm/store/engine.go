@@ -1,6 +1,9 @@
 package store
 
-import "iter"
+import (
+	"bytes"
+	"iter"
+)
 
 // keyRange is a half-open range of keys.
 type keyRange struct{ lower, upper []byte }
@@ -96,4 +99,9 @@ func (w *write) garbage() int {
 func (w *write) isNoop() bool {
 	deletesAbsentRow := w.known && w.deleted && w.before == nil
 	return w.void || deletesAbsentRow
+}
+
+// keepsValue reports whether a write sets a row to the value that it is known to have.
+func (w *write) keepsValue() bool {
+	return !w.deleted && w.before != nil && bytes.Equal(w.before, w.value)
 }

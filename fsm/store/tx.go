@@ -333,5 +333,8 @@ func (x *Tx) Revealed(session graph.Position) graph.Tx {
 
 // Unhidden returns a view of the same state that ignores all tombstones.
 func (x *Tx) Unhidden() graph.View {
+	if x.batch != nil { // the callers remove records, and read their index entries several times
+		x.batch.memo.loadsGroups = true
+	}
 	return &View{rows: x.rows, tenant: x.tenant, tombstones: func() (*tombstones, error) { return &tombstones{}, nil }}
 }

@@ -341,6 +341,8 @@ func (c Consumer) apply(nodes *store.Snapshot, batch *store.DerivedBatch, change
 	if err != nil {
 		return err
 	}
-	tx.View.(*store.View).Preload(changes) // the neighbors that a consumer reads are mostly in the same step
+	view := tx.View.(*store.View).Memoized()
+	view.Preload(changes) // the neighbors that a consumer reads are mostly in the same step
+	tx.View = view
 	return c.Apply(tx, changes)
 }
