@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/klauspost/compress/zstd"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
@@ -83,7 +84,19 @@ func encode(session graph.Position, records *pb.ExportResponse) ([]byte, error) 
 	if err != nil {
 		return nil, err
 	}
-	return e.EncodeAll(graph.Encode(records), binary.AppendUvarint([]byte{format}, uint64(session))), nil
+	return e.EncodeAll(encodeRecords(records), binary.AppendUvarint([]byte{format}, uint64(session))), nil
+}
+
+// encodeRecords is [graph.Encode] of the nodes and edges, without reflection.
+func encodeRecords(records *pb.ExportResponse) (wire []byte) {
+	const nodesField, edgesField = 1, 2
+	for _, n := range records.Nodes {
+		wire = protowire.AppendBytes(protowire.AppendTag(wire, nodesField, protowire.BytesType), graph.Encode(n))
+	}
+	for _, e := range records.Edges {
+		wire = protowire.AppendBytes(protowire.AppendTag(wire, edgesField, protowire.BytesType), graph.Encode(e))
+	}
+	return wire
 }
 
 // A block is a decoded node of the type ARCHIVED_FACTS.
@@ -159,7 +172,7 @@ func (b *block) position(index int) graph.Position {
 }
 
 func (b *block) record(index int) (graph.NodeRecord, bool, error) {
-	wire, err := proto.Marshal(b.nodes[index])
+	wire, err := graph.Marshal(b.nodes[index])
 	return graph.NodeRecord{Position: b.position(index), Session: b.session, Ordinal: graph.Untold, Wire: wire}, err == nil, err
 }
 
@@ -169,7 +182,10 @@ func (v *View) Expand(of *store.NodeVersion) (session graph.Position, nodes []*s
 	if err != nil {
 		return 0, nil, err
 	}
-	b, err := decode(of.Position, n.GetRecording().GetArchivedFacts(), v.keys)
+	b, err := v.block(of.Position) // keeps it for the readers of its nodes
+	if b == nil && err == nil {
+		b, err = decode(of.Position, n.GetRecording().GetArchivedFacts(), v.keys)
+	}
 	if err != nil {
 		return 0, nil, err
 	}

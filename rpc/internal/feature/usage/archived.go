@@ -5,6 +5,7 @@ package usage
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strconv"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
@@ -36,10 +37,17 @@ func applyWithFacts(tx *derived.Tx, changes []derived.Change, newStep func(graph
 	}
 	view := recorded.WithFacts(tx.View.(stored.View))
 	view.OnlyArchived = true
+	headers := newStep(view)
 	for i, c := range blocks {
 		more, err := expand(view, c)
 		if err != nil {
 			return err
+		}
+		if c.New != nil && headers.header(more[0].Position).isComplete() {
+			more = more[1:] // the eviction changes the session's state, and that change derives the header
+		}
+		if headers.err != nil {
+			return headers.err
 		}
 		expanded = append(expanded, more...)
 		if len(expanded) < maxExpanded && i < len(blocks)-1 {
@@ -60,6 +68,9 @@ func applyWithFacts(tx *derived.Tx, changes []derived.Change, newStep func(graph
 	}
 	return nil
 }
+
+// isComplete reports whether a header exists, and was derived from all members of its session, live or archived.
+func (h *header) isComplete() bool { return len(h.terms) > 0 && !slices.Contains(h.terms, noFactsTerm) }
 
 // unlink rederives the archived facts that name a deleted agent or template, because no change reports the loss of an
 // archived edge. It rederives at most maxExpanded nodes. The cells of the others keep the position of the deleted node,
