@@ -171,12 +171,12 @@ func (j *leaderJobs) erasureListeners() (all []erasure.Listener) {
 // not may hold an orphaned archive: one whose leader crashed after the upload and before recording it.
 func canList(v vault.Vault) func(context.Context, string) (bool, error) {
 	probed, can := false, false
-	return func(ctx context.Context, _ string) (bool, error) {
+	return func(ctx context.Context, sessionID string) (bool, error) {
 		if probed {
 			return can, nil
 		}
 		can = true
-		for _, err := range v.List(ctx) {
+		for _, err := range vault.ListPrefixes(ctx, v, []string{sessionID}) {
 			if can = !errors.Is(err, vault.ErrUnsupported); can && err != nil {
 				return false, err
 			}

@@ -10,7 +10,6 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
-	"sync"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/shelf"
@@ -21,8 +20,8 @@ import (
 type directory struct {
 	archives *shelf.Shelf
 	policies *Policies
-	// mu is held while a record is read and then replaced, or its archive removed.
-	mu sync.Mutex
+	// locks are held while a record is read and then replaced, or its archive removed.
+	locks locks
 }
 
 // record is what this project's vaults store next to a payload.
@@ -32,6 +31,9 @@ type record struct {
 	Tags          []string         `json:"tags"`
 	PolicyID      string           `json:"policy_id,omitempty"`
 }
+
+// hasPolicy reports whether the record names a policy, and that is the given one.
+func (r record) hasPolicy(id string) bool { return id != "" && r.PolicyID == id }
 
 // openDirectory does not create the directory. If the volume is not mounted, archives would be written below the mount
 // point, and be hidden by the next mount.
@@ -86,21 +88,29 @@ func (d *directory) setRecord(id string, r record) error {
 }
 
 func (d *directory) Store(ctx context.Context, item Item) (string, error) {
-	if err := item.check(); err != nil {
-		return "", err
-	}
-	id := item.Manifest.ArchiveID
-	err := d.put(ctx, item)
-	if errors.Is(err, fs.ErrExist) {
-		if there, lookErr := d.record(id); lookErr == nil && sameExport(there.Manifest, item.Manifest) {
-			return id, nil
-		}
-	}
-	return id, vaultError("store", id, err)
+	id, _, err := d.StoreWithPolicy(ctx, item, "")
+	return id, err
 }
 
-func (d *directory) put(ctx context.Context, item Item) (err error) {
-	text, err := json.Marshal(record{Manifest: item.Manifest, RetentionDays: item.RetentionDays, Tags: item.tags()})
+func (d *directory) StoreWithPolicy(ctx context.Context, item Item, policyID string) (string, bool, error) {
+	if err := item.check(); err != nil {
+		return "", false, err
+	}
+	id, r := item.Manifest.ArchiveID, item.record()
+	if _, err := d.policies.Get(policyID); err == nil { // a missing policy would block the archive's deletion
+		r.PolicyID = policyID
+	}
+	err := d.put(ctx, item, r)
+	if errors.Is(err, fs.ErrExist) {
+		if there, lookErr := d.record(id); lookErr == nil && sameExport(there.Manifest, item.Manifest) {
+			return id, there.hasPolicy(policyID), nil
+		}
+	}
+	return id, err == nil && r.hasPolicy(policyID), vaultError("store", id, err)
+}
+
+func (d *directory) put(ctx context.Context, item Item, r record) (err error) {
+	text, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
@@ -146,8 +156,7 @@ func (d *directory) Stat(_ context.Context, id string) (archive.Manifest, error)
 }
 
 func (d *directory) SetManifest(_ context.Context, id string, m archive.Manifest) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.locks.lock(id)()
 	r, err := d.record(id)
 	if err == nil && !r.Manifest.SameArchive(m) {
 		err = ErrConflict
@@ -160,8 +169,7 @@ func (d *directory) SetManifest(_ context.Context, id string, m archive.Manifest
 }
 
 func (d *directory) Delete(_ context.Context, id string) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.locks.lock(id)()
 	r, err := d.record(id)
 	if err == nil {
 		err = d.policies.Held(r.PolicyID)
@@ -203,8 +211,7 @@ func (d *directory) CreatePolicy(_ context.Context, p Policy) (string, error) {
 }
 
 func (d *directory) ApplyPolicy(_ context.Context, id, policyID string) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.locks.lock(id)()
 	if _, err := d.policies.Get(policyID); err != nil {
 		return vaultError("apply policy", policyID, err)
 	}

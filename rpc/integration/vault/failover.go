@@ -30,6 +30,14 @@ func (p *pair) Store(ctx context.Context, item Item) (string, error) {
 	return id, err
 }
 
+func (p *pair) StoreWithPolicy(ctx context.Context, item Item, policyID string) (string, bool, error) {
+	id, applied, err := StoreWithPolicy(ctx, p.first, item, policyID)
+	if errors.Is(err, outbound.ErrOpen) {
+		return StoreWithPolicy(ctx, p.second, item, policyID)
+	}
+	return id, applied, err
+}
+
 // either tries the first vault, and then the second if the first lacks the archive or is unavailable. If neither
 // returns it, the error of an unavailable vault takes precedence, because the archive may be there.
 func (p *pair) either(ask func(Vault) error) error {
@@ -80,13 +88,21 @@ func (p *pair) Delete(ctx context.Context, id string) error {
 }
 
 func (p *pair) List(ctx context.Context) iter.Seq2[string, error] {
+	return p.list(ctx, func(v Vault) iter.Seq2[string, error] { return v.List(ctx) })
+}
+
+func (p *pair) ListPrefixes(ctx context.Context, prefixes []string) iter.Seq2[string, error] {
+	return p.list(ctx, func(v Vault) iter.Seq2[string, error] { return ListPrefixes(ctx, v, prefixes) })
+}
+
+func (p *pair) list(ctx context.Context, idsOf func(Vault) iter.Seq2[string, error]) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		for id, err := range p.first.List(ctx) {
+		for id, err := range idsOf(p.first) {
 			if !yield(id, err) || err != nil && !errors.Is(err, ErrUnsupported) { // this vault cannot list, but the second may
 				return
 			}
 		}
-		for id, err := range p.second.List(ctx) {
+		for id, err := range idsOf(p.second) {
 			if err == nil {
 				if _, err := p.first.Stat(ctx, id); err == nil {
 					continue // already listed from the first vault

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 
@@ -37,8 +38,11 @@ const maxRecordBytes = 1 << 20
 type bucket struct {
 	*s3.Bucket
 	spool string
-	// mu is held while a record is read and then replaced, or its archive removed. It does not exclude other processes.
-	mu sync.Mutex
+	now   func() time.Time
+	// locks are held while a record is read and then replaced, or its archive removed. They do not exclude other processes.
+	locks locks
+	// policiesSeen has the time at which each policy was last known to be in the bucket.
+	policiesSeen sync.Map
 }
 
 func openS3(u *url.URL, o Options) (Vault, error) {
@@ -48,7 +52,7 @@ func openS3(u *url.URL, o Options) (Vault, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &bucket{Bucket: host, spool: o.Spool}, nil
+	return &bucket{Bucket: host, spool: o.Spool, now: o.Now}, nil
 }
 
 func (b *bucket) recordOf(id string) string { return b.Prefix + "records/" + shelf.FileName(id) }
@@ -130,33 +134,55 @@ func (b *bucket) record(ctx context.Context, id string) (r record, err error) {
 }
 
 func (b *bucket) Store(ctx context.Context, item Item) (string, error) {
+	id, _, err := b.StoreWithPolicy(ctx, item, "")
+	return id, err
+}
+
+func (b *bucket) StoreWithPolicy(ctx context.Context, item Item, policyID string) (string, bool, error) {
 	if err := item.check(); err != nil {
-		return "", fmt.Errorf("vault: store: %w", err)
+		return "", false, fmt.Errorf("vault: store: %w", err)
 	}
-	id := item.Manifest.ArchiveID
+	id, r := item.Manifest.ArchiveID, item.record()
 	there, err := b.record(ctx, id)
 	if err = answered("store", id, err); err == nil {
-		return id, b.same(there, item)
+		return id, there.hasPolicy(policyID), b.same(there, item)
 	} else if !errors.Is(err, ErrNotFound) {
-		return "", err
+		return "", false, err
 	}
 	payload := b.payloadsOf(id) + item.Manifest.PayloadSHA256
 	if err := b.Put(ctx, payload, item.payload(), item.Payload.Size(), minio.PutObjectOptions{}); err != nil {
-		return "", answered("store", id, err)
+		return "", false, answered("store", id, err)
 	}
-	r := record{Manifest: item.Manifest, RetentionDays: item.RetentionDays, Tags: item.tags()}
+	if policyID != "" && b.knowsPolicy(ctx, policyID) { // a missing policy would block the archive's deletion
+		r.PolicyID = policyID
+	}
 	err = answered("store", id, b.putRecord(ctx, id, r, ""))
 	if !errors.Is(err, ErrConflict) {
-		return id, err
+		return id, err == nil && r.hasPolicy(policyID), err
 	}
 	// Either a concurrent writer won, or this is the response to our own retry.
 	if there, err = b.record(ctx, id); err != nil {
-		return "", answered("store", id, err)
+		return "", false, answered("store", id, err)
 	}
 	if there.Manifest.PayloadSHA256 != item.Manifest.PayloadSHA256 {
 		err = answered("store", id, b.RemoveObject(ctx, b.Name, payload, minio.RemoveObjectOptions{}))
 	}
-	return id, errors.Join(err, b.same(there, item))
+	return id, there.hasPolicy(policyID), errors.Join(err, b.same(there, item))
+}
+
+// policyCheckInterval is how often uploads check that their policy is still in the bucket.
+const policyCheckInterval = time.Minute
+
+// knowsPolicy reports whether a policy was recently in the bucket.
+func (b *bucket) knowsPolicy(ctx context.Context, id string) bool {
+	if seen, ok := b.policiesSeen.Load(id); ok && b.now().Sub(seen.(time.Time)) < policyCheckInterval {
+		return true
+	}
+	if _, err := b.getJSON(ctx, b.policyOf(id), new(Policy)); err != nil {
+		return false
+	}
+	b.policiesSeen.Store(id, b.now())
+	return true
 }
 
 func (b *bucket) same(there record, item Item) error {
@@ -194,8 +220,7 @@ const maxChanges = 8
 
 // change updates a record with a compare-and-set, so that it cannot recreate one that was deleted meanwhile.
 func (b *bucket) change(ctx context.Context, operation, id string, change func(*record) error) (err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	defer b.locks.lock(id)()
 	for range maxChanges {
 		var r record
 		var tag string
@@ -222,16 +247,27 @@ func (b *bucket) SetManifest(ctx context.Context, id string, m archive.Manifest)
 	})
 }
 
-func (b *bucket) List(ctx context.Context) iter.Seq2[string, error] {
+func (b *bucket) List(ctx context.Context) iter.Seq2[string, error] { return b.list(ctx, []string{""}) }
+
+// ListPrefixes also lists all ids whose object names are encoded, which hides their prefixes. No session's archive has one.
+func (b *bucket) ListPrefixes(ctx context.Context, prefixes []string) iter.Seq2[string, error] {
+	const encoded = "=" // see [shelf.FileName]
+	return b.list(ctx, append([]string{encoded}, prefixes...))
+}
+
+// list walks the records whose object names begin with one of the prefixes.
+func (b *bucket) list(ctx context.Context, prefixes []string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		prefix := b.Prefix + "records/"
-		for o := range b.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
-			if o.Err != nil {
-				yield("", answered("list", b.Name, o.Err))
-				return
-			}
-			if id, ours := shelf.NameOf(strings.TrimPrefix(o.Key, prefix)); ours && !yield(id, nil) {
-				return
+		records := b.Prefix + "records/"
+		for _, prefix := range prefixes {
+			for o := range b.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: records + prefix, Recursive: true}) {
+				if o.Err != nil {
+					yield("", answered("list", b.Name, o.Err))
+					return
+				}
+				if id, ours := shelf.NameOf(strings.TrimPrefix(o.Key, records)); ours && !yield(id, nil) {
+					return
+				}
 			}
 		}
 	}

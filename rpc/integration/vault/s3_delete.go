@@ -11,8 +11,7 @@ import (
 )
 
 func (b *bucket) Delete(ctx context.Context, id string) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	defer b.locks.lock(id)()
 	r, err := b.record(ctx, id)
 	if err = answered("delete", id, err); err != nil && !errors.Is(err, ErrNotFound) {
 		return err

@@ -73,6 +73,10 @@ type Item struct {
 // tags returns the tags to send to the vault.
 func (i *Item) tags() []string { return append([]string{"session"}, i.Tags...) }
 
+func (i *Item) record() record {
+	return record{Manifest: i.Manifest, RetentionDays: i.RetentionDays, Tags: i.tags()}
+}
+
 func (i *Item) check() error {
 	if i.Manifest.ArchiveID == "" {
 		return errors.New("archive_id is missing")
