@@ -80,6 +80,9 @@ type Archiver struct {
 	config Config
 	// exports has an element for each running export.
 	exports chan struct{}
+	// pages has a channel for each tenant, with an element while a page runs. A second sweep would otherwise plan the
+	// sessions again that wait for their eviction.
+	pages sync.Map
 	// policies caches a [named] for each policy id.
 	policies sync.Map
 	// vaultChecked is set once checkVault has found one of the graph's archives in the vault.
@@ -110,8 +113,11 @@ func (a *Archiver) Archive(ctx context.Context, sessionID string) error {
 			return err
 		}
 	}
-	_, err := a.archive(ctx, sessionID)
-	return err
+	r := &run{id: sessionID}
+	if err := a.store(ctx, r); err != nil || r.state == nil {
+		return err
+	}
+	return a.finish(ctx, r)
 }
 
 const (
@@ -167,32 +173,72 @@ func (a *Archiver) checkVault(ctx context.Context, forDelete bool) error {
 			"If an archive is permanently lost, remove it with `memory-graph archive delete`", evicted[0].SessionId)}
 }
 
-// archive archives a session and reports whether there was anything to do. If the stored archive turns out to be
-// unusable, it retries once under a new archive id.
-func (a *Archiver) archive(ctx context.Context, id string) (due bool, err error) {
-	for _, newID := range []bool{false, true} {
-		s, err := a.getAndPrune(ctx, id)
+// A run is the archival of one session: [Archiver.store], [Archiver.confirm], then [Archiver.evict].
+type run struct {
+	id string
+	// state is the last step taken. It is nil until the archive has been read back, and if there is nothing to do.
+	state *logpb.ArchiveState
+	done  bool
+}
+
+// store uploads the archive of a session and reads it back. If the stored archive turns out to be unusable, it retries
+// once under a new archive id.
+func (a *Archiver) store(ctx context.Context, r *run) error {
+	for newID := false; ; newID = true {
+		s, err := a.getAndPrune(ctx, r.id)
 		if err != nil {
-			return true, err
+			return err
 		}
 		switch step := s.Archive.GetStep(); {
 		case step == removed, step == archived && s.Unchanged && a.config.Keep:
-			return false, nil
+			return nil
 		case step == restoring:
-			return true, refused("session %s is being restored", id)
+			return refused("session %s is being restored", r.id)
 		case step == deleting:
-			return true, refused("the archive of session %s is being deleted", id)
+			return refused("the archive of session %s is being deleted", r.id)
 		}
-		err = a.runSteps(ctx, id, s, newID)
-		if err == nil {
-			return true, nil
-		}
+		r.state, err = a.storeOnce(ctx, r.id, s, newID)
 		if newID || !needsNewID(err) {
-			a.recordError(ctx, id, err)
-			return true, fmt.Errorf("archive session %s: %w", id, err)
+			return a.failed(ctx, r, err)
 		}
 	}
-	return true, nil
+}
+
+// confirm records that an archive has been read back.
+func (a *Archiver) confirm(ctx context.Context, r *run) (err error) {
+	if r.state, err = a.advance(ctx, r.state, verified); err == nil {
+		r.state, err = a.advance(ctx, r.state, archived)
+	}
+	return a.failed(ctx, r, err)
+}
+
+// evict removes a session from the graph unless Config.Keep is set, and deletes the archives that it no longer needs.
+func (a *Archiver) evict(ctx context.Context, r *run) (err error) {
+	if !a.config.Keep {
+		r.state, err = a.advance(ctx, r.state, removed)
+	}
+	if err == nil {
+		err = a.deleteOld(ctx, r.state)
+	}
+	r.done = err == nil
+	return a.failed(ctx, r, err)
+}
+
+// finish takes all steps after the read-back.
+func (a *Archiver) finish(ctx context.Context, r *run) error {
+	if err := a.confirm(ctx, r); err != nil {
+		return err
+	}
+	return a.evict(ctx, r)
+}
+
+// failed records the error of a run, if there is one, and returns it with the session's id.
+func (a *Archiver) failed(ctx context.Context, r *run, err error) error {
+	if err == nil {
+		return nil
+	}
+	a.recordError(ctx, r.id, err)
+	return fmt.Errorf("archive session %s: %w", r.id, err)
 }
 
 // needsNewID reports whether the vault holds different or corrupt data under the archive id, or nothing. Either an
@@ -210,18 +256,19 @@ func refused(format string, args ...any) error {
 	return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonArchiveStep, Message: fmt.Sprintf(format, args...)}
 }
 
-// runSteps takes a session through all steps: plan, export and encrypt, upload, read back, evict. An interrupted
-// attempt is repeated under the same archive id unless newID is set.
-func (a *Archiver) runSteps(ctx context.Context, id string, s Session, newID bool) error {
+// storeOnce plans, exports and encrypts, uploads and reads back. An interrupted attempt is repeated under the same archive
+// id unless newID is set.
+func (a *Archiver) storeOnce(ctx context.Context, id string, s Session, newID bool) (*logpb.ArchiveState, error) {
 	state, err := a.plan(ctx, id, s, newID)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var sealed *vault.Sealed
 	var vaultID string
+	var hasPolicy bool
 	err = a.whilePlanned(ctx, state, func(ctx context.Context) error {
 		if sealed, err = a.exportEncrypted(ctx, id, s, state); err == nil {
-			vaultID, err = a.upload(ctx, sealed, s.Policy)
+			vaultID, hasPolicy, err = a.upload(ctx, sealed, s.Policy)
 		}
 		return err
 	})
@@ -230,42 +277,29 @@ func (a *Archiver) runSteps(ctx context.Context, id string, s Session, newID boo
 	}
 	state.VaultId = cmp.Or(vaultID, state.VaultId, state.ArchiveId)
 	if errors.Is(err, vault.ErrConflict) { // a different archive has this id, and must not be deleted
-		return err
+		return nil, err
 	}
 	if err != nil { // the upload may have succeeded despite the error
-		return errors.Join(err, a.undoUpload(ctx, id, state))
+		return nil, errors.Join(err, a.undoUpload(ctx, id, state))
 	}
 	if state.Digest, err = hex.DecodeString(sealed.Manifest.ExportSHA256); err != nil {
-		return err
+		return nil, err
 	}
-	next, err := a.commitStep(ctx, state, stored)
+	next, err := a.advance(ctx, state, stored)
 	if err != nil {
-		return errors.Join(err, a.undoUpload(ctx, id, state))
+		return nil, errors.Join(err, a.undoUpload(ctx, id, state))
 	}
-	state = next
-	err = vault.ReadBack(ctx, a.config.Vault, state.VaultId, sealed.Manifest, a.config.Keys, nil)
+	err = vault.ReadBack(ctx, a.config.Vault, next.VaultId, sealed.Manifest, a.config.Keys, nil)
 	a.config.Done("retrieve", err)
 	if err != nil && !seeded.IgnoreArchiveReadBack {
-		return fmt.Errorf("read back the archive from the vault: %w", err)
+		return nil, fmt.Errorf("read back the archive from the vault: %w", err)
 	}
-	if s.Policy != nil {
-		if err := a.applyPolicy(ctx, state.VaultId, policyOf(ctx, s.Policy)); err != nil {
-			return err
+	if s.Policy != nil && !hasPolicy {
+		if err := a.applyPolicy(ctx, next.VaultId, policyOf(ctx, s.Policy)); err != nil {
+			return nil, err
 		}
 	}
-	last := removed
-	if a.config.Keep {
-		last = archived
-	}
-	for _, next := range []logpb.ArchiveStep{verified, archived, removed} {
-		if state, err = a.commitStep(ctx, state, next); err != nil {
-			return err
-		}
-		if next == last {
-			break
-		}
-	}
-	return a.deleteOld(ctx, state)
+	return next, nil
 }
 
 const (
@@ -365,7 +399,8 @@ func (a *Archiver) exportEncrypted(ctx context.Context, id string, s Session, st
 	})
 }
 
-func (a *Archiver) upload(ctx context.Context, sealed *vault.Sealed, p *logpb.RetentionPolicy) (id string, err error) {
+// upload stores an archive, and reports whether that has also put it under the policy p, which may be nil.
+func (a *Archiver) upload(ctx context.Context, sealed *vault.Sealed, p *logpb.RetentionPolicy) (string, bool, error) {
 	days := a.config.RetentionDays
 	switch {
 	case p.GetAutoDelete():
@@ -373,9 +408,17 @@ func (a *Archiver) upload(ctx context.Context, sealed *vault.Sealed, p *logpb.Re
 	case days > 0: // 0 leaves retention to the vault
 		days = max(days, int(p.GetDays()))
 	}
-	id, err = a.config.Vault.Store(ctx, vault.Item{Manifest: sealed.Manifest, Payload: sealed, RetentionDays: days})
+	policyID := ""
+	if _, ok := a.config.Vault.(vault.PolicyStorer); ok && p != nil {
+		policyID, _ = a.createPolicy(ctx, policyOf(ctx, p)) // applyPolicy tries again, and reports a failure
+	}
+	item := vault.Item{Manifest: sealed.Manifest, Payload: sealed, RetentionDays: days}
+	id, hasPolicy, err := vault.StoreWithPolicy(ctx, a.config.Vault, item, policyID)
 	a.config.Done("archive", err)
-	return id, err
+	if err == nil && hasPolicy {
+		a.config.Done("policy", nil)
+	}
+	return id, hasPolicy, err
 }
 
 // plan commits the PLANNED step with the archive id to use. An outdated archive moves to the list of older ones and is
@@ -399,10 +442,11 @@ func (a *Archiver) plan(ctx context.Context, id string, s Session, newID bool) (
 	if len(next.Older) > graph.MaxOldArchives {
 		return nil, refused("session %s has %d older archives that are still needed or cannot be deleted: restore the archived sessions that it has edges to, then archive it", id, len(old.Older))
 	}
-	return a.commitStep(ctx, next, planned)
+	return a.advance(ctx, next, planned)
 }
 
-// archiveID returns the id for the archive of a session at a revision, without the tenant's prefix.
+// archiveID returns the id for the archive of a session at a revision, without the tenant's prefix. An erasure
+// finds archives by this form, which every release has used.
 func archiveID(sessionID string, revision uint64) string {
 	return fmt.Sprintf("%s-%016x", sessionID, revision)
 }
@@ -419,6 +463,19 @@ func RevisionOf(archiveID string) (uint64, error) {
 // errConcurrentArchival means that another caller has advanced the session's archival.
 var errConcurrentArchival = errors.New("another caller is archiving it")
 
+// advance is commitStep for the steps of a run. It drops the copy of the session with its metadata, which apply takes
+// from the stored state, so that neither the commands nor a page hold it.
+func (a *Archiver) advance(ctx context.Context, state *logpb.ArchiveState, to logpb.ArchiveStep) (*logpb.ArchiveState, error) {
+	next, err := a.commitStep(ctx, state, to)
+	if err != nil {
+		return nil, err
+	}
+	return &logpb.ArchiveState{
+		SessionId: next.SessionId, Step: next.Step, ArchiveId: next.ArchiveId, VaultId: next.VaultId, Digest: next.Digest,
+		Policy: next.Policy, Changed: next.Changed, Older: next.Older, Nodes: next.Nodes,
+	}, nil
+}
+
 // commitStep commits a step through the log and returns the resulting state.
 func (a *Archiver) commitStep(ctx context.Context, state *logpb.ArchiveState, to logpb.ArchiveStep) (*logpb.ArchiveState, error) {
 	return a.commitStepUnder(ctx, nil, state, to)
@@ -432,11 +489,18 @@ func (a *Archiver) commitStepUnder(ctx context.Context, p *logpb.RetentionPolicy
 	if err := a.config.Graph.Step(ctx, &logpb.SetArchive{State: next, Policy: p}); err != nil {
 		return nil, err
 	}
+	isResult := func(now *logpb.ArchiveState) bool { return now.GetStep() == to && now.GetArchiveId() == next.ArchiveId }
+	if local, ok := a.config.Graph.(localReader); ok {
+		now, err := local.LocalState(ctx, state.SessionId)
+		if err == nil && isResult(now) && now.Changed > state.Changed {
+			return now, nil
+		}
+	}
 	s, err := a.config.Graph.Look(ctx, state.SessionId)
 	if err != nil {
 		return nil, err
 	}
-	if s.Archive.GetStep() != to || s.Archive.GetArchiveId() != next.ArchiveId {
+	if !isResult(s.Archive) {
 		return nil, fmt.Errorf("session %s: %w", state.SessionId, errConcurrentArchival)
 	}
 	return s.Archive, nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -12,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenantctx"
 )
 
 // Delete deletes the archives of a session. If the session was evicted, this deletes it permanently.
@@ -162,12 +164,26 @@ func (a *Archiver) getAndPrune(ctx context.Context, id string) (Session, error) 
 
 // Tidy garbage-collects the vault. It deletes the archives of deleted sessions, finishes interrupted deletions and
 // deletes superseded archives.
-func (a *Archiver) Tidy(ctx context.Context) error {
+func (a *Archiver) Tidy(ctx context.Context) error { return a.tidy(ctx, a.forEachArchive) }
+
+// TidyStates is Tidy for some archival states.
+func (a *Archiver) TidyStates(ctx context.Context, states []Archived) error {
+	return a.tidy(ctx, func(_ context.Context, do func(Archived) error) error {
+		for _, one := range states {
+			if err := do(one); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func (a *Archiver) tidy(ctx context.Context, forEach func(context.Context, func(Archived) error) error) error {
 	if err := a.checkGCAllowed(ctx); err != nil {
 		return err
 	}
 	var problems []error
-	err := a.forEachArchive(ctx, func(one Archived) error {
+	err := forEach(ctx, func(one Archived) error {
 		if err := a.collectGarbage(ctx, one); err != nil && !errors.Is(err, graph.Stale) && len(problems) < maxProblems { // Stale: another caller is handling it
 			problems = append(problems, fmt.Errorf("session %s: %w", one.State.SessionId, err))
 		}
@@ -187,18 +203,30 @@ func (a *Archiver) checkGCAllowed(ctx context.Context) error {
 // maxProblems limits the failures that Tidy reports.
 const maxProblems = 10
 
+// maxListedSessions is the most sessions whose archives are listed one by one. A bucket answers one request for each, or
+// for each 1,000 archives of a full listing.
+const maxListedSessions = 500
+
 // Sought lists the vault and deletes every archive whose id belongs to one of the given deleted sessions. This finds
 // archives that no state refers to because the uploader crashed before committing STORED.
 func (a *Archiver) Sought(ctx context.Context, sessionIDs map[string]bool) error {
-	return a.deleteStrays(ctx, func(sessionID string) bool { return sessionIDs[sessionID] })
+	selected := func(sessionID string) bool { return sessionIDs[sessionID] }
+	if len(sessionIDs) > maxListedSessions {
+		return a.deleteStrays(ctx, a.config.Vault.List(ctx), selected)
+	}
+	var prefixes []string
+	for id := range sessionIDs {
+		prefixes = append(prefixes, tenantctx.Prefix(ctx)+id+"-") // see archiveID
+	}
+	return a.deleteStrays(ctx, vault.ListPrefixes(ctx, a.config.Vault, prefixes), selected)
 }
 
-// deleteStrays is Sought for the sessions of the context's tenant that selected accepts.
-func (a *Archiver) deleteStrays(ctx context.Context, selected func(sessionID string) bool) error {
+// deleteStrays is Sought for the listed archives of those sessions of the context's tenant that selected accepts.
+func (a *Archiver) deleteStrays(ctx context.Context, listed iter.Seq2[string, error], selected func(sessionID string) bool) error {
 	if err := a.Know(ctx); err != nil {
 		return err
 	}
-	for id, err := range a.config.Vault.List(ctx) {
+	for id, err := range listed {
 		if errors.Is(err, vault.ErrUnsupported) { // the erasure receipt states this limitation
 			continue
 		}

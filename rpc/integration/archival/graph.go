@@ -38,6 +38,12 @@ type Graph interface {
 	Forget(ctx context.Context, gone graph.Position, state *logpb.ArchiveState) error
 }
 
+// A localReader is a [Graph] that reads an archival state more cheaply than Look.
+type localReader interface {
+	// LocalState returns the archival state of a session, or nil, as this node has it. It may be out of date.
+	LocalState(ctx context.Context, sessionID string) (*logpb.ArchiveState, error)
+}
+
 // A Session is the status of a session.
 type Session struct {
 	// Archive holds its archival state and legal hold, or is nil if it has neither.

@@ -29,20 +29,28 @@ type named struct {
 	id     string
 }
 
-// applyPolicy applies a policy to an archive, first creating or updating the policy in the vault if needed.
+// createPolicy creates or updates a policy in the vault if needed, and returns the vault's id for it.
+func (a *Archiver) createPolicy(ctx context.Context, p vault.Policy) (string, error) {
+	cached, _ := a.policies.Load(p.PolicyID)
+	if n, ok := cached.(named); ok && n.policy == p {
+		return n.id, nil
+	}
+	id, err := a.config.Vault.CreatePolicy(ctx, p)
+	if err != nil {
+		return "", fmt.Errorf("retention policy %s: %w", p.PolicyID, err)
+	}
+	a.policies.Store(p.PolicyID, named{p, id})
+	return id, nil
+}
+
+// applyPolicy applies a policy to an archive.
 func (a *Archiver) applyPolicy(ctx context.Context, vaultID string, p vault.Policy) (err error) {
 	defer func() { a.config.Done("policy", err) }()
-	cached, _ := a.policies.Load(p.PolicyID)
-	n, ok := cached.(named)
-	if !ok || n.policy != p {
-		id, err := a.config.Vault.CreatePolicy(ctx, p)
-		if err != nil {
-			return fmt.Errorf("retention policy %s: %w", p.PolicyID, err)
-		}
-		n = named{p, id}
-		a.policies.Store(p.PolicyID, n)
+	id, err := a.createPolicy(ctx, p)
+	if err != nil {
+		return err
 	}
-	if err := a.config.Vault.ApplyPolicy(ctx, vaultID, n.id); err != nil {
+	if err := a.config.Vault.ApplyPolicy(ctx, vaultID, id); err != nil {
 		a.policies.Delete(p.PolicyID) // the vault may have lost it
 		return fmt.Errorf("retention policy %s: %w", p.PolicyID, err)
 	}

@@ -1,11 +1,8 @@
 package archival
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
@@ -87,42 +84,15 @@ func (a *Archiver) sweep(ctx context.Context, idle time.Duration, report func(Pr
 	if err := a.checkVault(ctx, false); err != nil {
 		return p, err
 	}
-	for cursor, consecutive := (graph.Place{}), 0; ; {
-		ids, next, err := a.config.Graph.Idle(ctx, cursor, idle)
-		if err != nil {
-			return p, err
+	s := &sweeper{archiver: a, idle: idle}
+	for {
+		err := s.page(ctx)
+		if err == nil {
+			err = report(s.progress)
 		}
-		p.Session, p.Problem = "", nil
-		for i, one := range a.archiveAll(ctx, ids) {
-			switch {
-			case ctx.Err() != nil:
-				return p, ctx.Err()
-			case one.err == nil:
-				if one.due {
-					p.Archived++
-					consecutive = 0
-				}
-				continue
-			}
-			p.Failed++
-			p.Session = ids[i]
-			p.Problem = one.err
-			p.failure = cmp.Or(p.failure, asFailure(one.err))
-			if isSessionError(one.err) {
-				continue
-			}
-			consecutive++
-			if consecutive == maxFailures || errors.Is(one.err, outbound.ErrOpen) {
-				return p, one.err
-			}
+		if err != nil || s.cursor == (graph.Place{}) {
+			return s.progress, err
 		}
-		if err := report(p); err != nil {
-			return p, err
-		}
-		if next == (graph.Place{}) {
-			return p, nil
-		}
-		cursor = next
 	}
 }
 
@@ -134,26 +104,6 @@ func someFailed(err error, failed int) error {
 		return errSomeFailed
 	}
 	return err
-}
-
-type archivedOne struct {
-	due bool
-	err error
-}
-
-// archiveAll archives sessions concurrently.
-func (a *Archiver) archiveAll(ctx context.Context, ids []string) []archivedOne {
-	all, next := make([]archivedOne, len(ids)), atomic.Int64{}
-	var working sync.WaitGroup
-	for range min(workers, len(ids)) {
-		working.Go(func() {
-			for i := int(next.Add(1)) - 1; i < len(ids) && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
-				all[i].due, all[i].err = a.archive(ctx, ids[i])
-			}
-		})
-	}
-	working.Wait()
-	return all
 }
 
 // isSessionError reports whether an error is specific to one session, so that a sweep can continue with the others.

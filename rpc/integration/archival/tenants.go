@@ -46,5 +46,5 @@ func (a *Archiver) DeleteTenantArchives(ctx context.Context) error {
 	if tenantctx.Prefix(ctx) == "" {
 		return errors.New("the archives of the default tenant cannot be deleted as a whole")
 	}
-	return a.deleteStrays(ctx, func(string) bool { return true })
+	return a.deleteStrays(ctx, a.config.Vault.List(ctx), func(string) bool { return true })
 }

@@ -27,6 +27,9 @@ func (g Graph) evicts(ctx context.Context, next *logpb.ArchiveState) (bool, erro
 	if next.GetStep() != logpb.ArchiveStep_ARCHIVE_STEP_REMOVED {
 		return false, nil
 	}
+	if now, err := g.LocalState(ctx, next.SessionId); err == nil && now != nil && now.Changed == next.Changed {
+		return now.Step == logpb.ArchiveStep_ARCHIVE_STEP_ARCHIVED, nil // apply refuses the step after any other state
+	}
 	s, err := g.Look(ctx, next.SessionId)
 	return s.Archive.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_ARCHIVED, err
 }
@@ -38,6 +41,7 @@ func (g Graph) packFacts(ctx context.Context, sessionID string, source stored.Vi
 		return nil, err
 	}
 	defer st.Close()
+	st.Graph = st.Graph.Memoized()
 	if source == nil {
 		source = st.Graph
 	}

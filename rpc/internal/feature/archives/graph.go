@@ -119,6 +119,23 @@ func (g Graph) Look(ctx context.Context, id string) (archival.Session, error) {
 	return s, err
 }
 
+// LocalState returns the archival state of a session, or nil, without waiting for this node to be current.
+func (g Graph) LocalState(ctx context.Context, id string) (*logpb.ArchiveState, error) {
+	if err := g.checkTenant(ctx); err != nil {
+		return nil, err
+	}
+	st, err := g.engine.OpenSnapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	session, found, err := st.Graph.NodeByID(id)
+	if err != nil || !found {
+		return nil, err
+	}
+	return st.Graph.Archive(session.Position)
+}
+
 // Export writes a session as JSON Lines. It fails while one of its edges leads to a record that is being restored or removed.
 func (g Graph) Export(ctx context.Context, id string, revision uint64, w io.Writer) (done archival.Extent, err error) {
 	st, err := g.beginRead(ctx)
@@ -126,6 +143,7 @@ func (g Graph) Export(ctx context.Context, id string, revision uint64, w io.Writ
 		return done, err
 	}
 	defer st.Close()
+	st.Graph = st.Graph.Memoized()
 	line := jsonl.AppendHeader(nil, jsonl.Header{Version: jsonl.Version, Lineage: fmt.Sprintf("%08x", st.System().Lineage), Revision: revision})
 	err = transfer.ExportVerbatim(ctx, st, id, func(r *pb.ExportResponse) error {
 		line = jsonl.AppendRecords(line, r.Nodes, r.Edges)

@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -90,11 +91,12 @@ func (e Graph) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
 	}
 	snap := e.service.Machine.Store().Snapshot()
 	defer snap.Close()
-	if _, sweeping, err := snap.DoomedTenant(); err != nil || sweeping {
+	if sweeping, err := awaitsSweep(snap, of); err != nil || sweeping {
 		return false, err
 	}
 	whole, ids := snap.Whole(graph.Tenant(of.OfTenant)), map[string]bool{}
 	archiver, noVault := e.service.Archiver()
+	var orphans []archival.Archived
 	for _, s := range of.Sessions {
 		_, there, err := whole.NodeAt(graph.Position(s.Position))
 		if err != nil || there {
@@ -111,9 +113,12 @@ func (e Graph) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
 		case archiver.MayLand(a):
 			return false, nil
 		default:
-			return false, archiver.Tidy(ctx) // all of them, once
+			orphans = append(orphans, archival.Archived{Gone: graph.Position(s.Position), State: a})
 		}
 		ids[s.Id] = true
+	}
+	if len(orphans) > 0 {
+		return false, tidy(ctx, archiver, orphans)
 	}
 	if of.AllDeleted {
 		switch left, err := orphaned(snap, graph.Tenant(of.OfTenant)); {
@@ -134,6 +139,46 @@ func (e Graph) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
 	}
 	err := archiver.Sought(ctx, ids)
 	return err == nil, err
+}
+
+// awaitsSweep reports whether a tombstone may still hide rows of an erasure. Those of archivals that began after the
+// erasure do not count, because a long sweep of large sessions leaves no moment without one.
+func awaitsSweep(snap *store.Snapshot, of *logpb.Erasure) (bool, error) {
+	if of.AllDeleted {
+		_, sweeping, err := snap.DoomedTenant()
+		return sweeping, err
+	}
+	tombstones, view, err := snap.Tombstones(graph.Tenant(of.OfTenant))
+	if err != nil {
+		return false, err
+	}
+	for _, d := range tombstones {
+		if d.Restoring {
+			continue
+		}
+		if !d.Archived {
+			return true, nil
+		}
+		state, err := view.Archive(d.Position)
+		if err != nil {
+			return false, err
+		}
+		if planned, err := archival.RevisionOf(state.GetArchiveId()); err != nil || planned <= of.BeganAt {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// tidy deletes the archives of some deleted sessions, or of all if the archiver cannot select.
+func tidy(ctx context.Context, archiver Archiver, orphans []archival.Archived) error {
+	type selective interface {
+		TidyStates(context.Context, []archival.Archived) error
+	}
+	if a, ok := archiver.(selective); ok {
+		return a.TidyStates(ctx, orphans)
+	}
+	return archiver.Tidy(ctx)
 }
 
 // orphaned reports whether the vault may have an archive of a deleted session.
