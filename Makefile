@@ -255,10 +255,12 @@ bench-plugins: build ## measure the time and memory overhead of plugins (about 2
 	$(FIGURES) -only plugins $(ARGS)
 
 SESSIONS    := 1000000
-ARCHIVE_FOR := 2h
-bench-archives: build ## measure backup, restore and archival of many sessions, then a 1 GB session (one to three hours; SESSIONS=1000000, ARCHIVE_FOR=2h limits archival, ARGS='-skip Large')
+ARCHIVE_FOR := 0
+BACKUP      := no
+bench-archives: build ## measure archival of many sessions, then a 1 GB session; an interrupted run continues (SESSIONS=1000000, ARCHIVE_FOR=2h pauses after that time, BACKUP=yes adds a backup and a restore, ARGS='-skip Large')
 	mkdir -p $(BENCH_DIR)
 	TMPDIR=$(BENCH_DIR) MEMORY_GRAPH_SESSIONS=$(SESSIONS) MEMORY_GRAPH_ARCHIVE_FOR=$(ARCHIVE_FOR) MEMORY_GRAPH_SESSION_MB=1000 \
+		MEMORY_GRAPH_KEPT_DIR=$(BENCH_DIR) MEMORY_GRAPH_BACKUP=$(BACKUP) \
 		$(GOTEST) -timeout 0 -v -run '^(TestManySessions|TestALargeSession)$$' $(ARGS) ./jepsen/workflow
 
 bench-security: build ## compare AddPrompt throughput with and without TLS, keys and encryption at rest (about 2 minutes)

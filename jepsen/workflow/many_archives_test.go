@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -23,29 +24,33 @@ import (
 // evicted is the state of an archive whose records have left the graph.
 const evicted = "removed"
 
-// archiveAll archives sessions until all are archived or the limit has passed. A failed sweep fails the test, but is repeated,
-// so that a long run still has a result.
-func archiveAll(t *testing.T, node *cluster.Node, many int, limit time.Duration) (archived int, timedOut bool) {
+// archiveAll archives sessions until all are archived, which it reports, or a limit other than 0 has passed. A failed sweep
+// fails the test, but is repeated, so that a long run still has a result.
+func archiveAll(t *testing.T, node *cluster.Node, run *manyRun, limit time.Duration) (done bool) {
 	t.Helper()
 	const maxSweeps = 5
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	defer time.AfterFunc(limit, cancel).Stop() // a deadline could expire in the server first, and look like a failure
-	began := time.Now()
-	for sweeps := 0; sweeps < maxSweeps && archived < many && !timedOut; sweeps++ {
+	if limit > 0 {
+		defer time.AfterFunc(limit, cancel).Stop() // a deadline could expire in the server first, and look like a failure
+	}
+	run.Runs++
+	for range maxSweeps {
+		stopClock := run.startClock()
 		err := sweep(ctx, t, node)
-		took := time.Since(began)
-		timedOut = ctx.Err() != nil
-		if timedOut {
-			t.Logf("stopped at the limit of %s", limit)
-		} else if err != nil {
+		stopClock()
+		if err != nil && ctx.Err() == nil {
 			t.Errorf("the sweep failed: %v", err)
 		}
-		archived = countEvicted(t, node)
-		t.Logf("%d of %d sessions archived in %s, %.0f a second; %s",
-			archived, many, took.Round(time.Second), float64(archived)/took.Seconds(), usageOf(node))
+		run.Archived = countEvicted(t, node)
+		run.save()
+		t.Logf("%d of %d sessions archived in %s; %s", run.Archived, run.Sessions, run.Took.Round(time.Second), usageOf(node))
+		if run.Archived == run.Sessions || ctx.Err() != nil {
+			return run.Archived == run.Sessions
+		}
 	}
-	return archived, timedOut
+	t.Fatalf("%d sweeps have not archived all sessions", maxSweeps)
+	return false
 }
 
 // sweep calls ArchiveIdle, and logs its progress once a minute.
@@ -96,16 +101,16 @@ func countEvicted(t *testing.T, node *cluster.Node) (count int) {
 }
 
 // takeSample exports evenly spaced sessions: one in 25, and at most about 1,000.
-func takeSample(t *testing.T, node *cluster.Node, ids []string) map[string]*pb.ExportResponse {
+func takeSample(t *testing.T, node *cluster.Node, ids []string) map[string][]byte {
 	t.Helper()
 	transfer := graphgrpc.NewGraphTransferServiceClient(dial(t, node))
-	sample := map[string]*pb.ExportResponse{}
+	sample := map[string][]byte{}
 	for part := range slices.Chunk(ids, max(25, len(ids)/1000)) {
 		records := exportSession(t, transfer, part[0])
 		if len(records.Nodes) != 3 || len(records.Edges) != 3 {
 			t.Fatalf("want three nodes and three edges, got %v", records)
 		}
-		sample[part[0]] = records
+		sample[part[0]] = graph.Encode(records)
 	}
 	return sample
 }
@@ -135,28 +140,24 @@ func exportSession(t *testing.T, transfer graphgrpc.GraphTransferServiceClient, 
 	return all
 }
 
-// restoreSample restores the archived sessions of a sample, and counts those that are unchanged. The others must be unchanged too.
-func restoreSample(t *testing.T, node *cluster.Node, sample map[string]*pb.ExportResponse) (restored int) {
+// restoreSample restores the sessions of a sample, and checks that they are unchanged.
+func restoreSample(t *testing.T, node *cluster.Node, sample map[string][]byte) {
 	t.Helper()
 	conn := dial(t, node)
 	archives := graphgrpc.NewArchiveServiceClient(conn)
 	transfer := graphgrpc.NewGraphTransferServiceClient(conn)
-	for id, want := range sample {
-		got := exportSession(t, transfer, id)
-		if proto.Equal(got, want) {
-			continue // the sweep did not reach it
+	for id, encoded := range sample {
+		want := &pb.ExportResponse{}
+		err := proto.Unmarshal(encoded, want)
+		if err != nil {
+			t.Fatal(err)
 		}
-		var err error
 		(&stage{t: t}).until("the evicted records are deleted", func() bool {
 			_, err = archives.Restore(t.Context(), &pb.RestoreSessionRequest{SessionId: id})
 			return status.Code(err) != codes.FailedPrecondition
 		})
-		got = exportSession(t, transfer, id)
-		if err != nil || !proto.Equal(got, want) {
+		if got := exportSession(t, transfer, id); err != nil || !proto.Equal(got, want) {
 			t.Errorf("restore %s: error %v\ngot  %v\nwant %v", id, err, got, want)
-			continue
 		}
-		restored++
 	}
-	return restored
 }

@@ -5,6 +5,7 @@ package workflow_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -28,57 +29,73 @@ import (
 // manyVariable says how many sessions TestManySessions has; `make bench NAME=archives` sets it.
 const manyVariable = "MEMORY_GRAPH_SESSIONS"
 
-// limitVariable is the duration after which TestManySessions stops archiving, and verifies what it has archived.
-const limitVariable = "MEMORY_GRAPH_ARCHIVE_FOR"
+const (
+	// limitVariable is the duration after which TestManySessions stops archiving. Without it the test runs to the end.
+	limitVariable = "MEMORY_GRAPH_ARCHIVE_FOR"
+	// keptVariable names a directory that outlasts an interrupted run, so that the next one continues.
+	keptVariable = "MEMORY_GRAPH_KEPT_DIR"
+	// backupVariable skips the backup if it is "no".
+	backupVariable = "MEMORY_GRAPH_BACKUP"
+)
 
 // TestManySessions fills a node with sessions of a question and an answer, wipes it, restores it from a backup, archives all
 // sessions, and restores a sample. It logs the time and resources that this takes.
 func TestManySessions(t *testing.T) {
-	many := 500
-	if text := os.Getenv(manyVariable); text != "" {
-		var err error
-		if many, err = strconv.Atoi(text); err != nil {
-			t.Fatal(err)
-		}
-	}
-	limit, err := time.ParseDuration(cmp.Or(os.Getenv(limitVariable), "2h"))
+	many, err := strconv.Atoi(cmp.Or(os.Getenv(manyVariable), "500"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &stage{t: t, dir: t.TempDir()}
+	limit, err := time.ParseDuration(cmp.Or(os.Getenv(limitVariable), "0"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	run := openManyRun(t, cmp.Or(os.Getenv(keptVariable), t.TempDir()), many)
+	s := &stage{t: t, dir: run.dir}
 	s.prepare()
 	node := s.alone("data")
-	began := time.Now()
-	ids := fill(t, node, many)
-	t.Logf("%d nodes made in %s; %s; %d bytes in the data directory", 3*many, since(began), usageOf(node), bytesBelow(t, node.DataDir()))
-	sample := takeSample(t, node, ids)
+	if run.Sample == nil {
+		began := time.Now()
+		ids := fill(t, node, many)
+		t.Logf("%d nodes made in %s; %s; %d bytes in the data directory", 3*many, since(began), usageOf(node), bytesBelow(t, node.DataDir()))
+		run.Sample = takeSample(t, node, ids)
+		if os.Getenv(backupVariable) != "no" {
+			node = s.restoreFromBackup(node)
+		}
+		run.save()
+	}
+	if run.Archived < many && !archiveAll(t, node, run, limit) {
+		if os.Getenv(keptVariable) == "" {
+			t.Fatalf("%d of %d sessions are archived", run.Archived, many)
+		}
+		t.Skipf("run it again to continue in %s", run.dir)
+	}
+	t.Logf("%d sessions archived in %s and %d runs, %.0f a second",
+		many, run.Took.Round(time.Second), run.Runs, float64(many)/run.Took.Seconds())
+	restoreSample(t, node, run.Sample)
+	t.Logf("%d bytes in the data directory, %d in the vault", bytesBelow(t, node.DataDir()), bytesBelow(t, s.path("vault")))
+	if !t.Failed() {
+		t.Logf("all %d sampled sessions restored and identical", len(run.Sample))
+		run.remove(node)
+	}
+}
 
-	began = time.Now()
+// restoreFromBackup backs up a node, wipes it, and returns a node that was restored from the backup.
+func (s *stage) restoreFromBackup(node *cluster.Node) *cluster.Node {
+	t := s.t
+	began := time.Now()
 	s.command(node, "backup", "create", "-o", s.path("all.mgb"))
 	t.Logf("backed up in %s", since(began))
-	if err := node.Kill(); err != nil {
-		t.Fatal(err)
-	}
-	if err := node.Wipe(); err != nil {
+	if err := errors.Join(node.Kill(), os.RemoveAll(node.DataDir())); err != nil {
 		t.Fatal(err)
 	}
 	began = time.Now()
-	if out, err := exec.CommandContext(t.Context(), s.binary, "backup", "restore", s.path("all.mgb"), "--data-dir", s.path("restored")).CombinedOutput(); err != nil {
+	restore := exec.CommandContext(t.Context(), s.binary, "backup", "restore", s.path("all.mgb"), "--data-dir", s.path("data"))
+	if out, err := restore.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	node = s.alone("restored")
+	node = s.alone("data")
 	t.Logf("serves again %s after the loss of everything", since(began))
-
-	archived, timedOut := archiveAll(t, node, many, limit)
-	if archived != many && !timedOut {
-		t.Errorf("%d of %d sessions are archived", archived, many)
-	}
-	restored := restoreSample(t, node, sample)
-	t.Logf("%d of %d sampled sessions restored and identical", restored, len(sample))
-	if restored == 0 || restored != len(sample) && !timedOut {
-		t.Error("too few sessions were verified")
-	}
-	t.Logf("%d bytes in the data directory, %d in the vault", bytesBelow(t, node.DataDir()), bytesBelow(t, s.path("vault")))
+	return node
 }
 
 // largeVariable says how many MB the session of TestALargeSession has; `make bench NAME=archives` sets it.

@@ -83,7 +83,7 @@ func (s *stage) prepare() {
 	if s.binary, err = cluster.Binary(s.t.Context(), s.t.TempDir()); err != nil {
 		s.t.Fatal(err)
 	}
-	if err := errors.Join(os.Mkdir(s.path("vault"), 0o700), os.WriteFile(s.path("archive.key"), []byte(key), 0o600)); err != nil {
+	if err := errors.Join(os.MkdirAll(s.path("vault"), 0o700), os.WriteFile(s.path("archive.key"), []byte(key), 0o600)); err != nil {
 		s.t.Fatal(err)
 	}
 }
