@@ -30,7 +30,8 @@ func Access() s3.Access {
 	if err != nil {
 		src = failing("AWS_CA_BUNDLE", err)
 	}
-	a.RootCAs, a.Provider = roots, credentials.New(&cache{source: src, roots: roots, now: time.Now})
+	a.RootCAs = roots
+	a.Provider = credentials.New(&cache{source: src, roots: roots, now: time.Now})
 	return a
 }
 
@@ -74,7 +75,8 @@ func resolve() (s3.Access, source) {
 	if err != nil {
 		return a, failing("the shared configuration", err)
 	}
-	a.Endpoint, a.Region = cmp.Or(a.Endpoint, p.keys["endpoint_url"]), cmp.Or(a.Region, p.keys["region"])
+	a.Endpoint = cmp.Or(a.Endpoint, p.keys["endpoint_url"])
+	a.Region = cmp.Or(a.Region, p.keys["region"])
 	switch {
 	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
 		return a, webIdentity(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), os.Getenv("AWS_ROLE_ARN"), a.Region)
@@ -123,7 +125,8 @@ func webIdentity(tokenFile, roleARN, region string) source {
 		return failing("the web identity", errors.New("AWS_WEB_IDENTITY_TOKEN_FILE requires AWS_ROLE_ARN"))
 	}
 	role := &credentials.IAM{Endpoint: stsEndpoint(region)}
-	role.EKSIdentity.TokenFile, role.EKSIdentity.RoleARN = tokenFile, roleARN
+	role.EKSIdentity.TokenFile = tokenFile
+	role.EKSIdentity.RoleARN = roleARN
 	return source{name: "the web identity", fetch: role.RetrieveWithCredContext}
 }
 

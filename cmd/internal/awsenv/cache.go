@@ -36,19 +36,23 @@ func (c *cache) RetrieveWithCredContext(caller *credentials.CredContext) (creden
 		cc.Context = caller.Context
 	}
 	v, err := c.source.fetch(cc)
-	if err == nil && !v.SignerType.IsAnonymous() && (v.AccessKeyID == "" || v.SecretAccessKey == "") {
+	lacksKey := v.AccessKeyID == "" || v.SecretAccessKey == ""
+	if err == nil && !v.SignerType.IsAnonymous() && lacksKey {
 		err = errors.New("it returned no access key")
 	}
 	now := c.now()
 	switch {
 	case err == nil && v.Expiration.IsZero():
-		c.value, c.refreshAt = v, now.Add(rereadInterval)
+		c.value = v
+		c.refreshAt = now.Add(rereadInterval)
 	case err == nil:
-		c.value, c.refreshAt = v, now.Add(v.Expiration.Sub(now)/5*4)
+		c.value = v
+		c.refreshAt = now.Add(v.Expiration.Sub(now) / 5 * 4)
 	case now.Before(c.value.Expiration):
 		c.refreshAt = now.Add(min(retryInterval, c.value.Expiration.Sub(now)))
 	case c.source.optional && c.value.AccessKeyID == "":
-		c.value, c.refreshAt = credentials.Value{SignerType: credentials.SignatureAnonymous}, now.Add(retryInterval)
+		c.value = credentials.Value{SignerType: credentials.SignatureAnonymous}
+		c.refreshAt = now.Add(retryInterval)
 	default:
 		return credentials.Value{}, fmt.Errorf("get AWS credentials from %s: %w", c.source.name, err)
 	}

@@ -91,7 +91,8 @@ func (b *Runner) Grow(ctx context.Context, f GrowOptions, serverFlags []string) 
 
 func (g *growRun) run(ctx context.Context) (err error) {
 	g.report.Server = g.server.ServerInfo
-	g.Address, g.Server = g.server.address, g.server.process
+	g.Address = g.server.address
+	g.Server = g.server.process
 	if g.growth, err = load.NewGrowth(ctx, g.Options); err != nil {
 		return err
 	}
@@ -111,7 +112,9 @@ func (g *growRun) run(ctx context.Context) (err error) {
 		return fmt.Errorf("read back, no result reported: %w", err)
 	}
 	g.report.Acknowledged = g.growth.Acknowledged()
-	figures.RSS, figures.Content, figures.IDs = g.growth.RSS(), held.Content, held.IDs
+	figures.RSS = g.growth.RSS()
+	figures.Content = held.Content
+	figures.IDs = held.IDs
 	g.growth.Close()
 	server := g.server
 	g.server = nil
@@ -124,7 +127,8 @@ func (g *growRun) run(ctx context.Context) (err error) {
 // measure fills the server and measures at both sizes.
 func (g *growRun) measure(ctx context.Context) (err error) {
 	figures := &g.report.Growth
-	figures.Small, figures.Large = g.Small, g.Nodes
+	figures.Small = g.Small
+	figures.Large = g.Nodes
 	var costs [2][]load.CallCost
 	for i, nodes := range []int64{g.Small, g.Nodes} {
 		fmt.Fprintf(g.Stderr, "filling to %d prompts\n", nodes)

@@ -105,7 +105,8 @@ func describeServer(version string, flags []string) ServerInfo {
 		Timing: fmt.Sprintf("%d/%d ms", t.Heartbeat.Milliseconds(), t.Election.Milliseconds()),
 	}
 	if slices.Contains(flags, "--in-memory") {
-		s.Fsync, s.Log = "off", "memory"
+		s.Fsync = "off"
+		s.Log = "memory"
 	}
 	return s
 }

@@ -62,7 +62,8 @@ func (b *Runner) transferThrough(ctx context.Context, opts TransferOptions, file
 		return r, err
 	}
 	defer closing(&err, from.stop)
-	opts.Address, opts.Server = from.address, from.process
+	opts.Address = from.address
+	opts.Server = from.process
 	growth, err := load.NewGrowth(ctx, opts.Options)
 	if err != nil {
 		return r, err
@@ -93,7 +94,8 @@ func (b *Runner) transferThrough(ctx context.Context, opts TransferOptions, file
 	}
 	if err == nil && err3 == nil { // otherwise the CPU usage is unknown
 		used := (after.CPU - before.CPU).Seconds()
-		r.ServerCores, r.ServerCPU = used/imported.Seconds(), used*1e6/float64(held.Nodes)
+		r.ServerCores = used / imported.Seconds()
+		r.ServerCPU = used * 1e6 / float64(held.Nodes)
 	}
 	info, err := os.Stat(file)
 	if err != nil {

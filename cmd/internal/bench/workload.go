@@ -53,7 +53,9 @@ func (b *Runner) Workload(ctx context.Context, opts WorkloadOptions, serverFlags
 			return report, err
 		}
 		defer closing(&err, started.stop)
-		opts.Address, opts.Server, server = started.address, started.process, started.ServerInfo
+		opts.Address = started.address
+		opts.Server = started.process
+		server = started.ServerInfo
 		if err := b.enablePlugins(ctx, opts.Address, opts.Plugins); err != nil {
 			return report, err
 		}

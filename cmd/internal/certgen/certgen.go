@@ -89,7 +89,8 @@ func (ca *CA) Issue(r Request, validFor time.Duration, replace bool) (Files, err
 		}
 	}
 	template := r.template
-	template.KeyUsage, template.NotAfter = x509.KeyUsageDigitalSignature, time.Now().Add(validFor)
+	template.KeyUsage = x509.KeyUsageDigitalSignature
+	template.NotAfter = time.Now().Add(validFor)
 	if template.NotAfter.After(ca.pair.Leaf.NotAfter) {
 		template.NotAfter = ca.pair.Leaf.NotAfter
 	}
@@ -105,7 +106,8 @@ func write(dir, name string, template *x509.Certificate, issuer *tls.Certificate
 	if issuer == nil {
 		issuer = &tls.Certificate{Leaf: template, PrivateKey: key}
 	}
-	template.NotBefore, template.BasicConstraintsValid = time.Now().Add(-backdate), true
+	template.NotBefore = time.Now().Add(-backdate)
+	template.BasicConstraintsValid = true
 	certDER, err := x509.CreateCertificate(rand.Reader, template, issuer.Leaf, key.Public(), issuer.PrivateKey)
 	if err != nil {
 		return Files{}, fmt.Errorf("sign the certificate %s: %w", name, err)

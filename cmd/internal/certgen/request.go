@@ -74,8 +74,9 @@ func Server(name string, hosts []string) (Request, error) {
 // Client describes a client certificate with the subject CN=name, O=tenant, OU=role.
 func Client(name, tenant, role string) (Request, error) {
 	problems := []error{checkName(name)}
-	if n := utf8.RuneCountInString(tenant); n == 0 || n > maxAttributeLength || !utf8.ValidString(tenant) ||
-		strings.ContainsFunc(tenant, unicode.IsControl) {
+	length := utf8.RuneCountInString(tenant)
+	isPrintable := utf8.ValidString(tenant) && !strings.ContainsFunc(tenant, unicode.IsControl)
+	if length == 0 || length > maxAttributeLength || !isPrintable {
 		problems = append(problems, fmt.Errorf("tenant %q must have 1 to %d printable characters", tenant, maxAttributeLength))
 	}
 	if !slices.Contains(Roles(), role) {

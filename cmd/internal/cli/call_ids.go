@@ -1,6 +1,6 @@
 package cli
 
-// This file lets the flags of reads take the application's own ids. A text that names nothing stays as it is.
+// This file lets the flags of reads take the application's own ids. A value that matches no record stays unchanged.
 
 import (
 	"cmp"
@@ -17,7 +17,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
-// matches returns the records that a text names in any sense. An older server, or an invalid text, has none.
+// matches returns the records that a text identifies, by any kind of id or key. An older server, or an invalid text,
+// has none.
 func (c *Call) matches(ctx context.Context, ref, kind string) (*pb.ResolveResponse, error) {
 	if ref == "" {
 		return nil, nil

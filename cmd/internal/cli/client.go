@@ -26,11 +26,11 @@ import (
 const (
 	DefaultAddress = "127.0.0.1:50051"
 	defaultTimeout = 30 * time.Second
-	// AddressVariable stands in for --address.
+	// AddressVariable is the environment variable for --address.
 	AddressVariable = "MEMORY_GRAPH_ADDRESS"
-	// TenantVariable stands in for --tenant.
+	// TenantVariable is the environment variable for --tenant.
 	TenantVariable = "MEMORY_GRAPH_TENANT"
-	// MaxReplyBytes is what the client takes in one message: a reply of 4 MiB and some framing.
+	// MaxReplyBytes is the largest message that the client accepts: a reply of 4 MiB and some framing.
 	MaxReplyBytes = 8 << 20
 )
 
@@ -56,9 +56,9 @@ const (
 	Write
 	// Streaming reads have no time limit unless one is asked for.
 	Streaming
-	// Uploads write for as long as it takes; repeating one changes nothing.
+	// Uploads write without a default time limit, and are idempotent.
 	Upload
-	// Downloads read for as long as it takes and have a form of output of their own.
+	// Downloads read without a default time limit, and have their own output format.
 	Download
 	// Plain calls are about the cluster, not the graph: neither consistency nor a key applies.
 	Plain
@@ -66,7 +66,7 @@ const (
 	Watching
 )
 
-// Connection is what the flags that every client command has are read into.
+// Connection holds the flags that every client command has.
 type Connection struct {
 	Address        string
 	Tenant         string
@@ -90,7 +90,7 @@ type Verb struct {
 	Run   func(context.Context, *Call, []string) error
 }
 
-// A Call is one client command at work.
+// A Call is one running client command.
 type Call struct {
 	*Program
 	Connection
@@ -118,7 +118,7 @@ type Call struct {
 // Addresses returns the servers that the command was given.
 func (c *Call) Addresses() []string { return c.addresses }
 
-// Client makes a command of a verb: it reads the flags, connects, runs and closes.
+// Client returns the command for a verb. It reads the flags, connects, runs the verb and closes the connection.
 func (p *Program) Client(v Verb) *cobra.Command {
 	var c Connection
 	cmd := &cobra.Command{Use: v.Use, Short: v.Short, Long: v.Long, Example: v.Example, Args: v.Args}
@@ -212,7 +212,8 @@ func (p *Program) LoadSecurity(cmd *cobra.Command, getenv func(string) string) e
 func (c *Connection) addFlags(cmd *cobra.Command, k Kind, formats ...render.Format) {
 	f := cmd.Flags()
 	timeout := defaultTimeout
-	if k == Streaming || k == Upload || k == Download || k == Watching {
+	switch k {
+	case Streaming, Upload, Download, Watching:
 		timeout = 0
 	}
 	f.StringVar(&c.Address, "address", "", "server address, or several separated by commas (environment "+AddressVariable+"; default "+DefaultAddress+")")
@@ -272,7 +273,7 @@ func (c *Connection) Context(ctx context.Context) (context.Context, context.Canc
 	return context.WithCancel(ctx)
 }
 
-// RevisionTo is an interceptor's report of reply metadata; nil if it is not needed.
+// RevisionTo returns a function that prints the revision in a reply's metadata, or nil unless verbose is set.
 func (p *Program) RevisionTo(verbose bool) func(metadata.MD) {
 	if !verbose {
 		return nil
@@ -285,13 +286,13 @@ func (p *Program) RevisionTo(verbose bool) func(metadata.MD) {
 }
 
 const (
-	// longestCall is what a call may take when the command has no limit: servers give none more.
+	// longestCall is the timeout of a call if the command has none. No server allows a longer one.
 	longestCall = 10 * time.Minute
-	// reconnecting is how long events that are followed wait for a server that is gone.
+	// reconnecting is how long a followed event stream waits for an unreachable server.
 	reconnecting = time.Minute
 )
 
-// Dial makes a client of the servers at the addresses. Connecting happens with the first call, which reports what goes wrong.
+// Dial returns a client of the servers at the addresses. The first call connects, and reports any failure to do so.
 func (p *Program) Dial(addresses string, verbose bool) (*client.Client, error) {
 	list, err := client.ParseAddresses(addresses)
 	if err != nil {
@@ -303,7 +304,10 @@ func (p *Program) Dial(addresses string, verbose bool) (*client.Client, error) {
 	}
 	p.APIKey.Apply(&cfg)
 	if report := p.RevisionTo(verbose); report != nil {
-		cfg.DialOptions = append(cfg.DialOptions, grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		cfg.DialOptions = append(cfg.DialOptions, grpc.WithUnaryInterceptor(func(
+			ctx context.Context, method string, req, reply any,
+			cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+		) error {
 			var md metadata.MD
 			err := invoke(ctx, method, req, reply, cc, append(opts, grpc.Header(&md))...)
 			report(md)
@@ -344,7 +348,8 @@ func ParseEnum[E ~int32](what, prefix string, names map[int32]string, s string) 
 		if n == 0 {
 			continue
 		}
-		if want == short || want == names[n] || want == "TOOL" && short == "TOOL_INVOCATION" {
+		isAlias := want == "TOOL" && short == "TOOL_INVOCATION"
+		if want == short || want == names[n] || isAlias {
 			return E(n), nil
 		}
 		known = append(known, strings.ToLower(short))
@@ -405,7 +410,9 @@ func (p *Program) TenantName(cmd *cobra.Command, flag string) (string, error) {
 // narrow a key rotation, or block the management of tenants.
 func ignoresTenantVariable(cmd *cobra.Command) bool {
 	group := cmd.Parent().Name()
-	return group == "archive" && cmd.Name() == "rekey" || group == "tenant" && cmd.Name() != "usage"
+	rotatesKeys := group == "archive" && cmd.Name() == "rekey"
+	managesTenants := group == "tenant" && cmd.Name() != "usage"
+	return rotatesKeys || managesTenants
 }
 
 // Usage returns the client of the usage service.

@@ -71,7 +71,8 @@ func (k *ClientKey) ReadFile() (string, error) {
 // checkCredential trims a key and refuses one that a header cannot carry. Its error does not show the key.
 func checkCredential(source, key string) (string, error) {
 	key = strings.TrimSpace(key)
-	if len(key) > maxCredentialBytes || strings.HasPrefix(key, "{") || strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' }) {
+	isInvalid := func(r rune) bool { return r <= ' ' || r > '~' }
+	if len(key) > maxCredentialBytes || strings.HasPrefix(key, "{") || strings.ContainsFunc(key, isInvalid) {
 		return "", fmt.Errorf("%s must hold only the key: at most %d printable ASCII characters, without spaces", source, maxCredentialBytes)
 	}
 	return key, nil
@@ -80,7 +81,8 @@ func checkCredential(source, key string) (string, error) {
 // Apply makes a client send the key.
 func (k *ClientKey) Apply(cfg *client.Config) {
 	if key := k.Key; key != "" {
-		cfg.APIKey, cfg.PlaintextAPIKey = func() (string, error) { return key, nil }, true
+		cfg.APIKey = func() (string, error) { return key, nil }
+		cfg.PlaintextAPIKey = true
 	}
 }
 
@@ -98,7 +100,8 @@ func (p *Program) WarnIfKeyExposed(addresses string) {
 	for _, address := range list {
 		host, _, _ := net.SplitHostPort(address)
 		local := strings.HasPrefix(address, "unix:") || host == "localhost" || net.ParseIP(host).IsLoopback()
-		if !local && p.APIKey.Key != "" && p.TLS.Config == nil && !strings.HasPrefix(address, "https://") {
+		isPlaintext := p.TLS.Config == nil && !strings.HasPrefix(address, "https://")
+		if !local && p.APIKey.Key != "" && isPlaintext {
 			fmt.Fprintln(p.Stderr, "warning: sending the API key without TLS; use --tls or --tls-ca")
 			return
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
-// TLSVariable stands in for --tls.
+// TLSVariable is the environment variable for --tls.
 const TLSVariable = "MEMORY_GRAPH_TLS"
 
 // clientTLS holds the TLS settings of a command that connects to a server.
@@ -50,7 +50,8 @@ func (t *clientTLS) addFlags(cmd *cobra.Command) {
 	}
 }
 
-// load completes the flags from the environment, reads the files and sets t.config. --tls=false ignores the environment.
+// load completes the flags from the environment, reads the files and sets t.Config. --tls=false ignores the
+// environment.
 func (t *clientTLS) load(cmd *cobra.Command, getenv func(string) string) (err error) {
 	flags := cmd.Flags()
 	off := flags.Changed("tls") && !t.enabled

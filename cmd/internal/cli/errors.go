@@ -19,7 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 )
 
-// Explain says what went wrong and, where there is something to do about it, what to do next.
+// Explain returns the text of an error, followed by the next step if there is one.
 func Explain(err error) string {
 	s, attempt, ok := Remote(err)
 	if errors.Is(err, context.Canceled) || ok && s.Code() == codes.Canceled {
@@ -74,7 +74,7 @@ type statusError interface {
 	GRPCStatus() *status.Status
 }
 
-// Remote finds the status that a server, or gRPC on its behalf, answered with, and what was attempted.
+// Remote returns the status from the server or from gRPC, and the text before it, which names the attempted operation.
 func Remote(err error) (s *status.Status, attempt string, ok bool) {
 	var answered statusError
 	if !errors.As(err, &answered) {
@@ -113,7 +113,7 @@ func detail(d any, message string) string {
 	return b.String()
 }
 
-// ReasonOf is why the server says that it refused, in the words of docs/reference/errors.md; empty where it does not say.
+// ReasonOf returns the reason code of a status (docs/reference/errors.md), or "" if it has none.
 func ReasonOf(s *status.Status) string {
 	for _, d := range s.Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {
@@ -123,7 +123,7 @@ func ReasonOf(s *status.Status) string {
 	return ""
 }
 
-// isAbout reports that the error is about something of that type.
+// isAbout reports whether the status names a resource of that type.
 func isAbout(s *status.Status, resourceType string) bool {
 	return slices.ContainsFunc(s.Details(), func(d any) bool {
 		about, ok := d.(*errdetails.ResourceInfo)
@@ -131,7 +131,7 @@ func isAbout(s *status.Status, resourceType string) bool {
 	})
 }
 
-// exhausted is what to do when something is used up: what it is, the reason says.
+// exhausted returns the next step for RESOURCE_EXHAUSTED. The reason names the exhausted resource.
 func exhausted(reason string) string {
 	switch reason {
 	case "READ_TOO_SLOWLY":

@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 )
 
-// MaxInputBytes bounds what is read from a file or standard input: more than a request may have.
+// MaxInputBytes bounds what is read from a file or standard input. It exceeds the size limit of a request.
 const MaxInputBytes = 8 << 20
 
 // StandardInput is the file name, and the text, that stands for standard input.
@@ -46,7 +46,7 @@ func (p *Program) ReadAtMost(name string, most int) (raw []byte, err error) {
 	return raw, nil
 }
 
-// ReadText is readInput for JSON and PEM, which it converts to UTF-8 without a byte order mark.
+// ReadText is ReadInput for JSON and PEM, which it converts to UTF-8 without a byte order mark.
 func (p *Program) ReadText(name string) ([]byte, error) { return p.ReadTextAtMost(name, MaxInputBytes) }
 
 // ReadTextAtMost is ReadText with another limit.
@@ -76,7 +76,8 @@ func (p *Program) TextOrInput(value string) (string, error) {
 	return value, nil
 }
 
-// ReadMessages reads one JSON object, or an array of them, as messages of the contract. list tells which it was.
+// ReadMessages reads one JSON object, or an array of them, as messages of the API. list reports whether it was an
+// array.
 func ReadMessages[M proto.Message](p *Program, file string, fresh func() M) (messages []M, list bool, err error) {
 	raw, err := p.ReadText(file)
 	if err != nil {
@@ -103,7 +104,7 @@ func ReadMessages[M proto.Message](p *Program, file string, fresh func() M) (mes
 	return messages, list, nil
 }
 
-// ReadOne is readMessages for exactly one.
+// ReadOne is ReadMessages for exactly one message.
 func ReadOne[M proto.Message](p *Program, file string, fresh func() M) (M, error) {
 	messages, _, err := ReadMessages(p, file, fresh)
 	if err == nil && len(messages) != 1 {
@@ -122,7 +123,7 @@ func AddFileFlag(cmd *cobra.Command, file *string, what string) {
 	_ = cmd.MarkFlagFilename("file")
 }
 
-// Require marks flags that a command cannot do without.
+// Require marks flags as required.
 func Require(cmd *cobra.Command, names ...string) {
 	for _, n := range names {
 		if err := cmd.MarkFlagRequired(n); err != nil {

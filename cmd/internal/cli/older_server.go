@@ -19,7 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
-// A release added request fields, which older servers ignore.
+// A release describes a version that added request fields, which older servers ignore.
 type release struct {
 	// probe makes the cheapest valid call of a method that came with the release.
 	probe func(context.Context, grpc.ClientConnInterface) error

@@ -20,7 +20,7 @@ func NextPageText(token string) string {
 	return "\nmore: --page-token " + render.Sanitize(token) + "\n"
 }
 
-// InstantText is empty for what has not happened.
+// InstantText formats a timestamp. It returns "" for an unset one.
 func InstantText(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return ""
@@ -28,7 +28,7 @@ func InstantText(t *timestamppb.Timestamp) string {
 	return t.AsTime().UTC().Format(time.RFC3339Nano)
 }
 
-// FormatUint writes a number.
+// FormatUint formats a number in decimal.
 func FormatUint(n uint64) string { return strconv.FormatUint(n, 10) }
 
 // PrintSecret is a command that prints a new random secret.
@@ -50,7 +50,7 @@ func CountIfAny(n int64) string {
 	return fmt.Sprint(n)
 }
 
-// BarWidth is how many columns the bar itself has.
+// BarWidth is the width of a progress bar without its labels, in columns.
 const BarWidth = 30
 
 // PrintWarnings writes warnings to standard error, with control characters escaped.
@@ -63,7 +63,7 @@ func (c *Call) PrintWarnings(warnings []string) {
 	}
 }
 
-// PageText tells how much of the whole a table shows, and how to get the rest.
+// PageText says how many of all results a table shows, and how to get the rest.
 func PageText(shown int, total int64, atLeast bool, next string) string {
 	more := ""
 	if atLeast {

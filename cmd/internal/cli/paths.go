@@ -16,8 +16,8 @@ import (
 // urlScheme matches the start of a URL. A single letter is a Windows drive.
 var urlScheme = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+.-]+://`)
 
-// ExpandLocalPath is expandPath for a setting that cannot upload or download. The file system would take s3://bucket for
-// a directory named "s3:", so a URL is refused, unless it names a local file.
+// ExpandLocalPath is ExpandPath for a setting that cannot upload or download. The file system would take s3://bucket
+// for a directory named "s3:", so a URL is refused, unless it names a local file.
 func (p *Program) ExpandLocalPath(path string) (string, error) {
 	path, err := p.ExpandPath(path)
 	scheme := urlScheme.FindString(path)
@@ -49,9 +49,11 @@ func (p *Program) ExpandPath(path string) (string, error) {
 		return path, nil
 	}
 	home, err := p.HomeDirectory(first)
-	expanded, literal := filepath.Join(home, rest), "./"+path
+	expanded := filepath.Join(home, rest)
+	literal := "./" + path
+	looksLikeFileName := !nested && first != "~" && strings.HasPrefix(first, "~")
 	switch {
-	case err != nil && (Exists(literal) || !nested && first != "~" && first[0] == '~'):
+	case err != nil && (Exists(literal) || looksLikeFileName):
 		return literal, nil // a file name such as ~draft.json
 	case err != nil:
 		return "", fmt.Errorf("expand %s: %w; use an absolute path", path, err)
@@ -118,10 +120,10 @@ func IsDirectory(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// InBucket says whether an argument names a bucket, or a backup in one.
+// InBucket reports whether an argument names a bucket, or a backup in one.
 func InBucket(arg string) bool { return strings.HasPrefix(arg, "s3://") }
 
-// LocalPath is the path that file:///path names; what is no such URL stays as it is.
+// LocalPath returns the path that file:///path names, and any other value unchanged.
 func LocalPath(arg string) string {
 	if u, err := url.Parse(arg); err == nil && u.Scheme == "file" {
 		return u.Path

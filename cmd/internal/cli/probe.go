@@ -37,7 +37,8 @@ func (p *Program) prepareProbe(ctx context.Context, address string) (string, err
 	}
 	target := strings.TrimPrefix(list[0], "https://")
 	host, _, err := net.SplitHostPort(target)
-	if len(list) > 1 || err != nil || host != "localhost" && !net.ParseIP(host).IsLoopback() {
+	isLoopback := host == "localhost" || net.ParseIP(host).IsLoopback()
+	if len(list) > 1 || err != nil || !isLoopback {
 		return "", Usagef("--probe does not verify the server's certificate, so --address must be one loopback address")
 	}
 	p.TLS.Config = detectTLS(ctx, target)

@@ -17,7 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// Clock is the time, for what writes it down.
+// Clock returns the current time, from Now if that is set.
 func (p *Program) Clock() time.Time {
 	if p.Now == nil {
 		return time.Now()
@@ -25,7 +25,7 @@ func (p *Program) Clock() time.Time {
 	return p.Now()
 }
 
-// A Program is one run of memory-graph with its surroundings.
+// A Program is one run of memory-graph, with its streams and environment.
 type Program struct {
 	Version string
 	// Commit is the source revision, or "" if it is unknown.
@@ -40,7 +40,7 @@ type Program struct {
 	Self   string
 	Now    func() time.Time
 	APIKey ClientKey
-	// Started is set when a command's own work begins: errors before are errors of usage.
+	// Started is set when a command's own work begins. Earlier errors are usage errors.
 	Started bool
 	// TLS holds the TLS settings of a command that connects.
 	TLS  clientTLS
@@ -49,7 +49,8 @@ type Program struct {
 	LocalServer LocalServer
 }
 
-// ChooseSubcommand is what a command does that only holds others: it shows its help, and fails, because nothing was done.
+// ChooseSubcommand is the action of a command that only has subcommands. It shows the help, and fails because nothing
+// was done.
 func (p *Program) ChooseSubcommand(cmd *cobra.Command, _ []string) error {
 	cmd.SetOut(p.Stderr)
 	if err := cmd.Help(); err != nil {
@@ -58,7 +59,7 @@ func (p *Program) ChooseSubcommand(cmd *cobra.Command, _ []string) error {
 	return UsageError{errors.New("choose one of the commands above")}
 }
 
-// Group makes a command that only holds others.
+// Group returns a command that only has subcommands.
 func (p *Program) Group(use, short, example string, verbs ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Example: example, Args: cobra.NoArgs, RunE: p.ChooseSubcommand}
 	cmd.AddCommand(verbs...)
@@ -74,7 +75,7 @@ func (e UsageError) Unwrap() error { return e.Err }
 // Usagef formats a [UsageError].
 func Usagef(format string, args ...any) error { return UsageError{fmt.Errorf(format, args...)} }
 
-// TerminalWidth is how many columns standard output has, 0 when it is no terminal.
+// TerminalWidth returns the width of standard output in columns, or 0 if it is not a terminal.
 func (p *Program) TerminalWidth() int {
 	f, ok := p.Stdout.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
@@ -87,7 +88,7 @@ func (p *Program) TerminalWidth() int {
 	return width
 }
 
-// ProgressOnTerminal says whether standard error is a terminal, where a progress bar makes sense.
+// ProgressOnTerminal reports whether standard error is a terminal, and so can show a progress bar.
 func (p *Program) ProgressOnTerminal() bool {
 	f, ok := p.Stderr.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))

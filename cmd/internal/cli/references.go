@@ -40,7 +40,8 @@ func IsUUID(text string) bool {
 	return err == nil
 }
 
-// A resolution holds the records that a reference names in its first matching sense, newest first.
+// A resolution holds the records that a reference matches, newest first. Only the first kind of id or key that matches
+// counts.
 type resolution struct {
 	ref       string
 	matches   []*pb.Reference
@@ -148,8 +149,11 @@ func (c *Call) findSessions(ctx context.Context, ref string) (r resolution, key 
 		}
 	}
 	r, err = c.resolveSessions(ctx, ref)
-	if err != nil || r.matches[0].MatchedBy != matchedByKey || r.olderServer || c.hasOlderAddress(ctx, release4) {
+	if err != nil || r.matches[0].MatchedBy != matchedByKey {
 		return r, "", err
+	}
+	if r.olderServer || c.hasOlderAddress(ctx, release4) {
+		return r, "", nil
 	}
 	return r, ref, nil
 }

@@ -243,15 +243,21 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 	if logger != nil {
 		cfg.Logger = logger.Named("rpc")
 	}
-	cfg.TLS, cfg.HTTP, cfg.Console = c.TLS, c.httpConfig(), c.console.config()
+	cfg.TLS = c.TLS
+	cfg.HTTP = c.httpConfig()
+	cfg.Console = c.console.config()
 	cfg.Console.SignInSecrets = c.Peers.signInSecrets()
-	cfg.UsageMetadataKeys, cfg.SpanContentOff = c.usageMetadataKeys(), !c.spanContent
+	cfg.UsageMetadataKeys = c.usageMetadataKeys()
+	cfg.SpanContentOff = !c.spanContent
 	c.limits.apply(&cfg)
 	cfg.Credentials = c.credentials.api(c.TLS.ClientCAFile != "")
-	cfg.EncryptedAtRest, cfg.BackupKeys = c.Encryption.Keys.Encrypts(), c.Encryption.Keys
-	cfg.SearchOff, cfg.IndexStepBytes = !bool(c.search), c.Memory().indexStep
+	cfg.EncryptedAtRest = c.Encryption.Keys.Encrypts()
+	cfg.BackupKeys = c.Encryption.Keys
+	cfg.SearchOff = !bool(c.search)
+	cfg.IndexStepBytes = c.Memory().indexStep
 	cfg.CallCacheBytes = c.Memory().callCache
-	cfg.Reflection, cfg.Health = c.reflection, c.health
+	cfg.Reflection = c.reflection
+	cfg.Health = c.health
 	return cfg
 }
 

@@ -26,7 +26,8 @@ func (c *Embedding) addFlags(cmd *cobra.Command) {
 		"embedding model; a change embeds all text again (EMBEDDING_MODEL)")
 	f.StringVar(&c.keyFile, "embedding-api-key-file", "", "file with the embedding endpoint's API key (or set the key in "+embeddingKeyVariable+")")
 	f.IntVar(&c.endpoint.BatchSize, "embedding-batch-size", 32, "most texts in one embedding request, 1 to 256 (EMBEDDING_BATCH_SIZE)")
-	c.endpoint.MinSimilarity, c.endpoint.MinRecallSimilarity = 0.4, 0.3
+	c.endpoint.MinSimilarity = 0.4
+	c.endpoint.MinRecallSimilarity = 0.3
 	c.endpoint.CalibrateRecall = true
 	f.Var(similarityFlag{&c.endpoint}, "embedding-min-similarity", "cosine similarity from which a node is a hit without a word "+
 		"of the query, 0 to 1; unless it is set, recall adapts to the model (EMBEDDING_MIN_SIMILARITY)")
@@ -43,7 +44,8 @@ func (f similarityFlag) String() string {
 
 func (f similarityFlag) Set(text string) error {
 	floor, err := strconv.ParseFloat(text, 64)
-	f.endpoint.MinSimilarity, f.endpoint.MinRecallSimilarity = floor, floor
+	f.endpoint.MinSimilarity = floor
+	f.endpoint.MinRecallSimilarity = floor
 	f.endpoint.CalibrateRecall = false
 	return err
 }

@@ -61,7 +61,8 @@ func (c *Encryption) load() (err error) {
 func (c *Encryption) warnings(dataDir string) []string {
 	file, fileErr := filepath.Abs(c.keyFile)
 	dir, dirErr := filepath.Abs(dataDir)
-	if c.keyFile == "" || fileErr != nil || dirErr != nil || !strings.HasPrefix(file, dir+string(filepath.Separator)) {
+	hasBothPaths := c.keyFile != "" && fileErr == nil && dirErr == nil
+	if !hasBothPaths || !strings.HasPrefix(file, dir+string(filepath.Separator)) {
 		return nil
 	}
 	return []string{"--" + EncryptionKeyFileFlag + " is inside the data directory: anyone who has the disk has the key"}

@@ -33,7 +33,8 @@ func (c *Config) addHTTPFlags(cmd *cobra.Command) {
 func (c *Config) httpConfig() rpc.HTTPConfig {
 	clean := func(list []string) []string { return strings.Fields(strings.Join(list, " ")) }
 	cfg := c.http
-	cfg.AllowedHosts, cfg.CORSOrigins = clean(cfg.AllowedHosts), clean(cfg.CORSOrigins)
+	cfg.AllowedHosts = clean(cfg.AllowedHosts)
+	cfg.CORSOrigins = clean(cfg.CORSOrigins)
 	cfg.BasePath = c.BasePath()
 	return cfg
 }

@@ -53,7 +53,8 @@ func (s *HTTPServer) readKeys(getenv func(string) string) (inbound.Keys, error) 
 	}
 	if text == "" && s.keyFile == "" {
 		host, _, err := net.SplitHostPort(s.Addr)
-		if ip := net.ParseIP(host); err == nil && host != "localhost" && (ip == nil || !ip.IsLoopback()) {
+		isLocal := host == "localhost" || net.ParseIP(host).IsLoopback()
+		if err == nil && !isLocal {
 			return inbound.Keys{}, fmt.Errorf("--addr %s is reachable from other hosts, but no API key is set: "+
 				"use --api-key-file or set %s", s.Addr, s.KeyVariable)
 		}

@@ -46,8 +46,12 @@ func fromImage(cmd *cobra.Command, getenv func(string) string, from Origins) err
 func keepImageData(dir *string, getenv func(string) string, from Origins) (warnings []string) {
 	imageDir := getenv(DefaultDataDirVariable)
 	origin := from["data-dir"]
-	byFlag := strings.HasPrefix(origin, "flag ") || from[flagConfig] != "" && !strings.HasPrefix(origin, "environment ")
-	if imageDir == "" || byFlag || !holdsNode(imageDir) || sameDirectory(imageDir, *dir) {
+	byConfigFlag := from[flagConfig] != "" && !strings.HasPrefix(origin, "environment ")
+	byFlag := strings.HasPrefix(origin, "flag ") || byConfigFlag
+	if imageDir == "" || byFlag {
+		return nil
+	}
+	if !holdsNode(imageDir) || sameDirectory(imageDir, *dir) {
 		return nil
 	}
 	if holdsNode(*dir) {

@@ -65,11 +65,16 @@ func (l *limits) addFlags(cmd *cobra.Command) {
 
 // apply copies the limits of the gRPC service into c.
 func (l *limits) apply(c *rpc.Config) {
-	c.MaxConnections, c.MaxPerAddress = l.maxConnections, l.maxPerAddress
-	c.ConnectionIdle, c.ConnectionAge = l.connectionIdle, l.connectionAge
+	c.MaxConnections = l.maxConnections
+	c.MaxPerAddress = l.maxPerAddress
+	c.ConnectionIdle = l.connectionIdle
+	c.ConnectionAge = l.connectionAge
 	c.AuditRetention = l.auditRetention
-	c.MaxCalls, c.MaxSnapshots = l.maxCalls, l.maxSnapshots
+	c.MaxCalls = l.maxCalls
+	c.MaxSnapshots = l.maxSnapshots
 	c.MaxBatches = l.maxBatches
-	c.RequestTimeout, c.StallTimeout = l.requestTimeout, l.stallTimeout
-	c.RequestBudget, c.PartialBudget = int64(l.requestMemory), int64(l.partialMemory)
+	c.RequestTimeout = l.requestTimeout
+	c.StallTimeout = l.stallTimeout
+	c.RequestBudget = int64(l.requestMemory)
+	c.PartialBudget = int64(l.partialMemory)
 }

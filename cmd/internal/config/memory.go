@@ -84,14 +84,17 @@ func (m *memory) detect(root fs.FS, goMemLimit string) (warnings []string) {
 	}
 	m.physical = physicalMemory(root)
 	if n := cgroupMemoryLimit(root); n > 0 {
-		m.detected, m.source = n, "the cgroup limit of "+formatSize(n)
+		m.detected = n
+		m.source = "the cgroup limit of " + formatSize(n)
 	}
 	n, ok := parseSize(goMemLimit)
 	if !ok {
 		n, ok = parseSize(strings.TrimSuffix(goMemLimit, "B"))
 	}
-	if ok && n < math.MaxInt64-unmanagedBytes && (m.detected == 0 || n+unmanagedBytes < m.detected) {
-		m.detected, m.source = n+unmanagedBytes, "GOMEMLIMIT="+goMemLimit
+	isLimited := ok && n < math.MaxInt64-unmanagedBytes
+	if isLimited && (m.detected == 0 || n+unmanagedBytes < m.detected) {
+		m.detected = n + unmanagedBytes
+		m.source = "GOMEMLIMIT=" + goMemLimit
 	}
 	if m.detected > 0 && m.detected < minMemory {
 		m.detected = minMemory
@@ -140,7 +143,8 @@ func (m *memory) divide() MemoryPlan {
 		memTable: store.DefaultMemTableBytes, logCache: maxLogCache, requests: rpc.DefaultRequestBudget,
 	}
 	if m.limit == 0 {
-		p.Total, p.Source = Size(m.detected), m.source
+		p.Total = Size(m.detected)
+		p.Source = m.source
 	}
 	if p.Total == 0 {
 		return p
@@ -178,8 +182,10 @@ func (c *Config) Memory() MemoryPlan { return c.memory.plan() }
 
 // applyTo sizes the caches of a node.
 func (p MemoryPlan) applyTo(node *cluster.Config) {
-	node.Store.CacheBytes, node.Store.MemTableBytes = int64(p.Cache), uint64(p.memTable)
-	node.LogCacheBytes, node.AppendEntries = int(p.logCache), p.appendEntries
+	node.Store.CacheBytes = int64(p.Cache)
+	node.Store.MemTableBytes = uint64(p.memTable)
+	node.LogCacheBytes = int(p.logCache)
+	node.AppendEntries = p.appendEntries
 }
 
 // deriveMemory resolves --memory, and sizes the request budgets that have not been set explicitly.

@@ -43,7 +43,8 @@ func (c *Observatory) addFlags(cmd *cobra.Command) {
 // credentials for OTEL_EXPORTER_OTLP_ENDPOINT, which may be another host.
 func (c *Observatory) resolve(env *otelEnv) {
 	if c.url != "" && c.format == string(observatory.OTLP) {
-		c.serviceName, c.header = env.serviceName(), env.headers("OTEL_EXPORTER_OTLP_LOGS_HEADERS")
+		c.serviceName = env.serviceName()
+		c.header = env.headers("OTEL_EXPORTER_OTLP_LOGS_HEADERS")
 	}
 }
 
@@ -64,8 +65,11 @@ func (c *Observatory) NewSender(cfg observatory.Config) (*observatory.Sender, er
 		}
 		return nil, nil
 	}
-	cfg.Host.URL, cfg.Format, cfg.JSON = c.url, format, render.EventJSON
-	cfg.ServiceName, cfg.Header = c.serviceName, c.header
+	cfg.Host.URL = c.url
+	cfg.Format = format
+	cfg.JSON = render.EventJSON
+	cfg.ServiceName = c.serviceName
+	cfg.Header = c.header
 	sender, err := observatory.New(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("--observatory-url: %w", err)

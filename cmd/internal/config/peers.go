@@ -106,8 +106,10 @@ func (c *Peers) AddFlags(cmd *cobra.Command) {
 
 // Enabled reports whether the node has peers. Any peer setting enables them, so that none is silently ignored.
 func (c *Peers) Enabled() bool {
-	return c.PeerAddr != "" || c.PeerListen != "" || c.GossipAddr != "" || c.GossipListen != "" || len(c.Join) > 0 ||
-		c.BootstrapExpect != 0 || c.ReadReplica || c.SecretFile != "" || c.secretsFromEnv || c.HasCertificates()
+	hasAddress := c.PeerAddr != "" || c.PeerListen != "" || c.GossipAddr != "" || c.GossipListen != ""
+	joinsCluster := len(c.Join) > 0 || c.BootstrapExpect != 0 || c.ReadReplica
+	hasCredentials := c.SecretFile != "" || c.secretsFromEnv || c.HasCertificates()
+	return hasAddress || joinsCluster || hasCredentials
 }
 
 // HasCertificates reports whether the operator supplies certificates for the peer port.
@@ -270,7 +272,9 @@ func (c *Peers) checkBootstrap(server *Config) error {
 		return nil
 	}
 	meta, err := identity.Load(identity.Folder(server.DataDir))
-	isNew := errors.Is(err, identity.ErrNone) || errors.Is(err, fs.ErrNotExist) || err == nil && meta.Waits()
+	hasNoIdentity := errors.Is(err, identity.ErrNone) || errors.Is(err, fs.ErrNotExist)
+	awaitsCluster := err == nil && meta.Waits()
+	isNew := hasNoIdentity || awaitsCluster
 	if !isNew {
 		return nil // the node restarts from its data, or cluster.Open reports what is wrong with the directory
 	}
@@ -321,8 +325,7 @@ func splitAddress(address, port string) (host, digits string, err error) {
 // isLoopback reports whether the host of an address is localhost or a loopback IP.
 func isLoopback(address string) bool {
 	host, _, err := splitAddress(address, DefaultPeerPort)
-	ip := net.ParseIP(host)
-	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
+	return err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
 }
 
 // Values of --raft-timing.

@@ -85,7 +85,8 @@ func collectorURL(endpoint string, insecure bool) (u *url.URL, ok bool) {
 		endpoint = scheme + endpoint
 	}
 	u, err := url.Parse(endpoint)
-	return u, err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && u.User == nil
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	return u, isHTTP && u.Host != "" && u.User == nil
 }
 
 // isBaseURL reports whether tracesPath must be appended to an OTLP/HTTP endpoint. The specification decides for the

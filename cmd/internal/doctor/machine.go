@@ -149,8 +149,10 @@ func timeFsyncs(ctx context.Context, dir string) (samples []time.Duration, err e
 		defer func() { err = errors.Join(err, os.Remove(file.Name())) }()
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	block, end := make([]byte, 4<<10), time.Now().Add(fsyncDuration)
-	for len(samples) == 0 || len(samples) < fsyncSamples && time.Now().Before(end) && ctx.Err() == nil {
+	block := make([]byte, 4<<10)
+	end := time.Now().Add(fsyncDuration)
+	wantsMore := func() bool { return len(samples) < fsyncSamples && time.Now().Before(end) && ctx.Err() == nil }
+	for len(samples) == 0 || wantsMore() {
 		start := time.Now()
 		if _, err := file.Write(block); err != nil {
 			return nil, err

@@ -138,7 +138,7 @@ func (d *doctor) backups(ctx context.Context) []Finding {
 	return one(checkBackupAge(all, d.node.status.GetLineage(), c.Interval, d.Now()))
 }
 
-// checkBackupAge judges the newest verified backup of a lineage, or of any if lineage is empty.
+// checkBackupAge checks the age of the newest verified backup of a lineage, or of any if lineage is empty.
 func checkBackupAge(all []depot.Backup, lineage string, interval time.Duration, now time.Time) Finding {
 	const look = `search the leader's log for "scheduled backup failed", and check that memory-graph cluster jobs shows backups running`
 	all = slices.DeleteFunc(all, func(b depot.Backup) bool { return b.Verdict != depot.Good || lineage != "" && b.Lineage != lineage })

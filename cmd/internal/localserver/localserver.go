@@ -168,7 +168,10 @@ func (c *Client) start(serverLock *os.File) (err error) {
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
 	cmd := exec.Command(self, c.args...) // #nosec G204 -- this program
-	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = string(c.dir), ready, log, []*os.File{serverLock}
+	cmd.Dir = string(c.dir)
+	cmd.Stdout = ready
+	cmd.Stderr = log
+	cmd.ExtraFiles = []*os.File{serverLock}
 	detach(cmd)
 	if err := cmd.Start(); err != nil {
 		return err

@@ -18,7 +18,8 @@ var genAIAmounts = [...]string{"input_mtok", "output_mtok", "cache_read_mtok", "
 
 // genAIMakers are the providers whose prices apply to a name without a provider, in order of precedence.
 var genAIMakers = []string{
-	"anthropic", "openai", "google", "mistral", "cohere", "deepseek", "x-ai", "voyageai", "moonshotai", "minimax", "zhipuai", "perplexity", "aws",
+	"anthropic", "openai", "google", "mistral", "cohere", "deepseek", "x-ai", "voyageai", "moonshotai", "minimax",
+	"zhipuai", "perplexity", "aws",
 }
 
 // readGenAI reads the data.json of genai-prices. A maker's model gets the names that its rule spells out; the model of
@@ -90,9 +91,10 @@ func (f *File) genAISheets(name string, model map[string]any) (map[string]sheet,
 			when, prices := object(object(variant)["when"]), object(object(variant)["prices"])
 			service := cmp.Or(text(when["service_tier"]), text(when["processing"]), text(when["speed"]))
 			from, ok := f.startDate(name, variant)
+			beginsInPeriod := i == len(dates)-1 || from < dates[i+1]
 			if service == "" || len(when) > 1 {
 				f.warn(name, "models with a price left out, because its condition is not a service tier")
-			} else if ok && len(prices) > 0 && (i == len(dates)-1 || from < dates[i+1]) {
+			} else if ok && len(prices) > 0 && beginsInPeriod {
 				byService[service] = map[string]any{}
 				maps.Copy(byService[service], standard[date])
 				maps.Copy(byService[service], prices)

@@ -100,7 +100,9 @@ func liteLLMSheet(entry map[string]any) (sheet, error) {
 	base := s[condition{}].or(amounts{2: cached, 4: perCall})
 	whole := sheet{condition{}: base}
 	for c, a := range s {
-		if a[5] == nil && base[5] != nil && a[0] != nil && base[0] != nil && *base[0] > 0 { // it scales with the input
+		lacksHourPrice := a[5] == nil && base[5] != nil
+		hasInputPrices := a[0] != nil && base[0] != nil && *base[0] > 0
+		if lacksHourPrice && hasInputPrices { // the price of one-hour cache creation scales with that of the input
 			a[5] = new(*base[5] / *base[0] * *a[0])
 		}
 		if a[0] != nil || a[1] != nil {

@@ -58,7 +58,8 @@ func Read(raw []byte) (*File, error) {
 	case top["prices"] == nil && slices.ContainsFunc(slices.Collect(maps.Values(top)), func(v any) bool { return object(v) != nil }):
 		err = f.readLiteLLM(top)
 	default:
-		if raw = bytes.TrimSpace(raw); isList && top == nil {
+		raw = bytes.TrimSpace(raw)
+		if isList && top == nil {
 			raw = raw[1 : len(raw)-1]
 		}
 		err = protojson.Unmarshal(raw, f.Request)
@@ -74,7 +75,8 @@ func Read(raw []byte) (*File, error) {
 // CheckCurrency refuses to mix the file with a table in another currency.
 func (f *File) CheckCurrency(table *pb.PriceTable) error {
 	setsCurrency := f.Request.Currency != "" && len(table.GetPrices()) == 0
-	if f.currency == "" || table.GetCurrency() == "" || f.currency == table.GetCurrency() || setsCurrency {
+	isUnstated := f.currency == "" || table.GetCurrency() == ""
+	if isUnstated || f.currency == table.GetCurrency() || setsCurrency {
 		return nil
 	}
 	return fmt.Errorf("its prices are in %.8q, and the price table is in %s", f.currency, table.GetCurrency())

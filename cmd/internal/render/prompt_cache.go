@@ -44,7 +44,8 @@ func CacheReport(r *pb.CacheReport) string {
 	hasUnknown := false
 	for _, c := range append(slices.Clip(r.GetCauses()), r.GetTotal()) {
 		lost := integer(c.GetLostTokens())
-		if c.GetLostTokens() == 0 && (c.GetCause() == "unknown" || c.GetCause() == "" && hasUnknown) {
+		isTotalWithUnknown := c.GetCause() == "" && hasUnknown
+		if c.GetLostTokens() == 0 && (c.GetCause() == "unknown" || isTotalWithUnknown) {
 			lost = "unknown"
 			hasUnknown = true
 		}

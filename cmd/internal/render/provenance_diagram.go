@@ -57,7 +57,9 @@ func ProvenanceMermaid(p *pb.ProvenanceResponse) string {
 func escapeMermaid(s string) string {
 	var b strings.Builder
 	for _, r := range s {
-		if r > unicode.MaxASCII && r != '°' && r != '¶' || unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune(" ,?'()", r) {
+		isSafeNonASCII := r > unicode.MaxASCII && r != '°' && r != '¶'
+		isAlphanumeric := unicode.IsLetter(r) || unicode.IsDigit(r)
+		if isSafeNonASCII || isAlphanumeric || strings.ContainsRune(" ,?'()", r) {
 			b.WriteRune(r)
 		} else {
 			fmt.Fprintf(&b, "#%d;", r)

@@ -157,7 +157,8 @@ func (d *provenanceDrawer) drawBranch(b *provenanceBranch, branch, below, sessio
 	if b.edge != nil {
 		head += relationPhrase(b.edge, d.downstream)
 		if b.edge.GetInferred() {
-			head, d.inferred = head+"?", true
+			head = head + "?"
+			d.inferred = true
 		}
 		head += " "
 	}

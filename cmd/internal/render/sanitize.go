@@ -118,7 +118,8 @@ func escapeHidden(raw []byte, large func(rune) string) []byte {
 // QuoteValue formats a value of the ready line. It uses Go quoting if the value is empty or contains whitespace, a
 // quote or an unsafe character.
 func QuoteValue(s string) string {
-	if s == "" || strings.ContainsFunc(s, func(r rune) bool { return IsUnsafe(r) || unicode.IsSpace(r) || r == '"' }) {
+	needsQuotes := func(r rune) bool { return IsUnsafe(r) || unicode.IsSpace(r) || r == '"' }
+	if s == "" || strings.ContainsFunc(s, needsQuotes) {
 		return strconv.QuoteToGraphic(s)
 	}
 	return s

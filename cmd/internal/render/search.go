@@ -70,7 +70,9 @@ func (o SearchOptions) hit(hit *pb.SearchHit, indent string) string {
 	if o.Explain {
 		var shares []string
 		signals := hit.GetSignals()
-		for _, name := range slices.SortedStableFunc(slices.Values(slices.Sorted(maps.Keys(signals))), func(a, b string) int { return cmp.Compare(signals[b], signals[a]) }) {
+		names := slices.Sorted(maps.Keys(signals))
+		slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(signals[b], signals[a]) })
+		for _, name := range names {
 			shares = append(shares, fmt.Sprintf("%s %.2f", Sanitize(name), signals[name]))
 		}
 		lines = append(lines, indent+margin+"= "+strings.Join(shares, " + "))
@@ -83,9 +85,11 @@ func (o SearchOptions) wrap(label string, hit *pb.SearchHit, width int) (lines [
 	line, word := label, ""
 	endWord := func() {
 		if line != "" && DisplayWidth(line+" "+word) > width {
-			lines, line = append(lines, line), ""
+			lines = append(lines, line)
+			line = ""
 		}
-		line, word = strings.TrimSpace(line+" "+word), ""
+		line = strings.TrimSpace(line + " " + word)
+		word = ""
 	}
 	const bold, plain = "\x1b[1m", "\x1b[0m"
 	for i, r := range []rune(hit.GetSnippet()) {

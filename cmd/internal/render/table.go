@@ -22,7 +22,8 @@ func TableWithCellWidth(heading []string, rows [][]string, maxWidth int) string 
 	style := table.StyleLight
 	style.Options = table.OptionsNoBordersAndSeparators
 	style.Format.Header = text.FormatUpper
-	style.Box.PaddingLeft, style.Box.PaddingRight = "", "  "
+	style.Box.PaddingLeft = ""
+	style.Box.PaddingRight = "  "
 	t.SetStyle(style)
 	t.AppendHeader(tableRow(heading, maxWidth))
 	for _, r := range rows {

@@ -197,7 +197,8 @@ func UsageTable(groupBy []string, reply *pb.UsageResponse) string {
 		}
 		rows = append(rows, append(labels, cells(r)...))
 	}
-	if len(rows) > 1 || reply.GetTruncated() || len(groupBy) > 0 && total.GetOtherFailures() > 0 {
+	hasUngroupedFailures := len(groupBy) > 0 && total.GetOtherFailures() > 0
+	if len(rows) > 1 || reply.GetTruncated() || hasUngroupedFailures {
 		rows = append(rows, slices.Concat([]string{"total"}, make([]string, max(0, len(groupBy)-1)), cells(total)))
 	}
 	optional := []string{"lost tokens", "lost cost", "other failures", "scores"}
@@ -257,12 +258,15 @@ func SessionSummaryTable(sessions []*pb.SessionSummary) string {
 func SessionSummaryFields(s *pb.SessionSummary) string {
 	u := s.GetUsage()
 	return Fields("id", s.GetId(), "state", s.GetState(), "started", Timestamp(s.GetStartedAt()), "last activity", Timestamp(s.GetLastActivityAt()),
-		"turns", integer(s.GetTurns()), "calls", fmt.Sprintf("%d (%d failed, %d unpriced)", u.GetCalls(), u.GetFailedCalls(), u.GetUnpricedCalls()),
+		"turns", integer(s.GetTurns()),
+		"calls", fmt.Sprintf("%d (%d failed, %d unpriced)", u.GetCalls(), u.GetFailedCalls(), u.GetUnpricedCalls()),
 		"input tokens", tokensText(u, u.GetPromptTokens()), "output tokens", tokensText(u, u.GetCompletionTokens()),
 		"embeddings", fmt.Sprintf("%d (%s tokens)", u.GetEmbeddingCalls(), embeddedTokensText(u)), "rerankings", integer(u.GetRerankCalls()),
 		"cost", withCurrency(costText(u), u.GetCurrency()),
 		"tool calls", fmt.Sprintf("%d (%d failed)", u.GetToolCalls(), u.GetToolFailures()), "models", strings.Join(s.GetModels(), ", "),
 		"agents", strings.Join(s.GetAgents(), ", "), "tools", strings.Join(s.GetTools(), ", "), "metadata", KeyValues(s.GetMetadata()),
-		"environments", strings.Join(s.GetEnvironments(), ", "), "releases", strings.Join(s.GetReleases(), ", "), "tags", strings.Join(s.GetTags(), ", "),
+		"environments", strings.Join(s.GetEnvironments(), ", "),
+		"releases", strings.Join(s.GetReleases(), ", "),
+		"tags", strings.Join(s.GetTags(), ", "),
 		"scores", scoreSummaryText(s.GetScores()), "first prompt", oneLine(s.GetFirstPrompt()))
 }

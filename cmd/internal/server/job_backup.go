@@ -47,7 +47,8 @@ type backupJob struct {
 
 // open connects to the backup repository and creates the scheduler.
 func (d *backupJob) open(cfg *config.Config, metrics *telemetry.Metrics, logger hclog.Logger) (err error) {
-	d.version, d.keys = cfg.Version, cfg.Encryption.Keys
+	d.version = cfg.Version
+	d.keys = cfg.Encryption.Keys
 	c := cfg.Backups
 	if c.To == "" {
 		return nil
@@ -65,7 +66,8 @@ func (d *backupJob) open(cfg *config.Config, metrics *telemetry.Metrics, logger 
 	case cfg.InMemory:
 		v.dir = os.TempDir()
 	default:
-		v.dir, v.checkSpace = cfg.DataDir, d.checkFreeSpace
+		v.dir = cfg.DataDir
+		v.checkSpace = d.checkFreeSpace
 	}
 	v.dir = filepath.Join(v.dir, "verify-"+d.node.Identity().NodeID)
 	// A process that was killed during a verification leaves the directory behind.
@@ -161,7 +163,9 @@ func (v backupVerifier) verify(ctx context.Context, in io.Reader) (text string, 
 		"--scratch", v.dir, "--output", string(render.FormatJSON), "-")
 	from := &spaceCheckingReader{in: in, checkSpace: v.checkSpace}
 	var out, errs bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = from, &out, &errs
+	cmd.Stdin = from
+	cmd.Stdout = &out
+	cmd.Stderr = &errs
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // leave the other cores to requests
 	// The child gets this process's keys: the key file may have changed since the start, or have been a pipe.
 	cmd.Env = append(cmd.Env, config.EncryptionKeyFileVariable+"=", config.EncryptionKeyVariable+"="+v.keys.Reveal())

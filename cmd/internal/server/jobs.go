@@ -98,7 +98,9 @@ func (j *leaderJobs) prepare() (err error) {
 // open creates the job runner of node. Only the first call has an effect. No job runs before start.
 func (j *leaderJobs) open(node *cluster.Node) {
 	j.opening.Do(func() {
-		j.node, j.backups.node, j.backups.before = node, node, j.beforeBackup
+		j.node = node
+		j.backups.node = node
+		j.backups.before = j.beforeBackup
 		var all []jobs.Job
 		if j.registry != nil {
 			all = append(all, newRegistryJob(node, j.registry, j.logger))
@@ -164,7 +166,8 @@ func (j *leaderJobs) optional(d jobs.Duty) jobs.Duty {
 // start opens the vault and the backup repository, and starts the runner. From then until stop, the jobs run whenever
 // this node is the leader.
 func (j *leaderJobs) start(server *rpc.Server) error {
-	j.server, j.metrics = server, server.Metrics()
+	j.server = server
+	j.metrics = server.Metrics()
 	dataDir := j.config.DataDir
 	if j.config.InMemory {
 		dataDir = ""
@@ -173,7 +176,8 @@ func (j *leaderJobs) start(server *rpc.Server) error {
 	if err != nil {
 		return err
 	}
-	j.vault, j.sessions = v, server.Archives()
+	j.vault = v
+	j.sessions = server.Archives()
 	j.eraser = &erasure.Worker{
 		Graph: server.Erasures(), Members: erasureMembers{j.node}, Interval: time.Second, Now: time.Now,
 		Listeners: j.erasureListeners(), Logger: j.logger.Named("erasure"), OnResult: j.results(jobs.Erasure),

@@ -95,7 +95,9 @@ func apiAddress(c *config.Config, ports *listeners) string {
 // configure adds the peer settings to the node's configuration. admin, jobs and plugins will serve requests from peers.
 func (p *peering) configure(c cluster.Config, admin *nodeapi.Admin, jobs *leaderJobs, plugins *pluginRuntime) cluster.Config {
 	if p != nil {
-		p.admin, p.jobs, p.plugins = admin, jobs, plugins
+		p.admin = admin
+		p.jobs = jobs
+		p.plugins = plugins
 		c.Peers = &cluster.PeersConfig{Open: p.openPort, Register: p.register, ReadReplica: p.config.ReadReplica}
 	}
 	return c

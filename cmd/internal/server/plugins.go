@@ -65,7 +65,8 @@ func (p *pluginRuntime) open(node *cluster.Node) error {
 func (p *pluginRuntime) prepare(node *cluster.Node) (err error) {
 	dir, cache := "", ""
 	if !p.config.InMemory {
-		dir, cache = filepath.Join(p.config.DataDir, modulesDir), filepath.Join(p.config.DataDir, compiledDir)
+		dir = filepath.Join(p.config.DataDir, modulesDir)
+		cache = filepath.Join(p.config.DataDir, compiledDir)
 		cache = preparePluginCache(cache, p.logger)
 	}
 	c, nodeID := p.config.Plugins, node.Identity().NodeID

@@ -93,7 +93,9 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 		return err
 	}
 	nodeConfig := cfg.Node(logger, failed.report)
-	nodeConfig.Events, nodeConfig.Totals, nodeConfig.Store.MaxOpenFiles = nodeEvents(counts, admin), counts.Totals, files.tables
+	nodeConfig.Events = nodeEvents(counts, admin)
+	nodeConfig.Totals = counts.Totals
+	nodeConfig.Store.MaxOpenFiles = files.tables
 	nodeConfig.OptionalJobs = jobs.missingSettings()
 	nodeConfig.CheckPlugins = plugins.check
 	node, err := cluster.Open(peers.configure(nodeConfig, admin, jobs, plugins))
@@ -112,8 +114,11 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	defer plugins.stop()
 
 	api := apiConfig(cfg, node, plugins, jobs, logger)
-	api.Cluster, api.Members = admin.Forwarding(), memberMetrics(node, admin, peers.certificateExpiry)
-	api.Events, api.Awaits, api.EncryptionStatus = counts, peers.awaitsVote, admin.EncryptionStatus
+	api.Cluster = admin.Forwarding()
+	api.Members = memberMetrics(node, admin, peers.certificateExpiry)
+	api.Events = counts
+	api.Awaits = peers.awaitsVote
+	api.EncryptionStatus = admin.EncryptionStatus
 	api.Senders = peers.sharedSenders()
 	files.limitClients(&api, logger)
 	if api.Tracing, err = openTracing(ctx, cfg, api.NodeID, logger); err != nil {
@@ -172,14 +177,20 @@ func serveUntilStopped(ctx context.Context, node *cluster.Node, at Endpoints, op
 func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, jobs *leaderJobs, logger hclog.Logger) rpc.Config {
 	api := c.API(logger)
 	if !c.InMemory {
-		api.Disk, api.Limit = diskMetrics(node), node.Limit
+		api.Disk = diskMetrics(node)
+		api.Limit = node.Limit
 	}
 	api.InTouch = node.InTouch
 	api.WaitLogApplied = node.WaitLogApplied
-	api.Fit, api.Unfit = node.Fit, func() error { return nodeapi.LogError(node.Unfit()) }
-	api.NodeID, api.History = node.Identity().NodeID, node
-	api.Plugins, api.Fleet = plugins.host, plugins.fleet
-	api.Registry, api.Embedding, api.Extraction = jobs.registryService(), jobs.embedding, jobs.extraction
+	api.Fit = node.Fit
+	api.Unfit = func() error { return nodeapi.LogError(node.Unfit()) }
+	api.NodeID = node.Identity().NodeID
+	api.History = node
+	api.Plugins = plugins.host
+	api.Fleet = plugins.fleet
+	api.Registry = jobs.registryService()
+	api.Embedding = jobs.embedding
+	api.Extraction = jobs.extraction
 	api.Evaluation = jobs.evaluation
 	api.Commands = consoleCommands()
 	setScoreRuleRunner(&api)

@@ -23,7 +23,8 @@ func openTracing(ctx context.Context, cfg *config.Config, node string, logger hc
 	if export.Endpoint == "" {
 		return nil, nil
 	}
-	export.Version, export.Node = cfg.Version, node
+	export.Version = cfg.Version
+	export.Node = node
 	otel.SetLogger(logr.New(sdkLog{logger, new(atomic.Uint32)}))
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { logger.Warn("tracing error", "error", err) }))
 	return tracing.Open(ctx, export)

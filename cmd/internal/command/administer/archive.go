@@ -23,7 +23,8 @@ func newArchiveCommand(p *cli.Program) *cobra.Command {
 		`  memory-graph archive now 0190f3c2-7e1a-7c3b-9d4e-5f6071829304
   memory-graph archive list
   memory-graph archive restore 0190f3c2-7e1a-7c3b-9d4e-5f6071829304`,
-		newArchiveNowCommand(p), newArchiveRunCommand(p), newArchiveVerifyCommand(p), newArchiveRekeyCommand(p), newArchiveListCommand(p), newArchiveShowCommand(p), newArchiveRestoreCommand(p), newArchiveDeleteCommand(p),
+		newArchiveNowCommand(p), newArchiveRunCommand(p), newArchiveVerifyCommand(p), newArchiveRekeyCommand(p),
+		newArchiveListCommand(p), newArchiveShowCommand(p), newArchiveRestoreCommand(p), newArchiveDeleteCommand(p),
 		newHoldCommand(p), newReleaseCommand(p), newDueCommand(p), newPolicyCommand(p))
 }
 
@@ -40,7 +41,7 @@ in the meantime is not evicted. SESSION is a full id. The state "removed" in the
 	})
 }
 
-// eachSession does something with one session after the other.
+// eachSession returns a command body that handles each session argument in turn.
 func eachSession(do func(ctx context.Context, c *cli.Call, id string) error) func(context.Context, *cli.Call, []string) error {
 	return func(ctx context.Context, c *cli.Call, ids []string) error {
 		for _, id := range ids {
@@ -108,7 +109,7 @@ stay in the graph, and ` + "`archive list`" + ` shows why.`,
 	})
 }
 
-// untilDone tells how far something is that is done with many archives.
+// untilDone reports the progress of an operation on many archives, and prints its totals.
 func untilDone(c *cli.Call, stream grpc.ServerStreamingClient[pb.ArchiveProgress], done string) error {
 	last := &pb.ArchiveProgress{}
 	for {
@@ -170,7 +171,9 @@ func newArchiveVerifyCommand(p *cli.Program) *cobra.Command {
 }
 
 func newArchiveListCommand(p *cli.Program) *cobra.Command {
-	limit, token, held := int32(0), "", false
+	limit := int32(0)
+	token := ""
+	held := false
 	return p.Client(cli.Verb{
 		Use: "list", Short: "List archives", Args: cobra.NoArgs, Kind: cli.Plain,
 		Example: "  memory-graph archive list --limit 1000 -o json",
@@ -184,7 +187,10 @@ func newArchiveListCommand(p *cli.Program) *cobra.Command {
 			return cli.ShowReply(ctx, c, c.Archives.List, req, func(r *pb.ListArchivesResponse) string {
 				var rows [][]string
 				for _, a := range r.GetArchives() {
-					rows = append(rows, []string{a.GetSessionId(), a.GetState(), cli.InstantText(a.GetChangedAt()), cli.FormatUint(uint64(a.GetNodes())), a.GetHold(), a.GetProblem()})
+					rows = append(rows, []string{
+						a.GetSessionId(), a.GetState(), cli.InstantText(a.GetChangedAt()),
+						cli.FormatUint(uint64(a.GetNodes())), a.GetHold(), a.GetProblem(),
+					})
 				}
 				heading := []string{"session", "state", "since", "nodes", "legal hold", "problem"}
 				return render.Table(heading, rows) + cli.NextPageText(r.GetNextPageToken())
@@ -210,8 +216,17 @@ func newArchiveShowCommand(p *cli.Program) *cobra.Command {
 }
 
 func archiveText(a *pb.SessionArchive) string {
-	return render.Fields("session", a.GetSessionId(), "state", a.GetState(), "since", cli.InstantText(a.GetChangedAt()), "archive", a.GetArchiveId(),
-		"nodes", cli.FormatUint(uint64(a.GetNodes())), "edges", cli.FormatUint(uint64(a.GetEdges())), "sha256", a.GetSha256(), "policy", a.GetPolicy(), "legal hold", a.GetHold(), "problem", a.GetProblem())
+	return render.Fields(
+		"session", a.GetSessionId(),
+		"state", a.GetState(),
+		"since", cli.InstantText(a.GetChangedAt()),
+		"archive", a.GetArchiveId(),
+		"nodes", cli.FormatUint(uint64(a.GetNodes())),
+		"edges", cli.FormatUint(uint64(a.GetEdges())),
+		"sha256", a.GetSha256(),
+		"policy", a.GetPolicy(),
+		"legal hold", a.GetHold(),
+		"problem", a.GetProblem())
 }
 
 func newArchiveRestoreCommand(p *cli.Program) *cobra.Command {

@@ -61,7 +61,8 @@ has two records: STARTED, and its outcome. -o json shows every field.`,
 			}
 			req.OtherIds = c.RecordIDs(ctx, req.Id)
 			// --tenant is a filter here. As a header it would be refused for a tenant that has been deleted.
-			ctx, req.Tenant = withoutTenant(ctx), c.Tenant
+			ctx = withoutTenant(ctx)
+			req.Tenant = c.Tenant
 			all := &pb.ListAuditRecordsResponse{}
 			req.Limit = int32(min(limit, auditPage))
 			for page, err := range client.Pages(ctx, c.Audit.List, req) {

@@ -96,7 +96,7 @@ func parseSubject(text string) (key, value string, err error) {
 	return key, value, nil
 }
 
-// erasurePause is how often the command looks how far an erasure is.
+// erasurePause is the interval at which the command polls an erasure.
 const erasurePause = 500 * time.Millisecond
 
 // newErasingCommand returns a command that sends req, with the usage of v. The caller fills in what req erases.
@@ -166,7 +166,7 @@ func finishErasure(ctx context.Context, c *cli.Call, f erasureFlags, e *pb.Erasu
 	return c.Out.Show(e, func() string { return erasureText(e) })
 }
 
-// awaitErasure waits until an erasure is done, and tells what it waits for.
+// awaitErasure waits until an erasure is done, and reports its progress.
 func awaitErasure(ctx context.Context, c *cli.Call, id string) (*pb.Erasure, error) {
 	tick := time.NewTicker(erasurePause)
 	defer tick.Stop()
@@ -197,9 +197,20 @@ func erasureText(e *pb.Erasure) string {
 	for _, m := range e.GetMembers() {
 		members = append(members, m.GetNodeId()+" "+cli.InstantText(m.GetPurgedAt()))
 	}
-	return render.Fields("erasure", e.GetErasureId(), "deletes tenant", e.GetDeletedTenant(), "state", e.GetState(), "sessions", cli.FormatUint(uint64(e.GetSessions())), "nodes", cli.FormatUint(uint64(e.GetNodes())), "edges", cli.FormatUint(uint64(e.GetEdges())),
-		"memories", outsideSessionsText(e), "to review", cli.CountIfAny(e.GetRecordsToReview()), "near misses", cli.CountIfAny(e.GetNearMisses()),
-		"started", cli.InstantText(e.GetStartedAt()), "finished", cli.InstantText(e.GetFinishedAt()), "purged on", strings.Join(members, ", "), "problem", e.GetProblem(),
+	return render.Fields(
+		"erasure", e.GetErasureId(),
+		"deletes tenant", e.GetDeletedTenant(),
+		"state", e.GetState(),
+		"sessions", cli.FormatUint(uint64(e.GetSessions())),
+		"nodes", cli.FormatUint(uint64(e.GetNodes())),
+		"edges", cli.FormatUint(uint64(e.GetEdges())),
+		"memories", outsideSessionsText(e),
+		"to review", cli.CountIfAny(e.GetRecordsToReview()),
+		"near misses", cli.CountIfAny(e.GetNearMisses()),
+		"started", cli.InstantText(e.GetStartedAt()),
+		"finished", cli.InstantText(e.GetFinishedAt()),
+		"purged on", strings.Join(members, ", "),
+		"problem", e.GetProblem(),
 		"not erased", unmatchedText(e))
 }
 
@@ -218,7 +229,10 @@ func newEraseListCommand(p *cli.Program) *cobra.Command {
 			return cli.ShowReply(ctx, c, c.Erasures.List, &pb.ListErasuresRequest{}, func(r *pb.ListErasuresResponse) string {
 				var rows [][]string
 				for _, e := range r.GetErasures() {
-					rows = append(rows, []string{e.GetErasureId(), e.GetState(), cli.FormatUint(uint64(e.GetSessions())), cli.InstantText(e.GetStartedAt()), cli.InstantText(e.GetFinishedAt()), e.GetProblem()})
+					rows = append(rows, []string{
+						e.GetErasureId(), e.GetState(), cli.FormatUint(uint64(e.GetSessions())),
+						cli.InstantText(e.GetStartedAt()), cli.InstantText(e.GetFinishedAt()), e.GetProblem(),
+					})
 				}
 				return render.Table([]string{"erasure", "state", "sessions", "started", "finished", "problem"}, rows)
 			})
@@ -291,13 +305,17 @@ exists in the graph.`,
 			}
 			remains := &pb.ExportRequest{User: user, SelfContained: true}
 			if key, value, ok := strings.Cut(subject, "="); ok {
-				remains.MetadataKey, remains.MetadataValue = key, value
+				remains.MetadataKey = key
+				remains.MetadataValue = value
 			}
 			unmatched, err := verifySubject(ctx, c, r, remains)
 			if err != nil {
 				return err
 			}
-			e := &pb.Erasure{ErasureId: r.Erasure, State: "done", Sessions: int32(len(r.Sessions)) + int32(r.TenantSessions), Nodes: r.Nodes, Edges: r.Edges, Memories: r.Memories}
+			e := &pb.Erasure{
+				ErasureId: r.Erasure, State: "done", Sessions: int32(len(r.Sessions)) + int32(r.TenantSessions),
+				Nodes: r.Nodes, Edges: r.Edges, Memories: r.Memories,
+			}
 			if r.TenantDeleted {
 				e.DeletedTenant = r.Tenant
 			}
@@ -305,11 +323,18 @@ exists in the graph.`,
 				e.UnmatchedKey = subjectKey(remains)
 				e.SessionsUnmatched = unmatched
 			} else if r.Unmatched != nil {
-				e.UnmatchedKey, e.SessionsUnmatched = r.Unmatched.Key, r.Unmatched.Sessions
+				e.UnmatchedKey = r.Unmatched.Key
+				e.SessionsUnmatched = r.Unmatched.Sessions
 			}
 			warnUnmatched(c, e.UnmatchedKey, e.SessionsUnmatched)
 			return c.Out.Show(e, func() string {
-				return render.Fields("receipt", "valid", "erasure", r.Erasure, "cluster", r.Cluster, "tenant", r.Tenant, "sessions", cli.FormatUint(uint64(e.GetSessions())), "finished", r.Finished.Format(time.RFC3339),
+				return render.Fields(
+					"receipt", "valid",
+					"erasure", r.Erasure,
+					"cluster", r.Cluster,
+					"tenant", r.Tenant,
+					"sessions", cli.FormatUint(uint64(e.GetSessions())),
+					"finished", r.Finished.Format(time.RFC3339),
 					"backups with the data", strings.Join(r.Backups, ", "), "not erased", unmatchedText(e))
 			})
 		},
@@ -374,7 +399,7 @@ func isSubject(r erasure.Receipt, subject string) bool {
 	return bytes.Equal(r.Subject, erasure.Subject(r.Salt, kind+cli.LowerUUID(subject)))
 }
 
-// verifyErasure holds a receipt against the cluster.
+// verifyErasure checks a receipt against the cluster.
 func verifyErasure(ctx context.Context, c *cli.Call, r erasure.Receipt, signed erasure.Signed) error {
 	key, err := c.Erasures.Key(ctx, &pb.ErasureKeyRequest{})
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
 )
 
-// ExportFlags are what the command's flags are read into.
+// ExportFlags holds the flags of `export`.
 type ExportFlags struct {
 	sessions []string
 	since    string
@@ -242,8 +242,8 @@ func spoolToStdout(c *cli.Call, write func(io.Writer) error) (err error) {
 	return nil
 }
 
-// temporaryFile opens a new file. Where the system allows it, it has no name any more, so that nothing is left of it however
-// the program ends.
+// temporaryFile opens a new file. Where the system allows it, the file is unlinked at once, so that even a crash leaves
+// nothing behind.
 func temporaryFile(pattern string) (f *os.File, remove func() error, err error) {
 	f, err = os.CreateTemp("", pattern)
 	if err != nil {
@@ -255,7 +255,7 @@ func temporaryFile(pattern string) (f *os.File, remove func() error, err error) 
 	return f, func() error { return errors.Join(f.Close(), os.Remove(f.Name())) }, nil
 }
 
-// ExportBufferBytes is how much is gathered before it is written.
+// ExportBufferBytes is the size of an export's write buffer.
 const ExportBufferBytes = 1 << 20
 
 // exportTo writes an export and returns its totals.
@@ -287,7 +287,8 @@ func exportTo(ctx context.Context, c *cli.Call, req *pb.ExportRequest, w io.Writ
 			line = jsonl.AppendHeader(line, jsonl.Header{Version: jsonl.Version, Lineage: lineage, Revision: m.Revision})
 		}
 		line = jsonl.AppendRecords(line, m.Nodes, m.Edges)
-		done.Nodes, done.Edges = done.Nodes+int64(len(m.Nodes)), done.Edges+int64(len(m.Edges))
+		done.Nodes += int64(len(m.Nodes))
+		done.Edges += int64(len(m.Edges))
 		if _, err := out.Write(line); err != nil {
 			return done, fmt.Errorf("write the export: %w", err)
 		}
@@ -312,8 +313,8 @@ func exportTo(ctx context.Context, c *cli.Call, req *pb.ExportRequest, w io.Writ
 	return done, nil
 }
 
-// writeWhole writes a file that appears under its name when it is complete and on the disk; a name that ends in .gz makes it
-// gzipped. An error leaves what stood there before.
+// writeWhole writes a file atomically: it gets its name once it is complete and synced. A name that ends in .gz selects
+// gzip. An error leaves an existing file unchanged.
 func writeWhole(name string, write func(io.Writer) error) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*")
 	if err != nil {

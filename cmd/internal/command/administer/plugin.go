@@ -23,9 +23,11 @@ func newPluginCommand(p *cli.Program) *cobra.Command {
 		`  memory-graph plugin list
   memory-graph plugin enable secret_guard
   memory-graph plugin new my_guard && memory-graph plugin test my_guard && memory-graph plugin install my_guard`,
-		newPluginListCommand(p), newPluginShowCommand(p), newPluginEnableCommand(p), newPluginConfigureCommand(p), newPluginDisableCommand(p),
+		newPluginListCommand(p), newPluginShowCommand(p), newPluginEnableCommand(p), newPluginConfigureCommand(p),
+		newPluginDisableCommand(p),
 		newPluginInstallCommand(p), newPluginRemoveCommand(p), newPluginReloadCommand(p),
-		newPluginNewCommand(p), newPluginBuildCommand(p), newPluginKeyCommand(p), newPluginSignCommand(p), newPluginValidateCommand(p), newPluginTestCommand(p), newPluginBenchCommand(p))
+		newPluginNewCommand(p), newPluginBuildCommand(p), newPluginKeyCommand(p), newPluginSignCommand(p),
+		newPluginValidateCommand(p), newPluginTestCommand(p), newPluginBenchCommand(p))
 	cmd.Long = `plugin manages plugins, which validate, modify and observe what is written to the graph. All members of a
 cluster run the same plugins with the same settings. Any member accepts a change, and it takes effect on all
 of them.
@@ -42,7 +44,10 @@ func newPluginListCommand(p *cli.Program) *cobra.Command {
 			return cli.ShowReply(ctx, c, c.Plugins.List, &pb.ListPluginsRequest{}, func(r *pb.ListPluginsResponse) string {
 				var rows [][]string
 				for _, one := range r.GetPlugins() {
-					rows = append(rows, []string{one.GetName(), one.GetVersion(), enabledWord(one), strconv.Itoa(int(one.GetPriority())), one.GetOnError(), membersText(one), one.GetDescription()})
+					rows = append(rows, []string{
+						one.GetName(), one.GetVersion(), enabledWord(one), strconv.Itoa(int(one.GetPriority())),
+						one.GetOnError(), membersText(one), one.GetDescription(),
+					})
 				}
 				return render.Table([]string{"plugin", "version", "state", "priority", "on error", "members", "description"}, rows)
 			})
@@ -57,12 +62,14 @@ func enabledWord(one *pb.Plugin) string {
 	return "disabled"
 }
 
-// membersText says on how many members a plugin is as it should be, and what the others say.
+// membersText counts the members on which a plugin has its intended state, and lists the states of the others.
 func membersText(one *pb.Plugin) string {
 	well := 0
 	others := map[string][]string{}
 	for _, m := range one.GetMembers() {
-		if m.GetProblem() == "" && m.GetState() != "missing" && (!one.GetEnabled() || m.GetState() == "enabled") {
+		isUsable := m.GetProblem() == "" && m.GetState() != "missing"
+		runsIfEnabled := !one.GetEnabled() || m.GetState() == "enabled"
+		if isUsable && runsIfEnabled {
 			well++
 			continue
 		}
@@ -86,7 +93,7 @@ func newPluginShowCommand(p *cli.Program) *cobra.Command {
 	})
 }
 
-// showPlugin prints the plugin that a call has answered with.
+// showPlugin prints the plugin that a call returned.
 func showPlugin(c *cli.Call, one *pb.Plugin, err error) error {
 	if err != nil {
 		return err
@@ -100,17 +107,25 @@ func showPlugin(c *cli.Call, one *pb.Plugin, err error) error {
 		for _, m := range one.GetMembers() {
 			rows = append(rows, []string{m.GetNodeId(), m.GetState(), m.GetDigest(), m.GetProblem()})
 		}
-		return render.Fields("plugin", one.GetName(), "version", one.GetVersion(), "author", one.GetAuthor(), "description", one.GetDescription(), "state", enabledWord(one),
-			"priority", strconv.Itoa(int(one.GetPriority())), "on error", one.GetOnError(), "config", one.GetConfig(), "config schema", one.GetConfigSchema(),
+		return render.Fields(
+			"plugin", one.GetName(),
+			"version", one.GetVersion(),
+			"author", one.GetAuthor(),
+			"description", one.GetDescription(),
+			"state", enabledWord(one),
+			"priority", strconv.Itoa(int(one.GetPriority())),
+			"on error", one.GetOnError(),
+			"config", one.GetConfig(),
+			"config schema", one.GetConfigSchema(),
 			"capabilities", strings.Join(one.GetCapabilities(), " "), "hooks", strings.Join(one.GetHooks(), " "), "digest", one.GetDigest(), "origin", origin) +
 			"\n" + render.TableWithCellWidth([]string{"member", "state", "digest", "problem"}, rows, maxProblem)
 	})
 }
 
-// maxProblem is how many columns a problem of a member may take.
+// maxProblem is the maximum width of a member's problem, in columns.
 const maxProblem = 200
 
-// pluginSettings are the flags of settings that may be changed.
+// pluginSettings holds the flags of a plugin's changeable settings.
 type pluginSettings struct {
 	cmd      *cobra.Command
 	priority int32
@@ -130,7 +145,8 @@ func (s *pluginSettings) flags(cmd *cobra.Command) {
 
 const configUsage = "configuration, as a JSON object or the name of a file; - is standard input"
 
-// ReadConfig reads a configuration. What begins as an object does is one: no file should be looked for under a name that may hold a secret.
+// ReadConfig reads a configuration. A value that begins like a JSON object is never opened as a file name, because it
+// may hold a secret.
 func ReadConfig(p *cli.Program, given string) ([]byte, error) {
 	if strings.HasPrefix(strings.TrimSpace(given), "{") {
 		return []byte(given), nil
@@ -138,7 +154,7 @@ func ReadConfig(p *cli.Program, given string) ([]byte, error) {
 	return p.ReadText(given)
 }
 
-// given are those that are set.
+// given returns the settings whose flags are set.
 func (s *pluginSettings) given(p *cli.Program) (*pb.PluginSettings, error) {
 	r, set := &pb.PluginSettings{}, s.cmd.Flags().Changed
 	if set("priority") {
@@ -257,7 +273,7 @@ enabled. To switch to a new module, put it on all members and enable the plugin 
 	})
 }
 
-// modulePart is how much of a module goes into one message.
+// modulePart is the number of a module's bytes in one upload message.
 const modulePart = 1 << 20
 
 func newPluginInstallCommand(p *cli.Program) *cobra.Command {

@@ -37,7 +37,7 @@ pass the public key to each server with --plugin-keys. Both files are PEM, compa
 	}
 }
 
-// writeKey writes a new key in two files, neither of which may be there.
+// writeKey writes a new key pair to two files. It fails if either exists.
 func writeKey(file string) error {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -55,7 +55,7 @@ func writeKey(file string) error {
 		return err
 	}
 	if err := writeNew(file, 0o600, pem.EncodeToMemory(&pem.Block{Type: config.PEMPrivateKey, Bytes: secret})); err != nil {
-		return errors.Join(err, os.Remove(file+config.PublicKeySuffix)) // of a key that nobody has
+		return errors.Join(err, os.Remove(file+config.PublicKeySuffix)) // its private key was not written
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ only signed plugins. The signature is part of the file, so every member receives
 	})
 }
 
-// writeModule writes the file of a plugin and tells about it.
+// writeModule writes the file of a plugin and prints a summary of it.
 func writeModule(m *module.Module, file string, out *render.Printer) error {
 	told := struct {
 		Plugin   string `json:"plugin"`

@@ -26,13 +26,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// Files of the folder of a plugin that was made by `plugin new`.
+// Files in a plugin directory that `plugin new` created.
 const (
 	pluginProgram = "main.go"
 	pluginCases   = "cases.json"
 )
 
-// readPlugin reads the file or the folder of a plugin. A program in Go is built first where that is possible, so that what is tried is what stands there.
+// readPlugin reads a plugin's file or directory. It first builds Go source where possible, so that the current code is
+// tested.
 func readPlugin(p *cli.Program, path string) (*module.Module, error) {
 	_, missing := os.Stat(filepath.Join(path, pluginProgram))
 	if _, err := exec.LookPath("go"); err != nil || missing != nil {
@@ -42,7 +43,7 @@ func readPlugin(p *cli.Program, path string) (*module.Module, error) {
 	return plugintest.Build(path)
 }
 
-// local makes a command that works on the file or folder of a plugin, without a server.
+// local returns a command that works on a plugin's file or directory, without a server.
 func local(p *cli.Program, cmd *cobra.Command, run func(context.Context, *module.Module, *render.Printer, string) error) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(1)
 	return p.Printing(cmd, func(args []string, out *render.Printer) error {
@@ -55,7 +56,7 @@ func local(p *cli.Program, cmd *cobra.Command, run func(context.Context, *module
 	})
 }
 
-// trying runs what is done with a plugin in a sandbox that grants all that the plugin asks for.
+// trying runs an action on a plugin, in a sandbox that grants every capability that the plugin requests.
 func trying(ctx context.Context, p *cli.Program, m *module.Module, do func(plugin.Source) error) (err error) {
 	sandbox, err := module.NewSandbox(ctx, module.Options{
 		MemoryMiB: max(module.DefaultMemoryMiB, m.Manifest().MemoryMiB), Allow: func(string, module.Grant) bool { return true }, Output: p.Stderr,
@@ -90,7 +91,12 @@ for a server's --plugin-sha256.`,
 			Bytes    int    `json:"bytes"`
 			SignedBy string `json:"signed_by,omitempty"`
 		}{about, m.Digest(), len(m.Packed()), config.FormatPublicKey(m.Signer())}, func() string {
-			return render.Fields("plugin", about.Name, "version", about.Version, "description", about.Description, "hooks", words(about.Hooks), "requests", words(about.Grants),
+			return render.Fields(
+				"plugin", about.Name,
+				"version", about.Version,
+				"description", about.Description,
+				"hooks", words(about.Hooks),
+				"requests", words(about.Grants),
 				"digest", m.Digest(), "bytes", cli.FormatUint(uint64(len(m.Packed()))), "signed by", config.FormatPublicKey(m.Signer()))
 		})
 	})
@@ -112,7 +118,7 @@ plugin install PATH`,
 	})
 }
 
-// starts tries whether a plugin comes to its feet. That it wants another configuration than none is no fault.
+// starts checks that a plugin starts. A plugin that only rejects an empty configuration passes.
 func starts(ctx context.Context, s plugin.Source) error {
 	limited, cancel := context.WithTimeout(ctx, plugintest.StartTime)
 	defer cancel()
@@ -137,7 +143,7 @@ func words[S ~string](all []S) string {
 	return strings.Join(text, " ")
 }
 
-// verdicts hears of tests that fail.
+// verdicts receives the failures of a plugin's tests.
 type verdicts struct {
 	ctx    context.Context
 	failed []string
@@ -170,7 +176,10 @@ its running time grows with the length of a text. Exit codes: 0 all checks pass,
 			Failed []string `json:"failed"`
 		}{m.Manifest().Name, len(cases), v.failed}
 		err = out.ShowValue(told, func() string {
-			return render.Fields("plugin", told.Plugin, "cases", fmt.Sprintf("%d, plus unusual input", told.Cases), "failed", strings.Join(told.Failed, "\n"))
+			return render.Fields(
+				"plugin", told.Plugin,
+				"cases", fmt.Sprintf("%d, plus unusual input", told.Cases),
+				"failed", strings.Join(told.Failed, "\n"))
 		})
 		if err == nil && len(v.failed) > 0 {
 			err = errors.New("the plugin failed its tests")
@@ -179,7 +188,7 @@ its running time grows with the length of a text. Exit codes: 0 all checks pass,
 	})
 }
 
-// readCases reads the cases in the folder of a plugin; a file has none.
+// readCases reads the test cases in a plugin's directory. A plugin file has none.
 func readCases(path string) (cases []plugintest.Case, err error) {
 	file := filepath.Join(path, pluginCases)
 	text, err := os.ReadFile(file)
@@ -242,13 +251,18 @@ keep it below a millisecond.`,
 			Max    int64  `json:"max_ns"`
 		}{m.Manifest().Name, string(hook), calls, int64(at(0.5)), int64(at(0.99)), int64(at(1))}
 		return out.ShowValue(told, func() string {
-			return render.Fields("plugin", told.Plugin, "hook", told.Hook, "calls", fmt.Sprint(calls), "p50", at(0.5).String(), "p99", at(0.99).String(),
+			return render.Fields(
+				"plugin", told.Plugin,
+				"hook", told.Hook,
+				"calls", fmt.Sprint(calls),
+				"p50", at(0.5).String(),
+				"p99", at(0.99).String(),
 				"max", at(1).String())
 		})
 	})
 }
 
-// promptOf is a call about a prompt of so many bytes.
+// promptOf returns a hook call for a prompt of the given size in bytes.
 func promptOf(hook sdk.Hook, size int) func() *sdk.Call {
 	const text = "What is a heron, and where does it sleep? "
 	content := strings.Repeat(text, size/len(text)+1)[:size]
@@ -260,7 +274,7 @@ func promptOf(hook sdk.Hook, size int) func() *sdk.Call {
 	}
 }
 
-// timed tells how long each call took. Refusals count like others.
+// timed returns the duration of each call, including the calls that the plugin refuses.
 func timed(ctx context.Context, s plugin.Source, config json.RawMessage, call func() *sdk.Call, calls int) (took []time.Duration, err error) {
 	if err := plugin.CheckConfig(s.Metadata(), config); err != nil {
 		return nil, err

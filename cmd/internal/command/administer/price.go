@@ -92,8 +92,11 @@ names at providers: gpt-4o covers azure/gpt-4o-2024-08-06, but not gpt-4o-mini.`
 				}
 				return &price
 			}
-			tier.Input, tier.Output, tier.PerCall = parse("INPUT_PRICE", &args[1]), parse("OUTPUT_PRICE", &args[2]), parse("--per-call", perCall)
-			tier.CachedInput, tier.CacheCreation = parse("--cached-input", cached), parse("--cache-creation", creation)
+			tier.Input = parse("INPUT_PRICE", &args[1])
+			tier.Output = parse("OUTPUT_PRICE", &args[2])
+			tier.PerCall = parse("--per-call", perCall)
+			tier.CachedInput = parse("--cached-input", cached)
+			tier.CacheCreation = parse("--cache-creation", creation)
 			tier.CacheCreationHour = parse("--cache-creation-hour", creationHour)
 			if err != nil {
 				return err

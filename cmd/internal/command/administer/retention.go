@@ -63,7 +63,7 @@ func newDueCommand(p *cli.Program) *cobra.Command {
 	})
 }
 
-// fate is what becomes of a session that is due.
+// fate describes what happens to a session that is due.
 func fate(d *pb.DueSession) string {
 	switch {
 	case d.GetHold() != "":

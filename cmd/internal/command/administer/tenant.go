@@ -153,7 +153,9 @@ the credential, or that of --tenant.`,
 			of := func(used, limit int64) string { return cli.FormatUint(uint64(used)) + " of " + quotaText(limit) }
 			return c.Out.Show(u, func() string {
 				return render.Fields("tenant", t.GetName(), "state", t.GetState(), "erasure", t.GetErasureId(),
-					"sessions", cli.FormatUint(uint64(u.GetSessions())), "nodes", cli.FormatUint(uint64(u.GetNodes())), "edges", cli.FormatUint(uint64(u.GetEdges())),
+					"sessions", cli.FormatUint(uint64(u.GetSessions())),
+					"nodes", cli.FormatUint(uint64(u.GetNodes())),
+					"edges", cli.FormatUint(uint64(u.GetEdges())),
 					"stored bytes", of(u.GetStoredBytes(), q.GetStoredBytes()),
 					"requests/s on this node", of(u.GetRequestsPerSecond(), q.GetRequestsPerSecond()),
 					"streams on this node", of(u.GetStreams(), q.GetStreams()))

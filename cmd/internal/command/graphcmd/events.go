@@ -18,7 +18,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// eventFlags are what the command's flags are read into.
+// eventFlags holds the flags of `events`.
 type eventFlags struct {
 	follow, fromBeginning bool
 	session, after        string
@@ -71,9 +71,11 @@ type eventQuery struct {
 func (f *eventFlags) request(ctx context.Context, c *cli.Call) (*eventQuery, error) {
 	req := &eventQuery{StreamEventsRequest: &pb.StreamEventsRequest{FromBeginning: f.fromBeginning || !f.follow}}
 	if since, err := c.ParseTime("after", f.after); err != nil {
-		req.AfterEventId, req.FromBeginning = strings.ToLower(f.after), false
+		req.AfterEventId = strings.ToLower(f.after)
+		req.FromBeginning = false
 	} else if since != nil {
-		req.since, req.FromBeginning = since.AsTime(), true
+		req.since = since.AsTime()
+		req.FromBeginning = true
 	}
 	for _, name := range f.types {
 		t, err := cli.ParseEnum[pb.EventType]("event type", "EVENT_TYPE_", pb.EventType_name, name)
@@ -88,8 +90,8 @@ func (f *eventFlags) request(ctx context.Context, c *cli.Call) (*eventQuery, err
 	return req, req.selectSessions(ctx, c, f.session)
 }
 
-// pastEvents prints events up to the one that was the newest at the call. The stream itself never ends, and a filter could
-// hide that event, so everything is asked for and filtered here.
+// pastEvents prints events up to the one that was the newest at the call. The stream itself never ends, and a filter
+// could hide that event, so it requests all events and filters them here.
 func pastEvents(ctx context.Context, c *cli.Call, req *eventQuery) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -143,7 +145,7 @@ func pastEvents(ctx context.Context, c *cli.Call, req *eventQuery) error {
 // tooEarly reports whether an event is before the time of --after.
 func (q *eventQuery) tooEarly(e *pb.Event) bool { return e.GetTimestamp().AsTime().Before(q.since) }
 
-// wanted says whether an event passes the filters of the request.
+// wanted reports whether an event passes the filters of the request.
 func wanted(e *pb.Event, req *eventQuery) bool {
 	if req.tooEarly(e) || len(req.GetEventTypes()) > 0 && !slices.Contains(req.GetEventTypes(), e.GetType()) {
 		return false
@@ -184,7 +186,7 @@ func follow(ctx context.Context, c *cli.Call, req *eventQuery) error {
 	}
 }
 
-// eventPayload are the parts of a payload that a line shows.
+// eventPayload holds the parts of a payload that a line shows.
 type eventPayload struct {
 	NodeID    string `json:"node_id"`
 	NodeType  string `json:"node_type"`

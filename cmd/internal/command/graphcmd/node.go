@@ -179,7 +179,8 @@ func newAddPromptCommand(p *cli.Program) *cobra.Command {
 			if req.Content, err = p.TextOrInput(req.Content); err != nil {
 				return err
 			}
-			meta.ToolsAvailable, req.Metadata = tools, meta
+			meta.ToolsAvailable = tools
+			req.Metadata = meta
 			return cli.ShowReply(ctx, c, c.Graph.AddPrompt, req, func(made *pb.PromptNode) string {
 				return render.NodeFields(&pb.Node{Id: made.Id, Type: pb.NodeType_NODE_TYPE_PROMPT, SessionId: made.SessionId, NodeData: &pb.Node_Prompt{Prompt: made}})
 			})

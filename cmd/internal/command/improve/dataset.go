@@ -198,7 +198,8 @@ func newDatasetItemsCommand(p *cli.Program) *cobra.Command {
 			cmd.Flags().BoolVar(&req.IncludeArchived, "archived", false, "include archived items")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			req.Dataset, req.AsJson = args[0], c.Out.Format == render.FormatCSV
+			req.Dataset = args[0]
+			req.AsJson = c.Out.Format == render.FormatCSV
 			return showAllPages(ctx, c, datasets(c).ListItems, req, render.DatasetItems)
 		},
 	})

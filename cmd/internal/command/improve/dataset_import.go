@@ -87,7 +87,7 @@ func textOf(value json.RawMessage) (text string) {
 	return text
 }
 
-// item reads a row. Without an id, its content and its dataset decide the id.
+// item converts a row. If the row has no id, one is derived from its content and its dataset.
 func (r itemRow) item(dataset string, hasCaseColumn bool) (*pb.DatasetItem, error) {
 	id := textOf(r.take("id"))
 	item := &pb.DatasetItem{
@@ -115,7 +115,8 @@ func (r itemRow) item(dataset string, hasCaseColumn bool) (*pb.DatasetItem, erro
 			values.Variables = asVariables(r.Values, r.Header)
 		}
 		isUpdate := id != "" && len(r.Values) == 0
-		if last >= 0 || chat.Tools != nil || values.Input+values.Variables == "" && !isUpdate {
+		lacksInput := values.Input+values.Variables == "" && !isUpdate
+		if last >= 0 || chat.Tools != nil || lacksInput {
 			return nil, fmt.Errorf(`needs either "input", or "messages" with optional "tools" (other columns: %.40q); `+
 				"--column NAME=input names another", slices.Sorted(maps.Keys(r.Values)))
 		}

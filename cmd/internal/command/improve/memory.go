@@ -22,7 +22,8 @@ func newMemoryCommand(p *cli.Program) *cobra.Command {
   memory-graph memory list -n users
   memory-graph memory delete drink -n users/ada`,
 		newMemoryPutCommand(p), newMemoryGetCommand(p), newMemoryListCommand(p, false), newMemoryListCommand(p, true),
-		newMemoryNamespacesCommand(p), newMemoryPinCommand(p, true), newMemoryPinCommand(p, false), newMemoryDeleteCommand(p), newMemoryExtractCommand(p))
+		newMemoryNamespacesCommand(p), newMemoryPinCommand(p, true), newMemoryPinCommand(p, false),
+		newMemoryDeleteCommand(p), newMemoryExtractCommand(p))
 }
 
 func memories(c *cli.Call) graphgrpc.MemoryServiceClient {
@@ -217,7 +218,9 @@ func newMemoryListCommand(p *cli.Program, byWords bool) *cobra.Command {
 		},
 	}
 	if byWords {
-		v.Use, v.Short, v.Args = "search TEXT...", "Find memories by their words, best first", cobra.MinimumNArgs(1)
+		v.Use = "search TEXT..."
+		v.Short = "Find memories by their words, best first"
+		v.Args = cobra.MinimumNArgs(1)
 		v.Example = "  memory-graph memory search green tea -n users/ada"
 	}
 	return p.Client(v)

@@ -56,7 +56,8 @@ func extractAll(ctx context.Context, c *cli.Call, req *pb.ExtractMemoriesRequest
 		if err != nil {
 			return all, err
 		}
-		reply.Memories, reply.Rejected = append(all.GetMemories(), reply.Memories...), append(all.GetRejected(), reply.Rejected...)
+		reply.Memories = append(all.GetMemories(), reply.Memories...)
+		reply.Rejected = append(all.GetRejected(), reply.Rejected...)
 		reply.ForgottenIds = append(all.GetForgottenIds(), reply.ForgottenIds...)
 		reply.Warnings = slices.Compact(append(all.GetWarnings(), reply.Warnings...))
 		all = reply

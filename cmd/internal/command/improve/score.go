@@ -73,7 +73,8 @@ a negative number. A score whose target has not been recorded waits for it for 2
 			cmd.MarkFlagsMutuallyExclusive(targets...)
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			req.Name, req.Value = args[0], parseScoreValue(args[1], req.DataType)
+			req.Name = args[0]
+			req.Value = parseScoreValue(args[1], req.DataType)
 			if err := c.ResolveNodeIDs(ctx, &req.ResponseId); err != nil {
 				return err
 			}

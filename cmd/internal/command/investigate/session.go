@@ -18,7 +18,11 @@ func newSessionCommand(p *cli.Program) *cobra.Command {
 }
 
 func sessionFacts(s *pb.Session) string {
-	return render.Fields("id", s.GetId(), "state", render.SessionState(s), "created", render.Timestamp(s.GetCreatedAt()), "updated", render.Timestamp(s.GetUpdatedAt()),
+	return render.Fields(
+		"id", s.GetId(),
+		"state", render.SessionState(s),
+		"created", render.Timestamp(s.GetCreatedAt()),
+		"updated", render.Timestamp(s.GetUpdatedAt()),
 		"written by", s.GetWrittenBy(), "metadata", render.KeyValues(s.GetMetadata()))
 }
 
@@ -59,7 +63,10 @@ func newSessionGetCommand(p *cli.Program) *cobra.Command {
 func sessionRows(list *pb.ListSessionsResponse) string {
 	rows := make([][]string, 0, len(list.GetSessions()))
 	for _, s := range list.GetSessions() {
-		rows = append(rows, []string{s.GetId(), render.SessionState(s), render.Timestamp(s.GetCreatedAt()), render.Timestamp(s.GetUpdatedAt()), render.KeyValues(s.GetMetadata())})
+		rows = append(rows, []string{
+			s.GetId(), render.SessionState(s), render.Timestamp(s.GetCreatedAt()), render.Timestamp(s.GetUpdatedAt()),
+			render.KeyValues(s.GetMetadata()),
+		})
 	}
 	return render.Table([]string{"id", "state", "created", "updated", "metadata"}, rows) + "\n" +
 		cli.PageText(len(rows), list.GetTotalCount(), false, list.GetNextPageToken())

@@ -64,7 +64,8 @@ func listSummaries(ctx context.Context, c *cli.Call, f *sessionFilter, paging *p
 		return cli.Usagef("--offset does not work with totals or filters; use --page-token")
 	}
 	req := f.req
-	req.Limit, req.PageToken = paging.Limit, paging.PageToken
+	req.Limit = paging.Limit
+	req.PageToken = paging.PageToken
 	if err := f.selection.Fill(ctx, c, req); err != nil {
 		return err
 	}

@@ -89,18 +89,19 @@ func backupCreate(ctx context.Context, c *cli.Call, file string, flag keyFlag) e
 	return nil
 }
 
-// byteBar returns a report that moves a bar on a terminal, and what ends it. A total of -1 is not known.
+// byteBar returns a callback that advances a progress bar on a terminal, and a function that ends the bar. A total of
+// -1 means unknown.
 func byteBar(p *cli.Program, what string, total int64) (report func(bytes int64), finish func()) {
 	if !p.ProgressOnTerminal() {
 		return nil, func() {}
 	}
 	bar := progressbar.NewOptions64(total, progressbar.OptionSetWriter(p.Stderr), progressbar.OptionSetDescription(what),
 		progressbar.OptionShowBytes(true), progressbar.OptionClearOnFinish(), progressbar.OptionSetWidth(cli.BarWidth))
-	// A bar that cannot be drawn is no reason to stop.
+	// A failure to draw the bar must not stop the command.
 	return func(bytes int64) { _ = bar.Set64(bytes) }, func() { _ = bar.Finish() }
 }
 
-// contents tells what is in a file.
+// contents summarizes what a backup file holds.
 func contents(f backup.File) string {
 	t, key := f.Trailer, keyText(f.Header.GetEncryptionKeyId())
 	if f.Header.GetKind() == pb.BackupKind_BACKUP_KIND_INCREMENT {
@@ -126,7 +127,8 @@ func describeFile(f backup.File) render.BackupFile {
 		Commands: f.Trailer.GetCommands(), Created: cli.InstantText(f.Header.GetCreated()), Key: f.Header.GetEncryptionKeyId(),
 	}
 	if f.Header.GetKind() == pb.BackupKind_BACKUP_KIND_INCREMENT {
-		b.Kind, b.After = "increment", f.Header.GetRevision()
+		b.Kind = "increment"
+		b.After = f.Header.GetRevision()
 	}
 	return b
 }
@@ -134,7 +136,7 @@ func describeFile(f backup.File) render.BackupFile {
 // BackupList is what `backup list -o json` prints.
 type BackupList struct {
 	Files []render.BackupFile `json:"files"`
-	// Gap says why a restore cannot go from the last full backup to the end; empty when it can.
+	// Gap says why a restore cannot get from the last full backup to the last increment. It is empty if a restore can.
 	Gap string `json:"gap,omitempty"`
 }
 
@@ -207,7 +209,8 @@ func listText(list BackupList) string {
 		what := fmt.Sprintf("%d nodes, %d edges", f.Nodes, f.Edges)
 		revisions := strconv.FormatUint(f.Revision, 10)
 		if f.Kind == "increment" {
-			what, revisions = fmt.Sprintf("%d commands", f.Commands), fmt.Sprintf("%d to %d", f.After+1, f.Revision)
+			what = fmt.Sprintf("%d commands", f.Commands)
+			revisions = fmt.Sprintf("%d to %d", f.After+1, f.Revision)
 		}
 		if f.Bytes > 0 {
 			what = cli.FormatUint(uint64(f.Bytes)) + " bytes"

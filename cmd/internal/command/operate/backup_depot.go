@@ -33,7 +33,7 @@ func splitBackup(where string) (depotURL, name string) {
 	return where[:at], where[at+1:]
 }
 
-// backupsAt lists what leaders have taken to a URL.
+// backupsAt lists the scheduled backups at a URL.
 func backupsAt(ctx context.Context, where string) (all []depot.Backup, err error) {
 	d, err := depot.Open(where, config.S3Access())
 	if err != nil {
@@ -43,7 +43,7 @@ func backupsAt(ctx context.Context, where string) (all []depot.Backup, err error
 	return d.List(ctx)
 }
 
-// statesIn tells of the backups in a folder whether they were verified, by their names.
+// statesIn returns the verification state of the backups in a directory, by name.
 func statesIn(ctx context.Context, dir string) (map[string]string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -69,10 +69,12 @@ func listBucket(ctx context.Context, where string) (list BackupList, err error) 
 	for _, b := range all {
 		f, readErr := readEnds(ctx, d, b)
 		described := describeFile(f)
-		if readErr != nil { // the name still says this much, for example of an object in cold storage
+		if readErr != nil { // the name still gives these fields, for example for an object in cold storage
 			described = render.BackupFile{File: b.Name, Kind: "full", Revision: b.Revision, Lineage: b.Lineage, Damage: readErr.Error()}
 		}
-		described.Created, described.Bytes, described.State = b.Taken.Format(time.RFC3339), b.Bytes, string(b.Verdict)
+		described.Created = b.Taken.Format(time.RFC3339)
+		described.Bytes = b.Bytes
+		described.State = string(b.Verdict)
 		list.Files = append(list.Files, described)
 	}
 	return list, cmp.Or(err, ctx.Err())
@@ -94,7 +96,7 @@ func readEnds(ctx context.Context, d *depot.Depot, b depot.Backup) (f backup.Fil
 	return f, err
 }
 
-// bucketFiles are the URLs of all backups below one, or that of the one that it names.
+// bucketFiles returns the URLs of all backups in a repository, or of the one backup that the URL names.
 func bucketFiles(ctx context.Context, where string) ([]string, error) {
 	if _, name := splitBackup(where); name != "" {
 		return []string{where}, nil
@@ -107,7 +109,7 @@ func bucketFiles(ctx context.Context, where string) ([]string, error) {
 	return names, err
 }
 
-// openBackup opens a file, standard input, or a backup in a bucket. A size of -1 is not known.
+// openBackup opens a file, standard input, or a backup in a bucket. A size of -1 means unknown.
 func openBackup(ctx context.Context, p *cli.Program, name string) (io.ReadCloser, int64, error) {
 	if name == cli.StandardInput {
 		return io.NopCloser(p.Stdin), -1, nil
@@ -127,7 +129,7 @@ func openBackup(ctx context.Context, p *cli.Program, name string) (io.ReadCloser
 	return file, info.Size(), nil
 }
 
-// bucketReader closes the client with the object.
+// A bucketReader reads an object. Closing it also closes the bucket's client.
 type bucketReader struct {
 	io.ReadCloser
 	depot *depot.Depot
@@ -148,7 +150,8 @@ func openInBucket(ctx context.Context, where string) (io.ReadCloser, error) {
 	return bucketReader{in, d}, nil
 }
 
-// located is the path of the backup that an argument names, or its URL in a bucket: of a depot the newest good one.
+// located returns the path or bucket URL of the backup that an argument names. For a repository, that is the newest
+// verified backup.
 func located(ctx context.Context, arg string) (string, error) {
 	if !cli.InBucket(arg) && !strings.HasPrefix(arg, "file://") {
 		return arg, nil
@@ -169,8 +172,8 @@ func located(ctx context.Context, arg string) (string, error) {
 	return strings.TrimSuffix(from, "/") + "/" + name, nil
 }
 
-// NewestGood is the newest backup that was verified. When some are of another graph, only a person knows which is wanted: the newest may be that of an empty
-// cluster which somebody has started in the place of the lost one.
+// NewestGood returns the newest verified backup. It fails if the backups have several lineages, because the newest may
+// be that of an empty cluster that was started in place of the lost one. The operator must then choose.
 func NewestGood(where string, all []depot.Backup) (string, error) {
 	newest := map[string]string{} // by lineage
 	for _, b := range all {

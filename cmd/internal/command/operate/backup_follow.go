@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/backups"
 )
 
-// followFlags are what the command's flags are read into.
+// followFlags holds the flags of `backup follow`.
 type followFlags struct {
 	dir              string
 	every, fullEvery time.Duration

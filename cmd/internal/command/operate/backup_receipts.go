@@ -21,7 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 )
 
-// receiptOrigin says how a restore came by a receipt, which decides how a mismatch is treated.
+// receiptOrigin says where a restore found a receipt, which decides how a mismatch is treated.
 type receiptOrigin int
 
 const (
@@ -107,7 +107,7 @@ func (rr *restoreReceipts) read(ctx context.Context, where string, origin receip
 			err = rr.add(name, text, min(origin, inNamedDirectory))
 		}
 		// Other JSON files may be stored with a backup.
-		if err != nil && (origin != besideBackup || strings.HasPrefix(e.Name(), "erasure-") || bytes.Contains(text, []byte("ed25519_signature"))) {
+		if err != nil && (origin != besideBackup || looksLikeReceipt(e.Name(), text)) {
 			rr.warn("not applied: %v", err)
 		}
 	}
@@ -140,6 +140,11 @@ func (rr *restoreReceipts) add(source string, text []byte, origin receiptOrigin)
 	}
 	rr.found = append(rr.found, foundReceipt{r, signed.PublicKey, source, origin})
 	return nil
+}
+
+// looksLikeReceipt reports whether the name or the content of a file suggests an erasure receipt.
+func looksLikeReceipt(name string, text []byte) bool {
+	return strings.HasPrefix(name, "erasure-") || bytes.Contains(text, []byte("ed25519_signature"))
 }
 
 // apply erases from the loaded backup the sessions of the receipts that its cluster signed.

@@ -29,10 +29,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/backups"
 )
 
-// restoreFlags are what the command's flags are read into.
+// restoreFlags holds the flags of `backup restore`.
 type restoreFlags struct {
 	follow, until, dataDir, node string
-	// from is the place that a leader took the backup to, empty for others.
+	// from is the repository of a scheduled backup. It is empty for other backups.
 	from     string
 	keys     *keyring.Keyring
 	receipts []string
@@ -154,7 +154,7 @@ func isPipe(name string) bool {
 	return err == nil && info.Mode()&os.ModeNamedPipe != 0
 }
 
-// parseUntil reads a revision, a moment, or neither.
+// parseUntil parses a revision, a time, or an empty value.
 func parseUntil(p *cli.Program, s string) (backup.Until, error) {
 	if n, err := strconv.ParseUint(s, 10, 64); err == nil && n > 0 {
 		return backup.Until{Revision: graph.Revision(n)}, nil
@@ -178,7 +178,7 @@ type RestoreResult struct {
 	Revision  uint64 `json:"revision"`
 	// Key is the id of the key that the new directory is encrypted with.
 	Key string `json:"encryption_key,omitempty"`
-	// Source is the state that was restored, as its source had it.
+	// Source identifies the restored state in its original cluster.
 	Source struct {
 		ClusterID string `json:"cluster_id"`
 		Lineage   string `json:"lineage"`
@@ -186,7 +186,7 @@ type RestoreResult struct {
 		Instant   string `json:"instant"`
 		Digest    string `json:"digest"`
 	} `json:"source"`
-	// BackupTo is where the backup comes from, and where the receipts of erasures lie that are newer.
+	// BackupTo is the repository that holds the backup, and the receipts of later erasures.
 	BackupTo   string   `json:"backup_to,omitempty"`
 	Full       string   `json:"full"`
 	Increments []string `json:"increments"`
@@ -233,7 +233,9 @@ func restore(ctx context.Context, p *cli.Program, r backups.Restore, f restoreFl
 	if f.keys.Encrypts() {
 		result.Key = f.keys.Active().String()
 	}
-	result.BackupTo, result.Receipts, result.ErasedSessions = f.from, receipts.used, receipts.replay.Sessions
+	result.BackupTo = f.from
+	result.Receipts = receipts.used
+	result.ErasedSessions = receipts.replay.Sessions
 	receipts.report()
 	result.restoredRetention = retention
 	retention.report(receipts.warn)
@@ -265,8 +267,11 @@ func resultOf(done backups.Restored) RestoreResult {
 		Revision: uint64(fsm.Revision(done.System)), Full: done.Full.Name, Increments: []string{},
 	}
 	s := &result.Source
-	s.ClusterID, s.Lineage, s.Revision = done.Source.ClusterID, fmt.Sprintf("%08x", done.Source.Lineage), uint64(fsm.Revision(done.Source))
-	s.Instant, s.Digest = cli.InstantText(graph.Timestamp(done.Source.Instant)), hex.EncodeToString(digest[:])
+	s.ClusterID = done.Source.ClusterID
+	s.Lineage = fmt.Sprintf("%08x", done.Source.Lineage)
+	s.Revision = uint64(fsm.Revision(done.Source))
+	s.Instant = cli.InstantText(graph.Timestamp(done.Source.Instant))
+	s.Digest = hex.EncodeToString(digest[:])
 	for _, i := range done.Increments {
 		result.Increments = append(result.Increments, i.Name)
 	}
@@ -285,8 +290,16 @@ func RestoredText(r RestoreResult) string {
 		production = "add --backup-to " + render.QuoteValue(r.BackupTo) + " only if this replaces the original cluster. " +
 			"Never give it to a test copy: later restores would apply that copy's erasures"
 	}
-	return render.Fields("directory", r.Folder, "node", r.NodeID, "cluster", r.ClusterID, "lineage", r.Lineage, "encryption key", r.Key, "starts at", "revision "+strconv.FormatUint(r.Revision, 10),
-		"restored", fmt.Sprintf("revision %d at %s", r.Source.Revision, r.Source.Instant), "source cluster", r.Source.ClusterID, "digest", r.Source.Digest,
+	return render.Fields(
+		"directory", r.Folder,
+		"node", r.NodeID,
+		"cluster", r.ClusterID,
+		"lineage", r.Lineage,
+		"encryption key", r.Key,
+		"starts at", "revision "+strconv.FormatUint(r.Revision, 10),
+		"restored", fmt.Sprintf("revision %d at %s", r.Source.Revision, r.Source.Instant),
+		"source cluster", r.Source.ClusterID,
+		"digest", r.Source.Digest,
 		"from", fmt.Sprintf("%s and %d increments", filepath.Base(r.Full), len(r.Increments)),
 		"archives", "are not deleted from the vault until `memory-graph cluster jobs resume "+jobs.ArchiveDeletion+"`", "erasures", erasures,
 		"next", next, "production", production)

@@ -21,7 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/backups"
 )
 
-// verifyFlags are what the command's flags are read into.
+// verifyFlags holds the flags of `backup verify`.
 type verifyFlags struct {
 	scratch string
 	most    int
@@ -108,7 +108,7 @@ func verify(ctx context.Context, p *cli.Program, paths []string, f verifyFlags, 
 	return nil
 }
 
-// filesOf are the files that are named, and those of folders, in which there must be no gap.
+// filesOf returns the named files, and the backups in the named directories. A directory must have no gap.
 func filesOf(ctx context.Context, paths []string) (names, gaps []string, err error) {
 	for _, path := range paths {
 		if path == cli.StandardInput {
@@ -129,7 +129,7 @@ func filesOf(ctx context.Context, paths []string) (names, gaps []string, err err
 			return nil, nil, err
 		}
 		if !info.IsDir() {
-			if filepath.Base(path) != identity.LockName { // which a shell makes of FOLDER/*, too
+			if filepath.Base(path) != identity.LockName { // a shell also includes it in DIRECTORY/*
 				names = append(names, path)
 			}
 			continue
@@ -154,7 +154,7 @@ func filesOf(ctx context.Context, paths []string) (names, gaps []string, err err
 	return names, gaps, nil
 }
 
-// verifyFile reads one file. What it says is kept also when something is wrong with it.
+// verifyFile reads one file. The report keeps what was read even if the file has a problem.
 func verifyFile(ctx context.Context, p *cli.Program, name string, f verifyFlags) (v verification.Report, err error) {
 	file, size, err := openBackup(ctx, p, name)
 	if err != nil {
@@ -185,7 +185,7 @@ func verifyFile(ctx context.Context, p *cli.Program, name string, f verifyFlags)
 	return v, verifyFull(&v, in, f, progress)
 }
 
-// describeRead tells of a file that was read. Of one that is damaged it tells what can be known.
+// describeRead describes a file that was read. For a corrupt file it includes the fields that are known.
 func describeRead(name string, in *backup.Reader) render.BackupFile {
 	h := in.Header()
 	f := backup.File{Name: name, Header: h, Trailer: in.Trailer()}
@@ -198,7 +198,7 @@ func describeRead(name string, in *backup.Reader) render.BackupFile {
 	return describeFile(f)
 }
 
-// verifyFull verifies a full backup in a store that is thrown away.
+// verifyFull verifies a full backup in a temporary store.
 func verifyFull(v *verification.Report, in *backup.Reader, f verifyFlags, progress func(int64) error) (err error) {
 	dir, err := os.MkdirTemp(f.scratch, "memory-graph-verify-")
 	if err != nil {

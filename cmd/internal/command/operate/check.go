@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
-// checkFlags are what the command's flags are read into.
+// checkFlags holds the flags of `check`.
 type checkFlags struct {
 	dataDir, scratch string
 	salvage          string
@@ -102,7 +102,7 @@ func dataDirFromEnvironment(p *cli.Program, cmd *cobra.Command, dir *string) err
 // CheckResult is what the command prints.
 type CheckResult struct {
 	inspect.Report
-	// Total counts all findings, Findings are the first.
+	// Total counts all findings. Findings holds the first of them.
 	Total    int             `json:"total_findings"`
 	Findings []store.Finding `json:"findings"`
 }
@@ -143,8 +143,8 @@ func check(p *cli.Program, cmd *cobra.Command, f checkFlags, out *render.Printer
 	return nil
 }
 
-// checkProgress returns a report that moves a bar on a terminal, one for each stage, and what ends it. An interrupt ends the
-// check.
+// checkProgress returns a callback that draws a progress bar for each stage on a terminal, and a function that ends the
+// bar. An interrupt ends the check.
 func checkProgress(p *cli.Program, cmd *cobra.Command) (report func(stage string, done, total uint64) error, finish func()) {
 	ctx := cmd.Context()
 	if !p.ProgressOnTerminal() {
@@ -154,7 +154,7 @@ func checkProgress(p *cli.Program, cmd *cobra.Command) (report func(stage string
 	at := ""
 	finish = func() {
 		if bar != nil {
-			_ = bar.Finish() // a bar that cannot be drawn is no reason to stop
+			_ = bar.Finish() // a failure to draw must not stop the check
 		}
 	}
 	return func(stage string, done, total uint64) error {

@@ -41,7 +41,7 @@ the member's --gossip-addr, port 50053 by default, and not one of the addresses 
 // ClusterStatus is what `cluster status -o json` prints; programs read it.
 type ClusterStatus struct {
 	ClusterID string `json:"cluster_id"`
-	// Leader is a node id, empty when nobody is known to lead.
+	// Leader is a node id, or empty if no leader is known.
 	Leader   string          `json:"leader"`
 	Term     uint64          `json:"term"`
 	Revision uint64          `json:"revision"`
@@ -296,7 +296,10 @@ func newClusterSnapshotCommand(p *cli.Program) *cobra.Command {
 			}
 			req := &pb.ClusterSnapshotRequest{NodeId: id}
 			return cli.ShowReply(ctx, c, c.Cluster.Snapshot, req, func(r *pb.ClusterSnapshotResponse) string {
-				return render.Fields("member", r.GetNodeId(), "snapshot index", cli.FormatUint(r.GetIndex()), "first log index", cli.FormatUint(r.GetFirstLogIndex()))
+				return render.Fields(
+					"member", r.GetNodeId(),
+					"snapshot index", cli.FormatUint(r.GetIndex()),
+					"first log index", cli.FormatUint(r.GetFirstLogIndex()))
 			})
 		},
 	})
@@ -410,7 +413,8 @@ func resolveMember(ctx context.Context, c *cli.Call, given string) (string, erro
 	var named []string
 	for _, m := range r.GetMembers() {
 		if m.GetId() == name || memberID.ReplaceAllString(m.GetId(), "$1") == name {
-			id, named = m.GetId(), append(named, fmt.Sprintf("%s (%s)", m.GetId(), stateWord(m.GetState())))
+			id = m.GetId()
+			named = append(named, fmt.Sprintf("%s (%s)", m.GetId(), stateWord(m.GetState())))
 		}
 	}
 	switch len(named) {

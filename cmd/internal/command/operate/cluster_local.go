@@ -28,7 +28,8 @@ Each node has a directory with its configuration, data, log and process id, and 
 				return cli.Usagef("--dir is empty")
 			}
 			p.Started = true
-			f.Program, f.Stdout = p.Self, p.Stdout
+			f.Program = p.Self
+			f.Stdout = p.Stdout
 			return localcluster.Run(cmd.Context(), f)
 		},
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
-// recoverFlags are what the command's flags are read into.
+// recoverFlags holds the flags of `cluster recover`.
 type recoverFlags struct {
 	dataDir     string
 	yes, dryRun bool
@@ -83,7 +83,7 @@ func recoverCluster(p *cli.Program, f recoverFlags, out *render.Printer) error {
 	return out.ShowValue(done, func() string { return recoveryText("recovered", done) + "\n" + afterRecovery(f.dataDir, done) })
 }
 
-// confirmRecovery asks for the id of the node. It is in nobody's fingers.
+// confirmRecovery asks for the node's id, which an operator cannot type from habit.
 func confirmRecovery(p *cli.Program, plan cluster.RecoveryRecord) error {
 	fmt.Fprintf(p.Stderr, "%s\nWrites that only other members had will be lost, and members of cluster %s can never rejoin with their data.\nType the node id to continue: ",
 		recoveryText("to be recovered", plan), render.Sanitize(plan.FromCluster))
@@ -103,7 +103,10 @@ func recoveryText(what string, r cluster.RecoveryRecord) string {
 		unsure = fmt.Sprintf("%d, starting at %d: treated as committed", r.LastIndex-r.Applied, r.Applied+1)
 	}
 	text := render.Fields(what, r.NodeID, "last term", cli.FormatUint(r.LastTerm), "last log entry", cli.FormatUint(r.LastIndex), "entries not applied", unsure,
-		"old cluster", r.FromCluster, "new cluster", r.ToCluster, "old lineage", fmt.Sprintf("%08x", r.FromLineage), "new lineage", fmt.Sprintf("%08x", r.ToLineage),
+		"old cluster", r.FromCluster,
+		"new cluster", r.ToCluster,
+		"old lineage", fmt.Sprintf("%08x", r.FromLineage),
+		"new lineage", fmt.Sprintf("%08x", r.ToLineage),
 		"last revision", cli.FormatUint(r.Revision), "new revisions start above", cli.FormatUint(r.Above), "old log kept in", r.RaftLog)
 	for _, m := range r.Members {
 		role := "non-voter"

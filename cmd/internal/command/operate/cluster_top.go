@@ -115,7 +115,8 @@ func NewTopFrame(at time.Time, before, now *pb.ClusterStatusResponse) TopFrame {
 		row := topMember{ClusterMember: memberOf(m), Problem: m.GetProblem()}
 		if u := m.GetUsage(); u != nil {
 			uptime := u.GetUptime().AsDuration().Seconds()
-			row.UptimeSeconds, row.DiskFree = &uptime, &u.DiskFreeBytes
+			row.UptimeSeconds = &uptime
+			row.DiskFree = &u.DiskFreeBytes
 			row.setRates(earlier[m.GetId()], u)
 		}
 		f.Members = append(f.Members, row)
@@ -126,14 +127,20 @@ func NewTopFrame(at time.Time, before, now *pb.ClusterStatusResponse) TopFrame {
 // setRates leaves the rates unknown if the member has no earlier sample, or has restarted since.
 func (m *topMember) setRates(before, now *pb.ClusterMemberUsage) {
 	elapsed := (now.GetUptime().AsDuration() - before.GetUptime().AsDuration()).Seconds()
-	if before == nil || elapsed <= 0 || now.Requests < before.Requests || now.Writes < before.Writes || now.Errors < before.Errors {
+	if before == nil || elapsed <= 0 {
+		return
+	}
+	hasRestarted := now.Requests < before.Requests || now.Writes < before.Writes || now.Errors < before.Errors
+	if hasRestarted {
 		return
 	}
 	rate := func(increase uint64) *float64 {
 		r := float64(increase) / elapsed
 		return &r
 	}
-	m.Requests, m.Writes, m.Errors = rate(now.Requests-before.Requests), rate(now.Writes-before.Writes), rate(now.Errors-before.Errors)
+	m.Requests = rate(now.Requests - before.Requests)
+	m.Writes = rate(now.Writes - before.Writes)
+	m.Errors = rate(now.Errors - before.Errors)
 }
 
 // Text formats the frame as a table.

@@ -119,7 +119,8 @@ func encryptionText(s EncryptionStatus) string {
 			row = []string{m.ID, m.State, m.Key, strings.Join(m.OldKeys, " "),
 				cli.FormatUint(m.ActiveKeyBytes), cli.FormatUint(m.OldKeyBytes), cli.FormatUint(m.PlaintextBytes)}
 		}
-		rows, problems = append(rows, row), append(problems, m.ID, m.Problem)
+		rows = append(rows, row)
+		problems = append(problems, m.ID, m.Problem)
 	}
 	header := []string{"id", "state", "key", "old keys", "bytes under key", "under old keys", "in plaintext"}
 	return render.TableWithCellWidth(header, rows, render.MaxCellWidth) + "\n" +

@@ -27,10 +27,13 @@ func addHealthURL(p *cli.Program, cmd *cobra.Command) {
 		if err != nil {
 			return err
 		}
-		if flags.NFlag() > 2 || flags.NFlag() == 2 && !flags.Changed("timeout") {
+		hasOtherFlag := flags.NFlag() == 2 && !flags.Changed("timeout")
+		if flags.NFlag() > 2 || hasOtherFlag {
 			return cli.Usagef("--url takes no other flag than --timeout")
 		}
-		if u, err := url.Parse(target); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+		u, err := url.Parse(target)
+		isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+		if !isHTTP || u.Host == "" {
 			return cli.Usagef("--url %q: want http://HOST:PORT/PATH or https://HOST:PORT/PATH", target)
 		}
 		p.Started = true

@@ -25,7 +25,8 @@ func newStatsCommand(p *cli.Program) *cobra.Command {
 				whole := func(n int64) string { return strconv.FormatInt(n, 10) }
 				return render.Fields("nodes", whole(m.GetTotalNodes()), "edges", whole(m.GetTotalEdges()),
 					"sessions", fmt.Sprintf("%d (%d active)", m.GetTotalSessions(), m.GetActiveSessions()),
-					"average write", fmt.Sprintf("%.2f ms", m.GetAvgWriteLatencyMs()), "average read", fmt.Sprintf("%.2f ms", m.GetAvgReadLatencyMs()),
+					"average write", fmt.Sprintf("%.2f ms", m.GetAvgWriteLatencyMs()),
+					"average read", fmt.Sprintf("%.2f ms", m.GetAvgReadLatencyMs()),
 					"requests/s", whole(m.GetRequestsPerSecond()))
 			})
 		},

@@ -74,7 +74,8 @@ func secureBench(p *cli.Program, cmd *cobra.Command, o *load.Options) {
 		if err := p.LoadSecurity(cmd, getenv); err != nil {
 			return err
 		}
-		o.TLS, o.APIKey = p.TLS.Config, p.APIKey.Key
+		o.TLS = p.TLS.Config
+		o.APIKey = p.APIKey.Key
 		p.WarnIfKeyExposed(o.Address)
 		return run(cmd, args)
 	}
@@ -177,7 +178,9 @@ func runBench(ctx context.Context, p *cli.Program, f bench.WorkloadOptions, out 
 }
 
 func benchGrow(ctx context.Context, p *cli.Program, f bench.GrowOptions, out *render.Printer, args []string) error {
-	if f.Small < 1 || f.Nodes <= f.Small || f.Duration <= 0 || f.Size < 1 || f.Size > load.MaxSize {
+	grows := f.Small >= 1 && f.Nodes > f.Small
+	isValidSize := f.Size >= 1 && f.Size <= load.MaxSize
+	if !grows || !isValidSize || f.Duration <= 0 {
 		return cli.Usagef("--small must be at least 1, --nodes larger than --small, --size 1 to %d, and --duration positive", load.MaxSize)
 	}
 	p.Started = true

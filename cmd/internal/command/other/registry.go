@@ -46,7 +46,11 @@ func newRegistryModelCommand(p *cli.Program) *cobra.Command {
 				if m.GetStale() {
 					asked += " (cached; the registry is not responding)"
 				}
-				return render.Fields("model", m.GetModelId(), "version", m.GetVersion(), "provider", m.GetProvider(), "temperature", decimal(m.Temperature),
+				return render.Fields(
+					"model", m.GetModelId(),
+					"version", m.GetVersion(),
+					"provider", m.GetProvider(),
+					"temperature", decimal(m.Temperature),
 					"max tokens", integer(m.MaxTokens), "top p", decimal(m.TopP), "frequency penalty", decimal(m.FrequencyPenalty),
 					"presence penalty", decimal(m.PresencePenalty), "fetched", asked)
 			})
@@ -66,14 +70,17 @@ func newRegistryUsageCommand(p *cli.Program) *cobra.Command {
 				return err
 			}
 			return c.Out.Show(u, func() string {
-				return render.Fields("session", u.GetSessionId(), "prompt tokens", integer(&u.PromptTokens), "completion tokens", integer(&u.CompletionTokens),
+				return render.Fields(
+					"session", u.GetSessionId(),
+					"prompt tokens", integer(&u.PromptTokens),
+					"completion tokens", integer(&u.CompletionTokens),
 					"total tokens", integer(&u.TotalTokens))
 			})
 		},
 	})
 }
 
-// decimal and integer are empty for what was not said.
+// decimal and integer format an optional number. They return "" for an absent one.
 func decimal(n *float64) string {
 	if n == nil {
 		return ""

@@ -18,11 +18,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
 
-// MaxProblems is how many problems an import lists, and maxOfFile how many of them may be from one file of several, so
+// MaxProblems is how many problems an import lists, and MaxOfFile how many of them may be from one file of several, so
 // that one unreadable file does not hide the problems of the others.
 const MaxProblems, MaxOfFile = 20, 5
 
-// importFlags are what the command's flags are read into.
+// importFlags holds the flags of `import`.
 type importFlags struct {
 	format    string
 	encoding  string
@@ -119,8 +119,10 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 		return fmt.Errorf("%s: contains no .json, .jsonl, .ndjson, .traj, .csv, .tsv, .yaml, .zip or .eval file", strings.Join(paths, ", "))
 	}
 	var first string
-	problems, notes, warnings, items := 0, 0, 0, 0
-	listed, ofFile, most := 0, map[string]int{}, MaxProblems
+	var problems, notes, warnings, items int
+	listed := 0
+	ofFile := map[string]int{}
+	most := MaxProblems
 	if len(sources) > 1 {
 		most = MaxOfFile
 	}
@@ -163,7 +165,8 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 	if err != nil {
 		return errors.Join(err, shown)
 	}
-	if summary.Records() == 0 && summary.FilesAlreadyImported == 0 && (items == 0 || summary.Skipped > 0) {
+	hasNoRecords := summary.Records() == 0 && summary.FilesAlreadyImported == 0
+	if hasNoRecords && (items == 0 || summary.Skipped > 0) {
 		return fmt.Errorf("%s: nothing found; formats are %v", strings.Join(paths, ", "), importer.Formats())
 	}
 	if items > 0 && summary.EmptyItems >= int64(items) {
@@ -184,7 +187,8 @@ func printNote(c *cli.Call, n importer.Note) {
 	fmt.Fprintf(c.Stderr, "omitted: %s\n", render.Sanitize(n.String()))
 }
 
-// progress returns a report of bytes that moves a bar on a terminal, and what ends it.
+// progress returns a callback that shows the bytes read as a progress bar on a terminal, and a function that ends the
+// bar.
 func progress(c *cli.Call, sources []importer.Source) (report func(int), finish func()) {
 	if !c.ProgressOnTerminal() {
 		return nil, func() {}
@@ -195,7 +199,7 @@ func progress(c *cli.Call, sources []importer.Source) (report func(int), finish 
 	}
 	bar := progressbar.NewOptions64(total, progressbar.OptionSetWriter(c.Stderr), progressbar.OptionSetDescription("importing"),
 		progressbar.OptionShowBytes(true), progressbar.OptionClearOnFinish(), progressbar.OptionSetWidth(cli.BarWidth))
-	// A bar that cannot be drawn is no reason to stop.
+	// A failure to draw the bar must not stop the import.
 	return func(n int) { _ = bar.Add(n) }, func() { _ = bar.Finish() }
 }
 

@@ -24,10 +24,11 @@ func followPaths(ctx context.Context, c *cli.Call, paths []string, options impor
 	var unwritten error
 	failing := false
 	err := importer.Follow(ctx, c.Transfer, paths, options, func(s importer.Summary, err error) {
+		isWorthPrinting := failing || options.DryRun || s.Created+s.Updated > 0
 		switch {
 		case err != nil && !failing:
 			fmt.Fprintf(c.Stderr, "%s; retrying until the import succeeds\n", cli.Explain(err))
-		case err == nil && (failing || options.DryRun || s.Created+s.Updated > 0):
+		case err == nil && isWorthPrinting:
 			unwritten = c.Out.ShowValue(s, func() string { return followText(s, c.Now(), options.DryRun) })
 			if unwritten != nil {
 				stop()

@@ -95,7 +95,8 @@ session whose session_key is its "session_id" are left out. A failure has exit c
 	cmd.Flags().Int32Var(&req.MaxChars, "max-chars", 2000, "size of the output, 200 to 200000")
 	cmd.Flags().Float64Var(&floor, "min-relevance", 0, "leave out items below this relevance, from 0 to 1 (default: that of recall)")
 	run := mcpClient(p, cmd, func(ctx context.Context, b *rpc.MCPBridge, _ []string) error {
-		req.Namespace, req.Metadata = b.Namespace, b.Metadata
+		req.Namespace = b.Namespace
+		req.Metadata = b.Metadata
 		if cmd.Flags().Changed("min-relevance") {
 			req.MinRelevance = &floor
 		}
@@ -128,7 +129,8 @@ func recallForHook(ctx context.Context, p *cli.Program, b *rpc.MCPBridge, req *p
 	if prompt == "" {
 		return nil
 	}
-	req.Q, req.ExcludeSession = strings.ToValidUTF8(prompt[:min(len(prompt), maxHookQueryBytes)], ""), input.SessionID
+	req.Q = strings.ToValidUTF8(prompt[:min(len(prompt), maxHookQueryBytes)], "")
+	req.ExcludeSession = input.SessionID
 	ctx, cancel := context.WithTimeout(ctx, hookTimeout)
 	defer cancel()
 	reply, err := graphgrpc.NewMemoryServiceClient(b.Conn).Recall(ctx, req)
@@ -286,7 +288,8 @@ func newMCPLocalServerCommand(p *cli.Program) *cobra.Command {
 					Stdout: p.Stdout, Stderr: p.Stderr, Getenv: func(string) string { return "" }, Self: p.Self, Now: p.Now,
 				}
 				dev := NewDevCommand(isolated)
-				dev.SilenceErrors, dev.SilenceUsage = true, true
+				dev.SilenceErrors = true
+				dev.SilenceUsage = true
 				isolated.NormalizeInput(dev)
 				dev.SetArgs(flags)
 				return dev.ExecuteContext(ctx)

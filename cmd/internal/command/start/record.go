@@ -55,7 +55,8 @@ changes nothing. Without FILE, the calls are read from standard input.`,
 				if req.SessionKey == "" && req.SessionId == "" {
 					req.SessionKey = sessionKey
 				}
-				req.Environment, req.Release = cmp.Or(req.Environment, environment), cmp.Or(req.Release, release)
+				req.Environment = cmp.Or(req.Environment, environment)
+				req.Release = cmp.Or(req.Release, release)
 				req.Tags = append(req.Tags, tags...)
 				reply, err := c.Calls.RecordCall(ctx, req)
 				if err != nil && len(calls) > 1 {

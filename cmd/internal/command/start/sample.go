@@ -16,12 +16,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
 
-// SampleFiles are agent runs of our own writing, to look at in an empty store.
+// SampleFiles are agent runs that were written for this project, as sample data for an empty store.
 //
 //go:embed sample/*.json
 var SampleFiles embed.FS
 
-// isEmpty says whether a graph has no node.
+// isEmpty reports whether a graph has no node.
 func isEmpty(ctx context.Context, conn grpc.ClientConnInterface) (bool, error) {
 	m, err := graphgrpc.NewMemoryGraphServiceClient(conn).GetMetrics(ctx, &emptypb.Empty{})
 	if err != nil {

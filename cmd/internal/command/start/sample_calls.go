@@ -147,7 +147,8 @@ func (r *storyRecorder) play(ctx context.Context, step sampleStep) error {
 
 // retrieve returns the texts that go with a user message: the best of its documents, and the user's memories.
 func (r *storyRecorder) retrieve(ctx context.Context, step sampleStep) (texts []string, err error) {
-	r.documents, r.memoryIDs = step.Documents, nil
+	r.documents = step.Documents
+	r.memoryIDs = nil
 	if len(step.Documents) > 0 {
 		texts = append(texts, step.Documents[0].Text)
 	}
@@ -156,7 +157,8 @@ func (r *storyRecorder) retrieve(ctx context.Context, step sampleStep) (texts []
 	}
 	list, err := graphgrpc.NewMemoryServiceClient(r.conn).List(ctx, &pb.ListMemoriesRequest{Namespace: []string{"users", r.story.User}})
 	for _, m := range list.GetMemories() {
-		texts, r.memoryIDs = append(texts, m.GetText()), append(r.memoryIDs, m.GetId())
+		texts = append(texts, m.GetText())
+		r.memoryIDs = append(r.memoryIDs, m.GetId())
 	}
 	return texts, err
 }
@@ -180,7 +182,9 @@ func (r *storyRecorder) call(ctx context.Context, step sampleStep) error {
 			return err
 		}
 	}
-	r.agent, r.model, r.system = cmp.Or(step.Agent, r.agent), cmp.Or(step.Model, r.model), cmp.Or(step.System, r.system)
+	r.agent = cmp.Or(step.Agent, r.agent)
+	r.model = cmp.Or(step.Model, r.model)
+	r.system = cmp.Or(step.System, r.system)
 	r.calls++
 	req := &pb.RecordCallRequest{
 		SessionKey: r.story.Key, CallId: fmt.Sprint(r.story.Key, "-", r.calls), Agent: r.agent, Model: r.model, Error: step.Error,
@@ -207,7 +211,8 @@ func (r *storyRecorder) call(ctx context.Context, step sampleStep) error {
 	if err != nil {
 		return err
 	}
-	req.Input, req.Parameters = values.Values[0], values.Values[2].GetStructValue()
+	req.Input = values.Values[0]
+	req.Parameters = values.Values[2].GetStructValue()
 	if step.Error == "" {
 		req.Output = values.Values[1]
 		req.Usage = tokenUsage(inputTokens, cachedTokens, 12+(len(step.Say)+len(step.Reasoning))/4+24*len(toolCalls))
@@ -243,7 +248,7 @@ func tokenUsage(input, cached, output int) *structpb.Struct {
 	return usage
 }
 
-// handOff links the response before to the agent of this one.
+// handOff links the previous response to the agent of this one.
 func (r *storyRecorder) handOff(ctx context.Context, responseID, reason string) error {
 	graph := graphgrpc.NewMemoryGraphServiceClient(r.conn)
 	response, err := graph.GetNode(ctx, &pb.GetNodeRequest{NodeId: responseID})

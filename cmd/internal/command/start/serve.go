@@ -11,12 +11,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/server"
 )
 
-// SettingsHelp is what the help of every server says of its settings.
+// SettingsHelp is the part of every server's help that explains its settings.
 const SettingsHelp = `Each setting comes from its flag, then the environment variable shown with the flag, then the --config file,
 then its default. The file is YAML, with flag names as keys. --print-config prints the effective settings and
 their sources, and exits. In the container image, the defaults are /data and the host 0.0.0.0.`
 
-// RunAsServer makes a command one that runs a server with the configuration that its flags fill.
+// RunAsServer makes a command run a server, with the configuration from its flags.
 func RunAsServer(p *cli.Program, cmd *cobra.Command, cfg *config.Config) {
 	show := config.AddFileFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

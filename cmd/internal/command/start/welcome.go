@@ -57,7 +57,7 @@ func warnIfExposed(logger hclog.Logger, a net.Addr, authenticated, encrypted boo
 	}
 }
 
-// Reachable is an address under which this machine reaches a listener: one on every address is on loopback, too.
+// Reachable returns an address at which this machine reaches a listener. For a wildcard address, that is loopback.
 func Reachable(a net.Addr) string {
 	tcp, ok := a.(*net.TCPAddr)
 	if !ok || !tcp.IP.IsUnspecified() {
@@ -100,7 +100,9 @@ func showSample(ctx context.Context, p *cli.Program, address string, cfg *config
 
 // NextSteps returns the commands that `dev --sample` suggests.
 func NextSteps(p *cli.Program, cfg config.Config, api, metrics string) string {
-	self, address, end := render.ShellQuote(p.Self), " --address "+api, "the data is kept in "+render.Sanitize(cfg.DataDir)
+	self := render.ShellQuote(p.Self)
+	address := " --address " + api
+	end := "the data is kept in " + render.Sanitize(cfg.DataDir)
 	if api == cli.DefaultAddress && p.Getenv(cli.AddressVariable) == "" {
 		address = ""
 	}
