@@ -50,13 +50,13 @@ FUZZARGS :=
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help help-all build run tutorial cluster test-long test-unit test-integration test-npm test-s3 test-tools cover fuzz gen clean \
+.PHONY: help help-all build install run tutorial cluster test-long test-unit test-integration test-npm test-s3 test-tools cover fuzz gen clean \
 	check check-long lint check-python check-gen check-modules check-wasm check-tools check-install \
 	crash crash-archives conformance faults metamorphic sim sim-replay story story-short datasets test-hostile test-seeded \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
 	bench bench-node bench-targets bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-go
 
-MAIN_TARGETS := run tutorial build test test-e2e lint check bench gen cluster clean
+MAIN_TARGETS := run tutorial build install test test-e2e lint check bench gen cluster clean
 # Prints the description of each target whose name matches a pattern. The sed of older macOS does not know \t.
 describe = sed -n "s/^\($(1)\):[^\#]*\#\# /  make \1$$(printf '\t')/p" $(MAKEFILE_LIST)
 
@@ -70,6 +70,10 @@ help-all:
 build: ## build bin/memory-graph
 	@echo 'Compiling bin/memory-graph. The first build takes 3 to 6 minutes on two cores; later builds take seconds.'
 	$(COMPILE_GC) $(GO) build -ldflags '-s -w $(LDFLAGS)' -o bin/memory-graph ./cmd/memory-graph
+
+# The flags are those of build, so the two share their compiled packages.
+install: ## install memory-graph in GOBIN (by default ~/go/bin)
+	$(COMPILE_GC) $(GO) install -ldflags '-s -w $(LDFLAGS)' ./cmd/memory-graph
 
 # ARGS are flags of `memory-graph dev`, such as --in-memory.
 run: build ## start a dev server with sample data
