@@ -12,6 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
@@ -131,7 +132,7 @@ func (g *growRun) measure(ctx context.Context) (err error) {
 	figures.Large = g.Nodes
 	var costs [2][]load.CallCost
 	for i, nodes := range []int64{g.Small, g.Nodes} {
-		fmt.Fprintf(g.Stderr, "filling to %d prompts\n", nodes)
+		fmt.Fprintf(g.Stderr, "filling to %s\n", plural.Count(nodes, "prompt"))
 		if figures.Loaded, err = g.growth.Fill(ctx, nodes); err != nil {
 			return err
 		}
@@ -214,7 +215,7 @@ func (r GrowReport) Text() string {
 			fmt.Sprintf("%.2f", c.Large.P50/c.Small.P50),
 		})
 	}
-	heading := []string{"p50 of", fmt.Sprintf("%d prompts", f.Small), fmt.Sprintf("%d prompts", f.Large), "ratio"}
+	heading := []string{"p50 of", plural.Count(f.Small, "prompt"), plural.Count(f.Large, "prompt"), "ratio"}
 	costs := render.Table(heading, rows)
 	var spaces []string
 	for name, bytes := range f.Spaces {
@@ -229,5 +230,5 @@ func (r GrowReport) Text() string {
 			float64(f.OnDisk)/(1<<20), float64(f.OnDisk)/float64(f.Content+f.IDs),
 			float64(f.Content)/(1<<20), float64(f.IDs)/(1<<20)),
 		"by keyspace", strings.Join(spaces, "\n"),
-		"read back", fmt.Sprintf("%d of %d acknowledged writes", r.ReadBack, r.Acknowledged))
+		"read back", fmt.Sprintf("%d of %s", r.ReadBack, plural.Count(r.Acknowledged, "acknowledged write")))
 }

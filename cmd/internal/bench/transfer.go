@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/load"
@@ -38,10 +39,11 @@ type TransferReport struct {
 // Text formats the report for a terminal.
 func (r TransferReport) Text() string {
 	return render.Fields("server", r.Server.String(),
-		"graph", fmt.Sprintf("%d nodes, %d edges, %d MiB of JSON Lines", r.Nodes, r.Edges, r.FileBytes>>20),
+		"graph", fmt.Sprintf("%s, %s, %d MiB of JSON Lines", plural.Count(r.Nodes, "node"),
+			plural.Count(r.Edges, "edge"), r.FileBytes>>20),
 		"export", fmt.Sprintf("%.0f nodes/s", r.Exported), "import", fmt.Sprintf("%.0f nodes/s", r.Imported),
 		"CPU", fmt.Sprintf("server %.2f cores while importing, %.1f µs per node", r.ServerCores, r.ServerCPU),
-		"read back", fmt.Sprintf("%d of %d acknowledged writes", r.ReadBack, r.Acknowledged))
+		"read back", fmt.Sprintf("%d of %s", r.ReadBack, plural.Count(r.Acknowledged, "acknowledged write")))
 }
 
 // Transfer measures an export from one server and the import into another. Both are started with serverFlags.

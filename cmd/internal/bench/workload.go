@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -142,7 +143,7 @@ func (r WorkloadReport) Text() string {
 	latency := func(l load.Latency) string {
 		return fmt.Sprintf("p50 %s, p95 %s, p99 %s, p99.9 %s, most %s", ms(l.P50), ms(l.P95), ms(l.P99), ms(l.P999), ms(l.Max))
 	}
-	clients := fmt.Sprintf("%d on %d connections", r.Clients, r.Connections)
+	clients := fmt.Sprintf("%d on %s", r.Clients, plural.Count(r.Connections, "connection"))
 	if r.Rate > 0 {
 		clients += fmt.Sprintf(", %g calls/s", r.Rate)
 	}
@@ -165,7 +166,7 @@ func (r WorkloadReport) Text() string {
 		"per second", fmt.Sprintf("%.0f (%d in %.1f s)", r.PerSecond, r.Operations, r.Seconds),
 		"latency", latency(r.Latency), "event after write", above, "refused", refused,
 		"CPU", cpu, "memory", memory, "disk", disk,
-		"read back", fmt.Sprintf("%d of %d acknowledged writes", r.ReadBack, r.Acknowledged))
+		"read back", fmt.Sprintf("%d of %s", r.ReadBack, plural.Count(r.Acknowledged, "acknowledged write")))
 }
 
 // closing runs closeFn in a deferred call and joins its error to the function's result.

@@ -142,8 +142,10 @@ func exhausted(reason string) string {
 		return "the server is overloaded; try again later"
 	case "REQUEST_TOO_LARGE":
 		return "send a smaller request"
-	default:
+	case "REPLY_TOO_LARGE", "": // gRPC's own limit on a reply has no reason
 		return "request less (--limit), or try again later"
+	default:
+		return ""
 	}
 }
 
@@ -206,6 +208,12 @@ func ReasonAdvice(reason string) string {
 		return "see: memory-graph tenant usage; an operator can raise the quota with: memory-graph tenant quota"
 	case "SESSION_ARCHIVED":
 		return "repeat the command after: memory-graph archive restore SESSION"
+	case "LEGAL_HOLD":
+		return "list the holds with: memory-graph archive list --held"
+	case "MEMORY_CHANGED":
+		return "read it again with: memory-graph memory get KEY, then repeat the change"
+	case "INDEX_BUILDING":
+		return "the node is still updating its index; try again later"
 	case "NO_VAULT":
 		return "restart the server with --vault-url (docs/operate/archives.md)"
 	case "VAULT_UNAVAILABLE":
@@ -228,8 +236,19 @@ func ReasonAdvice(reason string) string {
 	return ""
 }
 
+const listNodesAdvice = "list what exists with: memory-graph session list, or: memory-graph query"
+
 // notFoundAdvice is the next step when a resource of a type does not exist.
 var notFoundAdvice = map[string]string{
+	"session":        listNodesAdvice,
+	"node":           listNodesAdvice,
+	"prompt":         listNodesAdvice,
+	"response":       listNodesAdvice,
+	"agent":          listNodesAdvice,
+	"template":       "list the templates with: memory-graph template list",
+	"memory":         "list the memories with: memory-graph memory list",
+	"policy":         "list the policies with: memory-graph archive policy list",
+	"erasure":        "list the erasures with: memory-graph erase list",
 	"trace":          "a trace is kept only once it has an AI span, such as a model call; other spans expire after an hour (docs/record/opentelemetry.md)",
 	"span":           "list the spans of the trace with: memory-graph trace ID",
 	"managed_prompt": "list the prompts and their labels with: memory-graph prompt list",
@@ -246,7 +265,7 @@ var notFoundAdvice = map[string]string{
 	"rule":           "list the score rules with: memory-graph score rules",
 }
 
-// advice returns the next step after an error from the server.
+// advice returns the next step after an error from the server, or "" if none is known to fit.
 func advice(s *status.Status) string {
 	if next := ReasonAdvice(ReasonOf(s)); next != "" {
 		return next
@@ -268,27 +287,37 @@ func advice(s *status.Status) string {
 				return next
 			}
 		}
-		return "list what exists with: memory-graph session list, or: memory-graph query"
+		if strings.HasPrefix(s.Message(), "no session ") { // a search by key or metadata names no resource
+			return listNodesAdvice
+		}
+		return ""
 	case codes.InvalidArgument:
 		if strings.HasPrefix(s.Message(), "session_id: ") && strings.HasSuffix(s.Message(), " is not a UUID") {
 			return "this command needs the session's full id; find it with: memory-graph session list --session KEY_OR_PREFIX"
 		}
 		return ""
 	case codes.AlreadyExists:
-		return "a different record has this id and is never overwritten; see it with: memory-graph node get ID"
+		if isAbout(s, "node") || isAbout(s, "session") {
+			return "a different record has this id and is never overwritten; see it with: memory-graph node get ID"
+		}
+		return ""
 	case codes.Aborted:
 		if isAbout(s, "managed_prompt") {
 			return "see which version has the label with: memory-graph prompt versions NAME"
 		}
-		return "it was changed concurrently; read it again with: memory-graph node get ID, then repeat the change"
+		if isAbout(s, "node") {
+			return "it was changed concurrently; read it again with: memory-graph node get ID, then repeat the change"
+		}
+		return "it was changed concurrently; read it again, then repeat the change"
 	case codes.ResourceExhausted:
 		return exhausted(ReasonOf(s))
-	case codes.FailedPrecondition:
-		return "the current state does not allow this; see: memory-graph session get ID, or: memory-graph node get ID"
 	case codes.Unauthenticated, codes.PermissionDenied:
 		return "the server requires different credentials for this call"
 	case codes.OutOfRange:
-		return "these events are no longer retained; start from the oldest retained event with: memory-graph events"
+		if ReasonOf(s) == "EVENTS_TRIMMED" {
+			return "these events are no longer retained; start from the oldest retained event with: memory-graph events"
+		}
+		return ""
 	case codes.Unimplemented:
 		return "the server does not implement this call; compare versions with: memory-graph version, and: memory-graph health"
 	case codes.DataLoss:

@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -60,6 +61,14 @@ func (c *Call) PrintWarnings(warnings []string) {
 		if c.warn != nil {
 			c.warn(warning)
 		}
+	}
+}
+
+// WarnIfFormatName warns if the file that --output names looks like a format, which that flag takes in most commands.
+func (c *Call) WarnIfFormatName(file string) {
+	switch strings.ToLower(file) {
+	case "table", "json", "jsonl", "yaml", "csv", "parquet", "markdown":
+		c.PrintWarnings([]string{"-o names a file here, not a format: writing to ./" + file})
 	}
 }
 

@@ -190,7 +190,7 @@ func TestBackupDirectories(t *testing.T) {
 		s.must(t, "session", "create")
 		s.must(t, "backup", "follow", "--once", "--dir", dir)
 	}
-	if out := mustRun(t, restore()...); !strings.Contains(out, "and 1 increments") {
+	if out := mustRun(t, restore()...); !strings.Contains(out, "and 1 increment\n") {
 		t.Errorf("got %s, want the increment too", out)
 	}
 

@@ -37,8 +37,8 @@ func TestImportMemories(t *testing.T) {
 		{"", "memory get n -n app/users/ada", "12345678901234567890"},
 		{"", "memory get Ada -n app/mcp/entities", "Keeps bees"},
 		{"", "memory list --metadata user_id=ada", "Cycles to work"},
-		{`{"text":"Plain"}`, "import - --format memories", "1 records created"},
-		{`{"key":"a","json":"{"}` + "\n" + `{"key":"b","text":"Fine"}`, "import -", "1 records created"},
+		{`{"text":"Plain"}`, "import - --format memories", "1 record created"},
+		{`{"key":"a","json":"{"}` + "\n" + `{"key":"b","text":"Fine"}`, "import -", "1 record created"},
 		{`{"name":"","entityType":"x","observations":[]}`, "import -", "an entity name must have"},
 	} {
 		r := execute(t, c.input, append(strings.Fields(c.args), "--address", s.api)...)

@@ -35,7 +35,7 @@ func TestUsageAndPrices(t *testing.T) {
 	run("", exitOK, "(none) 1 1 - - - - unpriced - -", "usage", "--model", "")
 	run("", exitOK, "2026-03-01 1 0", "usage", "--by", "day", "--after", "2026-03-01", "--before", "2026-03-01")
 	run("", exitOK, "2026-03-02 3 1", "usage", "--by", "day", "--after", "2026-03-02", "--time-zone", "Europe/Berlin")
-	run("", exitOK, "only the first 1 groups", "usage", "--sort", "cost", "--limit", "1")
+	run("", exitOK, "only the first 1 group is", "usage", "--sort", "cost", "--limit", "1")
 	records, err := csv.NewReader(strings.NewReader(run("", exitOK, "", "usage", "--by", "model,metadata.user", "-o", "csv"))).ReadAll()
 	if err != nil || len(records) != 4 {
 		t.Fatalf("got %q, %v", records, err)

@@ -201,7 +201,7 @@ func TestWrongServerFlags(t *testing.T) {
 		{[]string{"--trailing-logs", "0"}, "--trailing-logs is 0"},
 		{[]string{"--log-level", ""}, "not a log level"},
 		{[]string{"--disk-reserve", "5%"}, "is not a size: use auto"},
-		{[]string{"here"}, "unknown command"},
+		{[]string{"here"}, "takes no arguments"},
 	}
 	for _, tt := range tests {
 		if r := dev(t, nil, tt.args...); r.code != exitUsage || !strings.Contains(r.err, tt.want) || r.out != "" {

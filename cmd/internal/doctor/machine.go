@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/reserve"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/server"
@@ -130,7 +131,8 @@ func (d *doctor) fsync(ctx context.Context) []Finding {
 func checkFsync(samples []time.Duration) Finding {
 	slices.Sort(samples)
 	median, p99 := samples[len(samples)/2], samples[(len(samples)*99+99)/100-1]
-	f := found(OK, "median %v, p99 %v over %d writes of 4 KiB", median.Round(time.Microsecond), p99.Round(time.Microsecond), len(samples))
+	f := found(OK, "median %v, p99 %v over %s of 4 KiB", median.Round(time.Microsecond), p99.Round(time.Microsecond),
+		plural.Count(len(samples), "write"))
 	if p99 > slowFsync {
 		f.Status = Warn
 		return f.fix("every write waits for the disk: use an SSD with a p99 below %v, and keep other writers off it", slowFsync)

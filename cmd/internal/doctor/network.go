@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/gossip"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/server"
 )
 
@@ -131,7 +132,7 @@ func (n runningNode) clockSkews() (all []Finding) {
 		}
 	}
 	if all == nil && compared > 0 {
-		return one(found(OK, "no skew above %v against %d other members", maxClockSkew, compared))
+		return one(found(OK, "no skew above %v against %s", maxClockSkew, plural.Count(compared, "other member")))
 	}
 	return all
 }
@@ -148,7 +149,8 @@ func (d *doctor) peers(ctx context.Context) (all []Finding) {
 		return one(found(Skipped, "a single node, which tolerates no failure"))
 	}
 	if health.GetHealthy() {
-		f := found(OK, "%d voters are healthy; failure tolerance %d", health.GetVoters(), health.GetFailureTolerance())
+		f := found(OK, "%s %s healthy; failure tolerance %d", plural.Count(health.GetVoters(), "voter"),
+			plural.Choose(health.GetVoters(), "is", "are"), health.GetFailureTolerance())
 		if health.GetFailureTolerance() == 0 {
 			f.Status, f.Fix = Warn, "run three voters, so that one may fail"
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/judge"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -196,7 +197,7 @@ func (r datasetReport) text() string {
 		if s.Mean == nil {
 			value = render.CompactJSON(s.Labels)
 		}
-		fields = append(fields, "score", fmt.Sprintf("%s: %s over %d results", name, value, s.Count))
+		fields = append(fields, "score", fmt.Sprintf("%s: %s over %s", name, value, plural.Count(s.Count, "result")))
 	}
 	var reasons []string
 	for _, bad := range r.Bad {

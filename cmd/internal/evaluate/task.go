@@ -13,6 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/compose"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/judge"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -42,7 +43,8 @@ func (e *experiment) newTask(item *pb.DatasetItem) *task {
 		recorded := len(messages)
 		messages, t.err = compose.Messages(e.prompt, values, messages)
 		if len(messages) < recorded {
-			e.warn("item "+item.Id, fmt.Errorf("the prompt has %d messages, which replace the item's %d", len(messages), recorded))
+			e.warn("item "+item.Id, fmt.Errorf("the prompt has %s, which %s the item's %d",
+				plural.Count(len(messages), "message"), plural.Choose(len(messages), "replaces", "replace"), recorded))
 		}
 		body["messages"] = messages
 		compose.Configure(body, e.prompt)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
 )
@@ -144,7 +145,8 @@ func (a *agreement) add(traceID string, c comparison) {
 
 func (a *agreement) fields() (fields []string) {
 	if a.Reviewed > 0 {
-		fields = append(fields, "agreement", fmt.Sprintf("%d of %d traces with a human review (%d%%)", a.Agreed, a.Reviewed, 100*a.Agreed/a.Reviewed))
+		fields = append(fields, "agreement", fmt.Sprintf("%d of %s with a human review (%d%%)", a.Agreed,
+			plural.Count(a.Reviewed, "trace"), 100*a.Agreed/a.Reviewed))
 	}
 	if a.ReviewedBad > 0 {
 		fields = append(fields, "found", fmt.Sprintf("%d of the %d that reviewers rated bad", a.FoundBad, a.ReviewedBad))

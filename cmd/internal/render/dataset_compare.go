@@ -8,6 +8,7 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/text"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -104,7 +105,8 @@ func comparedRuns(reply *pb.CompareDatasetRunsResponse) Sheet {
 	for i, run := range []*pb.DatasetRun{reply.Baseline, reply.Candidate} {
 		s.rows[i] = s.rows[i][1:]
 		if repeats[i] > 0 {
-			s.rows[i][slices.Index(s.heading, "items")] = fmt.Sprintf("%d (%d results)", run.ItemCount-repeats[i], run.ItemCount)
+			s.rows[i][slices.Index(s.heading, "items")] = fmt.Sprintf("%d (%s)", run.ItemCount-repeats[i],
+				plural.Count(run.ItemCount, "result"))
 		}
 	}
 	return s

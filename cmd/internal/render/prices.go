@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -58,7 +59,7 @@ func UpdatedPrices(table *pb.PriceTable, updated []*pb.ModelPrice) string {
 	if len(table.GetPrices()) <= maxUpdatedPrices {
 		return PriceTable(table)
 	}
-	text := fmt.Sprintf("The table has %d models; this set %d.\n", len(table.Prices), len(updated))
+	text := fmt.Sprintf("The table has %s; this set %d.\n", plural.Count(len(table.Prices), "model"), len(updated))
 	if len(updated) > 0 && len(updated) <= maxUpdatedPrices {
 		shown := slices.DeleteFunc(slices.Clone(table.Prices), func(p *pb.ModelPrice) bool {
 			return !slices.ContainsFunc(updated, func(u *pb.ModelPrice) bool { return strings.EqualFold(u.Model, p.Model) })

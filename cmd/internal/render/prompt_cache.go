@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -22,10 +23,11 @@ func lostCostText(tokens int64, cost *float64, currency string) string {
 func CacheDiagnosis(d *pb.CacheDiagnosis) string {
 	pairs := []string{
 		"response", d.GetResponseId(), "previous", d.GetPreviousResponseId(), "cause", d.GetCause() + ": " + d.GetSummary(),
-		"input", fmt.Sprintf("%d tokens, %d cached", d.GetPromptTokens(), d.GetCachedTokens()),
+		"input", fmt.Sprintf("%s, %d cached", plural.Count(d.GetPromptTokens(), "token"), d.GetCachedTokens()),
 	}
 	if lost := d.GetLostTokens(); lost > 0 {
-		pairs = append(pairs, "lost", fmt.Sprintf("about %d tokens, %s", lost, lostCostText(lost, d.LostCost, d.GetCurrency())))
+		pairs = append(pairs, "lost", fmt.Sprintf("about %s, %s", plural.Count(lost, "token"),
+			lostCostText(lost, d.LostCost, d.GetCurrency())))
 	}
 	if diff := d.GetFirstDifference(); diff.GetBefore() != diff.GetAfter() {
 		pairs = append(pairs, "differs at", fmt.Sprintf("%s[%d], byte %d", diff.GetPart(), diff.GetIndex(), diff.GetOffset()),

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -209,6 +210,7 @@ func (d *provenanceDrawer) drawChildren(n *pb.ProvenanceNode, below string) {
 		}
 	}
 	if folded > 0 {
-		d.lines = append(d.lines, fmt.Sprintf("%s└─ saw %d more messages (--history shows them)", below, folded))
+		d.lines = append(d.lines, fmt.Sprintf("%s└─ saw %s (--history shows %s)", below,
+			plural.Count(folded, "more message"), plural.Choose(folded, "it", "them")))
 	}
 }

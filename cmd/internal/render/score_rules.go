@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -34,7 +35,7 @@ func ScoreRule(r *pb.ScoreRule) string {
 	for _, outcome := range slices.Sorted(maps.Keys(s.GetTraces())) {
 		fields = append(fields, strings.ReplaceAll(outcome, "_", " "), fmt.Sprint(s.Traces[outcome]))
 	}
-	spent := fmt.Sprint(s.GetInputTokens()+s.GetOutputTokens(), " tokens")
+	spent := plural.Count(s.GetInputTokens()+s.GetOutputTokens(), "token")
 	if s.GetCost() > 0 {
 		spent += fmt.Sprintf(", %.4f %s", s.Cost, s.Currency)
 	}

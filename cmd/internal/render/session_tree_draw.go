@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/transcript"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -66,7 +67,7 @@ func DrawSessionTree(s *SessionTree, o TreeOptions) string {
 		d.lines = append(d.lines, "└─ nothing yet")
 	}
 	if len(originals) > 0 {
-		d.lines = append(d.lines, "not shown: "+plural(len(originals), "resent message")+"; see -o json")
+		d.lines = append(d.lines, "not shown: "+plural.Count(len(originals), "resent message")+"; see -o json")
 	}
 	d.lines = append(d.lines, totalsOf(nodes).String())
 	return strings.Join(d.lines, "\n")
@@ -87,26 +88,19 @@ func metadataLine(m map[string]string) string {
 
 // String formats the totals as one line.
 func (t Totals) String() string {
-	tools := plural(t.ToolInvocations, "tool call")
+	tools := plural.Count(t.ToolInvocations, "tool call")
 	if t.FailedTools > 0 {
 		tools += fmt.Sprintf(" (%d failed)", t.FailedTools)
 	}
-	line := fmt.Sprintf("%s, %s, %s", plural(t.Prompts, "prompt"), plural(t.Responses, "response"), tools)
+	line := plural.Count(t.Prompts, "prompt") + ", " + plural.Count(t.Responses, "response") + ", " + tools
 	usage := &pb.TokenUsage{PromptTokens: t.PromptTokens, CompletionTokens: t.CompletionTokens, TotalTokens: t.TotalTokens}
 	if used := tokens(usage); used != "" {
-		line += ", " + strings.Replace(used, " (", " tokens (", 1)
+		line += ", " + strings.Replace(used, " (", plural.Choose(t.TotalTokens, " token (", " tokens ("), 1)
 	}
 	if t.DurationMs > 0 {
 		line += ", " + millis(t.DurationMs)
 	}
 	return line
-}
-
-func plural(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }
 
 // buildTree attaches each node to the parent that its record names. A node whose parent was deleted becomes a root.
@@ -176,7 +170,7 @@ func (d *treeDrawer) tool(n *pb.Node, branch, trunk string) {
 		outcome += " in " + millis(v.GetDurationMs())
 	}
 	if v.GetRetryCount() > 0 {
-		outcome += fmt.Sprintf(" after %d retries", v.GetRetryCount())
+		outcome += " after " + plural.Count(v.GetRetryCount(), "retry")
 	}
 	head := branch + "tool " + oneLine(v.GetToolName()) + "  "
 	id := ""

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -222,7 +223,8 @@ func unpricedNote(reply *pb.UsageResponse) string {
 	if total.GetUnpricedCalls() == 0 {
 		return ""
 	}
-	note := fmt.Sprintf("\nThe cost leaves out %d of %d calls, for lack of a price or of token counts.\n", total.GetUnpricedCalls(), allCalls(total))
+	note := fmt.Sprintf("\nThe cost leaves out %d of %s, for lack of a price or of token counts.\n",
+		total.GetUnpricedCalls(), plural.Count(allCalls(total), "call"))
 	if len(models) > 0 {
 		note += "No price for: " + Truncate(oneLine(strings.Join(models, ", ")), 300) + "\n" +
 			"Set one with: memory-graph price set MODEL INPUT_PRICE OUTPUT_PRICE\n"

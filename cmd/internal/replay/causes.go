@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -145,7 +146,8 @@ func (t *tester) plan(ctx context.Context) error {
 	if t.mayDouble {
 		shown.MaxCalls *= 2
 	}
-	shown.Summary = fmt.Sprintf("The test replays the call %d times unchanged, and as often without each source (%d in all).\n"+
-		"If that decides nothing, it continues up to %d model calls.", t.replays, len(t.keys), shown.MaxCalls)
+	shown.Summary = fmt.Sprintf("The test replays the call %s unchanged, and as often without each source (%d in all).\n"+
+		"If that decides nothing, it continues up to %s.",
+		plural.Count(t.replays, "time"), len(t.keys), plural.Count(shown.MaxCalls, "model call"))
 	return t.Server.Out.ShowValue(shown, shown.text)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -84,8 +85,8 @@ func (t *tester) report(ctx context.Context, result outcome) *report {
 	}
 	for _, c := range t.causes {
 		source := r.sources[c.key]
-		evidence := fmt.Sprintf("bad in %d of %d replays, and in %d of %d without this %s",
-			c.with.Bad, c.with.Decided, c.without.Bad, c.without.Decided, kindOf(source))
+		evidence := fmt.Sprintf("bad in %d of %s, and in %d of %d without this %s", c.with.Bad,
+			plural.Count(c.with.Decided, "replay"), c.without.Bad, c.without.Decided, kindOf(source))
 		if len(c.with.Without) > 0 {
 			evidence += ", with all other sources removed"
 		}

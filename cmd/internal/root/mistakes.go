@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 )
 
 // argumentCount matches cobra's errors for a wrong number of arguments, which have no type.
@@ -34,10 +35,33 @@ func explainMistake(cmd *cobra.Command, args []string, err error) string {
 	switch {
 	case isUnknown && cmd.HasSubCommands():
 		return text + suggestCommand(cmd, cmd.Flags().Arg(0))
-	case isUnknown || argumentCount.MatchString(text):
+	case isUnknown:
+		return explainExtraArgument(cmd, cmd.Flags().Arg(0))
+	case argumentCount.MatchString(text):
 		return text + "\nusage: " + cmd.UseLine()
 	}
 	return text
+}
+
+// explainExtraArgument replaces cobra's error for a command without arguments, which calls each an unknown command.
+func explainExtraArgument(cmd *cobra.Command, arg string) string {
+	text := fmt.Sprintf("%s takes no arguments, but got %q", cmd.CommandPath(), arg)
+	switch {
+	case isFileFlag(cmd.Flags().Lookup("output")):
+		return text + "; to name a file, use: -o " + render.QuoteValue(arg)
+	case isFileFlag(cmd.Flags().Lookup("file")):
+		return text + "; to name a file, use: --file " + render.QuoteValue(arg)
+	}
+	return text + "\nusage: " + cmd.UseLine()
+}
+
+// isFileFlag reports whether a flag exists and takes a file name. In most commands, --output takes a format.
+func isFileFlag(f *pflag.Flag) bool {
+	if f == nil {
+		return false
+	}
+	_, isFile := f.Annotations[cobra.BashCompFilenameExt]
+	return isFile
 }
 
 // noteUnknownTopic reports a request for the help of a mistyped command, which cobra answers with the help of its parent.

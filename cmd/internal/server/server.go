@@ -17,6 +17,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/nodeapi"
@@ -217,8 +218,8 @@ func notReadyReason(node *cluster.Node) string {
 	case len(s.Members.Servers) == 0:
 		return "waiting for other nodes: this node is not a member of a cluster yet"
 	case len(s.Members.Servers) > 1 && s.Leader == (cluster.Leader{}):
-		return fmt.Sprintf("waiting for a leader: %d of %d voters must be up",
-			s.Members.Voters()/2+1, s.Members.Voters())
+		return fmt.Sprintf("waiting for a leader: %d of %s must be up", s.Members.Voters()/2+1,
+			plural.Count(s.Members.Voters(), "voter"))
 	}
 	return "replaying the log"
 }

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/chat"
@@ -43,7 +44,7 @@ type Totals struct {
 
 // String returns the totals as one line.
 func (t Totals) String() string {
-	text := fmt.Sprintf("%d model calls", t.Calls)
+	text := plural.Count(t.Calls, "model call")
 	if t.Calls == 1 {
 		text = "1 model call"
 	}
@@ -58,7 +59,7 @@ func (t Totals) String() string {
 		estimated = "estimated "
 	}
 	if tokens := t.InputTokens + t.OutputTokens; tokens > 0 {
-		text += fmt.Sprintf(", %s%d tokens", estimated, tokens)
+		text += fmt.Sprintf(", %s%s", estimated, plural.Count(tokens, "token"))
 	}
 	if t.Cost != nil {
 		text += strings.TrimSpace(fmt.Sprintf(", %scost %.6f %s", estimated, *t.Cost, t.Currency))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
@@ -119,7 +120,8 @@ func untilDone(c *cli.Call, stream grpc.ServerStreamingClient[pb.ArchiveProgress
 				return render.Fields(done, cli.FormatUint(uint64(last.GetArchived())), "not "+done, cli.FormatUint(uint64(last.GetFailed())))
 			})
 			if n := last.GetFailed(); n > 0 && err == nil {
-				err = fmt.Errorf("%d were not %s: see the errors above, and `memory-graph archive list`", n, done)
+				err = fmt.Errorf("%d %s not %s: see the errors above, and `memory-graph archive list`", n,
+					plural.Choose(n, "was", "were"), done)
 			}
 			return err
 		}
@@ -241,7 +243,8 @@ one, or a session key, which stands for all its archived sessions.`,
 			return cli.ShowReply(ctx, c, c.Archives.Restore, req, func(r *pb.RestoreSessionResponse) string {
 				text := archiveText(r.GetArchive())
 				if n := r.GetEdgesLeftOut(); n > 0 {
-					text += fmt.Sprintf("omitted: %d edges to deleted or archived nodes; restore this session again after restoring those\n", n)
+					text += fmt.Sprintf("omitted: %s to deleted or archived nodes; restore this session again after restoring those\n",
+						plural.Count(n, "edge"))
 				}
 				return text
 			})

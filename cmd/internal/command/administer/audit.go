@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
@@ -86,7 +87,8 @@ func auditRows(list *pb.ListAuditRecordsResponse) string {
 	for _, r := range list.GetRecords() {
 		detail := append(append([]string{}, r.GetIds()...), r.GetParameters()...)
 		if r.GetSuppressed() > 0 {
-			detail = append(detail, fmt.Sprintf("%d records of chain %s", r.GetSuppressed(), r.GetChain()))
+			detail = append(detail, fmt.Sprintf("%s of chain %s", plural.Count(r.GetSuppressed(), "record"),
+				r.GetChain()))
 		}
 		rows = append(rows, []string{
 			strconv.FormatUint(r.GetSequence(), 10), render.Timestamp(r.GetTime()), r.GetCredentialId(), r.GetRole(), r.GetTenant(),

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -134,7 +135,7 @@ including members that are down now. If you interrupt it, the erasure continues 
 				return err
 			}
 			warnUnmatched(c, e.GetUnmatchedKey(), e.GetSessionsUnmatched())
-			return finishErasure(ctx, c, f, e, fmt.Sprintf("%d sessions", e.GetSessions()))
+			return finishErasure(ctx, c, f, e, plural.Count(e.GetSessions(), "session"))
 		},
 	})
 }
@@ -176,7 +177,7 @@ func awaitErasure(ctx context.Context, c *cli.Call, id string) (*pb.Erasure, err
 		if err != nil || e.GetState() == "done" {
 			return e, err
 		}
-		now := fmt.Sprintf("%s, purged on %d nodes", e.GetState(), len(e.GetMembers()))
+		now := fmt.Sprintf("%s, purged on %s", e.GetState(), plural.Count(len(e.GetMembers()), "node"))
 		if e.GetProblem() != "" {
 			now += "; " + e.GetProblem()
 		}

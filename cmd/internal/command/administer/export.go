@@ -15,6 +15,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/investigate"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/tablefile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -77,6 +78,7 @@ takes the filters of the lists, such as --after and --model. An erasure does not
 			if table.Table != "" {
 				return exportTable(ctx, c, f, &table)
 			}
+			c.WarnIfFormatName(f.file)
 			warnOfTableExtension(c, f.file)
 			return Export(ctx, c, f)
 		},
@@ -108,7 +110,7 @@ func exportTable(ctx context.Context, c *cli.Call, f ExportFlags, table *investi
 	if err := writeWhole(f.file, func(w io.Writer) error { return export.Write(ctx, w) }); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.Stderr, "%s: %d rows\n", f.file, export.Rows)
+	fmt.Fprintf(c.Stderr, "%s: %s\n", f.file, plural.Count(export.Rows, "row"))
 	return nil
 }
 
@@ -157,7 +159,8 @@ func Export(ctx context.Context, c *cli.Call, f ExportFlags) error {
 	if f.file == "" || f.file == "-" {
 		err = spoolToStdout(c, write)
 	} else if err = writeWhole(f.file, write); err == nil {
-		fmt.Fprintf(c.Stderr, "%s: %d nodes, %d edges\n", f.file, done.Nodes, done.Edges)
+		fmt.Fprintf(c.Stderr, "%s: %s, %s\n", f.file, plural.Count(done.Nodes, "node"),
+			plural.Count(done.Edges, "edge"))
 	}
 	switch {
 	case err != nil || done.archived == 0 || f.omitArchives:
@@ -293,12 +296,13 @@ func exportTo(ctx context.Context, c *cli.Call, req *pb.ExportRequest, w io.Writ
 			return done, fmt.Errorf("write the export: %w", err)
 		}
 		if m.EdgesLeftOut > 0 {
-			fmt.Fprintf(c.Stderr, "omitted: %d edges to nodes outside the export\n", m.EdgesLeftOut)
+			fmt.Fprintf(c.Stderr, "omitted: %s to nodes outside the export\n", plural.Count(m.EdgesLeftOut, "edge"))
 		}
 		warnUnmatched(c, subjectKey(req), m.SessionsUnmatched)
 		if m.SessionsArchived > 0 {
 			done.archived = m.SessionsArchived
-			fmt.Fprintf(c.Stderr, "omitted: the contents of %d archived sessions; restore one with `memory-graph archive restore SESSION`\n", m.SessionsArchived)
+			fmt.Fprintf(c.Stderr, "omitted: the contents of %s; restore one with `memory-graph archive restore SESSION`\n",
+				plural.Count(m.SessionsArchived, "archived session"))
 		}
 	}
 	if done.Nodes == 0 && (subjectKey(req) != "" || req.UpdatedSince != nil) {

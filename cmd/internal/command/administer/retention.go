@@ -1,6 +1,7 @@
 package administer
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 
@@ -25,7 +26,7 @@ deleted either. SESSION is a full id.`,
 			_ = cmd.MarkFlagRequired("reason")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			return cli.ShowReply(ctx, c, c.Archives.Hold, &pb.HoldSessionRequest{SessionId: args[0], Reason: reason}, archiveText)
+			return cli.ShowReply(ctx, c, c.Archives.Hold, &pb.HoldSessionRequest{SessionId: args[0], Reason: reason}, holdText)
 		},
 	})
 }
@@ -35,9 +36,14 @@ func newReleaseCommand(p *cli.Program) *cobra.Command {
 		Use: "release SESSION", Short: "Release the legal hold on a session", Args: cobra.ExactArgs(1), Kind: cli.Plain,
 		Example: "  memory-graph archive release 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			return cli.ShowReply(ctx, c, c.Archives.Hold, &pb.HoldSessionRequest{SessionId: args[0]}, archiveText)
+			return cli.ShowReply(ctx, c, c.Archives.Hold, &pb.HoldSessionRequest{SessionId: args[0]}, holdText)
 		},
 	})
+}
+
+// holdText omits the counts of the reply. They describe an archive, which a live session may not have.
+func holdText(a *pb.SessionArchive) string {
+	return render.Fields("session", a.GetSessionId(), "state", a.GetState(), "legal hold", cmp.Or(a.GetHold(), "none"))
 }
 
 func newDueCommand(p *cli.Program) *cobra.Command {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
@@ -125,11 +126,7 @@ func forecastSweep(ctx context.Context, c *cli.Call, proposed *pb.RetentionPolic
 }
 
 func (f sweepForecast) describe(verb string) string {
-	noun := "sessions"
-	if f.sessions == 1 {
-		noun = "session"
-	}
-	text := fmt.Sprintf("as of now, the next sweep %s %d %s", verb, f.sessions, noun)
+	text := fmt.Sprintf("as of now, the next sweep %s %s", verb, plural.Count(f.sessions, "session"))
 	if f.sessions > 0 {
 		text += fmt.Sprintf(", %d of them archived (policy %s)", f.archived, strings.Join(f.policies, ", "))
 	}

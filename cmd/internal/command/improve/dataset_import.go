@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
@@ -232,7 +233,8 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 			marksColumn, slices.Sorted(maps.Keys(unknownMarks))[0])
 	}
 	if repeats.count > 0 {
-		fmt.Fprintf(c.Stderr, "warning: %d rows overwrite an earlier row with the same id, first %s\n", repeats.count, repeats.first)
+		fmt.Fprintf(c.Stderr, "warning: %s %s an earlier row with the same id, first %s\n",
+			plural.Count(repeats.count, "row"), plural.Choose(repeats.count, "overwrites", "overwrite"), repeats.first)
 	}
 	return items, nil
 }
@@ -335,7 +337,8 @@ An item is erased with the call or trace that its row names in "source_response_
 			}
 			return cli.ShowReply(ctx, c, datasets(c).GetDataset, &pb.DatasetRequest{Dataset: args[0]}, func(d *pb.Dataset) string {
 				return render.Fields("dataset", d.Name, "lines read", fmt.Sprint(len(items)), "items", fmt.Sprint(d.ItemCount),
-					"linked", fmt.Sprintf("%d of %d lines to a source call or trace", linked, len(items)))
+					"linked", fmt.Sprintf("%d of %s to a source call or trace", linked,
+						plural.Count(len(items), "line")))
 			})
 		},
 	})

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
@@ -233,12 +234,13 @@ func (m *merge) finish(ctx context.Context, rows []fileItem) error {
 	}
 	for i, id := range surplus {
 		if err := m.archive(ctx, id); err != nil {
-			fmt.Fprintf(m.Stderr, "all rows are stored, but only %d of %d items are archived; repeat the import\n", i, len(surplus))
+			fmt.Fprintf(m.Stderr, "all rows are stored, but only %d of %s %s archived; repeat the import\n", i,
+				plural.Count(len(surplus), "item"), plural.Choose(i, "is", "are"))
 			return err
 		}
 	}
-	fmt.Fprintf(m.Stderr, "replaced the items: %d archived, %d restored, %d kept because they were collected from traces\n",
-		len(surplus), len(m.archived), len(collected))
+	fmt.Fprintf(m.Stderr, "replaced the items: %d archived, %d restored, %d kept because %s collected from traces\n",
+		len(surplus), len(m.archived), len(collected), plural.Choose(len(collected), "it was", "they were"))
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -69,9 +70,10 @@ func (m *merge) putItems(ctx context.Context, items []fileItem) (linked int, _ e
 	var missing []string
 	defer func() {
 		if len(missing) > 0 {
-			fmt.Fprintf(m.Stderr, "warning: the source of %d of %d rows is not in this cluster (first: %s), and may have been erased. "+
+			fmt.Fprintf(m.Stderr, "warning: the source of %d of %s is not in this cluster (first: %s), and may have been erased. "+
 				"They are stored, and an erasure of their user may miss them. If that user was erased, "+
-				"delete each with: memory-graph dataset delete DATASET --item ID\n", len(missing), len(items), missing[0])
+				"delete each with: memory-graph dataset delete DATASET --item ID\n",
+				len(missing), plural.Count(len(items), "row"), missing[0])
 		}
 	}()
 	for _, item := range items {

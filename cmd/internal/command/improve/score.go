@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -195,7 +196,8 @@ the lower half of the scale.`,
 				c.PrintWarnings([]string{reply.Assumption})
 			}
 			if limit := cmp.Or(int(req.Limit), defaultSources); len(reply.Sources) == limit {
-				c.PrintWarnings([]string{fmt.Sprintf("the list stops at %d sources; raise --limit to see any others", limit)})
+				c.PrintWarnings([]string{fmt.Sprintf("the list stops at %s; raise --limit to see any others",
+					plural.Count(limit, "source"))})
 			}
 			return c.Out.Show(reply, func() string { return render.ScoreSources(reply) })
 		},

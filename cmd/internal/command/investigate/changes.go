@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -68,8 +69,9 @@ func interruptedTraces(ctx context.Context, c *cli.Call, req *pb.PeriodRequest) 
 	if total.GetAbandonedTraces()+total.GetPausedTraces() == 0 {
 		return ""
 	}
-	return fmt.Sprintf("\n\nNot counted as failures: %d abandoned (%d before) and %d paused of %d traces",
-		total.AbandonedTraces, health.PreviousTotal.GetAbandonedTraces(), total.PausedTraces, total.Traces)
+	return fmt.Sprintf("\n\nNot counted as failures: %d abandoned (%d before) and %d paused of %s",
+		total.AbandonedTraces, health.PreviousTotal.GetAbandonedTraces(), total.PausedTraces,
+		plural.Count(total.Traces, "trace"))
 }
 
 func (k changesCheck) show(c *cli.Call, reply *pb.ListChangesResponse) error {

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -68,7 +69,8 @@ func showUsage(ctx context.Context, c *cli.Call, req *pb.UsageRequest) error {
 	}
 	c.PrintWarnings(reply.GetWarnings())
 	if reply.GetTruncated() {
-		fmt.Fprintf(c.Stderr, "warning: only the first %d groups are shown; raise --limit, filter, or shorten the time range\n", len(reply.GetRows()))
+		fmt.Fprintf(c.Stderr, "warning: only the first %s %s shown; raise --limit, filter, or shorten the time range\n",
+			plural.Count(len(reply.GetRows()), "group"), plural.Choose(len(reply.GetRows()), "is", "are"))
 	}
 	if c.Out.Format == render.FormatCSV {
 		return c.Out.CSV(render.UsageCSV(req.GroupBy, reply))

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
@@ -68,6 +69,7 @@ func backupCreate(ctx context.Context, c *cli.Call, file string, flag keyFlag) e
 	if cli.IsDirectory(file) {
 		return cli.Usagef("--output %s is a directory: name a file in it, or use: memory-graph backup follow --once --dir DIR", file)
 	}
+	c.WarnIfFormatName(file)
 	process.RestrictUmask()
 	bar, finish := byteBar(c.Program, "backup", -1)
 	creator := backups.Creator{Client: c.Backup, Keys: keys, Progress: bar}
@@ -105,11 +107,13 @@ func byteBar(p *cli.Program, what string, total int64) (report func(bytes int64)
 func contents(f backup.File) string {
 	t, key := f.Trailer, keyText(f.Header.GetEncryptionKeyId())
 	if f.Header.GetKind() == pb.BackupKind_BACKUP_KIND_INCREMENT {
-		return fmt.Sprintf("revisions %d to %d, up to %s: %d entries, %d commands%s",
-			f.Header.GetRevision()+1, t.GetRevision(), cli.InstantText(t.GetInstant()), t.GetEntries(), t.GetCommands(), key)
+		return fmt.Sprintf("revisions %d to %d, up to %s: %s, %s%s", f.Header.GetRevision()+1, t.GetRevision(),
+			cli.InstantText(t.GetInstant()), plural.Count(t.GetEntries(), "entry"),
+			plural.Count(t.GetCommands(), "command"), key)
 	}
-	return fmt.Sprintf("revision %d at %s: %d nodes (%d sessions), %d edges, %d events%s",
-		t.GetRevision(), cli.InstantText(t.GetInstant()), t.GetNodes(), t.GetSessions(), t.GetEdges(), t.GetEvents(), key)
+	return fmt.Sprintf("revision %d at %s: %s (%s), %s, %s%s", t.GetRevision(), cli.InstantText(t.GetInstant()),
+		plural.Count(t.GetNodes(), "node"), plural.Count(t.GetSessions(), "session"),
+		plural.Count(t.GetEdges(), "edge"), plural.Count(t.GetEvents(), "event"), key)
 }
 
 // keyText names the key of an encrypted backup at the end of a description.
@@ -206,10 +210,10 @@ func listText(list BackupList) string {
 			rows = append(rows, []string{f.File, f.Kind, "", "", f.Damage})
 			continue
 		}
-		what := fmt.Sprintf("%d nodes, %d edges", f.Nodes, f.Edges)
+		what := fmt.Sprintf("%s, %s", plural.Count(f.Nodes, "node"), plural.Count(f.Edges, "edge"))
 		revisions := strconv.FormatUint(f.Revision, 10)
 		if f.Kind == "increment" {
-			what = fmt.Sprintf("%d commands", f.Commands)
+			what = plural.Count(f.Commands, "command")
 			revisions = fmt.Sprintf("%d to %d", f.After+1, f.Revision)
 		}
 		if f.Bytes > 0 {

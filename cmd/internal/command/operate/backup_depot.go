@@ -16,6 +16,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
@@ -184,7 +185,8 @@ func NewestGood(where string, all []depot.Backup) (string, error) {
 	names := slices.Sorted(maps.Values(newest))
 	switch len(names) {
 	case 0:
-		return "", fmt.Errorf("%s has %d backups, but none is verified: name the one to restore", where, len(all))
+		return "", fmt.Errorf("%s has %s, but none is verified: name the one to restore", where,
+			plural.Count(len(all), "backup"))
 	case 1:
 		return names[0], nil
 	}

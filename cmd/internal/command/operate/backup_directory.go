@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/backups"
@@ -99,7 +100,8 @@ func (d backupDirectory) planRestore(ctx context.Context, r *backups.Restore) (s
 	case len(d.files) == 0:
 		return "", fmt.Errorf("%s contains no backups", d.path)
 	case len(usable) == 0:
-		return "", fmt.Errorf("%s has %d backups, but none is verified: name the one to restore", d.path, len(d.files))
+		return "", fmt.Errorf("%s has %s, but none is verified: name the one to restore", d.path,
+			plural.Count(len(d.files), "backup"))
 	}
 	for _, f := range usable {
 		if f.Header.GetLineage() != usable[0].Header.GetLineage() {

@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
@@ -284,7 +285,8 @@ func RestoredText(r RestoreResult) string {
 	if r.Key != "" {
 		next += " --encryption-key-file FILE"
 	}
-	erasures := fmt.Sprintf("%d receipts applied, %d sessions erased again", r.Receipts, r.ErasedSessions)
+	erasures := fmt.Sprintf("%s applied, %s erased again", plural.Count(r.Receipts, "receipt"),
+		plural.Count(r.ErasedSessions, "session"))
 	production := ""
 	if r.BackupTo != "" {
 		production = "add --backup-to " + render.QuoteValue(r.BackupTo) + " only if this replaces the original cluster. " +
@@ -300,7 +302,7 @@ func RestoredText(r RestoreResult) string {
 		"restored", fmt.Sprintf("revision %d at %s", r.Source.Revision, r.Source.Instant),
 		"source cluster", r.Source.ClusterID,
 		"digest", r.Source.Digest,
-		"from", fmt.Sprintf("%s and %d increments", filepath.Base(r.Full), len(r.Increments)),
+		"from", fmt.Sprintf("%s and %s", filepath.Base(r.Full), plural.Count(len(r.Increments), "increment")),
 		"archives", "are not deleted from the vault until `memory-graph cluster jobs resume "+jobs.ArchiveDeletion+"`", "erasures", erasures,
 		"next", next, "production", production)
 }

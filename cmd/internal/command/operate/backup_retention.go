@@ -2,6 +2,7 @@ package operate
 
 import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/retentionjob"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
@@ -26,7 +27,8 @@ func (r *restoredRetention) prepare(rows *store.Store, pause bool) (err error) {
 
 func (r *restoredRetention) report(warn func(format string, args ...any)) {
 	for _, p := range r.DeletingPolicies {
-		warn("the retention policy %s of the tenant %s deletes sessions after %d days", p.Name, p.Tenant, p.Days)
+		warn("the retention policy %s of the tenant %s deletes sessions after %s", p.Name, p.Tenant,
+			plural.Count(p.Days, "day"))
 	}
 	switch {
 	case r.RetentionPaused:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render/verification"
@@ -103,7 +104,8 @@ func verify(ctx context.Context, p *cli.Program, paths []string, f verifyFlags, 
 		return errors.New("verification failed: a backup is corrupt or incomplete; see above")
 	}
 	if unverified > 0 {
-		return fmt.Errorf("could not verify %d of %d backups: fix the cause above and try again", unverified, len(names))
+		return fmt.Errorf("could not verify %d of %s: fix the cause above and try again", unverified,
+			plural.Count(len(names), "backup"))
 	}
 	return nil
 }

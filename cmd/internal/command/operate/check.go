@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/inspect"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
@@ -138,7 +139,8 @@ func check(p *cli.Program, cmd *cobra.Command, f checkFlags, out *render.Printer
 		return err
 	}
 	if result.Total > 0 || result.Rows.Unnamed > 0 {
-		return fmt.Errorf("%s: %d findings: the data directory is corrupt or inconsistent; docs/operate/disk.md explains each finding and what to do", f.dataDir, result.Total)
+		return fmt.Errorf("%s: %s: the data directory is corrupt or inconsistent; docs/operate/disk.md explains each finding and what to do",
+			f.dataDir, plural.Count(result.Total, "finding"))
 	}
 	return nil
 }
@@ -180,7 +182,8 @@ func checkText(r CheckResult, most int) string {
 		findings += fmt.Sprintf(" (%d printed)", most)
 	}
 	if r.Rows.Unnamed > 0 {
-		findings += fmt.Sprintf(", and %d more groups of mismatched rows that were not examined", r.Rows.Unnamed)
+		findings += fmt.Sprintf(", and %s of mismatched rows that %s not examined",
+			plural.Count(r.Rows.Unnamed, "more group"), plural.Choose(r.Rows.Unnamed, "was", "were"))
 	}
 	if !r.Rows.Whole {
 		findings += "; derived rows were not cross-checked, because some rows are unreadable"
@@ -199,8 +202,9 @@ func checkText(r CheckResult, most int) string {
 	}
 	text := render.Fields("directory", r.Folder, "node", r.NodeID, "cluster", r.ClusterID, "log", log, "last applied", applied,
 		"files", fmt.Sprintf("%d, %d bytes", r.Files, r.Bytes),
-		"rows", fmt.Sprintf("%d: %d nodes, %d edges, %d sessions, %d events, %d idempotency records",
-			r.Rows.Rows, r.Rows.Nodes, r.Rows.Edges, r.Rows.Sessions, r.Rows.Events, r.Rows.Outcomes),
+		"rows", fmt.Sprintf("%d: %s, %s, %s, %s, %s", r.Rows.Rows, plural.Count(r.Rows.Nodes, "node"),
+			plural.Count(r.Rows.Edges, "edge"), plural.Count(r.Rows.Sessions, "session"),
+			plural.Count(r.Rows.Events, "event"), plural.Count(r.Rows.Outcomes, "idempotency record")),
 		"digest", r.Digest, "replay", replay, "findings", findings)
 	for _, l := range r.Leftovers {
 		text += render.Fields("leftover", l)

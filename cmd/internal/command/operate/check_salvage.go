@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/inspect"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
@@ -49,8 +50,8 @@ func salvage(p *cli.Program, cmd *cobra.Command, f checkFlags, out *render.Print
 		return err
 	}
 	if result.Findings > 0 {
-		return fmt.Errorf("the copy has %d findings; list them with: memory-graph check --data-dir %s",
-			result.Findings, render.QuoteValue(f.salvage))
+		return fmt.Errorf("the copy has %s; list them with: memory-graph check --data-dir %s",
+			plural.Count(result.Findings, "finding"), render.QuoteValue(f.salvage))
 	}
 	return nil
 }
@@ -72,8 +73,9 @@ func salvageText(r SalvageResult, f checkFlags) string {
 	}
 	return text.String() + render.Fields(
 		"directory", f.salvage,
-		"copied", fmt.Sprintf("%d sessions, %d nodes, %d edges", rows.Sessions, rows.Nodes, rows.Edges),
-		"log", fmt.Sprintf("%d entries applied", r.Entries),
+		"copied", fmt.Sprintf("%s, %s, %s", plural.Count(rows.Sessions, "session"), plural.Count(rows.Nodes, "node"),
+			plural.Count(rows.Edges, "edge")),
+		"log", fmt.Sprintf("%s applied", plural.Count(r.Entries, "entry")),
 		"events", events,
 		"paused jobs", strings.Join(r.Paused, ", ")+"; resume each with `memory-graph cluster jobs resume NAME`",
 		"findings", fmt.Sprint(r.Findings),

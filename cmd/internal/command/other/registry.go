@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -29,7 +30,7 @@ func newRegistryStatusCommand(p *cli.Program) *cobra.Command {
 				if !r.GetHealthy() {
 					well = r.GetProblem()
 				}
-				return render.Fields("registry", well, "behind", cli.FormatUint(r.GetBehind())+" events")
+				return render.Fields("registry", well, "behind", plural.Count(r.GetBehind(), "event"))
 			})
 		},
 	})

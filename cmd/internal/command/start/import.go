@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
@@ -159,7 +160,7 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 		fmt.Fprintf(c.Stderr, "warning: %d more; --verbose lists all\n", warnings-MaxProblems)
 	}
 	if notes > MaxProblems && !c.Verbose {
-		fmt.Fprintf(c.Stderr, "omitted: parts of %d more files\n", notes-MaxProblems)
+		fmt.Fprintf(c.Stderr, "omitted: parts of %s\n", plural.Count(notes-MaxProblems, "more file"))
 	}
 	shown := c.Out.ShowValue(summary, func() string { return importText(summary, first, options.DryRun, err == nil) })
 	if err != nil {
@@ -215,15 +216,16 @@ func importText(s importer.Summary, first string, dryRun, whole bool) string {
 	if dryRun {
 		return text + "nothing was sent (--dry-run)"
 	}
-	text += fmt.Sprintf("%d records created, %d already existed", s.Created, s.Unchanged)
+	text += fmt.Sprintf("%s created, %d already existed", plural.Count(s.Created, "record"), s.Unchanged)
 	if s.Updated > 0 {
 		text += fmt.Sprintf(", %d completed", s.Updated)
 	}
 	if s.SkippedMemories > 0 {
-		text += fmt.Sprintf(", %d memories not stored", s.SkippedMemories)
+		text += fmt.Sprintf(", %s not stored", plural.Count(s.SkippedMemories, "memory"))
 	}
 	if s.FilesAlreadyImported > 0 {
-		text += fmt.Sprintf("; %d files were imported by an earlier release", s.FilesAlreadyImported)
+		text += fmt.Sprintf("; %s %s imported by an earlier release", plural.Count(s.FilesAlreadyImported, "file"),
+			plural.Choose(s.FilesAlreadyImported, "was", "were"))
 	}
 	if !whole {
 		return text + ", as far as the server confirmed; run the import again to complete it"

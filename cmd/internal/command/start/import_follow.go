@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
 
@@ -43,11 +44,11 @@ func followPaths(ctx context.Context, c *cli.Call, paths []string, options impor
 }
 
 func followText(s importer.Summary, now time.Time, dryRun bool) string {
-	text := fmt.Sprintf("%s  %d files: ", now.Format(time.RFC3339), s.Files)
+	text := fmt.Sprintf("%s  %s: ", now.Format(time.RFC3339), plural.Count(s.Files, "file"))
 	if dryRun {
-		return text + fmt.Sprintf("%d records read; nothing was sent (--dry-run)", s.Records())
+		return text + fmt.Sprintf("%s read; nothing was sent (--dry-run)", plural.Count(s.Records(), "record"))
 	}
-	return text + fmt.Sprintf("%d records created, %d completed", s.Created, s.Updated)
+	return text + fmt.Sprintf("%s created, %d completed", plural.Count(s.Created, "record"), s.Updated)
 }
 
 // interruptGrace is how long an import may take to stop by itself. It notices an interruption between items, so only a

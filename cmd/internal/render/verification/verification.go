@@ -4,6 +4,7 @@ package verification
 import (
 	"fmt"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
@@ -34,12 +35,13 @@ func Text(v Report) string {
 	}
 	word := "good"
 	if !v.Good {
-		word = fmt.Sprintf("NOT GOOD: %d findings", v.Total)
+		word = fmt.Sprintf("NOT GOOD: %s", plural.Count(v.Total, "finding"))
 	}
 	if v.Kind == "increment" {
-		return text + fmt.Sprintf("%s: %s: increment, revisions %d to %d, up to %s, %d commands",
-			render.Sanitize(v.File), word, v.After+1, v.Revision, v.Instant, v.Commands)
+		return text + fmt.Sprintf("%s: %s: increment, revisions %d to %d, up to %s, %s", render.Sanitize(v.File), word,
+			v.After+1, v.Revision, v.Instant, plural.Count(v.Commands, "command"))
 	}
-	return text + fmt.Sprintf("%s: %s: full backup of revision %d, at %s: %d nodes, %d edges, %d events, %d idempotency records",
-		render.Sanitize(v.File), word, v.Revision, v.Instant, v.Rows.Nodes, v.Rows.Edges, v.Rows.Events, v.Rows.Outcomes)
+	return text + fmt.Sprintf("%s: %s: full backup of revision %d, at %s: %s, %s, %s, %s", render.Sanitize(v.File),
+		word, v.Revision, v.Instant, plural.Count(v.Rows.Nodes, "node"), plural.Count(v.Rows.Edges, "edge"),
+		plural.Count(v.Rows.Events, "event"), plural.Count(v.Rows.Outcomes, "idempotency record"))
 }

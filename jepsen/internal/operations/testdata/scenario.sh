@@ -42,7 +42,7 @@ after_An_erasure_request() {
 }
 
 before_Move_a_tenant() {
-  memory-graph export --tenant acme -o incomplete.jsonl 2>&1 | grep 'omitted: the contents of 1 archived sessions'
+  memory-graph export --tenant acme -o incomplete.jsonl 2>&1 | grep 'omitted: the contents of 1 archived session'
   memory-graph key generate >target-operator.key
   memory-graph tls server 10.0.0.11 --name target
   on 10.0.0.11 'mkdir etc && cat > etc/config.yaml' <<EOF
