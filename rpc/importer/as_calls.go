@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 // unorderedFormats do not have their messages in the order of a conversation.
@@ -148,8 +149,9 @@ func (r *recorder) splitAnswers(queue []Graph) (fresh, known []records.Event, er
 			}
 		}
 		if erased > 0 {
-			const reason = "it or its user was erased at %s, and %d answers are not dated after that"
-			r.run.problem(g.problem(reason, erasedAt.AsTime().Format(time.RFC3339), erased))
+			const reason = "it or its user was erased at %s, and %d %s not dated after that"
+			answersAre := plural.Choose(erased, "answer is", "answers are")
+			r.run.problem(g.problem(reason, erasedAt.AsTime().Format(time.RFC3339), erased, answersAre))
 		}
 	}
 	return fresh, known, nil

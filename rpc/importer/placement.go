@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 // A placement rewrites one graph, whose nodes have the ids of the stored ones already.
@@ -198,7 +199,9 @@ func (m *merger) place(g *sourcedGraph, c *chain, actions map[string]action, era
 		erased = p.omitBefore(erasedAt.AsTime())
 	}
 	if erased > 0 {
-		m.problem(g.problem("it or its user was erased at %s, and %d messages are dated before that", erasedAt.AsTime().Format(time.RFC3339), erased))
+		m.problem(g.problem("it or its user was erased at %s, and %s %s dated before that",
+			erasedAt.AsTime().Format(time.RFC3339), plural.Count(erased, "message"),
+			plural.Choose(erased, "is", "are")))
 		p.keepIdentifiers()
 		needsSuccessor = needsSuccessor || c.sessions == nil
 	}
@@ -215,7 +218,8 @@ func (m *merger) place(g *sourcedGraph, c *chain, actions map[string]action, era
 		actions[last.ID] = actionKeep
 	}
 	if orphans := p.moveTo(session); orphans > 0 {
-		m.problem(g.problem("%d new tool calls belong to answers in an earlier session of the conversation", orphans))
+		m.problem(g.problem("%s %s to answers in an earlier session of the conversation",
+			plural.Count(orphans, "new tool call"), plural.Choose(orphans, "belongs", "belong")))
 	}
 	return true
 }

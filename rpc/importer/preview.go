@@ -21,6 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/traffic"
 )
@@ -247,17 +248,21 @@ func (f *traceFindings) report(run *importRun, source string) {
 	case f.kept > 0 && f.calls == 0:
 		run.warn(finding("has no model call: its spans are stored, but no prompt or response"))
 	case f.misread > 0:
-		run.warn(finding("%d of %d model calls were read only in part: %s", f.misread, f.calls, f.example))
+		run.warn(finding("%d of %s %s read only in part: %s", f.misread, plural.Count(f.calls, "model call"),
+			plural.Choose(f.misread, "was", "were"), f.example))
 	case f.empty > 0:
-		run.warn(finding("%d of %d model calls have no text of a prompt or an answer", f.empty, f.calls))
+		run.warn(finding("%d of %s %s no text of a prompt or an answer", f.empty, plural.Count(f.calls, "model call"),
+			plural.Choose(f.empty, "has", "have")))
 	}
 	if n, example := f.doubledCalls(); n > 0 {
-		run.warn(finding("%d of %d model calls may be stored twice: %s", n, f.calls, example))
+		run.warn(finding("%d of %s may be stored twice: %s", n, plural.Count(f.calls, "model call"), example))
 	}
 	if f.repeated != "" {
 		run.warn(finding("tool call %q is stored twice: two spans report its message in different forms", f.repeated))
 	}
 	if f.dropped > 0 {
-		run.note(Note(finding("%d traces have no span of a model, a tool or an agent, and are not stored", f.dropped)))
+		run.note(Note(finding("%s %s no span of a model, a tool or an agent, and %s not stored",
+			plural.Count(f.dropped, "trace"), plural.Choose(f.dropped, "has", "have"),
+			plural.Choose(f.dropped, "is", "are"))))
 	}
 }

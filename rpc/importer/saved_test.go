@@ -213,7 +213,7 @@ func TestZipArchives(t *testing.T) {
 		sessions      int64
 		report        string
 	}{
-		{"files", zipOf(t, "../d/a.json", a, `d\b.jsonl`, datedLine("b"), "__MACOSX/d/._a.json", "\x00"), 2, "~1 other files were not read"},
+		{"files", zipOf(t, "../d/a.json", a, `d\b.jsonl`, datedLine("b"), "__MACOSX/d/._a.json", "\x00"), 2, "~1 other file was not read"},
 		{"account export", zipOf(t, "conversations-000.json", a, "user.json", "{}", "new.json", "{}", "a.png", "x"), 1, "~3 other files"},
 		{"Inspect", zipOf(t, "_journal/start.json", `{"eval":{"task":"t"}}`, "samples/1_epoch_1.json", "old", "samples/1_epoch_1.json", sample), 1,
 			"~NaN is read as null, and Infinity as a string, here and in the rest of the file\n~no time was read"},
@@ -239,7 +239,7 @@ func TestUnpackedAccountExport(t *testing.T) {
 		writeFile(t, filepath.Join(dir, name), text)
 	}
 	sessions, reports := sessionsAt(t, dir, "")
-	if diff := cmp.Diff("3 ~1 other files were not read: users.json\n", fmt.Sprint(sessions, " ", reports)); diff != "" {
+	if diff := cmp.Diff("3 ~1 other file was not read: users.json\n", fmt.Sprint(sessions, " ", reports)); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/text/encoding"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 // Source is one file to read.
@@ -130,7 +131,8 @@ func omittedFiles(names []string) string {
 	if len(names) > shown {
 		list += ", …"
 	}
-	return fmt.Sprintf("%d other files were not read: %s", len(names), list)
+	return fmt.Sprintf("%s %s not read: %s", plural.Count(len(names), "other file"),
+		plural.Choose(len(names), "was", "were"), list)
 }
 
 // Sources finds what the paths name. A file is taken whatever its name is, also an .xlsx workbook or Parquet.

@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/split"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 const (
@@ -94,7 +95,8 @@ func (v *inventory) findings() (all []finding) {
 		add(heaviest(lost), "about %d%% of the text is in no prompt, response or tool call, at most in metadata; "+
 			"keys that were not understood: %s", max(1, 100*lostBytes/total), heaviest(lost))
 	case v.blank >= v.usable && len(short) > 0:
-		add("", "%d prompts or answers are empty; keys that may not have been understood: %s", v.blank, heaviest(short))
+		add("", "%d %s empty; keys that may not have been understood: %s", v.blank,
+			plural.Choose(v.blank, "prompt or answer is", "prompts or answers are"), heaviest(short))
 	case v.rawAnswers > 0:
 		add("", `an answer is an object with a "role" inside, in no known form; it is stored as JSON text`)
 	}

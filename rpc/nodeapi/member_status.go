@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 const (
@@ -110,7 +111,8 @@ func clusterHealth(leader string, members []*pb.ClusterMember, removalDelay time
 		r.Problems = append([]string{"no leader: writes and linearizable reads are blocked"}, r.Problems...)
 	}
 	if r.FailureTolerance < 0 {
-		noQuorum := fmt.Sprintf("%d of %d voters are healthy, %d are needed", r.VotersWell, r.Voters, r.Voters/2+1)
+		noQuorum := fmt.Sprintf("%d of %s %s healthy, %d %s needed", r.VotersWell, plural.Count(r.Voters, "voter"),
+			plural.Choose(r.VotersWell, "is", "are"), r.Voters/2+1, plural.Choose(r.Voters/2+1, "is", "are"))
 		r.Problems = append([]string{noQuorum}, r.Problems...)
 	}
 	r.Healthy = len(r.Problems) == 0
@@ -172,8 +174,9 @@ func unreachableVoterAdvice(r *pb.ClusterHealthResponse, members []*pb.ClusterMe
 			needsNode = true
 			continue
 		}
-		advice = append(advice, fmt.Sprintf("%d healthy voters are enough without %s; the leader removes a replaced voter "+
-			"after %v of downtime, or remove it now: memory-graph cluster remove %[2]s", r.VotersWell, lost.Id, delay))
+		advice = append(advice, fmt.Sprintf("%s %s enough without %s; the leader removes a replaced voter "+
+			"after %v of downtime, or remove it now: memory-graph cluster remove %[3]s",
+			plural.Count(r.VotersWell, "healthy voter"), plural.Choose(r.VotersWell, "is", "are"), lost.Id, delay))
 	}
 	if needsNode {
 		advice = append(advice, "if a voter is permanently lost, join a new node to replace it, "+
@@ -264,7 +267,7 @@ func (a *localAdmin) fillStatuses(ctx context.Context, s cluster.Status, members
 		// An unreachable member reports no applied index, so its lag is the worst case.
 		m.Lag = committed - min(committed, m.Applied)
 		if m.Problem == "" && m.Lag > maxLag {
-			m.Problem = fmt.Sprintf("lagging by %d log entries", m.Lag)
+			m.Problem = fmt.Sprintf("lagging by %s", plural.Count(m.Lag, "log entry"))
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
@@ -400,7 +401,8 @@ func (h *Host) retire(i *instance) {
 		if !i.drain(h.drains) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			h.left = append(h.left, fmt.Errorf("plugin %s: %d hooks have not returned: skipping Shutdown", i.meta.Name, len(i.slots)))
+			h.left = append(h.left, fmt.Errorf("plugin %s: %s %s not returned: skipping Shutdown", i.meta.Name,
+				plural.Count(len(i.slots), "hook"), plural.Choose(len(i.slots), "has", "have")))
 			return
 		}
 		_ = h.shutdown(context.Background(), i.plugin, i.meta.Name) // it was logged
@@ -460,7 +462,8 @@ func (h *Host) Close(ctx context.Context) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if n := h.openings.Load(); n > 0 {
-		return errors.Join(append(h.left, fmt.Errorf("%d plugins are still starting: they are not shut down", n))...)
+		return errors.Join(append(h.left, fmt.Errorf("%s %s still starting: %s not shut down",
+			plural.Count(n, "plugin"), plural.Choose(n, "is", "are"), plural.Choose(n, "it is", "they are")))...)
 	}
 	return errors.Join(h.left...)
 }

@@ -113,7 +113,7 @@ func TestLogsOfClaudeCodePassStrict(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := execute(t, "", "import", "--strict", path, "--address", f.address)
-		if r.code != tt.code || !strings.Contains(r.err, `omitted: `+path+`: 1 lines of type "system" hold no message`) {
+		if r.code != tt.code || !strings.Contains(r.err, `omitted: `+path+`: 1 line of type "system" holds no message`) {
 			t.Errorf("%q: %+v", tt.more, r)
 		}
 	}

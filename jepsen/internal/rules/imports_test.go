@@ -219,6 +219,7 @@ var layers = []layer{
 	// Leaf packages that all of rpc may import.
 	{dir: timetext, modules: []string{protobuf}, forbidden: impure},
 	{dir: scoring, dirs: []string{"proto"}, forbidden: impure},
+	{dir: plural},
 	{dir: paging, dirs: []string{"proto"}, modules: []string{protobuf, grpcModule}},
 	{dir: "rpc/internal/infra/portmux", modules: []string{grpcModule, xnet}},
 	{
@@ -292,6 +293,7 @@ var layers = []layer{
 const (
 	textfile     = "graph/textfile"
 	timetext     = "rpc/internal/infra/timetext"
+	plural       = "rpc/internal/infra/plural"
 	paging       = "rpc/internal/infra/paging"
 	scoring      = "rpc/internal/datapath/scoring"
 	graphtest    = "rpc/internal/feature/graphapi/graphtest"
@@ -396,7 +398,7 @@ func TestImportsGoDownOnly(t *testing.T) {
 			t.Errorf("%s belongs to no layer", f.name)
 			continue
 		}
-		dirs := slices.Concat(r.dirs, []string{textfile, timetext, paging, scoring})
+		dirs := slices.Concat(r.dirs, []string{textfile, timetext, paging, plural, scoring})
 		if f.test {
 			dirs = slices.Concat(dirs, testDirs[r.dir], []string{r.dir, "graph/samples", graphtest, callService, ingestDir})
 		}

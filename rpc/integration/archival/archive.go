@@ -22,6 +22,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenantctx"
 )
 
@@ -440,7 +441,9 @@ func (a *Archiver) plan(ctx context.Context, id string, s Session, newID bool) (
 		})
 	}
 	if len(next.Older) > graph.MaxOldArchives {
-		return nil, refused("session %s has %d older archives that are still needed or cannot be deleted: restore the archived sessions that it has edges to, then archive it", id, len(old.Older))
+		return nil, refused("session %s has %d older %s still needed or cannot be deleted: "+
+			"restore the archived sessions that it has edges to, then archive it",
+			id, len(old.Older), plural.Choose(len(old.Older), "archive that is", "archives that are"))
 	}
 	return a.advance(ctx, next, planned)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -70,7 +71,8 @@ func ReportUnused(s *records.Builder, where string, rest jsonvalue.Fields) {
 		}
 	}
 	if a.found > maxUnaccounted {
-		s.Problem(where, "%d more texts look like messages and are in no record", a.found-maxUnaccounted)
+		s.Problem(where, "%s %s in no record", plural.Count(a.found-maxUnaccounted, "more text"),
+			plural.Choose(a.found-maxUnaccounted, "looks like a message and is", "look like messages and are"))
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/csv"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 // maxTitleRows is how many rows may precede the header of a table.
@@ -131,7 +132,8 @@ func (t *Table) Next(problem func(where, format string, args ...any)) (record []
 			problem(where, "%v", fault)
 		case !filled(record), slices.EqualFunc(record, t.Columns, same):
 		case filled(record[shared:]) || filled(t.Columns[shared:]):
-			problem(where, "has %d fields, and the table %d columns", len(record), len(t.Columns))
+			problem(where, "has %s, and the table %s", plural.Count(len(record), "field"),
+				plural.Count(len(t.Columns), "column"))
 		default:
 			return append(record[:shared], make([]string, len(t.Columns)-shared)...), where, nil
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 // Limits of the endpoint's calls.
@@ -116,7 +117,8 @@ func (c *Client) embed(ctx context.Context, via *outbound.Client, texts ...strin
 		return nil, err
 	}
 	if len(reply.Data) != len(texts) {
-		return nil, fmt.Errorf("%w: %d vectors for %d texts", errBadReply, len(reply.Data), len(texts))
+		return nil, fmt.Errorf("%w: %s for %s", errBadReply, plural.Count(len(reply.Data), "vector"),
+			plural.Count(len(texts), "text"))
 	}
 	vectors := make([][]byte, len(texts))
 	for i, d := range reply.Data {

@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 const (
@@ -227,8 +228,9 @@ func (r *run) finish(ctx context.Context, req *pb.ExtractMemoriesRequest, failur
 		return nil, failure
 	}
 	if r.abandoned > 0 {
-		r.warn(fmt.Sprintf("%d batches of messages are unread after %d failed model calls each; "+
-			"a request that finds no new message tries one of them again", r.abandoned, maxFailures))
+		r.warn(fmt.Sprintf("%d %s unread after %d failed model calls each; "+
+			"a request that finds no new message tries one of them again",
+			r.abandoned, plural.Choose(r.abandoned, "batch of messages is", "batches of messages are"), maxFailures))
 	}
 	if txn.CallOf(ctx).IdempotencyKey == "" || r.dryRun {
 		return r.reply, nil

@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 // Graph is what the service needs of a [txn.Engine].
@@ -108,7 +109,8 @@ func (s *Service) GetReport(ctx context.Context, req *pb.GetCacheReportRequest) 
 		report.Causes = append(report.Causes, cause)
 		if cause.Cause == unknown && row.Calls > row.FailedCalls { // a rejected call loses nothing
 			report.Warnings = append(report.Warnings, fmt.Sprintf(
-				"the cause is unknown for %d of %d calls, so more may be lost than is counted", cause.Calls, report.Total.Calls))
+				"the cause is unknown for %d of %s, so more may be lost than is counted",
+				cause.Calls, plural.Count(report.Total.Calls, "call")))
 		}
 	}
 	slices.SortStableFunc(report.Causes, func(x, y *pb.CacheCause) int {

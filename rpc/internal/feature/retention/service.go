@@ -15,6 +15,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 // Service implements the policy calls of ArchiveService.
@@ -179,9 +180,9 @@ func describeRetention(p *logpb.RetentionPolicy) string {
 
 func describePeriod(p *logpb.RetentionPolicy) string {
 	if p.Level == policy.GDPR {
-		return fmt.Sprintf("%d days from their creation", p.Days)
+		return fmt.Sprintf("%s from their creation", plural.Count(p.Days, "day"))
 	}
-	return fmt.Sprintf("%d days", p.Days)
+	return plural.Count(p.Days, "day")
 }
 
 // maxPolicyTries bounds how often a change is retried after a concurrent one.

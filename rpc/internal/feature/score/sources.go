@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 const (
@@ -113,7 +114,8 @@ func compare(set *answerSet, req *pb.ScoreSourcesRequest, reader inputReader) (*
 	applyScale(set.scale, answers, reply)
 	err := countSources(reader, answers, reply, set.scale)
 	if limit := cmp.Or(int(req.Limit), defaultSources); len(reply.Sources) > limit {
-		reply.Warnings = append(reply.Warnings, fmt.Sprintf("only the first %d of %d sources are listed: raise limit", limit, len(reply.Sources)))
+		reply.Warnings = append(reply.Warnings, fmt.Sprintf("only the first %d of %s %s listed: raise limit", limit,
+			plural.Count(len(reply.Sources), "source"), plural.Choose(limit, "is", "are")))
 		if slices.ContainsFunc(reply.Sources[limit:], (*pb.ScoreSource).GetBeyondChance) {
 			reply.Warnings = append(reply.Warnings, "a source that is not listed is beyond chance")
 		}

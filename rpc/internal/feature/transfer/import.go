@@ -20,6 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 // An importStream is the state of one Import call: what it has committed, and what its resume token is made of.
@@ -49,7 +50,8 @@ func (s *Service) Import(stream grpc.ClientStreamingServer[pb.ImportRequest, pb.
 		return im.withResumeToken(txn.WithCancelCause(ctx, err))
 	}
 	if im.chunks < im.skip {
-		return im.withResumeToken(graph.Invalidf("resume_token", "covers %d chunks, but only %d were sent", im.skip, im.chunks))
+		return im.withResumeToken(graph.Invalidf("resume_token", "covers %s, but only %d %s sent",
+			plural.Count(im.skip, "chunk"), im.chunks, plural.Choose(im.chunks, "was", "were")))
 	}
 	s.KeepQuarantined(ctx) // imported documents have the lookup keys of another cluster
 	im.done.ResumeToken = im.token()

@@ -11,6 +11,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 const (
@@ -118,7 +119,8 @@ func (l *traceListing) agentGraph() (*pb.AgentGraph, error) {
 		if steps >= maxGraphSteps && row.Time < oldest {
 			g.After = graph.Timestamp(oldest)
 			g.Warnings = append(g.Warnings, fmt.Sprintf(
-				"the graph reached its limit of %d calls and tool invocations, and covers only the latest %d traces", maxGraphSteps, g.Traces))
+				"the graph reached its limit of %d calls and tool invocations, and covers only the latest %s",
+				maxGraphSteps, plural.Count(g.Traces, "trace")))
 			return false, nil
 		}
 		f, err := l.flowOf(row.trace, l.req.InferAgents)

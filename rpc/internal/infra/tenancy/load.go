@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 // windowSeconds is the period over which the request rate is averaged.
@@ -68,7 +69,8 @@ func (l *Load) admitLocked(c Caller, now time.Time) error {
 		return err
 	}
 	if l.limiter != nil && !l.limiter.AllowN(now, 1) {
-		refusal := l.quotaErrorLocked(ReasonRequestQuota, "requests_per_second", "start %d calls per second", l.row.MaxRequestsPerSecond)
+		format := plural.Choose(l.row.MaxRequestsPerSecond, "start %d call per second", "start %d calls per second")
+		refusal := l.quotaErrorLocked(ReasonRequestQuota, "requests_per_second", format, l.row.MaxRequestsPerSecond)
 		return &RateError{refusal, time.Second / time.Duration(l.row.MaxRequestsPerSecond)}
 	}
 	slot := &l.window[uint64(now.Unix())%windowSeconds]
@@ -86,7 +88,8 @@ func (l *Load) AdmitStream(c Caller, now time.Time, cancel context.CancelCauseFu
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if most := l.row.MaxStreams; most > 0 && int64(len(l.streams)) >= most {
-		return nil, l.quotaErrorLocked(ReasonStreamQuota, "streams", "have %d streams open", most)
+		format := plural.Choose(most, "have %d stream open", "have %d streams open")
+		return nil, l.quotaErrorLocked(ReasonStreamQuota, "streams", format, most)
 	}
 	if err := l.admitLocked(c, now); err != nil {
 		return nil, err

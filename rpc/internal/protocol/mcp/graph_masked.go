@@ -10,6 +10,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 const undecidedRelations = "some relations have several masked names and cannot be matched by one of them; " +
@@ -76,7 +77,8 @@ func (c *Client) maskedRelationKeys(ctx context.Context, given []relation) (keys
 	})
 	for r, count := range matches {
 		if count > 1 {
-			return nil, fmt.Errorf("nothing was deleted: %d relations read %.200s; give the names as they were before masking", count, r.value())
+			return nil, fmt.Errorf("nothing was deleted: %s %s %.200s; give the names as they were before masking",
+				plural.Count(count, "relation"), plural.Choose(count, "reads", "read"), r.value())
 		}
 	}
 	return keys, err

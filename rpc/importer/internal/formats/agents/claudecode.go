@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 // ClaudeCode reads session logs of Claude Code: a line for each message, with uuid, parentUuid and sessionId. The lines
@@ -165,7 +166,8 @@ func (l *claudeLog) load(file *input.Item) error {
 		if slices.Contains(bookkeeping(), kind) {
 			report = l.Note
 		}
-		report("", "%d lines of type %q hold no message", others[kind], records.CutLong(kind))
+		report("", "%s of type %q %s no message", plural.Count(others[kind], "line"), records.CutLong(kind),
+			plural.Choose(others[kind], "holds", "hold"))
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 // OASST reads trees of OpenAssistant messages: {"message_tree_id": …, "prompt": {"message_id": …, "text": …, "role":
@@ -68,7 +69,8 @@ func (t *oasstTree) message(b *jsonvalue.Branch, asked *records.PromptRef, answe
 		}
 		answered = t.assistant(b, asked)
 	default:
-		t.report(b.Where, "role %q is unknown; it is left out with the %d messages below it", records.CutLong(role), b.Size()-1)
+		t.report(b.Where, "role %q is unknown; it is left out with the %s below it", records.CutLong(role),
+			plural.Count(b.Size()-1, "message"))
 		return
 	}
 	for _, one := range b.Below {

@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 // ToolBench reads ToolBench's answers: the search tree of a model over tools. Its nodes are thoughts, which become
@@ -88,7 +89,8 @@ func (s *toolSearch) step(b, action *jsonvalue.Branch, nth int, at place) {
 		}
 		action, at.retry = nil, 0
 	default:
-		s.report(b.Where, "node_type %q is unknown; it is left out with the %d nodes below it", records.CutLong(kind), b.Size()-1)
+		s.report(b.Where, "node_type %q is unknown; it is left out with the %s below it", records.CutLong(kind),
+			plural.Count(b.Size()-1, "node"))
 		return
 	}
 	for i, one := range b.Below {

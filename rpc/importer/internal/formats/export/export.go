@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/split"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 // Format reads the output of `memory-graph export`: stored records, which are passed on unchanged.
@@ -173,7 +174,8 @@ func (r *ownReader) pass() error {
 // checkTrailer reports what is missing from the file.
 func (r *ownReader) checkTrailer() {
 	if r.seen != *r.trailer && r.faults == 0 {
-		r.problem("counts %d nodes and %d edges, but %d and %d came before it", r.trailer.Nodes, r.trailer.Edges, r.seen.Nodes, r.seen.Edges)
+		r.problem("counts %s and %s, but %d and %d came before it", plural.Count(r.trailer.Nodes, "node"),
+			plural.Count(r.trailer.Edges, "edge"), r.seen.Nodes, r.seen.Edges)
 	}
 }
 

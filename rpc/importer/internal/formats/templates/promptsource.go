@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jinja"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/plural"
 )
 
 // PromptSource reads promptsource's files: YAML with dataset, subset and, under templates, Jinja texts of the form
@@ -251,7 +252,8 @@ func (g *templateGroup) list(key string, n *yaml.Node) []records.Pair {
 		}
 	}
 	if left := len(n.Content) - len(list); left > 0 {
-		g.Problem(lineOf(n), "%d elements of %s are no texts and are left out", left, records.CutLong(key))
+		g.Problem(lineOf(n), "%s of %s %s left out", plural.Count(left, "element"), records.CutLong(key),
+			plural.Choose(left, "is no text and is", "are no texts and are"))
 	}
 	value, err := json.Marshal(list)
 	if err != nil {
