@@ -176,14 +176,6 @@ func ReasonAdvice(reason string) string {
 		return "for another currency, first run: memory-graph price defaults off; for the list prices: memory-graph price currency USD"
 	case "NODE_REMOVED":
 		return "use another node with --address; this one can be stopped"
-	case "PLUGIN_MISSING", "PLUGIN_NOT_STARTED":
-		return "see its state on each member with: memory-graph plugin list; --force enables it anyway"
-	case "PLUGIN_ABSENT":
-		return "see which node lacks it with: memory-graph plugin list; or use another node with --address"
-	case "PLUGIN_ENABLED":
-		return "disable it first, with: memory-graph plugin disable PLUGIN"
-	case "PLUGIN_CHANGED":
-		return "it was changed concurrently; see its current state with: memory-graph plugin show PLUGIN"
 	case "UNKNOWN_JOB":
 		return "list the jobs with: memory-graph cluster jobs; a job without a mode cannot be paused"
 	case "JOB_CHANGED":
@@ -232,6 +224,21 @@ func ReasonAdvice(reason string) string {
 		return "repeat the command later; it reads only what is left"
 	case "NO_LEADER":
 		return "check the voters with: memory-graph cluster health"
+	}
+	return pluginAdvice(reason)
+}
+
+// pluginAdvice is ReasonAdvice for the reasons that concern a plugin.
+func pluginAdvice(reason string) string {
+	switch reason {
+	case "PLUGIN_MISSING", "PLUGIN_NOT_STARTED":
+		return "see its state on each member with: memory-graph plugin list; --force enables it anyway"
+	case "PLUGIN_ABSENT":
+		return "see which node lacks it with: memory-graph plugin list; or use another node with --address"
+	case "PLUGIN_ENABLED":
+		return "disable it first, with: memory-graph plugin disable PLUGIN"
+	case "PLUGIN_CHANGED":
+		return "it was changed concurrently; see its current state with: memory-graph plugin show PLUGIN"
 	}
 	return ""
 }

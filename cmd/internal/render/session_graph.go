@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -143,7 +144,8 @@ func (g *SessionGraph) Diagram(format Format) (text string, warnings []string) {
 		}
 	}
 	if incomplete > 0 {
-		warnings = append(warnings, fmt.Sprintf(`the diagram leaves out edges of %d nodes, whose labels say "more edges"`, incomplete))
+		warnings = append(warnings, fmt.Sprintf(`the diagram leaves out edges of %s, whose %s "more edges"`,
+			plural.Count(incomplete, "node"), plural.Choose(incomplete, "label says", "labels say")))
 	}
 	for _, e := range g.edges {
 		line := d.edge

@@ -177,7 +177,8 @@ func canList(v vault.Vault) func(context.Context, string) (bool, error) {
 		}
 		can = true
 		for _, err := range vault.ListPrefixes(ctx, v, []string{sessionID}) {
-			if can = !errors.Is(err, vault.ErrUnsupported); can && err != nil {
+			can = !errors.Is(err, vault.ErrUnsupported)
+			if can && err != nil {
 				return false, err
 			}
 			break

@@ -94,8 +94,7 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 		return err
 	}
 	nodeConfig := cfg.Node(logger, failed.report)
-	nodeConfig.Events = nodeEvents(counts, admin)
-	nodeConfig.Totals = counts.Totals
+	nodeConfig.Events, nodeConfig.Totals = nodeEvents(counts, admin), counts.Totals
 	nodeConfig.Store.MaxOpenFiles = files.tables
 	nodeConfig.OptionalJobs = jobs.missingSettings()
 	nodeConfig.CheckPlugins = plugins.check
@@ -115,12 +114,8 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	defer plugins.stop()
 
 	api := apiConfig(cfg, node, plugins, jobs, logger)
-	api.Cluster = admin.Forwarding()
-	api.Members = memberMetrics(node, admin, peers.certificateExpiry)
+	connectCluster(&api, node, admin, peers)
 	api.Events = counts
-	api.Awaits = peers.awaitsVote
-	api.EncryptionStatus = admin.EncryptionStatus
-	api.Senders = peers.sharedSenders()
 	files.limitClients(&api, logger)
 	if api.Tracing, err = openTracing(ctx, cfg, api.NodeID, logger); err != nil {
 		return err
@@ -197,6 +192,15 @@ func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, job
 	setScoreRuleRunner(&api)
 	api.AwaitErasureReplay = c.Backups.To != ""
 	return api
+}
+
+// connectCluster gives the gRPC service access to the cluster's administration and to the other members.
+func connectCluster(api *rpc.Config, node *cluster.Node, admin *nodeapi.Admin, peers *peering) {
+	api.Cluster = admin.Forwarding()
+	api.Members = memberMetrics(node, admin, peers.certificateExpiry)
+	api.Awaits = peers.awaitsVote
+	api.EncryptionStatus = admin.EncryptionStatus
+	api.Senders = peers.sharedSenders()
 }
 
 // transferLeadership runs first at shutdown, so that writers need not wait for an election. The node keeps serving
