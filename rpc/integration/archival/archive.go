@@ -179,7 +179,9 @@ type run struct {
 	id string
 	// state is the last step taken. It is nil until the archive has been read back, and if there is nothing to do.
 	state *logpb.ArchiveState
-	done  bool
+	// extent describes the last export.
+	extent Extent
+	done   bool
 }
 
 // store uploads the archive of a session and reads it back. If the stored archive turns out to be unusable, it retries
@@ -198,7 +200,7 @@ func (a *Archiver) store(ctx context.Context, r *run) error {
 		case step == deleting:
 			return refused("the archive of session %s is being deleted", r.id)
 		}
-		r.state, err = a.storeOnce(ctx, r.id, s, newID)
+		r.state, err = a.storeOnce(ctx, r, s, newID)
 		if newID || !needsNewID(err) {
 			return a.failed(ctx, r, err)
 		}
@@ -259,7 +261,8 @@ func refused(format string, args ...any) error {
 
 // storeOnce plans, exports and encrypts, uploads and reads back. An interrupted attempt is repeated under the same archive
 // id unless newID is set.
-func (a *Archiver) storeOnce(ctx context.Context, id string, s Session, newID bool) (*logpb.ArchiveState, error) {
+func (a *Archiver) storeOnce(ctx context.Context, r *run, s Session, newID bool) (*logpb.ArchiveState, error) {
+	id := r.id
 	state, err := a.plan(ctx, id, s, newID)
 	if err != nil {
 		return nil, err
@@ -268,7 +271,7 @@ func (a *Archiver) storeOnce(ctx context.Context, id string, s Session, newID bo
 	var vaultID string
 	var hasPolicy bool
 	err = a.whilePlanned(ctx, state, func(ctx context.Context) error {
-		if sealed, err = a.exportEncrypted(ctx, id, s, state); err == nil {
+		if sealed, err = a.exportEncrypted(ctx, r, s, state); err == nil {
 			vaultID, hasPolicy, err = a.upload(ctx, sealed, s.Policy)
 		}
 		return err
@@ -375,7 +378,7 @@ func (a *Archiver) undoUpload(ctx context.Context, id string, state *logpb.Archi
 
 // exportEncrypted exports a session to an encrypted spool file. If the session will be evicted, it also waits for the
 // feed consumers to receive the session's events.
-func (a *Archiver) exportEncrypted(ctx context.Context, id string, s Session, state *logpb.ArchiveState) (*vault.Sealed, error) {
+func (a *Archiver) exportEncrypted(ctx context.Context, r *run, s Session, state *logpb.ArchiveState) (*vault.Sealed, error) {
 	revision, err := RevisionOf(state.ArchiveId)
 	if err != nil {
 		return nil, err
@@ -388,13 +391,15 @@ func (a *Archiver) exportEncrypted(ctx context.Context, id string, s Session, st
 	release := sync.OnceFunc(func() { <-a.exports })
 	defer release()
 	return vault.Seal(ctx, a.config.Spool, a.config.Keys, func(w io.Writer) (archive.Claims, error) {
-		extent, err := a.config.Graph.Export(ctx, id, revision, w)
+		extent, err := a.config.Graph.Export(ctx, r.id, revision, w)
 		release()
+		r.extent = extent
 		if err == nil && !a.config.Keep {
 			err = a.config.Graph.Told(ctx, extent.Newest)
 		}
 		return archive.Claims{
-			ArchiveID: state.ArchiveId, SessionID: id, Revision: revision, ArchivedAt: a.config.Now().UTC(), SessionCreatedAt: s.Created, SessionUpdatedAt: s.Updated,
+			ArchiveID: state.ArchiveId, SessionID: r.id, Revision: revision, ArchivedAt: a.config.Now().UTC(),
+			SessionCreatedAt: s.Created, SessionUpdatedAt: s.Updated,
 			Policy: state.Policy, Nodes: extent.Nodes, Edges: extent.Edges,
 		}, err
 	})

@@ -64,6 +64,8 @@ type Extent struct {
 	Nodes, Edges int64
 	// Newest is the revision of the session's newest node.
 	Newest uint64
+	// SelfContained is set if the session is known to have no edge to another session.
+	SelfContained bool
 }
 
 // Archived is the archival state of one session.

@@ -71,7 +71,7 @@ func (s *sweeper) storePage(ctx context.Context) (waiting []*run, err error) {
 			runs[i] = &run{id: id}
 		}
 		runs, err = s.step(ctx, runs, workers, func(r *run) error {
-			if err := s.archiver.store(ctx, r); err != nil || r.state.GetNodes() <= maxPagedNodes {
+			if err := s.archiver.store(ctx, r); err != nil || r.state == nil || r.waitsForPage() {
 				return err
 			}
 			return s.archiver.finish(ctx, r)
@@ -82,6 +82,12 @@ func (s *sweeper) storePage(ctx context.Context) (waiting []*run, err error) {
 		}
 	}
 	return waiting, err
+}
+
+// waitsForPage reports whether a stored session is evicted at the end of its page. A session with an edge to another is
+// evicted at once, because that removes the edge, and so would outdate the other's archive if both waited.
+func (r *run) waitsForPage() bool {
+	return r.state.Nodes <= maxPagedNodes && r.extent.SelfContained
 }
 
 // finishPage takes sessions from the read-back to their eviction.

@@ -199,6 +199,19 @@ func TestAWriteAHoldAndAnErasureArriveInTheMiddleOfAPage(t *testing.T) {
 	}
 }
 
+func TestOneSweepArchivesLinkedSessions(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	g := f.page(8)
+	for i, id := range g.ids[4:] { // each is linked to a session of the page's first list
+		edge := &pb.Edge{FromNodeId: f.prompt(id, "more").Id, ToNodeId: f.prompt(g.ids[i], "source").Id, Type: pb.EdgeType_EDGE_TYPE_REFERENCES}
+		must[*pb.Edge](t)(f.CreateEdge(f.ctx(), &pb.CreateEdgeRequest{Edge: edge}))
+	}
+	if p, err := f.sweepOf(t.Context(), g); err != nil || p.Archived != 8 || p.Failed != 0 {
+		t.Errorf("%+v, %v", p, err)
+	}
+}
+
 func TestTwoSweepsDoNotDisturbEachOther(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)

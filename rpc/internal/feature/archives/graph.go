@@ -145,7 +145,7 @@ func (g Graph) Export(ctx context.Context, id string, revision uint64, w io.Writ
 	defer st.Close()
 	st.Graph = st.Graph.Memoized()
 	line := jsonl.AppendHeader(nil, jsonl.Header{Version: jsonl.Version, Lineage: fmt.Sprintf("%08x", st.System().Lineage), Revision: revision})
-	err = transfer.ExportVerbatim(ctx, st, id, func(r *pb.ExportResponse) error {
+	isLinked, err := transfer.ExportVerbatim(ctx, st, id, func(r *pb.ExportResponse) error {
 		line = jsonl.AppendRecords(line, r.Nodes, r.Edges)
 		for _, n := range r.Nodes {
 			if n.SessionId == id {
@@ -161,6 +161,7 @@ func (g Graph) Export(ctx context.Context, id string, revision uint64, w io.Writ
 	if err != nil {
 		return done, err
 	}
+	done.SelfContained = !isLinked
 	_, err = w.Write(jsonl.AppendTrailer(line[:0], jsonl.Trailer{Nodes: done.Nodes, Edges: done.Edges}))
 	return done, err
 }

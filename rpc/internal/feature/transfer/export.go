@@ -62,20 +62,23 @@ func (s *Service) Export(req *pb.ExportRequest, stream grpc.ServerStreamingServe
 
 // ExportVerbatim sends one session as it is stored, for an archive. It refuses a session with hidden edges, whose other
 // end is being restored or removed: they would be evicted with the session but be missing from its archive.
-func ExportVerbatim(ctx context.Context, st *txn.Snapshot, id string, send func(*pb.ExportResponse) error) error {
+// It reports whether the session has an edge to or from another session.
+func ExportVerbatim(
+	ctx context.Context, st *txn.Snapshot, id string, send func(*pb.ExportResponse) error,
+) (isLinked bool, err error) {
 	ex := &export{ctx: ctx, view: st.Graph, revision: uint64(st.Revision), send: send}
 	if err := ex.choose([]string{id}, func(graph.Position) (bool, error) { return true, nil }); err != nil {
-		return err
+		return false, err
 	}
 	edges, err := st.Whole(txn.TenantOf(ctx)).CountSessionEdges(ex.chosen[0])
 	if err != nil {
-		return err
+		return false, err
 	}
 	if edges != ex.touching {
-		return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonSweeping, ResourceType: "session", ResourceName: id,
+		return false, &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonSweeping, ResourceType: "session", ResourceName: id,
 			Message: "session " + id + " has edges to records that are being restored or removed: retry when that has finished"}
 	}
-	return ex.run()
+	return ex.isLinked, ex.run()
 }
 
 // An export walks one state.
@@ -90,6 +93,8 @@ type export struct {
 	chosen, reached []graph.Position
 	// touching is how many edges begin or end in the chosen sessions.
 	touching int64
+	// isLinked is set if one of those edges joins two sessions.
+	isLinked bool
 	// closed leaves out edges whose other end is not part of a partial export; leftOut counts them.
 	closed  bool
 	leftOut int64
@@ -155,6 +160,9 @@ func (ex *export) reach() error {
 	visit := func(at graph.Position) error {
 		return ex.edgesOf(at, true, func(e graph.EdgeRecord) error {
 			ex.touching++
+			if e.FromSession != 0 && e.ToSession != 0 && e.FromSession != e.ToSession {
+				ex.isLinked = true
+			}
 			note(e.From, e.FromSession)
 			note(e.To, e.ToSession)
 			return nil
