@@ -131,7 +131,7 @@ func isAbout(s *status.Status, resourceType string) bool {
 	})
 }
 
-// exhausted returns the next step for RESOURCE_EXHAUSTED. The reason names the exhausted resource.
+// exhausted returns the next step for RESOURCE_EXHAUSTED, or "" if none fits the reason.
 func exhausted(reason string) string {
 	switch reason {
 	case "READ_TOO_SLOWLY":

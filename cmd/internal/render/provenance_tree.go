@@ -158,7 +158,7 @@ func (d *provenanceDrawer) drawBranch(b *provenanceBranch, branch, below, sessio
 	if b.edge != nil {
 		head += relationPhrase(b.edge, d.downstream)
 		if b.edge.GetInferred() {
-			head = head + "?"
+			head += "?"
 			d.inferred = true
 		}
 		head += " "

@@ -45,9 +45,6 @@ type Totals struct {
 // String returns the totals as one line.
 func (t Totals) String() string {
 	text := plural.Count(t.Calls, "model call")
-	if t.Calls == 1 {
-		text = "1 model call"
-	}
 	if t.Failed > 0 {
 		text += fmt.Sprintf(", %d failed", t.Failed)
 	}

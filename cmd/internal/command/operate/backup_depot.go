@@ -173,8 +173,8 @@ func located(ctx context.Context, arg string) (string, error) {
 	return strings.TrimSuffix(from, "/") + "/" + name, nil
 }
 
-// NewestGood returns the newest verified backup. It fails if the backups have several lineages, because the newest may
-// be that of an empty cluster that was started in place of the lost one. The operator must then choose.
+// NewestGood returns the newest verified backup. It fails if verified backups have several lineages, because the newest
+// may be that of an empty cluster that was started in place of the lost one. The operator must then choose.
 func NewestGood(where string, all []depot.Backup) (string, error) {
 	newest := map[string]string{} // by lineage
 	for _, b := range all {

@@ -156,7 +156,6 @@ func digestText(r ClusterDigest) string {
 	case r.incomplete():
 		summary = "incomplete"
 	}
-	return render.Fields(
-		"digests", summary) + "\n" + render.TableWithCellWidth([]string{"id", "revision", "digest", "problem"},
-		rows, digestColumns)
+	return render.Fields("digests", summary) + "\n" +
+		render.TableWithCellWidth([]string{"id", "revision", "digest", "problem"}, rows, digestColumns)
 }
