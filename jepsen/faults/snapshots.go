@@ -80,7 +80,7 @@ func killInSnapshot(ctx context.Context, r *Rig, targets []*cluster.Node) (effec
 			}()
 			for !inSnapshot(node.Said()) {
 				select {
-				case <-made: // it finished before the kill
+				case <-made: //nolint:errcheck // the snapshot ended before the kill, so the poll tries again whatever its result
 					return false, nil
 				case <-time.After(time.Millisecond):
 				}
