@@ -19,7 +19,8 @@ type Extension struct {
 	Seeds []Reached
 	// Reached has the nodes that are new to the baseline, and may also have nodes that the baseline already contains.
 	Reached map[string]*Reached
-	// Replaced has the ids of reached memories that were put again. They stay affected only if they are in Reached.
+	// Replaced has the ids of the baseline's memories that were put again, which replaces their values and sources.
+	// Apply removes them from the baseline, unless the extension's Reached shows that the new version is affected too.
 	Replaced map[string]bool
 }
 
@@ -35,6 +36,8 @@ func Extend(v stored.View, extensions []*Extension, changed []graph.Position) er
 		if n == nil {
 			continue
 		}
+		// Replace a reader whose cache is full, to bound memory. Do so only at the first changed node of a session,
+		// because the nodes of a session share cached reads, and never after an error, which would be lost.
 		if !sessions[n.session] && len(r.ids) > maxCachedNodes && r.err == nil {
 			r = newUnboundedReader(recorded.WithFacts(v))
 		}
@@ -42,14 +45,18 @@ func Extend(v stored.View, extensions []*Extension, changed []graph.Position) er
 		if !HasContent(n.Type) {
 			continue
 		}
+		// true treats a changed memory as new, so that its sources include the members of its source sessions and the
+		// documents that it quotes.
 		sources := slices.Collect(r.sources(n, true))
 		for _, e := range extensions {
 			e.examine(n, sources)
 		}
 	}
+	// Position 0 stands for the nodes that are in no session.
 	delete(sessions, 0)
 	for _, e := range extensions {
-		// A late span, edge or context entry relates older nodes of its session to each other.
+		// A span, edge or context entry that arrives late can link older nodes of its session, which are not in
+		// changed. So the search starts again from every reached node of each changed session.
 		for _, session := range slices.Sorted(maps.Keys(sessions)) {
 			for _, id := range e.Of.bySession[session] {
 				e.Seeds = append(e.Seeds, *e.Of.Reached[id])
@@ -67,10 +74,13 @@ func Extend(v stored.View, extensions []*Extension, changed []graph.Position) er
 // examine makes a changed node a seed if it is affected itself or through one of its sources.
 func (e *Extension) examine(n *node, sources []link) {
 	b := e.Of
-	if b.hasReached(n) { // it may have moved, or have been restored
+	// The baseline has this version of the node. The node may have moved to another session or have been restored from
+	// an archive, so it becomes a seed, which updates its place and finds its dependents again.
+	if b.hasReached(n) {
 		e.Seeds = append(e.Seeds, *b.Reached[n.Id])
 		return
 	}
+	// b.Reached has an entry although hasReached is false, so the entry is for an earlier version of a memory.
 	if b.Reached[n.Id] != nil {
 		e.Replaced[n.Id] = true
 	}
@@ -78,6 +88,8 @@ func (e *Extension) examine(n *node, sources []link) {
 		e.Seeds = append(e.Seeds, Reached{ID: n.Id})
 		return
 	}
+	// The seed takes the first reached source whose whole path is recorded. A path with an inferred relation is kept
+	// only until another reached source is found, because a node is Inferred only if all paths to it are.
 	var seed *Reached
 	for _, l := range sources {
 		if b.hasReached(l.node) && (seed == nil || seed.Inferred) {

@@ -70,6 +70,8 @@ func (s *Service) GetTrace(ctx context.Context, req *pb.GetTraceRequest) (*pb.Tr
 	defer st.Close()
 	p := &page{ctx: ctx, state: st}
 	span, err := find(p.view(), req.TraceId, req.SpanId)
+	// No stored span matches. The trace may have only calls and tool invocations, or the span id may be the node id of
+	// one of them. The index serves those as derived spans. If it has none either, the NotFound error stands.
 	if errors.Is(err, graph.NotFound) && mayBeDerived(st, req.SpanId) {
 		if reply, err := s.getDerived(ctx, req); reply != nil || err != nil {
 			return reply, err
@@ -78,6 +80,8 @@ func (s *Service) GetTrace(ctx context.Context, req *pb.GetTraceRequest) (*pb.Tr
 	if err != nil {
 		return nil, err
 	}
+	// The trace has stored spans, but perhaps none for its calls. getDerived then merges the derived spans with the
+	// stored ones. If the index has no derived spans, the stored spans alone are the answer.
 	if req.SpanId == "" && mayLackModelSpans(recorded.Trace{View: p.view(), ID: stored.TraceID(span)}) {
 		if reply, err := s.getDerived(ctx, req); reply != nil || err != nil {
 			return reply, err
@@ -125,16 +129,19 @@ func (p *page) get(req *pb.GetTraceRequest, span *pb.Node, source spanSource) (*
 }
 
 // find returns the stored span with an id or, if spanID is empty, any span of the trace. Hex digits may be in either
-// case.
+// case: each id is tried as it was given, and then in lower case if that differs.
 func find(v stored.View, traceID, spanID string) (*pb.Node, error) {
 	missing := stored.NotFound("trace", "Trace", traceID)
 	for _, id := range slices.Compact([]string{traceID, strings.ToLower(traceID)}) {
 		t := recorded.Trace{View: v, ID: id}
 		for _, wanted := range slices.Compact([]string{spanID, strings.ToLower(spanID)}) {
+			// This loop takes only the first result. Without a result, the next spelling is tried.
 			for n, err := range t.Spans(wanted) {
 				return n.Node, err
 			}
 		}
+		// This loop only tests whether the trace has any span. If so, the error names the span instead of the trace,
+		// with the span id cut to a bounded length and to valid UTF-8.
 		for _, err := range t.Spans("") {
 			missing = cmp.Or(err, stored.NotFound("span", "Span", id+"/"+strings.ToValidUTF8(spanID[:min(len(spanID), graph.MaxNameBytes)], "")))
 			break
@@ -150,7 +157,8 @@ type page struct {
 	// facts and prices are nil until a span needs them.
 	facts  *facts.View
 	prices *usage.Pricer
-	// isTable is set if clients add up the spans. Only one span of a call then has its tokens.
+	// isTable is set for a listing of spans, whose token counts clients add up. If several spans report one call, only
+	// the span that reported it first then has the tokens, so that the sum counts the call once.
 	isTable bool
 	// texts is nil if the spans are returned without their content.
 	texts *stored.SpanReader
@@ -208,6 +216,8 @@ func (p *page) summarize(n *pb.Node) {
 
 // add adds a span to the reply, or marks the page as full. The first span always fits.
 func (p *page) add(n stored.Node) error {
+	// most is the limit in bytes. Without a page size, the whole reply may have MaxContextBytes, and the spans get that
+	// less one ordinary page, which leaves room for the other fields. With a page size, they get one ordinary page.
 	most := graph.MaxContextBytes - txn.MaxPageBytes
 	if p.size > 0 {
 		most = txn.MaxPageBytes

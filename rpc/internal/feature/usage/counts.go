@@ -1,6 +1,7 @@
 package usage
 
-// This file counts steps and session keys, which no rollup has, without describing them.
+// This file counts steps and session keys, because no rollup has those totals. It reads only the rows and nodes that a
+// count needs, and builds no entry of a reply for the things that it counts.
 
 import (
 	"bytes"
@@ -26,7 +27,8 @@ var (
 // stepCounts are the steps of one trace that meet the filters on their own fields.
 type stepCounts struct {
 	spans, calls, tools int64
-	// hasModelSpan is set if the scan met a model span, so that no step is read as a derived span.
+	// hasModelSpan is set if the scan met a model span of the trace. The calls and tool invocations of such a trace are
+	// not listed as derived spans, so only the spans field counts toward the total.
 	hasModelSpan bool
 }
 
@@ -50,8 +52,13 @@ func areSpanAndCall(a, b *traceStep) bool {
 	return areGenerations && areSimultaneous && areOfOneTrace
 }
 
-// takeTotal returns a pointer that holds the number of matches once find has run, or nil if no total is wanted. It
-// counts in the time index itself, because find would read the rows of a trace for each step.
+// takeTotal returns a pointer to the number of matches, or nil if no total is wanted. Call it before find, and read the
+// number after find.
+//
+// If l.traces lists the traces that can match, takeTotal leaves the counting to find, which increments l.total.
+// Otherwise find would read the rows of a trace for each step, so takeTotal counts in the time index itself. It tallies
+// the steps by trace, and adds the tallies to the total in batches. It then sets l.total to nil, so that find does not
+// count again and can stop when the page is full.
 func (l *stepListing) takeTotal() (*int64, error) {
 	total := l.total
 	if total == nil || l.traces != nil {
@@ -121,6 +128,9 @@ func (l *stepListing) countByRow(uncounted map[traceKey]stepCounts, from, to gra
 			return false, err
 		}
 		counts, found := uncounted[row.trace]
+		// The row does not say whether calls and tool invocations are listed as derived spans. That does not matter if
+		// the trace has a model span, which rules derived spans out, or if no call or tool invocation matched. A trace
+		// with several sessions may have copies of spans, which countByTrace leaves out.
 		showsOnlySpans := counts.hasModelSpan || counts.calls+counts.tools == 0
 		isCountable := found && showsOnlySpans && !row.hasSeveralSessions
 		if !isCountable {
@@ -171,7 +181,8 @@ func (l *stepListing) countByTrace(uncounted map[traceKey]stepCounts, shared map
 	return nil
 }
 
-// readCountedParts returns the result of derivedKindsOf and the number of a trace's sessions, in one read.
+// readCountedParts returns which kinds of a trace's steps are listed as derived spans, and the number of the trace's
+// sessions. It gets both from one scan, and must agree with derivedKindsOf.
 func (r *Reader) readCountedParts(trace traceKey) (derives derivedKinds, sessions int, err error) {
 	derives = derivedKinds{calls: true, tools: true}
 	rows := derived.Range{Kind: kindTracePart, Prefix: trace[:], From: trace.part(partSessions), To: trace.part(partSpanKinds + 1)}
@@ -180,6 +191,8 @@ func (r *Reader) readCountedParts(trace traceKey) (derives derivedKinds, session
 		case partSessions:
 			sessions++
 		case partSpanKinds:
+			// The key ends with "llm" or "tool", a kind of span that the trace has. Stored model spans replace all
+			// derived spans. Stored tool spans replace only the derived spans of tool invocations.
 			derives.calls = derives.calls && string(key[len(trace)+1:]) != "llm"
 			derives.tools = false
 		}
@@ -188,7 +201,8 @@ func (r *Reader) readCountedParts(trace traceKey) (derives derivedKinds, session
 	return derives, sessions, err
 }
 
-// countSpansOf counts the matching spans of a trace. It tests each span, because some may be copies in another session.
+// countSpansOf adds the matching spans of a trace to l.total. It tests each span, because some may be copies in another
+// session. The scan that counts them also appends them to the page in l.found, so countSpansOf removes them again.
 func (l *stepListing) countSpansOf(trace traceKey) error {
 	listed := len(l.found)
 	err := l.scan(kindTracePart, trace.part(partSpans), l.matches)
@@ -203,6 +217,8 @@ func (r *Reader) countSessionKeys(ctx context.Context, started span) (int, error
 	var sessions []graph.Position
 	err := r.Rows.Scan(derived.Range{Kind: kindTerm, Prefix: []byte(anySession)}, func(key, _ []byte) (bool, error) {
 		d := decoder{rest: key[len(anySession):]}
+		// The key holds the bitwise complements of the start and the position, so that the newest session sorts first.
+		// ^ restores the values, and the scan can stop at the first session that started too early.
 		place := graph.Place{Time: ^d.ordered(), Position: graph.Position(^d.ordered())}
 		if started.contains(place.Time) {
 			sessions = append(sessions, place.Position)

@@ -15,13 +15,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
+// template returns the template of the span's call, with its variables. A span either has the template's text, or has
+// variables and refers to a managed prompt by name and version. template returns nil if the span has neither, or if the
+// text is too long.
 func (s *span) template() *request.Template {
 	a := s.attributes
 	t := &request.Template{Text: a.text("llm.prompt_template.template"), Variables: map[string]string{}}
+	// This only warns. The check further down returns nil for such a text.
 	if len(t.Text) > graph.MaxContentBytes {
 		s.warn(cutByServer, "the template was left out: it has more than %d bytes", graph.MaxContentBytes)
 	}
 	values := object(a.below("gen_ai.prompt.variable."))
+	// Without a text, gen_ai.prompt.variable.* attributes are taken as the variables of a managed prompt.
 	if t.Text != "" {
 		t.Version = s.short("the template's version", a.text("llm.prompt_template.version"))
 	} else if len(values) > 0 {
@@ -64,13 +69,15 @@ const (
 	maxMetadataEntryBytes = 384
 )
 
-// metadataSources are the attributes that hold an application's metadata, as a JSON object or one key below them for each
-// entry. A later source overrides an earlier one.
+// metadataSources are the attributes that hold an application's metadata. A source is sent either as one attribute with
+// a JSON object, or as one attribute for each entry, named <source>.<key>. If two sources have the same key, the later
+// source in this list overrides the earlier one.
 var metadataSources = []string{
 	"metadata", "traceloop.association.properties", "ai.telemetry.metadata", "langfuse.trace.metadata", "langfuse.observation.metadata",
 }
 
-// metadata returns the provider, and what the application attached by the means of its convention.
+// metadata returns the metadata that the span's response keeps: the provider's name, and the entries of metadataSources
+// within the limits above, with credentials masked.
 func (s *span) metadata() map[string]string {
 	a := s.attributes
 	kept := map[string]string{}
@@ -84,12 +91,16 @@ func (s *span) metadata() map[string]string {
 			attribute := source + "." + key
 			switch _, replaces := kept[key]; {
 			case slices.Contains(sessionKeys, attribute), slices.Contains(userKeys, attribute):
+				// The entry names the session or the user, and is read as that instead of as metadata.
 			case key == stored.NameMetadata, key == stored.ErrorMetadata, graph.CheckMetadata("", map[string]string{key: ""}) != nil:
+				// CheckMetadata gets an empty value so that it tests only the key. The next case limits the entry's size.
 				s.warn(unreadable, "an entry of %s was left out: its key is reserved or invalid", source)
 			case (replaces || len(kept) < maxMetadataEntries) && len(key)+len(value) <= maxMetadataEntryBytes:
 				kept[key] = value
-			case s.isLiteLLM() && isLiteLLMState(key): // the span keeps it
+			case s.isLiteLLM() && isLiteLLMState(key):
+				// LiteLLM's own entry does not fit. The span keeps it, so there is no warning.
 			case !isInternal(key):
+				// The application's entry does not fit. An entry of LangChain or LangGraph is dropped without a warning.
 				s.warn(cutByServer, "entries of %s were left out: a call keeps %d of up to %d bytes", source, maxMetadataEntries, maxMetadataEntryBytes)
 			}
 		}
@@ -107,6 +118,7 @@ func (s *span) metadataKeys(metadata object) []string {
 	return append(own, slices.DeleteFunc(keys, func(key string) bool { return !isLiteLLMState(key) })...)
 }
 
+// metadataOf returns the entries of one of metadataSources.
 func (s *span) metadataOf(source string) object {
 	own := object{}
 	isLangfuse := strings.HasPrefix(source, "langfuse.")
@@ -119,6 +131,8 @@ func (s *span) metadataOf(source string) object {
 			own[key] = v
 		}
 	}
+	// In these two sources, LangChain's and LangGraph's own keys arrive mixed with the application's. Drop those keys,
+	// and the entries whose value is null.
 	if source == "metadata" || source == "langfuse.observation.metadata" {
 		maps.DeleteFunc(own, func(key string, v any) bool { return v == nil || isInternal(key) })
 	}

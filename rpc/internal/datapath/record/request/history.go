@@ -1,7 +1,14 @@
 package request
 
-// This file lets a reader of requests skip the turns that it has parsed before. It hashes each turn, reads the request
-// without the known ones, and the planner gets their digests from the cache.
+// This file lets a reader of requests skip the part of a conversation that it has parsed before.
+//
+// A turn is one element of the request's list, as it was sent. Parsing makes messages of the turns, but not one for
+// one: a turn with tool results can yield several messages, and adjacent assistant turns can merge into one reply. A
+// message's Index is the turn in which the message begins. A piece is a cache entry for consecutive turns that end just
+// before a reply. It holds the digests of their messages, and no text.
+//
+// The reader hashes each turn, finds the pieces that cover the first turns, and parses the request without those known
+// turns. The planner gets the digests of the skipped messages from the pieces.
 
 import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -30,22 +37,25 @@ func (c *Cache) For(tenant subject.Digester) *Recognizer {
 // A History is the turns of a request: the elements of its list after the leading system messages.
 type History struct {
 	r *Recognizer
-	// keys has, for each turn, the hash of the turns up to it.
+	// keys has, for each turn, a hash of that turn and all earlier turns.
 	keys   []Hash
 	pieces []*piece
 	// Known counts the first turns, which were recognized. The one after them begins a reply.
 	Known int
 }
 
-// History recognizes turns by their hashes, which it overwrites. form names how they are read.
+// History finds the first turns of a request in the cache. turns has the hash of each turn; the slice is overwritten
+// and kept as the history's keys. form names the way in which the turns are parsed, and is part of every key, so that
+// the same bytes in another form do not match.
 func (r *Recognizer) History(form string, turns []Hash) *History {
 	h := &History{r: r, keys: turns}
 	key := r.tenant.Then(HashOfText(form))
 	for i, turn := range turns {
 		key = key.Then(turn)
 		h.keys[i] = key
-		// The key of a piece includes the turn after it, which proves that that turn does not continue the piece's last
-		// message.
+		// A piece is cached under the key of the turn after it. A different turn in that place might merge into the
+		// piece's last message (see [message.Merge]) and change its digest; an equal key rules that out. The piece is
+		// used only if it begins where the known turns end.
 		if p := r.cache.get(key); p != nil && h.Known+p.turns == i {
 			h.pieces = append(h.pieces, p)
 			h.Known = i
@@ -54,7 +64,7 @@ func (r *Recognizer) History(form string, turns []Hash) *History {
 	return h
 }
 
-// Gaps returns the gaps of the known turns.
+// Gaps returns the signs of an incomplete input, such as placeholders and unpaired tool calls, in the known turns.
 func (h *History) Gaps() (gaps message.Gaps) {
 	for _, p := range h.pieces {
 		gaps.Extend(p.gaps)
@@ -68,7 +78,12 @@ func (h *History) Forget() {
 	h.Known = 0
 }
 
-// Fits reports whether the messages that were read from the unknown turns can be assigned to them.
+// Fits reports whether input, which was parsed without the known turns, lines up with the unknown turns. After the
+// leading system messages, the first message must begin in the first unknown turn and the last message in the last
+// turn. For n unknown turns, the Index values of those two messages then differ by n-1.
+//
+// An input that ends with a reply never fits. That reply could be the only unknown message, and the call's last prompt
+// would then have a digest but no text.
 func (h *History) Fits(input []message.Message) bool {
 	turns := input[leadingInstructions(input):]
 	if len(turns) == 0 {
@@ -91,9 +106,11 @@ type Reading struct {
 	Split *message.Split
 	// Tools is nil if the request has no definitions that could be recognized.
 	Tools *Tools
-	// Plain is true if each turn would be read in the same way in any other request.
+	// Plain is true if the messages of each turn do not depend on the rest of this request, so that the same turn would
+	// yield the same messages in another request. Only then are the turns cached.
 	Plain bool
-	// Whole reads the whole request, for a call whose known turns are not stored where it belongs.
+	// Whole parses the request again, with its known parts. The cache has only digests, so the planner calls Whole when
+	// it needs the text, for example if the call's session has no stored context to resume from.
 	Whole func() (*Call, error)
 	// contents has the canonical encoding of each unknown turn, or is nil.
 	contents [][]byte
@@ -103,8 +120,12 @@ type Reading struct {
 	earlierSystem sentPart
 }
 
-// Complete gives a call what is known of its turns, and adds the others to the cache. Unless no turn is known, the call's
-// input must fit. It returns a digest of the contents of all turns.
+// Complete finishes a call that was parsed without its known turns. It adds the unknown turns to the cache as pieces,
+// if the reading is plain and the input fits. It sets c.Resent to the known pieces and, if reading has a Split, c.Sent
+// to the digests of the request as it was sent. It shifts the Index of the parsed messages to their places in the whole
+// request. It returns a digest of the contents of all turns.
+//
+// If any turn is known, the caller must have checked c.Input with [History.Fits].
 func (h *History) Complete(c *Call, reading Reading) (content []byte) {
 	var pieces map[int]*piece
 	if reading.Plain && h.Fits(c.Input) {
@@ -142,8 +163,9 @@ func (h *History) Complete(c *Call, reading Reading) (content []byte) {
 	return content
 }
 
-// cut returns messages as pieces that each end before a reply, by the number of turns up to that reply. It stops at a
-// message that makes its call invalid.
+// cut divides messages into pieces that each end before a reply. The map's key is the number of turns between the first
+// message and that reply. The messages from the last cut on are in no piece. cut stops at the first piece with an
+// invalid message, so that the cache never lets a later request skip that message's validation.
 func (r *Recognizer) cut(messages []message.Message) map[int]*piece {
 	pieces := map[int]*piece{}
 	first := 0
@@ -151,6 +173,7 @@ func (r *Recognizer) cut(messages []message.Message) map[int]*piece {
 		if i == 0 || m.Role != message.Assistant {
 			continue
 		}
+		// Cut only before the first of adjacent replies, and never within a turn.
 		if messages[i-1].Role == message.Assistant || m.Index == messages[i-1].Index {
 			continue
 		}

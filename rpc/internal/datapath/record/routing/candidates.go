@@ -38,7 +38,9 @@ func SessionOfKey(snap *txn.Snapshot, key string) (string, error) {
 	return "", cmp.Or[error](v.Err, d.Err, &graph.Error{Kind: graph.NotFound, Message: "no session has this session_key", ResourceType: "session"})
 }
 
-// MayShare reports whether a call may belong to a session: different keys never merge.
+// MayShare reports whether a call may belong to the session with an id. own is the session that the call names, or nil.
+// A call with a session id may belong only to own, or to a session that own continues. Any other call may belong to the
+// session unless both have session keys and the keys differ.
 func MayShare(d *txn.Draft, c *request.Prepared, own *txn.Session, id string) bool {
 	if c.SessionID != "" {
 		return latest(d, d.Session(id)) == own
@@ -46,7 +48,8 @@ func MayShare(d *txn.Draft, c *request.Prepared, own *txn.Session, id string) bo
 	return c.SessionKey == "" || !d.IsKeyed(id) || slices.ContainsFunc(c.SessionKeys, func(key []byte) bool { return stored.HasKey(d.Node(id), key) })
 }
 
-// Continues reports whether the session is a successor of another, or in its series.
+// Continues reports whether session carries on the conversation of the session with an id. It does if both are in one
+// series, or if the chain of successors that starts at id leads to session.
 func Continues(d *txn.Draft, session *txn.Session, id string) bool {
 	if SeriesOf(d, id) == SeriesOf(d, session.ID) {
 		return true
@@ -61,7 +64,8 @@ func Continues(d *txn.Draft, session *txn.Session, id string) bool {
 const (
 	// joinWindow is how far apart in time two calls without a key may be, and still join by their history.
 	joinWindow = 24 * time.Hour
-	// maxJoinReplies bounds the replies in an input, from its end, that are looked up to find the call that it extends.
+	// maxJoinReplies bounds the search for the earlier call that a call extends. Only that many replies, counted from
+	// the end of the input, are looked up.
 	maxJoinReplies = 64
 )
 
@@ -119,6 +123,8 @@ func relatedByHistory(d *txn.Draft, c *request.Prepared) *txn.Session {
 			continue
 		}
 		replies++
+		// If two sessions have the history up to this reply, the call could belong to either, and joins neither. An
+		// earlier reply cannot decide between them, because its history is a prefix of the one that they share.
 		if ids := recentSessions(d, request.HistoryKey(d, c, request.RecordedReply, i), c); len(ids) == 1 {
 			return latest(d, d.Session(ids[0]))
 		} else if len(ids) > 1 {
@@ -128,7 +134,9 @@ func relatedByHistory(d *txn.Draft, c *request.Prepared) *txn.Session {
 	return nil
 }
 
-// recentSessions returns up to two sessions that have a response with a key within joinWindow of the call.
+// recentSessions returns the ids of the sessions that have a response under a lookup key. It skips responses that are
+// further than joinWindow from the call, and the sessions of other users. It stops at two sessions, which is enough to
+// show that the match is ambiguous.
 func recentSessions(d *txn.Draft, key []byte, c *request.Prepared) (ids []string) {
 	for n := range d.Lookup(key, txn.MaxCandidates) {
 		isRecent := d.TimeOf(n).Sub(stored.FirstTime(c.Start, c.End, d.Snap.Now)).Abs() <= joinWindow
@@ -154,7 +162,9 @@ func Loose(d *txn.Draft, c *request.Prepared) *txn.Session {
 	return nil
 }
 
-// IsLoose reports whether a session, which may be nil, is active and has neither a key nor a call.
+// IsLoose reports whether a session, which may be nil, is active and has neither a key nor a call. If it finds a stored
+// response, it sets s.HasCall, so that later checks need not count again. A failed count sets s.HasCall too, and leaves
+// its error in d.
 func IsLoose(d *txn.Draft, s *txn.Session) bool {
 	if s == nil || !s.Active {
 		return false
@@ -169,7 +179,8 @@ func IsLoose(d *txn.Draft, s *txn.Session) bool {
 	return !s.HasCall
 }
 
-// sessionOfSpans returns the session of the newest span that a call may join, or else of a file of its trace, or nil.
+// sessionOfSpans returns the session of the newest span in the call's trace, or else of the trace's newest file, or
+// nil. It considers only sessions that the call may join.
 func sessionOfSpans(d *txn.Draft, c *request.Prepared) *txn.Session {
 	n := newestToJoin(d, recorded.TraceSpansKey(c.TraceID), c)
 	if n == nil {
@@ -178,7 +189,8 @@ func sessionOfSpans(d *txn.Draft, c *request.Prepared) *txn.Session {
 	return d.Session(n.GetSessionId())
 }
 
-// OfTrace returns the session of the newest call in its trace that a call may join, or else of a span, or nil.
+// OfTrace returns the session of the newest response in the call's trace, or else the session of a span or a file of
+// that trace, or nil. It considers only sessions that the call may join.
 func OfTrace(d *txn.Draft, c *request.Prepared) *txn.Session {
 	return cmp.Or(d.Session(newestToJoin(d, recorded.TraceKey(c.TraceID), c).GetSessionId()), sessionOfSpans(d, c))
 }
@@ -189,7 +201,11 @@ func HasSessionKey(d *txn.Draft, s *txn.Session, c *request.Prepared) bool {
 }
 
 // newestToJoin returns the newest node under a lookup key of the call's trace whose session the call may join, or nil.
-// If the trace has several users, a response counts only if both the call and its session name a user, or neither does.
+// The call may not join a session of another user, or a session that holds the spans that several users share.
+//
+// If the trace has several users, a response counts only if both the call and the response's session name a user, or
+// neither does. A call without a user could be from any of those users, so the trace alone must not put it in one
+// session with the calls of a named user.
 func newestToJoin(d *txn.Draft, key []byte, c *request.Prepared) *pb.Node {
 	for n := range d.Lookup(key, txn.MaxCandidates) {
 		if NamesOtherUser(d, n.SessionId, c) || recorded.HoldsSharedSpans(d.Node(n.SessionId)) {
