@@ -6,6 +6,7 @@
 package shelf
 
 import (
+	"crypto/rand"
 	"encoding/base32"
 	"errors"
 	"fmt"
@@ -228,12 +229,11 @@ func (s *Shelf) Remove(name string) error {
 	if err != nil {
 		return err
 	}
-	dir, err := os.MkdirTemp(s.incomingDir(), removedPrefix+"*")
-	if err != nil {
+	// The target is not created first. Another process that opens the shelf would delete it, and the rename would then
+	// fail as if the item did not exist.
+	dir := filepath.Join(s.incomingDir(), removedPrefix+rand.Text())
+	if err := os.Rename(itemDir, dir); err != nil {
 		return err
-	}
-	if err := os.Rename(itemDir, filepath.Join(dir, "thing")); err != nil {
-		return errors.Join(err, os.Remove(dir))
 	}
 	return errors.Join(syncDir(filepath.Dir(itemDir)), os.RemoveAll(dir))
 }

@@ -208,3 +208,27 @@ func TestWhatNeverBecameWholeGoes(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestARemovalSucceedsWhileAnotherProcessOpensTheShelf(t *testing.T) {
+	root := t.TempDir()
+	s := openAt(t, root, time.Now())
+	var cleaning sync.WaitGroup
+	defer cleaning.Wait()
+	done := make(chan struct{})
+	defer close(done)
+	cleaning.Go(func() {
+		for {
+			select {
+			case <-done:
+				return
+			default:
+				_ = s.cleanIncoming(func(fs.FileInfo) bool { return false }) // as Open does; only the removals are checked
+			}
+		}
+	})
+	for range 200 {
+		if err := errors.Join(put(s, "item", "record", "body"), s.Remove("item")); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
