@@ -114,6 +114,33 @@ func TestARestoreOfABackupWithoutTheSubjectRefusesLateWrites(t *testing.T) {
 	}
 }
 
+func TestAReplayKeepsTheMemoriesOfASessionThatWasImportedAgain(t *testing.T) {
+	t.Parallel()
+	source := startForgetful(t)
+	source.ingest(spans(chatSpan(1, 2, 1, "q", "a:r"), keySpan(1, 1, 0, "k")))
+	receipt := source.eraseNow(&pb.EraseRequest{User: "ann"})
+
+	// This graph has a waiting span of the erased trace, and no record of the erasure.
+	f := startForgetful(t)
+	f.ingest(spans(testSpan(1, 1, 0, obj{"user.id": "ann"})))
+	for f.worker.Graph.Now().Revision <= receipt.Began() {
+		f.session()
+	}
+	id := receipt.Sessions[0]
+	session := &pb.Node{Id: id, NodeData: &pb.Node_Session{Session: &pb.Session{Id: id}}}
+	must[*pb.ImportResponse](t)(f.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{session}}))
+	f.remember("k", "learned after the erasure", id)
+	if f.pendingNodes() == 0 {
+		t.Fatal("no span waits")
+	}
+
+	restored, _ := restoreWith(t, f.backUp(), []erasure.Receipt{receipt})
+	restored.wantMemories(&pb.ListMemoriesRequest{}, "learned after the erasure")
+	if n := restored.pendingNodes(); n > 0 {
+		t.Errorf("%d parts of the erased trace still wait", n)
+	}
+}
+
 //test:norace
 func TestARestoreAppliesMoreErasuresThanItCanRecord(t *testing.T) {
 	t.Parallel()

@@ -82,13 +82,18 @@ func (p replayPlan) needsMarks(st *txn.Snapshot) (bool, error) {
 	if err != nil || markedAt >= p.receipt.Started.UnixNano() {
 		return false, err
 	}
+	imported, err := p.wasImportedAgain(st)
+	return !imported, err
+}
+
+// wasImportedAgain reports whether the first session of the receipt exists although the plan has no session. It was then
+// imported after the erasure, and cannot be the placeholder: the erasure would delete what was derived from it since.
+func (p replayPlan) wasImportedAgain(st *txn.Snapshot) (bool, error) {
 	if len(p.receipt.Sessions) == 0 {
-		return true, nil
+		return false, nil
 	}
-	// The first session of the receipt would be the placeholder. If a session with that id exists, it was imported
-	// again after the erasure, and the worker would delete its archives.
 	_, exists, err := st.Graph.NodeByID(p.receipt.Sessions[0])
-	return !exists, err
+	return exists, err
 }
 
 // addPlaceholder makes an empty plan valid, because every erasure must have a session or a memory. The placeholder is
@@ -159,7 +164,14 @@ func (p replayPlan) addWaiting(st *txn.Snapshot) error {
 		return nil
 	}
 	ids, err := pendingOf(st.Graph, p.draft)
-	if len(ids) > 0 || p.draft.HasParts {
+	hasParts := len(ids) > 0 || p.draft.HasParts
+	if err != nil || !hasParts {
+		return err
+	}
+	imported, err := p.wasImportedAgain(st)
+	if imported {
+		p.Memories = max(p.Memories, 1)
+	} else {
 		p.addPlaceholder()
 	}
 	return err
