@@ -20,9 +20,16 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-var profileCalls = flag.Int("profile-calls", 240_000, "number of calls in BenchmarkProfileCost, at least 2000")
+var (
+	profileCalls    = flag.Int("profile-calls", 240_000, "number of calls in BenchmarkProfileCost, at least 400 for each of -profile-sessions")
+	sessionsPerUser = flag.Int("profile-sessions", factsPerUser, "number of sessions of each user in BenchmarkProfileCost, at least 5")
+)
 
-const callsPerSession, sessionsPerUser, askingUsers = 4, 5, 100
+const (
+	callsPerSession = 4
+	factsPerUser    = 5
+	askingUsers     = 100
+)
 
 // exchangeOf returns the generated question and answer of a call.
 func exchangeOf(call int) (question, answer string) {
@@ -37,10 +44,10 @@ func exchangeOf(call int) (question, answer string) {
 	return words(12), words(100)
 }
 
-// addUsers spreads the sessions of each user over the store. Those of the users who will ask have a fact each.
+// addUsers spreads the sessions of each user over the store. The first five of a user who will ask have a fact each.
 func (s *server) addUsers(b *testing.B, calls int) {
 	const batchSize = 500
-	users := calls / callsPerSession / sessionsPerUser
+	users := calls / callsPerSession / *sessionsPerUser
 	for first := 0; first < calls; first += batchSize {
 		batch := &pb.RecordCallsRequest{}
 		for i := first; i < min(calls, first+batchSize); i++ {
@@ -56,8 +63,10 @@ func (s *server) addUsers(b *testing.B, calls int) {
 			if result.Error != nil {
 				b.Fatal(result.Error)
 			}
-			user := (first + i) / callsPerSession % users
-			if i%callsPerSession == 0 && user < askingUsers {
+			session := (first + i) / callsPerSession
+			user := session % users
+			hasFact := user < askingUsers && session/users < factsPerUser
+			if hasFact && i%callsPerSession == 0 {
 				text := "Said " + batch.Calls[i].Input.GetStringValue()
 				facts.Puts = append(facts.Puts, &pb.PutMemoryRequest{User: fmt.Sprint(user), Text: text, SourceIds: []string{result.Call.PromptId}})
 			}
@@ -101,7 +110,7 @@ func (s *server) askProfiles(b *testing.B, recent bool) (blocks []string) {
 		began := time.Now()
 		reply := must(graphgrpc.NewMemoryServiceClient(s.conn).Recall(b.Context(), req))(b)
 		seconds = append(seconds, time.Since(began).Seconds())
-		if len(reply.Items) <= sessionsPerUser || len(reply.Warnings) > 0 {
+		if len(reply.Items) <= factsPerUser || len(reply.Warnings) > 0 {
 			b.Fatalf("the profile is incomplete: %v", reply)
 		}
 		blocks = append(blocks, reply.Text)
@@ -112,7 +121,7 @@ func (s *server) askProfiles(b *testing.B, recent bool) (blocks []string) {
 	return blocks
 }
 
-// BenchmarkProfileCost reports the server's CPU for a profile of five sessions. The last release and this build take turns
+// BenchmarkProfileCost reports the server's CPU for a user's profile. The last release and this build take turns
 // on one store, and must return the same blocks.
 func BenchmarkProfileCost(b *testing.B) {
 	released := os.Getenv("MEMORY_GRAPH_RELEASED")
