@@ -107,6 +107,22 @@ func TestChangesNameWhatAccountsForARise(t *testing.T) {
 	}
 }
 
+//test:norace
+func TestChangesNameASourceWhoseDocumentsAreAllArchived(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRig(t)
+	a.browser().recordTwoDays(40, func(i int, call, score obj) {
+		if i%3 == 0 {
+			call["documents"] = []obj{{"source": "wiki", "text": "w"}}
+			score["value"] = 0
+		}
+	})
+	a.archiveEverySession()
+	if got, want := a.changesAfter(changeTime), "low_scores, source wiki 14/14"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestAKnownSourceThatTurnsBadLinksToItsTraces(t *testing.T) {
 	t.Parallel()
 	w := start(t).browser()

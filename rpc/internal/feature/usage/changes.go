@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/changes"
 )
@@ -116,6 +117,9 @@ func (s *changeSearch) addTrace(row *traceRow) error {
 	duration, err := s.duration(row)
 	if err != nil {
 		return err
+	}
+	if facts.IsArchived(row.lastCall) { // the tenant's count of documents leaves out archived ones
+		s.periods.Sources = s.readSources
 	}
 	t := &comparedTrace{root: row.Position, services: row.services, Trace: changes.Trace{
 		Digest: row.trace, Session: int64(row.session), Start: row.Time, IsCurrent: s.current.contains(row.Time),
