@@ -229,11 +229,15 @@ func (s *Shelf) Remove(name string) error {
 	if err != nil {
 		return err
 	}
-	// The target is not created first. Another process that opens the shelf would delete it, and the rename would then
-	// fail as if the item did not exist.
+	// A cleanup may have deleted the empty directory, and the rename would then fail as if the item did not exist.
+	if err := os.Mkdir(s.incomingDir(), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	// The target is not created first. Another process that opens the shelf would delete it, with the same effect.
 	dir := filepath.Join(s.incomingDir(), removedPrefix+rand.Text())
 	if err := os.Rename(itemDir, dir); err != nil {
-		return err
+		// The error leaves out the random target, because a caller that retries stores and reports each new text.
+		return &fs.PathError{Op: "remove", Path: itemDir, Err: errors.Unwrap(err)}
 	}
 	return errors.Join(syncDir(filepath.Dir(itemDir)), os.RemoveAll(dir))
 }

@@ -232,3 +232,28 @@ func TestARemovalSucceedsWhileAnotherProcessOpensTheShelf(t *testing.T) {
 		}
 	}
 }
+
+func TestARemovalThatKeepsFailingReturnsTheSameError(t *testing.T) {
+	s := openAt(t, t.TempDir(), time.Now())
+	if err := errors.Join(put(s, "a", "record", "body"), os.Remove(s.incomingDir()), os.WriteFile(s.incomingDir(), nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	first := s.Remove("a")
+	second := s.Remove("a")
+	if first == nil || second == nil || first.Error() != second.Error() {
+		t.Errorf("got %v, then %v", first, second)
+	}
+}
+
+func TestAnItemIsRemovedAfterTheEmptyDirectoriesWereDeleted(t *testing.T) {
+	s := openAt(t, t.TempDir(), time.Now())
+	if err := errors.Join(put(s, "a", "record", "body"), os.Remove(s.incomingDir())); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Remove("a"); err != nil {
+		t.Errorf("remove: %v", err)
+	}
+	if _, err := s.Record("a"); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the item is still there: %v", err)
+	}
+}
