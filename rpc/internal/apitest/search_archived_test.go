@@ -3,9 +3,11 @@
 package apitest
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func TestAnEmptySearchWarnsOfTheArchivedSessionsThatItSelects(t *testing.T) {
@@ -25,4 +27,34 @@ func TestAnEmptySearchWarnsOfTheArchivedSessionsThatItSelects(t *testing.T) {
 	w.call("GET /v1/search?q=lion", "").want(200, live).without(warning)
 	a.restoreNow(old)
 	w.call("GET /v1/search?q=giraffe", "").want(200).without(warning)
+}
+
+func TestAnEmptyQueryWarnsOfTheArchivesThatItSelects(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	archived := f.runOf("ada", "first").SessionId
+	live := f.runOf("bob", "second").SessionId
+	f.archiveNow(archived)
+	warns := func(req *pb.QueryRequest) bool {
+		reply := must[*pb.QueryResponse](t)(f.Query(f.ctx(), req))
+		return strings.Contains(strings.Join(reply.Warnings, " "), "archived sessions were not searched")
+	}
+	tools := pb.NodeType_NODE_TYPE_TOOL_INVOCATION.Enum()
+	for req, want := range map[*pb.QueryRequest]bool{
+		{NodeType: tools}:                               true,
+		{NodeType: tools, User: "ada"}:                  true,
+		{NodeType: tools, SessionId: &archived}:         true,
+		{NodeType: tools, User: "bob"}:                  false,
+		{NodeType: tools, SessionId: &live}:             false,
+		{NodeType: pb.NodeType_NODE_TYPE_AGENT.Enum()}:  false,
+		{NodeType: pb.NodeType_NODE_TYPE_PROMPT.Enum()}: false,
+	} {
+		if got := warns(req); got != want {
+			t.Errorf("%v: warned %t, want %t", req, got, want)
+		}
+	}
+	f.restoreNow(archived)
+	if warns(&pb.QueryRequest{NodeType: tools}) {
+		t.Error("warned after the restore")
+	}
 }

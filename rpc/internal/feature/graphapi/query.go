@@ -108,6 +108,18 @@ func (s *Service) queryWarnings(ctx context.Context, q *parsedQuery, req *pb.Que
 	return slices.Concat(q.lookup.Warnings(), sessions, memories), nil
 }
 
+// selectsArchived reports whether a query may match nodes that archival has evicted.
+func selectsArchived(ctx context.Context, req *pb.QueryRequest, read selection.Read) (bool, error) {
+	t := req.GetNodeType()
+	wantsMembers := t == 0 || t != stored.SessionType && stored.KindOf(t).Owner == stored.Session
+	period, err := selection.NewRange("", req.After, nil)
+	if err != nil || !wantsMembers {
+		return false, err
+	}
+	selected := &selection.Selection{SessionID: strings.ToLower(req.GetSessionId()), Time: period}
+	return read.Scope.HasArchived(ctx, selected, read.State.NewestArchives(read.State.Tenant))
+}
+
 // finish runs the after-hooks, if there are any.
 func (q *parsedQuery) finish(nodes int) {
 	if q.afterQuery != nil {
@@ -186,6 +198,16 @@ func (s *Service) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryRes
 	warnings, err := s.queryWarnings(ctx, q, req, read)
 	if err != nil {
 		return nil, err
+	}
+	isFirstPage := from == nil && q.offset == 0
+	if isFirstPage && len(page.Nodes) == 0 {
+		archived, err := selectsArchived(ctx, req, read)
+		if err != nil {
+			return nil, err
+		}
+		if archived {
+			warnings = append(warnings, selection.ArchivedWarning)
+		}
 	}
 	if seeded.QueryReportsLaterRevision {
 		txn.CallOf(ctx).SetRevision(fsm.Revision(s.Engine.Machine.Store().System()))

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
@@ -34,7 +35,7 @@ func (s *searcher) explainEmpty(rows *derived.Reader) (warnings []string, err er
 			return nil, err
 		}
 		if archived {
-			warnings = append(warnings, archivedWarning)
+			warnings = append(warnings, selection.ArchivedWarning)
 		}
 	}
 	if s.filter == nil || !s.types[sessionType] {

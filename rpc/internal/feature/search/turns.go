@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -200,7 +201,7 @@ func (t Turns) ArchiveWarning() (string, error) {
 		if archived, err := s.selectsArchived(t.run.Rows); err != nil || !archived {
 			return "", err
 		}
-		return archivedWarning, nil
+		return selection.ArchivedWarning, nil
 	}
 	return "", nil
 }

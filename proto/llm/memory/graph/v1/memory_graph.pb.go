@@ -3664,7 +3664,7 @@ type QueryResponse struct {
 	TotalIsLowerBound bool `protobuf:"varint,100,opt,name=total_is_lower_bound,json=totalIsLowerBound,proto3" json:"total_is_lower_bound,omitempty"`
 	// Empty on the last page. A page may hold less than limit: it is cut at 4 MiB.
 	NextPageToken string `protobuf:"bytes,101,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	// Set if masked values could not be compared with a filter.
+	// Set if masked values could not be compared with a filter, or if nothing matches and archived sessions were left out.
 	Warnings      []string `protobuf:"bytes,102,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
