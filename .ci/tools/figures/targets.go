@@ -39,11 +39,11 @@ func burst(workload string) func(*session) (string, verdict, error) {
 // highestCallRate raises the rate of RecordCall in steps, and reports the last rate before the first miss. Stopping there
 // keeps a lucky run at a higher rate out of the figure.
 func highestCallRate(cores int) func(*session) (string, verdict, error) {
-	const stepPerCore, firstStep, lastStep = 25, 2, 8
+	ratesPerCore := []int{50, 75, 100, 150, 200, 250, 300, 400}
 	return func(s *session) (string, verdict, error) {
 		figure := ""
-		for step := firstStep; step <= lastStep; step++ {
-			rate := step * stepPerCore * cores
+		for _, perCore := range ratesPerCore {
+			rate := perCore * cores
 			r, err := s.ours("calls", "--clients", "16", "--rate", strconv.Itoa(rate))
 			if err != nil {
 				return "", no, err
