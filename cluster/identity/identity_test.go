@@ -246,15 +246,21 @@ func TestOneProcessHoldsTheFolder(t *testing.T) {
 // TestLockEndsWithItsProcess starts this test binary as the other process and kills it.
 func TestLockEndsWithItsProcess(t *testing.T) {
 	if folder := os.Getenv("IDENTITY_TEST_HOLD"); folder != "" {
-		if _, err := Acquire(Folder(folder)); err != nil {
+		held, err := Acquire(Folder(folder))
+		if err != nil {
 			t.Fatal(err)
 		}
 		os.Stdout.WriteString("held\n")
-		select {}
+		// The runtime would end a process that blocks on a channel as a deadlock, and release the lock early.
+		_, err = os.Stdin.Read(make([]byte, 1))
+		t.Fatalf("the process was not killed: %v", errors.Join(err, held.Release()))
 	}
 	f := newFolder(t)
 	other := exec.Command(os.Args[0], "-test.run", "^TestLockEndsWithItsProcess$")
 	other.Env = append(os.Environ(), "IDENTITY_TEST_HOLD="+string(f))
+	if _, err := other.StdinPipe(); err != nil { // stays open until Wait
+		t.Fatal(err)
+	}
 	out, err := other.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
