@@ -81,6 +81,7 @@ func restoreWithReceipts(t *testing.T, saved, receipt string) {
 		}
 		return name
 	}
+	empty := t.TempDir()
 	for name, test := range map[string]struct {
 		args   []string
 		code   int
@@ -88,6 +89,7 @@ func restoreWithReceipts(t *testing.T, saved, receipt string) {
 		holds  bool
 	}{
 		"none":        {nil, exitOK, "restore again with --receipts", true},
+		"empty":       {[]string{"--receipts", empty}, exitOK, "found no erasure receipts of this cluster in " + empty, true},
 		"directory":   {[]string{"--receipts", filepath.Dir(receipt)}, exitOK, "", false},
 		"reformatted": {[]string{"--receipt", write(indented.Bytes())}, exitOK, "", false},
 		"forged":      {[]string{"--receipts", write(bytes.Replace(text, []byte(`"nodes":2`), []byte(`"nodes":3`), 1))}, exitFailed, "signature is invalid", false},

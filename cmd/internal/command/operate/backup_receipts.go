@@ -43,7 +43,9 @@ type foundReceipt struct {
 
 // restoreReceipts collects the erasure receipts for a restore and applies them.
 type restoreReceipts struct {
-	p     *cli.Program
+	p *cli.Program
+	// named is what --receipts names.
+	named []string
 	found []foundReceipt
 	// used counts the erasures of the backup's cluster, and replay is what applying them did.
 	used   int
@@ -52,7 +54,7 @@ type restoreReceipts struct {
 
 // findReceipts reads the receipts that --receipts names and those that are stored with the backup.
 func findReceipts(ctx context.Context, p *cli.Program, r backups.Restore, named []string) (*restoreReceipts, error) {
-	all := &restoreReceipts{p: p}
+	all := &restoreReceipts{p: p, named: named}
 	for _, where := range named {
 		if err := all.read(ctx, where, namedFile); err != nil {
 			return nil, fmt.Errorf("--receipts: %w", err)
@@ -181,7 +183,12 @@ func (rr *restoreReceipts) report() {
 	for _, id := range rr.replay.Held {
 		rr.warn("session %s stays: its erasure never finished, and it is under a legal hold", id)
 	}
-	if rr.used == 0 {
+	switch {
+	case rr.used > 0:
+	case len(rr.named) > 0:
+		rr.warn("--receipts: found no erasure receipts of this cluster in %s, so any session that was erased after this backup was taken "+
+			"exists again. If there were such erasures, restore again with the location of their receipts.", strings.Join(rr.named, ", "))
+	default:
 		rr.warn("no erasure receipts were given or found, so any session that was erased after this backup was taken exists again. " +
 			"If there were such erasures, restore again with --receipts FILE, DIR or URL. Only if this replaces the source " +
 			"cluster, you can instead start it with that cluster's --backup-to: it applies the receipts there before it serves.")
