@@ -195,7 +195,8 @@ func (e *events) last(ctx context.Context, c *client, address string) error {
 	ofType := since
 	ofType.Types = []string{"NODE_CREATED"}
 	for _, asked := range []check.FeedRequest{since, ofType, {Session: session, FromBeginning: true}} {
-		if e.upTo[address], err = c.followUntil(ctx, address, asked, end); err != nil {
+		e.upTo[address], err = c.followUntil(ctx, address, asked, end)
+		if err != nil {
 			return err
 		}
 	}
