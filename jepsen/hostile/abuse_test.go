@@ -102,6 +102,7 @@ func TestAbuse(t *testing.T) {
 			if now.Heap > calm.Heap+maxAbusedHeap {
 				t.Errorf("the server holds %.0f bytes, %.0f before", now.Heap, calm.Heap)
 			}
+			calls, slowest := served()
 			for _, p := range a.peers {
 				_ = p.Close() // the server may have been faster
 			}
@@ -110,7 +111,6 @@ func TestAbuse(t *testing.T) {
 			if _, err := hostile.AwaitCalm(ctx, node.MetricsAddress(), calm); err != nil {
 				t.Errorf("it does not let go: %v", err)
 			}
-			calls, slowest := served()
 			t.Logf("%d calls were served, the slowest in %v; at the worst %+v", calls, slowest, now)
 		})
 	}
@@ -135,7 +135,9 @@ func furnished(t *testing.T, g graphgrpc.MemoryGraphServiceClient) string {
 	return s.GetId()
 }
 
-// serve makes small calls until the function that it returns is called, which waits for one more and tells how they went.
+// serve makes small writes until the function that it returns is called, which waits for one more and tells how they went.
+// The pause between them grows, so they stay few on a slow machine too. Some thousands would fill the store's memtables,
+// which are on the heap and would look like a leak.
 func serve(t *testing.T, g graphgrpc.MemoryGraphServiceClient) func() (calls int, slowest time.Duration) {
 	t.Helper()
 	session, err := g.CreateSession(t.Context(), &graphpb.CreateSessionRequest{})
@@ -150,7 +152,7 @@ func serve(t *testing.T, g graphgrpc.MemoryGraphServiceClient) func() (calls int
 			select {
 			case <-stop:
 				last = true
-			default:
+			case <-time.After(time.Duration(calls) * time.Millisecond):
 			}
 			begun := time.Now()
 			ctx, cancel := context.WithTimeout(context.Background(), patience)
