@@ -157,7 +157,10 @@ func finishErasure(ctx context.Context, c *cli.Call, f erasureFlags, e *pb.Erasu
 	if f.wait {
 		fmt.Fprintf(c.Stderr, "erasure %s of %s has started; it continues even if this command is interrupted\n",
 			e.GetErasureId(), what)
-		if e, err = awaitErasure(ctx, c, e.GetErasureId()); err != nil {
+		id := e.GetErasureId()
+		e, err = awaitErasure(ctx, c, id)
+		if err != nil {
+			warnUnsavedReceipt(c, f.receipt, id)
 			return err
 		}
 	}

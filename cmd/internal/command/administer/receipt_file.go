@@ -51,6 +51,14 @@ func writeReceipt(c *cli.Call, path string, e *pb.Erasure) error {
 	return nil
 }
 
+// warnUnsavedReceipt says how to get a receipt that the command stopped waiting for. An empty path is no receipt.
+func warnUnsavedReceipt(c *cli.Call, path, id string) {
+	if path == "" {
+		return
+	}
+	fmt.Fprintf(c.Stderr, "warning: the receipt was not saved; when the erasure is complete, get it with `%s`\n", showReceiptCommand(id))
+}
+
 // keepPrevious renames a regular file that is not empty, from NAME.json to the first free NAME.N.json.
 func keepPrevious(c *cli.Call, path string) error {
 	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
