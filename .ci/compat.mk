@@ -1,14 +1,14 @@
 # Guards for compatibility with the last release (docs/reference/compatibility.md). Included by the Makefile.
 
 # The last released commit. `make upgrade-test RELEASE=fab1516` starts from an earlier one.
-RELEASE      := f8cbc6dc
+RELEASE      := 59ba46f4
 # The build tags that a release's own Makefile uses.
 TAGS_fab1516 := hashicorpmetrics
 RELEASE_TAGS := $(TAGS_$(RELEASE))
 RELEASE_DIR  := $(BIN)/release-$(RELEASE)
 RELEASE_BIN  ?= $(RELEASE_DIR)/memory-graph
 # The releases that have SDKs, oldest first.
-SDK_RELEASES := 6c8e0beb c65036f9 3b05c07a 67b3b85f a38c40fb f8cbc6dc
+SDK_RELEASES := 6c8e0beb c65036f9 3b05c07a 67b3b85f a38c40fb f8cbc6dc 59ba46f4
 
 APICHECK := $(GO) -C $(TOOLS) run ./apicheck
 API_DIR  := $(CURDIR)/.ci/released-api
