@@ -404,7 +404,9 @@ func (x *ReadIndexReply) GetReason() string {
 }
 
 type StatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node first syncs a test write to the disk of its log.
+	TestSync      bool `protobuf:"varint,1,opt,name=test_sync,json=testSync,proto3" json:"test_sync,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -437,6 +439,13 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
 	return file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *StatusRequest) GetTestSync() bool {
+	if x != nil {
+		return x.TestSync
+	}
+	return false
 }
 
 type StatusReply struct {
@@ -493,8 +502,10 @@ type StatusReply struct {
 	Health *StatusReply_Health `protobuf:"bytes,40,opt,name=health,proto3" json:"health,omitempty"`
 	// The voters that did not answer the latest poll by this node.
 	UnreachableVoters []string `protobuf:"bytes,41,rep,name=unreachable_voters,json=unreachableVoters,proto3" json:"unreachable_voters,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The test sync of the request has succeeded. Earlier releases make none.
+	Synced        bool `protobuf:"varint,60,opt,name=synced,proto3" json:"synced,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusReply) Reset() {
@@ -749,6 +760,13 @@ func (x *StatusReply) GetUnreachableVoters() []string {
 		return x.UnreachableVoters
 	}
 	return nil
+}
+
+func (x *StatusReply) GetSynced() bool {
+	if x != nil {
+		return x.Synced
+	}
+	return false
 }
 
 type CopyStoreRequest struct {
@@ -1490,8 +1508,9 @@ const file_llm_memory_graph_peer_v1_peer_proto_rawDesc = "" +
 	"\x0eReadIndexReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x0f\n" +
-	"\rStatusRequest\"\xe1\v\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\",\n" +
+	"\rStatusRequest\x12\x1b\n" +
+	"\ttest_sync\x18\x01 \x01(\bR\btestSync\"\xf9\v\n" +
 	"\vStatusReply\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -1530,7 +1549,8 @@ const file_llm_memory_graph_peer_v1_peer_proto_rawDesc = "" +
 	"\bstopping\x18\x1c \x01(\bR\bstopping\x12A\n" +
 	"\x05usage\x18\x1d \x01(\v2+.llm.memory.graph.peer.v1.StatusReply.UsageR\x05usage\x12D\n" +
 	"\x06health\x18( \x01(\v2,.llm.memory.graph.peer.v1.StatusReply.HealthR\x06health\x12-\n" +
-	"\x12unreachable_voters\x18) \x03(\tR\x11unreachableVoters\x1a\xc6\x01\n" +
+	"\x12unreachable_voters\x18) \x03(\tR\x11unreachableVoters\x12\x16\n" +
+	"\x06synced\x18< \x01(\bR\x06synced\x1a\xc6\x01\n" +
 	"\x06Health\x12V\n" +
 	"\bproblems\x18\x01 \x03(\v2:.llm.memory.graph.peer.v1.StatusReply.Health.ProblemsEntryR\bproblems\x12'\n" +
 	"\x0fconfigured_jobs\x18\x02 \x03(\tR\x0econfiguredJobs\x1a;\n" +
