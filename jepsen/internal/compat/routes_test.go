@@ -96,6 +96,7 @@ func probeRecordPages(t *testing.T, address string) (observed []string) {
 	run := a.post(t, "/v1/dataset-runs", `{"run": {"dataset": "cases", "name": "v1"}}`)
 	for page, id := range map[string]any{
 		"/ui/sessions/ID":                 field(call, "session_id"),
+		"/ui/sessions/ID/graph":           field(call, "session_id"),
 		"/ui/nodes/ID":                    response,
 		"/ui/context/ID":                  response,
 		"/ui/context/ID/diff?with=ID":     response,

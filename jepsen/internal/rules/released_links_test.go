@@ -27,7 +27,7 @@ var releasedRunbookAnchors = []string{
 	"a-health-check-fails", "a-member-is-down-or-lags", "a-plugin-a-job-or-the-vault-fails", "all-nodes-are-down",
 	"an-erasure-request", "calls-fail", "certificates", "clock-skew", "corruption-and-quarantine", "full-disk",
 	"no-leader-or-lost-quorum", "slow-disk", "stale-backup", "application-keys", "recording-is-refused",
-	"model-calls-are-abandoned", "retention-fails-or-is-paused",
+	"model-calls-are-abandoned", "retention-fails-or-is-paused", "recording-has-stopped",
 }
 
 func TestReleasedLinksKeepWorking(t *testing.T) {
