@@ -109,6 +109,7 @@ var unstableInWrites = []unstableField{
 	{`user `, `\S*\.expires_at`, "a time to live starts now"},
 	{`shop `, `\S*\.(latency_ms|latency(\.\w+)?)`, "the server measures its call of the extraction model"},
 	{`shop GET /v1/export$`, `\S*\.recording\.(forgotten\.keys\[\d+\]|entry\.digest|call\.input_digest)`, "digests of generated values"},
+	{`hotel GET /v1/export$`, `\S*\.recording\.forgotten\.keys\[1\]`, "the digest of a generated value"},
 	{`shop GET /v1/(export|traces|spans)$`, `\S*\.(trace_id|(root_)?span_id)`, "an embedding call gets random ids"},
 }
 

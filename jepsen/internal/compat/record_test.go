@@ -115,7 +115,7 @@ func recordArchives(t *testing.T, client program, application api, f fixture) co
 	archived := populate(t, application.address, "archived")
 	s := shop{t, application, "archived"}
 	commands := gets(slices.Concat(s.recordSession(), s.recordLabSession(), s.recordKioskSession()))
-	sessions := []string{archived.session}
+	sessions := []string{archived.session, s.recordSpaSession()}
 	for _, call := range []string{"order", "route", "ticket"} {
 		sessions = append(sessions, field(s.get("/v1/responses/"+call+"-USER/context"), "session_id").(string))
 	}

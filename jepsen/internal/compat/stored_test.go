@@ -44,7 +44,8 @@ var checks = map[string]func(*testing.T, fixture){
 	"node": openNode, "node/encrypted": encryptNode, "node/continued": continueNode, "cluster": openCluster,
 	"backup": openBackup, "export": openExport, "plugin": openPlugin,
 	"encrypted": openEncrypted, "encrypted-backup": openEncryptedBackup, "node/shop": continueShop, "node/desk": continueDesk,
-	"node/lab": continueLab, "node/kiosk": continueKiosk, "node/hotel": continueHotel, "node/indexes": reuseIndexes,
+	"node/lab": continueLab, "node/kiosk": continueKiosk, "node/hotel": continueHotel, "node/spa": continueSpa,
+	"node/indexes": reuseIndexes,
 }
 
 // checksOf names the checks of each release. A compiled plugin takes 1 MB, so only a release that changed the plugin SDK
@@ -64,6 +65,10 @@ var checksOf = map[string][]string{
 	},
 	"f8cbc6dc": {
 		"node", "node/continued", "node/shop", "node/desk", "node/lab", "node/kiosk", "node/hotel", "node/indexes",
+		"cluster", "backup", "export", "encrypted", "encrypted-backup",
+	},
+	"59ba46f4": {
+		"node", "node/continued", "node/shop", "node/desk", "node/lab", "node/kiosk", "node/hotel", "node/spa", "node/indexes",
 		"cluster", "backup", "export", "encrypted", "encrypted-backup",
 	},
 }

@@ -16,6 +16,8 @@ from memory_graph import AsyncClient, Client
 from memory_graph.langgraph import MemoryGraphSaver, MemoryGraphStore
 from memory_graph.openai_agents import MemoryGraphSession
 
+RELEASES_WITH_PIECES = ["c65036f9", "3b05c07a", "67b3b85f", "a38c40fb", "f8cbc6dc", "59ba46f4"]
+
 
 @contextmanager
 def serve(release: str, data: str, directory: Path) -> Iterator[str]:
@@ -27,13 +29,13 @@ def serve(release: str, data: str, directory: Path) -> Iterator[str]:
         yield address
 
 
-@pytest.fixture(scope="module", params=["6c8e0beb", "c65036f9", "3b05c07a", "67b3b85f", "a38c40fb", "f8cbc6dc"])
+@pytest.fixture(scope="module", params=["6c8e0beb", *RELEASES_WITH_PIECES])
 def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     with serve(request.param, "node", tmp_path_factory.mktemp("released")) as address:
         yield address
 
 
-@pytest.mark.parametrize("release", ["c65036f9", "3b05c07a", "67b3b85f", "a38c40fb", "f8cbc6dc"])
+@pytest.mark.parametrize("release", RELEASES_WITH_PIECES)
 def test_texts_in_pieces_are_read(release: str, tmp_path: Path) -> None:
     with serve(release, "pieces", tmp_path) as address:
         items = asyncio.run(MemoryGraphSession("large", address).get_items())
