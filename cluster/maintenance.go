@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -62,9 +63,23 @@ func (m *maintenance) runGC(ctx context.Context) {
 	loop.Run(ctx)
 }
 
+// NextChore returns the garbage collection command that is due under a retention, or nil. It measures the age of events
+// against the earlier of the commit timestamp and the clock, because commit timestamps stay ahead after a wrong clock
+// has been corrected.
+func (n *Node) NextChore(r fsm.Retention) ([]byte, error) { return n.maintenance.nextChore(r) }
+
+// nextChore implements [Node.NextChore].
+func (m *maintenance) nextChore(r fsm.Retention) ([]byte, error) {
+	ahead := time.Unix(0, m.machine.Store().System().Instant).Sub(m.config.Clock())
+	if r.Age > 0 && ahead > 0 {
+		r.Age += min(ahead, math.MaxInt64-r.Age)
+	}
+	return m.machine.Chore(r)
+}
+
 // proposeGC proposes one garbage collection command, and reports whether one was due.
 func (m *maintenance) proposeGC(ctx context.Context) (due bool, err error) {
-	command, err := m.machine.Chore(m.config.Retention)
+	command, err := m.nextChore(m.config.Retention)
 	if err != nil || command == nil {
 		return false, err
 	}

@@ -111,7 +111,7 @@ func (g Graph) dueUnder(
 				}
 			}
 		}
-		now := st.System().Instant + int64(ahead)
+		now := g.sweepTime(st) + int64(ahead)
 		if e.Time+shortest > now {
 			return false, true, nil // the remaining sessions are newer
 		}
@@ -122,6 +122,12 @@ func (g Graph) dueUnder(
 		return over, false, err
 	})
 	return due, next, err
+}
+
+// sweepTime returns the earlier of the commit timestamp and the clock. Commit timestamps never decrease, so they stay
+// ahead after a wrong clock has been corrected.
+func (g Graph) sweepTime(st *txn.Snapshot) int64 {
+	return min(st.System().Instant, g.engine.Clock().UnixNano())
 }
 
 func isDue(st *txn.Snapshot, at graph.Position, policies []*logpb.RetentionPolicy, now int64) (d archival.Due, over bool, err error) {

@@ -229,6 +229,27 @@ func TestExpiryUsesTheCurrentPolicyAndArchive(t *testing.T) {
 	}
 }
 
+func TestACorrectedClockExpiresNoSessionEarly(t *testing.T) {
+	t.Parallel()
+	a := start(t)
+	a.policy(&pb.RetentionPolicy{Name: "month", Days: 30, AutoDelete: true})
+	a.under("month")
+	a.archiveNow(a.under("month"))
+	correct := a.Now
+	a.Now = correct.AddDate(2, 0, 0)
+	a.under("month")
+	retention := &archival.Retention{Sessions: a.Service.Graph(), Archiver: archival.New(a.config), Logger: a.config.Logger}
+	for _, step := range []struct{ day, want int }{{0, 0}, {29, 0}, {31, 2}} {
+		a.Now = correct.AddDate(0, 0, step.day)
+		if due := txntest.Must(a.ListDue(t.Context(), &pb.ListDueSessionsRequest{}))(t).Sessions; len(due) != step.want {
+			t.Errorf("day %d: %d sessions are due, want %d", step.day, len(due), step.want)
+		}
+		if deleted, failed, err := retention.Sweep(t.Context()); deleted != step.want || failed != 0 || err != nil {
+			t.Errorf("day %d: %d sessions are deleted and %d have failed (%v), want %d deleted", step.day, deleted, failed, err, step.want)
+		}
+	}
+}
+
 func TestAProposedPolicyListsWhatSettingItMakesDue(t *testing.T) {
 	t.Parallel()
 	a := start(t)
