@@ -43,6 +43,13 @@ type voterStatus struct {
 // pollVoters requests the status of all other voters and returns the responses that arrive in time. If enough is not
 // nil, it is called after each response and may end the poll early: it returns true and how much longer to wait.
 func (n *raftNode) pollVoters(ctx context.Context, enough func(answers []voterStatus, asked int) (time.Duration, bool)) []voterStatus {
+	return n.pollVotersWith(ctx, &peerpb.StatusRequest{}, enough)
+}
+
+// pollVotersWith is pollVoters with a given request.
+func (n *raftNode) pollVotersWith(
+	ctx context.Context, request *peerpb.StatusRequest, enough func(answers []voterStatus, asked int) (time.Duration, bool),
+) []voterStatus {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	var asked []raft.Server
@@ -54,7 +61,7 @@ func (n *raftNode) pollVoters(ctx context.Context, enough func(answers []voterSt
 	answers := make(chan *voterStatus, len(asked))
 	var asking sync.WaitGroup
 	for _, s := range asked {
-		asking.Go(func() { answers <- n.pollVoter(ctx, s) })
+		asking.Go(func() { answers <- n.pollVoterWith(ctx, s, request) })
 	}
 	var all []voterStatus
 	var graceOver <-chan time.Time
@@ -80,9 +87,13 @@ func (n *raftNode) pollVoters(ctx context.Context, enough func(answers []voterSt
 }
 
 func (n *raftNode) pollVoter(ctx context.Context, s raft.Server) *voterStatus {
+	return n.pollVoterWith(ctx, s, &peerpb.StatusRequest{})
+}
+
+func (n *raftNode) pollVoterWith(ctx context.Context, s raft.Server, request *peerpb.StatusRequest) *voterStatus {
 	address, _ := n.peers.addresses.find(s.ID)
 	sent, wall := time.Now(), n.config.Clock()
-	reply, err := n.statusOf(ctx, string(s.ID), address)
+	reply, err := n.requestStatus(ctx, string(s.ID), address, request)
 	if err != nil {
 		n.logger.Debug("voter status request failed", "voter", s.ID, "error", err)
 		return nil

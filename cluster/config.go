@@ -148,6 +148,7 @@ type Config struct {
 	measureSpace func(folder string) (reserve.Space, error)
 	wrapLogs     func(raft.LogStore) raft.LogStore
 	wrapStable   func(raft.StableStore) raft.StableStore
+	testSync     func() error
 	openStore    func(folder string, o store.Options) (*store.Store, error)
 	// noReclaim turns space reclamation off, for a test that needs the log to stay in its first file.
 	noReclaim bool

@@ -38,12 +38,15 @@ const (
 	// ClusterMismatch: this node was restored as a new cluster, and a node that it should join belongs to another one.
 	// It refuses writes until an operator has resolved that.
 	ClusterMismatch
+	// DiskHung: a write to this node's disk has not returned, and the cluster continues without the node. It serves again
+	// if the write returns in time. Use another node.
+	DiskHung
 )
 
 // Error makes a Kind usable as the target of errors.Is.
 func (k Kind) Error() string {
 	return [...]string{"", "no leader", "overloaded", "stopping", "interrupted", "disk full", "node has failed",
-		"node is quarantined", "node was removed", "cluster id mismatch"}[k]
+		"node is quarantined", "node was removed", "cluster id mismatch", "disk hangs"}[k]
 }
 
 // Error is the error of a write or read that did not complete.

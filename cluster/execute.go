@@ -63,6 +63,8 @@ func (n *Node) ExecuteOnLeader(ctx context.Context, request *peerpb.ExecuteReque
 	if err != nil {
 		return nil, definite(NoLeader, err)
 	}
+	ctx, stop := n.health.whileServing(ctx)
+	defer stop()
 	ctx, cancel := untilClosed(ctx, leaderChanged)
 	defer cancel()
 	sentAt := time.Now()

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -23,6 +22,7 @@ type Node struct {
 	*raftNode
 	life        *lifecycle
 	health      *health
+	disk        *diskMonitor
 	writes      *writePath
 	reads       *readPath
 	leadership  *leadership
@@ -46,6 +46,7 @@ func newNode(config Config) *Node {
 	queue := newQueue()
 	health := newHealth(base, life, queue)
 	n := &Node{raftNode: base, life: life, health: health}
+	n.disk = &diskMonitor{raftNode: base, health: health, changed: make(chan struct{}, 1), syncSlot: make(chan struct{}, 1)}
 	n.writes = &writePath{
 		raftNode: base, life: life, health: health, fatal: n.fatal,
 		queue: queue, inflight: newInflightCommands(), appended: make(chan struct{}, 1),
@@ -101,6 +102,7 @@ func (n *Node) open() error {
 	if err != nil {
 		return err
 	}
+	n.life.closers.add(n.disk.close)
 	if err := n.checkStorage(f); err != nil {
 		return err
 	}
@@ -140,7 +142,9 @@ func (n *Node) open() error {
 
 func (n *Node) startRaft(ctx context.Context, f storage) error {
 	raftTransport := n.openTransport(ctx)
-	dog := raftlog.Watchdog{Slow: n.onSlowDisk, Hung: n.fatal, Stored: n.writes.onLogAppended}
+	dog := raftlog.Watchdog{
+		Slow: n.disk.onSlowWrite, SlowReturned: n.disk.onSlowWriteReturned, Hung: n.fatal, Stored: n.writes.onLogAppended,
+	}
 	var log raft.LogStore = f.logs
 	if n.config.wrapLogs != nil {
 		log = n.config.wrapLogs(log)
@@ -189,12 +193,6 @@ func (n *Node) startRaft(ctx context.Context, f storage) error {
 	n.raftFSM.beforeTruncate.Store(&trail)
 	n.life.closers.add(func() error { return n.beginRaftShutdown().Error() })
 	return nil
-}
-
-// onSlowDisk reports a write that has not returned. If it never does, the watchdog fails the node.
-func (n *Node) onSlowDisk(operation string, running time.Duration) {
-	n.logger.Warn("slow disk: every write is delayed while this node is the leader", "operation", operation, "running", running)
-	n.config.Events.slowDisk(operation, running)
 }
 
 // raftConfig returns the Raft configuration (docs/internals/decisions.md, D20). Timing explains the lease; no read depends on it.

@@ -17,9 +17,21 @@ type peerServer struct {
 	node *Node
 }
 
-// Status returns this node's status.
-func (s *peerServer) Status(context.Context, *peerpb.StatusRequest) (*peerpb.StatusReply, error) {
-	return s.node.peerStatus(), nil
+// Status returns this node's status, after a test sync if the request asks for one.
+func (s *peerServer) Status(ctx context.Context, request *peerpb.StatusRequest) (*peerpb.StatusReply, error) {
+	if !request.GetTestSync() {
+		return s.node.peerStatus(), nil
+	}
+	err := s.node.disk.testSync(ctx)
+	if ctx.Err() != nil { // the node may have closed meanwhile
+		return nil, ctx.Err()
+	}
+	if err != nil {
+		s.node.logger.Warn("test sync failed", "error", err)
+	}
+	reply := s.node.peerStatus()
+	reply.Synced = err == nil
+	return reply, nil
 }
 
 func (n *Node) peerStatus() *peerpb.StatusReply {
@@ -68,11 +80,15 @@ func (n *Node) PeerStatus(ctx context.Context, nodeID, address string) (*peerpb.
 
 // statusOf implements [Node.PeerStatus].
 func (n *raftNode) statusOf(ctx context.Context, nodeID, address string) (*peerpb.StatusReply, error) {
+	return n.requestStatus(ctx, nodeID, address, &peerpb.StatusRequest{})
+}
+
+func (n *raftNode) requestStatus(ctx context.Context, nodeID, address string, request *peerpb.StatusRequest) (*peerpb.StatusReply, error) {
 	conn, err := n.connect(nodeID, address)
 	if err != nil {
 		return nil, err
 	}
-	reply, err := graphgrpc.NewPeerServiceClient(conn).Status(ctx, &peerpb.StatusRequest{})
+	reply, err := graphgrpc.NewPeerServiceClient(conn).Status(ctx, request)
 	if err != nil {
 		return nil, fmt.Errorf("status of %s at %s: %w", nodeID, address, err)
 	}

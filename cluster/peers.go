@@ -120,6 +120,7 @@ func (n *Node) startPeerLoops(ctx context.Context) {
 	n.life.background.Go(func() { n.consistency.runConsistencyChecks(ctx) })
 	n.life.background.Go(func() { n.duplicates.watchForDuplicate(ctx) })
 	n.life.background.Go(func() { n.failover.watchLeaderProcess(ctx) })
+	n.life.background.Go(func() { n.disk.run(ctx) })
 }
 
 // close ends all calls from and to other nodes.

@@ -7,14 +7,14 @@ import (
 )
 
 // servingState tracks whether a node may serve. Quarantine stops it permanently. Removal from the cluster is
-// reversible, because it may never commit, and so is the suspension while a corrupt store is refilled.
+// reversible, because it may never commit, and so are the suspension while a corrupt store is refilled and a hung disk.
 type servingState struct {
 	quarantine *quarantine
 
 	mu sync.Mutex
-	// removal and suspension are the reversible reasons not to serve, or nil.
-	removal, suspension error
-	// ctx is cancelled while either reason is set or the node is quarantined.
+	// removal, suspension and hung are the reversible reasons not to serve, or nil.
+	removal, suspension, hung error
+	// ctx is cancelled while a reason is set or the node is quarantined.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 }
@@ -31,14 +31,14 @@ func (s *servingState) current() context.Context {
 	return s.ctx
 }
 
-// Fit returns the serving context, which is cancelled when the node is quarantined or removed, or suspends a corrupt
-// store. If the removal is reverted or the store is refilled, Fit returns a new context.
+// Fit returns the serving context, which is cancelled when the node is quarantined or removed, suspends a corrupt
+// store, or steps aside because its disk hangs. Once the node serves again, Fit returns a new context.
 func (n *Node) Fit() context.Context { return n.health.servingContext() }
 
 // servingContext implements [Node.Fit].
 func (h *health) servingContext() context.Context { return h.serving.current() }
 
-// Unfit returns why this node is not serving, as an [*Error] of the kind Quarantined or Removed, or nil if it is.
+// Unfit returns why this node is not serving, as an [*Error] of the kind Quarantined, Removed or DiskHung, or nil if it is.
 func (n *Node) Unfit() error { return n.health.notServing() }
 
 // notServing implements [Node.Unfit].
@@ -80,12 +80,19 @@ func (s *servingState) setSuspended(err error) {
 	s.updateLocked()
 }
 
-// updateLocked cancels or renews ctx to match removal and suspension.
+func (s *servingState) setHung(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hung = err
+	s.updateLocked()
+}
+
+// updateLocked cancels or renews ctx to match the reasons.
 func (s *servingState) updateLocked() {
 	if s.ctx.Err() != nil {
 		s.ctx, s.cancel = context.WithCancelCause(s.quarantine.ctx)
 	}
-	if reason := cmp.Or(s.removal, s.suspension); reason != nil {
+	if reason := cmp.Or(s.removal, s.suspension, s.hung); reason != nil {
 		s.cancel(reason)
 	}
 }

@@ -17,14 +17,16 @@ const (
 // watchTick is how often a running write is checked. SlowAfter and HungAfter are multiples of it.
 const watchTick = time.Second
 
-// Watchdog reports stalled disk writes. A Raft leader with a hung disk keeps sending heartbeats and would remain the
-// leader forever, so Hung must end the process.
+// Watchdog reports stalled disk writes. Heartbeats need no disk, so Raft by itself never replaces a leader whose disk
+// hangs.
 //
 // Only the time during which the process runs counts. While the process or its machine is suspended, a write cannot
 // return, through no fault of the disk.
 type Watchdog struct {
 	// Slow is called once per write that takes longer than [SlowAfter]. It may be nil and must not block.
 	Slow func(operation string, running time.Duration)
+	// SlowReturned is called when such a write returns, possibly just before Slow. It may be nil and must not block.
+	SlowReturned func()
 	// Hung is called once per write that takes longer than [HungAfter]. The write may still be running and may still
 	// succeed, so the only safe answer is to end the process. It may be nil.
 	Hung func(error)
@@ -65,6 +67,10 @@ func (r *watched) done() {
 	defer r.mu.Unlock()
 	r.back = true
 	r.timer.Stop()
+	wasSlow := time.Duration(r.ticks)*watchTick >= SlowAfter
+	if wasSlow && r.dog.SlowReturned != nil {
+		r.dog.SlowReturned()
+	}
 }
 
 // tick is called by the timer.

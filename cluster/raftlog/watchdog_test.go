@@ -49,7 +49,7 @@ func TestWatchdogReportsSlowAndGivesUpHung(t *testing.T) {
 	} {
 		for name, write := range writes {
 			synctest.Test(t, func(t *testing.T) {
-				slow, hung := 0, 0
+				slow, returned, hung := 0, 0, 0
 				dog := Watchdog{
 					Slow: func(operation string, running time.Duration) {
 						if operation == "" || running != SlowAfter {
@@ -57,6 +57,7 @@ func TestWatchdogReportsSlowAndGivesUpHung(t *testing.T) {
 						}
 						slow++
 					},
+					SlowReturned: func() { returned++ },
 					Hung: func(err error) {
 						if !strings.Contains(err.Error(), "hangs") {
 							t.Errorf("hung: got %v", err)
@@ -72,6 +73,9 @@ func TestWatchdogReportsSlowAndGivesUpHung(t *testing.T) {
 				synctest.Wait()
 				if slow != c.slow || hung != c.hung {
 					t.Errorf("%s that takes %v: got %d slow, %d hung, want %d, %d", name, c.takes, slow, hung, c.slow, c.hung)
+				}
+				if returned != slow {
+					t.Errorf("%s that takes %v: %d slow writes, of which %d returned", name, c.takes, slow, returned)
 				}
 			})
 		}

@@ -88,7 +88,7 @@ func logKind(k cluster.Kind) rpc.LogKind {
 		return rpc.Overloaded
 	case cluster.NoRoom:
 		return rpc.DiskReserve
-	case cluster.Stopping, cluster.Failed:
+	case cluster.Stopping, cluster.Failed, cluster.DiskHung:
 		return rpc.Stopping
 	case cluster.Quarantined:
 		return rpc.Quarantined

@@ -12,7 +12,7 @@ import (
 var errTest = errors.New("disk failed")
 
 func TestEveryClusterErrorKindIsTranslated(t *testing.T) {
-	for k := cluster.NoLeader; k <= cluster.ClusterMismatch; k++ {
+	for k := cluster.NoLeader; k <= cluster.DiskHung; k++ {
 		var got *rpc.LogError
 		err := LogError(&cluster.Error{Kind: k, NotProposed: true, RetryAfter: time.Second, Err: errTest})
 		if !errors.As(err, &got) || got.Kind == 0 || !got.NotProposed || got.RetryAfter != time.Second || !errors.Is(err, errTest) {

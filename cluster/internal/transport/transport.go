@@ -3,6 +3,7 @@ package transport
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -64,6 +65,8 @@ type Transport struct {
 	// sequence numbers the outgoing requests. A read is ordered against them by number, because a clock may not advance
 	// between two events.
 	sequence atomic.Uint64
+	// muted is set by SetMuted.
+	muted atomic.Bool
 
 	// mu guards the fields below.
 	mu   sync.Mutex
@@ -109,7 +112,7 @@ func New(ctx context.Context, c Config) *Transport {
 	streams := &trackedStreams{
 		StreamLayer: c.Streams, open: map[*trackedConn]struct{}{}, inboundClosed: make(chan struct{}, 1),
 	}
-	return &Transport{
+	t := &Transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: streams, ServerAddressProvider: c.Addresses, Logger: logger,
 			MaxPool: maxPooledStreams, MaxRPCsInFlight: maxRPCsInFlight, Timeout: RPCTimeout,
@@ -123,7 +126,6 @@ func New(ctx context.Context, c Config) *Transport {
 		heartbeatTimeout: c.HeartbeatTimeout,
 		onHeartbeat:      c.OnHeartbeat,
 		caughtUpLag:      c.CaughtUpLag,
-		throttle:         newThrottle(ctx, c.SnapshotRate, func(term uint64) bool { return c.HasState(raft.Leader, term) }),
 		acked:            make(chan struct{}, 1),
 		heartbeats:       make(chan raft.RPC, 1),
 		consumer:         make(chan raft.RPC),
@@ -134,7 +136,15 @@ func New(ctx context.Context, c Config) *Transport {
 		catchingUp:       map[raft.ServerID]snapshotSent{},
 		appendLimits:     map[raft.ServerID]int{},
 	}
+	t.throttle = newThrottle(ctx, c.SnapshotRate, func(term uint64) bool { return c.HasState(raft.Leader, term) && !t.muted.Load() })
+	return t
 }
+
+// SetMuted stops or resumes heartbeats, entries and snapshots. The followers of a muted leader elect another one. Raft
+// cannot step down or transfer leadership while its main goroutine waits for the disk.
+func (t *Transport) SetMuted(muted bool) { t.muted.Store(muted) }
+
+var errMuted = errors.New("this node has stepped aside")
 
 // Start begins delivering requests to Raft. Config.CompactedThrough must be usable by then.
 func (t *Transport) Start() { t.dispatcher.Go(t.dispatch) }
@@ -282,6 +292,9 @@ func limitEntries(limit int, entries []*raft.Log) []*raft.Log {
 // is no longer the leader of the request's term: the new leader may have changed the log while they were read, so they
 // could be a mix of both logs.
 func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
+	if t.muted.Load() {
+		return errMuted
+	}
 	if !isHeartbeat(request) && !t.hasState(raft.Leader, request.Term) {
 		return raft.ErrNotLeader
 	}

@@ -11,18 +11,19 @@ import (
 // refillPoll is how often a starting server checks whether its corrupt store has been refilled.
 const refillPoll = 50 * time.Millisecond
 
-// A refillWaiter is a readinessWaiter that treats the refill of a corrupt store as part of the start.
+// A refillWaiter is a readinessWaiter that treats the refill of a corrupt store, and a hung write, as part of the start.
 type refillWaiter struct{ *cluster.Node }
 
-// isRefill reports whether err is a quarantine that ends by itself.
-func (w refillWaiter) isRefill(err error) bool {
-	return errors.Is(err, cluster.Quarantined) && w.Quarantine() == nil
+// isTemporary reports whether err is a hung disk, or a quarantine that ends by itself.
+func (w refillWaiter) isTemporary(err error) bool {
+	isRefill := errors.Is(err, cluster.Quarantined) && w.Quarantine() == nil
+	return isRefill || errors.Is(err, cluster.DiskHung)
 }
 
 func (w refillWaiter) WaitReady(ctx context.Context) error {
 	for {
 		err := w.Node.WaitReady(ctx)
-		if !w.isRefill(err) {
+		if !w.isTemporary(err) {
 			return err
 		}
 		select {
@@ -34,7 +35,7 @@ func (w refillWaiter) WaitReady(ctx context.Context) error {
 }
 
 func (w refillWaiter) Unfit() error {
-	if err := w.Node.Unfit(); !w.isRefill(err) {
+	if err := w.Node.Unfit(); !w.isTemporary(err) {
 		return err
 	}
 	return nil
