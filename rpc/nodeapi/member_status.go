@@ -28,6 +28,8 @@ const (
 	// maxLag log entries behind.
 	maxLeaderSilence = cluster.MaxLeaderSilence
 	maxLag           = 20_000
+	// maxCommitTimeLead is how far the commit timestamp may be ahead of the clocks without a warning.
+	maxCommitTimeLead = time.Minute
 )
 
 // Status returns this node's view of the leader and the members. It works without a leader.
@@ -66,10 +68,28 @@ func (a *localAdmin) Health(ctx context.Context) (*pb.ClusterHealthResponse, err
 			return &pb.ClusterHealthResponse{Problems: []string{why}}, nil
 		}
 	}
+	sys := a.node.Machine().Store().System() // before the members read their clocks
 	members := a.listMembers(ctx, s)
 	health := withIntendedSize(clusterHealth(s.Leader.NodeID, members, removalDelay), a.intendedVoters(s.Members))
-	addFinalizeHint(health, members, a.node.Machine().Store().System().FeatureLevel)
+	addFinalizeHint(health, members, sys.FeatureLevel)
+	addCommitTimeWarning(health, members, time.Unix(0, sys.Instant))
 	return health, nil
+}
+
+// addCommitTimeWarning warns if the latest commit timestamp is ahead of the clock of every member that has answered.
+func addCommitTimeWarning(r *pb.ClusterHealthResponse, members []*pb.ClusterMember, committed time.Time) {
+	var latest time.Time
+	for _, m := range members {
+		if m.Clock != nil && m.Clock.AsTime().After(latest) {
+			latest = m.Clock.AsTime()
+		}
+	}
+	if latest.IsZero() || committed.Sub(latest) <= maxCommitTimeLead {
+		return
+	}
+	r.Warnings = append(r.Warnings, fmt.Sprintf("the commit time %s is ahead of the clock, which shows %s: check the clock; "+
+		"until it reaches the commit time, new writes get that time and are retained longer",
+		committed.UTC().Format(time.RFC3339), latest.UTC().Format(time.RFC3339)))
 }
 
 // addFinalizeHint warns if a healthy cluster's feature level is below the one that all of its members support.
@@ -330,9 +350,12 @@ func fillPeerStatus(m *pb.ClusterMember, r *peerpb.StatusReply, err error, leade
 			m.Checks = append(m.Checks, &pb.ClusterHealthCheck{Name: name, Problem: problem})
 		}
 	}
+	readProblem := r.GetHealth().GetProblems()[cluster.CheckRead]
 	switch last := time.Duration(r.GetLastContact()); {
 	case r.GetQuarantine() != "":
 		m.Problem = quarantinedPrefix + r.GetQuarantine()
+	case strings.HasPrefix(readProblem, cluster.DiskHung.Error()): // its Raft state is out of date
+		m.Problem = readProblem
 	case !r.GetHasRoom():
 		m.Problem = "disk too full for writes"
 	case leader == "":

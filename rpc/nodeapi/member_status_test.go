@@ -8,7 +8,9 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -178,6 +180,34 @@ func TestHealthSuggestsFinalizeOnceEveryMemberIsUpgraded(t *testing.T) {
 		addFinalizeHint(h, []*pb.ClusterMember{{MaxFeatureLevel: 5}, {MaxFeatureLevel: tt.oldestMember}}, tt.level)
 		if hinted := strings.Contains(strings.Join(h.Warnings, ""), "cluster finalize"); hinted != tt.want || !h.Healthy {
 			t.Errorf("%+v: got %v", tt, h)
+		}
+	}
+}
+
+func TestAHungDiskIsTheProblemOfAFormerLeader(t *testing.T) {
+	hung := LogError(&cluster.Error{Kind: cluster.DiskHung, Err: errTest}).Error()
+	m := &pb.ClusterMember{Id: "n1"}
+	health := &peerpb.StatusReply_Health{Problems: map[string]string{cluster.CheckRead: hung}}
+	fillPeerStatus(m, &peerpb.StatusReply{State: "Leader", LeaderId: "n1", HasRoom: true, Health: health}, nil, "n2")
+	if want := "disk hangs: disk failed"; m.Problem != want {
+		t.Errorf("got %q, want %q", m.Problem, want)
+	}
+}
+
+func TestACommitTimeAheadOfEveryClockIsOnlyAWarning(t *testing.T) {
+	now := time.Date(2027, 1, 4, 12, 0, 0, 0, time.UTC)
+	unreachable := &pb.ClusterMember{}
+	members := []*pb.ClusterMember{{Clock: timestamppb.New(now.Add(-time.Hour))}, {Clock: timestamppb.New(now)}, unreachable}
+	for committed, want := range map[time.Time]string{
+		now.Add(-time.Hour):  "",
+		now.Add(time.Minute): "",
+		now.AddDate(2, 0, 0): "the commit time 2029-01-04T12:00:00Z is ahead of the clock, which shows 2027-01-04T12:00:00Z",
+	} {
+		h := &pb.ClusterHealthResponse{Healthy: true}
+		addCommitTimeWarning(h, members, committed)
+		got, _, _ := strings.Cut(strings.Join(h.Warnings, ""), ": ")
+		if got != want || !h.Healthy || len(h.Problems) > 0 {
+			t.Errorf("commit time %v: got %v, want the warning %q", committed, h, want)
 		}
 	}
 }
