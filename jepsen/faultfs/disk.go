@@ -32,6 +32,8 @@ type Disk struct {
 	unsynced   map[uint64]*unsynced
 	slow       time.Duration
 	fail, hang bool
+	// slowChanged is closed and replaced when slow changes.
+	slowChanged chan struct{}
 	// syncs counts the syncs that were delayed or failed.
 	syncs int
 }
@@ -51,7 +53,7 @@ type piece struct {
 
 // Open mounts a Disk over a backing directory.
 func Open(folder string) (*Disk, error) {
-	d := &Disk{folder: folder, unsynced: make(map[uint64]*unsynced)}
+	d := &Disk{folder: folder, unsynced: make(map[uint64]*unsynced), slowChanged: make(chan struct{})}
 	at, err := os.MkdirTemp("", "memory-graph-faultfs")
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNoFUSE, err)
@@ -160,11 +162,13 @@ func (d *Disk) sync(do func(*unsynced) error) error {
 	return errors.Join(errs...)
 }
 
-// SyncSlowly delays each sync by the given time; 0 removes the delay.
+// SyncSlowly delays each sync by the given time, those in progress too; 0 removes the delay.
 func (d *Disk) SyncSlowly(each time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.slow = each
+	close(d.slowChanged)
+	d.slowChanged = make(chan struct{})
 }
 
 // HangSyncs makes each sync block until its process is killed, or gets another signal.
@@ -204,10 +208,24 @@ func (d *Disk) synced(ctx context.Context, inode uint64) syscall.Errno {
 		<-ctx.Done()
 		return syscall.EINTR
 	}
-	<-time.After(slow)
+	d.delay()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.dropUndoLocked(inode)
+}
+
+// delay waits for as long as a sync takes.
+func (d *Disk) delay() {
+	for began := time.Now(); ; {
+		d.mu.Lock()
+		slow, changed := d.slow, d.slowChanged
+		d.mu.Unlock()
+		select {
+		case <-time.After(slow - time.Since(began)):
+			return
+		case <-changed:
+		}
+	}
 }
 
 // dropUndoLocked discards the undo log of a file.

@@ -17,7 +17,7 @@ type Hurt func(context.Context, *Rig) (time.Duration, error)
 
 // Fault is a named fault that can be injected into a cluster.
 type Fault struct {
-	// ID is the kind of fault, N1 to N21; several faults may share one.
+	// ID is the kind of fault, N1 to N22; several faults may share one.
 	ID string
 	// Name is one word, for command lines and tables.
 	Name string
@@ -76,7 +76,7 @@ func upAndBack(id, name string) Fault {
 	return up
 }
 
-// All returns all faults.
+// All returns all faults that the checkers of a history accept.
 func All() []Fault {
 	return []Fault{
 		one("N1", Compaction, nemesis{"leader-killed", theLeader, true, kill}),
@@ -210,13 +210,14 @@ func draw(random *rand.Rand, of []Fault) Fault {
 
 // Named finds faults by name or ID.
 func Named(names ...string) (found []Fault, err error) {
+	all := append(All(), hungDisks()...)
 	var known []string
-	for _, f := range All() {
+	for _, f := range all {
 		known = append(known, f.Name)
 	}
 	for _, name := range names {
 		before := len(found)
-		for _, f := range All() {
+		for _, f := range all {
 			if f.Name == name || f.ID == name {
 				found = append(found, f)
 			}

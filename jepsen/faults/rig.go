@@ -307,6 +307,9 @@ func (r *Rig) Close() error {
 	if r.Load != nil {
 		r.Load.Close()
 	}
+	for _, disk := range r.disks {
+		disk.SyncSlowly(0) // a process cannot exit during a sync
+	}
 	errs := []error{r.writing.Close(), r.reading.Close(), r.Cluster.Kill()}
 	errs = append(errs, r.closeVault(), r.closeDisks(), r.network.Close())
 	return errors.Join(errs...)

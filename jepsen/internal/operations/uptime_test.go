@@ -25,7 +25,8 @@ var (
 	uptimePace  = flag.Duration("uptime-pace", 500*time.Millisecond, "time between two conversations of one sender")
 	uptimeHold  = flag.Duration("uptime-hold", 15*time.Second, "duration of each fault")
 	uptimeNames = flag.String("uptime-faults",
-		"leader-killed,follower-killed,leader-paused,follower-paused,leader-isolated,follower-isolated,rolling-restart",
+		"leader-killed,follower-killed,leader-paused,follower-paused,leader-isolated,follower-isolated,"+
+			"leader-disk-hung,follower-disk-hung,rolling-restart",
 		"the faults that take turns")
 )
 
@@ -52,7 +53,7 @@ func TestUptime(t *testing.T) {
 	recorder := history.NewRecorder(&events, func() time.Duration { return time.Since(began) })
 	load := &senderLoad{}
 	rig := must(faults.Start(t.Context(), faults.Config{
-		Binary: p.binary, Dir: p.dir, Needs: faults.Ways, Secure: true, Hold: *uptimeHold, History: recorder,
+		Binary: p.binary, Dir: p.dir, Needs: faults.Ways | faults.Power, Secure: true, Hold: *uptimeHold, History: recorder,
 		Args: []string{"--base-path", "/graph", "--max-connections-per-address", "0"},
 		Open: func(context.Context, *faults.Rig) (faults.Load, error) { return load, nil },
 	}))(t)
