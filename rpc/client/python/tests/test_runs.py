@@ -2,6 +2,8 @@
 
 import asyncio
 import contextvars
+import os
+import subprocess
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
@@ -355,3 +357,56 @@ def test_compactions_and_embeddings_count(obedient, graph, key):
     assert [usage[name] for name in ("calls", "prompt_tokens", "embedding_calls", "embedding_tokens")] == [1, 11, 2, 16]
     (job,) = graph.list_sessions(metadata={"job": key})["sessions"]
     assert job["usage"]["embedding_calls"] == 2
+
+
+def erase(url, user):
+    subprocess.run([os.environ["MEMORY_GRAPH_BINARY"], "erase", "--user", user, "--address", url], check=True)
+
+
+def test_an_erasure_takes_the_history_of_the_user_of_a_run(agent, url, graph, key):
+    ada, bob, clerk = f"ada-{key}", f"bob-{key}", agent("clerk")
+    names = ("deleted", "streamed", "block", "long" * 70, "bob", "shared")
+    deleted, streamed, block, long, of_bob, shared = (MemoryGraphSession(f"{key}-{name}", url) for name in names)
+
+    async def converse():
+        await run(False, clerk, "I am Ada.", session=deleted, context={"user_id": ada})
+        await run(True, clerk, "I am Ada.", session=streamed, context={"user_id": ada})
+        with memory_graph.session(f"{key}-ticket", metadata={"user": ada}):
+            await run(False, clerk, "I am Ada.", session=block)
+        await long.add_items([{"role": "user", "content": "I am Ada, in an item without a user."}])
+        await run(False, clerk, "I am Ada.", session=long, context={"user_id": ada})
+        await run(False, clerk, "I am Bob.", session=of_bob, context={"user_id": bob})
+        for user in (ada, bob):
+            await run(False, clerk, user, session=shared, context={"user_id": user})
+
+    asyncio.run(converse())
+    for session in (deleted, streamed):
+        graph.delete_session(summary(graph, session.session_id)["id"])
+    erase(url, ada)
+    for session in (deleted, streamed, block, long):
+        assert graph.list_memories(session._namespace)["memories"] == []
+    for session, question in ((of_bob, "I am Bob."), (shared, bob)):
+        items = asyncio.run(session.get_items())
+        assert [item["content"] for item in items if item["role"] == "user"] == [question]
+
+
+def test_a_thread_without_a_user_takes_that_of_the_block(llm, url, graph, key):
+    ada, saver = f"ada-{key}", MemoryGraphSaver(url)
+    app = one_node(chat_node(llm), checkpointer=saver)
+    names = ("sync", "async", "generator", "stated", "outside")
+    configs = {name: {"configurable": {"thread_id": f"{key}-{name}"}} for name in names}
+    configs["stated"]["configurable"]["user_id"] = f"bob-{key}"
+
+    def stream():
+        with memory_graph.session(key, metadata={"user": ada}):
+            yield from app.stream({"messages": "Hi"}, configs["generator"])
+
+    with memory_graph.session(key, metadata={"user_id": ada}):
+        app.invoke({"messages": "Hi"}, configs["sync"])
+        asyncio.run(app.ainvoke({"messages": "Hi"}, configs["async"]))
+        app.invoke({"messages": "Hi"}, configs["stated"])
+    for _ in stream():
+        app.invoke({"messages": "Hi"}, configs["outside"])
+    assert memory_graph.flush(120)
+    erase(url, ada)
+    assert [name for name in names if saver.get(configs[name])] == ["stated", "outside"]

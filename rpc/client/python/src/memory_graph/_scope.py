@@ -95,6 +95,14 @@ def users(of: Fields) -> set[str]:
     return {value for name, value in of.get("session_metadata", {}).items() if name in _USER_KEYS and value}
 
 
+def with_user(metadata: Fields, *scopes: Fields) -> Fields:
+    """Return metadata that has, unless it names a user itself, the user of the first scope that names one."""
+    for named in (metadata, *(scope.get("session_metadata", {}) for scope in scopes)):
+        if user := {name: named[name] for name in _USER_KEYS if named.get(name)}:
+            return metadata | user
+    return metadata
+
+
 def changes_key(outer: Fields, inner: Fields) -> bool:
     return "session_key" in outer and bool(inner.get("session_key", outer["session_key"]) != outer["session_key"])
 

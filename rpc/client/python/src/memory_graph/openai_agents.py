@@ -17,7 +17,7 @@ import uuid
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from . import _frameworks, _scope
+from . import _blocks, _frameworks, _run, _scope
 from ._client import AsyncClient
 from ._errors import Aborted, InvalidArgument, NotFound, ResourceExhausted
 from .types import Json
@@ -80,8 +80,9 @@ async def _attempts() -> AsyncIterator[None]:
 class MemoryGraphSession:
     """The history of one conversation: `Runner.run(agent, text, session=MemoryGraphSession("ticket-4711"))`.
 
-    `metadata`, such as {"user": "ada"}, is stored with every item, so that an erasure of that subject finds it. Calls
-    that wrapped clients make during a run are recorded in the session with this id as its key, and this metadata.
+    `metadata`, such as {"user": "ada"}, is stored with every item, so that an erasure of that subject finds it. If it
+    names no user, an item takes that of the `memory_graph.session` block or of the run. Calls that wrapped clients make
+    during a run are recorded in the session with this id as its key, and this metadata.
     """
 
     def __init__(
@@ -180,6 +181,11 @@ class MemoryGraphSession:
             if await self._change(*await self._head(), append=values, pieces=pieces):
                 return
 
+    def _item_metadata(self) -> Json:
+        """Return the metadata of a new item. Its user lets an erasure find it after the recorded session is gone."""
+        scopes = (scope.fields for scope in (_blocks.current(), _run.current()) if scope)
+        return _scope.with_user(self._metadata, *scopes)
+
     def _piece(self, key: str) -> Json:
         return {"namespace": self._pieces_namespace, "key": key}
 
@@ -188,7 +194,8 @@ class MemoryGraphSession:
         if len(text.encode()) <= _MAX_VALUE_BYTES:
             return []
         pieces = {uuid.uuid4().hex: piece for piece in _cut(text)}
-        puts = [self._piece(key) | {"metadata": self._metadata, "text": piece} for key, piece in pieces.items()]
+        metadata = self._item_metadata()
+        puts = [self._piece(key) | {"metadata": metadata, "text": piece} for key, piece in pieces.items()]
         for first in range(0, len(puts), _BATCH_PIECES):
             await self._commit(puts=puts[first : first + _BATCH_PIECES])
         return list(pieces)
@@ -249,12 +256,13 @@ class MemoryGraphSession:
         self, length: int, version: int, *, append: Sequence[str] = (), remove: int = 0, pieces: Sequence[Json] = ()
     ) -> bool:
         """Append or remove items that have these pieces, in one commit. Return False on a conflict."""
-        common = {"metadata": self._metadata}
-        puts = [self._ref(length + 1 + i) | common | {"text": text} for i, text in enumerate(append)]
+        metadata = self._item_metadata()
+        puts = [self._ref(length + 1 + i) | {"metadata": metadata, "text": text} for i, text in enumerate(append)]
         deletes = [self._ref(length - i) for i in range(remove)]
         head = self._ref(0) | {"if_version": version}
         if remaining := length + len(append) - remove:
-            puts.append(head | common | {"text": _pack(remaining)})
+            # The number takes no user from a run, so that it stays if another user's items do.
+            puts.append(head | {"metadata": self._metadata, "text": _pack(remaining)})
         else:
             deletes.append(head)
         if remove:

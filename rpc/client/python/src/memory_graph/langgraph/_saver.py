@@ -20,7 +20,7 @@ from langgraph.checkpoint.base import (
 )
 from langgraph.checkpoint.serde.base import SerializerProtocol
 
-from .. import _frameworks, _scope
+from .. import _blocks, _frameworks, _scope
 from .._calls import _post
 from .._errors import FailedPrecondition
 from .._pages import Cursor
@@ -90,7 +90,8 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
     """Keeps each thread's checkpoints in the session whose session_key is the thread id. It is synchronous and async.
 
     `url` is addresses, or a Client for credentials and TLS. `metadata`, and `user_id` and `session_metadata` in a run's
-    `configurable`, are added to the session, so that retention policies and the erasure of a subject find it.
+    `configurable`, are added to the session, so that retention policies and the erasure of a subject find it. If these
+    name no user, the session takes that of the `memory_graph.session` block around the run.
     `cache_bytes` bounds the content that is remembered so that it is not transferred again.
     """
 
@@ -118,7 +119,7 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
         kind, data = self.serde.dumps_typed(value)
         return Part(label, kind, len(data), *splitter.split(bytes(data), before.prefix if before else None))
 
-    def _put_fields(self, config: RunnableConfig) -> Json:
+    def _thread_fields(self, config: RunnableConfig) -> Json:
         values = config["configurable"]
         return {
             "thread": _thread(values.get("thread_id")),
@@ -126,10 +127,16 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
             "continues_from": _time_of(values.get("checkpoint_id")),
         }
 
+    def _put_fields(self, config: RunnableConfig) -> Json:
+        fields = self._thread_fields(config)
+        if block := _blocks.current():
+            fields["session_metadata"] = _scope.with_user(fields["session_metadata"], block.fields)
+        return fields
+
     def _session_of(self, config: RunnableConfig) -> Operation[str]:
         """Return the id of a running node's session, which the run's first checkpoint may not have created yet."""
         root = (config["configurable"].get("checkpoint_map") or {}).get("")
-        fields: Json = self._put_fields(config) | {"continues_from": _time_of(root)}
+        fields: Json = self._thread_fields(config) | {"continues_from": _time_of(root)}
         reply = yield _post(PUT, **fields, generation=self._run_of(config, LATEST).generation)
         return str(reply["session_id"])
 
