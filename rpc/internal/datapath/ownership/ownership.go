@@ -192,6 +192,8 @@ type finder struct {
 	archivedTasks map[string][]recorded.Member
 	// replaced has the sessions with calls that those results no longer name.
 	replaced []*session
+	// leftovers is set only by [Find].
+	leftovers *leftovers
 }
 
 func newFinder(st *txn.Snapshot, s Subject) *finder {
@@ -216,6 +218,7 @@ func Find(st *txn.Snapshot, s Subject) (_ *Findings, err error) {
 	}
 	f := newFinder(st, s)
 	f.Source = s.source
+	f.leftovers = newLeftovers(f)
 	for _, id := range s.Deleted {
 		f.ByID[id] = &Finding{ID: id, Action: Erase}
 	}
@@ -223,6 +226,7 @@ func Find(st *txn.Snapshot, s Subject) (_ *Findings, err error) {
 	for _, id := range slices.Backward(s.Sessions) { // the newest have the marks that matter most
 		f.addOwnSession(f.session(id))
 	}
+	historyFinder{f}.searchHistories()
 	for before := -1; len(f.All) > before && f.err == nil; {
 		f.searchTraces()
 		f.addCopies()
@@ -234,6 +238,7 @@ func Find(st *txn.Snapshot, s Subject) (_ *Findings, err error) {
 	f.reviewReplacedCalls()
 	f.reviewClosedSessions()
 	f.reviewBeforeGaps()
+	f.leftovers.list()
 	f.keepDocuments()
 	f.LateMarks = slices.Concat(f.LateMarks, f.nodeMarks, f.turnMarks)
 	return &f.Findings, f.err

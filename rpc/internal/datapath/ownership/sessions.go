@@ -245,6 +245,7 @@ func (f *finder) searchTraces() {
 		for _, id := range slices.Sorted(maps.Keys(f.traces)) {
 			members := append(f.traceMembers(id), f.traces[id]...)
 			f.addSessionsOfTrace(members)
+			f.leftovers.note(id, members)
 			if slices.ContainsFunc(members, func(m recorded.Member) bool { return f.isOthers(m.SessionID) }) {
 				f.addSpans(members)
 			}

@@ -66,21 +66,24 @@ func (f *finder) hasOtherReader(n *pb.Node) bool {
 
 // sessionsOfThreads returns the sessions whose keys have some digests, except for the subject's own keys.
 func (f *finder) sessionsOfThreads(digests []string) (ids []string) {
-	noKey := f.st.Digester().Digest(stored.SessionKeyMetadata, "") // the index has no term for an absent entry
 	for _, digest := range digests {
-		if f.isOwn(digest) {
-			continue
+		if !f.isOwn(digest) {
+			ids = append(ids, f.sessionsWithKey(digest)...)
 		}
-		if f.source.Indexed() && digest != noKey {
-			ids = append(ids, f.byThread(f.source.withTerms(stored.SessionType, digest))[digest]...)
-			continue
-		}
-		if f.threads == nil {
-			f.threads = f.byThread(f.source.all(stored.SessionType))
-		}
-		ids = append(ids, f.threads[digest]...)
 	}
 	return ids
+}
+
+// sessionsWithKey returns the sessions whose key has a digest.
+func (f *finder) sessionsWithKey(digest string) []string {
+	noKey := f.st.Digester().Digest(stored.SessionKeyMetadata, "") // the index has no term for an absent entry
+	if f.source.Indexed() && digest != noKey {
+		return f.byThread(f.source.withTerms(stored.SessionType, digest))[digest]
+	}
+	if f.threads == nil {
+		f.threads = f.byThread(f.source.all(stored.SessionType))
+	}
+	return f.threads[digest]
 }
 
 // byThread returns the ids of some sessions by the digest of their key.

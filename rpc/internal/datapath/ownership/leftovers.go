@@ -1,0 +1,72 @@
+package ownership
+
+// This file lists the sessions that stay in the subject's traces although they may be a part of the subject's request.
+
+import (
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// leftovers collects the members of the subject's traces whose sessions may need a review.
+type leftovers struct {
+	*finder
+	onlyArchived *facts.View
+	noted        []recorded.Member
+}
+
+func newLeftovers(f *finder) *leftovers {
+	view := recorded.WithFacts(f.st.Graph)
+	view.OnlyArchived = true
+	return &leftovers{finder: f, onlyArchived: view}
+}
+
+// note keeps the members of a trace whose session has no user, and those of another user below a span of the
+// subject. It leaves out the users who are beside the subject, as in a batch job.
+func (f *leftovers) note(traceID string, members []recorded.Member) {
+	if f.IsIn == nil {
+		return
+	}
+	archived, err := recorded.Trace{View: f.onlyArchived, ID: traceID}.Members()
+	f.ok(err)
+	members = slices.Concat(members, archived)
+	parents := map[string]string{}
+	ownSpans := map[string]bool{}
+	for _, m := range members {
+		if m.Type == stored.SpanType {
+			parents[m.SpanID] = m.ParentSpanID
+		}
+		// Any other span may be above several users, in whichever session it is stored.
+		statesOwner := m.Scoped || m.Type == stored.ResponseType
+		if statesOwner && m.SpanID != "" && f.erases(m.SessionID) && !f.session(m.SessionID).holdsSharedSpans() {
+			ownSpans[m.SpanID] = true
+		}
+	}
+	isBelowSubject := func(m recorded.Member) bool {
+		return slices.ContainsFunc(slices.Collect(recorded.Ancestry(parents, m.SpanID)), func(id string) bool { return ownSpans[id] })
+	}
+	for _, m := range members {
+		if f.erases(m.SessionID) {
+			continue
+		}
+		if len(f.session(m.SessionID).users) == 0 || f.isOthers(m.SessionID) && isBelowSubject(m) {
+			f.noted = append(f.noted, m)
+		}
+	}
+}
+
+// list lists for review the sessions of the noted members that stay. It runs after the search, in which a
+// finding about a session would also hold for its spans.
+func (f *leftovers) list() {
+	for _, m := range f.noted {
+		switch s := f.session(m.SessionID); {
+		case f.ByID[s.id] != nil || f.erases(m.ID):
+		case len(s.users) == 0:
+			f.review(s, "names no user, in a trace of the subject")
+		default:
+			f.review(s, "names another user, below a span of the subject")
+		}
+	}
+}
