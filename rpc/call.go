@@ -24,6 +24,7 @@ const (
 	keyMaxStaleness = "memory-graph-max-staleness"
 	keyMinRevision  = "memory-graph-min-revision"
 	keyCascade      = "memory-graph-cascade"
+	keyRefuseErased = "memory-graph-refuse-erased"
 	keyFailover     = "memory-graph-failover"
 	keyTenant       = "memory-graph-tenant"
 )
@@ -239,6 +240,11 @@ func (c *call) readMinRevision(md metadata.MD) error {
 
 func (c *call) readCascade(md metadata.MD) (err error) {
 	c.Cascade, err = boolValue(md, keyCascade)
+	return err
+}
+
+func (c *call) readRefuseErased(md metadata.MD) (err error) {
+	c.RefuseErased, err = boolValue(md, keyRefuseErased)
 	return err
 }
 

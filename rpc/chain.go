@@ -211,7 +211,8 @@ func formatRevision(r graph.Revision) string { return strconv.FormatUint(uint64(
 // parseMetadata reads the idempotency key, the consistency level and the other options of a call.
 func parseMetadata(ctx context.Context, c *call, next chain) error {
 	md, _ := metadata.FromIncomingContext(ctx)
-	for _, read := range []func(metadata.MD) error{c.readKey, c.readConsistency, c.readMinRevision, c.readCascade, c.readFailover} {
+	readers := []func(metadata.MD) error{c.readKey, c.readConsistency, c.readMinRevision, c.readCascade, c.readRefuseErased, c.readFailover}
+	for _, read := range readers {
 		if err := read(md); err != nil {
 			return err
 		}

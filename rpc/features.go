@@ -109,7 +109,8 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterProvenanceServiceServer(services, &provenance.Service{Graph: e})
 	graphgrpc.RegisterPromptServiceServer(services, &prompt.Service{Graph: e})
 	totals := &usage.Service{Graph: e, MetadataKeys: s.cfg.UsageMetadataKeys}
-	graphgrpc.RegisterDatasetServiceServer(services, &dataset.Service{Graph: e, Lists: totals})
+	remembered := &erase.Remembered{Erasures: s.erasures.Graph()}
+	graphgrpc.RegisterDatasetServiceServer(services, &dataset.Service{Graph: e, Lists: totals, Erasures: remembered})
 	graphgrpc.RegisterPromptCacheServiceServer(services, &promptcache.Service{Graph: e, Usage: totals})
 	graphgrpc.RegisterUsageServiceServer(services, totals)
 	s.usageGauges = &usage.Collector{Engine: e, Service: totals}

@@ -89,6 +89,14 @@ func TestImportedDatasetItemsAreErasedWithTheirSources(t *testing.T) {
 	}
 
 	items += `{"input": "fig", "source_trace_id": "unknown"}`
-	run(items, "dataset import items - -o json", `"item_count": 5`, `the source of 3 of 5 rows is not in this cluster (first: item "copy-`)
-	run(items, "dataset import items -", "", "may have been erased")
+	const leftOut = `left out 2 of 5 rows, whose item or source was erased (first: item "copy-`
+	run(items, "dataset import items - -o json", `"item_count": 3`, leftOut)
+	run(items, "dataset import items - --replace", "", "the source of 1 of 5 rows is not in this cluster")
+	run(items, "dataset import new - -o json", `"item_count": 3`, leftOut)
+	if left := run("", "export", "pear", ""); strings.Contains(left, "walnut") {
+		t.Errorf("an old file brought back erased text:\n%s", left)
+	}
+
+	s = startDev(t, on(t.TempDir())...)
+	run(items, "dataset import items - -o json", `"item_count": 5`, "the source of 4 of 5 rows is not in this cluster")
 }

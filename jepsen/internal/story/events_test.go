@@ -190,4 +190,5 @@ func erase(w *world) {
 	w.checkDryRun(args)
 	w.eraseBesideSystemPrompts(args)
 	w.subjectErased = true
+	w.sendOldSheets()
 }

@@ -15,7 +15,11 @@ type sharing struct {
 	subjectErased bool
 	surveyExpired bool
 	forgotten     []forgottenFact
+	// sheets has the downloaded file of each shared dataset.
+	sheets []sheet
 }
+
+type sheet struct{ dataset, file string }
 
 // A sharedText is in the export of its owner, if it has one, and goes with any of the users in erasedWith.
 type sharedText struct {
@@ -130,8 +134,9 @@ func (w *world) shareDataset(users []string) {
 		})
 		w.post("/v1/calls", object{"session_key": dataset, "call_id": id, "input": input, "output": w.sharedText("experiment", user)})
 	}
-	sheet := w.tempFile("cases.xlsx", w.command("dataset", "export", dataset, "--format", "xlsx"))
-	w.command("dataset", "import", dataset+"-copy", sheet, "--replace") // the copies belong to the same users
+	file := w.tempFile("cases.xlsx", w.command("dataset", "export", dataset, "--format", "xlsx"))
+	w.sheets = append(w.sheets, sheet{dataset, file})
+	w.command("dataset", "import", dataset+"-copy", file, "--replace") // the copies belong to the same users
 	deleted := w.sharedName("deleted")
 	w.post("/v1/datasets", object{"name": deleted})
 	for _, user := range users {
@@ -143,6 +148,17 @@ func (w *world) shareDataset(users []string) {
 		w.post("/v1/calls", object{"session_key": dataset, "call_id": id, "input": w.sharedText("deleted-experiment", user), "output": "a"})
 	}
 	w.command("dataset", "delete", deleted)
+}
+
+// sendOldSheets imports the files that were downloaded before the erasure. Each must lose the subject's row, and only that.
+func (w *world) sendOldSheets() {
+	for _, s := range w.sheets {
+		for _, dataset := range []string{s.dataset, s.dataset + "-copy"} {
+			_, warnings := w.runWithWarnings(w.withConnection("dataset", "import", dataset, s.file, "--replace")...)
+			w.count(nil, "old-sheet:warning", dataset, strings.Count(warnings, "left out 1 of 2 rows"), true)
+			w.count(nil, "old-sheet:item", dataset, len(w.get("/v1/dataset-items?dataset="+dataset).list("items")), true)
+		}
+	}
 }
 
 // readShared checks both directions: nothing of the erased user stays, and nothing of others goes.

@@ -312,7 +312,8 @@ Without an input column, the other columns also become the variables of a prompt
 a suffix. An empty cell leaves the stored expected output, variables or metadata, but with --replace it clears them.
 
 An item is erased with the call or trace that its row names in "source_response_id" or "source_trace_id". A row of
-"messages" takes the source of the stored item that has the same messages.`,
+"messages" takes the source of the stored item that has the same messages. A row whose source is gone is left out,
+with a warning, if an erasure removed its item or its source.`,
 		Example: "  memory-graph dataset import support cases.csv",
 		Flags: func(cmd *cobra.Command) {
 			cmd.Flags().BoolVar(&replace, "replace", false,

@@ -186,8 +186,10 @@ func (m *merge) put(ctx context.Context, item *pb.DatasetItem) error {
 	reply, err := datasets(m.Call).PutItem(ctx, item)
 	if status.Code(err) == codes.AlreadyExists && hasCase(item) {
 		item.Id = m.derivedID(item.Id)
-		m.renamed = append(m.renamed, item.Id)
 		reply, err = datasets(m.Call).PutItem(ctx, item)
+		if !isErasedItem(err) {
+			m.renamed = append(m.renamed, item.Id)
+		}
 	}
 	if err == nil {
 		m.stored[item.Id] = stateOf(reply)
@@ -195,12 +197,14 @@ func (m *merge) put(ctx context.Context, item *pb.DatasetItem) error {
 	return err
 }
 
-// finish handles the items that the file lacks, and reports. Every row must be stored.
+// finish handles the items that the file lacks, and reports. Every row must be stored, or left out as erased.
 func (m *merge) finish(ctx context.Context, rows []fileItem) error {
 	lacking := maps.Clone(m.stored)
 	cases := map[testCase]bool{}
 	for _, row := range rows {
-		cases[m.stored[row.Id].testCase] = true
+		if item := m.stored[row.Id]; item != nil {
+			cases[item.testCase] = true
+		}
 		delete(lacking, row.Id)
 	}
 	var surplus, collected, outdated []string

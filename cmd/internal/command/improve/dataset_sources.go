@@ -9,6 +9,7 @@ import (
 	"fmt"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
@@ -18,6 +19,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
+
+// keyRefuseErased is the header by which the server refuses to store an erased item again.
+const keyRefuseErased = "memory-graph-refuse-erased"
+
+func isErasedItem(err error) bool { return cli.ReasonOf(status.Convert(err)) == "ITEM_ERASED" }
 
 func hasSource(item *pb.DatasetItem) bool { return item.SourceResponseId+item.SourceTraceId != "" }
 
@@ -65,10 +71,15 @@ func findChatSources(ctx context.Context, c *cli.Call, items []fileItem) error {
 	return nil
 }
 
-// putItems stores the items, warns of missing sources, and returns the number of items whose source exists.
+// putItems stores the items that were not erased, warns of missing sources, and returns the number of items whose
+// source exists.
 func (m *merge) putItems(ctx context.Context, items []fileItem) (linked int, _ error) {
-	var missing []string
+	var missing, erased []string
 	defer func() {
+		if len(erased) > 0 {
+			fmt.Fprintf(m.Stderr, "warning: left out %d of %s, whose item or source was erased (first: %s). "+
+				"Remove such rows from the file and its copies\n", len(erased), plural.Count(len(items), "row"), erased[0])
+		}
 		if len(missing) > 0 {
 			fmt.Fprintf(m.Stderr, "warning: the source of %d of %s is not in this cluster (first: %s), and may have been erased. "+
 				"They are stored, and an erasure of their user may miss them. If that user was erased, "+
@@ -76,10 +87,13 @@ func (m *merge) putItems(ctx context.Context, items []fileItem) (linked int, _ e
 				len(missing), plural.Count(len(items), "row"), missing[0])
 		}
 	}()
+	ctx = metadata.AppendToOutgoingContext(ctx, keyRefuseErased, "true")
 	for _, item := range items {
 		namesSource := hasSource(item.DatasetItem)
 		found, err := m.putItem(ctx, item)
 		switch {
+		case isErasedItem(err):
+			erased = append(erased, fmt.Sprintf("item %q in %s", item.Id, item.where))
 		case err != nil:
 			fmt.Fprintf(m.Stderr, "stopped at %s; the rows before it are stored\n", item.where)
 			return 0, err

@@ -45,6 +45,8 @@ type Call struct {
 	MinRevision    graph.Revision
 	// Cascade makes DeleteNode delete the dependents of the node too.
 	Cascade bool
+	// RefuseErased makes PutItem refuse a dataset item that an erasure removed.
+	RefuseErased bool
 	// Failover is true if the caller has another node to try, and so does not wait for an index build.
 	Failover bool
 	// Cursor is the position of a StreamQuery, and nil for other calls.

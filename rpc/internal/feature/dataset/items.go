@@ -82,8 +82,13 @@ func (s *Service) PutItem(ctx context.Context, req *pb.DatasetItem) (*pb.Dataset
 		return nil, graph.Invalidf("json", "cannot be combined with input, expected_output, metadata or variables")
 	}
 	return write(ctx, s, req, change[*pb.DatasetItem]{
-		lock:  req.Id,
-		plan:  func(p *planner) { p.putItem(req) },
+		lock: req.Id,
+		plan: func(p *planner) {
+			if txn.CallOf(ctx).RefuseErased {
+				s.refuseErasedItem(p.reader, req)
+			}
+			p.putItem(req)
+		},
 		reply: func(r *reader, n *pb.Node) *pb.DatasetItem { return r.showItem(n, req.Json != nil) },
 	})
 }

@@ -31,6 +31,8 @@ type Service struct {
 	Graph Graph
 	// Lists is needed only by AddItems.
 	Lists Lists
+	// Erasures is needed only by PutItem, for a call that asks to refuse erased items.
+	Erasures Erasures
 }
 
 func datasetID(name string) string { return stored.DerivedID("dataset", name) }
