@@ -3756,7 +3756,10 @@ type ListChangesResponse struct {
 	// period before, or else `steady`.
 	Verdict string `protobuf:"bytes,5,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	// The measures that could not be compared, or whose comparison is unreliable.
-	Untested      []*UntestedMeasure `protobuf:"bytes,6,rep,name=untested,proto3" json:"untested,omitempty"`
+	Untested []*UntestedMeasure `protobuf:"bytes,6,rep,name=untested,proto3" json:"untested,omitempty"`
+	// What became much worse within the period's last three days, at most one for each measure and score. They have the kind
+	// `onset`, are not in `findings`, and do not change `verdict`. Empty for a period of less than seven days.
+	Onsets        []*ChangeFinding `protobuf:"bytes,7,rep,name=onsets,proto3" json:"onsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3833,12 +3836,20 @@ func (x *ListChangesResponse) GetUntested() []*UntestedMeasure {
 	return nil
 }
 
+func (x *ListChangesResponse) GetOnsets() []*ChangeFinding {
+	if x != nil {
+		return x.Onsets
+	}
+	return nil
+}
+
 // ChangeFinding is a difference that is large, and beyond chance.
 type ChangeFinding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// rise: worse than in the period before. shift: the same, but because the traffic changed. canary: a new version or source is
 	// worse than the rest. regression: a known source or model is worse than in the period before, and the rest did not follow.
 	// runaway: a few traces used far more than the others. traffic: far more or fewer traces, or a silence.
+	// onset: all traces, or those of one model, tool, version or source, are much worse since `since`.
 	// Kinds and measures may be added: show `title` and `detail` for an unknown one.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// failures, abandoned, latency, cost, tokens, low_scores, mean_score, traces or silence.
@@ -3852,15 +3863,18 @@ type ChangeFinding struct {
 	Title  string `protobuf:"bytes,6,opt,name=title,proto3" json:"title,omitempty"`
 	Detail string `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
 	// This period and the one before. For a canary or runaway, its traces and the rest. For a regression, its traces in both periods.
+	// For an onset, its traces from `since` on, and those before; for one without earlier traces, all traces before.
 	Current  *TraceMeasure `protobuf:"bytes,8,opt,name=current,proto3" json:"current,omitempty"`
 	Baseline *TraceMeasure `protobuf:"bytes,9,opt,name=baseline,proto3" json:"baseline,omitempty"`
 	// As in Rise, with the further kinds agent, environment, service, name (of the trace) and tag. A canary or regression has one,
-	// itself, without a share.
+	// itself, without a share. So has an onset, unless it is one of all traces.
 	Causes []*RiseCause `protobuf:"bytes,10,rep,name=causes,proto3" json:"causes,omitempty"`
 	// One-sided, before the correction for the number of tests. Absent for a runaway.
 	PValue *float64 `protobuf:"fixed64,11,opt,name=p_value,json=pValue,proto3,oneof" json:"p_value,omitempty"`
 	// The largest runaway traces, at most 5.
-	TraceIds      []string `protobuf:"bytes,12,rep,name=trace_ids,json=traceIds,proto3" json:"trace_ids,omitempty"`
+	TraceIds []string `protobuf:"bytes,12,rep,name=trace_ids,json=traceIds,proto3" json:"trace_ids,omitempty"`
+	// When an onset began: the start of its first trace. Absent for other kinds.
+	Since         *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3975,6 +3989,13 @@ func (x *ChangeFinding) GetPValue() float64 {
 func (x *ChangeFinding) GetTraceIds() []string {
 	if x != nil {
 		return x.TraceIds
+	}
+	return nil
+}
+
+func (x *ChangeFinding) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
 	}
 	return nil
 }
@@ -4831,14 +4852,15 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x05usage\x18\x06 \x01(\v2\x1d.llm.memory.graph.v1.UsageRowR\x05usage\x12!\n" +
 	"\fnew_releases\x18\a \x03(\tR\vnewReleases\x12*\n" +
 	"\x10abandoned_traces\x18\xf6\x04 \x01(\x03R\x0fabandonedTraces\x12$\n" +
-	"\rpaused_traces\x18\xf7\x04 \x01(\x03R\fpausedTraces\"\x9e\x02\n" +
+	"\rpaused_traces\x18\xf7\x04 \x01(\x03R\fpausedTraces\"\xda\x02\n" +
 	"\x13ListChangesResponse\x123\n" +
 	"\achanges\x18\x01 \x03(\v2\x19.llm.memory.graph.v1.RiseR\achanges\x12\x1a\n" +
 	"\bcurrency\x18\x02 \x01(\tR\bcurrency\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12>\n" +
 	"\bfindings\x18\x04 \x03(\v2\".llm.memory.graph.v1.ChangeFindingR\bfindings\x12\x18\n" +
 	"\averdict\x18\x05 \x01(\tR\averdict\x12@\n" +
-	"\buntested\x18\x06 \x03(\v2$.llm.memory.graph.v1.UntestedMeasureR\buntested\"\xbb\x03\n" +
+	"\buntested\x18\x06 \x03(\v2$.llm.memory.graph.v1.UntestedMeasureR\buntested\x12:\n" +
+	"\x06onsets\x18\a \x03(\v2\".llm.memory.graph.v1.ChangeFindingR\x06onsets\"\xed\x03\n" +
 	"\rChangeFinding\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\ameasure\x18\x02 \x01(\tR\ameasure\x12\x14\n" +
@@ -4853,7 +4875,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x06causes\x18\n" +
 	" \x03(\v2\x1e.llm.memory.graph.v1.RiseCauseR\x06causes\x12\x1c\n" +
 	"\ap_value\x18\v \x01(\x01H\x00R\x06pValue\x88\x01\x01\x12\x1b\n" +
-	"\ttrace_ids\x18\f \x03(\tR\btraceIdsB\n" +
+	"\ttrace_ids\x18\f \x03(\tR\btraceIds\x120\n" +
+	"\x05since\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\x05sinceB\n" +
 	"\n" +
 	"\b_p_value\"Y\n" +
 	"\x0fUntestedMeasure\x12\x18\n" +
@@ -5019,42 +5042,44 @@ var file_llm_memory_graph_v1_usage_proto_depIdxs = []int32{
 	29, // 60: llm.memory.graph.v1.ListChangesResponse.changes:type_name -> llm.memory.graph.v1.Rise
 	27, // 61: llm.memory.graph.v1.ListChangesResponse.findings:type_name -> llm.memory.graph.v1.ChangeFinding
 	28, // 62: llm.memory.graph.v1.ListChangesResponse.untested:type_name -> llm.memory.graph.v1.UntestedMeasure
-	30, // 63: llm.memory.graph.v1.ChangeFinding.current:type_name -> llm.memory.graph.v1.TraceMeasure
-	30, // 64: llm.memory.graph.v1.ChangeFinding.baseline:type_name -> llm.memory.graph.v1.TraceMeasure
-	31, // 65: llm.memory.graph.v1.ChangeFinding.causes:type_name -> llm.memory.graph.v1.RiseCause
-	30, // 66: llm.memory.graph.v1.Rise.current:type_name -> llm.memory.graph.v1.TraceMeasure
-	30, // 67: llm.memory.graph.v1.Rise.previous:type_name -> llm.memory.graph.v1.TraceMeasure
-	31, // 68: llm.memory.graph.v1.Rise.causes:type_name -> llm.memory.graph.v1.RiseCause
-	30, // 69: llm.memory.graph.v1.RiseCause.current:type_name -> llm.memory.graph.v1.TraceMeasure
-	30, // 70: llm.memory.graph.v1.RiseCause.previous:type_name -> llm.memory.graph.v1.TraceMeasure
-	3,  // 71: llm.memory.graph.v1.UsageRow.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	3,  // 72: llm.memory.graph.v1.CallSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	3,  // 73: llm.memory.graph.v1.SessionSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	0,  // 74: llm.memory.graph.v1.UsageService.Usage:input_type -> llm.memory.graph.v1.UsageRequest
-	23, // 75: llm.memory.graph.v1.UsageService.GetHealth:input_type -> llm.memory.graph.v1.PeriodRequest
-	23, // 76: llm.memory.graph.v1.UsageService.ListChanges:input_type -> llm.memory.graph.v1.PeriodRequest
-	4,  // 77: llm.memory.graph.v1.UsageService.ListCalls:input_type -> llm.memory.graph.v1.ListCallsRequest
-	7,  // 78: llm.memory.graph.v1.UsageService.ListToolInvocations:input_type -> llm.memory.graph.v1.ListToolInvocationsRequest
-	11, // 79: llm.memory.graph.v1.UsageService.ListSessionSummaries:input_type -> llm.memory.graph.v1.ListSessionSummariesRequest
-	13, // 80: llm.memory.graph.v1.UsageService.GetSessionSummary:input_type -> llm.memory.graph.v1.GetSessionSummaryRequest
-	20, // 81: llm.memory.graph.v1.UsageService.Resolve:input_type -> llm.memory.graph.v1.ResolveRequest
-	18, // 82: llm.memory.graph.v1.UsageService.ListPrices:input_type -> llm.memory.graph.v1.ListPricesRequest
-	19, // 83: llm.memory.graph.v1.UsageService.UpdatePrices:input_type -> llm.memory.graph.v1.UpdatePricesRequest
-	1,  // 84: llm.memory.graph.v1.UsageService.Usage:output_type -> llm.memory.graph.v1.UsageResponse
-	24, // 85: llm.memory.graph.v1.UsageService.GetHealth:output_type -> llm.memory.graph.v1.HealthReport
-	26, // 86: llm.memory.graph.v1.UsageService.ListChanges:output_type -> llm.memory.graph.v1.ListChangesResponse
-	5,  // 87: llm.memory.graph.v1.UsageService.ListCalls:output_type -> llm.memory.graph.v1.ListCallsResponse
-	8,  // 88: llm.memory.graph.v1.UsageService.ListToolInvocations:output_type -> llm.memory.graph.v1.ListToolInvocationsResponse
-	12, // 89: llm.memory.graph.v1.UsageService.ListSessionSummaries:output_type -> llm.memory.graph.v1.ListSessionSummariesResponse
-	14, // 90: llm.memory.graph.v1.UsageService.GetSessionSummary:output_type -> llm.memory.graph.v1.SessionSummary
-	21, // 91: llm.memory.graph.v1.UsageService.Resolve:output_type -> llm.memory.graph.v1.ResolveResponse
-	17, // 92: llm.memory.graph.v1.UsageService.ListPrices:output_type -> llm.memory.graph.v1.PriceTable
-	17, // 93: llm.memory.graph.v1.UsageService.UpdatePrices:output_type -> llm.memory.graph.v1.PriceTable
-	84, // [84:94] is the sub-list for method output_type
-	74, // [74:84] is the sub-list for method input_type
-	74, // [74:74] is the sub-list for extension type_name
-	74, // [74:74] is the sub-list for extension extendee
-	0,  // [0:74] is the sub-list for field type_name
+	27, // 63: llm.memory.graph.v1.ListChangesResponse.onsets:type_name -> llm.memory.graph.v1.ChangeFinding
+	30, // 64: llm.memory.graph.v1.ChangeFinding.current:type_name -> llm.memory.graph.v1.TraceMeasure
+	30, // 65: llm.memory.graph.v1.ChangeFinding.baseline:type_name -> llm.memory.graph.v1.TraceMeasure
+	31, // 66: llm.memory.graph.v1.ChangeFinding.causes:type_name -> llm.memory.graph.v1.RiseCause
+	47, // 67: llm.memory.graph.v1.ChangeFinding.since:type_name -> google.protobuf.Timestamp
+	30, // 68: llm.memory.graph.v1.Rise.current:type_name -> llm.memory.graph.v1.TraceMeasure
+	30, // 69: llm.memory.graph.v1.Rise.previous:type_name -> llm.memory.graph.v1.TraceMeasure
+	31, // 70: llm.memory.graph.v1.Rise.causes:type_name -> llm.memory.graph.v1.RiseCause
+	30, // 71: llm.memory.graph.v1.RiseCause.current:type_name -> llm.memory.graph.v1.TraceMeasure
+	30, // 72: llm.memory.graph.v1.RiseCause.previous:type_name -> llm.memory.graph.v1.TraceMeasure
+	3,  // 73: llm.memory.graph.v1.UsageRow.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	3,  // 74: llm.memory.graph.v1.CallSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	3,  // 75: llm.memory.graph.v1.SessionSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	0,  // 76: llm.memory.graph.v1.UsageService.Usage:input_type -> llm.memory.graph.v1.UsageRequest
+	23, // 77: llm.memory.graph.v1.UsageService.GetHealth:input_type -> llm.memory.graph.v1.PeriodRequest
+	23, // 78: llm.memory.graph.v1.UsageService.ListChanges:input_type -> llm.memory.graph.v1.PeriodRequest
+	4,  // 79: llm.memory.graph.v1.UsageService.ListCalls:input_type -> llm.memory.graph.v1.ListCallsRequest
+	7,  // 80: llm.memory.graph.v1.UsageService.ListToolInvocations:input_type -> llm.memory.graph.v1.ListToolInvocationsRequest
+	11, // 81: llm.memory.graph.v1.UsageService.ListSessionSummaries:input_type -> llm.memory.graph.v1.ListSessionSummariesRequest
+	13, // 82: llm.memory.graph.v1.UsageService.GetSessionSummary:input_type -> llm.memory.graph.v1.GetSessionSummaryRequest
+	20, // 83: llm.memory.graph.v1.UsageService.Resolve:input_type -> llm.memory.graph.v1.ResolveRequest
+	18, // 84: llm.memory.graph.v1.UsageService.ListPrices:input_type -> llm.memory.graph.v1.ListPricesRequest
+	19, // 85: llm.memory.graph.v1.UsageService.UpdatePrices:input_type -> llm.memory.graph.v1.UpdatePricesRequest
+	1,  // 86: llm.memory.graph.v1.UsageService.Usage:output_type -> llm.memory.graph.v1.UsageResponse
+	24, // 87: llm.memory.graph.v1.UsageService.GetHealth:output_type -> llm.memory.graph.v1.HealthReport
+	26, // 88: llm.memory.graph.v1.UsageService.ListChanges:output_type -> llm.memory.graph.v1.ListChangesResponse
+	5,  // 89: llm.memory.graph.v1.UsageService.ListCalls:output_type -> llm.memory.graph.v1.ListCallsResponse
+	8,  // 90: llm.memory.graph.v1.UsageService.ListToolInvocations:output_type -> llm.memory.graph.v1.ListToolInvocationsResponse
+	12, // 91: llm.memory.graph.v1.UsageService.ListSessionSummaries:output_type -> llm.memory.graph.v1.ListSessionSummariesResponse
+	14, // 92: llm.memory.graph.v1.UsageService.GetSessionSummary:output_type -> llm.memory.graph.v1.SessionSummary
+	21, // 93: llm.memory.graph.v1.UsageService.Resolve:output_type -> llm.memory.graph.v1.ResolveResponse
+	17, // 94: llm.memory.graph.v1.UsageService.ListPrices:output_type -> llm.memory.graph.v1.PriceTable
+	17, // 95: llm.memory.graph.v1.UsageService.UpdatePrices:output_type -> llm.memory.graph.v1.PriceTable
+	86, // [86:96] is the sub-list for method output_type
+	76, // [76:86] is the sub-list for method input_type
+	76, // [76:76] is the sub-list for extension type_name
+	76, // [76:76] is the sub-list for extension extendee
+	0,  // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_usage_proto_init() }
