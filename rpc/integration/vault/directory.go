@@ -35,6 +35,17 @@ type record struct {
 // hasPolicy reports whether the record names a policy, and that is the given one.
 func (r record) hasPolicy(id string) bool { return id != "" && r.PolicyID == id }
 
+// checkRead takes the result of reading the record. It returns an [archive.ErrDamaged] if the bytes were read, but are no record.
+func (r record) checkRead(err error) error {
+	switch {
+	case errors.As(err, new(*json.SyntaxError)), errors.As(err, new(*json.UnmarshalTypeError)):
+		return fmt.Errorf("%w: its record: %w", archive.ErrDamaged, err)
+	case err == nil && r.Manifest.ArchiveID == "":
+		return fmt.Errorf("%w: its record has no manifest", archive.ErrDamaged)
+	}
+	return err
+}
+
 // openDirectory does not create the directory. If the volume is not mounted, archives would be written below the mount
 // point, and be hidden by the next mount.
 func openDirectory(root string, o Options) (Vault, error) {
@@ -76,7 +87,7 @@ func (d *directory) record(id string) (record, error) {
 	if err == nil {
 		err = json.Unmarshal(text, &r)
 	}
-	return r, err
+	return r, r.checkRead(err)
 }
 
 func (d *directory) setRecord(id string, r record) error {
@@ -171,7 +182,7 @@ func (d *directory) SetManifest(_ context.Context, id string, m archive.Manifest
 func (d *directory) Delete(_ context.Context, id string) error {
 	defer d.locks.lock(id)()
 	r, err := d.record(id)
-	if err == nil {
+	if err == nil || errors.Is(err, archive.ErrDamaged) {
 		err = d.policies.Held(r.PolicyID)
 	}
 	if err == nil {

@@ -175,6 +175,8 @@ func (v *remote) fetch(ctx context.Context, operation, id string, read func(arch
 		v.recent.add(id)
 	case claimsAbsence(err):
 		return notFound(err)
+	case provesCorruption(err):
+		return fmt.Errorf("%w: %w", archive.ErrDamaged, err)
 	}
 	return classify(err)
 }

@@ -39,6 +39,12 @@ func provesAbsence(err error) bool {
 		(strings.HasPrefix(s.Text, `{"error":"there is no archive `) || strings.HasPrefix(s.Text, `{"error":"there is no policy `))
 }
 
+// provesCorruption reports whether err is vault-server's own response for an archive whose record is corrupt.
+func provesCorruption(err error) bool {
+	s, ok := errors.AsType[*outbound.StatusError](err)
+	return ok && s.Status == http.StatusUnprocessableEntity && strings.HasPrefix(s.Text, `{"error":"corrupt record of archive `)
+}
+
 func notFound(err error) error { return fmt.Errorf("%w: %w", ErrNotFound, err) }
 
 var errMaybeProxy = errors.New("this may be the response of a proxy, so check the vault URL and the route to it")

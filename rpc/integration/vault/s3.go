@@ -79,12 +79,21 @@ func answered(operation, id string, err error) error {
 	return fmt.Errorf("vault: %s %s: %w", operation, id, err)
 }
 
+// coldError makes the error for a payload in cold storage, such as Glacier, match [errors.ErrUnsupported]: no retry reads it.
+func coldError(err error) error {
+	if reply, _ := errors.AsType[minio.ErrorResponse](err); reply.Code == "InvalidObjectState" {
+		return fmt.Errorf("it is in cold storage: %w: %w", errors.ErrUnsupported, err)
+	}
+	return err
+}
+
 func notImplemented(err error) bool {
 	return minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented
 }
 
 // putRecord writes a record if its ETag is still tag or, for an empty tag, if there is none. Where the service does not
-// implement conditional writes (Backblaze B2), it checks the condition with a read just before the write.
+// implement conditional writes (Backblaze B2), it checks the condition with a read just before the write. It does so after
+// a refused ETag too, because some services refuse every quoted one.
 func (b *bucket) putRecord(ctx context.Context, id string, r record, tag string) error {
 	var conditional minio.PutObjectOptions
 	if tag == "" {
@@ -92,7 +101,9 @@ func (b *bucket) putRecord(ctx context.Context, id string, r record, tag string)
 	} else {
 		conditional.SetMatchETag(tag)
 	}
-	if err := b.putJSON(ctx, b.recordOf(id), r, conditional); !notImplemented(err) {
+	err := b.putJSON(ctx, b.recordOf(id), r, conditional)
+	refusedTag := tag != "" && minio.ToErrorResponse(err).StatusCode == http.StatusPreconditionFailed
+	if !notImplemented(err) && !refusedTag {
 		return err
 	}
 	current, err := b.getJSON(ctx, b.recordOf(id), new(record))
@@ -130,7 +141,7 @@ func (b *bucket) getJSON(ctx context.Context, name string, into any) (tag string
 
 func (b *bucket) record(ctx context.Context, id string) (r record, err error) {
 	_, err = b.getJSON(ctx, b.recordOf(id), &r)
-	return r, err
+	return r, r.checkRead(err)
 }
 
 func (b *bucket) Store(ctx context.Context, item Item) (string, error) {
@@ -205,7 +216,7 @@ func (b *bucket) Open(ctx context.Context, id string) (archive.Manifest, io.Read
 		err = errors.Join(err, o.Close())
 	}
 	if err != nil {
-		return archive.Manifest{}, nil, errors.Join(answered("open", id, err), kept.Close())
+		return archive.Manifest{}, nil, errors.Join(answered("open", id, coldError(err)), kept.Close())
 	}
 	return r.Manifest, kept.reader(), nil
 }

@@ -8,12 +8,15 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
 )
 
 func (b *bucket) Delete(ctx context.Context, id string) error {
 	defer b.locks.lock(id)()
 	r, err := b.record(ctx, id)
-	if err = answered("delete", id, err); err != nil && !errors.Is(err, ErrNotFound) {
+	err = answered("delete", id, err)
+	if err != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, archive.ErrDamaged) {
 		return err
 	}
 	if r.PolicyID != "" {

@@ -66,6 +66,9 @@ func TestS3ServicesWithRestrictions(t *testing.T) {
 			answering(501, s3Error("NotImplemented"), hasQuery("versioning")),
 		},
 		"Backblaze B2": {answering(501, s3Error("NotImplemented"), isConditional)},
+		"no quoted ETags": {answering(412, s3Error("PreconditionFailed"), func(r *http.Request) bool {
+			return strings.HasPrefix(r.Header.Get("If-Match"), `"`)
+		})},
 	} {
 		t.Run(service, func(t *testing.T) {
 			for _, claim := range []func(*testing.T, vault.Vault){twiceIsOnce, deletedIsGone, keyIsReplaced, holdKeeps, manyAtOnce} {

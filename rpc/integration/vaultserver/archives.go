@@ -21,12 +21,18 @@ import (
 // maxList is how many archives are listed at a time.
 const maxList = 1000
 
+var errCorruptRecord = errors.New("corrupt record")
+
+// record reads the record of an archive. With errCorruptRecord, it returns one that has only the id.
 func (s *Server) record(id string) (rec record, err error) {
 	text, err := s.archives.Record(id)
-	if err == nil {
-		err = json.Unmarshal(text, &rec)
+	if err != nil {
+		return rec, err
 	}
-	return rec, err
+	if json.Unmarshal(text, &rec) != nil || rec.ID == "" {
+		return record{ID: id}, errCorruptRecord
+	}
+	return rec, nil
 }
 
 func (s *Server) setRecord(rec record) error {
@@ -37,11 +43,14 @@ func (s *Server) setRecord(rec record) error {
 	return s.archives.SetRecord(rec.ID, text)
 }
 
-// known returns the record of an archive. Clients recognize this server's 404 by how its message begins.
+// known returns the record of an archive. Clients recognize this server's 404 and 422 by how their messages begin.
 func (s *Server) known(id string) (record, error) {
 	rec, err := s.record(id)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, shelf.ErrName) {
 		return rec, inbound.Refusef(http.StatusNotFound, "there is no archive %.200s", id)
+	}
+	if errors.Is(err, errCorruptRecord) {
+		return rec, inbound.Refusef(http.StatusUnprocessableEntity, "corrupt record of archive %.200s: it can only be deleted", id)
 	}
 	return rec, err
 }
@@ -121,7 +130,7 @@ func (s *Server) list(r *http.Request) (int, any, error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // gone meanwhile
 		}
-		if err != nil {
+		if err != nil && !errors.Is(err, errCorruptRecord) {
 			return 0, nil, err
 		}
 		rec.Manifest = nil // the client has it from the archive
@@ -144,7 +153,7 @@ func (s *Server) remove(r *http.Request) (int, any, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	rec, err := s.known(r.PathValue("id"))
-	if err != nil {
+	if rec.ID == "" { // a corrupt record has an id
 		for _, err := range s.archives.Names("") { // an unmounted volume has no archive either
 			if err != nil {
 				return 0, nil, fmt.Errorf("check that the data directory is mounted: %w", err)
@@ -242,10 +251,10 @@ func (s *Server) sweepOne(id string, now time.Time) (bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	rec, err := s.record(id)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && rec.PolicyID == "" {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errCorruptRecord) {
 		return false, nil
 	}
-	if err != nil {
+	if err != nil || rec.PolicyID == "" {
 		return false, err
 	}
 	p, err := s.policies.Get(rec.PolicyID)
