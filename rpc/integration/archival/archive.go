@@ -85,6 +85,8 @@ type Archiver struct {
 	pages sync.Map
 	// policies caches a [named] for each policy id.
 	policies sync.Map
+	// unsearched has, for each tenant, the set of expired sessions whose unknown archives are still to be deleted.
+	unsearched sync.Map
 	// vaultChecked is set once checkVault has found one of the graph's archives in the vault.
 	vaultChecked atomic.Bool
 }
@@ -125,6 +127,8 @@ const (
 	vaultProbes = 5
 	// probeWindow is the maximum age of those archives; the vault's own rules may have expired older ones.
 	probeWindow = 14 * 24 * time.Hour
+	// probeTimeout keeps one archive whose requests hang from delaying the work on all others.
+	probeTimeout = 10 * time.Second
 )
 
 // Know checks that the configured vault is the one that holds the graph's archives. Call it before deleting: a deletion
@@ -157,7 +161,9 @@ func (a *Archiver) checkVault(ctx context.Context, forDelete bool) error {
 		return err
 	}
 	for _, state := range evicted {
-		m, err := a.config.Vault.Stat(ctx, cmp.Or(state.VaultId, state.ArchiveId))
+		probeCtx, cancel := context.WithTimeout(ctx, probeTimeout)
+		m, err := a.config.Vault.Stat(probeCtx, cmp.Or(state.VaultId, state.ArchiveId))
+		cancel()
 		if errors.Is(err, vault.ErrNotFound) {
 			continue
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -13,7 +12,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenantctx"
 )
 
 // Delete deletes the archives of a session. If the session was evicted, this deletes it permanently.
@@ -22,30 +20,41 @@ func (a *Archiver) Delete(ctx context.Context, sessionID string) error {
 	if err != nil {
 		return err
 	}
-	if s.Archive.GetArchiveId() == "" {
-		return &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("session %s has no archive", sessionID), ResourceType: "session", ResourceName: sessionID}
+	unknown := 0
+	if s.Archive.GetHold() == nil && a.config.MayDelete() == nil { // first, because a retry needs the session
+		if unknown, err = a.deleteUnknown(ctx, map[string]bool{sessionID: true}); err != nil {
+			return err
+		}
 	}
-	return a.DeleteSeen(ctx, s.Archive, nil)
+	switch {
+	case s.Archive.GetArchiveId() != "":
+		return a.DeleteSeen(ctx, s.Archive, nil)
+	case unknown > 0:
+		return nil
+	}
+	return &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("session %s has no archive", sessionID), ResourceType: "session", ResourceName: sessionID}
 }
 
 // DeleteSeen is a conditional Delete: it is refused if the archival state is no longer state, or if p is not nil and no
 // longer applies to the session.
 func (a *Archiver) DeleteSeen(ctx context.Context, state *logpb.ArchiveState, p *logpb.RetentionPolicy) error {
-	err := a.config.MayDelete()
+	state, err := a.beginDelete(ctx, state, p)
 	if err != nil {
 		return err
 	}
-	if state.Step == restoring { // abort the restore first
-		if state, err = a.commitStepUnder(ctx, p, state, removed); err != nil {
-			return err
-		}
-	}
-	if state.Step != deleting { // from this step on, the archive cannot be restored
-		if state, err = a.commitStepUnder(ctx, p, state, deleting); err != nil {
-			return err
-		}
-	}
 	return a.finishDelete(ctx, state)
+}
+
+// beginDelete takes a state to DELETING. From that step on, the archive cannot be restored.
+func (a *Archiver) beginDelete(ctx context.Context, state *logpb.ArchiveState, p *logpb.RetentionPolicy) (*logpb.ArchiveState, error) {
+	err := a.config.MayDelete()
+	if err == nil && state.Step == restoring { // abort the restore first
+		state, err = a.commitStepUnder(ctx, p, state, removed)
+	}
+	if err == nil && state.Step != deleting {
+		state, err = a.commitStepUnder(ctx, p, state, deleting)
+	}
+	return state, err
 }
 
 // finishDelete deletes the archives of a state at DELETING and commits DELETED. An archive made since the state was
@@ -164,28 +173,25 @@ func (a *Archiver) getAndPrune(ctx context.Context, id string) (Session, error) 
 
 // Tidy garbage-collects the vault. It deletes the archives of deleted sessions, finishes interrupted deletions and
 // deletes superseded archives.
-func (a *Archiver) Tidy(ctx context.Context) error { return a.tidy(ctx, a.forEachArchive) }
+func (a *Archiver) Tidy(ctx context.Context) error { return a.tidy(ctx, a.forEachPage) }
 
 // TidyStates is Tidy for some archival states.
 func (a *Archiver) TidyStates(ctx context.Context, states []Archived) error {
-	return a.tidy(ctx, func(_ context.Context, do func(Archived) error) error {
-		for _, one := range states {
-			if err := do(one); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	return a.tidy(ctx, func(_ context.Context, do func([]Archived) error) error { return do(states) })
 }
 
-func (a *Archiver) tidy(ctx context.Context, forEach func(context.Context, func(Archived) error) error) error {
+func (a *Archiver) tidy(ctx context.Context, forEach func(context.Context, func([]Archived) error) error) error {
 	if err := a.checkGCAllowed(ctx); err != nil {
 		return err
 	}
 	var problems []error
-	err := forEach(ctx, func(one Archived) error {
-		if err := a.collectGarbage(ctx, one); err != nil && !errors.Is(err, graph.Stale) && len(problems) < maxProblems { // Stale: another caller is handling it
-			problems = append(problems, fmt.Errorf("session %s: %w", one.State.SessionId, err))
+	err := forEach(ctx, func(page []Archived) error {
+		errs := make([]error, len(page))
+		inParallel(ctx, len(page), workers, func(i int) { errs[i] = a.collectGarbage(ctx, page[i]) })
+		for i, err := range errs {
+			if err != nil && !errors.Is(err, graph.Stale) && len(problems) < maxProblems { // Stale: another caller is handling it
+				problems = append(problems, fmt.Errorf("session %s: %w", page[i].State.SessionId, err))
+			}
 		}
 		return ctx.Err()
 	})
@@ -203,75 +209,30 @@ func (a *Archiver) checkGCAllowed(ctx context.Context) error {
 // maxProblems limits the failures that Tidy reports.
 const maxProblems = 10
 
-// maxListedSessions is the most sessions whose archives are listed one by one. A bucket answers one request for each, or
-// for each 1,000 archives of a full listing.
-const maxListedSessions = 500
-
-// Sought lists the vault and deletes every archive whose id belongs to one of the given deleted sessions. This finds
-// archives that no state refers to because the uploader crashed before committing STORED.
-func (a *Archiver) Sought(ctx context.Context, sessionIDs map[string]bool) error {
-	selected := func(sessionID string) bool { return sessionIDs[sessionID] }
-	if len(sessionIDs) > maxListedSessions {
-		return a.deleteStrays(ctx, a.config.Vault.List(ctx), selected)
-	}
-	var prefixes []string
-	for id := range sessionIDs {
-		prefixes = append(prefixes, tenantctx.Prefix(ctx)+id+"-") // see archiveID
-	}
-	return a.deleteStrays(ctx, vault.ListPrefixes(ctx, a.config.Vault, prefixes), selected)
-}
-
-// deleteStrays is Sought for the listed archives of those sessions of the context's tenant that selected accepts.
-func (a *Archiver) deleteStrays(ctx context.Context, listed iter.Seq2[string, error], selected func(sessionID string) bool) error {
-	if err := a.Know(ctx); err != nil {
-		return err
-	}
-	for id, err := range listed {
-		if errors.Is(err, vault.ErrUnsupported) { // the erasure receipt states this limitation
-			continue
+// forEachPage calls do with all archival states, some at a time, and stops at the first error.
+func (a *Archiver) forEachPage(ctx context.Context, do func([]Archived) error) error {
+	for after := graph.Position(0); ; {
+		page, next, err := a.config.Graph.Archives(ctx, after)
+		if err == nil {
+			err = do(page)
 		}
-		if err != nil {
+		if err != nil || next == 0 {
 			return err
 		}
-		if sessionID, own := sessionOfArchive(ctx, id); own && selected(sessionID) {
-			if err := a.deleteStray(ctx, sessionID, id); err != nil {
-				return err
-			}
-		}
+		after = next
 	}
-	return nil
-}
-
-// deleteStray deletes an archive of a deleted session, unless it belongs to a newer session with the same id.
-func (a *Archiver) deleteStray(ctx context.Context, sessionID, vaultID string) error {
-	s, err := a.config.Graph.Look(ctx, sessionID)
-	if err != nil && !errors.Is(err, graph.NotFound) {
-		return err
-	}
-	later := s.Archive
-	if later.GetArchiveId() == vaultID || later.GetVaultId() == vaultID || slices.ContainsFunc(later.GetOlder(), func(o *logpb.OldArchive) bool { return o.VaultId == vaultID }) {
-		return nil
-	}
-	return a.deleteIfAllowed(ctx, sessionID, vaultID)
 }
 
 // forEachArchive calls do with every archival state, and stops at the first error.
 func (a *Archiver) forEachArchive(ctx context.Context, do func(Archived) error) error {
-	for after := graph.Position(0); ; {
-		some, next, err := a.config.Graph.Archives(ctx, after)
-		if err != nil {
-			return err
-		}
-		for _, one := range some {
+	return a.forEachPage(ctx, func(page []Archived) error {
+		for _, one := range page {
 			if err := do(one); err != nil {
 				return err
 			}
 		}
-		after = next
-		if after == 0 {
-			return nil
-		}
-	}
+		return nil
+	})
 }
 
 func (a *Archiver) collectGarbage(ctx context.Context, l Archived) error {

@@ -17,38 +17,55 @@ func (a *Archiver) Rekey(ctx context.Context, report func(Progress) error) (p Pr
 			return p, refused("%v", err)
 		}
 	}
-	err = a.forEachArchive(ctx, func(one Archived) error {
-		if one.Gone != 0 || one.State.Step == deleting {
-			return nil
+	err = a.forEachPage(ctx, func(page []Archived) error {
+		counts := make([]int, len(page))
+		errs := make([]error, len(page))
+		inParallel(ctx, len(page), workers, func(i int) { counts[i], errs[i] = a.rewrapAll(ctx, page[i]) })
+		if ctx.Err() != nil {
+			return ctx.Err()
 		}
-		ids := []string{one.State.VaultId}
-		for _, old := range one.State.Older {
-			ids = append(ids, old.VaultId)
-		}
-		for _, id := range ids {
-			if id == "" {
-				continue
-			}
-			if err := a.rewrap(ctx, id); err != nil {
+		for i, one := range page {
+			before := p.Archived
+			p.Archived += counts[i]
+			if errs[i] != nil {
 				p.Failed++
 				p.Session = one.State.SessionId
-				p.Problem = err
-				return report(p)
+				p.Problem = errs[i]
 			}
-			p.Archived++
-			if p.Archived%maxRecords == 0 {
+			if errs[i] != nil || p.Archived/maxRecords > before/maxRecords {
 				if err := report(p); err != nil {
 					return err
 				}
 			}
 		}
-		return ctx.Err()
+		return nil
 	})
 	p.Session, p.Problem = "", nil
 	if err == nil {
 		err = report(p)
 	}
 	return p, err
+}
+
+// rewrapAll rewraps the archives of a session until one fails, and counts those that succeeded.
+func (a *Archiver) rewrapAll(ctx context.Context, one Archived) (count int, _ error) {
+	if one.Gone != 0 || one.State.Step == deleting {
+		return 0, nil
+	}
+	ids := []string{one.State.VaultId}
+	for _, old := range one.State.Older {
+		ids = append(ids, old.VaultId)
+	}
+	for _, id := range ids {
+		if id == "" {
+			continue
+		}
+		if err := a.rewrap(ctx, id); err != nil {
+			return count, err
+		}
+		count++
+	}
+	return count, nil
 }
 
 func (a *Archiver) rewrap(ctx context.Context, vaultID string) error {

@@ -196,7 +196,7 @@ func (b *batch) add(line []byte) error {
 	}
 	l, err := jsonl.Decode(line)
 	if err != nil {
-		return err
+		return fmt.Errorf("%w: %w", archive.ErrFormat, err)
 	}
 	if len(b.nodes)+len(b.edges) == maxRecords || b.size > 0 && b.size+len(line) > maxRecordBytes {
 		if err := b.flush(); err != nil {

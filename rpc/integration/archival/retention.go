@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -98,62 +99,130 @@ func (r *Retention) sweep(ctx context.Context, onFailure func(error)) (deleted, 
 	if err := r.Sessions.Tick(ctx); err != nil {
 		return 0, 0, err
 	}
-	consecutive := map[bool]int{} // consecutive failures, keyed by whether the session is evicted
-	var left error                // why evicted sessions were skipped
-	vaultErr := r.checkVault(ctx)
+	s := &expirer{Retention: r, onFailure: onFailure, consecutive: map[bool]int{}, vaultErr: r.checkVault(ctx)}
+	err = cmp.Or(s.expireAll(ctx), s.left)
+	if r.Archiver == nil {
+		return len(s.deleted), s.failed, err
+	}
+	if err == nil && len(s.deleted) > 0 {
+		err = r.Archiver.Tidy(ctx) // a session that was not evicted may have an archive too
+	}
+	return len(s.deleted), s.failed, cmp.Or(err, r.Archiver.deleteUnknownOfExpired(ctx, slices.Concat(s.deleted, s.unfinished)))
+}
+
+// An expirer is the state of one sweep of retention.
+type expirer struct {
+	*Retention
+	onFailure func(error)
+	// deleted has the ids of the deleted sessions, and unfinished those that were left at DELETING.
+	deleted, unfinished []string
+	failed              int
+	// consecutive counts the latest failures, keyed by whether the session is evicted.
+	consecutive map[bool]int
+	// vaultErr says why evicted sessions are skipped, and left is vaultErr once one was.
+	vaultErr, left error
+	// begun has the sessions at DELETING whose archives are deleted together.
+	begun []Due
+	// vaultWorks is true if the last of those deletions succeeded.
+	vaultWorks bool
+}
+
+func (s *expirer) expireAll(ctx context.Context) error {
 	for cursor := (graph.Place{}); ; {
-		due, next, err := r.Sessions.Due(ctx, cursor, 0)
-		if err != nil {
-			return deleted, failed, err
+		due, next, err := s.Sessions.Due(ctx, cursor, 0)
+		if err == nil {
+			err = s.expirePage(ctx, due)
 		}
-		pageCtx := ctx
-		if p, ok := r.Sessions.(pager); ok {
-			pageCtx = p.WithPage(ctx, due)
-		}
-		for _, d := range due {
-			evicted := d.evicted()
-			if !d.Goes() {
-				continue
-			}
-			if evicted && vaultErr != nil {
-				left = vaultErr
-				continue
-			}
-			err := r.delete(pageCtx, d)
-			switch {
-			case err == nil:
-				deleted, consecutive[evicted] = deleted+1, 0
-				continue
-			case ctx.Err() != nil:
-				return deleted, failed, ctx.Err()
-			}
-			r.Logger.Warn("could not delete an expired session", "session", d.SessionID, "policy", d.Policy.Name, "error", err)
-			failed++
-			onFailure(err)
-			if isSessionError(err) {
-				continue
-			}
-			consecutive[evicted]++
-			if consecutive[evicted] < maxFailures {
-				continue
-			}
-			if !evicted {
-				return deleted, failed, err
-			}
-			vaultErr, left = errVaultUnavailable, errVaultUnavailable
-		}
-		if next == (graph.Place{}) {
-			break
+		if err != nil || next == (graph.Place{}) {
+			return err
 		}
 		cursor = next
 	}
-	if left != nil {
-		return deleted, failed, left
+}
+
+// expirePage commits the expiries one by one, because each changes the daily totals. Only the vault's requests overlap.
+func (s *expirer) expirePage(ctx context.Context, due []Due) error {
+	if p, ok := s.Sessions.(pager); ok {
+		ctx = p.WithPage(ctx, due)
 	}
-	if deleted > 0 && r.Archiver != nil {
-		return deleted, failed, r.Archiver.Tidy(ctx) // a session that was not evicted may have an archive too
+	for _, d := range due {
+		switch {
+		case !d.Goes():
+		case !d.evicted():
+			err := s.Sessions.Expire(ctx, d)
+			if s.count(ctx, d, err) {
+				s.finishBegun(ctx)
+				return err
+			}
+		case s.vaultErr != nil:
+			s.left = s.vaultErr
+		default:
+			s.begin(ctx, d)
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
 	}
-	return deleted, failed, nil
+	s.finishBegun(ctx)
+	return ctx.Err()
+}
+
+// begin takes an evicted session to DELETING. Until the vault has shown that it works, few sessions wait at that step.
+func (s *expirer) begin(ctx context.Context, d Due) {
+	if s.Archiver == nil {
+		s.count(ctx, d, errNoVault)
+		return
+	}
+	if err := asFailure(s.Archiver.addFacts(ctx, d.Archive)); err != nil { // an unreadable archive must still expire
+		s.Logger.Warn("the daily totals will lack an expired session", "session", d.SessionID, "error", err)
+	}
+	state, err := s.Archiver.beginDelete(ctx, d.Archive, d.Policy)
+	if err != nil {
+		s.count(ctx, d, err)
+		return
+	}
+	d.Archive = state
+	s.begun = append(s.begun, d)
+	if !s.vaultWorks && len(s.begun)+s.consecutive[true] >= maxFailures {
+		s.finishBegun(ctx)
+	}
+}
+
+func (s *expirer) finishBegun(ctx context.Context) {
+	errs := slices.Repeat([]error{context.Canceled}, len(s.begun)) // the result of those that are not started
+	inParallel(ctx, len(s.begun), workers, func(i int) { errs[i] = s.Archiver.finishDelete(ctx, s.begun[i].Archive) })
+	for i, d := range s.begun {
+		s.count(ctx, d, errs[i])
+		s.vaultWorks = errs[i] == nil
+		if errs[i] != nil {
+			s.unfinished = append(s.unfinished, d.SessionID)
+		}
+	}
+	s.begun = nil
+}
+
+// count records the result for a session, and reports whether too many of its kind, evicted or not, have failed in a row.
+func (s *expirer) count(ctx context.Context, d Due, err error) (tooMany bool) {
+	evicted := d.evicted()
+	if err == nil {
+		s.deleted = append(s.deleted, d.SessionID)
+		s.consecutive[evicted] = 0
+	}
+	if err == nil || ctx.Err() != nil {
+		return false
+	}
+	s.Logger.Warn("could not delete an expired session", "session", d.SessionID, "policy", d.Policy.Name, "error", err)
+	s.failed++
+	s.onFailure(err)
+	if !isSessionError(err) {
+		s.consecutive[evicted]++
+	}
+	tooMany = s.consecutive[evicted] >= maxFailures
+	if tooMany && evicted {
+		s.vaultErr = errVaultUnavailable
+		s.left = errVaultUnavailable
+	}
+	return tooMany
 }
 
 // checkVault returns an error if nothing may be deleted from the vault now.
@@ -168,17 +237,4 @@ func (r *Retention) checkVault(ctx context.Context) error {
 func (d *Due) evicted() bool {
 	step := d.Archive.GetStep()
 	return step == removed || step == restoring || step == deleting
-}
-
-func (r *Retention) delete(ctx context.Context, d Due) error {
-	switch {
-	case !d.evicted():
-		return r.Sessions.Expire(ctx, d)
-	case r.Archiver == nil:
-		return errNoVault
-	}
-	if err := asFailure(r.Archiver.addFacts(ctx, d.Archive)); err != nil { // an unreadable archive must still expire
-		r.Logger.Warn("the daily totals will lack an expired session", "session", d.SessionID, "error", err)
-	}
-	return r.Archiver.DeleteSeen(ctx, d.Archive, d.Policy)
 }

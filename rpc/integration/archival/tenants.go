@@ -46,5 +46,9 @@ func (a *Archiver) DeleteTenantArchives(ctx context.Context) error {
 	if tenantctx.Prefix(ctx) == "" {
 		return errors.New("the archives of the default tenant cannot be deleted as a whole")
 	}
-	return a.deleteStrays(ctx, a.config.Vault.List(ctx), func(string) bool { return true })
+	if err := a.Know(ctx); err != nil {
+		return err
+	}
+	_, err := a.deleteStrays(ctx, a.config.Vault.List(ctx), func(_, _ string) bool { return true })
+	return err
 }

@@ -344,6 +344,16 @@ func isIdle(v graph.View, at graph.Position, before int64) (bool, error) {
 	return a.GetHold() == nil && (a.GetStep() != logpb.ArchiveStep_ARCHIVE_STEP_RESTORED || a.GetChanged() < before), err
 }
 
+// CopiesFrom returns 0 for a graph that was never restored. Otherwise it returns a revision above those of the graph and
+// of its source, and below those of any graph that is restored from its own backups.
+func (g Graph) CopiesFrom() uint64 {
+	base := g.engine.Machine.Store().System().Base
+	if base == 0 {
+		return 0
+	}
+	return base + fsm.RevisionLeap/2
+}
+
 // Away returns up to limit archived and evicted sessions, newest first. It considers those evicted within the duration
 // window and since the last restore from backup; a duration of 0 removes both limits. They identify the vault, which
 // all tenants share, so a tenant without any gets those of another tenant, without their session ids.
