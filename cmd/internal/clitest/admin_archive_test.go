@@ -131,6 +131,26 @@ func TestRekeyRefusesUntilTheNodeHasLoadedTheNewKey(t *testing.T) {
 	startDev(t, flags...).must(t, "archive", "restore", id)
 }
 
+func TestEraseAndVerifyWarnOfAnArchiveThatWasNotRead(t *testing.T) {
+	dir, receipt := t.TempDir(), filepath.Join(t.TempDir(), "receipt.json")
+	s := startDevWith(t, map[string]string{"VAULT_URL": "file://" + dir, config.ArchiveKeyVariable: archive.NewKey()}, on(t.TempDir())...)
+	id := converse(t, s.api)
+	s.must(t, "archive", "now", id)
+	records, err := filepath.Glob(filepath.Join(dir, "archives", "*", "*", "*", "record"))
+	if err != nil || len(records) != 1 {
+		t.Fatalf("the vault has the records %q, %v", records, err)
+	}
+	if err := os.Truncate(records[0], 0); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{{"erase", "session", id, "--receipt", receipt}, {"erase", "verify", receipt}} {
+		r := execute(t, "", append(args, "--address", s.api)...)
+		if r.code != 0 || !strings.Contains(r.err, "warning: the receipt has digests_incomplete") {
+			t.Errorf("%q: %+v", args, r)
+		}
+	}
+}
+
 func TestArchiveSettingsAreChecked(t *testing.T) {
 	key := archive.NewKey()
 	for name, test := range map[string]struct {

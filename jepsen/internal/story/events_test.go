@@ -176,6 +176,7 @@ func quarantine(w *world) {
 }
 
 func erase(w *world) {
+	w.eraseDuringOutage()
 	// --deleted also covers what derives from sessions that have expired.
 	args := []string{"erase", "--user", w.story.Subject}
 	for _, s := range w.sessions {

@@ -149,6 +149,18 @@ func (a *Archiver) ReadNodes(ctx context.Context, state *logpb.ArchiveState, vis
 	}})
 }
 
+// CheckLost takes an error of ReadNodes. It returns nil if the archive is lost or unreadable, and otherwise the failure
+// that a retry may not have.
+func (a *Archiver) CheckLost(ctx context.Context, err error) error {
+	switch {
+	case isUnreadable(err), errors.Is(err, archive.ErrKey), errors.Is(err, errors.ErrUnsupported): // the last is cold storage
+		return nil
+	case errors.Is(err, vault.ErrNotFound):
+		return a.Know(ctx) // an unmounted directory has no archive either
+	}
+	return err
+}
+
 // readArchive passes the records of one archive to a batch.
 func (a *Archiver) readArchive(ctx context.Context, sessionID, vaultID string, b *batch) (err error) {
 	m, payload, err := a.config.Vault.Open(ctx, vaultID)

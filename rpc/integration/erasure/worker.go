@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/ed25519"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -136,6 +134,9 @@ type Worker struct {
 	// nextReplay and nextPass defer the work that has failed. The loop's backoff would delay new erasures too.
 	nextReplay, nextPass time.Time
 	purges               purgeSchedule
+	// liveDeleted has the erasures that have deleted what needs no vault, and calls has their calls of the vault.
+	liveDeleted map[string]bool
+	calls       map[callKey]*vaultCall
 }
 
 // Run advances erasures until ctx is done.
@@ -143,6 +144,9 @@ func (w *Worker) Run(ctx context.Context) {
 	w.seen = w.Graph.Version() - 1
 	w.nextReplay = time.Time{}
 	w.purges = purgeSchedule{requested: map[purgeRequest]uint64{}}
+	w.liveDeleted = map[string]bool{}
+	w.calls = map[callKey]*vaultCall{}
+	defer w.awaitCalls()
 	jobs.Loop{
 		Step: w.step, Interval: w.Interval,
 		OnResult: w.OnResult, Recovered: func(bool) bool { return w.blocked == nil && w.replayErr == nil },
@@ -166,9 +170,10 @@ func (w *Worker) step(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	w.seen = version
-	w.waiting = w.look(ctx)
+	var busy bool
+	w.waiting, busy = w.look(ctx)
 	w.nextPass = time.Time{}
-	if w.blocked != nil {
+	if w.blocked != nil && !busy {
 		w.nextPass = time.Now().Add(stuckPauses * w.Interval)
 	}
 	return false, errors.Join(w.blocked, err)
@@ -179,24 +184,24 @@ func (w *Worker) hasPendingWork() bool {
 	return w.waiting || w.blocked != nil || w.lacksMembers()
 }
 
-// look advances all erasures as far as possible, sets w.blocked, and reports whether any was unfinished.
+// look advances all erasures as far as possible, sets w.blocked, and reports whether any was unfinished, and whether
+// any of those is not blocked.
 //
 // All deletions come before any purge, and the purges start with the highest log index. A purge covers every earlier
 // index, so a backlog of erasures shares one padding of the log and one rewrite of each member's store.
-func (w *Worker) look(ctx context.Context) (waiting bool) {
-	busy := false
+func (w *Worker) look(ctx context.Context) (waiting, busy bool) {
 	w.blocked = nil
 	for _, step := range []logpb.ErasureStep{deleting, purging} {
 		all, err := w.Graph.All()
 		if err != nil {
 			w.blocked = fmt.Errorf("read erasures: %w", err)
-			return true
+			return true, false
 		}
 		w.newest = newestOf(all, w.Graph.Now().Index)
 		if step == purging {
 			w.purges.update(all, w.Graph.Now().Index)
 			if w.purges.deferred() {
-				return true
+				return true, true
 			}
 		}
 		for _, e := range slices.SortedStableFunc(slices.Values(all), highestIndexFirst) {
@@ -210,7 +215,7 @@ func (w *Worker) look(ctx context.Context) (waiting bool) {
 	if !busy && w.lacksMembers() { // members purge one at a time, and unfinished erasures come first
 		w.catchUp(ctx)
 	}
-	return waiting
+	return waiting, busy
 }
 
 func highestIndexFirst(a, b *logpb.Erasure) int { return cmp.Compare(b.Index, a.Index) }
@@ -319,73 +324,6 @@ func (w *Worker) work(ctx context.Context, e **logpb.Erasure) error {
 		w.Logger.Info("erasure completed", "erasure", (*e).Name, "sessions", len((*e).Sessions))
 	}
 	return nil
-}
-
-// A resolver is a [Graph] that completes an erasure before anything is deleted. Resolve returns the next state of the
-// erasure, or nil if it has nothing to add.
-type resolver interface {
-	Resolve(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
-}
-
-// A partEraser is a [Graph] that erases single calls and spans, which it finds through the sessions of an erasure.
-// EraseParts returns the next state of the erasure.
-type partEraser interface {
-	EraseParts(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
-}
-
-// A draftCorrector is a [Graph] that may have to keep a record which the draft lists as erased. CorrectDraft updates the
-// draft in place, after the last deletion.
-type draftCorrector interface {
-	CorrectDraft(context.Context, *logpb.Erasure) error
-}
-
-// delete deletes the sessions and everything that refers to them.
-func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
-	if r, ok := w.Graph.(resolver); ok {
-		if next, err := r.Resolve(ctx, e); next != nil || err != nil {
-			return next, err
-		}
-	}
-	if w.Depot != nil && !e.Ordered {
-		next := proto.CloneOf(e)
-		next.Ordered = true
-		text, err := json.Marshal(receiptOf(e, w.Graph.Now()))
-		if err == nil {
-			next.Receipt, next.Signature = text, ed25519.Sign(Key(w.Graph.Now().Secret), text)
-			err = w.Depot.PutReceipt(ctx, fileName(e, w.Graph.Now()), Sealed(next, w.Graph.Now().Secret))
-		}
-		next.Receipt, next.Signature = e.Receipt, nil
-		return next, err
-	}
-	if p, ok := w.Graph.(partEraser); ok && DraftOf(e).HasParts {
-		return p.EraseParts(ctx, e)
-	}
-	var problems []error
-	for _, s := range e.Sessions {
-		if err := w.Graph.Delete(ctx, e, s); err != nil {
-			problems = append(problems, fmt.Errorf("session %s: %w", s.Id, err))
-		}
-		if ctx.Err() != nil {
-			return nil, ctx.Err()
-		}
-	}
-	if len(problems) > 0 {
-		return nil, problems[0]
-	}
-	if gone, err := w.Graph.Gone(ctx, e); err != nil || !gone {
-		return nil, errors.Join(err, waits(!gone))
-	}
-	if err := w.Graph.EraseTraces(ctx, e); err != nil {
-		return nil, err
-	}
-	next := proto.CloneOf(e)
-	next.Step = purging
-	next.Index = w.Graph.Now().Index
-	next.Problem = ""
-	if c, ok := w.Graph.(draftCorrector); ok {
-		return next, c.CorrectDraft(ctx, next)
-	}
-	return next, nil
 }
 
 func waits(yes bool) error {

@@ -145,3 +145,15 @@ func TestACancelledListingIsAnError(t *testing.T) {
 		t.Errorf("the listing ended with %v", last)
 	}
 }
+
+func TestOnlyColdStorageMakesAPayloadUnsupported(t *testing.T) {
+	for code, want := range map[string]bool{"InvalidObjectState": true, "AccessDenied": false} {
+		v := inBucket(t, faultyS3(t, answering(403, s3Error(code), func(r *http.Request) bool {
+			return r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/payloads/")
+		})))
+		store(t, v, seal(t, "a", "text"))
+		if _, _, err := v.Open(t.Context(), "a"); err == nil || errors.Is(err, errors.ErrUnsupported) != want {
+			t.Errorf("%s: %v", code, err)
+		}
+	}
+}

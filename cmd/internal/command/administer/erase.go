@@ -164,6 +164,9 @@ func finishErasure(ctx context.Context, c *cli.Call, f erasureFlags, e *pb.Erasu
 			return err
 		}
 	}
+	if r, _, err := erasure.Open(e.GetReceipt()); err == nil { // an unfinished erasure has no receipt
+		warnIncomplete(c, r)
+	}
 	if err := writeReceipt(c, f.receipt, e); err != nil {
 		return err
 	}
@@ -331,6 +334,7 @@ exists in the graph.`,
 				e.SessionsUnmatched = r.Unmatched.Sessions
 			}
 			warnUnmatched(c, e.UnmatchedKey, e.SessionsUnmatched)
+			warnIncomplete(c, r)
 			return c.Out.Show(e, func() string {
 				return render.Fields(
 					"receipt", "valid",
@@ -381,6 +385,15 @@ func verifySubject(ctx context.Context, c *cli.Call, r erasure.Receipt, req *pb.
 func warnUnmatched(c *cli.Call, key string, sessions int64) {
 	if sessions > 0 {
 		fmt.Fprintln(c.Stderr, render.Sanitize("warning: "+erasure.NewUnmatched(key, sessions).Warning))
+	}
+}
+
+// warnIncomplete warns of a receipt that lacks some digests.
+func warnIncomplete(c *cli.Call, r erasure.Receipt) {
+	if r.DigestsIncomplete {
+		fmt.Fprintln(c.Stderr, "warning: the receipt has digests_incomplete: an archive could not be read, or the subject had too many calls or "+
+			"memories. Scores, calls and dataset items that name only one of the subject's traces or calls may remain. "+
+			"Search for them, and erase or delete them by id")
 	}
 }
 

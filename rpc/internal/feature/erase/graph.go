@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
@@ -51,33 +52,29 @@ func (e Graph) Save(ctx context.Context, next *logpb.Erasure) (*logpb.Erasure, e
 
 // Delete deletes a session and its archives, if they still exist.
 func (e Graph) Delete(ctx context.Context, of *logpb.Erasure, s *logpb.ErasedSession) error {
-	tenant, at := graph.Tenant(of.OfTenant), graph.Position(s.Position)
+	tenant := graph.Tenant(of.OfTenant)
 	ctx = txn.ForTenant(ctx, tenant)
-	snap := e.service.Machine.Store().Snapshot()
-	defer snap.Close()
-	_, there, err := snap.View(tenant).NodeAt(at)
-	if err != nil {
-		return err
-	}
-	a, err := snap.View(tenant).Archive(at)
-	if err != nil {
+	state, a, err := e.remover().sessionState(tenant, s)
+	if err != nil || state == 0 {
 		return err
 	}
 	archiver, noVault := e.service.Archiver()
 	if a.GetArchiveId() != "" && noVault != nil {
 		return noVault
 	}
-	switch {
-	case there && (stored.IsEvicted(a) || a.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETING):
+	if isOnlyInVault(a) {
 		if err := archiver.Know(ctx); err != nil {
 			return err
 		}
 		return archiver.DeleteSeen(ctx, a, nil)
-	case there:
-		_, err := e.service.Engine.ProposeInternal(ctx, tenant, deleteErased(s))
-		return err
 	}
-	return nil
+	_, err = e.service.Engine.ProposeInternal(ctx, tenant, deleteErased(s))
+	return err
+}
+
+// isOnlyInVault reports whether a session must be deleted through the vault.
+func isOnlyInVault(a *logpb.ArchiveState) bool {
+	return stored.IsEvicted(a) || a.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETING
 }
 
 // Gone reports whether no row and no archive is left of the sessions of an erasure. That of a whole tenant lists no
@@ -90,7 +87,8 @@ func (e Graph) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
 		}
 	}
 	snap := e.service.Machine.Store().Snapshot()
-	defer snap.Close()
+	release := sync.OnceFunc(snap.Close) // before each call of the vault, which must not delay the purge of another erasure
+	defer release()
 	if sweeping, err := awaitsSweep(snap, of); err != nil || sweeping {
 		return false, err
 	}
@@ -118,6 +116,7 @@ func (e Graph) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
 		ids[s.Id] = true
 	}
 	if len(orphans) > 0 {
+		release()
 		return false, tidy(ctx, archiver, orphans)
 	}
 	if of.AllDeleted {
@@ -127,9 +126,11 @@ func (e Graph) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
 		case left && noVault != nil:
 			return false, noVault
 		case left:
+			release()
 			return false, archiver.Tidy(ctx)
 		}
 	}
+	release()
 	if of.WholeTenant {
 		err := e.deleteStrayArchives(ctx)
 		return err == nil, err

@@ -73,7 +73,6 @@ func (p *erasurePlan) addMarks() {
 			p.addMark(&p.draft.LateDigests, maxLateMarks, mark)
 		}
 	}
-	p.draft.DigestsIncomplete = p.draft.DigestsIncomplete || p.findings.Incomplete
 	first := p.findings.FirstTraced.Add(-pending.TTL)
 	if !p.findings.FirstTraced.IsZero() && (p.draft.FirstTime.IsZero() || first.Before(p.draft.FirstTime)) {
 		p.draft.FirstTime = first
@@ -81,7 +80,8 @@ func (p *erasurePlan) addMarks() {
 }
 
 // Resolve completes an erasure before its first deletion, and returns nil if that is done already. It adds the records
-// that only archives show and the records written since the request, and stores the marks.
+// that only archives show and the records written since the request, and stores the marks. If the vault does not return
+// an archive, the erasure stays unresolved, and [Graph.AwaitsArchives] reports it.
 func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, error) {
 	engine := e.service.Engine
 	tenant := graph.Tenant(of.OfTenant)
@@ -93,10 +93,18 @@ func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, 
 	snap := e.service.Machine.Store().Snapshot()
 	defer snap.Close()
 	st := txn.NewSnapshot(ctx, snap, tenant)
+	earlier := p.draft
+	resumes := awaitsArchives(earlier)
+	reads := &archiveReads{service: e.service, isBrief: !resumes}
 	s := subjectOf(of, p.draft)
-	s.ReadArchive = e.service.archiveReader(ctx)
+	s.ReadArchive = reads.reader(ctx)
 	if err := cmp.Or(p.addOwned(st, s), ctx.Err()); err != nil {
 		return nil, err
+	}
+	if resumes {
+		if err := cmp.Or(reads.outage, p.resume(st, of, earlier)); err != nil {
+			return nil, err
+		}
 	}
 	err := engine.MarkErased(ctx, tenant, marksIn(slices.Concat(p.draft.CallDigests, p.draft.LateDigests)))
 	var refusal *graph.Error
@@ -109,6 +117,7 @@ func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, 
 		return nil, err
 	}
 	p.draft.Resolved = true
+	reads.addTo(&p.draft)
 	p.draft.Store(p.Erasure)
 	return p.Erasure, nil
 }

@@ -32,9 +32,9 @@ func (a remover) open(ctx context.Context, of *logpb.Erasure) *txn.Snapshot {
 	return txn.NewSnapshot(ctx, a.machine.Store().Snapshot(), graph.Tenant(of.OfTenant))
 }
 
-// eraseRecords deletes the records outside sessions that an erasure covers. The erasure's sessions are gone, so no put
-// can derive a new record from them. A put may still derive one from a record that is being deleted here, so it
-// searches until it finds none.
+// eraseRecords deletes the records outside sessions that an erasure covers. At its last call the erasure's sessions are
+// gone, so no put can derive a new record from them. A put may still derive one from a record that is being deleted here,
+// so it searches until it finds none.
 func (a remover) eraseRecords(ctx context.Context, of *logpb.Erasure) error {
 	s := subjectOf(of, erasure.DraftOf(of))
 	s.InBackup = true
@@ -57,6 +57,7 @@ func (a remover) deleteOwned(ctx context.Context, of *logpb.Erasure, s *ownershi
 		return err
 	}
 	removal := &memory.Removal{}
+	isWaiting := awaitsArchives(erasure.DraftOf(of))
 	for _, f := range findings.All {
 		if f.Type == stored.SessionType || f.SessionID != "" {
 			continue
@@ -64,6 +65,9 @@ func (a remover) deleteOwned(ctx context.Context, of *logpb.Erasure, s *ownershi
 		n, err := stored.Decode(st.Graph.NodeAt(f.Position))
 		if err != nil {
 			return err
+		}
+		if isWaiting && leadsToArchivedTask(findings, n) {
+			continue
 		}
 		if f.Action == ownership.Review {
 			err = a.removeName(ctx, st, n, s)
@@ -108,10 +112,15 @@ func (e Graph) EraseParts(ctx context.Context, of *logpb.Erasure) (*logpb.Erasur
 	ctx = txn.ForTenant(ctx, graph.Tenant(of.OfTenant))
 	next, draft := proto.CloneOf(of), erasure.DraftOf(of)
 	s := subjectOf(of, draft)
-	s.ReadArchive = e.service.archiveReader(ctx)
+	reads := &archiveReads{service: e.service}
+	if !awaitsArchives(draft) {
+		s.ReadArchive = reads.reader(ctx)
+	}
+	err := e.remover().eraseParts(ctx, of, s)
 	draft.HasParts = false
+	reads.addTo(&draft)
 	draft.Store(next)
-	return next, e.remover().eraseParts(ctx, of, s)
+	return next, err
 }
 
 func (a remover) eraseParts(ctx context.Context, of *logpb.Erasure, s ownership.Subject) error {

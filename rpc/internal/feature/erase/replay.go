@@ -84,7 +84,12 @@ func (a remover) replay(ctx context.Context, receipts []erasure.Receipt, before 
 	unfinished := 0
 	unknown := maps.Clone(byName)
 	var pending []*logpb.Erasure
+	replaced := map[string]uint64{}
 	for _, e := range known {
+		if awaitsArchives(erasure.DraftOf(e)) && !byName[e.Name].Finished.IsZero() {
+			replaced[e.Name] = e.Change // only its receipt has the marks from the archives
+			continue
+		}
 		delete(unknown, e.Name)
 		if e.Step != logpb.ErasureStep_ERASURE_STEP_DONE {
 			unfinished++
@@ -100,6 +105,7 @@ func (a remover) replay(ctx context.Context, receipts []erasure.Receipt, before 
 	freeRecords := max(0, maxReplayRecords-unfinished)
 	for _, e := range planned[:min(len(planned), freeRecords)] {
 		record := proto.CloneOf(e)
+		record.Change = replaced[e.Name]
 		record.Sessions = record.Sessions[:min(len(e.Sessions), graph.MaxErasedSessions)]
 		if err := a.propose(ctx, 0, txn.SetErasure(record)); err != nil {
 			return done, fmt.Errorf("erasure %s: %w", e.Name, err)

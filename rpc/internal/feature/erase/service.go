@@ -101,7 +101,8 @@ func (a *Service) EraseLate(ctx context.Context, sessionID string) error {
 	if err != nil || resolved == nil {
 		return err
 	}
-	if _, err := a.Graph().Save(ctx, resolved); err != nil || erasure.DraftOf(resolved).HasParts {
+	draft := erasure.DraftOf(resolved)
+	if _, err := a.Graph().Save(ctx, resolved); err != nil || draft.HasParts || !draft.Resolved {
 		return nil // the worker was faster, or needs the session to find the rest
 	}
 	if err := a.Graph().Delete(ctx, e, e.Sessions[0]); !errors.Is(err, graph.NotFound) {

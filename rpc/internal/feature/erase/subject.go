@@ -127,10 +127,10 @@ func (p *erasurePlan) addOwned(st *txn.Snapshot, s ownership.Subject) (err error
 		switch {
 		case planned[f.ID]:
 		case f.Action == ownership.Review:
-			p.addToReview(f)
+			p.addToReview(keptRecordOf(f))
 		case f.Type == stored.SessionType && len(p.Sessions) >= graph.MaxErasedSessions:
 			f.Action, f.Reason = ownership.Review, f.Reason+", but the erasure has too many sessions"
-			p.addToReview(f)
+			p.addToReview(keptRecordOf(f))
 		case f.Type == stored.SessionType:
 			err = cmp.Or(err, p.add(st, f.Position))
 		case f.SessionID != "":
@@ -153,10 +153,14 @@ func (p *erasurePlan) addOwned(st *txn.Snapshot, s ownership.Subject) (err error
 	return err
 }
 
-func (p *erasurePlan) addToReview(f *ownership.Finding) {
+func keptRecordOf(f *ownership.Finding) erasure.KeptRecord {
+	return erasure.KeptRecord{ID: f.ID, Kind: f.Kind(), Reason: f.Reason}
+}
+
+func (p *erasurePlan) addToReview(r erasure.KeptRecord) {
 	p.draft.ToReviewCount++
 	if len(p.draft.ToReview) < maxToReview {
-		p.draft.ToReview = append(p.draft.ToReview, erasure.KeptRecord{ID: f.ID, Kind: f.Kind(), Reason: f.Reason})
+		p.draft.ToReview = append(p.draft.ToReview, r)
 	}
 }
 
@@ -187,7 +191,7 @@ func (p *erasurePlan) addNearMisses(misses []ownership.Finding) {
 		seen[f.ID] = true
 		p.draft.NearMissCount++
 		if len(p.draft.NearMisses) < maxToReview {
-			p.draft.NearMisses = append(p.draft.NearMisses, erasure.KeptRecord{ID: f.ID, Kind: f.Kind(), Reason: f.Reason})
+			p.draft.NearMisses = append(p.draft.NearMisses, keptRecordOf(&f))
 		}
 	}
 	p.fitReceipt()

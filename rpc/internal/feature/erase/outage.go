@@ -1,0 +1,187 @@
+package erase
+
+// This file lets an erasure wait for the vault. An archive names the calls and traces by which other records are found, so
+// it must be read before it is deleted. Meanwhile the erasure deletes everything that it can find without the archive.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+const (
+	// briefReadTimeout is how long the first attempt to read an archive may delay the deletion of live sessions.
+	briefReadTimeout = 2 * time.Second
+	// unreadReason marks the entries of a draft's review list that are sessions whose archives it waits for. They are not
+	// counted, and no final receipt has them.
+	unreadReason = "the erasure waits for its archive"
+	// maxUnread bounds those entries, which must fit between maxListBytes and the limit of a receipt.
+	maxUnread = 500
+)
+
+func isUnread(r erasure.KeptRecord) bool { return r.Reason == unreadReason }
+
+func awaitsArchives(d erasure.Draft) bool { return slices.ContainsFunc(d.ToReview, isUnread) }
+
+// archiveReads reads the archives of one search, and tells an outage from a loss. After an outage it reads no more.
+type archiveReads struct {
+	service *Service
+	isBrief bool
+	// outage is the failure that a retry may not have, and unread lists the sessions that it affects.
+	outage error
+	unread []erasure.KeptRecord
+	// anyLost is true if an archive will never be read.
+	anyLost bool
+}
+
+func (r *archiveReads) reader(ctx context.Context) func(*logpb.ArchiveState, func(*pb.Node)) error {
+	return func(state *logpb.ArchiveState, visit func(*pb.Node)) error {
+		if r.outage == nil {
+			if err := r.read(ctx, state, visit); r.outage == nil {
+				return err
+			}
+		}
+		if len(r.unread) < maxUnread {
+			r.unread = append(r.unread, erasure.KeptRecord{ID: state.SessionId, Kind: "session", Reason: unreadReason})
+		}
+		return r.outage
+	}
+}
+
+func (r *archiveReads) read(ctx context.Context, state *logpb.ArchiveState, visit func(*pb.Node)) error {
+	if r.isBrief {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, briefReadTimeout)
+		defer cancel()
+	}
+	err := r.service.archiveReader(ctx)(state, visit)
+	if err == nil {
+		return nil
+	}
+	if cause := cmp.Or(r.service.outageOf(ctx, err), ctx.Err()); cause != nil {
+		r.outage = fmt.Errorf("read the archive of session %s: %w", state.SessionId, cause)
+	} else {
+		r.anyLost = true
+	}
+	return err
+}
+
+// outageOf returns nil if the error of a read shows that the archive is lost or unreadable, and otherwise why to try again.
+func (a *Service) outageOf(ctx context.Context, err error) error {
+	archiver, noVault := a.Archiver()
+	classifier, ok := archiver.(interface {
+		CheckLost(context.Context, error) error
+	})
+	if noVault != nil || !ok {
+		return noVault
+	}
+	return classifier.CheckLost(ctx, err)
+}
+
+// addTo records the failed reads in a draft.
+func (r *archiveReads) addTo(d *erasure.Draft) {
+	d.DigestsIncomplete = d.DigestsIncomplete || r.anyLost
+	if r.outage != nil {
+		d.Resolved = false
+		d.ToReview = append(r.unread, d.ToReview...)
+	}
+}
+
+// resume completes a plan that has waited for archives with its earlier state, whose records may be deleted by now.
+func (p *erasurePlan) resume(st *txn.Snapshot, before *logpb.Erasure, earlier erasure.Draft) error {
+	p.Problem = ""
+	p.Ordered = false // the backup repository needs the new marks
+	added := (len(p.draft.MemoryDigests) - len(earlier.MemoryDigests)) / recorded.MarkBytes
+	p.Memories = max(p.Memories, before.Memories+int64(added))
+	for _, r := range earlier.ToReview {
+		if !isUnread(r) {
+			if p.findings.ByID[r.ID] == nil {
+				p.addToReview(r)
+			}
+			continue
+		}
+		rec, exists, err := st.Graph.NodeByID(r.ID)
+		state, stateErr := st.Graph.Archive(rec.Position)
+		if err := cmp.Or(err, stateErr); err != nil {
+			return err
+		}
+		wasDeletedUnread := !exists || state.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETING
+		p.draft.DigestsIncomplete = p.draft.DigestsIncomplete || wasDeletedUnread
+	}
+	if earlier.ToReviewCount > maxToReview { // the earlier list lacks some
+		p.draft.ToReviewCount = max(p.draft.ToReviewCount, earlier.ToReviewCount)
+	}
+	p.fitReceipt()
+	return nil
+}
+
+// leadsToArchivedTask reports whether a record is the result of an experiment whose archive was not read. Only the result
+// leads to that session.
+func leadsToArchivedTask(findings *ownership.Findings, n stored.Node) bool {
+	return stored.KindOf(n.Type).CopiedToCalls && slices.ContainsFunc(graph.OriginOf(n.Node).GetSessionIds(), func(id string) bool {
+		return findings.ByID[id] != nil && findings.ByID[id].Action == ownership.Review
+	})
+}
+
+// AwaitsArchives reports whether an erasure must read archives before it can be resolved.
+func (e Graph) AwaitsArchives(of *logpb.Erasure) bool { return awaitsArchives(erasure.DraftOf(of)) }
+
+// ProbeArchives returns nil once the vault returns the archives that an erasure waits for, or shows that they are lost.
+func (e Graph) ProbeArchives(ctx context.Context, of *logpb.Erasure) error {
+	ctx = txn.ForTenant(ctx, graph.Tenant(of.OfTenant))
+	reads := &archiveReads{service: e.service}
+	for _, r := range erasure.DraftOf(of).ToReview {
+		if !isUnread(r) || reads.outage != nil {
+			break
+		}
+		st := e.remover().open(ctx, of)
+		rec, exists, err := st.Graph.NodeByID(r.ID)
+		state, stateErr := st.Graph.Archive(rec.Position)
+		st.Close()
+		if err := cmp.Or(err, stateErr); err != nil {
+			return err
+		}
+		if exists && stored.IsEvicted(state) {
+			_ = reads.read(ctx, state, func(*pb.Node) {}) // reads keeps what matters of the error
+		}
+	}
+	return reads.outage
+}
+
+// DeleteLive deletes the sessions and records of an erasure that need no vault. It reports whether it has deleted all:
+// while a session is under a legal hold, that session and the records outside sessions stay.
+func (e Graph) DeleteLive(ctx context.Context, of *logpb.Erasure) (bool, error) {
+	if _, noVault := e.service.Archiver(); of.WholeTenant || noVault != nil && !e.AwaitsArchives(of) {
+		return true, nil // no later step can hang
+	}
+	a, tenant := e.remover(), graph.Tenant(of.OfTenant)
+	ctx = txn.ForTenant(ctx, tenant)
+	anyHeld := false
+	for _, s := range of.Sessions {
+		state, archive, err := a.sessionState(tenant, s)
+		if archive.GetHold() != nil {
+			anyHeld = true
+		} else if err == nil && state != 0 && !isOnlyInVault(archive) {
+			err = a.propose(ctx, tenant, deleteErased(s))
+		}
+		if err != nil && !errors.Is(err, graph.NotFound) {
+			return false, fmt.Errorf("session %s: %w", s.Id, err)
+		}
+	}
+	if anyHeld {
+		return false, nil
+	}
+	return true, cmp.Or(a.eraseRecords(ctx, of), a.erasePending(ctx, tenant, of))
+}
