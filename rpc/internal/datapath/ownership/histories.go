@@ -57,7 +57,8 @@ func (f historyFinder) subjectsHistories() map[string]history {
 		// Once the sessions are gone, the items alone cannot show that nobody shared them.
 		namesSubject := !f.InBackup && f.isNamed(nil, users...)
 		h.ofSubject = h.ofSubject || namesSubject
-		h.ofOthers = h.ofOthers || len(users) > 0 && !slices.ContainsFunc(users, f.identifies)
+		namesOther := len(users) > 0 && !slices.ContainsFunc(users, f.identifies)
+		h.ofOthers = h.ofOthers || namesOther || f.Kept[n.Id]
 		histories[key] = h
 	}
 	if len(histories) == 0 {

@@ -32,7 +32,7 @@ type Subject struct {
 	IsIn func(metadata map[string]string, digests []string) bool
 	// Marks has the marks of calls, traces and records that are known to be the subject's.
 	Marks map[string]bool
-	// Kept has the ids of the store items that are known to be shared.
+	// Kept has the ids of the store items and history items that are known to be shared.
 	Kept map[string]bool
 	// Tasks are known to have been given the subject's words.
 	Tasks []*pb.DatasetRunItem
