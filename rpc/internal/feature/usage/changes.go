@@ -26,8 +26,8 @@ const (
 type comparedTrace struct {
 	changes.Trace
 	root graph.Position
-	// services is copied from the trace's row.
-	services string
+	// services and user are copied from the trace's row.
+	services, user string
 	// originRank is the lowest rank of its failed or abandoned steps.
 	originRank []byte
 	// scoredCall is 0 unless a call has a score. mayLackSources is set if its stored inputs may not be those of the whole trace.
@@ -43,8 +43,21 @@ type changeSearch struct {
 	// bySession is nil until a score of a session needs it.
 	bySession map[int64]*changes.Trace
 	ratings   map[ratedName][]comparedRating
+	// hasSeveralJudges is true for the names whose judge changed its version or model.
+	hasSeveralJudges map[ratedName]bool
+	// users has the user of each session that a test has asked for.
+	users map[int64]string
 	// truncated is true if a score name or a factor was left out.
 	truncated bool
+}
+
+func newChangeSearch(c *comparison) *changeSearch {
+	s := &changeSearch{
+		comparison: c, byKey: map[traceKey]*comparedTrace{}, ratings: map[ratedName][]comparedRating{},
+		hasSeveralJudges: map[ratedName]bool{}, users: map[int64]string{},
+	}
+	s.periods = changes.Periods{PreviousStart: c.previous.from, Start: c.current.from, Currency: c.prices().currency, ID: s.idOf, User: s.userOf}
+	return s
 }
 
 // ListChanges returns what got worse since the period before, with the causes.
@@ -57,8 +70,10 @@ func (u *Service) ListChanges(ctx context.Context, req *pb.PeriodRequest) (reply
 		return nil, graph.Invalidf("low_score", "needs a value after =, as in tone=rude")
 	}
 	err = u.compare(ctx, req, func(c *comparison) error {
-		s := &changeSearch{comparison: c, byKey: map[traceKey]*comparedTrace{}, ratings: map[ratedName][]comparedRating{}}
-		s.periods = changes.Periods{PreviousStart: c.previous.from, Start: c.current.from, Currency: c.prices().currency, ID: s.idOf}
+		s := newChangeSearch(c)
+		if c.current.to-c.current.from >= int64(changes.MinOnsetPeriod) {
+			s.periods.End = c.end()
+		}
 		s.periods.Recording = c.recording(time.Now())
 		if err := s.collect(); err != nil {
 			return err
@@ -126,6 +141,9 @@ func (s *changeSearch) addTrace(row *traceRow) error {
 		Failed: row.failure != 0, Abandoned: row.outcome() == stored.Abandoned,
 		Milliseconds: float64(amount(duration.Milliseconds())), Factors: make([]*changes.Factor, 0, 6),
 	}}
+	if !row.hasSeveralSessions { // otherwise the spans may name the user of another session
+		t.user = row.user
+	}
 	s.addFactor(t, changes.Key{Kind: "release", Name: row.release})
 	s.addFactor(t, changes.Key{Kind: "environment", Name: row.environment})
 	if row.isSpan { // otherwise the name is that of a model or a tool
@@ -201,6 +219,7 @@ func (s *changeSearch) addStep(t *comparedTrace, e *entry) error {
 	if rank := t.rankAsOrigin(e); rank != nil {
 		if t.Origin == nil || bytes.Compare(rank, t.originRank) < 0 {
 			t.Origin = s.periods.Factor(e.origin())
+			t.Error = e.failure
 			t.originRank = rank
 		}
 	}
@@ -211,6 +230,8 @@ func (s *changeSearch) addStep(t *comparedTrace, e *entry) error {
 	t.Cost += cost
 	t.HasCost = t.HasCost || priced > 0
 	t.Tokens += float64(max(e.counters[totalTokens], e.counters[promptTokens]+e.counters[completionTokens]))
+	t.InputTokens += float64(e.counters[promptTokens])
+	t.CachedTokens += float64(e.counters[cachedTokens])
 	agent, prompt, err := s.namesOf(&e.cell)
 	s.addFactor(t, e.step())
 	s.addFactor(t, e.origin())

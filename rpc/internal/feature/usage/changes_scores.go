@@ -82,6 +82,7 @@ func (s *changeSearch) judgeScores(low []scoreFilter, conditions []string) (assu
 			return nil, nil, err
 		}
 		untested = append(untested, changed...)
+		s.hasSeveralJudges[key] = len(changed) > 0
 		rangeWarning := ""
 		for _, r := range s.ratings[key] {
 			scale.Observe(r.Number)
@@ -187,7 +188,7 @@ func setRange(score *changes.Score, scale *scoring.Scale, lowerIsBetter bool) {
 
 // newScore combines the ratings of each answer. A trace is as bad as its worst answer, and has the mean of their means.
 func (s *changeSearch) newScore(key ratedName, condition string, judge scoring.Judge) *changes.Score {
-	score := &changes.Score{Name: key.name, OfSessions: key.ofSessions, Condition: condition}
+	score := &changes.Score{Name: key.name, OfSessions: key.ofSessions, Condition: condition, HasSeveralJudges: s.hasSeveralJudges[key]}
 	all := s.ratings[key]
 	slices.SortFunc(all, func(a, b comparedRating) int {
 		return cmp.Or(changes.BySession(a.trace, b.trace), cmp.Compare(a.call, b.call))

@@ -49,6 +49,21 @@ func (s *Sample) Add(c Cluster) {
 	}
 }
 
+// Plus returns the sample with a share of the clusters of another.
+func (s *Sample) Plus(other Sample, share float64) Sample {
+	part := other.Total
+	part.N *= share
+	part.Sum *= share
+	part.Squares *= share
+	return Sample{
+		Total:       s.Total.Plus(part),
+		Clusters:    s.Clusters + int(share*float64(other.Clusters)),
+		sizeSquares: s.sizeSquares + share*other.sizeSquares,
+		products:    s.products + share*other.products,
+		sumSquares:  s.sumSquares + share*other.sumSquares,
+	}
+}
+
 // Remove reverts the Add of a cluster.
 func (s *Sample) Remove(c Cluster) {
 	if c.N > 0 {

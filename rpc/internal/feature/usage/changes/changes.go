@@ -58,10 +58,13 @@ type Trace struct {
 	Failed, Abandoned bool
 	// Milliseconds and Tokens are 0 if they are unknown.
 	Milliseconds, Tokens, Cost float64
+	InputTokens, CachedTokens  float64
 	HasCost, hasSources        bool
 	Factors                    []*Factor
 	// Origin is the step where its failure began, or the call or tool at which it was abandoned.
 	Origin *Factor
+	// Error is the error group of its failure's origin.
+	Error string
 }
 
 // Add adds a factor and its family.
@@ -86,6 +89,8 @@ func BySession(a, b *Trace) int {
 type Score struct {
 	Name, Condition string
 	OfSessions      bool
+	// HasSeveralJudges is true if several versions or models of a judge gave the values.
+	HasSeveralJudges bool
 	// Best and Worst are the ends of the range. If they are equal, the mean is not tested.
 	Best, Worst float64
 	Values      []ScoreValue
@@ -108,6 +113,10 @@ type Periods struct {
 	// Sources reads the sources of a trace, and is nil if none has any. ID reads its id.
 	Sources func(*Trace) ([]string, error)
 	ID      func(*Trace) (string, error)
+	// End is the end of this period, or now if that is earlier. It is 0 if onsets are not tested.
+	End int64
+	// User reads the user of a trace, which may be empty.
+	User func(*Trace) (string, error)
 	// Recording is nil if a silence is no finding.
 	Recording *Recording
 
@@ -138,7 +147,7 @@ func (p *Periods) Factor(key Key) *Factor {
 	return f
 }
 
-// Compare tests every measure, and returns the findings and the verdict.
+// Compare tests every measure, and returns the findings, the onsets and the verdict.
 func (p *Periods) Compare(ctx context.Context) (*pb.ListChangesResponse, error) {
 	slices.SortFunc(p.Traces, BySession)
 	reply := &pb.ListChangesResponse{Currency: p.Currency, Verdict: "too_little_data"}
@@ -159,6 +168,11 @@ func (p *Periods) Compare(ctx context.Context) (*pb.ListChangesResponse, error) 
 		for _, f := range findings {
 			addFinding(reply, f)
 		}
+		onsets, err := m.onsets()
+		if err != nil {
+			return nil, err
+		}
+		reply.Onsets = append(reply.Onsets, onsets...)
 		doubts = append(doubts, m.doubts(versions)...)
 		if m.isSampled() {
 			sampled = append(sampled, m.name)

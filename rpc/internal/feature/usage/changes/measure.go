@@ -110,17 +110,22 @@ func (m *measure) sampleSources() error {
 		pooled := m.all.previous.Plus(m.all.current)
 		m.sample = sampleOf(m.rows, pooled.Mean())
 	}
-	for _, r := range m.sample {
+	return m.periods.readSources(m.sample)
+}
+
+// readSources adds their sources to the factors of some traces.
+func (p *Periods) readSources(rows []row) error {
+	for _, r := range rows {
 		if r.hasSources {
 			continue
 		}
-		sources, err := m.periods.Sources(r.Trace)
+		sources, err := p.Sources(r.Trace)
 		if err != nil {
 			return err
 		}
 		r.hasSources = true
 		for _, source := range sources {
-			r.Add(m.periods.Factor(Key{Kind: "source", Name: source}))
+			r.Add(p.Factor(Key{Kind: "source", Name: source}))
 		}
 	}
 	return nil

@@ -1,0 +1,119 @@
+package changes
+
+// This file puts an onset into words, and removes from a finding what must not leave the server.
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// errorLead begins the last sentence of a detail, which quotes an error.
+const errorLead = " The commonest error is: "
+
+// urlExtras matches the user info of a URL, and its query and fragment. The first group is the part to keep.
+var urlExtras = regexp.MustCompile(`(?s)(//)[^/?#]*@|[?#].*`)
+
+// describeOnset compares the traces of a group that started in [since, until) with those before. group is nil for all traces.
+func (m *measure) describeOnset(group *Factor, since, until int64) *pb.ChangeFinding {
+	isOwn := func(t *Trace) bool { return group == nil || t.has(group) }
+	sideOf := func(t *Trace) side {
+		return sideIf(isOwn(t) && t.Start >= since && t.Start < until, isOwn(t) && t.Start < since)
+	}
+	f := m.finding("onset", m.rows, sideOf)
+	f.Since = timestamppb.New(time.Unix(0, since))
+	if group != nil {
+		f.Causes = []*pb.RiseCause{{
+			Kind: group.Kind, Name: group.Name, Version: group.Version, Requested: group.Requested, Current: f.Current, Previous: f.Baseline,
+		}}
+		f.Title += ", with the " + causeNames(f.Causes)
+	}
+	before := "before"
+	if f.Baseline.Traces == 0 {
+		f.Baseline = m.finding(f.Kind, m.rows, func(t *Trace) side { return inRestIf(t.Start < since) }).Baseline
+		before = "without it before"
+	}
+	f.Detail = fmt.Sprintf("Since about %s: %s, against %s %s.",
+		f.Since.AsTime().Format("2006-01-02 15:04 MST"), m.text(f.Current), m.text(f.Baseline), before)
+	switch {
+	case m.name == cost:
+		f.Detail += m.describeCachedShare(sideOf)
+	case m.isOutcome():
+		f.Detail += m.describeOutcomes(group, sideOf)
+	case m.score.HasSeveralJudges:
+		f.Detail += " Several versions or models of the judge gave these scores, which may explain the difference."
+	}
+	return f
+}
+
+// describeCachedShare returns a sentence if any input was cached.
+func (m *measure) describeCachedShare(sideOf func(*Trace) side) string {
+	var input, cached [inNeither + 1]float64
+	for _, r := range m.rows {
+		s := sideOf(r.Trace)
+		input[s] += r.InputTokens
+		cached[s] += r.CachedTokens
+	}
+	if cached[inGroup]+cached[inRest] == 0 {
+		return ""
+	}
+	percent := func(s side) float64 { return 100 * min(1, cached[s]/max(1, input[s])) }
+	return fmt.Sprintf(" The cached share of the input went from %.0f%% to %.0f%%.", percent(inRest), percent(inGroup))
+}
+
+// describeOutcomes names the model or tool at which most failures or abandonments began, unless that is the group, and
+// the commonest error.
+func (m *measure) describeOutcomes(group *Factor, sideOf func(*Trace) side) (text string) {
+	origins, errorGroups := map[*Factor]int{}, map[string]int{}
+	count := 0
+	for _, r := range m.rows {
+		if r.shown == 0 || sideOf(r.Trace) != inGroup {
+			continue
+		}
+		count++
+		origins[r.Origin]++
+		errorGroups[r.Error]++
+	}
+	for origin, n := range origins {
+		isNamed := origin != nil && origin.Name != "" && isOneOf(origin.Kind, "model", "tool")
+		if isNamed && origin != group && 2*n > count {
+			text = fmt.Sprintf(" Most %s at the %s %s.", map[string]string{failures: "began", abandoned: "stopped"}[m.name], origin.Kind, origin.Name)
+		}
+	}
+	commonest := ""
+	delete(errorGroups, "")
+	for name, n := range errorGroups {
+		if cmp.Or(cmp.Compare(n, errorGroups[commonest]), cmp.Compare(commonest, name)) > 0 {
+			commonest = name
+		}
+	}
+	if m.name == failures && commonest != "" {
+		text += errorLead + commonest
+	}
+	return text
+}
+
+// Redacted returns a copy of a finding without the text of an error and without trace ids. Of a source's URL, it keeps
+// only the scheme, the host and the path.
+func Redacted(f *pb.ChangeFinding) *pb.ChangeFinding {
+	f = proto.CloneOf(f)
+	f.TraceIds = nil
+	f.Detail, _, _ = strings.Cut(f.Detail, errorLead)
+	for _, c := range f.Causes {
+		if c.Kind != "source" {
+			continue
+		}
+		recorded := strings.TrimSpace(c.Name) // as causeNames shows it
+		c.Name = urlExtras.ReplaceAllString(recorded, "$1")
+		f.Title = strings.ReplaceAll(f.Title, recorded, c.Name)
+		f.Detail = strings.ReplaceAll(f.Detail, recorded, c.Name)
+	}
+	return f
+}

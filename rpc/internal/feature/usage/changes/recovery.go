@@ -1,0 +1,124 @@
+package changes
+
+// This file decides whether the traces of an earlier onset have recovered.
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/stats"
+)
+
+// A recovery leaves at most maxRemainingRise of an onset's rise.
+const maxRemainingRise = 1.0 / 3
+
+// An OpenOnset identifies an onset that a check has found. It has predicates in place of names, so that its owner can
+// store digests.
+type OpenOnset struct {
+	Measure    string
+	OfSessions bool
+	// IsScore is called only for low scores. IsGroup is given the fields of a cause, and is nil for an onset of all traces.
+	IsScore func(name string) bool
+	IsGroup func(kind, name, version string) bool
+	// Baseline and Current are the means of the finding that was made at the time Checked.
+	Since, Checked    time.Time
+	Baseline, Current float64
+}
+
+// An OnsetState is what has become of an onset.
+type OnsetState struct {
+	// Finding is redacted, and describes the traces from the onset to its check. It is nil if they are gone.
+	Finding *pb.ChangeFinding
+	// Recovery is a sentence with the figures that show a recovery, or empty if there is none.
+	Recovery string
+}
+
+// Follow returns the state of an onset at the end of the periods.
+func (p *Periods) Follow(o OpenOnset) (OnsetState, error) {
+	slices.SortFunc(p.Traces, BySession)
+	m := p.measureOf(o)
+	if m == nil {
+		return OnsetState{}, nil
+	}
+	if m.name == lowScores && o.IsGroup != nil && p.Sources != nil && !o.OfSessions {
+		if err := p.readSources(m.rows); err != nil {
+			return OnsetState{}, err
+		}
+	}
+	var group *Factor
+	if o.IsGroup != nil {
+		at := slices.IndexFunc(p.factors, func(f *Factor) bool {
+			return m.isGroup(f) && o.IsGroup(f.Kind, f.Name, f.Version)
+		})
+		if at < 0 {
+			return OnsetState{}, nil
+		}
+		group = p.factors[at]
+	}
+	f := m.describeOnset(group, o.Since.UnixNano(), o.Checked.UnixNano())
+	if f.Current.Traces == 0 {
+		return OnsetState{}, nil
+	}
+	return OnsetState{Finding: Redacted(f), Recovery: m.recovery(o, group)}, nil
+}
+
+// measureOf returns nil if no trace has a value of an onset's measure.
+func (p *Periods) measureOf(o OpenOnset) *measure {
+	if o.Measure == abandoned { // measures leaves it out once few traces are abandoned
+		return p.ofTraces(abandoned, func(t *Trace) (float64, bool) { return indicator(t.Abandoned), true })
+	}
+	for _, m := range p.measures() {
+		if m.name == o.Measure && m.score.OfSessions == o.OfSessions && (m.name != lowScores || o.IsScore(m.score.Name)) {
+			return m
+		}
+	}
+	return nil
+}
+
+// recovery tests the traces since the check, and each stretch of them, against those from the onset to the check. It
+// describes the longest that has recovered. The rest of the past is no baseline, because a lasting fault becomes part of it.
+func (m *measure) recovery(o OpenOnset, group *Factor) string {
+	rows, checked := m.testedRows(), o.Checked.UnixNano()
+	isOwn := func(t *Trace) bool { return group == nil || t.has(group) }
+	isDuring := func(t *Trace) bool { return t.Start >= o.Since.UnixNano() && t.Start < checked }
+	starts := []int64{checked}
+	for stretch := range slices.Backward(stretchHours[:]) {
+		if start := m.periods.stretchStart(stretch); start > checked {
+			starts = append(starts, start)
+		}
+	}
+	for _, start := range starts {
+		isTested, wording := isOwn, "Now %s."
+		if group != nil && group.isWithdrawn(rows, isDuring, start) {
+			isTested = group.isPeer
+			wording = "It is no longer in use. Without it: %s."
+		}
+		sideOf := func(t *Trace) side { return sideIf(t.Start >= start && isTested(t), isDuring(t) && isOwn(t)) }
+		recent, during := samples(limitSessions(rows, sideOf), sideOf, plain)
+		figures := m.finding("", rows, sideOf).Current
+		hasFallen := meanOf(figures)-o.Baseline <= maxRemainingRise*(o.Current-o.Baseline)
+		if recent.Clusters >= minTraces && hasFallen && stats.Higher(during, recent) <= onsetLevel {
+			return fmt.Sprintf(wording, m.text(figures))
+		}
+	}
+	return ""
+}
+
+// isPeer reports whether a trace has a factor, or another that can replace it.
+func (f *Factor) isPeer(t *Trace) bool { return f.Family == nil || t.has(f.Family) }
+
+// isWithdrawn reports whether a version or source has no trace from start on, although its share during the onset
+// predicts minTraces sessions. Models and tools are left out, because many are used only at certain hours.
+func (f *Factor) isWithdrawn(rows []row, isDuring func(*Trace) bool, start int64) bool {
+	isUsed := slices.ContainsFunc(rows, func(r row) bool { return r.Start >= start && r.has(f) })
+	if isUsed || isOneOf(f.Kind, "model", "tool") {
+		return false
+	}
+	own, _ := samples(rows, func(t *Trace) side { return inGroupIf(isDuring(t) && t.has(f)) }, plain)
+	recent, during := samples(rows, func(t *Trace) side {
+		return sideIf(f.isPeer(t) && t.Start >= start, f.isPeer(t) && isDuring(t))
+	}, plain)
+	return own.Clusters*recent.Clusters >= minTraces*max(1, during.Clusters)
+}
