@@ -250,6 +250,25 @@ func TestACorrectedClockExpiresNoSessionEarly(t *testing.T) {
 	}
 }
 
+func TestACorrectedClockArchivesNoSessionEarly(t *testing.T) {
+	t.Parallel()
+	a := start(t)
+	a.policy(&pb.RetentionPolicy{Name: "month", Days: 30})
+	a.under("month")
+	correct := a.Now
+	a.Now = correct.AddDate(2, 0, 0)
+	a.under("month")
+	if err := a.Service.Graph().Tick(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	a.Now = correct.Add(2 * time.Hour)
+	for idle, want := range map[time.Duration]int{24 * time.Hour: 0, time.Hour: 1, 0: 2} {
+		if ids, _, err := a.Service.Graph().Idle(t.Context(), graph.Place{}, idle); len(ids) != want || err != nil {
+			t.Errorf("%d sessions have been idle for %v (%v), want %d", len(ids), idle, err, want)
+		}
+	}
+}
+
 func TestAProposedPolicyListsWhatSettingItMakesDue(t *testing.T) {
 	t.Parallel()
 	a := start(t)

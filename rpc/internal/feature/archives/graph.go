@@ -316,7 +316,11 @@ func (g Graph) Tick(ctx context.Context) error {
 // Idle lists the sessions that have had no write for a duration, oldest first.
 func (g Graph) Idle(ctx context.Context, after graph.Place, since time.Duration) (ids []string, next graph.Place, err error) {
 	next, err = g.scanOldestSessions(ctx, after, func(st *txn.Snapshot, e graph.Entry) (taken, end bool, err error) {
-		idle, err := isIdle(st.Graph, e.Position, st.System().Instant-int64(since))
+		before := g.sweepTime(st) - int64(since)
+		if since == 0 { // every session, even one that was written while the commit timestamp is ahead
+			before = st.System().Instant
+		}
+		idle, err := isIdle(st.Graph, e.Position, before)
 		if err != nil || !idle {
 			return false, false, err
 		}
