@@ -143,9 +143,11 @@ func (r Restore) rows(folder identity.Folder, meta identity.Meta, method string)
 		{Suffrage: raft.Voter, ID: raft.ServerID(meta.NodeID), Address: raft.ServerAddress(meta.NodeID)},
 	}})
 	done.System = *sys
-	kept := jobs.DutyState(jobs.ArchiveDeletion, logpb.JobMode_JOB_MODE_PAUSED)
-	kept.Change = sys.Commands
-	batch.PutJob(kept)
+	for _, name := range jobs.PausedAfterRestore() {
+		state := jobs.DutyState(name, logpb.JobMode_JOB_MODE_PAUSED)
+		state.Change = sys.Commands
+		batch.PutJob(state)
+	}
 	if err := batch.Commit(); err != nil {
 		return done, err
 	}

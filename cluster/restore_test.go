@@ -81,8 +81,13 @@ func TestARestoredFolderIsThatOfANewCluster(t *testing.T) {
 	snap := n.Machine().Store().Snapshot()
 	all, err := snap.Jobs()
 	snap.Close()
-	if err != nil || len(all) != 1 || all[0].Name != jobs.ArchiveDeletion || all[0].Mode != logpb.JobMode_JOB_MODE_PAUSED {
-		t.Errorf("archives of the source may be deleted: %v, %v", all, err)
+	if err != nil || len(all) != 2 {
+		t.Fatalf("job states: %v, %v", all, err)
+	}
+	for i, name := range []string{jobs.Alerts, jobs.ArchiveDeletion} {
+		if all[i].Name != name || all[i].Mode != logpb.JobMode_JOB_MODE_PAUSED {
+			t.Errorf("got the job state %v, want %s paused", all[i], name)
+		}
 	}
 	wantSessions(t, n, 20)
 	fill(t, n, 20, 40)

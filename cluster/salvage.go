@@ -187,7 +187,7 @@ func (s *salvage) failClosed(rows *store.Store, entriesLost bool) error {
 			batch.PutAPIKey(key)
 		}
 	}
-	s.done.Paused = []string{jobs.ArchiveDeletion} // as after any restore
+	s.done.Paused = jobs.PausedAfterRestore()
 	if len(s.done.Warnings) > 0 {
 		s.done.Paused = append(s.done.Paused, "retention", "archival", "extraction")
 	}

@@ -9,7 +9,7 @@ import (
 
 // FeatureLevel is the highest level of replicated state that this program can apply (docs/internals/decisions.md, D1).
 // Levels 1 to 6 are released and frozen (testdata/levels). An addition needs level 7.
-const FeatureLevel = 6
+const FeatureLevel = 7
 
 // isProbe and probe belong to the simulated next release of the upgrade tests (level_next.go). This one has no probe.
 func isProbe(*logpb.Command) bool { return false }

@@ -259,7 +259,7 @@ func (a *applier) dispatchForTenant(c *logpb.Command) (Result, error) {
 	}
 	total, err := a.batch.AddStoredBytes(tenantOf(c), grown)
 	exceedsQuota := grown > 0 && t.MaxStoredBytes > 0 && total > t.MaxStoredBytes
-	if err == nil && exceedsQuota && writesRecords(c) {
+	if err == nil && exceedsQuota && writesRecords(c) && !writesOnlyAlerts(c) {
 		err = &graph.Error{Kind: graph.Exhausted, Reason: reasonByteQuota, ResourceType: "tenant", ResourceName: t.Name, Message: fmt.Sprintf(
 			"quota stored_bytes exceeded: tenant %s stores %d of %d bytes, and this write adds %d; delete or archive data, or have the quota raised",
 			t.Name, total-grown, t.MaxStoredBytes, grown)}
@@ -305,6 +305,16 @@ func writesRecords(c *logpb.Command) bool {
 	writes := c.GetWriteRecords().GetWrites()
 	return len(writes) == 0 || slices.ContainsFunc(writes, func(w *logpb.RecordWrite) bool {
 		return w.GetDelete() == "" && w.GetCreate().GetType() != pb.NodeType_NODE_TYPE_FORGOTTEN // that is part of a deletion
+	})
+}
+
+// writesOnlyAlerts reports whether a command stores nothing but alerts. The quota does not refuse those, because a full
+// tenant stops recording, and an alert must report that.
+func writesOnlyAlerts(c *logpb.Command) bool {
+	writes := c.GetWriteRecords().GetWrites()
+	return len(writes) > 0 && !slices.ContainsFunc(writes, func(w *logpb.RecordWrite) bool {
+		isAlert := w.GetCreate().GetType() == pb.NodeType_NODE_TYPE_ALERT || w.GetReplace().GetType() == pb.NodeType_NODE_TYPE_ALERT
+		return !isAlert && w.GetDelete() == ""
 	})
 }
 

@@ -45,6 +45,9 @@ func (c *Change) DeleteNode(id string, cascade bool) error {
 	if n.Type == scoreRule && c.Credential != "" { // that needs the role admin
 		return invalid("node_id", "%s is a score rule: use ScoreService.DeleteRule", id)
 	}
+	if n.Type == alert && c.Credential != "" { // or any writer could withhold its message
+		return invalid("node_id", "%s is an alert, which the server deletes after its end", id)
+	}
 	if n.Type == quarantine && c.Credential != "" { // or any writer could lift it
 		return invalid("node_id", "%s is a source quarantine: use QuarantineService.Delete", id)
 	}

@@ -43,6 +43,7 @@ var recordKinds = []recordKind{
 	{foldedDigests, "folded_digests", inTenant},
 	{scoreDefinition, "score_definition", inTenant},
 	{scoreRule, "score_rule", inTenant},
+	{alert, "alert", inTenant},
 }
 
 // typesPlaced returns the types of recordKinds that have one of the placements.

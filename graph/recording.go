@@ -32,6 +32,7 @@ const (
 	foldedDigests    = pb.NodeType_NODE_TYPE_FOLDED_DIGESTS
 	scoreDefinition  = pb.NodeType_NODE_TYPE_SCORE_DEFINITION
 	scoreRule        = pb.NodeType_NODE_TYPE_SCORE_RULE
+	alert            = pb.NodeType_NODE_TYPE_ALERT
 )
 
 var hiddenTypes = append([]pb.NodeType{

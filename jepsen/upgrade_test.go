@@ -167,7 +167,7 @@ func TestRollingUpgradeAndBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	first.Use(u.old)
-	if err := first.Start(ctx); !errors.Is(err, cluster.ErrExited) || !strings.Contains(first.Logs(), "feature level 7, this release knows 6") {
+	if err := first.Start(ctx); !errors.Is(err, cluster.ErrExited) || !strings.Contains(first.Logs(), "feature level 8, this release knows 7") {
 		t.Errorf("the old release after the upgrade was finalized: %v, want that it says why it does not start\n%s", err, first.Logs())
 	}
 	if err := first.Kill(); err != nil { // it has ended, and is forgotten with this

@@ -104,7 +104,7 @@ func shortName(fullMethod string) string {
 // unprefixedServices are the services whose methods have short names without the service's name.
 var unprefixedServices = []string{
 	"MemoryGraphService/", "GraphTransferService/", "CallService/", "ProvenanceService/", "UsageService/",
-	"TraceService/", "SenderService/",
+	"TraceService/", "SenderService/", "AlertService/",
 }
 
 // isRead reports whether a unary call changes nothing, so that its reply may be refused.

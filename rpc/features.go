@@ -24,6 +24,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/admin"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/alert"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/auditlog"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
@@ -113,6 +114,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterDatasetServiceServer(services, &dataset.Service{Graph: e, Lists: totals, Erasures: remembered})
 	graphgrpc.RegisterPromptCacheServiceServer(services, &promptcache.Service{Graph: e, Usage: totals})
 	graphgrpc.RegisterUsageServiceServer(services, totals)
+	graphgrpc.RegisterAlertServiceServer(services, &alert.Service{Engine: e})
 	s.usageGauges = &usage.Collector{Engine: e, Service: totals}
 	s.metrics.Registry().MustRegister(s.usageGauges)
 	s.sessionIndex = totals.OpenSessions

@@ -14,6 +14,8 @@ var methodRoles = map[string]auth.Role{
 	"/grpc.health.v1.Health/Watch":                                    auth.None,
 	"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo":       auth.Reader,
 	"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo":  auth.Reader,
+	"/llm.memory.graph.v1.AlertService/ListAlerts":                    auth.Reader,
+	"/llm.memory.graph.v1.AlertService/TestAlert":                     auth.Operator,
 	"/llm.memory.graph.v1.ArchiveService/Archive":                     auth.Admin,
 	"/llm.memory.graph.v1.ArchiveService/ArchiveIdle":                 auth.Admin,
 	"/llm.memory.graph.v1.ArchiveService/Delete":                      auth.Admin,
@@ -188,6 +190,8 @@ var methodRoles = map[string]auth.Role{
 
 // auditModes is the column "audit".
 var auditModes = map[string]auditMode{
+	"/llm.memory.graph.v1.AlertService/ListAlerts":                auditRead,
+	"/llm.memory.graph.v1.AlertService/TestAlert":                 auditAct,
 	"/llm.memory.graph.v1.ArchiveService/Archive":                 auditAct,
 	"/llm.memory.graph.v1.ArchiveService/ArchiveIdle":             auditAct,
 	"/llm.memory.graph.v1.ArchiveService/Delete":                  auditAct,

@@ -26,6 +26,13 @@ type Duty struct {
 // original cluster may still be running and need them.
 const ArchiveDeletion = "archive-deletion"
 
+// Alerts is the duty that reports regressions. It starts paused after a restore, because a test copy receives no
+// traffic and would report every tenant as silent.
+const Alerts = "alerts"
+
+// PausedAfterRestore returns the duties that a restored cluster starts with paused.
+func PausedAfterRestore() []string { return []string{Alerts, ArchiveDeletion} }
+
 // Erasure is the duty that advances erasures.
 const Erasure = "erasure"
 

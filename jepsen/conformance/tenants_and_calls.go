@@ -83,7 +83,16 @@ func tenantAndCallCases() []Case {
 				graphgrpc.TraceService_PutMedia_FullMethodName, graphgrpc.TraceService_GetMedia_FullMethodName}},
 		{Name: "a_tenant_names_its_own_attributes", Section: "otlp", Run: ownAliases,
 			Calls: []string{graphgrpc.TraceService_GetAliases_FullMethodName, graphgrpc.TraceService_SetAliases_FullMethodName}},
+		{Name: "a_new_tenant_has_no_alerts", Section: "otlp", Run: noAlerts,
+			Calls: []string{graphgrpc.AlertService_ListAlerts_FullMethodName, graphgrpc.AlertService_TestAlert_FullMethodName}},
 	}
+}
+
+func noAlerts(t *testing.T, e *Env) {
+	ctx, _ := e.newTenant(t)
+	alerts := graphgrpc.NewAlertServiceClient(e.Conn)
+	wantEqual(t, "alerts", 0, len(must(alerts.ListAlerts(ctx, &graphpb.ListAlertsRequest{}))(t).GetAlerts()))
+	refusal(alerts.TestAlert(t.Context(), &graphpb.TestAlertRequest{}))(t, codes.FailedPrecondition) // there is no webhook
 }
 
 func ownAliases(t *testing.T, e *Env) {

@@ -185,6 +185,8 @@ http:
     - {selector: llm.memory.graph.v1.TraceService.PutMedia, post: "/v1/media", body: "*"}
     - {selector: llm.memory.graph.v1.TraceService.GetMedia, get: "/v1/media/{media_id}"}
     - {selector: llm.memory.graph.v1.SenderService.ListSenders, get: "/v1/senders"}
+    - {selector: llm.memory.graph.v1.AlertService.ListAlerts, get: "/v1/alerts"}
+    - {selector: llm.memory.graph.v1.AlertService.TestAlert, post: "/v1/alerts:test", body: "*"}
     - {selector: llm.memory.graph.v1.TraceService.GetAliases, get: "/v1/aliases"}
     - {selector: llm.memory.graph.v1.TraceService.SetAliases, post: "/v1/aliases", body: "*"}
     - {selector: llm.memory.graph.v1.CallService.GetContext, get: "/v1/responses/{response_id}/context"}

@@ -3,6 +3,7 @@
 package client
 
 var kinds = map[string]kind{
+	"/llm.memory.graph.v1.AlertService/ListAlerts":                reads,
 	"/llm.memory.graph.v1.ArchiveService/List":                    reads,
 	"/llm.memory.graph.v1.ArchiveService/ListDue":                 reads,
 	"/llm.memory.graph.v1.ArchiveService/ListPolicies":            reads,

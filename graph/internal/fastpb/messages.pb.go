@@ -121,6 +121,8 @@ func appendAny(b []byte, m any) ([]byte, bool) {
 		return appendScoreRuleCheckpoint(b, m), true
 	case *v1.ScoreRuleStatus:
 		return appendScoreRuleStatus(b, m), true
+	case *v1.StoredAlert:
+		return appendStoredAlert(b, m), true
 	case *v1.Ownership:
 		return appendOwnership(b, m), true
 	case *v1.ArchivedNode:
@@ -417,6 +419,8 @@ func sizeAny(s *sizer, m any) int {
 		return sizeScoreRuleCheckpoint(s, m)
 	case *v1.ScoreRuleStatus:
 		return sizeScoreRuleStatus(s, m)
+	case *v1.StoredAlert:
+		return sizeStoredAlert(s, m)
 	case *v1.Ownership:
 		return sizeOwnership(s, m)
 	case *v1.ArchivedNode:
@@ -658,6 +662,8 @@ func decodeAny(d *decoder, m any) {
 		decodeScoreRuleCheckpoint(d, d.end, m)
 	case *v1.ScoreRuleStatus:
 		decodeScoreRuleStatus(d, d.end, m)
+	case *v1.StoredAlert:
+		decodeStoredAlert(d, d.end, m)
 	case *v1.Ownership:
 		decodeOwnership(d, d.end, m)
 	case *v1.ArchivedNode:
@@ -1304,6 +1310,10 @@ func appendRecording(b []byte, m *v1.Recording) []byte {
 	if w, _ := m.Kind.(*v1.Recording_ScoreRule); w != nil {
 		v := w.ScoreRule
 		b = putMessage(putVarint(b, 1242), v, appendStoredScoreRule)
+	}
+	if w, _ := m.Kind.(*v1.Recording_Alert); w != nil {
+		v := w.Alert
+		b = putMessage(putVarint(b, 1250), v, appendStoredAlert)
 	}
 	if v := m.Ownership; v != nil {
 		b = putMessage(putVarint(b, 1274), v, appendOwnership)
@@ -2648,6 +2658,46 @@ func appendScoreRuleStatus(b []byte, m *v1.ScoreRuleStatus) []byte {
 	}
 	if v := m.SkipReason; len(v) > 0 {
 		b = putString(putVarint(b, 98), v)
+	}
+	return b
+}
+
+func appendStoredAlert(b []byte, m *v1.StoredAlert) []byte {
+	if m == nil {
+		return b
+	}
+	if v := m.Measure; len(v) > 0 {
+		b = putString(putVarint(b, 10), v)
+	}
+	if v := m.TopicDigest; len(v) > 0 {
+		b = putBytes(putVarint(b, 18), v)
+	}
+	if v := m.GroupDigest; len(v) > 0 {
+		b = putBytes(putVarint(b, 26), v)
+	}
+	if v := m.CheckedAt; v != nil {
+		b = putMessage(putVarint(b, 34), v, appendTimestamp)
+	}
+	if v := m.Since; v != nil {
+		b = putMessage(putVarint(b, 42), v, appendTimestamp)
+	}
+	if v := m.BaselineMean; !isPositiveZero(v) {
+		b = putDouble(putVarint(b, 49), v)
+	}
+	if v := m.Mean; !isPositiveZero(v) {
+		b = putDouble(putVarint(b, 57), v)
+	}
+	if v := m.Status; len(v) > 0 {
+		b = putString(putVarint(b, 66), v)
+	}
+	if v := m.EndedAt; v != nil {
+		b = putMessage(putVarint(b, 74), v, appendTimestamp)
+	}
+	for _, v := range m.Unsent {
+		b = putString(putVarint(b, 82), v)
+	}
+	if v := m.OfSessions; v {
+		b = putBool(putVarint(b, 88), v)
 	}
 	return b
 }
@@ -6184,6 +6234,10 @@ func sizeRecording(s *sizer, m *v1.Recording) (n int) {
 		v := w.ScoreRule
 		n += 2 + delimited(sizeStoredScoreRule(s, v))
 	}
+	if w, _ := m.Kind.(*v1.Recording_Alert); w != nil {
+		v := w.Alert
+		n += 2 + delimited(sizeStoredAlert(s, v))
+	}
 	if v := m.Ownership; v != nil {
 		n += 2 + delimited(sizeOwnership(s, v))
 	}
@@ -6333,6 +6387,9 @@ func decodeRecording(d *decoder, outerEnd int, m *v1.Recording) *v1.Recording {
 		case 1242:
 			d.require(m.Kind == nil)
 			m.Kind = &v1.Recording_ScoreRule{ScoreRule: decodeStoredScoreRule(d, d.enter(), new(v1.StoredScoreRule))}
+		case 1250:
+			d.require(m.Kind == nil)
+			m.Kind = &v1.Recording_Alert{Alert: decodeStoredAlert(d, d.enter(), new(v1.StoredAlert))}
 		case 1274:
 			d.require(m.Ownership == nil)
 			m.Ownership = decodeOwnership(d, d.enter(), new(v1.Ownership))
@@ -8885,6 +8942,85 @@ func decodeScoreRuleStatus(d *decoder, outerEnd int, m *v1.ScoreRuleStatus) *v1.
 			m.Failing = d.readBool()
 		case 98:
 			m.SkipReason = d.readString()
+		default:
+			d.fail()
+		}
+	}
+	d.leave(outerEnd)
+	return m
+}
+
+func sizeStoredAlert(s *sizer, m *v1.StoredAlert) (n int) {
+	if m == nil {
+		return 0
+	}
+	s.requireKnown(m)
+	if v := m.Measure; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.TopicDigest; len(v) > 0 {
+		n += 1 + s.ofBytes(v)
+	}
+	if v := m.GroupDigest; len(v) > 0 {
+		n += 1 + s.ofBytes(v)
+	}
+	if v := m.CheckedAt; v != nil {
+		n += 1 + delimited(sizeTimestamp(s, v))
+	}
+	if v := m.Since; v != nil {
+		n += 1 + delimited(sizeTimestamp(s, v))
+	}
+	if v := m.BaselineMean; !isPositiveZero(v) {
+		n += 1 + s.ofDouble(v)
+	}
+	if v := m.Mean; !isPositiveZero(v) {
+		n += 1 + s.ofDouble(v)
+	}
+	if v := m.Status; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.EndedAt; v != nil {
+		n += 1 + delimited(sizeTimestamp(s, v))
+	}
+	for _, v := range m.Unsent {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.OfSessions; v {
+		n += 1 + s.ofBool(v)
+	}
+	return n
+}
+
+func decodeStoredAlert(d *decoder, outerEnd int, m *v1.StoredAlert) *v1.StoredAlert {
+	for d.more() {
+		switch d.readVarint() {
+		case 10:
+			m.Measure = d.readString()
+		case 18:
+			m.TopicDigest = d.readBytes()
+			d.require(len(m.TopicDigest) > 0)
+		case 26:
+			m.GroupDigest = d.readBytes()
+			d.require(len(m.GroupDigest) > 0)
+		case 34:
+			d.require(m.CheckedAt == nil)
+			m.CheckedAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
+		case 42:
+			d.require(m.Since == nil)
+			m.Since = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
+		case 49:
+			m.BaselineMean = d.readDouble()
+		case 57:
+			m.Mean = d.readDouble()
+		case 66:
+			m.Status = d.readString()
+		case 74:
+			d.require(m.EndedAt == nil)
+			m.EndedAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
+		case 82:
+			m.Unsent = append(m.Unsent, d.readString())
+		case 88:
+			m.OfSessions = d.readBool()
 		default:
 			d.fail()
 		}

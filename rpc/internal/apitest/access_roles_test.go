@@ -77,7 +77,7 @@ func specifiedRole(method string) auth.Role {
 		{auth.Reader, `SearchService/.*`},
 		{auth.Writer, `MemoryGraphService/.*|CallService/Record(Calls?|Aside)|(Trace|Logs|Metrics)Service/Export`},
 		{auth.Admin, `(GraphTransfer|Archive|Erasure|Key|Quarantine)Service/.*|TenantService/Usage|AuditService/List|UsageService/UpdatePrices`},
-		{auth.Reader, `TraceService/GetAliases|SenderService/ListSenders`},
+		{auth.Reader, `TraceService/GetAliases|SenderService/ListSenders|AlertService/ListAlerts`},
 		{auth.Admin, `TraceService/SetAliases|ScoreService/(SetDefinition|DeleteDefinition|FoldLabel|SetRule|ListRules|DeleteRule)`},
 	} {
 		if regexp.MustCompile(`(` + rule.pattern + `)$`).MatchString(method) {

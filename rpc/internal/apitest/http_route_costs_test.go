@@ -111,7 +111,7 @@ var (
 	pathVariable = regexp.MustCompile(`\{[^}]+\}`)
 	// These administer the server, never end, or wait for an outside service.
 	unmeasuredRoutes = regexp.MustCompile(
-		`/(cluster|plugins|keys|tenants|audit|backups|registry|retention|archive|restore|hold|erasures|erasure-key|encryption|events|extract)` +
+		`/(cluster|plugins|keys|tenants|audit|backups|registry|retention|archive|restore|hold|erasures|erasure-key|encryption|events|extract|alerts)` +
 			`|/score-labels:fold`) // it needs what retention leaves
 )
 

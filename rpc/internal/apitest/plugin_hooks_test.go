@@ -98,6 +98,7 @@ var unseen = map[string]string{
 	"reads or lifts a source quarantine":                "QuarantineGet QuarantineList QuarantineCheck QuarantineDelete",
 	"removes a definition, or a label from totals":      "ScoreDeleteDefinition ScoreFoldLabel",
 	"lists or removes score rules":                      "ScoreListRules ScoreDeleteRule",
+	"is about alerts":                                   "ListAlerts TestAlert",
 	"is about an index":                                 "SearchStatus",
 	"is about counts of ingestion":                      "ListSenders ExportMetrics",
 	"moves what has passed plugins when it was written": "ArchiveArchive ArchiveArchiveIdle ArchiveVerify ArchiveRekey ArchiveRestore ArchiveShow ArchiveList ArchiveDelete",

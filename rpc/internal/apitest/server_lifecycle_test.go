@@ -111,6 +111,7 @@ func TestReflection(t *testing.T) {
 	}
 	want := []string{
 		"grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection",
+		"llm.memory.graph.v1.AlertService",
 		"llm.memory.graph.v1.ArchiveService", "llm.memory.graph.v1.AuditService", "llm.memory.graph.v1.BackupService", "llm.memory.graph.v1.CallService",
 		"llm.memory.graph.v1.CheckpointService",
 		"llm.memory.graph.v1.DatasetService",

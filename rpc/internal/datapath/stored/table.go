@@ -39,6 +39,7 @@ const (
 	FoldedType     = pb.NodeType_NODE_TYPE_FOLDED_DIGESTS
 	DefinitionType = pb.NodeType_NODE_TYPE_SCORE_DEFINITION
 	ScoreRuleType  = pb.NodeType_NODE_TYPE_SCORE_RULE
+	AlertType      = pb.NodeType_NODE_TYPE_ALERT
 )
 
 // originIDs are the identifiers of a record that has an origin.
@@ -202,6 +203,10 @@ var kinds = []*Kind{{
 	Identifiers: paths("recording.score_rule.{name,judge,model,checkpoint.finished} " +
 		"recording.score_rule.checkpoint.status.{traces,currency,last_error,skip_reason}" + originIDs),
 	Opaque: paths("recording.{keys,subject_digests} recording.score_rule.checkpoint.failed"),
+}, {
+	Type: AlertType, Owner: Server, Subjects: NoSubjects, Screening: EachText,
+	Identifiers: paths("recording.alert.{measure,status,unsent}"),
+	Opaque:      paths("recording.keys recording.alert.{topic_digest,group_digest}"),
 }, {
 	Type: DefinitionType, Owner: Standalone, Subjects: NoSubjects, Screening: EachText,
 	Text:        paths("recording.score_definition.{description,labels.label}"),

@@ -92,6 +92,9 @@ const ServiceLevel = 6
 // OutcomeLevel is the feature level of the outcomes paused and abandoned. Below it, the sender's status decides.
 const OutcomeLevel = 6
 
+// AlertLevel is the feature level of alerts.
+const AlertLevel = 7
+
 // RequireLevel refuses an action unless the cluster has a feature level. action is the subject of the message. This
 // node may lag, so it waits for a read index before it refuses.
 func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) error {

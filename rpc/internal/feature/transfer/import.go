@@ -229,6 +229,9 @@ func CheckImport(req *pb.ImportRequest) error {
 		if n.GetRecording().GetScoreRule() != nil { // a file must not make the server spend
 			return graph.Invalidf(txn.At("nodes", i), "is a score rule, which cannot be imported: use `score watch`")
 		}
+		if n.GetRecording().GetAlert() != nil { // a file must not make the server send a message
+			return graph.Invalidf(txn.At("nodes", i), "is an alert, which cannot be imported")
+		}
 	}
 	if isLongImport(req) {
 		return checkLongImport(req.Nodes[0])

@@ -107,6 +107,8 @@ const (
 	NodeType_NODE_TYPE_SCORE_DEFINITION NodeType = 130
 	// A rule of ScoreService, in recording.score_rule. It belongs to no session, is not exported, and needs feature level 6.
 	NodeType_NODE_TYPE_SCORE_RULE NodeType = 132
+	// An alert of AlertService, in recording.alert. It belongs to no session, is not exported, and needs feature level 7.
+	NodeType_NODE_TYPE_ALERT NodeType = 133
 )
 
 // Enum value maps for NodeType.
@@ -144,6 +146,7 @@ var (
 		129: "NODE_TYPE_FOLDED_DIGESTS",
 		130: "NODE_TYPE_SCORE_DEFINITION",
 		132: "NODE_TYPE_SCORE_RULE",
+		133: "NODE_TYPE_ALERT",
 	}
 	NodeType_value = map[string]int32{
 		"NODE_TYPE_UNSPECIFIED":       0,
@@ -178,6 +181,7 @@ var (
 		"NODE_TYPE_FOLDED_DIGESTS":    129,
 		"NODE_TYPE_SCORE_DEFINITION":  130,
 		"NODE_TYPE_SCORE_RULE":        132,
+		"NODE_TYPE_ALERT":             133,
 	}
 )
 
@@ -4575,6 +4579,7 @@ type Recording struct {
 	//	*Recording_FoldedDigests
 	//	*Recording_ScoreDefinition
 	//	*Recording_ScoreRule
+	//	*Recording_Alert
 	Kind isRecording_Kind `protobuf_oneof:"kind"`
 	// Of a record outside sessions, and in an export also of a session. Only exports return it. Needs feature level 4.
 	Ownership *Ownership `protobuf:"bytes,159,opt,name=ownership,proto3" json:"ownership,omitempty"`
@@ -4998,6 +5003,15 @@ func (x *Recording) GetScoreRule() *StoredScoreRule {
 	return nil
 }
 
+func (x *Recording) GetAlert() *StoredAlert {
+	if x != nil {
+		if x, ok := x.Kind.(*Recording_Alert); ok {
+			return x.Alert
+		}
+	}
+	return nil
+}
+
 func (x *Recording) GetOwnership() *Ownership {
 	if x != nil {
 		return x.Ownership
@@ -5108,6 +5122,10 @@ type Recording_ScoreRule struct {
 	ScoreRule *StoredScoreRule `protobuf:"bytes,155,opt,name=score_rule,json=scoreRule,proto3,oneof"`
 }
 
+type Recording_Alert struct {
+	Alert *StoredAlert `protobuf:"bytes,156,opt,name=alert,proto3,oneof"`
+}
+
 func (*Recording_Extraction) isRecording_Kind() {}
 
 func (*Recording_ExtractionBudget) isRecording_Kind() {}
@@ -5139,6 +5157,8 @@ func (*Recording_FoldedDigests) isRecording_Kind() {}
 func (*Recording_ScoreDefinition) isRecording_Kind() {}
 
 func (*Recording_ScoreRule) isRecording_Kind() {}
+
+func (*Recording_Alert) isRecording_Kind() {}
 
 // Rollover is the place of a session among those of one conversation.
 type Rollover struct {
@@ -8455,6 +8475,135 @@ func (x *Ownership) GetReaderDigests() [][]byte {
 	return nil
 }
 
+// The stored form of Alert, whose id is that of the node. It has no name, so an erasure has nothing to remove.
+type StoredAlert struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Measure string                 `protobuf:"bytes,1,opt,name=measure,proto3" json:"measure,omitempty"`
+	// A keyed digest of the measure with its score, or of what is silent. At most one open alert has it.
+	TopicDigest []byte `protobuf:"bytes,2,opt,name=topic_digest,json=topicDigest,proto3" json:"topic_digest,omitempty"`
+	// A keyed digest of the model, tool, version or source whose traces are worse. Empty for all traces.
+	GroupDigest  []byte                 `protobuf:"bytes,3,opt,name=group_digest,json=groupDigest,proto3" json:"group_digest,omitempty"`
+	CheckedAt    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=checked_at,json=checkedAt,proto3" json:"checked_at,omitempty"`
+	Since        *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
+	BaselineMean float64                `protobuf:"fixed64,6,opt,name=baseline_mean,json=baselineMean,proto3" json:"baseline_mean,omitempty"`
+	Mean         float64                `protobuf:"fixed64,7,opt,name=mean,proto3" json:"mean,omitempty"`
+	Status       string                 `protobuf:"bytes,8,opt,name=status,proto3" json:"status,omitempty"`
+	EndedAt      *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
+	// The statuses whose messages the webhook has not yet accepted, oldest first.
+	Unsent []string `protobuf:"bytes,10,rep,name=unsent,proto3" json:"unsent,omitempty"`
+	// As in ChangeFinding.
+	OfSessions    bool `protobuf:"varint,11,opt,name=of_sessions,json=ofSessions,proto3" json:"of_sessions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredAlert) Reset() {
+	*x = StoredAlert{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredAlert) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredAlert) ProtoMessage() {}
+
+func (x *StoredAlert) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredAlert.ProtoReflect.Descriptor instead.
+func (*StoredAlert) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *StoredAlert) GetMeasure() string {
+	if x != nil {
+		return x.Measure
+	}
+	return ""
+}
+
+func (x *StoredAlert) GetTopicDigest() []byte {
+	if x != nil {
+		return x.TopicDigest
+	}
+	return nil
+}
+
+func (x *StoredAlert) GetGroupDigest() []byte {
+	if x != nil {
+		return x.GroupDigest
+	}
+	return nil
+}
+
+func (x *StoredAlert) GetCheckedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CheckedAt
+	}
+	return nil
+}
+
+func (x *StoredAlert) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *StoredAlert) GetBaselineMean() float64 {
+	if x != nil {
+		return x.BaselineMean
+	}
+	return 0
+}
+
+func (x *StoredAlert) GetMean() float64 {
+	if x != nil {
+		return x.Mean
+	}
+	return 0
+}
+
+func (x *StoredAlert) GetStatus() string {
+	if x != nil {
+		return x.Status
+	}
+	return ""
+}
+
+func (x *StoredAlert) GetEndedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndedAt
+	}
+	return nil
+}
+
+func (x *StoredAlert) GetUnsent() []string {
+	if x != nil {
+		return x.Unsent
+	}
+	return nil
+}
+
+func (x *StoredAlert) GetOfSessions() bool {
+	if x != nil {
+		return x.OfSessions
+	}
+	return false
+}
+
 // The stored form of ScoreRule.
 type StoredScoreRule struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -8475,7 +8624,7 @@ type StoredScoreRule struct {
 
 func (x *StoredScoreRule) Reset() {
 	*x = StoredScoreRule{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8487,7 +8636,7 @@ func (x *StoredScoreRule) String() string {
 func (*StoredScoreRule) ProtoMessage() {}
 
 func (x *StoredScoreRule) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8500,7 +8649,7 @@ func (x *StoredScoreRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredScoreRule.ProtoReflect.Descriptor instead.
 func (*StoredScoreRule) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{85}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *StoredScoreRule) GetName() string {
@@ -8588,7 +8737,7 @@ type ScoreRuleCheckpoint struct {
 
 func (x *ScoreRuleCheckpoint) Reset() {
 	*x = ScoreRuleCheckpoint{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8600,7 +8749,7 @@ func (x *ScoreRuleCheckpoint) String() string {
 func (*ScoreRuleCheckpoint) ProtoMessage() {}
 
 func (x *ScoreRuleCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8613,7 +8762,7 @@ func (x *ScoreRuleCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScoreRuleCheckpoint.ProtoReflect.Descriptor instead.
 func (*ScoreRuleCheckpoint) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{86}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ScoreRuleCheckpoint) GetCursor() *timestamppb.Timestamp {
@@ -8671,7 +8820,7 @@ type ScoreRuleStatus struct {
 
 func (x *ScoreRuleStatus) Reset() {
 	*x = ScoreRuleStatus{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[87]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8683,7 +8832,7 @@ func (x *ScoreRuleStatus) String() string {
 func (*ScoreRuleStatus) ProtoMessage() {}
 
 func (x *ScoreRuleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[87]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8696,7 +8845,7 @@ func (x *ScoreRuleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScoreRuleStatus.ProtoReflect.Descriptor instead.
 func (*ScoreRuleStatus) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{87}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ScoreRuleStatus) GetBacklog() int64 {
@@ -9205,7 +9354,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\a \x01(\x03R\x11requestsPerSecond\"4\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xbb\x15\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xf6\x15\n" +
 	"\tRecording\x12\x1a\n" +
 	"\bunstated\x18\x01 \x03(\tR\bunstated\x12\x18\n" +
 	"\achanged\x18\x02 \x03(\tR\achanged\x12\x18\n" +
@@ -9266,7 +9415,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x0efolded_digests\x18\x98\x01 \x01(\v2\".llm.memory.graph.v1.FoldedDigestsH\x00R\rfoldedDigests\x12R\n" +
 	"\x10score_definition\x18\x99\x01 \x01(\v2$.llm.memory.graph.v1.ScoreDefinitionH\x00R\x0fscoreDefinition\x12F\n" +
 	"\n" +
-	"score_rule\x18\x9b\x01 \x01(\v2$.llm.memory.graph.v1.StoredScoreRuleH\x00R\tscoreRule\x12=\n" +
+	"score_rule\x18\x9b\x01 \x01(\v2$.llm.memory.graph.v1.StoredScoreRuleH\x00R\tscoreRule\x129\n" +
+	"\x05alert\x18\x9c\x01 \x01(\v2 .llm.memory.graph.v1.StoredAlertH\x00R\x05alert\x12=\n" +
 	"\townership\x18\x9f\x01 \x01(\v2\x1e.llm.memory.graph.v1.OwnershipR\townership\x12>\n" +
 	"\barchived\x18\xa0\x01 \x01(\v2!.llm.memory.graph.v1.ArchivedNodeR\barchived\x12&\n" +
 	"\x0esource_digests\x18\xa5\x01 \x03(\fR\rsourceDigests\x12:\n" +
@@ -9644,7 +9794,22 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x05users\x18\x01 \x03(\tR\x05users\x12\x16\n" +
 	"\x06shared\x18\x02 \x01(\bR\x06shared\x12\x18\n" +
 	"\aderived\x18\x03 \x01(\bR\aderived\x12%\n" +
-	"\x0ereader_digests\x18\x04 \x03(\fR\rreaderDigests\"\xac\x03\n" +
+	"\x0ereader_digests\x18\x04 \x03(\fR\rreaderDigests\"\x9b\x03\n" +
+	"\vStoredAlert\x12\x18\n" +
+	"\ameasure\x18\x01 \x01(\tR\ameasure\x12!\n" +
+	"\ftopic_digest\x18\x02 \x01(\fR\vtopicDigest\x12!\n" +
+	"\fgroup_digest\x18\x03 \x01(\fR\vgroupDigest\x129\n" +
+	"\n" +
+	"checked_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcheckedAt\x120\n" +
+	"\x05since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12#\n" +
+	"\rbaseline_mean\x18\x06 \x01(\x01R\fbaselineMean\x12\x12\n" +
+	"\x04mean\x18\a \x01(\x01R\x04mean\x12\x16\n" +
+	"\x06status\x18\b \x01(\tR\x06status\x125\n" +
+	"\bended_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\aendedAt\x12\x16\n" +
+	"\x06unsent\x18\n" +
+	" \x03(\tR\x06unsent\x12\x1f\n" +
+	"\vof_sessions\x18\v \x01(\bR\n" +
+	"ofSessions\"\xac\x03\n" +
 	"\x0fStoredScoreRule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05judge\x18\x02 \x01(\tR\x05judge\x12\x14\n" +
@@ -9690,7 +9855,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"skipReason\x1a9\n" +
 	"\vTracesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01*\xc7\x06\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01*\xdd\x06\n" +
 	"\bNodeType\x12\x19\n" +
 	"\x15NODE_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_TYPE_SESSION\x10\x01\x12\x14\n" +
@@ -9723,7 +9888,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x13NODE_TYPE_FORGOTTEN\x10\x80\x01\x12\x1d\n" +
 	"\x18NODE_TYPE_FOLDED_DIGESTS\x10\x81\x01\x12\x1f\n" +
 	"\x1aNODE_TYPE_SCORE_DEFINITION\x10\x82\x01\x12\x19\n" +
-	"\x14NODE_TYPE_SCORE_RULE\x10\x84\x01*\x8c\x02\n" +
+	"\x14NODE_TYPE_SCORE_RULE\x10\x84\x01\x12\x14\n" +
+	"\x0fNODE_TYPE_ALERT\x10\x85\x01*\x8c\x02\n" +
 	"\bEdgeType\x12\x19\n" +
 	"\x15EDGE_TYPE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14EDGE_TYPE_BELONGS_TO\x10\x01\x12\x19\n" +
@@ -9803,7 +9969,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_memory_graph_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 110)
+var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
 var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(NodeType)(0),                      // 0: llm.memory.graph.v1.NodeType
 	(EdgeType)(0),                      // 1: llm.memory.graph.v1.EdgeType
@@ -9897,40 +10063,41 @@ var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(*PromptHead)(nil),                 // 89: llm.memory.graph.v1.PromptHead
 	(*PromptLabelMove)(nil),            // 90: llm.memory.graph.v1.PromptLabelMove
 	(*Ownership)(nil),                  // 91: llm.memory.graph.v1.Ownership
-	(*StoredScoreRule)(nil),            // 92: llm.memory.graph.v1.StoredScoreRule
-	(*ScoreRuleCheckpoint)(nil),        // 93: llm.memory.graph.v1.ScoreRuleCheckpoint
-	(*ScoreRuleStatus)(nil),            // 94: llm.memory.graph.v1.ScoreRuleStatus
-	nil,                                // 95: llm.memory.graph.v1.Session.MetadataEntry
-	nil,                                // 96: llm.memory.graph.v1.Origin.MetadataEntry
-	nil,                                // 97: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	nil,                                // 98: llm.memory.graph.v1.AgentNode.MetadataEntry
-	nil,                                // 99: llm.memory.graph.v1.TemplateNode.MetadataEntry
-	nil,                                // 100: llm.memory.graph.v1.Edge.PropertiesEntry
-	nil,                                // 101: llm.memory.graph.v1.PromptMetadata.CustomEntry
-	nil,                                // 102: llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	nil,                                // 103: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	nil,                                // 104: llm.memory.graph.v1.QueryRequest.FiltersEntry
-	nil,                                // 105: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
-	nil,                                // 106: llm.memory.graph.v1.StoredSpan.AttributesEntry
-	nil,                                // 107: llm.memory.graph.v1.StoredSpan.FieldTimesEntry
-	nil,                                // 108: llm.memory.graph.v1.ArchivedNode.InContextEntry
-	nil,                                // 109: llm.memory.graph.v1.ArchivedNode.AlteredEntry
-	nil,                                // 110: llm.memory.graph.v1.DailyTotal.DimensionsEntry
-	nil,                                // 111: llm.memory.graph.v1.DailyTotal.CountersEntry
-	nil,                                // 112: llm.memory.graph.v1.DailyTotal.DurationsEntry
-	nil,                                // 113: llm.memory.graph.v1.DailyTotal.FirstTokensEntry
-	nil,                                // 114: llm.memory.graph.v1.Memory.MetadataEntry
-	nil,                                // 115: llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntry
-	nil,                                // 116: llm.memory.graph.v1.ScoreRuleStatus.TracesEntry
-	(*timestamppb.Timestamp)(nil),      // 117: google.protobuf.Timestamp
-	(*emptypb.Empty)(nil),              // 118: google.protobuf.Empty
+	(*StoredAlert)(nil),                // 92: llm.memory.graph.v1.StoredAlert
+	(*StoredScoreRule)(nil),            // 93: llm.memory.graph.v1.StoredScoreRule
+	(*ScoreRuleCheckpoint)(nil),        // 94: llm.memory.graph.v1.ScoreRuleCheckpoint
+	(*ScoreRuleStatus)(nil),            // 95: llm.memory.graph.v1.ScoreRuleStatus
+	nil,                                // 96: llm.memory.graph.v1.Session.MetadataEntry
+	nil,                                // 97: llm.memory.graph.v1.Origin.MetadataEntry
+	nil,                                // 98: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	nil,                                // 99: llm.memory.graph.v1.AgentNode.MetadataEntry
+	nil,                                // 100: llm.memory.graph.v1.TemplateNode.MetadataEntry
+	nil,                                // 101: llm.memory.graph.v1.Edge.PropertiesEntry
+	nil,                                // 102: llm.memory.graph.v1.PromptMetadata.CustomEntry
+	nil,                                // 103: llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	nil,                                // 104: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	nil,                                // 105: llm.memory.graph.v1.QueryRequest.FiltersEntry
+	nil,                                // 106: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	nil,                                // 107: llm.memory.graph.v1.StoredSpan.AttributesEntry
+	nil,                                // 108: llm.memory.graph.v1.StoredSpan.FieldTimesEntry
+	nil,                                // 109: llm.memory.graph.v1.ArchivedNode.InContextEntry
+	nil,                                // 110: llm.memory.graph.v1.ArchivedNode.AlteredEntry
+	nil,                                // 111: llm.memory.graph.v1.DailyTotal.DimensionsEntry
+	nil,                                // 112: llm.memory.graph.v1.DailyTotal.CountersEntry
+	nil,                                // 113: llm.memory.graph.v1.DailyTotal.DurationsEntry
+	nil,                                // 114: llm.memory.graph.v1.DailyTotal.FirstTokensEntry
+	nil,                                // 115: llm.memory.graph.v1.Memory.MetadataEntry
+	nil,                                // 116: llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntry
+	nil,                                // 117: llm.memory.graph.v1.ScoreRuleStatus.TracesEntry
+	(*timestamppb.Timestamp)(nil),      // 118: google.protobuf.Timestamp
+	(*emptypb.Empty)(nil),              // 119: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
-	117, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
-	117, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
-	95,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
+	118, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
+	118, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
+	96,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
 	0,   // 3: llm.memory.graph.v1.Node.type:type_name -> llm.memory.graph.v1.NodeType
-	117, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
+	118, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
 	16,  // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
 	17,  // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
 	18,  // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
@@ -9938,33 +10105,33 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	20,  // 9: llm.memory.graph.v1.Node.template:type_name -> llm.memory.graph.v1.TemplateNode
 	7,   // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
 	57,  // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
-	96,  // 12: llm.memory.graph.v1.Origin.metadata:type_name -> llm.memory.graph.v1.Origin.MetadataEntry
-	117, // 13: llm.memory.graph.v1.StoredScore.timestamp:type_name -> google.protobuf.Timestamp
-	117, // 14: llm.memory.graph.v1.StoredScore.created_at:type_name -> google.protobuf.Timestamp
-	117, // 15: llm.memory.graph.v1.StoredScore.updated_at:type_name -> google.protobuf.Timestamp
-	117, // 16: llm.memory.graph.v1.StoredDataset.updated_at:type_name -> google.protobuf.Timestamp
-	117, // 17: llm.memory.graph.v1.StoredDatasetItem.updated_at:type_name -> google.protobuf.Timestamp
-	117, // 18: llm.memory.graph.v1.StoredDatasetRun.updated_at:type_name -> google.protobuf.Timestamp
-	117, // 19: llm.memory.graph.v1.StoredDatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
-	117, // 20: llm.memory.graph.v1.StoredDatasetRunItem.updated_at:type_name -> google.protobuf.Timestamp
-	117, // 21: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
+	97,  // 12: llm.memory.graph.v1.Origin.metadata:type_name -> llm.memory.graph.v1.Origin.MetadataEntry
+	118, // 13: llm.memory.graph.v1.StoredScore.timestamp:type_name -> google.protobuf.Timestamp
+	118, // 14: llm.memory.graph.v1.StoredScore.created_at:type_name -> google.protobuf.Timestamp
+	118, // 15: llm.memory.graph.v1.StoredScore.updated_at:type_name -> google.protobuf.Timestamp
+	118, // 16: llm.memory.graph.v1.StoredDataset.updated_at:type_name -> google.protobuf.Timestamp
+	118, // 17: llm.memory.graph.v1.StoredDatasetItem.updated_at:type_name -> google.protobuf.Timestamp
+	118, // 18: llm.memory.graph.v1.StoredDatasetRun.updated_at:type_name -> google.protobuf.Timestamp
+	118, // 19: llm.memory.graph.v1.StoredDatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
+	118, // 20: llm.memory.graph.v1.StoredDatasetRunItem.updated_at:type_name -> google.protobuf.Timestamp
+	118, // 21: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
 	23,  // 22: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	117, // 23: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
+	118, // 23: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
 	22,  // 24: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	24,  // 25: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	117, // 26: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
-	97,  // 27: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	117, // 28: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
-	98,  // 29: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
+	118, // 26: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
+	98,  // 27: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	118, // 28: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
+	99,  // 29: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
 	25,  // 30: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
-	117, // 31: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
-	99,  // 32: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
+	118, // 31: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
+	100, // 32: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
 	1,   // 33: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
-	117, // 34: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
-	100, // 35: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
-	101, // 36: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
-	102, // 37: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	103, // 38: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	118, // 34: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
+	101, // 35: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
+	102, // 36: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
+	103, // 37: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	104, // 38: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
 	7,   // 39: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
 	8,   // 40: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
 	8,   // 41: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
@@ -9976,19 +10143,19 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	1,   // 47: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
 	21,  // 48: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
 	0,   // 49: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
-	117, // 50: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
-	117, // 51: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
-	104, // 52: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
+	118, // 50: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
+	118, // 51: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
+	105, // 52: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
 	8,   // 53: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
 	23,  // 54: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
 	22,  // 55: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	24,  // 56: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
 	18,  // 57: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
 	20,  // 58: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
-	105, // 59: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	106, // 59: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
 	3,   // 60: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
 	3,   // 61: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
-	117, // 62: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
+	118, // 62: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
 	51,  // 63: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
 	5,   // 64: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
 	81,  // 65: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
@@ -10017,118 +10184,122 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	64,  // 88: llm.memory.graph.v1.Recording.daily_total:type_name -> llm.memory.graph.v1.DailyTotal
 	65,  // 89: llm.memory.graph.v1.Recording.folded_digests:type_name -> llm.memory.graph.v1.FoldedDigests
 	66,  // 90: llm.memory.graph.v1.Recording.score_definition:type_name -> llm.memory.graph.v1.ScoreDefinition
-	92,  // 91: llm.memory.graph.v1.Recording.score_rule:type_name -> llm.memory.graph.v1.StoredScoreRule
-	91,  // 92: llm.memory.graph.v1.Recording.ownership:type_name -> llm.memory.graph.v1.Ownership
-	63,  // 93: llm.memory.graph.v1.Recording.archived:type_name -> llm.memory.graph.v1.ArchivedNode
-	58,  // 94: llm.memory.graph.v1.Recording.rollover:type_name -> llm.memory.graph.v1.Rollover
-	117, // 95: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
-	117, // 96: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
-	106, // 97: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
-	70,  // 98: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
-	73,  // 99: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	71,  // 100: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
-	22,  // 101: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	69,  // 102: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
-	107, // 103: llm.memory.graph.v1.StoredSpan.field_times:type_name -> llm.memory.graph.v1.StoredSpan.FieldTimesEntry
-	4,   // 104: llm.memory.graph.v1.StoredSpan.input_form:type_name -> llm.memory.graph.v1.ContentForm
-	4,   // 105: llm.memory.graph.v1.StoredSpan.output_form:type_name -> llm.memory.graph.v1.ContentForm
-	22,  // 106: llm.memory.graph.v1.StoredSpan.stated_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	62,  // 107: llm.memory.graph.v1.ArchivedFacts.ranges:type_name -> llm.memory.graph.v1.ArchivedRange
-	0,   // 108: llm.memory.graph.v1.ArchivedRange.type:type_name -> llm.memory.graph.v1.NodeType
-	108, // 109: llm.memory.graph.v1.ArchivedNode.in_context:type_name -> llm.memory.graph.v1.ArchivedNode.InContextEntry
-	109, // 110: llm.memory.graph.v1.ArchivedNode.altered:type_name -> llm.memory.graph.v1.ArchivedNode.AlteredEntry
-	110, // 111: llm.memory.graph.v1.DailyTotal.dimensions:type_name -> llm.memory.graph.v1.DailyTotal.DimensionsEntry
-	111, // 112: llm.memory.graph.v1.DailyTotal.counters:type_name -> llm.memory.graph.v1.DailyTotal.CountersEntry
-	112, // 113: llm.memory.graph.v1.DailyTotal.durations:type_name -> llm.memory.graph.v1.DailyTotal.DurationsEntry
-	113, // 114: llm.memory.graph.v1.DailyTotal.first_tokens:type_name -> llm.memory.graph.v1.DailyTotal.FirstTokensEntry
-	67,  // 115: llm.memory.graph.v1.ScoreDefinition.labels:type_name -> llm.memory.graph.v1.ScoreLabel
-	117, // 116: llm.memory.graph.v1.ScoreDefinition.updated_at:type_name -> google.protobuf.Timestamp
-	117, // 117: llm.memory.graph.v1.ScoreDefinition.created_at:type_name -> google.protobuf.Timestamp
-	117, // 118: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
-	75,  // 119: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
-	117, // 120: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
-	114, // 121: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
-	117, // 122: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
-	117, // 123: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
-	117, // 124: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
-	117, // 125: llm.memory.graph.v1.Memory.said_at:type_name -> google.protobuf.Timestamp
-	86,  // 126: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
-	71,  // 127: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
-	73,  // 128: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	117, // 129: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
-	84,  // 130: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
-	83,  // 131: llm.memory.graph.v1.ModelCall.reports:type_name -> llm.memory.graph.v1.CallReport
-	117, // 132: llm.memory.graph.v1.ModelCall.arrived_at:type_name -> google.protobuf.Timestamp
-	85,  // 133: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
-	6,   // 134: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
-	90,  // 135: llm.memory.graph.v1.PromptHead.labels:type_name -> llm.memory.graph.v1.PromptLabelMove
-	90,  // 136: llm.memory.graph.v1.PromptHead.moves:type_name -> llm.memory.graph.v1.PromptLabelMove
-	117, // 137: llm.memory.graph.v1.PromptHead.updated_at:type_name -> google.protobuf.Timestamp
-	117, // 138: llm.memory.graph.v1.PromptLabelMove.time:type_name -> google.protobuf.Timestamp
-	117, // 139: llm.memory.graph.v1.StoredScoreRule.created_at:type_name -> google.protobuf.Timestamp
-	117, // 140: llm.memory.graph.v1.StoredScoreRule.updated_at:type_name -> google.protobuf.Timestamp
-	93,  // 141: llm.memory.graph.v1.StoredScoreRule.checkpoint:type_name -> llm.memory.graph.v1.ScoreRuleCheckpoint
-	117, // 142: llm.memory.graph.v1.ScoreRuleCheckpoint.cursor:type_name -> google.protobuf.Timestamp
-	115, // 143: llm.memory.graph.v1.ScoreRuleCheckpoint.finished:type_name -> llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntry
-	94,  // 144: llm.memory.graph.v1.ScoreRuleCheckpoint.status:type_name -> llm.memory.graph.v1.ScoreRuleStatus
-	117, // 145: llm.memory.graph.v1.ScoreRuleStatus.oldest_waiting_at:type_name -> google.protobuf.Timestamp
-	116, // 146: llm.memory.graph.v1.ScoreRuleStatus.traces:type_name -> llm.memory.graph.v1.ScoreRuleStatus.TracesEntry
-	117, // 147: llm.memory.graph.v1.ScoreRuleStatus.last_error_at:type_name -> google.protobuf.Timestamp
-	26,  // 148: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
-	27,  // 149: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
-	28,  // 150: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
-	29,  // 151: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
-	31,  // 152: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
-	32,  // 153: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
-	33,  // 154: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
-	34,  // 155: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
-	35,  // 156: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
-	37,  // 157: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
-	39,  // 158: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
-	40,  // 159: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
-	42,  // 160: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
-	43,  // 161: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
-	43,  // 162: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
-	45,  // 163: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
-	46,  // 164: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
-	47,  // 165: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
-	48,  // 166: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
-	49,  // 167: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
-	50,  // 168: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
-	52,  // 169: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
-	118, // 170: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
-	118, // 171: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
-	56,  // 172: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
-	7,   // 173: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
-	7,   // 174: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
-	118, // 175: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
-	30,  // 176: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
-	8,   // 177: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
-	8,   // 178: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
-	8,   // 179: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
-	118, // 180: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
-	36,  // 181: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
-	38,  // 182: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
-	21,  // 183: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
-	41,  // 184: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
-	118, // 185: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
-	44,  // 186: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
-	8,   // 187: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
-	16,  // 188: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
-	17,  // 189: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
-	18,  // 190: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
-	20,  // 191: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
-	16,  // 192: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
-	51,  // 193: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
-	53,  // 194: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
-	54,  // 195: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
-	55,  // 196: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
-	7,   // 197: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
-	173, // [173:198] is the sub-list for method output_type
-	148, // [148:173] is the sub-list for method input_type
-	148, // [148:148] is the sub-list for extension type_name
-	148, // [148:148] is the sub-list for extension extendee
-	0,   // [0:148] is the sub-list for field type_name
+	93,  // 91: llm.memory.graph.v1.Recording.score_rule:type_name -> llm.memory.graph.v1.StoredScoreRule
+	92,  // 92: llm.memory.graph.v1.Recording.alert:type_name -> llm.memory.graph.v1.StoredAlert
+	91,  // 93: llm.memory.graph.v1.Recording.ownership:type_name -> llm.memory.graph.v1.Ownership
+	63,  // 94: llm.memory.graph.v1.Recording.archived:type_name -> llm.memory.graph.v1.ArchivedNode
+	58,  // 95: llm.memory.graph.v1.Recording.rollover:type_name -> llm.memory.graph.v1.Rollover
+	118, // 96: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
+	118, // 97: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
+	107, // 98: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
+	70,  // 99: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
+	73,  // 100: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	71,  // 101: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
+	22,  // 102: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	69,  // 103: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
+	108, // 104: llm.memory.graph.v1.StoredSpan.field_times:type_name -> llm.memory.graph.v1.StoredSpan.FieldTimesEntry
+	4,   // 105: llm.memory.graph.v1.StoredSpan.input_form:type_name -> llm.memory.graph.v1.ContentForm
+	4,   // 106: llm.memory.graph.v1.StoredSpan.output_form:type_name -> llm.memory.graph.v1.ContentForm
+	22,  // 107: llm.memory.graph.v1.StoredSpan.stated_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	62,  // 108: llm.memory.graph.v1.ArchivedFacts.ranges:type_name -> llm.memory.graph.v1.ArchivedRange
+	0,   // 109: llm.memory.graph.v1.ArchivedRange.type:type_name -> llm.memory.graph.v1.NodeType
+	109, // 110: llm.memory.graph.v1.ArchivedNode.in_context:type_name -> llm.memory.graph.v1.ArchivedNode.InContextEntry
+	110, // 111: llm.memory.graph.v1.ArchivedNode.altered:type_name -> llm.memory.graph.v1.ArchivedNode.AlteredEntry
+	111, // 112: llm.memory.graph.v1.DailyTotal.dimensions:type_name -> llm.memory.graph.v1.DailyTotal.DimensionsEntry
+	112, // 113: llm.memory.graph.v1.DailyTotal.counters:type_name -> llm.memory.graph.v1.DailyTotal.CountersEntry
+	113, // 114: llm.memory.graph.v1.DailyTotal.durations:type_name -> llm.memory.graph.v1.DailyTotal.DurationsEntry
+	114, // 115: llm.memory.graph.v1.DailyTotal.first_tokens:type_name -> llm.memory.graph.v1.DailyTotal.FirstTokensEntry
+	67,  // 116: llm.memory.graph.v1.ScoreDefinition.labels:type_name -> llm.memory.graph.v1.ScoreLabel
+	118, // 117: llm.memory.graph.v1.ScoreDefinition.updated_at:type_name -> google.protobuf.Timestamp
+	118, // 118: llm.memory.graph.v1.ScoreDefinition.created_at:type_name -> google.protobuf.Timestamp
+	118, // 119: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
+	75,  // 120: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
+	118, // 121: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
+	115, // 122: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
+	118, // 123: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
+	118, // 124: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
+	118, // 125: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
+	118, // 126: llm.memory.graph.v1.Memory.said_at:type_name -> google.protobuf.Timestamp
+	86,  // 127: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
+	71,  // 128: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
+	73,  // 129: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	118, // 130: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
+	84,  // 131: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
+	83,  // 132: llm.memory.graph.v1.ModelCall.reports:type_name -> llm.memory.graph.v1.CallReport
+	118, // 133: llm.memory.graph.v1.ModelCall.arrived_at:type_name -> google.protobuf.Timestamp
+	85,  // 134: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
+	6,   // 135: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
+	90,  // 136: llm.memory.graph.v1.PromptHead.labels:type_name -> llm.memory.graph.v1.PromptLabelMove
+	90,  // 137: llm.memory.graph.v1.PromptHead.moves:type_name -> llm.memory.graph.v1.PromptLabelMove
+	118, // 138: llm.memory.graph.v1.PromptHead.updated_at:type_name -> google.protobuf.Timestamp
+	118, // 139: llm.memory.graph.v1.PromptLabelMove.time:type_name -> google.protobuf.Timestamp
+	118, // 140: llm.memory.graph.v1.StoredAlert.checked_at:type_name -> google.protobuf.Timestamp
+	118, // 141: llm.memory.graph.v1.StoredAlert.since:type_name -> google.protobuf.Timestamp
+	118, // 142: llm.memory.graph.v1.StoredAlert.ended_at:type_name -> google.protobuf.Timestamp
+	118, // 143: llm.memory.graph.v1.StoredScoreRule.created_at:type_name -> google.protobuf.Timestamp
+	118, // 144: llm.memory.graph.v1.StoredScoreRule.updated_at:type_name -> google.protobuf.Timestamp
+	94,  // 145: llm.memory.graph.v1.StoredScoreRule.checkpoint:type_name -> llm.memory.graph.v1.ScoreRuleCheckpoint
+	118, // 146: llm.memory.graph.v1.ScoreRuleCheckpoint.cursor:type_name -> google.protobuf.Timestamp
+	116, // 147: llm.memory.graph.v1.ScoreRuleCheckpoint.finished:type_name -> llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntry
+	95,  // 148: llm.memory.graph.v1.ScoreRuleCheckpoint.status:type_name -> llm.memory.graph.v1.ScoreRuleStatus
+	118, // 149: llm.memory.graph.v1.ScoreRuleStatus.oldest_waiting_at:type_name -> google.protobuf.Timestamp
+	117, // 150: llm.memory.graph.v1.ScoreRuleStatus.traces:type_name -> llm.memory.graph.v1.ScoreRuleStatus.TracesEntry
+	118, // 151: llm.memory.graph.v1.ScoreRuleStatus.last_error_at:type_name -> google.protobuf.Timestamp
+	26,  // 152: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
+	27,  // 153: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
+	28,  // 154: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
+	29,  // 155: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
+	31,  // 156: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
+	32,  // 157: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
+	33,  // 158: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
+	34,  // 159: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
+	35,  // 160: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
+	37,  // 161: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
+	39,  // 162: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
+	40,  // 163: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
+	42,  // 164: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
+	43,  // 165: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
+	43,  // 166: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
+	45,  // 167: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
+	46,  // 168: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
+	47,  // 169: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
+	48,  // 170: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
+	49,  // 171: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
+	50,  // 172: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
+	52,  // 173: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
+	119, // 174: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
+	119, // 175: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
+	56,  // 176: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
+	7,   // 177: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
+	7,   // 178: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
+	119, // 179: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
+	30,  // 180: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
+	8,   // 181: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
+	8,   // 182: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
+	8,   // 183: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
+	119, // 184: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
+	36,  // 185: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
+	38,  // 186: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
+	21,  // 187: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
+	41,  // 188: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
+	119, // 189: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
+	44,  // 190: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
+	8,   // 191: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
+	16,  // 192: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
+	17,  // 193: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
+	18,  // 194: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
+	20,  // 195: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
+	16,  // 196: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
+	51,  // 197: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
+	53,  // 198: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
+	54,  // 199: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
+	55,  // 200: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
+	7,   // 201: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
+	177, // [177:202] is the sub-list for method output_type
+	152, // [152:177] is the sub-list for method input_type
+	152, // [152:152] is the sub-list for extension type_name
+	152, // [152:152] is the sub-list for extension extendee
+	0,   // [0:152] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_graph_proto_init() }
@@ -10174,20 +10345,21 @@ func file_llm_memory_graph_v1_memory_graph_proto_init() {
 		(*Recording_FoldedDigests)(nil),
 		(*Recording_ScoreDefinition)(nil),
 		(*Recording_ScoreRule)(nil),
+		(*Recording_Alert)(nil),
 	}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[53].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[60].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[66].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[75].OneofWrappers = []any{}
-	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_graph_proto_rawDesc), len(file_llm_memory_graph_v1_memory_graph_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   110,
+			NumMessages:   111,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
