@@ -1,5 +1,5 @@
 # Real senders against mock providers. Each directory with a drive.py is one, and is installed into bin/senders.
-.PHONY: test-senders check-senders
+.PHONY: test-senders check-sender-drivers
 
 SENDER_TESTS    := jepsen/internal/senders
 SENDER_TOOLS    := $(BIN)/senders
@@ -21,6 +21,6 @@ $(SENDER_TOOLS)/%/installed: $(SENDER_TESTS)/%/requirements.txt | $(PIP)/install
 	touch $@
 
 # check-python has the rules for the Python files.
-lint: check-senders
-check-senders: $(RUFF)
+lint: check-sender-drivers
+check-sender-drivers: $(RUFF)
 	$(RUFF) format --no-cache --check --line-length 120 $(SENDER_TESTS)
