@@ -10,7 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
-// A guess is the only user and the only session key of a trace. Each is empty if the trace has none or several.
+// A guess is the only named user and the only session key of a trace. Each is empty if the trace has none or several.
 type guess struct {
 	user, session string
 	// hasRoot is true once the root has arrived, and rootHasUser if that names the user.
@@ -30,12 +30,12 @@ func (t *trace) treeOf(links map[string]*Link) tree {
 	for id, l := range links {
 		if l.Parent == "" {
 			g.hasRoot = true
-			g.rootHasUser = g.rootHasUser || l.User != ""
+			g.rootHasUser = g.rootHasUser || l.NamedUser() != ""
 		}
-		if l.User != "" && g.user == "" {
+		if l.NamedUser() != "" && g.user == "" {
 			g.user = all.scopeOf(id).User
 		}
-		if l.Session+l.User != "" && l.End.After(g.until) {
+		if l.Session+l.NamedUser() != "" && l.End.After(g.until) {
 			g.until = l.End
 		}
 	}
@@ -51,7 +51,7 @@ func (g guess) complete(s Scope, l *Link) Scope {
 	}
 	// A session keeps its first user, and a call cannot leave the session that it names.
 	if s.Session == "" || g.rootHasUser {
-		s.User = cmp.Or(s.User, g.user)
+		s = s.Or(Scope{User: g.user, UserRank: KeyOwnerRank - 1})
 	}
 	s.Session = cmp.Or(s.Session, g.session)
 	return s
@@ -67,7 +67,7 @@ func (t *trace) loadAcrossGaps(kept recorded.Trace, now tree) error {
 	needsRoot := false
 	for id := range t.own {
 		s, hasGap := now.statedScope(id)
-		lacksUser := s.User == "" && now.guess.user != ""
+		lacksUser := s.NamedUser() == "" && now.guess.user != ""
 		lacksKey := s.Session == "" && now.guess.session != ""
 		needsGuess := hasGap && (lacksUser || lacksKey)
 		needsRoot = needsRoot || needsGuess

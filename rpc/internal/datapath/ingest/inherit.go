@@ -137,13 +137,13 @@ func inheritUser(snap *txn.Snapshot, c *request.Call, from Scope) error {
 	if from.User == "" || isOtherConversation {
 		return nil
 	}
-	users, err := routing.UsersOfKey(snap, c.SessionKey)
-	if err != nil || len(users) > 0 {
+	isNamed, err := routing.KeyHasNamedUser(snap, c.SessionKey)
+	if err != nil || isNamed {
 		return err
 	}
 	metadata := map[string]string{}
 	maps.Copy(metadata, c.SessionMetadata)
-	metadata[recorded.UserMetadata] = from.User
+	maps.Copy(metadata, subject.MetadataOfUser(from.User, from.hasKeyOwner()))
 	if graph.CheckMetadata("", metadata) == nil {
 		c.SessionMetadata = metadata
 	}

@@ -190,11 +190,13 @@ func (t *trace) placeSpans(now tree) []*request.Span {
 	for _, s := range t.spans {
 		own := t.links[s.SpanId]
 		inherited := now.scopeOf(s.SpanId)
-		if l := first[[2]string{own.Session, own.User}]; l != nil {
+		// A span that has only a key's owner must be able to follow its call to the session of a named user.
+		if l := first[[2]string{own.Session, own.User}]; l != nil && own.Session+own.NamedUser() != "" {
 			s.ScopeSpanId = l.Span
 		}
 		s.SessionKey = inherited.Session
 		s.User = inherited.User
+		s.UserIsKeyOwner = inherited.hasKeyOwner()
 		s.Labels = own.Labels.Stored()
 		s.Unattributed = now.sessions > 0 && s.SessionKey == ""
 		s.SeveralUsers = now.users > 1
@@ -240,7 +242,7 @@ func (t *trace) mayShareSpans(now tree) bool {
 		return true
 	}
 	return slices.ContainsFunc(t.spans, func(s *request.Span) bool {
-		mayChangeOwners := now.users <= fewUsers && (s.User == "" || s.ScopeSpanId != "")
+		mayChangeOwners := now.users <= fewUsers && (s.User == "" || s.UserIsKeyOwner || s.ScopeSpanId != "")
 		return !s.OfCall && (s.ParentSpanId == "" || mayChangeOwners)
 	})
 }

@@ -132,7 +132,7 @@ func (b *Batch) warnOfArchivedCalls(snap *txn.Snapshot) error {
 	archived := recorded.WithFacts(snap.Graph)
 	for _, t := range b.order {
 		hasKey := slices.ContainsFunc(t.arrived.Links, func(l *Link) bool { return l.Session != "" })
-		hasUser := slices.ContainsFunc(t.arrived.Links, func(l *Link) bool { return l.User != "" })
+		hasUser := slices.ContainsFunc(t.arrived.Links, func(l *Link) bool { return l.NamedUser() != "" })
 		id, err := recorded.UnscopedArchivedSession(snap, archived, t.id, hasKey, hasUser)
 		if err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
 // maxAncestors bounds the walk from a span to its root, which may be a cycle.
@@ -19,6 +20,9 @@ const maxAncestors = 256
 // A Rank says how reliably an attribute names the end user or the conversation. A lower rank wins over a higher rank,
 // even if it comes from a span further up.
 type Rank int
+
+// KeyOwnerRank is the rank of the owner of an API key, who is a user only where nobody else is named.
+const KeyOwnerRank Rank = 3
 
 // A Scope holds the values that a call inherits. Each comes from the nearest ancestor span that has it, unless another
 // span outranks that one.
@@ -47,9 +51,19 @@ func (s Scope) Or(other Scope) Scope {
 	return s
 }
 
-// Equal reports whether two scopes have the same values. It ignores the ranks.
+func (s Scope) hasKeyOwner() bool { return s.User != "" && s.UserRank == KeyOwnerRank }
+
+// NamedUser returns the user, or "" if that only owns an API key.
+func (s Scope) NamedUser() string {
+	if s.hasKeyOwner() {
+		return ""
+	}
+	return s.User
+}
+
+// Equal reports whether two scopes have the same values. Of the ranks, it compares only whether the user is a key's owner.
 func (s Scope) Equal(other Scope) bool {
-	sameOwner := s.Session == other.Session && s.User == other.User
+	sameOwner := s.Session == other.Session && s.User == other.User && s.hasKeyOwner() == other.hasKeyOwner()
 	return sameOwner && s.Agent == other.Agent && s.Labels.Equal(other.Labels)
 }
 
@@ -81,7 +95,7 @@ func (s Scope) Apply(c *request.Call) {
 	c.Agent = cmp.Or(c.Agent, s.Agent)
 	c.Labels = c.Labels.Or(s.Labels)
 	if s.User != "" && c.SessionMetadata == nil {
-		c.SessionMetadata = map[string]string{recorded.UserMetadata: s.User}
+		c.SessionMetadata = subject.MetadataOfUser(s.User, s.hasKeyOwner())
 	}
 }
 
@@ -126,18 +140,23 @@ func newTree(links map[string]*Link) tree {
 	return t
 }
 
-// countUsers sets users and userOfOnly. A user whom an ancestor outranks does not count.
+// countUsers sets users and userOfOnly. A user whom an ancestor outranks does not count, and the owners of API keys
+// count only if nobody else is named.
 func (t *tree) countUsers() {
 	users := map[string]bool{}
+	named := map[string]bool{}
 	for id, l := range t.links {
 		if l.User != "" {
-			users[t.scopeOf(id).User] = true
+			s := t.scopeOf(id)
+			users[s.User] = true
+			named[s.NamedUser()] = true
 		}
 		if l.Session != "" && t.sessions == 1 {
 			t.userOfOnly = max(t.userOfOnly, t.scopeOf(id).User)
 		}
 	}
-	t.users = len(users)
+	delete(named, "")
+	t.users = cmp.Or(len(named), len(users))
 }
 
 // scopeOf returns the scope of a span, which is provisional while one of its ancestors is missing.
@@ -159,7 +178,7 @@ func (t tree) statedScope(spanID string) (s Scope, hasGap bool) {
 		}
 		above := l.Scope
 		isOtherUser := s.User != "" && above.User != "" && s.User != above.User
-		if isOtherUser && above.UserRank >= s.UserRank {
+		if isOtherUser && above.UserRank >= s.UserRank && above.hasKeyOwner() == s.hasKeyOwner() {
 			above.Session = ""
 		}
 		s = s.Or(above)
@@ -175,18 +194,19 @@ func (t tree) statedScope(spanID string) (s Scope, hasGap bool) {
 	return s.Or(t.root), false
 }
 
-// scopeAround is scopeOf for a span that may not have arrived. If it finds no user, and the trace does not have
-// several, it returns the scope of a root that names a user, or else the empty scope.
+// scopeAround is scopeOf for a span that may not have arrived. If it finds no named user, and the trace does not have
+// several, it prefers the scope of a root that names one.
 func (t tree) scopeAround(spanID string) Scope {
-	if s := t.scopeOf(spanID); s.User != "" || t.users > 1 {
+	s := t.scopeOf(spanID)
+	if s.NamedUser() != "" || t.users > 1 {
 		return s
 	}
 	for _, id := range slices.Sorted(maps.Keys(t.links)) {
-		if l := t.links[id]; l.Parent == "" && l.User != "" {
+		if l := t.links[id]; l.Parent == "" && l.NamedUser() != "" {
 			return l.Scope
 		}
 	}
-	return Scope{}
+	return s
 }
 
 // isTooDeep reports whether scopeOf leaves out some ancestors of a span.

@@ -167,7 +167,7 @@ func (t *trace) derivedCalls(now tree) (assembled, amendments []*request.Call) {
 func (t *trace) prepare(e *request.Execution, now tree) *request.Execution {
 	e.SessionKey = cmp.Or(e.SessionKey, now.scopeOf(e.SpanID).Session)
 	if now.users > 1 {
-		e.User = now.scopeOf(e.SpanID).User
+		e.User = now.scopeOf(e.SpanID).NamedUser()
 	}
 	if e.Arguments == "" && e.Result == nil && len(t.fragments) == 0 {
 		for _, l := range t.links {

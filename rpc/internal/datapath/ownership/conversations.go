@@ -33,7 +33,7 @@ func (s *Subject) addUnnamedSessions(key string, successors map[string][]string)
 		for _, id := range f.adjacent(from, successors) {
 			other := f.session(id)
 			isNewSession := origins[id] == nil && other.GetSession() != nil
-			if !isNewSession || f.hasAnyKey(other, keys, origin.digests) || !isSplitByServer(from, other) {
+			if !isNewSession || f.hasAnyKey(other, keys, origin) || !isSplitByServer(from, other) {
 				continue
 			}
 			origins[id] = origin
@@ -63,10 +63,14 @@ func (f *finder) adjacent(s *session, successors map[string][]string) (ids []str
 }
 
 // hasAnyKey reports whether a session has a value under any of the keys. It ignores the users that are marked as replaced
-// in ofSubject, the digests of another session.
-func (f *finder) hasAnyKey(s *session, keys, ofSubject []string) bool {
+// in a session of the subject, and the owner of an API key if that session names its user.
+func (f *finder) hasAnyKey(s *session, keys []string, ofSubject *session) bool {
+	isOutranked := subject.HasKeyOwner(s.metadata) && !subject.HasKeyOwner(ofSubject.metadata)
 	return slices.ContainsFunc(keys, func(key string) bool {
-		return !f.st.Digester().HasOnlyReplaced(s.metadata, s.digests, key, ofSubject)
+		if isOutranked && key == recorded.UserMetadata {
+			return false
+		}
+		return !f.st.Digester().HasOnlyReplaced(s.metadata, s.digests, key, ofSubject.digests)
 	})
 }
 
@@ -88,7 +92,7 @@ func (f *finder) reviewClosedSessions() {
 			continue
 		}
 		previous := f.session(previousID)
-		if previous.GetSession() != nil && !f.hasAnyKey(previous, subject.UserKeys(), f.session(id).digests) {
+		if previous.GetSession() != nil && !f.hasAnyKey(previous, subject.UserKeys(), f.session(id)) {
 			f.review(previous, "names no user, and was closed before the subject continued it")
 		}
 	}
@@ -112,7 +116,7 @@ func (f *finder) reviewBeforeGaps() {
 		case afterGap[n.Id]:
 			followed[conversation] = true
 		case !followed[conversation] || f.erases(n.Id):
-		case f.hasAnyKey(f.session(n.Id), subject.UserKeys(), nil):
+		case f.hasAnyKey(f.session(n.Id), subject.UserKeys(), &session{}):
 			delete(followed, conversation)
 		default:
 			f.review(f.session(n.Id), "names no user, and precedes a deleted part of the subject's conversation")

@@ -25,8 +25,14 @@ func (s *Subject) addWaitingTraces(key, value string) error {
 	}
 	st := s.source.st
 	nodes := s.source.withTerms(stored.PendingType, st.Digester().Digest(key, value), pieceTerm)
+	names := func(scope ingest.Scope) bool {
+		if key == recorded.SessionKeyMetadata {
+			return scope.Session == value
+		}
+		return scope.NamedUser() == value // the owner of a proxy's key is in the traces of all its users
+	}
 	return pending.Each(st, nodes, func(entry *pending.Entry) {
-		if slices.Contains(subjectsOf(entry), metadataEntry{key, value}) {
+		if value != "" && slices.ContainsFunc(ingest.ScopesOf(entry), names) {
 			s.Marks[string(recorded.TraceMark(entry.TraceID))] = true
 		}
 	})

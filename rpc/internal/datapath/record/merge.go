@@ -92,15 +92,18 @@ func merge(d *txn.Draft, session, from *txn.Session, members []*pb.Node) {
 
 // mergeMetadata gives the session the metadata of another, so that the erasure of a subject still finds its nodes.
 func mergeMetadata(d *txn.Draft, session, from *txn.Session) {
+	if d.HasNamedUser(from.ID) {
+		routing.RemoveKeyOwner(d, session)
+	}
+	metadata, subjects := routing.EntriesToPassOn(d, from, d.HasNamedUser(session.ID))
 	n := d.Edit(d.Node(session.ID))
-	subjects := session.Subjects
 	data := n.GetSession()
 	if data.Metadata == nil {
 		data.Metadata = map[string]string{}
 	}
 	before := len(data.Metadata)
-	recorded.AddMissing(data.Metadata, d.Node(from.ID).GetSession().GetMetadata())
-	subjects = routing.WithOtherSubjects(d, subject.Join(subjects, from.Subjects), d.Node(from.ID).GetSession().GetMetadata(), data.Metadata)
+	recorded.AddMissing(data.Metadata, metadata)
+	subjects = routing.WithOtherSubjects(d, subject.Join(session.Subjects, subjects), metadata, data.Metadata)
 	if len(data.Metadata) > before || subjects != session.Subjects {
 		session.Subjects = subjects
 		d.PutSession(session, n)

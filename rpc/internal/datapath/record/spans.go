@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/screening"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -88,7 +89,7 @@ func scopeOfSpan(d *txn.Draft, s *request.Span) *request.Prepared {
 		SeveralUsers:    s.SeveralUsers && s.User != "",
 	}
 	if s.User != "" && (!s.Unattributed || s.SeveralUsers) {
-		c.SessionMetadata = map[string]string{recorded.UserMetadata: s.User}
+		c.SessionMetadata = subject.MetadataOfUser(s.User, s.UserIsKeyOwner)
 	}
 	return &request.Prepared{Call: c, SessionKeys: d.Digests().SessionKeys(s.SessionKey)}
 }

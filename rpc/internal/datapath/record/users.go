@@ -72,7 +72,7 @@ func unattributedCalls(d *txn.Draft, members []recorded.Member) (calls []recorde
 		if m.Type != stored.ResponseType || m.SpanID == "" {
 			continue
 		}
-		if mayHaveScope(m.SpanID) || len(d.UsersOf(m.SessionID)) == 0 {
+		if mayHaveScope(m.SpanID) || !d.HasNamedUser(m.SessionID) {
 			continue
 		}
 		if !slices.ContainsFunc(stored.Call(d.Node(m.ID)).GetReports(), func(r *pb.CallReport) bool { return r.User != nil }) {
@@ -123,8 +123,10 @@ func reassign(t *txn.Txn, amendment *request.Call) (moved bool, err error) {
 func separateSpans(d *txn.Draft, traceID string, members []recorded.Member) (more bool) {
 	parties := map[string]string{}
 	all := subject.Users{}
+	hasNamedUser := slices.ContainsFunc(members, func(m recorded.Member) bool { return d.HasNamedUser(m.SessionID) })
 	for _, m := range members {
-		if _, known := parties[m.SessionID]; !known && !recorded.HoldsSharedSpans(d.Node(m.SessionID)) {
+		isOutranked := hasNamedUser && d.HasKeyOwner(m.SessionID)
+		if _, known := parties[m.SessionID]; !known && !isOutranked && !recorded.HoldsSharedSpans(d.Node(m.SessionID)) {
 			users := d.UsersOf(m.SessionID)
 			parties[m.SessionID] = strings.Join(slices.Sorted(maps.Keys(users)), "")
 			addStatedUsers(d, all, m.SessionID)

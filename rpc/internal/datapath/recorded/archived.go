@@ -167,7 +167,7 @@ func UnscopedArchivedSession(snap *txn.Snapshot, v *facts.View, traceID string, 
 	}
 	d := snap.Draft()
 	lacksKey := hasKey && !d.IsKeyed(n.SessionId)
-	if lacksKey || hasUser && len(d.UsersOf(n.SessionId)) == 0 {
+	if lacksKey || hasUser && !d.HasNamedUser(n.SessionId) {
 		return n.SessionId, d.Err
 	}
 	return "", d.Err

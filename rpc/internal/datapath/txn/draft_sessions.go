@@ -85,6 +85,17 @@ func (d *Draft) UsersOf(sessionID string) subject.Users {
 	return d.users[sessionID]
 }
 
+// HasKeyOwner reports whether the user of a session is only the owner of an API key.
+func (d *Draft) HasKeyOwner(id string) bool {
+	return subject.HasKeyOwner(d.Node(id).GetSession().GetMetadata())
+}
+
+// HasNamedUser reports whether a session has a user other than the owner of an API key.
+func (d *Draft) HasNamedUser(id string) bool {
+	hasUser := subject.HasUserKey(d.Node(id).GetSession().GetMetadata()) || len(d.UsersOf(id)) > 0
+	return hasUser && !d.HasKeyOwner(id)
+}
+
 // HasNoDigests reports whether a session of the plan stores all the metadata that it was sent.
 func (d *Draft) HasNoDigests(id string) bool {
 	return d.sessions[id] != nil && len(d.sessions[id].Subjects) <= 1

@@ -210,7 +210,8 @@ func chooseSession(d *txn.Draft, req *pb.PutCheckpointsRequest) (*txn.Session, e
 	maps.Copy(c.SessionMetadata, req.SessionMetadata)
 	source := sessionOfThread(d, req.SourceThread)
 	if source != nil {
-		recorded.AddMissing(c.SessionMetadata, routing.CopiedMetadata(d, source))
+		copied, _ := routing.CopiedEntries(d, source, c.NamesUser())
+		recorded.AddMissing(c.SessionMetadata, copied)
 	}
 	if !isNew && source == nil {
 		return session, routing.Annotate(d, session, &request.Notes{}, c, false)
@@ -245,8 +246,8 @@ func markThread(d *txn.Draft, s, source *txn.Session) {
 		stored.AddKey(n, key)
 	}
 	if source != nil {
-		joined := subject.Join(s.Subjects, source.Subjects)
-		s.Subjects = routing.WithOtherSubjects(d, joined, routing.CopiedMetadata(d, source), n.GetSession().GetMetadata())
+		copied, subjects := routing.CopiedEntries(d, source, d.HasNamedUser(s.ID))
+		s.Subjects = routing.WithOtherSubjects(d, subject.Join(s.Subjects, subjects), copied, n.GetSession().GetMetadata())
 	}
 	d.PutSession(s, n)
 }

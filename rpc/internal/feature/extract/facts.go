@@ -235,7 +235,7 @@ func copyMetadata(from subject.Resolved) (metadata map[string]string, originals 
 	metadata, left := map[string]string{}, maxCopiedBytes
 	for _, key := range slices.Concat(subject.UserKeys(), slices.Sorted(maps.Keys(from))) {
 		value, digest, _ := subject.Split(from[key])
-		own := slices.Contains([]string{stored.SessionKeyMetadata, recorded.PreviousSessionMetadata, txn.AddressEntry}, key)
+		own := slices.Contains([]string{stored.SessionKeyMetadata, recorded.PreviousSessionMetadata, txn.AddressEntry, subject.UserSourceKey}, key)
 		isCopied := metadata[key] != ""
 		fits := len(metadata) < maxCopiedEntries && len(key)+len(value) <= left
 		isWanted := !own && value != "" && !isCopied

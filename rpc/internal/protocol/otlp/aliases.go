@@ -34,7 +34,7 @@ const (
 	inferredRank
 	// providerRank is the id that a request passes to the provider, which is often a hash.
 	providerRank
-	keyOwnerRank
+	keyOwnerRank = ingest.KeyOwnerRank
 )
 
 // An alias is a row of names. A name is a whole key; or "*" and the last words of a key, in lower case and without
@@ -170,12 +170,14 @@ type aliasSearch struct {
 	builtIn []alias
 	// onlyStated: no built-in ending applies.
 	onlyStated bool
-	best       [targetCount]candidate
+	// keyOwner is a user whom the sender states although that user only owns its API key.
+	keyOwner string
+	best     [targetCount]candidate
 }
 
 // identify returns the session key, the user and the framework's agent that a span names.
 func (s *span) identify() ingest.Scope {
-	search := aliasSearch{aliases: s.aliases, onlyStated: s.isLeaf()}
+	search := aliasSearch{aliases: s.aliases, onlyStated: s.isLeaf(), keyOwner: s.liteLLMKeyOwner()}
 	if search.own != nil { // a resource describes a process, so only the tenant can say that it has one user
 		search.addAll("", s.resource, 0)
 	}
@@ -248,6 +250,9 @@ func (a *aliasSearch) add(key string, v any) {
 				continue
 			}
 			c := candidate{key: key, value: row.identifier(v), rank: row.rankOf(words), row: i, column: column}
+			if row.target == userTarget && row.rank == statedRank && c.value == a.keyOwner {
+				c.rank = keyOwnerRank
+			}
 			if c.value != "" && c.outranks(a.best[row.target]) {
 				a.best[row.target] = c
 			}

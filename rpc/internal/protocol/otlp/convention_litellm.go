@@ -44,6 +44,16 @@ func (s *span) isLiteLLMDetail() bool {
 	return (isService || isRepeat) && a["gen_ai.operation.name"] == nil
 }
 
+// liteLLMKeyOwner returns the owner of the proxy's key, or "". langfuse_otel sends the owner as user.id if the body of a
+// request has no user.
+func (s *span) liteLLMKeyOwner() string {
+	const key = "user_api_key_user_id"
+	if text, isText := s.attributes["metadata"].(string); isText && !strings.Contains(text, key) {
+		return ""
+	}
+	return s.attributes.object("metadata").text(key)
+}
+
 // liteLLMModel returns the model that served a call if the proxy reports its own alias as the reply's model, or else "".
 func (s *span) liteLLMModel() string {
 	a := s.attributes

@@ -214,6 +214,9 @@ func isPlain(text string) bool {
 }
 
 func userOf(metadata map[string]string) (user string) {
+	if subject.HasKeyOwner(metadata) { // another reporter of the call may name its user
+		return ""
+	}
 	for _, key := range subject.UserKeys() {
 		user = cmp.Or(user, metadata[key])
 	}

@@ -126,7 +126,7 @@ func IsOfRemainingUser(d *txn.Draft, c *request.Prepared) bool {
 			return false
 		}
 	}
-	return len(users) > 0 && !isErased(d, recorded.UnnamedMark(c.TraceID))
+	return len(users) > 0 && c.NamesUser() && !isErased(d, recorded.UnnamedMark(c.TraceID))
 }
 
 // IsLateRoot reports whether a span is the late root of a trace of which a session was erased while it ran.

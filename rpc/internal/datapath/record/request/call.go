@@ -163,6 +163,8 @@ type Span struct {
 	Documents []*pb.Document
 	// SessionKey and User come from the span, or else from an ancestor.
 	SessionKey, User string
+	// UserIsKeyOwner is true if User only owns the API key of a proxy.
+	UserIsKeyOwner bool
 	// SessionMetadata is added to the session of a span without a User.
 	SessionMetadata map[string]string
 	// BodyUser is as in a Call.

@@ -157,8 +157,10 @@ func LastReply(turns []*Message) int {
 // InTrace returns a call that names only a trace.
 func InTrace(traceID string) *Prepared { return &Prepared{Call: &Call{TraceID: traceID}} }
 
-// NamesUser reports whether the call's session metadata has a user.
-func (c *Prepared) NamesUser() bool { return subject.HasUserKey(c.SessionMetadata) }
+// NamesUser reports whether the call's session metadata has a user other than the owner of an API key.
+func (c *Prepared) NamesUser() bool {
+	return subject.HasUserKey(c.SessionMetadata) && !subject.HasKeyOwner(c.SessionMetadata)
+}
 
 // SelectReply makes one of the call's alternative outputs its reply.
 func (c *Prepared) SelectReply(d *keyed.Digester, replies []message.Message, choice int) {

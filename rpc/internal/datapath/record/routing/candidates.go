@@ -211,7 +211,7 @@ func newestToJoin(d *txn.Draft, key []byte, c *request.Prepared) *pb.Node {
 		if NamesOtherUser(d, n.SessionId, c) || recorded.HoldsSharedSpans(d.Node(n.SessionId)) {
 			continue
 		}
-		if !c.SeveralUsers || n.Type != stored.ResponseType || c.NamesUser() == (len(d.UsersOf(n.SessionId)) > 0) {
+		if !c.SeveralUsers || n.Type != stored.ResponseType || c.NamesUser() == d.HasNamedUser(n.SessionId) {
 			return n
 		}
 	}

@@ -173,7 +173,7 @@ func ShareSubjects(d *txn.Draft, id string) {
 		if d.Node(earlier) == nil || SeriesOf(d, earlier) != SeriesOf(d, id) {
 			return
 		}
-		if len(d.UsersOf(id)) == 0 || len(d.UsersOf(earlier)) > 0 {
+		if !d.HasNamedUser(id) || d.HasNamedUser(earlier) {
 			return
 		}
 		share(earlier)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
@@ -26,6 +27,9 @@ func Create(d *txn.Draft, c *request.Prepared, previous *txn.Session) (*txn.Sess
 
 // CreateInSeries is Create with a given position in a series, which may be nil.
 func CreateInSeries(d *txn.Draft, c *request.Prepared, previous *txn.Session, rollover *pb.Rollover) (*txn.Session, error) {
+	if OutranksKeyOwner(d, c, previous) {
+		c = WithoutKeyOwner(d, c)
+	}
 	id := txn.NewID()
 	data := &pb.Session{Id: id, Metadata: map[string]string{}}
 	n := &pb.Node{
@@ -40,11 +44,11 @@ func CreateInSeries(d *txn.Draft, c *request.Prepared, previous *txn.Session, ro
 	sent := metadataForSuccessor(d, previous, c)
 	if previous != nil {
 		data.Metadata[recorded.PreviousSessionMetadata] = previous.ID
-		old := d.Node(previous.ID)
-		n.Recording.SessionKeys = old.GetRecording().GetSessionKeys()
+		inherited, _ := EntriesToPassOn(d, previous, c.NamesUser())
+		n.Recording.SessionKeys = d.Node(previous.ID).GetRecording().GetSessionKeys()
 		n.Recording.Keys = [][]byte{recorded.SuccessorKey(previous.ID)}
 		recorded.AddMissing(data.Metadata, sent)
-		recorded.AddMissing(data.Metadata, old.GetSession().GetMetadata())
+		recorded.AddMissing(data.Metadata, inherited)
 	}
 	recorded.AddMissing(data.Metadata, sent)
 	if err := screenSession(d, s, data); err != nil {
@@ -82,6 +86,12 @@ func setSessionKeys(n *pb.Node, c *request.Prepared) {
 // Annotate gives the session the call's metadata under the keys that it lacks. If no session has the call's key
 // (keyIsFree), a session without a key takes it.
 func Annotate(d *txn.Draft, session *txn.Session, notes *request.Notes, c *request.Prepared, keyIsFree bool) error {
+	if OutranksKeyOwner(d, c, session) {
+		c = WithoutKeyOwner(d, c)
+	}
+	if c.NamesUser() {
+		RemoveKeyOwner(d, session)
+	}
 	if err := replaceBodyUser(d, session, c); err != nil {
 		return err
 	}
@@ -136,11 +146,19 @@ func Annotate(d *txn.Draft, session *txn.Session, notes *request.Notes, c *reque
 
 // AddSubjectsOf gives the session the subjects of a session whose texts it copies.
 func AddSubjectsOf(d *txn.Draft, session, from *txn.Session) {
+	if from != nil && d.HasNamedUser(from.ID) {
+		RemoveKeyOwner(d, session)
+	}
 	n := d.Edit(d.Node(session.ID))
 	if n == nil || from == nil {
 		return
 	}
-	subjects := WithOtherSubjects(d, subject.Join(session.Subjects, from.Subjects), CopiedMetadata(d, from), n.GetSession().GetMetadata())
+	metadata, subjects := CopiedEntries(d, from, d.HasNamedUser(session.ID))
+	data := n.GetSession()
+	if marked := subject.MarkKeyOwner(data.Metadata); subject.HasKeyOwner(metadata) && graph.CheckMetadata("", marked) == nil {
+		data.Metadata = marked // so that a named user can replace the digest
+	}
+	subjects = WithOtherSubjects(d, subject.Join(session.Subjects, subjects), metadata, data.Metadata)
 	if subjects != session.Subjects {
 		session.Subjects = subjects
 		d.PutSession(session, n)
@@ -170,19 +188,20 @@ func screenSession(d *txn.Draft, of *txn.Session, s *pb.Session) error {
 	return nil
 }
 
-// CopiedMetadata returns the metadata of a thread without the entries that identify it.
-func CopiedMetadata(d *txn.Draft, source *txn.Session) map[string]string {
-	metadata := maps.Clone(d.Node(source.ID).GetSession().GetMetadata())
+// CopiedEntries is [EntriesToPassOn] without the entries that identify a thread.
+func CopiedEntries(d *txn.Draft, source *txn.Session, toNamed bool) (metadata map[string]string, subjects string) {
+	metadata, subjects = EntriesToPassOn(d, source, toNamed)
+	metadata = maps.Clone(metadata)
 	delete(metadata, recorded.SessionKeyMetadata)
 	delete(metadata, recorded.PreviousSessionMetadata)
-	return metadata
+	return metadata, subjects
 }
 
 // inheritedSubjects returns the digests that a session passes on to its successor. The call's user replaces a masked
 // user, as it replaces a visible one. A successor with another user does not inherit the digests of replaced users.
 func inheritedSubjects(d *txn.Draft, previous *txn.Session, ofCall map[string]string) string {
-	subjects := previous.Subjects
-	metadata := d.Node(previous.ID).GetSession().GetMetadata()
+	named := &request.Prepared{Call: &request.Call{SessionMetadata: ofCall}}
+	metadata, subjects := EntriesToPassOn(d, previous, named.NamesUser())
 	for _, key := range subject.UserKeys() {
 		sent := ofCall[key]
 		digests := d.Snap.Digester().Under(key, slices.Collect(subject.Each(subjects)))
@@ -191,7 +210,6 @@ func inheritedSubjects(d *txn.Draft, previous *txn.Session, ofCall map[string]st
 			subjects = strings.Replace(subjects, digests[0], "", 1)
 		}
 	}
-	named := &request.Prepared{Call: &request.Call{SessionMetadata: ofCall}}
 	if ofCall[subject.BodyUserKey] != "" && NamesOtherUser(d, previous.ID, named) {
 		return subject.WithoutReplaced(subjects)
 	}

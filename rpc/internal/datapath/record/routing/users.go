@@ -15,16 +15,27 @@ func UsersOfKey(snap *txn.Snapshot, key string) (users subject.Users, err error)
 	return users, d.Err
 }
 
-// HaveOtherUsers reports whether two sessions name different users.
+// KeyHasNamedUser reports whether the latest session with a session key has a named user.
+func KeyHasNamedUser(snap *txn.Snapshot, key string) (bool, error) {
+	d := snap.Draft()
+	s := ByKey(d, d.Digests().SessionKeys(key))
+	isNamed := s != nil && d.HasNamedUser(s.ID)
+	return isNamed, d.Err
+}
+
+// HaveOtherUsers reports whether two sessions name different users. The owner of an API key differs only from another owner.
 func HaveOtherUsers(d *txn.Draft, a, b *txn.Session) bool {
-	return d.UsersOf(a.ID).Differ(d.UsersOf(b.ID))
+	return d.HasKeyOwner(a.ID) == d.HasKeyOwner(b.ID) && d.UsersOf(a.ID).Differ(d.UsersOf(b.ID))
 }
 
 // NamesOtherUser reports whether a session and a call each name a user, and the users differ. Routing checks this
 // before it joins a call to a session by trace or by history, because two users can share a trace, or have the same
-// history, such as a greeting.
+// history, such as a greeting. The owner of an API key differs only from another owner.
 func NamesOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
-	if !d.KeepsTraces() || !c.NamesUser() || hasOnlyBodyUser(d, sessionID, c) {
+	if !d.KeepsTraces() || !subject.HasUserKey(c.SessionMetadata) || hasOnlyBodyUser(d, sessionID, c) {
+		return false
+	}
+	if subject.HasKeyOwner(c.SessionMetadata) != d.HasKeyOwner(sessionID) {
 		return false
 	}
 	for _, key := range subject.UserKeys() {
