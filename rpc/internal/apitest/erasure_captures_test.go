@@ -52,10 +52,9 @@ func TestAnErasureTakesOneUserOfEachCapture(t *testing.T) {
 			if len(users) == 1 {
 				t.Fatalf("only %s has texts, but an erasure must spare somebody", users[0])
 			}
-			for order, requests := range ordersOf(requests) {
-				for _, user := range users {
-					t.Run(order+"/"+user, func(t *testing.T) { wantErasureOf(t, user, requests) })
-				}
+			for i, order := range ordersOf(requests, 2*len(users)) {
+				user := users[i%len(users)]
+				t.Run(fmt.Sprintf("order %d erases %s", i, user), func(t *testing.T) { wantErasureOf(t, user, order) })
 			}
 		})
 	}
@@ -86,18 +85,19 @@ func findCaptures(t *testing.T) map[string][]string {
 	return found
 }
 
-func ordersOf(requests []proto.Message) map[string][]proto.Message {
-	reversed := slices.Clone(requests)
-	slices.Reverse(reversed)
-	orders := map[string][]proto.Message{"as sent": requests, "reversed": reversed}
-	seeds := uint64(20)
-	if testing.Short() {
-		seeds = 1
+// ordersOf returns at least count orders: the requests as they were sent, reversed, and then their parts shuffled with
+// the index of the order as the seed.
+func ordersOf(requests []proto.Message, count int) [][]proto.Message {
+	orders := [][]proto.Message{requests, slices.Clone(requests)}
+	slices.Reverse(orders[1])
+	if !testing.Short() {
+		count *= 10
 	}
-	for seed := range seeds {
+	for len(orders) < count {
 		shuffled := singly(requests)
-		rand.New(rand.NewPCG(seed, 117)).Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
-		orders[fmt.Sprint("seed ", seed)] = shuffled
+		random := rand.New(rand.NewPCG(uint64(len(orders)), 1))
+		random.Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
+		orders = append(orders, shuffled)
 	}
 	return orders
 }
