@@ -23,8 +23,6 @@ const (
 	// traces, severeRise is always enough, so that an earlier outage does not hide the next.
 	recordFactor = 3
 	severeRise   = 0.2
-	// minUsers is how many users the periods need for the test with users as the unit.
-	minUsers = 20
 	// The t-test does not resolve p-values below minAmountP, so they are a tie.
 	minAmountP = 1e-12
 	// onsetWeek is the time whose traces share onsetLevel.
@@ -58,8 +56,8 @@ type onset struct {
 	past     stats.Sample
 	borrowed stats.Cluster
 	isNew    bool
-	// rise is a difference of rates, or a ratio of amounts.
-	p, rise float64
+	// significance is the level of its test. rise is a difference of rates, or a ratio of amounts.
+	p, significance, rise float64
 }
 
 // byCertainty orders onsets by their p-value, and then by their rise.
@@ -153,11 +151,11 @@ func (search *onsetSearch) test(s *series, stretch int) *onset {
 		return nil
 	}
 	o.p = stats.Higher(latest, o.past)
-	significance := onsetLevel * s.latest[stretch].N / search.whole.week
+	o.significance = onsetLevel * s.latest[stretch].N / search.whole.week
 	if o.isNew {
-		significance *= newVersionWeight
+		o.significance *= newVersionWeight
 	}
-	if o.p > significance {
+	if o.p > o.significance {
 		return nil
 	}
 	o.rise = now - usual
@@ -179,75 +177,20 @@ func (search *onsetSearch) pool(stretch int) stats.Sample {
 // confirms reports whether a candidate is far worse than every earlier stretch, and is more than the trouble of a few users.
 func (search *onsetSearch) confirms(o *onset) (bool, error) {
 	start, latest := search.periods.stretchStart(o.stretch), o.latest[o.stretch]
+	worst := o.worstStretch(start, latest.N)
+	if o.isVersion() && o.hadMostOf(search.whole, o.stretch) {
+		// The past of a daily release is too short to show that the nightly batch always looks like this.
+		worst = max(worst, search.whole.worstStretch(start, latest.N))
+	}
 	usual := search.level(o.past.Total.Mean())
-	needed := recordFactor * (search.level(o.worstStretch(start, latest.N)) - usual)
+	needed := recordFactor * (search.level(worst) - usual)
 	if search.isOutcome() {
 		needed = min(needed, severeRise)
 	}
 	if search.level(weightedMean(latest))-usual < needed {
 		return false, nil
 	}
-	users, err := search.periods.byUser(o.rows, start)
-	if err != nil {
-		return false, err
-	}
-	if stats.Higher(users, o.past) <= onsetLevel {
-		return true, nil
-	}
-	return search.periods.hasFewUsers()
-}
-
-// byUser returns the rows from an instant on, with users as the unit. A session without a user is a unit of its own.
-func (p *Periods) byUser(rows []row, start int64) (sample stats.Sample, err error) {
-	type unit struct {
-		user    string
-		session int64
-	}
-	indexes := map[unit]int{}
-	var values [][]float64 // a slice, so that every run adds them in the same order
-	for _, r := range rows {
-		if r.Start < start {
-			continue
-		}
-		user, err := p.User(r.Trace)
-		if err != nil {
-			return sample, err
-		}
-		key := unit{user: user}
-		if user == "" {
-			key.session = r.Session
-		}
-		if _, isKnown := indexes[key]; !isKnown {
-			indexes[key] = len(values)
-			values = append(values, nil)
-		}
-		values[indexes[key]] = append(values[indexes[key]], r.value)
-	}
-	for _, ofUser := range values {
-		var c stats.Cluster
-		for _, value := range ofUser {
-			c.Add(value, min(1, maxSessionWeight/float64(len(ofUser))))
-		}
-		sample.Add(c)
-	}
-	return sample, nil
-}
-
-func (p *Periods) hasFewUsers() (bool, error) {
-	users := map[string]bool{}
-	for _, t := range p.Traces {
-		user, err := p.User(t)
-		if err != nil {
-			return false, err
-		}
-		if user != "" {
-			users[user] = true
-		}
-		if len(users) == minUsers {
-			return false, nil
-		}
-	}
-	return true, nil
+	return search.periods.holdsForUsers(o)
 }
 
 // beginning returns the start of the trace that best divides a series into a better and a worse part, or that of a new

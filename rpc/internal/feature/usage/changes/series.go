@@ -121,6 +121,16 @@ func (s *series) worstStretch(before int64, weight float64) (worst float64) {
 	return worst
 }
 
+// hadMostOf reports whether a series had over half of all traces, from its first in a stretch to its last.
+func (s *series) hadMostOf(whole *series, stretch int) bool {
+	countBefore := func(instant int64) int {
+		n, _ := slices.BinarySearchFunc(whole.timeline(), instant, func(r row, at int64) int { return cmp.Compare(r.Start, at) })
+		return n
+	}
+	own := s.timeline()[len(s.rows)-s.counts[stretch]:]
+	return 2*len(own) > countBefore(own[len(own)-1].Start+1)-countBefore(own[0].Start)
+}
+
 // weightedMean is like Cluster.Mean, but is also right for weights that add up to less than 1.
 func weightedMean(c stats.Cluster) float64 {
 	const roundingError = 1e-9
