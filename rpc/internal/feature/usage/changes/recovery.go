@@ -78,18 +78,18 @@ func (p *Periods) measureOf(o OpenOnset) *measure {
 }
 
 // recovery tests the traces since the check, and each stretch of them, against those from the onset to the check. It
-// describes the longest that has recovered. The rest of the past is no baseline, because a lasting fault becomes part of it.
+// describes the shortest that has recovered. The rest of the past is no baseline, because a lasting fault becomes part of it.
 func (m *measure) recovery(o OpenOnset, group *Factor) string {
 	rows, checked := m.testedRows(), o.Checked.UnixNano()
 	isOwn := func(t *Trace) bool { return group == nil || t.has(group) }
 	isDuring := func(t *Trace) bool { return t.Start >= o.Since.UnixNano() && t.Start < checked }
-	starts := []int64{checked}
-	for stretch := range slices.Backward(stretchHours[:]) {
+	var starts []int64
+	for stretch := range stretchHours {
 		if start := m.periods.stretchStart(stretch); start > checked {
 			starts = append(starts, start)
 		}
 	}
-	for _, start := range starts {
+	for _, start := range append(starts, checked) {
 		isTested, wording := isOwn, "Now %s."
 		if group != nil && group.isWithdrawn(rows, isDuring, start) {
 			isTested = group.isPeer
