@@ -14,6 +14,7 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -317,6 +318,44 @@ func TestChangesNameAJudgeThatChanged(t *testing.T) {
 	want("after archival", &pb.PeriodRequest{}, parts)
 	parts = map[string]string{"<model>": "before and 20 now", "solved": "before and 20 now"}
 	want("without staging", &pb.PeriodRequest{ExcludeEnvironment: "staging"}, parts)
+}
+
+func TestTheAdviceAfterAChangedJudgeKeepsTheSelection(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
+	w := a.browser()
+	for day := range 2 {
+		at, id := changeTime.Add(time.Duration(day-1)*time.Hour), fmt.Sprint("c", day)
+		a.record(obj{
+			"call_id": id, "session_key": "k", "input": id, "output": "a", "start_time": at, "end_time": at, "service": "my shop",
+			"session_metadata": obj{"user": "ada", "plan": "pro", "a=b": "c", "note": "1\n2"}, "release": "r1", "tags": []string{"x", "y"},
+		})
+		w.call("POST /v1/scores/batch", message.JSONText(obj{"scores": []obj{judgedBy(id, "tone", 1+day, "m")}})).want(200)
+	}
+	const command = "memory-graph score run --replace --score tone --after 2025-03-08T00:20:00Z --model m tone --before 2025-03-10T00:20:00Z"
+	const usual, none = "experiment", "cannot be written as one of its arguments"
+	for _, c := range []struct {
+		req  *pb.PeriodRequest
+		want string
+	}{
+		{&pb.PeriodRequest{ExcludeEnvironment: usual}, command},
+		{&pb.PeriodRequest{}, command + " --exclude-environment ''"},
+		{&pb.PeriodRequest{ExcludeEnvironment: "staging"}, command + " --exclude-environment staging"},
+		{&pb.PeriodRequest{Service: new("my shop"), Environment: new("")}, command + " --service 'my shop' --environment ''"},
+		{&pb.PeriodRequest{ExcludeEnvironment: usual, Release: new("r1"), Tags: []string{"x", "y"}}, command + " --release r1 --tag x --tag y"},
+		{&pb.PeriodRequest{ExcludeEnvironment: usual, User: "ada", SessionKey: "k"}, command + " --user ada --metadata session_key=k"},
+		{&pb.PeriodRequest{ExcludeEnvironment: usual, Metadata: map[string]string{"plan": "pro"}}, command + " --metadata plan=pro"},
+		{&pb.PeriodRequest{Metadata: map[string]string{"a=b": "c"}}, none},
+		{&pb.PeriodRequest{Metadata: map[string]string{"note": "1\n2"}}, none},
+	} {
+		if got := w.changedJudges(c.req)["tone"]; !strings.HasSuffix(got, c.want) {
+			t.Errorf("%v: got %q, want the end %q", c.req, got, c.want)
+		}
+	}
+	// A new filter must become a flag in selectionFlags.
+	if got := (&pb.PeriodRequest{}).ProtoReflect().Descriptor().Fields().Len(); got != 13 {
+		t.Errorf("PeriodRequest has %d fields, but the advice knows 13", got)
+	}
 }
 
 func TestHealthNamesAVersionWithTooFewScores(t *testing.T) {

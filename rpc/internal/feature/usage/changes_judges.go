@@ -6,15 +6,12 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 )
 
 const (
@@ -22,8 +19,6 @@ const (
 	// maskMarks are the characters that masking leaves in a model's name.
 	maskMarks = "[<*"
 )
-
-var plainShellWord = regexp.MustCompile(`^[\w./:-]+$`)
 
 // A judgeUse counts the scores of one version and model of a judge.
 type judgeUse struct {
@@ -89,31 +84,8 @@ func (s *changeSearch) changedJudge(key ratedName) ([]*pb.UntestedMeasure, error
 		lines = append(lines[:maxListedJudges], fmt.Sprintf("and %d more", len(lines)-maxListedJudges))
 	}
 	detail := fmt.Sprintf("%s: several versions or models of the judge gave these scores, which may explain a difference (%s). "+
-		"Score both periods again%s: %s", key.name, strings.Join(lines, "; "), advice, s.rescoreCommand(key.name, judges[len(judges)-1].Model))
+		"Score both periods again%s: %s", key.name, strings.Join(lines, "; "), advice, s.rescoreAdvice(key.name, judges[len(judges)-1].Model))
 	return []*pb.UntestedMeasure{{Measure: "judge", Score: key.name, Detail: detail}}, nil
-}
-
-// rescoreCommand selects only the traces that have the score. A judge has the name of its scores. model may be empty.
-func (s *changeSearch) rescoreCommand(name, model string) string {
-	words := []string{
-		"memory-graph score run --replace", "--score", shellWord(scoring.Quote(name)),
-		"--after", time.Unix(0, s.previous.from).UTC().Format(time.RFC3339),
-	}
-	if model != "" {
-		words = append(words, "--model", shellWord(model))
-	}
-	if strings.HasPrefix(name, "-") {
-		words = append(words, "--")
-	}
-	return strings.Join(append(words, shellWord(name)), " ")
-}
-
-// shellWord quotes a text for a POSIX shell. The result has no backtick, which a Markdown report would turn into a quote.
-func shellWord(text string) string {
-	if plainShellWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.NewReplacer("'", `'\''`, "`", `'"$(printf '\140')"'`).Replace(text) + "'"
 }
 
 // judgesDiffer reports whether some judges differ in version or model. It treats a masked model as equal to any model,

@@ -27,6 +27,7 @@ const (
 // A comparison reads the selected traces of two adjacent periods.
 type comparison struct {
 	traceSearch
+	request *pb.PeriodRequest
 	// query is the selection, grouped by the interval of the points.
 	query             *Query
 	previous, current span
@@ -53,7 +54,7 @@ func (u *Service) compare(ctx context.Context, req *pb.PeriodRequest, fn func(*c
 	selection.Copy(both, filters)
 	both.After = timestamppb.New(filters.After.AsTime().Add(-length))
 	return u.read(ctx, func(st *txn.Snapshot, r *Reader) error {
-		c := &comparison{traceSearch: traceSearch{Reader: r, ctx: ctx}, query: query, current: query.span}
+		c := &comparison{traceSearch: traceSearch{Reader: r, ctx: ctx}, request: req, query: query, current: query.span}
 		if err := c.begin(st, both, nil); err != nil {
 			return err
 		}
