@@ -27,12 +27,13 @@ type release struct {
 	requests []protoreflect.Name
 }
 
-// The releases 0.4.0 to 0.6.0.
+// The releases 0.4.0 to 0.9.0.
 var (
 	release4         = &release{probe: probeResolve}
 	release4InScores = release4.in("ListScoresRequest", "ScoreSourcesRequest")
 	release5         = &release{probe: probeScoreDefinitions}
 	release6         = &release{probe: probeUsageByService}
+	release9         = &release{probe: probeAlerts}
 )
 
 func (r *release) in(requests ...protoreflect.Name) *release {
@@ -64,15 +65,29 @@ func (c *Call) CheckFilters(ctx context.Context, req proto.Message) error {
 			continue
 		}
 		checked[row.since] = true
-		err := row.since.probe(ctx, c.Conn)
-		if status.Code(err) == codes.Unimplemented || c.hasOlderAddress(ctx, row.since) {
-			return fmt.Errorf("the server is too old for --%s in this command; upgrade it, or name only upgraded nodes with --address", row.flag)
-		}
-		if err != nil {
+		if err := c.requireRelease(ctx, row.since, row.flag); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// RequireOnsets fails if a server is too old to find onsets, and so would pass the check of a flag.
+func (c *Call) RequireOnsets(ctx context.Context, flag string) error {
+	return c.requireRelease(ctx, release9, flag)
+}
+
+func (c *Call) requireRelease(ctx context.Context, r *release, flag string) error {
+	err := r.probe(ctx, c.Conn)
+	if status.Code(err) == codes.Unimplemented || c.hasOlderAddress(ctx, r) {
+		return fmt.Errorf("the server is too old for --%s in this command; upgrade it, or name only upgraded nodes with --address", flag)
+	}
+	return err
+}
+
+func probeAlerts(ctx context.Context, conn grpc.ClientConnInterface) error {
+	_, err := graphgrpc.NewAlertServiceClient(conn).ListAlerts(ctx, &pb.ListAlertsRequest{})
+	return err
 }
 
 func probeResolve(ctx context.Context, conn grpc.ClientConnInterface) error {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -88,6 +89,19 @@ func (s *Selection) values(name string) []string {
 
 // Value returns the value of a flag that takes one, or "".
 func (s *Selection) Value(flag string) string { return cmp.Or(s.values(flag)...) }
+
+// Arguments returns the given flags other than times, each followed by its value, for a command with the same selection.
+func (s *Selection) Arguments() (words []string) {
+	for _, flag := range slices.Sorted(maps.Keys(s.flags)) {
+		if strings.HasSuffix(flag, "after") || strings.HasSuffix(flag, "before") {
+			continue
+		}
+		for _, value := range s.values(flag) {
+			words = append(words, "--"+flag, value)
+		}
+	}
+	return words
+}
 
 // Fill sets the fields of a request. It fails if the session is unknown, or if the server would ignore a field.
 func (s *Selection) Fill(ctx context.Context, c *Call, request proto.Message) error {

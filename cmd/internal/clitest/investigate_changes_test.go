@@ -2,9 +2,13 @@ package clitest
 
 import (
 	"fmt"
+	"html"
 	"net/http"
+	"os/exec"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestChangesCheckFailsOnAFinding(t *testing.T) {
@@ -76,6 +80,76 @@ func TestAnUndecidedVersionChangesNoExitCode(t *testing.T) {
 	r := execute(t, "", "changes", "--after", "2025-03-02T00:00:00Z", "--before", "2025-03-03T00:00:00Z", "--require-evidence", "--address", s.api)
 	if r.code != exitOK || !strings.Contains(r.out, "Undecided\n  helpful: ") || !strings.Contains(r.out, "release v2 has bad scores in 2 of 2") {
 		t.Errorf("got %d:\n%s%s", r.code, r.out, r.err)
+	}
+}
+
+func TestAnOnsetComesFirstAndFailsOnlyItsOwnCheck(t *testing.T) {
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
+	s.must(t, "tenant", "create", "acme")
+	const tool = "<b>`find`  it"
+	end := time.Date(2025, 3, 15, 0, 0, 0, 0, time.UTC)
+	var calls []string
+	for i := -60; i < 1200; i++ { // the negative ones are after the period
+		at := end.Add(-time.Duration(i)*1000*time.Second - time.Minute).Format(time.RFC3339)
+		outcome, failure := `"output": "a"`, ""
+		if i < 54 {
+			failure = "HTTP 502"
+		}
+		switch {
+		case i%6 == 0:
+			outcome = fmt.Sprintf(`"output": {"role": "assistant", "tool_calls": [{"id": "t", "function": {"name": %q, "arguments": "{}"}}]},
+				"tool_executions": [{"tool_call_id": "t", "start_time": %q, "end_time": %[2]q, "error": %q}]`, tool, at, failure)
+		case i%30 == 1:
+			outcome = `"error": "429"`
+		}
+		service := "shop"
+		if i == 6 {
+			service = "legal"
+		}
+		calls = append(calls, fmt.Sprintf(`{"session_key": "s%d", "service": %q, "input": "q", "start_time": %q, "end_time": %[3]q, %s}`,
+			i, service, at, outcome))
+	}
+	for batch := range slices.Chunk(calls, 250) {
+		postRows(t, "http://"+s.api+"/v1/calls:batch", "calls", batch)
+	}
+	run := func(flags string) result {
+		return execute(t, "", strings.Fields("changes --service shop --before 2025-03-15 --address "+s.api+" "+flags)...)
+	}
+	for flags, code := range map[string]int{
+		"": exitOK, "--check": exitOK, "--require-evidence": exitOK, "--check-onsets": exitFailed, "--check-onsets -o markdown": exitFailed,
+	} {
+		r := run(flags)
+		above, _, hasVerdict := strings.Cut(r.out, "no clear rise")
+		if r.code != code || !hasVerdict || !strings.Contains(above, "Onset: ") {
+			t.Fatalf("%q: got %d, want %d and an onset above the verdict:\n%s%s", flags, r.code, code, r.out, r.err)
+		}
+		arguments := submatchOf(t, above, "memory-graph (traces [^`\n]*)")
+		words, err := exec.CommandContext(t.Context(), "sh", "-c", `printf '%s\n' `+arguments).Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		listed := s.must(t, append(strings.Split(strings.TrimSpace(string(words)), "\n"), "-o", "json")...)
+		if got := strings.Count(listed, `"trace_id"`); got != 8 {
+			t.Errorf("%q: %s lists %d traces, want 8", flags, arguments, got)
+		}
+	}
+	for flags, code := range map[string]int{
+		"-o json": exitFailed, "-o yaml": exitFailed, "--before 2025-03-14": exitOK, "--tenant acme": exitOK, "--after 2025-03-14": exitUsage,
+	} {
+		if r := run("--check-onsets " + flags); r.code != code || strings.Contains(r.out, "since") != (code == exitFailed) {
+			t.Errorf("%q: got %d, want %d:\n%s%s", flags, r.code, code, r.out, r.err)
+		}
+	}
+	for _, name := range []string{"health", "changes"} {
+		_, page := get(t, s.api, "/ui/"+name+"?service=shop&before=2025-03-15")
+		above, _, hasVerdict := strings.Cut(page, "No clear rise")
+		if !hasVerdict || !strings.Contains(above, "&lt;b&gt;`find`") || strings.Contains(page, "<b>`find`") {
+			t.Fatalf("%s: want the tool as text above the verdict:\n%s", name, page)
+		}
+		link := html.UnescapeString(submatchOf(t, above, `href="([^"]*)">Open the traces since then`))
+		if _, list := get(t, s.api, "/ui/"+link); strings.Count(list, `class="row"`) != 8 {
+			t.Errorf("%s: want 8 traces at %s:\n%s", name, link, list)
+		}
 	}
 }
 

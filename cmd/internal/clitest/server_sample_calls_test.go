@@ -93,7 +93,7 @@ func TestTheSampleHasOnlyItsTwoFaultsAtAnyTimeOfDay(t *testing.T) {
 		for _, end := range []time.Time{now, later} {
 			period := []string{"--after", later.Add(-week).Format(time.RFC3339), "--before", end.Format(time.RFC3339)}
 			var reply struct {
-				Findings []struct {
+				Onsets, Findings []struct {
 					Kind, Score string
 					Causes      []struct{ Name string }
 				}
@@ -102,7 +102,7 @@ func TestTheSampleHasOnlyItsTwoFaultsAtAnyTimeOfDay(t *testing.T) {
 			if err := json.Unmarshal([]byte(out), &reply); err != nil {
 				t.Fatal(err)
 			}
-			if got := fmt.Sprint(reply.Findings); got != want {
+			if got := fmt.Sprint(slices.Concat(reply.Onsets, reply.Findings)); got != want {
 				t.Errorf("%v: got %s, want %s", period, got, want)
 			}
 		}

@@ -11,6 +11,9 @@ import (
 
 const overlapNote = "A trace can have several causes, so the shares can add up to more than 100%."
 
+// wholePeriod is the heading that separates the comparison of two periods from the onsets above it.
+const wholePeriod = "Over the whole period"
+
 // The headings of the measures without a verdict.
 const (
 	judgeChanged = "A judge changed"
@@ -45,9 +48,16 @@ func verdictOfMeasures(reply *pb.ListChangesResponse) string {
 	return "no clear rise in failures, cost or low scores" // all that an older server tests
 }
 
-// Changes returns the table of rises, then the findings that it does not express, and the measures without a verdict.
-func Changes(reply *pb.ListChangesResponse) string {
+// Changes returns the onsets, the table of rises, the findings that it does not express, and the measures without a
+// verdict. tracesOf returns the command that lists the traces of an onset.
+func Changes(reply *pb.ListChangesResponse, tracesOf func(*pb.ChangeFinding) string) string {
 	var parts []string
+	for _, onset := range reply.Onsets {
+		parts = append(parts, listUnder("Onset: "+Sanitize(onset.Title), append(changeLines(onset), tracesOf(onset)), "  ", Sanitize)...)
+	}
+	if len(reply.Onsets) > 0 {
+		parts = append(parts, wholePeriod+":")
+	}
 	if len(reply.Changes) > 0 {
 		parts = append(parts, risesTable(reply))
 		if slices.ContainsFunc(reply.Changes, func(r *pb.Rise) bool { return len(r.Causes) > 1 }) {
@@ -71,11 +81,18 @@ func Changes(reply *pb.ListChangesResponse) string {
 }
 
 // ChangesMarkdown returns a report for a chat or a ticket. Every text that can hold a recorded name is a code span.
-func ChangesMarkdown(reply *pb.ListChangesResponse) string {
-	parts := []string{"### What changed", "**Verdict:** " + ChangesVerdict(reply) + "."}
+func ChangesMarkdown(reply *pb.ListChangesResponse, tracesOf func(*pb.ChangeFinding) string) string {
+	parts := []string{"### What changed"}
 	add := func(heading string, lines []string) {
 		parts = append(parts, listUnder("#### "+heading+"\n", lines, "- ", codeSpan)...)
 	}
+	for _, onset := range reply.Onsets {
+		add("Onset: "+codeSpan(onset.Title), append(changeLines(onset), tracesOf(onset)))
+	}
+	if len(reply.Onsets) > 0 {
+		parts = append(parts, "### "+wholePeriod)
+	}
+	parts = append(parts, "**Verdict:** "+ChangesVerdict(reply)+".")
 	for _, f := range reply.Findings {
 		add(codeSpan(f.Title), changeLines(f))
 	}
@@ -84,6 +101,20 @@ func ChangesMarkdown(reply *pb.ListChangesResponse) string {
 	}
 	add("Warnings", reply.Warnings)
 	return paragraphs(parts...)
+}
+
+// ShellCommand quotes and joins the words of a command. The result has no backtick and no run of spaces, which a
+// Markdown report would change.
+func ShellCommand(words []string) string {
+	var quoted []string
+	for _, word := range words {
+		quoted = append(quoted, ShellQuote(word))
+	}
+	command := strings.ReplaceAll(strings.Join(quoted, " "), "`", `'"$(printf '\140')"'`)
+	for strings.Contains(command, "  ") {
+		command = strings.ReplaceAll(command, "  ", " '' ")
+	}
+	return command
 }
 
 // listUnder returns one paragraph of a heading and its lines, or none without lines.

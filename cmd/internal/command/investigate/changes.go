@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,6 +17,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
+// minOnsetPeriod is the shortest period in which the server looks for onsets.
+const minOnsetPeriod = 7 * 24 * time.Hour
+
 func newChangesCommand(p *cli.Program) *cobra.Command {
 	req := &pb.PeriodRequest{}
 	var selection *cli.Selection
@@ -23,18 +27,21 @@ func newChangesCommand(p *cli.Program) *cobra.Command {
 	return p.Client(cli.Verb{
 		Use: "changes", Short: "Explain what got worse: failures, latency, cost or scores", Args: cobra.NoArgs,
 		Long: `Compare the traces of a period, by default the last 7 days, with those of the equally long period before it.
+Onsets come first: what became much worse in the last 1 to 72 hours, and since when. They need a period of at least 7 days.
 Each new release, prompt version, model or source is also compared with the rest, and each known model or source with its own past.
 It also reports if recording has stopped, or if the judge of a score changed. Both fail --require-evidence but not --check.
 The environment experiment is left out unless --environment names it.`,
 		Example: `  memory-graph changes
   memory-graph changes --after 24h --low-score 'toxicity>0.8'
-  memory-graph changes --check -o markdown`,
+  memory-graph changes --check -o markdown
+  memory-graph changes --check-onsets`,
 		Formats: []render.Format{render.FormatMarkdown},
 		Flags: func(cmd *cobra.Command) {
 			selection = p.AddSelectionFlags(cmd.Flags(), req)
 			selection.ExcludeExperiments()
 			cmd.Flags().StringArrayVar(&req.LowScore, "low-score", nil, "what counts as a low score, such as tone=rude; may be repeated")
-			cmd.Flags().BoolVar(&check.requested, "check", false, "exit with 1 if something got worse")
+			cmd.Flags().BoolVar(&check.requested, "check", false, "exit with 1 if the whole period got worse")
+			cmd.Flags().BoolVar(&check.onsets, "check-onsets", false, "exit with 1 if there is an onset")
 			cmd.Flags().BoolVar(&check.requireEvidence, "require-evidence", false,
 				"like --check, and also exit with 1 if there is too little evidence; an undecided version changes no exit code")
 		},
@@ -42,11 +49,20 @@ The environment experiment is left out unless --environment names it.`,
 			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}
+			if check.onsets && isTooShortForOnsets(req, c.Clock()) {
+				return cli.Usagef("--check-onsets needs a period of at least 7 days; leave out --after, or make it earlier")
+			}
 			reply, err := graphgrpc.NewUsageServiceClient(c.Conn).ListChanges(ctx, req)
 			if err != nil {
 				return err
 			}
+			if check.onsets && len(reply.Onsets) == 0 {
+				if err := c.RequireOnsets(ctx, "check-onsets"); err != nil {
+					return err
+				}
+			}
 			check.footer = func() string { return interruptedTraces(ctx, c, req) }
+			check.tracesOf = func(onset *pb.ChangeFinding) string { return tracesCommand(c, selection, req, onset) }
 			return check.show(c, reply)
 		},
 	})
@@ -54,9 +70,64 @@ The environment experiment is left out unless --environment names it.`,
 
 // A changesCheck has the flags that turn a verdict into an exit code.
 type changesCheck struct {
-	requested, requireEvidence bool
+	requested, requireEvidence, onsets bool
+	// tracesOf returns the command that lists the traces of an onset.
+	tracesOf func(*pb.ChangeFinding) string
 	// footer returns what follows the report in the format text.
 	footer func() string
+}
+
+func isTooShortForOnsets(req *pb.PeriodRequest, now time.Time) bool {
+	end := now
+	if req.Before != nil {
+		end = req.Before.AsTime()
+	}
+	return req.After != nil && end.Sub(req.After.AsTime()) < minOnsetPeriod
+}
+
+// tracesCommand returns the command that lists the selected traces of an onset, from its beginning to the period's end.
+func tracesCommand(c *cli.Call, selection *cli.Selection, req *pb.PeriodRequest, onset *pb.ChangeFinding) string {
+	words := []string{"memory-graph", "traces", "--after", onset.Since.AsTime().Format(time.RFC3339Nano)}
+	if req.Before != nil {
+		words = append(words, "--before", req.Before.AsTime().Format(time.RFC3339Nano))
+	}
+	words = append(words, onsetFilters(onset)...)
+	words = append(words, selection.Arguments()...)
+	if req.ExcludeEnvironment != selection.Value("exclude-environment") { // only this command has that default
+		words = append(words, "--exclude-environment", req.ExcludeEnvironment)
+	}
+	if c.Tenant != "" {
+		words = append(words, "--tenant", c.Tenant)
+	}
+	return render.ShellCommand(words)
+}
+
+// onsetFilters returns the flags of `traces` for the measure and the cause of an onset.
+func onsetFilters(onset *pb.ChangeFinding) (words []string) {
+	switch {
+	case onset.Measure == "failures":
+		words = []string{"--failed"}
+	case onset.Measure == "abandoned":
+		words = []string{"--outcome", "abandoned"}
+	case onset.Condition != "":
+		words = []string{"--score", onset.Condition}
+	}
+	if onset.OfSessions {
+		words = append(words, "--with-session-scores")
+	}
+	for _, cause := range onset.Causes {
+		switch {
+		case cause.Version != "":
+			words = append(words, "--template", cause.Name, "--template-version", cause.Version)
+		case cause.Kind == "prompt":
+			words = append(words, "--template", cause.Name)
+		case cause.Requested:
+			words = append(words, "--requested-model", cause.Name)
+		default:
+			words = append(words, "--"+cause.Kind, cause.Name)
+		}
+	}
+	return words
 }
 
 // interruptedTraces returns a paragraph that counts the abandoned and the paused traces of a period, or "" if it has none.
@@ -84,16 +155,19 @@ func (k changesCheck) show(c *cli.Call, reply *pb.ListChangesResponse) error {
 	c.PrintWarnings(gaps)
 	var failure error
 	lacksEvidence := k.requireEvidence && (reply.Verdict == "too_little_data" || render.HasRecordingStopped(reply))
-	if lacksEvidence || isOn && reply.Verdict == "worse" {
+	if k.onsets && len(reply.Onsets) > 0 {
+		failure = errors.New("check failed: " + plural.Count(len(reply.Onsets), "onset"))
+	} else if lacksEvidence || isOn && reply.Verdict == "worse" {
 		failure = errors.New("check failed: " + render.ChangesVerdict(reply))
 	} else if k.requireEvidence && len(gaps) > 0 {
 		failure = errors.New("check failed: too little evidence")
 	}
 	if isMarkdown {
-		return cmp.Or(c.Out.Text(render.ChangesMarkdown(reply)), failure)
+		return cmp.Or(c.Out.Text(render.ChangesMarkdown(reply, k.tracesOf)), failure)
 	}
 	c.PrintWarnings(reply.Warnings)
-	return cmp.Or(c.Out.Show(reply, func() string { return strings.TrimRight(render.Changes(reply), "\n") + k.footer() }), failure)
+	text := func() string { return strings.TrimRight(render.Changes(reply, k.tracesOf), "\n") + k.footer() }
+	return cmp.Or(c.Out.Show(reply, text), failure)
 }
 
 // unreliableScores describes the conditions that cannot match, the scores outside their range, and the changed judges.

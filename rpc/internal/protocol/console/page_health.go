@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -154,14 +155,17 @@ func (h *healthView) ChangesLink() string {
 	return f.To("changes")
 }
 
-// Silence returns the finding that recording has stopped, or nil.
-func (h *healthView) Silence() *pb.ChangeFinding {
-	for _, finding := range h.Changes.GetFindings() {
-		if finding.Measure == "silence" {
-			return finding
-		}
-	}
-	return nil
+// HealthLink returns the page with the charts of these changes.
+func (h *healthView) HealthLink() string {
+	f := figures{filters: maps.Clone(h.v.selected)}
+	f.filters["low_score"] = h.Period.LowScore
+	f.filters["days"] = h.v.query["days"]
+	return strings.TrimSuffix(f.To("health"), "?")
+}
+
+// Silences returns the findings that recording has stopped.
+func (h *healthView) Silences() []*pb.ChangeFinding {
+	return slices.DeleteFunc(slices.Clone(h.Changes.GetFindings()), func(f *pb.ChangeFinding) bool { return f.Measure != "silence" })
 }
 
 // Caveats returns the changed judges and the undecided versions, which stand above the findings.
@@ -178,12 +182,13 @@ func isCaveat(m *pb.UntestedMeasure) bool { return m.Measure == "judge" || m.Mea
 
 // IsOfOneCause reports whether the figures of a finding are those of its only cause.
 func (*healthView) IsOfOneCause(finding *pb.ChangeFinding) bool {
-	return finding.Kind == "canary" || finding.Kind == "regression"
+	return finding.Kind == "canary" || finding.Kind == "regression" || finding.Kind == "onset" && len(finding.Causes) > 0
 }
 
-// Affected returns the list of the traces or sessions of a finding, or with a cause of those that have it.
+// Affected returns the list of the traces or sessions of a finding, or with a cause of those that have it. The
+// list of an onset starts when it began.
 func (h *healthView) Affected(finding *pb.ChangeFinding, cause *pb.RiseCause) string {
-	f := h.Whole()
+	f := h.between(cmp.Or(finding.Since, h.Period.After), h.Period.Before)
 	if h.IsOfOneCause(finding) {
 		cause = finding.Causes[0]
 	}

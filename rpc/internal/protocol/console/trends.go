@@ -39,6 +39,8 @@ type trend struct {
 
 	Total, Detail, Link string
 	Previous, Change    string
+	// ReviewLink and JudgeLink are set if the period has no scores.
+	ReviewLink, JudgeLink string
 	// Ticks is empty if no point has a value.
 	Ticks              []string
 	Points             []trendPoint
@@ -87,7 +89,10 @@ func (h *healthView) trends() []*trend {
 		all = append(all, scoreTrend(name, usage.Scores[name]))
 	}
 	if len(names) == 0 {
-		all = append(all, &trend{Name: "Scores", Key: scoreChart, value: func(*pb.HealthPoint) (float64, bool) { return 0, false }})
+		all = append(all, &trend{
+			Name: "Scores", Key: scoreChart, value: func(*pb.HealthPoint) (float64, bool) { return 0, false },
+			ReviewLink: h.Whole().To("review"), JudgeLink: h.Whole().To("scores"),
+		})
 	}
 	for _, t := range all {
 		t.HasFinding = h.hasFinding(t.Key)
@@ -107,7 +112,8 @@ func abandonedTrend(total *pb.HealthPoint) *trend {
 }
 
 func (h *healthView) hasFinding(chart string) bool {
-	return slices.ContainsFunc(h.Changes.GetFindings(), func(f *pb.ChangeFinding) bool { return h.ChartOf(f) == chart })
+	all := slices.Concat(h.Changes.GetOnsets(), h.Changes.GetFindings())
+	return slices.ContainsFunc(all, func(f *pb.ChangeFinding) bool { return h.ChartOf(f) == chart })
 }
 
 // matchesFirst moves the matching elements to the front, and otherwise keeps the order.
