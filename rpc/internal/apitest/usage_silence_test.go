@@ -4,10 +4,14 @@ package apitest
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -62,8 +66,70 @@ func TestStoppedRecordingIsAFinding(t *testing.T) {
 	a.archiveEverySession()
 	check()
 	a.record(obj{"input": "resumed", "output": "a", "start_time": now.Add(-time.Minute), "end_time": now.Add(-time.Minute)})
-	w.call("GET /v1/usage/changes", "").want(200).without(stoppedTitle)
+	const named = stoppedTitle + ": application shop, environment production"
+	for _, query := range []string{"", "after=1h", "tags=web&after=30d"} {
+		w.call("GET /v1/usage/changes?"+query, "").want(200, detail)
+	}
+	for _, page := range []string{"health", "health?days=1", "changes"} {
+		w.page(page, named, detail).without("No clear rise")
+	}
 	w.call("GET /v1/usage/changes?service=shop", "").want(200, detail)
+	a.record(obj{
+		"input": "resumed", "output": "a", "service": "shop", "environment": "production",
+		"start_time": now.Add(-time.Minute), "end_time": now.Add(-time.Minute),
+	})
+	w.call("GET /v1/usage/changes", "").want(200).without(stoppedTitle)
+}
+
+func TestEachLargeApplicationAndEnvironmentIsTestedForSilence(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
+	w := a.browser()
+	end := time.Date(2025, 3, 15, 0, 0, 0, 0, time.UTC)
+	var calls []obj
+	for _, s := range []struct {
+		service, environment string
+		everyHours, lastHour int
+	}{
+		{"<shop>", "production", 2, 72}, {"<shop>", "", 2, 48}, {"legal", "production", 2, 0}, {"small", "production", 5, 100},
+	} {
+		for hour := s.lastHour; hour < 14*24; hour += s.everyHours {
+			at := end.Add(-time.Duration(hour)*time.Hour - time.Minute)
+			calls = append(calls, obj{
+				"session_key": fmt.Sprint(len(calls)), "input": "q", "output": "a", "start_time": at, "end_time": at,
+				"service": s.service, "environment": s.environment,
+			})
+		}
+	}
+	w.call("POST /v1/calls:batch", message.JSONText(obj{"calls": calls})).want(200).without(`"error"`)
+	silences := func(req *pb.PeriodRequest, later time.Duration) (all []string) {
+		req.Before = timestamppb.New(end.Add(later))
+		for _, f := range must[*pb.ListChangesResponse](t)(a.usage().ListChanges(a.ctx(), req)).Findings {
+			if f.Measure != "silence" {
+				continue
+			}
+			text := f.Since.AsTime().Format("Jan 2")
+			for _, cause := range f.Causes {
+				text += " " + cause.Kind + "=" + cause.Name
+			}
+			all = append(all, text)
+		}
+		return all
+	}
+	const unnamed, production = "Mar 12 service=<shop> environment=", "Mar 11 service=<shop> environment=production"
+	for name, c := range map[string]struct{ got, want []string }{
+		"all":             {silences(&pb.PeriodRequest{}, 0), []string{unnamed, production}},
+		"one environment": {silences(&pb.PeriodRequest{Environment: new("production")}, 0), []string{production}},
+		"one pair":        {silences(&pb.PeriodRequest{Service: new("<shop>"), Environment: new("")}, 0), []string{unnamed}},
+		"one application": {silences(&pb.PeriodRequest{Service: new("<shop>")}, 0), []string{"Mar 12", unnamed, production}},
+		"an active one":   {silences(&pb.PeriodRequest{Service: new("legal")}, 0), nil},
+		"months later":    {silences(&pb.PeriodRequest{Service: new("<shop>"), Environment: new("")}, 2000*time.Hour), []string{"Mar 12"}},
+	} {
+		if !slices.Equal(c.got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, c.got, c.want)
+		}
+	}
+	w.page("health?before=2025-03-15", "application &lt;shop&gt;, no environment name", "application &lt;shop&gt;, environment production")
 }
 
 func TestALongTraceIsActiveWhenItsStepsAre(t *testing.T) {
@@ -72,7 +138,10 @@ func TestALongTraceIsActiveWhenItsStepsAre(t *testing.T) {
 	w.recordHourly(time.Date(2025, 3, 10, 0, 0, 0, 0, time.UTC))
 	for _, day := range []int{8, 12, 15} {
 		at := time.Date(2025, 3, day, 0, 0, 0, 0, time.UTC)
-		w.record(obj{"session_key": "long", "trace_id": "long", "input": fmt.Sprint(day), "output": "a", "start_time": at, "end_time": at})
+		w.record(obj{
+			"session_key": "long", "trace_id": "long", "input": fmt.Sprint(day), "output": "a", "start_time": at, "end_time": at,
+			"service": "shop", "environment": "production",
+		})
 	}
 	for before, since := range map[string]string{"11T12:00": "10", "12T00:30": "", "14T00:00": "12", "15T00:30": "", "16T12:00": "15"} {
 		reply := w.call("GET /v1/usage/changes?before=2025-03-"+before+":00Z", "").want(200)

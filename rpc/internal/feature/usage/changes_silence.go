@@ -3,14 +3,31 @@ package usage
 // This file reads when the selected traces were active, from which package changes finds that recording has stopped.
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/changes"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
+
+// A sender is tested for silence if it had one in largeSenderShare of the sessions. A session can have several
+// senders, so maxLargeSenders bounds their number.
+const (
+	largeSenderShare = 5
+	maxLargeSenders  = 20
+)
+
+// A sender is a pair of application and environment. Without isMarked, it is all applications of the environment.
+type sender struct {
+	service, environment string
+	isMarked             bool
+}
 
 // recording returns the source of activity for the test for silence. It returns nil for a selection that is expected to
 // fall silent: a release, a user or a session.
@@ -21,6 +38,76 @@ func (c *comparison) recording(now time.Time) *changes.Recording {
 		return nil
 	}
 	end := min(c.current.to, now.UnixNano())
+	whole := c.recordingUntil(end)
+	whole.Parts = func() (parts []*changes.Recording, err error) {
+		// This is the period a week earlier, so that a short period also knows the senders that fell silent before it.
+		senders, err := c.largeSenders(span{min(c.current.from, end-day) - 7*day, end - 7*day})
+		for _, s := range senders {
+			parts = append(parts, c.recordingOf(s, end))
+		}
+		return parts, err
+	}
+	return whole
+}
+
+// largeSenders returns the senders that had a large share of the selected sessions, the largest first.
+func (c *comparison) largeSenders(within span) ([]sender, error) {
+	all := map[graph.Position]bool{}
+	sessions := map[sender]map[graph.Position]bool{}
+	err := c.eachTrace(within, func(row *traceRow) error {
+		for _, s := range c.sendersOf(row) {
+			if sessions[s] == nil {
+				sessions[s] = map[graph.Position]bool{}
+			}
+			sessions[s][row.session] = true
+			all[row.session] = true
+		}
+		return nil
+	})
+	maps.DeleteFunc(sessions, func(_ sender, own map[graph.Position]bool) bool { return len(own)*largeSenderShare < len(all) })
+	large := slices.SortedFunc(maps.Keys(sessions), func(a, b sender) int {
+		return cmp.Or(cmp.Compare(len(sessions[b]), len(sessions[a])), cmp.Compare(a.service, b.service),
+			cmp.Compare(a.environment, b.environment))
+	})
+	return large[:min(len(large), maxLargeSenders)], err
+}
+
+// sendersOf returns the selected senders of a trace. It does not read the calls of an unmarked trace for their services.
+func (c *comparison) sendersOf(row *traceRow) (senders []sender) {
+	if stored.IsExperiment(row.environment) {
+		return nil
+	}
+	if row.services == "" {
+		return []sender{{environment: row.environment}}
+	}
+	services := decodeServices(row.services)
+	if len(services) == 0 {
+		services = []string{""}
+	}
+	for _, service := range services {
+		if c.Labels.MatchService(service) {
+			senders = append(senders, sender{service: service, environment: row.environment, isMarked: true})
+		}
+	}
+	return senders
+}
+
+func (c *comparison) recordingOf(s sender, end int64) *changes.Recording {
+	narrowed := *c
+	selected := *c.Selection
+	narrowed.Selection = &selected
+	selected.Labels.Environment = &s.environment
+	var filters []*pb.RiseCause
+	if s.isMarked {
+		selected.Labels.Service = &s.service
+		filters = append(filters, &pb.RiseCause{Kind: "service", Name: s.service})
+	}
+	part := narrowed.recordingUntil(end)
+	part.Filters = append(filters, &pb.RiseCause{Kind: "environment", Name: s.environment})
+	return part
+}
+
+func (c *comparison) recordingUntil(end int64) *changes.Recording {
 	traces := func(from, to time.Time, visit func(int64, time.Time)) error {
 		within := span{from.UnixNano(), to.UnixNano()}
 		if found, err := c.mayHaveTraces(within); err != nil || !found {

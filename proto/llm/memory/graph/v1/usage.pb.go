@@ -3867,13 +3867,13 @@ type ChangeFinding struct {
 	Current  *TraceMeasure `protobuf:"bytes,8,opt,name=current,proto3" json:"current,omitempty"`
 	Baseline *TraceMeasure `protobuf:"bytes,9,opt,name=baseline,proto3" json:"baseline,omitempty"`
 	// As in Rise, with the further kinds agent, environment, service, name (of the trace) and tag. A canary or regression has one,
-	// itself, without a share. So has an onset, unless it is one of all traces.
+	// itself, without a share. So has an onset, unless it is one of all traces. A silence may name a service and an environment.
 	Causes []*RiseCause `protobuf:"bytes,10,rep,name=causes,proto3" json:"causes,omitempty"`
 	// One-sided, before the correction for the number of tests. Absent for a runaway.
 	PValue *float64 `protobuf:"fixed64,11,opt,name=p_value,json=pValue,proto3,oneof" json:"p_value,omitempty"`
 	// The largest runaway traces, at most 5.
 	TraceIds []string `protobuf:"bytes,12,rep,name=trace_ids,json=traceIds,proto3" json:"trace_ids,omitempty"`
-	// When an onset began: the start of its first trace. Absent for other kinds.
+	// When an onset began: the start of its first trace. For a silence, the last activity. Absent otherwise.
 	Since         *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,12 @@ package changes
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -23,13 +28,44 @@ type Recording struct {
 	End time.Time
 	// Traces visits those that start in [from, to), each with the last instant before End at which it was active.
 	Traces func(from, to time.Time, visit func(session int64, active time.Time)) error
+	// Parts returns the recordings of the large pairs of application and environment. It may be nil.
+	Parts func() ([]*Recording, error)
+	// Filters select the traces of a part.
+	Filters []*pb.RiseCause
 }
 
-// silence returns a finding if the recording, which may be nil, ends with a silence that the week before did not have.
+// silence returns the silences of a recording, which may be nil, and of its parts. Each part is tested by itself,
+// because a single call from elsewhere ends the silence of the whole.
 func (r *Recording) silence() ([]*pb.ChangeFinding, error) {
 	if r == nil {
 		return nil, nil
 	}
+	whole, err := r.ownSilence()
+	if err != nil || r.Parts == nil {
+		return whole, err
+	}
+	parts, err := r.Parts()
+	if err != nil {
+		return nil, err
+	}
+	var ofParts []*pb.ChangeFinding
+	for _, part := range parts {
+		found, err := part.ownSilence()
+		if err != nil {
+			return nil, err
+		}
+		ofParts = append(ofParts, found...)
+	}
+	isOneSilence := len(whole) == 1 && len(ofParts) == 1 && proto.Equal(whole[0].Since, ofParts[0].Since)
+	if isOneSilence {
+		whole[0].Causes = ofParts[0].Causes
+		return whole, nil
+	}
+	return slices.Concat(whole, ofParts), nil
+}
+
+// ownSilence returns a finding if the recording ends with a silence that the week before did not have.
+func (r *Recording) ownSilence() ([]*pb.ChangeFinding, error) {
 	last, err := r.lastActivity()
 	if err != nil || last.IsZero() || r.End.Sub(last) < minSilence {
 		return nil, err
@@ -45,10 +81,27 @@ func (r *Recording) silence() ([]*pb.ChangeFinding, error) {
 		return nil, err
 	}
 	return []*pb.ChangeFinding{{
-		Kind: "traffic", Measure: "silence", Title: "Recording has stopped", Current: &pb.TraceMeasure{}, Baseline: usual,
+		Kind: "traffic", Measure: "silence", Title: r.silenceTitle(), Current: &pb.TraceMeasure{}, Baseline: usual,
+		Since: timestamppb.New(last), Causes: r.Filters,
 		Detail: fmt.Sprintf("Nothing has arrived since %s. A week earlier, the same hours had %d sessions.",
 			last.Format("2006-01-02 15:04 MST"), len(sessions)),
 	}}, nil
+}
+
+func (r *Recording) silenceTitle() string {
+	var names []string
+	for _, filter := range r.Filters {
+		kind := strings.Replace(filter.Kind, "service", "application", 1)
+		if filter.Name == "" {
+			names = append(names, "no "+kind+" name")
+		} else {
+			names = append(names, kind+" "+filter.Name)
+		}
+	}
+	if len(names) == 0 {
+		return "Recording has stopped"
+	}
+	return "Recording has stopped: " + strings.Join(names, ", ")
 }
 
 // lastActivity returns when a trace was last active, or the zero time if there is no trace. It searches ever longer
