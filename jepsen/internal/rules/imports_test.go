@@ -125,7 +125,7 @@ var layers = []layer{
 	{dir: "rpc/internal/feature/erase", dirs: feature("rpc/internal/datapath/ownership", "rpc/integration/erasure", "rpc/integration/archival", "rpc/internal/infra/auth", "rpc/internal/feature/memory", "rpc/internal/datapath/record", "rpc/internal/infra/tenancy", "cluster/jobs"), modules: []string{protobuf, hclog}},
 	{dir: "rpc/internal/feature/search", dirs: feature(), modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
 	{dir: "rpc/internal/feature/promptcache", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/infra/textdiff")},
-	{dir: "rpc/internal/feature/usage/changes", dirs: []string{"rpc/internal/infra/stats", "proto"}},
+	{dir: "rpc/internal/feature/usage/changes", dirs: []string{"rpc/internal/infra/stats", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/internal/feature/usage/prices", dirs: []string{"rpc/internal/infra/message", "graph", "proto"}},
 	{dir: "rpc/internal/feature/usage", dirs: feature("rpc/internal/feature/usage/changes", "rpc/internal/feature/usage/prices", "rpc/internal/datapath/record/folded", "rpc/internal/feature/provenance", "rpc/internal/infra/message", "rpc/internal/feature/promptcache"), modules: []string{protobuf, prometheus}},
 	{

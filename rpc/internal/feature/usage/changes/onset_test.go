@@ -187,7 +187,7 @@ func TestARedactedSourceHasNoSecrets(t *testing.T) {
 		"https://kb.example/a?token=secret":   "https://kb.example/a",
 		"https://u:secret@kb.example/@a#key":  "https://kb.example/@a",
 		"/files/a.pdf?signature=se\ncret&b=2": "/files/a.pdf",
-		"docs/a.md":                           "docs/a.md",
+		"help/a.md":                           "help/a.md",
 	} {
 		finding := func(name string) *pb.ChangeFinding {
 			return &pb.ChangeFinding{Title: "More low scores, with the source " + name, Causes: []*pb.RiseCause{{Kind: "source", Name: name}}}
