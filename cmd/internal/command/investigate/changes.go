@@ -17,8 +17,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// minOnsetPeriod is the shortest period in which the server looks for onsets.
-const minOnsetPeriod = 7 * 24 * time.Hour
+// minOnsetPeriod is the shortest period in which the server looks for onsets: a week in which summer time begins.
+const minOnsetPeriod = 7*24*time.Hour - time.Hour
 
 func newChangesCommand(p *cli.Program) *cobra.Command {
 	req := &pb.PeriodRequest{}
