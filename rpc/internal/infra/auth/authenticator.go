@@ -141,6 +141,10 @@ func (a *Authenticator) bySecret(ctx context.Context, secret string) (Credential
 // of the Basic scheme, whose user name is ignored. Schemes match in any case.
 func bearerValue(header string) string {
 	header = strings.TrimSpace(header)
+	// OTEL_EXPORTER_OTLP_HEADERS is percent-encoded, but Claude Code sends it without decoding it.
+	if key, ok := strings.CutPrefix(header, "Bearer%20"); ok {
+		return key
+	}
 	scheme, rest, ok := strings.Cut(header, " ")
 	rest = strings.TrimSpace(rest)
 	if ok && strings.EqualFold(scheme, "Bearer") {

@@ -86,8 +86,8 @@ func keys(texts ...string) func() ([]string, error) {
 func TestAuthorizationHeaderForms(t *testing.T) {
 	f := newFixture(t, Config{Required: true, StaticKeys: keys("first", "second")})
 	for header, valid := range map[string]bool{
-		"Bearer second": true, "bearer  second ": true, "BEARER first": true, "first": true,
-		"": false, "Bearer": false, "Bearer ": false, "Bearer firs": false, "Bearer first,second": false, "Token first": false,
+		"Bearer second": true, "bearer  second ": true, "BEARER first": true, "first": true, "Bearer%20first": true,
+		"": false, "Bearer%20": false, "Bearer": false, "Bearer ": false, "Bearer firs": false, "Bearer first,second": false, "Token first": false,
 	} {
 		c, err := f.Authenticate(t.Context(), []string{header}, nil)
 		if !valid {
