@@ -210,11 +210,12 @@ func (t *trace) placeSpans(now tree) []*request.Span {
 		}
 		return 2
 	}
-	slices.SortStableFunc(t.spans, func(a, b *request.Span) int { return rank(a) - rank(b) })
-	return t.spans
+	placed := slices.Clone(t.spans) // their order decides which of them storeScopes stores, and must stay
+	slices.SortStableFunc(placed, func(a, b *request.Span) int { return rank(a) - rank(b) })
+	return placed
 }
 
-// moves returns the kept spans that have gained a session key.
+// moves returns the kept spans that have gained a session key, or a user in place of a key's owner.
 func (t *trace) moves(now tree) (spans []*request.Span) {
 	before := newTree(t.before)
 	placed := map[string]bool{}
@@ -225,8 +226,17 @@ func (t *trace) moves(now tree) (spans []*request.Span) {
 		if placed[id] || t.links[id].Call {
 			continue
 		}
-		if key := now.scopeOf(id).Session; key != "" && key != before.scopeOf(id).Session {
-			spans = append(spans, &request.Span{StoredSpan: &pb.StoredSpan{TraceId: t.id, SpanId: id}, SessionKey: key, Move: true})
+		is := now.scopeOf(id)
+		if is.Session == "" {
+			continue
+		}
+		was := before.scopeOf(id)
+		user := ""
+		if was.hasKeyOwner() { // its session may have no call that would name the user
+			user = is.NamedUser()
+		}
+		if is.Session != was.Session || user != "" {
+			spans = append(spans, &request.Span{StoredSpan: &pb.StoredSpan{TraceId: t.id, SpanId: id}, SessionKey: is.Session, User: user, Move: true})
 		}
 	}
 	return spans

@@ -141,15 +141,22 @@ func newTree(links map[string]*Link) tree {
 }
 
 // countUsers sets users and userOfOnly. A user whom an ancestor outranks does not count, and the owners of API keys
-// count only if nobody else is named.
+// count only if nobody else is named, or if a missing ancestor may yet name the user of their session.
 func (t *tree) countUsers() {
+	rootHasUser := false
+	for _, l := range t.links {
+		rootHasUser = rootHasUser || l.Parent == "" && l.NamedUser() != ""
+	}
 	users := map[string]bool{}
 	named := map[string]bool{}
 	for id, l := range t.links {
 		if l.User != "" {
-			s := t.scopeOf(id)
+			s, hasGap := t.statedScope(id)
 			users[s.User] = true
 			named[s.NamedUser()] = true
+			if hasGap && s.Session != "" && !rootHasUser {
+				named[s.User] = true
+			}
 		}
 		if l.Session != "" && t.sessions == 1 {
 			t.userOfOnly = max(t.userOfOnly, t.scopeOf(id).User)

@@ -24,7 +24,7 @@ func planSpan(d *txn.Draft, s *request.Span, result *Result) error {
 	known := d.Newest(recorded.SpanKey(s.TraceId, s.SpanId))
 	if s.Move {
 		result.Merge = moveSpan(d, known, c)
-		return nil
+		return nameUserOfSpan(d, known, c, result)
 	}
 	v := request.Validator{}
 	v.Text("session_key", s.SessionKey, recorded.MaxSessionKeyBytes)
@@ -172,6 +172,15 @@ func moveSpan(d *txn.Draft, old *pb.Node, c *request.Prepared) (merge *routing.M
 	}
 	transferSpan(d, to, old, old)
 	return merge
+}
+
+// nameUserOfSpan replaces the owner of a key in the session of a kept span, which may be nil, with the user of its late ancestor.
+func nameUserOfSpan(d *txn.Draft, span *pb.Node, c *request.Prepared, result *Result) error {
+	session := d.Session(span.GetSessionId())
+	if !c.NamesUser() || !routing.HasSessionKey(d, session, c) || !d.HasKeyOwner(session.ID) {
+		return nil
+	}
+	return routing.Annotate(d, session, &result.Notes, c, false)
 }
 
 // transferSpan stores a version of a span in the session, and deletes the old one with its documents.

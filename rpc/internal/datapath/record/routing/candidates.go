@@ -211,6 +211,9 @@ func newestToJoin(d *txn.Draft, key []byte, c *request.Prepared) *pb.Node {
 		if NamesOtherUser(d, n.SessionId, c) || recorded.HoldsSharedSpans(d.Node(n.SessionId)) {
 			continue
 		}
+		if mayBeOtherUser(d, n.SessionId, c) {
+			continue
+		}
 		if !c.SeveralUsers || n.Type != stored.ResponseType || c.NamesUser() == d.HasNamedUser(n.SessionId) {
 			return n
 		}

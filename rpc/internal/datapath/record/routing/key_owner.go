@@ -17,6 +17,18 @@ func OutranksKeyOwner(d *txn.Draft, c *request.Prepared, sessions ...*txn.Sessio
 	return subject.HasKeyOwner(c.SessionMetadata) && slices.ContainsFunc(sessions, isNamed)
 }
 
+// mayBeOtherUser reports whether, in a trace with several users, one of a call and a session has a named user, and the other
+// has a session key and only the owner of an API key. A late span may name any of those users for that conversation.
+func mayBeOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
+	if !c.SeveralUsers {
+		return false
+	}
+	if subject.HasKeyOwner(c.SessionMetadata) {
+		return c.SessionKey != "" && d.HasNamedUser(sessionID)
+	}
+	return c.NamesUser() && d.HasKeyOwner(sessionID) && d.IsKeyed(sessionID)
+}
+
 // WithoutKeyOwner returns a copy of a call without a user who only owns an API key.
 func WithoutKeyOwner(d *txn.Draft, c *request.Prepared) *request.Prepared {
 	prepared, call := *c, *c.Call
