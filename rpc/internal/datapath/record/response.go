@@ -211,6 +211,7 @@ func (w *callWriter) identify(n *pb.Node, c *request.Prepared) {
 	exact, byID := dedup.IdentityKeys(w.draft, c)
 	stored.AddKey(n, exact)
 	stored.AddKey(n, byID)
+	stored.AddKey(n, dedup.RequestKey(c))
 	if c.ParentSpanID != "" {
 		stored.AddKey(n, dedup.ChildKey(c, c.ParentSpanID))
 	}

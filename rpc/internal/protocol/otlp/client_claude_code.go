@@ -1,6 +1,16 @@
 package otlp
 
-import "strings"
+import (
+	"strings"
+
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+)
+
+// entryPointKey says how Claude Code was started: cli, sdk-cli for "claude -p", or the Agent SDK's sdk-py or sdk-ts.
+const entryPointKey = "app.entrypoint"
 
 // claudeCode reads the log events of Claude Code, as https://code.claude.com/docs/en/monitoring-usage describes them.
 var claudeCode = &codingClient{
@@ -18,10 +28,15 @@ var claudeCode = &codingClient{
 		{"tool_parameters", "gen_ai.tool.call.arguments"},
 	},
 	classify: classifyClaudeCode,
+	hasSpans: true,
 }
 
 func classifyClaudeCode(e *clientEvent) {
 	a := e.attributes
+	e.isEmbedded = e.traceID != "" && e.id != "" && isRunByProgram(a)
+	if a["tool_name"] == request.UnnamedMCPTool {
+		e.toolName = a.object("tool_parameters").text("mcp_tool_name")
+	}
 	switch e.name {
 	case "user_prompt":
 		e.step = promptStep
@@ -35,6 +50,11 @@ func classifyClaudeCode(e *clientEvent) {
 			written, _ := a.count("cache_creation_tokens")
 			a["input_tokens"] = uncached + read + written
 		}
+		mayBeEmbedded := e.traceID != "" && a[querySourceKey] == "sdk" && a[entryPointKey] == nil
+		if mayBeEmbedded && !e.isEmbedded {
+			e.note(recorded.MisplacedUserReason, "Claude Code names a terminal, so the call does not take the user of the application's span; "+
+				"set OTEL_METRICS_INCLUDE_ENTRYPOINT=1")
+		}
 		if a["speed"] == "fast" {
 			a["gen_ai.request.service_tier"] = "fast"
 		}
@@ -47,6 +67,35 @@ func classifyClaudeCode(e *clientEvent) {
 			a["error"] = "the tool call was rejected"
 		}
 	}
+}
+
+// isRunByProgram reports whether an application runs Claude Code, as the Agent SDK does. The entry point is sent only on
+// request, and the terminal is that of the application, if it has one.
+func isRunByProgram(a object) bool {
+	entry := a.text(entryPointKey)
+	return a["terminal.type"] == "non-interactive" || strings.HasPrefix(entry, "sdk-") && entry != "sdk-cli"
+}
+
+// translateClaudeCode translates a span of Claude Code so that it agrees with the log event of the same call or tool run.
+func (r *Request) translateClaudeCode(s *span, raw *tracepb.Span) reading {
+	a := s.attributes
+	key := a[claudeCode.sessionKey]
+	isSubagent := key != nil && a.text("gen_ai.conversation.id") != a.text(claudeCode.sessionKey)
+	if isSubagent {
+		a["gen_ai.conversation.id"] = key
+	}
+	s.setClientUser(claudeCode, isRunByProgram(a))
+	got := r.translate(s, raw)
+	if c := got.call; c != nil {
+		c.RequestID = a.name("request_id")
+		c.Rekeyed = isSubagent
+	}
+	if e := got.execution; e != nil {
+		e.Create = true
+		e.Streamed = true // the span begins before the reply has ended
+		e.ReportedTwice = true
+	}
+	return got
 }
 
 // querySourceKey names the part of Claude Code that made a call.

@@ -26,6 +26,8 @@ type codingClient struct {
 	renames [][2]string
 	// classify sets the step of an event that is stored.
 	classify func(*clientEvent)
+	// hasSpans is true if it can also send a span for each call and tool run.
+	hasSpans bool
 }
 
 // A step is what an event reports.
@@ -45,8 +47,15 @@ const (
 // A clientEvent is a log record of a coding client.
 type clientEvent struct {
 	*span
+	client *codingClient
 	sender tally.Sender
 	step   step
+	// isEmbedded marks an event that belongs below the application's span which its log record names.
+	isEmbedded bool
+	// sentTraceID and sentSpanID are those of the log record. turnID is the derived id of its turn's own trace.
+	sentTraceID, sentSpanID, turnID string
+	// toolName, if not empty, replaces the name that was sent.
+	toolName string
 	// text is the prompt or the answer.
 	text string
 	// host is the provider that a start names, or "" for the maker of the model.
@@ -77,7 +86,7 @@ func clientOf(s *span, body any, from tally.Sender) (*codingClient, string) {
 func (r *Request) addClientEvent(client *codingClient, name string, s *span) {
 	s.name = name
 	maps.DeleteFunc(s.attributes, func(_ string, v any) bool { return v == "<REDACTED>" || v == "[REDACTED]" })
-	e := &clientEvent{span: s, sender: r.counter.sender}
+	e := &clientEvent{span: s, client: client, sender: r.counter.sender, sentTraceID: s.traceID, sentSpanID: s.id}
 	client.classify(e)
 	if e.step == noStep {
 		r.ignoreLog()
@@ -100,15 +109,18 @@ func (e *clientEvent) setTimes() {
 	}
 }
 
-// setIDs derives the ids. They are not masked, so no text of the conversation goes into them.
+func derive(bytes int, fields ...string) string {
+	return hex.EncodeToString(stored.PlainKey(fields...)[:bytes])
+}
+
+// setIDs derives the ids, which must not change between releases. They are not masked, so no text of the conversation goes
+// into them.
 func (e *clientEvent) setIDs(client *codingClient) {
 	a := e.attributes
-	derive := func(bytes int, fields ...string) string {
-		return hex.EncodeToString(stored.PlainKey(fields...)[:bytes])
-	}
 	own := fmt.Sprintln(e.name, e.end.UnixNano(), a["event.timestamp"], a["event.sequence"], a["model"], a["tool_name"], a["duration_ms"],
 		a.value("tool_use_id", "call_id"), a.value("input_tokens", "input_token_count"), a.value("output_tokens", "output_token_count"))
 	e.traceID = derive(traceIDBytes, client.prefix, cmp.Or(a.text(client.sessionKey)+a.text(client.turnKey), own))
+	e.turnID = e.traceID
 	e.id = derive(spanIDBytes, e.traceID, own)
 	if request := a.text("request_id"); request != "" && !e.failed {
 		e.callSpanID = derive(spanIDBytes, e.traceID, request)
@@ -124,9 +136,7 @@ func (e *clientEvent) rewrite(client *codingClient) {
 	e.failed = e.failed || a.text("success") == "false"
 	e.status = a.text("error", "error.message", "error_type", "status_code", "http.response.status_code")
 	a.rename(client.sessionKey, "gen_ai.conversation.id")
-	if user := cmp.Or(a.text("enduser.id"), e.resource.text("enduser.id"), a.text(client.userKeys...)); user != "" {
-		a["user.id"] = user
-	}
+	e.setClientUser(client, e.isEmbedded)
 	switch e.step {
 	case promptStep, answerStep, startStep, requestStep:
 		e.text = a.text("prompt", "response")
@@ -139,10 +149,28 @@ func (e *clientEvent) rewrite(client *codingClient) {
 		a.rename("model", "gen_ai.request.model")
 	case toolStep:
 		a["gen_ai.operation.name"] = "execute_tool"
+		if e.toolName != "" {
+			a["tool_name"] = e.toolName
+		}
 		a.rename("tool_name", "gen_ai.tool.name")
 	}
 	for _, names := range client.renames {
 		a.rename(names[0], names[1])
+	}
+}
+
+// setClientUser sets the user of a client's event or span. The account of a client that an application runs is shared by
+// all users of that application.
+func (s *span) setClientUser(client *codingClient, isEmbedded bool) {
+	a := s.attributes
+	named := cmp.Or(a.text("enduser.id"), s.resource.text("enduser.id"))
+	if user := cmp.Or(named, a.text(client.userKeys...)); user != "" {
+		a["user.id"] = user
+	}
+	for _, key := range client.userKeys {
+		if id := a.text(key); isEmbedded && id != named {
+			s.installation = append(s.installation, id)
+		}
 	}
 }
 

@@ -52,8 +52,13 @@ func (all turns) at(t time.Time) turn {
 	return all[next-1]
 }
 
-// A timeline is what the events of one trace refer to.
+// timelineID is the same for the events of one derived trace, or of one turn in an application's trace.
+func (e *clientEvent) timelineID() string { return e.traceID + e.turnID }
+
+// A timeline is what the events with one timelineID refer to.
 type timeline struct {
+	// first is the first of those events in the request.
+	first *clientEvent
 	turns turns
 	// requests are the times at which calls were sent, in ascending order.
 	requests []time.Time
@@ -92,10 +97,13 @@ func (r *Request) addClientSpans(store *txn.Txn) error {
 	if len(r.clientEvents) == 0 {
 		return nil
 	}
-	byTrace := map[string]*timeline{}
+	if err := store.View(r.placeEmbedded); err != nil {
+		return err
+	}
+	timelines := map[string]*timeline{}
 	for _, e := range r.clientEvents {
-		l := cmp.Or(byTrace[e.traceID], &timeline{})
-		byTrace[e.traceID] = l
+		l := cmp.Or(timelines[e.timelineID()], &timeline{first: e})
+		timelines[e.timelineID()] = l
 		if e.overlapsCall || e.step == requestStep || e.host != "" {
 			l.needsSteps = true
 		}
@@ -117,8 +125,8 @@ func (r *Request) addClientSpans(store *txn.Txn) error {
 		}
 	}
 	err := store.View(func(snap *txn.Snapshot) error {
-		for id, l := range byTrace {
-			if err := r.loadTimeline(recorded.Trace{View: snap.Graph, ID: id}, l); err != nil {
+		for _, l := range timelines {
+			if err := r.loadTimeline(recorded.Trace{View: snap.Graph, ID: l.first.traceID}, l); err != nil {
 				return err
 			}
 		}
@@ -128,7 +136,7 @@ func (r *Request) addClientSpans(store *txn.Txn) error {
 		return err
 	}
 	for _, e := range r.clientEvents {
-		if l := byTrace[e.traceID]; e.step != startStep || l.hasHost { // otherwise every launch would make a session
+		if l := timelines[e.timelineID()]; e.step != startStep || l.hasHost { // otherwise every launch would make a session
 			r.addClientSpan(e, l)
 		}
 	}
@@ -138,6 +146,9 @@ func (r *Request) addClientSpans(store *txn.Txn) error {
 // loadTimeline adds what is stored to the request's own timeline. It amends the calls that arrived before their prompt or
 // their host.
 func (r *Request) loadTimeline(t recorded.Trace, l *timeline) error {
+	if l.first.isEmbedded {
+		return r.loadEmbedded(t, l)
+	}
 	hasNewTurn := len(l.turns) > 0
 	hasNewHost := slices.ContainsFunc(l.turns, func(own turn) bool { return own.host != "" })
 	calls, err := l.load(t, t.Below(""), true)
@@ -154,13 +165,20 @@ func (r *Request) loadTimeline(t recorded.Trace, l *timeline) error {
 		}
 	}
 	l.order()
-	for _, s := range calls {
-		end := s.EndTime.AsTime()
-		if in := l.turns.at(end); hasNewTurn && in.prompt+in.host != "" {
-			r.batch.AddCall(&request.Call{Amendment: true, TraceID: t.ID, SpanID: s.SpanId, End: end, Input: in.input(), Host: in.host, Incomplete: true})
-		}
+	if hasNewTurn {
+		r.amendCalls(calls, l)
 	}
 	return nil
+}
+
+// amendCalls gives stored calls the prompts and the hosts of their turns.
+func (r *Request) amendCalls(calls []*pb.StoredSpan, l *timeline) {
+	for _, s := range calls {
+		end := s.EndTime.AsTime()
+		if in := l.turns.at(end); in.prompt+in.host != "" {
+			r.batch.AddCall(&request.Call{Amendment: true, TraceID: s.TraceId, SpanID: s.SpanId, End: end, Input: in.input(), Host: in.host, Incomplete: true})
+		}
+	}
 }
 
 // load adds the latest of some spans, either the roots or the others, and returns those of calls that answer the user.
@@ -214,7 +232,7 @@ func (l *timeline) order() {
 func (r *Request) addClientSpan(e *clientEvent, l *timeline) {
 	in := l.turns.at(e.end)
 	isRoot := e.step == promptStep || e.step == startStep
-	if !isRoot {
+	if !isRoot && !e.isEmbedded {
 		e.parentID = in.spanID
 	}
 	if e.step == requestStep && l.followsUnendedCall(e.end) {
@@ -231,6 +249,7 @@ func (r *Request) addClientSpan(e *clientEvent, l *timeline) {
 	if got.execution != nil {
 		got.execution.Create = true // no call names its tools
 		got.execution.Streamed = e.overlapsCall
+		got.execution.ReportedTwice = e.client.hasSpans
 		got.execution.Requested = l.requestBefore(e.end)
 	}
 	if c := got.call; c != nil {

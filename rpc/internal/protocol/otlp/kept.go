@@ -131,6 +131,9 @@ func (s *span) kept(l *ingest.Link, c *request.Call, raw *tracepb.Span, withCont
 	if withContent {
 		s.unread = s.residue(raw, c, kept.Documents)
 		content := maps.Clone(s.unread)
+		if slices.Contains(s.installation, content.text("user.id")) { // a list of traces would show it as their user
+			content.rename("user.id", "installation.id")
+		}
 		s.maskCredentials(content, l.Kind)
 		s.keepContent(kept.StoredSpan, content)
 		rest = s.unread

@@ -180,7 +180,11 @@ type reading struct {
 
 // read translates a span, and adds nothing to the request.
 func (r *Request) read(raw *tracepb.Span, resource object) reading {
-	return r.translate(newSpan(raw, resource), raw)
+	s := newSpan(raw, resource)
+	if strings.HasPrefix(s.name, claudeCode.prefix) {
+		return r.translateClaudeCode(s, raw)
+	}
+	return r.translate(s, raw)
 }
 
 func (r *Request) translate(s *span, raw *tracepb.Span) reading {

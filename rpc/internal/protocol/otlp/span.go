@@ -70,6 +70,8 @@ type span struct {
 	own ingest.Scope
 	// found is what the span's values are by their shape, or nil if the conventions sufficed.
 	found *evidence
+	// installation has the ids of a coding client's own account, which name the user only if no span above does.
+	installation []string
 }
 
 type event struct {
@@ -161,6 +163,9 @@ func (s *span) isLeaf() bool { return s.attributes.value("db.system", "db.system
 // scope returns the values that the span provides to its own call and to the calls below it.
 func (s *span) scope() ingest.Scope {
 	sc := s.identify()
+	if sc.User != "" && slices.Contains(s.installation, sc.User) {
+		sc.UserRank = keyOwnerRank
+	}
 	sc.Agent = cmp.Or(s.attributes.name(keysOf[agentName]...), sc.Agent)
 	return sc
 }

@@ -48,10 +48,11 @@ func FindCall(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 			if onlyContent && routing.NamesOtherUser(d, n.SessionId, c) {
 				continue
 			}
-			if n.GetResponse() == nil || n.Recording.Call == nil || !routing.MayShare(d, c, own, n.SessionId) {
+			isExact := i == 0
+			mayHaveOtherKey := isExact && c.Rekeyed
+			if n.GetResponse() == nil || n.Recording.Call == nil || !mayHaveOtherKey && !routing.MayShare(d, c, own, n.SessionId) {
 				continue
 			}
-			isExact := i == 0
 			consistent := !isOtherAttempt(c, n, isExact)
 			if isExact {
 				consistent = consistent && !hasOtherID(n, byID)
@@ -63,7 +64,31 @@ func FindCall(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 			}
 		}
 	}
+	if n := findByRequest(d, c, own); n != nil {
+		return n
+	}
 	return findNested(d, c, own)
+}
+
+// RequestKey returns the lookup key of the call's request id, or nil.
+func RequestKey(c *request.Prepared) []byte {
+	if c.RequestID == "" {
+		return nil
+	}
+	return recorded.CallKey(c.RequestID, c.Choice)
+}
+
+// findByRequest returns the response whose call id is the call's request id, or nil.
+func findByRequest(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
+	if c.RequestID == "" {
+		return nil
+	}
+	for n := range d.Lookup(RequestKey(c), txn.MaxCandidates) {
+		if stored.Call(n).GetCallId() == c.RequestID && routing.MayShare(d, c, own, n.SessionId) {
+			return n
+		}
+	}
+	return nil
 }
 
 // hasOtherID reports whether a response has a call id, and no report gave it the id whose lookup key is byID. Calls can

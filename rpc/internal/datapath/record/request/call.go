@@ -24,6 +24,10 @@ type Call struct {
 	UserInMetadata bool
 	// CallID is the provider's id of the response. PreviousCallID is the call whose conversation the provider continued.
 	CallID, PreviousCallID string
+	// RequestID is the provider's id of the request, which another reporter may have as its CallID.
+	RequestID string
+	// Rekeyed is true if SessionKey replaces the key that was sent, under which an earlier release may have stored this span.
+	Rekeyed bool
 	// TraceID and SpanID are in hex.
 	Service, TraceID, SpanID string
 	// ParentSpanID lets a model span and the model span directly above it count as one call, if they agree.
@@ -145,7 +149,13 @@ type Execution struct {
 	// Requested, when that call was sent, or the response nearest to Start if Requested is zero.
 	Streamed  bool      `json:",omitempty"`
 	Requested time.Time `json:",omitzero"`
+	// ReportedTwice marks a run that both a span and a log record may report, even in two traces. Create then makes one
+	// invocation of the reports that have the same SessionKey and ToolCallID, and overlap in time.
+	ReportedTwice bool `json:",omitempty"`
 }
+
+// UnnamedMCPTool is the name that Claude Code's log records give to every MCP tool.
+const UnnamedMCPTool = "mcp_tool"
 
 // NamesPrompt reports whether t, which may be nil, refers to a managed prompt by its name and version.
 func (t *Template) NamesPrompt() bool {

@@ -88,12 +88,16 @@ func (w Writer) addInvocation(e *request.Execution, responses iter.Seq[*pb.Node]
 	if n := w.draft.Newest(key); n != nil {
 		return n
 	}
+	if n := w.otherReportOf(e); n != nil {
+		return w.addReport(n, e)
+	}
 	parent := callerOf(w.draft, e, responses)
 	if w.draft.Session(parent.GetSessionId()) == nil {
 		return nil
 	}
 	n := newTool(w.draft, parent, message.ToolCall{ID: e.ToolCallID, Name: e.Name, Arguments: e.Arguments})
 	stored.AddKey(n, key)
+	stored.AddKey(n, w.runKey(e))
 	return w.complete(n, e)
 }
 
