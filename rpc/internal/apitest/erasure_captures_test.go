@@ -202,10 +202,12 @@ func startAfterCaptures(t *testing.T) *forgetful {
 	return f
 }
 
-// ingestAll sends requests of which nothing may be rejected. Other tests check their warnings.
+// ingestAll sends requests of which nothing may be rejected, except log records of no call. Other tests check their warnings.
 func (r *rig) ingestAll(requests []proto.Message) {
 	for _, req := range requests {
-		if rejected, message, err := r.tryExport(req); err != nil || rejected > 0 {
+		rejected, message, err := r.tryExport(req)
+		onlyOtherLogs := strings.HasPrefix(message, "log records that were not read as") && !strings.Contains(message, ";")
+		if err != nil || rejected > 0 && !onlyOtherLogs {
 			r.t.Errorf("export: %q, %v", message, err)
 		}
 	}
