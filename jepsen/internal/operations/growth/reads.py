@@ -10,7 +10,8 @@ REPEATS = 3
 # A read that takes longer than this is requested only once.
 SLOW_MS = 3000
 
-# The name and the path of each read. A name in braces stands for an id of the latest call.
+# The name and the path of each read. A name in braces stands for an id of the latest call, and {rare_user} for
+# the user with five sessions and a question of theirs.
 PAGES = {
     "health": "health",
     "health of 90 days": "health?days=90",
@@ -56,6 +57,9 @@ READS = {
     "changes": "/v1/usage/changes",
     "score sources": "/v1/score-sources?name=helpful",
     "search": "/v1/search?q=recursive+function",
+    "search with a frequent user": "/v1/search?q=recursive+function&user=user-7",
+    "profile of a user of five sessions": "/v1/recall?profile=true&{rare_user}",
+    "search with a user of five sessions": "/v1/search?{rare_user}",
     "recall": "/v1/recall?q=recursive+function&user=user-7",
     "Langfuse's observations": "/api/public/observations?limit=50",
     "Langfuse's traces": "/api/public/traces?limit=50",
@@ -84,11 +88,11 @@ def measure(server: Server, path: str) -> str:
     return f"{times[0]:9.0f}{statistics.median(times):9.0f}{statistics.median(costs):9.0f}  {outcome}"
 
 
-def print_reads(server: Server, selected: str) -> None:
+def print_reads(server: Server, selected: str, rare_user: str) -> None:
     latest = server.json("/v1/calls?limit=1")["calls"][0]
     reads = {f"console: {name}": "/ui/" + path for name, path in PAGES.items()}
     reads |= {f"API: {name}": path for name, path in READS.items()}
     print(f"{'ms':44}{'first':>9}{'median':>9}{'CPU':>9}")
     for name, path in reads.items():
         if re.search(selected, name):
-            print(f"{name:44}{measure(server, path.format(**latest))}", flush=True)
+            print(f"{name:44}{measure(server, path.format(rare_user=rare_user, **latest))}", flush=True)

@@ -29,6 +29,7 @@ class Server:
         for needed in port, port + 1:
             socket.create_server((HOST, needed)).close()  # fails if another program listens there
         self.port = port
+        self.store = Path(directory, "data", "store")
         command = [
             binary, "server", "--data-dir", f"{directory}/data", "--grpc-host", HOST, "--grpc-port", str(port),
             "--metrics-host", HOST, "--metrics-port", str(port + 1),
@@ -58,6 +59,17 @@ class Server:
         """Return the largest resident size so far, in MiB."""
         status = dict(line.split(":", 1) for line in Path(f"/proc/{self.process.pid}/status").read_text().splitlines())
         return int(status["VmHWM"].split()[0]) // 1024
+
+    def open_files(self) -> int:
+        return len(list(Path(f"/proc/{self.process.pid}/fd").iterdir()))
+
+    def tables(self) -> int:
+        return len(list(self.store.rglob("*.sst")))
+
+    def metric(self, name: str) -> str:
+        """Return the value of a metric without labels, or "?" if the server does not export it."""
+        lines = request(self.port + 1, "/metrics").decode().splitlines()
+        return next((line.split()[1] for line in lines if line.startswith(name + " ")), "?")
 
     def send(self, path: str, body: bytes | None = None, content_type: str = "application/json") -> bytes:
         return request(self.port, path, body, content_type)

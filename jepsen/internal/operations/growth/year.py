@@ -7,12 +7,16 @@ The first 95 % of the calls only fill the store, so other work may share the mac
 The last 5 % and the reads are measured, and need an idle machine. The store stays in --dir. A later run continues an
 interrupted fill, or repeats the reads. The year ends when the fill begins, so read the store on the same day.
 
+After each hundredth of the calls it prints the number of the store's tables, of those in L0, and of open files.
+One user has only five sessions, spread over the year, and five facts. That user's reads repeat an earlier question.
+
 The server uses all cores, and listens on 127.0.0.1, on PORT and PORT + 1. Linux only.
 """
 
 import argparse
 import json
 import os
+import random
 import sys
 import time
 from collections.abc import Iterator
@@ -20,6 +24,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
+from urllib.parse import urlencode
 
 from growth import (
     CALLS_PER_SESSION,
@@ -40,6 +45,10 @@ YEAR = 365 * 86400 * SECOND
 EXPORTERS = 3
 PARTS = 100
 UNMEASURED_PARTS = 95
+RARE_USER = "rare-user"
+RARE_SESSIONS = 5
+RARE_FACTS = 5
+L0_METRIC = "memory_graph_store_l0_tables"
 
 
 @dataclass
@@ -50,6 +59,9 @@ class Year:
     end: int
     recorded: int = 0
 
+    def rare_sessions(self) -> list[int]:
+        return [self.sessions * (2 * i + 1) // (2 * RARE_SESSIONS) for i in range(RARE_SESSIONS)]
+
 
 def chunks(numbers: range, size: int) -> Iterator[range]:
     return (numbers[i : i + size] for i in range(0, len(numbers), size))
@@ -59,10 +71,25 @@ def export(server: Server, corpus: Corpus, year: Year, numbers: range) -> None:
     batch = Batch()
     for n in numbers:
         start = year.end - YEAR * (year.sessions - n) // year.sessions
-        session = Session(corpus, n, None, start)
+        session = Session(corpus, n, RARE_USER if n in year.rare_sessions() else None, start)
         for turn in range(TURNS):
             session.add_turn(batch, turn)
     send_batch(server, batch)
+
+
+def resources(server: Server) -> str:
+    tables = f"{server.tables():,} tables, {server.metric(L0_METRIC)} in L0"
+    return f"{tables}, {server.open_files():,} open files, {server.peak_memory()} MiB at the peak"
+
+
+def prepare_rare_user(server: Server, corpus: Corpus, year: Year) -> str:
+    """Store the user's facts, and return the user and the first question of their first session as a URL's query."""
+    facts = random.Random(RARE_USER).sample(corpus.lines, RARE_FACTS)
+    for i, fact in enumerate(facts):
+        server.json("/v1/memories", {"user": RARE_USER, "key": f"fact-{i}", "text": fact})
+    question = Session(corpus, year.rare_sessions()[0], RARE_USER, 0).random.choice(corpus.questions)
+    without_operators = question.translate(str.maketrans('"-*', "   "))
+    return urlencode({"user": RARE_USER, "q": without_operators})
 
 
 def fill(server: Server, corpus: Corpus, year: Year, sessions: int, progress: Path) -> None:
@@ -72,7 +99,7 @@ def fill(server: Server, corpus: Corpus, year: Year, sessions: int, progress: Pa
             list(exporters.map(partial(export, server, corpus, year), chunks(part, SESSIONS_PER_BATCH)))
         year.recorded = part.stop
         progress.write_text(json.dumps(asdict(year)))
-        print(f"{year.recorded * CALLS_PER_SESSION:,} calls, {server.peak_memory()} MiB at the peak", flush=True)
+        print(f"{year.recorded * CALLS_PER_SESSION:,} calls, {resources(server)}", flush=True)
     wait_until_idle(server)
 
 
@@ -86,7 +113,7 @@ def print_recording(server: Server, corpus: Corpus, year: Year, progress: Path) 
     total = server.recorded_calls()
     if total != year.sessions * CALLS_PER_SESSION:
         sys.exit(f"{year.sessions * CALLS_PER_SESSION} calls were sent, but usage counts {total}")
-    stored = sum(file.stat().st_size for file in (progress.parent / "data" / "store").rglob("*.sst"))
+    stored = sum(file.stat().st_size for file in server.store.rglob("*.sst"))
     print(f"calls a second     {calls / (time.monotonic() - began):.0f}")
     print(f"CPU per call       {(server.cpu() - cpu) / calls:.2f} ms")
     print(f"written per call   {(written_bytes(server) - written) / calls / 1000:.1f} kB")
@@ -123,8 +150,8 @@ def main() -> None:
             return
         if year.recorded < year.sessions:
             print_recording(server, corpus, year, progress)
-        print_reads(server, a.reads)
-        print(f"memory at the peak {server.peak_memory()} MiB")
+        print_reads(server, a.reads, prepare_rare_user(server, corpus, year))
+        print(f"at the end: {resources(server)}")
     finally:
         server.stop()
 
