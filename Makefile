@@ -54,7 +54,7 @@ FUZZARGS :=
 	check check-long lint check-python check-gen check-modules check-wasm check-tools check-install \
 	crash crash-archives conformance faults metamorphic sim sim-replay story story-short datasets test-hostile test-seeded \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
-	bench bench-node bench-targets bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-go
+	bench bench-node bench-targets bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-onsets bench-check bench-go
 
 MAIN_TARGETS := run tutorial build install test test-e2e lint check bench gen cluster clean
 # Prints the description of each target whose name matches a pattern. The sed of older macOS does not know \t.
@@ -269,6 +269,12 @@ bench-archives: build ## measure archival of many sessions, then a 1 GB session;
 
 bench-security: build ## compare AddPrompt throughput with and without TLS, keys and encryption at rest (about 2 minutes)
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -run '^$$' -bench SecurityOverhead -benchtime 6x ./cmd/internal/clitest
+
+bench-onsets: ## simulate hourly checks for onsets: faults found, their delay, and false alarms (about 4 minutes; SEEDS=100)
+	$(GO) test -timeout 2h -v -run HourlyChecks ./rpc/internal/feature/usage/changes -args -onset-seeds $(or $(SEEDS),100)
+
+bench-check: build ## measure the CPU of one check for changes and onsets (CALLS=250000)
+	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 1h -run '^$$' -bench Check -benchtime 3x ./jepsen/internal/search -args -calls $(or $(CALLS),250000)
 
 bench-go: ## run the Go benchmarks, briefly
 	$(GO) test -run '^$$' -bench . -benchtime 200ms -benchmem $(UNIT_PACKAGES)

@@ -14,10 +14,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-var workflowCalls = flag.Int("calls", 100_000, "number of calls in BenchmarkWorkflow")
+var workflowCalls = flag.Int("calls", 100_000, "number of calls in BenchmarkWorkflow and BenchmarkCheck")
 
 // addTwoWeeks records calls that end now, each a trace with a document. One in five is scored. In the second week a model
-// fails and a source scores low, so that there are changes to explain.
+// fails and a source scores low, so that there are changes to explain. On the last day the other model fails, which is an onset.
 func (s *server) addTwoWeeks(b *testing.B, n int) {
 	const period, batchSize = 14 * 24 * time.Hour, 500
 	r, began := rand.New(rand.NewPCG(1, 1)), time.Now().Add(-period)
@@ -34,6 +34,9 @@ func (s *server) addTwoWeeks(b *testing.B, n int) {
 			}
 			if i > n/2 && call.Model == "gpt-4o" && r.IntN(10) == 0 {
 				call.Error = "overloaded"
+			}
+			if i > n-n/14 && call.Model == "gpt-4o-mini" && i%3 == 0 {
+				call.Error = "unavailable"
 			}
 			calls.Calls = append(calls.Calls, call)
 			if i%5 == 0 {
@@ -70,4 +73,18 @@ func BenchmarkWorkflow(b *testing.B) {
 			reportPercentiles(b, "page", seconds)
 		})
 	}
+}
+
+// BenchmarkCheck reports the server's CPU for one ListChanges, with all calls in the compared periods.
+func BenchmarkCheck(b *testing.B) {
+	s := start(b, b.TempDir(), "--search=off", "--request-timeout=1h")
+	s.addTwoWeeks(b, *workflowCalls)
+	before := s.awaitIdle(b)
+	for b.Loop() {
+		reply := must(graphgrpc.NewUsageServiceClient(s.conn).ListChanges(b.Context(), &pb.PeriodRequest{}))(b)
+		if len(reply.Onsets) == 0 {
+			b.Fatalf("got %v, want an onset", reply)
+		}
+	}
+	b.ReportMetric((s.cpuSeconds(b)-before)/float64(b.N), "cpu-s/op")
 }
