@@ -91,6 +91,18 @@ func TestAKeysOwnerIsAUserOnlyWhereNobodyElseIsNamed(t *testing.T) {
 	}
 }
 
+func TestATraceShowsTheKeysOwnerOnlyIfNobodyElseIsNamed(t *testing.T) {
+	t.Parallel()
+	ofOwner := obj{"user.id": keyOwner, "metadata": `{"user_api_key_user_id": "` + keyOwner + `"}`}
+	for want, root := range map[string]obj{erasedUser: {"enduser.id": erasedUser}, keyOwner: nil} {
+		f := startForgetful(t)
+		f.ingest(spans(testSpan(1, 1, 0, root), withAttributes(chatSpan(1, 2, 1, numbered(1), "a:one"), ofOwner)))
+		if listed := f.listTraces(&pb.ListTracesRequest{}); len(listed) != 1 || listed[0].User != want {
+			t.Errorf("got %v, want one trace of %s", listed, want)
+		}
+	}
+}
+
 func TestAnotherReportOfACallReplacesTheKeysOwner(t *testing.T) {
 	t.Parallel()
 	withAndWithoutMasking(t, func(t *testing.T, f *forgetful) {

@@ -115,6 +115,17 @@ func (s *span) labels(ai bool) recorded.Labels {
 	return l.Or(recorded.Labels{})
 }
 
+// renameAccount moves a user.id that names only the sender's account, which a list of traces would show as their user.
+func (s *span) renameAccount(content object) {
+	switch user := content.text("user.id"); {
+	case user == "":
+	case slices.Contains(s.installation, user):
+		content.rename("user.id", "installation.id")
+	case user == s.liteLLMKeyOwner():
+		content.rename("user.id", "user_api_key_user_id")
+	}
+}
+
 // kept returns what is kept of a span. c is its call, or nil.
 func (s *span) kept(l *ingest.Link, c *request.Call, raw *tracepb.Span, withContent bool) *request.Span {
 	kept := l.Bare(s.traceID)
@@ -131,9 +142,7 @@ func (s *span) kept(l *ingest.Link, c *request.Call, raw *tracepb.Span, withCont
 	if withContent {
 		s.unread = s.residue(raw, c, kept.Documents)
 		content := maps.Clone(s.unread)
-		if slices.Contains(s.installation, content.text("user.id")) { // a list of traces would show it as their user
-			content.rename("user.id", "installation.id")
-		}
+		s.renameAccount(content)
 		s.maskCredentials(content, l.Kind)
 		s.keepContent(kept.StoredSpan, content)
 		rest = s.unread
