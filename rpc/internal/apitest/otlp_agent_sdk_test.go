@@ -177,6 +177,13 @@ func TestAgentSDKThatLooksLikeATerminalIsReported(t *testing.T) {
 	w.call("GET /v1/senders", "").want(200, "misplaced_user", "OTEL_METRICS_INCLUDE_ENTRYPOINT=1")
 }
 
+func TestATurnOfClaudeCodeIsNoManagedPrompt(t *testing.T) {
+	t.Parallel()
+	w := startAfterCaptures(t).web(nil)
+	w.ingest(readAgentSDK(t, agentSDKCapture).with("prompt.id", "a-turn").requests...)
+	w.call("GET /v1/usage?group_by=template&after=2020-01-01T00:00:00Z", "").want(200, `"calls":`).without("a-turn")
+}
+
 func TestAgentSDKRunKeepsItsUser(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{agentSDKCapture, agentSDKEvents} {

@@ -89,6 +89,7 @@ func (r *Request) translateClaudeCode(s *span, raw *tracepb.Span) reading {
 	if c := got.call; c != nil {
 		c.RequestID = a.name("request_id")
 		c.Rekeyed = isSubagent
+		c.PromptName = "" // as in addClientSpan
 	}
 	if e := got.execution; e != nil {
 		e.Create = true

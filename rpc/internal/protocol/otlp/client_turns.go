@@ -254,6 +254,7 @@ func (r *Request) addClientSpan(e *clientEvent, l *timeline) {
 	}
 	if c := got.call; c != nil {
 		c.Incomplete = true
+		c.PromptName = "" // a client's prompt.id names a turn, not a managed prompt
 		c.Host = cmp.Or(c.Host, in.host)
 		if answersUser(e.attributes.text(querySourceKey)) {
 			c.Input = in.input()
