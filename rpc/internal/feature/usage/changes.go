@@ -61,7 +61,12 @@ func newChangeSearch(c *comparison) *changeSearch {
 }
 
 // ListChanges returns what got worse since the period before, with the causes.
-func (u *Service) ListChanges(ctx context.Context, req *pb.PeriodRequest) (reply *pb.ListChangesResponse, err error) {
+func (u *Service) ListChanges(ctx context.Context, req *pb.PeriodRequest) (*pb.ListChangesResponse, error) {
+	return u.ListChangesWithout(ctx, req, nil)
+}
+
+// ListChangesWithout is ListChanges for a caller that knows of repaired onsets. See [changes.Periods.Repaired].
+func (u *Service) ListChangesWithout(ctx context.Context, req *pb.PeriodRequest, repaired []OpenOnset) (reply *pb.ListChangesResponse, err error) {
 	low, err := parseScoreFilters("low_score", req.GetLowScore())
 	if err != nil {
 		return nil, err
@@ -74,6 +79,7 @@ func (u *Service) ListChanges(ctx context.Context, req *pb.PeriodRequest) (reply
 		if c.current.to-c.current.from >= int64(changes.MinOnsetPeriod) {
 			s.periods.End = c.end()
 		}
+		s.periods.Repaired = repaired
 		s.periods.Recording = c.recording(time.Now())
 		if err := s.collect(); err != nil {
 			return err

@@ -115,6 +115,9 @@ type Periods struct {
 	ID      func(*Trace) (string, error)
 	// End is the end of this period, or now if that is earlier. It is 0 if onsets are not tested.
 	End int64
+	// Repaired are earlier onsets. The test for onsets of their measures leaves out the traces from Since to Checked,
+	// which would otherwise hide a second fault for three days.
+	Repaired []OpenOnset
 	// User reads the user of a trace, which may be empty.
 	User func(*Trace) (string, error)
 	// Recording is nil if a silence is no finding.
@@ -168,7 +171,7 @@ func (p *Periods) Compare(ctx context.Context) (*pb.ListChangesResponse, error) 
 		for _, f := range findings {
 			addFinding(reply, f)
 		}
-		onsets, err := m.onsets()
+		onsets, err := m.withoutRepaired().onsets()
 		if err != nil {
 			return nil, err
 		}

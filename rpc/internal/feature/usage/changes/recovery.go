@@ -70,11 +70,29 @@ func (p *Periods) measureOf(o OpenOnset) *measure {
 		return p.ofTraces(abandoned, func(t *Trace) (float64, bool) { return indicator(t.Abandoned), true })
 	}
 	for _, m := range p.measures() {
-		if m.name == o.Measure && m.score.OfSessions == o.OfSessions && (m.name != lowScores || o.IsScore(m.score.Name)) {
+		if o.isOf(m) {
 			return m
 		}
 	}
 	return nil
+}
+
+func (o OpenOnset) isOf(m *measure) bool {
+	return m.name == o.Measure && m.score.OfSessions == o.OfSessions && (m.name != lowScores || o.IsScore(m.score.Name))
+}
+
+// withoutRepaired returns the measure without the traces of its repaired onsets.
+func (m *measure) withoutRepaired() *measure {
+	repaired := slices.DeleteFunc(slices.Clone(m.periods.Repaired), func(o OpenOnset) bool { return !o.isOf(m) })
+	if len(repaired) == 0 {
+		return m
+	}
+	rest := *m
+	rest.byStart = nil
+	rest.rows = slices.DeleteFunc(slices.Clone(m.rows), func(r row) bool {
+		return slices.ContainsFunc(repaired, func(o OpenOnset) bool { return r.Start >= o.Since.UnixNano() && r.Start < o.Checked.UnixNano() })
+	})
+	return &rest
 }
 
 // recovery tests the traces since the check, and each stretch of them, against those from the onset to the check. It

@@ -1,0 +1,32 @@
+package usage
+
+// This file finds that recording has resumed.
+
+import (
+	"context"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// EachSender visits the causes of each silence that a trace of the period ends: none for that of the whole
+// selection, an environment, and an application with an environment. It may repeat them.
+func (u *Service) EachSender(ctx context.Context, req *pb.PeriodRequest, visit func(causes []*pb.RiseCause)) error {
+	return u.compare(ctx, req, func(c *comparison) error {
+		seen := map[[2]string]bool{}
+		return c.eachTrace(c.current, func(row *traceRow) error {
+			key := [2]string{row.services, row.environment}
+			if seen[key] || stored.IsExperiment(row.environment) {
+				return nil
+			}
+			seen[key] = true
+			environment := &pb.RiseCause{Kind: "environment", Name: row.environment}
+			visit(nil)
+			visit([]*pb.RiseCause{environment})
+			for _, s := range c.sendersOf(row) {
+				visit([]*pb.RiseCause{{Kind: "service", Name: s.service}, environment})
+			}
+			return nil
+		})
+	})
+}
