@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/alert"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/evaluation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/scorerule"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -21,6 +22,9 @@ import (
 
 // EvaluationConfig describes the OpenAI-compatible endpoint that the server calls for score rules and for the console.
 type EvaluationConfig = evaluation.Config
+
+// AlertConfig describes how often the leader checks for regressions, and the webhook that it tells.
+type AlertConfig = alert.Config
 
 // Config configures a server. Start from DefaultConfig.
 type Config struct {
@@ -131,6 +135,8 @@ type Config struct {
 	Extraction ExtractionConfig
 	// Evaluation lets score rules and the console call a model if its URL is not empty.
 	Evaluation EvaluationConfig
+	// Alerts configures [Server.RunAlerts].
+	Alerts AlertConfig
 	// Registry implements RegistryService; nil if no model registry is configured.
 	Registry *Registry
 	// Tracing exports spans of calls; nil for none.

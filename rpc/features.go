@@ -114,7 +114,10 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterDatasetServiceServer(services, &dataset.Service{Graph: e, Lists: totals, Erasures: remembered})
 	graphgrpc.RegisterPromptCacheServiceServer(services, &promptcache.Service{Graph: e, Usage: totals})
 	graphgrpc.RegisterUsageServiceServer(services, totals)
-	graphgrpc.RegisterAlertServiceServer(services, &alert.Service{Engine: e})
+	s.alerts.Engine = e
+	s.alerts.Usage = totals
+	graphgrpc.RegisterAlertServiceServer(services, s.alerts)
+	s.metrics.Registry().MustRegister(alert.Collector{Alerts: s.alerts})
 	s.usageGauges = &usage.Collector{Engine: e, Service: totals}
 	s.metrics.Registry().MustRegister(s.usageGauges)
 	s.sessionIndex = totals.OpenSessions

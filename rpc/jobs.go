@@ -100,6 +100,10 @@ func (s *Server) RunScoreRules(ctx context.Context) {
 	s.scoreRules.Run(ctx, s.jobResults(scorerule.JobName))
 }
 
+// RunAlerts checks for regressions and sends their alerts until ctx is done. Call it while this node is the leader, and
+// only if Config.Alerts is on.
+func (s *Server) RunAlerts(ctx context.Context) { s.alerts.Run(ctx, s.jobResults(jobs.Alerts)) }
+
 // A jobConn passes the calls of a background job through the request chain. Its identity is a context value, which no
 // transport can set.
 type jobConn struct {

@@ -22,6 +22,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/alert"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/auditlog"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/embedding"
@@ -97,6 +98,7 @@ type Server struct {
 	extractor  *extract.Extractor
 	evaluation *evaluation.Endpoint
 	scoreRules *ruleService
+	alerts     *alert.Service
 	grpc       *admission.GRPCServer
 	gateway    *gateway.Gateway
 	web        *http.Server
@@ -150,7 +152,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		OnPartialClose: func() { s.metrics.Closed(telemetry.PartialRequests) },
 		OnUnreadClose:  func() { s.metrics.Closed(telemetry.UntakenReplies) },
 	})
-	if err := s.openModelEndpoints(); err != nil {
+	if err := s.openEndpoints(); err != nil {
 		return nil, fmt.Errorf("rpc configuration: %w", err)
 	}
 	s.tls = newServerTLS(certs, s.logger, s.metrics.Registry())
@@ -193,12 +195,16 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	return s, nil
 }
 
-func (s *Server) openModelEndpoints() (err error) {
+func (s *Server) openEndpoints() (err error) {
 	s.embedding, err = s.newEmbeddingJob()
 	if err != nil {
 		return err
 	}
 	s.extractor, err = extract.New(s.cfg.Extraction)
+	if err != nil {
+		return err
+	}
+	s.alerts, err = alert.New(s.cfg.Alerts)
 	if err != nil {
 		return err
 	}

@@ -85,6 +85,7 @@ type Config struct {
 	Embedding                  Embedding
 	Extraction                 Extraction
 	Evaluation                 Evaluation
+	Alerts                     Alerts
 	Encryption                 Encryption
 	// Warnings describe settings that [Load] ignored or found suspicious. The server logs them at startup.
 	Warnings []string
@@ -123,6 +124,7 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	c.Embedding.addFlags(cmd)
 	c.Extraction.addFlags(cmd)
 	c.Evaluation.addFlags(cmd)
+	c.Alerts.addFlags(cmd)
 	AddEncryptionFlag(cmd, &c.Encryption.keyFile, "to encrypt the data directory and backups; one key per line, and all decrypt")
 	c.search = true
 	f.Var(&c.search, "search", "on, or off to disable search on this node and delete its index (MEMORY_GRAPH_SEARCH)")
@@ -163,6 +165,8 @@ func (c *Config) keyVariables() map[string]*string {
 		embeddingKeyVariable:   &c.Embedding.keyFromEnv,
 		extractionKeyVariable:  &c.Extraction.keyFromEnv,
 		evaluationKeyVariable:  &c.Evaluation.keyFromEnv,
+		alertURLVariable:       &c.Alerts.urlFromEnv,
+		alertSecretVariable:    &c.Alerts.secretFromEnv,
 	}
 }
 
@@ -196,7 +200,8 @@ func (c *Config) Validate() error {
 	problems.addIf(c.trailingLogs == 0, "--trailing-logs is 0, must be at least 1024")
 	return errors.Join(append(problems, c.Node(nil, nil).Validate(), c.API(nil).Validate(), c.Plugins.Validate(),
 		c.Peers.validate(c), c.credentials.validate(), c.Tracing.validate(), c.Registry.validate(), c.Archive.validate(),
-		c.Backups.validate(), c.Observatory.validate(), c.Embedding.validate(), c.Extraction.validate(), c.Evaluation.validate())...)
+		c.Backups.validate(), c.Observatory.validate(), c.Embedding.validate(), c.Extraction.validate(), c.Evaluation.validate(),
+		c.Alerts.validate())...)
 }
 
 // Node returns the configuration of the Raft node. The node calls fail when it cannot continue.

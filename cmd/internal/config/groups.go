@@ -19,6 +19,7 @@ var settingGroups = [...]struct{ title, prefixes string }{
 	{"Embeddings", "embedding-url embedding-model embedding-"},
 	{"Extraction", "extraction-url extraction-model extraction-"},
 	{"Evaluation", "evaluation-url evaluation-models evaluation-"},
+	{"Alerts", "alert-url-file alerts alert-"},
 	{"Plugins and integrations", "plugin-dirs plugin- registry-url registry- observatory-url observatory-"},
 	{"Limits", "max-connections max- request-timeout stall- memory request- partial-request-"},
 }

@@ -80,7 +80,7 @@ func Run(ctx context.Context, o Options) []Finding {
 		{"settings", d.settings}, {"ports", d.ports}, {"descriptors", d.descriptors}, {"memory", d.memory},
 		{"clock", d.clock}, {"data", d.data}, {"disk", d.disk}, {"fsync", d.fsync}, {"certificates", d.certificates},
 		{"peers", d.peers}, {"vault", d.vault}, {"backups", d.backups}, {"jobs", d.jobs}, {"embedding", d.embedding},
-		{"evaluation", d.evaluation}, {"cluster", d.clusterWarnings},
+		{"evaluation", d.evaluation}, {"alerts", d.alerts}, {"cluster", d.clusterWarnings},
 	}
 	results := make([][]Finding, len(checks))
 	var running sync.WaitGroup

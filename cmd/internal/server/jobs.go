@@ -44,6 +44,7 @@ type leaderJobs struct {
 	extraction rpc.ExtractionConfig
 	evaluation rpc.EvaluationConfig
 	server     *rpc.Server
+	alerts     rpc.AlertConfig
 
 	// archiver and vault are nil unless a vault is configured.
 	archiver *archival.Archiver
@@ -80,6 +81,10 @@ func (j *leaderJobs) prepare() (err error) {
 		return err
 	}
 	j.evaluation, err = j.config.Evaluation.Endpoint()
+	if err != nil {
+		return err
+	}
+	j.alerts, err = j.config.Alerts.Settings()
 	if err != nil {
 		return err
 	}
@@ -121,6 +126,7 @@ func (j *leaderJobs) open(node *cluster.Node) {
 // duties returns the leader's jobs that consume no events. Their names are replicated state: never change them.
 func (j *leaderJobs) duties() []jobs.Duty {
 	return []jobs.Duty{
+		j.optional(jobs.Duty{Name: jobs.Alerts, Run: func(ctx context.Context) { j.server.RunAlerts(ctx) }}),
 		j.optional(jobs.Duty{Name: "archival", Run: func(ctx context.Context) { j.archiver.Run(ctx) }}),
 		j.optional(jobs.Duty{Name: "backups", Run: func(ctx context.Context) { j.backups.scheduler.Run(ctx) }, Describe: j.backups.describe}),
 		j.optional(jobs.Duty{Name: "embedding", Run: func(ctx context.Context) { j.server.RunEmbedding(ctx) }}),
@@ -144,6 +150,7 @@ func (j *leaderJobs) missingSettings() map[string]string {
 		return missing
 	}
 	return map[string]string{
+		jobs.Alerts:    unless(j.alerts.IsOn(), "no webhook on this node; set ALERT_URL or --alert-url-file"),
 		"archival":     unless(j.config.Archive.URL != "", "no vault on this node; set --vault-url"),
 		"backups":      unless(j.config.Backups.To != "", "no backup repository; set --backup-to"),
 		"embedding":    unless(j.embedding.URL != "", "no embedding endpoint on this node; set --embedding-url"),

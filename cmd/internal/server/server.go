@@ -188,6 +188,7 @@ func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, job
 	api.Embedding = jobs.embedding
 	api.Extraction = jobs.extraction
 	api.Evaluation = jobs.evaluation
+	api.Alerts = jobs.alerts
 	api.Commands = consoleCommands()
 	setScoreRuleRunner(&api)
 	api.AwaitErasureReplay = c.Backups.To != ""

@@ -140,6 +140,11 @@ var layers = []layer{
 			"rpc/internal/feature/transfer", "rpc/internal/feature/usage", "rpc/internal/infra/jobfailure", "rpc/internal/infra/tenancy"),
 		modules: []string{grpcModule},
 	},
+	{
+		dir:     "rpc/internal/feature/alert",
+		dirs:    feature("rpc/internal/feature/usage", "rpc/internal/datapath/keyed", "rpc/integration/outbound", "rpc/internal/infra/jobfailure", "cluster/jobs"),
+		modules: []string{protobuf, prometheus},
+	},
 	{dir: "rpc/internal/feature/retention", dirs: feature("rpc/internal/infra/tenancy")},
 	{dir: "rpc/internal/feature/keys", dirs: feature("rpc/internal/infra/auth", "rpc/internal/infra/tenancy"), modules: []string{protobuf}},
 	{
@@ -344,7 +349,7 @@ var (
 		"rpc/internal/infra/auth":          {"github.com/golang-jwt/jwt/v5", "github.com/oauth2-proxy/mockoidc"},
 		"rpc/integration/depot":            {gofakes3},
 		"cmd":                              {promCommon, googleRPC, uuid, gofakes3},
-		"jepsen":                           {promModel, promCommon, otelProto},
+		"jepsen":                           {promModel, promCommon, otelProto, "github.com/standard-webhooks/standard-webhooks/libraries"},
 	}
 )
 

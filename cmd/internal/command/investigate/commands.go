@@ -23,6 +23,7 @@ func Commands(p *cli.Program) []*cobra.Command {
 		newUsageCommand(p),
 		newCacheCommand(p),
 		newChangesCommand(p),
+		newAlertsCommand(p),
 		newSendersCommand(p),
 	}
 }

@@ -304,6 +304,7 @@ func RestoredText(r RestoreResult) string {
 		"digest", r.Source.Digest,
 		"from", fmt.Sprintf("%s and %s", filepath.Base(r.Full), plural.Count(len(r.Increments), "increment")),
 		"archives", "are not deleted from the vault until `memory-graph cluster jobs resume "+jobs.ArchiveDeletion+"`", "erasures", erasures,
+		"alerts", "are not sent until `memory-graph cluster jobs resume "+jobs.Alerts+"`",
 		"next", next, "production", production)
 }
 
