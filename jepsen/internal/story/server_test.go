@@ -111,6 +111,7 @@ func (s *server) flags() []string {
 	flags := []string{
 		"--vault-url", "file://" + filepath.ToSlash(s.vault), "--archive-key-file", s.tempFile("key", strings.Repeat("5c", 32)),
 		"--archive-after", "0", "--archive-interval", "1s", "--plugin-timeout", "1m", "--request-timeout", stepTimeout.String(),
+		"--alerts", "--alert-interval", "3s",
 	}
 	if s.evaluationURL != "" {
 		flags = append(flags, "--evaluation-url", s.evaluationURL, "--evaluation-models", experimentModel)

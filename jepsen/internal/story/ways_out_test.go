@@ -43,6 +43,7 @@ var waysOut = []func(*world){
 	readForgotten,
 	readSurvey,
 	readScoreRule,
+	readAlerts,
 	readExperiments,
 	readConsoleTexts,
 	readReplays,

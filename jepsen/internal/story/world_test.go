@@ -23,6 +23,8 @@ type world struct {
 	returners []*returner
 	// owners finds a session by its model, its markers and the server's ids.
 	owners map[string]*session
+	// alertID is that of the silent tenant's alert, once it is known.
+	alertID string
 	// judged counts the traces under the score rule.
 	judged                int
 	masking, quarantining bool
