@@ -41,6 +41,11 @@ x-node-environment: &node-environment
   EVALUATION_MODELS:
   EVALUATION_API_KEY:
   EVALUATION_DAILY_TOKENS:
+  # The webhook of alerts. Its URL is a secret, so it also comes from your shell or .env.
+  ALERT_URL:
+  ALERT_SECRET:
+  ALERT_CONSOLE_URL:
+  ALERTS:
 
 services:
   # Creates the secrets that are missing, and exits. Each service mounts only those that it needs.

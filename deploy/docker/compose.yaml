@@ -17,6 +17,11 @@ services:
       EVALUATION_MODELS:
       EVALUATION_API_KEY:
       EVALUATION_DAILY_TOKENS:
+      # The webhook of alerts. Its URL is a secret, so it also comes from your shell or .env.
+      ALERT_URL:
+      ALERT_SECRET:
+      ALERT_CONSOLE_URL:
+      ALERTS:
     ports:
       - "127.0.0.1:50051:50051" # gRPC and HTTP
       - "127.0.0.1:9090:9090" # /metrics, /health, /ready

@@ -12,12 +12,20 @@ tests:
       - { series: 'memory_graph_usage_cost{window="today", currency="USD", model="b", instance="n1"}', values: 50x20 }
       - { series: 'memory_graph_usage_score_mean{window="today", score="helpful"}', values: 0.5x20 }
       - { series: 'memory_graph_usage_scores{window="today", score="helpful"}', values: 30x20 }
+      - { series: 'memory_graph_alerts_open{tenant="a", measure="cost", instance="n1"}', values: 1x20 }
+      - { series: 'memory_graph_alerts_open{tenant="a", measure="cost", instance="n2"}', values: 1x20 }
+      - { series: 'memory_graph_alerts_open{tenant="a", measure="silence", instance="n1"}', values: 0x20 }
     alert_rule_test:
       - alertname: ModelCallsFail
         eval_time: 20m
         exp_alerts:
           - exp_labels: { severity: warning, model: a }
             exp_annotations: { summary: 10% of the calls to a failed in the last 10 minutes. }
+      - alertname: ApplicationHasRegressed
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, tenant: a, measure: cost }
+            exp_annotations: { summary: "The tenant a has an open alert for cost. `memory-graph alerts list` names the cause." }
       - alertname: DailyCostIsHigh
         eval_time: 20m
         exp_alerts:

@@ -31,6 +31,12 @@ groups:
         annotations:
           summary: "The tenant {{ $labels.tenant }} has recorded no call for an hour, unlike a week ago."
           runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#recording-has-stopped
+      # It needs no threshold, but a server with --alerts or a webhook.
+      - alert: ApplicationHasRegressed
+        expr: max by (job, namespace, tenant, measure) (memory_graph_alerts_open) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The tenant {{ $labels.tenant }} has an open alert for {{ $labels.measure }}. `memory-graph alerts list` names the cause."
       - alert: DailyCostIsHigh
         expr: >-
           sum without (model) (max by (job, namespace, tenant, currency, model) (memory_graph_usage_cost{window="today"})) > 100

@@ -13,6 +13,8 @@ image:
 #   data.key                   with encryption.enabled
 #   registry.key               with registry.url
 #   evaluation.key             with evaluation.url, unless evaluation.useKey is false
+#   alert.url                  with alerts.webhook
+#   alert.secret               with alerts.signed
 #   archive.key                with vault.url
 #   vault.key                  with a vault.url of http or https
 existingSecret: ""
@@ -96,6 +98,13 @@ evaluation:
   models: [] # those that may be called; required with url
   dailyTokens: 1000000 # for each tenant
   useKey: true
+
+# Alerts about regressions and stopped recording.
+alerts:
+  webhook: false # send them to the URL in the Secret's key alert.url
+  signed: false # sign them with the Secret's key alert.secret
+  enabled: false # check without a webhook too, for the gauge and the list
+  consoleUrl: "" # such as https://graph.example.com, for the link in a message
 
 plugins:
   # A volume source with plugin files, from `memory-graph plugin build`, that all pods mount:

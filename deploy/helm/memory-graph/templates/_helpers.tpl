@@ -58,6 +58,12 @@ metadata:
   {{- $_ := merge $c (dict "evaluation-url" . "evaluation-models" $e.models "evaluation-daily-tokens" (int64 $e.dailyTokens)) -}}
   {{- if $e.useKey }}{{ $_ := set $c "evaluation-api-key-file" "/secrets/evaluation.key" }}{{ end -}}
 {{- end -}}
+{{- with $v.alerts -}}
+  {{- if .enabled }}{{ $_ := set $c "alerts" true }}{{ end -}}
+  {{- if .webhook }}{{ $_ := set $c "alert-url-file" "/secrets/alert.url" }}{{ end -}}
+  {{- if .signed }}{{ $_ := set $c "alert-secret-file" "/secrets/alert.secret" }}{{ end -}}
+  {{- with .consoleUrl }}{{ $_ := set $c "alert-console-url" . }}{{ end -}}
+{{- end -}}
 {{- with $v.plugins.volume -}}
   {{- /* The server refuses plugins that are symbolic links. The kubelet makes those, and keeps the files in ..data. */ -}}
   {{- $linked := or (hasKey . "configMap") (hasKey . "secret") (hasKey . "projected") -}}
