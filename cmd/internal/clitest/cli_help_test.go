@@ -12,7 +12,7 @@ func TestHelpSections(t *testing.T) {
 	entry := regexp.MustCompile(`(?m)^ +(?:-\w, )?(\S+)`)
 	for _, c := range []struct{ command, section, want string }{
 		{"", "Start", "dev record import mcp"},
-		{"", "Investigate", "session calls tool-calls traces trace context why replay search usage cache changes senders"},
+		{"", "Investigate", "session calls tool-calls traces trace context why replay search usage cache changes alerts senders"},
 		{"", "Improve", "memory recall quarantine score dataset prompt"},
 		{"", "Graph", "node edge template query events"},
 		{"", "Administer", "export erase archive audit key tenant price alias plugin"},
