@@ -139,7 +139,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	}
 	s.metrics = telemetry.New(telemetry.Options{
 		Methods: methods(), Cache: s.cache, Disk: cfg.Disk, Members: cfg.Members,
-		Events: cfg.Events, Plugins: s.pluginSeries,
+		Events: cfg.Events, Plugins: s.pluginSeries, L0Tables: func() int64 { return s.machine.Store().L0Tables() },
 		Counts:  func() (telemetry.Counts, error) { return tenants.Counts(s.engine) },
 		Tenants: func() ([]telemetry.Tenant, error) { return tenants.Gauges(s.engine) },
 	})

@@ -20,3 +20,16 @@ func (s *Store) Cache() CacheStats {
 	}
 	return CacheStats{}
 }
+
+// L0Tables returns the number of tables in Pebble's level 0. It is zero for the in-memory engine.
+func (s *Store) L0Tables() int64 {
+	g, err := s.acquire()
+	if err != nil {
+		return 0
+	}
+	defer s.release(g)
+	if leveled, ok := g.engine.(interface{ l0Tables() int64 }); ok {
+		return leveled.l0Tables()
+	}
+	return 0
+}

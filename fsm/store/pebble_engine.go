@@ -54,6 +54,7 @@ type pebbleEngine struct {
 	inService  context.Context
 	endService context.CancelFunc
 	background sync.WaitGroup
+	draining   sync.WaitGroup
 }
 
 // openEngine opens the database in dir. If fresh is set it creates one; otherwise a missing database means corruption.
@@ -68,6 +69,7 @@ func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngi
 	p := o.pebble(fs)
 	boundaries := &tableBoundaries{}
 	p.Experimental.SpanPolicyFunc = boundaries.spanPolicy
+	steps, flushed := listenForDrain(inService, p.EventListener)
 	p.ErrorIfExists = fresh
 	p.ErrorIfNotExists = !fresh
 	p.EnsureDefaults()
@@ -91,6 +93,7 @@ func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngi
 		boundaries: boundaries, inService: inService, endService: endService,
 	}
 	e.lookups.Store(newLookupFilter(o, e.estimateLookupKeys()))
+	e.draining.Go(func() { e.drainAfterFlushes(steps, flushed) })
 	return e, nil
 }
 
@@ -285,6 +288,7 @@ func (e *pebbleEngine) flush() error { return e.db.Flush() }
 func (e *pebbleEngine) close() error {
 	e.endService()
 	e.background.Wait()
+	e.draining.Wait()
 	e.lookups.Load().retire()
 	return e.db.Close()
 }

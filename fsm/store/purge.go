@@ -44,6 +44,15 @@ type purgeProgress struct {
 	tombstoneSeqNum pebble.SeqNum
 }
 
+// isRunning reports whether a Purge or a Reclaim is in progress.
+func (p *purgeProgress) isRunning() bool {
+	if !p.running.TryLock() {
+		return true
+	}
+	p.running.Unlock()
+	return false
+}
+
 var errTombstonePinned = errors.New("a backup, export or long query still pins a deleted key")
 
 // Purge rewrites the tables with keys and values that were deleted before the oldest state that is still read,

@@ -17,3 +17,11 @@ func newCacheMetrics(read func() Cache) *collector {
 	}
 	return c
 }
+
+// newL0Gauge reads the number of tables in level 0 of this node's store at each scrape.
+func newL0Gauge(read func() int64) *collector {
+	c := &collector{note: " Node-local; 0 for an in-memory store."}
+	tables := c.desc("store_l0_tables", "Tables in level 0 of the store.")
+	c.collect = func(to sink) { to.gauge(tables, float64(read())) }
+	return c
+}

@@ -35,6 +35,8 @@ type Options struct {
 	Tenants func() ([]Tenant, error)
 	// Cache reads the statistics of this node's store cache; nil leaves its metrics out.
 	Cache func() Cache
+	// L0Tables reads the number of tables in level 0 of this node's store; nil leaves its gauge out.
+	L0Tables func() int64
 	// Disk reads how full the disk of this node is; nil leaves its metrics out.
 	Disk func() Disk
 	// Members reads this node's view of its cluster; nil leaves its metrics out.
@@ -92,6 +94,9 @@ func New(o Options) *Metrics {
 	}
 	if o.Cache != nil {
 		m.registry.MustRegister(newCacheMetrics(o.Cache))
+	}
+	if o.L0Tables != nil {
+		m.registry.MustRegister(newL0Gauge(o.L0Tables))
 	}
 	if o.Disk != nil {
 		m.registry.MustRegister(newDiskMetrics(o.Disk))

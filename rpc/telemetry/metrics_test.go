@@ -27,6 +27,8 @@ func TestNamesAndBuckets(t *testing.T) {
 		Methods: []string{"CreateSession"},
 		Counts:  func() (Counts, error) { return Counts{Nodes: 3, Edges: 2, Sessions: 1, ActiveSessions: 1}, nil },
 		Cache:   func() Cache { return Cache{Hits: 5, Requests: 7, Bytes: 11} },
+
+		L0Tables: func() int64 { return 13 },
 	})
 	families, err := m.Registry().Gather()
 	if err != nil {
@@ -65,7 +67,7 @@ func TestNamesAndBuckets(t *testing.T) {
 			"vault_archives_total vault_retrievals_total vault_errors_total backup_failures_total observatory_refused_events_total " +
 			"tokens_total grpc_server_failures_total job_events_total job_failures_total registry_calls_total observatory_requests_total",
 		"GAUGE": "active_sessions total_nodes total_edges cache_size_bytes buffer_size grpc_active_streams grpc_active_connections " +
-			"backup_interval_seconds backup_last_verified_timestamp_seconds backup_last_verified_bytes",
+			"store_l0_tables backup_interval_seconds backup_last_verified_timestamp_seconds backup_last_verified_bytes",
 		"HISTOGRAM": "write_latency_seconds read_latency_seconds query_duration_seconds tool_duration_seconds batch_size " +
 			"grpc_request_duration_seconds job_duration_seconds",
 	} {
@@ -80,6 +82,7 @@ func TestNamesAndBuckets(t *testing.T) {
 	for _, line := range []string{
 		"memory_graph_total_nodes 3", "memory_graph_total_edges 2", "memory_graph_active_sessions 1",
 		"memory_graph_cache_hits_total 5", "memory_graph_cache_requests_total 7", "memory_graph_cache_size_bytes 11",
+		"memory_graph_store_l0_tables 13",
 		`memory_graph_grpc_requests_total{method="CreateSession",status="OK"} 0`,
 		`memory_graph_grpc_request_duration_seconds_count{method="CreateSession"} 0`,
 		`memory_graph_grpc_connections_closed_total{reason="address_share"} 0`, `memory_graph_stream_nodes_total{method="StreamQuery"} 0`, "go_goroutines ",
