@@ -17,8 +17,8 @@ import (
 
 // Once L0 has maxL0Tables, all but the keptL0Tables newest leave it. Those are more than mergedSublevels flushes write.
 const (
-	maxL0Tables  = 256
-	keptL0Tables = 128
+	maxL0Tables  = 400
+	keptL0Tables = 256
 )
 
 const (

@@ -69,6 +69,7 @@ func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngi
 	p := o.pebble(fs)
 	boundaries := &tableBoundaries{}
 	p.Experimental.SpanPolicyFunc = boundaries.spanPolicy
+	p.EventListener.FlushBegin = boundaries.noteFlush
 	steps, flushed := listenForDrain(inService, p.EventListener)
 	p.ErrorIfExists = fresh
 	p.ErrorIfNotExists = !fresh

@@ -54,16 +54,46 @@ func spanPolicy(start []byte) (policy pebble.SpanPolicy, end []byte, err error) 
 	return fast, nil, nil
 }
 
+// kindEnd returns the end of a key's kind of rows. Most kinds grow at one end, so a table with the new rows of two kinds
+// overlaps all older tables between them, and its compaction rewrites those. The result is nil for the tenants other than
+// the default one. They share their tables, because there may be thousands.
+func kindEnd(key []byte) []byte {
+	prefix := kindPrefix(key)
+	defaultTenant := tenantKey(graph.DefaultTenant, 0, 0)[:tenantPrefixBytes-1]
+	switch {
+	case len(prefix) == 1 && prefix[0] < spaceTenant,
+		len(prefix) == 2 && prefix[0] == spaceDerived,
+		len(prefix) == tenantPrefixBytes && bytes.HasPrefix(prefix, defaultTenant):
+		return successor(prefix)
+	}
+	return nil
+}
+
+// minFlushBytesByKind is the average size of a flush, in the memtable, from which tables end at each kind of rows. Tables
+// that overlap nothing are never merged again, so smaller flushes would make their number follow the flushes, not the data.
+const minFlushBytesByKind = 16 << 20
+
 // maxBoundaries bounds the additional tables of one flush while tables are aligned.
 const maxBoundaries = 1024
 
-// tableBoundaries are sorted keys at which new tables end, besides those of spanPolicy.
-type tableBoundaries struct{ keys atomic.Pointer[[]string] }
+// tableBoundaries decides where new tables end, besides the ends of spanPolicy.
+type tableBoundaries struct {
+	keys       atomic.Pointer[[]string] // sorted; set while tables are aligned
+	flushBytes atomic.Uint64            // moving average of the sizes of flushes
+}
+
+// noteFlush is called at the start of each flush, one at a time.
+func (b *tableBoundaries) noteFlush(flush pebble.FlushInfo) {
+	b.flushBytes.Store((3*b.flushBytes.Load() + flush.InputBytes) / 4)
+}
 
 func (b *tableBoundaries) spanPolicy(start []byte) (pebble.SpanPolicy, []byte, error) {
 	policy, end, err := spanPolicy(start)
 	if isPadding(start) {
 		return policy, extend(start, 0), err
+	}
+	if next := kindEnd(start); next != nil && b.flushBytes.Load() >= minFlushBytesByKind {
+		end = earlier(end, next)
 	}
 	if keys := b.keys.Load(); keys != nil {
 		next, _ := slices.BinarySearch(*keys, string(start)+"\x00")
