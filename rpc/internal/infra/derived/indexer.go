@@ -66,6 +66,11 @@ type Indexer struct {
 	StepBytes int
 	// OnResult receives each failure of Run, and nil when all consumers are current. Set it before Run.
 	OnResult func(error)
+	// OnGeneration receives the current generation before each step, also if nobody reads. Set it before Run.
+	OnGeneration func(Generation)
+
+	// builds counts the sets of rows that were started.
+	builds atomic.Uint64
 
 	store     *store.Store
 	logger    hclog.Logger
@@ -93,7 +98,7 @@ func New(s *store.Store, logger hclog.Logger, consumers ...Consumer) *Indexer {
 	return &Indexer{
 		store: s, logger: logger, consumers: consumers, StepBytes: DefaultStepBytes, wake: make(chan struct{}, 1),
 		suspended: map[string]time.Time{}, building: map[string]time.Time{}, OnResult: func(error) {},
-		refreshes: map[refreshRequest]bool{},
+		refreshes: map[refreshRequest]bool{}, OnGeneration: func(Generation) {},
 	}
 }
 
@@ -148,6 +153,8 @@ func (x *Indexer) Step() (more bool, err error) {
 	x.stepping.Lock()
 	defer x.stepping.Unlock()
 	defer x.store.LockDerived()()
+	generation := x.generation()
+	x.OnGeneration(generation)
 	epoch, nodes := x.store.Epoch(), x.store.Snapshot()
 	state := newState(nodes)
 	defer state.release()
@@ -169,6 +176,7 @@ func (x *Indexer) Step() (more bool, err error) {
 		return false, err
 	}
 	state.rows = x.store.Snapshot()
+	state.generation = x.confirm(generation)
 	if x.store.Epoch() != epoch {
 		return true, nil
 	}
@@ -295,6 +303,7 @@ func (x *Indexer) reconcile(batch *store.DerivedBatch) (more bool, err error) {
 		overlaps := func(set store.DerivedSet) bool { return set.FirstKind <= c.LastKind && c.FirstKind <= set.LastKind }
 		if !slices.ContainsFunc(batch.Sets, overlaps) {
 			x.logger.Debug("starting an empty index", "index", c.Name, "optional", c.Optional) // the upgrade tests read this
+			x.builds.Add(1)
 			kept = append(kept, store.DerivedSet{FirstKind: c.FirstKind, LastKind: c.LastKind, Version: c.Version})
 		}
 	}

@@ -23,6 +23,7 @@ var ErrBuilding = errors.New("try another node")
 // state pairs a snapshot of the nodes with one whose derived rows were computed from it. Readers share it.
 type state struct {
 	nodes, rows *store.Snapshot
+	generation  Generation
 	users       atomic.Int32
 }
 
@@ -87,6 +88,8 @@ type Reader struct {
 	Snapshot *store.Snapshot
 	// Close releases the snapshots.
 	Close func()
+	// Generation is that of the stored rows.
+	Generation Generation
 
 	consumer Consumer
 	cursor   graph.Position
@@ -120,7 +123,9 @@ func (x *Indexer) read(ctx context.Context, consumer string, t graph.Tenant, bef
 	if c.Optional {
 		return nil, fmt.Errorf("index %s is optional, so no read may wait for it: use RowsAt", c.Name)
 	}
+	generation := x.generation()
 	s := newState(x.store.Snapshot())
+	s.generation = x.confirm(generation)
 	w := &waiter{consumer: c, tenant: t, needs: s.nodes.System(), ready: make(chan *state, 1)}
 	cursor, ok, err := w.cursorIfCovers(s)
 	if err == nil && !ok {
@@ -135,7 +140,7 @@ func (x *Indexer) read(ctx context.Context, consumer string, t graph.Tenant, bef
 		}
 		cursor, _, err = w.cursorIfCovers(s)
 	}
-	r := &Reader{Snapshot: s.nodes, Close: sync.OnceFunc(s.release), consumer: c, cursor: cursor}
+	r := &Reader{Snapshot: s.nodes, Close: sync.OnceFunc(s.release), Generation: s.generation, consumer: c, cursor: cursor}
 	var batch *store.DerivedBatch
 	if err == nil {
 		batch, err = s.rows.Derived()
