@@ -76,7 +76,7 @@ type Config struct {
 	// SearchOff disables search on this node, and deletes its index.
 	SearchOff bool
 	// IndexStepBytes is how many bytes of nodes are indexed at a time; that takes about ten times as much memory. The
-	// default, which 0 selects, is also the maximum: 8 MiB.
+	// default, which 0 selects, is also the maximum: 8 MiB. Search's cache of word counts has the same size.
 	IndexStepBytes int
 	// CallCacheBytes is the size of the cache that recognizes resent messages. 0 selects the default, 32 MiB.
 	CallCacheBytes int

@@ -85,6 +85,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	e := s.engine
 	s.pipeline = ingest.Pipeline{StoreScores: score.Store, StoreRun: dataset.StoreRun, Warn: s.newIngestWarnings()}
 	searches := &search.Service{Graph: e, Clock: s.cfg.Clock, Off: s.cfg.SearchOff, Progress: e.Indexer.Progress, Scanning: s.scanning}
+	searches.Counts = s.wordCounts
 	if s.embedding != nil {
 		searches.Embed = s.embedding.Embed
 	}
@@ -255,6 +256,8 @@ func (s *Server) startIndexer() {
 	consumers := s.derivedConsumers()
 	s.engine.Indexer = derived.New(s.machine.Store(), s.logger.Named("index"), consumers...)
 	s.engine.Indexer.StepBytes = s.indexStepBytes()
+	s.wordCounts = search.NewCountCache(s.indexStepBytes())
+	s.engine.Indexer.OnGeneration = s.wordCounts.Advance
 	s.engine.Indexer.OnResult = s.jobResults("index")
 	for _, c := range consumers {
 		s.metrics.Registry().MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{

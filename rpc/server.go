@@ -33,6 +33,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/retention"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/tenants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
@@ -90,6 +91,7 @@ type Server struct {
 	archives     *archives.Service
 	retention    *retention.Service
 	memories     *memory.Service
+	wordCounts   *search.CountCache
 	erasures     *erase.Service
 	sessionIndex selection.Index
 	usageGauges  *usage.Collector

@@ -332,6 +332,7 @@ var (
 		"rpc/internal/feature/score":       {"rpc/internal/feature/memory"},
 		"rpc/importer":                     {"rpc/internal/feature/usage"},
 		"rpc/internal/feature/quarantine":  {"rpc/internal/feature/memory", "rpc/internal/feature/search"},
+		"rpc/internal/feature/erase":       {"rpc/internal/feature/search"},
 		// A view to read from.
 		"rpc/integration": {"fsm"},
 		// The example plugins are tested in a host, on real conversations.

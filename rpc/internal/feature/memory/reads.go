@@ -155,7 +155,7 @@ func (m *Service) searchMemories(ctx context.Context, l memoryList) (*pb.ListMem
 	pages := run.State.PageTokens(l.request)
 	options := search.Options{Accept: l.Accepts}
 	filter := search.MemoryFilter{Namespace: l.request.Namespace, Metadata: l.metadata, PinnedOnly: l.request.PinnedOnly}
-	if options.Memories, err = search.SelectMemories(run.Rows, filter); err != nil {
+	if options.Memories, err = run.SelectMemories(filter); err != nil {
 		return nil, err
 	}
 	if options.From, err = search.CursorOf(pages, l.token, l.request.Offset); err != nil {

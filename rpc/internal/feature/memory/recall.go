@@ -123,7 +123,7 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 		return nil, err
 	}
 	filter := search.MemoryFilter{Namespace: req.Namespace, Metadata: metadata, KeysOptional: len(req.Namespace) > 0, Recallable: true}
-	scope, err := search.SelectMemories(r.Run.Rows, filter)
+	scope, err := r.Run.SelectMemories(filter)
 	if err != nil {
 		return nil, err
 	}

@@ -116,6 +116,7 @@ func (q *Question) Weigh(r *Run) error {
 	if err != nil {
 		return err
 	}
+	x = x.narrowedTo(make([][]posting, len(x.segments))) // only the counts are needed
 	counted := slices.DeleteFunc(slices.Clone(q.words), func(w contentWord) bool { return w.piece })
 	var whole []*weightedWord
 	byTerm := map[term]*weightedWord{}
@@ -160,6 +161,7 @@ func rarity(docs, all int) float64 {
 func (q *Question) lookIn(scope *Memories) error {
 	occupied := *scope.index // most segments have no memory of one user
 	occupied.segments = nil
+	occupied.counts = nil // they are in the order of all segments
 	var numbers []int
 	for i, members := range scope.docs {
 		if len(members) > 0 {

@@ -67,7 +67,7 @@ func (s *searcher) emptiedByExclusions(rows *derived.Reader) (bool, error) {
 		return len(q.excluded) > 0, nil
 	}
 	q.excluded = nil
-	options := Options{Memories: s.options.Memories, Now: s.options.Now, Accept: s.options.Accept, Bounded: true}
+	options := Options{Memories: s.options.Memories, Now: s.options.Now, Accept: s.options.Accept, Bounded: true, index: s.options.index}
 	reply, _, err := (&searcher{ctx: s.ctx, request: s.request, options: options, analyzer: s.analyzer, query: &q}).run(rows)
 	return err == nil && !isEmpty(reply), err
 }

@@ -241,13 +241,18 @@ func (f *filter) restrictSessions(view stored.View, metadata selection.Metadata)
 func (f *filter) positionsWith(labels []term) (map[graph.Position]bool, error) {
 	found := map[graph.Position]bool{}
 	for _, t := range labels {
-		err := f.each(t, func(r ref) error {
-			d, err := f.document(r)
-			found[d.position] = true
-			return err
-		})
+		labeled, err := f.postingsOf(t)
 		if err != nil {
 			return nil, err
+		}
+		for i, l := range labeled.lists {
+			for _, p := range l.decode(nil) {
+				d, err := f.document(ref{i, int(p.doc)})
+				if err != nil {
+					return nil, err
+				}
+				found[d.position] = true
+			}
 		}
 	}
 	return found, nil

@@ -53,6 +53,28 @@ func (l list) decode(into []posting) []posting {
 	return into
 }
 
+// only returns the postings of some documents, which are in order. It stops decoding after the last of them.
+func (l list) only(docs []posting) list {
+	var found []posting
+	for data, doc := l.data, int32(0); len(data) > 0 && len(docs) > 0; {
+		gap, n := binary.Uvarint(data)
+		count := uint64(once)
+		data = data[max(n, 1):]
+		if gap&1 != 0 {
+			count, n = binary.Uvarint(data)
+			data = data[max(n, 1):]
+		}
+		doc += int32(gap >> 1)
+		for len(docs) > 0 && docs[0].doc < doc {
+			docs = docs[1:]
+		}
+		if len(docs) > 0 && docs[0].doc == doc {
+			found = append(found, posting{doc, frequency(count)})
+		}
+	}
+	return encodeList(l.term, found, nil)
+}
+
 // appendTo writes the term, the size of the data, and the data. The low bit of the size says whether the number of
 // documents follows it; otherwise that number is 1.
 func (l list) appendTo(page []byte) []byte {

@@ -80,8 +80,8 @@ type Memories struct {
 }
 
 // SelectMemories returns the memories that pass a filter.
-func SelectMemories(rows *derived.Reader, f MemoryFilter) (*Memories, error) {
-	x, err := openIndex(rows.Tx)
+func (r *Run) SelectMemories(f MemoryFilter) (*Memories, error) {
+	x, err := r.openIndex(r.Rows.Tx)
 	if err != nil {
 		return nil, err
 	}
@@ -219,12 +219,7 @@ func (s *Memories) NewestFirst() iter.Seq2[graph.Position, error] {
 
 // restrictMemories keeps only the members of a set. A nil set restricts nothing.
 func (f *filter) restrictMemories(s *Memories) {
-	if s == nil {
-		return
+	if s != nil {
+		f.requireAmong(s.docs)
 	}
-	members := &postings{docs: s.size}
-	for _, docs := range s.docs {
-		members.lists = append(members.lists, encodeList(0, docs, nil))
-	}
-	f.required = append(f.required, []*postings{members})
 }

@@ -149,7 +149,8 @@ func (s *searcher) postingsOfPrefix(p *prefix) (*postings, error) {
 			splitAt(lastPart)
 		}
 	}
-	return s.readPostings(nil, func(segment *segment) (list, error) {
+	return s.readPostings(&postings{}, func(i int) (list, error) {
+		segment := s.segments[i]
 		var lists []list
 		for _, at := range splits {
 			l, err := s.listOfAny(segment, at.rest)

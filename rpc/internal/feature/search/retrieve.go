@@ -23,7 +23,8 @@ func saturate(count, relativeLength float64) float64 {
 type postings struct {
 	terms []term
 	lists []list
-	docs  int
+	// docs counts the documents of the whole index, also if the lists are cut to some of them.
+	docs int
 	// weight is the inverse document frequency, times the weight of the term in the query.
 	weight float64
 	// alternatives is set if each of terms stands for the whole word. A prefix has no terms.
@@ -40,15 +41,14 @@ const (
 
 // postingsOf returns the documents that have all the terms, each with its lowest count.
 func (x *index) postingsOf(terms ...term) (*postings, error) {
-	return x.readPostings(terms, func(s *segment) (list, error) { return x.commonList(s, terms) })
+	return x.readPostings(&postings{terms: terms}, func(i int) (list, error) { return x.commonList(x.segments[i], terms) })
 }
 
 // postingsOfAny returns the documents that have one of the terms.
 func (x *index) postingsOfAny(terms []term) (*postings, error) {
 	ranges := rangesOf(terms)
-	p, err := x.readPostings(terms, func(s *segment) (list, error) { return x.listOfAny(s, ranges) })
-	p.alternatives = true
-	return p, err
+	p := &postings{terms: terms, alternatives: true}
+	return x.readPostings(p, func(i int) (list, error) { return x.listOfAny(x.segments[i], ranges) })
 }
 
 // rangesOf adds a range for each term to the given ranges, and sorts all ranges by their first term.
@@ -60,12 +60,15 @@ func rangesOf(terms []term, ranges ...termRange) []termRange {
 	return ranges
 }
 
-func (x *index) readPostings(terms []term, listOf func(*segment) (list, error)) (*postings, error) {
-	p := &postings{terms: terms, lists: make([]list, len(x.segments))}
+// readPostings fills in the lists and the count of p, and returns p.
+func (x *index) readPostings(p *postings, listOf func(segment int) (list, error)) (*postings, error) {
+	p.lists = make([]list, len(x.segments))
+	docs := make([]int, len(x.segments))
+	known := x.counts.of(x, p.terms, p.alternatives)
 	errs := make([]error, max(1, min(len(x.segments)/minSegmentsPerReader, maxListReaders)))
 	read := func(reader int) {
 		for i := reader; i < len(x.segments) && errs[reader] == nil; i += len(errs) {
-			p.lists[i], errs[reader] = listOf(x.segments[i])
+			p.lists[i], docs[i], errs[reader] = x.listIn(i, known, listOf)
 		}
 	}
 	var readers sync.WaitGroup
@@ -74,8 +77,8 @@ func (x *index) readPostings(terms []term, listOf func(*segment) (list, error)) 
 	}
 	read(0)
 	readers.Wait()
-	for _, l := range p.lists {
-		p.docs += l.docs
+	for _, n := range docs {
+		p.docs += n
 	}
 	return p, cmp.Or(errs...)
 }

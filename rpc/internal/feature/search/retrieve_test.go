@@ -24,7 +24,7 @@ func TestConcurrentReadersFindTheMatchesOfEverySegment(t *testing.T) {
 			t.Fatalf("%d segments, want %d", got, i+1)
 		}
 	}
-	service := &Service{Graph: g, Clock: g.Clock, Scanning: make(chan struct{}, 1)}
+	service := &Service{Graph: g, Clock: g.Clock, Scanning: make(chan struct{}, 1), Counts: NewCountCache(1 << 20)}
 	for _, q := range []string{"refund", "refunds", "refu*", `"failed in"`, "app/billing/gen.py", "app/bill*", "sha256:9f86d081884c"} {
 		req := &pb.SearchRequest{Q: q, Limit: 2 * segments, Types: []pb.NodeType{sessionType}}
 		if reply := txntest.Must(service.Search(t.Context(), req))(t); len(reply.Hits) != segments {

@@ -136,6 +136,7 @@ func (x *index) rewrite(i int, e *segmentEdit) error {
 		s.head = head
 		x.tx.Set(kindHead, s.key(0), head)
 	}
+	s.changeStamp()
 	buckets := map[int][]term{}
 	for t := range e.postings {
 		buckets[s.bucket(t)] = append(buckets[s.bucket(t)], t)

@@ -111,7 +111,7 @@ func (s *searcher) run(rows *derived.Reader) (reply *pb.SearchResponse, next *Cu
 	if s.filter, err = newFilter(x, view, req, s.query); err != nil {
 		return nil, nil, err
 	}
-	if err := s.requireOwnTurns(view, req.Types); err != nil {
+	if err := s.requireOwnDocuments(view); err != nil {
 		return nil, nil, err
 	}
 	s.restrictMemories(o.Memories)

@@ -100,9 +100,16 @@ type index struct {
 	texts, length, sessions, lastID uint64
 	// segments are in order of position.
 	segments []*segment
-	// listedTurns caches the last list that requireOwnTurns made, and listedOwners is the set of sessions in that list.
-	listedTurns  *postings
-	listedOwners map[graph.Position]bool
+	// counts is nil if no counts are cached. generation is that of the rows.
+	counts     *CountCache
+	generation derived.Generation
+	// own, unless it is nil, has the only documents of each segment that postings list. Their counts are still those of
+	// the whole index.
+	own [][]posting
+	// listed is the last result of listOwnDocuments.
+	listed ownDocuments
+	// unrestricted is [Service.Unrestricted].
+	unrestricted bool
 }
 
 func appendUvarints(b []byte, values ...uint64) []byte {

@@ -38,6 +38,11 @@ type Service struct {
 	Progress func(consumer string) (float64, error)
 	// Scanning is a semaphore for the calls that scan records one by one.
 	Scanning chan struct{}
+	// Counts may be nil. Its owner passes it the indexer's generations.
+	Counts *CountCache
+	// Unrestricted makes a search score everybody's documents before it filters them. The answers are the same, which
+	// tests verify.
+	Unrestricted bool
 	// Embed is nil unless an embedding endpoint is configured.
 	Embed Embedder
 	// OmittedSessions and OmittedMemories warn of records that were written with the metadata of a filter but do not
@@ -147,6 +152,18 @@ func (s *Service) Begin(ctx context.Context, req *pb.SearchRequest) (run *Run, e
 	return run, err
 }
 
+// openIndex opens the index on the run's rows, with the service's cache.
+func (r *Run) openIndex(tx *derived.Tx) (*index, error) {
+	x, err := openIndex(tx)
+	if err != nil {
+		return nil, err
+	}
+	x.counts = r.service.Counts
+	x.generation = r.Rows.Generation
+	x.unrestricted = r.service.Unrestricted
+	return x, nil
+}
+
 // Search returns a page that fits into a reply, and the cursor of the next page or nil.
 func (r *Run) Search(req *pb.SearchRequest, options Options) (*pb.SearchResponse, *Cursor, error) {
 	if err := r.startScanning(); err != nil {
@@ -158,12 +175,14 @@ func (r *Run) Search(req *pb.SearchRequest, options Options) (*pb.SearchResponse
 		full, err := budget.Add(m)
 		return !full, err
 	}
+	var err error
 	if r.ForRecall {
-		x, err := r.sharedIndex()
-		if err != nil {
-			return nil, nil, err
-		}
-		options.index = x
+		options.index, err = r.sharedIndex()
+	} else {
+		options.index, err = r.openIndex(r.Rows.Tx)
+	}
+	if err != nil {
+		return nil, nil, err
 	}
 	options.Now = r.service.Clock()
 	if r.service.Embed != nil && !req.WordsOnly {

@@ -137,7 +137,7 @@ func (t Turns) documentsWhere(mayMatch func(*segment) bool, matches func(documen
 	if err != nil {
 		return nil, err
 	}
-	if err := f.requireOwnTurns(t.run.State.Graph, t.request.Types); err != nil {
+	if err := f.requireOwnDocuments(t.run.State.Graph); err != nil {
 		return nil, err
 	}
 	var last document
