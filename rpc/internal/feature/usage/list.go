@@ -3,6 +3,8 @@ package usage
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"math"
 	"slices"
 
@@ -79,6 +81,15 @@ func (l *listing) runHooks(ctx context.Context, g Graph) (finish func(nodes int)
 	return finish, err
 }
 
+// explainTimeout also names search, which has an index, if the scan looked for a text.
+func (l *listing) explainTimeout(err error) error {
+	if l.contains == "" || !errors.Is(err, context.DeadlineExceeded) {
+		return explainTimeout(err)
+	}
+	return fmt.Errorf("the scan for the text did not finish in time; select a shorter period with after and before "+
+		"(--after 7d), or find whole words with search (memory-graph search TEXT): %w", err)
+}
+
 // list returns a page and the token of the next.
 func list[M proto.Message](ctx context.Context, u *Service, req listRequest, l *listing,
 	describe func(context.Context, *entry, *pb.Node) (M, error),
@@ -98,7 +109,7 @@ func list[M proto.Message](ctx context.Context, u *Service, req listRequest, l *
 		var next *graph.Place
 		page, next, err = readPage(ctx, l, describe)
 		if err != nil {
-			return explainTimeout(err)
+			return l.explainTimeout(err)
 		}
 		token = l.resume.Token(next)
 		warnings, err = r.warnings(ctx, l.selected.SessionID, l.selected.Metadata, l.span.from)
