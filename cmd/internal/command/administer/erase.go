@@ -110,7 +110,9 @@ func newErasingCommand(p *cli.Program, req *pb.EraseRequest, v cli.Verb) *cobra.
 
 The data is removed from the graph, its indexes, the event feed, the idempotency records, the archives and the
 disks of all members. This cannot be undone. The command waits until every member has purged the data,
-including members that are down now. If you interrupt it, the erasure continues in the cluster.`,
+including members that are down now. If you interrupt it, the erasure continues in the cluster.
+
+To erase a list, start each erasure with --wait=false, so that they share one purge.`,
 		Flags: func(cmd *cobra.Command) {
 			f.add(cmd)
 			cmd.Flags().BoolVar(&req.DeletedBefore, "deleted", false, "also purge previously deleted data from the disks, even if no session matches")
