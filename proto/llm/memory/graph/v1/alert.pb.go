@@ -132,7 +132,7 @@ type Alert struct {
 	// The webhook has not yet accepted a message of this alert.
 	Unsent bool `protobuf:"varint,9,opt,name=unsent,proto3" json:"unsent,omitempty"`
 	// What ListChanges finds for the time of the check. An alert stores no names, so this is computed on request, for the
-	// first three checks in the list. It is also absent if the traces have changed since.
+	// first three alerts in the list. It is also absent if the traces have changed since.
 	Finding       *ChangeFinding `protobuf:"bytes,10,opt,name=finding,proto3" json:"finding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
