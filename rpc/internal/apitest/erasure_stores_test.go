@@ -91,6 +91,18 @@ func TestAHistoryIsErasedBeyondTheLimitOfMemoryDigests(t *testing.T) {
 	}
 }
 
+func TestAnErasureListsTheSessionOfAHistoryThatBeganWithoutAUser(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	before := f.record(obj{"session_key": "chat", "input": numbered(1), "output": "a"})
+	f.putHistory("chat", "", 2, 1)
+	f.runOf(erasedUser, "request")
+	f.putHistory("chat", erasedUser, 3, 1)
+	if listed := f.wantErasure(1).ToReview; len(listed) != 1 || listed[0].ID != before.SessionId {
+		t.Errorf("to review: %v, want the session %s", listed, before.SessionId)
+	}
+}
+
 func TestTheErasureOfOneSessionLeavesItsHistory(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)

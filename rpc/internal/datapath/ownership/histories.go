@@ -36,6 +36,7 @@ func (f historyFinder) searchHistories() {
 	if len(histories) == 0 {
 		return
 	}
+	f.leftovers.historyKeys = slices.Sorted(maps.Keys(histories))
 	for key, n := range f.historyItems() {
 		h, found := histories[key]
 		switch {

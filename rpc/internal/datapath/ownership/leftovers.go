@@ -1,6 +1,7 @@
 package ownership
 
-// This file lists the sessions that stay in the subject's traces although they may be a part of the subject's request.
+// This file lists the sessions that stay although they may be the subject's: those in the subject's traces, and those
+// with the key of one of the subject's histories.
 
 import (
 	"slices"
@@ -15,6 +16,8 @@ type leftovers struct {
 	*finder
 	onlyArchived *facts.View
 	noted        []recorded.Member
+	// historyKeys has the digests of the session keys of the subject's histories.
+	historyKeys []string
 }
 
 func newLeftovers(f *finder) *leftovers {
@@ -67,6 +70,18 @@ func (f *leftovers) list() {
 			f.review(s, "names no user, in a trace of the subject")
 		default:
 			f.review(s, "names another user, below a span of the subject")
+		}
+	}
+}
+
+// listBesideHistories lists for review the sessions without a user that have the key of one of the subject's histories.
+// They have the calls of the turns that ran before the user was named.
+func (f *leftovers) listBesideHistories() {
+	for _, key := range f.historyKeys {
+		for _, id := range f.sessionsWithKey(key) {
+			if s := f.session(id); f.ByID[id] == nil && len(s.users) == 0 {
+				f.review(s, "names no user, and has the key of a history of the subject")
+			}
 		}
 	}
 }

@@ -239,6 +239,7 @@ func Find(st *txn.Snapshot, s Subject) (_ *Findings, err error) {
 	f.reviewClosedSessions()
 	f.reviewBeforeGaps()
 	f.leftovers.list()
+	f.leftovers.listBesideHistories()
 	f.keepDocuments()
 	f.LateMarks = slices.Concat(f.LateMarks, f.nodeMarks, f.turnMarks)
 	return &f.Findings, f.err
