@@ -253,3 +253,33 @@ func TestAnOnsetWhoseTracesAreGoneHasNoState(t *testing.T) {
 		t.Errorf("got %v and %v, want neither a finding nor a recovery", state, err)
 	}
 }
+
+func TestAnOnsetOfAllTracesLastsWhileItsToolFails(t *testing.T) {
+	for repaired, want := range map[float64]string{0: "Now 0 of 20 traces (0%).", -1000: ""} {
+		// Every trace of the last six hours has the tool, and a tenth of all others.
+		edit := script(func(s *scripted) {
+			s.Failed = false
+			if s.index%10 == 0 || s.isAged(6, 0) {
+				s.Origin = s.add("tool", "find", "")
+				s.Failed = s.isAged(6, repaired)
+			}
+		})
+		o := OpenOnset{Measure: failures, Since: time.Unix(0, 2*oneWeek-6*oneHour), Checked: time.Unix(0, 2*oneWeek), Current: 1}
+		if state, err := edit.until(10).Follow(o); err != nil || state.Recovery != want {
+			t.Errorf("repaired at the age %v: got %q and %v, want %q", repaired, state.Recovery, err, want)
+		}
+	}
+}
+
+func TestAnOnsetWhoseFailedTracesWereErasedEndsWithARecovery(t *testing.T) {
+	o := open(brokenTool(16, 0).onsets(t)[0])
+	for name, c := range map[string]struct {
+		edit        script
+		isRecovered bool
+	}{"repaired": {brokenTool(0, 0), true}, "still broken": {brokenTool(0, -1000), false}} {
+		state, err := c.edit.until(10).Follow(o)
+		if err != nil || state.Finding != nil || (state.Recovery != "") != c.isRecovered {
+			t.Errorf("%s: got %v and %v", name, state, err)
+		}
+	}
+}

@@ -71,20 +71,13 @@ func (m *measure) describeCachedShare(sideOf func(*Trace) side) string {
 // describeOutcomes names the model or tool at which most failures or abandonments began, unless that is the group, and
 // the commonest error.
 func (m *measure) describeOutcomes(group *Factor, sideOf func(*Trace) side) (text string) {
-	origins, errorGroups := map[*Factor]int{}, map[string]int{}
-	count := 0
-	for _, r := range m.rows {
-		if r.shown == 0 || sideOf(r.Trace) != inGroup {
-			continue
-		}
-		count++
-		origins[r.Origin]++
-		errorGroups[r.Error]++
+	if origin := m.mainOrigin(sideOf); origin != nil && origin != group {
+		text = fmt.Sprintf(" Most %s at the %s %s.", map[string]string{failures: "began", abandoned: "stopped"}[m.name], origin.Kind, origin.Name)
 	}
-	for origin, n := range origins {
-		isNamed := origin != nil && origin.Name != "" && isOneOf(origin.Kind, "model", "tool")
-		if isNamed && origin != group && 2*n > count {
-			text = fmt.Sprintf(" Most %s at the %s %s.", map[string]string{failures: "began", abandoned: "stopped"}[m.name], origin.Kind, origin.Name)
+	errorGroups := map[string]int{}
+	for _, r := range m.rows {
+		if r.shown != 0 && sideOf(r.Trace) == inGroup {
+			errorGroups[r.Error]++
 		}
 	}
 	commonest := ""
@@ -98,6 +91,25 @@ func (m *measure) describeOutcomes(group *Factor, sideOf func(*Trace) side) (tex
 		text += errorLead + commonest
 	}
 	return text
+}
+
+// mainOrigin returns the model or tool at which most failures or abandonments of a group began, or nil.
+func (m *measure) mainOrigin(sideOf func(*Trace) side) *Factor {
+	origins := map[*Factor]int{}
+	count := 0
+	for _, r := range m.rows {
+		if r.shown != 0 && sideOf(r.Trace) == inGroup {
+			count++
+			origins[r.Origin]++
+		}
+	}
+	for origin, n := range origins {
+		isNamed := origin != nil && origin.Name != "" && isOneOf(origin.Kind, "model", "tool")
+		if isNamed && 2*n > count {
+			return origin
+		}
+	}
+	return nil
 }
 
 // Redacted returns a copy of a finding without the text of an error and without trace ids. Of a source's URL, it keeps

@@ -29,7 +29,7 @@ type OpenOnset struct {
 
 // An OnsetState is what has become of an onset.
 type OnsetState struct {
-	// Finding is redacted, and describes the traces from the onset to its check. It is nil if they are gone.
+	// Finding is redacted, and describes the traces from the onset to its check. It is nil if those that showed the onset are gone.
 	Finding *pb.ChangeFinding
 	// Recovery is a sentence with the figures that show a recovery, or empty if there is none.
 	Recovery string
@@ -58,10 +58,15 @@ func (p *Periods) Follow(o OpenOnset) (OnsetState, error) {
 		group = p.factors[at]
 	}
 	f := m.describeOnset(group, o.Since.UnixNano(), o.Checked.UnixNano())
-	if f.Current.Traces == 0 {
-		return OnsetState{}, nil
+	if f.Current.Traces == 0 || hasFallen(o.Baseline, o.Current, meanOf(f.Current)) {
+		return OnsetState{Recovery: m.recovery(o, group, false)}, nil
 	}
-	return OnsetState{Finding: Redacted(f), Recovery: m.recovery(o, group)}, nil
+	return OnsetState{Finding: Redacted(f), Recovery: m.recovery(o, group, true)}, nil
+}
+
+// hasFallen reports whether a mean has lost enough of the rise from baseline to peak.
+func hasFallen(baseline, peak, mean float64) bool {
+	return mean-baseline <= maxRemainingRise*(peak-baseline)
 }
 
 // measureOf returns nil if no trace has a value of an onset's measure.
@@ -97,10 +102,14 @@ func (m *measure) withoutRepaired() *measure {
 
 // recovery tests the traces since the check, and each stretch of them, against those from the onset to the check. It
 // describes the shortest that has recovered. The rest of the past is no baseline, because a lasting fault becomes part of it.
-func (m *measure) recovery(o OpenOnset, group *Factor) string {
+//
+// isShown is false if the traces that showed the onset were deleted. The stored means then decide alone, or the alert
+// could not end, and would hide the next fault.
+func (m *measure) recovery(o OpenOnset, group *Factor, isShown bool) string {
 	rows, checked := m.testedRows(), o.Checked.UnixNano()
 	isOwn := func(t *Trace) bool { return group == nil || t.has(group) }
 	isDuring := func(t *Trace) bool { return t.Start >= o.Since.UnixNano() && t.Start < checked }
+	originLasts := m.originTest(o, func(t *Trace) side { return inGroupIf(isDuring(t) && isOwn(t)) })
 	var starts []int64
 	for stretch := range stretchHours {
 		if start := m.periods.stretchStart(stretch); start > checked {
@@ -116,12 +125,32 @@ func (m *measure) recovery(o OpenOnset, group *Factor) string {
 		sideOf := func(t *Trace) side { return sideIf(t.Start >= start && isTested(t), isDuring(t) && isOwn(t)) }
 		recent, during := samples(limitSessions(rows, sideOf), sideOf, plain)
 		figures := m.finding("", rows, sideOf).Current
-		hasFallen := meanOf(figures)-o.Baseline <= maxRemainingRise*(o.Current-o.Baseline)
-		if recent.Clusters >= minTraces && hasFallen && stats.Higher(during, recent) <= onsetLevel {
+		if recent.Clusters < minTraces || !hasFallen(o.Baseline, o.Current, meanOf(figures)) {
+			continue
+		}
+		isComparable := isShown && during.Clusters >= minAffected
+		isBetter := !isComparable || stats.Higher(during, recent) <= onsetLevel
+		if isBetter && !originLasts(start) {
 			return fmt.Sprintf(wording, m.text(figures))
 		}
 	}
 	return ""
+}
+
+// originTest returns a function that reports whether the model or tool at which most of an onset's failures began is
+// still as bad from an instant on. The onset's own rate also falls if that is merely used less.
+func (m *measure) originTest(o OpenOnset, during func(*Trace) side) func(start int64) bool {
+	origin := m.mainOrigin(during)
+	if !m.isOutcome() || origin == nil {
+		return func(int64) bool { return false }
+	}
+	own := m.describeOnset(origin, o.Since.UnixNano(), o.Checked.UnixNano())
+	baseline := meanOf(own.Baseline)
+	peak := meanOf(own.Current)
+	return func(start int64) bool {
+		recent := m.finding("", m.rows, func(t *Trace) side { return inGroupIf(t.Start >= start && t.has(origin)) }).Current
+		return recent.Traces > 0 && peak > baseline && !hasFallen(baseline, peak, meanOf(recent))
+	}
 }
 
 // isPeer reports whether a trace has a factor, or another that can replace it.
