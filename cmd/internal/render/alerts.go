@@ -14,7 +14,8 @@ func Alerts(r *pb.ListAlertsResponse) string {
 	var blocks []string
 	for _, a := range r.Alerts {
 		fields := []string{
-			"alert", a.Id, "status", a.Status, "measure", a.Measure, "finding", a.Finding.GetTitle(), "detail", a.Finding.GetDetail(),
+			"alert", a.Id, "status", a.Status, "measure", a.Measure,
+			"finding", Sanitize(a.Finding.GetTitle()), "detail", Sanitize(a.Finding.GetDetail()),
 			"since", Timestamp(a.Since), "checked", Timestamp(a.CheckedAt),
 		}
 		if a.EndedAt != nil {
