@@ -130,7 +130,8 @@ To erase a list, start each erasure with --wait=false, so that they share one pu
 				return err
 			}
 			e, err := c.Erasures.Erase(ctx, req)
-			if status.Code(err) == codes.NotFound && !slices.Contains([]string{"SUBJECT_MASKED", "ONLY_SHARED"}, cli.ReasonOf(status.Convert(err))) {
+			hasOwnAdvice := slices.Contains([]string{"SUBJECT_MASKED", "ONLY_SHARED"}, cli.ReasonOf(status.Convert(err)))
+			if status.Code(err) == codes.NotFound && !hasOwnAdvice && !req.DeletedBefore {
 				return fmt.Errorf("%w; use --deleted to purge previously deleted data from the disks", err)
 			}
 			if err != nil {
