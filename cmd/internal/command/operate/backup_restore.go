@@ -303,7 +303,9 @@ func RestoredText(r RestoreResult) string {
 		"source cluster", r.Source.ClusterID,
 		"digest", r.Source.Digest,
 		"from", fmt.Sprintf("%s and %s", filepath.Base(r.Full), plural.Count(len(r.Increments), "increment")),
-		"archives", "are not deleted from the vault until `memory-graph cluster jobs resume "+jobs.ArchiveDeletion+"`", "erasures", erasures,
+		"archives", "are not deleted from the vault until `memory-graph cluster jobs resume "+jobs.ArchiveDeletion+"`",
+		"later sessions", "are unknown here, so no erasure finds their archives; see docs/operate/backup.md",
+		"erasures", erasures,
 		"alerts", "are not sent until `memory-graph cluster jobs resume "+jobs.Alerts+"`",
 		"next", next, "production", production)
 }
