@@ -43,7 +43,10 @@ func (f *leftovers) note(traceID string, members []recorded.Member) {
 		}
 		// Any other span may be above several users, in whichever session it is stored.
 		statesOwner := m.Scoped || m.Type == stored.ResponseType
-		if statesOwner && m.SpanID != "" && f.erases(m.SessionID) && !f.session(m.SessionID).holdsSharedSpans() {
+		if !statesOwner || m.SpanID == "" {
+			continue
+		}
+		if f.erases(m.SessionID) && !f.session(m.SessionID).holdsSharedSpans() {
 			ownSpans[m.SpanID] = true
 		}
 	}

@@ -56,12 +56,21 @@ func (c Config) Validate() error {
 	if c.IsOn() && (c.Interval <= 0 || c.Timeout <= 0) {
 		problems = append(problems, errors.New("--alert-interval and --alert-timeout must be positive"))
 	}
-	u, err := url.Parse(c.ConsoleURL)
-	isPlain := err == nil && u.Host != "" && u.User == nil && u.RawQuery == "" && u.Fragment == ""
-	if c.ConsoleURL != "" && (!isPlain || u.Scheme != "https" && u.Scheme != "http") {
+	if c.ConsoleURL != "" && !isBaseURL(c.ConsoleURL) {
 		problems = append(problems, errors.New("--alert-console-url must have the form https://host or https://host/path"))
 	}
 	return errors.Join(problems...)
+}
+
+// isBaseURL reports whether a path can be appended to an HTTP URL, which has no credentials either.
+func isBaseURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil || u.Host == "" {
+		return false
+	}
+	isHTTP := u.Scheme == "https" || u.Scheme == "http"
+	endsWithPath := u.RawQuery == "" && u.Fragment == ""
+	return isHTTP && endsWithPath && u.User == nil
 }
 
 // Service implements AlertService and the leader's job.

@@ -50,7 +50,10 @@ func FindCall(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 			}
 			isExact := i == 0
 			mayHaveOtherKey := isExact && c.Rekeyed
-			if n.GetResponse() == nil || n.Recording.Call == nil || !mayHaveOtherKey && !routing.MayShare(d, c, own, n.SessionId) {
+			if n.GetResponse() == nil || n.Recording.Call == nil {
+				continue
+			}
+			if !mayHaveOtherKey && !routing.MayShare(d, c, own, n.SessionId) {
 				continue
 			}
 			consistent := !isOtherAttempt(c, n, isExact)
