@@ -26,8 +26,6 @@ func (p *Program) NormalizeInput(cmd *cobra.Command) {
 		switch {
 		case f.Name == "receipts": // also takes the URL of a repository
 			convertFlag(f, p.ExpandPath)
-		case f.Name == "alert-url-file": // its settings refuse a URL, which is a secret that a flag's error would quote
-			convertFlag(f, p.ExpandPath)
 		case file || dir:
 			convertFlag(f, p.ExpandLocalPath)
 		case f.Name == "backup-to" || strings.HasSuffix(f.Name, "vault-url"):

@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/spf13/pflag"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 )
 
@@ -32,7 +34,22 @@ func (p *Program) ExpandLocalPath(path string) (string, error) {
 	case InBucket(path):
 		return "", errors.New("a local path is required, not an s3:// URL; a server uploads backups with --backup-to")
 	}
-	return "", fmt.Errorf("a local path is required, not a %s URL", scheme)
+	return "", urlAsPathError{scheme}
+}
+
+// A urlAsPathError refuses a URL in place of a path.
+type urlAsPathError struct{ scheme string }
+
+func (e urlAsPathError) Error() string { return "a local path is required, not a " + e.scheme + " URL" }
+
+// WithoutURL removes from a flag's error the URL that was given in place of a path. A URL can be a secret, as a webhook's is.
+func WithoutURL(err error) error {
+	invalid, isOfFlag := errors.AsType[*pflag.InvalidValueError](err)
+	refusal, isURL := errors.AsType[urlAsPathError](err)
+	if !isOfFlag || !isURL {
+		return err
+	}
+	return fmt.Errorf("--%s: %w", invalid.GetFlag().Name, refusal)
 }
 
 // ExpandPath replaces a leading ~, ~USER or $HOME with the home directory. No shell does that for a configuration file,

@@ -32,7 +32,7 @@ func TestAURLIsNeverTakenForALocalDirectory(t *testing.T) {
 
 func TestAWebhookURLInPlaceOfItsFileIsNotShown(t *testing.T) {
 	r := execute(t, "", "dev", "--in-memory", "--grpc-port", "0", "--metrics-port", "0", "--alert-url-file", "https://hooks.invalid/secret")
-	if r.code == exitOK || strings.Contains(r.err, "secret") || !strings.Contains(r.err, "ALERT_URL") {
-		t.Errorf("got %+v, want an error that names the variable and not the URL", r)
+	if r.code == exitOK || strings.Contains(r.err, "secret") || !strings.Contains(r.err, "--alert-url-file: a local path") {
+		t.Errorf("got %+v, want an error that names the flag and not the URL", r)
 	}
 }

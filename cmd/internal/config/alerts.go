@@ -45,10 +45,7 @@ func (c *Alerts) Settings() (rpc.AlertConfig, error) {
 	settings := c.settings
 	settings.URL = strings.TrimSpace(url)
 	settings.Secret = strings.TrimSpace(secret)
-	switch {
-	case urlErr != nil && strings.Contains(c.urlFile, "://"): // the error would quote it
-		urlErr = errors.New("--alert-url-file takes the name of a file: set the URL itself in " + alertURLVariable)
-	case urlErr == nil && c.urlFile != "" && settings.URL == "":
+	if urlErr == nil && c.urlFile != "" && settings.URL == "" {
 		urlErr = errors.New("--alert-url-file: the file is empty")
 	}
 	if secretErr == nil && c.secretFile != "" && settings.Secret == "" {

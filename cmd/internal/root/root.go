@@ -118,7 +118,7 @@ func Run(ctx context.Context, p *cli.Program, args []string) int {
 		return exitOK
 	}
 	if _, wrong := errors.AsType[cli.UsageError](err); wrong || !p.Started {
-		fmt.Fprintf(p.Stderr, "memory-graph: %s\nsee: %s --help\n", explainMistake(cmd, args, err), cmd.CommandPath())
+		fmt.Fprintf(p.Stderr, "memory-graph: %s\nsee: %s --help\n", explainMistake(cmd, args, cli.WithoutURL(err)), cmd.CommandPath())
 		return exitUsage
 	}
 	fmt.Fprintf(p.Stderr, "memory-graph: %s\n", cli.Explain(err))
