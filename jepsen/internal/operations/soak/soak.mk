@@ -15,5 +15,5 @@ soak: build $(RELEASE_BIN) $(NGINX_DIR)/ready check-senders ## run three nodes b
 	$(GOTEST) -timeout $$((30 + 2 * $(SOAK_MINUTES)))m -v -run '^TestSoak$$' $(OPERATIONS) -soak $(SOAK_MINUTES)m \
 		-released $(RELEASE_BIN) $(SENDER_FLAGS) $(ARGS)
 
-uptime: build $(NGINX_DIR)/ready check-senders ## measure how many calls of the SDK and of OTLP exporters are stored, and how soon, while single nodes fail (eight minutes, as root)
+uptime: build $(NGINX_DIR)/ready check-senders ## measure how many calls of the SDK and of OTLP exporters are stored, and how soon, while single nodes fail (six minutes, as root)
 	$(GOTEST) -v -run '^TestUptime' $(OPERATIONS) -uptime-calls $(UPTIME_CALLS) $(SENDER_FLAGS) $(ARGS)
