@@ -1153,8 +1153,13 @@ type RecallRequest struct {
 	// With `profile`: also the user's newest messages of the last day that an extraction rule has yet to read, whatever their
 	// relevance, in up to 1500 of max_chars. There are none with memories_only, or if the rule has its own instructions.
 	RecentMessages bool `protobuf:"varint,950,opt,name=recent_messages,json=recentMessages,proto3" json:"recent_messages,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The user's messages before `q`, at most 2, each within the limit of `q`. A memory's relevance is the best of that for `q`
+	// and 0.6 of that for one of these, so that a follow-up finds the facts of its subject. They match no turns, and are not stored.
+	EarlierMessages []string `protobuf:"bytes,960,rep,name=earlier_messages,json=earlierMessages,proto3" json:"earlier_messages,omitempty"`
+	// Leave keys that are UUIDs out of the reply's `text`, for a model that has no tool that takes a key. `items` keeps them.
+	OmitUuidKeys  bool `protobuf:"varint,961,opt,name=omit_uuid_keys,json=omitUuidKeys,proto3" json:"omit_uuid_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RecallRequest) Reset() {
@@ -1281,6 +1286,20 @@ func (x *RecallRequest) GetProfile() bool {
 func (x *RecallRequest) GetRecentMessages() bool {
 	if x != nil {
 		return x.RecentMessages
+	}
+	return false
+}
+
+func (x *RecallRequest) GetEarlierMessages() []string {
+	if x != nil {
+		return x.EarlierMessages
+	}
+	return nil
+}
+
+func (x *RecallRequest) GetOmitUuidKeys() bool {
+	if x != nil {
+		return x.OmitUuidKeys
 	}
 	return false
 }
@@ -1630,7 +1649,7 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12\x14\n" +
 	"\x05quote\x18\x02 \x01(\tR\x05quote\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\xd5\x04\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\xa8\x05\n" +
 	"\rRecallRequest\x12\f\n" +
 	"\x01q\x18\x01 \x01(\tR\x01q\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x03(\tR\tnamespace\x12L\n" +
@@ -1646,7 +1665,9 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x13include_experiments\x18\x98\x02 \x01(\bR\x12includeExperiments\x121\n" +
 	"\x14experiment_trace_ids\x18\xca\x02 \x03(\tR\x12experimentTraceIds\x12\x19\n" +
 	"\aprofile\x18\x94\x05 \x01(\bR\aprofile\x12(\n" +
-	"\x0frecent_messages\x18\xb6\a \x01(\bR\x0erecentMessages\x1a;\n" +
+	"\x0frecent_messages\x18\xb6\a \x01(\bR\x0erecentMessages\x12*\n" +
+	"\x10earlier_messages\x18\xc0\a \x03(\tR\x0fearlierMessages\x12%\n" +
+	"\x0eomit_uuid_keys\x18\xc1\a \x01(\bR\fomitUuidKeys\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x10\n" +

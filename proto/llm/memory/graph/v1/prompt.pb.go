@@ -210,7 +210,10 @@ type PromptRequest struct {
 	Version *int32                 `protobuf:"varint,2,opt,name=version,proto3,oneof" json:"version,omitempty"`
 	Label   *string                `protobuf:"bytes,3,opt,name=label,proto3,oneof" json:"label,omitempty"`
 	// The id of a template node. Only GetPrompt accepts it.
-	Id            string `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
+	Id string `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
+	// Replace each reference to another prompt by that prompt's text, as a model needs it. If an included prompt is missing, the
+	// call fails with FAILED_PRECONDITION. Only GetPrompt accepts it.
+	Resolve       bool `protobuf:"varint,100,opt,name=resolve,proto3" json:"resolve,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -271,6 +274,13 @@ func (x *PromptRequest) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *PromptRequest) GetResolve() bool {
+	if x != nil {
+		return x.Resolve
+	}
+	return false
 }
 
 type ListPromptsRequest struct {
@@ -722,12 +732,13 @@ const file_llm_memory_graph_v1_prompt_proto_rawDesc = "" +
 	"\n" +
 	"created_at\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12\x1d\n" +
 	"\n" +
-	"written_by\x18\x10 \x01(\tR\twrittenBy\"\x83\x01\n" +
+	"written_by\x18\x10 \x01(\tR\twrittenBy\"\x9d\x01\n" +
 	"\rPromptRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\aversion\x18\x02 \x01(\x05H\x00R\aversion\x88\x01\x01\x12\x19\n" +
 	"\x05label\x18\x03 \x01(\tH\x01R\x05label\x88\x01\x01\x12\x0e\n" +
-	"\x02id\x18\x04 \x01(\tR\x02idB\n" +
+	"\x02id\x18\x04 \x01(\tR\x02id\x12\x18\n" +
+	"\aresolve\x18d \x01(\bR\aresolveB\n" +
 	"\n" +
 	"\b_versionB\b\n" +
 	"\x06_label\"\xb2\x01\n" +
