@@ -57,6 +57,14 @@ const (
 	ExtractedByMetadata = "extracted_by"
 )
 
+// The metadata that says when a memory matters. Extraction writes it, and a put may.
+const (
+	// CuesMetadata has words that name the requests for which the fact matters.
+	CuesMetadata = "cues"
+	// BasicMetadata is "true" for a fact about the user's diet, health, home, household, work or tools.
+	BasicMetadata = "basic"
+)
+
 // SuccessorMetadata returns the metadata that a memory passes on to one that supersedes it. The entries of extraction are
 // left out, because they describe the old text.
 func SuccessorMetadata(m *pb.Memory) map[string]string {
