@@ -25,7 +25,7 @@ type Alerts struct {
 
 func (c *Alerts) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&c.urlFile, "alert-url-file", "", "file with the URL of a webhook, such as Slack's, that is told of regressions "+
+	f.StringVar(&c.urlFile, "alert-url-file", "", "file with the URL of a webhook, such as Slack's, that receives alerts on regressions "+
 		"and stopped recording (or set the URL in "+alertURLVariable+")")
 	f.BoolVar(&c.settings.Enabled, "alerts", false, "check for alerts without a webhook too, for the gauge and the list (ALERTS)")
 	f.DurationVar(&c.settings.Interval, "alert-interval", time.Hour, "time between two checks of a tenant (ALERT_INTERVAL)")
