@@ -259,7 +259,7 @@ func (a *applier) dispatchForTenant(c *logpb.Command) (Result, error) {
 	}
 	total, err := a.batch.AddStoredBytes(tenantOf(c), grown)
 	exceedsQuota := grown > 0 && t.MaxStoredBytes > 0 && total > t.MaxStoredBytes
-	if err == nil && exceedsQuota && writesRecords(c) && !writesOnlyAlerts(c) {
+	if err == nil && exceedsQuota && isBoundByQuota(c) {
 		err = &graph.Error{Kind: graph.Exhausted, Reason: reasonByteQuota, ResourceType: "tenant", ResourceName: t.Name, Message: fmt.Sprintf(
 			"quota stored_bytes exceeded: tenant %s stores %d of %d bytes, and this write adds %d; delete or archive data, or have the quota raised",
 			t.Name, total-grown, t.MaxStoredBytes, grown)}
@@ -307,6 +307,9 @@ func writesRecords(c *logpb.Command) bool {
 		return w.GetDelete() == "" && w.GetCreate().GetType() != pb.NodeType_NODE_TYPE_FORGOTTEN // that is part of a deletion
 	})
 }
+
+// isBoundByQuota reports whether the quota of stored bytes may refuse a command.
+func isBoundByQuota(c *logpb.Command) bool { return writesRecords(c) && !writesOnlyAlerts(c) }
 
 // writesOnlyAlerts reports whether a command stores nothing but alerts. The quota does not refuse those, because a full
 // tenant stops recording, and an alert must report that.

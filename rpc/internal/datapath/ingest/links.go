@@ -252,7 +252,8 @@ func (t *trace) mayShareSpans(now tree) bool {
 		return true
 	}
 	return slices.ContainsFunc(t.spans, func(s *request.Span) bool {
-		mayChangeOwners := now.users <= fewUsers && (s.User == "" || s.UserIsKeyOwner || s.ScopeSpanId != "")
+		mayTakeAnotherUser := s.User == "" || s.UserIsKeyOwner || s.ScopeSpanId != ""
+		mayChangeOwners := now.users <= fewUsers && mayTakeAnotherUser
 		return !s.OfCall && (s.ParentSpanId == "" || mayChangeOwners)
 	})
 }

@@ -35,8 +35,8 @@ type webhook struct {
 
 func newWebhook(c Config) (*webhook, error) {
 	u, err := url.Parse(c.URL)
-	isHTTP := err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != ""
-	if !isHTTP || strings.ContainsAny(c.URL, " \t\r\n") {
+	isHTTP := err == nil && (u.Scheme == "https" || u.Scheme == "http")
+	if !isHTTP || u.Host == "" || strings.ContainsAny(c.URL, " \t\r\n") {
 		return nil, errors.New("the alert URL must be one URL of the form https://host/path")
 	}
 	secret, err := parseSecret(c.Secret)

@@ -182,7 +182,8 @@ func isCaveat(m *pb.UntestedMeasure) bool { return m.Measure == "judge" || m.Mea
 
 // IsOfOneCause reports whether the figures of a finding are those of its only cause.
 func (*healthView) IsOfOneCause(finding *pb.ChangeFinding) bool {
-	return finding.Kind == "canary" || finding.Kind == "regression" || finding.Kind == "onset" && len(finding.Causes) > 0
+	isExplainedOnset := finding.Kind == "onset" && len(finding.Causes) > 0
+	return finding.Kind == "canary" || finding.Kind == "regression" || isExplainedOnset
 }
 
 // Affected returns the list of the traces or sessions of a finding, or with a cause of those that have it. The

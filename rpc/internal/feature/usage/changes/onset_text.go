@@ -25,7 +25,8 @@ var urlExtras = regexp.MustCompile(`(?s)(//)[^/?#]*@|[?#].*`)
 func (m *measure) describeOnset(group *Factor, since, until int64) *pb.ChangeFinding {
 	isOwn := func(t *Trace) bool { return group == nil || t.has(group) }
 	sideOf := func(t *Trace) side {
-		return sideIf(isOwn(t) && t.Start >= since && t.Start < until, isOwn(t) && t.Start < since)
+		isDuring := t.Start >= since && t.Start < until
+		return sideIf(isOwn(t) && isDuring, isOwn(t) && t.Start < since)
 	}
 	f := m.finding("onset", m.rows, sideOf)
 	f.Since = timestamppb.New(time.Unix(0, since))

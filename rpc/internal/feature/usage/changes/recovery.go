@@ -42,7 +42,8 @@ func (p *Periods) Follow(o OpenOnset) (OnsetState, error) {
 	if m == nil {
 		return OnsetState{}, nil
 	}
-	if m.name == lowScores && o.IsGroup != nil && p.Sources != nil && !o.OfSessions {
+	isOfTraceScores := m.name == lowScores && !o.OfSessions
+	if isOfTraceScores && o.IsGroup != nil && p.Sources != nil {
 		if err := p.readSources(m.rows); err != nil {
 			return OnsetState{}, err
 		}
@@ -83,7 +84,10 @@ func (p *Periods) measureOf(o OpenOnset) *measure {
 }
 
 func (o OpenOnset) isOf(m *measure) bool {
-	return m.name == o.Measure && m.score.OfSessions == o.OfSessions && (m.name != lowScores || o.IsScore(m.score.Name))
+	if m.name != o.Measure || m.score.OfSessions != o.OfSessions {
+		return false
+	}
+	return m.name != lowScores || o.IsScore(m.score.Name)
 }
 
 // withoutRepaired returns the measure without the traces of its repaired onsets.
