@@ -36,8 +36,8 @@ func (w *Worker) finish(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 	if r.Elsewhere, err = w.forgetElsewhere(tenantctx.With(ctx, graph.Tenant(e.OfTenant)), r.Sessions, e); err != nil {
 		return nil, err
 	}
-	if DraftOf(e).ArchivesUnknown && !slices.Contains(r.Elsewhere, "vault") {
-		r.Elsewhere = append(r.Elsewhere, "vault")
+	if w.mayLeaveArchives(DraftOf(e), now) && !slices.Contains(r.Elsewhere, vaultName) {
+		r.Elsewhere = append(r.Elsewhere, vaultName)
 	}
 	text, err := json.Marshal(r)
 	if err != nil {
@@ -48,6 +48,19 @@ func (w *Worker) finish(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 		err = w.Depot.PutReceipt(ctx, fileName(e, now), Sealed(next, now.Secret))
 	}
 	return next, err
+}
+
+// vaultName is the name of the vault among the listeners and in a receipt.
+const vaultName = "vault"
+
+// mayLeaveArchives reports whether the vault may have archives of the subject that the graph does not know. A restored
+// graph knows no session that its source created after the backup.
+func (w *Worker) mayLeaveArchives(d Draft, now State) bool {
+	hasVault := slices.ContainsFunc(w.Listeners, func(l Listener) bool { return l.Name == vaultName })
+	isRestored := now.Before != 0
+	isOfUser := d.MaskedSubject != nil
+	mayHaveUnknownSessions := hasVault && isRestored && isOfUser
+	return d.ArchivesUnknown || mayHaveUnknownSessions
 }
 
 // backups returns the names of the backups that can hold the erased data, which was gone by the revision deleted.

@@ -256,6 +256,34 @@ func TestARestoredGraphForgetsAgain(t *testing.T) {
 	}
 }
 
+// A restored graph does not know the sessions that its source archived after the backup.
+func TestAUsersReceiptNamesTheVaultAfterARestore(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	f.worker.Listeners = []erasure.Listener{{Name: "vault", Forget: func(context.Context, string) (bool, error) { return true, nil }}}
+	restored := restoredGraph{f.worker.Graph}
+	for name, c := range map[string]struct {
+		graph  erasure.Graph
+		byUser bool
+		want   []string
+	}{
+		"a user":                        {f.worker.Graph, true, nil},
+		"a user of a restored graph":    {restored, true, []string{"vault"}},
+		"a session of a restored graph": {restored, false, nil},
+	} {
+		session := must[*pb.Session](t)(f.CreateSession(f.ctx(), &pb.CreateSessionRequest{Metadata: map[string]string{"user": name}}))
+		req := &pb.EraseRequest{SessionId: session.Id}
+		if c.byUser {
+			req = &pb.EraseRequest{User: name}
+		}
+		e := must[*pb.Erasure](t)(f.Erase(f.ctx(), req))
+		r, _, err := erasure.Open(f.work(e.ErasureId, c.graph, isDone).Receipt)
+		if err != nil || !slices.Equal(r.Elsewhere, c.want) {
+			t.Errorf("%s: the receipt lists %q, want %q; error %v", name, r.Elsewhere, c.want, err)
+		}
+	}
+}
+
 // TestWhoWasAwayDuringAnErasurePurgesLater: the leader had removed it, so the receipt did not wait for it, and its disk has all that it had.
 func TestWhoWasAwayDuringAnErasurePurgesLater(t *testing.T) {
 	t.Parallel()
