@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -65,10 +66,27 @@ const (
 	BasicMetadata = "basic"
 )
 
-// SuccessorMetadata returns the metadata that a memory passes on to one that supersedes it. The entries of extraction are
-// left out, because they describe the old text.
+// maxCueBytes bounds the part of a memory's cues that is matched.
+const maxCueBytes = 200
+
+// Cues returns the part of a memory's cues that is matched, or "". The memory may be nil.
+func Cues(m *pb.Memory) string {
+	cues := m.GetMetadata()[CuesMetadata]
+	return strings.TrimSpace(strings.ToValidUTF8(cues[:min(len(cues), maxCueBytes)], ""))
+}
+
+// WithoutCues returns a copy of metadata without the entries that say when a memory matters.
+func WithoutCues(metadata map[string]string) map[string]string {
+	rest := maps.Clone(metadata)
+	delete(rest, CuesMetadata)
+	delete(rest, BasicMetadata)
+	return rest
+}
+
+// SuccessorMetadata returns the metadata that a memory passes on to one that supersedes it. Cues and the entries of
+// extraction are left out, because they describe the old text.
 func SuccessorMetadata(m *pb.Memory) map[string]string {
-	metadata := maps.Clone(m.GetMetadata())
+	metadata := WithoutCues(m.GetMetadata())
 	if metadata[ExtractedByMetadata] != "" {
 		delete(metadata, ExtractedByMetadata)
 		delete(metadata, QuoteMetadata)

@@ -21,6 +21,7 @@ const (
 
 // A backlog is where a tenant may have nodes without a current vector.
 type backlog struct {
+	// changed is true for the memories whose cues have changed, which need a new vector even if they have one.
 	changed map[graph.Position]bool
 	scans   []graph.Walk
 }
@@ -48,7 +49,7 @@ func (j *Job) Consumer() derived.Consumer {
 			switch {
 			case c.New == nil:
 			case hasText(c.New.Type):
-				b.changed[c.Position] = true
+				b.changed[c.Position] = changesCues(c)
 			case c.Old != nil && c.Old.State == graph.SessionArchived: // restored members were hidden when they were created
 				b.scans = append(b.scans, graph.Walk{Session: c.Position})
 			}
@@ -82,10 +83,13 @@ func (q *backlogs) add(t graph.Tenant, more backlog) {
 		b = &backlog{changed: map[graph.Position]bool{}}
 		q.tenants[t] = b
 	}
-	maps.Copy(b.changed, more.changed)
+	for at, hasNewCues := range more.changed {
+		b.changed[at] = b.changed[at] || hasNewCues
+	}
 	b.scans = append(b.scans, more.scans...)
 	if len(b.changed) > maxChanged || len(b.scans) > maxScans {
-		*b = backlog{changed: map[graph.Position]bool{}, scans: []graph.Walk{{}}}
+		b.scans = []graph.Walk{{}} // a scan finds the nodes without a vector, but not those with new cues
+		maps.DeleteFunc(b.changed, func(_ graph.Position, hasNewCues bool) bool { return !hasNewCues || len(b.changed) > maxChanged })
 	}
 }
 
@@ -98,11 +102,11 @@ func (q *backlogs) take(t graph.Tenant, limit int) (part backlog) {
 		return part
 	}
 	part.changed = map[graph.Position]bool{}
-	for at := range b.changed {
+	for at, hasNewCues := range b.changed {
 		if len(part.changed) == limit {
 			break
 		}
-		part.changed[at] = true
+		part.changed[at] = hasNewCues
 		delete(b.changed, at)
 	}
 	if len(part.changed) == 0 {

@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
 )
 
@@ -114,6 +115,8 @@ type batch struct {
 	tenant    string
 	positions []graph.Position
 	texts     []string
+	// cues has those of each text, or "".
+	cues []string
 	// rest is what remains of the backlog that it was collected from.
 	rest backlog
 }
@@ -132,12 +135,16 @@ func (j *Job) collect(t graph.Tenant, part backlog) (b batch, err error) {
 	}
 	view := sn.View(t)
 	consider := func(at graph.Position) error {
-		if v, ok, err := view.Vector(at); err != nil || ok && v.Model == j.Client.model {
+		v, ok, err := view.Vector(at)
+		isCurrent := ok && v.Model == j.Client.model && !part.changed[at]
+		if err != nil || isCurrent {
 			return err
 		}
-		text, err := textAt(view, at)
+		text, cues, err := textAt(view, at)
 		if text != "" {
-			b.positions, b.texts = append(b.positions, at), append(b.texts, text)
+			b.positions = append(b.positions, at)
+			b.texts = append(b.texts, text)
+			b.cues = append(b.cues, cues)
 		}
 		return err
 	}
@@ -165,19 +172,19 @@ func (j *Job) collect(t graph.Tenant, part backlog) (b batch, err error) {
 	return b, nil
 }
 
-// textAt returns the text to embed for a node, or "" if it has none or is deleted.
-func textAt(v graph.View, at graph.Position) (string, error) {
+// textAt returns the text to embed for a node, or "" if it has none or is deleted, and the cues of a memory.
+func textAt(v graph.View, at graph.Position) (text, cues string, _ error) {
 	rec, ok, err := v.NodeAt(at)
 	if err != nil || !ok {
-		return "", err
+		return "", "", err
 	}
 	n, err := rec.Node()
-	return graph.EmbeddingText(n), err
+	return graph.EmbeddingText(n), stored.Cues(stored.Memory(n)), err
 }
 
 // embed gets the vectors of a batch and commits them.
 func (j *Job) embed(ctx context.Context, t graph.Tenant, b batch) error {
-	vectors, err := j.Client.embedBatch(ctx, b.texts)
+	vectors, err := j.Client.embedWithCues(ctx, b.texts, b.cues)
 	if err != nil {
 		return err
 	}
@@ -195,11 +202,11 @@ func (j *Job) command(t graph.Tenant, b batch, vectors [][]byte) (*logpb.SetVect
 	defer sn.Close()
 	view, command := sn.View(t), &logpb.SetVectors{Model: j.Client.model}
 	for i, at := range b.positions {
-		text, err := textAt(view, at)
+		text, cues, err := textAt(view, at)
 		if err != nil {
 			return nil, err
 		}
-		if text != b.texts[i] {
+		if text != b.texts[i] || cues != b.cues[i] {
 			continue
 		}
 		if vectors[i] == nil {
