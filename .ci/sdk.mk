@@ -11,6 +11,8 @@ SDK_PYTHON  := $(SDK)/test/bin/python
 SDK_RUN     := MEMORY_GRAPH_BINARY=$(BIN)/memory-graph OPENAI_AGENTS_DISABLE_TRACING=1 LANGSMITH_TRACING=false LANGCHAIN_TRACING_V2=false
 # pip installs no bytecode here. Where the environment forbids writing it, every process would compile the providers' SDKs.
 SDK_RUN     += PYTHONDONTWRITEBYTECODE=
+# The tests against the last release's server are skipped until a guard of compat.mk has built it, or RELEASE_BIN names it.
+SDK_RELEASED = $(addprefix MEMORY_GRAPH_RELEASED_BINARY=,$(wildcard $(RELEASE_BIN)))
 # A directory outside the checkout for the rest of a recipe's line.
 SDK_PROJECT  = project=$$(mktemp -d) && trap 'rm -rf "$$project"' EXIT
 
@@ -56,14 +58,14 @@ test-sdk: test-sdk-python test-sdk-typescript ## install both packages outside t
 test-sdk-python: build sdk-python $(SDK)/test/installed
 	$(SDK_PROJECT) && $(SDK_PYTHON) -m pip install --quiet --disable-pip-version-check --no-deps --target "$$project" $(SDK)/dist/*.whl && \
 		cp -R $(PYTHON_SDK)/tests "$$project" && cd "$$project" && \
-		$(SDK_RUN) MEMORY_GRAPH_CHECKOUT=$(CURDIR) PYTHONPATH="$$project" $(SDK_PYTHON) -m pytest -q -o tmp_path_retention_policy=failed tests $(ARGS)
+		$(SDK_RUN) $(SDK_RELEASED) MEMORY_GRAPH_CHECKOUT=$(CURDIR) PYTHONPATH="$$project" $(SDK_PYTHON) -m pytest -q -o tmp_path_retention_policy=failed tests $(ARGS)
 
 test-sdk-typescript: build sdk-typescript
 	$(SDK_PROJECT) && cp $(NPM_SDK)/test/* "$$project" && cd "$$project" && echo '{"type": "module"}' >package.json && \
 		$(NPM) install --offline $(SDK)/dist/*.tgz && \
 		ln -s $(addprefix $(SDK)/typescript/node_modules/,openai @anthropic-ai @google @langchain esbuild express) node_modules && \
 		$(SDK)/typescript/node_modules/.bin/tsc --noEmit --strict --module nodenext --target es2022 types.ts && \
-		$(SDK_RUN) MEMORY_GRAPH_CHECKOUT=$(CURDIR) node --test *.test.mjs
+		$(SDK_RUN) $(SDK_RELEASED) MEMORY_GRAPH_CHECKOUT=$(CURDIR) node --test *.test.mjs
 
 bench-sdk: build $(SDK)/test/installed ## measure what memory_graph.wrap adds to a model call (ARGS='--calls 1000 --messages 100')
 	$(SDK_RUN) PYTHONPATH=$(PYTHON_SDK)/src $(SDK_PYTHON) -B $(PYTHON_SDK)/tests/benchmark.py $(ARGS)

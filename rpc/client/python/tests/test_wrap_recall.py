@@ -1,6 +1,10 @@
 """What wrap(memory=…) asks of Recall, and when a chain of responses gets the result."""
 
 import json
+import os
+import uuid
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -10,6 +14,7 @@ from test_wrap import both, run, sdk
 from test_wrap_memory import FACT, remembering, seen
 
 from memory_graph import Client, Recorder, session, wrap
+from memory_graph._turn import Api, Turn
 
 assistant = test_wrap_memory.assistant
 fact = test_wrap_memory.fact
@@ -52,6 +57,81 @@ def test_a_refused_field_is_left_out_within_the_deadline(aio: bool, listening: s
     assert FACT in seen[0]["input"]
     assert [recall.get("recent_messages") for recall in recalls] == [True, None]
     assert seconds[1] <= seconds[0] <= 120
+
+
+FOLLOW_UP: Any = [
+    {"role": "user", "content": "Hello"},
+    {"role": "user", "content": "Suggest a snack.\n<recalled-context>\nOwns a kayak\n</recalled-context>"},
+    {"role": "tool", "tool_call_id": "c1", "content": "Rain"},
+    {"role": "user", "content": [{"type": "image_url", "image_url": {"url": "data:,"}}]},
+    {"role": "user", "content": "a" * 50_000 + "z" * 50_000},
+    {"role": "assistant", "content": "Nuts."},
+    {"role": "user", "content": "Any other ideas?"},
+]
+
+
+@contextmanager
+def refusing_fields(fields: list[str], reason: str) -> Iterator[tuple[Recorder, list[Any]]]:
+    """Yield a recorder and its recalls. Its server refuses the fields one at a time, and otherwise recalls FACT."""
+    recalls: list[Any] = []
+
+    class Refusing(servers.Model):
+        def do_POST(self) -> None:
+            recalls.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+            field = next((field for field in fields if field.partition("[")[0] in recalls[-1]), None)
+            error = {"status": "INVALID_ARGUMENT", "reason": reason, "field": field, "message": "refused"}
+            self.send_response(400 if field else 200)
+            self.send_header("Transfer-Encoding", "chunked")
+            self.end_headers()
+            self.chunk(json.dumps(error if field else {"text": FACT, "items": [], "warnings": []}))
+            self.chunk("")
+
+    with servers.model(Refusing) as address:
+        yield Recorder(Client(address, timeout=600), max_calls=0), recalls
+
+
+def follow_up(model: str, to: Client | Recorder, user: str) -> str:
+    """Return the newest message as the model got it."""
+    with session(user, metadata={"user_id": user}):
+        remembering(sdk("openai", model), to).chat.completions.create(model="m", messages=FOLLOW_UP)
+    return seen[-1]["messages"][-1]["content"]
+
+
+def test_only_the_fields_that_0_8_0_refuses_are_left_out(assistant: str, key: str) -> None:
+    with refusing_fields(["omit_uuid_keys", "earlier_messages"], "INVALID_ARGUMENT") as (recorder, recalls):
+        assert FACT in follow_up(assistant, recorder, key)
+        assert FACT in follow_up(assistant, recorder, key)
+    kept = {"q": "Any other ideas?", "user": key, "profile": True, "exclude_session": key, "recent_messages": True}
+    earlier = {"earlier_messages": ["a" * 4000 + "\n" + "z" * 4000, "Suggest a snack."]}
+    assert recalls == [kept | earlier | {"omit_uuid_keys": True}, kept | earlier, kept, kept]
+
+
+def test_a_plugin_that_refuses_an_earlier_message_affects_only_that_recall(assistant: str, key: str) -> None:
+    with refusing_fields(["earlier_messages[1]"], "PLUGIN_REFUSED") as (recorder, recalls):
+        assert FACT in follow_up(assistant, recorder, key)
+        assert FACT in follow_up(assistant, recorder, key)
+    assert ["earlier_messages" in recall for recall in recalls] == [True, False, True, False]
+
+
+@pytest.mark.skipif("MEMORY_GRAPH_RELEASED_BINARY" not in os.environ, reason="needs the last release's binary")
+def test_the_last_release_gives_memory(assistant: str, key: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("MEMORY_GRAPH_BINARY", os.environ["MEMORY_GRAPH_RELEASED_BINARY"])
+    with servers.memory_graph(*servers.DEV) as address, Client(address, timeout=120) as released:
+        released.put_memory(FACT, key=str(uuid.uuid4()), user=key)
+        assert FACT in follow_up(assistant, Recorder(released, max_calls=0), key)
+
+
+@pytest.mark.parametrize(
+    ("api", "name", "said", "result"),
+    [
+        ("anthropic", "messages", {"role": "user", "content": "Hi"}, {"type": "tool_result", "text": "Rain"}),
+        ("gemini", "contents", {"parts": [{"text": "Hi"}]}, {"functionResponse": {"name": "weather"}, "text": "Rain"}),
+    ],
+)
+def test_a_tool_result_in_a_user_message_is_no_earlier_message(api: Api, name: str, said: Any, result: Any) -> None:
+    turn = Turn.of(api, {name: [said, {"role": "user", "content": [result]}, said]})
+    assert turn
+    assert list(turn.earlier_texts()) == ["Hi"]
 
 
 def test_a_chain_gets_a_block_only_if_its_latest_lacks_an_item(

@@ -13,6 +13,9 @@ const blockIdleMs = 600_000;
 const maxResponses = 5000;
 const refusalMs = 60_000;
 const maxQueryChars = 8000;
+const maxEarlierMessages = 2;
+/** The fields that a recall can do without. Older servers refuse them. */
+const optionalFields = ["recent_messages", "omit_uuid_keys", "earlier_messages"] as const;
 
 /** The fields of Recall that `wrap` takes as `memory`. */
 export interface MemoryOptions {
@@ -31,13 +34,14 @@ interface State {
   blocks: Map<string, { block: Profile; expiry: number }>;
   /** For each response that a call may continue, digests of the items of the latest block in its chain. */
   chains: Map<string, string[]>;
-  recentRefusedUntil: number;
+  /** Until when each optional field is left out. */
+  refusedUntil: Map<string, number>;
 }
 
 const states = new WeakMap<Queue, State>();
 
 function stateOf(queue: Queue): State {
-  if (!states.has(queue)) states.set(queue, { blocks: new Map(), chains: new Map(), recentRefusedUntil: 0 });
+  if (!states.has(queue)) states.set(queue, { blocks: new Map(), chains: new Map(), refusedUntil: new Map() });
   return states.get(queue)!;
 }
 
@@ -64,7 +68,9 @@ export async function addMemory(target: Target, request: ModelRequest, init?: Re
     // Without a key, the server could not leave out the turns of this conversation.
     const scope = session_key ? { exclude_session: session_key } : { memories_only: true };
     const kept = turn.isInToolLoop ? find(target.queue, key) : undefined;
-    const body = { ...target.memoryOptions, q: queryOf(turn.text), user, profile: true, ...scope };
+    const earlier = turn.earlierTexts(maxEarlierMessages).map(queryOf);
+    const optional = { recent_messages: true, omit_uuid_keys: true, earlier_messages: earlier.length > 0 ? earlier : undefined };
+    const body = { ...target.memoryOptions, q: queryOf(turn.text), user, profile: true, ...scope, ...optional };
     const block = kept ?? (await recall(target, body, init?.signal ?? undefined));
     keep(target.queue, key, block);
     if (!block.text) return undefined;
@@ -124,25 +130,32 @@ async function recall(target: Target, body: Schemas["RecallRequest"], signal?: A
   }
 }
 
-/** If a server of release 0.6.0 refuses `recent_messages`, this recalls without it in the time left. */
-async function postRecall(target: Target, body: Schemas["RecallRequest"], signal?: AbortSignal): Promise<Schemas["RecallResponse"]> {
+/** If the server refuses an optional field, this recalls without it in the time left. */
+async function postRecall(target: Target, request: Schemas["RecallRequest"], signal?: AbortSignal): Promise<Schemas["RecallResponse"]> {
   const { queue, memoryTimeoutMs = 0 } = target;
-  const state = stateOf(queue);
+  const { refusedUntil } = stateOf(queue);
   const start = performance.now();
-  if (start >= state.recentRefusedUntil) {
+  const body = { ...request };
+  for (const field of optionalFields) {
+    if (start < (refusedUntil.get(field) ?? 0)) delete body[field];
+  }
+  let timeoutMs = memoryTimeoutMs;
+  for (;;) {
     try {
-      return await queue.client.post("/v1/recall", { body: { ...body, recent_messages: true }, timeoutMs: memoryTimeoutMs, signal });
+      return await queue.client.post("/v1/recall", { body, timeoutMs, signal });
     } catch (error) {
-      if (!isRefusalOf("recent_messages", error)) throw error;
-      state.recentRefusedUntil = start + refusalMs;
+      const field = optionalFields.find((name) => body[name] && isRefusalOf(name, error));
+      if (!field) throw error;
+      // A plugin refuses only this user's text.
+      if ((error as MemoryGraphError).reason !== "PLUGIN_REFUSED") refusedUntil.set(field, start + refusalMs);
+      delete body[field];
+      timeoutMs = Math.max(start + memoryTimeoutMs - performance.now(), 1);
     }
   }
-  const timeoutMs = Math.max(start + memoryTimeoutMs - performance.now(), 1);
-  return queue.client.post("/v1/recall", { body, timeoutMs, signal });
 }
 
 function isRefusalOf(field: string, error: unknown): error is MemoryGraphError {
-  return error instanceof MemoryGraphError && error.status === "INVALID_ARGUMENT" && error.field === field;
+  return error instanceof MemoryGraphError && error.status === "INVALID_ARGUMENT" && error.field.split("[")[0] === field;
 }
 
 function find(queue: Queue, key: string): Profile | undefined {

@@ -29,14 +29,23 @@ export class Turn {
   static of(path: string, body: Json): Turn | undefined {
     const api = apiOf(path);
     const messages = messagesOf(api, body[lists[api]] ?? []);
-    const defaultRole = api === "gemini" ? "user" : undefined;
-    const isUser = (message: Json): boolean => (message.role ?? defaultRole) === "user" || message.type === "user_input";
-    const index = messages.map((message) => isUser(message) && !isToolResult(message)).lastIndexOf(true);
+    const index = messages.map((message) => isFromUser(api, message)).lastIndexOf(true);
     return index < 0 ? undefined : new Turn(api, body, messages, index);
   }
 
   get text(): string {
-    return partsOf(this.messages[this.index]!).flatMap(({ text }) => (typeof text === "string" ? [text] : [])).join("\n");
+    return textOf(this.messages[this.index]!);
+  }
+
+  /** Returns the user's earlier messages that have words, newest first, without blocks of recalled text. */
+  earlierTexts(limit: number): string[] {
+    const texts: string[] = [];
+    for (let i = this.index - 1; i >= 0 && texts.length < limit; i--) {
+      const message = this.messages[i]!;
+      const text = isFromUser(this.api, message) && withoutBlocks(textOf(message)).trim();
+      if (text) texts.push(text);
+    }
+    return texts;
   }
 
   /** The application has added a block itself. */
@@ -111,6 +120,21 @@ export const previousId = (body: Json): unknown => body.previous_response_id ?? 
 function partsOf(message: Json): Json[] {
   const content = message.content ?? message.parts;
   return typeof content === "string" ? [{ type: "text", text: content }] : objects(content);
+}
+
+function textOf(message: Json): string {
+  return partsOf(message).flatMap(({ text }) => (typeof text === "string" ? [text] : [])).join("\n");
+}
+
+function withoutBlocks(text: string): string {
+  const [first, ...others] = text.split(`<${blockName}>`);
+  return [first, ...others.map((other) => other.split(`</${blockName}>`).at(-1))].join(" ");
+}
+
+function isFromUser(api: Api, message: Json): boolean {
+  const defaultRole = api === "gemini" ? "user" : undefined;
+  const isUser = (message.role ?? defaultRole) === "user" || message.type === "user_input";
+  return isUser && !isToolResult(message);
 }
 
 function isToolResult(message: Json): boolean {

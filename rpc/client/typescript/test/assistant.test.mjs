@@ -189,10 +189,59 @@ test("a recall has the options and the deadline, and is repeated without the fie
   const options = { maxChars: 500, limit: 3, namespace: ["boats"], memoriesOnly: true };
   const llm = wrap(newOpenAI(), new Client(url, { apiKey, fetch: older }), { ...memory, memory: options });
   await as(key, () => llm.chat.completions.create(chatOf("Hi")));
-  const want = { max_chars: 500, limit: 3, namespace: ["boats"], memories_only: true, q: "Hi", user: key, profile: true, exclude_session: key };
+  const want = { max_chars: 500, limit: 3, namespace: ["boats"], memories_only: true, q: "Hi", user: key, profile: true, exclude_session: key, omit_uuid_keys: true };
   assert.deepEqual(recalls, [{ ...want, recent_messages: true }, want]);
   assert.deepEqual(seen[0].match(/kayak|bees/g), ["kayak"]);
   assert.throws(() => wrap(llm, graph, { memory: { user: "ada" } }), /only a session names the user/);
+});
+
+const followUp = [
+  { role: "user", content: "Hello" },
+  { role: "user", content: "Suggest a snack.\n<recalled-context>\nOwns a kayak\n</recalled-context>" },
+  { role: "tool", tool_call_id: "c1", content: "Rain" },
+  { role: "user", content: [{ type: "image_url", image_url: { url: "data:," } }] },
+  { role: "user", content: "a".repeat(50_000) + "z".repeat(50_000) },
+  { role: "assistant", content: "Nuts." },
+  { role: "user", content: "Any other ideas?" },
+];
+
+/** Sends a follow-up twice through a server that refuses some fields one at a time, and returns the recalls. */
+async function recallsWhenRefusing(fields, reason) {
+  const recalls = [];
+  const refusing = async (to, init) => {
+    if (!String(to).endsWith("/recall")) return fetch(to, init);
+    recalls.push(JSON.parse(init.body));
+    const field = fields.find((name) => name.split("[")[0] in recalls.at(-1));
+    return field ? Response.json({ status: "INVALID_ARGUMENT", reason, field }, { status: 400 }) : fetch(to, init);
+  };
+  const llm = wrap(newOpenAI(), new Client(url, { apiKey, fetch: refusing }), memory);
+  for (let i = 0; i < 2; i++) await as(key, () => llm.chat.completions.create({ model: "m", messages: followUp }));
+  assert.deepEqual(withFact(), [true, true]);
+  return recalls;
+}
+
+test("only the fields that 0.8.0 refuses are left out", async () => {
+  const recalls = await recallsWhenRefusing(["omit_uuid_keys", "earlier_messages"], "INVALID_ARGUMENT");
+  const kept = { q: "Any other ideas?", user: key, profile: true, exclude_session: key, recent_messages: true };
+  const earlier_messages = [`${"a".repeat(4000)}\n${"z".repeat(4000)}`, "Suggest a snack."];
+  assert.deepEqual(recalls, [{ ...kept, earlier_messages, omit_uuid_keys: true }, { ...kept, earlier_messages }, kept, kept]);
+});
+
+test("a plugin that refuses an earlier message affects only that recall", async () => {
+  const recalls = await recallsWhenRefusing(["earlier_messages[1]"], "PLUGIN_REFUSED");
+  assert.deepEqual(recalls.map((recall) => "earlier_messages" in recall), [true, false, true, false]);
+});
+
+const releasedBinary = process.env.MEMORY_GRAPH_RELEASED_BINARY;
+
+test("the last release gives memory", { skip: !releasedBinary && "needs the last release's binary" }, async (t) => {
+  const started = await startServer(releasedBinary);
+  t.after(() => started.server.kill("SIGKILL"));
+  const released = new Client(`http://127.0.0.1:${started.port}`, { apiKey });
+  await released.post("/v1/memories", { body: { text: "Keeps bees", user: key } });
+  await as(key, () => wrap(newOpenAI(), released, memory).chat.completions.create({ model: "m", messages: followUp }));
+  assert.ok(await flush());
+  assert.deepEqual(withFact(), [true]);
 });
 
 test("a chain gets a block only if its latest lacks an item", async () => {

@@ -9,6 +9,7 @@ from collections import OrderedDict
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from itertools import islice
 from typing import Any
 
 from . import _blocks, _json, _scope
@@ -24,7 +25,9 @@ from .types import Json, MemoryOptions, Recall
 MAX_BLOCKS = 5000
 BLOCK_IDLE_SECONDS = 600.0
 _MAX_RESPONSES = 5000
-_RECENT = "recent_messages"
+# The fields that a recall can do without. Older servers refuse them.
+_OPTIONAL_FIELDS = ("recent_messages", "omit_uuid_keys", "earlier_messages")
+_MAX_EARLIER_MESSAGES = 2
 _REFUSAL_SECONDS = 60.0
 _MAX_QUERY_CHARS = 8000
 _NO_USER = "no open session block names a user; use `with memory_graph.session(key, metadata={'user_id': ...})`"
@@ -56,7 +59,7 @@ class _State:
         self.async_client = AsyncClient.__new__(AsyncClient)
         vars(self.async_client).update(vars(client), _pools={})
         self.warned: set[str] = set()
-        self.recent_refused_until = 0.0
+        self.refused_until = dict.fromkeys(_OPTIONAL_FIELDS, 0.0)
         # For each response that a call may continue, the items of the latest block in its chain.
         self.chains: OrderedDict[str, frozenset[int]] = OrderedDict()
         self._blocks: OrderedDict[bytes, tuple[_Profile, float]] = OrderedDict()
@@ -109,15 +112,17 @@ class _Lookup:
 
     @contextmanager
     def attempt(self) -> Iterator[None]:
-        """If a server of release 0.6.0 refuses `recent_messages`, prepare a request without it for the time left."""
+        """If the server refuses an optional field, prepare a request without it for the time left."""
         deadline = time.monotonic() + self.request.max_timeout
         try:
             yield
         except InvalidArgument as error:
-            if error.field != _RECENT or _RECENT not in self.request.body:
+            field = error.field.partition("[")[0]
+            if field not in _OPTIONAL_FIELDS or field not in self.request.body:
                 raise
-            _state_of(self.capture.target.recorder).recent_refused_until = time.monotonic() + _REFUSAL_SECONDS
-            del self.request.body[_RECENT]
+            if error.reason != "PLUGIN_REFUSED":  # a plugin refuses only this user's text
+                _state_of(self.capture.target.recorder).refused_until[field] = time.monotonic() + _REFUSAL_SECONDS
+            del self.request.body[field]
             self.request = replace(self.request, max_timeout=max(deadline - time.monotonic(), 0.01))
 
     def accept(self, reply: Recall) -> None:
@@ -194,8 +199,9 @@ def _begin(capture: Capture, api: Api) -> _Lookup | None:
     state = _state_of(capture.target.recorder)
     body = {**capture.target.memory_options, "q": _query(text), "user": user, "profile": True, **scope}
     key = hashlib.sha256(json.dumps([body, text]).encode()).digest()
-    if time.monotonic() >= state.recent_refused_until:
-        body[_RECENT] = True
+    earlier = [_query(message) for message in islice(turn.earlier_texts(), _MAX_EARLIER_MESSAGES)]
+    optional = {"recent_messages": True, "omit_uuid_keys": True, "earlier_messages": earlier}
+    body |= {name: value for name, value in optional.items() if value and time.monotonic() >= state.refused_until[name]}
     block = state.find(key) if turn.is_in_tool_loop() else None
     return _Lookup(capture, turn, Request("POST", "/v1/recall", body, max_timeout=timeout), key, chain, block)
 

@@ -1,6 +1,7 @@
 """Finds the newest user message in the body of a model call, and adds a block of recalled text to it."""
 
 import json
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -40,15 +41,19 @@ class Turn:
             messages = messages if isinstance(messages, list) else [messages]
             if is_content(messages):
                 messages = [{"type": "user_input", "content": messages}]
-        default_role = "user" if api == "gemini" else None
         for index, message in reversed(list(enumerate(messages))):
-            is_user = message.get("role", default_role) == "user" or message.get("type") == "user_input"
-            if is_user and not _is_tool_result(message):
+            if _is_from_user(api, message):
                 return Turn(api, body, messages, index)
         return None
 
     def text(self) -> str:
-        return "\n".join(part["text"] for part in _parts(self.messages[self.index]) if part.get("text"))
+        return _text(self.messages[self.index])
+
+    def earlier_texts(self) -> Iterator[str]:
+        """Yield the user's earlier messages that have words, newest first, without blocks of recalled text."""
+        for message in reversed(self.messages[: self.index]):
+            if _is_from_user(self.api, message) and (text := _without_blocks(_text(message)).strip()):
+                yield text
 
     def has_block(self) -> bool:
         """Report whether the application has added a block itself."""
@@ -102,6 +107,21 @@ def is_content(items: list[Any]) -> bool:
 def _parts(message: Json) -> list[Json]:
     content: Any = message.get("content") or message.get("parts") or []
     return [{"type": "text", "text": content}] if isinstance(content, str) else list(content)
+
+
+def _text(message: Json) -> str:
+    return "\n".join(part["text"] for part in _parts(message) if part.get("text"))
+
+
+def _without_blocks(text: str) -> str:
+    first, *others = text.split(f"<{_BLOCK_NAME}>")
+    return " ".join([first, *(other.rpartition(f"</{_BLOCK_NAME}>")[2] for other in others)])
+
+
+def _is_from_user(api: Api, message: Json) -> bool:
+    default_role = "user" if api == "gemini" else None
+    is_user = message.get("role", default_role) == "user" or message.get("type") == "user_input"
+    return is_user and not _is_tool_result(message)
 
 
 def _is_tool_result(message: Json) -> bool:
