@@ -13,7 +13,7 @@ RACE_FLAGS := -race -tags pebblegozstd -gcflags='all=-dwarf=false -d=checkptr=0'
 CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memnet|raftlog|reserve) fsm/store \
 	rpc rpc/internal/apitest rpc/(backups|client|load|nodeapi|plugin|plugin/fleet|telemetry) \
 	rpc/internal/infra/(admission|auth|derived|portmux|tenancy|tlsconfig) rpc/internal/datapath/(audit|txn|txn/txntest) \
-	rpc/internal/feature/(alert|archives|auditlog|embedding|erase|evaluation|extract|scorerule|search|senders|transfer) rpc/internal/protocol/(console|gateway|langfuse|mcp) \
+	rpc/internal/feature/(alert|archives|auditlog|embedding|embedding/minilm|erase|evaluation|extract|scorerule|search|senders|transfer) rpc/internal/protocol/(console|gateway|langfuse|mcp) \
 	rpc/integration/(archival|depot|erasure|inbound|observatory|outbound|registry|vaultserver) cmd/internal/server jepsen/(client|workload)
 
 # The detector makes a test about ten times as slow, so `make test RACE=1` runs the tests that make one call at a time

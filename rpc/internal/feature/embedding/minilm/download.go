@@ -1,0 +1,166 @@
+package minilm
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// Repository is the model's name at Hugging Face.
+	Repository = "sentence-transformers/all-MiniLM-L6-v2"
+	// revision is a commit, so that a change of the repository's main branch does not break the download.
+	revision   = "1110a243fdf4706b3f48f1d95db1a4f5529b4d41"
+	defaultHub = "https://huggingface.co"
+	// stallTimeout ends a download that receives nothing. A slow one has no limit.
+	stallTimeout = time.Minute
+	// A partial file that has not been written for abandonedAfter is that of a process that was killed.
+	abandonedAfter = 10 * stallTimeout
+	partialSuffix  = ".partial"
+)
+
+var errStalled = fmt.Errorf("no data for %v", stallTimeout)
+
+// A Download fetches the files that a directory lacks. Several processes may share the directory: each writes a partial
+// file of its own, and renames it once the checksum is right.
+type Download struct {
+	Dir string
+	// Hub is the URL of Hugging Face or a mirror. If it is empty, Hugging Face is used.
+	Hub string
+	// transport replaces the network in tests.
+	transport http.RoundTripper
+	received  atomic.Int64
+}
+
+// Progress returns the bytes that the current or last attempt has received, and the size of the model.
+func (d *Download) Progress() (received, total int64) {
+	return d.received.Load(), vocabularyFile.size + weightsFile.size
+}
+
+// Run makes one attempt. It leaves an existing file alone, whatever its content. Its error is an [Error].
+func (d *Download) Run(ctx context.Context) error {
+	d.received.Store(0)
+	for _, f := range []file{vocabularyFile, weightsFile} {
+		if err := d.fetch(ctx, f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+func (d *Download) fetch(ctx context.Context, f file) error {
+	path := filepath.Join(d.Dir, f.name)
+	if exists(path) {
+		return nil
+	}
+	partial, err := d.createPartial(f)
+	if err != nil {
+		return downloadError(f, err)
+	}
+	defer func() { _ = os.Remove(partial.Name()) }() // it is gone after the rename
+	err = d.receive(ctx, f, partial)
+	if err == nil {
+		_ = partial.Chmod(0o644) // for other users of the directory; some file systems have no modes
+		err = partial.Sync()
+	}
+	err = cmp.Or(err, partial.Close())
+	if err == nil && !exists(path) {
+		err = os.Rename(partial.Name(), path)
+	}
+	if err != nil {
+		return downloadError(f, err)
+	}
+	return nil
+}
+
+// createPartial creates the file that a download writes to, and removes abandoned ones.
+func (d *Download) createPartial(f file) (*os.File, error) {
+	if err := os.MkdirAll(d.Dir, 0o750); err != nil {
+		return nil, err
+	}
+	pattern := f.name + ".*" + partialSuffix
+	names, _ := fs.Glob(os.DirFS(d.Dir), pattern) // the pattern is valid
+	for _, name := range names {
+		path := filepath.Join(d.Dir, name)
+		if info, err := os.Stat(path); err == nil && time.Since(info.ModTime()) > abandonedAfter {
+			_ = os.Remove(path) // it only takes space
+		}
+	}
+	return os.CreateTemp(d.Dir, pattern)
+}
+
+// A statusError is a response other than 200.
+type statusError int
+
+func (e statusError) Error() string { return fmt.Sprintf("HTTP %d", int(e)) }
+
+// receive writes a file's content to out, and verifies it. Unlike package outbound it follows redirects: Hugging Face
+// serves large files from other hosts, and the request has no key.
+func (d *Download) receive(ctx context.Context, f file, out io.Writer) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stall := time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
+	defer stall.Stop()
+	hub := strings.TrimRight(cmp.Or(d.Hub, defaultHub), "/")
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, hub+"/"+Repository+"/resolve/"+revision+"/"+f.name, nil)
+	if err != nil || request.URL.Host == "" {
+		return errHub // err quotes the URL, which may contain a password
+	}
+	request.Close = true
+	response, err := (&http.Client{Transport: d.transport}).Do(request)
+	if failure, ok := errors.AsType[*url.Error](err); ok {
+		return cmp.Or(context.Cause(ctx), failure.Err) // the URL of a redirect contains a signature
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return statusError(response.StatusCode)
+	}
+	progress := writerFunc(func(p []byte) (int, error) {
+		stall.Reset(stallTimeout)
+		d.received.Add(int64(len(p)))
+		return out.Write(p)
+	})
+	if err := f.verify(io.TeeReader(response.Body, progress)); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return nil
+}
+
+var errHub = errors.New("HF_ENDPOINT must have the form https://host")
+
+type writerFunc func([]byte) (int, error)
+
+func (w writerFunc) Write(p []byte) (int, error) { return w(p) }
+
+func downloadError(f file, err error) error {
+	_, isStatus := errors.AsType[statusError](err)
+	_, isPath := errors.AsType[*fs.PathError](err)
+	_, isRename := errors.AsType[*os.LinkError](err)
+	reason := "no connection to Hugging Face or HF_ENDPOINT"
+	switch {
+	case isStatus, errors.Is(err, errStalled), errors.Is(err, errHub):
+		reason = err.Error()
+	case isPath, isRename:
+		reason = "--local-embeddings-dir cannot be written"
+	case errors.Is(err, errChecksum):
+		reason = "it has the wrong checksum"
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		reason = "it was cut off"
+	}
+	return &Error{Summary: fmt.Sprintf("the download of %s failed (%s)", f.name, reason), Cause: err}
+}

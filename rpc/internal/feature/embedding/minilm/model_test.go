@@ -1,0 +1,106 @@
+package minilm
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"math"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// modelVariable names a directory with the model's files. `make test-model` sets it.
+const modelVariable = "MEMORY_GRAPH_MODEL_DIR"
+
+var loadOnce = sync.OnceValues(func() (*Model, error) { return Load(os.Getenv(modelVariable)) })
+
+func realModel(t testing.TB) *Model {
+	t.Helper()
+	if os.Getenv(modelVariable) == "" {
+		t.Skip("needs the model: run make test-model")
+	}
+	m, err := loadOnce()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+func TestModelAgreesWithOnnxruntime(t *testing.T) {
+	m := realModel(t)
+	lines, err := os.ReadFile("testdata/reference.jsonl")
+	if err != nil || len(lines) == 0 {
+		t.Fatalf("no references: %v", err)
+	}
+	for line := range strings.Lines(string(lines)) {
+		var want struct {
+			Text   string
+			Tokens []int
+			Vector []byte
+		}
+		if err := json.Unmarshal([]byte(line), &want); err != nil {
+			t.Fatal(err)
+		}
+		if got := m.vocabulary.tokens(want.Text); !slices.Equal(got, want.Tokens) {
+			t.Errorf("%.40q: tokens %v, want %v", want.Text, got, want.Tokens)
+		}
+		var ab, aa, bb float64
+		for i, a := range m.Embed(want.Text) {
+			b := float64(math.Float32frombits(binary.LittleEndian.Uint32(want.Vector[4*i:])))
+			ab += a * b
+			aa += a * a
+			bb += b * b
+		}
+		cosine := ab / math.Sqrt(aa*bb)
+		t.Logf("%.9f %.40q", cosine, want.Text)
+		if !(cosine >= 0.9999) {
+			t.Errorf("%.40q: cosine %v, want at least 0.9999", want.Text, cosine)
+		}
+	}
+}
+
+func TestTheVectorKernelEqualsThePlainOne(t *testing.T) {
+	if !hasVectorKernel {
+		t.Skip("this processor has no vector kernel")
+	}
+	random := rand.New(rand.NewPCG(1, 2))
+	// Sums of small integers are exact, so fusing a multiplication with an addition changes nothing.
+	values := func(count int) []float32 {
+		v := make([]float32, count)
+		for i := range v {
+			v[i] = float32(random.IntN(101) - 50)
+		}
+		return v
+	}
+	for _, depth := range []int{1, 2, 7, headWidth, width, innerWidth} {
+		stride := depth + random.IntN(9)
+		outStride := tileColumns + random.IntN(9)
+		in := values(tileRows * stride)
+		panel := values(depth * tileColumns)
+		bias := values(tileColumns)
+		want := values((tileRows + 1) * outStride) // what lies outside the tile must stay
+		got := slices.Clone(want)
+		plainKernel(in, stride, panel, bias, want, outStride)
+		vectorKernel(&in[0], stride, &panel[0], depth, &bias[0], &got[0], outStride)
+		if !slices.Equal(got, want) {
+			t.Errorf("depth %d: got %v, want %v", depth, got, want)
+		}
+	}
+}
+
+func BenchmarkEmbed(b *testing.B) {
+	m := realModel(b)
+	for _, c := range []struct{ name, text string }{
+		{"short", "Can you suggest a snack for the train tomorrow?"},
+		{"longest", strings.Repeat("word ", 400)},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			for b.Loop() {
+				m.Embed(c.text)
+			}
+		})
+	}
+}
