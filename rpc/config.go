@@ -129,7 +129,8 @@ type Config struct {
 	Fleet Fleet
 	// Senders shares the counts of ingestion with the other members; nil on a server without peers.
 	Senders *Senders
-	// Embedding adds vectors to search if its URL is not empty. See [Server.RunEmbedding].
+	// Embedding adds vectors to search if its URL is not empty, or else to memories if its LocalDir is not. See
+	// [Server.RunEmbedding].
 	Embedding EmbeddingConfig
 	// Extraction enables the extraction of memories if its URL is not empty. See [Server.RunExtraction].
 	Extraction ExtractionConfig

@@ -9,12 +9,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/embedding"
 )
 
-// EmbeddingConfig describes the OpenAI-compatible endpoint that computes vectors for search.
+// EmbeddingConfig describes the OpenAI-compatible endpoint or the local model that computes vectors for search.
 type EmbeddingConfig = embedding.Config
 
-// newEmbeddingJob returns nil if no endpoint is configured.
+// newEmbeddingJob returns nil if there is neither an endpoint nor a local model.
 func (s *Server) newEmbeddingJob() (*embedding.Job, error) {
-	if s.cfg.Embedding.URL == "" {
+	if !s.cfg.Embedding.IsOn() {
 		return nil, nil
 	}
 	client, err := embedding.NewClient(s.cfg.Embedding)
@@ -34,8 +34,15 @@ func (s *Server) newEmbeddingJob() (*embedding.Job, error) {
 	}), nil
 }
 
+// startLocalModel loads the local model in the background, if there is one.
+func (s *Server) startLocalModel() {
+	if s.cfg.Embedding.IsLocal() {
+		s.streams.Go(func() { s.embedding.LoadLocalModel(s.stop) })
+	}
+}
+
 // RunEmbedding gives existing and new text its vectors until ctx is done. Call it while this node is the leader. It returns
-// at once if no endpoint is configured.
+// at once if there is neither an endpoint nor a local model.
 func (s *Server) RunEmbedding(ctx context.Context) {
 	if s.embedding != nil {
 		s.embedding.Run(ctx)

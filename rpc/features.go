@@ -89,6 +89,9 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	if s.embedding != nil {
 		searches.Embed = s.embedding.Embed
 	}
+	if s.cfg.Embedding.IsLocal() {
+		searches.LocalProblem = s.embedding.Client.LocalProblem
+	}
 	s.memories = &memory.Service{Graph: e, Search: searches, Clock: s.cfg.Clock, Quarantines: &quarantine.Service{Graph: e}}
 	s.memories.BeforeDelete = s.keepQuarantined
 	searches.OmittedSessions = s.omittedSessions

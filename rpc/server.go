@@ -95,7 +95,7 @@ type Server struct {
 	erasures     *erase.Service
 	sessionIndex selection.Index
 	usageGauges  *usage.Collector
-	// embedding is nil unless an embedding endpoint is configured.
+	// embedding is nil unless an embedding endpoint or the local model is configured.
 	embedding  *embedding.Job
 	extractor  *extract.Extractor
 	evaluation *evaluation.Endpoint
@@ -189,6 +189,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		s.streams.Go(func() { s.engine.Cluster.ServeRequests(s.stop, peers) })
 	}
 	s.startHealth()
+	s.startLocalModel()
 	s.tls.start(s.stop)
 	s.startTenantJob("expiry", s.expire)
 	s.startTenantJob("quarantine-refresh", s.refreshQuarantines)

@@ -198,7 +198,7 @@ func (c *Config) Validate() error {
 	problems.addIf(c.scrubInterval < 0, "--scrub-interval is %v, must not be negative", c.scrubInterval)
 	problems.addIf(c.scrubInterval > 0 && c.scrubRate == 0, "--scrub-rate is 0: use --scrub-interval 0 to disable the scrub")
 	problems.addIf(c.trailingLogs == 0, "--trailing-logs is 0, must be at least 1024")
-	return errors.Join(append(problems, c.Node(nil, nil).Validate(), c.API(nil).Validate(), c.Plugins.Validate(),
+	return errors.Join(append(problems, c.Node(nil, nil).Validate(), c.API(nil).Validate(), c.Plugins.Validate(), c.memory.validate(),
 		c.Peers.validate(c), c.credentials.validate(), c.Tracing.validate(), c.Registry.validate(), c.Archive.validate(),
 		c.Backups.validate(), c.Observatory.validate(), c.Embedding.validate(), c.Extraction.validate(), c.Evaluation.validate(),
 		c.Alerts.validate())...)

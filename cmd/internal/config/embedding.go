@@ -2,6 +2,9 @@ package config
 
 import (
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -12,10 +15,15 @@ import (
 // embeddingKeyVariable is the environment variable that holds the embedding endpoint's API key.
 const embeddingKeyVariable = "EMBEDDING_API_KEY"
 
-// Embedding holds the settings of the endpoint that computes vectors for search.
+// hubVariable is the environment variable with which Hugging Face's own clients select a mirror.
+const hubVariable = "HF_ENDPOINT"
+
+// Embedding holds the settings of the endpoint or the local model that computes vectors.
 type Embedding struct {
 	endpoint            rpc.EmbeddingConfig
 	keyFile, keyFromEnv string
+	local               bool
+	localDir            string
 }
 
 func (c *Embedding) addFlags(cmd *cobra.Command) {
@@ -31,6 +39,11 @@ func (c *Embedding) addFlags(cmd *cobra.Command) {
 	c.endpoint.CalibrateRecall = true
 	f.Var(similarityFlag{&c.endpoint}, "embedding-min-similarity", "cosine similarity from which a node is a hit without a word "+
 		"of the query, 0 to 1; unless it is set, recall adapts to the model (EMBEDDING_MIN_SIMILARITY)")
+	f.BoolVar(&c.local, "local-embeddings", false, "rank memories by meaning with the English model all-MiniLM-L6-v2, in this process, "+
+		"unless --embedding-url is set; downloads 91 MB once, from Hugging Face or "+hubVariable+" (LOCAL_EMBEDDINGS)")
+	f.StringVar(&c.localDir, "local-embeddings-dir", "", "directory with the local model's vocab.txt and model.safetensors; by default "+
+		"memory-graph/all-MiniLM-L6-v2 in the user's cache directory (LOCAL_EMBEDDINGS_DIR)")
+	_ = cmd.MarkFlagDirname("local-embeddings-dir")
 	_ = cmd.MarkFlagFilename("embedding-api-key-file")
 }
 
@@ -57,7 +70,7 @@ func (c *Embedding) Endpoint() (rpc.EmbeddingConfig, error) {
 		if c.keyFile != "" {
 			return endpoint, errors.New("--embedding-api-key-file is set without an endpoint: set --embedding-url")
 		}
-		return endpoint, nil
+		return c.withLocalModel(endpoint)
 	}
 	key, err := readAPIKey("embedding", "embedding-api-key-file", c.keyFile, c.keyFromEnv)
 	if err != nil {
@@ -65,6 +78,25 @@ func (c *Embedding) Endpoint() (rpc.EmbeddingConfig, error) {
 	}
 	endpoint.Key = key
 	return endpoint, endpoint.Validate()
+}
+
+// isLocal reports whether the node runs the local model.
+func (c *Embedding) isLocal() bool { return c.local && c.endpoint.URL == "" }
+
+// withLocalModel adds the directory of the local model, if the node runs it.
+func (c *Embedding) withLocalModel(settings rpc.EmbeddingConfig) (rpc.EmbeddingConfig, error) {
+	if !c.isLocal() {
+		return settings, nil
+	}
+	settings.LocalDir = c.localDir
+	if settings.LocalDir == "" {
+		cache, err := os.UserCacheDir()
+		if err != nil {
+			return settings, fmt.Errorf("--local-embeddings has no cache directory (%w): set --local-embeddings-dir", err)
+		}
+		settings.LocalDir = filepath.Join(cache, "memory-graph", "all-MiniLM-L6-v2")
+	}
+	return settings, settings.Validate()
 }
 
 func (c *Embedding) validate() error {

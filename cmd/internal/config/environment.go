@@ -94,6 +94,8 @@ var envBindings = [...]envBinding{
 	{name: "EMBEDDING_MODEL", flag: "embedding-model"},
 	{name: "EMBEDDING_BATCH_SIZE", flag: "embedding-batch-size"},
 	{name: "EMBEDDING_MIN_SIMILARITY", flag: "embedding-min-similarity"},
+	{name: "LOCAL_EMBEDDINGS", flag: "local-embeddings"},
+	{name: "LOCAL_EMBEDDINGS_DIR", flag: "local-embeddings-dir"},
 	{name: "EXTRACTION_URL", flag: "extraction-url"},
 	{name: "EXTRACTION_MODEL", flag: "extraction-model"},
 	{name: "EXTRACTION_RULES", flag: "extraction-rules"},

@@ -16,7 +16,7 @@ var settingGroups = [...]struct{ title, prefixes string }{
 	{"Credentials", "api-keys- api-key- oidc-issuer oidc-"},
 	{"Storage", "disk- max-log- snapshot- trailing- scrub- audit- event- encryption-"},
 	{"Backups and archives", "backup-to backup- vault-url vault- second-vault- archive-"},
-	{"Embeddings", "embedding-url embedding-model embedding-"},
+	{"Embeddings", "local-embeddings embedding-url embedding-model embedding-"},
 	{"Extraction", "extraction-url extraction-model extraction-"},
 	{"Evaluation", "evaluation-url evaluation-models evaluation-"},
 	{"Alerts", "alert-url-file alerts alert-"},

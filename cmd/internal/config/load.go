@@ -51,6 +51,7 @@ func Load(cmd *cobra.Command, c *Config, getenv func(string) string) (Origins, e
 	c.deriveMemory(from, os.DirFS("/"), getenv)
 	c.quietRaft = c.Dev && !c.logJSON && from["log-level"] == ""
 	c.readKeys(getenv)
+	c.Embedding.endpoint.LocalHub = getenv(hubVariable)
 	err = errors.Join(err, c.Encryption.load())
 	c.Warnings = append(c.Warnings, c.Encryption.warnings(c.DataDir)...)
 	if mayHavePeers(cmd) {

@@ -21,6 +21,8 @@ const (
 	unmanagedBytes = 76 << 20
 	// fixedBytes is what a busy node needs besides the caches and budgets that are sized here. It includes unmanagedBytes.
 	fixedBytes = 128 << 20
+	// localModelBytes is what the local embedding model needs: its weights, and the activations of a few texts.
+	localModelBytes = 128 << 20
 	// defaultGoLimit is the least Go memory limit without --memory: the cache and memtables, plus requests and replies.
 	defaultGoLimit = 560 << 20
 	// maxAutoGoLimit is the highest: enough for full caches and the default --max-connections.
@@ -48,6 +50,8 @@ type memory struct {
 	source   string
 	// physical is the memory of the machine. Only auto sets it.
 	physical int64
+	// model is the memory of the local embedding model, or 0.
+	model Size
 }
 
 func (m *memory) Type() string { return "size" }
@@ -96,12 +100,22 @@ func (m *memory) detect(root fs.FS, goMemLimit string) (warnings []string) {
 		m.detected = n + unmanagedBytes
 		m.source = "GOMEMLIMIT=" + goMemLimit
 	}
-	if m.detected > 0 && m.detected < minMemory {
-		m.detected = minMemory
+	if m.detected > 0 && Size(m.detected) < m.minimum() {
+		m.detected = int64(m.minimum())
 		warnings = append(warnings, fmt.Sprintf("%s is too low: the server needs %s of memory under load, and is sized for that",
-			m.source, formatSize(minMemory)))
+			m.source, formatSize(m.detected)))
 	}
 	return warnings
+}
+
+// minimum returns the least memory that the node needs.
+func (m *memory) minimum() Size { return minMemory + m.model }
+
+func (m *memory) validate() error {
+	if m.limit == 0 || m.limit >= m.minimum() {
+		return nil
+	}
+	return fmt.Errorf("--memory %v is too little for --local-embeddings: the minimum is %s", m, formatSize(int64(m.minimum())))
 }
 
 // MemoryPlan is how a server divides its memory.
@@ -132,14 +146,14 @@ func (m *memory) plan() MemoryPlan {
 	if cacheOutsideHeap {
 		available -= p.Cache
 	}
-	p.MaxGoLimit = max(p.GoLimit, min(available, maxAutoGoLimit))
+	p.MaxGoLimit = max(p.GoLimit, min(available, maxAutoGoLimit+m.model))
 	return p
 }
 
 // divide returns the sizes with which the server starts.
 func (m *memory) divide() MemoryPlan {
 	p := MemoryPlan{
-		Total: m.limit, Source: "--memory", GoLimit: defaultGoLimit, Cache: store.DefaultCacheBytes,
+		Total: m.limit, Source: "--memory", GoLimit: defaultGoLimit + m.model, Cache: store.DefaultCacheBytes,
 		memTable: store.DefaultMemTableBytes, logCache: maxLogCache, requests: rpc.DefaultRequestBudget,
 	}
 	if m.limit == 0 {
@@ -149,7 +163,7 @@ func (m *memory) divide() MemoryPlan {
 	if p.Total == 0 {
 		return p
 	}
-	share := func(of Size) Size { return (p.Total - fixedBytes) / of / mebibyte * mebibyte }
+	share := func(of Size) Size { return (p.Total - fixedBytes - m.model) / of / mebibyte * mebibyte }
 	cache, goLimit := share(3), (p.Total-unmanagedBytes-p.Total/16)/mebibyte*mebibyte
 	if m.limit == 0 { // other processes may share the cgroup, so its limit raises nothing above the defaults
 		cache = min(cache, p.Cache)
@@ -190,6 +204,9 @@ func (p MemoryPlan) applyTo(node *cluster.Config) {
 
 // deriveMemory resolves --memory, and sizes the request budgets that have not been set explicitly.
 func (c *Config) deriveMemory(from Origins, root fs.FS, getenv func(string) string) {
+	if c.Embedding.isLocal() {
+		c.memory.model = localModelBytes
+	}
 	c.Warnings = append(c.Warnings, c.memory.detect(root, getenv("GOMEMLIMIT"))...)
 	p := c.Memory()
 	if c.memory.detected > 0 {

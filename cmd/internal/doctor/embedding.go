@@ -2,6 +2,8 @@ package doctor
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -21,11 +23,27 @@ func (d *doctor) embedding(context.Context) []Finding {
 	if d.node.vectors.Status != "" {
 		return one(d.node.vectors)
 	}
-	if endpoint, _ := d.Config.Embedding.Endpoint(); endpoint.URL == "" { // the settings are valid
+	settings, _ := d.Config.Embedding.Endpoint() // they are valid
+	if settings.IsLocal() {
+		return one(localFilesFinding(settings.LocalDir, settings.CheckLocalFiles()))
+	}
+	if !settings.IsOn() {
 		return one(found(Warn, "no embedding endpoint is configured, so Recall finds a memory only by its words").
-			fix("set --embedding-url and --embedding-model; " + vectorsManual))
+			fix("set --local-embeddings, or set --embedding-url and --embedding-model; " + vectorsManual))
 	}
 	return one(found(Skipped, "this check needs a running node, a leader and an operator's key"))
+}
+
+// localFilesFinding describes the files of the local model, for a node that cannot be asked.
+func localFilesFinding(dir string, err error) Finding {
+	switch {
+	case err == nil:
+		return found(OK, "the local model's files are in %s", dir)
+	case errors.Is(err, fs.ErrNotExist):
+		return found(Warn, "%s lacks the local model, so Recall finds a memory only by its words", dir).
+			fix("start the node, which downloads it, or copy the files there; " + vectorsManual)
+	}
+	return found(Warn, "the local model cannot be used: %v", err).fix(vectorsManual)
 }
 
 // checkVectors asks a node to test its endpoint against the stored vectors. The finding is empty if the node cannot.
@@ -47,5 +65,5 @@ func checkVectors(ctx context.Context, conn *grpc.ClientConn) Finding {
 			return found(Warn, "%s", reply.VectorProblem).fix(vectorsManual)
 		}
 	}
-	return found(OK, "the endpoint answers, and its vectors fit the stored ones")
+	return found(OK, "the embedding model answers, and its vectors fit the stored ones")
 }

@@ -153,7 +153,7 @@ func (j *leaderJobs) missingSettings() map[string]string {
 		jobs.Alerts:    unless(j.alerts.IsOn(), "no webhook on this node; set ALERT_URL or --alert-url-file"),
 		"archival":     unless(j.config.Archive.URL != "", "no vault on this node; set --vault-url"),
 		"backups":      unless(j.config.Backups.To != "", "no backup repository; set --backup-to"),
-		"embedding":    unless(j.embedding.URL != "", "no embedding endpoint on this node; set --embedding-url"),
+		"embedding":    unless(j.embedding.IsOn(), "no embedding endpoint on this node; set --embedding-url or --local-embeddings"),
 		"evaluation":   unless(j.evaluation.URL != "", "no evaluation endpoint on this node; set --evaluation-url"),
 		"extraction":   unless(len(j.extraction.Rules) > 0, "no extraction rule on this node; set --extraction-rules"),
 		registryJob:    unless(j.registry != nil, "no registry on this node; set --registry-url"),

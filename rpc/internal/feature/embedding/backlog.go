@@ -36,7 +36,11 @@ type backlogs struct {
 	tenants map[graph.Tenant]*backlog
 }
 
-func hasText(t pb.NodeType) bool {
+// embeds reports whether the nodes of a type get vectors.
+func (j *Job) embeds(t pb.NodeType) bool {
+	if j.Client.IsLocal() {
+		return t == pb.NodeType_NODE_TYPE_MEMORY
+	}
 	isTextless := t == pb.NodeType_NODE_TYPE_SESSION || t == pb.NodeType_NODE_TYPE_AGENT
 	return t == pb.NodeType_NODE_TYPE_MEMORY || !graph.Hidden(t) && !isTextless
 }
@@ -48,7 +52,7 @@ func (j *Job) Consumer() derived.Consumer {
 		for _, c := range changes {
 			switch {
 			case c.New == nil:
-			case hasText(c.New.Type):
+			case j.embeds(c.New.Type):
 				b.changed[c.Position] = changesCues(c)
 			case c.Old != nil && c.Old.State == graph.SessionArchived: // restored members were hidden when they were created
 				b.scans = append(b.scans, graph.Walk{Session: c.Position})

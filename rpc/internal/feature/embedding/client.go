@@ -1,5 +1,5 @@
-// Package embedding fetches embeddings for nodes from an OpenAI-compatible endpoint, and finds the nodes nearest to a
-// query. See DESIGN.md.
+// Package embedding fetches embeddings for nodes from an OpenAI-compatible endpoint or a local model, and finds the nodes
+// nearest to a query. See DESIGN.md.
 package embedding
 
 import (
@@ -29,12 +29,15 @@ const (
 	maxQueries    = 64
 )
 
-// Config describes an endpoint.
+// Config describes an endpoint, or the local model.
 type Config struct {
 	// URL is the base of the API, such as https://api.openai.com/v1, with or without /embeddings.
 	URL   string
 	Key   outbound.Key
 	Model string
+	// LocalDir is the directory of the local model, which embeds memories if URL is empty. Files that it lacks are
+	// downloaded from LocalHub, by default https://huggingface.co.
+	LocalDir, LocalHub string
 	// BatchSize is the most texts in one request.
 	BatchSize int
 	// MinSimilarity is the lowest cosine at which a node is a hit without any word of the query.
@@ -45,13 +48,19 @@ type Config struct {
 	CalibrateRecall bool
 }
 
+// IsOn reports whether there is an endpoint or a local model.
+func (c Config) IsOn() bool { return c.URL != "" || c.IsLocal() }
+
+// IsLocal reports whether the local model is used.
+func (c Config) IsLocal() bool { return c.URL == "" && c.LocalDir != "" }
+
 // Validate reports what is wrong with the settings of an endpoint.
 func (c Config) Validate() error {
 	_, err := NewClient(c)
 	return err
 }
 
-// A Client calls one endpoint.
+// A Client calls one endpoint, or the local model.
 type Client struct {
 	Config
 	// model identifies Config.Model in stored vectors.
@@ -60,12 +69,14 @@ type Client struct {
 	// Queries have a client of their own, so that they neither wait behind batches nor are retried.
 	batches, queries *outbound.Client
 	calibration      atomic.Pointer[calibration]
+	// local is nil if there is an endpoint. Otherwise batches and queries are nil.
+	local *localModel
 }
 
 // NewClient returns a client. It sends no request.
 func NewClient(c Config) (*Client, error) {
 	switch {
-	case c.Model == "":
+	case c.Model == "" && !c.IsLocal():
 		return nil, errors.New("embedding model is empty")
 	case c.BatchSize < 1 || c.BatchSize > maxBatchSize:
 		return nil, fmt.Errorf("embedding batch size is %d, must be 1 to %d", c.BatchSize, maxBatchSize)
@@ -73,6 +84,9 @@ func NewClient(c Config) (*Client, error) {
 		return nil, fmt.Errorf("embedding min similarity is %v, must be 0 to 1", c.MinSimilarity)
 	case !(c.MinRecallSimilarity >= 0 && c.MinRecallSimilarity <= 1):
 		return nil, fmt.Errorf("embedding min similarity of recall is %v, must be 0 to 1", c.MinRecallSimilarity)
+	}
+	if c.IsLocal() {
+		return &Client{Config: c, model: graph.EmbeddingDigest(localModelName), local: newLocalModel(c)}, nil
 	}
 	client := &Client{Config: c, model: graph.EmbeddingDigest(c.Model)}
 	host := outbound.Config{
@@ -94,14 +108,19 @@ func NewClient(c Config) (*Client, error) {
 
 // Close closes idle connections.
 func (c *Client) Close() {
-	c.batches.Close()
-	c.queries.Close()
+	if c.local == nil {
+		c.batches.Close()
+		c.queries.Close()
+	}
 }
 
 var errBadReply = errors.New("embedding endpoint: invalid reply")
 
 // embed returns the vectors of some texts, in their order.
 func (c *Client) embed(ctx context.Context, via *outbound.Client, texts ...string) ([][]byte, error) {
+	if c.local != nil {
+		return c.local.embed(ctx, texts)
+	}
 	var reply struct {
 		Data []struct {
 			Index     *int      `json:"index"`

@@ -53,6 +53,9 @@ func NewJob(c JobConfig) *Job {
 
 // Run embeds existing and new text until ctx is done. Only the leader should run it, and only once at a time.
 func (j *Job) Run(ctx context.Context) {
+	if j.Client.IsLocal() && !j.Client.local.await(ctx) {
+		return
+	}
 	defer j.backlogs.reset(nil)
 	began := false
 	jobs.Loop{
@@ -156,7 +159,7 @@ func (j *Job) collect(t graph.Tenant, part backlog) (b batch, err error) {
 	for _, scan := range part.scans {
 		rows := 0
 		for e, err := range view.Walk(scan) {
-			if err == nil && hasText(e.Type) {
+			if err == nil && j.embeds(e.Type) {
 				err = consider(e.Position)
 			}
 			if err != nil {
@@ -209,7 +212,7 @@ func (j *Job) command(t graph.Tenant, b batch, vectors [][]byte) (*logpb.SetVect
 		if text != b.texts[i] || cues != b.cues[i] {
 			continue
 		}
-		if vectors[i] == nil {
+		if vectors[i] == nil && !j.Client.IsLocal() {
 			j.Logger.Warn("the embedding endpoint refuses a text, which is found only by its words", "tenant", t, "position", at)
 		}
 		command.Vectors = append(command.Vectors, &logpb.NodeVector{Position: uint64(at), TextDigest: graph.EmbeddingDigest(text), Values: vectors[i]})

@@ -26,12 +26,17 @@ type Query struct {
 	calibration *calibration
 }
 
-// Query embeds the text of a search. It fails within a few seconds if the endpoint does not answer.
+// Query embeds the text of a search. It fails within a few seconds if the endpoint does not answer. The query is nil
+// if the local model is not loaded, or does not understand the text.
 func (c *Client) Query(ctx context.Context, text string, forRecall bool) (*Query, error) {
 	// Later than the client's own timeout, which the circuit breaker counts as a failure.
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout+time.Second)
 	defer cancel()
-	vectors, err := c.embed(ctx, c.queries, graph.EmbeddingText(&pb.Node{NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{Content: text}}}))
+	text = graph.EmbeddingText(&pb.Node{NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{Content: text}}})
+	if c.IsLocal() && !c.local.understands(ctx, text) {
+		return nil, nil
+	}
+	vectors, err := c.embed(ctx, c.queries, text)
 	if err != nil {
 		return nil, err
 	}

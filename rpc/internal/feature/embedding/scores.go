@@ -50,6 +50,9 @@ func scoresOf(nearest []Neighbor, floor float64, admits func(graph.Position) (bo
 // Embed is a [search.Embedder]. It logs a failure, which callers must not see because it may name internal addresses.
 func (j *Job) Embed(ctx context.Context, text string, forRecall bool) (search.QueryVector, error) {
 	query, err := j.Client.Query(ctx, text, forRecall)
+	if err == nil && query == nil {
+		return nil, nil // not an interface that holds a nil pointer
+	}
 	if err == nil {
 		return query, nil
 	}

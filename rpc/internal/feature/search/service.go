@@ -43,8 +43,11 @@ type Service struct {
 	// Unrestricted makes a search score everybody's documents before it filters them. The answers are the same, which
 	// tests verify.
 	Unrestricted bool
-	// Embed is nil unless an embedding endpoint is configured.
+	// Embed is nil unless an embedding endpoint or the local model is configured.
 	Embed Embedder
+	// LocalProblem is nil unless Embed uses the local model, which ranks only memories. It returns why that model is not
+	// loaded, or "".
+	LocalProblem func(context.Context) string
 	// OmittedSessions and OmittedMemories warn of records that were written with the metadata of a filter but do not
 	// show that metadata. Either both fields are set, or neither is.
 	OmittedSessions, OmittedMemories selection.Omissions
@@ -185,7 +188,8 @@ func (r *Run) Search(req *pb.SearchRequest, options Options) (*pb.SearchResponse
 		return nil, nil, err
 	}
 	options.Now = r.service.Clock()
-	if r.service.Embed != nil && !req.WordsOnly {
+	hasVectors := r.service.Embed != nil && (r.service.LocalProblem == nil || options.Memories != nil)
+	if hasVectors && !req.WordsOnly {
 		options.vectors = r.vectorSignal
 	}
 	reply, next, err := Search(r.ctx, r.Rows, req, options)

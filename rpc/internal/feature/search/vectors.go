@@ -14,7 +14,7 @@ import (
 )
 
 // An Embedder gets the vector of a query from an endpoint. The vector needs to support Margins only if forRecall is
-// set.
+// set. It is nil, without an error, if the local model cannot embed the query.
 type Embedder func(ctx context.Context, text string, forRecall bool) (QueryVector, error)
 
 // Positions yields nodes, and stops after an error.
@@ -152,7 +152,10 @@ func (s *Service) VectorProblem(ctx context.Context, view *store.View) (string, 
 	const sampled = 100
 	if s.Embed == nil {
 		return "no embedding endpoint is configured, so Recall finds a memory only by its words and misses most paraphrases: " +
-			"set EMBEDDING_URL and EMBEDDING_MODEL", nil
+			"set LOCAL_EMBEDDINGS=true, or set EMBEDDING_URL and EMBEDDING_MODEL", nil
+	}
+	if s.LocalProblem != nil {
+		return s.LocalProblem(ctx), nil
 	}
 	vector, err := s.Embed(ctx, "hello", false)
 	if err != nil {
