@@ -1,11 +1,15 @@
 package memory
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -20,6 +24,7 @@ type block struct {
 	// seen holds the texts of the items, and ids their ids.
 	seen, ids       map[string]bool
 	memories, turns []*pb.RecalledItem
+	omitsUUIDKeys   bool
 }
 
 func newBlock(limit, budget int) *block {
@@ -27,27 +32,53 @@ func newBlock(limit, budget int) *block {
 	return &block{limit: limit, budget: budget, left: left, seen: map[string]bool{}, ids: map[string]bool{}}
 }
 
+func (b *block) clone() *block {
+	c := *b
+	c.seen = maps.Clone(b.seen)
+	c.ids = maps.Clone(b.ids)
+	c.memories = slices.Clone(b.memories)
+	c.turns = slices.Clone(b.turns)
+	return &c
+}
+
+// shortenedTo returns a copy of a candidate with a part of its text.
+func (c candidate) shortenedTo(text string) candidate {
+	c.RecalledItem = proto.CloneOf(c.RecalledItem)
+	c.Text = text
+	c.Truncated = true
+	return c
+}
+
 func (b *block) full() bool { return len(b.ids) == b.limit || b.left < minLineChars }
+
+// has reports whether the block has the text of an item.
+func (b *block) has(c candidate) bool { return b.seen[c.words()] }
+
+// words returns the text without differences of white space.
+func (c candidate) words() string { return strings.Join(strings.Fields(c.Text), " ") }
 
 // add adds an item, or its snippet if the item has more than `most` characters. It reports whether the block has the
 // whole text.
 func (b *block) add(c candidate, most int) (whole bool) {
-	words := strings.Join(strings.Fields(c.Text), " ")
+	words := c.words()
 	if b.ids[c.Id] || b.seen[words] || b.full() {
 		return b.seen[words]
 	}
-	if size(c.RecalledItem) > most {
-		c.Text, c.Truncated = c.snippet, true
+	chars := b.size(c.RecalledItem)
+	if chars > most {
+		c = c.shortenedTo(c.snippet)
+		chars = b.size(c.RecalledItem)
 	}
-	if over := size(c.RecalledItem) - b.left; over > 0 && len(b.ids) == 0 {
-		c.Text = clip(c.Text, utf8.RuneCountInString(c.Text)-over) // shorten the best item rather than omit it
+	if chars > b.left && len(b.ids) == 0 { // shorten the best item rather than omit it
+		c = c.shortenedTo(clip(c.Text, utf8.RuneCountInString(c.Text)-(chars-b.left)))
+		chars = b.size(c.RecalledItem)
 	}
-	if size(c.RecalledItem) > b.left {
+	if chars > b.left {
 		return false
 	}
 	b.seen[words] = true
 	b.ids[c.Id] = true
-	b.left -= size(c.RecalledItem)
+	b.left -= chars
 	if c.Kind == memoryKind {
 		b.memories = append(b.memories, c.RecalledItem)
 	} else {
@@ -80,6 +111,9 @@ func (b *block) addInOrder(items []candidate) {
 	}
 	allFit := total <= b.left
 	for i, c := range items {
+		if b.full() {
+			return
+		}
 		most := 2 * snippetChars
 		if allFit {
 			most = b.left
@@ -87,8 +121,7 @@ func (b *block) addInOrder(items []candidate) {
 			most = max(most, b.left/2)
 		}
 		if len(c.Text) > utf8.UTFMax*most { // saves formatting a long text
-			c.Text = c.snippet
-			c.Truncated = true
+			c = c.shortenedTo(c.snippet)
 		}
 		b.add(c, min(most, b.left))
 	}
@@ -106,7 +139,7 @@ func (b *block) addLeaving(items []candidate, chars, count int) {
 func (b *block) reply() *pb.RecallResponse {
 	reply := &pb.RecallResponse{Items: slices.Concat(b.memories, b.turns)}
 	for _, item := range reply.Items {
-		reply.Text += line(item)
+		reply.Text += line(item, b.showsKey(item))
 		reply.MemoryIds = append(reply.MemoryIds, item.Id)
 	}
 	if reply.Text != "" {
@@ -123,7 +156,7 @@ var (
 )
 
 // line formats an item. Stored text can neither end the block nor begin a line, where it would pass for another item.
-func line(item *pb.RecalledItem) string {
+func line(item *pb.RecalledItem, withKey bool) string {
 	heading := item.Kind
 	if item.Timestamp != nil {
 		heading += " " + item.Timestamp.AsTime().Format(time.DateOnly)
@@ -131,7 +164,7 @@ func line(item *pb.RecalledItem) string {
 	if item.SupersededBy != "" {
 		heading += " superseded"
 	}
-	if item.Key != "" && item.Key != item.Id {
+	if withKey {
 		heading += " " + clip(item.Key, 64)
 	}
 	text := "[" + heading + "] " + item.Text
@@ -141,7 +174,20 @@ func line(item *pb.RecalledItem) string {
 	return lineBreaks.Replace(text) + "\n"
 }
 
-func size(item *pb.RecalledItem) int { return utf8.RuneCountInString(line(item)) }
+func (b *block) showsKey(item *pb.RecalledItem) bool {
+	if item.Key == "" || item.Key == item.Id {
+		return false
+	}
+	return !b.omitsUUIDKeys || uuid.Validate(item.Key) != nil
+}
+
+// size returns the characters that an item takes in the block.
+func (b *block) size(item *pb.RecalledItem) int {
+	return utf8.RuneCountInString(line(item, b.showsKey(item)))
+}
+
+// turnSize is like [block.size] for a turn, which has no key.
+func turnSize(item *pb.RecalledItem) int { return utf8.RuneCountInString(line(item, false)) }
 
 // clip returns at most chars code points, the last of which marks a cut.
 func clip(text string, chars int) string {

@@ -297,15 +297,19 @@ func (p *planner) inherit(n, old *pb.Node) {
 	subject.AddNames(n, old.GetRecording().GetOwnership().GetUsers())
 }
 
-// inheritMetadata copies the metadata of a superseded memory to a successor whose put has no metadata, so that the
-// successor stays with the same user. It runs before the plugins, which may have been enabled since the predecessor was
-// stored.
+// inheritMetadata copies the metadata of a superseded memory to a successor whose put has no metadata but cues, so
+// that the successor stays with the same user. It runs before the plugins, which may have been enabled since the
+// predecessor was stored.
 func (b *Batch) inheritMetadata(state *txn.Snapshot) error {
 	p := newPlanner(state)
 	for _, put := range b.Puts {
 		if put.inherits() {
 			_, put.predecessor = p.resolve(&pb.MemoryRef{Id: put.Supersedes}, put.Path)
-			put.Metadata = stored.SuccessorMetadata(put.predecessor)
+			metadata := map[string]string{}
+			maps.Copy(metadata, stored.SuccessorMetadata(put.predecessor))
+			maps.Copy(metadata, put.Metadata)
+			put.Metadata = metadata
+			put.clipCues()
 		}
 	}
 	return p.Err
@@ -375,8 +379,8 @@ func (p *Put) isSaidAfter(m *pb.Memory) bool {
 	return p.SaidAt != nil && (m.SaidAt == nil || p.SaidAt.AsTime().After(m.SaidAt.AsTime()))
 }
 
-// isCoveredBy reports whether a memory has all the metadata that the caller sent. Entries that plugins added do not count.
-// Masked entries look alike, so only their digests show that both are about the same subject.
+// isCoveredBy reports whether a memory has all the metadata that the caller sent. Cues, and entries that plugins added,
+// do not count. Masked entries look alike, so only their digests show that both are about the same subject.
 func (p *Put) isCoveredBy(n *pb.Node, lookup *subject.Lookup) bool {
 	metadata := lookup.ResolveMemory(n)
 	for key, value := range p.sent {
@@ -387,7 +391,8 @@ func (p *Put) isCoveredBy(n *pb.Node, lookup *subject.Lookup) bool {
 		}
 	}
 	return !slices.ContainsFunc(p.SubjectDigests, func(digest []byte) bool {
-		return !slices.ContainsFunc(n.Recording.SubjectDigests, func(other []byte) bool { return bytes.Equal(digest, other) })
+		isOfCues := len(lookup.Under(stored.CuesMetadata, []string{string(digest)})) > 0
+		return !isOfCues && !slices.ContainsFunc(n.Recording.SubjectDigests, func(other []byte) bool { return bytes.Equal(digest, other) })
 	})
 }
 

@@ -36,6 +36,11 @@ func (r *rig) rememberOf(user, text string, sources ...string) *pb.Memory {
 	return r.putMemory(&pb.PutMemoryRequest{User: user, Text: text, SourceIds: sources})
 }
 
+func (r *rig) recall(req *pb.RecallRequest) *pb.RecallResponse {
+	r.t.Helper()
+	return txntest.Must(r.service.Recall(r.t.Context(), req))(r.t)
+}
+
 func profileOf(user, question string) *pb.RecallRequest {
 	return &pb.RecallRequest{Q: question, User: user, Profile: true}
 }
@@ -61,7 +66,7 @@ func TestAProfileHasPinnedThenRelevantThenNewMemories(t *testing.T) {
 	}
 }
 
-func TestAProfileLeavesHalfOfTheBlockToTurns(t *testing.T) {
+func TestMemoriesGetTheSpaceThatTurnsLeave(t *testing.T) {
 	r := start(t)
 	r.putAll(150, func(i int) *pb.PutMemoryRequest {
 		return &pb.PutMemoryRequest{User: "ada", Text: fmt.Sprint("Fact ", i)}
@@ -71,7 +76,7 @@ func TestAProfileLeavesHalfOfTheBlockToTurns(t *testing.T) {
 	req := profileOf("ada", "kayak")
 	reply := txntest.Must(r.service.Recall(t.Context(), req))(t)
 	memories, _, hasTurn := strings.Cut(reply.Text, "] Which kayak")
-	if count := strings.Count(memories, "Fact "); !hasTurn || count < 50 || strings.LastIndex(memories, "Fact ") > 2000 {
+	if count := strings.Count(memories, "Fact "); !hasTurn || count != 97 || len(reply.Items) != 100 {
 		t.Errorf("got %d short memories in %s", count, reply.Text)
 	}
 	const weak = "Compare the prices of a kayak, a canoe and a dinghy"
@@ -87,6 +92,62 @@ func TestAProfileLeavesHalfOfTheBlockToTurns(t *testing.T) {
 	req.MaxChars = 100_000
 	if items := txntest.Must(r.service.Recall(t.Context(), req))(t).Items; len(items) != 100 {
 		t.Errorf("got %d items, want 100", len(items))
+	}
+}
+
+func TestAProfileLeavesHalfOfTheBlockToTurnsThatNeedIt(t *testing.T) {
+	r := start(t)
+	r.putAll(150, func(i int) *pb.PutMemoryRequest {
+		return &pb.PutMemoryRequest{User: "ada", Text: fmt.Sprint("Has a long story about the subject number ", i)}
+	})
+	if text := r.recall(profileOf("ada", "kayak")).Text; len(text) < 3900 || len(text) > 4000 {
+		t.Errorf("without turns, the block has %d characters", len(text))
+	}
+	for i := range 20 {
+		r.exchange(fmt.Sprint(i), "user_id=ada", fmt.Sprint("Is kayak ", i, strings.Repeat(" very", 30), " fast?"), "Yes.")
+	}
+	text := r.recall(profileOf("ada", "kayak")).Text
+	if turns := len(text) - strings.Index(text, "[user"); turns < 1900 || turns > 2100 || len(text) > 4000 {
+		t.Errorf("the turns have %d of %d characters", turns, len(text))
+	}
+}
+
+func TestAProfileWarnsIfPinsLeaveNoSpace(t *testing.T) {
+	r := start(t)
+	const fact = "The boiler is serviced by Hartley Heating"
+	r.rememberOf("ada", fact)
+	r.putAll(25, func(i int) *pb.PutMemoryRequest {
+		return &pb.PutMemoryRequest{User: "ada", Text: fmt.Sprint("Cooks for a relative who must never be served dish ", i), Pinned: new(true)}
+	})
+	req := profileOf("ada", "Who services the boiler?")
+	reply := r.recall(req)
+	if !strings.Contains(reply.Text, fact) || len(reply.Warnings) > 0 {
+		t.Errorf("got the warnings %q and %s", reply.Warnings, reply.Text)
+	}
+	byItems, byChars := profileOf("ada", req.Q), profileOf("ada", req.Q)
+	byItems.Limit = 25
+	byChars.MaxChars = int32(len(reply.Text) - 60)
+	for _, req := range []*pb.RecallRequest{byItems, byChars} {
+		if reply := r.recall(req); len(reply.Items) != 25 || !strings.Contains(fmt.Sprint(reply.Warnings), "leave no space") {
+			t.Errorf("%v: got %d items and the warnings %q", req, len(reply.Items), reply.Warnings)
+		}
+	}
+}
+
+func TestUUIDKeysCanBeLeftOutOfTheText(t *testing.T) {
+	r := start(t)
+	r.putAll(90, func(i int) *pb.PutMemoryRequest {
+		return &pb.PutMemoryRequest{User: "ada", Key: fmt.Sprintf("0190f3c2-7e1a-5c3b-9d4e-%012d", i), Text: fmt.Sprint("Owns item ", i)}
+	})
+	r.putMemory(&pb.PutMemoryRequest{User: "ada", Key: "drink", Text: "Prefers oolong"})
+	req := profileOf("ada", "")
+	req.OmitUuidKeys = true
+	reply := r.recall(req)
+	if len(reply.Items) != 91 || strings.Contains(reply.Text, "0190f3c2") || !strings.Contains(reply.Text, "drink] Prefers") {
+		t.Errorf("got %d items in %s", len(reply.Items), reply.Text)
+	}
+	if key := reply.Items[1].Key; !strings.HasPrefix(key, "0190f3c2") {
+		t.Errorf("an item has the key %q", key)
 	}
 }
 

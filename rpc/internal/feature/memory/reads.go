@@ -208,9 +208,7 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 	defer run.Rows.Close()
 	var warnings []string
 	text := PlainQuery(query.Q)
-	if run.Masked != nil {
-		run.Masked = new(PlainQuery(*run.Masked))
-	}
+	run.Screened = withoutOperators(run.Screened)
 	run.ForRecall = true
 	if req.Profile {
 		defer run.KeepDeadline()()
@@ -230,6 +228,8 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 		r.Unextracted = m.Unextracted(run.State, txn.CallOf(ctx).TenantName)
 	}
 	r.Question = search.NewQuestion(ctx, text, r.Now)
+	r.Question.ForProfile = req.Profile
+	finishEarlier := m.addEarlierMessages(ctx, r, req)
 	reply, err := r.Recall(req)
 	if err = cmp.Or(err, withheld.Err()); err != nil {
 		return nil, err
@@ -237,5 +237,8 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 	reply.Warnings = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reply.Warnings, warnings, run.Warnings, r.Lookup.Warnings()))))
 	reply.Warnings = append(reply.Warnings, m.noteRecall(ctx, reply)...)
 	finish(len(reply.Items))
+	for _, finish := range finishEarlier {
+		finish(len(reply.Items))
+	}
 	return reply, nil
 }

@@ -28,6 +28,9 @@ const (
 	maxItems     = 100
 	// similarRelevance is the least relevance of a turn that embeddings match.
 	similarRelevance = 0.5
+	// cuedRelevance is the default of min_relevance for a memory with cues whose text does not match. Cues name many
+	// subjects, so they resemble many unrelated questions.
+	cuedRelevance = 0.4
 	// datedRelevance is the relevance of a turn from the time that a question is about.
 	datedRelevance = 0.5
 	// snippetChars is how much is kept of a text that does not fit.
@@ -61,7 +64,7 @@ func ValidateRecall(req *pb.RecallRequest) error {
 		}
 	}
 	return cmp.Or(graph.CheckMemoryKey("namespace", req.GetNamespace(), ""), graph.CheckMetadata("metadata", req.GetMetadata()),
-		checkProfile(req))
+		checkProfile(req), checkEarlierMessages(req))
 }
 
 var searchOperator = regexp.MustCompile(`["“”„*]|(^|[\s\p{Z}\x{85}\v"“”„])-+`)
@@ -96,6 +99,8 @@ type Recaller struct {
 	corrections map[string][]*pb.Memory
 	// corrected caches mayHaveCorrections.
 	corrected map[string]bool
+	// unrelated has the ids of the memories whose cues and vectors show that they are unrelated to the question.
+	unrelated map[string]bool
 	// archiveWarning is empty unless the scope has archived turns. withFacts shows them, without texts.
 	archiveWarning string
 	withFacts      stored.View
@@ -111,9 +116,9 @@ type candidate struct {
 func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	r.corrections = map[string][]*pb.Memory{}
 	r.corrected = map[string]bool{}
+	r.unrelated = map[string]bool{}
 	r.withFacts = recorded.WithFacts(r.Run.State.Graph)
 	limit := limitOf(req)
-	floor := floorOf(req)
 	singleUser := &singleUserFilter{view: r.View, digester: r.Lookup.Digester, sessions: map[string]sessionUsers{}}
 	if req.Profile {
 		r.Narrow = search.Both(r.Narrow, singleUser.accepts)
@@ -142,9 +147,8 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	}
 	var memories []candidate
 	for _, m := range ranked {
-		isRelevant := m.Relevance > 0 && m.Relevance >= floor
-		if req.Profile || isRelevant {
-			memories = append(memories, candidate{r.memoryItem(m.Node, m.Relevance), r.Question.Snippet(textOf(m.Node))})
+		if req.Profile || isRelevant(m, req) {
+			memories = append(memories, candidate{r.memoryItem(m), m.Question.Snippet(textOf(m.Node))})
 		}
 	}
 	var turns foundTurns
@@ -155,12 +159,14 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 		}
 	}
 	b := newBlock(int(limit), cmp.Or(int(req.MaxChars), defaultChars))
+	b.omitsUUIDKeys = req.OmitUuidKeys
 	complete, err := r.addPinned(b, memories, scope, accept)
 	if err != nil {
 		return nil, err
 	}
+	var isFullOfPins bool
 	if req.Profile {
-		err = r.addProfile(b, memories, turns, scope, accept)
+		isFullOfPins, err = r.addProfile(b, memories, turns, scope, accept)
 	} else {
 		b.addAlternately(slices.DeleteFunc(memories, func(c candidate) bool { return c.Pinned }), turns.matching)
 	}
@@ -170,6 +176,8 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	reply := b.reply()
 	if !complete {
 		reply.Warnings = []string{"pinned memories were left out or cut: raise limit or max_chars, or unpin some"}
+	} else if isFullOfPins {
+		reply.Warnings = []string{"pinned memories leave no space for other memories: raise limit or max_chars, or unpin some"}
 	}
 	reply.Warnings = append(reply.Warnings, omitted...)
 	if r.archiveWarning != "" {
@@ -195,6 +203,15 @@ func floorOf(req *pb.RecallRequest) float64 {
 		return profileTurnRelevance
 	}
 	return search.DefaultMinRelevance
+}
+
+// isRelevant reports whether a memory belongs in a recall that is not a profile.
+func isRelevant(m search.RankedMemory, req *pb.RecallRequest) bool {
+	matchesOnlyByCues := !m.MatchesText && stored.Cues(stored.Memory(m.Node)) != ""
+	if matchesOnlyByCues && req.MinRelevance == nil {
+		return m.Relevance >= cuedRelevance
+	}
+	return m.Relevance > 0 && m.Relevance >= floorOf(req)
 }
 
 // inScope applies the checks of a memory that the index cannot decide.
@@ -232,7 +249,7 @@ func (r *Recaller) addPinned(b *block, relevant []candidate, scope *search.Memor
 		case b.ids[n.Id]: // it was added as a relevant memory
 		case b.full():
 			return false, nil
-		case !b.add(candidate{r.memoryItem(n.Node, r.Question.MemoryRelevance(n)), clip(textOf(n.Node), snippetChars)}, b.left):
+		case !b.add(candidate{r.memoryItem(r.Question.Score(n)), clip(textOf(n.Node), snippetChars)}, b.left):
 			complete = false
 		}
 	}
@@ -248,7 +265,7 @@ func (r *Recaller) fill(b *block, scope *search.Memories, accept func(*pb.Node) 
 		if b.ids[n.Id] || len(textOf(n.Node)) > utf8.UTFMax*b.left { // saves the analysis of a long text
 			continue
 		}
-		if item := r.memoryItem(n.Node, r.Question.MemoryRelevance(n)); size(item) <= b.left {
+		if item := r.memoryItem(r.Question.Score(n)); b.size(item) <= b.left {
 			b.add(candidate{RecalledItem: item}, b.left)
 		}
 	}
@@ -280,14 +297,18 @@ func (r *Recaller) unranked(set *search.Memories, accept func(*pb.Node) bool) it
 	}
 }
 
-func (r *Recaller) memoryItem(n *pb.Node, relevance float64) *pb.RecalledItem {
-	m := stored.Memory(n)
+func (r *Recaller) memoryItem(ranked search.RankedMemory) *pb.RecalledItem {
+	m := stored.Memory(ranked.Node)
+	if ranked.HasVector && ranked.Relevance < furtherRelevance && stored.Cues(m) != "" {
+		r.unrelated[ranked.Id] = true
+	}
 	item := &pb.RecalledItem{
-		Id: n.Id, Kind: memoryKind, Text: textOf(n), Timestamp: stored.SaidAt(m), Relevance: relevance, Score: relevance,
+		Id: ranked.Id, Kind: memoryKind, Text: textOf(ranked.Node), Timestamp: stored.SaidAt(m),
+		Relevance: ranked.Relevance, Score: ranked.Relevance,
 		Namespace: m.Namespace, Key: m.Key, SourceIds: m.SourceIds, Pinned: m.Pinned,
 	}
 	if m.Json != "" && item.Relevance > 0 {
-		item.Match = clip(r.Question.Best(m, rawjson.Strings([]byte(m.Json))), snippetChars)
+		item.Match = clip(ranked.Question.Best(m, rawjson.Strings([]byte(m.Json))), snippetChars)
 	}
 	return item
 }

@@ -53,7 +53,7 @@ func (r *Recaller) recentMessages(scope search.Turns, check *outdatedCheck) (rec
 
 func totalSize(items []candidate) (chars int) {
 	for _, c := range items {
-		chars += size(c.RecalledItem)
+		chars += turnSize(c.RecalledItem)
 	}
 	return chars
 }
@@ -63,7 +63,7 @@ func totalSize(items []candidate) (chars int) {
 func newestThatFit(recent []candidate, chars, limit int) (fitting []candidate) {
 	const minCutChars = 60
 	for _, c := range recent[:min(len(recent), limit)] {
-		over := size(c.RecalledItem) - chars
+		over := turnSize(c.RecalledItem) - chars
 		if over > 0 {
 			kept := len([]rune(c.Text)) - over
 			if kept < minCutChars {
@@ -72,7 +72,7 @@ func newestThatFit(recent []candidate, chars, limit int) (fitting []candidate) {
 			c.Text = clip(c.Text, kept)
 			c.Truncated = true
 		}
-		chars -= size(c.RecalledItem)
+		chars -= turnSize(c.RecalledItem)
 		fitting = append(fitting, c)
 	}
 	return fitting
@@ -92,6 +92,6 @@ func (b *block) addTurns(matching, recent []candidate) {
 	}
 	b.addLeaving(matching, totalSize(recent), len(recent))
 	for _, c := range slices.Backward(recent) {
-		b.add(c, size(c.RecalledItem))
+		b.add(c, turnSize(c.RecalledItem))
 	}
 }

@@ -37,7 +37,7 @@ type Put struct {
 	ifVersion *int64
 	// pinned is nil if the put does not mention it.
 	pinned *bool
-	// sent is the metadata of the request, with its user.
+	// sent is the metadata of the request, with its user and without its cues.
 	sent map[string]string
 	user string
 	// predecessor is the superseded memory as it was when the put took its metadata, or nil.
@@ -48,6 +48,20 @@ type Put struct {
 
 // inherits reports whether a put takes the metadata of the memory that it supersedes.
 func (p *Put) inherits() bool { return p.Supersedes != "" && len(p.sent) == 0 }
+
+// clipCues cuts the cues to the part that is matched if the metadata is too large, so that no put is refused for them.
+func (p *Put) clipCues() {
+	if _, has := p.Metadata[stored.CuesMetadata]; has && metadataBytes(p.Metadata) > maxMetadataBytes {
+		p.Metadata[stored.CuesMetadata] = stored.Cues(p.Memory)
+	}
+}
+
+func metadataBytes(metadata map[string]string) (size int) {
+	for key, value := range metadata {
+		size += len(key) + len(value)
+	}
+	return size
+}
 
 // A Batch is a valid request to change memories.
 type Batch struct {
@@ -74,11 +88,13 @@ func NewBatch(req *pb.BatchMemoriesRequest) (*Batch, error) {
 		if err != nil {
 			return nil, graph.Moved(err, "", element("puts", i))
 		}
-		p := &Put{Path: element("puts", i), ifVersion: put.IfVersion, pinned: put.Pinned, sent: sent, user: put.User, Memory: &pb.Memory{
+		p := &Put{Path: element("puts", i), ifVersion: put.IfVersion, pinned: put.Pinned, user: put.User, Memory: &pb.Memory{
 			Id: txn.NewID(), Namespace: put.Namespace, Key: put.Key, Text: put.Text, Json: put.Json, Metadata: maps.Clone(sent),
 			SourceIds: put.SourceIds, Supersedes: put.Supersedes, TtlSeconds: put.TtlSeconds, ExpiresAt: put.ExpiresAt,
 			Pinned: put.GetPinned(), SaidAt: put.SaidAt,
 		}}
+		p.sent = stored.WithoutCues(sent)
+		p.clipCues()
 		if err := p.validate(); err != nil {
 			return nil, graph.Moved(err, "", p.Path)
 		}
@@ -115,16 +131,13 @@ func (b *Batch) addsPins() bool {
 }
 
 func (p *Put) validate() error {
-	size := 0
-	for key, value := range p.Metadata {
-		size += len(key) + len(value)
-	}
+	size := metadataBytes(p.sent)
 	_, reserved := p.Metadata[txn.AddressEntry]
 	switch err := graph.CheckMemory(p.Memory); {
 	case err != nil:
 		return err
-	case len(p.Metadata) > maxMetadataEntries || size > maxMetadataBytes:
-		return graph.Invalidf("metadata", "has %d entries of %d bytes, at most %d of %d", len(p.Metadata), size, maxMetadataEntries, maxMetadataBytes)
+	case len(p.sent) > maxMetadataEntries || size > maxMetadataBytes:
+		return graph.Invalidf("metadata", "has %d entries of %d bytes, at most %d of %d", len(p.sent), size, maxMetadataEntries, maxMetadataBytes)
 	case reserved:
 		return graph.Invalidf("metadata", "the key %s is reserved", txn.AddressEntry)
 	case p.TtlSeconds > 0 && p.ExpiresAt != nil:

@@ -70,6 +70,14 @@ type Question struct {
 	// vector margins of those memories.
 	clues   []clue
 	margins map[graph.Position]float64
+	// ForProfile must be set before the memories of a profile are ranked.
+	ForProfile bool
+	// cueMatches has the memories without a vector whose cues have a word of the question. basic has the basic facts of a profile.
+	cueMatches map[graph.Position]wordMatch
+	basic      map[graph.Position]bool
+	// earlier are the user's messages before the question. Only they have screened.
+	earlier  []*Question
+	screened Screened
 }
 
 // A clue is a word with its postings and its rarity within a scope of memories.
@@ -169,21 +177,14 @@ func (q *Question) lookIn(scope *Memories) error {
 			numbers = append(numbers, i)
 		}
 	}
-	words := slices.Clone(q.words)
-	seen := map[term]bool{}
-	slices.SortStableFunc(words, func(a, b contentWord) int { return cmp.Compare(b.evidence, a.evidence) })
-	for _, w := range words {
-		if seen[w.term] {
-			continue
-		}
-		seen[w.term] = true
+	for _, w := range q.distinctWords() {
 		either, err := occupied.postingsOfWord(w.withRelated())
 		if err = cmp.Or(err, q.ctx.Err()); err != nil {
 			return err
 		}
 		for _, p := range either {
 			if p.docs > 0 {
-				q.addClue(w, scope.within(p, numbers), scope.size)
+				q.clues = appendClue(q.clues, w, scope.within(p, numbers), scope.size)
 			}
 		}
 	}
@@ -191,14 +192,28 @@ func (q *Question) lookIn(scope *Memories) error {
 	return nil
 }
 
-func (q *Question) addClue(w contentWord, p *postings, memories int) {
+// distinctWords returns each of the question's words once, with its strongest evidence.
+func (q *Question) distinctWords() []contentWord {
+	words := slices.Clone(q.words)
+	slices.SortStableFunc(words, func(a, b contentWord) int { return cmp.Compare(b.evidence, a.evidence) })
+	seen := map[term]bool{}
+	return slices.DeleteFunc(words, func(w contentWord) bool {
+		isRepeat := seen[w.term]
+		seen[w.term] = true
+		return isRepeat
+	})
+}
+
+// appendClue adds a word to clues if it occurs in any of a number of memories.
+func appendClue(clues []clue, w contentWord, p *postings, memories int) []clue {
+	if p.docs == 0 {
+		return clues
+	}
 	p.weight = rarity(p.docs, memories)
 	if w.evidence != strong {
 		p.weight *= weakWeight
 	}
-	if p.docs > 0 {
-		q.clues = append(q.clues, clue{w, p, p.docs > max(rareMemories, int(rareShare*float64(memories)))})
-	}
+	return append(clues, clue{w, p, p.docs > max(rareMemories, int(rareShare*float64(memories)))})
 }
 
 // termsOf returns the terms of texts. It drops the function words of each text's own language, because a question may

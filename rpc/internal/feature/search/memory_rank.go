@@ -12,36 +12,75 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// A RankedMemory is a memory with its relevance to a question.
+// A RankedMemory is a memory with its relevance to a question, from 0 to 1.
 type RankedMemory struct {
 	*pb.Node
 	Relevance float64
+	// Question is the question, or the earlier message, that gave the relevance.
+	Question *Question
+	// HasVector is set if its vector was compared. MatchesText is set if it matches by the words of its text or by its
+	// time, and not only by its vector or the words of its cues.
+	HasVector, MatchesText bool
 	// dated is how well its time matches the question.
 	dated float64
 }
 
-// RankMemories returns up to limit memories by words and as many by vectors, best first. Among equals, the memory that
-// was said last comes first.
+// AddEarlier adds a message that the user sent before the question. It counts for memories, and not for turns.
+func (q *Question) AddEarlier(message *Question, screened Screened) {
+	message.screened = screened
+	message.ForProfile = q.ForProfile
+	q.earlier = append(q.earlier, message)
+}
+
+// estimate prepares the scores of a scope, and returns rough ones by each signal, for the question and each earlier message.
+func (r *Run) estimate(q *Question, scope *Memories) (estimates []map[graph.Position]float64, _ error) {
+	if scope.size == 0 {
+		return nil, nil
+	}
+	cues, err := r.newCueReader(scope, q.ForProfile)
+	if err != nil {
+		return nil, err
+	}
+	for _, message := range append([]*Question{q}, q.earlier...) {
+		if err := message.lookIn(scope); err != nil {
+			return nil, err
+		}
+		byWords, err := message.estimateByWords(scope)
+		if err != nil {
+			return nil, err
+		}
+		var vector QueryVector
+		if message == q {
+			vector = r.embed(q.asked)
+		} else {
+			vector = r.embedEarlier(message)
+		}
+		if message.margins, err = r.margins(vector, scope.NewestFirst()); err != nil {
+			return nil, err
+		}
+		byCues, err := cues.match(message)
+		if err != nil {
+			return nil, err
+		}
+		estimates = append(estimates, byWords, message.margins, byCues)
+	}
+	return estimates, nil
+}
+
+// RankMemories returns up to limit memories by words, and as many by vectors and by cues, for the question and for each
+// earlier message. The best comes first, and among equals the one that was said last.
 func (r *Run) RankMemories(q *Question, scope *Memories, limit int, accept func(*pb.Node) bool) ([]RankedMemory, error) {
 	if err := r.startScanning(); err != nil {
 		return nil, err
 	}
 	defer r.stopScanning()
-	if err := q.lookIn(scope); err != nil {
-		return nil, err
-	}
-	byWords, err := q.estimateByWords(scope)
+	signals, err := r.estimate(q, scope)
 	if err != nil {
 		return nil, err
 	}
-	if scope.size > 0 {
-		if q.margins, err = r.margins(q.asked, scope.NewestFirst()); err != nil {
-			return nil, err
-		}
-	}
 	var ranked []RankedMemory
 	accepted := map[graph.Position]bool{}
-	for _, estimates := range []map[graph.Position]float64{byWords, q.margins} {
+	for _, estimates := range signals {
 		best := slices.SortedFunc(maps.Keys(estimates), func(a, b graph.Position) int {
 			return cmp.Or(cmp.Compare(estimates[b], estimates[a]), cmp.Compare(b, a))
 		})
@@ -57,7 +96,7 @@ func (r *Run) RankMemories(q *Question, scope *Memories, limit int, accept func(
 			if stored.Memory(n.Node) != nil && accept(n.Node) {
 				accepted[best[i]] = true
 				taken++
-				ranked = append(ranked, RankedMemory{n.Node, q.MemoryRelevance(n), q.times.match(saidAt(n.Node))})
+				ranked = append(ranked, q.Score(n))
 			}
 		}
 	}

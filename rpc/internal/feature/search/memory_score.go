@@ -43,6 +43,8 @@ const (
 	// tieGain is the corresponding share for words that are rare in the scope. It only orders memories that are
 	// otherwise equal.
 	tieGain = 0.01
+	// earlierFactor discounts the relevance to an earlier message, because the subject may have changed.
+	earlierFactor = 0.6
 )
 
 var (
@@ -74,13 +76,12 @@ func (w contentWord) shareWeight() float64 {
 	return 1
 }
 
-func (q *Question) matchWords(key, text string) (m wordMatch) {
-	has := termsOf(key, text)
-	inKey := termsOf(key)
+// matchWords compares clues with a text. has are the terms of the text and of its key, and inKey those of the key alone.
+func (q *Question) matchWords(clues []clue, text string, has, inKey map[term]bool) (m wordMatch) {
 	alone := sync.OnceValue(func() map[rune]bool { return loneCharacters(text) })
 	counted := map[term]bool{}
 	general := 0.0
-	for _, c := range q.clues {
+	for _, c := range clues {
 		written := q.text[c.start:c.end]
 		first, _ := utf8.DecodeRuneInString(written)
 		if counted[c.term] || !c.withRelated().in(has) {
@@ -154,28 +155,53 @@ func (m wordMatch) relevanceWith(margin float64, partial bool) float64 {
 	if margin < 0 {
 		return DefaultMinRelevance * max(1-margin/unrelatedMargin, 0)
 	}
-	return DefaultMinRelevance + (1-DefaultMinRelevance)*math.Sqrt(margin/(1+maxWordBonus))
+	return DefaultMinRelevance + (1-DefaultMinRelevance)*math.Sqrt(min(margin/(1+maxWordBonus), 1))
 }
 
-// MemoryRelevance returns the relevance of a memory in the scope of [Run.RankMemories], from 0 to 1.
-func (q *Question) MemoryRelevance(n stored.Node) float64 {
+// Score returns a memory in the scope of [Run.RankMemories] with its relevance.
+func (q *Question) Score(n stored.Node) RankedMemory {
+	best := q.scoreAlone(n)
+	for _, earlier := range q.earlier {
+		m := earlier.scoreAlone(n)
+		best.MatchesText = best.MatchesText || m.MatchesText
+		if relevance := earlierFactor * m.Relevance; relevance > best.Relevance {
+			best.Relevance = relevance
+			best.Question = earlier
+		}
+	}
+	return best
+}
+
+// HasVector reports whether the vector of a memory was compared with that of the question itself.
+func (q *Question) HasVector(at graph.Position) bool {
+	_, compared := q.margins[at]
+	return compared
+}
+
+// scoreAlone is like Score, but ignores the earlier messages.
+func (q *Question) scoreAlone(n stored.Node) RankedMemory {
 	memory := stored.Memory(n.Node)
 	text := graph.WithoutRecalled(graph.MemoryValue(memory))
-	m := q.matchWords(givenKey(memory), text)
-	relevance := m.relevance()
-	if margin, embedded := q.margins[n.Record.Position]; embedded {
+	m := q.matchWords(q.clues, text, termsOf(givenKey(memory), text), termsOf(givenKey(memory)))
+	margin, hasVector := q.margins[n.Record.Position]
+	relevance := q.withCues(m.relevance(), n.Record.Position)
+	matchesText := m.relevance() >= DefaultMinRelevance
+	if hasVector {
 		relevance = m.relevanceWith(margin, len(text) > longMemoryBytes || len(q.text) > longQuestionBytes)
+		matchesText = m.evidence > 0
 	}
 	dated := q.times.match(saidAt(n.Node))
 	if q.onlyTime && dated > nearTime {
 		relevance = max(relevance, DefaultMinRelevance)
+		matchesText = true
 	}
 	rarity := m.scopeWeight / (1 + m.scopeWeight + float64(len(text)/longMemoryBytes))
 	ceiling := 1.0
 	if relevance < DefaultMinRelevance { // neither gain may lift a memory over the minimum
 		ceiling = min(DefaultMinRelevance, 2*relevance+tieGain*rarity)
 	}
-	return relevance + (ceiling-relevance)*(dateGain*dated+tieGain*rarity)
+	relevance += (ceiling - relevance) * (dateGain*dated + tieGain*rarity)
+	return RankedMemory{Node: n.Node, Relevance: relevance, Question: q, HasVector: hasVector, MatchesText: matchesText, dated: dated}
 }
 
 // givenKey returns the key of a memory, or "" if the memory was stored without a key, in which case the key equals the

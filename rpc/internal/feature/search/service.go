@@ -51,6 +51,8 @@ type Service struct {
 	// OmittedSessions and OmittedMemories warn of records that were written with the metadata of a filter but do not
 	// show that metadata. Either both fields are set, or neither is.
 	OmittedSessions, OmittedMemories selection.Omissions
+
+	recentVectors vectorCache
 }
 
 var errSearchOff = &graph.Error{Kind: graph.Precondition, Reason: "SEARCH_OFF", Message: "search is off on this node: start it without --search=off"}
@@ -125,10 +127,9 @@ type Run struct {
 	embedded string
 	vector   QueryVector
 	similar  map[graph.Position]float64
-	// Masked, if not nil, is the query as plugins changed it. The embedding endpoint gets it in place of a search's text.
-	Masked *string
-	// withheld is set if a plugin refused the query or failed, so that the endpoint gets nothing.
-	withheld bool
+	// embeddingFailed keeps the run from waiting for the endpoint again.
+	embeddingFailed bool
+	Screened
 	// vectorDeadline is zero without KeepDeadline.
 	vectorDeadline time.Time
 	// scanning is true while the run holds a slot of Service.Scanning.
@@ -137,19 +138,35 @@ type Run struct {
 	index *index
 }
 
-// Begin opens the index for a request that has passed Prepare. Plugins screen the whole query text here, because a
-// search removes pieces of the text, and a plugin might not recognize the rest.
+// Screened says what plugins let the embedding endpoint see of a query.
+type Screened struct {
+	// Masked, if not nil, is the query as plugins changed it. The endpoint gets it in place of a search's text.
+	Masked *string
+	// withheld is set if a plugin refused the query or failed, so that the endpoint gets nothing.
+	withheld bool
+}
+
+// Screen shows plugins the whole text of a query, because a search removes pieces of the text, and a plugin might not
+// recognize the rest.
+func (s *Service) Screen(ctx context.Context, query string) Screened {
+	if s.Embed == nil {
+		return Screened{}
+	}
+	text, err := s.Graph.ScreenQueryText(ctx, query)
+	if err != nil || text == query {
+		return Screened{withheld: err != nil}
+	}
+	return Screened{Masked: &text}
+}
+
+// Begin screens the query of a request that has passed Prepare, and opens the index.
 func (s *Service) Begin(ctx context.Context, req *pb.SearchRequest) (run *Run, err error) {
 	if s.Off {
 		return nil, errSearchOff
 	}
 	run = &Run{service: s, ctx: ctx}
-	if s.Embed != nil && !req.WordsOnly {
-		text, err := s.Graph.ScreenQueryText(ctx, req.Q)
-		run.withheld = err != nil
-		if text != req.Q {
-			run.Masked = &text
-		}
+	if !req.WordsOnly {
+		run.Screened = s.Screen(ctx, req.Q)
 	}
 	run.State, run.Rows, err = s.Graph.OpenDerived(ctx, Name)
 	return run, err
@@ -235,22 +252,28 @@ func (r *Run) stopScanning() {
 	}
 }
 
-// Prepare waits for the call's consistency, and shows the search to plugins as a query whose content filter is the
-// text. Plugins may refuse the search, change the text, or narrow it: a hit must also match the query that they return.
-// The caller passes the number of results to finish.
+// Prepare waits for the call's consistency, and then calls [Service.RunHooks].
 func (s *Service) Prepare(ctx context.Context, req *pb.SearchRequest) (finish func(nodes int), o Options, err error) {
-	query := &pb.QueryRequest{After: req.After, Before: req.Before, Filters: map[string]string{"content": req.Q}}
 	if req.SessionId != "" {
 		if req.SessionId, err = graph.CheckSessionID("session_id", req.SessionId); err != nil {
 			return nil, o, err
 		}
+	}
+	if err := s.Graph.AwaitConsistency(ctx); err != nil {
+		return nil, o, err
+	}
+	return s.RunHooks(ctx, req)
+}
+
+// RunHooks shows a search to plugins as a query whose content filter is the text. Plugins may refuse the search, change
+// the text, or narrow it: a hit must also match the query that they return. The caller passes the number of results to finish.
+func (s *Service) RunHooks(ctx context.Context, req *pb.SearchRequest) (finish func(nodes int), o Options, err error) {
+	query := &pb.QueryRequest{After: req.After, Before: req.Before, Filters: map[string]string{"content": req.Q}}
+	if req.SessionId != "" {
 		query.SessionId = &req.SessionId
 	}
 	if len(req.Types) == 1 {
 		query.NodeType = &req.Types[0]
-	}
-	if err := s.Graph.AwaitConsistency(ctx); err != nil {
-		return nil, o, err
 	}
 	hooked := proto.CloneOf(query)
 	finish, err = s.Graph.RunQueryHooks(ctx, hooked)

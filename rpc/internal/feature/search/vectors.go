@@ -35,32 +35,61 @@ const endpointUnavailable = "the embedding endpoint is unavailable: ranked by wo
 // maxOwners is the number of sessions and memories beyond which a scan of all vectors is cheaper than look-ups.
 const maxOwners = 2000
 
-// embed returns the vector of a query, or nil. The caller holds a slot of Service.Scanning, which is released while the
-// endpoint answers.
-func (r *Run) embed(text string) QueryVector {
-	if r.withheld {
+// textToEmbed returns what the endpoint may get of a text, or "".
+func (r *Run) textToEmbed(text string, screened Screened) string {
+	if screened.withheld {
 		r.Warnings = append(r.Warnings, "a plugin did not let the query pass to the embedding endpoint: ranked by words only")
-		return nil
+		return ""
 	}
-	if r.Masked != nil {
-		text = string(new(analyzer).parse(*r.Masked).withoutExclusions())
+	if screened.Masked != nil {
+		text = string(new(analyzer).parse(*screened.Masked).withoutExclusions())
 	}
 	if r.service.Embed == nil || strings.TrimSpace(text) == "" {
+		return ""
+	}
+	return text
+}
+
+// embed returns the vector of the run's query, or nil.
+func (r *Run) embed(text string) QueryVector {
+	text = r.textToEmbed(text, r.Screened)
+	if text == "" {
 		return nil
 	}
-	if text == r.embedded {
-		return r.vector
+	if text != r.embedded {
+		r.embedded = text
+		r.vector = r.requestVector(text)
 	}
+	return r.vector
+}
+
+// embedEarlier returns the vector of an earlier message, or nil. This node may have embedded it as the query of a recall.
+func (r *Run) embedEarlier(q *Question) QueryVector {
+	text := r.textToEmbed(q.asked, q.screened)
+	if text == "" || r.embeddingFailed {
+		return nil
+	}
+	if vector := r.service.recentVectors.get(r.Rows.Tenant, text); vector != nil {
+		return vector
+	}
+	return r.requestVector(text)
+}
+
+// requestVector returns the vector of a screened text, or nil. The caller holds a slot of Service.Scanning, which is
+// released while the endpoint answers.
+func (r *Run) requestVector(text string) QueryVector {
 	r.stopScanning()
 	vector, err := r.embedInTime(text)
+	r.embeddingFailed = err != nil
 	if r.startScanning() != nil {
 		return nil // the caller returns the context's error
 	}
 	if r.WarnIfLate(err, "the embedding endpoint is too slow: ranked by words only") != nil {
 		r.Warnings = append(r.Warnings, endpointUnavailable)
 	}
-	r.embedded = text
-	r.vector = vector
+	if vector != nil && r.ForRecall {
+		r.service.recentVectors.put(r.Rows.Tenant, text, vector)
+	}
 	return vector
 }
 
@@ -71,8 +100,8 @@ func (r *Run) vectorView() *store.View {
 	return view
 }
 
-func (r *Run) margins(text string, nodes Positions) (map[graph.Position]float64, error) {
-	vector := r.embed(text)
+// margins returns nil if the vector is nil.
+func (r *Run) margins(vector QueryVector, nodes Positions) (map[graph.Position]float64, error) {
 	if vector == nil {
 		return nil, r.ctx.Err()
 	}
@@ -91,7 +120,7 @@ func (r *Run) vectorSignal(s *searcher) Signal {
 		scores, warnings, err := vector.Scores(r.vectorView(), nodes, admits)
 		r.Warnings = append(r.Warnings, warnings...)
 		if err == nil && r.ForRecall {
-			r.similar, err = r.margins(text, positionsOf(slices.Collect(maps.Keys(scores.Matches))))
+			r.similar, err = r.margins(vector, positionsOf(slices.Collect(maps.Keys(scores.Matches))))
 		}
 		return scores, err
 	}}
