@@ -53,6 +53,20 @@ type rememberInput struct {
 	Pinned     *bool             `json:"pinned,omitempty" jsonschema:"recall it for every query; only for the few facts that always matter"`
 	SaidAt     string            `json:"said_at,omitempty" jsonschema:"when it was said, if not now: RFC 3339, a date, or an age such as 7d"`
 	User       string            `json:"user,omitempty" jsonschema:"the user whom it is about"`
+	Cues       string            `json:"cues,omitempty" jsonschema:"8 to 15 words that name the requests for which it matters although they do not mention it; for 'Has a cat': pets, plants, furniture, travel"`
+	Basic      bool              `json:"basic,omitempty" jsonschema:"it is about the user's diet, health, home, household, work or tools"`
+}
+
+// metadataWithCues returns the metadata with the entries for Cues and Basic.
+func (in rememberInput) metadataWithCues() map[string]string {
+	entries := map[string]string{}
+	if in.Cues != "" {
+		entries[stored.CuesMetadata] = in.Cues
+	}
+	if in.Basic {
+		entries[stored.BasicMetadata] = "true"
+	}
+	return merged(in.Metadata, entries)
 }
 
 type remembered struct {
@@ -79,6 +93,7 @@ func (c *Client) remember(ctx context.Context, in rememberInput) (remembered, er
 	if memoryID(in.Supersedes) != in.Supersedes {
 		return remembered{}, errors.New("supersedes names an observation: forget it, and add the new one with add_observations")
 	}
+	in.Metadata = in.metadataWithCues()
 	if in.Supersedes != "" {
 		old, err := c.memories().Get(ctx, &pb.MemoryRef{Id: in.Supersedes})
 		if err != nil {
@@ -87,8 +102,10 @@ func (c *Client) remember(ctx context.Context, in rememberInput) (remembered, er
 		if in.Key == "" && old.Key != old.Id && slices.Equal(old.Namespace, c.Namespace) {
 			in.Key = old.Key
 		}
-		if len(in.Metadata) == 0 && len(c.Metadata) > 0 { // without any metadata, the server inherits it
-			in.Metadata = stored.SuccessorMetadata(old)
+		// Without any metadata, the server inherits it. A server before 0.9.0 counts cues as metadata.
+		sendsMetadata := len(c.Metadata) > 0 || len(in.Metadata) > 0 && in.User == ""
+		if sendsMetadata && len(stored.WithoutCues(in.Metadata)) == 0 {
+			in.Metadata = merged(stored.SuccessorMetadata(old), in.Metadata)
 		}
 	}
 	m, err := c.memories().Put(ctx, &pb.PutMemoryRequest{
