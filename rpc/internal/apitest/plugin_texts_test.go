@@ -53,6 +53,10 @@ func TestQueriesPassPluginsBeforeTheEmbeddingEndpoint(t *testing.T) {
 				reply := must[*pb.RecallResponse](t)(r.memories().Recall(r.ctx(), &pb.RecallRequest{Q: q, MinRelevance: new(0.0)}))
 				return len(reply.Items), reply.Warnings
 			},
+			"Recall with an earlier message": func() (int, []string) {
+				reply := must[*pb.RecallResponse](t)(r.memories().Recall(r.ctx(), &pb.RecallRequest{EarlierMessages: []string{"a " + q}, MinRelevance: new(0.0)}))
+				return len(reply.Items), reply.Warnings
+			},
 		} {
 			hits, warnings := ask()
 			f.mu.Lock()
@@ -62,7 +66,7 @@ func TestQueriesPassPluginsBeforeTheEmbeddingEndpoint(t *testing.T) {
 			leaks := slices.ContainsFunc([]string{planted, "4111", "hunter2", "MIIE"}, func(s string) bool { return strings.Contains(sent, s) })
 			wantSent := action == "mask"
 			if hits == 0 || leaks || strings.Contains(sent, "refund [mail]") != wantSent || (sent == "") == wantSent || (len(warnings) == 0) != wantSent ||
-				name != "Recall" && strings.Contains(sent, "unwanted") {
+				!strings.HasPrefix(name, "Recall") && strings.Contains(sent, "unwanted") {
 				t.Errorf("%s, %s: %d hits, warnings %q; the endpoint got %q", action, name, hits, warnings, sent)
 			}
 		}

@@ -114,8 +114,9 @@ func TestRecentMessagesHoldAConversationAndLeaveFactsTheirHalf(t *testing.T) {
 	for i := range 10 {
 		h.say(fmt.Sprint("Can you help me write a short note to my landlord about the heating, which is broken since day ", i))
 	}
-	if text := h.recallRecent(recentOf("ada")).Text; !strings.Contains(text, "peanuts") || strings.Count(text, "Has the fact") != facts {
-		t.Errorf("got %s, want the allergy and %d facts", text, facts)
+	text := h.recallRecent(recentOf("ada")).Text
+	if !strings.Contains(text, "peanuts") || strings.Count(text, "Has the fact") < facts/2 || len(text) < 3950 {
+		t.Errorf("got %s, want a full block with the allergy and at least half of %d facts", text, facts)
 	}
 	req := recentOf("ada")
 	req.MaxChars = 1600

@@ -3,6 +3,7 @@ package mcp_test
 import (
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -33,6 +34,23 @@ func TestASuccessorTakesOverTheKeyAndTheMetadata(t *testing.T) {
 	a.call("forget", obj{"key": "editor"})
 	a.call("recall", obj{"query": "editor"}, `"items":[]`)
 	a.refused("remember", obj{"text": "Editor is helix", "supersedes": old}, "NotFound")
+}
+
+func TestTheHookFindsAMemoryByItsCues(t *testing.T) {
+	t.Parallel()
+	address := startServer(t)
+	a := connectHTTP(t, serveTools(t, address), nil)
+	old := decode[obj](t, a.call("remember", obj{"text": "Has a dog", "user": "ada", "cues": "walks", "basic": true}))["id"]
+	wantCommand(t, 0, `"basic"`, "", "memory", "list", "-o", "json", "--address", address)
+	a.call("remember", obj{"text": "Has a cat", "supersedes": old, "cues": "pets, houseplants, furniture"})
+	listed := wantCommand(t, 0, "Has a cat", "", "memory", "list", "--user", "ada", "-o", "json", "--address", address)
+	if strings.Contains(listed, "basic") || strings.Contains(listed, "walks") {
+		t.Errorf("the successor has inherited cues: %s", listed)
+	}
+	block := wantCommand(t, 0, "Has a cat", `{"prompt": "Which houseplants should I buy?"}`, "mcp", "hook", "--address", address)
+	if strings.Contains(block, "furniture") {
+		t.Errorf("the block has the cues: %s", block)
+	}
 }
 
 func TestTheCallsOfExtractionAreNoTurns(t *testing.T) {
