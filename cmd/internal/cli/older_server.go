@@ -50,6 +50,8 @@ var otherNewFields = []filter{
 	{field: "order_by", flag: "table spans", since: release4.in("ListSpansRequest")},
 	{field: "per_call", flag: "per-call", since: release4},
 	{field: "profile", flag: "profile", since: release6.in("RecallRequest")},
+	{field: "earlier_messages", flag: "earlier-message", since: release9},
+	{field: "omit_uuid_keys", flag: "omit-uuid-keys", since: release9},
 	{field: "user", flag: "user", since: release6.in("PutMemoryRequest")},
 	{field: "instructions_prompt", flag: "instructions", since: release6},
 	{field: "without_labels", flag: "environment, --release or --tag with an empty value", since: release4},

@@ -269,10 +269,13 @@ relevant, the output is empty, except with --profile. TEXT - reads standard inpu
 				"also return an experiment's turns in the trace with this id, or of the call with this call_id; may be repeated")
 			f.Int32Var(&req.MaxChars, "max-chars", 0, "size of the block, 200 to 200000; 0 means 4000")
 			f.Int32Var(&req.Limit, "limit", 0, "items, up to 100; 0 means 10, or 100 with --fill or --profile")
-			f.BoolVar(&req.Profile, "profile", false, "begin with the user's memories, relevant or not, in up to half of the block")
+			f.BoolVar(&req.Profile, "profile", false, "begin with the user's memories, relevant or not; turns get up to half of the block")
 			f.BoolVar(&req.RecentMessages, "recent-messages", false, "with --profile, add the user's messages of the last day that a rule has yet to extract")
+			f.StringArrayVar(&req.EarlierMessages, "earlier-message", nil, "a message of the user before TEXT, for which memories are ranked too; at most twice")
+			f.BoolVar(&req.OmitUuidKeys, "omit-uuid-keys", false, "leave keys that are UUIDs out of the block")
 			f.BoolVar(&req.Fill, "fill", false, "use the rest of the block for other memories, newest first")
-			f.Float64Var(req.MinRelevance, "min-relevance", 0.15, "leave out items below this relevance, from 0 to 1; with --profile only turns, by default below 0.4")
+			f.Float64Var(req.MinRelevance, "min-relevance", 0.15, "leave out items below this relevance, from 0 to 1; by default 0.4 for a match by cues alone, "+
+				"and for turns with --profile, which keeps all memories")
 			minRelevance = f.Lookup("min-relevance")
 			f.BoolVar(&sources, "sources", false, "show a table with the id and relevance of each item")
 		},
@@ -283,7 +286,7 @@ relevant, the output is empty, except with --profile. TEXT - reads standard inpu
 			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}
-			if req.Profile && !minRelevance.Changed {
+			if !minRelevance.Changed {
 				req.MinRelevance = nil
 			}
 			for i := range req.ExperimentTraceIds {
