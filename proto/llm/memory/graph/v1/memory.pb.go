@@ -36,7 +36,7 @@ type PutMemoryRequest struct {
 	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
 	// One JSON value, as text. It is stored byte for byte.
 	Json string `protobuf:"bytes,4,opt,name=json,proto3" json:"json,omitempty"`
-	// At most 48 entries and 8 KiB. An erasure by subject matches them.
+	// At most 48 entries and 8 KiB, besides `cues` and `basic`, which Recall ranks by. An erasure by subject matches them.
 	Metadata map[string]string `protobuf:"bytes,5,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Up to 64 ids of the nodes, sessions or memories that it was derived from. Each must exist, unless the replaced memory
 	// has it too.
@@ -1136,7 +1136,7 @@ type RecallRequest struct {
 	MaxChars int32 `protobuf:"varint,6,opt,name=max_chars,json=maxChars,proto3" json:"max_chars,omitempty"`
 	// The most items. 0 means 10; at most 100.
 	Limit int32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Leave out items below this relevance, from 0 to 1. The default is 0.15.
+	// Leave out items below this relevance, from 0 to 1. The default is 0.15, or 0.4 for a memory with cues that shares no word with `q`.
 	MinRelevance *float64 `protobuf:"fixed64,8,opt,name=min_relevance,json=minRelevance,proto3,oneof" json:"min_relevance,omitempty"`
 	// Use the rest of max_chars for the scope's other memories, newest first. The default of `limit` is then 100.
 	Fill bool `protobuf:"varint,9,opt,name=fill,proto3" json:"fill,omitempty"`
@@ -1146,9 +1146,9 @@ type RecallRequest struct {
 	IncludeExperiments bool `protobuf:"varint,280,opt,name=include_experiments,json=includeExperiments,proto3" json:"include_experiments,omitempty"`
 	// Also return the turns of an experiment's calls in these traces, at most 16. In a task, the SDKs send that of the task.
 	ExperimentTraceIds []string `protobuf:"bytes,330,rep,name=experiment_trace_ids,json=experimentTraceIds,proto3" json:"experiment_trace_ids,omitempty"`
-	// Begin with the scope's memories, best first and whatever their relevance, in up to half of max_chars. Turns get the rest,
-	// and the default of min_relevance is 0.4 for them. The default of `limit` is 100. Sessions with several users, and the
-	// facts that were extracted from them, are left out. It needs a user or a namespace.
+	// Begin with the scope's memories, best first and without a minimum relevance. They get half of max_chars, and what turns
+	// leave of the rest. For turns, the default of min_relevance is 0.4. The default of `limit` is 100. Sessions with several
+	// users, and the facts that were extracted from them, are left out. It needs a user or a namespace.
 	Profile bool `protobuf:"varint,660,opt,name=profile,proto3" json:"profile,omitempty"`
 	// With `profile`: also the user's newest messages of the last day that an extraction rule has yet to read, whatever their
 	// relevance, in up to 1500 of max_chars. There are none with memories_only, or if the rule has its own instructions.
