@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 
@@ -30,12 +31,30 @@ func Replace(old, next *pb.Prompt, values Values, conversation []*structpb.Struc
 		for j, text := range texts(m) {
 			from := Substitute(text.GetStringValue(), recorded.value)
 			to := Substitute(texts(after[i])[j].GetStringValue(), given.value)
-			if from != to && !replaceLast(changed, field(m, "role"), from, to) {
+			if from == to {
+				continue
+			}
+			found := findLast(changed, field(m, "role"), from)
+			if found == nil {
 				return nil, false
 			}
+			found.Kind = &structpb.Value_StringValue{StringValue: strings.Replace(found.GetStringValue(), from, to, 1)}
 		}
 	}
 	return changed, recorded.err == nil && given.err == nil
+}
+
+// Occurs reports whether a conversation has every text of a version, compiled with the recorded values.
+func Occurs(prompt *pb.Prompt, recorded map[string]json.RawMessage, conversation []*structpb.Struct) bool {
+	c := &compiler{Values: Values{Recorded: recorded}}
+	for _, m := range messagesOf(prompt) {
+		for _, text := range texts(m) {
+			if findLast(conversation, field(m, "role"), Substitute(text.GetStringValue(), c.value)) == nil {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // messagesOf returns a text prompt as one message without a role.
@@ -46,20 +65,19 @@ func messagesOf(prompt *pb.Prompt) []*structpb.Struct {
 	return []*structpb.Struct{Message("", prompt.GetText())}
 }
 
-// replaceLast replaces a text in the last message of a role that has it. Without a role, it searches those of the user
-// and the system.
-func replaceLast(messages []*structpb.Struct, role, from, to string) bool {
+// findLast returns the text that contains a part, in the last message of a role that has one, or nil. Without a role, it
+// searches the messages of the user and the system.
+func findLast(messages []*structpb.Struct, role, part string) *structpb.Value {
 	roles := []string{role}
 	if role == "" {
 		roles = []string{"user", "system", "developer"}
 	}
 	for _, m := range slices.Backward(messages) {
 		for _, text := range texts(m) {
-			if slices.Contains(roles, field(m, "role")) && strings.Contains(text.GetStringValue(), from) {
-				text.Kind = &structpb.Value_StringValue{StringValue: strings.Replace(text.GetStringValue(), from, to, 1)}
-				return true
+			if slices.Contains(roles, field(m, "role")) && strings.Contains(text.GetStringValue(), part) {
+				return text
 			}
 		}
 	}
-	return false
+	return nil
 }

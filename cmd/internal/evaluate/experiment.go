@@ -95,7 +95,7 @@ func (e *experiment) load(ctx context.Context) error {
 	}
 	prefix := ""
 	if e.Prompt != nil {
-		e.prompt, err = graphgrpc.NewPromptServiceClient(e.server.Conn).GetPrompt(ctx, e.Prompt)
+		e.prompt, err = compose.GetResolved(ctx, graphgrpc.NewPromptServiceClient(e.server.Conn), e.Prompt)
 		if err != nil {
 			return err
 		}

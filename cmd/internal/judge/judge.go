@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/compose"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -60,7 +61,7 @@ func Load(ctx context.Context, conn grpc.ClientConnInterface, name string) (*Jud
 
 func loadPrompt(ctx context.Context, prompts graphgrpc.PromptServiceClient, name string) (*pb.Prompt, error) {
 	for _, label := range []string{"production", "latest"} {
-		prompt, err := prompts.GetPrompt(ctx, &pb.PromptRequest{Name: name, Label: &label})
+		prompt, err := compose.GetResolved(ctx, prompts, &pb.PromptRequest{Name: name, Label: &label})
 		if status.Code(err) != codes.NotFound {
 			return prompt, err
 		}

@@ -49,7 +49,7 @@ func (r *Replayer) editedRequest(ctx context.Context, edit Edit) (request, error
 		q.Body["messages"] = json.RawMessage(edit.Messages)
 		return q, nil
 	}
-	old, err := r.readTemplate(ctx, q.page.TemplateId)
+	old, err := r.readTemplate(ctx, q)
 	if err != nil {
 		return q, err
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
@@ -24,29 +26,52 @@ type PromptChange struct {
 	Variables []string
 }
 
-func (c PromptChange) isSet() bool { return c.Name+c.Version != "" || len(c.Variables) > 0 }
+func (c PromptChange) namesVersion() bool { return c.Name+c.Version != "" }
 
-// readTemplate returns nil for an empty id.
-func (r *Replayer) readTemplate(ctx context.Context, id string) (*pb.Prompt, error) {
-	if id == "" {
+func (c PromptChange) isSet() bool { return c.namesVersion() || len(c.Variables) > 0 }
+
+func (r *Replayer) prompts() graphgrpc.PromptServiceClient {
+	return graphgrpc.NewPromptServiceClient(r.Server.Conn)
+}
+
+// readTemplate returns the recorded template of a call, or nil. It has the text of its included prompts only if the call has
+// that text, because they may have changed since. Otherwise it keeps its references, so that its text is not taken for current.
+func (r *Replayer) readTemplate(ctx context.Context, q request) (*pb.Prompt, error) {
+	if q.page.TemplateId == "" {
 		return nil, nil
 	}
-	return graphgrpc.NewPromptServiceClient(r.Server.Conn).GetPrompt(ctx, &pb.PromptRequest{Id: id})
+	old, err := r.prompts().GetPrompt(ctx, &pb.PromptRequest{Id: q.page.TemplateId})
+	if err != nil {
+		return nil, err
+	}
+	resolved, err := compose.Resolve(ctx, r.prompts(), old)
+	if resolved == old || status.Code(err) == codes.FailedPrecondition {
+		return old, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	recorded, err := q.recordedMessages()
+	if compose.Occurs(resolved, compose.Members(q.page.VariablesJson), recorded) {
+		return resolved, err
+	}
+	return old, err
 }
 
 // readPrompts returns the recorded template, which may be nil, and the version that replaces it.
-func (r *Replayer) readPrompts(ctx context.Context, templateID string, change PromptChange) (old, next *pb.Prompt, err error) {
-	old, err = r.readTemplate(ctx, templateID)
+func (r *Replayer) readPrompts(ctx context.Context, q request, change PromptChange) (old, next *pb.Prompt, err error) {
+	old, err = r.readTemplate(ctx, q)
 	switch {
 	case err != nil:
 		return nil, nil, err
 	case old == nil && change.Name == "":
 		return nil, nil, errors.New("the call has no recorded prompt; name one with --prompt")
-	case change.Name+change.Version == "":
-		return old, old, nil
+	case !change.namesVersion():
+		next, err = compose.Resolve(ctx, r.prompts(), old)
+		return old, next, err
 	}
-	prompts := graphgrpc.NewPromptServiceClient(r.Server.Conn)
-	next, err = prompts.GetPrompt(ctx, cli.PromptRequest(cmp.Or(change.Name, old.GetName()), cmp.Or(change.Version, "production")))
+	req := cli.PromptRequest(cmp.Or(change.Name, old.GetName()), cmp.Or(change.Version, "production"))
+	next, err = compose.GetResolved(ctx, r.prompts(), req)
 	return old, next, err
 }
 
@@ -56,7 +81,7 @@ func (r *Replayer) changePrompt(ctx context.Context, q request, change PromptCha
 	if err != nil {
 		return err
 	}
-	old, next, err := r.readPrompts(ctx, q.page.TemplateId, change)
+	old, next, err := r.readPrompts(ctx, q, change)
 	if err != nil {
 		return err
 	}
@@ -72,7 +97,7 @@ func (r *Replayer) changePrompt(ctx context.Context, q request, change PromptCha
 	if !inPlace {
 		r.warn("%s; see them with --dry-run -o json", replacesMessages)
 	}
-	if next != old {
+	if change.namesVersion() {
 		q.Body["model"] = cmp.Or(r.Flags.Model, compose.Model(next), q.model())
 		compose.Configure(q.Body, next)
 	}
@@ -85,16 +110,22 @@ func (r *Replayer) changePrompt(ctx context.Context, q request, change PromptCha
 
 const replacesMessages = "the prompt replaces whole messages, with any text that the application added"
 
+func (q request) recordedMessages() ([]*structpb.Struct, error) {
+	var recorded struct{ Messages []*structpb.Struct }
+	err := json.Unmarshal([]byte(q.page.ChatRequest.Json), &recorded)
+	return recorded.Messages, err
+}
+
 // replacePrompt exchanges the texts of the old version, which may be nil, in place. Failing that, it replaces whole messages.
 func (q request) replacePrompt(old, next *pb.Prompt, given map[string]string) (inPlace bool, err error) {
-	var recorded struct{ Messages []*structpb.Struct }
-	if err := json.Unmarshal([]byte(q.page.ChatRequest.Json), &recorded); err != nil {
+	recorded, err := q.recordedMessages()
+	if err != nil {
 		return false, err
 	}
 	values := compose.Values{Recorded: compose.Members(q.page.VariablesJson), Given: given}
-	messages, inPlace := compose.Replace(old, next, values, recorded.Messages)
+	messages, inPlace := compose.Replace(old, next, values, recorded)
 	if !inPlace {
-		messages, err = compose.Messages(next, values, recorded.Messages)
+		messages, err = compose.Messages(next, values, recorded)
 	}
 	q.Body["messages"] = messages
 	return inPlace, err

@@ -184,7 +184,7 @@ var layers = []layer{
 	{dir: "rpc/internal/feature/score", dirs: feature("rpc/internal/feature/usage", "rpc/internal/feature/provenance", "rpc/internal/datapath/record"), modules: []string{protobuf, uuid}},
 	{dir: "rpc/internal/feature/quarantine", dirs: feature("rpc/internal/feature/provenance"), modules: []string{protobuf, uuid}},
 	{
-		dir: "rpc/internal/feature/dataset", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/feature/score", "rpc/internal/feature/usage"),
+		dir: "rpc/internal/feature/dataset", dirs: feature("rpc/internal/feature/prompt", "rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/feature/score", "rpc/internal/feature/usage"),
 		modules: []string{protobuf, otelProto},
 	},
 	{dir: "rpc/internal/feature/prompt", dirs: feature(), modules: []string{protobuf, uuid}},
@@ -242,7 +242,7 @@ var layers = []layer{
 	},
 	// So is Langfuse's API. Its translation of events into spans is shared with the importer.
 	{
-		dir: "rpc/internal/protocol/langfuse", dirs: []string{"rpc/internal/protocol/langfuse", "rpc/internal/protocol/gateway", "rpc/internal/infra/mask", "rpc/internal/infra/message", "rpc/internal/datapath/stored", "graph", "proto"},
+		dir: "rpc/internal/protocol/langfuse", dirs: []string{"rpc/internal/protocol/langfuse", "rpc/internal/feature/prompt", "rpc/internal/protocol/gateway", "rpc/internal/infra/mask", "rpc/internal/infra/message", "rpc/internal/datapath/stored", "graph", "proto"},
 		modules: []string{protobuf, grpcModule, googleRPC, uuid, otelProto},
 	},
 	// So is the MCP server.

@@ -6,6 +6,7 @@ package dataset
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"regexp"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/prompt"
 )
 
 // variablePattern is the syntax that the SDKs compile.
@@ -55,8 +57,12 @@ func (r *reader) variablesOf(response *pb.Node, input []json.RawMessage) string 
 		m.values[name] = value
 	}
 	isChat := template.GetRecording().GetPromptVersion().GetChat()
-	if isChat || len(template.GetTemplate().GetVariables()) > 0 {
-		m.matchInput(template.GetTemplate().GetTemplateText(), isChat, input)
+	text := template.GetTemplate().GetTemplateText()
+	switch {
+	case prompt.ReferencePattern.MatchString(text):
+		r.matchIncluding(m, text, isChat, input)
+	case isChat || len(template.GetTemplate().GetVariables()) > 0:
+		m.matchInput(text, isChat, input)
 	}
 	if len(m.values) == 0 {
 		return ""
@@ -64,16 +70,32 @@ func (r *reader) variablesOf(response *pb.Node, input []json.RawMessage) string 
 	return r.encode(m.values)
 }
 
+// matchIncluding matches a template that includes other prompts. These may have changed since the call, so a reference
+// first stands for any text. Their present text then adds their own variables, if the call has it.
+func (r *reader) matchIncluding(m *matcher, text string, isChat bool, input []json.RawMessage) {
+	const anyText = "@@@"
+	m.matchInput(prompt.ReferencePattern.ReplaceAllLiteralString(text, "{{"+anyText+"}}"), isChat, input)
+	delete(m.values, anyText)
+	p := &pb.Prompt{Text: text}
+	if isChat {
+		p.Type = "chat"
+	}
+	err := prompt.Resolve(p, prompt.StoredIn(r.Graph))
+	if !errors.Is(err, graph.Precondition) && r.ok(err) {
+		m.matchInput(p.Text, isChat, input)
+	}
+}
+
 // templateOf returns the template of a call, or nil, and the values that were recorded with it.
 func (r *reader) templateOf(response *pb.Node) (template *pb.Node, stated map[string]string) {
 	call := stored.Call(response)
 	named, err := stored.PromptVersion(r.Graph, call.GetPromptName(), call.GetPromptVersion())
-	prompt := r.node(response.GetResponse().GetPromptId(), stored.PromptType)
+	turn := r.node(response.GetResponse().GetPromptId(), stored.PromptType)
 	template = named.Node
-	if !r.ok(err) || prompt.Node == nil {
+	if !r.ok(err) || turn.Node == nil {
 		return template, nil
 	}
-	for rec, err := range r.Graph.Edges(graph.EdgeWalk{Node: prompt.Record.Position, Type: pb.EdgeType_EDGE_TYPE_INSTANTIATES}) {
+	for rec, err := range r.Graph.Edges(graph.EdgeWalk{Node: turn.Record.Position, Type: pb.EdgeType_EDGE_TYPE_INSTANTIATES}) {
 		if r.ok(err) && (named.Node == nil || rec.To == named.Record.Position) {
 			edge, err := rec.Edge()
 			r.ok(err)

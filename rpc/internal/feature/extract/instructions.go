@@ -27,13 +27,15 @@ func (r *run) loadInstructions(ctx context.Context) error {
 	if r.promptName == "" || r.ownInstructions != "" {
 		return nil
 	}
-	p, err := r.GetPrompt(ctx, &pb.PromptRequest{Name: r.promptName})
+	p, err := r.GetPrompt(ctx, &pb.PromptRequest{Name: r.promptName, Resolve: true})
 	var problem string
 	switch {
 	case errors.Is(err, graph.NotFound):
 		problem = "has no version with the label production"
 	case errors.Is(err, graph.Invalid):
 		problem = "is not a valid name"
+	case errors.Is(err, graph.Precondition):
+		problem = fmt.Sprintf("cannot be used: %v", err)
 	case err != nil:
 		return fmt.Errorf("reading the instructions prompt %q: %w", r.promptName, err)
 	case p.Type != "text" || len(p.Variables) > 0:

@@ -20,10 +20,19 @@ func (s *Service) GetPrompt(ctx context.Context, req *pb.PromptRequest) (*pb.Pro
 		return nil, err
 	}
 	defer st.Close()
-	if req.Id != "" {
-		return getByID(st.Graph, req)
+	p, err := get(st.Graph, req)
+	if err != nil || !req.Resolve {
+		return p, err
 	}
-	h, err := readHead(st.Graph, req.Name)
+	return p, Resolve(p, StoredIn(st.Graph))
+}
+
+// get returns a version as it is stored.
+func get(v stored.View, req *pb.PromptRequest) (*pb.Prompt, error) {
+	if req.Id != "" {
+		return getByID(v, req)
+	}
+	h, err := readHead(v, req.Name)
 	if err := cmp.Or(checkName("name", req.Name), err); err != nil {
 		return nil, err
 	}

@@ -89,6 +89,9 @@ func (s *Service) DeletePrompt(ctx context.Context, req *pb.PromptRequest) (*emp
 	if req.Id != "" {
 		return nil, graph.Invalidf("id", "is not accepted here: give a name, or delete a plain template with DeleteNode")
 	}
+	if req.Resolve {
+		return nil, graph.Invalidf("resolve", "is accepted only by GetPrompt")
+	}
 	_, err := s.write(ctx, req, func(e *edit) error {
 		if req.Version == nil && req.Label == nil {
 			return e.deleteAll()

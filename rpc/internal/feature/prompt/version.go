@@ -114,16 +114,25 @@ func parse(n *pb.Node) (messages []*structpb.Struct, config *structpb.Value, err
 	if err != nil {
 		return nil, nil, err
 	}
-	decoder := protojson.UnmarshalOptions{RecursionLimit: maxJSONDepth}
 	if v.GetConfig() != "" {
+		decoder := protojson.UnmarshalOptions{RecursionLimit: maxJSONDepth}
 		config = &structpb.Value{}
 		if err := decoder.Unmarshal([]byte(v.Config), config); err != nil {
 			return nil, nil, graph.Invalidf("config", "must be JSON of at most %d levels: %.200v", maxJSONDepth, err)
 		}
 	}
+	if v.GetChat() {
+		messages, err = parseMessages(text)
+	}
+	return messages, config, err
+}
+
+// parseMessages checks and decodes the text of a chat prompt.
+func parseMessages(text string) (messages []*structpb.Struct, err error) {
 	var list structpb.ListValue
-	if v.GetChat() && decoder.Unmarshal([]byte(text), &list) != nil {
-		return nil, nil, graph.Invalidf("messages", "must be a JSON array of at most %d levels", maxJSONDepth)
+	decoder := protojson.UnmarshalOptions{RecursionLimit: maxJSONDepth}
+	if decoder.Unmarshal([]byte(text), &list) != nil {
+		return nil, graph.Invalidf("messages", "must be a JSON array of at most %d levels", maxJSONDepth)
 	}
 	for i, m := range list.Values {
 		fields, required := m.GetStructValue().GetFields(), "role"
@@ -131,11 +140,11 @@ func parse(n *pb.Node) (messages []*structpb.Struct, config *structpb.Value, err
 			required = "name"
 		}
 		if fields[required].GetStringValue() == "" {
-			return nil, nil, graph.Invalidf(fmt.Sprintf("messages[%d].%s", i, required), "is required")
+			return nil, graph.Invalidf(fmt.Sprintf("messages[%d].%s", i, required), "is required")
 		}
 		messages = append(messages, m.GetStructValue())
 	}
-	return messages, config, checkSize("messages", len(messages), maxMessages, "entries")
+	return messages, checkSize("messages", len(messages), maxMessages, "entries")
 }
 
 // Variables returns the names of the variables in a text, in the order of their first use.

@@ -117,12 +117,12 @@ func (c *console) planTry(v *visit) (*plan, error) {
 	task := &ReplayTask{Config: strings.TrimSpace(v.Typed("config", form.Prompt.GetConfigJson())), Question: v.field("question")}
 	switch {
 	case form.Prompt != nil:
-		p.invalid = form.editPrompt(v, task)
+		p.invalid = form.editPrompt(v, task, c.includedPrompts(v))
 	case len(call.Messages) > maxTriedMessages || len(call.ChatRequest.Json) > maxWorkFormBytes:
 		return nil, badRequest("The editor takes at most %s messages and 1 MiB. Replay this call with: %s",
 			count(maxTriedMessages), form.command(v, p.Model, nil))
 	default:
-		p.invalid = form.editMessages(v, task)
+		p.invalid = form.editMessages(v, task, c.includedPrompts(v))
 	}
 	if err := json.Unmarshal([]byte(cmp.Or(task.Config, "{}")), new(any)); err != nil {
 		p.invalid = badRequest("The config is not valid JSON: %v.", err)
@@ -150,16 +150,37 @@ func (f *tryForm) command(v *visit, model string, variables map[string]string) s
 	return v.Command(words...)
 }
 
+func (m editedMessage) isSystem() bool { return m.Role == "system" || m.Role == "developer" }
+
 // instructionsOf returns the leading system messages, or else the first message.
 func instructionsOf(messages []editedMessage) []editedMessage {
-	end := slices.IndexFunc(messages, func(m editedMessage) bool { return m.Role != "system" && m.Role != "developer" })
+	end := slices.IndexFunc(messages, func(m editedMessage) bool { return !m.isSystem() })
 	if end < 0 {
 		return messages
 	}
 	return messages[:max(end, 1)]
 }
 
-func (f *tryForm) editMessages(v *visit, task *ReplayTask) (err error) {
+// includedPrompts returns the source of the prompts that an edited text includes.
+func (c *console) includedPrompts(v *visit) prompt.Source {
+	return func(req *pb.PromptRequest) (*pb.Prompt, error) {
+		p, err := c.prompts().GetPrompt(v.ctx, req)
+		if hasStatus(err, http.StatusNotFound) {
+			return nil, nil
+		}
+		return p, err
+	}
+}
+
+// resolveDraft replaces the references in what Try sends. The editor keeps them, and so does a saved version.
+func resolveDraft(draft *pb.Prompt, included prompt.Source) error {
+	if err := prompt.Resolve(draft, included); err != nil {
+		return badRequest("Nothing can be sent: %s.", problem(err))
+	}
+	return nil
+}
+
+func (f *tryForm) editMessages(v *visit, task *ReplayTask, included prompt.Source) (err error) {
 	var request struct{ Messages json.RawMessage }
 	if err := json.Unmarshal([]byte(f.Call.ChatRequest.Json), &request); err != nil {
 		return err
@@ -171,12 +192,23 @@ func (f *tryForm) editMessages(v *visit, task *ReplayTask) (err error) {
 	question := lastQuestionIndex(rest)
 	f.History = rest[:question]
 	f.Turn = rest[question:]
-	task.Messages, err = encodeMessages(all)
+	sent := slices.Clone(all)
+	for i, m := range f.Instructions {
+		if !m.isSystem() { // a reference in a user's message is only text
+			continue
+		}
+		draft := &pb.Prompt{Name: m.Role, Text: m.Content}
+		if err := resolveDraft(draft, included); err != nil {
+			return err
+		}
+		sent[i].Content = draft.Text
+	}
+	task.Messages, err = encodeMessages(sent)
 	return err
 }
 
-func (f *tryForm) editPrompt(v *visit, task *ReplayTask) (err error) {
-	draft := &pb.Prompt{Text: v.Typed("text", f.Prompt.Text), ConfigJson: task.Config}
+func (f *tryForm) editPrompt(v *visit, task *ReplayTask, included prompt.Source) (err error) {
+	draft := &pb.Prompt{Name: f.Prompt.Name, Type: f.Prompt.Type, Text: v.Typed("text", f.Prompt.Text), ConfigJson: task.Config}
 	if f.Prompt.Type == "chat" {
 		f.Turn = v.EditedMessages(f.Prompt.Text)
 		draft.Text, err = encodeMessages(f.Turn)
@@ -184,6 +216,7 @@ func (f *tryForm) editPrompt(v *visit, task *ReplayTask) (err error) {
 			err = badRequest("Each message must be a JSON object.")
 		}
 	}
+	err = cmp.Or(err, resolveDraft(draft, included))
 	for _, name := range prompt.Variables(cmp.Or(draft.Text, f.Prompt.Text)) {
 		f.Variables = append(f.Variables, triedVariable{Name: name})
 	}

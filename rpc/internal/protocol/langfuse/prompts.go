@@ -2,13 +2,11 @@ package langfuse
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/prompt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
@@ -123,8 +122,16 @@ func selectPrompt(name string, parameters url.Values) (*pb.PromptRequest, error)
 }
 
 func (a *API) getPrompt(r *request) (any, error) {
-	resolver := promptResolver{ctx: r.ctx, client: a.prompts(), off: r.query.Get("resolve") == "false"}
-	p, err := resolver.get(cmp.Or(r.path("name"), r.query.Get("name")), r.query)
+	req, err := selectPrompt(cmp.Or(r.path("name"), r.query.Get("name")), r.query)
+	if err != nil {
+		return nil, err
+	}
+	// It passes on NOT_FOUND, so that this route answers 404 for a missing included prompt too.
+	get := func(req *pb.PromptRequest) (*pb.Prompt, error) { return a.prompts().GetPrompt(r.ctx, req) }
+	p, err := get(req)
+	if err == nil && r.query.Get("resolve") != "false" {
+		err = prompt.Resolve(p, get)
+	}
 	return r.promptObject(p), err
 }
 
@@ -145,57 +152,6 @@ func (a *API) addPromptID(r *request, o object) error {
 	}
 	o["promptId"] = p.GetId()
 	return err
-}
-
-// Limits of a prompt with the prompts that it includes.
-const (
-	maxPromptReferences = 50
-	maxResolvedBytes    = 4 << 20
-)
-
-var promptReference = regexp.MustCompile(`@@@langfusePrompt:name=([^|\n]{1,256})\|(version|label)=([\w.-]{1,64})@@@`)
-
-// A promptResolver replaces references to other prompts with their text.
-type promptResolver struct {
-	ctx               context.Context
-	client            graphgrpc.PromptServiceClient
-	off               bool
-	references, bytes int
-}
-
-func (r *promptResolver) get(name string, parameters url.Values) (*pb.Prompt, error) {
-	req, err := selectPrompt(name, parameters)
-	if err != nil {
-		return nil, err
-	}
-	p, err := r.client.GetPrompt(r.ctx, req)
-	if err != nil || r.off {
-		return p, err
-	}
-	r.bytes += len(p.Text)
-	p.Text = promptReference.ReplaceAllStringFunc(p.Text, func(reference string) (text string) {
-		if err == nil {
-			text, err = r.include(promptReference.FindStringSubmatch(reference))
-		}
-		if p.Type == "chat" { // the reference is inside a JSON string
-			quoted, _ := json.Marshal(text)
-			return string(quoted[1 : len(quoted)-1])
-		}
-		return text
-	})
-	return p, err
-}
-
-func (r *promptResolver) include(match []string) (string, error) {
-	r.references++
-	if r.references > maxPromptReferences || r.bytes > maxResolvedBytes {
-		return "", graph.Invalidf("prompt", "includes itself, or more than %d prompts or 4 MiB", maxPromptReferences)
-	}
-	p, err := r.get(match[1], url.Values{match[2]: {match[3]}})
-	if err == nil && p.Type != "text" {
-		err = graph.Invalidf("prompt", "includes %q, which is not a text prompt", p.Name)
-	}
-	return p.GetText(), err
 }
 
 func (a *API) labelPrompt(r *request) (any, error) {

@@ -1,0 +1,35 @@
+package compose
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+)
+
+// referencePattern matches a reference to another prompt, as the server does.
+var referencePattern = regexp.MustCompile(`@@@langfusePrompt:name=[^|\n]{1,256}\|(version|label)=[\w.-]{1,64}@@@`)
+
+// GetResolved reads a prompt as a model needs it, with the text of the prompts that it includes.
+func GetResolved(ctx context.Context, prompts graphgrpc.PromptServiceClient, req *pb.PromptRequest) (*pb.Prompt, error) {
+	p, err := prompts.GetPrompt(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return Resolve(ctx, prompts, p)
+}
+
+// Resolve returns a stored prompt with the text of the prompts that it includes. If it includes none, or is nil, the
+// server is not asked, so that older servers still work.
+func Resolve(ctx context.Context, prompts graphgrpc.PromptServiceClient, p *pb.Prompt) (*pb.Prompt, error) {
+	if !referencePattern.MatchString(p.GetText()) {
+		return p, nil
+	}
+	resolved, err := prompts.GetPrompt(ctx, &pb.PromptRequest{Id: p.Id, Resolve: true})
+	if err == nil && resolved.Text == p.Text { // over gRPC, an older server ignores the field
+		return nil, fmt.Errorf("the prompt %q includes another prompt, which needs a server of release 0.9.0 or later", p.Name)
+	}
+	return resolved, err
+}
