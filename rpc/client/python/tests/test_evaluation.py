@@ -1,6 +1,7 @@
 """Prompts, scores and experiments."""
 
 import asyncio
+import os
 import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -90,6 +91,57 @@ def test_an_async_client_refreshes_in_the_background(graph: Client, url: str, ke
             assert (await app.get_prompt(key)).content == "two"
 
     asyncio.run(main())
+
+
+def include(name: str) -> str:
+    return f"@@@langfusePrompt:name={name}|label=production@@@"
+
+
+def test_a_prompt_follows_the_prompts_that_it_includes(
+    graph: Client, url: str, key: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    policy = f"{key}/règle"
+    graph.create_prompt(policy, 'Say "no" to {{who}}.', labels="production")
+    graph.create_prompt(key, [{"role": "system", "content": f"Help. {include(policy)}"}], labels="production")
+    with Client(url, timeout=120) as app:
+        assert app.get_prompt(key).compile(who="Ada") == [{"role": "system", "content": 'Help. Say "no" to Ada.'}]
+        app.create_prompt(policy, "Agree.", labels="production")
+        assert app.get_prompt(key).compile()[0]["content"] == "Help. Agree."
+        graph.label_prompt(policy, 1, "production")
+        refreshed(app, key)
+        assert app.get_prompt(key).variables == ["who"]
+        graph.delete_prompt(policy)
+        assert app.get_prompt(key, cache_ttl=0).variables == ["who"]
+    assert policy in caplog.text
+    caplog.clear()
+    with pytest.raises(memory_graph.FailedPrecondition, match=policy):
+        graph.get_prompt(key)
+    assert graph.get_prompt(key, fallback="Help.").is_fallback
+    assert policy in caplog.text
+
+
+def test_an_async_client_gets_included_prompts(graph: Client, url: str, key: str) -> None:
+    async def main() -> None:
+        async with AsyncClient(url, timeout=120) as app:
+            assert (await app.get_prompt(key)).content == "Help. Agree."
+
+    graph.create_prompt(f"{key}/policy", "Agree.", labels="production")
+    graph.create_prompt(key, "Help. " + include(f"{key}/policy"), labels="production")
+    asyncio.run(main())
+
+
+@pytest.mark.skipif("MEMORY_GRAPH_RELEASED_BINARY" not in os.environ, reason="needs the last release's binary")
+def test_a_server_that_refuses_resolve_leaves_the_reference_with_a_warning(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("MEMORY_GRAPH_BINARY", os.environ["MEMORY_GRAPH_RELEASED_BINARY"])
+    with servers.memory_graph(*servers.DEV) as address, Client(address, timeout=120) as released:
+        released.create_prompt("policy", "Agree.", labels="production")
+        released.create_prompt("help", include("policy"), labels="production")
+        assert released.get_prompt("policy").content == "Agree."
+        assert "keeps its references" not in caplog.text
+        assert released.get_prompt("help").content == include("policy")
+    assert "'help' keeps its references" in caplog.text
 
 
 def test_creations_on_three_nodes_get_different_versions(tmp_path: Path) -> None:

@@ -61,6 +61,35 @@ test("the cache follows labels and outlasts the server", { timeout: 60_000 }, as
   await assert.rejects(text(), { status: "NOT_FOUND" });
 });
 
+const include = (name) => `@@@langfusePrompt:name=${name}|label=production@@@`;
+
+test("a prompt follows the prompts that it includes", async (t) => {
+  const warn = t.mock.method(console, "warn", () => {});
+  const app = new Client(url, { apiKey });
+  const content = async (options) => (await app.getPrompt("help", options)).compileMessages({ who: "Ada" })[0].content;
+  await graph.createPrompt({ name: "policy", text: 'Say "no" to {{who}}.', labels });
+  await graph.createPrompt({ name: "help", messages: [{ role: "system", content: `Help. ${include("policy")}` }], labels });
+  assert.equal(await content(), 'Help. Say "no" to Ada.');
+  await app.createPrompt({ name: "policy", text: "Agree.", labels });
+  assert.equal(await content(), "Help. Agree.");
+  await graph.delete("/v1/prompts/{name}", { path: { name: "policy" } });
+  assert.equal(await content({ cacheTtlMs: 0 }), "Help. Agree.");
+  await assert.rejects(graph.getPrompt("help"), { status: "FAILED_PRECONDITION" });
+  assert.ok((await graph.getPrompt("help", { fallback: "Help." })).isFallback);
+  assert.deepEqual(warn.mock.calls.map((call) => call.arguments[0].includes('includes "policy"')), [true, true]);
+});
+
+test("only a reference leads to resolve, and a refusal of that leaves the text with a warning", async (t) => {
+  const warn = t.mock.method(console, "warn", () => {});
+  const refusal = { status: "INVALID_ARGUMENT", reason: "INVALID_ARGUMENT", field: "resolve", message: "is not a known parameter" };
+  const older = async (to, init) => (String(to).includes("resolve=") ? globalThis.Response.json(refusal, { status: 400 }) : fetch(to, init));
+  const app = new Client(url, { apiKey, fetch: older });
+  await graph.createPrompt({ name: "inner", text: "Agree.", labels });
+  await graph.createPrompt({ name: "outer", text: include("inner"), labels });
+  assert.deepEqual([(await app.getPrompt("inner")).content, warn.mock.callCount()], ["Agree.", 0]);
+  assert.deepEqual([(await app.getPrompt("outer")).content, warn.mock.callCount()], [include("inner"), 1]);
+});
+
 test("an experiment keeps every result", async (t) => {
   t.mock.method(console, "warn", () => {});
   await graph.post("/v1/datasets", { body: { name: "cases" } });

@@ -150,7 +150,7 @@ class Client(_Base, BlockingCalls):
         fallback: Content | None = None,
         consistency: Consistency | None = None,
     ) -> Prompt:
-        """Return a prompt, by default the version with the label `production`.
+        """Return a prompt, by default the version with the label `production`, with the text of those that it includes.
 
         After `cache_ttl` seconds the cached version is still returned, and refreshed in the background; with 0 every
         call asks the server first. `fallback` is used if the prompt is neither cached nor available.
@@ -160,7 +160,11 @@ class Client(_Base, BlockingCalls):
 
         def fetch() -> None:
             with lookup.fetching():
-                lookup.store(self._send(lookup.request, PromptVersion))
+                reply = self._send(lookup.request, PromptVersion)
+                if request := lookup.request_to_resolve(reply):
+                    with lookup.unless_resolve_refused():
+                        reply = self._send(request, PromptVersion)
+                lookup.store(reply)
 
         def refresh() -> None:
             with suppress(RuntimeError):  # the client was closed meanwhile
@@ -276,7 +280,11 @@ class AsyncClient(_Base, AwaitingCalls):
 
         async def fetch() -> None:
             with lookup.fetching():
-                lookup.store(await self._send(lookup.request, PromptVersion))
+                reply = await self._send(lookup.request, PromptVersion)
+                if request := lookup.request_to_resolve(reply):
+                    with lookup.unless_resolve_refused():
+                        reply = await self._send(request, PromptVersion)
+                lookup.store(reply)
 
         if lookup.waits:
             await fetch()

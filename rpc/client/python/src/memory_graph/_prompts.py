@@ -19,6 +19,7 @@ Consistency = Literal["linearizable", "bounded", "local"]
 MAX_CACHED = 1000
 FETCH_SECONDS = 2.0  # if a cached version or a fallback can be served instead
 _VARIABLE = re.compile(r"\{\{ *([^{}\s]{1,64}) *\}\}")
+_REFERENCE = re.compile(r"@@@langfusePrompt:name=[^|\n]{1,256}\|(version|label)=[\w.-]{1,64}@@@", re.ASCII)
 _log = logging.getLogger("memory_graph")
 
 
@@ -100,6 +101,7 @@ class _Entry:
     # When the last fetch ended. None makes the next reader wait for a fetch.
     checked: float | None = None
     refreshing_until: float = 0.0
+    includes_others: bool = False
 
 
 class Cache:
@@ -116,9 +118,9 @@ class Cache:
         return self._entries.setdefault(key, _Entry())
 
     def invalidate(self, name: str) -> None:
-        """Replace the entries of a name, so that a fetch that began before a write cannot store its reply."""
+        """Replace the entries that may have this prompt's text, so that an earlier fetch cannot store its reply."""
         for key, entry in self._entries.copy().items():
-            if key.name == name:
+            if key.name == name or entry.includes_others:
                 self._entries[key] = _Entry(entry.prompt)
 
 
@@ -130,6 +132,7 @@ class Lookup:
         entry = cache.entry(query)
         now = time.monotonic()
         self._entry, self._name, self._prompt = entry, name, entry.prompt
+        self._start = now
         self._fallback = None if fallback is None else Prompt(name, 0, fallback)
         params = {"name": name, "version": query.version, "label": query.label}
         self.request = Request("GET", "/v1/prompt", params=params, consistency=query.consistency)
@@ -140,6 +143,25 @@ class Lookup:
         self.refreshes = not self.waits and now >= max((entry.checked or 0) + ttl, entry.refreshing_until)
         if self.refreshes:
             entry.refreshing_until = now + FETCH_SECONDS
+
+    def request_to_resolve(self, reply: types.PromptVersion) -> Request | None:
+        """If a prompt includes others, return the request for its whole text, in the time left."""
+        if not _REFERENCE.search(reply["text"]):
+            return None
+        self._entry.includes_others = True
+        params = {**(self.request.params or {}), "resolve": True}
+        seconds = max(self._start + self.request.max_timeout - time.monotonic(), 0.01)
+        return replace(self.request, params=params, max_timeout=seconds)
+
+    @contextmanager
+    def unless_resolve_refused(self) -> Iterator[None]:
+        """Suppress the refusal of a server that does not know the field."""
+        try:
+            yield
+        except InvalidArgument as error:
+            if error.field != "resolve":
+                raise
+            _log.warning("the prompt %r keeps its references to other prompts: they need a 0.9.0 server", self._name)
 
     def store(self, reply: types.PromptVersion) -> None:
         content = json.loads(reply["text"]) if reply["type"] == "chat" else reply["text"]
