@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 
@@ -140,6 +141,10 @@ func (d *delivery) refuse(c *chunk, refusal error) {
 		if status.Code(refusal) == codes.AlreadyExists && c.nodesOf[i].line == 0 && mayDiffer {
 			d.sum.unchanged++
 			continue
+		}
+		if head := n.GetRecording().GetPromptHead(); head != nil && status.Code(refusal) == codes.AlreadyExists {
+			message = fmt.Sprintf("the prompt %q already exists and differs from the imported one, so its labels did not move, "+
+				"and its version numbers keep their texts; to add a version, post it to /v1/prompts", head.Name)
 		}
 		d.refused(c.nodesOf[i], message)
 		if status.Code(refusal) != codes.AlreadyExists {

@@ -88,6 +88,20 @@ func (h head) version(number int32) (*pb.Node, error) {
 	return n.Node, err
 }
 
+// describeTemplate describes any template with the prompt's name. An import may have brought a second version with the same
+// number. Only the one that the number selects has its labels.
+func (h head) describeTemplate(n *pb.Node) (*pb.Prompt, error) {
+	p := describe(n, h.PromptHead)
+	if len(p.Labels) == 0 {
+		return p, nil
+	}
+	selected, err := stored.PromptVersion(h.view, h.Name, fmt.Sprint(p.Version))
+	if selected.GetId() != n.Id {
+		p.Labels = nil
+	}
+	return p, err
+}
+
 // notFound says that the prompt does not exist, or lacks a part.
 func (h head) notFound(part string) error {
 	message := fmt.Sprintf("Prompt not found: %q", h.Name)

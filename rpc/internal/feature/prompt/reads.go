@@ -56,7 +56,10 @@ func getByID(v stored.View, req *pb.PromptRequest) (*pb.Prompt, error) {
 		return nil, cmp.Or(err, stored.NotFound("template", "Template", req.Id))
 	}
 	h, err := readHead(v, n.GetTemplate().Name)
-	return describe(n.Node, h.PromptHead), err
+	if err != nil {
+		return nil, err
+	}
+	return h.describeTemplate(n.Node)
 }
 
 // ListPromptVersions returns the templates with a name.
@@ -74,7 +77,7 @@ func (s *Service) ListPromptVersions(ctx context.Context, req *pb.ListPromptVers
 		return nil, err
 	}
 	versions, next, err := readPage(ctx, st, req, []graph.Walk{templatesNamed(req.Name)}, func(n stored.Node) (*pb.Prompt, error) {
-		return describe(n.Node, h.PromptHead), nil
+		return h.describeTemplate(n.Node)
 	})
 	reply := &pb.ListPromptVersionsResponse{Versions: versions, NextPageToken: next}
 	if err != nil || req.PageToken != "" {

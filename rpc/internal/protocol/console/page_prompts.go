@@ -130,6 +130,9 @@ func (c *console) findVersion(v *visit, listed []*pb.Prompt, version string) (*p
 	for _, p := range listed {
 		switch {
 		case version == "", version == p.Id, version == p.TemplateVersion && p.Version > 0:
+			if version != p.Id && sharesNumber(p, listed) { // the server decides which one the number means
+				return c.findVersion(v, nil, p.TemplateVersion)
+			}
 			return p, nil
 		case version == p.TemplateVersion:
 			template = cmp.Or(template, p)
@@ -144,6 +147,11 @@ func (c *console) findVersion(v *visit, listed []*pb.Prompt, version string) (*p
 		return template, nil
 	}
 	return found, err
+}
+
+// sharesNumber reports whether an import has brought a second version with the number of p.
+func sharesNumber(p *pb.Prompt, listed []*pb.Prompt) bool {
+	return p.Version > 0 && slices.ContainsFunc(listed, func(other *pb.Prompt) bool { return other != p && other.Version == p.Version })
 }
 
 func (c *console) labelPrompt(v *visit) (string, error) {
