@@ -29,6 +29,11 @@ func (a answer) tokens() int64 {
 	return int64(a.usage.Prompt) + int64(a.usage.Completion)
 }
 
+// isCutOff reports whether an answer is invalid because it has reached the limit of the output or of the context.
+func (a answer) isCutOff(err error) bool {
+	return errors.Is(err, errInvalidOutput) && a.finishReason == "length"
+}
+
 var (
 	factsMember = regexp.MustCompile(`"facts"\s*:\s*\[`)
 	outputStart = regexp.MustCompile(`\{\s*"(?:facts|forget)"\s*:`)
@@ -72,6 +77,8 @@ type fact struct {
 	Text, Quote string
 	Supersedes  memoryID
 	Pinned      bool
+	// Cues is a string and Basic a boolean. A value of another type is ignored, so that the fact stays usable.
+	Cues, Basic any
 }
 
 // A memoryID is the id of a memory in an answer. A value that is not a string becomes an unknown id, so that the other

@@ -215,6 +215,7 @@ func (r *run) propose(t *txn.Txn, s *session, f fact, b *batch, shown []string) 
 	m.Metadata, originals = copyMetadata(s.metadata)
 	m.Metadata[stored.QuoteMetadata] = f.Quote[:cutAt(f.Quote, maxFactBytes)]
 	m.Metadata[stored.ExtractedByMetadata] = r.model.name
+	f.addCues(m.Metadata)
 	changed, err := t.ScreenMemory(m, "")
 	if err == nil {
 		err = graph.CheckMemory(m)
@@ -227,6 +228,18 @@ func (r *run) propose(t *txn.Txn, s *session, f fact, b *batch, shown []string) 
 	p.source = source.prompt
 	p.message = slices.IndexFunc(b.passages, func(other passage) bool { return other.prompt == source.prompt })
 	return p, err
+}
+
+// addCues adds the entries that say when a fact matters to the metadata of its memory.
+func (f fact) addCues(metadata map[string]string) {
+	cues, _ := f.Cues.(string)
+	cues = strings.TrimSpace(graph.WithoutRecalled(cues))
+	if cues != "" {
+		metadata[stored.CuesMetadata] = cues[:cutAt(cues, maxFactBytes)]
+	}
+	if isBasic, _ := f.Basic.(bool); isBasic {
+		metadata[stored.BasicMetadata] = "true"
+	}
 }
 
 // copyMetadata returns the metadata of a session for its memories, so that one filter finds both, and the digests of the

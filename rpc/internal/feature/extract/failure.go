@@ -47,7 +47,7 @@ func isForbidden(err error) bool {
 func describe(err error, answer answer) string {
 	status, isStatus := errors.AsType[*outbound.StatusError](err)
 	switch {
-	case errors.Is(err, errInvalidOutput) && answer.finishReason == "length":
+	case answer.isCutOff(err):
 		return fmt.Sprintf("the model's output was cut off, at %d tokens or at the end of its context", maxOutputTokens)
 	case errors.Is(err, errInvalidOutput):
 		return err.Error()

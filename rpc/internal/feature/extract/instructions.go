@@ -52,13 +52,17 @@ func (r *run) loadInstructions(ctx context.Context) error {
 
 // systemPrompt returns the built-in instructions, followed by the tenant's.
 func (a *attempt) systemPrompt() string {
+	prompt := instructions
+	if !a.omitsCues {
+		prompt += cueInstructions
+	}
 	switch {
 	case a.hasLaterRequests():
-		return instructions + forgetInstructions + laterRequestInstructions + a.ownInstructions
+		prompt += forgetInstructions + laterRequestInstructions
 	case a.config.Forget:
-		return instructions + forgetInstructions + unseenStatementInstructions + a.ownInstructions
+		prompt += forgetInstructions + unseenStatementInstructions
 	}
-	return instructions + a.ownInstructions
+	return prompt + a.ownInstructions
 }
 
 // addedInstructions returns the part of the system prompt that depends on the settings. It is part of a batch's input digest,

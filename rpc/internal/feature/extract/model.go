@@ -26,8 +26,15 @@ Answer with a JSON object whose member "facts" is a list. Each fact has:
 - "text": one short statement in the user's language that is clear without the conversation. Turn relative dates into ` +
 	`dates, using the date of the message.
 - "quote": the words of one message that state the fact, copied exactly.
-- "supersedes": the id of the memory that the fact corrects or makes obsolete, or null.
-- "pinned": true only if every conversation must respect the fact, as with a danger to health; otherwise false.`
+- "supersedes": the id of the memory that the fact corrects or makes obsolete, or null. If several memories become obsolete, ` +
+	`write a different fact for each.
+- "pinned": true only if ignoring the fact could harm the user, as with a danger to health. That is rare: a preference ` +
+	`is never pinned.`
+
+const cueInstructions = `
+- "basic": true if the fact is about the user's diet, health, home, household, work or tools; otherwise false.
+- "cues": 8 to 15 words in the user's language that name the requests for which the fact matters, even if they do not ` +
+	`mention it. For "Works night shifts": "schedule, meetings, sleep, meals, workouts, deliveries, appointments, trips".`
 
 const forgetInstructions = `
 
@@ -43,20 +50,25 @@ const (
 	formatTemplate = `{"type": "json_schema", "json_schema": {"name": "facts", "strict": true, "schema": {
 		"type": "object", "required": [%s], "additionalProperties": false, "properties": {%s}}}}`
 	factsSchema = `"facts": {"type": "array", "items": {
-		"type": "object", "required": ["text", "quote", "supersedes", "pinned"], "additionalProperties": false,
+		"type": "object", "required": ["text", "quote", "supersedes", "pinned"%s], "additionalProperties": false,
 		"properties": {"text": {"type": "string"}, "quote": {"type": "string"},
-			"supersedes": {"type": ["string", "null"]}, "pinned": {"type": "boolean"}}}}`
+			"supersedes": {"type": ["string", "null"]}, "pinned": {"type": "boolean"}%s}}}`
+	cuesSchema   = `, "basic": {"type": "boolean"}, "cues": {"type": "string"}`
 	forgetSchema = `"forget": {"type": "array", "items": {
 		"type": "object", "required": ["quote", "memory_id", "statement"], "additionalProperties": false,
 		"properties": {"quote": {"type": "string"},
 			"memory_id": {"type": ["string", "null"]}, "statement": {"type": ["string", "null"]}}}}`
 )
 
-func responseFormat(forget bool) json.RawMessage {
-	if forget {
-		return fmt.Appendf(nil, formatTemplate, `"facts", "forget"`, factsSchema+","+forgetSchema)
+func responseFormat(forget, cues bool) json.RawMessage {
+	facts := fmt.Sprintf(factsSchema, "", "")
+	if cues {
+		facts = fmt.Sprintf(factsSchema, `, "basic", "cues"`, cuesSchema)
 	}
-	return fmt.Appendf(nil, formatTemplate, `"facts"`, factsSchema)
+	if forget {
+		return fmt.Appendf(nil, formatTemplate, `"facts", "forget"`, facts+","+forgetSchema)
+	}
+	return fmt.Appendf(nil, formatTemplate, `"facts"`, facts)
 }
 
 // inputPrefix begins every input. A gateway in front of the model may report the call to this server as a user's.
@@ -90,7 +102,8 @@ type model struct {
 	client  *chat.Client
 	name    string
 	timeout time.Duration
-	format  json.RawMessage
+	// forget is true if the answer has requests to forget.
+	forget bool
 	// logged has the warnings that were logged.
 	logged sync.Map
 }
@@ -100,19 +113,27 @@ func newModel(c Config) (*model, error) {
 	if err != nil {
 		return nil, fmt.Errorf("extraction URL: %w", err)
 	}
-	return &model{client: client, name: c.Model, timeout: c.Timeout, format: responseFormat(c.Forget)}, nil
+	return &model{client: client, name: c.Model, timeout: c.Timeout, forget: c.Forget}, nil
+}
+
+// A completion is the request of one model call.
+type completion struct {
+	system, input string
+	maxTokens     int
+	wantsCues     bool
+	isRetry       bool
 }
 
 // complete makes one call, at temperature 0. A retry uses the endpoint's default temperature instead: at 0, a model
 // that repeated itself without end would do so again.
-func (m *model) complete(ctx context.Context, system, input string, maxTokens int, retry bool) (answer, error) {
+func (m *model) complete(ctx context.Context, c completion) (answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.timeout)
 	defer cancel()
 	request := map[string]any{
-		"model": m.name, "max_tokens": maxTokens, "response_format": m.format,
-		"messages": []map[string]string{{"role": "system", "content": system}, {"role": "user", "content": input}},
+		"model": m.name, "max_tokens": c.maxTokens, "response_format": responseFormat(m.forget, c.wantsCues),
+		"messages": []map[string]string{{"role": "system", "content": c.system}, {"role": "user", "content": c.input}},
 	}
-	if !retry {
+	if !c.isRetry {
 		request["temperature"] = 0
 	}
 	reply, err := m.client.Complete(ctx, chat.Request{Body: request, Adapt: true})
@@ -124,7 +145,7 @@ func (m *model) probe(ctx context.Context) (tokens int64, failure error) {
 	const probeTokens = 16
 	ctx, cancel := context.WithTimeout(ctx, commitTime*2/3)
 	defer cancel()
-	a, err := m.complete(ctx, instructions, input([]passage{}, nil), probeTokens, false)
+	a, err := m.complete(ctx, completion{system: instructions, input: input([]passage{}, nil), maxTokens: probeTokens})
 	if chat.IsBadRequest(err) { // a reasoning model may refuse so few tokens
 		return a.tokens(), nil
 	}

@@ -32,6 +32,9 @@ import (
 // commitTime is what a step may take besides its model call.
 const commitTime = 30 * time.Second
 
+// maxStepCalls bounds the model calls of a step: the first, one without cues, and one with nearer memories.
+const maxStepCalls = 3
+
 // A run is the work of one request, or of the job, on one session.
 type run struct {
 	// committed is true once the model has answered a batch and its facts are stored.
@@ -97,7 +100,7 @@ func detach(ctx, stop context.Context, timeout time.Duration) (context.Context, 
 
 // step extracts the next batch, and reports whether to go on. If peek is set, it only notes whether there is one.
 func (r *run) step(ctx context.Context, peek bool) (more bool, err error) {
-	ctx, cancel := detach(ctx, r.stop, 2*r.config.Timeout+commitTime)
+	ctx, cancel := detach(ctx, r.stop, maxStepCalls*r.config.Timeout+commitTime)
 	defer cancel()
 	t, err := r.Graph.Begin(ctx, action, nil)
 	if err != nil {
@@ -149,6 +152,8 @@ type attempt struct {
 	correction budget.Charge
 	// probeFailed is true if the endpoint fails without messages too, so that the failure does not count against the batch.
 	probeFailed bool
+	// omitsCues asks for facts without cues, which take fewer tokens and less time.
+	omitsCues bool
 }
 
 // read selects the batch, and finds the answer that a dry run or an interrupted attempt has recorded for it.
@@ -184,6 +189,8 @@ func (a *attempt) read(st *txn.Snapshot, s *session) (err error) {
 
 // ask gets the facts of the batch. If they resemble memories that did not fit into the input, it asks again with those.
 func (a *attempt) ask(ctx context.Context) error {
+	// Before the batch is abandoned, rule out that cues make the call too slow or too large for the endpoint.
+	a.omitsCues = a.Failures >= maxFailures-1
 	ids, err := a.candidates(ctx, a.batch)
 	if err != nil {
 		return err
@@ -206,7 +213,7 @@ func (a *attempt) ask(ctx context.Context) error {
 	return a.call(ctx, memories)
 }
 
-// call claims the batch, calls the model and records the call.
+// call claims the batch, calls the model and records the call. If an answer with cues is cut off, it asks for one without.
 func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	a.shown = nil
 	for _, m := range memories {
@@ -226,7 +233,10 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 		return err
 	}
 	start := a.Clock()
-	answer, err := a.model.complete(ctx, a.systemPrompt(), text, maxOutputTokens, a.Failures > 1) // the claim has counted this call
+	answer, err := a.model.complete(ctx, completion{
+		system: a.systemPrompt(), input: text, maxTokens: maxOutputTokens, wantsCues: !a.omitsCues,
+		isRetry: a.Failures > 1, // the claim has counted this call
+	})
 	unprocessed := chat.IsOutage(err) || chat.IsBadRequest(err)
 	a.logOnce(answer.warnings)
 	hasUnknownCause := err != nil && !unprocessed || isForbidden(err)
@@ -249,6 +259,11 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	}
 	if err := a.record(ctx, recordedInput(a.passages, memories), start, answer, err); err != nil {
 		return err
+	}
+	if answer.isCutOff(err) && !a.omitsCues {
+		a.omitsCues = true
+		a.warn("the model was asked again without cues, because its answer was cut off")
+		return a.call(ctx, memories)
 	}
 	if err != nil {
 		return a.modelError(err, answer)

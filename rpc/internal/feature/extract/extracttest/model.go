@@ -14,6 +14,9 @@ import (
 // TokensPerCall is the usage that a [Model] reports for every answer.
 const TokensPerCall = 100
 
+// CutOff ends the content of an answer that has reached the limit of the output.
+const CutOff = "\x00cut off"
+
 // A Request is a call that a [Model] has received.
 type Request struct {
 	// Body is the whole request. The other fields are read from its user message.
@@ -28,6 +31,8 @@ type Fact struct {
 	Quote      string `json:"quote"`
 	Supersedes any    `json:"supersedes"`
 	Pinned     bool   `json:"pinned"`
+	Cues       any    `json:"cues,omitempty"`
+	Basic      any    `json:"basic,omitempty"`
 }
 
 // Facts returns the answer with some facts.
@@ -105,8 +110,13 @@ func (m *Model) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, content, status)
 		return
 	}
+	finishReason := "stop"
+	content, isCutOff := strings.CutSuffix(content, CutOff)
+	if isCutOff {
+		finishReason = "length"
+	}
 	_ = json.NewEncoder(w).Encode(map[string]any{ // the client may be gone
-		"choices": []any{map[string]any{"finish_reason": "stop", "message": map[string]any{"role": "assistant", "content": content}}},
+		"choices": []any{map[string]any{"finish_reason": finishReason, "message": map[string]any{"role": "assistant", "content": content}}},
 		"usage":   map[string]int{"prompt_tokens": TokensPerCall - 10, "completion_tokens": 10},
 	})
 }
