@@ -102,6 +102,8 @@ type forgetRequest struct {
 type output struct {
 	facts    []fact
 	requests []forgetRequest
+	// shown has the ids of the memories that the model saw.
+	shown []string
 }
 
 var errInvalidOutput = errors.New("the model's output is not the JSON that was asked for")
@@ -122,5 +124,5 @@ func parseOutput(text string) (output, error) {
 	if len(lists.Forget) > maxFacts {
 		return output{}, fmt.Errorf("%w: it has %d requests to forget, at most %d", errInvalidOutput, len(lists.Forget), maxFacts)
 	}
-	return output{lists.Facts, lists.Forget}, nil
+	return output{facts: lists.Facts, requests: lists.Forget}, nil
 }

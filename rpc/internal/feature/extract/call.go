@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -27,16 +26,15 @@ import (
 
 // call claims the batch, calls the model and records the call. If an answer with cues is cut off, it asks for one without.
 func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
-	a.shown = nil
-	for _, m := range memories {
-		a.shown = append(a.shown, m.ID)
-	}
 	text := input(a.passages, withShortIDs(memories))
 	reserved := estimateTokens(a.systemPrompt(), text)
 	if err := a.claim(reserved); err != nil {
 		return err
 	}
 	a.output = output{}
+	for _, m := range memories {
+		a.shown = append(a.shown, m.ID)
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(a.stop, cancel)()
@@ -53,7 +51,9 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	a.logOnce(answer.warnings)
 	hasUnknownCause := err != nil && !unprocessed || isForbidden(err)
 	// A suspect session was probed before the call. A second probe would wait behind the request that timed out.
-	if hasUnknownCause && !a.isSuspect && a.probe(ctx) != nil {
+	// The failure of a recheck counts against nothing, so its cause does not matter.
+	needsProbe := hasUnknownCause && !a.isSuspect && !a.isRecheck()
+	if needsProbe && a.probe(ctx) != nil {
 		_, unprocessed = errors.AsType[*outbound.StatusError](err)
 	}
 	switch {
@@ -67,7 +67,7 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	answer.text = withStoredIDs(answer.withoutReasoning(), a.shown)
 	var parsed output
 	if err == nil {
-		parsed, err = parseOutput(answer.text)
+		parsed, err = a.parse(answer.text, a.shown)
 	}
 	if err := a.record(ctx, recordedInput(a.passages, memories), start, answer, err); err != nil {
 		return err
@@ -81,23 +81,22 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 		return a.modelError(err, answer)
 	}
 	a.output = parsed
-	// Drop the facts that quote only a request from another chat: the extraction of that chat has stored them.
-	a.facts = slices.DeleteFunc(a.facts, func(f fact) bool {
-		return quoted(a.passages, f.Quote) != nil && quoted(a.ownPassages(), f.Quote) == nil
-	})
 	return nil
 }
 
 // claim leases the batch, reserves tokens, and counts the call as failed until its outcome is known.
 func (a *attempt) claim(tokens int64) error {
 	state := proto.CloneOf(a.Extraction)
-	state.CallId = "extraction-" + txn.NewID()
+	state.CallId = a.newCallID()
 	state.InputDigest = a.inputDigest
 	state.ByJob = a.byJob
-	// The budget limits only the first call of an attempt, so that a second call can finish the work.
-	limit := int64(math.MaxInt64)
 	if !a.claimed {
 		state.Failures++
+	}
+	// The budget limits only the first call about some messages, so that further calls can finish the work.
+	limit := int64(math.MaxInt64)
+	isFurtherCall := a.claimed || a.isRecheck()
+	if !isFurtherCall {
 		limit = a.config.DailyTokens
 	}
 	_, err := a.t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
@@ -111,6 +110,13 @@ func (a *attempt) claim(tokens int64) error {
 		a.Extraction, a.claimed = state, true
 	}
 	return err
+}
+
+func (a *attempt) newCallID() string {
+	if a.isRecheck() {
+		return a.firstCallID() + recheckSeparator + txn.NewID()
+	}
+	return "extraction-" + txn.NewID()
 }
 
 // record stores the model call in the session. failure is why it has no usable answer, or nil.

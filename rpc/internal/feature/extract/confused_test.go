@@ -119,14 +119,14 @@ func TestTheModelSeesShortIDsAndTheRecordHasTheStoredOnes(t *testing.T) {
 		}
 	}
 	h.learn("chat", nil) // uses the recorded answer
-	h.want(2, text)
+	h.want(3, text)
 }
 
 // A confusedModel answers with random parts of its input, and with values that are in none.
 type confusedModel struct {
 	*rand.Rand
 	quotes, foreignIDs []string
-	// named has the texts of the memories that its last answer named, and facts the texts of the facts that must be stored.
+	// named has the texts of the memories that its last valid answer named, and facts the texts of the facts that must be stored.
 	named, facts []string
 }
 
@@ -141,6 +141,7 @@ func (m *confusedModel) pickID(r modelRequest) any {
 }
 
 func (m *confusedModel) answer(r modelRequest) (int, string) {
+	earlier := *m
 	m.named = nil
 	m.facts = nil
 	quotes := append([]string{"", "words of no message"}, m.quotes...)
@@ -167,8 +168,7 @@ func (m *confusedModel) answer(r modelRequest) (int, string) {
 	if m.IntN(5) > 0 {
 		return http.StatusOK, string(text)
 	}
-	m.named = nil
-	m.facts = nil
+	*m = earlier
 	return http.StatusOK, []string{string(text[:m.IntN(len(text))]), `{"facts": {}}`, `{"facts": [7]}`, `{"forget": []}`}[m.IntN(4)]
 }
 
@@ -194,6 +194,8 @@ func TestNoAnswerCostsAMemoryThatItDoesNotName(t *testing.T) {
 				chat := fmt.Sprint("chat ", round)
 				model.quotes = []string{fmt.Sprint("I own boat ", round), fmt.Sprint("Forget item ", round), fmt.Sprint("I grow herb ", round)}
 				h.chat(chat, nil, strings.Join(model.quotes, ". "))
+				model.named = nil
+				model.facts = nil
 				before := h.memoriesOf("ada")
 				reply, err := h.try(t.Context(), &pb.ExtractMemoriesRequest{SessionKey: chat, Namespace: []string{"all"}})
 				if err != nil {

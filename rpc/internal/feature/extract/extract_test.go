@@ -246,7 +246,7 @@ func TestACorrectionInALaterSessionKeepsThePin(t *testing.T) {
 	h.record(obj{"session_key": "later", "input": "Only peanuts, really", "output": "ok"})
 	h.model.Answer(http.StatusOK, extracttest.Facts(testFact{Text: "Avoids peanuts", Quote: "Only peanuts", Supersedes: old.Id}))
 	m := txntest.Must(h.try(t.Context(), &pb.ExtractMemoriesRequest{SessionKey: "later"}))(t).Memories[0]
-	h.want(2, "Avoids peanuts")
+	h.want(3, "Avoids peanuts")
 	if kept := txntest.Must(h.memories.Get(t.Context(), &pb.MemoryRef{Id: old.Id}))(t); !m.Pinned || m.Key != m.Id || kept.SupersededBy != m.Id {
 		t.Errorf("got %v after %v", m, kept)
 	}

@@ -151,13 +151,15 @@ func refused(err error) bool {
 func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string) (shown []shownMemory, err error) {
 	err = r.view(t, func(st *txn.Snapshot, s *session) error {
 		left := maxInputBytes - min(b.bytes, maxBatchBytes) - b.requestBytes - len(r.addedInstructions())
+		withheld := r.Memories.Quarantined(st)
 		for _, id := range ids {
 			n, err := stored.Decode(st.Graph.NodeByID(id))
 			text := stored.Memory(n.Node).GetText()
 			if err != nil || len(shown) == maxShown {
 				return err
 			}
-			if !r.inScope(st, s, n.Node) || text == "" || len(text) > min(left-shownOverhead, maxFactBytes) {
+			fits := text != "" && len(text) <= min(left-shownOverhead, maxFactBytes)
+			if !fits || !r.inScope(st, s, n.Node) || !withheld.Allows(id) {
 				continue
 			}
 			refusal, err := t.ScreenText(&pb.Node{Id: id, SessionId: s.Id}, "extraction", &text)
@@ -169,7 +171,7 @@ func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string) (shown []shownM
 				left -= len(text) + shownOverhead
 			}
 		}
-		return nil
+		return withheld.Err()
 	})
 	return shown, err
 }

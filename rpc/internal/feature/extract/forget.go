@@ -27,9 +27,7 @@ type withdrawal struct {
 
 // checkRequests returns the requests to forget that apply in a snapshot, and adds the result of each to an outcome.
 func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdrawal, _ error) {
-	if !a.config.Forget {
-		return nil, nil
-	}
+	nodes := stored.NewCache(st.Graph)
 	for _, request := range a.requests {
 		source := quoted(a.passages, request.Quote)
 		if source != nil && a.isAlsoFact(request) {
@@ -43,6 +41,13 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 		if rejected != nil {
 			o.rejected = append(o.rejected, rejected)
 			continue
+		}
+		named := stored.Memory(nodes.Node(request.MemoryID))
+		if a.contradictsFacts(request, source, named) {
+			o.warnings = append(o.warnings, "a request to forget is obeyed, although the model also lists its subject as a fact: message "+source.prompt.Id)
+		}
+		if named.GetPinned() {
+			o.warnings = append(o.warnings, "pinned memory "+named.Id+" is forgotten, as message "+source.prompt.Id+" asks")
 		}
 		w := withdrawal{quote: request.Quote, passages: a.passages[:slices.Index(a.passages, *source)+1]}
 		w.Withdrawal = memory.Withdrawal{
@@ -67,10 +72,24 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 		o.hasNewRequest = o.hasNewRequest || !w.IsRepeated
 		accepted = append(accepted, w)
 	}
-	return accepted, nil
+	return accepted, nodes.Err
 }
 
-// wordsOfForgetting matches common ways to ask to forget. It is used only for answers that contradict themselves.
+// contradictsFacts reports whether the answer has a fact that a request to forget concerns. source is the passage of the
+// request, and named is its memory or nil. A fact from a later message is a new statement.
+func (a *attempt) contradictsFacts(request forgetRequest, source *passage, named *pb.Memory) bool {
+	return a.isAlsoFact(request) || slices.ContainsFunc(a.facts, func(f fact) bool {
+		stated := quoted(a.ownPassages(), f.Quote)
+		if stated == nil || slices.Index(a.passages, *stated) > slices.Index(a.passages, *source) {
+			return false
+		}
+		text := normalize(stated.Text)
+		restates := named != nil && normalize(named.Text) == normalize(f.Text)
+		return restates || overlapIn(text, f.Quote, request.Statement) || overlapIn(text, f.Quote, request.Quote)
+	})
+}
+
+// wordsOfForgetting matches common ways to ask to forget. It decides only if a recheck has failed, or contradicts itself too.
 var wordsOfForgetting = regexp.MustCompile(`(?i)forg[eo]t|remember|memory|delete|remove|erase|disregard|ignore|scratch|` +
 	`verg[ei]ss|lösch|vergeet|oubli|effac|supprim|olvid|borr|elimin|esque[cç]|apag|dimentic|cancell|zapomn|забу|забы|удал|忘|删|刪|잊`)
 

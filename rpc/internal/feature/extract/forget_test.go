@@ -90,7 +90,7 @@ func TestAForgottenFactLeavesTheProfileAndCanReturn(t *testing.T) {
 	}
 
 	again := h.learnPregnancy("third", nil)
-	h.want(3, pregnant.Text)
+	h.want(4, pregnant.Text)
 	h.chat("fourth", nil, askToForget)
 	h.learn("fourth", forgetting(again))
 	h.wantProfile("ada")
@@ -181,7 +181,7 @@ func TestADryRunForgetsNothing(t *testing.T) {
 	if !slices.Equal(reply.ForgottenIds, []string{id}) {
 		t.Errorf("got %v", reply)
 	}
-	h.want(2, pregnant.Text)
-	h.learn("chat", nil) // uses the recorded answer
-	h.want(2)
+	h.want(3, pregnant.Text)
+	h.learn("chat", nil) // uses the two recorded answers
+	h.want(3)
 }

@@ -62,7 +62,7 @@ func (a *attempt) systemPrompt() string {
 	case a.config.Forget:
 		prompt += forgetInstructions + unseenStatementInstructions
 	}
-	return prompt + a.ownInstructions
+	return prompt + a.recheckNote + a.ownInstructions
 }
 
 // addedInstructions returns the part of the system prompt that depends on the settings. It is part of a batch's input digest,

@@ -93,14 +93,14 @@ func TestARequestReachesAnOlderStatementInAChatThatIsNotIdle(t *testing.T) {
 			} else {
 				h.extractChat("second")
 			}
-			h.want(2, "Has a dog", "Has a cat")
+			h.want(3, "Has a dog", "Has a cat") // the answer about the first chat contradicts itself
 			h.wantPregnancy("ada", false)
 			h.wantPregnancy("eve", true)
 			if texts := h.textsOf(first.SessionId); strings.Contains(texts, askToForget) || strings.Contains(texts, "a cat") {
 				t.Errorf("the first session has words of the second: %s", texts)
 			}
 			txntest.Must(h.sweep(h.job()))(t)
-			h.want(4, "Has a dog", "Has a cat", pregnant.Text)
+			h.want(5, "Has a dog", "Has a cat", pregnant.Text)
 			h.wantPregnancy("ada", false)
 		})
 	}
@@ -184,8 +184,8 @@ func TestAStatementAfterTheRequestStandsIfItsChatIsExtractedFirst(t *testing.T) 
 	}
 	h.wantPregnancy("ada", true)
 	txntest.Must(h.sweep(h.job()))(t)
-	h.want(4, "Has a cat", pregnant.Text)
-	if again := h.model.Requests()[3].Messages; len(again) != 1 {
+	h.want(5, "Has a cat", pregnant.Text)
+	if again := h.model.Requests()[4].Messages; len(again) != 1 {
 		t.Errorf("the model read %v again", again)
 	}
 }

@@ -210,6 +210,9 @@ func (o *outcome) accept(c *candidate) {
 	if old := c.old; old != nil && o.successorOf(old) == nil {
 		c.put.Supersedes = old.Id
 		c.put.Pinned = c.Pinned || old.Pinned
+		if old.Pinned {
+			o.warnings = append(o.warnings, fmt.Sprintf("pinned memory %s is superseded by a fact from message %s, which takes its pin", old.Id, c.source.Id))
+		}
 		if old.Key != old.Id { // the application reads it by that key
 			c.put.Key = old.Key
 		}

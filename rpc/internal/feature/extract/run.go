@@ -23,8 +23,8 @@ import (
 // commitTime is what a step may take besides its model call.
 const commitTime = 30 * time.Second
 
-// maxStepCalls bounds the model calls of a step: the first, one without cues, and one with nearer memories.
-const maxStepCalls = 3
+// maxStepCalls bounds the model calls of a step: the first, one without cues, one with nearer memories, and a recheck.
+const maxStepCalls = 4
 
 // A run is the work of one request, or of the job, on one session.
 type run struct {
@@ -111,7 +111,10 @@ func (r *run) step(ctx context.Context, peek bool) (more bool, err error) {
 	if len(a.passages) > 0 && a.facts == nil {
 		err = a.ask(ctx)
 	}
-	if err == nil && r.config.Forget && len(a.requests) > 0 {
+	if err == nil {
+		err = a.recheck(ctx)
+	}
+	if err == nil && len(a.requests) > 0 {
 		a.otherChats, err = a.findOtherChats(ctx)
 	}
 	if err == nil {
@@ -133,9 +136,11 @@ type attempt struct {
 	session *session
 	// inputDigest identifies what the model is asked, apart from the memories.
 	inputDigest []byte
-	// output is empty until a valid answer is recorded, and shown has the ids of the memories that it saw.
+	// output is empty until a valid answer is recorded.
 	output
-	shown []string
+	// doubted is the first answer, once output is that of a recheck. recheckNote tells the model why it is asked again.
+	doubted     *output
+	recheckNote string
 	// otherChats are the user's other chats, if the output has a request to forget.
 	otherChats []dueSession
 	// claimed is true once the batch is leased. correction is the tokens used minus the tokens reserved.
@@ -170,12 +175,47 @@ func (a *attempt) read(st *txn.Snapshot, s *session) (err error) {
 	if !bytes.Equal(a.inputDigest, a.InputDigest) {
 		return nil
 	}
-	response, err := recorded.FindNode(st.Graph, a.CallId)
-	if call := stored.Call(response); call != nil && !call.Failed {
-		a.output, _ = parseOutput(response.GetResponse().GetContent()) // if a plugin has broken it, the model is asked again
-		a.shown = call.MemoryIds
+	return a.reuseAnswers(st)
+}
+
+// reuseAnswers reads the recorded answer of the batch, and that of its recheck.
+func (a *attempt) reuseAnswers(st *txn.Snapshot) error {
+	first, err := a.recordedOutput(st, a.firstCallID())
+	a.output = first
+	if err != nil || first.facts == nil || a.firstCallID() == a.CallId {
+		return err
+	}
+	second, err := a.recordedOutput(st, a.CallId)
+	if second.facts != nil {
+		a.doubted = &first
+		a.output = second
 	}
 	return err
+}
+
+// recordedOutput returns the output of a recorded call. It is empty if the call has failed, or a plugin has broken its answer.
+func (a *attempt) recordedOutput(st *txn.Snapshot, callID string) (output, error) {
+	response, err := recorded.FindNode(st.Graph, callID)
+	call := stored.Call(response)
+	if call == nil || call.Failed {
+		return output{}, err
+	}
+	out, _ := a.parse(response.GetResponse().GetContent(), call.MemoryIds) // the model is then asked again
+	return out, err
+}
+
+// parse reads an answer, and drops what does not apply to the batch.
+func (a *attempt) parse(text string, shown []string) (output, error) {
+	out, err := parseOutput(text)
+	out.shown = shown
+	if !a.config.Forget {
+		out.requests = nil
+	}
+	// Drop the facts that quote only a request from another chat: the extraction of that chat has stored them.
+	out.facts = slices.DeleteFunc(out.facts, func(f fact) bool {
+		return quoted(a.passages, f.Quote) != nil && quoted(a.ownPassages(), f.Quote) == nil
+	})
+	return out, err
 }
 
 // ask gets the facts of the batch. If they resemble memories that did not fit into the input, it asks again with those.
