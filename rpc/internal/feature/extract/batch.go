@@ -127,7 +127,7 @@ func (r *run) nextBatch(t *txn.Txn, st *txn.Snapshot, s *session) (*batch, error
 	var retry, abandoned []stored.Node
 	for _, n := range p.open {
 		switch state := n.Recording.GetExtraction(); {
-		case n.Id == r.previewed: // this dry run has shown the batch already
+		case slices.Contains(r.passedOver, n.Id):
 		case state.GetLeasedUntil().AsTime().After(st.Now) && !(r.byJob && state.GetByJob()):
 			return nil, errInProgress()
 		case state.GetFailures() < maxFailures:
@@ -160,6 +160,10 @@ func (r *run) reopen(t *txn.Txn, st *txn.Snapshot, s *session, n stored.Node) (*
 	b := &batch{Extraction: n.Recording.GetExtraction(), id: n.Id, digest: graph.NodeDigest(n.Record)}
 	withheld := r.Memories.Quarantined(st)
 	experiments := &recorded.Experiments{View: st.Graph}
+	read := r.readMessage
+	if b.isPage() && r.config.Forget { // the first page has marked the request as forgotten
+		read = r.readWords
+	}
 	for _, m := range b.Messages {
 		prompt, err := stored.Decode(st.Graph.NodeByID(m.PromptId))
 		if err != nil {
@@ -171,7 +175,7 @@ func (r *run) reopen(t *txn.Txn, st *txn.Snapshot, s *session, n stored.Node) (*
 		if r.skipsExperiment(experiments, prompt) {
 			continue
 		}
-		p, skipped, err := r.readMessage(t, st, s, prompt)
+		p, skipped, err := read(t, st, s, prompt)
 		if err != nil {
 			return nil, err
 		}
@@ -258,17 +262,22 @@ func (b *batch) add(p passage, skipped string, last bool) {
 	}
 }
 
-// readMessage returns the user's words in a prompt, after the plugins have run on them. Plugins ran when the prompt was
-// stored, but more may have been enabled since. skipped says why words are left out.
+// readMessage is readWords, except that a forgotten prompt has no words.
 func (r *run) readMessage(t *txn.Txn, st *txn.Snapshot, s *session, prompt stored.Node) (p passage, skipped string, err error) {
+	if forgotten, err := memory.IsForgotten(st, prompt.Node); err != nil || forgotten {
+		return p, "", err
+	}
+	return r.readWords(t, st, s, prompt)
+}
+
+// readWords returns the user's words in a prompt, after the plugins have run on them. Plugins ran when the prompt was
+// stored, but more may have been enabled since. skipped says why words are left out.
+func (r *run) readWords(t *txn.Txn, st *txn.Snapshot, s *session, prompt stored.Node) (p passage, skipped string, err error) {
 	if r.long.prompt.GetId() == prompt.Id && r.long.prompt.GetPrompt().GetContent() == prompt.GetPrompt().GetContent() {
 		return r.long, r.longSkipped, nil
 	}
 	p = passage{prompt: prompt.Node, Date: dateOf(graph.Time(prompt.Node)), Speaker: stored.Speaker(prompt.Node)}
 	if resent, err := r.isResent(st, s, prompt); err != nil || resent || r.otherRoles[prompt.Id] {
-		return p, "", err
-	}
-	if forgotten, err := memory.IsForgotten(st, prompt.Node); err != nil || forgotten {
 		return p, "", err
 	}
 	text, err := ownWords(st.Graph, prompt)

@@ -95,7 +95,7 @@ func (a *attempt) claim(tokens int64) error {
 	}
 	// The budget limits only the first call about some messages, so that further calls can finish the work.
 	limit := int64(math.MaxInt64)
-	isFurtherCall := a.claimed || a.isRecheck()
+	isFurtherCall := a.claimed || a.isRecheck() || a.isPage()
 	if !isFurtherCall {
 		limit = a.config.DailyTokens
 	}
@@ -113,8 +113,11 @@ func (a *attempt) claim(tokens int64) error {
 }
 
 func (a *attempt) newCallID() string {
-	if a.isRecheck() {
+	switch {
+	case a.isRecheck():
 		return a.firstCallID() + recheckSeparator + txn.NewID()
+	case a.isPage():
+		return pageCallPrefix + txn.NewID()
 	}
 	return "extraction-" + txn.NewID()
 }

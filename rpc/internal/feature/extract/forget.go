@@ -128,20 +128,29 @@ func (a *attempt) checkRequest(st *txn.Snapshot, request forgetRequest, source *
 	case !slices.Contains(a.shown, request.MemoryID):
 		return reject("not_shown", "it would forget a memory that the model was not shown"), nil
 	}
-	n, err := stored.Decode(st.Graph.NodeByID(request.MemoryID))
+	reason, message, err := a.checkMemory(st, request.MemoryID, user, source.prompt)
+	if reason == "" {
+		return nil, err
+	}
+	return reject(reason, message), err
+}
+
+// checkMemory returns why a user's request may not forget a memory. The reason is empty if it may.
+func (a *attempt) checkMemory(st *txn.Snapshot, id string, user subject.Users, request *pb.Node) (reason, message string, _ error) {
+	n, err := stored.Decode(st.Graph.NodeByID(id))
 	m := stored.Memory(n.Node)
 	if err != nil || !a.inScope(st, a.session, n.Node) {
-		return reject("outdated", "the memory was changed or deleted in the meantime"), err
+		return "outdated", "the memory was changed or deleted in the meantime", err
 	}
 	owner, err := soleUser(st, n.Node)
 	isOwn := len(owner) > 0 && !owner.Differ(user)
 	switch {
 	case !isOwn || m.Metadata[stored.ExtractedByMetadata] == "":
-		return reject("refused", "the memory was not extracted from this user's messages"), err
-	case stored.SaidAt(m).AsTime().UnixNano() > graph.Time(source.prompt):
-		return reject("outdated", "its message is older than the memory"), err
+		return "refused", "the memory was not extracted from this user's messages", err
+	case stored.SaidAt(m).AsTime().UnixNano() > graph.Time(request):
+		return "outdated", "its message is older than the memory", err
 	}
-	return nil, err
+	return "", "", err
 }
 
 // soleUser returns the user of a session or a memory. The set is empty if it has none or several.

@@ -42,7 +42,7 @@ func (b *batch) ownPassages() []passage {
 
 // addLaterRequests inserts, in the order of time, the user's accepted requests to forget that are newer than a passage.
 func (a *attempt) addLaterRequests(st *txn.Snapshot) error {
-	if !a.config.Forget || len(a.passages) == 0 {
+	if !a.config.Forget || len(a.passages) == 0 || a.isPage() {
 		return nil
 	}
 	user, err := soleUser(st, a.session.Node.Node)
@@ -85,13 +85,18 @@ func (b *batch) insertRequest(request passage) {
 	b.requestBytes += len(request.Text)
 }
 
-// findOtherChats returns the other sessions of the user that are not archived, newest first. Their rule may be nil.
-func (a *attempt) findOtherChats(ctx context.Context) (chats []dueSession, _ error) {
-	var name string
+// userName returns the user of a session as it is stored, which may be masked, or "".
+func (s *session) userName() (name string) {
 	for _, key := range subject.UserKeys() {
-		value, _, _ := subject.Split(a.session.metadata[key])
+		value, _, _ := subject.Split(s.metadata[key])
 		name = cmp.Or(name, value)
 	}
+	return name
+}
+
+// findOtherChats returns the other sessions of the user that are not archived, newest first. Their rule may be nil.
+func (a *attempt) findOtherChats(ctx context.Context) (chats []dueSession, _ error) {
+	name := a.session.userName()
 	if name == "" {
 		return nil, nil
 	}

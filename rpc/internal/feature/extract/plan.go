@@ -26,6 +26,9 @@ type outcome struct {
 	forgotten []string
 	// hasNewRequest is true if a message of the batch asks to forget.
 	hasNewRequest bool
+	// left counts the memories that a broad request does not forget. hasNextPage is true if a further batch shows them.
+	left        int
+	hasNextPage bool
 }
 
 // A candidate is a proposal within one plan.
@@ -78,6 +81,7 @@ func (a *attempt) planFacts(st *txn.Snapshot, proposals []proposal) (o outcome, 
 	if err != nil {
 		return o, nil, err
 	}
+	a.planNextPage(&o, plan)
 	for _, put := range o.puts {
 		err = cmp.Or(err, plan.WatchKey(st, graph.MemoryValueKey(put.Memory)))
 	}

@@ -50,8 +50,8 @@ type run struct {
 	// steps counts the batches that the run has finished. abandoned counts the session's abandoned batches at the last
 	// step.
 	steps, abandoned int
-	// previewed is the batch that a dry run has shown.
-	previewed string
+	// passedOver has the open batches that the run does not take again: a dry run has shown them, or they are pages that failed.
+	passedOver []string
 
 	// promptsRead and entriesRead are cursors, so that a step does not read the whole session again.
 	promptsRead, entriesRead *graph.Place
@@ -108,24 +108,43 @@ func (r *run) step(ctx context.Context, peek bool) (more bool, err error) {
 	if r.onlyBeforeRequests && len(a.passages) > 0 && !a.hasLaterRequests() {
 		return false, nil
 	}
-	if len(a.passages) > 0 && a.facts == nil {
-		err = a.ask(ctx)
-	}
-	if err == nil {
-		err = a.recheck(ctx)
-	}
-	if err == nil && len(a.requests) > 0 {
-		a.otherChats, err = a.findOtherChats(ctx)
+	if len(a.passages) > 0 {
+		err = a.decide(ctx)
 	}
 	if err == nil {
 		err = a.commit()
 	}
 	if err != nil {
 		a.release(err)
-		return false, err
+		// The earlier pages stand, so a request reports a failed one in a warning. The job backs off instead.
+		if r.byJob || !a.isPage() || !a.hasCallFailed(err) {
+			return false, err
+		}
+		r.passedOver = append(r.passedOver, a.id)
+		r.warn("a further page of a request to forget has failed: " + err.Error())
 	}
 	r.steps++
 	return len(a.passages) > 0 || !r.dryRun, nil
+}
+
+// decide gets the answer that decides about a batch, and finds what its requests to forget may reach.
+func (a *attempt) decide(ctx context.Context) (err error) {
+	if a.isPage() {
+		err = a.askPage(ctx)
+	} else if a.facts == nil {
+		err = a.ask(ctx)
+	}
+	if err == nil {
+		err = a.recheck(ctx)
+	}
+	if err != nil || len(a.requests) == 0 {
+		return err
+	}
+	a.otherChats, err = a.findOtherChats(ctx)
+	if err != nil || a.isPage() {
+		return err
+	}
+	return a.listReach(ctx, a.mostNamingRequest())
 }
 
 // An attempt is one step's work on a batch.
@@ -143,6 +162,8 @@ type attempt struct {
 	recheckNote string
 	// otherChats are the user's other chats, if the output has a request to forget.
 	otherChats []dueSession
+	// broad is nil unless a request to forget may concern more memories than the model saw.
+	broad *broadRequest
 	// claimed is true once the batch is leased. correction is the tokens used minus the tokens reserved.
 	claimed    bool
 	correction budget.Charge
@@ -211,9 +232,10 @@ func (a *attempt) parse(text string, shown []string) (output, error) {
 	if !a.config.Forget {
 		out.requests = nil
 	}
-	// Drop the facts that quote only a request from another chat: the extraction of that chat has stored them.
+	// The facts in a request from another chat, or in the request of a further page, were stored with that request.
 	out.facts = slices.DeleteFunc(out.facts, func(f fact) bool {
-		return quoted(a.passages, f.Quote) != nil && quoted(a.ownPassages(), f.Quote) == nil
+		isFromAnotherChat := quoted(a.passages, f.Quote) != nil && quoted(a.ownPassages(), f.Quote) == nil
+		return isFromAnotherChat || a.isPage()
 	})
 	return out, err
 }
@@ -313,12 +335,13 @@ func (a *attempt) commit() error {
 	for _, warning := range o.warnings {
 		a.warn(warning)
 	}
+	a.reportPage(o)
 	if a.dryRun {
 		for _, put := range o.puts {
 			put.Id, put.Key = "", ""
 			a.reply.Memories = append(a.reply.Memories, put.Memory)
 		}
-		a.previewed = a.id
+		a.passedOver = append(a.passedOver, a.id)
 		return nil
 	}
 	for _, n := range result.Nodes {
