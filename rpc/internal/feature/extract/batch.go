@@ -95,10 +95,15 @@ func readProgress(v graph.View, session graph.Position) (progress, error) {
 type passage struct {
 	Date    string `json:"date"`
 	Speaker string `json:"speaker,omitempty"`
-	Text    string `json:"text"`
+	// PreviousAnswer is the end of the assistant's answer before a short message, and previousID is that answer's id.
+	PreviousAnswer string `json:"previous_answer,omitempty"`
+	previousID     string
+	Text           string `json:"text"`
 	// FromAnotherChat marks a later request to forget, which is not a message of the batch.
 	FromAnotherChat bool `json:"from_another_chat,omitempty"`
 	prompt          *pb.Node
+	// isShort is true if the whole message has at most maxShortBytes.
+	isShort bool
 }
 
 // A batch is the messages of one model call.
@@ -188,6 +193,16 @@ func (r *run) reopen(t *txn.Txn, st *txn.Snapshot, s *session, n stored.Node) (*
 		}
 		b.add(p, skipped, m.End == 0)
 	}
+	for i, p := range b.passages { // last, because a batch of an earlier release has no space set aside for them
+		p, err := previousAnswers{r, t, st, s, withheld}.add(p)
+		if err != nil {
+			return nil, err
+		}
+		if b.bytes+len(p.PreviousAnswer) <= maxBatchBytes {
+			b.passages[i] = p
+			b.bytes += len(p.PreviousAnswer)
+		}
+	}
 	return b, cmp.Or(withheld.Err(), experiments.Err)
 }
 
@@ -211,12 +226,15 @@ func (r *run) newBatch(t *txn.Txn, st *txn.Snapshot, s *session, done progress) 
 			continue
 		}
 		p, skipped, err := r.readMessage(t, st, s, prompt)
+		if err == nil {
+			p, err = previousAnswers{r, t, st, s, withheld}.add(p)
+		}
 		if err != nil {
 			return nil, err
 		}
 		p.Text = withheld.DocumentsOf(s.Id).Blank(p.Text)
 		rest := p.Text[min(start, len(p.Text)):]
-		if b.bytes > 0 && b.bytes+len(rest) > maxBatchBytes {
+		if b.bytes > 0 && b.bytes+len(rest)+len(p.PreviousAnswer) > maxBatchBytes {
 			break
 		}
 		m := &pb.MessageRange{PromptId: prompt.Id, Start: uint32(start)}
@@ -255,7 +273,7 @@ func (b *batch) add(p passage, skipped string, last bool) {
 	if skipped != "" && last {
 		b.skipped = append(b.skipped, skipped)
 	}
-	b.bytes += len(p.Text)
+	b.bytes += len(p.Text) + len(p.PreviousAnswer)
 	p.Text = strings.TrimSpace(strings.ToValidUTF8(p.Text, ""))
 	if p.Text != "" {
 		b.passages = append(b.passages, p)
@@ -294,6 +312,8 @@ func (r *run) readWords(t *txn.Txn, st *txn.Snapshot, s *session, prompt stored.
 		}
 	}
 	p.Text = text
+	size := len(strings.TrimSpace(text))
+	p.isShort = size > 0 && size <= maxShortBytes
 	if len(text) > maxBatchBytes {
 		r.long, r.longSkipped = p, skipped
 	}
@@ -302,8 +322,8 @@ func (r *run) readWords(t *txn.Txn, st *txn.Snapshot, s *session, prompt stored.
 
 func dateOf(unixNanos int64) string { return time.Unix(0, unixNanos).UTC().Format(time.DateOnly) }
 
-// readRoles finds the prompts with an application-defined role, such as "critic". It reads the context entries, because
-// a prompt node does not store its role.
+// readRoles finds the prompts with an application-defined role, such as "critic", and the entry before each message of
+// a user. It reads the context entries, because a prompt node stores neither.
 func (r *run) readRoles(st *txn.Snapshot, s *session) error {
 	for n, err := range stored.Walk(st.Graph, graph.Walk{Session: s.Record.Position, Type: stored.EntryType, OldestFirst: true, From: r.entriesRead}) {
 		if err != nil {
@@ -312,6 +332,9 @@ func (r *run) readRoles(st *txn.Snapshot, s *session) error {
 		e := stored.Entry(n.Node)
 		if role := message.Role(e.GetRole()); role.IsPrompt() && role != message.User {
 			r.otherRoles[e.GetNodeId()] = true
+		}
+		if _, known := r.parentEntries[e.GetNodeId()]; !known && message.Role(e.GetRole()) == message.User {
+			r.parentEntries[e.GetNodeId()] = e.GetParentId()
 		}
 		r.entriesRead = placeOf(n)
 	}

@@ -201,7 +201,10 @@ func TestOnlyAUsersOwnWordsAreSentOrQuoted(t *testing.T) {
 	h.model.Answer(http.StatusOK, extracttest.Facts(facts...))
 	h.wantRejected(h.extract(), slices.Repeat([]string{"quote_not_found"}, len(quotes)-5)...)
 	h.want(1, pasted.Text, "fact own one", "fact “own two.”", "fact own three", "fact own four", "fact own five")
-	if body := h.model.Requests()[0].Body; strings.Contains(body, "zebra") {
+	// A short message is sent with the answer before it, and with nothing else that the user did not write.
+	body := h.model.Requests()[0].Body
+	const previous = `\"previous_answer\":\"zebra assistant\"`
+	if strings.Count(body, previous) != 4 || strings.Contains(strings.ReplaceAll(body, previous, ""), "zebra") {
 		t.Errorf("the model was sent %s", body)
 	}
 }

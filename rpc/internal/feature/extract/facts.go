@@ -77,7 +77,7 @@ func (r *run) candidates(ctx context.Context, b *batch) (ids []string, err error
 	}
 	var query strings.Builder
 	for _, p := range b.passages {
-		query.WriteString(p.Text + "\n")
+		query.WriteString(strings.TrimSpace(p.PreviousAnswer+" "+p.Text) + "\n")
 	}
 	ids, err = r.nearest(ctx, query.String(), 0)
 	for _, m := range newest.Memories {
@@ -185,6 +185,8 @@ type proposal struct {
 	rejected *pb.RejectedFact
 	// message is the index of its passage in the batch.
 	message int
+	// previousIDs has the assistant's answers that the fact may rest on. They become sources, so that a quarantine reaches it.
+	previousIDs []string
 }
 
 func (f fact) reject(reason, message string) *pb.RejectedFact {
@@ -228,6 +230,7 @@ func (r *run) propose(t *txn.Txn, s *session, f fact, b *batch, shown []string) 
 	}
 	p.put = &memory.Put{Memory: m, SubjectDigests: append(originals, changed...)}
 	p.source = source.prompt
+	p.previousIDs = b.previousAnswerIDs(f.Quote)
 	p.message = slices.IndexFunc(b.passages, func(other passage) bool { return other.prompt == source.prompt })
 	return p, err
 }

@@ -62,6 +62,9 @@ func (a *attempt) systemPrompt() string {
 	case a.config.Forget:
 		prompt += forgetInstructions + unseenStatementInstructions
 	}
+	if a.hasPreviousAnswers() {
+		prompt += previousAnswerInstructions
+	}
 	return prompt + a.recheckNote + a.ownInstructions
 }
 

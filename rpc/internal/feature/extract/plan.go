@@ -101,6 +101,15 @@ func (r *run) lookUp(st *txn.Snapshot, s *session, c *candidate) error {
 		c.rejected = c.reject("outdated", "a memory from its message was deleted in the meantime")
 		return err
 	}
+	for _, id := range c.previousIDs {
+		_, exists, err := st.Graph.NodeByID(id)
+		if err != nil {
+			return err
+		}
+		if exists {
+			c.put.SourceIds = append(c.put.SourceIds, id)
+		}
+	}
 	user, err := soleUser(st, s.Node.Node)
 	if err != nil {
 		return err

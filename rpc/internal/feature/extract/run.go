@@ -57,6 +57,8 @@ type run struct {
 	promptsRead, entriesRead *graph.Place
 	// otherRoles has the ids of the prompts that are not a user's, and resent is the cache of isResent.
 	otherRoles, resent map[string]bool
+	// parentEntries maps a user's prompt to the context entry before its own, which is "" for a first message.
+	parentEntries map[string]string
 	// long and longSkipped keep the last message that needs several batches, so that it is cleaned and screened once.
 	long        passage
 	longSkipped string

@@ -127,7 +127,10 @@ func (x *Extractor) Close() {
 }
 
 func (x *Extractor) newRun(stop context.Context, sessionID string, template []string) *run {
-	return &run{Extractor: x, stop: stop, template: template, otherRoles: map[string]bool{}, reply: &pb.ExtractMemoriesResponse{SessionId: sessionID}}
+	return &run{
+		Extractor: x, stop: stop, template: template, reply: &pb.ExtractMemoriesResponse{SessionId: sessionID},
+		otherRoles: map[string]bool{}, parentEntries: map[string]string{},
+	}
 }
 
 func (x *Extractor) validate(req *pb.ExtractMemoriesRequest) error {

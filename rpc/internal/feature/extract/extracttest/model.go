@@ -21,7 +21,10 @@ const CutOff = "\x00cut off"
 type Request struct {
 	// Body is the whole request. The other fields are read from its user message.
 	Body     string
-	Messages []struct{ Date, Speaker, Text string } `json:"user_messages"`
+	Messages []struct {
+		Date, Speaker, Text string
+		PreviousAnswer      string `json:"previous_answer"`
+	} `json:"user_messages"`
 	Memories []struct{ ID, Date, Text string }
 }
 
