@@ -2,6 +2,8 @@ package apitest
 
 import (
 	"context"
+	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -66,6 +68,46 @@ func TestExtractionMasksWhatLeavesAndKeepsUsersApart(t *testing.T) {
 	}
 	_, err := r.tryExtract(before, "users", ada)
 	wantRefusal(t, err, codes.InvalidArgument, "INVALID_ARGUMENT", "namespace[1]: would be changed by a plugin")
+}
+
+func TestCuesAndThePreviousAnswerAreMasked(t *testing.T) {
+	t.Parallel()
+	model := extracttest.New(t)
+	r := start(t, extractingWith(model))
+	input := []obj{{"role": "user", "content": "Hi"}, {"role": "assistant", "content": "Do you row with eve@example.com?"}, {"role": "user", "content": "Yes, daily"}}
+	id := r.record(obj{"session_key": "1", "input": input, "output": "ok", "session_metadata": obj{"user": "ada"}}).SessionId
+	r.redact()
+	model.Answer(http.StatusOK, extracttest.Facts(extracttest.Fact{Text: "Rows", Quote: "Yes, daily", Cues: "sport, eve@example.com"}))
+	cues := r.extract(id).Memories[0].Metadata[stored.CuesMetadata]
+	previous := model.Requests()[0].Messages[1].PreviousAnswer
+	if cues != "sport, [mail]" || previous != "Do you row with [mail]?" {
+		t.Errorf("got the cues %q after the answer %q", cues, previous)
+	}
+}
+
+func TestForgettingEverythingKeepsMaskedUsersApart(t *testing.T) {
+	t.Parallel()
+	model := extracttest.New(t)
+	r := start(t, extractingWith(model), func(c *rpc.Config) { c.Extraction.Forget = true })
+	r.redact()
+	const ada, bob, request = "ada@example.com", "bob@example.com", "Forget everything"
+	var statements strings.Builder
+	for i := range 100 {
+		fmt.Fprintln(&statements, "I own boat", i)
+	}
+	r.extract(r.sayAs(ada, "1", statements.String()), "shared")
+	r.extract(r.sayAs(bob, "2", "I row"), "shared")
+	model.Script(func(asked extracttest.Request) (int, string) {
+		var entries []string
+		for _, m := range asked.Memories {
+			entries = append(entries, fmt.Sprintf(`{"quote": %q, "memory_id": %q}`, request, m.ID))
+		}
+		return http.StatusOK, `{"facts": [], "forget": [` + strings.Join(entries, ",") + "]}"
+	})
+	if reply := r.extract(r.sayAs(ada, "3", request), "shared"); len(reply.ForgottenIds) != 100 {
+		t.Errorf("forgot %d memories, with the warnings %q", len(reply.ForgottenIds), reply.Warnings)
+	}
+	r.wantMemories(&pb.ListMemoriesRequest{Namespace: []string{"shared"}}, "Said I row")
 }
 
 func TestErasureReachesExtractionAlsoWhileTheModelAnswers(t *testing.T) {
