@@ -23,7 +23,7 @@ const (
 	pageCallPrefix = "extraction-page-"
 	// maxListed bounds the memories that one step lists for a request.
 	maxListed = 1000
-	// A request that forgets minBroadRequest memories gets a warning about the others, even if the model saw them all.
+	// A request that names minBroadRequest memories may mean more, so it gets a warning about those that it leaves.
 	minBroadRequest = 10
 )
 
@@ -36,8 +36,8 @@ type broadRequest struct {
 	memoryIDs []string
 }
 
-// mostNamingRequest returns the batch's own request for which the answer names most memories, if those are at least half
-// of the shown ones. Otherwise it returns nil.
+// mostNamingRequest returns the batch's own request for which the answer names most memories, if those are at least
+// minBroadRequest, or half of the shown ones. Otherwise it returns nil.
 func (a *attempt) mostNamingRequest() (most *pb.Node) {
 	named := map[*pb.Node][]string{}
 	for _, request := range a.requests {
@@ -52,7 +52,7 @@ func (a *attempt) mostNamingRequest() (most *pb.Node) {
 			most = source.prompt
 		}
 	}
-	if 2*len(named[most]) < len(a.shown) {
+	if count := len(named[most]); count < minBroadRequest && 2*count < len(a.shown) {
 		return nil
 	}
 	return most

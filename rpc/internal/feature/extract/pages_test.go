@@ -117,7 +117,7 @@ func TestAPageForgetsOnlyWhatTheModelNames(t *testing.T) {
 	for _, c := range []struct {
 		cars, boats, calls int
 		warning            string
-	}{{1, 2, 1, ""}, {3, 12, 1, "leaves 3 of"}, {200, 2, 1, ""}, {200, 80, 2, "leaves 200 of"}} {
+	}{{1, 2, 1, ""}, {3, 12, 1, "leaves 3 of"}, {200, 2, 1, ""}, {200, 12, 2, "leaves 200 of"}, {200, 80, 2, "leaves 200 of"}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			h := startWithForget(t)
 			h.putExtracted("ada", "Owns car", c.cars)
