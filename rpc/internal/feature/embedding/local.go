@@ -1,0 +1,186 @@
+package embedding
+
+// This file embeds texts in this process, if no endpoint is configured.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/embedding/minilm"
+)
+
+const (
+	// localModelName identifies the local model in stored vectors.
+	localModelName = "builtin/all-MiniLM-L6-v2"
+	// maxLocalPasses bounds the texts that are embedded at once. Each needs up to 5 MB.
+	maxLocalPasses = 8
+	// The pause after a failure to get the model doubles from minLoadBackoff to maxLoadBackoff. After a download that
+	// wasted more than costlyBytes, it doubles up to maxCostlyBackoff.
+	minLoadBackoff   = time.Second
+	maxLoadBackoff   = time.Minute
+	maxCostlyBackoff = time.Hour
+	costlyBytes      = 10 << 20
+	megabyte         = 1_000_000
+)
+
+// A localModel is all-MiniLM-L6-v2, once its files are there.
+type localModel struct {
+	download minilm.Download
+	// passes is a semaphore for the texts that are being embedded.
+	passes chan struct{}
+	// checked is closed after the first look at the directory, and loaded once model is set.
+	checked, loaded chan struct{}
+	model           atomic.Pointer[minilm.Model]
+	// failure is that of the last attempt to get the model.
+	failure     atomic.Pointer[minilm.Error]
+	downloading atomic.Bool
+}
+
+func newLocalModel(c Config) *localModel {
+	return &localModel{
+		download: minilm.Download{Dir: c.LocalDir, Hub: c.LocalHub},
+		passes:   make(chan struct{}, min(runtime.GOMAXPROCS(0), maxLocalPasses)),
+		checked:  make(chan struct{}),
+		loaded:   make(chan struct{}),
+	}
+}
+
+// LoadLocalModel loads the local model, and downloads the files that are missing. It retries until it succeeds or ctx is
+// done. Every node calls it once.
+func (j *Job) LoadLocalModel(ctx context.Context) {
+	l := j.Client.local
+	err := l.load()
+	close(l.checked)
+	announce := sync.OnceFunc(func() {
+		_, total := l.download.Progress()
+		j.Logger.Info("downloading the local embedding model; recall ranks by words meanwhile",
+			"model", minilm.Repository, "megabytes", total/megabyte, "dir", l.download.Dir)
+	})
+	for backoff := minLoadBackoff; ; backoff *= 2 {
+		if errors.Is(err, fs.ErrNotExist) {
+			announce()
+			err = l.downloadAndLoad(ctx)
+		}
+		if err == nil {
+			break
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		l.reportFailure(err, j.Logger)
+		backoff = min(backoff, l.maxBackoff())
+		select {
+		case <-time.After(backoff):
+		case <-ctx.Done():
+			return
+		}
+		err = l.load()
+	}
+	j.Logger.Info("loaded the local embedding model", "dir", l.download.Dir)
+}
+
+func (l *localModel) load() error {
+	model, err := minilm.Load(l.download.Dir)
+	if err == nil {
+		l.model.Store(model)
+		close(l.loaded)
+	}
+	return err
+}
+
+func (l *localModel) downloadAndLoad(ctx context.Context) error {
+	l.downloading.Store(true)
+	err := l.download.Run(ctx)
+	l.downloading.Store(false)
+	if err != nil {
+		return err
+	}
+	return l.load()
+}
+
+// reportFailure logs a failure unless it repeats the last one.
+func (l *localModel) reportFailure(err error, logger hclog.Logger) {
+	failure, _ := errors.AsType[*minilm.Error](err) // the package returns no other error
+	if last := l.failure.Swap(failure); last == nil || last.Summary != failure.Summary {
+		logger.Warn("the local embedding model is unavailable; retrying, and recall ranks by words meanwhile", "error", err)
+	}
+}
+
+func (l *localModel) maxBackoff() time.Duration {
+	if received, _ := l.download.Progress(); received > costlyBytes {
+		return maxCostlyBackoff
+	}
+	return maxLoadBackoff
+}
+
+// current returns the model, or nil if this node lacks it. Just after a start, it waits for files that are there.
+func (l *localModel) current(ctx context.Context) *minilm.Model {
+	select {
+	case <-l.checked:
+	case <-ctx.Done():
+	}
+	return l.model.Load()
+}
+
+// LocalProblem returns why the local model is not loaded, or "". It names no path or address.
+func (c *Client) LocalProblem(ctx context.Context) string {
+	l := c.local
+	if l.current(ctx) != nil {
+		return ""
+	}
+	reason := "it is being loaded"
+	received, total := l.download.Progress()
+	failure := l.failure.Load()
+	isDownloading := l.downloading.Load() && (failure == nil || received >= megabyte)
+	if isDownloading {
+		reason = fmt.Sprintf("it is being downloaded (%d of %d MB)", received/megabyte, total/megabyte)
+	} else if failure != nil {
+		reason = failure.Summary
+	}
+	return "this node lacks the local embedding model, so Recall finds a memory only by its words: " + reason
+}
+
+// understands reports whether the model is loaded, and can embed a query.
+func (l *localModel) understands(ctx context.Context, query string) bool {
+	model := l.current(ctx)
+	return model != nil && model.IsEnglish(query) && minilm.IsMostlyLatin(query)
+}
+
+// embed needs a loaded model. The vector of a text in another script is nil.
+func (l *localModel) embed(ctx context.Context, texts []string) ([][]byte, error) {
+	vectors := make([][]byte, len(texts))
+	for i, text := range texts {
+		if !minilm.IsMostlyLatin(text) {
+			continue
+		}
+		select {
+		case l.passes <- struct{}{}:
+			vectors[i] = quantize(l.model.Load().Embed(text))
+			<-l.passes
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	return vectors, nil
+}
+
+// await reports whether the model was loaded before ctx was done.
+func (l *localModel) await(ctx context.Context) bool {
+	select {
+	case <-l.loaded:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// CheckLocalFiles verifies the files of the local model. Its error wraps [fs.ErrNotExist] if one is missing.
+func (c Config) CheckLocalFiles() error { return minilm.Check(c.LocalDir) }
