@@ -71,15 +71,15 @@ FOLLOW_UP: Any = [
 
 
 @contextmanager
-def refusing_fields(fields: list[str], reason: str) -> Iterator[tuple[Recorder, list[Any]]]:
+def refusing_fields(fields: list[str]) -> Iterator[tuple[Recorder, list[Any]]]:
     """Yield a recorder and its recalls. Its server refuses the fields one at a time, and otherwise recalls FACT."""
     recalls: list[Any] = []
 
     class Refusing(servers.Model):
         def do_POST(self) -> None:
             recalls.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
-            field = next((field for field in fields if field.partition("[")[0] in recalls[-1]), None)
-            error = {"status": "INVALID_ARGUMENT", "reason": reason, "field": field, "message": "refused"}
+            field = next((field for field in fields if field in recalls[-1]), None)
+            error = {"status": "INVALID_ARGUMENT", "reason": "", "field": field, "message": "refused"}
             self.send_response(400 if field else 200)
             self.send_header("Transfer-Encoding", "chunked")
             self.end_headers()
@@ -98,19 +98,12 @@ def follow_up(model: str, to: Client | Recorder, user: str) -> str:
 
 
 def test_only_the_fields_that_0_8_0_refuses_are_left_out(assistant: str, key: str) -> None:
-    with refusing_fields(["omit_uuid_keys", "earlier_messages"], "INVALID_ARGUMENT") as (recorder, recalls):
+    with refusing_fields(["omit_uuid_keys", "earlier_messages"]) as (recorder, recalls):
         assert FACT in follow_up(assistant, recorder, key)
         assert FACT in follow_up(assistant, recorder, key)
     kept = {"q": "Any other ideas?", "user": key, "profile": True, "exclude_session": key, "recent_messages": True}
     earlier = {"earlier_messages": ["a" * 4000 + "\n" + "z" * 4000, "Suggest a snack."]}
     assert recalls == [kept | earlier | {"omit_uuid_keys": True}, kept | earlier, kept, kept]
-
-
-def test_a_plugin_that_refuses_an_earlier_message_affects_only_that_recall(assistant: str, key: str) -> None:
-    with refusing_fields(["earlier_messages[1]"], "PLUGIN_REFUSED") as (recorder, recalls):
-        assert FACT in follow_up(assistant, recorder, key)
-        assert FACT in follow_up(assistant, recorder, key)
-    assert ["earlier_messages" in recall for recall in recalls] == [True, False, True, False]
 
 
 @pytest.mark.skipif("MEMORY_GRAPH_RELEASED_BINARY" not in os.environ, reason="needs the last release's binary")

@@ -146,8 +146,7 @@ async function postRecall(target: Target, request: Schemas["RecallRequest"], sig
     } catch (error) {
       const field = optionalFields.find((name) => body[name] && isRefusalOf(name, error));
       if (!field) throw error;
-      // A plugin refuses only this user's text.
-      if ((error as MemoryGraphError).reason !== "PLUGIN_REFUSED") refusedUntil.set(field, start + refusalMs);
+      refusedUntil.set(field, start + refusalMs);
       delete body[field];
       timeoutMs = Math.max(start + memoryTimeoutMs - performance.now(), 1);
     }
@@ -155,7 +154,7 @@ async function postRecall(target: Target, request: Schemas["RecallRequest"], sig
 }
 
 function isRefusalOf(field: string, error: unknown): error is MemoryGraphError {
-  return error instanceof MemoryGraphError && error.status === "INVALID_ARGUMENT" && error.field.split("[")[0] === field;
+  return error instanceof MemoryGraphError && error.status === "INVALID_ARGUMENT" && error.field === field;
 }
 
 function find(queue: Queue, key: string): Profile | undefined {

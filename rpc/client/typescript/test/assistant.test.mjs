@@ -206,13 +206,13 @@ const followUp = [
 ];
 
 /** Sends a follow-up twice through a server that refuses some fields one at a time, and returns the recalls. */
-async function recallsWhenRefusing(fields, reason) {
+async function recallsWhenRefusing(fields) {
   const recalls = [];
   const refusing = async (to, init) => {
     if (!String(to).endsWith("/recall")) return fetch(to, init);
     recalls.push(JSON.parse(init.body));
-    const field = fields.find((name) => name.split("[")[0] in recalls.at(-1));
-    return field ? Response.json({ status: "INVALID_ARGUMENT", reason, field }, { status: 400 }) : fetch(to, init);
+    const field = fields.find((name) => name in recalls.at(-1));
+    return field ? Response.json({ status: "INVALID_ARGUMENT", reason: "INVALID_ARGUMENT", field }, { status: 400 }) : fetch(to, init);
   };
   const llm = wrap(newOpenAI(), new Client(url, { apiKey, fetch: refusing }), memory);
   for (let i = 0; i < 2; i++) await as(key, () => llm.chat.completions.create({ model: "m", messages: followUp }));
@@ -221,15 +221,10 @@ async function recallsWhenRefusing(fields, reason) {
 }
 
 test("only the fields that 0.8.0 refuses are left out", async () => {
-  const recalls = await recallsWhenRefusing(["omit_uuid_keys", "earlier_messages"], "INVALID_ARGUMENT");
+  const recalls = await recallsWhenRefusing(["omit_uuid_keys", "earlier_messages"]);
   const kept = { q: "Any other ideas?", user: key, profile: true, exclude_session: key, recent_messages: true };
   const earlier_messages = [`${"a".repeat(4000)}\n${"z".repeat(4000)}`, "Suggest a snack."];
   assert.deepEqual(recalls, [{ ...kept, earlier_messages, omit_uuid_keys: true }, { ...kept, earlier_messages }, kept, kept]);
-});
-
-test("a plugin that refuses an earlier message affects only that recall", async () => {
-  const recalls = await recallsWhenRefusing(["earlier_messages[1]"], "PLUGIN_REFUSED");
-  assert.deepEqual(recalls.map((recall) => "earlier_messages" in recall), [true, false, true, false]);
 });
 
 const releasedBinary = process.env.MEMORY_GRAPH_RELEASED_BINARY;

@@ -117,12 +117,10 @@ class _Lookup:
         try:
             yield
         except InvalidArgument as error:
-            field = error.field.partition("[")[0]
-            if field not in _OPTIONAL_FIELDS or field not in self.request.body:
+            if error.field not in _OPTIONAL_FIELDS or error.field not in self.request.body:
                 raise
-            if error.reason != "PLUGIN_REFUSED":  # a plugin refuses only this user's text
-                _state_of(self.capture.target.recorder).refused_until[field] = time.monotonic() + _REFUSAL_SECONDS
-            del self.request.body[field]
+            _state_of(self.capture.target.recorder).refused_until[error.field] = time.monotonic() + _REFUSAL_SECONDS
+            del self.request.body[error.field]
             self.request = replace(self.request, max_timeout=max(deadline - time.monotonic(), 0.01))
 
     def accept(self, reply: Recall) -> None:
