@@ -6,24 +6,50 @@ import (
 	"unicode"
 )
 
-// functionWords are frequent in English requests, and rare in other languages.
-var functionWords = strings.Fields("the is are what how my to of for and can you i it that this with which why should be")
+// twoLetterWords are those of English, and the endings of its contractions.
+var twoLetterWords = strings.Fields("am an as at be by do go he hi if in is it me my no of oh ok on or so to up us we ll re ve")
+
+const (
+	// The vocabulary lists words by their frequency in English. The first thousand have ids below commonIDs.
+	commonIDs = 3000
+	// The articles, pronouns and prepositions of most languages have at most shortWordBytes.
+	shortWordBytes = 4
+	// A word with the weight foreignWeight is more likely to be foreign than to be a rare English word.
+	foreignWeight = -2
+)
 
 // IsEnglish guesses whether a text is English. To the model, all texts of another language are similar.
 func (m *Model) IsEnglish(text string) bool {
-	var words, known, function int
+	var words, known, sum int
 	for word := range strings.FieldsFuncSeq(strings.ToLower(text), func(r rune) bool { return !unicode.IsLetter(r) }) {
+		weight := m.vocabulary.englishWeight(word)
+		sum += weight
 		words++
-		if _, found := m.vocabulary[word]; found && word[0] < unicode.MaxASCII {
+		if _, found := m.vocabulary[word]; found && weight > foreignWeight {
 			known++
 		}
-		if slices.Contains(functionWords, word) {
-			function++
-		}
 	}
-	isNearlyAllKnown := words > 0 && 6*known >= 5*words
-	hasEnglishGrammar := 10*function >= words && 2*known > words
-	return isNearlyAllKnown || hasEnglishGrammar
+	return sum > 0 || words > 0 && known == words
+}
+
+// englishWeight is positive for a word that suggests English. A long unknown word weighs little, because English requests
+// have names and jargon too. The weights were fitted to English chats and to program messages in nine other languages.
+func (v vocabulary) englishWeight(word string) int {
+	id, isKnown := v[word]
+	isShort := len(word) <= shortWordBytes
+	switch {
+	case strings.ContainsFunc(word, func(r rune) bool { return r > unicode.MaxASCII }):
+		return foreignWeight
+	case len(word) == 1:
+		return 0
+	case slices.Contains(twoLetterWords, word):
+		return 1
+	case len(word) == 2, isShort && !isKnown:
+		return foreignWeight
+	case !isKnown, isShort && id >= commonIDs:
+		return -1
+	}
+	return 2
 }
 
 // IsMostlyLatin reports whether at least two thirds of a text's letters are Latin. The model knows few others.

@@ -1,6 +1,7 @@
 package minilm
 
 import (
+	"context"
 	"encoding/binary"
 	"encoding/json"
 	"math"
@@ -12,10 +13,20 @@ import (
 	"testing"
 )
 
-// modelVariable names a directory with the model's files. `make test-model` sets it.
+// modelVariable names a directory for the model's files. `make test-model` sets it.
 const modelVariable = "MEMORY_GRAPH_MODEL_DIR"
 
-var loadOnce = sync.OnceValues(func() (*Model, error) { return Load(os.Getenv(modelVariable)) })
+var loadOnce = sync.OnceValues(func() (*Model, error) {
+	d := &Download{Dir: os.Getenv(modelVariable), Hub: os.Getenv("HF_ENDPOINT")}
+	err := d.Run(context.Background())
+	if err != nil {
+		err = d.Run(context.Background()) // the network may fail without anything being wrong here
+	}
+	if err != nil {
+		return nil, err
+	}
+	return Load(d.Dir)
+})
 
 func realModel(t testing.TB) *Model {
 	t.Helper()
@@ -58,6 +69,26 @@ func TestModelAgreesWithOnnxruntime(t *testing.T) {
 		t.Logf("%.9f %.40q", cosine, want.Text)
 		if !(cosine >= 0.9999) {
 			t.Errorf("%.40q: cosine %v, want at least 0.9999", want.Text, cosine)
+		}
+	}
+}
+
+func TestModelRecognizesEnglish(t *testing.T) {
+	m := realModel(t)
+	for want, texts := range map[bool][]string{
+		true: {
+			"Any tips against insomnia?", "Suggest a smoothie", "Do we use pnpm or npm?", "Write a Dockerfile", "tea", "I'll take one",
+			"Which café should I try in São Paulo?", "Recommend some houseplants",
+		},
+		false: {
+			"", "?!", "42", "🐈", "Wie wird das Wetter morgen?", "Was ist die Hauptstadt von Australien?", "Cual es la capital de Peru?",
+			"Quelle est la capitale de la France ?", "Wat is de hoofdstad van Nederland?", "东京的天气怎么样", "Как дела?",
+		},
+	} {
+		for _, text := range texts {
+			if got := m.IsEnglish(text); got != want {
+				t.Errorf("IsEnglish(%q) = %v, want %v", text, got, want)
+			}
 		}
 	}
 }
