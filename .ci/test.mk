@@ -1,6 +1,6 @@
 # make test and make test-e2e, which together run each test once, except the slow ones. Included by the Makefile.
 
-.PHONY: test test-e2e testreport
+.PHONY: test test-e2e test-model bench-model testreport
 
 # CACHE=0 also runs the tests whose results go test has cached.
 CACHE := 1
@@ -54,6 +54,7 @@ endif
 	@$(SLOWEST)
 	@echo 'make test: passed. It left out:'
 	@echo '  make test-e2e    the process suites of cmd/internal/clitest and jepsen, except one test on three nodes'
+	@echo '  make test-model  the tests that download the local embedding model'
 	@echo '  make test-long   the slow tests'
 	@echo '  make check-long  the suites that need other programs'
 
@@ -68,3 +69,15 @@ endif
 	@$(REPORT_FAILURE)
 	@$(SLOWEST)
 	@echo 'make test-e2e: passed. It left out the slow tests (make test-long).'
+
+# The other targets skip the tests that need the local embedding model. The tests of its package download it to MODEL_DIR.
+MODEL_DIR     := $(BIN)/all-MiniLM-L6-v2
+MODEL_PACKAGE := ./rpc/internal/feature/embedding/minilm
+WITH_MODEL     = MEMORY_GRAPH_MODEL_DIR=$(abspath $(MODEL_DIR))
+
+test-model: build ## test the local embedding model, which it downloads (91 MB; MODEL_DIR=DIR has it already)
+	$(WITH_MODEL) $(GOTEST) -run '^TestModel' $(MODEL_PACKAGE)
+	$(WITH_MODEL) $(GOTEST) -run '^TestModel' ./cmd/internal/clitest
+
+bench-model: ## measure the time to embed a text with the local model, which it downloads (MODEL_DIR=DIR has it already)
+	$(WITH_MODEL) $(GO) test -run '^$$' -bench . -benchmem $(MODEL_PACKAGE)

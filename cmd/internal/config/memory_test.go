@@ -91,6 +91,16 @@ func TestMemorySizesTheServer(t *testing.T) {
 		"GOMEMLIMIT":      {root: container("max"), vars: env{"GOMEMLIMIT": "180MiB"}, cache: 42, requests: 16, partial: 16},
 		"GOMEMLIMIT in B": {root: container("max"), vars: env{"GOMEMLIMIT": "188743680B"}, cache: 42, requests: 16, partial: 16},
 		"GOMEMLIMIT off":  {root: container("max"), vars: env{"GOMEMLIMIT": "off"}, cache: 256, requests: 256, partial: 256},
+		"local model": {
+			root: container("max"), args: []string{"--memory=384MiB", "--local-embeddings"}, cache: 42, requests: 16, partial: 16,
+		},
+		"local model in a tiny cgroup": {
+			root: container("268435456"), args: []string{"--local-embeddings"}, cache: 21, requests: 8, partial: 8, warns: true,
+		},
+		"an endpoint replaces the local model": {
+			root: container("268435456"), args: []string{"--local-embeddings", "--embedding-url=http://a"},
+			cache: 42, requests: 16, partial: 16,
+		},
 		"explicit budgets win": {
 			root: container("268435456"), vars: env{"GRPC_PARTIAL_REQUEST_MEMORY": "5MiB"},
 			args: []string{"--request-memory=256MiB"}, cache: 42, requests: 256, partial: 5,
