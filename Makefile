@@ -75,9 +75,9 @@ build: ## build bin/memory-graph
 install: ## install memory-graph in GOBIN (by default ~/go/bin)
 	$(COMPILE_GC) $(GO) install -ldflags '-s -w $(LDFLAGS)' ./cmd/memory-graph
 
-# ARGS are flags of `memory-graph dev`, such as --in-memory.
-run: build ## start a dev server with sample data
-	exec bin/memory-graph dev --sample $(ARGS)
+# ARGS are flags of `memory-graph dev`, such as --in-memory. The server itself reads any value of LOCAL_EMBEDDINGS but true.
+run: build ## start a dev server with sample data and the local embedding model (LOCAL_EMBEDDINGS=false downloads none)
+	exec bin/memory-graph dev --sample $(if $(filter-out true,$(LOCAL_EMBEDDINGS)),,--local-embeddings) $(ARGS)
 
 # The data stays in memory, so that the stand-in never scores the traces of `make run`.
 STAND_IN_PORT := 50080
@@ -136,6 +136,7 @@ check: ## run everything that CI runs
 	$(MAKE) lint
 	$(MAKE) test RACE=1
 	$(MAKE) test-e2e RACE=1
+	$(MAKE) test-model
 	$(MAKE) test-sdk
 	$(MAKE) jepsen-short
 	$(MAKE) story-short
