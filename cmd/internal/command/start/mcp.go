@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -41,7 +42,7 @@ read-only tools for recorded calls instead: changes, traces, trace, context, sea
 
 Unless --address or ` + cli.AddressVariable + ` names a server, it uses a local one that is private to this user. The first
 mcp command starts that server in the background, and it stops after the last one has exited.`,
-		Example: `  claude mcp add memory -- memory-graph mcp
+		Example: `  claude mcp add memory -- memory-graph mcp --local-embeddings
   memory-graph mcp --namespace projects/shop
   memory-graph mcp --tools investigate --address 127.0.0.1:50051
   memory-graph mcp --address graph.example.com:50051 --tls --api-key-file ~/.config/graph.key`,
@@ -204,14 +205,39 @@ func mcpClient(p *cli.Program, cmd *cobra.Command, run func(context.Context, *rp
 
 // localFlags select the local server.
 type localFlags struct {
-	dir  string
-	idle time.Duration
+	dir           string
+	idle          time.Duration
+	embeddings    bool
+	embeddingsDir string
+	isGiven       func(flag string) bool
 }
 
 func (l *localFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&l.dir, "local-dir", "", "directory of the local server (default ~/.memory-graph)")
 	cmd.Flags().DurationVar(&l.idle, "local-idle", time.Minute, "how long a local server that this command starts outlives its last client")
+	cmd.Flags().BoolVar(&l.embeddings, "local-embeddings", false, "make a local server that this command starts rank memories by meaning; "+
+		"it downloads an English model of 91 MB once (environment LOCAL_EMBEDDINGS)")
+	cmd.Flags().StringVar(&l.embeddingsDir, "local-embeddings-dir", "",
+		"directory of that model (environment LOCAL_EMBEDDINGS_DIR; default: in the user's cache directory)")
 	_ = cmd.MarkFlagDirname("local-dir")
+	_ = cmd.MarkFlagDirname("local-embeddings-dir")
+	l.isGiven = cmd.Flags().Changed
+}
+
+// embeddingArgs returns the flags of the local model that were given. The server has another working directory.
+func (l *localFlags) embeddingArgs(p *cli.Program) (args []string, err error) {
+	if l.isGiven("local-embeddings") {
+		args = append(args, "--local-embeddings="+strconv.FormatBool(l.embeddings))
+	}
+	dir := cmp.Or(l.embeddingsDir, p.Getenv("LOCAL_EMBEDDINGS_DIR"))
+	if dir == "" {
+		return args, nil
+	}
+	if dir, err = p.ExpandLocalPath(dir); err != nil {
+		return nil, err
+	}
+	dir, err = filepath.Abs(dir)
+	return append(args, "--local-embeddings-dir", dir), err
 }
 
 // withLocalServer calls use with a connection that restarts the local server whenever it is gone.
@@ -227,10 +253,15 @@ func withLocalServer(ctx context.Context, p *cli.Program, l localFlags, use func
 	if l.dir, err = filepath.Abs(l.dir); err != nil {
 		return err
 	}
+	embeddingArgs, err := l.embeddingArgs(p)
+	if err != nil {
+		return err
+	}
 	starting, cancel := context.WithTimeout(ctx, localStartTimeout)
 	defer cancel()
 	dir := localserver.Dir(l.dir)
-	server, err := dir.Join(starting, "mcp", "local-server", "--local-dir", l.dir, "--local-idle", l.idle.String())
+	args := []string{"mcp", "local-server", "--local-dir", l.dir, "--local-idle", l.idle.String()}
+	server, err := dir.Join(starting, append(args, embeddingArgs...)...)
 	if err != nil {
 		return err
 	}
@@ -281,17 +312,27 @@ func newMCPLocalServerCommand(p *cli.Program) *cobra.Command {
 		Example: "  memory-graph mcp local-server --local-dir ~/.memory-graph",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			p.Started = true
+			embeddingArgs, err := local.embeddingArgs(p)
+			if err != nil {
+				return err
+			}
+			// The environment is that of whichever agent came first, and variables such as DB_PATH are not meant for this server.
+			getenv := func(name string) string {
+				if name == "LOCAL_EMBEDDINGS" || name == "HF_ENDPOINT" {
+					return p.Getenv(name)
+				}
+				return ""
+			}
 			return localserver.Dir(local.dir).Run(cmd.Context(), local.idle, func(ctx context.Context, flags []string) error {
-				// The environment is that of whichever agent came first, and variables such as DB_PATH are not meant for this server.
 				isolated := &cli.Program{
 					Version: p.Version, CompiledIn: p.CompiledIn,
-					Stdout: p.Stdout, Stderr: p.Stderr, Getenv: func(string) string { return "" }, Self: p.Self, Now: p.Now,
+					Stdout: p.Stdout, Stderr: p.Stderr, Getenv: getenv, Self: p.Self, Now: p.Now,
 				}
 				dev := NewDevCommand(isolated)
 				dev.SilenceErrors = true
 				dev.SilenceUsage = true
 				isolated.NormalizeInput(dev)
-				dev.SetArgs(flags)
+				dev.SetArgs(append(flags, embeddingArgs...))
 				return dev.ExecuteContext(ctx)
 			})
 		},

@@ -4,6 +4,8 @@ package mcp_test
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +14,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
 )
@@ -75,6 +78,30 @@ func TestAgentsShareALocalServerThatOutlivesEachOfThem(t *testing.T) {
 
 	hook := append([]string{"mcp", "hook"}, args[1:]...)
 	wantCommand(t, 0, "drinks oolong", `{"session_id": "abc", "prompt": "Who drinks oolong?"}`, hook...)
+}
+
+func TestALocalServerGetsTheSettingsOfTheLocalModel(t *testing.T) {
+	t.Parallel()
+	asked := make(chan struct{})
+	notice := sync.OnceFunc(func() { close(asked) })
+	hub := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		notice()
+		http.NotFound(w, r)
+	}))
+	defer hub.Close()
+	dir := filepath.Join(t.TempDir(), "local")
+	cmd := exec.Command(binary, "mcp", "--local-dir", dir, "--local-idle", "100ms", "--local-embeddings", "--local-embeddings-dir", "model")
+	cmd.Dir = t.TempDir()
+	cmd.Env = []string{"HF_ENDPOINT=" + hub.URL}
+	t.Cleanup(func() { awaitExit(t, dir) })
+	connect(t, &sdk.CommandTransport{Command: cmd})
+	select {
+	case <-asked:
+	case <-time.After(time.Minute):
+		t.Fatal("the local server does not download the model")
+	}
+	_, err := os.Stat(filepath.Join(cmd.Dir, "model"))
+	check(t, err)
 }
 
 func TestALocalServerThatCannotStartSaysWhy(t *testing.T) {
