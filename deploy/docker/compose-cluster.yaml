@@ -41,6 +41,10 @@ x-node-environment: &node-environment
   EVALUATION_MODELS:
   EVALUATION_API_KEY:
   EVALUATION_DAILY_TOKENS:
+  # LOCAL_EMBEDDINGS=true, from your shell or .env, ranks memories by meaning. It downloads a model of 91 MB.
+  LOCAL_EMBEDDINGS:
+  LOCAL_EMBEDDINGS_DIR: /data/local-embeddings
+  HF_ENDPOINT:
   # The webhook of alerts. Its URL is a secret, so it also comes from your shell or .env.
   ALERT_URL:
   ALERT_SECRET:

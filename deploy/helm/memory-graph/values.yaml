@@ -99,6 +99,11 @@ evaluation:
   dailyTokens: 1000000 # for each tenant
   useKey: true
 
+# Rank memories by meaning, without an endpoint. Each pod downloads a model of 91 MB to its volume, from Hugging Face or
+# from HF_ENDPOINT in extraEnv, and needs 130 MB more memory.
+localEmbeddings:
+  enabled: false
+
 # Alerts about regressions and stopped recording.
 alerts:
   webhook: false # send them to the URL in the Secret's key alert.url

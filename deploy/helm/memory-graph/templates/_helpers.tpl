@@ -58,6 +58,9 @@ metadata:
   {{- $_ := merge $c (dict "evaluation-url" . "evaluation-models" $e.models "evaluation-daily-tokens" (int64 $e.dailyTokens)) -}}
   {{- if $e.useKey }}{{ $_ := set $c "evaluation-api-key-file" "/secrets/evaluation.key" }}{{ end -}}
 {{- end -}}
+{{- if ($v.localEmbeddings).enabled -}}
+  {{- $_ := merge $c (dict "local-embeddings" true "local-embeddings-dir" "/data/local-embeddings") -}}
+{{- end -}}
 {{- with $v.alerts -}}
   {{- if .enabled }}{{ $_ := set $c "alerts" true }}{{ end -}}
   {{- if .webhook }}{{ $_ := set $c "alert-url-file" "/secrets/alert.url" }}{{ end -}}
