@@ -22,7 +22,8 @@ const (
 	// fixedBytes is what a busy node needs besides the caches and budgets that are sized here. It includes unmanagedBytes.
 	fixedBytes = 128 << 20
 	// localModelBytes is what the local embedding model needs: its weights, and the activations of a few texts.
-	localModelBytes = 128 << 20
+	localModelBytes   = 128 << 20
+	localWeightsBytes = 88 << 20
 	// defaultGoLimit is the least Go memory limit without --memory: the cache and memtables, plus requests and replies.
 	defaultGoLimit = 560 << 20
 	// maxAutoGoLimit is the highest: enough for full caches and the default --max-connections.
@@ -125,6 +126,8 @@ type MemoryPlan struct {
 	Source string
 	// GoLimit is the soft memory limit of the Go runtime. It may rise to MaxGoLimit: see [MemoryPlan.GoLimitFor].
 	GoLimit, MaxGoLimit Size
+	// Weights is the heap that the local embedding model takes once it is loaded, or 0.
+	Weights Size
 	// Cache is the store's block cache, which includes its memtables.
 	Cache, memTable, logCache, requests Size
 	// appendEntries is cluster.Config.AppendEntries.
@@ -141,6 +144,7 @@ func (p MemoryPlan) GoLimitFor(live Size) Size {
 
 func (m *memory) plan() MemoryPlan {
 	p := m.divide()
+	p.Weights = min(m.model, localWeightsBytes)
 	// auto leaves a quarter of the cgroup or the machine to other processes.
 	available := Size(cmp.Or(m.detected, m.physical))/4*3 - unmanagedBytes
 	if cacheOutsideHeap {

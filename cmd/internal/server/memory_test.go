@@ -44,3 +44,12 @@ func TestTheGoLimitFollowsLiveMemoryUnlessTheEnvironmentSetsIt(t *testing.T) {
 		}
 	})
 }
+
+func TestTheWeightsOfTheLocalModelGetLittleHeadroom(t *testing.T) {
+	const weights = 88 << 20
+	for liveMiB, want := range map[config.Size]int{0: 300, 40: 300, 110: 100, 176: 150, 400: 250, 2000: 300} {
+		if got := gcPercentFor(liveMiB<<20, weights); got != want {
+			t.Errorf("with %d MiB live, GOGC is %d, want %d", int64(liveMiB), got, want)
+		}
+	}
+}
