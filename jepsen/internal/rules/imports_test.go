@@ -124,7 +124,7 @@ var layers = []layer{
 	{dir: "rpc/internal/feature/provenance", dirs: feature("rpc/internal/infra/message"), modules: []string{protobuf}},
 	{dir: "rpc/internal/feature/erase", dirs: feature("rpc/internal/datapath/ownership", "rpc/integration/erasure", "rpc/integration/archival", "rpc/internal/infra/auth", "rpc/internal/feature/memory", "rpc/internal/datapath/record", "rpc/internal/infra/tenancy", "cluster/jobs"), modules: []string{protobuf, hclog}},
 	{dir: "rpc/internal/feature/search", dirs: feature(), modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
-	{dir: "rpc/internal/feature/embedding/minilm", modules: []string{xtext, "golang.org/x/sys"}},
+	{dir: "rpc/internal/feature/embedding/minilm", dirs: []string{"rpc/integration/outbound"}, modules: []string{xtext, "golang.org/x/sys"}},
 	{dir: "rpc/internal/feature/promptcache", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/infra/textdiff")},
 	{dir: "rpc/internal/feature/usage/changes", dirs: []string{"rpc/internal/infra/stats", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/internal/feature/usage/prices", dirs: []string{"rpc/internal/infra/message", "graph", "proto"}},

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
 const (
@@ -109,7 +111,7 @@ type statusError int
 
 func (e statusError) Error() string { return fmt.Sprintf("HTTP %d", int(e)) }
 
-// receive writes a file's content to out, and verifies it. Unlike package outbound it follows redirects: Hugging Face
+// receive writes a file's content to out, and verifies it. Unlike an outbound.Client it follows redirects: Hugging Face
 // serves large files from other hosts, and the request has no key.
 func (d *Download) receive(ctx context.Context, f file, out io.Writer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -121,8 +123,7 @@ func (d *Download) receive(ctx context.Context, f file, out io.Writer) error {
 	if err != nil || request.URL.Host == "" {
 		return errHub // err quotes the URL, which may contain a password
 	}
-	request.Close = true
-	response, err := (&http.Client{Transport: d.transport}).Do(request)
+	response, err := (&http.Client{Transport: guardedTransport{d.transport}}).Do(request)
 	if failure, ok := errors.AsType[*url.Error](err); ok {
 		return cmp.Or(context.Cause(ctx), failure.Err) // the URL of a redirect contains a signature
 	}
@@ -141,6 +142,25 @@ func (d *Download) receive(ctx context.Context, f file, out io.Writer) error {
 	return nil
 }
 
+// A guardedTransport applies the address rules of package outbound to a request and to each of its redirects.
+type guardedTransport struct {
+	// network is nil, except in tests.
+	network http.RoundTripper
+}
+
+func (g guardedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	transport, err := outbound.NewTransport(outbound.Config{
+		Name: "model download", URL: r.URL.String(), PrivateNetworks: true, Transport: g.network,
+		Timeout: 2 * stallTimeout, // the download's own timer comes first
+	})
+	if err != nil {
+		return nil, err
+	}
+	r = r.Clone(r.Context())
+	r.Close = true // the transport is not used again
+	return transport.RoundTrip(r)
+}
+
 var errHub = errors.New("HF_ENDPOINT must have the form https://host")
 
 type writerFunc func([]byte) (int, error)
@@ -155,6 +175,8 @@ func downloadError(f file, err error) error {
 	switch {
 	case isStatus, errors.Is(err, errStalled), errors.Is(err, errHub):
 		reason = err.Error()
+	case errors.Is(err, outbound.ErrForbidden):
+		reason = "the host's address is not allowed, or needs https"
 	case isPath, isRename:
 		reason = "--local-embeddings-dir cannot be written"
 	case errors.Is(err, errChecksum):

@@ -79,6 +79,7 @@ func TestAFailedDownloadLeavesNothingAndCanBeRepeated(t *testing.T) {
 		{startHub(t, sending(smallContent[:5])), "wrong checksum"},
 		{startHub(t, endless), "wrong checksum"},
 		{startHub(t, http.NotFound), "HTTP 404"},
+		{startHub(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }), "HTTP 503"},
 		{startHub(t, hangUp), "no connection"},
 		{"no scheme", "HF_ENDPOINT must have the form"},
 	} {
