@@ -17,7 +17,7 @@ var (
 	// liteLLMAmounts maps keys to their index in amounts. A suffix may add an input size and a service tier.
 	liteLLMAmounts = map[string]int{
 		"input_cost_per_token": 0, "output_cost_per_token": 1, "cache_read_input_token_cost": 2,
-		"cache_creation_input_token_cost": 3, "cache_creation_input_token_cost_above_1hr": 5,
+		"cache_creation_input_token_cost": 3, "cache_creation_input_token_cost_above_1hr": 5, "cache_creation_input_token_cost_above_12hr": 5,
 	}
 	liteLLMKey = regexp.MustCompile(
 		`^(` + strings.Join(slices.Sorted(maps.Keys(liteLLMAmounts)), "|") + `)(?:_above_(\d+)k_tokens)?(?:_([a-z]{1,32}))?$`)

@@ -75,7 +75,7 @@ names at providers: gpt-4o covers azure/gpt-4o-2024-08-06, but not gpt-4o-mini.`
 			f := cmd.Flags()
 			f.Var(cli.OptionalText{Value: &cached}, "cached-input", "price of input that was read from the provider's cache (default: INPUT_PRICE)")
 			f.Var(cli.OptionalText{Value: &creation}, "cache-creation", "price of input that was written to that cache (default: INPUT_PRICE)")
-			f.Var(cli.OptionalText{Value: &creationHour}, "cache-creation-hour", "price of a cache write that lasts one hour (default: --cache-creation)")
+			f.Var(cli.OptionalText{Value: &creationHour}, "cache-creation-hour", "price of a cache write that lasts one hour, or 12 hours at OpenAI (default: --cache-creation)")
 			f.Var(cli.OptionalText{Value: &perCall}, "per-call", "price of each call, in addition to its tokens")
 			f.StringVar(&tier.FromDate, "from", "", "only for calls from this date on, in UTC, such as 2026-03-01")
 			f.Int32Var(&tier.AboveInputTokens, "above", 0, "only for calls with more input tokens than this, such as 200000")

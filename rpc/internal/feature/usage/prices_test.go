@@ -27,6 +27,9 @@ func TestTheListPricesAreDatedAndHaveTiers(t *testing.T) {
 		{"o3", "2025-06-09", "", 1000, 0.01}, {"o3", "2025-06-10", "default", 1000, 0.002}, {"o3", "2026-01-01", "Flex", 1000, 0.001},
 		{"claude-sonnet-4-6", "2026-03-12", "", 200_000, 0.6}, {"claude-sonnet-4-6", "2026-03-12", "", 200_001, 1.200006},
 		{"claude-sonnet-4-6", "2026-03-13", "", 300_000, 0.9}, {"rerank-v3.5", "2026-01-01", "", 0, 0.002},
+		{"gemini-3.7-flash", "2026-12-31", "flex", 1000, 0.000375}, {"gemini-3.7-flash", "2027-01-01", "flex", 1000, 0.00075},
+		{"gemini-3.7-flash", "2027-01-01", "batch", 1000, 0.00075}, {"gemini-3.8-flash", "2027-01-01", "priority", 1000, 0.0027},
+		{"gpt-6-astra", "2027-01-01", "ultrafast", 1000, 0.06}, {"claude-opus-5", "2027-01-01", "fast", 1000, 0.01},
 	} {
 		f, sum := fact{cell: cell{model: c.model}}, tally{}
 		f.setChatCall(&pb.Node{

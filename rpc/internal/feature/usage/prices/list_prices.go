@@ -75,14 +75,19 @@ func parsePriceList(text string) (*List, error) {
 	return list, err
 }
 
-// addHourPrices applies Anthropic's rule that a one-hour cache write costs twice the input, in every tier.
+// longWriteFactors are the multiples of the input price that a long-lived cache write costs in every tier, by model family.
+// It lasts one hour at Anthropic, and 12 hours at OpenAI.
+var longWriteFactors = map[string]float64{"claude": 2, "gpt": 2.5}
+
 func addHourPrices(p *pb.ModelPrice) {
-	if !strings.HasPrefix(p.Model, "claude-") || p.CacheCreation == nil {
+	family, _, _ := strings.Cut(p.Model, "-")
+	factor := longWriteFactors[family]
+	if factor == 0 || p.CacheCreation == nil {
 		return
 	}
-	p.CacheCreationHour = new(2 * p.GetInput())
+	p.CacheCreationHour = new(factor * p.GetInput())
 	for _, t := range p.Tiers {
-		t.CacheCreationHour = new(2 * t.GetInput())
+		t.CacheCreationHour = new(factor * t.GetInput())
 	}
 }
 

@@ -1,6 +1,7 @@
-"""Prints list_prices.txt from the installed packages litellm and genai-prices, and their disagreements on stderr.
+"""Rewrites list_prices.txt from the installed packages litellm and genai-prices, and prints their disagreements.
 
 genai-prices knows when a price changed and keeps retired models. LiteLLM has more exact names, and wins a disagreement.
+The prices of periods that have ended stay in the list, because old calls still cost them.
 """
 
 import datetime
@@ -36,12 +37,15 @@ LITELLM_KEYS = (
     "cache_creation_input_token_cost",
 )
 GENAI_KEYS = ("input_mtok", "output_mtok", "cache_read_mtok", "cache_write_mtok")
-SERVICES = {"": "", "batch": "_batches", "flex": "_flex", "priority": "_priority"}
+SERVICES = {"": "", "batch": "_batches"} | {name: f"_{name}" for name in ("flex", "priority", "fast", "ultrafast")}
+LIST = Path(__file__).with_name("list_prices.txt")
 RELEASE = r"-(20\d\d-\d\d-\d\d|20\d{6})$"
 
 Amounts = tuple[float | None, ...]
 # The prices from one date on, by service tier and input size.
 Sheet = dict[tuple[str, int], Amounts]
+# The sheets of a model by their first day. The first has "".
+Sheets = dict[str, Sheet]
 
 
 def litellm_sheet(entry: dict[str, Any]) -> Sheet:
@@ -56,6 +60,14 @@ def litellm_sheet(entry: dict[str, Any]) -> Sheet:
                 per_million[1] = per_million[1] or 0
                 sheet[service, size * 1000] = (*per_million, entry.get("input_cost_per_query"))
     return sheet
+
+
+def litellm_sheets(entry: dict[str, Any]) -> Sheets:
+    sheets = {"": litellm_sheet(entry)}
+    for change in entry.get("scheduled_pricing", []):
+        entry = entry | change
+        sheets[change["effective_at"][:10]] = litellm_sheet(entry)
+    return sheets
 
 
 def genai_rows(price: Any, service: str) -> Sheet:
@@ -73,7 +85,7 @@ def genai_rows(price: Any, service: str) -> Sheet:
     return sheet
 
 
-def genai_sheets(model: Any) -> dict[str, Sheet]:
+def genai_sheets(model: Any) -> Sheets:
     constraints = [p.constraint for p in model.prices if p.constraint] if isinstance(model.prices, list) else []
     if not all(hasattr(c, "start_date") for c in constraints):
         return {}  # it depends on the time of day
@@ -91,20 +103,66 @@ def genai_sheets(model: Any) -> dict[str, Sheet]:
     return sheets
 
 
-def reconcile(name: str, sheet: Sheet, sheets: dict[str, Sheet], today: str) -> dict[str, Sheet]:
-    if ("", 0) not in sheet:
-        return sheets
-    current = sheets[max(date for date in sheets if date <= today)] if sheets else {}
-    if current and current["", 0][:2] != sheet["", 0][:2]:
-        print(f"{name}: LiteLLM {sheet['', 0][:2]}, genai-prices {current['', 0][:2]}", file=sys.stderr)
-    elif current:
-        services = {service for service, _ in current}
-        current.update({key: amounts for key, amounts in sheet.items() if key[0] not in services})
-        return sheets
-    return {"": sheet}
+def listed_sheets() -> dict[str, Sheets]:
+    table: dict[str, Sheets] = {}
+    for name, date, service, size, numbers in re.findall(
+        r"^(?:([^# ]+) | +(?:([\d-]{10}) )?(?:([a-z]+) )?(?:>(\d+) )?)= (.*)", LIST.read_text(), re.MULTILINE
+    ):
+        if name:
+            sheets = table[name] = {}
+        amounts = [None if word == "-" else float(word) for word in numbers.split()]
+        sheets.setdefault(date, {})[service, int(size or 0)] = (*amounts, None, None, None)[:5]
+    return table
 
 
-def rows(name: str, sheets: dict[str, Sheet]) -> str:
+def period(sheets: Sheets, day: str) -> str:
+    return max(date for date in sheets if date <= day)
+
+
+def agree(sheet: Sheet, other: Sheet) -> bool:
+    return sheet["", 0][:2] == other["", 0][:2]
+
+
+def completed(sheet: Sheet, other: Sheet) -> Sheet:
+    """Adds the service tiers that only the other sheet has, if both have the same standard price."""
+    services = {service for service, _ in sheet}
+    return sheet | {key: amounts for key, amounts in other.items() if key[0] not in services and agree(sheet, other)}
+
+
+def reconcile(name: str, litellm: Sheets, genai: Sheets, listed: Sheets, today: str) -> Sheets:
+    if ("", 0) not in litellm[""]:
+        return genai
+    if not genai:
+        return litellm
+    first_change = min(litellm.keys() - {""}, default="9")
+    start = max(date for date in genai if date <= today and date < first_change)
+    sheets = dict(genai)
+    for date in sorted(date for date in genai | litellm if date >= start):
+        dated, exact = genai[period(genai, date)], litellm[period(litellm, date)]
+        # LiteLLM may lag behind a change that the list already has.
+        is_announced = date not in litellm and date in listed and agree(dated, listed[date])
+        if agree(dated, exact) or is_announced:
+            sheets[date] = completed(dated, exact)
+        elif date == start or date in litellm:
+            print(f"{name} {date}: LiteLLM {exact['', 0][:2]}, genai-prices {dated['', 0][:2]}", file=sys.stderr)
+            sheets[date] = exact
+    return sheets
+
+
+def with_history(sheets: Sheets, listed: Sheets, today: str) -> Sheets:
+    if not sheets or not listed:
+        return sheets
+    if len(listed) == 1:
+        # genai-prices matches by prefix, so it may give a model whose price never changed the history of a sibling.
+        current = period(sheets, today)
+        is_unchanged = agree(listed[""], sheets[current])
+        return {"": sheets[current]} | {d: sheets[d] for d in sheets if d > today} if is_unchanged else sheets
+    start = period(listed, today)
+    past = {date: completed(listed[date], sheets[period(sheets, date)]) for date in listed if date < start}
+    return past | {start: sheets[period(sheets, start)]} | {date: sheets[date] for date in sheets if date > start}
+
+
+def rows(name: str, sheets: Sheets) -> str:
     text = ""
     for date, sheet in sorted(sheets.items()):
         for (service, size), amounts in sorted(sheet.items()):
@@ -117,13 +175,15 @@ def rows(name: str, sheets: dict[str, Sheet]) -> str:
 def main() -> None:
     path = metadata.distribution("litellm").locate_file("litellm/model_prices_and_context_window_backup.json")
     litellm, today = json.loads(Path(str(path)).read_text()), datetime.datetime.now(datetime.UTC).date().isoformat()
-    print(f"""# List prices in USD, written by refresh_list_prices.py from the price data of LiteLLM \
+    listed = listed_sheets()
+    text = f"""# List prices in USD, written by refresh_list_prices.py from the price data of LiteLLM \
 {metadata.version("litellm")} (BerriAI) and
 # genai-prices {metadata.version("genai-prices")} (Pydantic), both under the MIT license.
 #
 # model = input output cached_input cache_creation per_call; the first four per million tokens, - if absent.
 # An indented row is a tier of the model above it, with its first day, service tier and >input size.
-date {today}""")
+date {today}
+"""
     for maker, (litellm_providers, pattern) in MAKERS.items():
         provider = next(p for p in providers if p.id == maker)
         entries = {re.sub(r"-(0|latest)$", "", m.id) if maker == "anthropic" else m.id: {} for m in provider.models}
@@ -131,16 +191,19 @@ date {today}""")
             for key, entry in litellm.items():
                 if entry.get("litellm_provider") == source and not (maker == "aws" and "/" in key):
                     entries[key.split("/")[-1]] = entry
-        table: dict[str, dict[str, Sheet]] = {}
-        print(f"\n# {provider.name}")
+        table: dict[str, Sheets] = {}
+        text += f"\n# {provider.name}\n"
         for name, entry in sorted(entries.items()):
             if not re.match(pattern, name) or re.search(OTHER_MEDIA, name) or name in IMPLAUSIBLE:
                 continue
             model = provider.find_model(name)
-            sheets = reconcile(name, litellm_sheet(entry), genai_sheets(model) if model else {}, today)
+            known = listed.get(name, {})
+            sheets = reconcile(name, litellm_sheets(entry), genai_sheets(model) if model else {}, known, today)
+            sheets = with_history(sheets, known, today)
             if sheets and any(sheets[""]["", 0]) and sheets != table.get(re.sub(RELEASE, "", name)):
                 table[name] = sheets
-                print(rows(name, sheets), end="")
+                text += rows(name, sheets)
+    LIST.write_text(text)
 
 
 if __name__ == "__main__":
