@@ -76,7 +76,11 @@ func (p *Pricer) line(c cell, dayBucket int64) line {
 	if rate == nil {
 		return line{model: name, kind: c.kind, stated: stated}
 	}
-	return line{model: c.model, host: c.host, kind: c.kind, rate: rate, stated: rate.Listed && stated}
+	l := line{model: c.model, host: c.host, kind: c.kind, rate: rate, stated: rate.Listed && stated}
+	if !l.stated && !rate.IsFor(c.serviceTier) {
+		l.unpricedTier = c.serviceTier
+	}
+	return l
 }
 
 func (p *Pricer) lineOf(f *fact) line { return p.line(f.cell, bucketOf(f.time, day)) }

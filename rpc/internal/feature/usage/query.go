@@ -103,6 +103,7 @@ func (r *Reader) Usage(ctx context.Context, q *Query) (*pb.UsageResponse, error)
 	reply.Warnings = append(reply.Warnings, expired...)
 	reply.Warnings = append(reply.Warnings, scoreLimitWarnings(reply.Total.GetScores())...)
 	reply.Warnings = append(reply.Warnings, a.total.rangeWarnings()...)
+	reply.Warnings = append(reply.Warnings, a.total.tierWarnings()...)
 	if a.unmarked.isOverLimit {
 		reply.Warnings = append(reply.Warnings, fmt.Sprintf(unmarkedWarning, maxUnmarkedCalls))
 	}

@@ -2,6 +2,7 @@ package usage
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -23,6 +24,8 @@ type line struct {
 	// the list price as their rate, for estimates.
 	rate   *prices.Rate
 	stated bool
+	// unpricedTier is the service tier of calls that cost the standard price because their tier has none.
+	unpricedTier string
 }
 
 // compare gives the lines of calls a fixed order. rank has a different value for each way of pricing a model.
@@ -39,7 +42,7 @@ func (l line) compare(other line) int {
 		return -2
 	}
 	return cmp.Or(strings.Compare(l.model, other.model), strings.Compare(l.host, other.host),
-		cmp.Compare(l.kind, other.kind), cmp.Compare(rank(l), rank(other)))
+		cmp.Compare(l.kind, other.kind), cmp.Compare(rank(l), rank(other)), strings.Compare(l.unpricedTier, other.unpricedTier))
 }
 
 // cost returns what the calls of a line cost, and how many of them that covers.
@@ -101,6 +104,22 @@ func (t *tally) rangeWarnings() []string {
 		}
 	}
 	return nil
+}
+
+// maxTierWarnings bounds the models and tiers that a reply warns of.
+const maxTierWarnings = 10
+
+// tierWarnings names the service tiers without a price.
+func (t *tally) tierWarnings() (warnings []string) {
+	for l, sum := range *t {
+		if _, priced := l.cost(sum); l.unpricedTier != "" && priced > 0 {
+			warnings = append(warnings, fmt.Sprintf("the service tier %q of %q has no price, so its calls cost the standard price; "+
+				"set one with `memory-graph price set --service-tier`", l.unpricedTier, l.model))
+		}
+	}
+	slices.Sort(warnings)
+	warnings = slices.Compact(warnings)
+	return warnings[:min(len(warnings), maxTierWarnings)]
 }
 
 // A subtotal is the calls of one kind, or of all.

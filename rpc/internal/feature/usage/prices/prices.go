@@ -87,6 +87,15 @@ func (r *Rate) covers(c Call) bool {
 	return inServiceTier && c.Day >= r.FirstDay && c.TierSize >= int64(r.AboveInputTokens)
 }
 
+// standardAliases are further names of the standard tier, at Groq, Anthropic and Google. Usage rows hold the results of
+// [NormalServiceTier], so that cannot learn them.
+var standardAliases = []string{"on_demand", "standard_only", "unspecified"}
+
+// IsFor reports whether a rate is the price of a service tier, and not the standard price in its place.
+func (r *Rate) IsFor(serviceTier string) bool {
+	return r.ServiceTier == serviceTier || slices.Contains(standardAliases, serviceTier)
+}
+
 // Counts are the billable amounts of some calls.
 type Counts struct {
 	// WithTokens counts the calls that state their tokens, and Succeeded those that did not fail.
