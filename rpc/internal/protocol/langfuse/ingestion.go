@@ -86,7 +86,11 @@ func (a *API) ingest(r *request) (any, error) {
 			failures = append(failures, object{"id": e.id, "status": status, "message": text})
 		}
 	}
-	return withStatus{http.StatusMultiStatus, object{"successes": successes, "errors": failures}}, err
+	reply := object{"successes": successes, "errors": failures}
+	if len(r.warnings) > 0 {
+		reply["warnings"] = r.warnings
+	}
+	return withStatus{http.StatusMultiStatus, reply}, err
 }
 
 func countInvalid(events []*event) (n int) {
@@ -166,6 +170,9 @@ func (a *API) export(r *request, events []*event, batch legacy.Batch) error {
 	reply, err := tracecollector.NewTraceServiceClient(a.conn).Export(r.ctx, batch.Export(spans))
 	switch outcome := reply.GetPartialSuccess(); {
 	case outcome.GetRejectedSpans() == 0:
+		if warning := outcome.GetErrorMessage(); warning != "" {
+			r.warnings = append(r.warnings, warning)
+		}
 	case len(groups) == 1:
 		for _, e := range events {
 			e.err = &graph.Error{Kind: graph.Invalid, Message: outcome.ErrorMessage}

@@ -44,7 +44,7 @@ type request struct {
 	// project is the name of the caller's tenant. SDKs derive ids from it, so it must be stable.
 	project string
 	clock   func() time.Time
-	// warnings are those of the lists that were read.
+	// warnings are those of the lists that were read, or of the spans that were stored.
 	warnings []string
 	// definitions is nil until a score config is needed.
 	definitions *pb.ListScoreDefinitionsResponse
