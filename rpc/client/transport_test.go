@@ -159,6 +159,10 @@ var exchanges = map[string]struct {
 		`{"type":"content_block_delta","index":0,"delta":{"partial_json":"{\"query\":\"rain\"}"}}`,
 		`{"type":"content_block_start","index":1,"content_block":{"type":"web_search_tool_result","tool_use_id":"s"}}`, `{"type":"message_stop"}`),
 		want: []string{`{"query":"rain"},"name":"web_search","type":"server_tool_use"`, "web_search_tool_result", `\"model\":\"claude@1\"`}},
+	"billed steps": {path: "/v1/messages", request: chatRequest, response: sse(
+		`{"type":"message_start","message":{"usage":{"input_tokens":3,"service_tier":"standard","speed":"fast"}}}`,
+		`{"type":"message_delta","usage":{"output_tokens":1,"iterations":[{"type":"compaction","input_tokens":90}]}}`, `{"type":"message_stop"}`),
+		want: []string{`"service_tier":"fast"`, `"iterations":[{"input_tokens":90,"type":"compaction"}]`}},
 	"blocked prompt": {path: "/models/g:generateContent", request: `{"contents":[]}`, response: `{"promptFeedback":{"blockReason":"SAFETY"}}`,
 		want: []string{"the prompt was blocked: SAFETY"}},
 	"credentials of a tool": {path: "/responses", response: `{"output":[]}`,

@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
@@ -51,6 +52,8 @@ func differ(given, stored string) bool {
 
 // differentAnswers reports whether two responses state different models, times or ids, or different tokens without one id.
 func differentAnswers(given, stored turn) bool {
+	givenTokens := recorded.TopLevelTokens(given.Response)
+	storedTokens := recorded.TopLevelTokens(stored.Response)
 	switch {
 	case given.Response == nil, stored.Response == nil:
 		return false
@@ -58,10 +61,10 @@ func differentAnswers(given, stored turn) bool {
 		return true
 	case sameID(given, stored), given.Tokens == 0, stored.Tokens == 0:
 		return false
-	case dedup.TokensAgree(given.Response.TokenUsage, stored.Response.TokenUsage) && sameText(given.Text, stored.Text):
+	case dedup.TokensAgree(givenTokens, storedTokens) && sameText(given.Text, stored.Text):
 		return false
 	}
-	return given.Tokens != stored.Tokens || given.Response.TokenUsage.PromptTokens != stored.Response.TokenUsage.PromptTokens
+	return given.Tokens != stored.Tokens || givenTokens.PromptTokens != storedTokens.PromptTokens
 }
 
 func sameID(a, b turn) bool { return a.messageID != "" && a.messageID == b.messageID }

@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -149,7 +150,8 @@ func (v *inventory) addCount(path []byte, raw json.RawMessage) {
 		return
 	}
 	p := v.path(path)
-	if !jsonvalue.IsTokenCount(p.name) {
+	isOfStep := strings.Contains(p.name, "usage.iterations[].") // the reader of a usage sums its steps, or reports them
+	if !jsonvalue.IsTokenCount(p.name) || isOfStep {
 		return
 	}
 	if p.counts == nil {
@@ -217,7 +219,7 @@ func (v *inventory) addRecords(g Graph) {
 		case *pb.Node_Response:
 			r, custom := d.Response, d.Response.Metadata.GetCustom()
 			texts = append(texts, r.Content, custom["thinking"], custom["error"])
-			v.markUsage(r.TokenUsage)
+			v.markUsage(recorded.TopLevelTokens(r))
 			if cmp.Or(r.Content, custom["thinking"], custom["error"]) != "" || callers[n.Id] {
 				messages++
 			} else {

@@ -158,7 +158,7 @@ func (a *answer) hasOtherTime(c *storedCall) bool {
 
 // agrees reports whether a call has the text of the answer, and contradicts nothing else that it states, except the time.
 func (a *answer) agrees(c *storedCall) bool {
-	sameTokens := dedup.TokensAgree(a.Turn.Response.TokenUsage, c.Response.TokenUsage)
+	sameTokens := dedup.TokensAgree(recorded.TopLevelTokens(a.Turn.Response), recorded.TopLevelTokens(c.Response))
 	if !sameTokens || !a.hasText(c) || !dedup.HasModel(c.Call, a.Answer.Call.Model) {
 		return false
 	}

@@ -12,6 +12,7 @@ import (
 var recordingCases = map[string]writeCase{
 	"calls":                writeCalls,
 	"provider-bodies":      writeProviderBodies,
+	"billed-usage":         writeBilledUsage,
 	"refusals":             writeRefusals,
 	"user":                 writeUser,
 	"shop":                 writeShop,
@@ -61,6 +62,26 @@ func writeProviderBodies(w *writer) {
 		"output": {"modelVersion": "m-3", "candidates": [{"finishReason": "STOP", "content": {"role": "model", "parts": [{"text": "Yes."}]}}],
 			"usageMetadata": {"promptTokenCount": 30, "candidatesTokenCount": 2, "thoughtsTokenCount": 5}}}`)
 	w.readAll()
+}
+
+// writeBilledUsage records a call of each kind whose cost depends on more than its top-level counts and its model.
+func writeBilledUsage(w *writer) {
+	const counts = `"input_tokens": 20000, "output_tokens": 1000`
+	for _, c := range []struct{ user, model, usage string }{
+		{"compaction", "claude-opus-5", `"iterations": [{"type": "compaction", "input_tokens": 160000, "output_tokens": 2000},
+			{"type": "message", ` + counts + `}]`},
+		{"fast", "claude-opus-5", `"service_tier": "standard", "speed": "fast"`},
+		{"openai-fast", "gpt-6-astra", `"service_tier": "fast"`},
+		{"ultrafast", "gpt-6-astra", `"service_tier": "ultrafast"`},
+		{"12h", "gpt-6-astra", `"input_tokens_details": {"cache_write_tokens": 20000, "cache_write_tokens_details": {"ttl_12h_tokens": 20000}}`},
+		{"batch", "gemini-3.7-flash", `"service_tier": "batch"`},
+		{"flex", "gemini-3.8-flash", `"service_tier": "flex"`},
+		{"priority", "gemini-3.6-flash", `"service_tier": "priority"`},
+	} {
+		w.post("/v1/calls", `{"session_key": %[1]q, "session_metadata": {"user_id": %[1]q}, "model": %[2]q, "input": %[1]q, "output": "Done.",
+			"end_time": "2027-01-02T12:00:00Z", "usage": {%[3]s, %[4]s}}`, c.user, c.model, counts, c.usage)
+		w.get("/v1/usage?user=" + c.user)
+	}
 }
 
 func writeRefusals(w *writer) {

@@ -279,3 +279,20 @@ test("a WebSocket is logged only if its client is wrapped", async () => {
   new Connection(client.withOptions({}))._connectInitial();
   assert.match(logged.join(), /wrap does not record WebSocket calls/);
 });
+
+test("a streamed compaction in fast mode costs what Anthropic bills", async () => {
+  const counts = { input_tokens: 20000, output_tokens: 1000 };
+  const iterations = [{ type: "compaction", input_tokens: 160000, output_tokens: 2000 }, { type: "message", ...counts }];
+  const usage = { ...counts, service_tier: "standard", speed: "fast" };
+  const events = [
+    { type: "message_start", message: { id: "msg_billed", type: "message", role: "assistant", model: "claude-opus-5", content: [], usage } },
+    { type: "content_block_start", index: 0, content_block: { type: "text", text: "Compacted." } },
+    { type: "message_delta", delta: { stop_reason: "end_turn" }, usage: { output_tokens: 1000, iterations } },
+    { type: "message_stop" },
+  ];
+  const text = events.map((event) => `event: ${event.type}\ndata: ${JSON.stringify(event)}\n\n`).join("");
+  const fetch = async () => new globalThis.Response(text, { headers: { "content-type": "text/event-stream" } });
+  const client = wrap(new Anthropic({ baseURL: model.url, apiKey: "mock", fetch }), graph);
+  await session("billed", () => drain(client.beta.messages.create({ model: "claude-opus-5", max_tokens: 9, messages, stream: true })));
+  assert.equal((await summary("billed")).usage.cost, 1.95);
+});

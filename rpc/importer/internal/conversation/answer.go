@@ -86,6 +86,7 @@ func readAnswer(s *records.Builder, raw json.RawMessage, where string, depth int
 		usage := records.UsageFrom(r.Usage)
 		usage.HourWrites = r.HourWrites
 		usage.Tier = r.ServiceTier
+		usage.Steps = r.Steps
 		return withDetails(list, Details{Model: r.Model, Usage: usage, failure: r.Error,
 			Time: s.Time(jsonvalue.FirstFields(raw), "created", "created_at")}, where)
 	}

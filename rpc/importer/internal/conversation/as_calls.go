@@ -71,7 +71,8 @@ func readingsOf(r *pb.ResponseNode, offset time.Duration) (all []*pb.ResponseNod
 	if offset != 0 {
 		times[1] = timestamppb.New(r.Timestamp.AsTime().Add(offset))
 	}
-	totals := slices.Compact([]int64{r.TokenUsage.TotalTokens, r.TokenUsage.PromptTokens, r.TokenUsage.CompletionTokens, 0})
+	tokens := recorded.TopLevelTokens(r)
+	totals := slices.Compact([]int64{tokens.TotalTokens, tokens.PromptTokens, tokens.CompletionTokens, 0})
 	for _, at := range slices.Compact(times) {
 		for _, model := range slices.Compact([]string{r.Metadata.Model, records.Unknown}) {
 			for _, total := range totals {
@@ -148,7 +149,7 @@ func (c *callChain) chooseKey() {
 // contentOf returns a digest of what distinguishes an answer from others. Stored ids depend on it.
 func contentOf(t *records.Turn) string {
 	r := t.Response
-	fields := []any{t.Prompt.Content, r.Content, r.Metadata.Model, r.Timestamp.AsTime().UnixNano(), r.TokenUsage.TotalTokens}
+	fields := []any{t.Prompt.Content, r.Content, r.Metadata.Model, r.Timestamp.AsTime().UnixNano(), recorded.TopLevelTokens(r).TotalTokens}
 	for _, call := range t.Calls {
 		fields = append(fields, call.CallID, call.Node.ToolName, call.Node.Parameters)
 	}

@@ -113,6 +113,9 @@ func usageValue(u records.Usage) *structpb.Struct {
 	if u.HourWrites > 0 {
 		counts.Fields["ephemeral_1h_input_tokens"] = structpb.NewNumberValue(float64(u.HourWrites))
 	}
+	if u.Steps != nil {
+		counts.Fields["iterations"] = jsonValue(json.RawMessage(message.JSONText(u.Steps.List)))
+	}
 	return counts
 }
 

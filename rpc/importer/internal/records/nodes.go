@@ -171,6 +171,9 @@ func (s *Session) Response(to *PromptRef, spec ResponseSpec) *ResponseRef {
 		s.Problem(s.Position(spec.Where), "is left out with the prompt that it answers")
 		return &ResponseRef{}
 	}
+	if problem := spec.Usage.Steps.Problem(); problem != "" {
+		s.NoteOnce("usage steps", s.Position(spec.Where), "%s; such responses have the metadata usage_warning", problem)
+	}
 	custom := make(map[string]string)
 	if spec.Provider != "" {
 		AddMetadata(custom, []Pair{Entry("provider", spec.Provider)})

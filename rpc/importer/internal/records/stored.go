@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
@@ -138,7 +139,7 @@ func FactsOf(n *pb.Node) *NodeFacts {
 		custom = r.Metadata.GetCustom()
 		f.Parent = r.PromptId
 		f.Text = r.Content
-		f.Tokens = r.TokenUsage.GetTotalTokens()
+		f.Tokens = recorded.TopLevelTokens(r).GetTotalTokens()
 		f.Response = r
 		if stored.Call(n) != nil && !n.Recording.Inferred {
 			f.Call = n

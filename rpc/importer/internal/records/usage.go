@@ -9,6 +9,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -17,9 +18,10 @@ type Usage struct {
 	// Total is the file's own; the record has the sum if that is larger.
 	Prompt, Completion, Total        int64
 	Cached, CacheCreation, Reasoning int64
-	// HourWrites and Tier are those of [message.Counts].
+	// HourWrites, Tier and Steps are those of [message.Counts].
 	HourWrites int64
 	Tier       string
+	Steps      *message.Steps
 	// Details has the file's other counts, for custom metadata.
 	Details jsonvalue.Fields
 }
@@ -47,13 +49,13 @@ func ReadUsage(f jsonvalue.Fields) Usage {
 	}
 	counts := make(map[string]any, len(f))
 	for key, raw := range f {
-		if raw[0] == '{' || key == "cacheDetails" {
+		if raw[0] == '{' || key == "cacheDetails" || key == "iterations" {
 			counts[key] = raw
 		} else if n := f.Whole(key); n <= message.MaxTokens {
 			counts[key] = n
 		}
 	}
-	for _, key := range []string{"service_tier", "serviceTier", "trafficType", "traffic_type"} {
+	for _, key := range []string{"service_tier", "serviceTier", "trafficType", "traffic_type", "speed"} {
 		if f.Present(key) {
 			counts[key] = f.FirstText(key)
 		}
@@ -66,6 +68,7 @@ func ReadUsage(f jsonvalue.Fields) Usage {
 	u := UsageFrom(parsed.Usage)
 	u.HourWrites = parsed.HourWrites
 	u.Tier = parsed.Tier
+	u.Steps = parsed.Steps
 	u.Total = cmp.Or(f.Whole("total_tokens"), f.Whole("totalTokens"), f.Whole("total"), f.Whole("totalTokenCount"),
 		f.Whole("total_token_count"))
 	u.Details = f.Without(append(BaseCounts(), "input", "output", "total", "promptTokenCount", "prompt_token_count",
@@ -104,12 +107,18 @@ func UsageIn(f jsonvalue.Fields) Usage {
 // Stated reports whether the file gives any token count.
 func (u Usage) Stated() bool { return u.Prompt > 0 || u.Completion > 0 || u.Total > 0 }
 
-// Or returns other unless u is stated.
+// Or returns other unless u is stated. A framework's copy of the counts gets the steps and the speed of the provider's.
 func (u Usage) Or(other Usage) Usage {
-	if u.Stated() {
-		return u
+	if !u.Stated() {
+		return other
 	}
-	return other
+	if u.Prompt == other.Prompt && u.Completion == other.Completion {
+		u.Steps = cmp.Or(u.Steps, other.Steps)
+		if other.Tier == message.FastTier {
+			u.Tier = other.Tier
+		}
+	}
+	return u
 }
 
 // billing returns the metadata that a price depends on, where it is not the default.
@@ -119,6 +128,14 @@ func (u Usage) billing() (pairs []Pair) {
 	}
 	if u.HourWrites > 0 {
 		pairs = append(pairs, Entry(message.HourWritesMetadata, strconv.FormatInt(u.HourWrites, 10)))
+	}
+	if problem := u.Steps.Problem(); problem != "" {
+		pairs = append(pairs, Entry(recorded.UsageWarningMetadata, problem))
+	}
+	if topLevel := u.topLevel(); u.record().TotalTokens > topLevel.TotalTokens {
+		for key, value := range recorded.TopLevelMetadata(topLevel) {
+			pairs = append(pairs, Entry(key, value))
+		}
 	}
 	return pairs
 }
@@ -131,7 +148,15 @@ func (u Usage) SpecialTier() string {
 	return ""
 }
 
+// record returns the billed tokens.
 func (u Usage) record() *pb.TokenUsage {
+	if u.Steps == nil {
+		return u.topLevel()
+	}
+	return UsageFrom(&u.Steps.Billed).topLevel()
+}
+
+func (u Usage) topLevel() *pb.TokenUsage {
 	r := &pb.TokenUsage{PromptTokens: max(0, u.Prompt), CompletionTokens: max(0, u.Completion),
 		CachedTokens: u.Cached, CacheCreationTokens: u.CacheCreation, ReasoningTokens: u.Reasoning}
 	r.TotalTokens = max(0, u.Total, r.PromptTokens+r.CompletionTokens)

@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 )
 
 func (w *callWriter) newResponse(promptID string) *pb.Node {
@@ -36,13 +37,8 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 		w.notes.WarnHeld()
 		return known.Id
 	}
-	if n != nil && c.Update != nil && n.Recording.Call.GetSpanId() == c.SpanID { // not a generation around the call
-		clearUpdated(w.draft, n, c)
-	}
-	if n != nil && c.IsFromChat() {
-		dedup.Claim(n, stored.FirstTime(c.End, c.Start))
-		addLatency(n, c)
-		c = withoutStated(c, n)
+	if n != nil {
+		c = w.reconcile(n, c)
 	}
 	indexesService := w.draft.Snap.System().FeatureLevel >= txn.ServiceLevel
 	modelCall := cmp.Or(n.GetRecording().GetCall(), &pb.ModelCall{Choice: uint32(c.Choice), ServiceIndexed: indexesService})
@@ -111,6 +107,23 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 	return n.Id
 }
 
+// reconcile prepares a stored response for another report of its call, and returns what that report may add.
+func (w *callWriter) reconcile(n *pb.Node, c *request.Prepared) *request.Prepared {
+	if dedup.WasStoredWithoutSteps(n, c) {
+		w.notes.Warn(tally.Tokens, "the call is already stored and keeps its tokens, which leave out billed steps of usage.iterations")
+		c = withoutSteps(c)
+	}
+	if c.Update != nil && n.Recording.Call.GetSpanId() == c.SpanID { // not a generation around the call
+		clearUpdated(w.draft, n, c)
+	}
+	if c.IsFromChat() {
+		dedup.Claim(n, stored.FirstTime(c.End, c.Start))
+		addLatency(n, c)
+		c = withoutStated(c, n)
+	}
+	return c
+}
+
 // addLatency gives an imported answer the latency that its first import lacked. The answer keeps its time.
 func addLatency(response *pb.Node, c *request.Prepared) {
 	ms, ok := stored.Milliseconds(c.Start, c.End)
@@ -127,9 +140,11 @@ func addLatency(response *pb.Node, c *request.Prepared) {
 // unstoredValues names the values that a call states, and that its response does not have.
 func unstoredValues(response *pb.Node, c *request.Prepared) (names []string) {
 	given := request.TokenUsage(c.Usage)
-	kept := response.GetResponse().GetTokenUsage()
+	kept := recorded.TopLevelTokens(response.GetResponse())
 	differs := func(count func(*pb.TokenUsage) int64) bool { return count(given) > 0 && count(given) != count(kept) }
-	if differs((*pb.TokenUsage).GetPromptTokens) || differs((*pb.TokenUsage).GetCompletionTokens) || !dedup.CompletesTokens(given, kept) {
+	hasOtherCounts := differs((*pb.TokenUsage).GetPromptTokens) || differs((*pb.TokenUsage).GetCompletionTokens)
+	lacksSteps := c.AddsSteps() && recorded.TotalTokens(response) == given.TotalTokens
+	if hasOtherCounts || lacksSteps || !dedup.CompletesTokens(given, kept) {
 		names = append(names, "tokens")
 	}
 	if ms, ok := stored.Milliseconds(c.Start, c.End); ok && ms != response.GetResponse().GetMetadata().GetLatencyMs() {
@@ -147,10 +162,19 @@ func withoutStated(c *request.Prepared, response *pb.Node) *request.Prepared {
 	rest.Call = new(*c.Call)
 	rest.Start = time.Time{}
 	rest.End = time.Time{}
-	completes := recorded.IsFromChat(response) && dedup.CompletesTokens(request.TokenUsage(c.Usage), response.GetResponse().TokenUsage)
+	kept := recorded.TopLevelTokens(response.GetResponse())
+	completes := recorded.IsFromChat(response) && dedup.CompletesTokens(request.TokenUsage(c.Usage), kept)
 	if !stored.Unstated(response, recorded.UsageField) && !completes {
 		rest.Usage = nil
 	}
+	return &rest
+}
+
+// withoutSteps returns a call with only its top-level counts.
+func withoutSteps(c *request.Prepared) *request.Prepared {
+	rest := *c
+	rest.Call = new(*c.Call)
+	rest.Steps = nil
 	return &rest
 }
 
@@ -247,8 +271,11 @@ func (w *callWriter) putResponse(n *pb.Node, c *request.Prepared, withOutput boo
 		}
 		recorded.AddCustom(n, map[string]string{key: recorded.Clip(c.Error, recorded.MaxErrorBytes)})
 	}
+	if c.AddsSteps() && c.Choice == 0 {
+		recorded.AddCustom(n, recorded.TopLevelMetadata(request.TokenUsage(c.Usage)))
+	}
 	if c.UsageProblem != "" && c.Choice == 0 {
-		recorded.AddCustom(n, map[string]string{request.UsageWarningMetadata: recorded.Clip(c.UsageProblem, recorded.MaxErrorBytes/8)})
+		recorded.AddCustom(n, map[string]string{recorded.UsageWarningMetadata: recorded.Clip(c.UsageProblem, recorded.MaxErrorBytes/8)})
 	}
 	var l *recorded.Layout
 	field := "output"
@@ -294,7 +321,7 @@ func describeResponse(n *pb.Node, c *request.Prepared, outcome string) {
 	if ms, ok := stored.Milliseconds(c.Start, c.End); ok && recorded.MarkStated(n, recorded.LatencyField) {
 		metadata.LatencyMs = ms
 	}
-	if u, t := c.Usage, r.TokenUsage; u != nil && c.Choice == 0 {
+	if u, t := c.Steps.Raise(c.Usage), r.TokenUsage; u != nil && c.Choice == 0 {
 		recorded.MarkStated(n, recorded.UsageField)
 		t.PromptTokens = max(t.PromptTokens, u.Prompt)
 		t.CompletionTokens = max(t.CompletionTokens, u.Completion)

@@ -67,8 +67,9 @@ type Response struct {
 	// UsageProblem describes the counts that Usage does not account for.
 	UsageProblem string
 	ServiceTier  string
-	// HourWrites is that of [Counts].
+	// HourWrites and Steps are those of [Counts].
 	HourWrites int64
+	Steps      *Steps
 	// Cost is that of [StatedCost].
 	Cost *float64
 	// Referenced is the member that names input which the provider keeps.
@@ -129,6 +130,7 @@ func (r *Response) addUsage(o object) error {
 	r.Usage = counts.Usage
 	r.UsageProblem = counts.Problem()
 	r.HourWrites = counts.HourWrites
+	r.Steps = counts.Steps
 	r.ServiceTier = ServiceTier(o.text("service_tier"), o.object("serviceTier").text("type"), counts.Tier)
 	return problem.under(".%s", key).orNil()
 }

@@ -39,8 +39,10 @@ type Counts struct {
 	Unknown []string
 	// Tier is the service tier that the object names.
 	Tier string
-	// HourWrites is the share of the cache writes that lasts one hour.
+	// HourWrites is the share of the cache writes that has the long lifetime: one hour at Anthropic, and 12 at OpenAI.
 	HourWrites int64
+	// Steps is nil if the object lists none. Usage never includes them, because identities are computed from it.
+	Steps *Steps
 }
 
 // CountThinking counts as reasoning the part of the total that no other count explains. Gemini bills its thinking as
@@ -80,6 +82,9 @@ func (c Counts) Problem() string {
 	if u := cmp.Or(c.Usage, &Usage{}); c.Unbalanced {
 		problems = append(problems, fmt.Sprintf("%d input and %d output tokens do not add up to the stated total of %d",
 			u.Prompt, u.Completion, c.Total))
+	}
+	if problem := c.Steps.Problem(); problem != "" {
+		problems = append(problems, problem)
 	}
 	return strings.Join(problems, "; ")
 }
@@ -195,6 +200,9 @@ func readUsage(o object, included bool) (Counts, *Error) {
 	if tier, ok := strings.CutPrefix(o.text("trafficType", "traffic_type"), "ON_DEMAND_"); ok { // Vertex AI
 		t.Tier = tier
 	}
+	if o.text("speed") == FastTier {
+		t.Tier = FastTier
+	}
 	for _, written := range o.objects("cacheDetails") { // Bedrock
 		t.add("ephemeral_"+written.text("ttl"), written["inputTokens"])
 	}
@@ -212,6 +220,8 @@ func readUsage(o object, included bool) (Counts, *Error) {
 	if o["prompt_tokens"] != nil && o["completion_tokens"] != nil { // in other forms, a surplus may be cached input
 		t.CountThinking()
 	}
+	steps, _ := asList(o["iterations"])
+	t.addSteps(steps)
 	return t.Counts, nil
 }
 
@@ -242,7 +252,8 @@ func (t *tally) add(path string, v any) {
 	}
 	t.Tier = cmp.Or(t.Tier, tier)
 	t.tierNamed = t.tierNamed || tier != ""
-	if strings.Contains(name, "_1h") && !strings.Contains(name, "cost") {
+	isLongLived := strings.Contains(name, "_1h") || strings.Contains(name, "_12h")
+	if isLongLived && !strings.Contains(name, "cost") {
 		t.HourWrites = max(t.HourWrites, n)
 	}
 	switch {

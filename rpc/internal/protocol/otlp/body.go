@@ -150,7 +150,8 @@ type reply struct {
 	id, previousID, model  string
 	finishReason           string
 	messages, instructions any
-	usage                  object
+	// providerUsage is the provider's own object, where usage is a framework's.
+	usage, providerUsage object
 	// referenced is the member that names input which the provider keeps.
 	tier, referenced string
 }
@@ -174,6 +175,7 @@ func readReply(v any, a object) reply {
 		r.model = summary.name("model_name")
 		r.model = cmp.Or(r.model, m.object("response_metadata").name("model_name"))
 		r.usage = m.object("usage_metadata")
+		r.providerUsage = withSteps(m.object("response_metadata"), summary)
 		r.messages = generation.value("text")
 		if r.usage == nil {
 			r.usage = summary.object("token_usage")
@@ -188,7 +190,8 @@ func readReply(v any, a object) reply {
 	case asList(o["choices"]) != nil, asList(o["candidates"]) != nil, o["object"] == "response":
 		r.messages = o.value("choices", "candidates", "output")
 	case o["type"] == "ai" && o["content"] != nil, o["type"] == "constructor" && o.object("kwargs")["content"] != nil:
-		return reply{messages: v, usage: r.usage}
+		own := withSteps(o.object("response_metadata"), o.object("kwargs").object("response_metadata"))
+		return reply{messages: v, usage: r.usage, providerUsage: own}
 	case o["role"] != nil, o.object("message")["role"] != nil, o.object("content")["parts"] != nil:
 		r.messages = v
 	case o.object("output")["message"] != nil:

@@ -52,7 +52,8 @@ func (s *span) call() *request.Call {
 	s.decideCall(c)
 	s.checkADKReasoning(c.Usage)
 	c.Host = s.host(asked)
-	c.HourWrites = s.hourWrites
+	c.HourWrites = cmp.Or(s.hourWrites, message.RequestedLongWrites(asked, c.Usage))
+	c.Steps = s.steps
 	describeRequest(s, c, asked)
 	s.correctLiteLLM(c)
 	s.applyAliases(c)

@@ -314,12 +314,15 @@ func (e *evidence) addStream(list []any, at position) bool {
 		return false
 	}
 	whole, ok := message.Assemble(list)
-	r := reply{id: whole.ID, model: whole.Model}
+	r := reply{id: whole.ID, model: whole.Model, tier: whole.ServiceTier}
 	if u := whole.Usage; u != nil {
 		r.usage = object{
 			"prompt_tokens": u.Prompt, "completion_tokens": u.Completion, "reasoning_tokens": u.Reasoning,
-			"cached_tokens": u.Cached, "cache_creation_tokens": u.CacheCreation,
+			"cached_tokens": u.Cached, "cache_creation_tokens": u.CacheCreation, "ephemeral_1h_input_tokens": whole.HourWrites,
 		}
+	}
+	if whole.Steps != nil {
+		r.usage["iterations"] = whole.Steps.List
 	}
 	return ok && e.addAnswer(message.AsOutput(whole.Messages), r, at)
 }

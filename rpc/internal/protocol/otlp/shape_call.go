@@ -94,6 +94,8 @@ func (s *span) addFoundFacts(c *request.Call) {
 	}
 	if c.Usage == nil && e.usage != nil {
 		c.Usage = s.usage(reply{usage: e.usage})
+		c.HourWrites = s.hourWrites
+		c.Steps = s.steps
 	}
 	c.ServiceTier = cmp.Or(c.ServiceTier, s.serviceTier(e.reply, e.request))
 }

@@ -11,6 +11,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // A span holds the state of one OTLP span during its translation.
@@ -36,8 +37,10 @@ type span struct {
 	// firstChunk is the time of the first event of a stream, and tier the service tier that the token counts name.
 	firstChunk time.Time
 	tier       string
-	// hourWrites is the share of the cache writes that lasts one hour.
+	// hourWrites and steps are those of [message.Counts], and speed is the one that a usage object names.
 	hourWrites int64
+	steps      *message.Steps
+	speed      string
 	// warnings say what was not understood, or was cut.
 	warnings []*pb.Warning
 	// notes are the warnings that are not for the exporter.

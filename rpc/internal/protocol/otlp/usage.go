@@ -44,7 +44,7 @@ func (s *span) usage(r reply) *message.Usage {
 	if o := s.liteLLMUsage(); o != nil {
 		all = append(all, s.readUsage(o, false))
 	}
-	for _, o := range []object{r.usage, s.providerUsage(all[0])} {
+	for _, o := range []object{r.usage, r.providerUsage, s.providerUsage(all[0])} {
 		all = append(all, s.readUsage(o, false))
 	}
 	var u *message.Usage
@@ -72,12 +72,14 @@ func (s *span) usage(r reply) *message.Usage {
 		}
 		s.tier = cmp.Or(s.tier, c.Tier)
 		s.hourWrites = max(s.hourWrites, c.HourWrites)
+		s.steps = cmp.Or(s.steps, c.Steps)
 	}
 	return u
 }
 
 // readUsage reads a usage object. A member that is not a count is left out, and the others are kept.
 func (s *span) readUsage(o object, included bool) message.Counts {
+	s.speed = cmp.Or(s.speed, o.text("speed"))
 	c, err := message.ReadUsage(o, included)
 	if err == nil {
 		return c
@@ -90,6 +92,16 @@ func (s *span) readUsage(o object, included bool) message.Counts {
 	})
 	c, _ = message.ReadUsage(o, included) // each member that is left was read without an error
 	return c
+}
+
+// withSteps returns the first usage in LangChain's metadata that has steps or a speed, which its own counts lack.
+func withSteps(metadata ...object) object {
+	for _, o := range metadata {
+		if usage := o.object("usage"); usage.value("iterations", "speed") != nil {
+			return usage
+		}
+	}
+	return nil
 }
 
 // providerMetadata returns the name of the provider of a span of the Vercel AI SDK, and what that added to the response.
@@ -130,6 +142,9 @@ func (s *span) providerUsage(stated message.Counts) object {
 
 // serviceTier returns the tier that served a call or else the one that was asked for. Call usage first.
 func (s *span) serviceTier(r reply, parameters object) string {
+	if cmp.Or(s.speed, parameters.text("speed")) == message.FastTier {
+		return message.FastTier
+	}
 	a := s.attributes
 	_, metadata := s.providerMetadata()
 	return message.ServiceTier(a.text("openai.response.service_tier", "gen_ai.openai.response.service_tier"), r.tier, s.tier,

@@ -58,7 +58,7 @@ func BalanceOf(d *txn.Draft, traceID, spanID string) *Balance {
 		b.inner = new(b.calls[i])
 		b.calls = slices.Delete(b.calls, i, i+1)
 	}
-	b.stated = cmp.Or(s.StatedUsage, b.Response.GetResponse().GetTokenUsage())
+	b.stated = cmp.Or(s.StatedUsage, recorded.TopLevelTokens(b.Response.GetResponse()))
 	return b
 }
 
@@ -93,7 +93,7 @@ func (b *Balance) addCallsOf(s *pb.StoredSpan, isStep, hasCallsBelow bool) {
 			continue
 		}
 		b.counted[n.Id] = true
-		c := innerCall{node: n, tokens: n.GetResponse().GetTokenUsage(), isStep: isStep}
+		c := innerCall{node: n, tokens: recorded.TopLevelTokens(n.GetResponse()), isStep: isStep}
 		sharesResponse := stored.HasKey(n, recorded.ChoiceKey(s.TraceId, b.span.SpanId, 0))
 		if s.Kind == "llm" && (s.StatedUsage != nil || sharesResponse) {
 			c.tokens = s.StatedUsage
@@ -152,7 +152,8 @@ func (b *Balance) deduct(steps []innerCall) {
 	if !fits(rest) {
 		rest = difference(b.span.StatedUsage, sumOf(steps))
 	}
-	if b.span.StatedUsage == nil || !fits(rest) || rest.TotalTokens >= recorded.TotalTokens(b.Response) {
+	merged := recorded.TopLevelTokens(b.Response.GetResponse())
+	if b.span.StatedUsage == nil || !fits(rest) || rest.TotalTokens >= merged.GetTotalTokens() {
 		return
 	}
 	if sameCounts(rest, b.inner.tokens) {
@@ -218,7 +219,7 @@ func (b *Balance) isCountedElsewhere() bool {
 	}
 	var meanwhile int64
 	for n := range d.Lookup(recorded.TraceKey(b.span.TraceId), recorded.MaxTraceResponses) {
-		if sameCounts(b.stated, n.GetResponse().GetTokenUsage()) {
+		if sameCounts(b.stated, recorded.TopLevelTokens(n.GetResponse())) {
 			return true
 		}
 		if end := d.TimeOf(n); end.After(b.span.StartTime.AsTime()) && !end.After(b.span.EndTime.AsTime()) {
@@ -242,7 +243,7 @@ func areTotalAndStep(d *txn.Draft, c *request.Prepared, response *pb.Node) bool 
 	if !Differ(c.InputDigest, stored.Call(response).GetInputDigest()) {
 		return false
 	}
-	outer, inner := request.TokenUsage(c.Usage), response.GetResponse().GetTokenUsage()
+	outer, inner := request.TokenUsage(c.Usage), recorded.TopLevelTokens(response.GetResponse())
 	if stored.HasKey(response, c.ChoiceKey(c.ParentSpanID)) {
 		outer, inner = inner, outer
 	} else if !stored.HasKey(response, ChildKey(c, c.SpanID)) {

@@ -70,7 +70,7 @@ func fitsProposal(d *txn.Draft, n *pb.Node, c *request.Prepared) bool {
 	sameOutput := hasText || call.OutputDigest != nil && hasOutput(d, n, c)
 	at := stored.FirstTime(c.End, c.Start)
 	switch {
-	case !sameOutput, !HasModel(n, c.Model), !TokensAgree(request.TokenUsage(c.Usage), n.GetResponse().GetTokenUsage()):
+	case !sameOutput, !HasModel(n, c.Model), !TokensAgree(request.TokenUsage(c.Usage), recorded.TopLevelTokens(n.GetResponse())):
 		return false
 	case !recorded.IsFromChat(n):
 		return !IsClaimed(n, at)
@@ -182,7 +182,7 @@ func HasModel(response *pb.Node, given string) bool {
 
 // hasTimeAndTokens reports whether a response and an answer agree in the time and the token counts that both state.
 func hasTimeAndTokens(d *txn.Draft, response *pb.Node, c *request.Prepared) bool {
-	tokens := recorded.TotalTokens(response)
+	tokens := recorded.TopLevelTokens(response.GetResponse()).GetTotalTokens()
 	if c.Usage != nil && tokens > 0 && tokens != c.Usage.Prompt+c.Usage.Completion {
 		return false
 	}

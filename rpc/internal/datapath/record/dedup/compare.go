@@ -49,7 +49,7 @@ func (s side) hasTokens() bool { return s.promptTokens+s.completionTokens > 0 }
 // storedSide returns a report of a response, which may be nil.
 func storedSide(d *txn.Draft, n *pb.Node, r *pb.CallReport) side {
 	modelCall := stored.Call(n)
-	tokens := n.GetResponse().GetTokenUsage()
+	tokens := recorded.TopLevelTokens(n.GetResponse())
 	s := side{
 		CallReport: r, start: r.Start, end: r.End,
 		model: stored.Model(n), callID: modelCall.GetCallId(), service: modelCall.GetService(),

@@ -135,7 +135,7 @@ func findNested(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 // and some invent ids, so equal token counts are enough. A failed attempt is not the call that succeeded.
 func agrees(c *request.Prepared, response *pb.Node) bool {
 	earlier := response.Recording.Call
-	tokens := response.GetResponse().GetTokenUsage()
+	tokens := recorded.TopLevelTokens(response.GetResponse())
 	if c.Update != nil && (c.OutputDigest == nil || earlier.OutputDigest == nil) { // parts of two calls would always agree
 		return false
 	}
@@ -201,6 +201,15 @@ func areLogsOfTwoModels(d *txn.Draft, c *request.Prepared, response *pb.Node) bo
 		return false
 	}
 	return stored.ImportFormat(d.Node(response.SessionId)) != "" && !HasModel(response, c.Model)
+}
+
+// WasStoredWithoutSteps reports whether a call's own reporter has stored its output with only the top-level counts, as
+// releases up to 0.8.0 did. Sending such a call again changes no total.
+func WasStoredWithoutSteps(response *pb.Node, c *request.Prepared) bool {
+	if !c.AddsSteps() || c.Amendment || stored.Call(response).GetOutputDigest() == nil {
+		return false
+	}
+	return reportOf(response, c) != nil && sameCounts(request.TokenUsage(c.Usage), response.GetResponse().GetTokenUsage())
 }
 
 // Differ reports whether two digests are known and unequal.

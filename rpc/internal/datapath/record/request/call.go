@@ -75,6 +75,8 @@ type Call struct {
 	MemoryIDs []string
 	// Executions are runs of the tools that this call's input or output names.
 	Executions []*Execution
+	// Steps may raise the tokens that are stored above Usage, which alone identifies the call. It may be nil.
+	Steps *message.Steps
 	// UsageProblem describes the token counts that Usage does not account for.
 	UsageProblem string
 	// RawStream is true if the output is a string of server-sent events.
@@ -118,6 +120,9 @@ type Call struct {
 
 // IsFromChat reports whether the input is inferred from an imported chat.
 func (c *Call) IsFromChat() bool { return c.AnswerID != "" }
+
+// AddsSteps reports whether the call is billed for more tokens than its top-level counts.
+func (c *Call) AddsSteps() bool { return c.Usage != nil && *c.Steps.Raise(c.Usage) != *c.Usage }
 
 // A Template is an existing template (ID), or one that is created on first use.
 type Template struct {

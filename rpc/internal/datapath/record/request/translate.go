@@ -146,9 +146,6 @@ func (c *Call) SetAnswer(a *pb.ImportAnswer) error {
 	return v.Err
 }
 
-// UsageWarningMetadata is the custom metadata that describes the token counts that a response does not account for.
-const UsageWarningMetadata = "usage_warning"
-
 // describe adds the details that the bodies of a request have about the call. stated is the request's own usage.
 func (c *Call) describe(output message.Response, stated message.Counts) {
 	c.Reporter = RecordCallReporter
@@ -158,9 +155,13 @@ func (c *Call) describe(output message.Response, stated message.Counts) {
 	name, version := message.StoredPrompt(c.Parameters)
 	c.PromptName = recorded.Clip(name, graph.MaxNameBytes)
 	c.PromptVersion = recorded.Clip(version, graph.MaxNameBytes)
-	requestedTier, _ := c.Parameters["service_tier"].(string)
-	c.ServiceTier = message.ServiceTier(c.ServiceTier, output.ServiceTier, stated.Tier, requestedTier)
-	c.HourWrites = cmp.Or(stated.HourWrites, output.HourWrites)
+	c.ServiceTier = message.ServiceTier(c.ServiceTier, output.ServiceTier, stated.Tier, message.RequestedTier(c.Parameters))
+	c.HourWrites = cmp.Or(stated.HourWrites, output.HourWrites, message.RequestedLongWrites(c.Parameters, c.Usage))
+	describesOutput := output.Usage != nil && c.Usage.Completion == output.Usage.Completion
+	if stated.Steps == nil && describesOutput { // the caller may have copied only the counts that it knows
+		stated.Steps = output.Steps
+	}
+	c.Steps = stated.Steps
 	c.UsageProblem = output.UsageProblem
 	if stated.Usage != nil {
 		c.UsageProblem = stated.Problem()
