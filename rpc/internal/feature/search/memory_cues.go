@@ -5,6 +5,7 @@ package search
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -84,15 +85,12 @@ func (c *cueReader) match(q *Question) (map[graph.Position]float64, error) {
 	if err != nil {
 		return nil, err
 	}
-	clues := c.cluesIn(newest, q)
 	q.basic = c.basic
 	q.cueMatches = map[graph.Position]wordMatch{}
 	estimates := map[graph.Position]float64{}
-	for at, cues := range newest {
-		if m := q.matchWords(clues, cues.text, cues.terms, nil); m.evidence > 0 {
-			q.cueMatches[at] = m
-			estimates[at] = q.withCues(0, at)
-		}
+	for at, clues := range c.cluesIn(newest, q) {
+		q.cueMatches[at] = q.matchWords(clues, newest[at].text, newest[at].terms, nil)
+		estimates[at] = q.withCues(0, at)
 	}
 	for at := range c.basic {
 		if _, hasVector := q.margins[at]; hasVector {
@@ -104,30 +102,38 @@ func (c *cueReader) match(q *Question) (map[graph.Position]float64, error) {
 	return estimates, c.run.Err()
 }
 
-// cluesIn returns the words of a question that occur in some cues, weighted by their rarity in the scope.
-func (c *cueReader) cluesIn(all map[graph.Position]analyzedCues, q *Question) (clues []clue) {
+// cluesIn returns the words of a question that each memory's cues have, weighted by their rarity in the scope.
+func (c *cueReader) cluesIn(all map[graph.Position]analyzedCues, q *Question) map[graph.Position][]clue {
+	clues := map[graph.Position][]clue{}
 	if len(all) == 0 {
-		return nil
+		return clues
 	}
-	occurring := map[term]bool{}
-	for _, cues := range all {
+	words := q.distinctWords()
+	related := make([]word, len(words))
+	byTerm := map[term][]int{}
+	for i, w := range words {
+		related[i] = w.withRelated()
+		for _, t := range slices.Concat([]term{w.term}, related[i].stems, related[i].parts) {
+			byTerm[t] = append(byTerm[t], i)
+		}
+	}
+	holders := make([][]graph.Position, len(words))
+	for at, cues := range all {
 		for t := range cues.terms {
-			occurring[t] = true
+			for _, i := range byTerm[t] {
+				isCounted := len(holders[i]) > 0 && holders[i][len(holders[i])-1] == at
+				if !isCounted && related[i].in(cues.terms) {
+					holders[i] = append(holders[i], at)
+				}
+			}
 		}
 	}
 	memories := c.scopeSize - c.withCues.size + len(all)
-	for _, w := range q.distinctWords() {
-		related := w.withRelated()
-		if !related.in(occurring) {
-			continue
+	for i, w := range words {
+		p := &postings{docs: len(holders[i])}
+		for _, at := range holders[i] {
+			clues[at] = appendClue(clues[at], w, p, memories)
 		}
-		p := &postings{}
-		for _, cues := range all {
-			if related.in(cues.terms) {
-				p.docs++
-			}
-		}
-		clues = appendClue(clues, w, p, memories)
 	}
 	return clues
 }
