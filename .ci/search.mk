@@ -17,7 +17,7 @@ bench-search: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure sear
 		$(if $(VECTORS),-embedding-python $(EMBEDDING_VENV)/bin/python)
 	$(GO) test -timeout 2h -run '^$$' -bench 'Usage|Calls' ./rpc/internal/feature/usage -args -nodes $(NODES) -calls $(NODES)
 
-bench-recall: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure how many short facts Recall finds, and how much unrelated text it returns, with and without profile (VECTORS=1; PERSISTBENCH=DIR; ARGS='-embedding-url URL -embedding-model NAME')
+bench-recall: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure how many short facts Recall finds, and how much unrelated text it returns, with and without profile, cues and the local model, which it downloads (VECTORS=1; PERSISTBENCH=DIR; ARGS='-embedding-url URL -embedding-model NAME')
 	MEMORY_GRAPH_PERSISTBENCH=$(abspath $(PERSISTBENCH)) MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 1h -run '^$$' -bench Recall -benchtime 1x ./jepsen/internal/search \
 		-args $(if $(VECTORS),-embedding-python $(EMBEDDING_VENV)/bin/python) $(ARGS)
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"testing"
 	"unicode/utf8"
@@ -44,13 +45,13 @@ func readHistory(b *testing.B) (calls []*pb.RecordCallRequest) {
 type factQuestion struct{ namespace, fact, text string }
 
 // profilesOf spreads the facts over profiles of one size, and asks for each fact once. A profile mixes the topics.
-func profilesOf(rows [][]string, size int) (puts []*pb.PutMemoryRequest, questions []factQuestion) {
+func profilesOf(rows [][]string, cues cueTable, size int) (puts []*pb.PutMemoryRequest, questions []factQuestion) {
 	const facts = topics * perTopic
 	for first := 0; first < facts; first += size {
 		namespace := fmt.Sprint(size, "-", first)
 		for i := first; i < first+size; i++ {
 			row := rows[i%topics*perTopic+i%facts/topics]
-			puts = append(puts, &pb.PutMemoryRequest{Namespace: []string{namespace}, User: profileUser, Text: row[1]})
+			puts = append(puts, &pb.PutMemoryRequest{Namespace: []string{namespace}, User: profileUser, Text: row[1], Metadata: cues[row[1]]})
 			if i < facts {
 				questions = append(questions, factQuestion{namespace, row[1], row[2]})
 			}
@@ -61,13 +62,16 @@ func profilesOf(rows [][]string, size int) (puts []*pb.PutMemoryRequest, questio
 
 // BenchmarkRecallProfile reports what a model is sent for a question, if the user has 10 or 100 facts and a long history.
 func BenchmarkRecallProfile(b *testing.B) {
-	b.Run("words", func(b *testing.B) { measureProfiles(b) })
+	b.Run("words", func(b *testing.B) { measureProfiles(b, nil) })
+	b.Run("words+cues", func(b *testing.B) { measureProfiles(b, readCues(b)) })
+	b.Run("local", func(b *testing.B) { measureProfiles(b, nil, localModelArgs()...) })
+	b.Run("local+cues", func(b *testing.B) { measureProfiles(b, readCues(b), localModelArgs()...) })
 	b.Run("vectors", func(b *testing.B) {
-		measureProfiles(b, "--embedding-url", startEndpoint(b), "--embedding-model", *embeddingModel)
+		measureProfiles(b, nil, "--embedding-url", startEndpoint(b), "--embedding-model", *embeddingModel)
 	})
 }
 
-func measureProfiles(b *testing.B, embeddingArgs ...string) {
+func measureProfiles(b *testing.B, cues cueTable, embeddingArgs ...string) {
 	history := readHistory(b)
 	s := start(b, b.TempDir(), embeddingArgs...)
 	for _, call := range history {
@@ -76,8 +80,11 @@ func measureProfiles(b *testing.B, embeddingArgs ...string) {
 	b.Logf("the history has %d turns", 2*len(history))
 	memories := graphgrpc.NewMemoryServiceClient(s.conn)
 	texts := 2 * len(history)
+	if slices.Contains(embeddingArgs, localModelFlag) {
+		texts = 0 // the local model embeds no turns
+	}
 	for _, size := range []int{10, 100} {
-		puts, questions := profilesOf(readFactRows(b), size)
+		puts, questions := profilesOf(readFactRows(b), cues, size)
 		texts += len(must(memories.Batch(b.Context(), &pb.BatchMemoriesRequest{Puts: puts}))(b).Memories)
 		if len(embeddingArgs) > 0 {
 			s.awaitVectors(b, texts)

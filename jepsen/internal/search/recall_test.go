@@ -28,8 +28,10 @@ type user struct {
 const topics, perTopic = 16, 8
 
 // readFactRows returns the topic, the memory and the question of each row.
-func readFactRows(b *testing.B) (rows [][]string) {
-	for line := range strings.Lines(string(must(os.ReadFile("testdata/facts.tsv"))(b))) {
+func readFactRows(b *testing.B) [][]string { return readRows(b, "testdata/facts.tsv") }
+
+func readRows(b *testing.B, path string) (rows [][]string) {
+	for line := range strings.Lines(string(must(os.ReadFile(path))(b))) {
 		if !strings.HasPrefix(line, "#") {
 			rows = append(rows, strings.Split(strings.TrimSuffix(line, "\n"), "\t"))
 		}
@@ -90,25 +92,28 @@ func readPersistBench(b *testing.B) (users []user) {
 // BenchmarkRecall reports the share of questions that get their memory, and of unrelated ones that get any.
 func BenchmarkRecall(b *testing.B) {
 	for name, read := range map[string]func(*testing.B) []user{"facts": readFacts, "PersistBench": readPersistBench} {
-		b.Run(name+"/words", func(b *testing.B) { measureRecall(b, read(b)) })
+		b.Run(name+"/words", func(b *testing.B) { measureRecall(b, read(b), nil) })
+		b.Run(name+"/local", func(b *testing.B) { measureRecall(b, read(b), nil, localModelArgs()...) })
 		b.Run(name+"/vectors", func(b *testing.B) {
 			users := read(b)
 			url := startEndpoint(b)
-			noise := measureRecall(b, users, "--embedding-url", url, "--embedding-model", *embeddingModel)
+			noise := measureRecall(b, users, nil, "--embedding-url", url, "--embedding-model", *embeddingModel)
 			b.ReportMetric(foundByCosine(b, url, users, noise), "cosine-found-%")
 		})
 	}
+	b.Run("facts/words+cues", func(b *testing.B) { measureRecall(b, readFacts(b), readCues(b)) })
+	b.Run("facts/local+cues", func(b *testing.B) { measureRecall(b, readFacts(b), readCues(b), localModelArgs()...) })
 }
 
 // measureRecall returns the number of unrelated questions that were answered.
-func measureRecall(b *testing.B, users []user, embeddingArgs ...string) (noise int) {
+func measureRecall(b *testing.B, users []user, cues cueTable, embeddingArgs ...string) (noise int) {
 	s := start(b, b.TempDir(), embeddingArgs...)
 	memories := graphgrpc.NewMemoryServiceClient(s.conn)
 	var texts, found, related, unrelated int
 	for i, u := range users {
 		batch := &pb.BatchMemoriesRequest{}
 		for _, text := range slices.Compact(slices.Sorted(slices.Values(u.memories))) {
-			batch.Puts = append(batch.Puts, &pb.PutMemoryRequest{Namespace: []string{strconv.Itoa(i)}, Text: text})
+			batch.Puts = append(batch.Puts, &pb.PutMemoryRequest{Namespace: []string{strconv.Itoa(i)}, Text: text, Metadata: cues[text]})
 		}
 		texts += len(must(memories.Batch(b.Context(), batch))(b).Memories)
 	}
