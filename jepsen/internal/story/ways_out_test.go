@@ -321,6 +321,13 @@ func readRecall(w *world) {
 			}
 			recall("recall-memory", t.Memory, s.State != Erased)
 			recall("recall-turn", t.Answer().Output.Text, s.State == Live)
+			for answer, request := range map[string]object{
+				"recall-memory[cues]":    {"q": cueOf(t), "user": s.User},
+				"recall-memory[earlier]": {"q": "And?", "earlier_messages": []string{cueOf(t)}, "user": s.User},
+			} {
+				block, marker := w.post("/v1/recall", request).text("text"), firstMarker(t.Memory)
+				w.count(s, answer+trait, marker, strings.Count(block, marker), s.State != Erased && trait == "")
+			}
 		}
 	}
 }

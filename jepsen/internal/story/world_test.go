@@ -197,6 +197,9 @@ func (s *session) traceID(t *Trace) string { return s.traceIDs[s.responseID(t.An
 // name is that of a turn's memory, score, dataset, item and run.
 func name(t *Trace) string { return fmt.Sprint("turn-", t.ID) }
 
+// cueOf returns the cue of a turn's memory. No text has this word.
+func cueOf(t *Trace) string { return fmt.Sprint("cue", t.ID) }
+
 func scoreValue(t *Trace) float64 { return float64(1+t.ID%4) / 4 }
 
 // annotate adds the records that refer to answers: memories, scores and experiments.
@@ -209,7 +212,7 @@ func (w *world) annotate(s *session) {
 		if t.Has(Memory) {
 			w.post("/v1/memories", object{
 				"namespace": []string{"facts"}, "key": name(t), "text": t.Memory, "source_ids": []string{id},
-				"metadata": object{"user_id": s.User},
+				"metadata": object{"user_id": s.User, "cues": cueOf(t)},
 			})
 		}
 		if t.Has(Score) {
