@@ -8,7 +8,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -174,11 +173,13 @@ func line(item *pb.RecalledItem, withKey bool) string {
 	return lineBreaks.Replace(text) + "\n"
 }
 
+var uuidPattern = regexp.MustCompile(`^(?i)[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}$`)
+
 func (b *block) showsKey(item *pb.RecalledItem) bool {
 	if item.Key == "" || item.Key == item.Id {
 		return false
 	}
-	return !b.omitsUUIDKeys || uuid.Validate(item.Key) != nil
+	return !b.omitsUUIDKeys || !uuidPattern.MatchString(item.Key)
 }
 
 // size returns the characters that an item takes in the block.
