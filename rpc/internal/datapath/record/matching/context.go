@@ -22,6 +22,7 @@ type Cursor struct {
 // Answer returns the index of the tool call that a result answers, or -1: by id, else the first open call of that name.
 // It marks that call as answered.
 func (t *Cursor) Answer(m message.Message) int {
+	t.alignPositions(m)
 	i := slices.IndexFunc(t.Calls, func(c message.ToolCall) bool { return c.Name != "" && m.ToolCallID != "" && c.ID == m.ToolCallID })
 	if i < 0 {
 		i = slices.IndexFunc(t.Calls, func(c message.ToolCall) bool {
@@ -34,6 +35,21 @@ func (t *Cursor) Answer(m message.Message) int {
 		t.Calls[i].Name = ""
 	}
 	return i
+}
+
+// alignPositions gives the calls the positional ids of their results, if m is the first result. Text or reasoning before
+// the calls shifts their positions, so that a result would have no call, or that of its neighbor.
+func (t *Cursor) alignPositions(m message.Message) {
+	if len(t.Calls) == 0 || m.ToolCallID != message.PositionalID(t.Calls[0].Name, 0) {
+		return
+	}
+	keepsID := func(c message.ToolCall) bool { return c.ID == m.ToolCallID || !message.IsPositionalID(c.ID, c.Name) }
+	if slices.ContainsFunc(t.Calls, keepsID) {
+		return
+	}
+	for i, c := range t.Calls {
+		t.Calls[i].ID = message.PositionalID(c.Name, i)
+	}
 }
 
 // SetContext stores the entries of an input as runs. The inherited runs come after its leading system messages. A

@@ -81,8 +81,8 @@ func (w Writer) Execution(e *request.Execution) (*pb.Node, error) {
 	return tool, nil
 }
 
-// addInvocation plans an invocation for an execution that matches no tool call. It returns nil if none of the
-// responses can have asked for it.
+// addInvocation plans an invocation for an execution that matches no tool call, unless the response before it has an
+// open one of that tool. It returns nil if none of the responses can have asked for it.
 func (w Writer) addInvocation(e *request.Execution, responses iter.Seq[*pb.Node]) *pb.Node {
 	key := executionDigest(w.draft, e)
 	if n := w.draft.Newest(key); n != nil {
@@ -94,6 +94,9 @@ func (w Writer) addInvocation(e *request.Execution, responses iter.Seq[*pb.Node]
 	parent := callerOf(w.draft, e, responses)
 	if w.draft.Session(parent.GetSessionId()) == nil {
 		return nil
+	}
+	if open := openInvocation(w.draft, parent, e); open != nil {
+		return w.completeStored(open, e)
 	}
 	n := newTool(w.draft, parent, message.ToolCall{ID: e.ToolCallID, Name: e.Name, Arguments: e.Arguments})
 	stored.AddKey(n, key)
@@ -152,60 +155,25 @@ func RecentResponses(d *txn.Draft, s *txn.Session) iter.Seq[*pb.Node] {
 	}
 }
 
-// How well an invocation fits an execution, in ascending order.
-const (
-	fitsNot = iota
-	// fitsBareRetry: an execution without id and arguments is a retry only if no invocation of its name is left.
-	fitsBareRetry
-	fitsName
-	fitsRetry
-	fitsArguments
-	fitsID
-	fitsRepeated
-)
-
 // Execute completes the invocation of these responses that fits an execution best, and returns it, or nil.
 func (w Writer) Execute(e *request.Execution, responses iter.Seq[*pb.Node]) *pb.Node {
-	digest := executionDigest(w.draft, e)
-	arguments := exactArguments(e.Arguments)
-	var best *pb.Node
-	bestFit := fitsNot
-	for response := range responses {
-		for _, id := range response.GetRecording().GetToolInvocationIds() {
-			tool := w.draft.Node(id)
-			if tool.GetToolInvocation() == nil {
-				continue
-			}
-			fit := fitOf(tool, e, digest, arguments)
-			// Without an id, a tool cannot have run before the model called it.
-			called := w.draft.TimeOf(response)
-			if fit == fitsArguments { // it may run while the reply is still being streamed
-				called = called.Add(-time.Duration(response.GetResponse().GetMetadata().GetLatencyMs()) * time.Millisecond)
-			}
-			endedBeforeCall := !e.End.IsZero() && !stored.Unstated(response, recorded.LatencyField) && called.After(e.End)
-			if fit < fitsID && endedBeforeCall {
-				continue
-			}
-			if fit > bestFit {
-				best = tool
-				bestFit = fit
-			}
-		}
-		if bestFit >= fitsID {
-			break
-		}
+	best := bestCandidate(w.draft, e, responses)
+	if best.tool == nil || best.fit == fitsRepeated {
+		return best.tool
 	}
-	if best == nil || bestFit == fitsRepeated {
-		return best
+	return w.completeStored(best.tool, e)
+}
+
+// completeStored completes an invocation unless its session is gone or held, and returns it.
+func (w Writer) completeStored(tool *pb.Node, e *request.Execution) *pb.Node {
+	if w.draft.Session(tool.SessionId) == nil {
+		return tool
 	}
-	if w.draft.Session(best.SessionId) == nil {
-		return best
-	}
-	if w.draft.Edit(best) == nil {
+	if w.draft.Edit(tool) == nil {
 		w.notes.WarnHeld()
-		return best
+		return tool
 	}
-	return cmp.Or(w.complete(w.draft.Edit(best), e), best)
+	return cmp.Or(w.complete(w.draft.Edit(tool), e), tool)
 }
 
 func executionDigest(d *txn.Draft, e *request.Execution) []byte {
@@ -213,31 +181,6 @@ func executionDigest(d *txn.Draft, e *request.Execution) []byte {
 		return recorded.ExecutionKey(e.TraceID, e.SpanID)
 	}
 	return d.Digests().Sum("execution", e.ToolCallID, e.Name, e.Arguments, e.Error, message.JSONText(e.Result), stored.Timestamp(e.Start).AsTime().String())
-}
-
-func fitOf(tool *pb.Node, e *request.Execution, digest []byte, arguments string) int {
-	r := tool.GetRecording()
-	t := tool.GetToolInvocation()
-	switch {
-	case hasExecution(tool, digest):
-		return fitsRepeated
-	case e.ToolCallID != "" && e.ToolCallID == r.GetToolCallId():
-		return fitsID
-	case e.ToolCallID != "" && r.GetToolCallId() != "", t.ToolName != e.Name:
-		return fitsNot
-	}
-	parameters := exactArguments(t.Parameters)
-	switch same := parameters == arguments || `{"input":`+parameters+"}" == arguments; { // LangSmith wraps them
-	case r.GetExecutionDigest() == nil && same:
-		return fitsArguments
-	case r.GetExecutionDigest() == nil:
-		return fitsName
-	case same && isRetry(tool, e):
-		return fitsRetry
-	case e.Arguments == "" && isRetry(tool, e):
-		return fitsBareRetry
-	}
-	return fitsNot
 }
 
 // exactArguments is CanonicalArguments with every digit of large integers, which RecordCall stores as strings.

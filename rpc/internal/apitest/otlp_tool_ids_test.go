@@ -1,0 +1,156 @@
+//test:norace-file
+
+package apitest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
+)
+
+// A toolRun is a tool call with its ids in the reply, in the result and on the span. The order "bad" fails.
+type toolRun struct{ name, order, callID, resultID, spanID string }
+
+// agentTurn returns the spans of a turn in the order in which they end. Each step has the parallel runs of one reply.
+func agentTurn(trace byte, steps [][]toolRun) (all []*tracepb.Span, want []string) {
+	history := []any{obj{"role": "user", "parts": []any{obj{"type": "text", "content": "q"}}}}
+	add := func(attributes obj) *tracepb.Span {
+		all = append(all, testSpan(trace, byte(len(all)+1), 0, attributes))
+		return all[len(all)-1]
+	}
+	reply := func(parts ...any) {
+		output := obj{"role": "assistant", "parts": parts}
+		add(obj{
+			"gen_ai.operation.name": "chat", "gen_ai.conversation.id": fmt.Sprint(trace), "gen_ai.usage.input_tokens": 10,
+			"gen_ai.input.messages": message.JSONText(history), "gen_ai.output.messages": message.JSONText([]any{output}),
+		})
+		history = append(history, output)
+	}
+	for _, step := range steps {
+		var calls, results []any
+		for _, run := range step {
+			calls = append(calls, obj{"type": "tool_call", "id": run.callID, "name": run.name, "arguments": obj{"order": run.order}})
+		}
+		reply(calls...)
+		for _, run := range step {
+			result := fmt.Sprint("result ", len(all))
+			s := add(obj{
+				"gen_ai.operation.name": "execute_tool", "gen_ai.tool.name": run.name, "gen_ai.tool.call.id": run.spanID,
+				"gen_ai.tool.call.arguments": message.JSONText(obj{"order": run.order}), "gen_ai.tool.call.result": result,
+			})
+			status := "success"
+			if run.order == "bad" {
+				calltest.Failing(s)
+				status = "failed"
+			}
+			results = append(results, obj{"type": "tool_call_response", "id": run.resultID, "response": result})
+			want = append(want, fmt.Sprintf("%s %s %s %x 0", run.name, status, result, s.SpanId))
+		}
+		history = append(history, obj{"role": "user", "parts": results})
+	}
+	reply(obj{"type": "text", "content": "done"})
+	slices.Sort(want)
+	return all, want
+}
+
+func (r *rig) wantToolRuns(name string, trace byte, want []string) {
+	r.t.Helper()
+	var got []string
+	for _, n := range r.nodesOf(stored.ToolType) {
+		if r.nodeByID(n.SessionId).GetSession().Metadata["session_key"] == fmt.Sprint(trace) {
+			t := n.GetToolInvocation()
+			got = append(got, fmt.Sprintf("%s %s %s %s %d", t.ToolName, t.Status, t.GetResult()+t.GetError(), n.Recording.SpanId, t.RetryCount))
+		}
+	}
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
+		r.t.Errorf("%s:\ngot  %q\nwant %q", name, got, want)
+	}
+}
+
+func (r *rig) expireAfterAnHour() {
+	r.t.Helper()
+	r.log.Set(func() { r.log.Stamp += int64(pending.TTL) })
+	must[int](r.t)(0, r.server.Expire(r.t.Context()))
+}
+
+func TestAToolRunFindsItsCallDespiteInventedOrReusedIDs(t *testing.T) {
+	t.Parallel()
+	adk := func(name, order string, position, shift int) toolRun {
+		return toolRun{name, order, message.PositionalID(name, position+shift), message.PositionalID(name, position), "adk-" + name + order}
+	}
+	reused := func(name, order string) toolRun { return toolRun{name, order, "c1", "c1", "c1"} }
+	turns := map[string][][]toolRun{
+		"invented, in a loop":     {{adk("track", "a", 0, 0)}, {adk("track", "bad", 0, 0)}, {adk("track", "b", 0, 0)}},
+		"invented, after text":    {{adk("track", "a", 0, 1), adk("track", "bad", 1, 1), adk("refund", "a", 2, 1)}},
+		"reused for another tool": {{reused("track", "bad")}, {reused("refund", "bad")}, {reused("find", "a")}},
+		"reused for one tool":     {{reused("track", "bad")}, {reused("track", "a")}},
+		"reused in one reply":     {{reused("track", "a"), reused("track", "bad"), reused("refund", "bad")}},
+		"distinct":                {{{"track", "bad", "c1", "c1", "c1"}}, {{"track", "bad", "c2", "c2", "c2"}}},
+	}
+	toolsFirst := func(a, b *tracepb.Span) int {
+		return strings.Count(b.String(), "execute_tool") - strings.Count(a.String(), "execute_tool")
+	}
+	orders := map[string]func([]*tracepb.Span){
+		"in order":    func([]*tracepb.Span) {},
+		"reversed":    slices.Reverse[[]*tracepb.Span],
+		"tools first": func(all []*tracepb.Span) { slices.SortStableFunc(all, toolsFirst) },
+		"calls first": func(all []*tracepb.Span) {
+			slices.SortStableFunc(all, func(a, b *tracepb.Span) int { return toolsFirst(b, a) })
+		},
+	}
+	r := start(t)
+	trace := byte(0)
+	for name, steps := range turns {
+		for order, arrange := range orders {
+			trace++
+			all, want := agentTurn(trace, steps)
+			arrange(all)
+			for _, s := range all {
+				r.ingest(spans(s))
+			}
+			r.ingest(spans(all...))
+			r.wantToolRuns(name+", "+order, trace, want)
+		}
+	}
+	before := len(r.nodesOf(stored.ToolType))
+	r.expireAfterAnHour()
+	if after := len(r.nodesOf(stored.ToolType)); after != before {
+		t.Errorf("%d invocations became %d after an hour", before, after)
+	}
+}
+
+func TestAToolRunWithAnUnknownIDCompletesTheOpenCallAtExpiry(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	all, want := agentTurn(1, [][]toolRun{{{"track", "a", "c1", "c1", "run-1"}, {"track", "bad", "c2", "c2", "run-2"}}})
+	r.ingest(spans(all...))
+	r.expireAfterAnHour()
+	r.ingest(spans(all...))
+	r.wantToolRuns("after an hour", 1, want)
+}
+
+func TestAToolRunWithAnInventedIDFindsItsMaskedCall(t *testing.T) {
+	t.Parallel()
+	r := start(t, with(plugged(t, on("masker", func(_ context.Context, c *sdk.Call) error {
+		for name, text := range c.Texts() {
+			if c.Hook.Before() && strings.Contains(text, "bad") {
+				c.Set(name, strings.ReplaceAll(text, "bad", "[secret]"))
+			}
+		}
+		return nil
+	}))))
+	all, want := agentTurn(1, [][]toolRun{{{"track", "bad", "track_0", "track_0", "adk-1"}}})
+	r.ingest(spans(all...))
+	r.wantToolRuns("masked", 1, want)
+}

@@ -1,0 +1,209 @@
+package toolcalls
+
+// This file chooses the invocation of an execution. An id alone does not decide: some model servers reuse the ids of tool
+// calls, and some senders invent one id for the messages and another for the run.
+
+import (
+	"encoding/json"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// How well an invocation fits an execution, in ascending order.
+const (
+	fitsNot = iota
+	// fitsBareRetry: an execution without id and arguments is a retry only if no invocation of its name is left.
+	fitsBareRetry
+	fitsName
+	fitsRetry
+	fitsArguments
+	fitsID
+	fitsIDAndName
+	fitsIDAndArguments
+	fitsRepeated
+)
+
+// A candidate is an invocation that an execution may belong to.
+type candidate struct {
+	tool *pb.Node
+	fit  int
+	// called is the time of its response. tooLate says that the execution had ended before the model called the tool.
+	called  time.Time
+	tooLate bool
+}
+
+// outranks prefers the better fit, then the last call before the execution, then an invocation that has not run.
+func (c candidate) outranks(other candidate) bool {
+	switch {
+	case c.fit != other.fit || c.fit == fitsNot:
+		return c.fit > other.fit
+	case c.tooLate != other.tooLate:
+		return other.tooLate
+	case !c.called.Equal(other.called):
+		return c.called.After(other.called) != c.tooLate
+	}
+	return !hasRun(c.tool) && hasRun(other.tool)
+}
+
+// isPossible checks the times. An id outweighs them, since they may come from two clocks, unless the name or the
+// arguments also say that it is reused. A span then waits for its own call.
+func (c candidate) isPossible(e *request.Execution) bool {
+	mayWait := e.SpanID != "" && e.Name != request.UnnamedMCPTool
+	switch {
+	case c.fit < fitsID:
+		return !c.tooLate
+	case c.fit >= fitsIDAndArguments || !mayWait:
+		return true
+	}
+	ranAtOtherTime := hasRun(c.tool) && !overlaps(c.tool, e)
+	if c.fit == fitsID && ranAtOtherTime {
+		return false
+	}
+	timesDisagree := c.tooLate || ranAtOtherTime
+	return !timesDisagree || !contradicts(c.tool, e)
+}
+
+// bestCandidate searches responses, which come latest first. Its tool is nil if no invocation fits.
+func bestCandidate(d *txn.Draft, e *request.Execution, responses iter.Seq[*pb.Node]) (best candidate) {
+	digest := executionDigest(d, e)
+	arguments := exactArguments(e.Arguments)
+	for response := range responses {
+		for _, id := range response.GetRecording().GetToolInvocationIds() {
+			tool := d.Node(id)
+			if tool.GetToolInvocation() == nil {
+				continue
+			}
+			c := candidate{tool: tool, fit: fitOf(tool, e, digest, arguments), called: d.TimeOf(response)}
+			earliest := c.called
+			if c.fit >= fitsArguments { // it may run while the reply is still being streamed
+				earliest = earliest.Add(-time.Duration(response.GetResponse().GetMetadata().GetLatencyMs()) * time.Millisecond)
+			}
+			c.tooLate = !e.End.IsZero() && !stored.Unstated(response, recorded.LatencyField) && earliest.After(e.End)
+			if c.isPossible(e) && c.outranks(best) {
+				best = c
+			}
+		}
+		if best.fit == fitsRepeated || best.fit >= fitsIDAndName && !best.tooLate {
+			break
+		}
+	}
+	return best
+}
+
+func fitOf(tool *pb.Node, e *request.Execution, digest []byte, arguments string) int {
+	id := tool.GetRecording().GetToolCallId()
+	switch {
+	case hasExecution(tool, digest):
+		return fitsRepeated
+	case e.ToolCallID != "" && e.ToolCallID == id:
+		return fitWithID(tool, e, arguments)
+	case tool.GetToolInvocation().ToolName != e.Name:
+		return fitsNot
+	case e.ToolCallID != "" && id != "":
+		return fitWithOtherID(tool, e, arguments)
+	}
+	switch same := hasArguments(tool, arguments); {
+	case !hasRun(tool) && same:
+		return fitsArguments
+	case !hasRun(tool):
+		return fitsName
+	case same && isRetry(tool, e):
+		return fitsRetry
+	case e.Arguments == "" && isRetry(tool, e):
+		return fitsBareRetry
+	}
+	return fitsNot
+}
+
+// fitWithID is fitOf for an invocation with the id of the execution.
+func fitWithID(tool *pb.Node, e *request.Execution, arguments string) int {
+	name := tool.GetToolInvocation().ToolName
+	isSameTool := strings.Contains(name, e.Name) || strings.Contains(e.Name, name) // one may have a prefix, or be empty
+	switch {
+	case isSameTool && hasArguments(tool, arguments):
+		return fitsIDAndArguments
+	case isSameTool:
+		return fitsIDAndName
+	}
+	return fitsID
+}
+
+// fitWithOtherID is fitOf for an invocation of the execution's tool under another id. Two ids name two tool calls, unless
+// only the invocation's is a position, which its sender wrote because the model gave no id.
+func fitWithOtherID(tool *pb.Node, e *request.Execution, arguments string) int {
+	isInvented := message.IsPositionalID(tool.Recording.ToolCallId, e.Name) && !message.IsPositionalID(e.ToolCallID, e.Name)
+	switch {
+	case !isInvented || hasRun(tool):
+		return fitsNot
+	case hasArguments(tool, arguments):
+		return fitsArguments
+	case !contradicts(tool, e):
+		return fitsName
+	}
+	return fitsNot
+}
+
+// openInvocation returns an invocation of the execution's tool that a response has asked for and that has no run, or nil.
+// It prefers one with the same arguments, and ignores ids.
+func openInvocation(d *txn.Draft, response *pb.Node, e *request.Execution) (first *pb.Node) {
+	arguments := exactArguments(e.Arguments)
+	for _, id := range response.GetRecording().GetToolInvocationIds() {
+		tool := d.Node(id)
+		isOpen := !hasRun(tool) && tool.GetRecording().GetOutcome() == ""
+		if !isOpen || tool.GetToolInvocation().GetToolName() != e.Name {
+			continue
+		}
+		if hasArguments(tool, arguments) {
+			return tool
+		}
+		if first == nil {
+			first = tool
+		}
+	}
+	return first
+}
+
+func hasRun(tool *pb.Node) bool { return tool.GetRecording().GetExecutionDigest() != nil }
+
+// hasArguments compares the parameters of an invocation with a result of exactArguments.
+func hasArguments(tool *pb.Node, arguments string) bool {
+	parameters := exactArguments(tool.GetToolInvocation().Parameters)
+	return parameters == arguments || `{"input":`+parameters+"}" == arguments // LangSmith wraps them
+}
+
+// contradicts reports whether an invocation and an execution have different values for one argument. Senders add, omit and
+// wrap arguments, and plugins mask them, so no other difference counts.
+func contradicts(tool *pb.Node, e *request.Execution) bool {
+	if slices.Contains(tool.Recording.Changed, stored.ParametersField) {
+		return false
+	}
+	var asked, used map[string]json.RawMessage
+	askedErr := json.Unmarshal([]byte(exactArguments(tool.GetToolInvocation().Parameters)), &asked)
+	usedErr := json.Unmarshal([]byte(exactArguments(e.Arguments)), &used)
+	if askedErr != nil || usedErr != nil {
+		return false
+	}
+	for name, value := range used {
+		if asked[name] != nil && !slices.Equal(asked[name], value) {
+			return true
+		}
+	}
+	return false
+}
+
+// overlaps reports whether an execution may have run at the same time as the invocation's own.
+func overlaps(tool *pb.Node, e *request.Execution) bool {
+	start := time.Unix(0, graph.Time(tool))
+	end := start.Add(time.Duration(tool.GetToolInvocation().DurationMs+1) * time.Millisecond) // the duration is rounded
+	return e.End.IsZero() || !e.Start.After(end) && !e.End.Before(start)
+}
