@@ -185,3 +185,22 @@ func wantListedByTheUpgradeNotes(t *testing.T, export []string) {
 		t.Errorf("the command lists %d of %d records", len(listed), len(export))
 	}
 }
+
+func TestAHeaderThatEndsInKeyNamesTheUserAndIsNotStored(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	must[int](t)(0, r.setAliases(&pb.Aliases{User: []string{"x-customer-key"}, Session: []string{"x-chat-key"}}))
+	_, warning, err := r.tryExport(spans(chatSpanWith(obj{
+		"http.request.header.x-customer-key": "ann", "http.request.header.x-chat-key": "k",
+		"http.request.header.x-functions-key": "secret-1", "gen_ai.headers": "{'X-Gateway-Key': 'secret-2', 'X-Shop': 'kept-1'}",
+		"metadata": `{"headers":{"x-litellm-key":"secret-3"},"routing_key":"kept-2"}`,
+	})))
+	if err != nil || !strings.Contains(warning, "a credential in") {
+		t.Errorf("got the warning %q, %v", warning, err)
+	}
+	r.wantQuestions(&pb.ListTracesRequest{User: "ann", SessionKey: "k"}, "q")
+	export := strings.Join(r.lines(), "\n")
+	if strings.Contains(export, "secret-") || !strings.Contains(export, "kept-1") || !strings.Contains(export, "kept-2") {
+		t.Errorf("want the ordinary values and no key in %s", export)
+	}
+}

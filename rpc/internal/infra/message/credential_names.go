@@ -38,7 +38,7 @@ var (
 	settingEndings = strings.Fields(`authorizationtoken identitytoken hftoken apikeystring accesskeyid embeddingkey secretvalue
 		connectionstring authentication authconfig apiauth secrets headers`)
 	// headerEndings end those that are credentials only among headers.
-	headerEndings = strings.Fields(`token auth`)
+	headerEndings = strings.Fields(`token auth key`)
 	// droppedMembers are left out of a request and, by the Go transport, of its tools, where all others are masked.
 	droppedMembers = strings.Fields(`authorization authorization_token api_key apiKey apiAuth authConfig domain_secrets
 		headers extra_headers request_headers`)
@@ -113,6 +113,12 @@ func (n plainName) isCredential() bool {
 	return n.endsWith(credentialEndings...) && !n.endsWith("userapikey") // LiteLLM's digest of the caller's key
 }
 
+// IsCredentialHeader reports whether the name of a header is that of a credential. Elsewhere a token or a key is
+// ordinary.
+func IsCredentialHeader(name string) bool { return plainNameOf(name, &[24]byte{}).isCredentialHeader() }
+
+func (n plainName) isCredentialHeader() bool { return n.isCredential() || n.endsWith(headerEndings...) }
+
 // IsDropped reports whether a member of a request is left out of what is recorded, because it may have a credential.
 func IsDropped(name string) bool { return slices.Contains(droppedMembers, name) }
 
@@ -141,7 +147,7 @@ func (p Place) belowName(n plainName) Place {
 		return InContent
 	case p == inCredential:
 		return p
-	case p == inCopiedHeaders && (n.isCredential() || n.endsWith(headerEndings...)):
+	case p == inCopiedHeaders && n.isCredentialHeader():
 		return inCredential
 	case contentNames[string(n)], n.endsWith("schema"), p == InTools && schemaNames[string(n)]:
 		return InContent

@@ -186,6 +186,7 @@ func (s *span) identify() ingest.Scope {
 		search.level = txn.TraceLevel - 1
 	}
 	search.addAll("", s.attributes, 0)
+	search.addAll("", s.droppedHeaders, 0)
 	search.addAll(requestPath+".", s.request, 1)
 	session := search.best[sessionTarget]
 	user := search.best[userTarget]

@@ -14,16 +14,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// Names are compared by their end, in lower case and without separators.
-var (
-	// credentialHeaders are credentials only among headers. Elsewhere a token is a piece of text.
-	credentialHeaders = []string{"token", "auth"}
-	// settingsNames are those of the objects that hold settings.
-	settingsNames = []string{
-		"headers", "header", "invocationparameters", "modelparameters", "metadata", "associationproperties", "kwargs",
-		"params", "options", "config", "configurable", "extrabody", "extraquery", "credentials",
-	}
-)
+// settingsNames end the names of the objects that hold settings. They are in lower case and without separators.
+var settingsNames = []string{
+	"headers", "header", "invocationparameters", "modelparameters", "metadata", "associationproperties", "kwargs",
+	"params", "options", "config", "configurable", "extrabody", "extraquery", "credentials",
+}
 
 var (
 	urlKeys = []string{"url.full", "url.query", "http.url", "http.target", "gen_ai.openai.api_base", "llm.openai.api_base"}
@@ -37,10 +32,25 @@ var settingPrefixes = []string{"gen_ai.request.", "ai.request.", "ai.settings.",
 func endsWith(name string, endings ...string) bool { return message.NameEndsWith(name, endings...) }
 
 func isCredential(name string, inHeaders bool) bool {
-	if message.IsCredential(name) {
-		return true
+	if inHeaders || strings.Contains(name, "header") {
+		return message.IsCredentialHeader(name)
 	}
-	return endsWith(name, credentialHeaders...) && (inHeaders || strings.Contains(name, "header"))
+	return message.IsCredential(name)
+}
+
+// keyHeaders returns the headers among the span's attributes that are credentials only because their names end in "key".
+// A tenant's alias may name one, such as x-session-key.
+func (s *span) keyHeaders() object {
+	if s.aliases.own == nil {
+		return nil
+	}
+	headers := object{}
+	for name, v := range s.attributes {
+		if endsWith(name, "key") && isCredential(name, false) && !message.IsCredential(name) {
+			headers[name] = v
+		}
+	}
+	return headers
 }
 
 // hasSecret reports whether a value has a string that its sender did not mask.

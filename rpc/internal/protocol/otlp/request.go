@@ -193,6 +193,7 @@ func (r *Request) translate(s *span, raw *tracepb.Span) reading {
 	k := s.kind()
 	l := s.link(k)
 	if l.Kind != "" {
+		s.droppedHeaders = s.keyHeaders()
 		s.dropCredentials(s.attributes, k == modelSpan || k == suspectSpan)
 		s.checkValues(raw, k)
 	}

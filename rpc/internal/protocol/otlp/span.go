@@ -69,6 +69,8 @@ type span struct {
 	aliases  aliases
 	// request is the raw request of its call, or nil.
 	request object
+	// droppedHeaders are no longer among the attributes, and may still name the user or the session.
+	droppedHeaders object
 	// own is the scope of its call, once that is read.
 	own ingest.Scope
 	// found is what the span's values are by their shape, or nil if the conventions sufficed.
