@@ -115,6 +115,8 @@ func selectFiles(names []string) (wanted, others []string) {
 		}
 		inAccountExport := hasConversations[dir] && hasAccount[dir]
 		side := inAccountExport && path.Ext(name) == ".json" && !conversations(name)
+		describesSubagent := strings.HasPrefix(path.Base(name), "agent-") && strings.HasSuffix(name, ".meta.json") // of Claude Code
+		side = side || describesSubagent
 		if side || !input.HasSuffix(name, suffixes()) || strings.HasPrefix(path.Base(name), "._") { // macOS keeps attributes in ._NAME
 			others = append(others, name)
 		} else {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/formats/agents"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
@@ -45,7 +46,7 @@ var (
 		FormatBFCL:       "initialconfig",
 		FormatChatGPT:    "metadata",
 		FormatClaudeAI:   "displaycontent summaries",
-		FormatClaudeCode: "tooluseresult attachment snapshot",
+		FormatClaudeCode: "tooluseresult",
 		FormatCodex:      "totaltokenusage replacementhistory",
 		FormatCopilotChat: "agent variabledata renderedusermessage renderedglobalcontext edits followups " +
 			"invocationmessage pasttensemessage inputstate",
@@ -197,7 +198,8 @@ func heaviest(weights map[*keyPath]int) string {
 
 // observe adds a top-level value of the file to the inventory.
 func (r *reader) observe(it *input.Item) {
-	if !r.unchecked {
+	isBookkeeping := r.inventory.format == FormatClaudeCode && agents.IsClaudeBookkeeping(it)
+	if !r.unchecked && !isBookkeeping {
 		r.inventory.addValue(make([]byte, 0, 256), it.Raw, 0)
 	}
 }

@@ -34,6 +34,8 @@ func (ClaudeCode) Claims(h input.Head) input.Claim {
 			return f.FirstText("sessionId") != "" && f.FirstText("uuid") != "" && f.Present("message")
 		case "summary":
 			return f.FirstText("summary") != "" && f.FirstText("leafUuid") != ""
+		case "queue-operation", "call-started", "api-request-route": // these may precede the first message
+			return f.FirstText("sessionId") != ""
 		case "file-history-snapshot":
 			return f.Object("snapshot") != nil
 		}
@@ -129,17 +131,11 @@ func (ClaudeCode) Read(it *input.Item, out *records.Builder) error {
 	return nil
 }
 
-// bookkeeping returns the types of the lines that are not messages: Claude Code's notices, its state for resuming, and
-// session titles.
-func bookkeeping() []string {
-	return []string{"system", "file-history-snapshot", "progress", "queue-operation", "attachment", "last-prompt", "permission-mode",
-		"mode", "custom-title", "ai-title", "agent-name", "agent-color", "agent-setting", "tag", "pr-link", "worktree-state"}
-}
-
-// load reads the lines. Lines other than messages are counted by type and reported together. An unknown type is reported
-// as a problem.
+// load reads the lines. Lines other than messages are counted by type and reported together: in a note, or as a problem
+// if any of them may be a part of the conversation.
 func (l *claudeLog) load(file *input.Item) error {
 	others, kinds := make(map[string]int), []string(nil)
+	unread := map[string]bool{}
 	for it, err := range file.Values() {
 		if err != nil {
 			return err
@@ -156,18 +152,22 @@ func (l *claudeLog) load(file *input.Item) error {
 			l.Problem(it.Where, "is no entry of a log: it has no type")
 		default:
 			others[kind]++
+			unread[kind] = unread[kind] || !IsClaudeBookkeeping(it)
 			if others[kind] == 1 {
 				kinds = append(kinds, kind)
 			}
 		}
 	}
 	for _, kind := range kinds {
-		report := l.Problem
-		if slices.Contains(bookkeeping(), kind) {
-			report = l.Note
+		lines := fmt.Sprintf("%s of type %q", plural.Count(others[kind], "line"), records.CutLong(kind))
+		switch {
+		case unread[kind]:
+			l.Problem("", "%s may be a part of the conversation, but that type is unknown", lines)
+		case kind == requestCopy:
+			l.Note("", "%s %s what was sent to the model", lines, plural.Choose(others[kind], "repeats", "repeat"))
+		default:
+			l.Note("", "%s %s no message", lines, plural.Choose(others[kind], "holds", "hold"))
 		}
-		report("", "%s of type %q %s no message", plural.Count(others[kind], "line"), records.CutLong(kind),
-			plural.Choose(others[kind], "holds", "hold"))
 	}
 	return nil
 }
