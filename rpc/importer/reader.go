@@ -106,6 +106,7 @@ func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
 		err = r.out.Finish()
 		r.checkItem("")
 		r.noteMissingColumn()
+		r.out.NoteMasked()
 	}
 	err = cmp.Or(err, r.memories.flush())
 	if closed := closer.Close(); err == nil {

@@ -64,7 +64,7 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 		Agent:        records.CutText(answer.agent, graph.MaxNameBytes),
 		FinishReason: records.CutText(answer.finish, graph.MaxNameBytes), Error: answer.failure,
 		SessionMetadata: callMetadata(append([]records.Pair{records.Entry(records.FormatKey, s.FormatName)}, session...)),
-		Metadata:        callMetadata(records.Flatten(c.metadata().Without("model", "error"))),
+		Metadata:        callMetadata(records.Flatten(c.metadata(s.Builder).Without("model", "error"))),
 		Host:            answer.host, ServiceTier: answer.billedUsage().SpecialTier(),
 	}
 	if fields, _ := jsonvalue.ParseFields(sent); bytes.Contains(sent, []byte(`"properties"`)) {

@@ -132,7 +132,7 @@ func (Format) Read(it *input.Item, out *records.Builder) error {
 		notePrevious(out, it.Where, call.previous)
 	}
 	spec := records.SessionSpec{
-		Where: name, Created: call.start, Metadata: records.Flatten(c.metadata()), Model: call.settings.Model,
+		Where: name, Created: call.start, Metadata: records.Flatten(c.metadata(out)), Model: call.settings.Model,
 	}
 	if id := c.exportID(out.FormatName); id != "" {
 		spec.Key = []string{id}
@@ -205,8 +205,14 @@ func (c *Conversation) exportID(f string) string {
 	return c.rest.FirstText("conversation_id", "conversationId", "uuid", "id")
 }
 
-// metadata returns the members that describe the session, with the credentials of the request masked.
-func (c *Conversation) metadata() jsonvalue.Fields {
+// metadata returns the members that describe the session, with the credentials of the request masked. It reports
+// the members that it masks or leaves out to the builder.
+func (c *Conversation) metadata(out *records.Builder) jsonvalue.Fields {
+	for name := range c.rest {
+		if message.IsDropped(name) && c.rest.Filled(name) {
+			out.AddMasked(name)
+		}
+	}
 	f := withoutDropped(c.rest).Without(SystemKeys...).Without("trajectory", "tools", "functions", "toolConfig")
 	for name, raw := range f {
 		place := message.InSettings.Below(name)
@@ -219,8 +225,10 @@ func (c *Conversation) metadata() jsonvalue.Fields {
 		case masked == text:
 		case isText:
 			f[name] = jsonvalue.Quote(masked)
+			out.AddMasked(name)
 		case raw[0] == '{' || raw[0] == '[':
 			f[name] = json.RawMessage(masked)
+			out.AddMasked(name)
 		}
 	}
 	return f

@@ -206,7 +206,7 @@ func readGroups(s *records.Builder, groups []rowGroup) {
 		c := steps[0].row.call
 		isChain := c != nil && c.chainID() == g.id && g.id != ""
 		if isChain || c != nil && isCheckpoint(c.rest) {
-			spec.Metadata = append(spec.Metadata, records.Flatten(c.metadata().Without("user_id", "userId", "customer_id",
+			spec.Metadata = append(spec.Metadata, records.Flatten(c.metadata(s).Without("user_id", "userId", "customer_id",
 				"conversation_id", "tasks"))...)
 		}
 		t := NewTranscript(s.NewSession(spec))
@@ -221,7 +221,7 @@ func readGroups(s *records.Builder, groups []rowGroup) {
 			}
 			t.addAll(messages)
 			for _, m := range st.call.output[:min(1, len(st.call.output))] {
-				m.custom = append(m.custom, records.Flatten(st.row.call.metadata().Without("model"))...)
+				m.custom = append(m.custom, records.Flatten(st.row.call.metadata(s).Without("model"))...)
 			}
 			messages = nil
 			st.call.key = strconv.Itoa(i)
