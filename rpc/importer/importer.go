@@ -21,6 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/split"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract"
 )
 
 // Problem is something that could not be read. Each one counts as skipped.
@@ -80,7 +81,8 @@ type Options struct {
 	// Warning, when set, is called for what was imported but may be misread, never at the same time as Problem, Note or
 	// itself. If it is nil, Note receives the warnings.
 	Warning func(Problem)
-	// Memories is a connection to the server, for memories and scores. Namespace is put before that of each memory.
+	// Memories is a connection to the server, for memories and scores. Namespace is put before that of each memory. An
+	// element such as {user_id} stands for that entry of the memory's metadata.
 	Memories  grpc.ClientConnInterface
 	Namespace []string
 	// Session, when set, is called with the id of each session that was read, in order.
@@ -151,7 +153,7 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	if columns.HasTarget(input.CostColumn) && !o.AsCalls {
 		columnsErr = errors.New("a column with the meaning cost needs --as-calls, because only a call stores a cost")
 	}
-	if err := errors.Join(err, orderErr, columnsErr); err != nil {
+	if err := errors.Join(err, orderErr, columnsErr, extract.Template(o.Namespace).Check()); err != nil {
 		return Summary{}, fmt.Errorf("import: %w", err)
 	}
 	ctx, stop := context.WithCancelCause(ctx)

@@ -27,6 +27,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/mcp"
 )
 
@@ -74,6 +75,8 @@ func (format memoryFormat) Read(it *input.Item, out *records.Builder) error {
 	m := pendingMemory{where: it.Where}
 	var err error
 	switch kind := knowledgeType(f); {
+	case kind != "" && w.namespace.HasPlaceholder():
+		err = errors.New("is a record of a knowledge graph, whose namespace takes no placeholder")
 	case kind != "":
 		m.knowledge = f.With("type", jsonvalue.Quote(kind)).Encode()
 		err = mcp.CheckRecord(m.knowledge)
@@ -134,7 +137,7 @@ func keepDate(s *records.Builder, at *timestamppb.Timestamp, written string) *ti
 }
 
 // readMemory returns the put that creates a memory. One without a key or an id gets a key from its content.
-func readMemory(s *records.Builder, it *input.Item, prefix []string) (*pb.PutMemoryRequest, error) {
+func readMemory(s *records.Builder, it *input.Item, prefix extract.Template) (*pb.PutMemoryRequest, error) {
 	f := memoryColumns(it.Fields)
 	expires, _, expiryErr := memoryTime(s, f, "expires_at", "expiration_date")
 	timeKeys := append([]string{"said_at", "updated_at", "created_at", "timestamp", "date"}, records.LogTimeKeys()...)
@@ -147,7 +150,7 @@ func readMemory(s *records.Builder, it *input.Item, prefix []string) (*pb.PutMem
 		return nil, err
 	}
 	put := &pb.PutMemoryRequest{
-		Namespace: slices.Clone(prefix), IfVersion: proto.Int64(0), Metadata: map[string]string{},
+		IfVersion: proto.Int64(0), Metadata: map[string]string{},
 		Key:       cmp.Or(f.FirstValue("key", "id"), records.DeriveID("memories/1", "key", jsonvalue.Compact(written.Encode()))),
 		ExpiresAt: expires,
 	}
@@ -192,6 +195,11 @@ func readMemory(s *records.Builder, it *input.Item, prefix []string) (*pb.PutMem
 			put.Metadata[p.Key] = p.Value
 		}
 	}
+	filled, err := prefix.Fill(put.Metadata)
+	if err != nil {
+		return nil, err
+	}
+	put.Namespace = append(filled, put.Namespace...)
 	return put, graph.CheckMemoryKey("", put.Namespace, put.Key)
 }
 
@@ -207,7 +215,7 @@ type memoryWriter struct {
 	ctx       context.Context
 	sends     bool
 	conn      grpc.ClientConnInterface
-	namespace []string
+	namespace extract.Template
 	problem   func(where, format string, args ...any)
 
 	batch []pendingMemory

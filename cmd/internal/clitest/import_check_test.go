@@ -29,6 +29,9 @@ func TestImportMemories(t *testing.T) {
 {"namespace":["users","ada"],"key":"drink","text":"Prefers tea"}
 {"namespace":"users/ada","key":"n","value":{"n":12345678901234567890}}
 {"memory":"Cycles to work","user_id":"ada"}`
+	const mem0 = `{"results":[{"id":"m1","memory":"Lives in Porto","metadata":null,"user_id":"bob","role":"user"},
+{"id":"m2","memory":"Lives in Ghent","user_id":"eve"},{"id":"m3","memory":"Is brief","agent_id":"desk"},
+{"id":"m4","memory":"Keeps bees","user_id":"[mail]"}]}`
 	for _, c := range []struct{ input, args, want string }{
 		{file, "import - -n app", "5 records created, 0 already"},
 		{file, "import - -n app", "0 records created, 5 already"},
@@ -40,6 +43,15 @@ func TestImportMemories(t *testing.T) {
 		{`{"text":"Plain"}`, "import - --format memories", "1 record created"},
 		{`{"key":"a","json":"{"}` + "\n" + `{"key":"b","text":"Fine"}`, "import -", "1 record created"},
 		{`{"name":"","entityType":"x","observations":[]}`, "import -", "an entity name must have"},
+		{mem0, "import - -n users/{user_id}", "2 records created, 0 already"},
+		{mem0, "import - -n users/{user_id}", "0 records created, 2 already"},
+		{mem0, "import - -n users/{user_id}", `element 3: the namespace names "user_id", which the record lacks`},
+		{mem0, "import - -n users/{user_id}", `element 4: the namespace names "user_id", which is masked`},
+		{"", "memory get m1 -n users/bob", "Lives in Porto"},
+		{"", "memory get m2 -n users/eve", "Lives in Ghent"},
+		{mem0, "import - -n users/{user}", "write {user_id}"},
+		{mem0, "import - -n users/u-{user_id}", "not a whole placeholder"},
+		{file, "import - -n users/{user_id}", "line 1: is a record of a knowledge graph"},
 	} {
 		r := execute(t, c.input, append(strings.Fields(c.args), "--address", s.api)...)
 		if !strings.Contains(r.out+r.err, c.want) {

@@ -77,7 +77,7 @@ understood. The exit code is 1 if nothing usable was found.`,
 			cmd.Flags().BoolVar(&f.follow, "follow", false, "keep importing new and growing files until interrupted")
 			cmd.Flags().BoolVar(&f.strict, "strict", false, "fail at the first record that is unreadable or refused, and at the first warning")
 			cmd.Flags().BoolVar(&f.withoutPlugins, "without-plugins", false, "bypass the server's plugins; meant for exports, whose records have already passed them")
-			cli.AddNamespaceFlag(cmd, &f.namespace, "prefix for the namespaces of a file of memories")
+			cli.AddNamespaceFlag(cmd, &f.namespace, "prefix for the namespaces of a file of memories; {user_id} stands for that entry of each record")
 			setting.SetChoices(cmd, "format", names...)
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error { return importPaths(ctx, c, f, args) },

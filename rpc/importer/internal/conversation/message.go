@@ -185,7 +185,7 @@ func isItem(f jsonvalue.Fields) bool {
 func IsMessage(f jsonvalue.Fields) bool {
 	role, key, name := speakerOf(f)
 	isShareGPT := name != "" && f.Present("from") && f.Present("value")
-	hasRoleText := key == "role" && f["role"][0] == '"'
+	hasRoleText := key == "role" && f["role"][0] == '"' && !isMemory(f)
 	if hasRoleText || isItem(f) || isShareGPT {
 		return true
 	}

@@ -273,3 +273,8 @@ func StructureIn(text string) (json.RawMessage, bool) {
 	}
 	return python.ParseRepr(text)
 }
+
+// isMemory reports whether an object is a memory of mem0, which may keep the role of the message that it was made of.
+func isMemory(f jsonvalue.Fields) bool {
+	return f.FirstText("memory") != "" && contentKey(f) == "" && !f.Present("tool_calls")
+}
