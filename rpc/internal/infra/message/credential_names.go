@@ -117,7 +117,9 @@ func (n plainName) isCredential() bool {
 // ordinary.
 func IsCredentialHeader(name string) bool { return plainNameOf(name, &[24]byte{}).isCredentialHeader() }
 
-func (n plainName) isCredentialHeader() bool { return n.isCredential() || n.endsWith(headerEndings...) }
+func (n plainName) isCredentialHeader() bool {
+	return n.isCredential() || n.endsWith(headerEndings...) && !n.endsWith("idempotencykey")
+}
 
 // IsDropped reports whether a member of a request is left out of what is recorded, because it may have a credential.
 func IsDropped(name string) bool { return slices.Contains(droppedMembers, name) }
