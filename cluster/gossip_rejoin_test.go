@@ -14,10 +14,10 @@ import (
 )
 
 // gossipsOn makes a node use the real gossip implementation, on a host of an in-memory network and with one seed.
-func (w *worker) gossipsOn(town *memnet.Network, host, seed string) {
-	t := w.company.t
+func (w *testNode) gossipsOn(network *memnet.Network, host, seed string) {
+	t := w.cluster.t
 	w.gossip = func(nodeID string, said gossip.Metadata) Gossip {
-		h := town.Host(host)
+		h := network.Host(host)
 		packets, err := h.ListenPacket(gossip.DefaultPort)
 		if err != nil {
 			t.Fatal(err)
@@ -37,7 +37,7 @@ func (w *worker) gossipsOn(town *memnet.Network, host, seed string) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {
-			w.works.Close()
+			w.runner.Close()
 			if err := g.Close(); err != nil {
 				t.Error(err)
 			}
@@ -51,30 +51,30 @@ func (w *worker) gossipsOn(town *memnet.Network, host, seed string) {
 func TestMembersMeetWithoutSeeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // let memberlist's pending work finish
-		c, town := newCompany(t), memnet.New()
+		c, network := newTestCluster(t), memnet.New()
 		var founders []Server
 		for _, host := range []string{"10.0.0.1", "10.0.0.2"} {
-			w := c.hire(testConfig(t), MembersConfig{Joins: true})
-			w.gossipsOn(town, host, "10.0.0.9")
+			w := c.addNode(testConfig(t), MembersConfig{Joins: true})
+			w.gossipsOn(network, host, "10.0.0.9")
 			w.start()
 			founders = append(founders, Server{NodeID: w.id(), Address: w.address, Voter: true})
 		}
-		first := c.staff[0].node
+		first := c.nodes[0].node
 		if err := first.Found(founders); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.staff[1].node.Adopt(first.Identity().ClusterID, first.Identity().Lineage); err != nil {
+		if err := c.nodes[1].node.Adopt(first.Identity().ClusterID, first.Identity().Lineage); err != nil {
 			t.Fatal(err)
 		}
-		c.has(c.staff, nil)
+		c.has(c.nodes, nil)
 		follows := "10.0.0.1"
-		if c.leader() == c.staff[0] {
+		if c.leader() == c.nodes[0] {
 			follows = "10.0.0.2"
 		}
-		joiner := c.hire(testConfig(t), MembersConfig{Joins: true})
-		joiner.gossipsOn(town, "10.0.0.3", follows)
+		joiner := c.addNode(testConfig(t), MembersConfig{Joins: true})
+		joiner.gossipsOn(network, "10.0.0.3", follows)
 		joiner.start()
-		c.has(c.staff, nil)
+		c.has(c.nodes, nil)
 		c.stop()
 	})
 }

@@ -15,11 +15,11 @@ func quick() membership.Settings {
 }
 
 // threeFolders creates three nodes, each with its own data directory.
-func threeFolders(t *testing.T) *company {
+func threeFolders(t *testing.T) *testCluster {
 	folders := []Config{diskConfig(t), diskConfig(t), diskConfig(t)} // removed after the nodes have stopped
-	c := newCompany(t)
+	c := newTestCluster(t)
 	for _, config := range folders {
-		c.hire(config, MembersConfig{Expect: 3, Joins: true, Settings: quick()})
+		c.addNode(config, MembersConfig{Expect: 3, Joins: true, Settings: quick()})
 	}
 	return c
 }
@@ -29,74 +29,74 @@ func threeFolders(t *testing.T) *company {
 func TestAllRestartOnNewAddresses(t *testing.T) {
 	raftRaces(t)
 	c := threeFolders(t)
-	for _, w := range c.staff {
+	for _, w := range c.nodes {
 		w.start()
 	}
-	c.has(c.staff, nil)
-	was := c.staff[0].node.Identity().ClusterID
+	c.has(c.nodes, nil)
+	was := c.nodes[0].node.Identity().ClusterID
 	for i := range 5 {
-		propose(t, c.staff[i%3].node, repeatable(t, i))
+		propose(t, c.nodes[i%3].node, repeatable(t, i))
 	}
-	for _, w := range c.staff {
+	for _, w := range c.nodes {
 		w.stop(false)
 	}
-	for i, w := range c.staff {
+	for i, w := range c.nodes {
 		// The second one gets the address that the first one had.
 		w.address = []string{"10.0.9.1:50052", addressOf(0), "10.0.9.3:50052"}[i]
 		w.start()
 	}
-	c.has(c.staff, nil)
-	c.addressed(c.staff...)
-	for _, w := range c.staff {
+	c.has(c.nodes, nil)
+	c.addressed(c.nodes...)
+	for _, w := range c.nodes {
 		wantSessions(t, w.node, 5)
 		if now := w.node.Identity().ClusterID; now != was {
 			t.Errorf("%s: cluster %s, want %s", w.id(), now, was)
 		}
 	}
-	propose(t, c.staff[0].node, repeatable(t, 5))
+	propose(t, c.nodes[0].node, repeatable(t, 5))
 }
 
 // TestRestartedNodeIsFollowedToItsNewAddress checks that a node that restarts on a new address remains a voter.
 func TestRestartedNodeIsFollowedToItsNewAddress(t *testing.T) {
 	raftRaces(t)
 	c := threeFolders(t)
-	for _, w := range c.staff {
+	for _, w := range c.nodes {
 		w.start()
 	}
-	c.has(c.staff, nil)
+	c.has(c.nodes, nil)
 	mover := c.other(0)
 	mover.stop(true)
-	var leader *worker
+	var leader *testNode
 	c.until("somebody leads", func() bool { leader = c.leader(); return leader != nil })
 	propose(t, leader.node, repeatable(t, 0))
 	mover.address = "10.0.9.9:50052"
 	mover.start()
-	c.has(c.staff, nil)
-	c.addressed(c.staff...)
+	c.has(c.nodes, nil)
+	c.addressed(c.nodes...)
 	wantSessions(t, mover.node, 1)
 }
 
 // TestDemotedNodeStaysSoAfterItsRestart checks that a demotion is persisted.
 func TestDemotedNodeStaysSoAfterItsRestart(t *testing.T) {
 	c := threeFolders(t)
-	for _, w := range c.staff {
+	for _, w := range c.nodes {
 		w.start()
 	}
-	c.has(c.staff, nil)
+	c.has(c.nodes, nil)
 	demoted := c.other(0)
 	c.operate("a demotion", func(k *membership.Keeper) error { return k.Demote(t.Context(), membership.NodeID(demoted.id())) })
 	demoted.stop(true)
 	demoted.start()
-	if r := demoted.works.running.Load().role(); r != membership.RoleReader {
+	if r := demoted.runner.running.Load().role(); r != membership.RoleReader {
 		t.Errorf("role: got %s, want %s", r, membership.RoleReader)
 	}
-	var voters []*worker
-	for _, w := range c.staff {
+	var voters []*testNode
+	for _, w := range c.nodes {
 		if w != demoted {
 			voters = append(voters, w)
 		}
 	}
-	c.has(voters, []*worker{demoted})
+	c.has(voters, []*testNode{demoted})
 }
 
 // TestFounderThatDiesWhileItFounds crashes the bootstrapping node after each step. After a restart, the three nodes
@@ -105,36 +105,36 @@ func TestFounderThatDiesWhileItFounds(t *testing.T) {
 	for _, when := range []string{"before its entry", "between entry and cluster id", "before it tells anybody", "when it has told one"} {
 		t.Run(when, func(t *testing.T) {
 			c := threeFolders(t)
-			for _, w := range c.staff {
+			for _, w := range c.nodes {
 				w.members.Expect = 0 // no automatic bootstrap
 				w.start()
-				w.works.Close()
+				w.runner.Close()
 			}
-			founder := c.staff[0]
-			for _, w := range c.staff {
+			founder := c.nodes[0]
+			for _, w := range c.nodes {
 				if w.id() < founder.id() {
 					founder = w
 				}
 			}
 			foundIn(t, c, founder, when)
-			for _, w := range c.staff {
+			for _, w := range c.nodes {
 				w.stop(false)
 			}
-			for _, w := range c.staff {
+			for _, w := range c.nodes {
 				w.members.Expect = 3
 				w.start()
 			}
-			c.has(c.staff, nil)
+			c.has(c.nodes, nil)
 			propose(t, founder.node, repeatable(t, 0))
 		})
 	}
 }
 
 // foundIn performs the bootstrap steps manually, up to the named crash point.
-func foundIn(t *testing.T, c *company, founder *worker, when string) {
+func foundIn(t *testing.T, c *testCluster, founder *testNode, when string) {
 	t.Helper()
 	var members []Server
-	for _, w := range c.staff {
+	for _, w := range c.nodes {
 		members = append(members, Server{NodeID: w.id(), Address: w.address, Voter: true})
 	}
 	n := founder.node

@@ -13,20 +13,20 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/membership"
 )
 
-// A grapevine is fake gossip in one process. Every node sees every change at once; it has no loss, no failure detection
+// A fakeGossip connects the nodes of one process. Every node sees every change at once; it has no loss, no failure detection
 // and no encryption.
-type grapevine struct {
+type fakeGossip struct {
 	mu      sync.Mutex
 	live    map[string]gossip.Member
 	gone    map[string]gossip.Member
 	changed chan struct{}
 }
 
-func newGrapevine() *grapevine {
-	return &grapevine{live: map[string]gossip.Member{}, gone: map[string]gossip.Member{}, changed: make(chan struct{})}
+func newFakeGossip() *fakeGossip {
+	return &fakeGossip{live: map[string]gossip.Member{}, gone: map[string]gossip.Member{}, changed: make(chan struct{})}
 }
 
-func (g *grapevine) come(nodeID string, m gossip.Metadata) {
+func (g *fakeGossip) come(nodeID string, m gossip.Metadata) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.gone, nodeID)
@@ -34,7 +34,7 @@ func (g *grapevine) come(nodeID string, m gossip.Metadata) {
 	g.tellLocked()
 }
 
-func (g *grapevine) leave(nodeID string, s gossip.State) {
+func (g *fakeGossip) leave(nodeID string, s gossip.State) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	m := g.live[nodeID]
@@ -44,19 +44,19 @@ func (g *grapevine) leave(nodeID string, s gossip.State) {
 	g.tellLocked()
 }
 
-func (g *grapevine) tellLocked() {
+func (g *fakeGossip) tellLocked() {
 	close(g.changed)
 	g.changed = make(chan struct{})
 }
 
-// An ear is one node's view of the grapevine. Once the node has a cluster, it hides other clusters.
-type ear struct {
-	vine   *grapevine
+// A gossipView is one node's view of the fakeGossip. Once the node has a cluster, it hides other clusters.
+type gossipView struct {
+	gossip *fakeGossip
 	nodeID string
 }
 
-func (e ear) listLocked(from map[string]gossip.Member) []gossip.Member {
-	mine := e.vine.live[e.nodeID].ClusterID
+func (e gossipView) listLocked(from map[string]gossip.Member) []gossip.Member {
+	mine := e.gossip.live[e.nodeID].ClusterID
 	var all []gossip.Member
 	for _, m := range from {
 		if mine == "" || m.ClusterID == "" || m.ClusterID == mine {
@@ -66,138 +66,138 @@ func (e ear) listLocked(from map[string]gossip.Member) []gossip.Member {
 	return all
 }
 
-func (e ear) Members() []gossip.Member {
-	e.vine.mu.Lock()
-	defer e.vine.mu.Unlock()
-	return e.listLocked(e.vine.live)
+func (e gossipView) Members() []gossip.Member {
+	e.gossip.mu.Lock()
+	defer e.gossip.mu.Unlock()
+	return e.listLocked(e.gossip.live)
 }
 
-func (e ear) Departed() []gossip.Member {
-	e.vine.mu.Lock()
-	defer e.vine.mu.Unlock()
-	return e.listLocked(e.vine.gone)
+func (e gossipView) Departed() []gossip.Member {
+	e.gossip.mu.Lock()
+	defer e.gossip.mu.Unlock()
+	return e.listLocked(e.gossip.gone)
 }
 
-func (e ear) Elsewhere() string { return "" }
+func (e gossipView) Elsewhere() string { return "" }
 
-func (e ear) Unjoined() error { return nil }
+func (e gossipView) Unjoined() error { return nil }
 
-func (e ear) Address() string { return "" }
+func (e gossipView) Address() string { return "" }
 
-func (e ear) Join(string) error { return nil }
+func (e gossipView) Join(string) error { return nil }
 
-func (e ear) Changed() <-chan struct{} {
-	e.vine.mu.Lock()
-	defer e.vine.mu.Unlock()
-	return e.vine.changed
+func (e gossipView) Changed() <-chan struct{} {
+	e.gossip.mu.Lock()
+	defer e.gossip.mu.Unlock()
+	return e.gossip.changed
 }
 
-func (e ear) Update(m gossip.Metadata) error {
-	e.vine.come(e.nodeID, m)
+func (e gossipView) Update(m gossip.Metadata) error {
+	e.gossip.come(e.nodeID, m)
 	return nil
 }
 
-// A company is a set of nodes that discover each other.
-type company struct {
+// A testCluster is a set of nodes that discover each other.
+type testCluster struct {
 	t       testing.TB
 	network *network
-	vine    *grapevine
-	staff   []*worker
+	gossip  *fakeGossip
+	nodes   []*testNode
 }
 
-// A worker is one node, which can be stopped and restarted.
-type worker struct {
-	company *company
+// A testNode is one node, which can be stopped and restarted.
+type testNode struct {
+	cluster *testCluster
 	config  Config
 	members MembersConfig
 	address string
-	// gossip opens the node's gossip. If it is nil, the node uses the grapevine.
+	// gossip opens the node's gossip. If it is nil, the node uses the fakeGossip.
 	gossip func(nodeID string, said gossip.Metadata) Gossip
 
-	node  *Node
-	works *Members
+	node   *Node
+	runner *Members
 }
 
-func newCompany(t testing.TB) *company {
-	c := &company{t: t, network: newNetwork(), vine: newGrapevine()}
+func newTestCluster(t testing.TB) *testCluster {
+	c := &testCluster{t: t, network: newNetwork(), gossip: newFakeGossip()}
 	t.Cleanup(c.stop)
 	return c
 }
 
-// hire creates a node without starting it.
-func (c *company) hire(config Config, members MembersConfig) *worker {
-	i := len(c.staff)
-	w := &worker{company: c, config: config, members: members, address: addressOf(i)}
+// addNode creates a node without starting it.
+func (c *testCluster) addNode(config Config, members MembersConfig) *testNode {
+	i := len(c.nodes)
+	w := &testNode{cluster: c, config: config, members: members, address: addressOf(i)}
 	w.config.Name = fmt.Sprintf("n%d", i+1)
 	w.config.Random = rand.NewChaCha8([32]byte{2, byte(i)})
 	w.config.Timing = LAN()
 	mostlyIdle(i, &w.config)
 	w.config.TickInterval = 50 * time.Millisecond
-	c.staff = append(c.staff, w)
+	c.nodes = append(c.nodes, w)
 	return w
 }
 
-func (w *worker) start() {
-	c := w.company
+func (w *testNode) start() {
+	c := w.cluster
 	c.t.Helper()
 	var err error
-	if w.works, err = NewMembers(w.members); err != nil {
+	if w.runner, err = NewMembers(w.members); err != nil {
 		c.t.Fatal(err)
 	}
 	config := w.config
 	config.Peers = &PeersConfig{
 		Open:        func(nodeID string) (Port, error) { return c.network.open(nodeID, w.address) },
-		Register:    w.works.Register,
+		Register:    w.runner.Register,
 		ReadReplica: w.members.ReadReplica,
 	}
 	if w.node, err = Open(config); err != nil {
 		c.t.Fatal(err)
 	}
-	said, err := w.works.Metadata(w.node)
+	said, err := w.runner.Metadata(w.node)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	var hears Gossip = ear{c.vine, w.id()}
+	var hears Gossip = gossipView{c.gossip, w.id()}
 	if w.gossip != nil {
 		hears = w.gossip(w.id(), said)
 	} else {
-		c.vine.come(w.id(), said)
+		c.gossip.come(w.id(), said)
 	}
-	if err := w.works.Start(w.node, hears); err != nil {
+	if err := w.runner.Start(w.node, hears); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-func (w *worker) id() string { return w.node.Identity().NodeID }
+func (w *testNode) id() string { return w.node.Identity().NodeID }
 
 // stop stops a node: as SIGTERM does if it leaves, else as kill -9 does.
-func (w *worker) stop(leaves bool) {
+func (w *testNode) stop(leaves bool) {
 	if w.node == nil {
 		return
 	}
-	w.works.Close()
+	w.runner.Close()
 	if leaves {
-		w.company.vine.leave(w.id(), gossip.Left)
+		w.cluster.gossip.leave(w.id(), gossip.Left)
 	} else {
-		w.company.vine.leave(w.id(), gossip.Dead)
-		w.company.network.crash(w.address)
+		w.cluster.gossip.leave(w.id(), gossip.Dead)
+		w.cluster.network.crash(w.address)
 	}
 	n := w.node
 	w.node = nil
 	if err := n.Close(); err != nil && leaves {
-		w.company.t.Error(err)
+		w.cluster.t.Error(err)
 	}
 }
 
 // stop stops all running nodes concurrently: a node that closes alone would wait for the others.
-func (c *company) stop() {
-	for _, w := range c.staff {
+func (c *testCluster) stop() {
+	for _, w := range c.nodes {
 		if w.node != nil {
-			w.works.Close()
+			w.runner.Close()
 		}
 	}
 	var all sync.WaitGroup
-	for _, w := range c.staff {
+	for _, w := range c.nodes {
 		if n := w.node; n != nil {
 			w.node = nil
 			all.Go(func() {
@@ -211,7 +211,7 @@ func (c *company) stop() {
 }
 
 // until waits for a condition.
-func (c *company) until(what string, is func() bool) {
+func (c *testCluster) until(what string, is func() bool) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
@@ -219,7 +219,7 @@ func (c *company) until(what string, is func() bool) {
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
-			for _, w := range c.staff {
+			for _, w := range c.nodes {
 				if w.node != nil {
 					s, err := w.node.Status()
 					c.t.Logf("%s: %+v, %v", w.id(), s, err)
@@ -231,8 +231,8 @@ func (c *company) until(what string, is func() bool) {
 }
 
 // leader returns the ready leader, or nil.
-func (c *company) leader() *worker {
-	for _, w := range c.staff {
+func (c *testCluster) leader() *testNode {
+	for _, w := range c.nodes {
 		if w.node == nil {
 			continue
 		}
@@ -244,7 +244,7 @@ func (c *company) leader() *worker {
 }
 
 // has waits until every running node is in one cluster with exactly these voters and non-voters.
-func (c *company) has(voters, others []*worker) {
+func (c *testCluster) has(voters, others []*testNode) {
 	c.t.Helper()
 	want := map[string]bool{}
 	for _, w := range voters {
@@ -273,7 +273,7 @@ func (c *company) has(voters, others []*worker) {
 }
 
 // addressed waits until the configuration has the current address of each of these nodes.
-func (c *company) addressed(workers ...*worker) {
+func (c *testCluster) addressed(nodes ...*testNode) {
 	c.t.Helper()
 	c.until("the new addresses", func() bool {
 		l := c.leader()
@@ -281,7 +281,7 @@ func (c *company) addressed(workers ...*worker) {
 			return false
 		}
 		m, err := l.node.Configuration()
-		for _, w := range workers {
+		for _, w := range nodes {
 			if s, ok := m.Find(w.id()); err != nil || !ok || s.Address != w.address {
 				return false
 			}
@@ -290,12 +290,12 @@ func (c *company) addressed(workers ...*worker) {
 	})
 }
 
-func (c *company) operate(what string, do func(*membership.Keeper) error) {
+func (c *testCluster) operate(what string, do func(*membership.Keeper) error) {
 	c.t.Helper()
 	var err error
 	c.until(what, func() bool {
 		if l := c.leader(); l != nil {
-			err = do(l.works.Keeper())
+			err = do(l.runner.Keeper())
 			return err == nil
 		}
 		return false

@@ -37,7 +37,7 @@ func TestAReportIsGivenWhenRemovalsCannotBeWritten(t *testing.T) {
 		n := newTrio(t, 1, nil).nodes[0]
 		m := &Members{}
 		unwritable := &removals{dir: identity.Folder(filepath.Join(t.TempDir(), "gone"))}
-		m.running.Store(&memberRunner{node: n, gossip: ear{}, removed: unwritable, size: openIntendedSize(n)})
+		m.running.Store(&memberRunner{node: n, gossip: gossipView{}, removed: unwritable, size: openIntendedSize(n)})
 		reply, err := (&memberServer{members: m}).Report(t.Context(), &peerpb.ReportRequest{Removed: []string{"n7"}})
 		if err != nil || reply.NodeId != n.Identity().NodeID {
 			t.Errorf("report: %v, %v", reply, err)

@@ -16,31 +16,31 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
 
-// inCompany runs a test under synctest, on in-memory nodes that bootstrap a cluster together.
-func inCompany(t *testing.T, founders int, story func(t *testing.T, c *company)) {
+// inTestCluster runs a test under synctest, on in-memory nodes that bootstrap a cluster together.
+func inTestCluster(t *testing.T, founders int, story func(t *testing.T, c *testCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCompany(t)
+		c := newTestCluster(t)
 		for range founders {
-			c.hire(testConfig(t), MembersConfig{Expect: founders, Joins: true})
+			c.addNode(testConfig(t), MembersConfig{Expect: founders, Joins: true})
 		}
-		for _, w := range c.staff {
+		for _, w := range c.nodes {
 			w.start()
 		}
-		c.has(c.staff, nil)
+		c.has(c.nodes, nil)
 		story(t, c)
 		c.stop()
 	})
 }
 
 func TestThreeNodesFormOneCluster(t *testing.T) {
-	inCompany(t, 3, func(t *testing.T, c *company) {
-		for i, w := range c.staff {
+	inTestCluster(t, 3, func(t *testing.T, c *testCluster) {
+		for i, w := range c.nodes {
 			propose(t, w.node, repeatable(t, i))
 		}
-		for _, w := range c.staff {
+		for _, w := range c.nodes {
 			wantSessions(t, w.node, 3)
 		}
-		c.addressed(c.staff...)
+		c.addressed(c.nodes...)
 	})
 }
 
@@ -48,22 +48,22 @@ func TestThreeNodesFormOneCluster(t *testing.T) {
 // fourth node joins it.
 func TestNodesStartOneAfterAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCompany(t)
+		c := newTestCluster(t)
 		for i := range 3 {
-			w := c.hire(testConfig(t), MembersConfig{Expect: 3, Joins: true})
+			w := c.addNode(testConfig(t), MembersConfig{Expect: 3, Joins: true})
 			w.start()
 			time.Sleep(time.Minute)
-			if here := fmt.Sprintf("%d found", i+1); i < 2 && !strings.Contains(w.works.Outside(), here) {
-				t.Errorf("node %d says that it waits for %q, want that %s", i, w.works.Outside(), here)
+			if here := fmt.Sprintf("%d found", i+1); i < 2 && !strings.Contains(w.runner.Outside(), here) {
+				t.Errorf("node %d says that it waits for %q, want that %s", i, w.runner.Outside(), here)
 			}
 		}
-		c.has(c.staff, nil)
-		fourth := c.hire(testConfig(t), MembersConfig{Expect: 3, Joins: true})
+		c.has(c.nodes, nil)
+		fourth := c.addNode(testConfig(t), MembersConfig{Expect: 3, Joins: true})
 		fourth.start()
-		c.has(c.staff, nil)
-		fifth := c.hire(testConfig(t), MembersConfig{Joins: true})
+		c.has(c.nodes, nil)
+		fifth := c.addNode(testConfig(t), MembersConfig{Joins: true})
 		fifth.start()
-		c.has(c.staff, nil)
+		c.has(c.nodes, nil)
 		c.stop()
 	})
 }
@@ -71,31 +71,31 @@ func TestNodesStartOneAfterAnother(t *testing.T) {
 // TestJoinerIsPromotedAndReplicaIsNot checks that both nodes join as non-voters, and that only the regular node is
 // promoted once it has caught up.
 func TestJoinerIsPromotedAndReplicaIsNot(t *testing.T) {
-	inCompany(t, 3, func(t *testing.T, c *company) {
+	inTestCluster(t, 3, func(t *testing.T, c *testCluster) {
 		for i := range 20 {
-			propose(t, c.staff[0].node, repeatable(t, i))
+			propose(t, c.nodes[0].node, repeatable(t, i))
 		}
-		founders := append([]*worker(nil), c.staff...)
-		replica := c.hire(testConfig(t), MembersConfig{Joins: true, ReadReplica: true})
+		founders := append([]*testNode(nil), c.nodes...)
+		replica := c.addNode(testConfig(t), MembersConfig{Joins: true, ReadReplica: true})
 		replica.start()
-		c.has(founders, []*worker{replica})
-		joiner := c.hire(testConfig(t), MembersConfig{Joins: true})
+		c.has(founders, []*testNode{replica})
+		joiner := c.addNode(testConfig(t), MembersConfig{Joins: true})
 		joiner.start()
-		c.has(founders, []*worker{replica, joiner})
-		if err := joiner.works.AwaitsVote(); !errors.Is(err, errNotVoterYet) {
+		c.has(founders, []*testNode{replica, joiner})
+		if err := joiner.runner.AwaitsVote(); !errors.Is(err, errNotVoterYet) {
 			t.Errorf("a node that serves and has no vote yet: got %v, want %v", err, errNotVoterYet)
 		}
-		c.has(append(founders, joiner), []*worker{replica})
-		for _, w := range c.staff {
-			if err := w.works.AwaitsVote(); err != nil {
+		c.has(append(founders, joiner), []*testNode{replica})
+		for _, w := range c.nodes {
+			if err := w.runner.AwaitsVote(); err != nil {
 				t.Errorf("%s is what it is to be: got %v", w.id(), err)
 			}
 		}
 		time.Sleep(time.Minute)
-		c.has(append(founders, joiner), []*worker{replica})
+		c.has(append(founders, joiner), []*testNode{replica})
 		wantSessions(t, replica.node, 20)
 		wantSessions(t, joiner.node, 20)
-		if err := c.leader().works.Keeper().Promote(t.Context(), membership.NodeID(replica.id())); !errors.Is(err, membership.ErrUnfit) {
+		if err := c.leader().runner.Keeper().Promote(t.Context(), membership.NodeID(replica.id())); !errors.Is(err, membership.ErrUnfit) {
 			t.Errorf("a vote for a replica: got %v, want %v", err, membership.ErrUnfit)
 		}
 	})
@@ -104,10 +104,10 @@ func TestJoinerIsPromotedAndReplicaIsNot(t *testing.T) {
 // TestNodeReplacedOnTheSameAddress checks that a node with an empty disk joins under a new id, and becomes a voter
 // before the old member is removed.
 func TestNodeReplacedOnTheSameAddress(t *testing.T) {
-	inCompany(t, 3, func(t *testing.T, c *company) {
+	inTestCluster(t, 3, func(t *testing.T, c *testCluster) {
 		l := c.leader()
-		var lost *worker
-		for _, w := range c.staff {
+		var lost *testNode
+		for _, w := range c.nodes {
 			if w != l {
 				lost = w
 			}
@@ -117,11 +117,11 @@ func TestNodeReplacedOnTheSameAddress(t *testing.T) {
 		for i := range 5 {
 			propose(t, l.node, repeatable(t, i))
 		}
-		fresh := c.hire(testConfig(t), MembersConfig{Expect: 3, Joins: true})
+		fresh := c.addNode(testConfig(t), MembersConfig{Expect: 3, Joins: true})
 		fresh.address = lost.address
 		fresh.start()
-		var now []*worker
-		for _, w := range c.staff {
+		var now []*testNode
+		for _, w := range c.nodes {
 			if w != lost {
 				now = append(now, w)
 			}
@@ -138,18 +138,18 @@ func TestNodeReplacedOnTheSameAddress(t *testing.T) {
 // TestOneNodeBecomesTheFirstOfThree checks that a single node's data is replicated to nodes that join later.
 func TestOneNodeBecomesTheFirstOfThree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCompany(t)
-		first := c.hire(testConfig(t), MembersConfig{})
+		c := newTestCluster(t)
+		first := c.addNode(testConfig(t), MembersConfig{})
 		first.start()
-		c.has(c.staff, nil)
+		c.has(c.nodes, nil)
 		for i := range 5 {
 			propose(t, first.node, repeatable(t, i))
 		}
 		for range 2 {
-			c.hire(testConfig(t), MembersConfig{Joins: true}).start()
+			c.addNode(testConfig(t), MembersConfig{Joins: true}).start()
 		}
-		c.has(c.staff, nil)
-		for _, w := range c.staff {
+		c.has(c.nodes, nil)
+		for _, w := range c.nodes {
 			wantSessions(t, w.node, 5)
 		}
 		c.stop()
@@ -158,7 +158,7 @@ func TestOneNodeBecomesTheFirstOfThree(t *testing.T) {
 
 // TestRemovedAndDemotedNodesStaySo checks that an operator's removal or demotion of a live node is not undone.
 func TestRemovedAndDemotedNodesStaySo(t *testing.T) {
-	inCompany(t, 4, func(t *testing.T, c *company) {
+	inTestCluster(t, 4, func(t *testing.T, c *testCluster) {
 		c.operate("a demotion", func(k *membership.Keeper) error {
 			return k.Demote(t.Context(), membership.NodeID(c.other(0).id()))
 		})
@@ -172,14 +172,14 @@ func TestRemovedAndDemotedNodesStaySo(t *testing.T) {
 		if _, err := removed.node.Propose(t.Context(), createSession(t, sessionID(99))); !errors.Is(err, Removed) {
 			t.Errorf("a write at a node that was removed: got %v", err)
 		}
-		var voters []*worker
-		for _, w := range c.staff {
+		var voters []*testNode
+		for _, w := range c.nodes {
 			if w != demoted && w != removed {
 				voters = append(voters, w)
 			}
 		}
-		c.has(voters, []*worker{demoted})
-		if err := demoted.works.AwaitsVote(); err != nil {
+		c.has(voters, []*testNode{demoted})
+		if err := demoted.runner.AwaitsVote(); err != nil {
 			t.Errorf("a node that is not to vote any more: got %v", err)
 		}
 		c.operate("a promotion", func(k *membership.Keeper) error { return k.Promote(t.Context(), membership.NodeID(demoted.id())) })
@@ -190,14 +190,14 @@ func TestRemovedAndDemotedNodesStaySo(t *testing.T) {
 // TestNodeThatWasRemovedWhileItWasAway checks that a node learns of its removal when it returns, even from a different
 // leader.
 func TestNodeThatWasRemovedWhileItWasAway(t *testing.T) {
-	inCompany(t, 4, func(t *testing.T, c *company) {
+	inTestCluster(t, 4, func(t *testing.T, c *testCluster) {
 		away := c.other(0)
 		id := away.id()
 		c.network.cutOff(away.address, true)
-		c.vine.leave(id, gossip.Dead)
+		c.gossip.leave(id, gossip.Dead)
 		c.operate("the removal", func(k *membership.Keeper) error { return k.Remove(t.Context(), membership.NodeID(id)) })
-		var left []*worker
-		for _, w := range c.staff {
+		var left []*testNode
+		for _, w := range c.nodes {
 			if w != away {
 				left = append(left, w)
 			}
@@ -208,12 +208,12 @@ func TestNodeThatWasRemovedWhileItWasAway(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.network.cutOff(away.address, false)
-		said, err := away.works.Metadata(away.node)
+		said, err := away.runner.Metadata(away.node)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.vine.come(id, said)
-		c.until("the node to hear of it", func() bool { return away.works.running.Load().role() == membership.RoleRemoved })
+		c.gossip.come(id, said)
+		c.until("the node to hear of it", func() bool { return away.runner.running.Load().role() == membership.RoleRemoved })
 		time.Sleep(30 * time.Second)
 		c.has(left, nil)
 	})
@@ -222,20 +222,20 @@ func TestNodeThatWasRemovedWhileItWasAway(t *testing.T) {
 // TestARemovedNodeKnowsItWithoutTheEntry checks that a node detects its removal without the configuration entry: the
 // leader stops replicating to it as soon as that entry commits.
 func TestARemovedNodeKnowsItWithoutTheEntry(t *testing.T) {
-	inCompany(t, 4, func(t *testing.T, c *company) {
+	inTestCluster(t, 4, func(t *testing.T, c *testCluster) {
 		told := c.other(0)
-		if err := told.works.running.Load().setRole(membership.RoleRemoved); err != nil {
+		if err := told.runner.running.Load().setRole(membership.RoleRemoved); err != nil {
 			t.Fatal(err)
 		}
 		c.network.cutOff(told.address, true)
-		c.until("the node to know", func() bool { return told.works.Outside() == removedMessage })
+		c.until("the node to know", func() bool { return told.runner.Outside() == removedMessage })
 	})
 }
 
 // other returns the i-th running node that is not the leader.
-func (c *company) other(i int) *worker {
+func (c *testCluster) other(i int) *testNode {
 	l := c.leader()
-	for _, w := range c.staff {
+	for _, w := range c.nodes {
 		if w == l || w.node == nil {
 			continue
 		}
@@ -250,27 +250,27 @@ func (c *company) other(i int) *worker {
 // TestTwoClustersThatMeetRefuseEachOther checks that no data or members pass between two clusters.
 func TestTwoClustersThatMeetRefuseEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCompany(t)
-		ours, theirs := c.vine, newGrapevine()
+		c := newTestCluster(t)
+		ours, theirs := c.gossip, newFakeGossip()
 		for i := range 4 {
-			c.vine = ours
+			c.gossip = ours
 			if i >= 2 {
-				c.vine = theirs
+				c.gossip = theirs
 			}
-			c.hire(testConfig(t), MembersConfig{Expect: 2, Joins: true}).start()
+			c.addNode(testConfig(t), MembersConfig{Expect: 2, Joins: true}).start()
 		}
-		c.has(c.staff[:2], nil)
-		c.has(c.staff[2:], nil)
-		for _, w := range c.staff[2:] {
+		c.has(c.nodes[:2], nil)
+		c.has(c.nodes[2:], nil)
+		for _, w := range c.nodes[2:] {
 			ours.come(w.id(), theirs.live[w.id()].Metadata)
-			if err := c.staff[0].node.Adopt(w.node.Identity().ClusterID, 1); !errors.Is(err, ErrOtherCluster) {
+			if err := c.nodes[0].node.Adopt(w.node.Identity().ClusterID, 1); !errors.Is(err, ErrOtherCluster) {
 				t.Errorf("adopt: got %v, want %v", err, ErrOtherCluster)
 			}
 		}
 		time.Sleep(time.Minute)
-		c.has(c.staff[:2], nil)
-		c.has(c.staff[2:], nil)
-		if a, b := c.staff[0].node.Identity().ClusterID, c.staff[2].node.Identity().ClusterID; a == b {
+		c.has(c.nodes[:2], nil)
+		c.has(c.nodes[2:], nil)
+		if a, b := c.nodes[0].node.Identity().ClusterID, c.nodes[2].node.Identity().ClusterID; a == b {
 			t.Errorf("both are cluster %s", a)
 		}
 		c.stop()
@@ -280,7 +280,7 @@ func TestTwoClustersThatMeetRefuseEachOther(t *testing.T) {
 // TestFeatureLevel checks that a new cluster starts at firstFeatureLevel, that only the leader raises the level and
 // only if every member supports it, and that an unknown level is never proposed.
 func TestFeatureLevel(t *testing.T) {
-	inCompany(t, 3, func(t *testing.T, c *company) {
+	inTestCluster(t, 3, func(t *testing.T, c *testCluster) {
 		l := c.leader()
 		if level := l.node.Machine().Store().System().FeatureLevel; level != fsm.FeatureLevel {
 			t.Errorf("a new cluster: level %d, want %d", level, fsm.FeatureLevel)
@@ -294,10 +294,10 @@ func TestFeatureLevel(t *testing.T) {
 		if err := c.other(0).node.RaiseFeatureLevel(t.Context(), 1); !errors.Is(err, NoLeader) {
 			t.Errorf("on a follower: got %v, want %v", err, NoLeader)
 		}
-		if level, err := l.works.Keeper().Finalize(t.Context()); level != fsm.FeatureLevel || err != nil {
+		if level, err := l.runner.Keeper().Finalize(t.Context()); level != fsm.FeatureLevel || err != nil {
 			t.Errorf("finalize: got %d, %v, want %d", level, err, fsm.FeatureLevel)
 		}
-		old := c.hire(testConfig(t), MembersConfig{Joins: true, minLevel: fsm.FeatureLevel + 1, maxLevel: fsm.FeatureLevel + 2})
+		old := c.addNode(testConfig(t), MembersConfig{Joins: true, minLevel: fsm.FeatureLevel + 1, maxLevel: fsm.FeatureLevel + 2})
 		old.start()
 		time.Sleep(time.Minute)
 		if !old.node.Identity().Waits() {
@@ -310,11 +310,11 @@ func TestFeatureLevel(t *testing.T) {
 // an entry.
 func TestNodeTellsWhatOnlyAnOperatorCanChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCompany(t)
+		c := newTestCluster(t)
 		var says strings.Builder
 		config := testConfig(t)
 		config.Logger = hclog.New(&hclog.LoggerOptions{Output: &says, Level: hclog.Warn})
-		w := c.hire(config, MembersConfig{Joins: true})
+		w := c.addNode(config, MembersConfig{Joins: true})
 		w.start()
 		if err := w.node.Adopt("11111111-2222-4333-8444-555555555555", 7); err != nil {
 			t.Fatal(err)
@@ -347,13 +347,13 @@ func TestARemovedMemberIsLeftAlone(t *testing.T) {
 		t.Skip("slow: make test-long runs it")
 	}
 	synctest.Test(t, func(t *testing.T) {
-		c, failed := newCompany(t), &tally{text: "failed to heartbeat"}
+		c, failed := newTestCluster(t), &tally{text: "failed to heartbeat"}
 		for range 4 {
 			config := testConfig(t)
 			config.Logger = hclog.New(&hclog.LoggerOptions{Output: failed})
-			c.hire(config, MembersConfig{Expect: 4, Joins: true}).start()
+			c.addNode(config, MembersConfig{Expect: 4, Joins: true}).start()
 		}
-		c.has(c.staff, nil)
+		c.has(c.nodes, nil)
 		dead := c.other(0)
 		id := dead.id()
 		dead.stop(false)

@@ -13,25 +13,25 @@ import (
 
 // intends waits until the running nodes are the voters, and checks the intended size on which they converge. It needs
 // testing/synctest.
-func (c *company) intends(want int) {
+func (c *testCluster) intends(want int) {
 	c.t.Helper()
-	running := slices.DeleteFunc(slices.Clone(c.staff), func(w *worker) bool { return w.node == nil })
+	running := slices.DeleteFunc(slices.Clone(c.nodes), func(w *testNode) bool { return w.node == nil })
 	c.has(running, nil)
 	<-time.After(3 * membership.DefaultInterval)
 	for _, w := range running {
-		if got := w.works.IntendedVoters(); got != want {
+		if got := w.runner.IntendedVoters(); got != want {
 			c.t.Fatalf("%s intends %d voters, want %d", w.id(), got, want)
 		}
 	}
 }
 
 func TestIntendedSizeOutlivesDeadVotersAndTheirLeader(t *testing.T) {
-	inCompany(t, 5, func(t *testing.T, c *company) {
+	inTestCluster(t, 5, func(t *testing.T, c *testCluster) {
 		c.intends(5)
 		c.other(0).stop(false)
 		c.leader().stop(false)
 		c.intends(5)
-		if err := c.leader().works.Keeper().Expect(t.Context(), 2); err == nil {
+		if err := c.leader().runner.Keeper().Expect(t.Context(), 2); err == nil {
 			t.Error("a size below the number of voters was accepted")
 		}
 		c.operate("accept three", func(k *membership.Keeper) error { return k.Expect(t.Context(), 3) })
@@ -40,9 +40,9 @@ func TestIntendedSizeOutlivesDeadVotersAndTheirLeader(t *testing.T) {
 }
 
 func TestIntendedSizeFollowsOperatorsButNotReplacements(t *testing.T) {
-	inCompany(t, 3, func(t *testing.T, c *company) {
-		join := func() *worker {
-			w := c.hire(testConfig(t), MembersConfig{Joins: true})
+	inTestCluster(t, 3, func(t *testing.T, c *testCluster) {
+		join := func() *testNode {
+			w := c.addNode(testConfig(t), MembersConfig{Joins: true})
 			w.start()
 			return w
 		}
@@ -56,7 +56,7 @@ func TestIntendedSizeFollowsOperatorsButNotReplacements(t *testing.T) {
 		id := replacement.id()
 		replacement.stop(false)
 		second := join()
-		c.until("the replacement votes", func() bool { return second.works.AwaitsVote() == nil })
+		c.until("the replacement votes", func() bool { return second.runner.AwaitsVote() == nil })
 		remove(id)
 		c.intends(3)
 

@@ -16,29 +16,29 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
 
-func recovery(w *worker) Recovery {
+func recovery(w *testNode) Recovery {
 	return Recovery{Folder: w.config.Folder, Version: "v-test", Random: rand.NewChaCha8([32]byte{9}), Store: w.config.Store}
 }
 
 // lostQuorum returns a stopped three-node cluster with ten sessions, and its first node as the survivor. The other two
 // count as permanently lost.
-func lostQuorum(t *testing.T) (*company, *worker) {
+func lostQuorum(t *testing.T) (*testCluster, *testNode) {
 	t.Helper()
 	c := threeFolders(t)
-	for _, w := range c.staff {
+	for _, w := range c.nodes {
 		w.start()
 	}
-	c.has(c.staff, nil)
+	c.has(c.nodes, nil)
 	for i := range 10 {
-		propose(t, c.staff[i%3].node, repeatable(t, i))
+		propose(t, c.nodes[i%3].node, repeatable(t, i))
 	}
-	for _, w := range c.staff {
+	for _, w := range c.nodes {
 		wantSessions(t, w.node, 10)
 	}
-	for _, w := range c.staff {
+	for _, w := range c.nodes {
 		w.stop(false)
 	}
-	return c, c.staff[0]
+	return c, c.nodes[0]
 }
 
 // TestRecoveryOfALostQuorum checks that the survivor continues as a new single-node cluster, which accepts new nodes
@@ -74,7 +74,7 @@ func TestRecoveryOfALostQuorum(t *testing.T) {
 	}
 	wantRecord(t, left, done)
 
-	old := c.staff[1]
+	old := c.nodes[1]
 	left.start()
 	c.until("the node to lead alone", func() bool { return left.node.Ready() == nil })
 	wantSessions(t, left.node, 10)
@@ -86,19 +86,19 @@ func TestRecoveryOfALostQuorum(t *testing.T) {
 		t.Error("a retry of a command of the old cluster took effect again")
 	}
 	propose(t, left.node, repeatable(t, 10))
-	joiner := c.hire(fresh, MembersConfig{Joins: true, Settings: quick()})
+	joiner := c.addNode(fresh, MembersConfig{Joins: true, Settings: quick()})
 	joiner.start()
-	c.has([]*worker{left, joiner}, nil)
+	c.has([]*testNode{left, joiner}, nil)
 	wantSessions(t, joiner.node, 11)
 	old.start()
-	c.has([]*worker{left, joiner}, nil)
+	c.has([]*testNode{left, joiner}, nil)
 	if id := old.node.Identity().ClusterID; id != done.FromCluster {
 		t.Errorf("a node of the old cluster: it is of %s now, want %s", id, done.FromCluster)
 	}
 }
 
 // wantRecord checks that the data directory has the recovery record and the old log.
-func wantRecord(t *testing.T, w *worker, want RecoveryRecord) {
+func wantRecord(t *testing.T, w *testNode, want RecoveryRecord) {
 	t.Helper()
 	folder := identity.Folder(w.config.Folder)
 	names, err := folder.Recoveries()
@@ -222,8 +222,8 @@ func TestRecoveryOfWhatHoldsNothing(t *testing.T) {
 		t.Errorf("an empty folder: got %v", err)
 	}
 	config := diskConfig(t)
-	c := newCompany(t)
-	w := c.hire(config, MembersConfig{Joins: true})
+	c := newTestCluster(t)
+	w := c.addNode(config, MembersConfig{Joins: true})
 	w.start()
 	w.stop(true)
 	if _, err := recovery(w).Run(); err == nil || !strings.Contains(err.Error(), "no cluster") {

@@ -238,16 +238,16 @@ func TestOthersJoinARestoredCluster(t *testing.T) {
 	if _, err := restoring(configs[0].Folder, fullBackup(t, source)).Run(); err != nil {
 		t.Fatal(err)
 	}
-	c := newCompany(t)
-	first := c.hire(configs[0], MembersConfig{Settings: quick()})
+	c := newTestCluster(t)
+	first := c.addNode(configs[0], MembersConfig{Settings: quick()})
 	first.start()
-	c.has(c.staff, nil)
+	c.has(c.nodes, nil)
 	fill(t, first.node, 20, 25)
 	for _, config := range configs[1:] {
-		c.hire(config, MembersConfig{Joins: true, Settings: quick()}).start()
+		c.addNode(config, MembersConfig{Joins: true, Settings: quick()}).start()
 	}
-	c.has(c.staff, nil)
-	for _, w := range c.staff {
+	c.has(c.nodes, nil)
+	for _, w := range c.nodes {
 		wantSessions(t, w.node, 25)
 		if got := w.node.Identity().ClusterID; got != first.node.Identity().ClusterID {
 			t.Errorf("%s is of cluster %s, want %s", w.id(), got, first.node.Identity().ClusterID)
