@@ -21,7 +21,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/split"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract"
 )
 
 // Problem is something that could not be read. Each one counts as skipped.
@@ -153,7 +152,7 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	if columns.HasTarget(input.CostColumn) && !o.AsCalls {
 		columnsErr = errors.New("a column with the meaning cost needs --as-calls, because only a call stores a cost")
 	}
-	if err := errors.Join(err, orderErr, columnsErr, extract.Template(o.Namespace).Check()); err != nil {
+	if err := errors.Join(err, orderErr, columnsErr); err != nil {
 		return Summary{}, fmt.Errorf("import: %w", err)
 	}
 	ctx, stop := context.WithCancelCause(ctx)

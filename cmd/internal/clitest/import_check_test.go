@@ -51,6 +51,8 @@ func TestImportMemories(t *testing.T) {
 		{"", "memory get m2 -n users/eve", "Lives in Ghent"},
 		{mem0, "import - -n users/{user}", "write {user_id}"},
 		{mem0, "import - -n users/u-{user_id}", "not a whole placeholder"},
+		{`{"key":"k","text":"Braces stay"}`, "import - --format memories -n shop{eu}", "1 record created"},
+		{"", "memory get k -n shop{eu}", "Braces stay"},
 		{file, "import - -n users/{user_id}", "line 1: is a record of a knowledge graph"},
 	} {
 		r := execute(t, c.input, append(strings.Fields(c.args), "--address", s.api)...)

@@ -4,6 +4,7 @@ package extract
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
@@ -11,9 +12,6 @@ import (
 
 // A Template is a namespace whose elements may be placeholders, such as {user_id}.
 type Template []string
-
-// Check refuses a partial placeholder and an invalid element.
-func (t Template) Check() error { return checkNamespace(t) }
 
 // HasPlaceholder reports whether the namespace depends on metadata.
 func (t Template) HasPlaceholder() bool {
@@ -23,6 +21,19 @@ func (t Template) HasPlaceholder() bool {
 	})
 }
 
+var braced = regexp.MustCompile(`\{([^{}]+)\}`)
+
+// checkLiteral refuses an element such as u-{user_id}, which would put all users into one namespace. Braces that name
+// no entry of the record are ordinary text.
+func checkLiteral(element string, metadata map[string]string) error {
+	for _, match := range braced.FindAllStringSubmatch(element, -1) {
+		if key := match[1]; metadata[key] != "" || metadata[otherUserKey(key)] != "" {
+			return fmt.Errorf("the namespace has %q, which is not a whole placeholder such as {%s}", element, key)
+		}
+	}
+	return nil
+}
+
 // Fill replaces the placeholders with the metadata of a record. It refuses a masked value, which several users may share.
 func (t Template) Fill(metadata map[string]string) ([]string, error) {
 	namespace := slices.Clone(t)
@@ -30,6 +41,9 @@ func (t Template) Fill(metadata map[string]string) ([]string, error) {
 		key, ok := placeholder(element)
 		switch value := metadata[key]; {
 		case !ok:
+			if err := checkLiteral(element, metadata); err != nil {
+				return nil, err
+			}
 		case value == "" && metadata[otherUserKey(key)] != "":
 			return nil, fmt.Errorf("the namespace names %q, which the record lacks: write {%s}", key, otherUserKey(key))
 		case value == "":
