@@ -56,7 +56,7 @@ FUZZARGS :=
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
 	bench bench-node bench-targets bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-onsets bench-check bench-go
 
-MAIN_TARGETS := run tutorial build install test test-e2e lint check bench gen cluster clean
+MAIN_TARGETS := run tutorial build install test test-one test-e2e lint check bench gen cluster clean
 # Prints the description of each target whose name matches a pattern. The sed of older macOS does not know \t.
 describe = sed -n "s/^\($(1)\):[^\#]*\#\# /  make \1$$(printf '\t')/p" $(MAKEFILE_LIST)
 

@@ -1,6 +1,6 @@
 # make test and make test-e2e, which together run each test once, except the slow ones. Included by the Makefile.
 
-.PHONY: test test-e2e test-model bench-model testreport
+.PHONY: test test-one test-e2e test-model bench-model testreport
 
 # CACHE=0 also runs the tests whose results go test has cached.
 CACHE := 1
@@ -57,6 +57,17 @@ endif
 	@echo '  make test-model  the tests that download the local embedding model'
 	@echo '  make test-long   the slow tests'
 	@echo '  make check-long  the suites that need other programs'
+
+# RUN is a regular expression, so neither make nor the shell may expand it. A test that it names runs even if it is slow.
+unexport RUN
+test-one: export TEST_PATTERN = $(value RUN)
+test-one: ## run one test, or without RUN a package's quick tests (PKG=./cluster RUN=TestName; ARGS are flags of go test)
+	$(if $(PKG),,$(error PKG must name a package, as in: make test-one PKG=./cluster RUN=TestName))
+	@mkdir -p $(BIN) && rm -f $(FAILED)
+	@if $(GO) list $(PKG) | $(call except,$(RULES)) | $(call only,$(E2E) $(UNCACHED)) -q; then $(MAKE) --no-print-directory build; fi
+	@{ $(WITH_TMPFS) $(GOTEST) $(PKG) $(if $(value RUN),-v,-short) -run "$$TEST_PATTERN" $(ARGS) $(NOTE_FAILURE); } | tee $(BIN)/$@.log
+	@$(REPORT_FAILURE)
+	@grep '^ok ' $(BIN)/$@.log | grep -qv 'no tests to run' || { printf 'make $@: no test in %s matches "%s"\n' '$(PKG)' "$$TEST_PATTERN" >&2; exit 1; }
 
 test-e2e: build testreport ## run the process suites: the commands and black-box tests against real servers
 	@rm -f $(DURATIONS) $(FAILED)

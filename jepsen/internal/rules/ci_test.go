@@ -60,7 +60,7 @@ var notInCheckLong = []string{
 	"help", "help-all", "install", "run", "tutorial", "cluster", "gen", "clean", "release", "manifests", "screenshot", "sdk-tools",
 	"compat-baselines", "compat-fixtures", "version",
 	// Subsets of cover and lint.
-	"test-long", "test-unit", "test-integration", "test-npm", "datasets", "check-compat",
+	"test-one", "test-long", "test-unit", "test-integration", "test-npm", "datasets", "check-compat",
 	// They need llama.cpp and a model.
 	"test-llama", "test-llama-extraction",
 	// Endurance runs, which need the machine to themselves.
