@@ -1,5 +1,14 @@
 package ingest
 
+// This file holds what a request knows of one trace. The package uses these terms:
+//
+//   - A link is a span without its content: its id, its parent, its outcome and the scope that it states.
+//   - A fragment is the log record of one message of a call. The call is assembled from the fragments of its span.
+//   - A scope is the session key, user, agent and labels that a span passes on to the spans and calls below it.
+//   - A span is kept once it is a node in a session. No span of a trace is kept until the trace has an AI span or a call.
+//   - A waiting part is a link, scope, fragment or execution (a tool run) in a hidden node, stored for later requests.
+//   - To balance a model span is to compare its tokens with those of the calls below it, so that each counts once.
+
 import (
 	"cmp"
 	"maps"
@@ -12,41 +21,38 @@ import (
 // A trace is one request's view of a trace: the request's own parts, and the waiting ones.
 type trace struct {
 	id string
-	// calls, executions and arrived are the request's own parts. They are cleared after the first round.
+
+	// The request's own parts. endRound clears all of them except own.
 	calls      []*request.Call
 	executions []*request.Execution
-	arrived    parts
-	// own has the ids of the request's spans. spans are the spans that are not kept yet, including those that waited as
-	// links for an AI span.
-	own   map[string]bool
-	spans []*request.Span
-	// keeps is true once the trace has an AI span or a call, from feature level 3 on. adopted has the waiting entries
-	// whose links were added to spans.
-	keeps   bool
-	adopted []*pending.Entry
-	// scopes has the scopes that wait.
-	scopes []*Link
-	// answers are the amendments that give calls the output of their parents.
-	answers []*request.Call
-	// outerCalls are the model spans to balance.
-	outerCalls []string
+	arrived    parts           // its links and fragments
+	own        map[string]bool // the ids of its spans
 
-	links     map[string]*Link
+	// Links and fragments, by span id.
+	links     map[string]*Link // of the request's spans, the waiting spans, and the kept spans that are loaded
 	fragments map[string][]*Fragment
-	// known has the ids of the fragments, and of the executions that waited. stored has the ids of the links
-	// and fragments that wait.
-	known, stored map[string]bool
-	// before has the links whose effect is recorded. changed has the ids of the spans with a link or a fragment whose
-	// effect is not recorded yet.
-	before  map[string]*Link
-	changed map[string]bool
-	waiting []waitingExecution
-	// retry is true if a waiting execution is new, or may match now.
-	retry bool
-	// ignoresKey is true if the request gives a Langfuse trace a second session key.
-	ignoresKey bool
-	// warnedOfDepth is true if the reply already reports a span with too many ancestors.
-	warnedOfDepth bool
+	before    map[string]*Link // the links whose effect on the graph is already committed
+	changed   map[string]bool  // the spans with a link or a fragment whose effect is not committed yet
+
+	// Scopes.
+	scopes        []*Link // the waiting links that hold the session keys and users of kept spans
+	ignoresKey    bool    // the request gives a Langfuse trace a second session key
+	warnedOfDepth bool    // the reply already reports a span with too many ancestors
+
+	// Kept spans.
+	keeps   bool             // the trace's spans are kept, which also needs feature level 3
+	spans   []*request.Span  // the spans to keep: those of the request, and those made from waiting links
+	adopted []*pending.Entry // the entries of those waiting links, which are deleted once the spans are kept
+	answers []*request.Call  // the amendments that give calls the output of their parent spans
+
+	// Waiting parts.
+	stored  map[string]bool    // the ids of the waiting links and fragments
+	known   map[string]bool    // the ids of all fragments and of the waiting executions, to detect repeats
+	waiting []waitingExecution // the executions that wait for their tool calls
+	retry   bool               // a waiting execution is new, or may match now
+
+	// Balance.
+	outerCalls []string // the ids of the model spans to balance, innermost first
 }
 
 type waitingExecution struct {

@@ -20,7 +20,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// uses returns the ids of a member of the session and of its dependencies, each after the nodes that it refers to.
+// uses returns the id of n and the ids of the nodes that are needed to read it. Those of a call are its context entries
+// and their messages, its tool definitions and parameters, its documents, its prompt and its tool invocations. It leaves
+// out the nodes of other sessions. An id may repeat. The context comes before n, so the nodes can be copied in this order.
 func uses(d *txn.Draft, session *txn.Session, n *pb.Node) (ids []string) {
 	add := func(n *pb.Node) {
 		ids = append(append(ids, n.GetId()), n.GetRecording().GetToolInvocationIds()...)
@@ -58,7 +60,9 @@ func edgesFrom(d *txn.Draft, id string) (edges []*pb.Edge) {
 	return edges
 }
 
-// exclusive returns some members of the session, with the nodes that no other call or span needs.
+// exclusive returns the sorted ids of the nodes that can leave the session with the nodes whose ids are in members.
+// They are the members, the tool invocations of those that are responses, and every other node that a member uses and no
+// remaining response or span does. An inferred response does not count as remaining, because it is not a call of its own.
 func exclusive(d *txn.Draft, session *txn.Session, members map[string]bool) []string {
 	only := map[string]bool{}
 	for id := range members {
@@ -81,7 +85,8 @@ func exclusive(d *txn.Draft, session *txn.Session, members map[string]bool) []st
 	return slices.Sorted(maps.Keys(only))
 }
 
-// Exclusive returns some members of a session, with the nodes that no other call or span needs and their chunks.
+// Exclusive returns the nodes of a session whose ids are in members, the nodes that only they need (see exclusive), and
+// the chunks of all their attachments. It returns no nodes if the session does not exist.
 func Exclusive(snap *txn.Snapshot, sessionID string, members map[string]bool) (nodes []*pb.Node, err error) {
 	d := snap.Draft()
 	session := d.Session(sessionID)

@@ -21,8 +21,12 @@ func wasWrittenByRun(n *pb.Node) bool {
 	return stored.IsStoreItem(n) && len(stored.Memory(n).SessionIds) > 0
 }
 
-// noteWriter copies to a memory the ownership of the version that it replaces. An item becomes shared if a run wrote
-// exactly one of the two versions.
+// noteWriter keeps the record of who wrote and read a memory when n overwrites its version old, so that an erasure can
+// still decide whose it is. A store item is a memory of the LangGraph store, and a run wrote it if it has a source session.
+//
+//   - n takes the readers of old, and its marks Shared and Derived.
+//   - If a run wrote old, and n has other source sessions, n also gets the subject digests of that run's session.
+//   - A store item becomes Shared if one version was written by a run and the other outside any run.
 func (p *planner) noteWriter(n, old *pb.Node) {
 	if before := old.Recording.Ownership; before != nil {
 		o := stored.EditOwnership(n)
