@@ -23,6 +23,9 @@ const (
 	placeOtherSession = "other_session"
 )
 
+// readResult relates a response to a tool invocation whose result was new in its input.
+const readResult = "read"
+
 const (
 	// maxNeighbours bounds the nodes that one relation of one node adds to the page.
 	maxNeighbours = 12
@@ -34,6 +37,8 @@ const (
 	maxPageScan = 5 * maxScan
 	// maxNewMessages bounds the messages that are read at each end of a context.
 	maxNewMessages = 32
+	// maxResultLookBack bounds the earlier nodes that are read to find the previous answer.
+	maxResultLookBack = 128
 )
 
 // A tie is an edge as seen from one of its ends. The other end has not been read: a stored edge gives its position, and
@@ -184,7 +189,7 @@ func (g *sessionGraph) tiesOf(s *shownNode) []tie {
 		return g.tiesOfSession()
 	case s.entry.Place == placeTurn:
 		ties := slices.Concat(g.storedTies(n, 0, outgoing), g.storedTies(n, 0, incoming))
-		return slices.Concat(ties, parentTie(n, ties), g.inputTies(n), g.derivedMemories(n))
+		return slices.Concat(ties, parentTie(n, ties), g.inputTies(n), g.assumedResults(n), g.derivedMemories(n))
 	case s.entry.Place != placeShared:
 		return nil
 	case n.session != 0:
@@ -248,7 +253,8 @@ func parentTie(n *node, stored []tie) []tie {
 	return []tie{{relation: relation, otherID: n.parentID}}
 }
 
-// inputTies returns the system prompts, memories and documents of a call. A memory in the history belongs to the call that first saw it.
+// inputTies returns the system prompts, tool results, memories and documents of a call. A result or a memory in the
+// history belongs to the call that first saw it.
 func (g *sessionGraph) inputTies(n *node) (ties []tie) {
 	added := map[[2]string]bool{}
 	add := func(relation, id string) {
@@ -260,6 +266,9 @@ func (g *sessionGraph) inputTies(n *node) (ties []tie) {
 	for _, m := range g.newMessages(n) {
 		if m.at != 0 && message.Role(m.Role).IsInstruction() {
 			add(saw, m.Id)
+		}
+		if m.at != 0 && m.Type == toolType {
+			add(readResult, m.Id)
 		}
 		for _, passage := range m.recalled {
 			if mayHaveSeen(n, passage) {
@@ -276,6 +285,29 @@ func (g *sessionGraph) inputTies(n *node) (ties []tie) {
 		add(retrieved, use.NodeId)
 	}
 	return ties
+}
+
+// assumedResults returns the tool results that a response without a recorded context is assumed to have read, as in
+// [reader.assumedSeen]: those of the previous answer to its prompt. A failed call is no answer.
+func (g *sessionGraph) assumedResults(n *node) []tie {
+	if !needsInference(n) || n.parentID == "" {
+		return nil
+	}
+	results := map[string][]tie{}
+	passed := 0
+	for earlier := range g.nodes(graph.Walk{Session: n.session, From: n.place()}, isTurnType) {
+		passed++
+		hasEnded := earlier.Status == "success" || earlier.Status == "failed"
+		switch {
+		case earlier.Id == n.parentID || passed > maxResultLookBack:
+			return nil
+		case earlier.Type == toolType && hasEnded:
+			results[earlier.parentID] = append(results[earlier.parentID], tie{relation: readResult, otherID: earlier.Id})
+		case earlier.parentID == n.parentID && earlier.Status != "failed":
+			return results[earlier.Id]
+		}
+	}
+	return nil
 }
 
 // newMessages returns the instructions that begin the context of a response, and its messages after the last answer.

@@ -89,6 +89,57 @@ func TestSessionGraphHasEveryEdgeAndSharesNodes(t *testing.T) {
 	wantEdges(t, r.sessionGraph(req), want...)
 }
 
+func TestSessionGraphTiesAnAnswerToTheResultsThatItRead(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	loop := []any{"q", calltest.CallsTools("x", "y"), calltest.ToolResult("x", "X"), calltest.ToolResult("y", "Y")}
+	session := r.Turn("k", loop[:2]...).SessionId
+	r.Turn("k", "q", "a:retry")
+	r.Turn("k", append(loop, "a:answer")...)
+	r.Turn("k", append(loop, "a:answer", "thanks", "a:later")...)
+	wantReads(t, r.sessionGraph(&pb.GetSessionGraphRequest{SessionId: session}), "answer X", "answer Y")
+}
+
+func TestSessionGraphAssumesWhatAnAnswerWithoutInputRead(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	session := r.Session().Id
+	prompt := r.Prompt(session, "q").Id
+	var want []string
+	for i := range 7 { // the first page ends between the sixth answer and its tool
+		answer := r.Response(prompt, fmt.Sprint("a", i)).Id
+		for _, status := range []string{"success", "pending"}[:1+i/6] {
+			tool := &pb.ToolInvocationNode{ResponseId: answer, ToolName: "find", Status: status, Result: new(fmt.Sprint("r", i))}
+			txntest.Must(r.AddToolInvocation(t.Context(), &pb.AddToolInvocationRequest{ToolInvocation: tool}))(t)
+		}
+		want = append(want, fmt.Sprintf("a%d r%d", i+1, i))
+	}
+	r.Response(prompt, "a7")
+	r.Response(prompt, "retry")
+	wantReads(t, r.sessionGraph(&pb.GetSessionGraphRequest{SessionId: session}), want...)
+	next := r.sessionGraph(&pb.GetSessionGraphRequest{SessionId: session, Limit: 1}).NextPageToken
+	wantReads(t, r.sessionGraph(&pb.GetSessionGraphRequest{SessionId: session, Limit: 1, PageToken: next}), want[5:]...)
+}
+
+// wantReads compares the texts at the ends of the edges "read".
+func wantReads(t *testing.T, page *pb.SessionGraph, want ...string) {
+	t.Helper()
+	texts := map[string]string{}
+	for _, n := range page.Nodes {
+		texts[n.Node.Id] = n.Node.Text
+	}
+	var got []string
+	for _, e := range page.Edges {
+		if e.Relation == "read" {
+			got = append(got, texts[e.FromNodeId]+" "+texts[e.ToNodeId])
+		}
+	}
+	slices.Sort(got)
+	if diff := gocmp.Diff(want, got); diff != "" {
+		t.Errorf("reads (-want +got):\n%s", diff)
+	}
+}
+
 func TestSessionGraphPagesInBothDirections(t *testing.T) {
 	t.Parallel()
 	r := start(t)
