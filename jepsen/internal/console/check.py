@@ -24,7 +24,7 @@ from screenshots import take_screenshots
 from tour import WAIT_MS, Tour, server
 from workflow import work_through_the_week
 
-from graph import draw_diagrams, read_a_graph
+from graph import draw_diagrams, follow_a_flow, read_a_graph
 
 # The URLs name a closed loopback port, and the run fails if the browser asks for one.
 PAYLOADS = [
@@ -145,8 +145,9 @@ def read_hostile_text(tour: Tour, key: str) -> None:
         tour.page.goto("/ui/review")
         tour.inspect(f"hostile-{n}-review", text)
         of_response = [f"{name}/{response}" for name in ("traces", "context", "why", "nodes")]
-        tour.page.goto(f"/ui/sessions/{ids['session_id']}/graph")
-        tour.inspect(f"hostile-{n}-graph", text)
+        for edges in ("flow", "all"):
+            tour.page.goto(f"/ui/sessions/{ids['session_id']}/graph?edges={edges}")
+            tour.inspect(f"hostile-{n}-graph-{edges}", text)
         for path in (f"sessions/{ids['session_id']}", *of_response):
             tour.page.goto(f"/ui/{path}")
             tour.inspect(f"hostile-{n}-{path.split('/')[0]}", text)
@@ -241,6 +242,7 @@ def main() -> None:
             rate_and_quarantine(tour)
             use_the_forms(tour)
             read_a_graph(tour)
+            follow_a_flow(tour)
             if args.mermaid:
                 draw_diagrams(tour, args.binary.resolve(), args.mermaid)
             key = watch_another_tenant(tour)

@@ -60,8 +60,11 @@ def read_a_graph(tour: Tour) -> None:
     page.goto(f"/ui/sessions/{kept['session_id']}")
     tour.click("Graph")
     address = page.url
-    tour.inspect("graph", "Private fact")
+    tour.inspect("flow", "Private fact")
     drawing = page.get_by_label("Graph of the session")
+    expect(drawing.locator(".wire", has_text="REFERENCES")).to_have_count(2)
+    tour.click("All edges")
+    tour.inspect("graph", "Private fact")
     answer = drawing.locator(f"a[href='nodes/{kept['response_id']}']")
     far = drawing.locator(f"a[href$='at={gone['response_id']}']")
     ends = f"[data-from='{answer.get_attribute('data-card')}'][data-to='{far.get_attribute('data-card')}']"
@@ -94,6 +97,37 @@ def read_a_graph(tour: Tour) -> None:
             tour.report(f"the graph shows {trace} of an erased user")
     if page.request.get(f"/ui/sessions/{gone['session_id']}/graph").status != 404:
         tour.report("the erased session has a graph")
+
+
+def follow_a_flow(tour: Tour) -> None:
+    """An agent calls one tool five times. The last call fails, and another agent takes over."""
+    page = tour.page
+    messages: list[dict[str, Any]] = [{"role": "user", "content": "Find my booking."}]
+    call = {"session_key": "flow", "system": "Be brief.", "input": messages}
+    for n in range(5):
+        request = {"id": f"t{n}", "type": "function", "function": {"name": "lookup", "arguments": f'{{"page": {n}}}'}}
+        output = {"role": "assistant", "tool_calls": [request]}
+        tour.site.post("/v1/calls", call | {"agent": "clerk", "output": output})
+        result = {"role": "tool", "tool_call_id": f"t{n}", "content": f"Result {n}", "is_error": n == 4}
+        messages += [output, result]
+    last = tour.site.post("/v1/calls", call | {"agent": "manager", "output": "It is lost."})
+    tour.site.post("/v1/scores", {"response_id": last["response_id"], "name": "helpful", "value": 0})
+
+    page.goto(f"/ui/sessions/{last['session_id']}/graph")
+    tour.inspect("flow-folded", "4 × lookup")
+    drawing = page.get_by_label("Graph of the session")
+    expect(page.get_by_label("Shared by the calls")).to_contain_text("Be brief.")
+    expect(drawing.locator(".wire.read")).to_have_count(2)
+    expect(drawing.locator(".wire.handoff")).to_have_count(1)
+    expect(drawing.locator(".card", has_text="It is lost.")).to_contain_text("helpful 0")
+    page.locator(".graph-bar").get_by_role("link", name="lookup").click()
+    expect(page.locator(":target")).to_contain_text("Result 4")
+    with page.expect_navigation():
+        drawing.locator(".folded").click()
+    expect(page.locator(":target")).to_contain_text("Result 0")
+    expect(drawing.locator(".wire.read")).to_have_count(5)
+    tour.click("All edges")
+    expect(drawing.locator(".wire", has_text="RESPONDS_TO")).to_have_count(6)
 
 
 def draw_diagrams(tour: Tour, binary: Path, mermaid: Path) -> None:

@@ -13,7 +13,7 @@ PICTURES = [
     ("trace", "traces/ticket-4169-1", "shipping"),
     ("context", "context/ticket-4169-1", "shipping"),
     ("review", "review?score=helpful%3C0.5", "Correction"),
-    ("graph", "graph", "issue_refund"),
+    ("graph", "sessions/ticket-4711/graph", "issue_refund"),
 ]
 
 

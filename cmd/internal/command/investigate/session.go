@@ -102,7 +102,7 @@ func newSessionShowCommand(p *cli.Program) *cobra.Command {
 		Long: `Show a session as a tree of prompts, responses and tool calls, with status, duration, agents, templates, token
 counts and timestamps. Long texts are truncated to one line unless --full is set.
 
-With -o dot or -o mermaid, print the session's graph as the console draws it: also its system prompts, documents and
+With -o dot or -o mermaid, print the session's graph with all its edges: also its system prompts, documents and
 memories, and every stored edge but BELONGS_TO. A dotted arrow is an id that a record keeps.
 
 ID is a session id, a prefix of at least 4 characters that only one session has, or a session_key, which stands for

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"net/url"
+	"slices"
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -17,21 +18,49 @@ type graphCard struct {
 	Number int
 	// Edges are those that start at the card.
 	Edges []*graphEdge
+	// Invoked has the names of the tools that a response calls.
+	Invoked []string
 	// IsQuarantined and IsOrigin mark the card. The origin is the node that the address names.
 	IsQuarantined, IsOrigin bool
 	// parent is the prompt of a response or the response of a tool call, and previous is the prompt above a prompt or beside a
 	// response. Either may be nil.
 	parent, previous *graphCard
 	ports            []*port
+
+	// Only the flow sets the remaining fields. Hue is the CSS class of the agent.
+	Agent, Hue string
+	// SharedBy says which calls have this input without a wire.
+	SharedBy string
+	Millis   float64
+	Scores   []scoreFigure
+	// usage is nil unless the card is that of a model call or a fold.
+	usage *pb.UsageRow
+	// isUnfolded marks the tool calls of a fold that the user has opened.
+	isUnfolded bool
 }
 
 type graphEdge struct {
-	*pb.SessionGraphEdge
-	From, To *graphCard
+	Relation, Label string
+	From, To        *graphCard
+	IsDotted        bool
+	// isImplied is set if the flow shows the edge without a wire.
+	isImplied bool
 }
 
-// IsStored reports whether the edge is a stored one, whose relation is in capitals. An archived one has no id.
-func (e *graphEdge) IsStored() bool { return e.Relation == strings.ToUpper(e.Relation) }
+// IsFailed reports whether the call or the tool failed.
+func (c *graphCard) IsFailed() bool { return c.Status == "failed" }
+
+// Figures returns the duration and the cost, as far as they are known.
+func (c *graphCard) Figures() string {
+	var known []string
+	if c.Millis > 0 {
+		known = append(known, millis(c.Millis))
+	}
+	if spent := cost(c.usage); spent != absent {
+		known = append(known, spent)
+	}
+	return strings.Join(known, " · ")
+}
 
 // IsFar reports whether the card stands for a node of another page or session.
 func (c *graphCard) IsFar() bool { return c.Place == "other_page" || c.Place == "other_session" }
@@ -60,7 +89,9 @@ func (c *graphCard) Detail() string {
 }
 
 // HasNote reports whether the card has a line below its text.
-func (c *graphCard) HasNote() bool { return c.IsQuarantined || c.Omitted > 0 || c.Truncated }
+func (c *graphCard) HasNote() bool {
+	return c.IsQuarantined || c.Omitted > 0 || c.Truncated || len(c.Scores) > 0
+}
 
 // Summary returns the text of the card, which may be empty.
 func (c *graphCard) Summary() string {
@@ -73,16 +104,6 @@ func (c *graphCard) Summary() string {
 		return cmp.Or(c.Name, c.Id)
 	}
 	return readableJSON(cmp.Or(c.Text, c.Arguments))
-}
-
-// Invoked returns the names of the tools that a response calls.
-func (c *graphCard) Invoked() (names []string) {
-	for _, e := range c.Edges {
-		if e.Relation == "INVOKES" {
-			names = append(names, e.To.Name)
-		}
-	}
-	return names
 }
 
 // Link leads to the node's details, or to the graph that has a far node.
@@ -109,11 +130,50 @@ func graphCards(reply *pb.SessionGraph) (cards []*graphCard, edges []*graphEdge)
 		cards[i].parent = byID[n.ParentId]
 	}
 	for _, e := range reply.Edges {
-		edge := &graphEdge{e, byID[e.FromNodeId], byID[e.ToNodeId]}
+		isStored := e.Relation == strings.ToUpper(e.Relation) // an archived edge has no id
+		edge := &graphEdge{Relation: e.Relation, Label: e.Relation, From: byID[e.FromNodeId], To: byID[e.ToNodeId], IsDotted: !isStored}
+		if e.Relation == "INVOKES" && !slices.Contains(edge.From.Invoked, edge.To.Name) {
+			edge.From.Invoked = append(edge.From.Invoked, edge.To.Name)
+		}
 		edge.From.Edges = append(edge.From.Edges, edge)
 		edges = append(edges, edge)
 	}
 	return cards, edges
+}
+
+type sessionGraphView struct {
+	*pb.SessionGraph
+	Session *pb.SessionSummary
+	Picture *sessionPicture
+	// IsFlow is false for the drawing with all edges.
+	IsFlow bool
+	// Shared are the cards above the flow.
+	Shared []*graphCard
+	// FirstID is the node at which a later page begins.
+	FirstID string
+}
+
+// A failureGroup counts the failures of one tool or agent. Number is that of the first card.
+type failureGroup struct {
+	Name          string
+	Number, Count int
+}
+
+// Failures returns the failed calls and tool calls of the page.
+func (g *sessionGraphView) Failures() (groups []*failureGroup) {
+	byName := map[string]*failureGroup{}
+	for _, c := range g.Picture.Cards {
+		if !c.isTurn() || !c.IsFailed() {
+			continue
+		}
+		name := cmp.Or(c.Agent, c.Name, c.Role)
+		if byName[name] == nil {
+			byName[name] = &failureGroup{Name: excerpt(name, 40), Number: c.Number}
+			groups = append(groups, byName[name])
+		}
+		byName[name].Count++
+	}
+	return groups
 }
 
 func (c *console) sessionGraphPage(v *visit) error {
@@ -138,15 +198,18 @@ func (c *console) sessionGraphPage(v *visit) error {
 		shown.IsQuarantined = marks[shown.Id] != nil
 		shown.IsOrigin = shown.Id == req.NodeId
 	}
-	firstID := ""
+	view := &sessionGraphView{SessionGraph: reply, Session: session, IsFlow: v.Param("edges") != "all"}
 	if reply.PreviousPageToken != "" && len(cards) > 0 {
-		firstID = cards[0].Id
+		view.FirstID = cards[0].Id
 	}
-	return v.show("session_graph", sessionTitle(session, c.firstQuestion(v, session)), struct {
-		*pb.SessionGraph
-		Session *pb.SessionSummary
-		Picture *sessionPicture
-		// FirstID is the node at which a later page begins.
-		FirstID string
-	}{reply, session, drawSession(cards, edges), firstID})
+	if view.IsFlow {
+		c.addFigures(v, session.Id, cards)
+		f := newFlow(cards, edges)
+		f.fold(strings.Fields(v.Param("open")))
+		view.Shared = f.takeShared()
+		view.Picture = drawFlow(f)
+	} else {
+		view.Picture = drawSession(cards, edges)
+	}
+	return v.show("session_graph", sessionTitle(session, c.firstQuestion(v, session)), view)
 }

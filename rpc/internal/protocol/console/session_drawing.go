@@ -64,8 +64,20 @@ type callRow struct {
 	tools            []*graphCard
 }
 
+type cardColumn struct{ x, width int }
+
+// columns are the geometry of the rows.
+type columns struct {
+	prompt, response, tool cardColumn
+	// height returns that of a card without its note.
+	height func(c *graphCard, width int) int
+	// promptGap is the space below a row that has only a prompt.
+	promptGap int
+}
+
 type sessionPicture struct {
 	picture
+	columns
 	// Cards are in reading order: each row, and then the cards that it brings to the side.
 	Cards []*graphCard
 	Lines []graphWire
@@ -74,34 +86,48 @@ type sessionPicture struct {
 }
 
 func drawSession(cards []*graphCard, edges []*graphEdge) *sessionPicture {
-	p := &sessionPicture{}
-	rows := callRows(cards)
+	p := &sessionPicture{columns: columns{
+		prompt: cardColumn{0, turnCardWidth}, response: cardColumn{responseX, turnCardWidth}, tool: cardColumn{toolX, turnCardWidth},
+		height: func(*graphCard, int) int { return turnCardHeight }, promptGap: callGap,
+	}}
+	rows := callRows(cards) // isDirect needs the neighbours that this sets
 	var routes []*route
 	for _, e := range edges {
 		if !isDirect(e) {
 			routes = append(routes, newRoute(e))
 		}
 	}
+	p.placeAll(rows, cards, routes)
+	for _, e := range edges {
+		if isDirect(e) {
+			p.addDirect(e)
+		}
+	}
+	p.Width = sideX + sideCardWidth
+	return p
+}
+
+// placeAll places the rows and the cards at the side, and draws the routes.
+func (p *sessionPicture) placeAll(rows []*callRow, cards []*graphCard, routes []*route) {
 	y := 0
 	for _, row := range rows {
-		y = max(p.placeRow(row, y)+callGap, p.sideY-sideOverhang)
+		gap := callGap
+		if row.response == nil && len(row.tools) == 0 {
+			gap = p.promptGap
+		}
+		y = max(p.placeRow(row, y)+gap, p.sideY-sideOverhang)
 	}
 	for _, c := range cards {
 		p.placeAtSide(c, 0)
 	}
 	pitch := min(maxLanePitch, float64(sideX-lanesX-16)/float64(assignLanes(routes)))
 	for _, r := range routes {
-		p.addRoute(r, lanesX+int(pitch*float64(r.lane.index)))
-	}
-	for _, e := range edges {
-		if isDirect(e) {
-			p.addDirect(e)
-		}
+		x := lanesX + int(pitch*float64(r.lane.index))
+		p.addRoute(r, x)
+		p.Width = max(p.Width, x)
 	}
 	// Dotted wires come first, because their casings would interrupt the others. Their relations are in lower case.
 	slices.SortStableFunc(p.Lines, func(a, b graphWire) int { return cmp.Compare(b.Relation, a.Relation) })
-	p.Width = sideX + sideCardWidth
-	return p
 }
 
 // callRows groups the cards of the turns, which are in the order of time.
@@ -170,14 +196,18 @@ func (c *graphCard) port(relation string, incoming bool, other *graphCard) *port
 func (p *sessionPicture) placeRow(row *callRow, top int) int {
 	first := len(p.Cards)
 	bottom := top
-	for i, c := range []*graphCard{row.prompt, row.response} {
-		if c != nil {
-			bottom = max(bottom, p.placeCard(c, point{i * responseX, top}, turnCardWidth, turnCardHeight))
-		}
+	placeIn := func(in cardColumn, c *graphCard, y int) int {
+		return p.placeCard(c, point{in.x, y}, in.width, p.height(c, in.width))
+	}
+	if row.prompt != nil {
+		bottom = placeIn(p.prompt, row.prompt, top)
+	}
+	if row.response != nil {
+		bottom = max(bottom, placeIn(p.response, row.response, top))
 	}
 	y := top
 	for _, c := range row.tools {
-		y = p.placePorts(c, p.placeCard(c, point{toolX, y}, turnCardWidth, turnCardHeight))
+		y = p.placePorts(c, placeIn(p.tool, c, y))
 		bottom = max(bottom, y)
 		y += stackGap
 	}
