@@ -74,6 +74,28 @@ func TestTheWordsOfCuesAreMatchedWithoutVectors(t *testing.T) {
 	r.wantRecalled(&pb.RecallRequest{Q: "houseplants", User: "bob"})
 }
 
+func TestAVectorDoesNotLoseALiteralMatchOfACue(t *testing.T) {
+	r := start(t)
+	r.rememberWithCues("Has a cat", "pets, houseplants, furniture, travel")
+	for _, q := range []string{"Which houseplants should I buy?", "What furniture should I get?", "Travel plans?"} {
+		r.service.Search.Embed = nil
+		byWords := r.wantRecalled(&pb.RecallRequest{Q: q}, "Has a cat")
+		r.useMargins(fixedMargins{})
+		withVector := r.wantRecalled(&pb.RecallRequest{Q: q}, "Has a cat")
+		if !t.Failed() && withVector.Items[0].Relevance != byWords.Items[0].Relevance {
+			t.Errorf("%s: got %v with a vector, and %v without", q, withVector.Items, byWords.Items)
+		}
+	}
+	r.wantRecalled(&pb.RecallRequest{Q: "Explain the chemistry of chlorophyll in algae, ferns and houseplants"})
+	r.rememberOf("ada", "Plays chess")
+	r.useMargins(fixedMargins{"Plays chess": -0.28})
+	r.wantRecalled(profileOf("ada", "Which houseplants should I buy?"), "Has a cat", "Plays chess")
+	r.useMargins(fixedMargins{"Has a cat": 1})
+	if items := r.recall(&pb.RecallRequest{Q: "Travel plans?"}).Items; len(items) != 1 || items[0].Relevance < 0.9 {
+		t.Errorf("with a close vector, got %v", items)
+	}
+}
+
 func TestAMemoryWithCuesNeedsMoreRelevanceUnlessItSharesAWord(t *testing.T) {
 	r := start(t)
 	r.rememberWithCues("Has a ferret", "pets")

@@ -72,7 +72,7 @@ type Question struct {
 	margins map[graph.Position]float64
 	// ForProfile must be set before the memories of a profile are ranked.
 	ForProfile bool
-	// cueMatches has the memories without a vector whose cues have a word of the question. basic has the basic facts of a profile.
+	// cueMatches has the memories whose cues have a word of the question. basic has the basic facts of a profile.
 	cueMatches map[graph.Position]wordMatch
 	basic      map[graph.Position]bool
 	// earlier are the user's messages before the question. Only they have screened.

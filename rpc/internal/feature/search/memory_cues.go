@@ -1,7 +1,7 @@
 package search
 
 // This file has what the metadata `cues` and `basic` change in the relevance of a memory. The index has labels for both
-// entries, but not the words of cues. A memory's vector includes its cues, so their words count only if it has none.
+// entries, but not the words of cues. One cue hardly moves a memory's vector, so those words count even if it has one.
 
 import (
 	"cmp"
@@ -55,15 +55,12 @@ func (r *Run) newCueReader(scope *Memories, forProfile bool) (c *cueReader, err 
 	return c, nil
 }
 
-// newest returns the cues of the newest memories that have no margin for a question.
-func (c *cueReader) newest(q *Question) (map[graph.Position]analyzedCues, error) {
+// newest returns the cues of the newest memories.
+func (c *cueReader) newest() (map[graph.Position]analyzedCues, error) {
 	found := map[graph.Position]analyzedCues{}
 	for at, err := range c.withCues.NewestFirst() {
 		if err = cmp.Or(err, c.run.Err()); err != nil || len(found) == maxCuesRead {
 			return found, err
-		}
-		if _, hasVector := q.margins[at]; hasVector {
-			continue
 		}
 		if _, known := c.read[at]; !known {
 			n, err := stored.Decode(c.run.State.Graph.NodeAt(at))
@@ -79,9 +76,9 @@ func (c *cueReader) newest(q *Question) (map[graph.Position]analyzedCues, error)
 }
 
 // match applies cues and basic facts to a question that has its margins. It returns estimates for the memories that gain
-// by them and have no vector.
+// by the words of their cues, and for basic facts without a vector.
 func (c *cueReader) match(q *Question) (map[graph.Position]float64, error) {
-	newest, err := c.newest(q)
+	newest, err := c.newest()
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +135,7 @@ func (c *cueReader) cluesIn(all map[graph.Position]analyzedCues, q *Question) ma
 	return clues
 }
 
-// withCues returns the relevance of a memory without a vector, given that of its text. A profile only needs an order, so
+// withCues returns the relevance of a memory by words, given that of its text. A profile only needs an order, so
 // every match counts by its rarity. Any other recall has a minimum, so cues must match as well as a text would have to.
 func (q *Question) withCues(relevance float64, at graph.Position) float64 {
 	m := q.cueMatches[at]

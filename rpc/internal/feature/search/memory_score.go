@@ -189,6 +189,11 @@ func (q *Question) scoreAlone(n stored.Node) RankedMemory {
 	if hasVector {
 		relevance = m.relevanceWith(margin, len(text) > longMemoryBytes || len(q.text) > longQuestionBytes)
 		matchesText = m.evidence > 0
+		_, matchesCues := q.cueMatches[n.Record.Position]
+		if byCues := q.withCues(0, n.Record.Position); matchesCues && byCues > relevance {
+			matchesText = matchesText && relevance >= DefaultMinRelevance // a text that the vector rejects does not lower the minimum
+			relevance = byCues
+		}
 	}
 	dated := q.times.match(saidAt(n.Node))
 	if q.onlyTime && dated > nearTime {
