@@ -159,6 +159,37 @@ func TestCuesAreNeitherInheritedNorCompared(t *testing.T) {
 	}
 }
 
+func TestARepeatAddsMissingCuesOrSaysHowToSetThem(t *testing.T) {
+	r := start(t)
+	const text = "Runs marathons"
+	old := r.putMemory(&pb.PutMemoryRequest{Text: text})
+	source := r.putMemory(&pb.PutMemoryRequest{Text: "Owns a kayak"})
+	cues := map[string]string{"cues": "shoes, knees", "basic": "true"}
+	wantWarning := func(req *pb.PutMemoryRequest, kept map[string]string) {
+		t.Helper()
+		m := r.putMemory(req)
+		warning := strings.Join(m.Warnings, " ")
+		warns := strings.HasPrefix(warning, "cues_not_stored") && strings.Contains(warning, old.Key)
+		if m.Id != old.Id || !maps.Equal(m.Metadata, kept) || !warns {
+			t.Errorf("the repeat %v gave %v", req, m)
+		}
+	}
+	wantWarning(&pb.PutMemoryRequest{Text: text, Metadata: cues, SourceIds: []string{source.Id}}, nil)
+	for range 2 {
+		m := r.putMemory(&pb.PutMemoryRequest{Text: text, Metadata: cues})
+		if m.Id != old.Id || !maps.Equal(m.Metadata, cues) || len(m.Warnings) > 0 {
+			t.Errorf("the repeat of %v is %v", old, m)
+		}
+	}
+	r.wantRecalled(&pb.RecallRequest{Q: "shoes"}, text)
+	other := map[string]string{"cues": "breakfast"}
+	wantWarning(&pb.PutMemoryRequest{Text: text, Metadata: other}, cues)
+	if m := r.putMemory(&pb.PutMemoryRequest{Text: text, Metadata: other, Key: old.Key}); m.Id != old.Id || len(m.Warnings) > 0 {
+		t.Errorf("the put under the key gave %v", m)
+	}
+	r.wantRecalled(&pb.RecallRequest{Q: "breakfast"}, text)
+}
+
 func TestNoPutIsRefusedForItsCues(t *testing.T) {
 	r := start(t)
 	if cues := strings.Repeat("é ", 500); r.rememberWithCues("Has a cat", cues).Metadata["cues"] != cues {

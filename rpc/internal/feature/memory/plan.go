@@ -335,7 +335,7 @@ func (p *planner) supersede(put *Put, successor string) *pb.Node {
 
 // putUnlessKnown plans a put without a key. If the namespace already has the value, with at least the metadata that the
 // caller sent, it returns that memory. It then only extends the memory's life to what the put asks, pins or unpins it,
-// and keeps the latest stated said_at.
+// keeps the latest stated said_at, and adds the cues that it lacks.
 func (p *planner) putUnlessKnown(put *Put) string {
 	key := graph.MemoryValueKey(put.Memory)
 	same := string(graph.Encode(&pb.Memory{Metadata: put.sent, TtlSeconds: put.TtlSeconds, ExpiresAt: put.ExpiresAt})) + string(key)
@@ -368,7 +368,8 @@ func (p *planner) putUnlessKnown(put *Put) string {
 	if redates {
 		p.setSaidAt(m, put.SaidAt)
 	}
-	if extends || repins || redates {
+	gainsCues := put.addCuesTo(m)
+	if extends || repins || redates || gainsCues {
 		p.added[same] = m
 		p.replace(s.Node, put.Path)
 	}

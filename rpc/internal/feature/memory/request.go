@@ -26,6 +26,8 @@ const (
 	maxMetadataBytes   = 8 << 10
 )
 
+var cueEntries = []string{stored.CuesMetadata, stored.BasicMetadata}
+
 // A Put is a valid request to write one memory.
 type Put struct {
 	// Memory has the id that a new memory would get. Plugins may change its value and metadata before it is planned.
@@ -54,6 +56,31 @@ func (p *Put) clipCues() {
 	if _, has := p.Metadata[stored.CuesMetadata]; has && metadataBytes(p.Metadata) > maxMetadataBytes {
 		p.Metadata[stored.CuesMetadata] = stored.Cues(p.Memory)
 	}
+}
+
+// addCuesTo gives a repeated memory the entries `cues` and `basic` that it lacks, and reports whether there were any. A
+// repeat adds no sources and no digests, so an erasure could not find entries that come from the former or were masked.
+func (p *Put) addCuesTo(m *pb.Memory) (added bool) {
+	if len(p.SourceIds) > 0 || len(p.SubjectDigests) > 0 {
+		return false
+	}
+	for _, key := range cueEntries {
+		value := p.Metadata[key]
+		fits := metadataBytes(m.Metadata)+len(key)+len(value) <= maxMetadataBytes
+		if value != "" && m.Metadata[key] == "" && fits {
+			if m.Metadata == nil {
+				m.Metadata = map[string]string{}
+			}
+			m.Metadata[key] = value
+			added = true
+		}
+	}
+	return added
+}
+
+// hasOtherCues reports whether a put has a value of `cues` or `basic` that its resulting memory lacks.
+func (p *Put) hasOtherCues(m *pb.Memory) bool {
+	return slices.ContainsFunc(cueEntries, func(key string) bool { return p.Metadata[key] != "" && p.Metadata[key] != m.GetMetadata()[key] })
 }
 
 func metadataBytes(metadata map[string]string) (size int) {

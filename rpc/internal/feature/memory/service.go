@@ -3,6 +3,7 @@ package memory
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -106,13 +107,20 @@ func (m *Service) write(ctx context.Context, req proto.Message, batch *pb.BatchM
 const lostUserWarning = "user_dropped: the earlier version had a user in its metadata and this one has none, so lists and recall " +
 	"by user may miss it; a put replaces all metadata, so send user_id or user again"
 
-// memoriesOf returns the memories of a result, with a warning on those whose ids are in lostUser.
-func memoriesOf(done fsm.Result, lostUser map[string]bool) (all []*pb.Memory) {
-	for _, n := range done.Nodes {
+const keptCuesWarning = "cues_not_stored: the memory exists already, and keeps its cues and basic; to set them, " +
+	"send it again with the key %q, which replaces all its metadata and sources"
+
+// memoriesOf returns the memories that result from puts. It warns on those whose ids are in lostUser, and on repeats that
+// did not get their cues.
+func memoriesOf(done fsm.Result, puts []*Put, lostUser map[string]bool) (all []*pb.Memory) {
+	for i, n := range done.Nodes {
 		m := stored.Memory(n)
 		if lostUser[n.GetId()] {
 			m = proto.CloneOf(m) // events share the node
 			m.Warnings = []string{lostUserWarning}
+		} else if m != nil && i < len(puts) && puts[i].hasOtherCues(m) {
+			m = proto.CloneOf(m)
+			m.Warnings = []string{fmt.Sprintf(keptCuesWarning, m.Key)}
 		}
 		all = append(all, m)
 	}
@@ -135,7 +143,7 @@ func checkErased(t *txn.Txn, puts []*Put) error {
 // commit passes the values of a batch to the plugins, once, and then plans and commits it.
 func commit(t *txn.Txn, b *Batch, ifNothing error) (_ []*pb.Memory, err error) {
 	if t.Replayed != nil {
-		return memoriesOf(*t.Replayed, nil), nil
+		return memoriesOf(*t.Replayed, nil, nil), nil
 	}
 	if b.addsPins() {
 		if err := t.RequireLevel(txn.TraceLevel, "pinning a memory"); err != nil {
@@ -167,7 +175,7 @@ func commit(t *txn.Txn, b *Batch, ifNothing error) (_ []*pb.Memory, err error) {
 		}
 		return plan, err
 	})
-	return memoriesOf(done, lostUser), err
+	return memoriesOf(done, b.Puts, lostUser), err
 }
 
 // Expire deletes the expired memories of a tenant. Reads skip them until then.
