@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 
@@ -245,5 +246,23 @@ func TestAFailedEndpointIsAskedOnceForARecall(t *testing.T) {
 	reply := r.wantRecalled(&pb.RecallRequest{Q: "more", EarlierMessages: []string{"hello", "kayak"}}, "Owns a kayak")
 	if calls != 1 || len(reply.Warnings) != 1 {
 		t.Errorf("got %d calls and the warnings %q", calls, reply.Warnings)
+	}
+}
+
+func TestAWarningNamesTheEmbedderThatIsSlow(t *testing.T) {
+	for embedder, localProblem := range map[string]func(context.Context) string{
+		"the embedding endpoint":    nil,
+		"the local embedding model": func(context.Context) string { return "" },
+	} {
+		r := start(t)
+		r.rememberOf("ada", "Plays chess")
+		r.service.Search.LocalProblem = localProblem
+		r.service.Search.Embed = func(context.Context, string, bool) (search.QueryVector, error) {
+			return nil, context.DeadlineExceeded
+		}
+		reply, err := r.service.Recall(statedDeadline{t.Context()}, profileOf("ada", "chess"))
+		if err != nil || !slices.Contains(reply.Warnings, embedder+" is too slow: ranked by words only") {
+			t.Errorf("%s: got %v, %v", embedder, reply, err)
+		}
 	}
 }

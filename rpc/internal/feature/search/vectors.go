@@ -30,8 +30,6 @@ type QueryVector interface {
 	Margins(view *store.View, nodes Positions) (margins map[graph.Position]float64, warnings []string, err error)
 }
 
-const endpointUnavailable = "the embedding endpoint is unavailable: ranked by words only"
-
 // maxOwners is the number of sessions and memories beyond which a scan of all vectors is cheaper than look-ups.
 const maxOwners = 2000
 
@@ -84,8 +82,12 @@ func (r *Run) requestVector(text string) QueryVector {
 	if r.startScanning() != nil {
 		return nil // the caller returns the context's error
 	}
-	if r.WarnIfLate(err, "the embedding endpoint is too slow: ranked by words only") != nil {
-		r.Warnings = append(r.Warnings, endpointUnavailable)
+	embedder := "the embedding endpoint"
+	if r.service.LocalProblem != nil {
+		embedder = "the local embedding model"
+	}
+	if r.WarnIfLate(err, embedder+" is too slow: ranked by words only") != nil {
+		r.Warnings = append(r.Warnings, embedder+" is unavailable: ranked by words only")
 	}
 	if vector != nil && r.ForRecall {
 		r.service.recentVectors.put(r.Rows.Tenant, text, vector)
@@ -188,7 +190,7 @@ func (s *Service) VectorProblem(ctx context.Context, view *store.View) (string, 
 	}
 	vector, err := s.Embed(ctx, "hello", false)
 	if err != nil {
-		return endpointUnavailable, ctx.Err()
+		return "the embedding endpoint is unavailable: ranked by words only", ctx.Err()
 	}
 	var sample []graph.Position
 	for _, oldestFirst := range []bool{true, false} {
