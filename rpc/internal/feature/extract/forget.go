@@ -47,7 +47,7 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 			o.warnings = append(o.warnings, "a request to forget is obeyed, although the model also lists its subject as a fact: message "+source.prompt.Id)
 		}
 		if named.GetPinned() {
-			o.warnings = append(o.warnings, "pinned memory "+named.Id+" is forgotten, as message "+source.prompt.Id+" asks")
+			o.warnings = append(o.warnings, "pinned memory "+named.Id+" "+o.verb()+" forgotten, as message "+source.prompt.Id+" asks")
 		}
 		w := withdrawal{quote: request.Quote, passages: a.passages[:slices.Index(a.passages, *source)+1]}
 		w.Withdrawal = memory.Withdrawal{
@@ -68,6 +68,10 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 		case w.Statement == "":
 			o.warnings = append(o.warnings, "message "+source.prompt.Id+" asks to forget, but the model named no memory or statement, "+
 				"so it applies only to older messages that are not extracted yet")
+		default:
+			for _, id := range w.StatementIDs {
+				o.warnings = append(o.warnings, "message "+id+" "+o.verb()+" left out of recall, because the user asks to forget it")
+			}
 		}
 		o.hasNewRequest = o.hasNewRequest || !w.IsRepeated
 		accepted = append(accepted, w)
@@ -135,6 +139,8 @@ func (a *attempt) checkRequest(st *txn.Snapshot, request forgetRequest, source *
 	return reject(reason, message), err
 }
 
+const notExtracted = "the memory was put or imported, not extracted: delete it if the user meant it"
+
 // checkMemory returns why a user's request may not forget a memory. The reason is empty if it may.
 func (a *attempt) checkMemory(st *txn.Snapshot, id string, user subject.Users, request *pb.Node) (reason, message string, _ error) {
 	n, err := stored.Decode(st.Graph.NodeByID(id))
@@ -145,8 +151,10 @@ func (a *attempt) checkMemory(st *txn.Snapshot, id string, user subject.Users, r
 	owner, err := soleUser(st, n.Node)
 	isOwn := len(owner) > 0 && !owner.Differ(user)
 	switch {
-	case !isOwn || m.Metadata[stored.ExtractedByMetadata] == "":
+	case !isOwn:
 		return "refused", "the memory was not extracted from this user's messages", err
+	case m.Metadata[stored.ExtractedByMetadata] == "":
+		return "refused", notExtracted, err
 	case stored.SaidAt(m).AsTime().UnixNano() > graph.Time(request):
 		return "outdated", "its message is older than the memory", err
 	}

@@ -34,6 +34,16 @@ type broadRequest struct {
 	prompt *pb.Node
 	// memoryIDs has the extracted memories of the user that are older than the request, newest first.
 	memoryIDs []string
+	// others counts the user's memories in the namespace that were not extracted, which no request can forget.
+	others int
+}
+
+// amount words a count that may be too low, because the list of memories is bounded.
+func (b *broadRequest) amount(count int) string {
+	if len(b.memoryIDs) >= maxListed {
+		return "at least " + strconv.Itoa(count)
+	}
+	return strconv.Itoa(count)
 }
 
 // mostNamingRequest returns the batch's own request for which the answer names most memories, if those are at least
@@ -86,10 +96,13 @@ func (a *attempt) addReachable(st *txn.Snapshot, memories []*pb.Memory) error {
 		return err
 	}
 	for _, m := range memories {
-		reason, _, checkErr := a.checkMemory(st, m.Id, user, a.broad.prompt)
+		reason, message, checkErr := a.checkMemory(st, m.Id, user, a.broad.prompt)
 		isNew, err := isStatedSince(st.Graph, m, a.broad.prompt)
 		if err := cmp.Or(checkErr, err); err != nil {
 			return err
+		}
+		if message == notExtracted {
+			a.broad.others++
 		}
 		if reason == "" && !isNew {
 			a.broad.memoryIDs = append(a.broad.memoryIDs, m.Id)
@@ -155,12 +168,20 @@ const (
 
 // reportPage warns of the memories that a committed or previewed step has left.
 func (a *attempt) reportPage(o outcome) {
+	if a.broad == nil {
+		return
+	}
 	switch {
-	case a.broad == nil:
 	case o.hasNextPage:
 		a.reportLeft(o.left, unfinished)
-	case a.isPage() || len(o.forgotten) >= minBroadRequest:
+	case a.isPage() || len(o.forgotten) >= minBroadRequest || o.left == 0:
 		a.reportLeft(o.left, notNamed)
+	default:
+		return
+	}
+	if a.broad.others > 0 {
+		a.warn(fmt.Sprintf("the request to forget in message %s cannot reach %s of the user's memories in this namespace, "+
+			"which were put or imported: list them, and delete those that the user meant", a.broad.prompt.Id, a.broad.amount(a.broad.others)))
 	}
 }
 
@@ -168,11 +189,7 @@ func (a *attempt) reportPage(o outcome) {
 func (a *attempt) reportLeft(count int, reason string) {
 	prefix := "the request to forget in message " + a.broad.prompt.Id + " leaves "
 	a.reply.Warnings = slices.DeleteFunc(a.reply.Warnings, func(warning string) bool { return strings.HasPrefix(warning, prefix) })
-	amount := strconv.Itoa(count)
-	if len(a.broad.memoryIDs) >= maxListed {
-		amount = "at least " + amount
-	}
 	if count > 0 {
-		a.warn(fmt.Sprintf("%s%s of the user's extracted memories: %s", prefix, amount, reason))
+		a.warn(fmt.Sprintf("%s%s of the user's extracted memories: %s", prefix, a.broad.amount(count), reason))
 	}
 }

@@ -71,12 +71,31 @@ func TestARequestReachesEveryPageOfItsUser(t *testing.T) {
 			}
 			if by == "job" {
 				txntest.Must(h.sweep(h.job()))(t)
-			} else if reply := h.extract(); len(reply.ForgottenIds) != 200 || len(reply.Warnings) > 0 || reply.More {
-				t.Errorf("forgot %d memories, with the warnings %q", len(reply.ForgottenIds), reply.Warnings)
+			} else {
+				reply := h.extract()
+				warnsOnlyOfPut := len(reply.Warnings) == 1 && hasWarning(reply, "cannot reach 1 of")
+				if len(reply.ForgottenIds) != 200 || !warnsOnlyOfPut || reply.More {
+					t.Errorf("forgot %d memories, with the warnings %q", len(reply.ForgottenIds), reply.Warnings)
+				}
 			}
 			h.want(3, "Rows", "Owes 40 euros", "Owns car 0", "Owns car 1", "Owns car 2")
 		})
 	}
+}
+
+func TestImportedMemoriesStayAndAreCounted(t *testing.T) {
+	h := startWithForget(t)
+	h.put(&pb.PutMemoryRequest{Text: "Has a parrot", User: "ada"})
+	h.put(&pb.PutMemoryRequest{Json: `{"seat": "aisle"}`, User: "ada"})
+	h.put(&pb.PutMemoryRequest{Text: "Has a cat", Metadata: map[string]string{"user": "eve"}})
+	h.model.Script(forgetsEvery(""))
+	h.chat("chat", nil, forgetAll+". I row")
+	reply := h.extract()
+	h.wantRejected(reply, "refused")
+	if !hasWarning(reply, "cannot reach 2 of") || reply.Rejected[0].Message != notExtracted {
+		t.Errorf("got %v", reply)
+	}
+	h.wantMemories("ada", 3)
 }
 
 func TestACrashBetweenPagesLosesNoPage(t *testing.T) {

@@ -29,6 +29,15 @@ type outcome struct {
 	// left counts the memories that a broad request does not forget. hasNextPage is true if a further batch shows them.
 	left        int
 	hasNextPage bool
+	dryRun      bool
+}
+
+// verb returns the auxiliary verb for a warning about a change.
+func (o *outcome) verb() string {
+	if o.dryRun {
+		return "would be"
+	}
+	return "is"
 }
 
 // A candidate is a proposal within one plan.
@@ -43,6 +52,7 @@ type candidate struct {
 
 // planFacts checks the proposals and the requests to forget against the current state, and plans those that pass.
 func (a *attempt) planFacts(st *txn.Snapshot, proposals []proposal) (o outcome, plan *txn.Plan, err error) {
+	o.dryRun = a.dryRun
 	withdrawals, err := a.checkRequests(st, &o)
 	if err != nil {
 		return o, nil, err
@@ -224,14 +234,15 @@ func (o *outcome) accept(c *candidate) {
 		c.put.Supersedes = old.Id
 		c.put.Pinned = c.Pinned || old.Pinned
 		if old.Pinned {
-			o.warnings = append(o.warnings, fmt.Sprintf("pinned memory %s is superseded by a fact from message %s, which takes its pin", old.Id, c.source.Id))
+			o.warnings = append(o.warnings, fmt.Sprintf(
+				"pinned memory %s %s superseded by a fact from message %s, which takes its pin", old.Id, o.verb(), c.source.Id))
 		}
 		if old.Key != old.Id { // the application reads it by that key
 			c.put.Key = old.Key
 		}
 		if c.source.GetRecording().GetInferred() && !slices.Contains(old.SessionIds, c.source.SessionId) {
 			o.warnings = append(o.warnings, fmt.Sprintf(
-				"memory %s is superseded by a fact from message %s, which is from a resent history and may be older", old.Id, c.source.Id))
+				"memory %s %s superseded by a fact from message %s, which is from a resent history and may be older", old.Id, o.verb(), c.source.Id))
 		}
 	}
 	o.puts = append(o.puts, c.put)

@@ -41,7 +41,7 @@ func TestASecondAnswerSettlesAContradiction(t *testing.T) {
 		message, first, second, warning string
 		isKnown                         bool
 	}{
-		"a request in other words":     {keep, answerOf(obeys, pregnant), answerOf(obeys), "", false},
+		"a request in other words":     {keep, answerOf(obeys, pregnant), answerOf(obeys), "is left out of recall", false},
 		"a word of forgetting":         {remember, answerOf([]obj{{"quote": remember, "statement": statement}}, pregnant), answerOf(nil, pregnant), "", true},
 		"a request that has the fact":  {remember, answerOf([]obj{{"quote": remember}}, pregnant), answerOf(nil, pregnant), "", true},
 		"twice, without a listed word": {keep, answerOf(obeys, pregnant), answerOf(obeys, pregnant), "is ignored", true},

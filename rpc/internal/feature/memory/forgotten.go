@@ -42,7 +42,9 @@ func textKey(turn *pb.Node) []byte {
 
 // An analyzedTurn is what a plan needs of a prompt or a response.
 type analyzedTurn struct {
-	id, promptID string
+	id, promptID, sessionID string
+	position                graph.Position
+	isPrompt                bool
 	// key is nil if the turn has no text.
 	key   []byte
 	terms func() search.Terms
@@ -55,11 +57,18 @@ type turnCache struct {
 	byID           map[string]analyzedTurn
 	bySession      map[string][]analyzedTurn
 	bytes, repeats int
+	// laterAnswers has the ids of the answers that withdrawals have marked. earlierValues counts their superseded memories.
+	laterAnswers  map[string]bool
+	earlierValues int
 }
 
-func analyzeTurn(n *pb.Node) analyzedTurn {
+func analyzeTurn(s stored.Node) analyzedTurn {
+	n := s.Node
 	text := clip(textOf(n), maxTurnChars)
-	turn := analyzedTurn{id: n.GetId(), promptID: n.GetResponse().GetPromptId()}
+	turn := analyzedTurn{
+		id: n.GetId(), promptID: n.GetResponse().GetPromptId(), sessionID: n.GetSessionId(),
+		position: s.Record.Position, isPrompt: n.GetPrompt() != nil,
+	}
 	turn.terms = sync.OnceValue(func() search.Terms { return search.TermsOf(text) })
 	if text != "" && stored.Memory(n) == nil {
 		turn.key = textKey(n)
@@ -75,7 +84,7 @@ func (p *planner) turn(id string) analyzedTurn {
 	if _, known := p.turns.byID[id]; !known {
 		s, err := stored.Decode(p.Snap.Graph.NodeByID(id))
 		p.OK(err)
-		p.turns.byID[id] = analyzeTurn(s.Node)
+		p.turns.byID[id] = analyzeTurn(s)
 	}
 	return p.turns.byID[id]
 }
@@ -93,7 +102,7 @@ func (p *planner) turnsOf(session stored.Node) []analyzedTurn {
 				break
 			}
 			if isTurn(n.Node) {
-				turns = append(turns, analyzeTurn(n.Node))
+				turns = append(turns, analyzeTurn(n))
 			}
 		}
 	}
@@ -112,9 +121,15 @@ func statementOf(m *pb.Memory) string {
 	return PlainQuery(clip(text, 2*snippetChars))
 }
 
+// isPreviousAnswer reports whether a source of a memory, which answers the given prompt if any, is the answer before
+// the message that a fact was extracted from. It did not state the fact, and may be about something else.
+func isPreviousAnswer(m *pb.Memory, promptID string) bool {
+	return promptID != "" && m.Metadata[stored.ExtractedByMetadata] != ""
+}
+
 // sourceDigests returns the text keys of the turns that stated a memory. If a source is gone, it includes the earlier
 // keys. The source of a store item only names the run that wrote the item, so it counts only if it shares a word with
-// the memory. The same holds for the prompt that a source answers.
+// the memory. The same holds for a previous answer, and for the prompt that any other source answers.
 func (p *planner) sourceDigests(n *pb.Node, earlier [][]byte) (keys [][]byte) {
 	m := stored.Memory(n)
 	if !keepsHistory(p.Snap) || len(m.SessionIds) == 0 {
@@ -126,8 +141,13 @@ func (p *planner) sourceDigests(n *pb.Node, earlier [][]byte) (keys [][]byte) {
 		if source.id == "" {
 			keys = append(keys, earlier...)
 		}
-		if source.key != nil && (!stored.IsStoreItem(n) || overlap(source.terms()) > 0) {
+		isPrevious := isPreviousAnswer(m, source.promptID)
+		needsWord := isPrevious || stored.IsStoreItem(n)
+		if source.key != nil && (!needsWord || overlap(source.terms()) > 0) {
 			keys = append(keys, source.key)
+		}
+		if isPrevious {
+			continue
 		}
 		if prompt := p.turn(source.promptID); prompt.key != nil && overlap(prompt.terms()) > 0 {
 			keys = append(keys, prompt.key)
@@ -161,11 +181,12 @@ func (p *planner) statementKeys(n *pb.Node) [][]byte {
 	}
 	keys := slices.Concat(n.Recording.SourceDigests, p.sourceDigests(n, nil))
 	for _, id := range m.SourceIds {
-		if len(m.SessionIds) > 0 && !stored.IsStoreItem(n) && !slices.Contains(m.SessionIds, id) {
+		isTurnID := len(m.SessionIds) > 0 && !slices.Contains(m.SessionIds, id)
+		if isTurnID && !stored.IsStoreItem(n) && !isPreviousAnswer(m, p.turn(id).promptID) {
 			keys = append(keys, idKey(id))
 		}
 	}
-	return append(keys, p.repeatsOf(n)...)
+	return append(keys, p.repeatsOf(n, p.sessionsAround(m))...)
 }
 
 // addTombstone plans the tombstone of a memory, if there are keys of turns to mark.
@@ -188,9 +209,13 @@ func (p *planner) addTombstone(n *pb.Node, keys [][]byte) {
 
 // sessionsAround returns the sessions that a memory came from, and then the latest ones that recalled it.
 func (p *planner) sessionsAround(m *pb.Memory) []string {
-	ids := slices.Clone(m.SessionIds)
+	return p.appendReaders(slices.Clone(m.SessionIds), m.Id)
+}
+
+// appendReaders adds the latest sessions that recalled a memory or a turn to a list of session ids.
+func (p *planner) appendReaders(ids []string, recalledID string) []string {
 	readers := 0
-	for reader, err := range stored.Lookup(p.Snap.Graph, graph.ReferenceKey(m.Id)) {
+	for reader, err := range stored.Lookup(p.Snap.Graph, graph.ReferenceKey(recalledID)) {
 		readers++
 		p.turns.bytes += len(reader.Record.Wire)
 		if !p.OK(err) || readers > maxReaders || p.turns.bytes > maxRepeatBytes/2 {
@@ -203,15 +228,15 @@ func (p *planner) sessionsAround(m *pb.Memory) []string {
 	return ids
 }
 
-// repeatsOf returns the keys of the turns, in the sessions of sessionsAround, that have most of a memory's words. In a
+// repeatsOf returns the keys of the turns, in the given sessions, that have most of a memory's words. In a
 // session that is itself a source of the memory, one word is enough. If such a session is archived, the result has the
 // key of the session's id.
-func (p *planner) repeatsOf(n *pb.Node) (keys [][]byte) {
+func (p *planner) repeatsOf(n *pb.Node, sessions []string) (keys [][]byte) {
 	m := stored.Memory(n)
 	overlap := overlapWith(m)
 	users, err := usersOf(p.Snap, n)
 	p.OK(err)
-	for _, id := range p.sessionsAround(m) {
+	for _, id := range sessions {
 		session, err := stored.Decode(p.Snap.Graph.NodeByID(id))
 		sessionUsers, otherErr := usersOf(p.Snap, session.Node)
 		if !p.OK(cmp.Or(err, otherErr)) || session.Node == nil {

@@ -96,11 +96,12 @@ func (o *outdatedCheck) statedQuarantined(turn *pb.Node) bool {
 		o.quarantined[turn.SessionId] = memories
 	}
 	return slices.ContainsFunc(memories, func(m *pb.Memory) bool {
-		if slices.Contains(m.SourceIds, turn.Id) {
+		isSource := slices.Contains(m.SourceIds, turn.Id)
+		if isSource && !isPreviousAnswer(m, turn.GetResponse().GetPromptId()) {
 			return !o.quotesQuarantined(m, turn)
 		}
 		isNear := slices.Contains(m.SourceIds, turn.GetResponse().GetPromptId()) || slices.Contains(m.SourceIds, turn.SessionId)
-		return isNear && overlapWith(m)(search.TermsOf(textOf(turn))) > 0
+		return (isSource || isNear) && overlapWith(m)(search.TermsOf(textOf(turn))) > 0
 	})
 }
 

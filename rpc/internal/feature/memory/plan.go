@@ -50,7 +50,7 @@ func newPlanner(snap *txn.Snapshot) *planner {
 func Plan(state *txn.Snapshot, b *Batch) (*txn.Plan, error) { return newPlanner(state).planBatch(b) }
 
 func (p *planner) planBatch(b *Batch) (*txn.Plan, error) {
-	p.turns = turnCache{byID: map[string]analyzedTurn{}, bySession: map[string][]analyzedTurn{}}
+	p.turns = turnCache{byID: map[string]analyzedTurn{}, bySession: map[string][]analyzedTurn{}, laterAnswers: map[string]bool{}}
 	ids := make([]string, len(b.Puts))
 	for i, ref := range b.checks {
 		if _, m := p.resolve(ref, element("checks", i)); m == nil && ref.IfVersion == nil {

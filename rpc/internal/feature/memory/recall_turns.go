@@ -239,7 +239,7 @@ func (r *Recaller) turn(hit *pb.SearchHit, at graph.Position) (c candidate, err 
 
 // correctionOf looks for a superseded memory that was derived from a turn, and returns the id of its successor, or "".
 // A memory whose source is the turn's prompt or its whole session counts only if the turn has one of the memory's
-// words.
+// words. The same holds for a previous answer.
 func (r *Recaller) correctionOf(turn *pb.Node, text string) (string, error) {
 	terms := sync.OnceValue(func() search.Terms { return search.TermsOf(text) })
 	for _, source := range []string{turn.Id, turn.GetResponse().GetPromptId(), turn.SessionId} {
@@ -248,7 +248,8 @@ func (r *Recaller) correctionOf(turn *pb.Node, text string) (string, error) {
 			return "", err
 		}
 		for _, m := range superseded {
-			if source == turn.Id || overlapWith(m)(terms()) > 0 {
+			isStatement := source == turn.Id && !isPreviousAnswer(m, turn.GetResponse().GetPromptId())
+			if isStatement || overlapWith(m)(terms()) > 0 {
 				return m.SupersededBy, nil
 			}
 		}

@@ -13,6 +13,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
+// maxEarlierValues bounds the superseded memories that the withdrawals of one batch reach.
+const maxEarlierValues = 500
+
 // A Withdrawal hides a user's request to forget, and what it names, from recall. It deletes nothing.
 type Withdrawal struct {
 	// Request is the prompt that asks to forget.
@@ -83,8 +86,10 @@ func (p *planner) withdraw(w Withdrawal) {
 	for _, id := range w.StatementIDs {
 		keys = append(keys, idKey(id), p.turn(id).key)
 	}
-	keys = append(keys, p.repeatsOf(request)...)
-	sessions := slices.Concat(asked.SessionIds, w.LaterSessions)
+	searched := p.withReadersOf(w.StatementIDs, p.sessionsAround(asked))
+	keys = append(keys, p.repeatsOf(request, searched)...)
+	keys = append(keys, p.laterAnswerKeys(w.StatementIDs)...)
+	sessions := slices.Concat(searched, w.LaterSessions)
 	if w.MemoryID != "" {
 		s, m := p.resolve(&pb.MemoryRef{Id: w.MemoryID}, "")
 		if m == nil {
@@ -92,9 +97,12 @@ func (p *planner) withdraw(w Withdrawal) {
 			return
 		}
 		asked.Text = m.Text
-		keys = append(keys, p.repeatsOf(request)...)
+		keys = append(keys, p.repeatsOf(request, searched)...)
+		p.withdrawStatements(s.Node, sessions, w.Request)
+		for _, earlier := range p.earlierValues(s.Node) {
+			p.withdrawStatements(earlier, sessions, w.Request)
+		}
 		sessions = append(sessions, p.sessionsAround(m)...)
-		p.addTombstone(s.Node, p.exceptLaterPrompts(p.statementKeys(s.Node), sessions, w.Request))
 		if !p.claimed[m.Id] {
 			m.SupersededBy = m.Id
 			m.Pinned = false
@@ -103,6 +111,66 @@ func (p *planner) withdraw(w Withdrawal) {
 		}
 	}
 	p.addTombstone(request, p.exceptLaterPrompts(keys, sessions, w.Request))
+}
+
+// withdrawStatements plans the tombstone of a memory. sessions are those in which the user may have stated it again.
+func (p *planner) withdrawStatements(n *pb.Node, sessions []string, request *pb.Node) {
+	m := stored.Memory(n)
+	around := p.sessionsAround(m)
+	searched := p.withReadersOf(m.SourceIds, around)
+	keys := slices.Concat(p.statementKeys(n), p.repeatsOf(n, searched[len(around):]), p.laterAnswerKeys(m.SourceIds))
+	p.addTombstone(n, p.exceptLaterPrompts(keys, slices.Concat(sessions, searched), request))
+}
+
+// earlierValues returns the memories of the same user that a memory has superseded, directly or not.
+func (p *planner) earlierValues(n *pb.Node) (earlier []*pb.Node) {
+	user, err := usersOf(p.Snap, n)
+	p.OK(err)
+	for stored.Memory(n).Supersedes != "" && p.turns.earlierValues < maxEarlierValues {
+		p.turns.earlierValues++
+		s, err := stored.Decode(p.Snap.Graph.NodeByID(stored.Memory(n).Supersedes))
+		if !p.OK(err) || stored.Memory(s.Node) == nil {
+			break
+		}
+		n = s.Node
+		owner, err := usersOf(p.Snap, n)
+		if p.OK(err) && len(owner) > 0 && !owner.Differ(user) {
+			p.watch(s)
+			earlier = append(earlier, n)
+		}
+	}
+	return earlier
+}
+
+// withReadersOf appends to a list of sessions those that recalled one of the prompts among some sources.
+func (p *planner) withReadersOf(sourceIDs, sessions []string) []string {
+	for _, id := range sourceIDs {
+		if p.turn(id).isPrompt {
+			sessions = p.appendReaders(sessions, id)
+		}
+	}
+	return sessions
+}
+
+// laterAnswerKeys returns keys for the answers that follow a prompt among some sources in its session. Their calls had the
+// prompt in their history, so they may repeat it in other words. Only a profile applies these keys.
+func (p *planner) laterAnswerKeys(sourceIDs []string) (keys [][]byte) {
+	marked := p.turns.laterAnswers
+	for _, id := range sourceIDs {
+		source := p.turn(id)
+		session, err := stored.Decode(p.Snap.Graph.NodeByID(source.sessionID))
+		if !p.OK(err) || !source.isPrompt || session.Node == nil {
+			continue
+		}
+		for _, turn := range p.turnsOf(session) {
+			isLaterAnswer := !turn.isPrompt && turn.position > source.position
+			if isLaterAnswer && !marked[turn.id] && len(marked) < maxRepeats {
+				marked[turn.id] = true
+				keys = append(keys, replacedKey(idKey(turn.id)))
+			}
+		}
+	}
+	return keys
 }
 
 // exceptLaterPrompts removes the keys of the prompts that the user wrote after a request, which may state the fact

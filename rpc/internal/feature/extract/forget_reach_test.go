@@ -1,0 +1,116 @@
+package extract
+
+import (
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+)
+
+// exchange records a call of Ada that was given some items.
+func (h *harness) exchange(key, input, output string, givenIDs ...string) *pb.RecordCallResponse {
+	h.Now = h.Now.Add(time.Second)
+	return h.record(obj{"session_key": key, "input": input, "output": output, "memory_ids": givenIDs})
+}
+
+// wantRecalled checks whether a question that is the text itself recalls a text of Ada, and not as superseded.
+func (h *harness) wantRecalled(text string, profile, want bool) {
+	h.t.Helper()
+	req := &pb.RecallRequest{Q: text, User: "ada", Profile: profile}
+	items := txntest.Must(h.memories.Recall(h.t.Context(), req))(h.t).Items
+	at := slices.IndexFunc(items, func(item *pb.RecalledItem) bool { return item.Text == text })
+	if found := at >= 0; found != want || found && items[at].SupersededBy != "" {
+		h.t.Errorf("profile: %t; want %q recalled: %t; got %v", profile, text, want, items)
+	}
+}
+
+func TestARequestReachesTheAnswersThatSawTheStatement(t *testing.T) {
+	const before, inHistory, inOtherChat = "Lisbon has trams.", "While expecting a baby, avoid sushi.", "As you are pregnant, skip the wine."
+	for _, named := range []string{"statement", "memory"} {
+		t.Run(named, func(t *testing.T) {
+			h := startWithForget(t)
+			h.exchange("first", "How do I get around?", before)
+			said := h.exchange("first", statement, "Congratulations!")
+			h.exchange("first", "Is sushi safe?", inHistory)
+			h.exchange("second", "Suggest a drink", inOtherChat, said.PromptId)
+			request := obj{"quote": askToForget, "statement": statement}
+			if named == "memory" {
+				request = forgetting(h.learn("first", nil, pregnant).Memories[0].Id)[0]
+			}
+			h.wantRecalled(inHistory, true, true)
+			h.wantRecalled(inOtherChat, false, true)
+			h.exchange("first", askToForget, "Done.")
+			reply := h.learn("first", []obj{request})
+			if named == "statement" && !hasWarning(reply, said.PromptId+" is left out of recall") {
+				t.Errorf("got the warnings %q", reply.Warnings)
+			}
+			h.wantRecalled(inHistory, true, false)
+			h.wantRecalled(inOtherChat, true, false)
+			h.wantRecalled(inOtherChat, false, false)
+			h.wantRecalled(inHistory, false, true)
+			h.wantRecalled(before, true, true)
+			h.wantRecalled("Is sushi safe?", true, true)
+		})
+	}
+}
+
+func TestARequestReachesTheStatementsOfEarlierValues(t *testing.T) {
+	h := startWithForget(t)
+	towns := []string{"Porto", "Braga", "Faro"}
+	var id string
+	for _, town := range towns {
+		h.chat(town, nil, "I moved to "+town)
+		id = h.learn(town, nil, testFact{Text: "Lives in " + town, Quote: "I moved to " + town, Supersedes: id}).Memories[0].Id
+	}
+	h.chat("request", nil, askToForget)
+	h.chat("Porto", nil, "Porto is where I live again")
+	h.learn("request", forgetting(id))
+	for _, town := range towns {
+		h.wantRecalled("I moved to "+town, false, false)
+	}
+	h.wantRecalled("Porto is where I live again", false, true)
+}
+
+func TestTheEndOfAFactKeepsAnUnrelatedPreviousAnswer(t *testing.T) {
+	const asked, unrelated, related = "Who found penicillin? I have a cat", "Fleming, in London.", "Are you allergic to it?"
+	for _, end := range []string{"forgotten", "deleted", "superseded"} {
+		for _, previous := range []string{unrelated, related} {
+			t.Run(end+" "+previous, func(t *testing.T) {
+				h := startWithForget(t)
+				h.converse(asked, previous)
+				h.converse(asked, previous, shortMessage, "ok")
+				m := h.learn("chat", nil, allergy, testFact{Text: "Has a cat", Quote: "I have a cat"}).Memories[0]
+				if len(m.SourceIds) != 2 {
+					t.Fatalf("got %v, want two sources", m)
+				}
+				switch end {
+				case "forgotten":
+					h.chat("request", nil, askToForget)
+					h.learn("request", forgetting(m.Id))
+				case "deleted":
+					txntest.Must(h.memories.Delete(t.Context(), &pb.MemoryRef{Id: m.Id}))(t)
+				case "superseded":
+					h.put(&pb.PutMemoryRequest{Namespace: m.Namespace, Text: "Tolerates all drugs", Supersedes: m.Id})
+				}
+				h.wantRecalled(shortMessage, true, false)
+				h.wantRecalled(previous, true, previous == unrelated)
+				h.wantRecalled(asked, true, true)
+				h.wantRecalled("Has a cat", true, true)
+			})
+		}
+	}
+}
+
+func TestADryRunWarnsOfWhatWouldBeForgotten(t *testing.T) {
+	h := startWithForget(t)
+	id := h.learnPregnancy("chat", nil)
+	h.chat("chat", nil, askToForget)
+	h.model.Answer(http.StatusOK, answerOf(forgetting(id)))
+	reply := txntest.Must(h.try(t.Context(), &pb.ExtractMemoriesRequest{Namespace: []string{"all"}, DryRun: true}))(t)
+	if !hasWarning(reply, "pinned memory "+id+" would be forgotten") {
+		t.Errorf("got the warnings %q", reply.Warnings)
+	}
+}
