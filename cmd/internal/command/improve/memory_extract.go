@@ -43,9 +43,31 @@ message. Messages that were read before are skipped. SESSION is an id or a sessi
 				return err
 			}
 			c.PrintWarnings(all.Warnings)
-			return errors.Join(c.Out.Show(all, func() string { return render.Extracted(all, req.DryRun) }), err)
+			draw := func() string { return render.Extracted(all, readForgotten(ctx, c, all.ForgottenIds), req.DryRun) }
+			return errors.Join(c.Out.Show(all, draw), err)
 		},
 	})
+}
+
+// readForgotten returns the memories that an extraction has forgotten, by their ids. If a read fails, it warns.
+func readForgotten(ctx context.Context, c *cli.Call, ids []string) map[string]*pb.Memory {
+	const idsPerRead = 100
+	found := map[string]*pb.Memory{}
+	for chunk := range slices.Chunk(ids, idsPerRead) {
+		req := &pb.BatchGetMemoriesRequest{}
+		for _, id := range chunk {
+			req.Refs = append(req.Refs, &pb.MemoryRef{Id: id})
+		}
+		reply, err := memories(c).BatchGet(ctx, req)
+		if err != nil {
+			c.PrintWarnings([]string{"cannot read the texts of the forgotten memories: " + err.Error()})
+			break
+		}
+		for _, m := range reply.Memories {
+			found[m.Id] = m
+		}
+	}
+	return found
 }
 
 // extractAll repeats a request until the session has no more to read, and joins the replies. After an error it also returns
