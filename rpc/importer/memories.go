@@ -254,6 +254,16 @@ func (w *memoryWriter) flush() error {
 	return nil
 }
 
+// explain words the server's refusal of a single put in the terms of the import.
+func (w *memoryWriter) explain(refusal error) string {
+	message := strings.TrimPrefix(status.Convert(refusal).Message(), "puts[0].")
+	if !w.namespace.HasPlaceholder() || !strings.Contains(message, "a plugin would change the namespace") {
+		return message
+	}
+	return "a plugin would mask the value that fills in the namespace, such as a mail address, or the record's id, and neither can be " +
+		"stored masked: use ids without personal data, or import each user into the namespace that `memory extract` reports"
+}
+
 // create puts memories whose keys are free, and halves a refused batch to find the others.
 func (w *memoryWriter) create(batch []pendingMemory) error {
 	if len(batch) == 0 {
@@ -278,7 +288,7 @@ func (w *memoryWriter) create(batch []pendingMemory) error {
 		return w.create(batch[len(batch)/2:])
 	case !exists:
 		w.skipped++
-		w.problem(m.where, "%s", status.Convert(err).Message())
+		w.problem(m.where, "%s", w.explain(err))
 	default:
 		stored, err := client.Get(w.ctx, &pb.MemoryRef{Namespace: m.put.Namespace, Key: m.put.Key})
 		if err != nil {

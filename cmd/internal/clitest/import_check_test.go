@@ -54,6 +54,8 @@ func TestImportMemories(t *testing.T) {
 		{`{"key":"k","text":"Braces stay"}`, "import - --format memories -n shop{eu}", "1 record created"},
 		{"", "memory get k -n shop{eu}", "Braces stay"},
 		{file, "import - -n users/{user_id}", "line 1: is a record of a knowledge graph"},
+		{"", "plugin enable pii_redactor", "pii_redactor"},
+		{`{"memory":"Rows","user_id":"ada@example.com"}`, "import - -n users/{user_id}", "would mask the value that fills in the namespace"},
 	} {
 		r := execute(t, c.input, append(strings.Fields(c.args), "--address", s.api)...)
 		if !strings.Contains(r.out+r.err, c.want) {
