@@ -704,7 +704,7 @@ type SessionGraphEdge struct {
 	FromNodeId string `protobuf:"bytes,2,opt,name=from_node_id,json=fromNodeId,proto3" json:"from_node_id,omitempty"`
 	ToNodeId   string `protobuf:"bytes,3,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
 	// Of a stored edge: its type, such as RESPONDS_TO. Otherwise saw, retrieved, recalled, derived_from, responds_to or
-	// invoked_by. Later releases may add others.
+	// invoked_by, or read, from a response to a tool invocation whose result it read. Later releases may add others.
 	Relation      string `protobuf:"bytes,4,opt,name=relation,proto3" json:"relation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
