@@ -22,7 +22,7 @@ var (
 	urlCredential = regexp.MustCompile(
 		`(?i)(://)[^/?#@]+(@)|((?:^|[?&])(?:[\w-]*(?:key|token|secret|password|signature|credential)|sig|auth|authorization)=)[^&#]+`)
 	// functionKey matches the key of an Azure function. A shorter code is an ordinary value, such as that of a country.
-	functionKey = regexp.MustCompile(`([?&]code=)[^&#]{20,}`)
+	functionKey = regexp.MustCompile(`((?:^|[?&])code=)[^&#]{20,}`)
 	hiddenValue = regexp.MustCompile(`(?i)^(none|\*+|\W*_*redacted_*\W*|\[scrubbed due to .*)?$`)
 )
 
@@ -30,7 +30,9 @@ var (
 func IsHidden(value string) bool { return hiddenValue.MatchString(value) }
 
 // WithoutURLCredentials removes the user of a URL, and the values of the credentials in its query.
-func WithoutURLCredentials(url string) string { return urlCredential.ReplaceAllString(url, "$1$3") }
+func WithoutURLCredentials(url string) string {
+	return urlCredential.ReplaceAllString(functionKey.ReplaceAllString(url, "$1"), "$1$3")
+}
 
 // MaskCredentials returns the value at a place with its credentials masked. The value is plain text, JSON, which may be
 // cut off, or Python's form of a dictionary or a list.

@@ -24,6 +24,8 @@ var (
 	urlKeys = []string{"url.full", "url.query", "http.url", "http.target", "gen_ai.openai.api_base", "llm.openai.api_base"}
 	// quotedMember matches a member with a string, in JSON that is cut off or in Python's form of a dictionary.
 	quotedMember = regexp.MustCompile(`(['"]([\w.-]+)['"]\s*:\s*\[?['"])([^'"]+)`)
+	// quotedPair matches a name and a value as a list or a tuple, in such a text.
+	quotedPair = regexp.MustCompile(`([\[(]b?['"]([\w.-]+)['"],\s*b?['"])([^'"]+)`)
 )
 
 // settingPrefixes begin the attributes that each hold one member of a request.
@@ -32,7 +34,8 @@ var settingPrefixes = []string{"gen_ai.request.", "ai.request.", "ai.settings.",
 func endsWith(name string, endings ...string) bool { return message.NameEndsWith(name, endings...) }
 
 func isCredential(name string, inHeaders bool) bool {
-	if inHeaders || strings.Contains(name, "header") {
+	isRPCMetadata := strings.HasPrefix(name, "rpc.") && strings.Contains(name, ".metadata.")
+	if inHeaders || isRPCMetadata || strings.Contains(name, "header") {
 		return message.IsCredentialHeader(name)
 	}
 	return message.IsCredential(name)
@@ -176,17 +179,25 @@ func dropCredential(o object, name string, inHeaders, isRequest bool) (clean any
 	if !isRequest && !endsWith(name, settingsNames...) {
 		return nil, false
 	}
-	inHeaders = endsWith(name, "headers", "header")
+	inHeaders = endsWith(name, "headers", "header") || strings.HasPrefix(name, "rpc.")
 	text, isText := v.(string)
-	if isText && !namesCredential(text) {
+	if isText && !inHeaders && !namesCredential(text) {
 		return nil, false
 	}
 	v = decoded(v)
 	if _, stillText := v.(string); stillText {
 		if !isRequest || looksLikeJSON(text) { // any other request is a prompt
-			o[name] = blankCredentials(text, inHeaders)
+			o[name] = blankCredentials(text, quotedMember, inHeaders)
+		}
+		if inHeaders {
+			o[name] = blankCredentials(o.text(name), quotedPair, true)
 		}
 		return nil, o[name] != text
+	}
+	if inHeaders && slices.ContainsFunc(asList(v), isCredentialEntry) {
+		v = slices.DeleteFunc(slices.Clone(asList(v)), isCredentialEntry)
+		o[name] = v
+		dropped = true
 	}
 	members := asObject(v)
 	for _, member := range slices.Collect(maps.Keys(members)) {
@@ -199,7 +210,21 @@ func dropCredential(o object, name string, inHeaders, isRequest bool) (clean any
 	return v, dropped
 }
 
-// namesCredential reports whether a text has a quoted member that may be a credential, without decoding it.
+// isCredentialEntry reports whether an entry of a list of headers is a credential. An entry is "Name: value",
+// [name, value], or an object with a name and a value.
+func isCredentialEntry(entry any) bool {
+	if line, isLine := entry.(string); isLine {
+		name, value, _ := strings.Cut(line, ":")
+		entry = []any{name, strings.TrimSpace(value)}
+	} else if o := asObject(entry); o != nil {
+		entry = []any{o.value("name", "key"), o.value("value", "values")}
+	}
+	pair := asList(entry)
+	return len(pair) == 2 && isCredential(message.JSONText(pair[0]), true) && hasSecret(pair[1])
+}
+
+// namesCredential reports whether a text has a quoted member that may be a credential or a list of headers, without
+// decoding it.
 func namesCredential(text string) bool {
 	for {
 		before, after, found := strings.Cut(text, ":")
@@ -207,7 +232,8 @@ func namesCredential(text string) bool {
 			return false
 		}
 		name := strings.TrimRight(before, `"'\ `)
-		if len(name) < len(before) && isCredential(name, true) {
+		isHeaderList := endsWith(name, "headers") && strings.HasPrefix(strings.TrimLeft(after, " "), "[")
+		if len(name) < len(before) && (isHeaderList || isCredential(name, true)) {
 			return true
 		}
 		text = after
@@ -215,9 +241,9 @@ func namesCredential(text string) bool {
 }
 
 // blankCredentials empties the credentials in a text that cannot be decoded.
-func blankCredentials(text string, inHeaders bool) string {
-	return quotedMember.ReplaceAllStringFunc(text, func(member string) string {
-		parts := quotedMember.FindStringSubmatch(member)
+func blankCredentials(text string, pattern *regexp.Regexp, inHeaders bool) string {
+	return pattern.ReplaceAllStringFunc(text, func(member string) string {
+		parts := pattern.FindStringSubmatch(member)
 		if isCredential(parts[2], inHeaders) && hasSecret(parts[3]) {
 			return parts[1]
 		}

@@ -74,6 +74,11 @@ func TestCredentialsAreNotStored(t *testing.T) {
 		`llm.invocation_parameters={"stays":1,"extra_headers":{"X-Auth":"zq"}}`, `llm.invocation_parameters={"stays":1,"api_key":"zq`,
 		`gen_ai.request.extra_headers={"api-key":["zq"],"x":"stays"}`, `metadata={"configurable":{"openai_api_key":"zq"},"a":"stays"}`,
 		`input.value={"messages":[{"role":"user","content":"stays"}],"aws_secret_access_key":"zq"}`, "@request\nauthorization=zq",
+		`http.request.headers=[["authorization","zq"],["accept","stays"]]`, `http.request.headers=["X-Functions-Key: zq","Accept: stays"]`,
+		`http.request.headers=[{"name":"Helicone-Auth","value":"zq"},{"name":"accept","value":"stays"}]`,
+		`llm.headers=[(b'authorization', b'zq'), (b'accept', b'stays')]`, `metadata={"headers": [["x-api-key","zq"]],"a":"stays"}`,
+		"rpc.grpc.request.metadata.x-functions-key=zq", "rpc.grpc.request.metadata.helicone-auth=zq",
+		"url.full=https://h.test/stays?code=zq-dummy-key-of-a-function", "url.query=code=zq-dummy-key-of-a-function&v=stays",
 	} {
 		warnings, kept := keptOf(spanOf(chatAttributes + attribute))
 		if !strings.Contains(warnings, "credential: ") || strings.Contains(kept+warnings, "zq") ||
@@ -84,6 +89,8 @@ func TestCredentialsAreNotStored(t *testing.T) {
 	for _, text := range []string{
 		chatAttributes + "gen_ai.request.stop_token=zq\nhttp.request.header.idempotency-key=zq\nllm.headers=None\napi_key=REDACTED",
 		chatAttributes + `input.value={"messages":[{"role":"user","content":"{\"password\":\"zq\"}"}]}`,
+		chatAttributes + "url.query=code=zq", chatAttributes + "rpc.grpc.request.metadata.x-shop=zq",
+		chatAttributes + `http.request.headers=[["idempotency-key","zq"],"authorization"]`,
 		chatAttributes + `input.value=Is {'password': 'zq'} safe?`,
 		chatAttributes + `llm.invocation_parameters={"response_format":{"password":"zq"}}`,
 		"openinference.span.kind=TOOL\n" + `input.value={"password":"zq"}`,
