@@ -15,3 +15,18 @@ func TestAnImportNamesTheMaskedColumnsOnce(t *testing.T) {
 		t.Errorf("nothing is masked, but got %s", reports)
 	}
 }
+
+func TestAColumnIsMaskedUnderAnySpellingOfItsName(t *testing.T) {
+	const file = "prompt,response,API Key,X-Functions-Key,session_key,prompt_cache_key,key,x-idempotency-key\n" +
+		"Q,A,secret-1,secret-2,kept-1,kept-2,kept-3,kept-4\n"
+	if _, reports := synopsis(t, "log.csv", file); !strings.Contains(reports, `left out in "API Key", "X-Functions-Key";`) {
+		t.Errorf("got %s", reports)
+	}
+}
+
+func TestAnImportNamesTheCredentialsThatMessagesKeep(t *testing.T) {
+	_, reports := synopsis(t, "log.csv", "session_id,role,content,api_key,key\ns,user,Q,sk-1,a\ns,assistant,A,sk-2,b\n")
+	if !strings.Contains(reports, `stored unmasked in "api_key", because`) || strings.Count(reports, "credentials") != 1 {
+		t.Errorf("got %s", reports)
+	}
+}

@@ -133,6 +133,23 @@ func (s *Builder) NoteMasked() {
 		"its first import", strings.Join(s.masked, ", "))
 }
 
+// NoteStoredCredentials names, once for each file, the columns of a message that a logged call would have masked.
+func (s *Builder) NoteStoredCredentials(columns jsonvalue.Fields) {
+	var names []string
+	for name := range columns {
+		text, _ := columns.Text(name)
+		stored := message.MaskCredentials(text, message.InData.Below(name))
+		if stored != message.MaskCredentials(text, message.InSettings.Below(name)) {
+			names = append(names, strconv.Quote(CutLong(name)))
+		}
+	}
+	if len(names) > 0 {
+		slices.Sort(names)
+		s.NoteOnce("credentials", "", "values that look like credentials are stored unmasked in %s, because a message keeps "+
+			"its columns; remove such a column before the import", strings.Join(names[:min(len(names), maxMaskedNames)], ", "))
+	}
+}
+
 // CutText returns the longest prefix of s of at most limit bytes that ends between characters.
 func CutText(s string, limit int) string {
 	if len(s) <= limit {

@@ -84,7 +84,7 @@ type plainName []byte
 func plainNameOf(name string, buffer *[24]byte) plainName {
 	at := len(buffer)
 	for i := len(name) - 1; i >= 0 && at > 0; i-- {
-		if c := name[i]; c != '-' && c != '_' && c != '.' {
+		if c := name[i]; c != '-' && c != '_' && c != '.' && c != ' ' {
 			at--
 			buffer[at] = c | 0x20
 		}
@@ -138,9 +138,18 @@ func (p Place) Below(path string) Place {
 		}
 	}
 	for name := range strings.SplitSeq(path, ".") {
+		if p == InSettings && isCustomCredentialHeader(name) {
+			p = inCredential
+			continue
+		}
 		p = p.belowName(plainNameOf(name, &[24]byte{}))
 	}
 	return p
+}
+
+// isCustomCredentialHeader recognizes a name such as x-functions-key, which is that of a header even among settings.
+func isCustomCredentialHeader(name string) bool {
+	return (strings.HasPrefix(name, "x-") || strings.HasPrefix(name, "X-")) && IsCredentialHeader(name)
 }
 
 func (p Place) belowName(n plainName) Place {
