@@ -145,6 +145,21 @@ func TestConsoleChecksAndCorrectsAJudge(t *testing.T) {
 	writer.open("judge?reviewed=polite").press("start=1").finish().openLink("Open the scores").want(200, "on 0 of 3 traces")
 }
 
+func TestScoreRunReplacesTheScoresOfAChangedIncludedPrompt(t *testing.T) {
+	s := startReviewed(t)
+	run := func() string {
+		return s.command("score", "run", "tone", "--environment", "shop", "--model", "m", "--model-url", s.model.URL, "--replace")
+	}
+	s.command("prompt", "create", "policy", "--text", "Be kind.", "--label", "production")
+	s.command("prompt", "create", "tone", "--text", "Judge {{answer}}. "+policyReference)
+	run()
+	submatchOf(t, run(), `already scored +3\n`)
+	s.command("prompt", "create", "policy", "--text", "Be brief.", "--label", "production")
+	submatchOf(t, run(), `replaced +3\n`)
+	submatchOf(t, run(), `already scored +3\n`)
+	s.wantCalls(6)
+}
+
 func TestScoreRunReplacesOnlyTheJudgesOwnScores(t *testing.T) {
 	s := startReviewed(t)
 	s.putScore(`{"name": "relevance", "value": 0, "source": "eval", "call_id": "user"}`)

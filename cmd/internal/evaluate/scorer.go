@@ -115,9 +115,11 @@ func (s *scorer) ask(ctx context.Context, trace *pb.TraceSummary, found traceSco
 	if err != nil {
 		return failed, err
 	}
-	metadata, err := structpb.NewValue(map[string]any{
-		"model": s.judge.model, "prompt_version": s.judge.Prompt.Version, "response_id": trace.ResponseId,
-	})
+	fields := map[string]any{"model": s.judge.model, "prompt_version": s.judge.Prompt.Version, "response_id": trace.ResponseId}
+	if s.judge.HasIncludes {
+		fields["prompt_digest"] = digest(s.judge.Prompt.Text)
+	}
+	metadata, err := structpb.NewValue(fields)
 	if err != nil {
 		return "", err
 	}
@@ -148,7 +150,8 @@ func isCurrent(own *pb.Score, responseID string) bool {
 	return own != nil && (judged == responseID || unknown)
 }
 
-// noteOutdated counts a judge's score that another version or model gave. Absent or masked metadata counts as current.
+// noteOutdated counts a judge's score that another version, included prompt or model gave. Absent or masked metadata counts
+// as current.
 func (s *scorer) noteOutdated(c *candidate, own *pb.Score) {
 	fields := own.GetMetadata().GetStructValue().GetFields()
 	version := int32(fields["prompt_version"].GetNumberValue())
@@ -159,8 +162,17 @@ func (s *scorer) noteOutdated(c *candidate, own *pb.Score) {
 	origin := ""
 	if model != "" && (otherModel || otherVersion) {
 		origin = fmt.Sprintf("version %d with %s", version, model)
+	} else if s.includedOtherText(fields) {
+		origin = fmt.Sprintf("version %d with %s and other included prompts", version, model)
 	}
 	s.report.setOutdated(c, origin)
+}
+
+// includedOtherText reports whether a score's metadata shows that the judge's included prompts have changed since.
+func (s *scorer) includedOtherText(fields map[string]*structpb.Value) bool {
+	stored := fields["prompt_digest"].GetStringValue()
+	isUnknown := fields["response_id"] == nil || strings.ContainsAny(stored, "[<*") // archived or masked
+	return s.judge.HasIncludes && !isUnknown && stored != digest(s.judge.Prompt.Text)
 }
 
 func (s *scorer) readScores(ctx context.Context, traceID string) (found traceScores, err error) {

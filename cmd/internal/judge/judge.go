@@ -39,6 +39,8 @@ type Judge struct {
 	// Prompt has version 0 for a built-in judge that is not stored.
 	Prompt     *pb.Prompt
 	Definition *pb.ScoreDefinition
+	// HasIncludes is true if the prompt includes others, so that its text can change without a new version.
+	HasIncludes bool
 
 	defined      bool
 	instructions string
@@ -48,7 +50,12 @@ type Judge struct {
 
 // Load reads a judge: the version of its prompt with the label production, or else the latest, or else the built-in text.
 func Load(ctx context.Context, conn grpc.ClientConnInterface, name string) (*Judge, error) {
-	prompt, err := loadPrompt(ctx, graphgrpc.NewPromptServiceClient(conn), name)
+	prompts := graphgrpc.NewPromptServiceClient(conn)
+	stored, err := loadPrompt(ctx, prompts, name)
+	if err != nil {
+		return nil, err
+	}
+	prompt, err := compose.Resolve(ctx, prompts, stored)
 	if err != nil {
 		return nil, err
 	}
@@ -56,12 +63,17 @@ func Load(ctx context.Context, conn grpc.ClientConnInterface, name string) (*Jud
 	if err != nil {
 		return nil, err
 	}
-	return newJudge(prompt, definition)
+	j, err := newJudge(prompt, definition)
+	if err != nil {
+		return nil, err
+	}
+	j.HasIncludes = prompt != stored
+	return j, nil
 }
 
 func loadPrompt(ctx context.Context, prompts graphgrpc.PromptServiceClient, name string) (*pb.Prompt, error) {
 	for _, label := range []string{"production", "latest"} {
-		prompt, err := compose.GetResolved(ctx, prompts, &pb.PromptRequest{Name: name, Label: &label})
+		prompt, err := prompts.GetPrompt(ctx, &pb.PromptRequest{Name: name, Label: &label})
 		if status.Code(err) != codes.NotFound {
 			return prompt, err
 		}
