@@ -29,6 +29,12 @@ func TestIncludedPromptsReachTheModel(t *testing.T) {
 	s.wantLastRequest("Assist Ada. Rule: Refuse loans. It is Monday!")
 	result.press("save=1").want(200, "Version 3", policyReference)
 
+	// The recorded text no longer fits the prompt, so its values are unknown.
+	release("policy", "Deny {{what}}.")
+	const noValue = `The variable "what" has no value`
+	moved := form.open("try?name=helpdesk&version=1").want(200, "variable.what", noValue)
+	moved.press("variable.what=loans").want(200).without(noValue)
+
 	release("policy", "Agree.")
 	callModel("replay", "asked", "--prompt-version", "1")
 	s.wantLastRequest("Help Ada. Rule: Agree.")

@@ -130,6 +130,11 @@ func (c *console) planTry(v *visit) (*plan, error) {
 	if withModel(task.Config, p.Model, p.Models) != task.Config {
 		p.warn(`Try ignores the config's "model", and calls %.80q. Save as version stores that model.`, p.Model)
 	}
+	for _, variable := range form.Variables {
+		if value, isGiven := task.Variables[variable.Name]; call != nil && isGiven && value == "" {
+			p.warn("The variable %.80q has no value, so Try sends an empty text for it. Type one under Variables.", variable.Name)
+		}
+	}
 	p.tasks = []Task{{Replay: task, Model: p.Model, Call: call}}
 	p.Command = form.command(v, p.Model, task.Variables)
 	p.CommandNote = "The command replays a recorded call with stored text. To include an edited text or config, save it as a version, and try that."
