@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
@@ -84,6 +86,26 @@ func (r *rig) expireAfterAnHour() {
 	must[int](r.t)(0, r.server.Expire(r.t.Context()))
 }
 
+func arrivalOrders() map[string]func([]*tracepb.Span) {
+	toolsFirst := func(a, b *tracepb.Span) int {
+		return strings.Count(b.String(), "execute_tool") - strings.Count(a.String(), "execute_tool")
+	}
+	return map[string]func([]*tracepb.Span){
+		"in order":    func([]*tracepb.Span) {},
+		"reversed":    slices.Reverse[[]*tracepb.Span],
+		"tools first": func(all []*tracepb.Span) { slices.SortStableFunc(all, toolsFirst) },
+		"calls first": func(all []*tracepb.Span) {
+			slices.SortStableFunc(all, func(a, b *tracepb.Span) int { return toolsFirst(b, a) })
+		},
+	}
+}
+
+func dropAttribute(all []*tracepb.Span, key string) {
+	for _, s := range all {
+		s.Attributes = slices.DeleteFunc(s.Attributes, func(a *commonpb.KeyValue) bool { return a.Key == key })
+	}
+}
+
 func TestAToolRunFindsItsCallDespiteInventedOrReusedIDs(t *testing.T) {
 	t.Parallel()
 	adk := func(name, order string, position, shift int) toolRun {
@@ -98,21 +120,10 @@ func TestAToolRunFindsItsCallDespiteInventedOrReusedIDs(t *testing.T) {
 		"reused in one reply":     {{reused("track", "a"), reused("track", "bad"), reused("refund", "bad")}},
 		"distinct":                {{{"track", "bad", "c1", "c1", "c1"}}, {{"track", "bad", "c2", "c2", "c2"}}},
 	}
-	toolsFirst := func(a, b *tracepb.Span) int {
-		return strings.Count(b.String(), "execute_tool") - strings.Count(a.String(), "execute_tool")
-	}
-	orders := map[string]func([]*tracepb.Span){
-		"in order":    func([]*tracepb.Span) {},
-		"reversed":    slices.Reverse[[]*tracepb.Span],
-		"tools first": func(all []*tracepb.Span) { slices.SortStableFunc(all, toolsFirst) },
-		"calls first": func(all []*tracepb.Span) {
-			slices.SortStableFunc(all, func(a, b *tracepb.Span) int { return toolsFirst(b, a) })
-		},
-	}
 	r := start(t)
 	trace := byte(0)
 	for name, steps := range turns {
-		for order, arrange := range orders {
+		for order, arrange := range arrivalOrders() {
 			trace++
 			all, want := agentTurn(trace, steps)
 			arrange(all)
@@ -130,14 +141,98 @@ func TestAToolRunFindsItsCallDespiteInventedOrReusedIDs(t *testing.T) {
 	}
 }
 
-func TestAToolRunWithAnUnknownIDCompletesTheOpenCallAtExpiry(t *testing.T) {
+func TestAToolRunIsNotGivenToALaterCallWithItsID(t *testing.T) {
+	t.Parallel()
+	// The spans are a call, its run, a second call, its run, and the answer.
+	orders := [][]int{{0, 1, 2, 3, 4}, {4, 3, 2, 1, 0}, {2, 3, 1, 0, 4}, {2, 1, 3, 4, 0}, {1, 3, 2, 0, 4}, {4, 2, 0, 3, 1}}
+	cases := []struct{ name, second, dropped string }{
+		{"equal arguments", "bad", ""},
+		{"no arguments", "a", "gen_ai.tool.call.arguments"},
+	}
+	r := start(t)
+	trace := byte(0)
+	for _, c := range cases {
+		for _, order := range orders {
+			trace++
+			all, want := agentTurn(trace, [][]toolRun{{{"track", "bad", "c0", "c0", "c0"}}, {{"track", c.second, "c0", "c0", "c0"}}})
+			dropAttribute(all, c.dropped)
+			for _, i := range order {
+				r.ingest(spans(all[i]))
+			}
+			r.ingest(spans(all...))
+			r.wantToolRuns(fmt.Sprint(c.name, order), trace, want)
+		}
+	}
+}
+
+func TestAToolRunWithoutAHistoryIsNotGivenToALaterCallThatHasRun(t *testing.T) {
 	t.Parallel()
 	r := start(t)
-	all, want := agentTurn(1, [][]toolRun{{{"track", "a", "c1", "c1", "run-1"}, {"track", "bad", "c2", "c2", "run-2"}}})
-	r.ingest(spans(all...))
+	want := []string{"track failed timeout 0202020202020202 0", "track success result 3 0404040404040404 0"}
+	for i, order := range [][]int{{0, 1, 2, 3, 4}, {4, 3, 2, 1, 0}, {2, 3, 1, 0, 4}} {
+		trace := byte(i + 1)
+		all, _ := agentTurn(trace, [][]toolRun{{{"track", "bad", "c0", "c0", "c0"}}, {{"track", "a", "c0", "c0", "c0"}}})
+		dropAttribute(all, "gen_ai.input.messages")
+		dropAttribute(all, "gen_ai.tool.call.arguments")
+		for _, position := range order {
+			r.ingest(spans(all[position]))
+		}
+		r.wantToolRuns(fmt.Sprint(order), trace, want)
+	}
+}
+
+func TestAToolRunOnASlowClockFindsTheOnlyCallWithItsID(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	trace := byte(0)
+	for order, arrange := range arrivalOrders() {
+		trace++
+		all, want := agentTurn(trace, [][]toolRun{{{"track", "bad", "c1", "c1", "c1"}}, {{"track", "bad", "c2", "c2", "c2"}}})
+		for _, run := range []*tracepb.Span{all[1], all[3]} {
+			run.StartTimeUnixNano -= uint64(time.Minute)
+			run.EndTimeUnixNano -= uint64(time.Minute)
+		}
+		arrange(all)
+		for _, s := range all {
+			r.ingest(spans(s))
+		}
+		r.wantToolRuns(order, trace, want)
+	}
+}
+
+func TestAToolRunWithAnUnknownIDCompletesTheOpenCallAtExpiry(t *testing.T) {
+	t.Parallel()
+	first := toolRun{"track", "bad", "c1", "c1", "run-1"}
+	second := toolRun{"track", "a", "c2", "c2", "run-2"}
+	turns := [][][]toolRun{
+		{{first}, {second}},
+		{{first, second}},
+		{{first, {"track", "a", "c2", "c2", first.spanID}}},
+	}
+	r := start(t)
+	var sent []*tracepb.Span
+	wanted := map[byte][]string{}
+	trace := byte(0)
+	for _, steps := range turns {
+		for _, dropped := range []string{"", "gen_ai.tool.call.arguments"} {
+			for _, arrange := range arrivalOrders() {
+				trace++
+				all, want := agentTurn(trace, steps)
+				dropAttribute(all, dropped)
+				arrange(all)
+				for _, s := range all {
+					r.ingest(spans(s))
+				}
+				sent = append(sent, all...)
+				wanted[trace] = want
+			}
+		}
+	}
 	r.expireAfterAnHour()
-	r.ingest(spans(all...))
-	r.wantToolRuns("after an hour", 1, want)
+	r.ingest(spans(sent...))
+	for trace, want := range wanted {
+		r.wantToolRuns(fmt.Sprint("trace ", trace), trace, want)
+	}
 }
 
 func TestAToolRunWithAnInventedIDFindsItsMaskedCall(t *testing.T) {

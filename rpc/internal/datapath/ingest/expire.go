@@ -81,6 +81,8 @@ func (p Pipeline) storeExpired(ctx context.Context, t *txn.Txn, expired []*pendi
 			batch.Executions = append(batch.Executions, e)
 		}
 	}
+	// Runs that only their order tells apart take the calls of a reply in the order of their starts, not of their arrival.
+	slices.SortStableFunc(batch.Executions, func(a, b *request.Execution) int { return a.Start.Compare(b.Start) })
 	err := t.View(func(snap *txn.Snapshot) error {
 		for _, id := range slices.Sorted(maps.Keys(spansByTrace)) {
 			inputs, err := unansweredInputs(snap, id, spansByTrace[id])

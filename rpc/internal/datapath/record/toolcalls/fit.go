@@ -40,6 +40,8 @@ type candidate struct {
 	// called is the time of its response. tooLate says that the execution had ended before the model called the tool.
 	called  time.Time
 	tooLate bool
+	// hasRival says that it is too late, and that the run seems to be that of an earlier call with its id.
+	hasRival bool
 }
 
 // outranks prefers the better fit, then the last call before the execution, then an invocation that has not run.
@@ -55,14 +57,18 @@ func (c candidate) outranks(other candidate) bool {
 	return !hasRun(c.tool) && hasRun(other.tool)
 }
 
-// isPossible checks the times. An id outweighs them, since they may come from two clocks, unless the name or the
-// arguments also say that it is reused. A span then waits for its own call.
+// isPossible checks the times. An id outweighs them, since they may come from two clocks, unless the name, the
+// arguments or a rival also say that it is reused. A span then waits for its own call.
 func (c candidate) isPossible(e *request.Execution) bool {
 	mayWait := e.SpanID != "" && e.Name != request.UnnamedMCPTool
 	switch {
 	case c.fit < fitsID:
 		return !c.tooLate
-	case c.fit >= fitsIDAndArguments || !mayWait:
+	case c.fit == fitsRepeated || !mayWait:
+		return true
+	case c.hasRival:
+		return false
+	case c.fit == fitsIDAndArguments:
 		return true
 	}
 	ranAtOtherTime := hasRun(c.tool) && !overlaps(c.tool, e)
@@ -89,6 +95,10 @@ func bestCandidate(d *txn.Draft, e *request.Execution, responses iter.Seq[*pb.No
 				earliest = earliest.Add(-time.Duration(response.GetResponse().GetMetadata().GetLatencyMs()) * time.Millisecond)
 			}
 			c.tooLate = !e.End.IsZero() && !stored.Unstated(response, recorded.LatencyField) && earliest.After(e.End)
+			if c.tooLate && c.fit >= fitsID {
+				ranInTime := hasRun(tool) && graph.Time(tool) >= earliest.UnixNano() // so the clocks agree
+				c.hasRival = ranInTime || awaitsEarlierCall(d, response, e.ToolCallID)
+			}
 			if c.isPossible(e) && c.outranks(best) {
 				best = c
 			}
@@ -98,6 +108,22 @@ func bestCandidate(d *txn.Draft, e *request.Execution, responses iter.Seq[*pb.No
 		}
 	}
 	return best
+}
+
+// awaitsEarlierCall reports whether the history of a response has a tool call with an id, but neither its model call nor
+// its run has arrived.
+func awaitsEarlierCall(d *txn.Draft, response *pb.Node, toolCallID string) bool {
+	for earlier := range ResponsesOf(d, response.Id) {
+		if !earlier.GetRecording().GetInferred() {
+			continue
+		}
+		for _, id := range earlier.Recording.ToolInvocationIds {
+			if tool := d.Node(id); tool.GetRecording().GetToolCallId() == toolCallID && !hasRun(tool) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func fitOf(tool *pb.Node, e *request.Execution, digest []byte, arguments string) int {
