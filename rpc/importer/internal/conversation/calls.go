@@ -102,7 +102,7 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 
 // usageValue returns token counts for a call, or nil if there are none.
 func usageValue(u records.Usage) *structpb.Struct {
-	if u.Prompt+u.Completion <= 0 {
+	if u.Prompt+u.Completion <= 0 && u.Steps == nil {
 		return nil
 	}
 	counts, _ := structpb.NewStruct(map[string]any{ // numbers always convert

@@ -143,7 +143,7 @@ func unstoredValues(response *pb.Node, c *request.Prepared) (names []string) {
 	kept := recorded.TopLevelTokens(response.GetResponse())
 	differs := func(count func(*pb.TokenUsage) int64) bool { return count(given) > 0 && count(given) != count(kept) }
 	hasOtherCounts := differs((*pb.TokenUsage).GetPromptTokens) || differs((*pb.TokenUsage).GetCompletionTokens)
-	lacksSteps := c.AddsSteps() && recorded.TotalTokens(response) == given.TotalTokens
+	lacksSteps := c.AddsSteps() && recorded.TotalTokens(response) == given.GetTotalTokens()
 	if hasOtherCounts || lacksSteps || !dedup.CompletesTokens(given, kept) {
 		names = append(names, "tokens")
 	}

@@ -1,6 +1,7 @@
 package recorded
 
 import (
+	"cmp"
 	"encoding/json"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -13,9 +14,9 @@ const UsageWarningMetadata = "usage_warning"
 // topLevelMetadata is the custom metadata in which a response whose tokens include [message.Steps] has its other counts.
 const topLevelMetadata = "usage_top_level"
 
-// TopLevelMetadata returns the custom metadata for a response whose billed tokens exceed its top-level counts.
+// TopLevelMetadata returns the custom metadata for a response whose billed tokens exceed its top-level counts, which may be nil.
 func TopLevelMetadata(topLevel *pb.TokenUsage) map[string]string {
-	return map[string]string{topLevelMetadata: message.JSONText(topLevel)}
+	return map[string]string{topLevelMetadata: message.JSONText(cmp.Or(topLevel, &pb.TokenUsage{}))}
 }
 
 // TopLevelTokens returns the tokens of a response without the steps that the provider's top-level counts leave out. Reports

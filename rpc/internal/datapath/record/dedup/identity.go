@@ -209,7 +209,9 @@ func WasStoredWithoutSteps(response *pb.Node, c *request.Prepared) bool {
 	if !c.AddsSteps() || c.Amendment || stored.Call(response).GetOutputDigest() == nil {
 		return false
 	}
-	return reportOf(response, c) != nil && sameCounts(request.TokenUsage(c.Usage), response.GetResponse().GetTokenUsage())
+	kept := response.GetResponse().GetTokenUsage()
+	hasTopLevel := kept.GetPromptTokens() == c.Usage.Prompt && kept.GetCompletionTokens() == c.Usage.Completion // both may be 0
+	return hasTopLevel && !stored.Unstated(response, recorded.UsageField) && reportOf(response, c) != nil
 }
 
 // Differ reports whether two digests are known and unequal.

@@ -245,8 +245,8 @@ func RepeatsNested(d *txn.Draft, s *pb.StoredSpan) bool {
 func sameKeptCall(d *txn.Draft, earlier, n *pb.Node) bool {
 	kept := recorded.KeptCall(stored.Call(earlier))
 	isForeign := Differ(d.Node(earlier.SessionId).GetRecording().GetKeyId(), d.Digests().KeyID())
-	sameTokens := recorded.TotalTokens(n) > 0 &&
-		proto.Equal(recorded.TopLevelTokens(earlier.GetResponse()), recorded.TopLevelTokens(n.GetResponse()))
+	tokens := recorded.TopLevelTokens(n.GetResponse())
+	sameTokens := tokens.GetTotalTokens() > 0 && proto.Equal(recorded.TopLevelTokens(earlier.GetResponse()), tokens)
 	if isForeign && (sameTokens || graph.Time(earlier) == graph.Time(n)) {
 		kept.InputDigest, kept.OutputDigest = nil, nil
 	}
