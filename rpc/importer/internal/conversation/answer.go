@@ -85,6 +85,7 @@ func readAnswer(s *records.Builder, raw json.RawMessage, where string, depth int
 		list := fromParsed(where, r.Messages)
 		usage := records.UsageFrom(r.Usage)
 		usage.HourWrites = r.HourWrites
+		usage.NoLongWrites = r.NoLongWrites
 		usage.Tier = r.ServiceTier
 		usage.Steps = r.Steps
 		return withDetails(list, Details{Model: r.Model, Usage: usage, failure: r.Error,

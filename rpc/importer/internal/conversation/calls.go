@@ -89,6 +89,7 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 	}
 	if parsed.Usage == nil {
 		req.Usage = usageValue(answer.Usage)
+		req.ServiceTier = answer.billedUsage().Tier // a standard tier overrides the requested one too
 	}
 	req.Usage = withCost(req.Usage, answer.cost)
 	req.StartTime = call.start
@@ -112,6 +113,9 @@ func usageValue(u records.Usage) *structpb.Struct {
 	})
 	if u.HourWrites > 0 {
 		counts.Fields["ephemeral_1h_input_tokens"] = structpb.NewNumberValue(float64(u.HourWrites))
+	}
+	if u.NoLongWrites {
+		counts.Fields["ttl_12h_tokens"] = structpb.NewNumberValue(0)
 	}
 	if u.Steps != nil {
 		counts.Fields["iterations"] = jsonValue(json.RawMessage(message.JSONText(u.Steps.List)))

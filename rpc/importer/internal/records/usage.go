@@ -18,10 +18,11 @@ type Usage struct {
 	// Total is the file's own; the record has the sum if that is larger.
 	Prompt, Completion, Total        int64
 	Cached, CacheCreation, Reasoning int64
-	// HourWrites, Tier and Steps are those of [message.Counts].
-	HourWrites int64
-	Tier       string
-	Steps      *message.Steps
+	// HourWrites, NoLongWrites, Tier and Steps are those of [message.Counts].
+	HourWrites   int64
+	NoLongWrites bool
+	Tier         string
+	Steps        *message.Steps
 	// Details has the file's other counts, for custom metadata.
 	Details jsonvalue.Fields
 }
@@ -67,6 +68,7 @@ func ReadUsage(f jsonvalue.Fields) Usage {
 	}
 	u := UsageFrom(parsed.Usage)
 	u.HourWrites = parsed.HourWrites
+	u.NoLongWrites = parsed.NoLongWrites
 	u.Tier = parsed.Tier
 	u.Steps = parsed.Steps
 	u.Total = cmp.Or(f.Whole("total_tokens"), f.Whole("totalTokens"), f.Whole("total"), f.Whole("totalTokenCount"),
@@ -105,7 +107,9 @@ func UsageIn(f jsonvalue.Fields) Usage {
 }
 
 // Stated reports whether the file gives any token count.
-func (u Usage) Stated() bool { return u.Prompt > 0 || u.Completion > 0 || u.Total > 0 || u.Steps != nil }
+func (u Usage) Stated() bool {
+	return u.Prompt > 0 || u.Completion > 0 || u.Total > 0 || u.Steps != nil
+}
 
 // Or returns other unless u is stated. A framework's copy of the counts gets the steps and the speed of the provider's.
 func (u Usage) Or(other Usage) Usage {

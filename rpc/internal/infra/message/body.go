@@ -67,9 +67,10 @@ type Response struct {
 	// UsageProblem describes the counts that Usage does not account for.
 	UsageProblem string
 	ServiceTier  string
-	// HourWrites and Steps are those of [Counts].
-	HourWrites int64
-	Steps      *Steps
+	// HourWrites, NoLongWrites and Steps are those of [Counts].
+	HourWrites   int64
+	NoLongWrites bool
+	Steps        *Steps
 	// Cost is that of [StatedCost].
 	Cost *float64
 	// Referenced is the member that names input which the provider keeps.
@@ -130,6 +131,7 @@ func (r *Response) addUsage(o object) error {
 	r.Usage = counts.Usage
 	r.UsageProblem = counts.Problem()
 	r.HourWrites = counts.HourWrites
+	r.NoLongWrites = counts.NoLongWrites
 	r.Steps = counts.Steps
 	r.ServiceTier = ServiceTier(o.text("service_tier"), o.object("serviceTier").text("type"), counts.Tier)
 	return problem.under(".%s", key).orNil()

@@ -30,8 +30,8 @@ var (
 		previous_response_id previous_interaction_id`)
 	// inertMembers do not shape an answer.
 	inertMembers = strings.Fields(`model model_id model_name stream streaming stream_options user safety_identifier metadata store
-		service_tier include background prompt_cache_key prompt_cache_retention cache_control anthropic_version keep_alive labels
-		request_metadata timeout max_retries extra_query http_options base_url api_base _type`)
+		service_tier include background prompt_cache_key prompt_cache_retention prompt_cache_options cache_control anthropic_version
+		keep_alive labels request_metadata timeout max_retries extra_query http_options base_url api_base _type`)
 )
 
 // maxOmitted bounds the names of the omitted members of a request.

@@ -50,6 +50,7 @@ func Assemble(events []any) (r Response, ok bool) {
 	counts, _ := readUsage(s.usage, false) // a count that is not a number is not stated
 	s.Usage = counts.Usage
 	s.HourWrites = counts.HourWrites
+	s.NoLongWrites = counts.NoLongWrites
 	s.Steps = counts.Steps
 	s.ServiceTier = ServiceTier(s.ServiceTier, counts.Tier)
 	return s.Response, ok

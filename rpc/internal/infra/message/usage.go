@@ -41,6 +41,8 @@ type Counts struct {
 	Tier string
 	// HourWrites is the share of the cache writes that has the long lifetime: one hour at Anthropic, and 12 at OpenAI.
 	HourWrites int64
+	// NoLongWrites: the object counts 0 writes of 12 hours, whatever the request asked for.
+	NoLongWrites bool
 	// Steps is nil if the object lists none. Usage never includes them, because identities are computed from it.
 	Steps *Steps
 }
@@ -200,6 +202,9 @@ func readUsage(o object, included bool) (Counts, *Error) {
 	if tier, ok := strings.CutPrefix(o.text("trafficType", "traffic_type"), "ON_DEMAND_"); ok { // Vertex AI
 		t.Tier = tier
 	}
+	if o.text("trafficType", "traffic_type") == "ON_DEMAND" {
+		t.Tier = cmp.Or(t.Tier, "standard")
+	}
 	if o.text("speed") == FastTier {
 		t.Tier = FastTier
 	}
@@ -255,6 +260,7 @@ func (t *tally) add(path string, v any) {
 	isLongLived := strings.Contains(name, "_1h") || strings.Contains(name, "_12h")
 	if isLongLived && !strings.Contains(name, "cost") {
 		t.HourWrites = max(t.HourWrites, n)
+		t.NoLongWrites = t.HourWrites == 0 && strings.Contains(name, "_12h")
 	}
 	switch {
 	case strings.Contains(name, "ephemeral_"), strings.HasSuffix(name, "creation_1h"), strings.HasSuffix(name, "creation_5m"):

@@ -107,20 +107,3 @@ func (u Usage) highest(other Usage) Usage {
 		CacheCreation: max(u.CacheCreation, other.CacheCreation), Reasoning: max(u.Reasoning, other.Reasoning),
 	}
 }
-
-// RequestedTier returns the service tier that the parameters of a request ask for.
-func RequestedTier(parameters map[string]any) string {
-	if parameters["speed"] == FastTier {
-		return FastTier
-	}
-	return object(parameters).text("service_tier")
-}
-
-// RequestedLongWrites returns the cache writes of a call if its request asks OpenAI to keep all of them for 12 hours.
-// Instrumentations drop the counts by lifetime. u may be nil.
-func RequestedLongWrites(parameters map[string]any, u *Usage) int64 {
-	if u == nil || object(parameters).object("prompt_cache_options").text("ttl") != "12h" {
-		return 0
-	}
-	return u.CacheCreation
-}

@@ -52,7 +52,14 @@ func (s *span) call() *request.Call {
 	s.decideCall(c)
 	s.checkADKReasoning(c.Usage)
 	c.Host = s.host(asked)
-	c.HourWrites = cmp.Or(s.hourWrites, message.RequestedLongWrites(asked, c.Usage))
+	billing := message.BillingOf(asked, map[string]any(s.request))
+	if c.ServiceTier == "" && s.speed == "" {
+		c.ServiceTier = billing.Tier
+	}
+	c.HourWrites = s.hourWrites
+	if c.HourWrites == 0 && !s.noLongWrites {
+		c.HourWrites = billing.LongWrites(c.Usage)
+	}
 	c.Steps = s.steps
 	describeRequest(s, c, asked)
 	s.correctLiteLLM(c)

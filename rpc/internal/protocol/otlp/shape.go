@@ -320,6 +320,9 @@ func (e *evidence) addStream(list []any, at position) bool {
 			"prompt_tokens": u.Prompt, "completion_tokens": u.Completion, "reasoning_tokens": u.Reasoning,
 			"cached_tokens": u.Cached, "cache_creation_tokens": u.CacheCreation, "ephemeral_1h_input_tokens": whole.HourWrites,
 		}
+		if whole.NoLongWrites {
+			r.usage["ttl_12h_tokens"] = 0
+		}
 	}
 	if whole.Steps != nil {
 		r.usage["iterations"] = whole.Steps.List

@@ -37,10 +37,11 @@ type span struct {
 	// firstChunk is the time of the first event of a stream, and tier the service tier that the token counts name.
 	firstChunk time.Time
 	tier       string
-	// hourWrites and steps are those of [message.Counts], and speed is the one that a usage object names.
-	hourWrites int64
-	steps      *message.Steps
-	speed      string
+	// hourWrites, noLongWrites and steps are those of [message.Counts], and speed is the one that a usage object names.
+	hourWrites   int64
+	noLongWrites bool
+	steps        *message.Steps
+	speed        string
 	// warnings say what was not understood, or was cut.
 	warnings []*pb.Warning
 	// notes are the warnings that are not for the exporter.

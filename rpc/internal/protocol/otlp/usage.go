@@ -72,6 +72,7 @@ func (s *span) usage(r reply) *message.Usage {
 		}
 		s.tier = cmp.Or(s.tier, c.Tier)
 		s.hourWrites = max(s.hourWrites, c.HourWrites)
+		s.noLongWrites = s.noLongWrites || c.NoLongWrites
 		s.steps = cmp.Or(s.steps, c.Steps)
 	}
 	return u

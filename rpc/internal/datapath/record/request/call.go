@@ -77,6 +77,8 @@ type Call struct {
 	Executions []*Execution
 	// Steps may raise the tokens that are stored above Usage, which alone identifies the call. It may be nil.
 	Steps *message.Steps
+	// needsAllTurns is true if HourWrites depends on the cache breakpoints of every turn.
+	needsAllTurns bool
 	// UsageProblem describes the token counts that Usage does not account for.
 	UsageProblem string
 	// RawStream is true if the output is a string of server-sent events.

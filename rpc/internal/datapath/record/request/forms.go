@@ -51,7 +51,8 @@ type reader struct {
 func (r *Recognizer) ReadRequest(ctx context.Context, req *pb.RecordCallRequest) (c *Call, outline *pb.RecordCallRequest, err error) {
 	q := r.takeApart(ctx, req)
 	short, c, err := q.readUnknown()
-	if q.history.Known > 0 && (err != nil || !q.history.Fits(c.Input)) { // an error must name the place in the whole input
+	needsWhole := err != nil || c.needsAllTurns // an error must name the place in the whole input
+	if q.history.Known > 0 && (needsWhole || !q.history.Fits(c.Input)) {
 		q.history.Forget()
 		short, c, err = q.readUnknown()
 	}

@@ -31,7 +31,8 @@ var streamStart = regexp.MustCompile(`^\s*(?:(?:event|id|retry)?:.*\n\s*)*data: 
 // input or output.
 func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	v := &Validator{}
-	input, err := message.ParseRequest(v.decode("input", req.GetInput(), 0))
+	body := v.decode("input", req.GetInput(), 0)
+	input, err := message.ParseRequest(body)
 	v.parsed("input", err)
 	output, err := message.ParseResponse(v.decode("output", req.GetOutput(), 0))
 	v.parsed("output", err)
@@ -74,7 +75,7 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	v.Name("service_tier", req.GetServiceTier())
 	c.Host = message.Host(req.GetHost())
 	c.ServiceTier = req.GetServiceTier()
-	c.describe(output, stated)
+	c.describe(message.BillingOf(parameters, body), output, stated)
 	c.Cost = statedCost(counts, output)
 	c.RawStream = streamStart.MatchString(req.GetOutput().GetStringValue())
 	c.addBodyUser(input.User)
@@ -147,7 +148,7 @@ func (c *Call) SetAnswer(a *pb.ImportAnswer) error {
 }
 
 // describe adds the details that the bodies of a request have about the call. stated is the request's own usage.
-func (c *Call) describe(output message.Response, stated message.Counts) {
+func (c *Call) describe(asked message.Billing, output message.Response, stated message.Counts) {
 	c.Reporter = RecordCallReporter
 	c.SharedSpan = c.SpanID != ""
 	c.Incomplete = cmp.Or(message.Referenced(c.Parameters), output.Referenced) != "" ||
@@ -155,8 +156,12 @@ func (c *Call) describe(output message.Response, stated message.Counts) {
 	name, version := message.StoredPrompt(c.Parameters)
 	c.PromptName = recorded.Clip(name, graph.MaxNameBytes)
 	c.PromptVersion = recorded.Clip(version, graph.MaxNameBytes)
-	c.ServiceTier = message.ServiceTier(c.ServiceTier, output.ServiceTier, stated.Tier, message.RequestedTier(c.Parameters))
-	c.HourWrites = cmp.Or(stated.HourWrites, output.HourWrites, message.RequestedLongWrites(c.Parameters, c.Usage))
+	c.ServiceTier = message.ServiceTier(c.ServiceTier, output.ServiceTier, stated.Tier, asked.Tier)
+	c.HourWrites = cmp.Or(stated.HourWrites, output.HourWrites)
+	if c.HourWrites == 0 && !stated.NoLongWrites && !output.NoLongWrites {
+		c.HourWrites = asked.LongWrites(c.Usage)
+		c.needsAllTurns = asked.DependsOnMessages(c.Usage)
+	}
 	describesOutput := output.Usage != nil && c.Usage.Completion == output.Usage.Completion
 	if stated.Steps == nil && describesOutput { // the caller may have copied only the counts that it knows
 		stated.Steps = output.Steps
