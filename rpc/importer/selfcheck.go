@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -201,8 +202,18 @@ func phrasesOf(text string) iter.Seq[uint64] {
 func (v *inventory) addRecords(g Graph) {
 	var texts []string
 	messages := 0
-	callers := map[string]bool{}
+	hasOtherContent := map[string]bool{}
 	pending := map[[3]string]bool{}
+	if g.chat != nil && len(g.events) > 0 { // a logged call keeps parts of every kind
+		for _, t := range g.chat.Turns {
+			for _, p := range t.Parts {
+				if p.Kind == message.Other {
+					texts = append(texts, p.Text)
+					hasOtherContent[t.Response.GetId()] = true
+				}
+			}
+		}
+	}
 	for _, n := range slices.Backward(slices.Concat(g.Shared, g.Nodes)) {
 		switch d := n.NodeData.(type) {
 		case *pb.Node_Session:
@@ -220,7 +231,7 @@ func (v *inventory) addRecords(g Graph) {
 			r, custom := d.Response, d.Response.Metadata.GetCustom()
 			texts = append(texts, r.Content, custom["thinking"], custom["error"])
 			v.markUsage(recorded.TopLevelTokens(r))
-			if cmp.Or(r.Content, custom["thinking"], custom["error"]) != "" || callers[n.Id] {
+			if cmp.Or(r.Content, custom["thinking"], custom["error"]) != "" || hasOtherContent[n.Id] {
 				messages++
 			} else {
 				v.blank++
@@ -232,7 +243,7 @@ func (v *inventory) addRecords(g Graph) {
 		case *pb.Node_ToolInvocation:
 			t := d.ToolInvocation
 			texts = append(texts, t.Parameters, t.GetResult(), t.GetError())
-			callers[t.ResponseId] = true
+			hasOtherContent[t.ResponseId] = true
 			v.calls++
 			if id := t.Metadata["tool_call_id"]; len(id) >= records.MinUniqueIDBytes {
 				call := [3]string{id, t.ToolName, t.Parameters}

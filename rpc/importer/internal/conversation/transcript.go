@@ -89,7 +89,9 @@ func (t *Transcript) Add(m *Message) {
 		case message.Tool:
 			t.addResult(m, p, t.Find(p.ToolCallID, p.Name))
 		}
-		accountParts(t.Session.Builder, m.Where, p)
+		if len(t.Graph.Events) == 0 { // a logged call keeps parts of every kind
+			accountParts(t.Session.Builder, m.Where, p)
+		}
 	}
 }
 
