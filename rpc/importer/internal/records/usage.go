@@ -108,7 +108,7 @@ func UsageIn(f jsonvalue.Fields) Usage {
 
 // Stated reports whether the file gives any token count.
 func (u Usage) Stated() bool {
-	return u.Prompt > 0 || u.Completion > 0 || u.Total > 0 || u.Steps != nil
+	return max(u.Prompt, u.Completion, u.Total) > 0 || u.Steps != nil
 }
 
 // Or returns other unless u is stated. A framework's copy of the counts gets the steps and the speed of the provider's.

@@ -49,7 +49,8 @@ func (p previousAnswers) add(to passage) (passage, error) {
 		return to, nil
 	}
 	answer, err := p.find(to.prompt)
-	if err != nil || answer.GetResponse() == nil || answer.SessionId != p.session.Id || !p.withheld.Allows(answer.Id) {
+	isOwnAnswer := answer.GetResponse() != nil && answer.SessionId == p.session.Id
+	if err != nil || !isOwnAnswer || !p.withheld.Allows(answer.Id) {
 		return to, err
 	}
 	if forgotten, err := memory.IsForgotten(p.st, answer); err != nil || forgotten {

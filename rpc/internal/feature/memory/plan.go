@@ -369,7 +369,8 @@ func (p *planner) putUnlessKnown(put *Put) string {
 		p.setSaidAt(m, put.SaidAt)
 	}
 	gainsCues := put.addCuesTo(m)
-	if extends || repins || redates || gainsCues {
+	changesRank := repins || redates || gainsCues
+	if extends || changesRank {
 		p.added[same] = m
 		p.replace(s.Node, put.Path)
 	}

@@ -84,7 +84,9 @@ type plainName []byte
 func plainNameOf(name string, buffer *[24]byte) plainName {
 	at := len(buffer)
 	for i := len(name) - 1; i >= 0 && at > 0; i-- {
-		if c := name[i]; c != '-' && c != '_' && c != '.' && c != ' ' {
+		switch c := name[i]; c {
+		case '-', '_', '.', ' ':
+		default:
 			at--
 			buffer[at] = c | 0x20
 		}

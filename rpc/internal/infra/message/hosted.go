@@ -134,7 +134,8 @@ func StoredPrompt(request map[string]any) (id, version string) {
 // ServiceTier returns the first of the tiers that is not left to the provider's choice, in lower case.
 func ServiceTier(tiers ...string) string {
 	for _, tier := range tiers {
-		if tier != "" && tier != "auto" && tier != "unspecified" && len(tier) <= maxNameBytes {
+		isLeftOpen := tier == "" || tier == "auto" || tier == "unspecified"
+		if !isLeftOpen && len(tier) <= maxNameBytes {
 			return strings.ToLower(tier)
 		}
 	}

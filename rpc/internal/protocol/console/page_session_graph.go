@@ -90,7 +90,8 @@ func (c *graphCard) Detail() string {
 
 // HasNote reports whether the card has a line below its text.
 func (c *graphCard) HasNote() bool {
-	return c.IsQuarantined || c.Omitted > 0 || c.Truncated || len(c.Scores) > 0
+	lacksEdges := c.Omitted > 0 || c.Truncated
+	return c.IsQuarantined || lacksEdges || len(c.Scores) > 0
 }
 
 // Summary returns the text of the card, which may be empty.
