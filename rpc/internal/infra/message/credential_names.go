@@ -25,7 +25,7 @@ const (
 	inCredential
 	// inMetadata is the metadata of a request, into which a gateway copies the request's headers.
 	inMetadata
-	// inCopiedHeaders is such a copy. Only the headers with the name of a credential are masked.
+	// inCopiedHeaders is such a copy, or the headers of a reply. Only the headers with the name of a credential are masked.
 	inCopiedHeaders
 )
 
@@ -62,7 +62,7 @@ var (
 	// schemaNames are content too in a tool definition.
 	schemaNames = setOf(`parameters parameterdefinitions inputs inputexamples functiondeclarations`)
 	// dataNames hold what an application or a log added.
-	dataNames = setOf(`labels tags args response responseheaders additionalheaders`)
+	dataNames = setOf(`labels tags args response additionalheaders`)
 	urlNames  = setOf(`url uris serverurl baseurl apibase openaiapibase endpoint azureendpoint`)
 	// toolSecretNames hold only credentials in a tool definition, and are ordinary names elsewhere.
 	toolSecretNames = setOf(`auth env transform`)
@@ -172,7 +172,7 @@ func (p Place) belowName(n plainName) Place {
 	switch {
 	case p == InData, isToolSettings:
 		return p
-	case p == inMetadata && n.endsWith("headers"):
+	case p == inMetadata && n.endsWith("headers"), string(n) == "responseheaders":
 		return inCopiedHeaders
 	case n.endsWith("metadata"):
 		return inMetadata

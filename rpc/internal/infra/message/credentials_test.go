@@ -79,6 +79,7 @@ func TestCredentialsOfSettings(t *testing.T) {
 		`{"response_format":{"secret":"x"},"text":{"format":{"secret":"x"}},"logit_bias":{"password":-100}}`,
 		`{"messages":[{"content":[{"image_url":{"url":"https://h.test?sig=x"}},{"input":{"password":"x"}}]}]}`,
 		`{"response_headers":{"x-request-id":"x"},"api_key":"***","password":"<redacted>"}`,
+		`{"Response Headers":{"x-request-id":"x","Set-Cookie":"SECRET"},"response_headers":{"x-session-token":"SECRET"}}`,
 		`{'mcp_servers': [{'name': "Ada's", 'authorization_token': 'SECRET'}]}`,
 		`{"tools":[{"authorization":"SECRET`,
 	} {
