@@ -1,12 +1,14 @@
 """Costs of replies that the providers' own types have validated. The prices are those of LiteLLM and genai-prices."""
 
 import json
+from collections.abc import Iterator
 from typing import Any
 
 import anthropic
 import httpx2
 import openai
 import pytest
+import servers
 from anthropic.types.beta import BetaUsage
 from google.genai.types import GenerateContentResponseUsageMetadata
 from openai.types.responses import ResponseUsage
@@ -19,6 +21,13 @@ COUNTS = {"input_tokens": 20_000, "output_tokens": 1000, **UNCACHED}
 COMPACTION = {"type": "compaction", "input_tokens": 160_000, "output_tokens": 2000, **UNCACHED}
 MESSAGE = {"type": "message", **COUNTS}
 ADVISOR = {"type": "advisor_message", "model": "claude-fable-5", **COUNTS}
+
+
+@pytest.fixture(scope="module")
+def graph() -> Iterator[Client]:
+    """A server of its own, because other tests set prices that turn off the list prices."""
+    with servers.memory_graph(*servers.DEV) as address, Client(address, timeout=120) as client:
+        yield client
 
 
 def provider(sdk: Any, graph: Client, body: dict[str, Any], events: list[dict[str, Any]]) -> Any:
