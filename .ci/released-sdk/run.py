@@ -98,7 +98,7 @@ def check_typescript(release: Release, changed_only: bool) -> list[str]:
     install = ["npm", "install", "--offline", "--no-audit", "--no-fund", "--no-update-notifier", "--loglevel=error"]
     subprocess.run([*install, package], cwd=directory, check=True, stdout=subprocess.DEVNULL)
     tools = SDK / "typescript/node_modules"
-    for library in ("openai", "@anthropic-ai", "@google", "@langchain", "express"):
+    for library in ("openai", "@anthropic-ai", "@google", "@langchain", "express", "esbuild"):
         (directory / "node_modules" / library).symlink_to(tools / library)
 
     problems = []
