@@ -53,7 +53,7 @@ func (c *console) addFigures(v *visit, sessionID string, cards []*graphCard) {
 	}
 }
 
-// cardScores returns the scores of a call. The bad ones come first, since a card has room for only a few.
+// cardScores returns the scores of a call. The bad ones come first, because a card shows only a few.
 func cardScores(v *visit, usage *pb.UsageRow) []scoreFigure {
 	var bad, others []scoreFigure
 	for _, s := range v.Figures(usage).ScoreFigures() {

@@ -40,24 +40,28 @@ func (f *flow) fold(opened []string) {
 func isToolCall(e *graphEdge) bool { return e.Relation == "INVOKES" && e.To.parent == e.From }
 
 func (d folder) mayHide(c *graphCard) bool {
-	return !c.IsFailed() && !c.HasNote() && !c.IsOrigin && !d.isPinned[c]
+	needsAttention := c.IsFailed() || c.HasNote() || c.IsOrigin
+	return !needsAttention && !d.isPinned[c]
 }
 
 // repeats reports whether a tool call may fold with the first of a run.
 func (d folder) repeats(first, c *graphCard) bool {
-	return c.Name == first.Name && c.Status == first.Status && d.mayHide(first) && d.mayHide(c)
+	isAlike := c.Name == first.Name && c.Status == first.Status
+	return isAlike && d.mayHide(first) && d.mayHide(c)
 }
 
 // continuesLoop reports whether a row reads the results of the row above it, and both call only one tool.
 func (d folder) continuesLoop(above, row *callRow) bool {
-	if above.response == nil || row.response == nil || len(above.tools) == 0 || len(row.tools) == 0 {
+	callsTools := func(r *callRow) bool { return r.response != nil && len(r.tools) > 0 }
+	if !callsTools(above) || !callsTools(row) {
 		return false
 	}
 	reads := row.response.edgesOf(relationRead)
 	readsAbove := len(reads) > 0 && !slices.ContainsFunc(reads, func(e *graphEdge) bool { return e.From.parent != above.response })
 	differs := func(c *graphCard) bool { return !d.repeats(above.tools[0], c) }
 	callsOneTool := !slices.ContainsFunc(slices.Concat(above.tools, row.tools), differs)
-	return readsAbove && callsOneTool && row.response.Agent == above.response.Agent && d.mayHide(row.response)
+	isSameLoop := readsAbove && callsOneTool && row.response.Agent == above.response.Agent
+	return isSameLoop && d.mayHide(row.response)
 }
 
 func (d folder) foldLoops(rows []*callRow) (kept []*callRow) {
