@@ -13,6 +13,7 @@ import (
 	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
@@ -21,7 +22,10 @@ import (
 )
 
 // A toolRun is a tool call with its ids in the reply, in the result and on the span. The order "bad" fails.
+// So does an order that ends in "!", which its arguments leave out.
 type toolRun struct{ name, order, callID, resultID, spanID string }
+
+func (run toolRun) arguments() obj { return obj{"order": strings.TrimSuffix(run.order, "!")} }
 
 // agentTurn returns the spans of a turn in the order in which they end. Each step has the parallel runs of one reply.
 func agentTurn(trace byte, steps [][]toolRun) (all []*tracepb.Span, want []string) {
@@ -41,17 +45,17 @@ func agentTurn(trace byte, steps [][]toolRun) (all []*tracepb.Span, want []strin
 	for _, step := range steps {
 		var calls, results []any
 		for _, run := range step {
-			calls = append(calls, obj{"type": "tool_call", "id": run.callID, "name": run.name, "arguments": obj{"order": run.order}})
+			calls = append(calls, obj{"type": "tool_call", "id": run.callID, "name": run.name, "arguments": run.arguments()})
 		}
 		reply(calls...)
 		for _, run := range step {
 			result := fmt.Sprint("result ", len(all))
 			s := add(obj{
 				"gen_ai.operation.name": "execute_tool", "gen_ai.tool.name": run.name, "gen_ai.tool.call.id": run.spanID,
-				"gen_ai.tool.call.arguments": message.JSONText(obj{"order": run.order}), "gen_ai.tool.call.result": result,
+				"gen_ai.tool.call.arguments": message.JSONText(run.arguments()), "gen_ai.tool.call.result": result,
 			})
 			status := "success"
-			if run.order == "bad" {
+			if run.order == "bad" || strings.HasSuffix(run.order, "!") {
 				calltest.Failing(s)
 				status = "failed"
 			}
@@ -68,11 +72,10 @@ func agentTurn(trace byte, steps [][]toolRun) (all []*tracepb.Span, want []strin
 func (r *rig) wantToolRuns(name string, trace byte, want []string) {
 	r.t.Helper()
 	var got []string
-	for _, n := range r.nodesOf(stored.ToolType) {
-		if r.nodeByID(n.SessionId).GetSession().Metadata["session_key"] == fmt.Sprint(trace) {
-			t := n.GetToolInvocation()
-			got = append(got, fmt.Sprintf("%s %s %s %s %d", t.ToolName, t.Status, t.GetResult()+t.GetError(), n.Recording.SpanId, t.RetryCount))
-		}
+	ofSession := &pb.QueryRequest{NodeType: new(stored.ToolType), SessionKey: fmt.Sprint(trace)}
+	for _, n := range must[*pb.QueryResponse](r.t)(r.Query(r.ctx(), ofSession)).Nodes {
+		t := n.GetToolInvocation()
+		got = append(got, fmt.Sprintf("%s %s %s %s %d", t.ToolName, t.Status, t.GetResult()+t.GetError(), n.Recording.SpanId, t.RetryCount))
 	}
 	slices.Sort(got)
 	if !slices.Equal(got, want) {
@@ -161,6 +164,88 @@ func TestAToolRunIsNotGivenToALaterCallWithItsID(t *testing.T) {
 			}
 			r.ingest(spans(all...))
 			r.wantToolRuns(fmt.Sprint(c.name, order), trace, want)
+		}
+	}
+}
+
+// permutations returns every order of the numbers below n.
+func permutations(n int) (orders [][]int) {
+	if n == 0 {
+		return [][]int{nil}
+	}
+	for _, rest := range permutations(n - 1) {
+		for at := range n {
+			orders = append(orders, slices.Insert(slices.Clone(rest), at, n-1))
+		}
+	}
+	return orders
+}
+
+// ordersOfSteps returns every order of the calls and runs of a turn with one run in each step. The answer takes each
+// position in every order of two steps, and one position after another in those of more.
+func ordersOfSteps(steps int) [][]int {
+	if steps <= 2 {
+		return permutations(2*steps + 1)
+	}
+	orders := permutations(2 * steps)
+	for i, order := range orders {
+		orders[i] = slices.Insert(order, i%(2*steps+1), 2*steps)
+	}
+	return orders
+}
+
+// checkOrders sends the spans of a turn in each order, one in each request. Every run must then be on its own call, with
+// the result that the history has for that call, and must stay so when the spans are sent again and an hour has passed.
+func checkOrders(t *testing.T, steps [][]toolRun, dropped string, orders [][]int) {
+	const tracesOfServer = 250
+	stride := 1
+	if testing.Short() && len(orders) > tracesOfServer {
+		stride = 11
+	}
+	for some := range slices.Chunk(orders, tracesOfServer) {
+		r := start(t)
+		var want []string
+		for i := 0; i < len(some); i += stride {
+			var all []*tracepb.Span
+			all, want = agentTurn(byte(i+1), steps)
+			dropAttribute(all, dropped)
+			for _, position := range some[i] {
+				r.ingest(spans(all[position]))
+			}
+			r.wantToolRuns(fmt.Sprint(some[i]), byte(i+1), want)
+			r.ingest(spans(all...))
+		}
+		r.expireAfterAnHour()
+		for i := 0; i < len(some); i += stride {
+			r.wantToolRuns(fmt.Sprint(some[i], " after an hour"), byte(i+1), want)
+		}
+		r.checkState()
+	}
+}
+
+// overtakesItsCall reports whether a run and an earlier call both arrive before the run's own call.
+func overtakesItsCall(order []int) bool {
+	for at, span := range order {
+		isEarlierCall := func(other int) bool { return other%2 == 0 && other < span }
+		if span%2 == 0 && slices.Contains(order[:at], span+1) && slices.ContainsFunc(order[:at], isEarlierCall) {
+			return true
+		}
+	}
+	return false
+}
+
+func TestRunsWithOneIDJoinTheirOwnTurns(t *testing.T) {
+	t.Parallel()
+	for _, count := range []int{2, 3} {
+		for failing := range count {
+			for name, dropped := range map[string]string{"equal": "", "missing": "gen_ai.tool.call.arguments"} {
+				t.Run(fmt.Sprintf("run %d of %d fails, %s arguments", failing+1, count, name), func(t *testing.T) {
+					t.Parallel()
+					steps := slices.Repeat([][]toolRun{{{"track", "a", "call_0", "call_0", "call_0"}}}, count)
+					steps[failing] = []toolRun{{"track", "a!", "call_0", "call_0", "call_0"}}
+					checkOrders(t, steps, dropped, slices.DeleteFunc(ordersOfSteps(count), overtakesItsCall))
+				})
+			}
 		}
 	}
 }

@@ -54,11 +54,9 @@ func (w Writer) Execution(e *request.Execution) (*pb.Node, error) {
 	if err := erased.CheckTrace(w.draft, e.TraceID, date); err != nil && e.SessionKey == "" && !erased.IsOfRemainingUser(w.draft, c) {
 		return nil, err
 	}
+	latestFirst := responsesOfTrace(w.draft, e.TraceID)
 	ofTrace := func(yield func(*pb.Node) bool) {
-		if e.TraceID == "" {
-			return
-		}
-		for n := range w.draft.Lookup(recorded.TraceKey(e.TraceID), recorded.MaxTraceResponses) {
+		for _, n := range latestFirst {
 			if routing.MayShare(w.draft, c, nil, n.SessionId) && !routing.NamesOtherUser(w.draft, n.SessionId, c) && !yield(n) {
 				return
 			}
@@ -79,6 +77,15 @@ func (w Writer) Execution(e *request.Execution) (*pb.Node, error) {
 		tool = w.addInvocation(e, ofTrace)
 	}
 	return tool, nil
+}
+
+// responsesOfTrace returns the responses of a trace, latest first. The index has them in the order of their arrival.
+func responsesOfTrace(d *txn.Draft, traceID string) []*pb.Node {
+	if traceID == "" {
+		return nil
+	}
+	responses := d.Lookup(recorded.TraceKey(traceID), recorded.MaxTraceResponses)
+	return slices.SortedStableFunc(responses, func(a, b *pb.Node) int { return d.TimeOf(b).Compare(d.TimeOf(a)) })
 }
 
 // addInvocation plans an invocation for an execution that matches no tool call, unless the response before it has an
