@@ -199,7 +199,7 @@ func ordersOfSteps(steps int) [][]int {
 func checkOrders(t *testing.T, steps [][]toolRun, dropped string, orders [][]int) {
 	const tracesOfServer = 250
 	stride := 1
-	if testing.Short() && len(orders) > tracesOfServer {
+	if testing.Short() && len(orders) > 24 {
 		stride = 11
 	}
 	for some := range slices.Chunk(orders, tracesOfServer) {
@@ -247,6 +247,55 @@ func TestRunsWithOneIDJoinTheirOwnTurns(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+const (
+	firstUUID  = "0b9f6a52-7c1e-4d3a-9f55-2a8c1d7e6b01"
+	secondUUID = "5d2c8e14-3b7a-4f69-8c02-9e4b6a1f7d02"
+)
+
+func TestAToolRunWithAnInventedUUIDDoesNotWait(t *testing.T) {
+	t.Parallel()
+	first := toolRun{"track", "a!", "call_abc", "call_abc", firstUUID}
+	equal := toolRun{"track", "a", "call_def", "call_def", "run-" + secondUUID}
+	other := toolRun{"track", "b", "call_def", "call_def", secondUUID}
+	checkOrders(t, [][]toolRun{{first}}, "", permutations(3))
+	checkOrders(t, [][]toolRun{{first, other}}, "", permutations(4))
+	checkOrders(t, [][]toolRun{{first}, {equal}}, "", permutations(5))
+}
+
+func TestAToolRunWithAnInventedUUIDWaitsIfItsCallIsInDoubt(t *testing.T) {
+	t.Parallel()
+	run := toolRun{"track", "a!", "call_abc", "call_abc", firstUUID}
+	cases := []struct {
+		step    []toolRun
+		dropped string
+	}{
+		{[]toolRun{run}, "gen_ai.tool.call.arguments"},
+		{[]toolRun{run, {"track", "a", "call_def", "call_def", secondUUID}}, ""},
+		{[]toolRun{{"track", "a!", secondUUID, secondUUID, firstUUID}}, ""},
+	}
+	r := start(t)
+	for i, c := range cases {
+		all, _ := agentTurn(byte(i+1), [][]toolRun{c.step})
+		dropAttribute(all, c.dropped)
+		r.ingest(spans(all...))
+	}
+	for _, n := range r.nodesOf(stored.ToolType) {
+		if n.Recording.SpanId != "" {
+			t.Errorf("a run joined %v", n)
+		}
+	}
+}
+
+func TestEqualToolCallsWithRealIDsAreNeverCrossed(t *testing.T) {
+	t.Parallel()
+	for _, ids := range [][2]string{{"call_abc", "call_def"}, {firstUUID, secondUUID}} {
+		first := toolRun{"track", "a!", ids[0], ids[0], ids[0]}
+		second := toolRun{"track", "a", ids[1], ids[1], ids[1]}
+		checkOrders(t, [][]toolRun{{first, second}}, "", permutations(4))
+		checkOrders(t, [][]toolRun{{first}, {second}}, "", permutations(5))
 	}
 }
 

@@ -75,6 +75,10 @@ func (w Writer) Execution(e *request.Execution) (*pb.Node, error) {
 	}
 	if tool == nil && e.Create {
 		tool = w.addInvocation(e, ofTrace)
+	} else if tool == nil {
+		if open := invocationOfInventedID(w.draft, e, ofTrace); open != nil {
+			tool = w.completeStored(open, e)
+		}
 	}
 	return tool, nil
 }

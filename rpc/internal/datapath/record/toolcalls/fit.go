@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
@@ -177,6 +179,48 @@ func fitWithOtherID(tool *pb.Node, e *request.Execution, arguments string) int {
 		return fitsName
 	}
 	return fitsNot
+}
+
+// invocationOfInventedID returns the invocation of an execution whose id the model did not write, or nil. The id is a
+// UUID, unlike that of the only call with its name and arguments in the response before it. The next response must be
+// known too, or the execution may belong to an equal call that has not arrived.
+func invocationOfInventedID(d *txn.Draft, e *request.Execution, responses iter.Seq[*pb.Node]) *pb.Node {
+	if !endsInUUID(e.ToolCallID) {
+		return nil
+	}
+	caller := callerOf(d, e, responses)
+	arguments := exactArguments(e.Arguments)
+	var equal []*pb.Node
+	for _, id := range caller.GetRecording().GetToolInvocationIds() {
+		if tool := d.Node(id); tool != nil && tool.GetToolInvocation().GetToolName() == e.Name && hasArguments(tool, arguments) {
+			equal = append(equal, tool)
+		}
+	}
+	if len(equal) != 1 || hasRun(equal[0]) || endsInUUID(equal[0].Recording.ToolCallId) {
+		return nil
+	}
+	for next := range responses {
+		isBetween := !e.Start.Before(d.TimeOf(caller)) && e.End.Before(d.TimeOf(next))
+		if isBetween && follows(d, next, caller) {
+			return equal[0]
+		}
+	}
+	return nil
+}
+
+func endsInUUID(id string) bool {
+	const length = 36
+	return len(id) >= length && uuid.Validate(id[len(id)-length:]) == nil
+}
+
+// follows reports whether the last reply in the input of a response is another response.
+func follows(d *txn.Draft, response, other *pb.Node) bool {
+	for n := range ResponsesOf(d, response.Id) {
+		if n.Id != response.Id {
+			return n.Id == other.Id
+		}
+	}
+	return false
 }
 
 // openInvocation returns an invocation of the execution's tool that a response has asked for and that has no run, or nil.
