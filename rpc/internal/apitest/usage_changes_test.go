@@ -320,6 +320,41 @@ func TestChangesNameAJudgeThatChanged(t *testing.T) {
 	want("without staging", &pb.PeriodRequest{ExcludeEnvironment: "staging"}, parts)
 }
 
+func TestChangesNameAJudgeWhoseIncludedPromptChanged(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
+	w := a.browser()
+	w.recordTwoDays(40, func(int, obj, obj) {})
+	put := func(name, before, now string) {
+		var scores []obj
+		for i := -40; i < 40; i++ {
+			score := judgedBy(fmt.Sprint("c", i), name, 1, "large")
+			if digest := []string{before, now}[(i+40)/40]; digest != "" {
+				score["metadata"].(obj)["prompt_digest"] = digest
+			}
+			scores = append(scores, score)
+		}
+		w.call("POST /v1/scores/batch", message.JSONText(obj{"scores": scores})).want(200)
+	}
+	put("changed", "0a1b", "2c3d")
+	put("unresolved", "", "2c3d") // 0.8.0 sent the reference instead of the included text
+	put("same", "0a1b", "0a1b")
+	put("masked", "0a1b", "0a[PHONE]")
+	put("plain", "", "")
+
+	got := w.changedJudges(&pb.PeriodRequest{})
+	const want = "(version 1 with large gave 40 scores before and 40 now, with 2 different texts of the prompts that it includes)"
+	if len(got) != 2 || !strings.Contains(got["changed"], want) || !strings.Contains(got["unresolved"], want) {
+		t.Errorf("got %q, want only changed and unresolved, with %q", got, want)
+	}
+
+	put("changed", "2c3d", "2c3d")
+	put("unresolved", "2c3d", "2c3d")
+	if got := w.changedJudges(&pb.PeriodRequest{}); len(got) != 0 {
+		t.Errorf("after scoring again: got %q, want no changed judge", got)
+	}
+}
+
 func TestTheAdviceAfterAChangedJudgeKeepsTheSelection(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRigAt(t, fsm.FeatureLevel)

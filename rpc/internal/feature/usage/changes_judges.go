@@ -4,6 +4,7 @@ package usage
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,13 +17,32 @@ import (
 
 const (
 	maxListedJudges = 5
-	// maskMarks are the characters that masking leaves in a model's name.
+	// maskMarks are the characters that masking leaves in a model's name or a digest.
 	maskMarks = "[<*"
 )
 
 // A judgeUse counts the scores of one version and model of a judge.
 type judgeUse struct {
 	previous, current, archived int
+	// texts has the digests of the judge's prompt, which differ if a prompt that it includes has changed.
+	texts map[string]bool
+}
+
+// addText notes the digest in a score's metadata. An archived score has none, and a masked one says nothing.
+func (u *judgeUse) addText(score *pb.StoredScore) {
+	var metadata struct {
+		ResponseID   string `json:"response_id"`
+		PromptDigest string `json:"prompt_digest"`
+	}
+	err := json.Unmarshal([]byte(score.Metadata), &metadata)
+	isWhole := err == nil && metadata.ResponseID != ""
+	if !isWhole || strings.ContainsAny(metadata.PromptDigest, maskMarks) {
+		return
+	}
+	if u.texts == nil {
+		u.texts = map[string]bool{}
+	}
+	u.texts[metadata.PromptDigest] = true
 }
 
 // judgeUses counts the ratings by judge. It reads every score from the graph, because the index lacks the judge, and a
@@ -36,7 +56,8 @@ func (s *changeSearch) judgeUses(ratings []comparedRating) (map[recorded.JudgeVe
 		if err := cmp.Or(err, s.ctx.Err()); err != nil {
 			return nil, err
 		}
-		judge, isJudged := recorded.JudgeOf(n.GetRecording().GetScore())
+		score := n.GetRecording().GetScore()
+		judge, isJudged := recorded.JudgeOf(score)
 		if !isJudged {
 			continue
 		}
@@ -44,6 +65,7 @@ func (s *changeSearch) judgeUses(ratings []comparedRating) (map[recorded.JudgeVe
 			judge.Model = ""
 		}
 		use := uses[judge]
+		use.addText(score)
 		if r.trace.IsCurrent {
 			use.current++
 		} else {
@@ -57,7 +79,7 @@ func (s *changeSearch) judgeUses(ratings []comparedRating) (map[recorded.JudgeVe
 	return uses, nil
 }
 
-// changedJudge returns an entry if several versions or models of a judge gave the scores of a name.
+// changedJudge returns an entry if the scores of a name come from several versions, included prompts or models of a judge.
 func (s *changeSearch) changedJudge(key ratedName) ([]*pb.UntestedMeasure, error) {
 	uses, err := s.judgeUses(s.ratings[key])
 	if err != nil {
@@ -67,15 +89,20 @@ func (s *changeSearch) changedJudge(key ratedName) ([]*pb.UntestedMeasure, error
 		return cmp.Or(cmp.Compare(a.PromptVersion, b.PromptVersion), cmp.Compare(uses[b].previous, uses[a].previous),
 			cmp.Compare(a.Model, b.Model))
 	})
-	if !judgesDiffer(judges) {
+	hasSeveralTexts := func(judge recorded.JudgeVersion) bool { return len(uses[judge].texts) > 1 }
+	if !judgesDiffer(judges) && !slices.ContainsFunc(judges, hasSeveralTexts) {
 		return nil, nil
 	}
 	var lines []string
 	advice := ""
 	for _, judge := range judges {
 		use := uses[judge]
-		lines = append(lines, fmt.Sprintf("version %d with %s gave %d scores before and %d now",
-			judge.PromptVersion, cmp.Or(judge.Model, "a masked model"), use.previous, use.current))
+		line := fmt.Sprintf("version %d with %s gave %d scores before and %d now",
+			judge.PromptVersion, cmp.Or(judge.Model, "a masked model"), use.previous, use.current)
+		if hasSeveralTexts(judge) {
+			line += fmt.Sprintf(", with %d different texts of the prompts that it includes", len(use.texts))
+		}
+		lines = append(lines, line)
 		if use.archived > 0 {
 			advice = ", after you restore their archived sessions"
 		}
