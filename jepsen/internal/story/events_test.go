@@ -88,6 +88,7 @@ func (w *world) importIntoNewNode(export string) {
 	}
 	w.vault = w.tempDir()
 	w.judged = 0 // an export has one tenant, and no rule
+	w.extracted = 0
 	w.alertID = ""
 	w.twin = chain{}
 	w.startNode(w.tempDir())

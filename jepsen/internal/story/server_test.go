@@ -89,8 +89,8 @@ type server struct {
 	requests int
 	// tenant is empty for the default tenant.
 	tenant string
-	// evaluationURL is empty for no evaluation endpoint.
-	evaluationURL string
+	// evaluationURL and extractionURL are empty for no such endpoint.
+	evaluationURL, extractionURL string
 	// isProtobuf is true while the bodies of requests are not JSON.
 	isProtobuf bool
 	// acceptsErased is true while a request may be refused because of an erasure.
@@ -115,6 +115,9 @@ func (s *server) flags() []string {
 	}
 	if s.evaluationURL != "" {
 		flags = append(flags, "--evaluation-url", s.evaluationURL, "--evaluation-models", experimentModel)
+	}
+	if s.extractionURL != "" {
+		flags = append(flags, "--extraction-url", s.extractionURL, "--extraction-model", "extractor", "--extraction-forget")
 	}
 	return flags
 }

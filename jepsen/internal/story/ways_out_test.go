@@ -43,6 +43,7 @@ var waysOut = []func(*world){
 	readForgotten,
 	readSurvey,
 	readScoreRule,
+	readExtraction,
 	readAlerts,
 	readExperiments,
 	readConsoleTexts,

@@ -26,7 +26,9 @@ type world struct {
 	// alertID is that of the silent tenant's alert, once it is known.
 	alertID string
 	// judged counts the traces under the score rule.
-	judged                int
+	judged int
+	// extracted counts the facts that the user of readExtraction has stated.
+	extracted             int
 	masking, quarantining bool
 	sharing
 	chatFiles
@@ -69,6 +71,9 @@ func play(t *testing.T, binary string, story Story, transport http.RoundTripper)
 	model := httptest.NewServer(http.HandlerFunc(passEveryAnswer))
 	defer model.Close()
 	w.evaluationURL = model.URL
+	extractor := httptest.NewServer(http.HandlerFunc(extractCollections))
+	defer extractor.Close()
+	w.extractionURL = extractor.URL
 	defer os.RemoveAll(w.dir) // a long run must not fill the disk
 	defer w.kill()
 	defer func() {
