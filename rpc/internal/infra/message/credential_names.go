@@ -140,7 +140,7 @@ func (p Place) Below(path string) Place {
 		}
 	}
 	for name := range strings.SplitSeq(path, ".") {
-		if p == InSettings && isCustomCredentialHeader(name) {
+		if p == InSettings && IsCustomCredentialHeader(name) {
 			p = inCredential
 			continue
 		}
@@ -149,9 +149,15 @@ func (p Place) Below(path string) Place {
 	return p
 }
 
-// isCustomCredentialHeader recognizes a name such as x-functions-key, which is that of a header even among settings.
-func isCustomCredentialHeader(name string) bool {
-	return (strings.HasPrefix(name, "x-") || strings.HasPrefix(name, "X-")) && IsCredentialHeader(name)
+// IsCustomCredentialHeader recognizes a name such as x-functions-key or Helicone-Auth, which is that of a header even
+// among settings and attributes. Any other name that ends in "key" or "token" is ordinary there.
+func IsCustomCredentialHeader(name string) bool {
+	first, _, hasHyphen := strings.Cut(name, "-")
+	if !hasHyphen || strings.Contains(name, ".") {
+		return false
+	}
+	last := name[strings.LastIndexByte(name, '-')+1:]
+	return strings.EqualFold(last, "auth") || strings.EqualFold(first, "x") && IsCredentialHeader(name)
 }
 
 func (p Place) belowName(n plainName) Place {

@@ -122,7 +122,7 @@ func (s *span) maskCredentials(a object, keptKind string) {
 		}
 		text, isText := v.(string)
 		isPlain := isScalar(v) || isText && !looksLikeJSON(text)
-		if isPlain && (!isText || !hasSettingPrefix(key)) {
+		if isPlain && (!isText || !isSetting(key)) {
 			continue
 		}
 		text = message.JSONText(v)
@@ -139,8 +139,10 @@ func (s *span) maskCredentials(a object, keptKind string) {
 	s.warnOfCredentials(changed...)
 }
 
-func hasSettingPrefix(key string) bool {
-	return slices.ContainsFunc(settingPrefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
+// isSetting reports whether an attribute holds one member of a request, or one of its headers.
+func isSetting(key string) bool {
+	hasPrefix := func(prefix string) bool { return strings.HasPrefix(key, prefix) }
+	return slices.ContainsFunc(settingPrefixes, hasPrefix) || message.IsCustomCredentialHeader(key)
 }
 
 // placeOf returns where the value of an attribute stood in a request.
@@ -157,7 +159,7 @@ func placeOf(key, keptKind string) message.Place {
 		return message.InTools.Below(key)
 	case strings.Contains(key, "header") && !strings.Contains(key, "tools"): // dropCredentials has judged each by its name
 		return message.InContent
-	case hasSettingPrefix(key):
+	case isSetting(key):
 		return message.InSettings.Below(key)
 	}
 	return message.InData.Below(key)

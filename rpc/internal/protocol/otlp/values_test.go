@@ -8,6 +8,9 @@ import (
 
 	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // keptOf returns the warnings of a span, and all that would be stored of it.
@@ -78,6 +81,8 @@ func TestCredentialsAreNotStored(t *testing.T) {
 		`http.request.headers=[{"name":"Helicone-Auth","value":"zq"},{"name":"accept","value":"stays"}]`,
 		`llm.headers=[(b'authorization', b'zq'), (b'accept', b'stays')]`, `metadata={"headers": [["x-api-key","zq"]],"a":"stays"}`,
 		"rpc.grpc.request.metadata.x-functions-key=zq", "rpc.grpc.request.metadata.helicone-auth=zq",
+		"x-functions-key=zq", "X-Vault-Token=zq", `x-functions-key=["zq"]`, "Helicone-Auth=Bearer zq",
+		"@request\nx-functions-key=zq",
 		"url.full=https://h.test/stays?code=zq-dummy-key-of-a-function", "url.query=code=zq-dummy-key-of-a-function&v=stays",
 	} {
 		warnings, kept := keptOf(spanOf(chatAttributes + attribute))
@@ -89,6 +94,9 @@ func TestCredentialsAreNotStored(t *testing.T) {
 	for _, text := range []string{
 		chatAttributes + "gen_ai.request.stop_token=zq\nhttp.request.header.idempotency-key=zq\nllm.headers=None\napi_key=REDACTED",
 		chatAttributes + `input.value={"messages":[{"role":"user","content":"{\"password\":\"zq\"}"}]}`,
+		chatAttributes + "session_key=zq", chatAttributes + "cache.key=zq", chatAttributes + "prompt_cache_key=zq",
+		chatAttributes + "cache-key=zq", chatAttributes + "x-idempotency-key=zq", chatAttributes + "x-shop.cache.key=zq",
+		chatAttributes + "prior_auth=zq", chatAttributes + "shop.needs-auth=zq", chatAttributes + "x-shop=zq",
 		chatAttributes + "url.query=code=zq", chatAttributes + "rpc.grpc.request.metadata.x-shop=zq",
 		chatAttributes + `http.request.headers=[["idempotency-key","zq"],"authorization"]`,
 		chatAttributes + `input.value=Is {'password': 'zq'} safe?`,
@@ -97,6 +105,16 @@ func TestCredentialsAreNotStored(t *testing.T) {
 	} {
 		if warnings, kept := keptOf(spanOf(text)); strings.Contains(warnings, "credential") || !strings.Contains(kept, "zq") {
 			t.Errorf("%q\nhas the warnings %q, and keeps %s", text, warnings, kept)
+		}
+	}
+}
+
+func TestAMaskedHeaderStillNamesTheUserAndTheSession(t *testing.T) {
+	own := &logpb.TenantAliases{User: []string{"x-customer-key"}, Session: []string{"x-session-key"}}
+	for _, kind := range []string{chatAttributes, "openinference.span.kind=CHAIN\n"} {
+		got := readText(kind+"x-customer-key=u\nx-session-key=s", Options{aliases: newAliases(txn.AliasLevel, own)})
+		if got.link.User != "u" || got.link.Session != "s" || got.kept.Attributes["x-session-key"] != "[credential]" {
+			t.Errorf("%q: got the scope %+v, and the attributes %v", kind, got.link.Scope, got.kept.Attributes)
 		}
 	}
 }
