@@ -333,6 +333,7 @@ func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) 
 		r.note(Note{Source: s.Name, Where: where, Reason: fmt.Sprintf(format, args...)})
 	}
 	read.strict = r.options.Strict
+	read.asCalls = r.options.AsCalls
 	read.warn = func(where, reason string) { r.warn(Problem{Source: s.Name, Where: where, Reason: reason}) }
 	read.memories = memoryWriter{sends: !r.options.DryRun, conn: r.options.Memories, namespace: r.options.Namespace}
 	defer func() {

@@ -204,7 +204,7 @@ func (v *inventory) addRecords(g Graph) {
 	messages := 0
 	hasOtherContent := map[string]bool{}
 	pending := map[[3]string]bool{}
-	if g.chat != nil && len(g.events) > 0 { // a logged call keeps parts of every kind
+	if g.chat != nil && (len(g.events) > 0 || g.chat.AsCalls) { // a call keeps parts of every kind
 		for _, t := range g.chat.Turns {
 			for _, p := range t.Parts {
 				if p.Kind == message.Other {

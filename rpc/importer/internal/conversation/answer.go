@@ -1,6 +1,7 @@
 package conversation
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"slices"
@@ -63,10 +64,14 @@ func streamOf(raw json.RawMessage) *message.Response {
 			events = append(events, element)
 		}
 	}
-	if r, ok := message.Assemble(events); ok {
-		return &r
+	r, ok := message.Assemble(events)
+	if !ok {
+		return nil
 	}
-	return nil
+	if len(r.Messages) == 1 && bytes.Contains(raw, []byte("compaction")) {
+		r.Messages[0].AddCompactions(events)
+	}
+	return &r
 }
 
 // readAnswer reads the messages of an answer. It returns nil for an object or a list of no known shape.

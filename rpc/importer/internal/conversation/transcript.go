@@ -89,7 +89,7 @@ func (t *Transcript) Add(m *Message) {
 		case message.Tool:
 			t.addResult(m, p, t.Find(p.ToolCallID, p.Name))
 		}
-		if len(t.Graph.Events) == 0 { // a logged call keeps parts of every kind
+		if len(t.Graph.Events) == 0 && !t.Graph.Chat.AsCalls { // a call keeps parts of every kind
 			accountParts(t.Session.Builder, m.Where, p)
 		}
 	}

@@ -62,6 +62,9 @@ type Builder struct {
 	yield  func(Batch) error
 	Noted  func(where, format string, args ...any) // may be nil
 
+	// AsCalls is set if the chats of one user are sent as calls.
+	AsCalls bool
+
 	Clock *Clock
 	// ColumnOrder, if set, returns the order of day and month in a column of the file.
 	ColumnOrder func(column string) DateOrder
@@ -272,6 +275,7 @@ func (s *Builder) NewSession(spec SessionSpec) *Session {
 	one.Record.Id = s.id(spec.ID, "session", one.identity...)
 	one.nameUser()
 	one.Graph.Chat = &Chat{ID: cmp.Or(one.Graph.Conversation.ID, spec.ExportID, spec.ID), Session: one.Record}
+	one.Graph.Chat.AsCalls = s.AsCalls && len(one.Graph.Conversation.Users) <= 1
 	AddMetadata(one.Record.Metadata, one.Spec.Metadata)
 	one.Graph.Nodes = []*pb.Node{{Id: one.Record.Id, Type: pb.NodeType_NODE_TYPE_SESSION,
 		NodeData: &pb.Node_Session{Session: one.Record}}}

@@ -20,6 +20,8 @@ type Chat struct {
 	Settings jsonvalue.Fields
 	// Turns has each message after its parent.
 	Turns []*Turn
+	// AsCalls is set if each answer is sent as a call.
+	AsCalls bool
 	// Offsets are those of its file.
 	Offsets Offsets
 	// opening is the last of the system messages that begin the chat. The later ones wait for the next message.

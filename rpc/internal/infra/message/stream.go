@@ -56,6 +56,29 @@ func Assemble(events []any) (r Response, ok bool) {
 	return s.Response, ok
 }
 
+// AddCompactions adds the compaction blocks of an Anthropic stream to the reply that Assemble made of it. They do not
+// change the reply's digest: that of a reply with only such blocks would cover them, so it gets their text as reasoning.
+func (m *Message) AddCompactions(events []any) {
+	var blocks []object
+	for _, v := range events {
+		o, _ := asObject(v)
+		if block := o.object("content_block"); block["type"] == "compaction" {
+			blocks = append(blocks, block)
+		} else if delta := o.object("delta"); delta["type"] == "compaction_delta" && blocks != nil {
+			maps.Copy(blocks[len(blocks)-1], delta) // a delta has whole values
+		}
+	}
+	hasAnswer := strings.TrimSpace(m.Text()) != "" || len(m.ToolCalls) > 0
+	for i, block := range blocks {
+		block["type"] = "compaction"
+		if hasAnswer {
+			m.Parts = slices.Insert(m.Parts, i, Part{Kind: Other, Text: JSONText(map[string]any(block))})
+		} else {
+			m.addText(Reasoning, block.text("content"))
+		}
+	}
+}
+
 type stream struct {
 	Response
 	choices map[float64]*streamedChoice
