@@ -120,7 +120,8 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 		return fmt.Errorf("%s: contains no .json, .jsonl, .ndjson, .traj, .csv, .tsv, .yaml, .zip or .eval file", strings.Join(paths, ", "))
 	}
 	var first string
-	var problems, notes, warnings, items int
+	var problems, warnings, items int
+	notes := map[string]int{} // by label
 	listed := 0
 	ofFile := map[string]int{}
 	most := MaxProblems
@@ -138,8 +139,9 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 		}
 	}
 	options.Note = func(n importer.Note) {
-		notes++
-		if notes <= MaxProblems || c.Verbose {
+		label := labelOf(n)
+		notes[label]++
+		if notes[label] <= MaxProblems || c.Verbose {
 			printNote(c, n)
 		}
 	}
@@ -159,8 +161,11 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 	if warnings > MaxProblems && !c.Verbose {
 		fmt.Fprintf(c.Stderr, "warning: %d more; --verbose lists all\n", warnings-MaxProblems)
 	}
-	if notes > MaxProblems && !c.Verbose {
-		fmt.Fprintf(c.Stderr, "omitted: parts of %s\n", plural.Count(notes-MaxProblems, "more file"))
+	if more := notes["omitted"] - MaxProblems; more > 0 && !c.Verbose {
+		fmt.Fprintf(c.Stderr, "omitted: parts of %s\n", plural.Count(more, "more file"))
+	}
+	if more := notes["note"] - MaxProblems; more > 0 && !c.Verbose {
+		fmt.Fprintf(c.Stderr, "note: %d more on credentials; --verbose lists all\n", more)
 	}
 	shown := c.Out.ShowValue(summary, func() string { return importText(summary, first, options.DryRun, err == nil) })
 	if err != nil {
@@ -185,7 +190,15 @@ func printProblem(c *cli.Call, p importer.Problem) {
 }
 
 func printNote(c *cli.Call, n importer.Note) {
-	fmt.Fprintf(c.Stderr, "omitted: %s\n", render.Sanitize(n.String()))
+	fmt.Fprintf(c.Stderr, "%s: %s\n", labelOf(n), render.Sanitize(n.String()))
+}
+
+// labelOf returns the word before a note. Scripts may rely on "omitted" for all notes but those on credentials.
+func labelOf(n importer.Note) string {
+	if strings.HasPrefix(n.Reason, "values that look like credentials") {
+		return "note"
+	}
+	return "omitted"
 }
 
 // progress returns a callback that shows the bytes read as a progress bar on a terminal, and a function that ends the
