@@ -25,8 +25,11 @@ func TestAColumnIsMaskedUnderAnySpellingOfItsName(t *testing.T) {
 }
 
 func TestAnImportNamesTheCredentialsThatMessagesKeep(t *testing.T) {
-	_, reports := synopsis(t, "log.csv", "session_id,role,content,api_key,key\ns,user,Q,sk-1,a\ns,assistant,A,sk-2,b\n")
-	if !strings.Contains(reports, `stored unmasked in "api_key", because`) || strings.Count(reports, "credentials") != 1 {
+	_, reports := synopsis(t, "log.csv", "session_id,role,content,api_key,token,url,key\n"+
+		"s,user,Q,sk-1,7,,a\ns,assistant,A,sk-2,8,https://h.test/?key=1,b\n")
+	namesMasked := strings.Contains(reports, `masked or left out in "api_key";`)
+	namesStored := strings.Contains(reports, `stored unmasked in "token", "url", because`)
+	if !namesMasked || !namesStored || strings.Count(reports, "credentials") != 2 {
 		t.Errorf("got %s", reports)
 	}
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/mcp"
 )
 
@@ -185,7 +186,11 @@ func readMemory(s *records.Builder, it *input.Item, prefix extract.Template) (*p
 	}
 	rest := f.Without(key, "namespace", "key", "id", "metadata", "expires_at", "ttl_seconds", "pinned", "version", "score",
 		"embedding", "vector", "said_at")
-	pairs := slices.Concat(records.Flatten(rest), records.Flatten(f.EmbeddedObject("metadata")))
+	own := f.EmbeddedObject("metadata")
+	s.Credentials.MaskData(rest)
+	s.Credentials.AddStored(rest, message.InContent)
+	s.Credentials.AddStored(own, message.InContent)
+	pairs := slices.Concat(records.Flatten(rest), records.Flatten(own))
 	user := records.UserIn(pairs)
 	if user == "" {
 		s.NoteLikelyUser(pairs)
@@ -198,6 +203,9 @@ func readMemory(s *records.Builder, it *input.Item, prefix extract.Template) (*p
 	filled, err := prefix.Fill(put.Metadata)
 	if err != nil {
 		return nil, err
+	}
+	if slices.Contains(filled, message.MaskedCredential) {
+		return nil, errors.New("the namespace names a column that is masked as a credential")
 	}
 	put.Namespace = append(filled, put.Namespace...)
 	return put, graph.CheckMemoryKey("", put.Namespace, put.Key)
@@ -256,9 +264,9 @@ func (w *memoryWriter) flush() error {
 
 // explain words the server's refusal of a single put in the terms of the import.
 func (w *memoryWriter) explain(refusal error) string {
-	message := strings.TrimPrefix(status.Convert(refusal).Message(), "puts[0].")
-	if !w.namespace.HasPlaceholder() || !strings.Contains(message, "a plugin would change the namespace") {
-		return message
+	reason := strings.TrimPrefix(status.Convert(refusal).Message(), "puts[0].")
+	if !w.namespace.HasPlaceholder() || !strings.Contains(reason, "a plugin would change the namespace") {
+		return reason
 	}
 	return "a plugin would mask the value that fills in the namespace, such as a mail address, or the record's id, and neither can be " +
 		"stored masked: use ids without personal data, or import each user into the namespace that `memory extract` reports"

@@ -107,7 +107,9 @@ func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
 		err = r.out.Finish()
 		r.checkItem("")
 		r.noteMissingColumn()
-		r.out.NoteMasked()
+		for _, text := range r.out.Credentials.Notes() {
+			r.out.Note("", "%s", text)
+		}
 	}
 	err = cmp.Or(err, r.memories.flush())
 	if closed := closer.Close(); err == nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/split"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -78,10 +79,18 @@ func ReadRows(ctx context.Context, s Source, o RowOptions, visit func(Row) error
 	if err != nil {
 		return err
 	}
+	var credentials records.Credentials
+	check := func(row Row) error {
+		credentials.AddStored(row.Values, message.InContent)
+		return visit(row)
+	}
 	for _, table := range tables {
-		if err := readTable(ctx, table, o, visit); err != nil {
+		if err := readTable(ctx, table, o, check); err != nil {
 			return err
 		}
+	}
+	for _, text := range credentials.Notes() {
+		o.note(text)
 	}
 	if unused := s.columns.Unused(); unused != nil {
 		return fmt.Errorf("no row has a value under %q", unused[0])

@@ -210,26 +210,12 @@ func (c *Conversation) exportID(f string) string {
 func (c *Conversation) metadata(out *records.Builder) jsonvalue.Fields {
 	for name := range c.rest {
 		if message.IsDropped(name) && c.rest.Filled(name) {
-			out.AddMasked(name)
+			out.Credentials.AddDropped(name)
 		}
 	}
 	f := withoutDropped(c.rest).Without(SystemKeys...).Without("trajectory", "tools", "functions", "toolConfig")
-	for name, raw := range f {
-		place := message.InSettings.Below(name)
-		text, isText := f.Text(name)
-		if !isText {
-			text = string(raw)
-		}
-		masked := message.MaskCredentials(text, place)
-		switch {
-		case masked == text:
-		case isText:
-			f[name] = jsonvalue.Quote(masked)
-			out.AddMasked(name)
-		case raw[0] == '{' || raw[0] == '[':
-			f[name] = json.RawMessage(masked)
-			out.AddMasked(name)
-		}
+	for name := range f {
+		out.Credentials.MaskSetting(f, name)
 	}
 	return f
 }

@@ -310,6 +310,7 @@ func ReadMessage(s *records.Builder, f jsonvalue.Fields, where string, fallback 
 			m.rest[key] = raw
 		}
 	}
+	s.Credentials.MaskData(m.rest)
 	return m
 }
 

@@ -216,7 +216,7 @@ func readGroups(s *records.Builder, groups []rowGroup) {
 		for i, st := range steps {
 			if st.message != nil {
 				st.message.Key = strconv.Itoa(i)
-				s.NoteStoredCredentials(st.message.rest)
+				s.Credentials.AddStored(st.message.rest, message.InData)
 				messages = append(messages, st.message)
 				continue
 			}

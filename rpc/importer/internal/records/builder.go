@@ -73,8 +73,7 @@ type Builder struct {
 	notedOnce map[string]bool
 	// checkedKeys are those that NoteLikelyUser has seen.
 	checkedKeys IDSet
-	// masked are the quoted names of the members that were masked as credentials.
-	masked []string
+	Credentials Credentials
 	// SearchedRows counts those that were searched for an unread latency or cost.
 	SearchedRows int
 

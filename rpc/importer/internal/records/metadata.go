@@ -3,7 +3,6 @@ package records
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -106,47 +105,6 @@ func FitMetadata(m map[string]string, pairs []Pair, maxEntries, maxBytes int) {
 	}
 	if cut+left > 0 {
 		m[truncatedKey] = fmt.Sprintf("%d cut, %d left out", cut, left)
-	}
-}
-
-// maxMaskedNames bounds the names that NoteMasked lists.
-const maxMaskedNames = 50
-
-// AddMasked remembers that a column or a member was masked or left out as a credential.
-func (s *Builder) AddMasked(name string) {
-	quoted := strconv.Quote(CutLong(name))
-	if len(s.masked) <= maxMaskedNames && !slices.Contains(s.masked, quoted) {
-		s.masked = append(s.masked, quoted)
-	}
-}
-
-// NoteMasked names the columns and members of the file that AddMasked was given, in one note.
-func (s *Builder) NoteMasked() {
-	if len(s.masked) == 0 {
-		return
-	}
-	slices.Sort(s.masked)
-	if len(s.masked) > maxMaskedNames {
-		s.masked[maxMaskedNames] = "and others"
-	}
-	s.Note("", "values that look like credentials are masked or left out in %s; to keep an ordinary column, rename it before "+
-		"its first import", strings.Join(s.masked, ", "))
-}
-
-// NoteStoredCredentials names, once for each file, the columns of a message that a logged call would have masked.
-func (s *Builder) NoteStoredCredentials(columns jsonvalue.Fields) {
-	var names []string
-	for name := range columns {
-		text, _ := columns.Text(name)
-		stored := message.MaskCredentials(text, message.InData.Below(name))
-		if stored != message.MaskCredentials(text, message.InSettings.Below(name)) {
-			names = append(names, strconv.Quote(CutLong(name)))
-		}
-	}
-	if len(names) > 0 {
-		slices.Sort(names)
-		s.NoteOnce("credentials", "", "values that look like credentials are stored unmasked in %s, because a message keeps "+
-			"its columns; remove such a column before the import", strings.Join(names[:min(len(names), maxMaskedNames)], ", "))
 	}
 }
 

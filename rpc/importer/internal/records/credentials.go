@@ -1,0 +1,94 @@
+package records
+
+import (
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// Credentials masks the columns and members of a file that look like credentials, and collects their names for its notes.
+type Credentials struct{ masked, stored nameList }
+
+// maxListedNames bounds the names in a note.
+const maxListedNames = 50
+
+// A nameList has distinct quoted names. The one after maxListedNames stands for all others.
+type nameList []string
+
+func (l *nameList) add(name string) {
+	quoted := strconv.Quote(CutLong(name))
+	if len(*l) <= maxListedNames && !slices.Contains(*l, quoted) {
+		*l = append(*l, quoted)
+	}
+}
+
+func (l nameList) String() string {
+	names := slices.Sorted(slices.Values(l))
+	if len(names) > maxListedNames {
+		names[maxListedNames] = "and others"
+	}
+	return strings.Join(names, ", ")
+}
+
+// AddDropped remembers that a member was left out as a credential.
+func (c *Credentials) AddDropped(name string) { c.masked.add(name) }
+
+// MaskSetting masks the credentials in a member of f, as in a request's setting of that name.
+func (c *Credentials) MaskSetting(f jsonvalue.Fields, name string) {
+	text, isText := maskableText(f, name)
+	masked := message.MaskCredentials(text, message.InSettings.Below(name))
+	if masked == text {
+		return
+	}
+	c.masked.add(name)
+	f[name] = json.RawMessage(masked)
+	if isText {
+		f[name] = jsonvalue.Quote(masked)
+	}
+}
+
+// MaskData masks the members of an application's own record whose names are those of a credential wherever they stand.
+func (c *Credentials) MaskData(f jsonvalue.Fields) {
+	for name := range f {
+		if message.IsCredential(name) || message.IsCustomCredentialHeader(name) {
+			c.MaskSetting(f, name)
+		}
+	}
+}
+
+// AddStored remembers the members of f that keep a value which MaskSetting would mask. They are stored as values at a place.
+func (c *Credentials) AddStored(f jsonvalue.Fields, at message.Place) {
+	for name := range f {
+		text, _ := maskableText(f, name)
+		if message.MaskCredentials(text, message.InSettings.Below(name)) != message.MaskCredentials(text, at.Below(name)) {
+			c.stored.add(name)
+		}
+	}
+}
+
+// maskableText returns a member that is a string, or the JSON of an object or a list. It is "" for any other.
+func maskableText(f jsonvalue.Fields, name string) (text string, isText bool) {
+	if raw := f[name]; len(raw) > 0 && (raw[0] == '{' || raw[0] == '[') {
+		return string(raw), false
+	}
+	return f.Text(name)
+}
+
+// Notes returns a note on the masked names and one on the stored names, if there are any. The command line recognizes
+// them by their beginning.
+func (c *Credentials) Notes() (notes []string) {
+	const beginning = "values that look like credentials are "
+	if c.masked != nil {
+		notes = append(notes, beginning+"masked or left out in "+c.masked.String()+
+			"; to keep an ordinary column, rename it before its first import")
+	}
+	if c.stored != nil {
+		notes = append(notes, beginning+"stored unmasked in "+c.stored.String()+
+			", because they may be your own data; remove a secret before the import")
+	}
+	return notes
+}
