@@ -315,6 +315,33 @@ func TestAToolRunWithoutAHistoryIsNotGivenToALaterCallThatHasRun(t *testing.T) {
 	}
 }
 
+// A history creates the responses of earlier turns first. Without one, the trace has them in the order of their arrival.
+func TestRunsWithOneIDJoinTheirOwnTurnsWithoutAHistory(t *testing.T) {
+	t.Parallel()
+	step := func(order string) []toolRun { return []toolRun{{"track", order, "call_0", "call_0", "call_0"}} }
+	want := []string{
+		"track failed timeout 0404040404040404 0",
+		"track success result 1 0202020202020202 0",
+		"track success result 5 0606060606060606 0",
+	}
+	r := start(t)
+	trace := byte(0)
+	for _, calls := range permutations(3) {
+		for _, runs := range permutations(3) {
+			trace++
+			all, _ := agentTurn(trace, [][]toolRun{step("a"), step("a!"), step("a")})
+			dropAttribute(all, "gen_ai.input.messages")
+			for _, i := range calls {
+				r.ingest(spans(all[2*i]))
+			}
+			for _, i := range runs {
+				r.ingest(spans(all[2*i+1]))
+			}
+			r.wantToolRuns(fmt.Sprint(calls, runs), trace, want)
+		}
+	}
+}
+
 func TestAToolRunOnASlowClockFindsTheOnlyCallWithItsID(t *testing.T) {
 	t.Parallel()
 	r := start(t)
