@@ -98,6 +98,9 @@ func (v *inventory) addValue(path []byte, raw json.RawMessage, depth int) {
 		}
 	case raw[0] == '{':
 		for key, member := range rawjson.Members(raw) {
+			if key == "message" && isStreamStart(raw) {
+				continue
+			}
 			if len(key) > 64 || len(key) > 20 && strings.ContainsAny(key, "0123456789") { // an id
 				key = "*"
 			}
@@ -117,6 +120,16 @@ func (v *inventory) addValue(path []byte, raw json.RawMessage, depth int) {
 			v.addText(path, text)
 		}
 	}
+}
+
+// isStreamStart recognizes the first event of an Anthropic stream. Its message has no text yet, and provisional token counts.
+func isStreamStart(event json.RawMessage) bool {
+	for key, member := range rawjson.Members(event) {
+		if key == "type" {
+			return string(member) == `"message_start"`
+		}
+	}
+	return false
 }
 
 func (v *inventory) addText(path []byte, text string) {

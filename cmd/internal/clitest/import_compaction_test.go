@@ -23,7 +23,8 @@ func compactionFile(t *testing.T, name string) string {
 func TestImportedCallsKeepACompaction(t *testing.T) {
 	for _, name := range []string{"chat", "streamed", "paused"} {
 		s := startDev(t, on(t.TempDir(), "--in-memory")...)
-		if remarks := importText(t, s.api, compactionFile(t, name), "--as-calls"); strings.Contains(remarks, " is in no ") {
+		remarks := importText(t, s.api, compactionFile(t, name), "--as-calls", "--strict")
+		if strings.Contains(remarks, " is in no ") || strings.Contains(remarks, "warning") {
 			t.Errorf("%s: got the remarks %q", name, remarks)
 		}
 		if export := mustAt(t, s.api, "export"); !strings.Contains(export, compactionSummary) {
