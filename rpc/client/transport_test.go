@@ -159,6 +159,12 @@ var exchanges = map[string]struct {
 		`{"type":"content_block_delta","index":0,"delta":{"partial_json":"{\"query\":\"rain\"}"}}`,
 		`{"type":"content_block_start","index":1,"content_block":{"type":"web_search_tool_result","tool_use_id":"s"}}`, `{"type":"message_stop"}`),
 		want: []string{`{"query":"rain"},"name":"web_search","type":"server_tool_use"`, "web_search_tool_result", `\"model\":\"claude@1\"`}},
+	"streamed compaction": {path: "/v1/messages", request: chatRequest, response: sse(
+		`{"type":"content_block_start","index":0,"content_block":{"type":"compaction","content":null}}`,
+		`{"type":"content_block_delta","index":0,"delta":{"type":"compaction_delta","content":"A trip.","encrypted_content":"opaque"}}`,
+		`{"type":"content_block_start","index":1,"content_block":{"type":"text","text":""}}`,
+		`{"type":"content_block_delta","index":1,"delta":{"type":"text_delta","text":"Hello"}}`, `{"type":"message_stop"}`),
+		want: []string{`[{"content":"A trip.","encrypted_content":"opaque","type":"compaction"},{"text":"Hello","type":"text"}]`}},
 	"billed steps": {path: "/v1/messages", request: chatRequest, response: sse(
 		`{"type":"message_start","message":{"usage":{"input_tokens":3,"service_tier":"standard","speed":"fast"}}}`,
 		`{"type":"message_delta","usage":{"output_tokens":1,"iterations":[{"type":"compaction","input_tokens":90}]}}`, `{"type":"message_stop"}`),

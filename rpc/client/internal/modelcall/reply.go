@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"maps"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -130,6 +131,10 @@ func contentBlocks(events []any) (blocks []any) {
 	}
 	for index := 0.0; byIndex[index] != nil; index++ {
 		block := member[object](byIndex[index][0], "content_block")
+		if member[string](block, "type") == "compaction" {
+			blocks = append(blocks, compactionOf(block, byIndex[index]))
+			continue
+		}
 		whole, _ := message.Assemble(byIndex[index])
 		if block == nil || len(whole.Messages) == 0 {
 			continue
@@ -147,4 +152,13 @@ func contentBlocks(events []any) (blocks []any) {
 		blocks = append(blocks, block)
 	}
 	return blocks
+}
+
+// compactionOf completes a compaction block. Unlike other deltas, that of a compaction has whole values.
+func compactionOf(block object, events []any) object {
+	for _, event := range events {
+		maps.Copy(block, member[object](event, "delta"))
+	}
+	block["type"] = "compaction"
+	return block
 }
