@@ -8,7 +8,7 @@ import (
 
 // testdata/misread has files, and the export of what the earlier importer made of them.
 func TestImportDoesNotDoubleMisreadFiles(t *testing.T) {
-	s, dir := startDev(t, "--in-memory"), filepath.Join("testdata", "misread")
+	s, dir := startDev(t, on(t.TempDir(), "--in-memory")...), filepath.Join("testdata", "misread")
 	mustAt(t, s.api, "import", "--without-plugins", filepath.Join(dir, "export.jsonl"))
 	for _, name := range []string{"grok.json", "opencode.json", "adk.json"} {
 		r := execute(t, "", "import", filepath.Join(dir, name), "--address", s.api)
@@ -19,7 +19,7 @@ func TestImportDoesNotDoubleMisreadFiles(t *testing.T) {
 }
 
 func TestImportLangfuseScores(t *testing.T) {
-	s := startDev(t, "--in-memory")
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
 	const file = `{"id":"t","projectId":"p","timestamp":"2025-03-01T10:00:00Z","input":"Q","output":"A","scores":[
 		{"id":"a","name":"depth","value":0.625,"dataType":"NUMERIC","stringValue":null,"metadata":"{}"},
 		{"id":"b","name":"tone","value":2,"dataType":"CATEGORICAL","stringValue":"polite"},

@@ -23,7 +23,7 @@ func TestImportWarnsOfWhatItDidNotUnderstand(t *testing.T) {
 }
 
 func TestImportMemories(t *testing.T) {
-	s := startDev(t, "--in-memory")
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
 	const file = `{"type":"entity","name":"Ada","entityType":"person","observations":["Keeps bees"]}
 {"type":"relation","from":"Ada","to":"Hive","relationType":"owns"}
 {"namespace":["users","ada"],"key":"drink","text":"Prefers tea"}

@@ -63,7 +63,7 @@ func wantAnswers(t *testing.T, address, user string, want ...string) {
 }
 
 func TestImportReplacesAnAnswerOnlyOnEvidence(t *testing.T) {
-	s := startDev(t, "--in-memory")
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
 	layouts := slices.Sorted(maps.Keys(answerLayouts))
 	for name, c := range map[string]struct {
 		files []fileAnswer
@@ -97,7 +97,7 @@ func TestImportReplacesAnAnswerOnlyOnEvidence(t *testing.T) {
 }
 
 func TestImportContinuesEachOfTwoRunsWithOneFirstRow(t *testing.T) {
-	s := startDev(t, "--in-memory")
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
 	for _, turns := range []int{1, 2, 1, 2} {
 		for _, model := range []string{"a", "b"} {
 			importText(t, s.api, strings.Repeat(fileAnswer{text: "4", model: model}.file("rows", "ada"), turns), "--strict")
@@ -107,7 +107,7 @@ func TestImportContinuesEachOfTwoRunsWithOneFirstRow(t *testing.T) {
 }
 
 func TestImportIgnoresTimesThatAreNotTheAnswers(t *testing.T) {
-	s := startDev(t, "--in-memory")
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
 	for _, zone := range []string{"UTC", "Europe/Berlin"} {
 		importText(t, s.api, `{"timestamp":"2025-03-01T10:00:00Z",`+chatLine("saved", "a", "b")[1:], "--strict")
 		importText(t, s.api, `{"timestamp":"2025-03-01T11:00:00Z",`+chatLine("saved", "a", "b", "c", "d")[1:], "--strict")
@@ -118,7 +118,7 @@ func TestImportIgnoresTimesThatAreNotTheAnswers(t *testing.T) {
 }
 
 func TestImportKeepsDifferentResultsOfOneToolCall(t *testing.T) {
-	s := startDev(t, "--in-memory")
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
 	const file = `{"thread_id":"t","user_id":"ada","messages":[{"role":"user","content":"Weather?"},
 		{"role":"assistant","tool_calls":[{"id":"c","function":{"name":"look","arguments":"{}"}}]},{"role":"tool","tool_call_id":"c","content":%q}]}`
 	for _, result := range []string{"rain", "sun", "rain", "sun"} {

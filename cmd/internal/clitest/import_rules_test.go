@@ -43,7 +43,7 @@ func wantOfUser(t *testing.T, address, user string, sessions, answers int) {
 }
 
 func TestImportContinuesAConversationWhoseUserAndMessagesAgree(t *testing.T) {
-	s := startDev(t, "--in-memory")
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
 	for _, c := range []struct {
 		user              string
 		files             []string
@@ -64,7 +64,7 @@ func TestImportContinuesAConversationWhoseUserAndMessagesAgree(t *testing.T) {
 }
 
 func TestImportSkipsWhatPredatesAnErasure(t *testing.T) {
-	s := startDev(t, "--in-memory")
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
 	files := []string{chatRows("ada", 0, 2), chatLine("ada", "Message", "b"), `{"memory":"Message","userId":"ada","created_at":"2025-03-01"}`}
 	for _, file := range files {
 		importText(t, s.api, file)
@@ -84,7 +84,7 @@ func TestImportSkipsWhatPredatesAnErasure(t *testing.T) {
 }
 
 func TestImportNotesColumnsThatAFlagCanName(t *testing.T) {
-	s := startDev(t, "--in-memory")
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
 	const file = "Customer No;Asked;q;a\nc7;2025-03-01T10:00:00Z;When?;Noon.\n"
 	flags := []string{"--strict", "--column", "Q=prompt", "--column", "a=answer"}
 	remarks := importText(t, s.api, file, flags...)
