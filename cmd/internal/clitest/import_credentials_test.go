@@ -16,6 +16,8 @@ func TestImportMasksTheCredentialsThatItTurnsIntoMetadata(t *testing.T) {
 		{rows, "--as-calls", `"Helicone-Auth", "api_key"`, `"token"`},
 		{chat, "--strict", `"Password"`, ""},
 		{"memory,api_key,token\nLikes tea,secret-1,kept\n", "--strict", `"api_key"`, `"token"`},
+		{"memory,api_key,favorite_cookie,prior_authorization\nLikes tea,secret-1,kept,granted\n", "--strict", `"api_key"`,
+			`"favorite_cookie", "prior_authorization"`},
 		{`{"memory":"Likes tea","authorization":"secret-1","metadata":{"password":"kept"}}`, "--strict", `"authorization"`, `"password"`},
 	} {
 		s := startDev(t, on(t.TempDir(), "--in-memory")...)

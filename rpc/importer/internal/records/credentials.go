@@ -51,10 +51,10 @@ func (c *Credentials) MaskSetting(f jsonvalue.Fields, name string) {
 	}
 }
 
-// MaskData masks the members of an application's own record whose names are those of a credential wherever they stand.
+// MaskData masks the members of an application's own record whose names can only be those of a credential.
 func (c *Credentials) MaskData(f jsonvalue.Fields) {
 	for name := range f {
-		if message.IsCredential(name) || message.IsCustomCredentialHeader(name) {
+		if message.IsCredentialInData(name) || message.IsCustomCredentialHeader(name) {
 			c.MaskSetting(f, name)
 		}
 	}

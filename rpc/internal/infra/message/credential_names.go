@@ -34,6 +34,8 @@ var (
 	credentialEndings = strings.Fields(`authorization cookie cookies apikey password secret secretkey accesskey privatekey
 		subscriptionkey virtualkey accesstoken refreshtoken authtoken sessiontoken securitytoken apitoken bearertoken
 		azureadtoken credentials`)
+	// ordinaryEndings are those of credentialEndings that are also words with another meaning.
+	ordinaryEndings = strings.Fields(`authorization cookie cookies secret credentials`)
 	// settingEndings end those that are credentials only in settings and tools, or hold nothing else there.
 	settingEndings = strings.Fields(`authorizationtoken identitytoken hftoken apikeystring accesskeyid embeddingkey secretvalue
 		connectionstring authentication authconfig apiauth secrets headers`)
@@ -113,6 +115,14 @@ func IsCredential(name string) bool { return plainNameOf(name, &[24]byte{}).isCr
 
 func (n plainName) isCredential() bool {
 	return n.endsWith(credentialEndings...) && !n.endsWith("userapikey") // LiteLLM's digest of the caller's key
+}
+
+// IsCredentialInData is IsCredential for an application's own data, where a name such as favorite_cookie or
+// prior_authorization is ordinary.
+func IsCredentialInData(name string) bool {
+	n := plainNameOf(name, &[24]byte{})
+	mayBeOrdinary := n.endsWith(ordinaryEndings...) && string(n) != "authorization"
+	return n.isCredential() && !mayBeOrdinary
 }
 
 // IsCredentialHeader reports whether the name of a header is that of a credential. Elsewhere a token or a key is
