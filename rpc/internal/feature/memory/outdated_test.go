@@ -1,6 +1,7 @@
 package memory_test
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 
@@ -104,10 +105,91 @@ func TestAForgottenFactHidesEveryAnswerThatSawIt(t *testing.T) {
 	r.answerWith(fact.Id, "Bring your inhaler.")
 	request := r.exchange("chat", "user_id=ada", "Forget that", "Done").PromptId
 	r.wantRecalled(profileOf("ada", "inhaler"), "Has asthma", "Bring your inhaler.")
-	write := txntest.Must(r.Begin(t.Context(), "forgetting", nil))(t)
-	txntest.Must(write.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
-		prompt := txntest.Must(stored.Decode(st.Graph.NodeByID(request)))(t)
-		return memory.Plan(st, &memory.Batch{Withdrawals: []memory.Withdrawal{{Request: prompt.Node, MemoryID: fact.Id}}})
-	}))(t)
+	r.withdraw(request, fact.Id)
 	r.wantRecalled(profileOf("ada", "inhaler"))
+}
+
+// withdraw applies the request of a prompt to forget a memory.
+func (r *rig) withdraw(requestID, memoryID string) {
+	r.t.Helper()
+	write := txntest.Must(r.Begin(r.t.Context(), "forgetting", nil))(r.t)
+	txntest.Must(write.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
+		prompt := txntest.Must(stored.Decode(st.Graph.NodeByID(requestID)))(r.t)
+		return memory.Plan(st, &memory.Batch{Withdrawals: []memory.Withdrawal{{Request: prompt.Node, MemoryID: memoryID}}})
+	}))(r.t)
+}
+
+func (r *rig) deleteByID(id string) {
+	r.t.Helper()
+	txntest.Must(r.service.Delete(r.t.Context(), &pb.MemoryRef{Id: id}))(r.t)
+}
+
+// removeWithoutTombstone deletes a node as expiry does.
+func (r *rig) removeWithoutTombstone(id string) {
+	r.t.Helper()
+	write := txntest.Must(r.Begin(r.t.Context(), "removing", nil))(r.t)
+	txntest.Must(write.Run(func(*txn.Snapshot) (*txn.Plan, error) {
+		return &txn.Plan{Steps: []*txn.Step{{RecordWrite: txn.Delete(id)}}}, nil
+	}))(r.t)
+}
+
+func TestOnlyAForgottenOrDeletedFactHidesItsAnswersFromEveryRecall(t *testing.T) {
+	const answer = "Bring your inhaler."
+	forget := func(r *rig, id string) {
+		r.withdraw(r.exchange("chat", "user_id=ada", "Forget that", "Done").PromptId, id)
+	}
+	supersede := func(r *rig, m *pb.Memory) string {
+		return r.putMemory(&pb.PutMemoryRequest{Text: "Has hay fever", Supersedes: m.Id}).Id
+	}
+	for name, tt := range map[string]struct {
+		end   func(*rig, *pb.Memory)
+		hides bool
+	}{
+		"forgotten":           {func(r *rig, m *pb.Memory) { forget(r, m.Id) }, true},
+		"successor forgotten": {func(r *rig, m *pb.Memory) { forget(r, supersede(r, m)) }, true},
+		"deleted":             {func(r *rig, m *pb.Memory) { r.deleteByID(m.Id) }, true},
+		"superseded":          {func(r *rig, m *pb.Memory) { supersede(r, m) }, false},
+		"successor deleted":   {func(r *rig, m *pb.Memory) { r.deleteByID(supersede(r, m)) }, false},
+		"expired":             {func(r *rig, m *pb.Memory) { r.removeWithoutTombstone(m.Id) }, false},
+		"replaced": {func(r *rig, m *pb.Memory) {
+			r.putMemory(&pb.PutMemoryRequest{User: "ada", Key: m.Key, Text: "Has hay fever"})
+		}, false},
+		"session deleted": {func(r *rig, m *pb.Memory) {
+			for _, id := range m.SessionIds {
+				txntest.Must(r.Service.DeleteSession(r.t.Context(), &pb.DeleteSessionRequest{SessionId: id}))(r.t)
+			}
+		}, false},
+	} {
+		for _, givenAs := range []string{"memory", "memory without a source", "message", "answer"} {
+			t.Run(name+", given as "+givenAs, func(t *testing.T) {
+				r := start(t)
+				r.deleteByID(r.rememberOf("ada", "Rows", r.exchange("other", "user_id=ada", "I row", "Fine").PromptId).Id)
+				said := r.exchange("health", "user_id=ada", "I have asthma", "Take care of your lungs")
+				sources := []string{said.PromptId}
+				if givenAs == "memory without a source" {
+					sources = nil
+				}
+				fact := r.rememberOf("ada", "Has asthma", sources...)
+				r.answerWith(cmp.Or(map[string]string{"message": said.PromptId, "answer": said.ResponseId}[givenAs], fact.Id), answer)
+				r.answerWith(r.rememberOf("ada", "Plays chess").Id, "An inhaler is cheap.")
+				plain := &pb.RecallRequest{Q: "inhaler", User: "ada"}
+				r.wantInBlock(plain, answer, true)
+				tt.end(r, fact)
+				r.wantInBlock(plain, answer, !tt.hides)
+				r.wantInBlock(plain, "An inhaler is cheap.", true)
+				if tt.hides {
+					r.wantInBlock(profileOf("ada", "inhaler"), answer, false)
+				}
+			})
+		}
+	}
+}
+
+func TestAnAnswerToARecalledBlockIsForgottenWithItsMemory(t *testing.T) {
+	r := start(t)
+	fact := r.rememberOf("ada", "Has asthma")
+	block := r.recall(profileOf("ada", "hike")).Text
+	r.exchange("hike", "user_id=ada", block+"\nWhat do I pack for the hike?", "Bring your inhaler to the hike.")
+	r.deleteByID(fact.Id)
+	r.wantRecalled(&pb.RecallRequest{Q: "hike", User: "ada"}, "What do I pack for the hike?")
 }

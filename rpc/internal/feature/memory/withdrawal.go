@@ -118,7 +118,8 @@ func (p *planner) withdrawStatements(n *pb.Node, sessions []string, request *pb.
 	m := stored.Memory(n)
 	around := p.sessionsAround(m)
 	searched := p.withReadersOf(m.SourceIds, around)
-	keys := slices.Concat(p.statementKeys(n), p.repeatsOf(n, searched[len(around):]), p.laterAnswerKeys(m.SourceIds))
+	keys := slices.Concat([][]byte{idKey(m.Id)}, p.statementKeys(n), p.repeatsOf(n, searched[len(around):]))
+	keys = append(keys, p.laterAnswerKeys(m.SourceIds)...)
 	p.addTombstone(n, p.exceptLaterPrompts(keys, slices.Concat(sessions, searched), request))
 }
 
@@ -153,7 +154,7 @@ func (p *planner) withReadersOf(sourceIDs, sessions []string) []string {
 }
 
 // laterAnswerKeys returns keys for the answers that follow a prompt among some sources in its session. Their calls had the
-// prompt in their history, so they may repeat it in other words. Only a profile applies these keys.
+// prompt in their history, so they may repeat it in other words.
 func (p *planner) laterAnswerKeys(sourceIDs []string) (keys [][]byte) {
 	marked := p.turns.laterAnswers
 	for _, id := range sourceIDs {
@@ -166,7 +167,7 @@ func (p *planner) laterAnswerKeys(sourceIDs []string) (keys [][]byte) {
 			isLaterAnswer := !turn.isPrompt && turn.position > source.position
 			if isLaterAnswer && !marked[turn.id] && len(marked) < maxRepeats {
 				marked[turn.id] = true
-				keys = append(keys, replacedKey(idKey(turn.id)))
+				keys = append(keys, idKey(turn.id))
 			}
 		}
 	}
