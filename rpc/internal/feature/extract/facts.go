@@ -41,7 +41,12 @@ const (
 
 // inScope reports whether a node is a current memory of exactly the run's namespace, and not of another user.
 func (r *run) inScope(st *txn.Snapshot, s *session, n *pb.Node) bool {
-	if m := stored.Memory(n); !stored.Current(m, st.Now) || !slices.Equal(m.Namespace, r.reply.Namespace) {
+	return stored.Current(stored.Memory(n), st.Now) && r.belongsTo(st, s, n)
+}
+
+// belongsTo is like inScope, but also accepts a memory that is not current.
+func (r *run) belongsTo(st *txn.Snapshot, s *session, n *pb.Node) bool {
+	if !slices.Equal(stored.Memory(n).Namespace, r.reply.Namespace) {
 		return false
 	}
 	identity := func(key, resolved string) string {
@@ -64,8 +69,7 @@ type shownMemory struct {
 	ID   string `json:"id"`
 	Date string `json:"date"`
 	Text string `json:"text,omitempty"`
-	// Unassigned is true if the memory lacks the user. A fact may supersede it, but does not count as known because of
-	// it.
+	// Unassigned is true if the memory lacks the user, or is an orphan. A fact does not count as known because of it.
 	Unassigned bool `json:"unassigned,omitempty"`
 }
 
@@ -75,15 +79,19 @@ func (r *run) candidates(ctx context.Context, b *batch) (ids []string, err error
 	if err != nil || len(newest.Memories) == 0 {
 		return nil, err
 	}
-	var query strings.Builder
-	for _, p := range b.passages {
-		query.WriteString(strings.TrimSpace(p.PreviousAnswer+" "+p.Text) + "\n")
-	}
-	ids, err = r.nearest(ctx, query.String(), 0)
+	ids, err = r.nearest(ctx, b.query(), 0)
 	for _, m := range newest.Memories {
 		ids = appendNew(ids, m.Id)
 	}
 	return ids, err
+}
+
+func (b *batch) query() string {
+	var query strings.Builder
+	for _, p := range b.passages {
+		query.WriteString(strings.TrimSpace(p.PreviousAnswer+" "+p.Text) + "\n")
+	}
+	return query.String()
 }
 
 func appendNew(ids []string, more ...string) []string {
@@ -154,12 +162,14 @@ func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string) (shown []shownM
 		withheld := r.Memories.Quarantined(st)
 		for _, id := range ids {
 			n, err := stored.Decode(st.Graph.NodeByID(id))
-			text := stored.Memory(n.Node).GetText()
-			if err != nil || len(shown) == maxShown {
+			isReachable, reachErr := r.isReachable(st, s, n.Node)
+			if err := cmp.Or(err, reachErr); err != nil || len(shown) == maxShown {
 				return err
 			}
+			m := stored.Memory(n.Node)
+			text := m.GetText()
 			fits := text != "" && len(text) <= min(left-shownOverhead, maxFactBytes)
-			if !fits || !r.inScope(st, s, n.Node) || !withheld.Allows(id) {
+			if !fits || !isReachable || !withheld.Allows(id) {
 				continue
 			}
 			refusal, err := t.ScreenText(&pb.Node{Id: id, SessionId: s.Id}, "extraction", &text)
@@ -167,7 +177,8 @@ func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string) (shown []shownM
 				return err
 			}
 			if refusal == nil {
-				shown = append(shown, shownMemory{id, dateOf(stored.SaidAt(stored.Memory(n.Node)).AsTime().UnixNano()), text, lacksUser(s, n.Node)})
+				isUnassigned := lacksUser(s, n.Node) || m.SupersededBy != ""
+				shown = append(shown, shownMemory{id, dateOf(stored.SaidAt(m).AsTime().UnixNano()), text, isUnassigned})
 				left -= len(text) + shownOverhead
 			}
 		}

@@ -4,6 +4,7 @@ package extract
 
 import (
 	"cmp"
+	"context"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 )
 
 // A withdrawal is a request to forget that has passed the checks.
@@ -145,7 +147,8 @@ const notExtracted = "the memory was put or imported, not extracted: delete it i
 func (a *attempt) checkMemory(st *txn.Snapshot, id string, user subject.Users, request *pb.Node) (reason, message string, _ error) {
 	n, err := stored.Decode(st.Graph.NodeByID(id))
 	m := stored.Memory(n.Node)
-	if err != nil || !a.inScope(st, a.session, n.Node) {
+	isReachable, reachErr := a.isReachable(st, a.session, n.Node)
+	if err := cmp.Or(err, reachErr); err != nil || !isReachable {
 		return "outdated", "the memory was changed or deleted in the meantime", err
 	}
 	owner, err := soleUser(st, n.Node)
@@ -196,4 +199,31 @@ func (c *candidate) applyWithdrawals(withdrawals []withdrawal, forgotten []strin
 	if slices.Contains(forgotten, c.old.GetId()) {
 		c.old = nil
 	}
+}
+
+// isReachable is like inScope, but also accepts an extracted memory whose successor is gone. No current memory leads a
+// request to such an orphan, yet recall returns the turn that stated it.
+func (r *run) isReachable(st *txn.Snapshot, s *session, n *pb.Node) (bool, error) {
+	m := stored.Memory(n)
+	if m.GetSupersededBy() == "" || m.Metadata[stored.ExtractedByMetadata] == "" {
+		return r.inScope(st, s, n), nil
+	}
+	_, hasSuccessor, err := st.Graph.NodeByID(m.SupersededBy)
+	return !hasSuccessor && r.belongsTo(st, s, n), err
+}
+
+// withSuperseded adds the memories that may be orphans to some candidates, first if they share a word with a message.
+func (a *attempt) withSuperseded(ctx context.Context, ids []string) ([]string, error) {
+	page, err := a.Memories.List(ctx, &pb.ListMemoriesRequest{
+		Namespace: a.reply.Namespace, User: a.session.userName(), NewestFirst: true, IncludeSuperseded: true, Limit: maxListed,
+	})
+	terms := search.TermsOf(a.query())
+	for _, m := range page.GetMemories() {
+		if m.SupersededBy != "" && search.SharesWord(m.Text, terms) {
+			ids = slices.Insert(ids, 0, m.Id)
+		} else if m.SupersededBy != "" {
+			ids = append(ids, m.Id)
+		}
+	}
+	return ids, err
 }

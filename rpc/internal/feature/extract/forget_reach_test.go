@@ -1,12 +1,15 @@
 package extract
 
 import (
+	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 )
 
@@ -50,7 +53,7 @@ func TestARequestReachesTheAnswersThatSawTheStatement(t *testing.T) {
 			h.wantRecalled(inHistory, true, false)
 			h.wantRecalled(inOtherChat, true, false)
 			h.wantRecalled(inOtherChat, false, false)
-			h.wantRecalled(inHistory, false, true)
+			h.wantRecalled(inHistory, false, false)
 			h.wantRecalled(before, true, true)
 			h.wantRecalled("Is sushi safe?", true, true)
 		})
@@ -112,5 +115,53 @@ func TestADryRunWarnsOfWhatWouldBeForgotten(t *testing.T) {
 	reply := txntest.Must(h.try(t.Context(), &pb.ExtractMemoriesRequest{Namespace: []string{"all"}, DryRun: true}))(t)
 	if !hasWarning(reply, "pinned memory "+id+" would be forgotten") {
 		t.Errorf("got the warnings %q", reply.Warnings)
+	}
+}
+
+// learnOrphan stores a fact of Ada whose successor is deleted, and returns its id.
+func (h *harness) learnOrphan() string {
+	h.chat("old", nil, "I moved to Porto")
+	old := h.learn("old", nil, testFact{Text: "Lives in Porto", Quote: "I moved to Porto"}).Memories[0]
+	h.chat("new", nil, "I moved to Faro")
+	successor := h.learn("new", nil, testFact{Text: "Lives in Faro", Quote: "I moved to Faro", Supersedes: old.Id}).Memories[0]
+	txntest.Must(h.memories.Delete(h.t.Context(), &pb.MemoryRef{Id: successor.Id}))(h.t)
+	return old.Id
+}
+
+func TestARequestReachesAMemoryWhoseSuccessorWasDeleted(t *testing.T) {
+	for name, tt := range map[string]struct {
+		request, named string
+		newerMemories  int
+	}{
+		"the only memory":        {forgetAll, "", 0},
+		"on a further page":      {forgetAll, "", 200},
+		"named among many newer": {forgetAll + " about Porto", "Porto", 200},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := startWithForget(t)
+			id := h.learnOrphan()
+			for i := range tt.newerMemories {
+				metadata := map[string]string{"user": "ada", stored.ExtractedByMetadata: "m"}
+				h.put(&pb.PutMemoryRequest{Namespace: []string{"all"}, Text: fmt.Sprint("Owns boat ", i), Metadata: metadata})
+			}
+			h.chat("request", nil, tt.request)
+			h.model.Script(forgetsEvery(tt.named))
+			reply := txntest.Must(h.try(t.Context(), &pb.ExtractMemoriesRequest{SessionKey: "request", Namespace: []string{"all"}}))(t)
+			if !slices.Contains(reply.ForgottenIds, id) {
+				t.Errorf("forgot %d memories, but not the superseded one; warnings: %q", len(reply.ForgottenIds), reply.Warnings)
+			}
+			h.wantRecalled("I moved to Porto", false, false)
+		})
+	}
+}
+
+func TestAMemoryWhoseSuccessorWasDeletedIsNoKnownFact(t *testing.T) {
+	h := startWithForget(t)
+	id := h.learnOrphan()
+	h.chat("again", nil, "Porto is my home again")
+	h.learn("again", nil, testFact{Text: "Lives in Porto", Quote: "Porto is my home again", Supersedes: id})
+	h.want(3, "Lives in Porto")
+	if body := h.model.Requests()[2].Body; !strings.Contains(body, `Lives in Porto\",\"unassigned\":true`) {
+		t.Errorf("the model may take the fact for known: %s", body)
 	}
 }

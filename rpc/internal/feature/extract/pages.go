@@ -75,7 +75,8 @@ func (a *attempt) listReach(ctx context.Context, prompt *pb.Node) error {
 	}
 	a.broad = &broadRequest{prompt: prompt}
 	req := &pb.ListMemoriesRequest{
-		Namespace: a.reply.Namespace, User: a.session.userName(), NewestFirst: true, IncludeQuarantined: true, Limit: maxListed,
+		Namespace: a.reply.Namespace, User: a.session.userName(), NewestFirst: true, Limit: maxListed,
+		IncludeQuarantined: true, IncludeSuperseded: true,
 	}
 	for more := true; more && len(a.broad.memoryIDs) < maxListed; more = req.PageToken != "" {
 		page, err := a.Memories.List(ctx, req)

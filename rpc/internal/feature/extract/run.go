@@ -247,6 +247,9 @@ func (a *attempt) ask(ctx context.Context) error {
 	// Before the batch is abandoned, rule out that cues make the call too slow or too large for the endpoint.
 	a.omitsCues = a.Failures >= maxFailures-1
 	ids, err := a.candidates(ctx, a.batch)
+	if err == nil && a.config.Forget && a.session.userName() != "" {
+		ids, err = a.withSuperseded(ctx, ids)
+	}
 	if err != nil {
 		return err
 	}
