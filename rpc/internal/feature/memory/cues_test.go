@@ -2,6 +2,7 @@ package memory_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -264,5 +265,26 @@ func TestAWarningNamesTheEmbedderThatIsSlow(t *testing.T) {
 		if err != nil || !slices.Contains(reply.Warnings, embedder+" is too slow: ranked by words only") {
 			t.Errorf("%s: got %v, %v", embedder, reply, err)
 		}
+	}
+}
+
+// A refusingGraph has a plugin that refuses the text of every query.
+type refusingGraph struct{ search.Graph }
+
+func (refusingGraph) ScreenQueryText(context.Context, string) (string, error) {
+	return "", errors.New("refused")
+}
+
+func TestTheWarningAboutAPluginNamesNoEndpoint(t *testing.T) {
+	r := start(t)
+	r.rememberOf("ada", "Plays chess")
+	r.service.Search.Graph = refusingGraph{r.service.Search.Graph}
+	r.service.Search.LocalProblem = func(context.Context) string { return "" }
+	r.service.Search.Embed = func(context.Context, string, bool) (search.QueryVector, error) {
+		return nil, errors.New("the query was embedded")
+	}
+	want := []string{"a plugin did not let the query pass to the embedding model: ranked by words only"}
+	if got := r.recall(profileOf("ada", "chess")).Warnings; !slices.Equal(got, want) {
+		t.Errorf("got the warnings %q, want %q", got, want)
 	}
 }

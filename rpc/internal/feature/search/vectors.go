@@ -36,7 +36,7 @@ const maxOwners = 2000
 // textToEmbed returns what the endpoint may get of a text, or "".
 func (r *Run) textToEmbed(text string, screened Screened) string {
 	if screened.withheld {
-		r.Warnings = append(r.Warnings, "a plugin did not let the query pass to the embedding endpoint: ranked by words only")
+		r.Warnings = append(r.Warnings, "a plugin did not let the query pass to the embedding model: ranked by words only")
 		return ""
 	}
 	if screened.Masked != nil {
