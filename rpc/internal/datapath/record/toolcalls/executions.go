@@ -54,9 +54,8 @@ func (w Writer) Execution(e *request.Execution) (*pb.Node, error) {
 	if err := erased.CheckTrace(w.draft, e.TraceID, date); err != nil && e.SessionKey == "" && !erased.IsOfRemainingUser(w.draft, c) {
 		return nil, err
 	}
-	latestFirst := responsesOfTrace(w.draft, e.TraceID)
 	ofTrace := func(yield func(*pb.Node) bool) {
-		for _, n := range latestFirst {
+		for n := range responsesOfTrace(w.draft, e.TraceID) {
 			if routing.MayShare(w.draft, c, nil, n.SessionId) && !routing.NamesOtherUser(w.draft, n.SessionId, c) && !yield(n) {
 				return
 			}
@@ -83,13 +82,32 @@ func (w Writer) Execution(e *request.Execution) (*pb.Node, error) {
 	return tool, nil
 }
 
-// responsesOfTrace returns the responses of a trace, latest first. The index has them in the order of their arrival.
-func responsesOfTrace(d *txn.Draft, traceID string) []*pb.Node {
-	if traceID == "" {
-		return nil
+// responsesOfTrace yields the responses of a trace, latest first. The index has them in the order of their arrival.
+// They are sorted in groups, so that a search which stops early does not read all of a long trace.
+func responsesOfTrace(d *txn.Draft, traceID string) iter.Seq[*pb.Node] {
+	return func(yield func(*pb.Node) bool) {
+		if traceID == "" {
+			return
+		}
+		var group []*pb.Node
+		yieldGroup := func() bool {
+			slices.SortStableFunc(group, func(a, b *pb.Node) int { return d.TimeOf(b).Compare(d.TimeOf(a)) })
+			for _, n := range group {
+				if !yield(n) {
+					return false
+				}
+			}
+			group = group[:0]
+			return true
+		}
+		for n := range d.Lookup(recorded.TraceKey(traceID), recorded.MaxTraceResponses) {
+			group = append(group, n)
+			if len(group) == maxRecentResponses && !yieldGroup() {
+				return
+			}
+		}
+		yieldGroup()
 	}
-	responses := d.Lookup(recorded.TraceKey(traceID), recorded.MaxTraceResponses)
-	return slices.SortedStableFunc(responses, func(a, b *pb.Node) int { return d.TimeOf(b).Compare(d.TimeOf(a)) })
 }
 
 // addInvocation plans an invocation for an execution that matches no tool call, unless the response before it has an
