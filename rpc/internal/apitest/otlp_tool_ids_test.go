@@ -223,17 +223,6 @@ func checkOrders(t *testing.T, steps [][]toolRun, dropped string, orders [][]int
 	}
 }
 
-// overtakesItsCall reports whether a run and an earlier call both arrive before the run's own call.
-func overtakesItsCall(order []int) bool {
-	for at, span := range order {
-		isEarlierCall := func(other int) bool { return other%2 == 0 && other < span }
-		if span%2 == 0 && slices.Contains(order[:at], span+1) && slices.ContainsFunc(order[:at], isEarlierCall) {
-			return true
-		}
-	}
-	return false
-}
-
 func TestRunsWithOneIDJoinTheirOwnTurns(t *testing.T) {
 	t.Parallel()
 	for _, count := range []int{2, 3} {
@@ -243,7 +232,7 @@ func TestRunsWithOneIDJoinTheirOwnTurns(t *testing.T) {
 					t.Parallel()
 					steps := slices.Repeat([][]toolRun{{{"track", "a", "call_0", "call_0", "call_0"}}}, count)
 					steps[failing] = []toolRun{{"track", "a!", "call_0", "call_0", "call_0"}}
-					checkOrders(t, steps, dropped, slices.DeleteFunc(ordersOfSteps(count), overtakesItsCall))
+					checkOrders(t, steps, dropped, ordersOfSteps(count))
 				})
 			}
 		}

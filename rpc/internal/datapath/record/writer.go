@@ -51,6 +51,7 @@ func (w *callWriter) write(c *request.Prepared, replies []message.Message, execu
 	}
 	linkRecalled(d, w.session, c, w.newMessages)
 	routing.ShareSubjects(d, w.session.ID)
+	w.tools.Reclaim(d.Node(id))
 	for _, e := range executions {
 		w.tools.Execute(e, toolcalls.ResponsesOf(d, id))
 	}

@@ -94,7 +94,7 @@ func bestCandidate(d *txn.Draft, e *request.Execution, responses iter.Seq[*pb.No
 			c := candidate{tool: tool, fit: fitOf(tool, e, digest, arguments), called: d.TimeOf(response)}
 			earliest := c.called
 			if c.fit >= fitsArguments { // it may run while the reply is still being streamed
-				earliest = earliest.Add(-time.Duration(response.GetResponse().GetMetadata().GetLatencyMs()) * time.Millisecond)
+				earliest = startOf(d, response)
 			}
 			c.tooLate = !e.End.IsZero() && !stored.Unstated(response, recorded.LatencyField) && earliest.After(e.End)
 			if c.tooLate && c.fit >= fitsID {
@@ -110,6 +110,11 @@ func bestCandidate(d *txn.Draft, e *request.Execution, responses iter.Seq[*pb.No
 		}
 	}
 	return best
+}
+
+// startOf returns when the model call of a response began.
+func startOf(d *txn.Draft, response *pb.Node) time.Time {
+	return d.TimeOf(response).Add(-time.Duration(response.GetResponse().GetMetadata().GetLatencyMs()) * time.Millisecond)
 }
 
 // awaitsEarlierCall reports whether the history of a response has a tool call with an id, but neither its model call nor
