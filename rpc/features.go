@@ -93,7 +93,6 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 		searches.LocalProblem = s.embedding.Client.LocalProblem
 	}
 	s.memories = &memory.Service{Graph: e, Search: searches, Clock: s.cfg.Clock, Quarantines: &quarantine.Service{Graph: e}}
-	s.memories.Quarantines.ForgottenAmong = memory.ForgottenAmong
 	s.memories.BeforeDelete = s.keepQuarantined
 	searches.OmittedSessions = s.omittedSessions
 	searches.OmittedMemories = s.memories.OmittedMemories

@@ -179,19 +179,3 @@ func (f forgottenCheck) sawForgotten(id string) bool {
 	f.nodes.OK(err)
 	return tombstones > 0 && slices.ContainsFunc(recalledFor(f.nodes, f.nodes.Node(id)), f.isForgotten)
 }
-
-// ForgottenAmong returns those of some ids whose nodes may show a forgotten fact. Besides what recall leaves out, these
-// are the messages with a recalled block that has the fact, and the tool calls of the answers.
-func ForgottenAmong(st *txn.Snapshot, ids []string) (forgotten []string, _ error) {
-	f := forgottenCheck{st, stored.NewCache(st.Graph), map[string]bool{}}
-	isForgottenLink := func(link *pb.RecalledPassage) bool { return f.isForgotten(link.NodeId) }
-	for _, id := range ids {
-		n := f.nodes.Node(id)
-		turnID := cmp.Or(n.GetToolInvocation().GetResponseId(), id)
-		holdsFact := slices.ContainsFunc(n.GetRecording().GetRecalled(), isForgottenLink)
-		if holdsFact || f.isForgotten(turnID) || f.sawForgotten(turnID) {
-			forgotten = append(forgotten, id)
-		}
-	}
-	return forgotten, f.nodes.Err
-}

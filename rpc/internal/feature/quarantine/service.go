@@ -35,8 +35,6 @@ type Graph interface {
 type Service struct {
 	graphgrpc.UnimplementedQuarantineServiceServer
 	Graph Graph
-	// ForgottenAmong returns those of some ids whose nodes may show a forgotten fact. It may be nil.
-	ForgottenAmong func(st *txn.Snapshot, ids []string) ([]string, error)
 
 	// walks maps a cacheKey to a *cached.
 	walks sync.Map
@@ -245,10 +243,6 @@ func (s *Service) Check(ctx context.Context, req *pb.CheckQuarantineRequest) (*p
 				reply.PastedIntoIds = append(reply.PastedIntoIds, id)
 			}
 		}
-		var err error
-		if req.IncludeForgotten && s.ForgottenAmong != nil {
-			reply.ForgottenIds, err = s.ForgottenAmong(st, req.NodeIds)
-		}
-		return reply, cmp.Or(err, f.Err())
+		return reply, f.Err()
 	})
 }

@@ -283,11 +283,11 @@ func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPa
 	if err != nil {
 		return out, err
 	}
-	withheld, err := withheldTexts(ctx, c, page.Nodes)
+	withheld, err := quarantined(ctx, c, page.Nodes)
 	if err != nil {
 		return out, err
 	}
-	page.Nodes = slices.DeleteFunc(page.Nodes, func(n *pb.Node) bool { return withheld[n.Id] == quarantinedText })
+	page.Nodes = slices.DeleteFunc(page.Nodes, func(n *pb.Node) bool { return withheld[n.Id] })
 	const framingBytes = 300 // of a turn
 	share := replyBytes/max(len(page.Nodes), 1) - framingBytes
 	out = sessionPage{SessionID: session.Id, Turns: []turn{}, NextPageToken: page.NextPageToken, Warnings: page.Warnings}
@@ -302,11 +302,6 @@ func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPa
 				ID: n.Id, Role: "tool", Time: timeOf(t.Timestamp), Tool: clip(t.ToolName, labelBytes),
 				Arguments: clip(t.Parameters, share/4), Text: clip(t.GetResult()+t.GetError(), share/2),
 			})
-		}
-	}
-	for i, t := range out.Turns {
-		if text := withheld[t.ID]; text != "" {
-			out.Turns[i] = turn{ID: t.ID, Role: t.Role, Time: t.Time, Tool: t.Tool, Text: text}
 		}
 	}
 	return out, nil
@@ -400,7 +395,7 @@ func (c *Client) why(ctx context.Context, in whyInput) (whyResult, error) {
 	if err != nil {
 		return whyResult{}, err
 	}
-	withheld, err := withheldTexts(ctx, c, reply.Nodes)
+	withheld, err := quarantined(ctx, c, reply.Nodes)
 	if err != nil {
 		return whyResult{}, err
 	}
@@ -410,9 +405,8 @@ func (c *Client) why(ctx context.Context, in whyInput) (whyResult, error) {
 		if n.Archived && n.Text == "" {
 			n.Text = "(archived; an admin can restore its session)"
 		}
-		if text := withheld[n.Id]; text != "" {
-			n.Name = ""
-			n.Text = text
+		if withheld[n.Id] {
+			n.Name, n.Text = "", withheldText
 		}
 		kind := strings.ToLower(strings.TrimPrefix(n.Type.String(), "NODE_TYPE_"))
 		out.Nodes = append(out.Nodes, whyNode{n.Id, kind, clip(n.Name, labelBytes), n.Text, n.SessionId, n.Deleted})

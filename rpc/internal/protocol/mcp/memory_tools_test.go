@@ -68,37 +68,3 @@ func TestTheCallsOfExtractionAreNoTurns(t *testing.T) {
 		t.Errorf("got the turns %v", turns)
 	}
 }
-
-func TestOnlyInvestigationShowsTheTurnsOfAForgottenFact(t *testing.T) {
-	t.Parallel()
-	address := startServer(t)
-	a := connectHTTP(t, serveTools(t, address)+"?tools=memory,investigate", nil)
-	recordCall(t, address, obj{"session_key": "chat", "input": "I ride horses", "output": "Giddy up."})
-	toolCall := obj{"id": "c1", "type": "function", "function": obj{"name": "note", "arguments": `{"text": "asthma"}`}}
-	recordCall(t, address, obj{
-		"session_key": "chat", "input": "I have asthma and a kayak",
-		"output": obj{"role": "assistant", "content": "Mind your lungs.", "tool_calls": []obj{toolCall}},
-	})
-	turnsOf := func(text string) []obj { return decode[struct{ Turns []obj }](t, text).Turns }
-	before := turnsOf(a.call("get_session", obj{"session": "chat"}, "asthma", "lungs", `"role":"tool"`))
-	sources := []any{before[2]["id"]}
-	fact := decode[obj](t, a.call("remember", obj{"text": "Has asthma", "source_ids": sources}))["id"]
-	block := decode[obj](t, a.call("recall", obj{"query": "asthma", "memories_only": true}))["text"].(string)
-	recordCall(t, address, obj{"session_key": "hike", "input": block + "\nWhat do I pack?", "output": "Your inhaler."})
-	other := decode[obj](t, a.call("remember", obj{"text": "Has a kayak", "source_ids": sources}))["id"]
-	a.call("forget", obj{"id": fact})
-
-	chat := a.call("get_session", obj{"session": "chat"}, "horses", "Giddy up.", "[withheld: ")
-	if got := len(turnsOf(chat)); got != len(before) {
-		t.Errorf("got %d turns, want %d", got, len(before))
-	}
-	hike := a.call("get_session", obj{"session": "hike"}, "[withheld: ")
-	why := a.call("why", obj{"id": other}, "Has a kayak", "[withheld: ")
-	for _, word := range []string{"asthma", "lungs", "inhaler"} {
-		if all := chat + hike + why; strings.Contains(all, word) {
-			t.Errorf("%q is in %s", word, all)
-		}
-	}
-	a.call("context", obj{"response_id": before[3]["id"]}, "I have asthma", "lungs")
-	a.call("search", obj{"q": "inhaler"}, "Your inhaler.")
-}

@@ -7,16 +7,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// The texts that replace those of withheld nodes.
-const (
-	quarantinedText = "[withheld by a source quarantine]"
-	forgottenText   = "[withheld: it may repeat a forgotten or deleted memory]"
-)
+// withheldText replaces the text of a node that a source quarantine affects.
+const withheldText = "[withheld by a source quarantine]"
 
-// withheldTexts returns the replacement for the text of each node that a quarantine affects, that contains an affected
-// document, or that may show a forgotten fact.
-func withheldTexts[N interface{ GetId() string }](ctx context.Context, c *Client, nodes []N) (map[string]string, error) {
-	req := &pb.CheckQuarantineRequest{IncludeForgotten: true}
+// quarantined returns the ids of the nodes that a quarantine affects, and of the prompts that contain an affected document.
+func quarantined[N interface{ GetId() string }](ctx context.Context, c *Client, nodes []N) (map[string]bool, error) {
+	req := &pb.CheckQuarantineRequest{}
 	for _, n := range nodes {
 		req.NodeIds = append(req.NodeIds, n.GetId())
 	}
@@ -24,15 +20,12 @@ func withheldTexts[N interface{ GetId() string }](ctx context.Context, c *Client
 	if isUnimplemented(err) { // a server of an earlier release has no quarantines
 		return nil, nil
 	}
-	withheld := map[string]string{}
-	for _, id := range reply.GetForgottenIds() {
-		withheld[id] = forgottenText
-	}
+	withheld := map[string]bool{}
 	for id := range reply.GetQuarantineIds() {
-		withheld[id] = quarantinedText
+		withheld[id] = true
 	}
 	for _, id := range reply.GetPastedIntoIds() {
-		withheld[id] = quarantinedText
+		withheld[id] = true
 	}
 	return withheld, err
 }

@@ -539,11 +539,9 @@ func (x *DeleteQuarantineRequest) GetId() string {
 type CheckQuarantineRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 10,000.
-	NodeIds []string `protobuf:"bytes,1,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
-	// Also set forgotten_ids.
-	IncludeForgotten bool `protobuf:"varint,2,opt,name=include_forgotten,json=includeForgotten,proto3" json:"include_forgotten,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	NodeIds       []string `protobuf:"bytes,1,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CheckQuarantineRequest) Reset() {
@@ -583,21 +581,12 @@ func (x *CheckQuarantineRequest) GetNodeIds() []string {
 	return nil
 }
 
-func (x *CheckQuarantineRequest) GetIncludeForgotten() bool {
-	if x != nil {
-		return x.IncludeForgotten
-	}
-	return false
-}
-
 type CheckQuarantineResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id of a quarantine for each node that is affected.
 	QuarantineIds map[string]string `protobuf:"bytes,1,rep,name=quarantine_ids,json=quarantineIds,proto3" json:"quarantine_ids,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The other nodes that are prompts into which the application pasted an affected document.
 	PastedIntoIds []string `protobuf:"bytes,2,rep,name=pasted_into_ids,json=pastedIntoIds,proto3" json:"pasted_into_ids,omitempty"`
-	// The nodes that may show a fact that a user asked to forget, or whose memory was deleted.
-	ForgottenIds  []string `protobuf:"bytes,3,rep,name=forgotten_ids,json=forgottenIds,proto3" json:"forgotten_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -642,13 +631,6 @@ func (x *CheckQuarantineResponse) GetQuarantineIds() map[string]string {
 func (x *CheckQuarantineResponse) GetPastedIntoIds() []string {
 	if x != nil {
 		return x.PastedIntoIds
-	}
-	return nil
-}
-
-func (x *CheckQuarantineResponse) GetForgottenIds() []string {
-	if x != nil {
-		return x.ForgottenIds
 	}
 	return nil
 }
@@ -701,14 +683,12 @@ const file_llm_memory_graph_v1_quarantine_proto_rawDesc = "" +
 	"\x17ListQuarantinesResponse\x12A\n" +
 	"\vquarantines\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.QuarantineR\vquarantines\")\n" +
 	"\x17DeleteQuarantineRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"`\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"3\n" +
 	"\x16CheckQuarantineRequest\x12\x19\n" +
-	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\x12+\n" +
-	"\x11include_forgotten\x18\x02 \x01(\bR\x10includeForgotten\"\x90\x02\n" +
+	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\xeb\x01\n" +
 	"\x17CheckQuarantineResponse\x12f\n" +
 	"\x0equarantine_ids\x18\x01 \x03(\v2?.llm.memory.graph.v1.CheckQuarantineResponse.QuarantineIdsEntryR\rquarantineIds\x12&\n" +
-	"\x0fpasted_into_ids\x18\x02 \x03(\tR\rpastedIntoIds\x12#\n" +
-	"\rforgotten_ids\x18\x03 \x03(\tR\fforgottenIds\x1a@\n" +
+	"\x0fpasted_into_ids\x18\x02 \x03(\tR\rpastedIntoIds\x1a@\n" +
 	"\x12QuarantineIdsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012\xc1\x03\n" +
