@@ -167,26 +167,10 @@ func firstDistinct(keys [][]byte, limit int) (distinct [][]byte) {
 	return distinct
 }
 
-// forget plans the deletion of a memory, which may be absent, and its tombstone if any turn stated it or was given it.
+// forget plans the deletion of a memory, which may be absent, and its tombstone if any turn stated it.
 func (p *planner) forget(s stored.Node, path string) {
 	p.delete(s, path)
-	keys := p.statementKeys(s.Node)
-	if len(keys) > 0 || s.Node != nil && p.wasRecalled(s.Id) {
-		// The memory's own key tells a deletion from an expiry, for the answers whose calls were given it.
-		p.addTombstone(s.Node, slices.Insert(keys, 0, idKey(s.Id)))
-	}
-}
-
-// wasRecalled reports whether a call may have been given a memory. Other memories can name it too, but have no session.
-func (p *planner) wasRecalled(id string) bool {
-	read := 0
-	for n, err := range stored.Lookup(p.Snap.Graph, graph.ReferenceKey(id)) {
-		read++
-		if !p.OK(err) || n.SessionId != "" || read > maxReaders {
-			return true
-		}
-	}
-	return false
+	p.addTombstone(s.Node, p.statementKeys(s.Node))
 }
 
 // statementKeys returns the keys of the turns that stated or repeat a memory, which may be nil.
@@ -300,7 +284,6 @@ func usersOf(st *txn.Snapshot, n *pb.Node) (subject.Users, error) {
 }
 
 // IsForgotten reports whether a turn stated a memory that was deleted since, is a copy of such a turn, or answers one.
-// Any other node is forgotten if a tombstone has its id.
 func IsForgotten(st *txn.Snapshot, turn *pb.Node) (bool, error) {
 	return isMarked(st, turn, func(key []byte) []byte { return key })
 }
@@ -312,9 +295,6 @@ func isMarked(st *txn.Snapshot, turn *pb.Node, form func(key []byte) []byte) (bo
 	}
 	for _, err := range stored.Lookup(st.Graph, form(idKey(turn.Id))) {
 		return err == nil, err
-	}
-	if turn.GetPrompt() == nil && turn.GetResponse() == nil {
-		return false, nil
 	}
 	for _, key := range [][]byte{textKey(turn), idKey(turn.SessionId)} {
 		for tombstone, err := range stored.Lookup(st.Graph, form(key)) {

@@ -10,7 +10,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 )
 
@@ -115,7 +114,7 @@ func (o *outdatedCheck) sawOutdatedFact(turn *pb.Node) bool {
 		isForgotten := superseded.SupersededBy == superseded.Id
 		return isForgotten || search.SharesWord(statementOf(superseded), terms())
 	}
-	return slices.ContainsFunc(recalledFor(o.nodes, turn), func(id string) bool {
+	return slices.ContainsFunc(o.recalledFor(turn), func(id string) bool {
 		n := o.nodes.Node(id)
 		if m := stored.Memory(n); m != nil {
 			isReplaced := m.UpdatedAt.AsTime().After(turn.CreatedAt.AsTime())
@@ -134,7 +133,7 @@ func (o *outdatedCheck) sawOutdatedFact(turn *pb.Node) bool {
 }
 
 // recalledFor returns the ids of the items that the call of an answer was given.
-func recalledFor(nodes *stored.Cache, turn *pb.Node) []string {
+func (o *outdatedCheck) recalledFor(turn *pb.Node) []string {
 	call := stored.Call(turn)
 	if call == nil {
 		return nil
@@ -143,39 +142,27 @@ func recalledFor(nodes *stored.Cache, turn *pb.Node) []string {
 	// Such a message forms a separate run of the context.
 	messages := []string{turn.GetResponse().GetPromptId()}
 	for _, run := range call.Context {
-		messages = append(messages, stored.Entry(nodes.Node(run.LastEntryId)).GetNodeId())
+		messages = append(messages, stored.Entry(o.nodes.Node(run.LastEntryId)).GetNodeId())
 	}
 	ids := slices.Clone(call.MemoryIds)
 	for _, message := range messages {
-		for _, link := range nodes.Node(message).GetRecording().GetRecalled() {
+		for _, link := range o.nodes.Node(message).GetRecording().GetRecalled() {
 			ids = append(ids, link.NodeId)
 		}
 	}
 	return ids
 }
 
-// A forgottenCheck tests the nodes of one read, and caches isForgotten in known. Its errors go to nodes.Err.
-type forgottenCheck struct {
-	st    *txn.Snapshot
-	nodes *stored.Cache
-	known map[string]bool
-}
-
-// isForgotten reports whether an id is that of a forgotten or deleted memory, or of a turn that stated one. A node that
-// is missing without a tombstone does not count, because it may have expired or be archived.
-func (f forgottenCheck) isForgotten(id string) bool {
-	if _, known := f.known[id]; !known {
-		n := cmp.Or(f.nodes.Node(id), &pb.Node{Id: id})
-		marked, err := IsForgotten(f.st, n)
-		f.nodes.OK(err)
-		f.known[id] = marked || stored.Memory(n).GetSupersededBy() == id
+// sawWithdrawn reports whether a turn is an answer whose call was given an item that its user has asked to forget.
+func (o *outdatedCheck) sawWithdrawn(turnID string) bool {
+	tombstones, err := o.Run.State.Graph.CountNodes(0, stored.ForgottenType)
+	if !o.nodes.OK(err) || tombstones == 0 {
+		return false
 	}
-	return f.known[id]
-}
-
-// sawForgotten reports whether a node is an answer whose call was given a forgotten item.
-func (f forgottenCheck) sawForgotten(id string) bool {
-	tombstones, err := f.st.Graph.CountNodes(0, stored.ForgottenType)
-	f.nodes.OK(err)
-	return tombstones > 0 && slices.ContainsFunc(recalledFor(f.nodes, f.nodes.Node(id)), f.isForgotten)
+	return slices.ContainsFunc(o.recalledFor(o.nodes.Node(turnID)), func(id string) bool {
+		for _, err := range stored.Lookup(o.Run.State.Graph, withdrawnKey(id)) {
+			return o.nodes.OK(err)
+		}
+		return stored.Memory(o.nodes.Node(id)).GetSupersededBy() == id // before 0.9.0, a request left no such key
+	})
 }

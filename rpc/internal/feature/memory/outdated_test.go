@@ -133,7 +133,7 @@ func (r *rig) removeWithoutTombstone(id string) {
 	}))(r.t)
 }
 
-func TestOnlyAForgottenOrDeletedFactHidesItsAnswersFromEveryRecall(t *testing.T) {
+func TestOnlyARequestToForgetHidesTheAnswersThatSawAFactFromEveryRecall(t *testing.T) {
 	const answer = "Bring your inhaler."
 	forget := func(r *rig, id string) {
 		r.withdraw(r.exchange("chat", "user_id=ada", "Forget that", "Done").PromptId, id)
@@ -147,7 +147,7 @@ func TestOnlyAForgottenOrDeletedFactHidesItsAnswersFromEveryRecall(t *testing.T)
 	}{
 		"forgotten":           {func(r *rig, m *pb.Memory) { forget(r, m.Id) }, true},
 		"successor forgotten": {func(r *rig, m *pb.Memory) { forget(r, supersede(r, m)) }, true},
-		"deleted":             {func(r *rig, m *pb.Memory) { r.deleteByID(m.Id) }, true},
+		"deleted":             {func(r *rig, m *pb.Memory) { r.deleteByID(m.Id) }, false},
 		"superseded":          {func(r *rig, m *pb.Memory) { supersede(r, m) }, false},
 		"successor deleted":   {func(r *rig, m *pb.Memory) { r.deleteByID(supersede(r, m)) }, false},
 		"expired":             {func(r *rig, m *pb.Memory) { r.removeWithoutTombstone(m.Id) }, false},
@@ -190,6 +190,6 @@ func TestAnAnswerToARecalledBlockIsForgottenWithItsMemory(t *testing.T) {
 	fact := r.rememberOf("ada", "Has asthma")
 	block := r.recall(profileOf("ada", "hike")).Text
 	r.exchange("hike", "user_id=ada", block+"\nWhat do I pack for the hike?", "Bring your inhaler to the hike.")
-	r.deleteByID(fact.Id)
+	r.withdraw(r.exchange("chat", "user_id=ada", "Forget that", "Done").PromptId, fact.Id)
 	r.wantRecalled(&pb.RecallRequest{Q: "hike", User: "ada"}, "What do I pack for the hike?")
 }

@@ -72,13 +72,12 @@ func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32) (found foundTur
 	if err != nil {
 		return found, err
 	}
-	forgotten := forgottenCheck{r.Run.State, check.nodes, map[string]bool{}}
 	for _, c := range matching {
 		if err := r.Run.Err(); err != nil {
 			return found, err
 		}
 		isOutdated := req.Profile && check.isOutdated(c)
-		if !isOutdated && !forgotten.sawForgotten(c.Id) {
+		if !isOutdated && !check.sawWithdrawn(c.Id) {
 			found.matching = append(found.matching, c)
 		}
 	}

@@ -118,7 +118,7 @@ func (p *planner) withdrawStatements(n *pb.Node, sessions []string, request *pb.
 	m := stored.Memory(n)
 	around := p.sessionsAround(m)
 	searched := p.withReadersOf(m.SourceIds, around)
-	keys := slices.Concat([][]byte{idKey(m.Id)}, p.statementKeys(n), p.repeatsOf(n, searched[len(around):]))
+	keys := slices.Concat([][]byte{withdrawnKey(m.Id)}, p.statementKeys(n), p.repeatsOf(n, searched[len(around):]))
 	keys = append(keys, p.laterAnswerKeys(m.SourceIds)...)
 	p.addTombstone(n, p.exceptLaterPrompts(keys, slices.Concat(sessions, searched), request))
 }
@@ -153,8 +153,11 @@ func (p *planner) withReadersOf(sourceIDs, sessions []string) []string {
 	return sessions
 }
 
-// laterAnswerKeys returns keys for the answers that follow a prompt among some sources in its session. Their calls had the
-// prompt in their history, so they may repeat it in other words.
+// withdrawnKey marks a memory or a turn that a user has asked to forget, for the answers whose calls were given it.
+func withdrawnKey(id string) []byte { return stored.PlainKey("withdrawn node", id) }
+
+// laterAnswerKeys returns keys for the answers that had a prompt among some sources, and so may repeat it in other words.
+// Those follow it in its session, or their calls were given the prompt or its answer.
 func (p *planner) laterAnswerKeys(sourceIDs []string) (keys [][]byte) {
 	marked := p.turns.laterAnswers
 	for _, id := range sourceIDs {
@@ -163,7 +166,11 @@ func (p *planner) laterAnswerKeys(sourceIDs []string) (keys [][]byte) {
 		if !p.OK(err) || !source.isPrompt || session.Node == nil {
 			continue
 		}
+		keys = append(keys, withdrawnKey(id))
 		for _, turn := range p.turnsOf(session) {
+			if turn.promptID == id {
+				keys = append(keys, withdrawnKey(turn.id))
+			}
 			isLaterAnswer := !turn.isPrompt && turn.position > source.position
 			if isLaterAnswer && !marked[turn.id] && len(marked) < maxRepeats {
 				marked[turn.id] = true
