@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
@@ -215,7 +213,11 @@ func invocationOfInventedID(d *txn.Draft, e *request.Execution, responses iter.S
 
 func endsInUUID(id string) bool {
 	const length = 36
-	return len(id) >= length && uuid.Validate(id[len(id)-length:]) == nil
+	if len(id) < length {
+		return false
+	}
+	_, err := graph.CheckSessionID("", id[len(id)-length:]) // a session's id is any UUID
+	return err == nil
 }
 
 // follows reports whether the last reply in the input of a response is another response.
