@@ -145,16 +145,17 @@ func TestRollingUpgradeAndBack(t *testing.T) {
 	u.write()
 
 	first := u.cluster.Nodes[0]
+	oldLevel := u.level(first)
 	u.restart(first, u.next)
 	u.write()
-	u.finalize(first, 6) // two cannot
+	u.finalize(first, oldLevel) // two cannot
 	u.restart(first, u.old)
 	u.write()
 	for _, node := range u.cluster.Nodes {
 		u.restart(node, u.next)
 		u.write()
 	}
-	u.finalize(first, 7)
+	u.finalize(first, oldLevel+1)
 	for range 10 {
 		u.write()
 	}
@@ -167,7 +168,8 @@ func TestRollingUpgradeAndBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	first.Use(u.old)
-	if err := first.Start(ctx); !errors.Is(err, cluster.ErrExited) || !strings.Contains(first.Logs(), "feature level 8, this release knows 7") {
+	refusal := fmt.Sprintf("feature level %d, this release knows %d", oldLevel+1, oldLevel)
+	if err := first.Start(ctx); !errors.Is(err, cluster.ErrExited) || !strings.Contains(first.Logs(), refusal) {
 		t.Errorf("the old release after the upgrade was finalized: %v, want that it says why it does not start\n%s", err, first.Logs())
 	}
 	if err := first.Kill(); err != nil { // it has ended, and is forgotten with this
