@@ -19,6 +19,9 @@ const (
 	// unmanagedBytes is resident memory that the Go runtime does not count: the program's code and the mapped part of
 	// the Raft log.
 	unmanagedBytes = 76 << 20
+	// minMargin is the least memory that is left unassigned. The Go limit is soft, and an import of large messages maps
+	// up to 15 MiB more than unmanagedBytes.
+	minMargin = 24 << 20
 	// fixedBytes is what a busy node needs besides the caches and budgets that are sized here. It includes unmanagedBytes.
 	fixedBytes = 128 << 20
 	// localModelBytes is what the local embedding model needs: its weights, and the activations of a few texts.
@@ -168,7 +171,9 @@ func (m *memory) divide() MemoryPlan {
 		return p
 	}
 	share := func(of Size) Size { return (p.Total - fixedBytes - m.model) / of / mebibyte * mebibyte }
-	cache, goLimit := share(3), (p.Total-unmanagedBytes-p.Total/16)/mebibyte*mebibyte
+	cache := share(3)
+	margin := max(p.Total/16, minMargin)
+	goLimit := (p.Total - unmanagedBytes - margin) / mebibyte * mebibyte
 	if m.limit == 0 { // other processes may share the cgroup, so its limit raises nothing above the defaults
 		cache = min(cache, p.Cache)
 	}
