@@ -319,7 +319,12 @@ func TestAgentSDKTurnsOfTwoUsersInOneTraceStayApart(t *testing.T) {
 		spans(testSpan(1, 2, 1, obj{"user.id": "user-ada"}), testSpan(1, 3, 1, obj{"user.id": "user-bob"}), testSpan(1, 4, 1, obj{"user.id": "user-ada"})),
 		spans(testSpan(1, 1, 0, obj{})),
 	}
-	for order, requests := range ordersOf(requests, 8) {
+	// Ada's span and the root arrive before Bob's call, and his span only after it.
+	var rootBeforeBob []proto.Message
+	for _, i := range []int{9, 10, 3, 8, 0, 4, 2, 7, 6, 1, 5} {
+		rootBeforeBob = append(rootBeforeBob, singly(requests)[i])
+	}
+	for order, requests := range append(ordersOf(requests, 8), rootBeforeBob) {
 		t.Run(fmt.Sprint("order ", order), func(t *testing.T) {
 			f := startForgetful(t)
 			f.ingest(requests...)

@@ -62,7 +62,9 @@ func planSpan(d *txn.Draft, s *request.Span, result *Result) error {
 	if session == nil && !updates {
 		return nil
 	}
-	result.Merge = routing.MergeOfLoose(d, loose, session)
+	if !s.SeveralUsers || !routing.MayBeOtherUsers(d, loose, session) {
+		result.Merge = routing.MergeOfLoose(d, loose, session)
+	}
 	if known == nil {
 		known = putSpan(d, session, notes, s)
 		countSpan(d, s, known)

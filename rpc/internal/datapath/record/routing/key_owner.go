@@ -29,6 +29,15 @@ func mayBeOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
 	return c.NamesUser() && d.HasKeyOwner(sessionID) && d.IsKeyed(sessionID)
 }
 
+// MayBeOtherUsers is mayBeOtherUser for two sessions, which may be nil: the first has a named user, and the second has a
+// session key and only the owner of an API key.
+func MayBeOtherUsers(d *txn.Draft, named, keyed *txn.Session) bool {
+	if named == nil || keyed == nil {
+		return false
+	}
+	return d.HasNamedUser(named.ID) && d.HasKeyOwner(keyed.ID) && d.IsKeyed(keyed.ID)
+}
+
 // WithoutKeyOwner returns a copy of a call without a user who only owns an API key.
 func WithoutKeyOwner(d *txn.Draft, c *request.Prepared) *request.Prepared {
 	prepared, call := *c, *c.Call
