@@ -99,7 +99,7 @@ test-integration: build ## run all tests of the program and its commands
 	$(WITH_SKIPS) $(GOTEST) ./cmd/...
 
 test-npm: build ## test the published npm client (needs Node.js and npm)
-	$(GOTEST) ./jepsen/npm
+	$(GOTEST) ./jepsen/e2e/npm
 
 test-s3: ## test vaults against a real S3 server, which it builds
 	GOBIN=$(BIN) $(GO) install github.com/versity/versitygw/cmd/versitygw@v1.8.0
@@ -114,7 +114,7 @@ test-hostile: build ## send malformed requests to a server, and wait for it to d
 
 BUGS := all
 test-seeded: ## check that an ordinary test fails for each seeded bug (BUGS=S17,S19)
-	MEMORY_GRAPH_SEEDED=$(BUGS) $(GO) test -count=1 -timeout 4h -v ./jepsen/seeded
+	MEMORY_GRAPH_SEEDED=$(BUGS) $(GO) test -count=1 -timeout 4h -v ./jepsen/internal/seeded
 
 # go test discards the counters of other binaries, so the servers write theirs to a directory of their own.
 # A failed test fails the target, but only after the figure is printed.
@@ -144,7 +144,7 @@ check: ## run everything that CI runs
 	$(MAKE) test-answers-short
 	@echo 'make check: passed'
 
-# jepsen/internal/rules/ci_test.go keeps this list complete. cover runs all Go tests, the slow ones included.
+# jepsen/rules/ci_test.go keeps this list complete. cover runs all Go tests, the slow ones included.
 LONG_SUITES := check check-security check-wasm check-install test-tools cover race upgrade-test test-released-sdks \
 	test-langfuse test-mcp test-console test-sso test-otlp test-openapi test-s3 test-deploy test-hostile test-seeded \
 	test-providers test-senders test-answers story conformance metamorphic crash crash-archives faults jepsen jepsen-noise sim-replay fuzz
@@ -174,7 +174,7 @@ check-gen:
 RUFF := $(BIN)/ruff/bin/ruff
 check-python: $(RUFF)
 	$(RUFF) check --no-cache --select E,F,W,I,B,UP --line-length 120 docs jepsen cmd/internal/clitest/testdata rpc/internal/feature/usage
-	$(RUFF) format --no-cache --check --line-length 120 jepsen/openapi jepsen/internal/console jepsen/internal/otlp/testdata
+	$(RUFF) format --no-cache --check --line-length 120 jepsen/e2e/openapi jepsen/e2e/console jepsen/e2e/otlp/testdata
 
 # One pip fills the environments that CI uses, in half the CPU time of the pip that Python 3.11 includes.
 PIP_VERSION := 26.3.1
@@ -266,7 +266,7 @@ bench-archives: build ## measure archival of many sessions, then a 1 GB session;
 	mkdir -p $(BENCH_DIR)
 	TMPDIR=$(BENCH_DIR) MEMORY_GRAPH_SESSIONS=$(SESSIONS) MEMORY_GRAPH_ARCHIVE_FOR=$(ARCHIVE_FOR) MEMORY_GRAPH_SESSION_MB=1000 \
 		MEMORY_GRAPH_KEPT_DIR=$(BENCH_DIR) MEMORY_GRAPH_BACKUP=$(BACKUP) \
-		$(GOTEST) -timeout 0 -v -run '^(TestManySessions|TestALargeSession)$$' $(ARGS) ./jepsen/workflow
+		$(GOTEST) -timeout 0 -v -run '^(TestManySessions|TestALargeSession)$$' $(ARGS) ./jepsen/e2e/workflow
 
 bench-security: build ## compare AddPrompt throughput with and without TLS, keys and encryption at rest (about 2 minutes)
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -run '^$$' -bench SecurityOverhead -benchtime 6x ./cmd/internal/clitest
@@ -275,7 +275,7 @@ bench-onsets: ## simulate hourly checks for onsets: faults found, their delay, a
 	$(GO) test -timeout 2h -v -run HourlyChecks ./rpc/internal/feature/usage/changes -args -onset-seeds $(or $(SEEDS),100)
 
 bench-check: build ## measure the CPU of one check for changes and onsets (CALLS=250000)
-	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 1h -run '^$$' -bench Check -benchtime 3x ./jepsen/internal/search -args -calls $(or $(CALLS),250000)
+	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 1h -run '^$$' -bench Check -benchtime 3x ./jepsen/bench/search -args -calls $(or $(CALLS),250000)
 
 bench-go: ## run the Go benchmarks, briefly
 	$(GO) test -run '^$$' -bench . -benchtime 200ms -benchmem $(UNIT_PACKAGES)
@@ -329,10 +329,10 @@ jepsen-soak: jepsen-server ## run one cluster under random faults without restar
 # `make test-e2e` leaves the stories out, because it passes -short.
 story: SEEDS := 0
 story: build ## send generated traffic through every ingestion path and lifecycle event, and compare all answers with a model: several minutes (SEEDS=20 for more, ARGS='-seed 7' for one)
-	$(GOTEST) -timeout $$((20 + 5 * $(SEEDS)))m ./jepsen/internal/story -seeds $(SEEDS) $(ARGS)
+	$(GOTEST) -timeout $$((20 + 5 * $(SEEDS)))m ./jepsen/e2e/story -seeds $(SEEDS) $(ARGS)
 
 story-short: build ## run one story, and compare the pinned graphs
-	$(GOTEST) ./jepsen/internal/story -seed 2
+	$(GOTEST) ./jepsen/e2e/story -seed 2
 
 SEEDS        := 1000
 SIM_DURATION := 3m
@@ -352,7 +352,7 @@ crash: ## repeatedly kill -9 a server during imports and single writes (CRASH_RO
 	MEMORY_GRAPH_CRASH_ROUNDS=$(CRASH_ROUNDS) $(GO) test -count=1 -timeout 4h -v -run '^(TestCrash|TestKilledImports)$$' ./jepsen/crash
 
 crash-archives: build ## kill the leader 200 times while sessions are archived, restored and erased (about 3 minutes)
-	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_FAULTS=long $(GO) test -count=1 -timeout 4h -v -run '^TestLeadersDie' ./jepsen/workflow
+	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_FAULTS=long $(GO) test -count=1 -timeout 4h -v -run '^TestLeadersDie' ./jepsen/e2e/workflow
 
 conformance: build ## run the whole conformance suite against three nodes, each case in isolation (BUDGET=10m)
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_FAULTS=long $(GO) test -count=1 -timeout 2h -v -run '^TestAClusterConforms$$' ./jepsen
@@ -380,12 +380,12 @@ include .ci/otlp.mk
 include .ci/search.mk
 include .ci/llama.mk
 include .ci/sdk.mk
-include jepsen/internal/mcp/mcp.mk
-include jepsen/internal/langfuse/langfuse.mk
-include jepsen/internal/senders/senders.mk
-include jepsen/openapi/openapi.mk
-include jepsen/internal/console/console.mk
+include jepsen/e2e/mcp/mcp.mk
+include jepsen/e2e/langfuse/langfuse.mk
+include jepsen/e2e/senders/senders.mk
+include jepsen/e2e/openapi/openapi.mk
+include jepsen/e2e/console/console.mk
 include .ci/clients.mk
-include jepsen/internal/operations/operations.mk
-include jepsen/internal/operations/soak/soak.mk
+include jepsen/e2e/operations/operations.mk
+include jepsen/e2e/operations/soak/soak.mk
 include deploy/deploy.mk

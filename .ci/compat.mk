@@ -12,7 +12,7 @@ SDK_RELEASES := 6c8e0beb c65036f9 3b05c07a 67b3b85f a38c40fb f8cbc6dc 59ba46f4
 
 APICHECK := $(GO) -C $(TOOLS) run ./apicheck
 API_DIR  := $(CURDIR)/.ci/released-api
-COMPAT   := ./jepsen/internal/compat
+COMPAT   := ./jepsen/e2e/compat
 
 .PHONY: check-api check-sdk-names check-compat compat-baselines compat-fixtures upgrade-test test-answers \
 	test-answers-short test-released-sdks test-released-sdks-changed check-released-sdk-runner

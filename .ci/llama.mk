@@ -4,7 +4,7 @@
 GGUF :=
 COMMANDS_GGUF   := $(or $(GGUF),$(BIN)/llama/SmolLM2-360M-Instruct.gguf)
 EXTRACTION_GGUF := $(if $(REPLAY),,$(or $(GGUF),$(BIN)/llama/SmolLM2-1.7B-Instruct.gguf))
-EXTRACTION_TEST := jepsen/internal/extraction/real_model.py
+EXTRACTION_TEST := jepsen/bench/extraction/real_model.py
 
 $(BIN)/llama/%.gguf:
 	python3 -m venv $(BIN)/llama/venv

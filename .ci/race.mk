@@ -8,7 +8,7 @@
 RACE_FLAGS := -race -tags pebblegozstd -gcflags='all=-dwarf=false -d=checkptr=0'
 
 # The packages whose own goroutines share state. The race detector does not see into the processes that a test starts.
-# jepsen/internal/rules requires every package of rpc/internal and rpc/integration that starts goroutines. The others, such as
+# jepsen/rules requires every package of rpc/internal and rpc/integration that starts goroutines. The others, such as
 # record and otlp, run concurrently only in rpc/internal/apitest, where the detector sees them too.
 CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memnet|raftlog|reserve) fsm/store \
 	rpc rpc/internal/apitest rpc/(backups|client|load|nodeapi|plugin|plugin/fleet|telemetry) \
@@ -27,8 +27,8 @@ NORACE_PATTERN  = '^($(NORACE_TESTS))$$'
 # Separate from cover: counting statements under the race detector is three times as slow.
 race: build ## run the race detector on every package whose tests work in their own process (needs gcc)
 	CGO_ENABLED=1 $(GOTEST) -short $(RACE_FLAGS) -p 2 -skip '^TestProcess$$' \
-		$$($(GO) list ./... | grep -vE '^$(MODULE)/(deploy|jepsen)(/|$$)') ./jepsen/client ./jepsen/sim ./jepsen/workload
+		$$($(GO) list ./... | grep -vE '^$(MODULE)/(deploy|jepsen)(/|$$)') ./jepsen/internal/client ./jepsen/sim ./jepsen/internal/workload
 
 # A module of its own, so that the main module depends on no provider. After changing go.mod, run `go mod tidy` there too.
 test-providers: build ## record the Go SDKs of OpenAI, Anthropic and Google under the race detector, and kill the leader (needs gcc)
-	cd jepsen/internal/providers && CGO_ENABLED=1 $(GOTEST) $(RACE_FLAGS) .
+	cd jepsen/e2e/providers && CGO_ENABLED=1 $(GOTEST) $(RACE_FLAGS) .

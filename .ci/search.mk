@@ -7,19 +7,19 @@ BEAM ?= $(MEMORY_GRAPH_BEAM)
 
 EMBEDDING_VENV := $(BIN)/embedding-venv
 
-$(EMBEDDING_VENV)/installed: jepsen/internal/search/testdata/embedding-requirements.txt
+$(EMBEDDING_VENV)/installed: jepsen/bench/search/testdata/embedding-requirements.txt
 	python3 -m venv --clear $(EMBEDDING_VENV)
 	$(EMBEDDING_VENV)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
 	touch $@
 
 bench-search: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure search and usage: ranking on LoCoMo and BEAM and latency, compared with SQLite FTS5, and the cost of indexing (NODES=1000000; BEAM=DIR; needs python3; VECTORS=1 also downloads and runs all-MiniLM-L6-v2)
-	MEMORY_GRAPH_BEAM=$(abspath $(BEAM)) MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 2h -run '^$$' -bench . -benchtime 1x ./jepsen/internal/search -args -nodes $(NODES) \
+	MEMORY_GRAPH_BEAM=$(abspath $(BEAM)) MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 2h -run '^$$' -bench . -benchtime 1x ./jepsen/bench/search -args -nodes $(NODES) \
 		$(if $(VECTORS),-embedding-python $(EMBEDDING_VENV)/bin/python)
 	$(GO) test -timeout 2h -run '^$$' -bench 'Usage|Calls' ./rpc/internal/feature/usage -args -nodes $(NODES) -calls $(NODES)
 
 bench-recall: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure how many short facts Recall finds, and how much unrelated text it returns, with and without profile, cues and the local model, which it downloads (VECTORS=1; PERSISTBENCH=DIR; ARGS='-embedding-url URL -embedding-model NAME')
-	MEMORY_GRAPH_PERSISTBENCH=$(abspath $(PERSISTBENCH)) MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 1h -run '^$$' -bench Recall -benchtime 1x ./jepsen/internal/search \
+	MEMORY_GRAPH_PERSISTBENCH=$(abspath $(PERSISTBENCH)) MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 1h -run '^$$' -bench Recall -benchtime 1x ./jepsen/bench/search \
 		-args $(if $(VECTORS),-embedding-python $(EMBEDDING_VENV)/bin/python) $(ARGS)
 
 bench-profile: build $(RELEASE_BIN) ## measure the CPU of a profile among 240,000 calls against the last release (ARGS='-profile-calls 40000')
-	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_RELEASED=$(RELEASE_BIN) $(GO) test -v -timeout 1h -run '^$$' -bench ProfileCost -benchtime 1x ./jepsen/internal/search -args $(ARGS)
+	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_RELEASED=$(RELEASE_BIN) $(GO) test -v -timeout 1h -run '^$$' -bench ProfileCost -benchtime 1x ./jepsen/bench/search -args $(ARGS)

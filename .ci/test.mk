@@ -10,7 +10,7 @@ RACE :=
 # The process suites, which make test-e2e runs.
 E2E := cmd/program cmd/internal/clitest jepsen jepsen/(cluster|cmd/.*|composite|crash|disk|faultfs|faults|hostile|internal/.*|npm|seeded|workflow|workload)
 # The checks of the repository itself. They match E2E, but start no server, so make test runs them.
-RULES := jepsen/internal/rules
+RULES := jepsen/rules
 # The one test of those suites that make test runs instead: the API's contract on three server processes.
 SMOKE_TEST := TestAClusterConforms
 # The packages of make test that start a program whose inputs go test cannot see: the server, the compiler or git.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/gossip"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/memnet"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/memnet"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
 )
 

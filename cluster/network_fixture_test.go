@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/memnet"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/memnet"
 )
 
 // A network connects ports in memory. As with TCP, data on a cut link is delayed and not lost, until one end gives up.

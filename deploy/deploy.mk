@@ -33,5 +33,5 @@ test-deploy: export PATH := $(PROMETHEUS_DIR)/usr/bin:$(PATH)
 test-deploy: build $(PROMETHEUS_DIR)/ready ## test the chart, compose, the release files and monitoring; installs their tools in bin (ARGS='-run Compose')
 	$(NEED_TOOLS) helm kubectl kube-apiserver etcd docker-compose goreleaser syft jq shellcheck
 	$(WITH_TOOLS) shellcheck deploy/install-tools.sh deploy/release/*.sh
-	$(WITH_TOOLS) MEMORY_GRAPH_TEST_DEPLOY=1 $(GOTEST) ./jepsen/internal/deployment $(ARGS)
+	$(WITH_TOOLS) MEMORY_GRAPH_TEST_DEPLOY=1 $(GOTEST) ./jepsen/e2e/deployment $(ARGS)
 	$(if $(ARGS),,$(MAKE) test-monitoring test-proxy)

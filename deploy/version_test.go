@@ -49,7 +49,7 @@ func TestOnlyTheGuardsNameAReleaseByItsCommit(t *testing.T) {
 		t.Fatal("the table of docs/reference/compatibility.md has no commits")
 	}
 	found, err := exec.CommandContext(t.Context(), "git", "-C", "..", "grep", "-nIE", strings.Join(commits, "|"), "--",
-		":!.ci", ":!.golangci.yml", ":!jepsen/internal/compat", ":!rpc/client/python/tests/test_released.py").CombinedOutput()
+		":!.ci", ":!.golangci.yml", ":!jepsen/e2e/compat", ":!rpc/client/python/tests/test_released.py").CombinedOutput()
 	if err != nil {
 		t.Fatalf("git grep: %v: %s", err, found)
 	}

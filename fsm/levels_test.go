@@ -51,7 +51,7 @@ func TestReleasedLevelsAreFrozen(t *testing.T) {
 		}
 	}
 	for _, line := range schema.without(listed) {
-		t.Errorf("%q is new replicated state and needs an unreleased feature level: see jepsen/internal/compat/DESIGN.md", line)
+		t.Errorf("%q is new replicated state and needs an unreleased feature level: see jepsen/e2e/compat/DESIGN.md", line)
 	}
 	for _, line := range listed.without(schema) {
 		t.Errorf("%q is in testdata/levels, but was removed or changed", line)

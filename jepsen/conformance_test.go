@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/conformance"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/conformance"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/httpclient"
 )
 
@@ -34,7 +34,7 @@ func TestConformance(t *testing.T) {
 		t.Parallel()
 		target := conformance.Start(t, binary, true)
 		for _, call := range conformance.Uncovered(t, target) {
-			t.Errorf("no case covers %s: add one to the table of jepsen/conformance", call)
+			t.Errorf("no case covers %s: add one to the table of jepsen/internal/conformance", call)
 		}
 		for _, call := range conformance.Invented(t, target) {
 			t.Errorf("cases cover %s, which the server does not offer", call)

@@ -70,24 +70,24 @@ func TestUnaryCallsEnterTheChainWithoutGRPC(t *testing.T) {
 	r := newUnconnected(t)
 	s, ctx := r.server, t.Context()
 	keyed := metadata.NewIncomingContext(ctx, metadata.Pairs(keyIdempotency, "k"))
-	session, header, err := enter(keyed, s, "CreateSession", s.CreateSession, &pb.CreateSessionRequest{})
+	session, header, err := enter(keyed, s, "CreateSession", s.graph.CreateSession, &pb.CreateSessionRequest{})
 	if err != nil || !slices.Equal(header[headerRevision], []string{"2"}) || !slices.Equal(header[headerLineage], []string{"abcdef01"}) {
 		t.Fatalf("got %v with headers %v", err, header)
 	}
-	if again, _, err := enter(keyed, s, "CreateSession", s.CreateSession, &pb.CreateSessionRequest{}); err != nil || again.Id != session.Id {
+	if again, _, err := enter(keyed, s, "CreateSession", s.graph.CreateSession, &pb.CreateSessionRequest{}); err != nil || again.Id != session.Id {
 		t.Errorf("a retry with the same idempotency key: %v, %v", again, err)
 	}
 	fixture.WantCalls(r.t, r.server.Metrics(), "CreateSession", "OK", 2)
 
 	text := strings.Repeat("x", 100_000) // over gRPC, a reply of this size is wrapped for the codec
-	if _, _, err := enter(ctx, s, "AddPrompt", s.AddPrompt, &pb.AddPromptRequest{SessionId: session.Id, Content: text}); err != nil {
+	if _, _, err := enter(ctx, s, "AddPrompt", s.graph.AddPrompt, &pb.AddPromptRequest{SessionId: session.Id, Content: text}); err != nil {
 		t.Fatal(err)
 	}
-	if page, _, err := enter(ctx, s, "Query", s.Query, &pb.QueryRequest{SessionId: &session.Id}); err != nil || len(page.GetNodes()) != 2 {
+	if page, _, err := enter(ctx, s, "Query", s.graph.Query, &pb.QueryRequest{SessionId: &session.Id}); err != nil || len(page.GetNodes()) != 2 {
 		t.Errorf("a large page: %d nodes, %v", len(page.GetNodes()), err)
 	}
 
-	_, header, err = enter(ctx, s, "GetNode", s.GetNode, &pb.GetNodeRequest{NodeId: "missing"})
+	_, header, err = enter(ctx, s, "GetNode", s.graph.GetNode, &pb.GetNodeRequest{NodeId: "missing"})
 	fixture.RefusedWith(t, err, codes.NotFound, "Node not found: missing", "")
 	if fixture.InfoOf(err).Reason != "NOT_FOUND" || len(header[headerRevision]) != 1 {
 		t.Errorf("the error has info %v and headers %v", fixture.InfoOf(err), header)
@@ -95,7 +95,7 @@ func TestUnaryCallsEnterTheChainWithoutGRPC(t *testing.T) {
 	fixture.WantCalls(r.t, r.server.Metrics(), "GetNode", "NotFound", 1)
 
 	bad := metadata.NewIncomingContext(ctx, metadata.Pairs(keyConsistency, "eventual"))
-	_, _, err = enter(bad, s, "GetNode", s.GetNode, &pb.GetNodeRequest{NodeId: session.Id})
+	_, _, err = enter(bad, s, "GetNode", s.graph.GetNode, &pb.GetNodeRequest{NodeId: session.Id})
 	fixture.RefusedWith(t, err, codes.InvalidArgument, "", keyConsistency)
 
 	_, header, err = enter(ctx, s, "GetNode", func(context.Context, *pb.GetNodeRequest) (*pb.Node, error) { panic("boom") }, nil)
@@ -123,7 +123,7 @@ func TestLimitsApplyWithoutGRPC(t *testing.T) {
 		if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > DefaultRequestTimeout {
 			t.Errorf("the deadline is %v (set: %t)", deadline, ok)
 		}
-		_, header, err := enter(ctx, s, "GetNode", s.GetNode, get)
+		_, header, err := enter(ctx, s, "GetNode", s.graph.GetNode, get)
 		wantOverloaded(err, admission.ErrTooManyCalls)
 		if header != nil {
 			t.Errorf("a call that was not admitted has headers %v", header)
@@ -142,7 +142,7 @@ func TestLimitsApplyWithoutGRPC(t *testing.T) {
 		}
 	}
 	overBudget := strings.Repeat("x", graph.MaxRequestBytes+1)
-	_, _, err = enter(t.Context(), s, "GetNode", s.GetNode, &pb.GetNodeRequest{NodeId: overBudget})
+	_, _, err = enter(t.Context(), s, "GetNode", s.graph.GetNode, &pb.GetNodeRequest{NodeId: overBudget})
 	wantTooLarge(err)
 	hugeReply := func(context.Context, *pb.GetNodeRequest) (*pb.Node, error) { return &pb.Node{Id: overBudget}, nil }
 	_, _, err = enter(t.Context(), s, "GetNode", hugeReply, get)
@@ -154,7 +154,7 @@ func TestLimitsApplyWithoutGRPC(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _, err = enter(ctx, s, "GetNode", s.GetNode, get)
+	_, _, err = enter(ctx, s, "GetNode", s.graph.GetNode, get)
 	fixture.RefusedWith(t, err, codes.NotFound, "", "")
 	ticket.End()
 	r.wantIdle()
@@ -187,8 +187,8 @@ func TestStreamsEnterTheChainWithoutGRPC(t *testing.T) {
 	t.Parallel()
 	r := newUnconnected(t, func(c *Config) { c.MaxSnapshots = 1 })
 	s, ctx := r.server, t.Context()
-	session := txntest.Must(s.CreateSession(ctx, &pb.CreateSessionRequest{}))(t)
-	txntest.Must(s.AddPrompt(ctx, &pb.AddPromptRequest{SessionId: session.Id, Content: strings.Repeat("x", 100_000)}))(t)
+	session := txntest.Must(s.graph.CreateSession(ctx, &pb.CreateSessionRequest{}))(t)
+	txntest.Must(s.graph.AddPrompt(ctx, &pb.AddPromptRequest{SessionId: session.Id, Content: strings.Repeat("x", 100_000)}))(t)
 	streams := graphgrpc.MemoryGraphService_ServiceDesc.Streams
 	desc := streams[slices.IndexFunc(streams, func(d grpc.StreamDesc) bool { return d.StreamName == "StreamQuery" })]
 	query := func(onSend func(any) error) (metadata.MD, error) {

@@ -153,7 +153,19 @@ func (s *Server) registerGraph(services grpc.ServiceRegistrar) {
 		AnyQuarantined: s.memories.Quarantines.AffectsAny, KeepQuarantined: s.keepQuarantined, KeepSubjects: s.keepSubjects,
 	}
 	s.events = &events.Service{Engine: s.engine}
-	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
+	type (
+		feed     = events.Service
+		defaults struct {
+			graphgrpc.UnimplementedMemoryGraphServiceServer
+		}
+		fallback struct{ defaults } // deeper than the methods of the others, so that those win
+	)
+	graphgrpc.RegisterMemoryGraphServiceServer(services, struct {
+		*graphapi.Service
+		*feed
+		*Server // Health
+		fallback
+	}{s.graph, s.events, s, fallback{}})
 }
 
 func (s *Server) registerArchives(services grpc.ServiceRegistrar) {

@@ -32,7 +32,7 @@ func TestTenantJobsRunAndReportFailuresWithoutTheirText(t *testing.T) {
 		r.log.Set(func() { r.log.Stamp += int64(time.Hour) })
 		r.server.startTenantJob("broken", func(context.Context) error { return errors.Join(errors.New("private"), archives.ErrNoVault) })
 		time.Sleep(2*tenantJobInterval + time.Second)
-		left := txntest.Must(r.server.Query(t.Context(), &pb.QueryRequest{NodeType: new(memory.Type)}))(t).Nodes
+		left := txntest.Must(r.server.graph.Query(t.Context(), &pb.QueryRequest{NodeType: new(memory.Type)}))(t).Nodes
 		if len(left) > 0 {
 			t.Errorf("not expired: %v", left)
 		}

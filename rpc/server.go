@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/probe"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
@@ -67,8 +66,6 @@ const scansPerProcessor = 4
 
 // Server serves the API on one listener.
 type Server struct {
-	graphgrpc.UnimplementedMemoryGraphServiceServer
-
 	cfg     Config
 	log     Log
 	machine *fsm.Machine
@@ -316,6 +313,7 @@ func (s *Server) offerParts() {
 	receiver.ReceiveParts(probe.Parts{
 		Config:             &s.cfg,
 		Engine:             s.engine,
+		Graph:              s.graph,
 		Tenants:            s.tenants,
 		Admission:          s.admission,
 		Memories:           s.memories,

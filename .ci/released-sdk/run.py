@@ -1,6 +1,6 @@
 """Runs the tests of released SDKs, from git history, against the packages in bin/sdk/dist.
 
-See jepsen/internal/compat/DESIGN.md. MEMORY_GRAPH_BINARY names the server that the tests start.
+See jepsen/e2e/compat/DESIGN.md. MEMORY_GRAPH_BINARY names the server that the tests start.
 """
 
 import argparse

@@ -22,7 +22,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/hashicorp/memberlist"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/memnet"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/memnet"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
 )
 

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/memnet"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/memnet"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
 )
 

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/memnet"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/memnet"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
 )
 

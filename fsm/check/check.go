@@ -14,8 +14,8 @@ import (
 	"fmt"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/internal/ledger"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/ledger"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/ledger"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/internal/ledger"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 

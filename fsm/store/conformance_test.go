@@ -4,8 +4,8 @@ import (
 	"math"
 	"testing"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storagetest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph/storagetest"
 )
 
 // engines returns a constructor for each engine under test.

@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph/storagetest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storagetest"
 )
 
 // TestStoragesAgreeWithTheModel runs the same random history on both engines, each with or without packs. They must end

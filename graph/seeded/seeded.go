@@ -6,5 +6,5 @@
 //
 //	go build -tags seeded -ldflags '-X github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded.Bug=S8' ./cmd/memory-graph
 //
-// This package holds only the names. Each bug is implemented at its call site and described in jepsen/seeded.
+// This package holds only the names. Each bug is implemented at its call site and described in jepsen/internal/seeded.
 package seeded

@@ -34,7 +34,7 @@ var (
 	S23 = Bug == "S23"
 )
 
-// The same switches under the descriptive names that call sites use. jepsen/seeded describes each bug.
+// The same switches under the descriptive names that call sites use. jepsen/internal/seeded describes each bug.
 var (
 	LeaderSkipsQuorumCheck         = S1
 	ServeBeforeTermCommit          = S2

@@ -29,7 +29,7 @@ const (
 	S23 = false
 )
 
-// The same switches under the descriptive names that call sites use. jepsen/seeded describes each bug.
+// The same switches under the descriptive names that call sites use. jepsen/internal/seeded describes each bug.
 const (
 	LeaderSkipsQuorumCheck         = S1
 	ServeBeforeTermCommit          = S2

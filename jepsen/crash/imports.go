@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/oracle"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/workload"
 )
 
 // ImportConfig configures a test that kills a server during imports.

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/client"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/faults"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/client"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/workload"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	goclient "github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/faultfs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/faultfs"
 )
 
 // survivableHang is a hang that a process must outlive. Its watchdog ends it after 15 s.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/workload"
 )
 
 // Load runs against a cluster during faults, and verifies its data afterwards. workload.Load implements it.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/faultfs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/faultfs"
 )
 
 // Needs is the set of capabilities that a fault requires of the harness.

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/check"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/check"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/history"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/workload"
 )
 
 // ErrNotInForce means that an injected fault did not take effect, so the run proves nothing.

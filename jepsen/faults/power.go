@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/faultfs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/faultfs"
 )
 
 // onDisks calls do for the disk of each node.

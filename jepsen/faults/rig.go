@@ -12,11 +12,11 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/client"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/faultfs"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/client"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/faultfs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/history"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/workload"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
@@ -41,9 +41,9 @@ type Config struct {
 	// The numbers of workers, and their pace.
 	Writers, Readers, Watchers int
 	Pace                       time.Duration
-	// Caller creates the client that writers and readers use; nil for jepsen/client.
+	// Caller creates the client that writers and readers use; nil for jepsen/internal/client.
 	Caller func(addresses []string) (workload.Caller, error)
-	// Open opens a custom load; nil for jepsen/workload with the workers above. The rig closes it.
+	// Open opens a custom load; nil for jepsen/internal/workload with the workers above. The rig closes it.
 	Open func(context.Context, *Rig) (Load, error)
 	// History records the faults, for the progress checker; it may be nil.
 	History *history.Recorder

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/workload"
 )
 
 // Figure is the result of several rounds of one fault.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/workload"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/remains"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 )
 
 // vaultModeDuration is how long the vault stays in one fault mode. Then it crashes, and restarts in the next.

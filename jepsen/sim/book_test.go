@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/ledger"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/ledger"
 )
 
 // A book is the results ledger of a run, if one is configured.

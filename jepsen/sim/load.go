@@ -14,11 +14,11 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/check"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/client"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/composite"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/check"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/client"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/composite"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/history"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/workload"
 )
 
 // clients is the host of all clients.
@@ -36,7 +36,7 @@ const (
 	recordedWorkloads = 2
 )
 
-// load holds the clients: those of jepsen/workload, which verify their own results, and those of jepsen/composite,
+// load holds the clients: those of jepsen/internal/workload, which verify their own results, and those of jepsen/internal/composite,
 // whose history goes to the checkers.
 type load struct {
 	run              *run

@@ -295,7 +295,7 @@ func TestTransportBoundsItsQueueAndReportsDrops(t *testing.T) {
 }
 
 func TestTransportExampleIsTheCompiledOne(t *testing.T) {
-	source, err := os.ReadFile("../../jepsen/internal/providers/example_test.go")
+	source, err := os.ReadFile("../../jepsen/e2e/providers/example_test.go")
 	if err != nil {
 		t.Fatal(err)
 	}

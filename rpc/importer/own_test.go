@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/jsonl"
 )
 
 // exportOf is the export of a graph of so many sessions, with a prompt each, and its lines.

@@ -29,7 +29,7 @@ func targetRows() []row {
 // burst runs BenchmarkBurst, which needs MEMORY_GRAPH_BINARY. A failed or refused request leaves the row without a figure.
 func burst(workload string) func(*session) (string, verdict, error) {
 	return func(s *session) (string, verdict, error) {
-		p95, err := s.goBenchFigures("./rpc/load", "Burst/"+workload, "p95-ms", "lowest-ms", "highest-ms")
+		p95, err := s.goBenchFigures("./cmd/internal/bench/load", "Burst/"+workload, "p95-ms", "lowest-ms", "highest-ms")
 		figure := fmt.Sprintf("p95 %s ms, median of 11 bursts from %s to %s ms; all answered",
 			short(p95["p95-ms"]), short(p95["lowest-ms"]), short(p95["highest-ms"]))
 		return figure, judge(p95["p95-ms"] < mixedP95), err

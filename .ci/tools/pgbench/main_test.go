@@ -22,7 +22,7 @@ func TestPostgreSQLIsMeasured(t *testing.T) {
 }
 
 func TestTextsAreThoseOfTheOtherSide(t *testing.T) {
-	// rpc/load has the same test.
+	// cmd/internal/bench/load has the same test.
 	if got, want := string(appendText(nil, 7, 24)), textOfSeed7; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}

@@ -145,7 +145,7 @@ func readBack(ctx context.Context, pool *pgxpool.Pool, writers []*writer) (count
 
 const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789 ."
 
-// appendText makes the same contents as rpc/load does.
+// appendText makes the same contents as cmd/internal/bench/load does.
 func appendText(b []byte, seed uint64, size int) []byte {
 	for state := seed; size > 0; size -= min(size, 10) {
 		state += 0x9e3779b97f4a7c15

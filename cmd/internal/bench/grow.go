@@ -11,13 +11,13 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/bench/load"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/load"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 )
 
 // GrowOptions configure [Runner.Grow]. Small and Nodes are the two sizes of the graph, in prompts.

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/bench/load"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/load"
 )
 
 // ServerInfo describes the measured server in a report. An empty field is unknown.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/archive"
 )
 
 // TestASessionLeavesForItsArchiveAndComesBack, over a restart of the server.

@@ -14,8 +14,8 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/backups/depot"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
 )
 
 // TestAPersonChoosesAmongGraphs: the newest backup may be that of an empty cluster which was started in the place of the lost one.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend/spendtest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend/spendtest"
 )
 
 func TestConsoleStartsAndStopsAJudge(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend/spendtest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend/spendtest"
 )
 
 func TestConsoleTestsOnlySelectedSources(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/jsonl"
 )
 
 // A fileAnswer is what a file states about the answer to a test case.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/start"
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/jsonl"
 )
 
 func saveLog(t *testing.T, path, text string) string {

@@ -18,7 +18,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/registryserver"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/registry/registryserver"
 )
 
 const keyForTests = "a-key-of-the-registry-0123456789"

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend/spendtest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend/spendtest"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/bench/load"
 	harness "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/load"
 )
 
 // BenchmarkSecurityOverhead compares the AddPrompt throughput of a durable single-node server with TLS, an API key and

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/bench"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/load"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/bench/load"
 )
 
 // benchQuickly are the flags of a run that is over soon.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/backups/depot"
 )
 
 // Defaults of scheduled backups.

@@ -9,9 +9,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/backups/depot"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
 )
 
 func TestThresholds(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/gossip"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/server"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 )
 
 // maxClockSkew is far above what NTP achieves, and below the 5 s at which the leader raises an alarm.

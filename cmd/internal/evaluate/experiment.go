@@ -16,8 +16,8 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/compose"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/compose"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"

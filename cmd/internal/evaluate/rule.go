@@ -16,8 +16,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/judge"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/judge"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"

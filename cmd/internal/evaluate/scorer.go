@@ -14,11 +14,11 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/judge"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/judge"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/scoring"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/rating"
 )
 
 // judgeSource marks the scores that a judge may replace.
@@ -251,8 +251,8 @@ func (s *scorer) compare(found traceScores) {
 		return
 	}
 	s.report.Agreement = cmp.Or(s.report.Agreement, &agreement{counted: map[string]bool{}})
-	judgeBad, judgeKnown := rating.IsBad(s.judge.Definition, found.own)
-	humanBad, humanKnown := rating.IsBad(s.reviewDefinition, found.reviews...)
+	judgeBad, judgeKnown := scoring.IsBad(s.judge.Definition, found.own)
+	humanBad, humanKnown := scoring.IsBad(s.reviewDefinition, found.reviews...)
 	c := comparison{known: judgeKnown && humanKnown, agrees: judgeBad == humanBad, humanBad: humanBad}
 	if !judgeKnown && s.ReviewScore == s.Judge { // labels that are neither good nor bad
 		c.known = true

@@ -11,11 +11,11 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/compose"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/judge"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/compose"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/judge"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 

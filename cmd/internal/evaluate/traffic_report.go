@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 )
 
 // An outcome is what happened to a trace.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/transcript"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )

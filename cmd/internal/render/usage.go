@@ -10,7 +10,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 

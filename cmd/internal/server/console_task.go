@@ -12,8 +12,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/replay"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/replay"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"

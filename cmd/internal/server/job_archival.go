@@ -14,7 +14,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/retentionjob"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/nodeapi"
 )
@@ -25,7 +24,7 @@ const keepOldArchives = 35 * 24 * time.Hour
 // newArchiver opens the vault, creates the archiver and installs it in the service. It returns nil without a vault.
 // Archives in transit are spooled in the data directory: it has free space, and a container has no other writable
 // directory.
-func (j *leaderJobs) newArchiver(server *rpc.Server, dataDir string) (*archival.Archiver, vault.Vault, error) {
+func (j *leaderJobs) newArchiver(server *rpc.Server, dataDir string) (*rpc.ArchivalArchiver, vault.Vault, error) {
 	c, spool := &j.config.Archive, ""
 	if dataDir != "" && c.URL != "" {
 		spool = filepath.Join(dataDir, "spool")
@@ -37,7 +36,7 @@ func (j *leaderJobs) newArchiver(server *rpc.Server, dataDir string) (*archival.
 	if err != nil || v == nil {
 		return nil, nil, err
 	}
-	a := archival.New(archival.Config{
+	a := rpc.ArchivalNew(rpc.ArchivalConfig{
 		Graph: server.Archives(), Vault: v, Lasting: c.NeverExpires(), Keys: keys, Keep: c.Keep,
 		RetentionDays: c.RetentionDays, KeepOld: keepOldArchives, Spool: spool,
 		Idle: c.After, Interval: c.Interval, MayDelete: j.mayDeleteArchives, Logger: j.logger.Named("archival"),
@@ -52,7 +51,7 @@ func (j *leaderJobs) newArchiver(server *rpc.Server, dataDir string) (*archival.
 
 // runRetention deletes sessions that are past their retention period, until ctx is done.
 func (j *leaderJobs) runRetention(ctx context.Context) {
-	(&archival.Retention{
+	(&rpc.ArchivalRetention{
 		Sessions: j.sessions, Archiver: j.archiver, Interval: j.config.Archive.Interval,
 		Logger: j.logger.Named("retention"), OnResult: j.results("retention"),
 		Swept: func(deleted int, took time.Duration, err error) { j.metrics.JobRan("retention", deleted, took, err) },

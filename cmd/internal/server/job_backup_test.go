@@ -11,8 +11,8 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/backups/depot"
 	jepsen "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
 )
 
 // TestVerifierDistinguishesCorruptionFromOtherFailures: a backup is reported as good or corrupt only if it was read to

@@ -10,13 +10,13 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/backups/depot"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
 )
 
@@ -88,7 +88,7 @@ type erasureBackups struct {
 }
 
 // Backups lists the stored backups, except those of unrelated clusters.
-func (b erasureBackups) Backups(ctx context.Context) (backups []erasure.Backup, err error) {
+func (b erasureBackups) Backups(ctx context.Context) (backups []rpc.ErasureBackup, err error) {
 	all, err := b.List(ctx)
 	sys := b.rows.System()
 	related := map[string]bool{fmt.Sprintf("%08x", sys.Lineage): true}
@@ -97,7 +97,7 @@ func (b erasureBackups) Backups(ctx context.Context) (backups []erasure.Backup, 
 			related[one.Lineage] = b.mayBeRelated(ctx, one, sys)
 		}
 		if related[one.Lineage] {
-			backups = append(backups, erasure.Backup{Name: one.Name, Lineage: one.Lineage, Revision: one.Revision, Taken: one.Taken})
+			backups = append(backups, rpc.ErasureBackup{Name: one.Name, Lineage: one.Lineage, Revision: one.Revision, Taken: one.Taken})
 		}
 	}
 	return backups, err
@@ -143,24 +143,24 @@ func (j *leaderJobs) forgetInRegistry(ctx context.Context, sessionID string) (de
 }
 
 // erasureListeners returns the external systems that have received data about sessions.
-func (j *leaderJobs) erasureListeners() (all []erasure.Listener) {
+func (j *leaderJobs) erasureListeners() (all []rpc.ErasureListener) {
 	if j.registry != nil {
-		all = append(all, erasure.Listener{
+		all = append(all, rpc.ErasureListener{
 			Name: registryJob, Settle: func() { j.Settle(registryJob) }, Forget: j.forgetInRegistry,
 		})
 	}
 	if j.observatory != nil {
-		all = append(all, erasure.Listener{Name: observatoryJob})
+		all = append(all, rpc.ErasureListener{Name: observatoryJob})
 	}
 	endpoints := []struct{ kind, url string }{{"embedding", j.embedding.URL}, {"extraction", j.extraction.URL}, {"evaluation", j.evaluation.URL}}
 	for _, endpoint := range endpoints {
 		if u, err := url.Parse(endpoint.url); err == nil && u.Host != "" { // any other part of the URL may hold a credential
-			all = append(all, erasure.Listener{Name: endpoint.kind + " endpoint " + u.Scheme + "://" + u.Host})
+			all = append(all, rpc.ErasureListener{Name: endpoint.kind + " endpoint " + u.Scheme + "://" + u.Host})
 		}
 	}
 	if j.vault != nil {
 		listable := canList(j.vault)
-		all = append(all, erasure.Listener{
+		all = append(all, rpc.ErasureListener{
 			Name: "vault", Forget: listable, ForgotTenant: func(ctx context.Context) (bool, error) { return listable(ctx, "") },
 		})
 	}
@@ -191,17 +191,17 @@ func canList(v vault.Vault) func(context.Context, string) (bool, error) {
 // erasureMembers adapts the cluster's members to the erasure worker.
 type erasureMembers struct{ node *cluster.Node }
 
-func (m erasureMembers) Members() (all []erasure.Member, err error) {
+func (m erasureMembers) Members() (all []rpc.ErasureMember, err error) {
 	c, err := m.node.Configuration()
 	for _, s := range c.Servers {
-		all = append(all, erasure.Member{ID: s.NodeID, Address: s.Address, Leads: s.NodeID == m.node.Identity().NodeID})
+		all = append(all, rpc.ErasureMember{ID: s.NodeID, Address: s.Address, Leads: s.NodeID == m.node.Identity().NodeID})
 	}
 	return all, err
 }
 
 func (m erasureMembers) Pad(ctx context.Context, index uint64) error { return m.node.Pad(ctx, index) }
 
-func (m erasureMembers) Purge(ctx context.Context, to erasure.Member, index uint64) (bool, error) {
+func (m erasureMembers) Purge(ctx context.Context, to rpc.ErasureMember, index uint64) (bool, error) {
 	return m.node.PurgeMember(ctx, to.ID, to.Address, index)
 }
 

@@ -15,8 +15,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/retentionjob"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/observatory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/registry"
@@ -47,11 +45,11 @@ type leaderJobs struct {
 	alerts     rpc.AlertConfig
 
 	// archiver and vault are nil unless a vault is configured.
-	archiver *archival.Archiver
+	archiver *rpc.ArchivalArchiver
 	vault    vault.Vault
 	// sessions and eraser are set by start, before any job runs.
-	sessions archival.Sessions
-	eraser   *erasure.Worker
+	sessions rpc.ArchivalSessions
+	eraser   *rpc.ErasureWorker
 	backups  backupJob
 	// replayed is true once this process has applied the erasure receipts in the backup repository.
 	replayed atomic.Bool
@@ -185,7 +183,7 @@ func (j *leaderJobs) start(server *rpc.Server) error {
 	}
 	j.vault = v
 	j.sessions = server.Archives()
-	j.eraser = &erasure.Worker{
+	j.eraser = &rpc.ErasureWorker{
 		Graph: server.Erasures(), Members: erasureMembers{j.node}, Interval: time.Second, Now: time.Now,
 		Listeners: j.erasureListeners(), Logger: j.logger.Named("erasure"), OnResult: j.results(jobs.Erasure),
 	}

@@ -14,13 +14,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cell"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/composite"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/faults"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/ledger"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/noise"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/cell"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/composite"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/history"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/ledger"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/noise"
 )
 
 // options are shared by all commands that run cells. A cell is one test run: a cluster, its workloads and a fault.

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cell"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/check"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/faults"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/ledger"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/cell"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/check"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/ledger"
 )
 
 // TestACell hurts a real cluster for a moment. Other tests keep the machine busy, so how fast it gets well is not looked at here, and a workload

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/check"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/check"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/history"
 )
 
 // maxShown is how much of an operation is shown, in bytes: some hold a whole graph.

@@ -1,6 +1,6 @@
 // Command jepsen injects faults into clusters, checks the client histories and archives the results.
 //
-// It contains only the command line: jepsen/cell defines a test run, and jepsen/check the checkers. Results go to
+// It contains only the command line: jepsen/internal/cell defines a test run, and jepsen/internal/check the checkers. Results go to
 // standard output and everything else to standard error. The exit code is 0 if all checks pass, 1 if one fails or is
 // inconclusive, and 2 for a usage error. It treats the server as a black box.
 package main

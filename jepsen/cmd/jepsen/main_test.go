@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/check"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/check"
 )
 
 // call runs a command line.

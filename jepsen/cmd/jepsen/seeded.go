@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cell"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/faults"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/ledger"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/seeded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/cell"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/ledger"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/seeded"
 )
 
 // seedsPerBug is the number of cells within which a bug must be detected.

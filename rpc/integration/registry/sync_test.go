@@ -23,7 +23,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/registry"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/registryserver"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/registry/registryserver"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

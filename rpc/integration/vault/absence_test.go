@@ -15,7 +15,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vaultserver"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault/vaultserver"
 )
 
 // A proxyFault answers a request in place of the backend, and reports whether it did.

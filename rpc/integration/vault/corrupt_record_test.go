@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vaultserver"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault/vaultserver"
 )
 
 // overwriteRecords replaces the record of each archive in a directory.

@@ -11,8 +11,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/shelf"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/archive"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault/internal/shelf"
 )
 
 // directory is a vault in a directory. Each archive is a subdirectory with two files: record, which is human-readable,

@@ -7,7 +7,7 @@ import (
 	"io"
 	"iter"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 

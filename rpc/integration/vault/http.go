@@ -13,9 +13,9 @@ import (
 	"net/url"
 	"strconv"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/jsonstream"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jsonstream"
 )
 
 // Routes of a vault. Third-party vaults may lack the last two.

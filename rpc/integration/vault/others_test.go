@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vaultserver"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault/vaultserver"
 )
 
 // TestAVaultThatLiesIsFoundOut: whatever goes wrong, nobody hears that an archive is safe when it is not.

@@ -8,7 +8,7 @@ import (
 	"io/fs"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/shelf"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault/internal/shelf"
 )
 
 // A Policy says how long archives are kept.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/s3"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/shelf"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault/internal/shelf"
 )
 
 // S3 is what a bucket needs besides its name.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/archive"
 )
 
 func (b *bucket) Delete(ctx context.Context, id string) error {

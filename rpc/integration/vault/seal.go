@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/archive"
 )
 
 // An Export writes a session and returns its description. The caller supplies it, because this package does not depend

@@ -24,11 +24,11 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vaultserver"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault/vaultserver"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

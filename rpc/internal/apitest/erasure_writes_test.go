@@ -232,7 +232,7 @@ func TestAnAbandonedWriteExtendsThePurge(t *testing.T) {
 		e = must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{SessionId: id}))
 		f.work(e.ErasureId, f.worker.Graph, isDone)
 	}}
-	if _, err := f.server.AddPrompt(ctx, &pb.AddPromptRequest{SessionId: id, Content: lateText}); !errors.Is(err, context.Canceled) {
+	if _, err := f.server.Graph.AddPrompt(ctx, &pb.AddPromptRequest{SessionId: id, Content: lateText}); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
 	f.work(e.ErasureId, f.worker.Graph, func(e *pb.Erasure) bool { return isDone(e) && len(e.Members) == 3 })

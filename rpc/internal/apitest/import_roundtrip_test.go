@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/jsonl"
 )
 
 // TestAnyGraphExportsTheSameAfterAnImport makes graphs at random through the calls, moves each one into an empty store as

@@ -98,7 +98,7 @@ func TestAListTakesOneReadIndexAndOneSnapshot(t *testing.T) {
 		defer mu.Unlock()
 		if revision := c.Revision.Load(); revisions != nil && revision != 0 && err == nil {
 			revisions[revision] = true
-			_, err = r.server.CreateSession(t.Context(), &pb.CreateSessionRequest{})
+			_, err = r.server.Graph.CreateSession(t.Context(), &pb.CreateSessionRequest{})
 		}
 		return err
 	}

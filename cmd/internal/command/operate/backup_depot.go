@@ -14,12 +14,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/backups/depot"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 )
 
 // splitBackup splits the URL or path of a backup into its repository and its name. The name is empty for a repository.

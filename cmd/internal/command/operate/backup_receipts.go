@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/backups"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/backups/depot"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -16,9 +18,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/backups"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 )
 
 // receiptOrigin says where a restore found a receipt, which decides how a mismatch is treated.
@@ -35,7 +34,7 @@ const (
 
 // A foundReceipt is a receipt with a valid signature, by a key that is not yet known to be the backup's.
 type foundReceipt struct {
-	erasure.Receipt
+	rpc.ErasureReceipt
 	publicKey []byte
 	source    string
 	origin    receiptOrigin
@@ -136,7 +135,7 @@ func (rr *restoreReceipts) add(source string, text []byte, origin receiptOrigin)
 	if err != nil {
 		return fmt.Errorf("%s: %w", source, err)
 	}
-	r, signed, err := erasure.Open(text)
+	r, signed, err := rpc.ErasureOpen(text)
 	if err != nil {
 		return fmt.Errorf("%s: %w", source, err)
 	}
@@ -152,8 +151,8 @@ func looksLikeReceipt(name string, text []byte) bool {
 // apply erases from the loaded backup the sessions of the receipts that its cluster signed.
 func (rr *restoreReceipts) apply(ctx context.Context, rows *store.Store) (err error) {
 	sys := rows.System()
-	key, used := erasure.PublicKey(sys.Key[:]), map[string]bool{}
-	var receipts []erasure.Receipt
+	key, used := rpc.ErasurePublicKey(sys.Key[:]), map[string]bool{}
+	var receipts []rpc.ErasureReceipt
 	for _, r := range rr.found {
 		foreign := !bytes.Equal(r.publicKey, key)
 		switch {
@@ -163,7 +162,7 @@ func (rr *restoreReceipts) apply(ctx context.Context, rows *store.Store) (err er
 			rr.warn("not applied: erasure %s in %s was signed by a different cluster", r.Erasure, r.source)
 		case foreign:
 		case r.origin != besideBackup || r.Began() < uint64(fsm.Revision(sys))+fsm.RevisionLeap/2:
-			receipts, used[r.Erasure] = append(receipts, r.Receipt), true
+			receipts, used[r.Erasure] = append(receipts, r.ErasureReceipt), true
 		case !used[r.Erasure]:
 			rr.warn("not applied: erasure %s in %s is from another restored copy of this cluster; to apply it, restore again with --receipts", r.Erasure, r.source)
 		}

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/backups"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/backups"
 )
 
 func TestARestoreCopiesStandardInput(t *testing.T) {

@@ -2,9 +2,9 @@ package operate
 
 import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/retentionjob"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 )
 
 // restoredRetention is the state of retention in a restored directory.

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/backups"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/backups"
 )
 
 // searchedLocation returns the directory or bucket URL from which a restore chooses a backup, or "" if the argument

@@ -11,10 +11,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/inspect"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 )
 
 // checkFlags holds the flags of `check`.

@@ -8,11 +8,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/bench"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/bench/load"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/load"
 )
 
 func newBenchCommand(p *cli.Program) *cobra.Command {

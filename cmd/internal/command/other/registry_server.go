@@ -10,7 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/server"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/registryserver"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/registry/registryserver"
 )
 
 func newRegistryServerCommand(p *cli.Program) *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/server"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vaultserver"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault/vaultserver"
 )
 
 func newVaultServerCommand(p *cli.Program) *cobra.Command {

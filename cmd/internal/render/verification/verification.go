@@ -4,9 +4,9 @@ package verification
 import (
 	"fmt"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 )
 
 // Report is the result of `backup verify` for one file. The leader parses it from its child process.

@@ -1,4 +1,4 @@
-"""What the package of a release stored still opens. The scripts in jepsen/internal/compat/testdata/sdk wrote it."""
+"""What the package of a release stored still opens. The scripts in jepsen/e2e/compat/testdata/sdk wrote it."""
 
 import asyncio
 import os
@@ -21,7 +21,7 @@ RELEASES_WITH_PIECES = ["c65036f9", "3b05c07a", "67b3b85f", "a38c40fb", "f8cbc6d
 
 @contextmanager
 def serve(release: str, data: str, directory: Path) -> Iterator[str]:
-    fixtures = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], "jepsen/internal/compat/testdata/stored")
+    fixtures = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], "jepsen/e2e/compat/testdata/stored")
     with zipfile.ZipFile(fixtures / release / "stored.zip") as archive:
         archive.extractall(directory, [name for name in archive.namelist() if name.startswith(f"{data}/")])
     options = ("--grpc-port", "0", "--metrics-port", "0", "--disk-reserve", "0", "--plugin-timeout", "30s")

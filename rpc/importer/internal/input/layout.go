@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/jsonl"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
 )
 
 // A Layout is the structure of a file, as detected from its first bytes.

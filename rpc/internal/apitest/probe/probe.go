@@ -10,6 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/auditlog"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/embedding"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/senders"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -29,6 +30,7 @@ type Stage func(ctx context.Context, c *txn.Call, next func() error) error
 type Parts struct {
 	Config             any // *rpc.Config
 	Engine             *txn.Engine
+	Graph              *graphapi.Service
 	Tenants            *tenancy.Directory
 	Admission          *admission.Controller
 	Memories           *memory.Service

@@ -6,9 +6,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/scoring"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/stats"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/stats"
 )
 
 // A comparedScore collects the values of one score over the items of a comparison.

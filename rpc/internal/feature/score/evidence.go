@@ -4,8 +4,8 @@ import (
 	"maps"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/stats"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/stats"
 )
 
 // falseAlarmRate bounds the probability that any source is marked although none matters.

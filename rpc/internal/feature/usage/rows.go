@@ -18,7 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// format is the version of the rows. Do not raise it: reads would wait for a rebuild (jepsen/internal/compat/DESIGN.md).
+// format is the version of the rows. Do not raise it: reads would wait for a rebuild (jepsen/e2e/compat/DESIGN.md).
 const format = 12
 
 // The kinds of derived rows.

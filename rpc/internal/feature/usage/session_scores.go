@@ -7,7 +7,7 @@ import (
 	"context"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/scoring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 

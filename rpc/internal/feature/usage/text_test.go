@@ -1,7 +1,7 @@
 package usage
 
 import (
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/scoring"
 	"math"
 	"strings"
 	"testing"

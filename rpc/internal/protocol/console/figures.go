@@ -8,8 +8,8 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/scoring"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 

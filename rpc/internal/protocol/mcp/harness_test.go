@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
-// binary is the program under test. The comparisons with other implementations are in jepsen/internal/mcp.
+// binary is the program under test. The comparisons with other implementations are in jepsen/e2e/mcp.
 var binary string
 
 func TestMain(m *testing.M) {

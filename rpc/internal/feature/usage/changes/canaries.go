@@ -5,8 +5,8 @@ package changes
 import (
 	"math"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/stats"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/stats"
 )
 
 const (

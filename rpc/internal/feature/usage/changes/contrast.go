@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/stats"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/stats"
 )
 
 // maxSessionWeight is how many scores of one session count in the second test of compareWithPeers.

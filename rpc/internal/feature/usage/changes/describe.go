@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/stats"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/stats"
 )
 
 func roundTo(number, precision float64) float64 { return math.Round(number*precision) / precision }
