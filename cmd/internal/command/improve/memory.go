@@ -100,9 +100,6 @@ a value that the namespace has already is not stored again.`,
 			if req.Metadata, err = cli.ParsePairs("metadata", metadata); err != nil {
 				return err
 			}
-			if err := c.CheckFilters(ctx, req); err != nil {
-				return err
-			}
 			m, err := memories(c).Put(ctx, req)
 			if err != nil {
 				return err

@@ -35,9 +35,6 @@ message. Messages that were read before are skipped. SESSION is an id or a sessi
 			} else {
 				req.SessionId = args[0]
 			}
-			if err := c.CheckFilters(ctx, req); err != nil {
-				return err
-			}
 			all, err := extractAll(ctx, c, req)
 			if all == nil {
 				return err
