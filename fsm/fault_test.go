@@ -89,6 +89,10 @@ func (b broken) Edges(w graph.EdgeWalk) iter.Seq2[graph.EdgeRecord, error] {
 	return walking(b.f, b.View.Edges(w))
 }
 
+func (b broken) Lookup(session graph.Position, prefix []byte) iter.Seq2[graph.Position, error] {
+	return walking(b.f, b.View.Lookup(session, prefix))
+}
+
 func (b broken) CountNodes(session graph.Position, t pb.NodeType) (int64, error) {
 	return failing(b.f, func() (int64, error) { return b.View.CountNodes(session, t) })
 }

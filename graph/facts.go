@@ -32,12 +32,8 @@ func factsKeys(f *pb.ArchivedFacts) [][]byte {
 
 // eachFacts visits the blocks of a session, the last one first, until visit returns false.
 func (c *Change) eachFacts(sessionID string, visit func(NodeRecord, *pb.ArchivedFacts) bool) error {
-	index, ok := c.Tx.(LookupView)
-	if !ok {
-		return nil
-	}
 	var positions []Position
-	for at, err := range index.Lookup(0, FactsKey(sessionID)) {
+	for at, err := range c.Tx.Lookup(0, FactsKey(sessionID)) {
 		if err != nil {
 			return err
 		}

@@ -52,11 +52,10 @@ func (s *sweep) removePending(rec NodeRecord) error {
 }
 
 func lookup(v View, key []byte) (found []Position, err error) {
-	index, ok := v.(LookupView)
-	if !ok || len(key) != LookupKeyBytes {
+	if len(key) != LookupKeyBytes {
 		return nil, nil
 	}
-	for at, err := range index.Lookup(0, key) {
+	for at, err := range v.Lookup(0, key) {
 		if err != nil {
 			return nil, err
 		}

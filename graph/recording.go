@@ -2,7 +2,6 @@ package graph
 
 import (
 	"crypto/sha256"
-	"iter"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -68,13 +67,6 @@ const (
 	maxRecordingBytes = 1_000_000
 )
 
-// A LookupView finds nodes by their lookup keys. The store's views and transactions implement it.
-type LookupView interface {
-	// Lookup yields the positions of the nodes that have a key with this prefix, by key and then newest first. It
-	// includes nodes under a tombstone. session is that of a context entry, and 0 for every other key.
-	Lookup(session Position, prefix []byte) iter.Seq2[Position, error]
-}
-
 // EntryKey returns the lookup key of a context entry. Its first half depends only on the digest.
 func EntryKey(digest []byte, parentID string) []byte {
 	parent := sha256.Sum256([]byte(parentID))
@@ -89,11 +81,7 @@ func SharersKey(nodeID string) []byte {
 
 // checkNoSharer refuses the deletion of a span whose text a later one needs.
 func (c *Change) checkNoSharer(base NodeRecord, id string) error {
-	index, ok := c.Tx.(LookupView)
-	if !ok {
-		return nil
-	}
-	for at, err := range index.Lookup(0, SharersKey(id)) {
+	for at, err := range c.Tx.Lookup(0, SharersKey(id)) {
 		if err != nil {
 			return err
 		}

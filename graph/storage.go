@@ -147,6 +147,9 @@ type View interface {
 	Walk(w Walk) iter.Seq2[Entry, error]
 	// Edges yields the edges of a node in commit order, whatever their types.
 	Edges(w EdgeWalk) iter.Seq2[EdgeRecord, error]
+	// Lookup yields the positions of the nodes that have a lookup key with this prefix, by key and then newest first. It
+	// includes nodes under a tombstone. session is that of a context entry, and 0 for every other key.
+	Lookup(session Position, prefix []byte) iter.Seq2[Position, error]
 	// CountNodes reads the node counter of a session (0 for the whole tenant) and a type (0 for all types).
 	CountNodes(session Position, t pb.NodeType) (int64, error)
 	CountEdges() (int64, error)

@@ -64,13 +64,9 @@ func (c *Change) WriteRecords(w *logpb.WriteRecords) (*pb.Node, error) {
 }
 
 func (c *Change) checkConditions(w *logpb.WriteRecords) error {
-	index, ok := c.Tx.(LookupView)
-	if !ok && len(w.Keys) > 0 {
-		return errors.New("the storage has no lookup index")
-	}
 	for _, k := range w.Keys {
 		var newest Position
-		for at, err := range index.Lookup(0, k.Key) {
+		for at, err := range c.Tx.Lookup(0, k.Key) {
 			if err != nil {
 				return err
 			}

@@ -13,8 +13,6 @@ const kindLookup = 0x20
 
 const lookupRowBytes = tenantPrefixBytes + 8 + graph.LookupKeyBytes + 8
 
-var _ graph.LookupView = (*View)(nil)
-
 func isLookup(key []byte) bool {
 	return len(key) >= tenantPrefixBytes && class(key) == spaceTenant+kindLookup
 }
@@ -39,7 +37,7 @@ func lookupRows(t graph.Tenant, r graph.NodeRecord, n *pb.Node) [][]byte {
 	return keys
 }
 
-// Lookup implements [graph.LookupView].
+// Lookup implements [graph.View].
 func (v *View) Lookup(session graph.Position, prefix []byte) iter.Seq2[graph.Position, error] {
 	return func(yield func(graph.Position, error) bool) {
 		v.scanLookups(lookupPrefix(v.tenant, session, prefix), nil, false, yield)

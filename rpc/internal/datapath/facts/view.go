@@ -145,7 +145,7 @@ func (v *View) NodeByID(id string) (graph.NodeRecord, bool, error) {
 	return rec, found, cmp.Or(err, lookupErr)
 }
 
-// Lookup implements [graph.LookupView]. Archived nodes follow the live ones, and need a prefix of at least four bytes.
+// Lookup implements [graph.View]. Archived nodes follow the live ones, and need a prefix of at least four bytes.
 func (v *View) Lookup(session graph.Position, prefix []byte) iter.Seq2[graph.Position, error] {
 	return func(yield func(graph.Position, error) bool) {
 		if !v.OnlyArchived {

@@ -9,11 +9,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// View reads the graph of one tenant, and its lookup index.
-type View interface {
-	graph.View
-	graph.LookupView
-}
+// View reads the graph of one tenant.
+type View = graph.View
 
 // A Node is a decoded node with its record. The zero value stands for none.
 type Node struct {

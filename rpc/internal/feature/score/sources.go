@@ -15,7 +15,6 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -67,7 +66,7 @@ func (s *Service) compareIndexed(ctx context.Context, set *answerSet, req *pb.Sc
 		if err := set.readIndex(ctx, index); err != nil {
 			return err
 		}
-		reply, err = compare(set, req, inputReader{provenance.NewInputReader(index.View.(stored.View)), index})
+		reply, err = compare(set, req, inputReader{provenance.NewInputReader(index.View), index})
 		return err
 	})
 	return reply, err

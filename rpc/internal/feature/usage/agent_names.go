@@ -58,7 +58,7 @@ func (a *agentNames) graphOf(call graph.Position, node string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	trace := recorded.Trace{View: a.view.(stored.View), ID: stored.TraceID(response)}
+	trace := recorded.Trace{View: a.view, ID: stored.TraceID(response)}
 	below := ""
 	id := stored.Call(response).GetSpanId()
 	for range maxGraphDepth {

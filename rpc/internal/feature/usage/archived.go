@@ -35,7 +35,7 @@ func applyWithFacts(tx *derived.Tx, changes []derived.Change, newStep func(graph
 	if err := newStep(tx.View).run(live); err != nil {
 		return err
 	}
-	view := recorded.WithFacts(tx.View.(stored.View))
+	view := recorded.WithFacts(tx.View)
 	view.OnlyArchived = true
 	headers := newStep(view)
 	for i, c := range blocks {
@@ -106,7 +106,7 @@ func lacksFacts(v graph.View, at graph.Position, id string) (bool, error) {
 	if state, _, err := v.Session(at); err != nil || state.State != graph.SessionArchived {
 		return false, err
 	}
-	complete, err := facts.Complete(v.(stored.View), id)
+	complete, err := facts.Complete(v, id)
 	return !complete, err
 }
 

@@ -133,7 +133,7 @@ func (s *callFilter) callMetadataOf(e *entry) (subject.Resolved, error) {
 func (s *callFilter) findScope(ctx context.Context) error {
 	if id := s.req.TraceId; id != "" {
 		s.scoped, s.traced = true, map[graph.Position]bool{}
-		for n, err := range stored.Lookup(s.View.(stored.View), recorded.TraceMark(id)) {
+		for n, err := range stored.Lookup(s.View, recorded.TraceMark(id)) {
 			if err != nil {
 				return err
 			}

@@ -179,7 +179,7 @@ func (f *fold) total(dayBucket int64, dimensions map[string]string) (*pb.Node, e
 		Keys: [][]byte{key}, Kind: &pb.Recording_DailyTotal{DailyTotal: emptyTotal(dimensions)},
 	}}
 	write := txn.Create(total)
-	for n, err := range stored.Lookup(f.View.(stored.View), key) {
+	for n, err := range stored.Lookup(f.View, key) {
 		if err != nil {
 			return nil, err
 		}

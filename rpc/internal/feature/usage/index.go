@@ -13,7 +13,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -229,7 +228,7 @@ func (s *step) deriveHeader(session graph.Position) *header {
 		return h
 	}
 	h.terms = []term{anySession}
-	members := recorded.WithFacts(s.tx.View.(stored.View)) // live and archived, whichever this step applies
+	members := recorded.WithFacts(s.tx.View) // live and archived, whichever this step applies
 	if lacks, err := lacksFacts(s.tx.View, session, n.Id); s.ok(err) && lacks {
 		h.terms = append(h.terms, noFactsTerm)
 	}

@@ -94,7 +94,7 @@ func (d *deriver) callOf(t scoreTarget) *fact {
 }
 
 func (d *deriver) responseOf(t scoreTarget) stored.Node {
-	view := remainingView{d.view.(stored.View), d.removed}
+	view := remainingView{d.view, d.removed}
 	if t.responseID != "" {
 		n, err := stored.Decode(view.NodeByID(t.responseID))
 		d.err = cmp.Or(d.err, err)
@@ -181,7 +181,7 @@ func (s *step) markExperiments() {
 		if !s.hasRows(kindTracePart, appendFlag(traceKeyOf(t.traceID).part(partFirstCall), true)) {
 			continue
 		}
-		for n, err := range (recorded.Trace{View: s.view.(stored.View), ID: t.traceID}).Responses() {
+		for n, err := range (recorded.Trace{View: s.view, ID: t.traceID}).Responses() {
 			if s.ok(err) && stored.InExperiment(n.Node) {
 				s.stale[scoreTarget{session: t.session, responseID: n.Id}] = true
 			}

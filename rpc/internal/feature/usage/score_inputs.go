@@ -99,7 +99,7 @@ func (s *step) hasRows(kind byte, prefix []byte) (found bool) {
 func (s *step) markTarget(t scoreTarget) {
 	if t.traceID != "" {
 		if s.hasRows(kindInputs, sessionKey(t.session)) {
-			for n, err := range (recorded.Trace{View: s.view.(stored.View), ID: t.traceID}).Responses() {
+			for n, err := range (recorded.Trace{View: s.view, ID: t.traceID}).Responses() {
 				s.ok(err)
 				s.inputs.mark(n.Record.Session, n.Record.Position)
 			}
@@ -131,7 +131,7 @@ func (s *step) refreshInputs(changes []derived.Change) {
 	for t := range s.inputs.targets {
 		s.markTarget(t)
 	}
-	reader := provenance.NewInputReader(remainingView{s.view.(stored.View), s.removed})
+	reader := provenance.NewInputReader(remainingView{s.view, s.removed})
 	for _, name := range slices.Sorted(maps.Keys(s.inputs.calls)) {
 		key := []byte(name)
 		var row []byte

@@ -183,7 +183,7 @@ func (s *traceSearch) sourcesOf(call graph.Position) (sources []string, err erro
 		return nil, err
 	}
 	if s.inputs == nil {
-		s.inputs = provenance.NewInputReader(s.View.(stored.View))
+		s.inputs = provenance.NewInputReader(s.View)
 	}
 	sources, err = s.inputs.TraceSources(stored.TraceOrTurnID(n))
 	slices.Sort(sources)

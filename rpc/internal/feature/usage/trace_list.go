@@ -257,7 +257,7 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 	d := &deriver{view: l.View, err: err}
 	session, _ := d.node(at)
 	root, _ := d.node(row.Position)
-	trace := recorded.Trace{View: l.View.(stored.View), ID: d.traceID(row.Position, root)}
+	trace := recorded.Trace{View: l.View, ID: d.traceID(row.Position, root)}
 	exchange := trace.Exchange(0)
 	asked := exchange.Asked()
 	if asked.Node == nil {

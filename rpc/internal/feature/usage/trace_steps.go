@@ -121,7 +121,7 @@ func (l *stepListing) isResent(t traceStep) (bool, error) {
 	if err != nil || n.Node == nil {
 		return false, err
 	}
-	return recorded.IsResentSpan(l.View.(stored.View), n)
+	return recorded.IsResentSpan(l.View, n)
 }
 
 func (l *stepListing) loadTrace(trace traceKey) (err error) {
