@@ -40,6 +40,10 @@ type Config struct {
 	Commands Commands
 	// ScoreRules judges traces for the rules of `score watch`. Without it, no rule can be stored.
 	ScoreRules scorerule.Runner
+	// Archival describes the vault and the retention job.
+	Archival ArchivalConfig
+	// Erasure describes what an erasure must reach.
+	Erasure ErasureConfig
 	// MaxConnections bounds open connections; more wait to be accepted.
 	MaxConnections int
 	// MaxPerAddress bounds the open connections from one address, so that one peer cannot lock out the others; more are

@@ -100,6 +100,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 		Engine: e, Machine: s.machine, Logger: s.logger,
 		Archiver: func() (erase.Archiver, error) { return s.archives.Archiver() },
 	}
+	s.erasureWorker = s.newErasureWorker()
 	e.EraseLate = s.erasures.EraseLate
 	e.EraseTasks = s.erasures.EraseTasks
 	if r := s.cfg.Registry; r != nil {
@@ -172,6 +173,7 @@ func (s *Server) registerArchives(services grpc.ServiceRegistrar) {
 	s.archives = &archives.Service{
 		Engine: s.engine, KeepQuarantined: s.keepQuarantined, KeepSubjects: s.keepSubjects, PreviewPolicy: s.retention.Preview,
 	}
+	s.connectVault()
 	type policies = retention.Service
 	graphgrpc.RegisterArchiveServiceServer(services, struct {
 		*archives.Service

@@ -4,10 +4,13 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
@@ -189,3 +192,21 @@ func cancelOnExpiry(parent context.Context, check func() error) (ctx context.Con
 
 // isAnonymous reports whether a caller was let in without a credential, because the server has none.
 func isAnonymous(c *call) bool { return c.Identity.CredentialID == "" && c.Identity.Role != auth.None }
+
+// checkRoleTable returns an error that names the methods without a row in methodRoles.
+func checkRoleTable(services map[string]grpc.ServiceInfo) error {
+	var missing []string
+	for service, info := range services {
+		for _, m := range info.Methods {
+			name := "/" + service + "/" + m.Name
+			if _, ok := methodRoles[name]; !ok {
+				missing = append(missing, name)
+			}
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	slices.Sort(missing)
+	return fmt.Errorf("proto/methods.txt has no row for %s", strings.Join(missing, ", "))
+}

@@ -62,7 +62,7 @@ func (s *Server) refreshQuarantines(ctx context.Context) error {
 
 // eachTenant runs tasks for each tenant. A suspended tenant accepts only deletions: its other work waits, without failing.
 func (s *Server) eachTenant(ctx context.Context, tasks ...func(context.Context) error) error {
-	return s.Archives().EachTenant(ctx, func(ctx context.Context) (failure error) {
+	return s.archives.Graph().EachTenant(ctx, func(ctx context.Context) (failure error) {
 		for _, task := range tasks {
 			if err := task(ctx); !txn.HasReason(err, tenancy.ReasonSuspended) {
 				failure = errors.Join(failure, err)

@@ -23,9 +23,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/alert"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/auditlog"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/embedding"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/evaluation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/events"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract"
@@ -92,6 +94,9 @@ type Server struct {
 	erasures     *erase.Service
 	sessionIndex selection.Index
 	usageGauges  *usage.Collector
+	// archiver is nil unless a vault is configured.
+	archiver      *archival.Archiver
+	erasureWorker *erasure.Worker
 	// embedding is nil unless an embedding endpoint or the local model is configured.
 	embedding  *embedding.Job
 	extractor  *extract.Extractor
@@ -316,6 +321,8 @@ func (s *Server) offerParts() {
 		Graph:              s.graph,
 		Tenants:            s.tenants,
 		Admission:          s.admission,
+		Archives:           s.archives,
+		Erasures:           s.erasures,
 		Memories:           s.memories,
 		Pipeline:           &s.pipeline,
 		Embedding:          s.embedding,

@@ -33,6 +33,12 @@ const Alerts = "alerts"
 // PausedAfterRestore returns the duties that a restored cluster starts with paused.
 func PausedAfterRestore() []string { return []string{Alerts, ArchiveDeletion} }
 
+// Archival is the duty that archives idle sessions.
+const Archival = "archival"
+
+// Retention is the duty that deletes expired sessions.
+const Retention = "retention"
+
 // Erasure is the duty that advances erasures.
 const Erasure = "erasure"
 

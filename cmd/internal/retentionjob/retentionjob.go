@@ -11,9 +11,6 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-// Name is the name of the job.
-const Name = "retention"
-
 // A Policy is a retention policy that deletes sessions.
 type Policy struct {
 	Tenant string `json:"tenant"`
@@ -48,7 +45,7 @@ func DeletingPolicies(rows *store.Store) ([]Policy, error) {
 // Pause pauses the job in a store that belongs to no cluster yet.
 func Pause(rows *store.Store) error {
 	batch := rows.Begin()
-	state := jobs.DutyState(Name, logpb.JobMode_JOB_MODE_PAUSED)
+	state := jobs.DutyState(jobs.Retention, logpb.JobMode_JOB_MODE_PAUSED)
 	state.Change = batch.System().Commands
 	batch.PutJob(state)
 	return batch.Commit()

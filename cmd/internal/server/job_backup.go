@@ -45,8 +45,8 @@ type backupJob struct {
 	newest atomic.Pointer[depot.Backup]
 }
 
-// open connects to the backup repository and creates the scheduler.
-func (d *backupJob) open(cfg *config.Config, metrics *telemetry.Metrics, logger hclog.Logger) (err error) {
+// open connects to the backup repository, if one is configured.
+func (d *backupJob) open(cfg *config.Config) (err error) {
 	d.version = cfg.Version
 	d.keys = cfg.Encryption.Keys
 	c := cfg.Backups
@@ -56,6 +56,15 @@ func (d *backupJob) open(cfg *config.Config, metrics *telemetry.Metrics, logger 
 	if d.depot, err = depot.Open(c.To, config.S3Access()); err != nil {
 		return fmt.Errorf("--backup-to: %w", err)
 	}
+	return nil
+}
+
+// schedule creates the scheduler, if there is a repository.
+func (d *backupJob) schedule(cfg *config.Config, metrics *telemetry.Metrics, logger hclog.Logger) (err error) {
+	if d.depot == nil {
+		return nil
+	}
+	c := cfg.Backups
 	v := backupVerifier{keys: d.keys, checkSpace: func() error { return nil }}
 	if v.program, err = os.Executable(); err != nil {
 		return fmt.Errorf("locate this executable, which verifies backups: %w", err)

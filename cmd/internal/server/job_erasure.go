@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/backups/depot"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
@@ -18,7 +17,17 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/nodeapi"
 )
+
+// erasureConfig returns what an erasure must reach. The vault and the backup repository must be open.
+func (j *leaderJobs) erasureConfig() rpc.ErasureConfig {
+	c := rpc.ErasureConfig{Members: nodeapi.ErasureMembers{Node: j.node}, Listeners: j.erasureListeners(), Logger: j.logger.Named(jobs.Erasure)}
+	if j.backups.depot != nil {
+		c.Depot = erasureBackups{j.backups.depot, j.node.Machine().Store(), j.backups.keys}
+	}
+	return c
+}
 
 // replayErasures applies the receipts in the backup repository to a restored graph, once per process. Scheduled backups
 // call it too, because the cluster may have started without the repository at first.
@@ -26,7 +35,7 @@ func (j *leaderJobs) replayErasures(ctx context.Context) error {
 	if j.replayed.Load() {
 		return nil
 	}
-	if err := j.eraser.Replay(ctx); err != nil {
+	if err := j.server.ReplayReceipts(ctx); err != nil {
 		return fmt.Errorf("apply the erasures that the restored backup predates: %w", err)
 	}
 	j.replayed.Store(true)
@@ -41,7 +50,7 @@ func (j *leaderJobs) beforeBackup(ctx context.Context) error {
 	if err := j.replayErasures(ctx); err != nil {
 		return err
 	}
-	awaitOwnPurge(ctx, j.eraser.Graph.All, j.node.Identity().NodeID)
+	awaitOwnPurge(ctx, j.server.ErasureStates, j.node.Identity().NodeID)
 	return ctx.Err()
 }
 
@@ -158,8 +167,8 @@ func (j *leaderJobs) erasureListeners() (all []rpc.ErasureListener) {
 			all = append(all, rpc.ErasureListener{Name: endpoint.kind + " endpoint " + u.Scheme + "://" + u.Host})
 		}
 	}
-	if j.vault != nil {
-		listable := canList(j.vault)
+	if j.archival.Vault != nil {
+		listable := canList(j.archival.Vault)
 		all = append(all, rpc.ErasureListener{
 			Name: "vault", Forget: listable, ForgotTenant: func(ctx context.Context) (bool, error) { return listable(ctx, "") },
 		})
@@ -188,26 +197,9 @@ func canList(v vault.Vault) func(context.Context, string) (bool, error) {
 	}
 }
 
-// erasureMembers adapts the cluster's members to the erasure worker.
-type erasureMembers struct{ node *cluster.Node }
-
-func (m erasureMembers) Members() (all []rpc.ErasureMember, err error) {
-	c, err := m.node.Configuration()
-	for _, s := range c.Servers {
-		all = append(all, rpc.ErasureMember{ID: s.NodeID, Address: s.Address, Leads: s.NodeID == m.node.Identity().NodeID})
-	}
-	return all, err
-}
-
-func (m erasureMembers) Pad(ctx context.Context, index uint64) error { return m.node.Pad(ctx, index) }
-
-func (m erasureMembers) Purge(ctx context.Context, to rpc.ErasureMember, index uint64) (bool, error) {
-	return m.node.PurgeMember(ctx, to.ID, to.Address, index)
-}
-
 // oldestErasure returns the start time of the oldest unfinished erasure, or the zero time.
 func (j *leaderJobs) oldestErasure() (oldest time.Time) {
-	all, err := j.eraser.Graph.All()
+	all, err := j.server.ErasureStates()
 	if err != nil {
 		return oldest // the leader's worker reads the same records and logs the error
 	}

@@ -12,13 +12,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/retentionjob"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/observatory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/registry"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/nodeapi"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
@@ -44,12 +42,8 @@ type leaderJobs struct {
 	server     *rpc.Server
 	alerts     rpc.AlertConfig
 
-	// archiver and vault are nil unless a vault is configured.
-	archiver *rpc.ArchivalArchiver
-	vault    vault.Vault
-	// sessions and eraser are set by start, before any job runs.
-	sessions rpc.ArchivalSessions
-	eraser   *rpc.ErasureWorker
+	// archival and the repository of backups are set by openStorage.
+	archival rpc.ArchivalConfig
 	backups  backupJob
 	// replayed is true once this process has applied the erasure receipts in the backup repository.
 	replayed atomic.Bool
@@ -125,7 +119,7 @@ func (j *leaderJobs) open(node *cluster.Node) {
 func (j *leaderJobs) duties() []jobs.Duty {
 	return []jobs.Duty{
 		j.optional(jobs.Duty{Name: jobs.Alerts, Run: func(ctx context.Context) { j.server.RunAlerts(ctx) }}),
-		j.optional(jobs.Duty{Name: "archival", Run: func(ctx context.Context) { j.archiver.Run(ctx) }}),
+		j.optional(jobs.Duty{Name: jobs.Archival, Run: func(ctx context.Context) { j.server.RunArchival(ctx) }}),
 		j.optional(jobs.Duty{Name: "backups", Run: func(ctx context.Context) { j.backups.scheduler.Run(ctx) }, Describe: j.backups.describe}),
 		j.optional(jobs.Duty{Name: "embedding", Run: func(ctx context.Context) { j.server.RunEmbedding(ctx) }}),
 		j.optional(jobs.Duty{Name: "extraction", Run: func(ctx context.Context) { j.server.RunExtraction(ctx) }}),
@@ -133,8 +127,8 @@ func (j *leaderJobs) duties() []jobs.Duty {
 			Name: "evaluation", Run: func(ctx context.Context) { j.server.RunScoreRules(ctx) },
 			Describe: func() string { return j.missingSettings()["evaluation"] },
 		},
-		{Name: retentionjob.Name, Run: j.runRetention},
-		{Name: jobs.Erasure, Run: func(ctx context.Context) { j.eraser.Run(ctx) }},
+		{Name: jobs.Retention, Run: func(ctx context.Context) { j.server.RunRetention(ctx) }},
+		{Name: jobs.Erasure, Run: func(ctx context.Context) { j.server.RunErasures(ctx) }},
 		{Name: jobs.ArchiveDeletion},
 	}
 }
@@ -149,7 +143,7 @@ func (j *leaderJobs) missingSettings() map[string]string {
 	}
 	return map[string]string{
 		jobs.Alerts:    unless(j.alerts.IsOn(), "no webhook on this node; set ALERT_URL or --alert-url-file"),
-		"archival":     unless(j.config.Archive.URL != "", "no vault on this node; set --vault-url"),
+		jobs.Archival:  unless(j.config.Archive.URL != "", "no vault on this node; set --vault-url"),
 		"backups":      unless(j.config.Backups.To != "", "no backup repository; set --backup-to"),
 		"embedding":    unless(j.embedding.IsOn(), "no embedding endpoint on this node; set --embedding-url or --local-embeddings"),
 		"evaluation":   unless(j.evaluation.URL != "", "no evaluation endpoint on this node; set --evaluation-url"),
@@ -168,32 +162,21 @@ func (j *leaderJobs) optional(d jobs.Duty) jobs.Duty {
 	return jobs.Duty{Name: d.Name, Describe: func() string { return missing }}
 }
 
-// start opens the vault and the backup repository, and starts the runner. From then until stop, the jobs run whenever
-// this node is the leader.
+// openStorage opens the vault and the backup repository. The caller must call closeStorage, also after an error.
+func (j *leaderJobs) openStorage() error {
+	if err := j.openVault(); err != nil {
+		return err
+	}
+	return j.backups.open(j.config)
+}
+
+// start starts the runner. From then until stop, the jobs run whenever this node is the leader.
 func (j *leaderJobs) start(server *rpc.Server) error {
 	j.server = server
 	j.metrics = server.Metrics()
-	dataDir := j.config.DataDir
-	if j.config.InMemory {
-		dataDir = ""
-	}
-	archiver, v, err := j.newArchiver(server, dataDir)
-	if err != nil {
-		return err
-	}
-	j.vault = v
-	j.sessions = server.Archives()
-	j.eraser = &rpc.ErasureWorker{
-		Graph: server.Erasures(), Members: erasureMembers{j.node}, Interval: time.Second, Now: time.Now,
-		Listeners: j.erasureListeners(), Logger: j.logger.Named("erasure"), OnResult: j.results(jobs.Erasure),
-	}
-	j.archiver = archiver
 	j.backups.onResult = j.results("backups")
-	if err := j.backups.open(j.config, j.metrics, j.logger.Named("backups")); err != nil {
+	if err := j.backups.schedule(j.config, j.metrics, j.logger.Named("backups")); err != nil {
 		return err
-	}
-	if j.backups.depot != nil {
-		j.eraser.Depot = erasureBackups{j.backups.depot, j.node.Machine().Store(), j.backups.keys}
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	j.cancel = stop
@@ -259,11 +242,15 @@ func (j *leaderJobs) stop() {
 	if j.observatory != nil {
 		j.observatory.Close()
 	}
+}
+
+// closeStorage closes the backup repository and the vault.
+func (j *leaderJobs) closeStorage() {
 	if err := j.backups.close(); err != nil {
 		j.logger.Warn("closing the backup repository failed", "error", err)
 	}
-	if j.vault != nil {
-		if err := j.vault.Close(); err != nil {
+	if j.archival.Vault != nil {
+		if err := j.archival.Vault.Close(); err != nil {
 			j.logger.Warn("closing the vault failed", "error", err)
 		}
 	}

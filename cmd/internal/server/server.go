@@ -112,6 +112,10 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 		return err
 	}
 	defer plugins.stop()
+	defer jobs.closeStorage()
+	if err := jobs.openStorage(); err != nil {
+		return err
+	}
 
 	api := apiConfig(cfg, node, plugins, jobs, logger)
 	connectCluster(&api, node, admin, peers)
@@ -135,20 +139,32 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	if err := jobs.start(server); err != nil {
 		return err
 	}
-	if err := ports.open(); err != nil {
-		return err
-	}
-	defer closing(&err, peers.close)
-	if err := peers.start(node); err != nil {
-		return err
-	}
-	running := startAcceptLoops(server, ports, failed)
-	defer running.wait()
-	defer running.shutDown(logger, failed)
-	defer transferLeadership(node, logger, failed)
-
 	opts.OnReady = jobs.afterErasureReplay(opts.OnReady)
-	return serveUntilStopped(ctx, node, ports.announce(logger, peers.readyFields()), opts)
+	return serving{server: server, node: node, ports: ports, peers: peers}.run(ctx, opts, failed)
+}
+
+// serving has the parts of a server that take part in answering calls.
+type serving struct {
+	server *rpc.Server
+	node   *cluster.Node
+	ports  *listeners
+	peers  *peering
+}
+
+// run opens the ports, and serves until ctx is done. Its defers begin the shutdown sequence.
+func (s serving) run(ctx context.Context, opts Options, failed *failure) (err error) {
+	if err := s.ports.open(); err != nil {
+		return err
+	}
+	defer closing(&err, s.peers.close)
+	if err := s.peers.start(s.node); err != nil {
+		return err
+	}
+	running := startAcceptLoops(s.server, s.ports, failed)
+	defer running.wait()
+	defer running.shutDown(opts.Logger, failed)
+	defer transferLeadership(s.node, opts.Logger, failed)
+	return serveUntilStopped(ctx, s.node, s.ports.announce(opts.Logger, s.peers.readyFields()), opts)
 }
 
 // serveUntilStopped notifies systemd, waits until the node is ready, calls OnReady, and then waits until ctx is done.
@@ -189,6 +205,8 @@ func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, job
 	api.Extraction = jobs.extraction
 	api.Evaluation = jobs.evaluation
 	api.Alerts = jobs.alerts
+	api.Archival = jobs.archival
+	api.Erasure = jobs.erasureConfig()
 	api.Commands = consoleCommands()
 	setScoreRuleRunner(&api)
 	api.AwaitErasureReplay = c.Backups.To != ""

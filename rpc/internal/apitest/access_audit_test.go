@@ -226,7 +226,7 @@ func TestOpenServerAuditsOnlyNewCallsAndJobs(t *testing.T) {
 		t.Errorf("the export took %d log entries:\n%s", a.log.Machine.Applied()-before, text)
 	}
 	a.log.Set(func() { a.log.Stamp += int64(25 * time.Hour) })
-	retention := &archival.Retention{Sessions: a.server.Archives(), Archiver: archival.New(r.config), Logger: r.config.Logger}
+	retention := &archival.Retention{Sessions: a.server.Archives.Graph(), Archiver: archival.New(r.config), Logger: r.config.Logger}
 	if deleted, _, err := retention.Sweep(t.Context()); deleted != 2 || err != nil {
 		t.Fatal(deleted, err)
 	}

@@ -318,7 +318,7 @@ func (a *archiveRig) expireEverySession() {
 	a.t.Helper()
 	a.policy(&pb.RetentionPolicy{Name: "short", Days: 1, AutoDelete: true, IsDefault: true})
 	a.log.Set(func() { a.log.Stamp += int64(25 * time.Hour) })
-	retention := &archival.Retention{Sessions: a.server.Archives(), Archiver: archival.New(a.config), Logger: a.config.Logger}
+	retention := &archival.Retention{Sessions: a.server.Archives.Graph(), Archiver: archival.New(a.config), Logger: a.config.Logger}
 	if _, failed, err := retention.Sweep(a.t.Context()); failed != 0 || err != nil || len(a.nodesOf(stored.SessionType)) > 0 {
 		a.t.Fatalf("%d sessions did not expire: %v", failed, err)
 	}

@@ -18,14 +18,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/archival"
 )
 
 // serverGraph lets a struct embed the graph, which has a method Archives.
-type serverGraph = rpc.Archives
+type serverGraph = archives.Graph
 
 // pagedGraph lists four sessions at a time, so that a few sessions make a page of several lists.
 type pagedGraph struct {
@@ -59,7 +59,7 @@ func (g pagedGraph) Step(ctx context.Context, s *logpb.SetArchive) error {
 // page creates sessions with a prompt each.
 func (a *archiveRig) page(sessions int) pagedGraph {
 	a.raiseToFactsLevel()
-	g := pagedGraph{serverGraph: a.server.Archives()}
+	g := pagedGraph{serverGraph: a.server.Archives.Graph()}
 	for i := range sessions {
 		g.ids = append(g.ids, a.session().Id)
 		a.prompt(g.ids[i], fmt.Sprint("question ", i))
@@ -85,7 +85,7 @@ func (a *archiveRig) states() map[string]int {
 // finishAndRestore checks that a sweep archives the remaining sessions, and that all come back unchanged.
 func (a *archiveRig) finishAndRestore(ids, want []string) {
 	a.t.Helper()
-	p, err := a.sweepOf(a.t.Context(), a.server.Archives())
+	p, err := a.sweepOf(a.t.Context(), a.server.Archives.Graph())
 	if err != nil || p.Failed != 0 || a.states()["removed"] != len(ids) || a.archives() != len(ids) {
 		a.t.Errorf("the next sweep: %+v, %v; states %v, %d archives", p, err, a.states(), a.archives())
 	}
@@ -260,7 +260,7 @@ func TestAnErasureListsAndTidiesOnlyItsSessions(t *testing.T) {
 	v := &prefixVault{Vault: f.vault.Vault}
 	f.config.Vault = v
 	archiver := archival.New(f.config)
-	f.server.SetArchiver(archiver)
+	f.server.Archives.SetArchiver(archiver)
 	erased, deleted := f.session().Id, f.session().Id
 	for _, id := range []string{erased, deleted} {
 		f.archiveNow(id)

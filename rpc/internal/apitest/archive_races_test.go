@@ -10,9 +10,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/archival"
 )
 
@@ -36,11 +36,11 @@ func TestALaterSessionIsNotDeleted(t *testing.T) {
 	f := startForgetful(t)
 	f.policy(&pb.RetentionPolicy{Name: "person", Days: 1, Level: "gdpr"})
 	for name, remove := range map[string]func(archival.Due) error{
-		"retention":  func(d archival.Due) error { return f.server.Archives().Expire(t.Context(), d) },
+		"retention":  func(d archival.Due) error { return f.server.Archives.Graph().Expire(t.Context(), d) },
 		"an erasure": func(d archival.Due) error { return f.erase(d.SessionID) },
 	} {
 		id := f.under("person")
-		due, _, err := f.server.Archives().Due(t.Context(), graph.Place{}, 48*time.Hour)
+		due, _, err := f.server.Archives.Graph().Due(t.Context(), graph.Place{}, 48*time.Hour)
 		if err != nil || due[len(due)-1].SessionID != id {
 			t.Fatalf("due are %v, %v", due, err)
 		}
@@ -77,7 +77,7 @@ func commitLocked(t *testing.T, l *fixture.Log, c *logpb.Command) {
 
 // overtakenArchiver lets another operation run first.
 type overtakenArchiver struct {
-	rpc.Archiver
+	archives.Archiver
 	happens func()
 }
 
@@ -92,8 +92,8 @@ func TestAnErasureLeavesLaterArchives(t *testing.T) {
 	f := startForgetful(t)
 	id := f.session().Id
 	f.archiveNow(id)
-	f.server.SetArchiver(overtakenArchiver{archival.New(f.config), func() {
-		f.server.SetArchiver(archival.New(f.config))
+	f.server.Archives.SetArchiver(overtakenArchiver{archival.New(f.config), func() {
+		f.server.Archives.SetArchiver(archival.New(f.config))
 		f.deleteArchive(id)
 		must[*pb.ImportResponse](t)(f.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{{Id: id, NodeData: &pb.Node_Session{Session: &pb.Session{Id: id}}}}}))
 		f.archiveNow(id)

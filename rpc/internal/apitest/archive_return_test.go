@@ -22,8 +22,8 @@ func TestOnlyAWriterRestoresAThreadAndThatIsAudited(t *testing.T) {
 	t.Parallel()
 	operator := startAuditRig(t)
 	config := startArchiveRig(t).config
-	config.Graph = operator.server.Archives()
-	operator.server.SetArchiver(archival.New(config))
+	config.Graph = operator.server.Archives.Graph()
+	operator.server.Archives.SetArchiver(archival.New(config))
 	writer, reader := operator.caller("acme", "writer"), operator.caller("acme", "reader")
 	admin := graphgrpc.NewArchiveServiceClient(operator.caller("acme", "admin").conn)
 	id := writer.putCheckpoints(checkpointOf("t", "1", "one"))

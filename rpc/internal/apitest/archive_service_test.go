@@ -40,8 +40,8 @@ func startArchiveRigOn(t *testing.T, log *fixture.Log, configure ...func(*rpc.Co
 		t.Fatal(err)
 	}
 	a := &archiveRig{rig: r, ArchiveServiceClient: graphgrpc.NewArchiveServiceClient(r.conn), vault: &vaulttest.Faulty{Vault: vaulttest.Empty(t)}}
-	a.config = archival.Config{Graph: r.server.Archives(), Vault: a.vault, Keys: keys, Spool: t.TempDir(), Logger: hclog.NewNullLogger()}
-	r.server.SetArchiver(archival.New(a.config))
+	a.config = archival.Config{Graph: r.server.Archives.Graph(), Vault: a.vault, Keys: keys, Spool: t.TempDir(), Logger: hclog.NewNullLogger()}
+	r.server.Archives.SetArchiver(archival.New(a.config))
 	return a
 }
 

@@ -11,9 +11,9 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/archive"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/archival"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
 
 // An outageVault fails to open archives while it has a fault. Its other requests succeed.
@@ -48,7 +48,7 @@ func startOutage(t *testing.T) *outage {
 	f.raiseToFactsLevel()
 	o := &outage{forgetful: f, vault: &outageVault{Vault: f.vault.Vault}, web: f.web(nil)}
 	f.config.Vault = o.vault
-	f.server.SetArchiver(archival.New(f.config))
+	f.server.Archives.SetArchiver(archival.New(f.config))
 	const trace = "0af7651916cd43dd8448eb211c80319c"
 	ada := obj{"user": "ada"}
 	o.archived = f.record(obj{"session_key": "old", "session_metadata": ada, "trace_id": trace, "input": "Hello.", "output": "Hi."}).SessionId
@@ -86,9 +86,9 @@ func (o *outage) beginErasure() string {
 	return id
 }
 
-func (o *outage) receiptOf(id string) erasure.Receipt {
+func (o *outage) receiptOf(id string) receipt.Receipt {
 	o.t.Helper()
-	r, _, err := erasure.Open(o.work(id, o.worker.Graph, isDone).Receipt)
+	r, _, err := receipt.Open(o.work(id, o.worker.Graph, isDone).Receipt)
 	if err != nil {
 		o.t.Fatal(err)
 	}
@@ -154,12 +154,12 @@ func TestABackupFromTheWaitIsErasedByTheFinalReceipt(t *testing.T) {
 	o.worker.Depot = repository
 	o.vault.failWith(errors.New("access denied"))
 	id := o.beginErasure()
-	if r, _, err := erasure.Open(repository.receipts[0]); err != nil || !r.DigestsIncomplete {
+	if r, _, err := receipt.Open(repository.receipts[0]); err != nil || !r.DigestsIncomplete {
 		t.Errorf("the provisional receipt: %+v, %v", r, err)
 	}
 	file := o.backUp()
 	o.vault.fault.Store(nil)
-	restored, _ := restoreWith(t, file, []erasure.Receipt{o.receiptOf(id)})
+	restored, _ := restoreWith(t, file, []receipt.Receipt{o.receiptOf(id)})
 	if left := restored.remains("zebra"); len(left) > 0 {
 		t.Errorf("the rows %q remain", left)
 	}

@@ -21,11 +21,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract/extracttest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/mcp"
 )
@@ -368,7 +368,7 @@ func (h *privacyHistory) compare(where string, f *forgetful, before map[string]b
 }
 
 // finishErasures returns the receipts of all erasures, once they are done.
-func (f *forgetful) finishErasures() (receipts []erasure.Receipt) {
+func (f *forgetful) finishErasures() (receipts []receipt.Receipt) {
 	for _, e := range must[*pb.ListErasuresResponse](f.t)(f.ErasureServiceClient.List(f.ctx(), &pb.ListErasuresRequest{})).Erasures {
 		receipts = append(receipts, f.receiptOf(e))
 	}
@@ -507,7 +507,7 @@ func (h *privacyHistory) compareArchives(before map[string]bool) {
 // checkLog requires that a purge covers every log entry with a marker of the erased user.
 func (h *privacyHistory) checkLog() {
 	var purged uint64
-	for _, e := range must[[]*logpb.Erasure](h.t)(h.server.Erasures().All()) {
+	for _, e := range must[[]*logpb.Erasure](h.t)(h.server.Erasures.Graph().All()) {
 		purged = max(purged, e.Index)
 	}
 	h.log.Set(func() {

@@ -22,6 +22,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
@@ -54,13 +55,13 @@ func TestARestoreErasesSessionsInEveryState(t *testing.T) {
 	file := f.backUp()
 	f.hold(held, "")
 	must[*emptypb.Empty](t)(f.DeleteSession(f.ctx(), &pb.DeleteSessionRequest{SessionId: deletedLater}))
-	receipt := f.eraseNow(eraseUser(dave))
+	issued := f.eraseNow(eraseUser(dave))
 
 	unerased, _ := restoreWith(t, file, nil)
 	if got, _ := unerased.exportSubject("user", dave); len(got) != 5 {
 		t.Errorf("without the receipt the subject has %q, want 5 sessions", got)
 	}
-	restored, done := restoreWith(t, file, []erasure.Receipt{receipt, receipt})
+	restored, done := restoreWith(t, file, []receipt.Receipt{issued, issued})
 	if got, _ := restored.exportSubject("user", dave); len(got) > 0 || done.Sessions != 5 || len(restored.remains("zebra")) > 0 {
 		t.Errorf("%+v: the subject has %q, and text is in %q", done, got, restored.remains("zebra"))
 	}
@@ -72,8 +73,8 @@ func TestARestoreErasesSessionsInEveryState(t *testing.T) {
 	must[*pb.Session](t)(restored.GetSession(restored.ctx(), &pb.GetSessionRequest{SessionId: other}))
 
 	// A request that never finished does not prove that the hold was released.
-	receipt.Finished = time.Time{}
-	if _, done := restoreWith(t, file, []erasure.Receipt{receipt}); !slices.Equal(done.Held, []string{held}) || done.Sessions != 4 {
+	issued.Finished = time.Time{}
+	if _, done := restoreWith(t, file, []receipt.Receipt{issued}); !slices.Equal(done.Held, []string{held}) || done.Sessions != 4 {
 		t.Errorf("with an unfinished erasure: %+v", done)
 	}
 }
@@ -94,12 +95,12 @@ func TestARestoreOfABackupWithoutTheSubjectRefusesLateWrites(t *testing.T) {
 	f.record(obj{"session_metadata": asUser(otherUser), "input": numbered(1), "output": "a"})
 	file := f.backUp()
 	f.runOf(erasedUser, "own")
-	receipt := f.eraseNow(&pb.EraseRequest{User: erasedUser})
+	issued := f.eraseNow(&pb.EraseRequest{User: erasedUser})
 
-	restored, _ := restoreWith(t, file, []erasure.Receipt{receipt})
+	restored, _ := restoreWith(t, file, []receipt.Receipt{issued})
 	restored.ErasureServiceClient = graphgrpc.NewErasureServiceClient(restored.conn)
 	restored.worker = f.worker
-	restored.work(receipt.Erasure, restored.server.Erasures(), isDone)
+	restored.work(issued.Erasure, restored.server.Erasures.Graph(), isDone)
 	_, err := restored.tryRecord(obj{"call_id": "own", "input": numbered(2), "output": "a"})
 	wantRefusal(t, err, codes.FailedPrecondition, "SESSION_ERASED", "the call with this id")
 	if _, _, err := restored.tryExport(spans(sharedJob(false)[1:]...)); err != nil {
@@ -108,8 +109,8 @@ func TestARestoreOfABackupWithoutTheSubjectRefusesLateWrites(t *testing.T) {
 	restored.record(obj{"session_metadata": asUser(erasedUser), "input": numbered(7), "output": "a"})
 	restored.wantExport("", 1, 4, 5, 6, 7)
 
-	receipt.Started = receipt.Started.Add(-25 * time.Hour)
-	if _, done := restoreWith(t, file, []erasure.Receipt{receipt}); done.Erasures != 0 {
+	issued.Started = issued.Started.Add(-25 * time.Hour)
+	if _, done := restoreWith(t, file, []receipt.Receipt{issued}); done.Erasures != 0 {
 		t.Errorf("an erasure whose marks have expired was replayed: %+v", done)
 	}
 }
@@ -118,15 +119,15 @@ func TestAReplayKeepsTheMemoriesOfASessionThatWasImportedAgain(t *testing.T) {
 	t.Parallel()
 	source := startForgetful(t)
 	source.ingest(spans(chatSpan(1, 2, 1, "q", "a:r"), keySpan(1, 1, 0, "k")))
-	receipt := source.eraseNow(&pb.EraseRequest{User: "ann"})
+	issued := source.eraseNow(&pb.EraseRequest{User: "ann"})
 
 	// This graph has a waiting span of the erased trace, and no record of the erasure.
 	f := startForgetful(t)
 	f.ingest(spans(testSpan(1, 1, 0, obj{"user.id": "ann"})))
-	for f.worker.Graph.Now().Revision <= receipt.Began() {
+	for f.worker.Graph.Now().Revision <= issued.Began() {
 		f.session()
 	}
-	id := receipt.Sessions[0]
+	id := issued.Sessions[0]
 	session := &pb.Node{Id: id, NodeData: &pb.Node_Session{Session: &pb.Session{Id: id}}}
 	must[*pb.ImportResponse](t)(f.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{session}}))
 	f.remember("k", "learned after the erasure", id)
@@ -134,7 +135,7 @@ func TestAReplayKeepsTheMemoriesOfASessionThatWasImportedAgain(t *testing.T) {
 		t.Fatal("no span waits")
 	}
 
-	restored, _ := restoreWith(t, f.backUp(), []erasure.Receipt{receipt})
+	restored, _ := restoreWith(t, f.backUp(), []receipt.Receipt{issued})
 	restored.wantMemories(&pb.ListMemoriesRequest{}, "learned after the erasure")
 	if n := restored.pendingNodes(); n > 0 {
 		t.Errorf("%d parts of the erased trace still wait", n)
@@ -145,9 +146,9 @@ func TestAReplayKeepsTheMemoriesOfASessionThatWasImportedAgain(t *testing.T) {
 func TestARestoreAppliesMoreErasuresThanItCanRecord(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
-	var receipts []erasure.Receipt
+	var receipts []receipt.Receipt
 	for i := range graph.MaxErasures + 1 {
-		receipts = append(receipts, erasure.Receipt{Erasure: fmt.Sprint("e", i), BeganAt: 1 << 20, Sessions: []string{f.about(dave)}})
+		receipts = append(receipts, receipt.Receipt{Erasure: fmt.Sprint("e", i), BeganAt: 1 << 20, Sessions: []string{f.about(dave)}})
 	}
 	restored, done := restoreWith(t, f.backUp(), receipts)
 	if left := restored.remains(dave); len(left) > 0 || done.Sessions != len(receipts) {
@@ -205,13 +206,13 @@ func TestAReceiptListsOnlyBackupsThatCanHoldTheData(t *testing.T) {
 	f.about(dave)
 	take("with the session")
 	file := f.backUp()
-	receipt := f.eraseNow(eraseUser(dave))
+	issued := f.eraseNow(eraseUser(dave))
 	take("after the erasure")
-	if want := []string{"with the session"}; !slices.Equal(receipt.Backups, want) {
-		t.Errorf("the receipt lists %q, want %q", receipt.Backups, want)
+	if want := []string{"with the session"}; !slices.Equal(issued.Backups, want) {
+		t.Errorf("the receipt lists %q, want %q", issued.Backups, want)
 	}
 
-	restored, _ := restoreWith(t, file, []erasure.Receipt{receipt})
+	restored, _ := restoreWith(t, file, []receipt.Receipt{issued})
 	restored.ErasureServiceClient = graphgrpc.NewErasureServiceClient(restored.conn)
 	restored.worker, repository.stored = f.worker, nil
 	batch := restored.log.Machine.Store().Begin()
@@ -219,13 +220,13 @@ func TestAReceiptListsOnlyBackupsThatCanHoldTheData(t *testing.T) {
 	if err := batch.Commit(); err != nil {
 		t.Fatal(err)
 	}
-	f.worker.Graph = restored.server.Erasures()
+	f.worker.Graph = restored.server.Erasures.Graph()
 	take("first of the restored cluster")
-	again, _, err := erasure.Open(restored.work(receipt.Erasure, f.worker.Graph, isDone).Receipt)
+	again, _, err := receipt.Open(restored.work(issued.Erasure, f.worker.Graph, isDone).Receipt)
 	if want := []string{"with the session"}; err != nil || !slices.Equal(again.Backups, want) {
 		t.Errorf("the receipt of the replay lists %q (%v), want %q", again.Backups, err, want)
 	}
-	if len(repository.stored) == 0 || slices.Contains(repository.stored, receipt.Erasure) {
+	if len(repository.stored) == 0 || slices.Contains(repository.stored, issued.Erasure) {
 		t.Errorf("the replay stored %q: the original receipt must stay", repository.stored)
 	}
 }

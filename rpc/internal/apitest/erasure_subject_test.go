@@ -14,11 +14,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
@@ -66,7 +66,7 @@ func (f *forgetful) exportSubject(key, value string) (ids []string, unmatched in
 }
 
 // eraseNow runs an erasure to its end and returns the receipt.
-func (f *forgetful) eraseNow(req *pb.EraseRequest) erasure.Receipt {
+func (f *forgetful) eraseNow(req *pb.EraseRequest) receipt.Receipt {
 	f.t.Helper()
 	if must[float64](f.t)(f.server.Engine.Indexer.Progress(ownership.Consumer().Name)) == 0 {
 		f.updateIndexes()
@@ -77,7 +77,7 @@ func (f *forgetful) eraseNow(req *pb.EraseRequest) erasure.Receipt {
 		f.compareWithScan(req.MetadataKey, req.MetadataValue)
 	}
 	e := must[*pb.Erasure](f.t)(f.Erase(f.ctx(), req))
-	r, _, err := erasure.Open(f.work(e.ErasureId, f.worker.Graph, isDone).Receipt)
+	r, _, err := receipt.Open(f.work(e.ErasureId, f.worker.Graph, isDone).Receipt)
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -15,11 +15,11 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
 
 // systemText has a marker, and an address for a plugin to mask.
@@ -46,7 +46,7 @@ func (r *rig) previewUser(user string) *pb.ErasurePreview {
 	return must[*pb.ErasurePreview](r.t)(graphgrpc.NewErasureServiceClient(r.conn).Preview(r.ctx(), req))
 }
 
-func wantListed(t *testing.T, r erasure.Receipt, systemPrompts []string, nearMisses ...string) {
+func wantListed(t *testing.T, r receipt.Receipt, systemPrompts []string, nearMisses ...string) {
 	t.Helper()
 	var got []string
 	for _, miss := range r.NearMisses {
@@ -96,7 +96,7 @@ func TestASystemPromptGoesWithItsLastUserAlsoInABackup(t *testing.T) {
 	f := startForgetful(t)
 	ids := f.importSystemChats(chatWithSystem(erasedUser, 1), chatWithSystem(otherUser, 1))
 	file := f.backUp()
-	receipts := []erasure.Receipt{f.eraseNow(&pb.EraseRequest{User: erasedUser}), f.eraseNow(&pb.EraseRequest{SessionId: ids[1]})}
+	receipts := []receipt.Receipt{f.eraseNow(&pb.EraseRequest{User: erasedUser}), f.eraseNow(&pb.EraseRequest{SessionId: ids[1]})}
 	f.wantExport("")
 	restored, _ := restoreWith(t, file, receipts)
 	restored.wantExport("")

@@ -23,6 +23,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/archival"
@@ -218,11 +219,11 @@ func TestARestoredGraphForgetsAgain(t *testing.T) {
 	}
 	back, deletedBefore, gone := restored.session().Id, about("eve"), restored.session().Id
 	must[*emptypb.Empty](t)(restored.DeleteSession(restored.ctx(), &pb.DeleteSessionRequest{SessionId: gone}))
-	r, _, err := erasure.Open(backups.receipts[1])
+	r, _, err := receipt.Open(backups.receipts[1])
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.BeganAt, r.Subject = restored.worker.Graph.Now().Revision, erasure.Subject(r.Salt, "subject user=eve")
+	r.BeganAt, r.Subject = restored.worker.Graph.Now().Revision, receipt.Subject(r.Salt, "subject user=eve")
 	again, since := restored.session().Id, about("eve") // made after the erasure, the first by an import of what had been erased
 	r.Lineage, r.Sessions = "00000001", []string{back, stranger, again, gone}
 	text, err := json.Marshal(r)
@@ -236,7 +237,7 @@ func TestARestoredGraphForgetsAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	backups.receipts = [][]byte{[]byte("{}"), erasure.Sealed(&logpb.Erasure{Receipt: drill, Signature: ed25519.Sign(erasure.Key(key[:]), drill)}, key[:]), erasure.Sealed(&logpb.Erasure{Receipt: text, Signature: ed25519.Sign(erasure.Key(key[:]), text)}, key[:])}
+	backups.receipts = [][]byte{[]byte("{}"), erasure.Sealed(&logpb.Erasure{Receipt: drill, Signature: ed25519.Sign(receipt.Key(key[:]), drill)}, key[:]), erasure.Sealed(&logpb.Erasure{Receipt: text, Signature: ed25519.Sign(receipt.Key(key[:]), text)}, key[:])}
 	kept := restored.session().Id
 	never := restored.worker.Graph.Now()
 	if never.Before != 0 {
@@ -277,7 +278,7 @@ func TestAUsersReceiptNamesTheVaultAfterARestore(t *testing.T) {
 			req = &pb.EraseRequest{User: name}
 		}
 		e := must[*pb.Erasure](t)(f.Erase(f.ctx(), req))
-		r, _, err := erasure.Open(f.work(e.ErasureId, c.graph, isDone).Receipt)
+		r, _, err := receipt.Open(f.work(e.ErasureId, c.graph, isDone).Receipt)
 		if err != nil || !slices.Equal(r.Elsewhere, c.want) {
 			t.Errorf("%s: the receipt lists %q, want %q; error %v", name, r.Elsewhere, c.want, err)
 		}
@@ -335,21 +336,21 @@ func TestAnErasureOfAnotherLogIsNotTheNewest(t *testing.T) {
 
 func (f *forgetful) checkReceipt(e *pb.Erasure, own []string) {
 	f.t.Helper()
-	r, signed, err := erasure.Open(e.Receipt)
+	r, signed, err := receipt.Open(e.Receipt)
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	slices.Sort(own)
 	slices.Sort(r.Sessions)
-	if !slices.Equal(r.Sessions, own) || len(r.Members) != 3 || !bytes.Equal(r.Subject, erasure.Subject(r.Salt, "subject user=ada@example.com")) {
+	if !slices.Equal(r.Sessions, own) || len(r.Members) != 3 || !bytes.Equal(r.Subject, receipt.Subject(r.Salt, "subject user=ada@example.com")) {
 		f.t.Errorf("the receipt says %+v", r)
 	}
 	signed.Receipt[len(signed.Receipt)/2] ^= 1
-	if key := f.log.Machine.Store().System().Key; !bytes.Equal(signed.PublicKey, erasure.PublicKey(key[:])) {
+	if key := f.log.Machine.Store().System().Key; !bytes.Equal(signed.PublicKey, receipt.PublicKey(key[:])) {
 		f.t.Error("the receipt has another key than the cluster")
 	}
 	forged := bytes.Replace(e.Receipt, []byte(own[0]), []byte("00000000-0000-4000-8000-000000000000"), 1)
-	if _, _, err := erasure.Open(forged); !errors.Is(err, erasure.ErrReceipt) {
+	if _, _, err := receipt.Open(forged); !errors.Is(err, receipt.ErrUnsigned) {
 		f.t.Errorf("a receipt that was changed: %v", err)
 	}
 }
@@ -415,7 +416,7 @@ func TestWhatWasDeletedBeforeIsErased(t *testing.T) {
 		req.DeletedBefore, req.SessionId = true, strings.ToUpper(req.SessionId)
 		e := must[*pb.Erasure](t)(f.Erase(f.ctx(), req))
 		e = f.work(e.ErasureId, f.worker.Graph, isDone)
-		r, _, err := erasure.Open(e.Receipt)
+		r, _, err := receipt.Open(e.Receipt)
 		if err != nil || len(r.Members) != 3 || !slices.Equal(r.Elsewhere, elsewhere) {
 			t.Errorf("%v, receipt %+v", err, r)
 		}
@@ -472,7 +473,7 @@ func TestAnErasureLeavesLaterSessions(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
 	f.config.Vault = f.vault.Vault // which lists archives by the names that it was given
-	f.server.SetArchiver(archival.New(f.config))
+	f.server.Archives.SetArchiver(archival.New(f.config))
 	first, held := f.about("eve"), f.about("eve")
 	f.prompt(first, "what was erased")
 	e := must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{MetadataKey: "user", MetadataValue: "eve"}))
@@ -518,7 +519,7 @@ func (a *archiveRig) late() (*lateVault, *archival.Archiver) {
 		return now
 	}
 	archiver := archival.New(a.config)
-	a.server.SetArchiver(archiver)
+	a.server.Archives.SetArchiver(archiver)
 	return v, archiver
 }
 

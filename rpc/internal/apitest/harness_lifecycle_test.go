@@ -13,6 +13,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
@@ -36,14 +37,14 @@ func startForgetful(t *testing.T, configure ...func(*rpc.Config)) *forgetful {
 	a := startArchiveRig(t, configure...)
 	f := &forgetful{archiveRig: a, ErasureServiceClient: graphgrpc.NewErasureServiceClient(a.conn), company: &company{ids: []string{"n1", "n2", "n3"}, leader: "n1", down: map[string]bool{}}}
 	f.company.catchUp = a.server.Engine.Indexer.CatchUp
-	f.worker = &erasure.Worker{Graph: a.server.Erasures(), Members: f.company, Interval: time.Millisecond, Now: time.Now, Logger: a.config.Logger}
+	f.worker = &erasure.Worker{Graph: a.server.Erasures.Graph(), Members: f.company, Interval: time.Millisecond, Now: time.Now, Logger: a.config.Logger}
 	return f
 }
 
 func isDone(e *pb.Erasure) bool { return e.State == "done" }
 
 // restoreWith loads a backup, replays erasures on it offline, checks the result and serves it.
-func restoreWith(t *testing.T, file []byte, receipts []erasure.Receipt, configure ...func(*rpc.Config)) (*forgetful, rpc.ErasureReplay) {
+func restoreWith(t *testing.T, file []byte, receipts []receipt.Receipt, configure ...func(*rpc.Config)) (*forgetful, rpc.ErasureReplay) {
 	t.Helper()
 	log := fixture.NewBlankLog(t)
 	rows, reader := log.Machine.Store(), must[*backup.Reader](t)(backup.NewReader(bytes.NewReader(file)))

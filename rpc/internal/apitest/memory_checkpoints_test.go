@@ -15,9 +15,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
 
 func blobOf(data string, refs ...[]byte) *pb.CheckpointBlob {
@@ -151,7 +151,7 @@ func TestErasureCoversCheckpointsAndTheirCopies(t *testing.T) {
 	f.putCheckpoints(copied)
 	f.putCheckpoints(checkpointOf("kept", "1", "kept"))
 	backup := f.backUp()
-	restored, _ := restoreWith(t, backup, []erasure.Receipt{f.eraseNow(eraseUser(dave))})
+	restored, _ := restoreWith(t, backup, []receipt.Receipt{f.eraseNow(eraseUser(dave))})
 	for _, g := range []*forgetful{f, restored} {
 		g.wantCheckpoints("copy")
 		g.wantCheckpoints("kept", "1 kept")
@@ -194,7 +194,7 @@ func TestErasureFindsASessionByEachValueThatWasSent(t *testing.T) {
 	kept.SessionMetadata = map[string]string{"user": "dan"}
 	f.putCheckpoints(kept)
 	backup := f.backUp()
-	restored, _ := restoreWith(t, backup, []erasure.Receipt{f.eraseNow(eraseUser("cy"))})
+	restored, _ := restoreWith(t, backup, []receipt.Receipt{f.eraseNow(eraseUser("cy"))})
 	for _, g := range []*forgetful{f, restored} {
 		g.wantCheckpoints("kept", "1 kept")
 		if found := g.remains("zebra"); len(found) > 0 {

@@ -115,7 +115,7 @@ func TestErasureReachesExtractionAlsoWhileTheModelAnswers(t *testing.T) {
 	model := extracttest.New(t)
 	f := startForgetful(t, extractingWith(model))
 	erase := func(req *pb.EraseRequest) {
-		f.work(must[*pb.Erasure](t)(f.Erase(f.ctx(), req)).ErasureId, f.server.Erasures(), isDone)
+		f.work(must[*pb.Erasure](t)(f.Erase(f.ctx(), req)).ErasureId, f.server.Erasures.Graph(), isDone)
 	}
 	first := f.sayAs("ada", "1", "I keep a zebra")
 	fact := f.extract(first).Memories[0]
@@ -168,7 +168,7 @@ func TestExtractionKeepsTenantsApart(t *testing.T) {
 	wantRefusal(t, err, codes.ResourceExhausted, "EXTRACTION_BUDGET", "EXTRACTION_DAILY_TOKENS")
 
 	deletion := must[*pb.Erasure](t)(f.tenants().Delete(f.ctx(), &pb.DeleteTenantRequest{Name: "acme"}))
-	f.work(deletion.ErasureId, f.server.Erasures(), isDone)
+	f.work(deletion.ErasureId, f.server.Erasures.Graph(), isDone)
 	f.checkState()
 }
 

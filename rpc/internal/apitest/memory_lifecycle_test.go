@@ -15,10 +15,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 )
 
@@ -78,7 +78,7 @@ func TestErasureCoversMemories(t *testing.T) {
 	if n := len(slices.DeleteFunc(chunks[0].Nodes, func(n *pb.Node) bool { return n.Type != memory.Type })); n != 5 {
 		t.Errorf("the export of the subject has %d memories, want 5", n)
 	}
-	var receipts []erasure.Receipt
+	var receipts []receipt.Receipt
 	for i, req := range []*pb.EraseRequest{eraseUser(dave), eraseUser("ann"), {SessionId: bob.SessionId}, {SessionId: gone.SessionId, DeletedBefore: true}} {
 		if receipts = append(receipts, f.eraseNow(req)); receipts[i].Memories != []int64{5, 1, 1, 1}[i] {
 			t.Errorf("%v erased %d memories", req, receipts[i].Memories)

@@ -20,8 +20,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/jsonl"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
 
 // wantExport compares the markers in a user's export, or in the full one, with some numbers.
@@ -39,15 +39,15 @@ func (f *forgetful) wantExport(user string, want ...int) {
 }
 
 // wantErasure erases the user, here and in a backup, and compares the markers that stay.
-func (f *forgetful) wantErasure(stay ...int) erasure.Receipt {
+func (f *forgetful) wantErasure(stay ...int) receipt.Receipt {
 	f.t.Helper()
 	file := f.backUp()
-	receipt := f.eraseNow(&pb.EraseRequest{User: erasedUser})
+	issued := f.eraseNow(&pb.EraseRequest{User: erasedUser})
 	f.wantExport("", stay...)
 	f.checkState()
-	restored, _ := restoreWith(f.t, file, []erasure.Receipt{receipt})
+	restored, _ := restoreWith(f.t, file, []receipt.Receipt{issued})
 	restored.wantExport("", stay...)
-	return receipt
+	return issued
 }
 
 func (f *forgetful) runOf(user, key string) *pb.RecordCallResponse {

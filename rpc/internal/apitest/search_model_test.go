@@ -114,8 +114,8 @@ func (w *searchWorld) restart(configure ...func(*rpc.Config)) {
 		w.t.Fatal(err)
 	}
 	w.rig = startOn(w.t, w.log, configure...)
-	w.ArchiveServiceClient, w.config.Graph = graphgrpc.NewArchiveServiceClient(w.conn), w.server.Archives()
-	w.server.SetArchiver(archival.New(w.config))
+	w.ArchiveServiceClient, w.config.Graph = graphgrpc.NewArchiveServiceClient(w.conn), w.server.Archives.Graph()
+	w.server.Archives.SetArchiver(archival.New(w.config))
 }
 
 // install replaces the state with a checkpoint: its own, or that of a replica without an index.

@@ -18,7 +18,7 @@ func TestASuspendedTenantFailsNoJob(t *testing.T) {
 	acme.quarantineSource("bad.md")
 	acme.poison("bad.md")
 	r.updateTenant(&pb.UpdateTenantRequest{Name: "acme", Suspended: new(true)})
-	if err := r.server.Archives().EachTenant(t.Context(), r.server.Memories.Quarantines.Refresh); err == nil {
+	if err := r.server.Archives.Graph().EachTenant(t.Context(), r.server.Memories.Quarantines.Refresh); err == nil {
 		t.Fatal("the quarantine has nothing to write")
 	}
 	if err := r.server.RefreshQuarantines(t.Context()); err != nil {

@@ -69,7 +69,7 @@ func TestATenantsFirstArchiveDoesNotGoToTheWrongVault(t *testing.T) {
 	acme := a.twin("acme")
 	theirs := a.archiveNow(a.session().Id)
 	a.config.Vault = vaulttest.Empty(t)
-	a.server.SetArchiver(archival.New(a.config))
+	a.server.Archives.SetArchiver(archival.New(a.config))
 	_, err := acme.Archive(a.ctx(), &pb.ArchiveSessionRequest{SessionId: acme.session().Id})
 	wantRefusal(t, err, codes.FailedPrecondition, "OTHER_VAULT", "wrong vault")
 	if strings.Contains(fmt.Sprint(err), theirs.SessionId) {
@@ -109,7 +109,7 @@ func TestBackgroundWorkReachesEveryTenant(t *testing.T) {
 	a := startArchiveRig(t)
 	id := a.session().Id
 	acme := a.twin("acme")
-	if _, err := a.server.Archives().Look(t.Context(), id); err == nil || !strings.Contains(err.Error(), "names no tenant") {
+	if _, err := a.server.Archives.Graph().Look(t.Context(), id); err == nil || !strings.Contains(err.Error(), "names no tenant") {
 		t.Errorf("work without a tenant: %v", err)
 	}
 	runUntil := func(run func(context.Context), done func() bool) {
@@ -142,7 +142,7 @@ func TestBackgroundWorkReachesEveryTenant(t *testing.T) {
 	acme.policy(&pb.RetentionPolicy{Name: "short", Days: 1, AutoDelete: true, IsDefault: true})
 	a.log.Set(func() { a.log.Stamp += int64(48 * time.Hour) })
 	retention := &archival.Retention{
-		Sessions: a.server.Archives(), Archiver: archiver, Interval: time.Millisecond, Logger: a.config.Logger, Swept: func(int, time.Duration, error) {},
+		Sessions: a.server.Archives.Graph(), Archiver: archiver, Interval: time.Millisecond, Logger: a.config.Logger, Swept: func(int, time.Duration, error) {},
 	}
 	runUntil(retention.Run, func() bool {
 		_, err := acme.GetSession(a.ctx(), &pb.GetSessionRequest{SessionId: id})

@@ -16,6 +16,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
@@ -69,9 +70,9 @@ func (f *forgetful) rowsOfTenant(id uint32) (found []string) {
 	return found
 }
 
-func (f *forgetful) receiptOf(e *pb.Erasure) erasure.Receipt {
+func (f *forgetful) receiptOf(e *pb.Erasure) receipt.Receipt {
 	f.t.Helper()
-	r, _, err := erasure.Open(f.work(e.ErasureId, f.server.Erasures(), isDone).Receipt)
+	r, _, err := receipt.Open(f.work(e.ErasureId, f.server.Erasures.Graph(), isDone).Receipt)
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -88,9 +89,9 @@ func TestAnErasureSparesOtherTenants(t *testing.T) {
 	file := f.backUp()
 
 	e := must[*pb.Erasure](t)(acme.Erase(f.ctx(), &pb.EraseRequest{SessionId: id}))
-	receipt := acme.receiptOf(e)
-	if receipt.Tenant != "acme" || receipt.TenantDeleted || f.archives() != 1 {
-		t.Errorf("receipt %+v; the vault has %d archives", receipt, f.archives())
+	issued := acme.receiptOf(e)
+	if issued.Tenant != "acme" || issued.TenantDeleted || f.archives() != 1 {
+		t.Errorf("receipt %+v; the vault has %d archives", issued, f.archives())
 	}
 	_, err := f.ErasureServiceClient.Show(f.ctx(), &pb.ShowErasureRequest{ErasureId: e.ErasureId})
 	wantRefusal(t, err, codes.NotFound, "NOT_FOUND", "not found")
@@ -101,7 +102,7 @@ func TestAnErasureSparesOtherTenants(t *testing.T) {
 		t.Errorf("receipt %+v; the vault has %d archives", r, f.archives())
 	}
 
-	restored, _ := restoreWith(t, file, []erasure.Receipt{receipt})
+	restored, _ := restoreWith(t, file, []receipt.Receipt{issued})
 	must[*pb.Session](t)(restored.GetSession(f.ctx(), &pb.GetSessionRequest{SessionId: id}))
 	_, err = restored.GetSession(f.ctx(keyTenant, "acme"), &pb.GetSessionRequest{SessionId: id})
 	wantRefusal(t, err, codes.NotFound, "NOT_FOUND", "Session not found")
@@ -137,10 +138,10 @@ func TestDeletingATenantLeavesNothing(t *testing.T) {
 	wantRefusal(t, err, codes.NotFound, "NOT_FOUND", "not found")
 	interrupted := f.backUp()
 
-	receipt := f.receiptOf(e)
-	if !receipt.TenantDeleted || receipt.TenantID != row.Id || receipt.TenantSessions != 2+4+erase.DeletionsAtOnce || len(receipt.Members) != 3 ||
-		receipt.Memories != 1 {
-		t.Errorf("receipt: %+v", receipt)
+	issued := f.receiptOf(e)
+	if !issued.TenantDeleted || issued.TenantID != row.Id || issued.TenantSessions != 2+4+erase.DeletionsAtOnce || len(issued.Members) != 3 ||
+		issued.Memories != 1 {
+		t.Errorf("receipt: %+v", issued)
 	}
 	// A replay does not use the vault. It leaves the row of the archive of a session that was not evicted to the worker.
 	wantEmpty := func(when string, f *forgetful, archiveRows int) {
@@ -162,9 +163,9 @@ func TestDeletingATenantLeavesNothing(t *testing.T) {
 		t.Errorf("the new tenant of that name is %v, or has records", again)
 	}
 
-	restored, done := restoreWith(t, file, []erasure.Receipt{earlier, receipt})
+	restored, done := restoreWith(t, file, []receipt.Receipt{earlier, issued})
 	wantEmpty("after a restore with the receipt", restored, 1)
-	if int64(done.Sessions) != receipt.TenantSessions {
+	if int64(done.Sessions) != issued.TenantSessions {
 		t.Errorf("the replay reports %+v", done)
 	}
 	restored, _ = restoreWith(t, interrupted, nil)
@@ -177,7 +178,7 @@ func TestATenantsReceiptOmitsBackupsFromBeforeIt(t *testing.T) {
 	depot := &listedBackups{}
 	f.worker.Depot = depot
 	backUp := func(name string) {
-		now := f.server.Erasures().Now()
+		now := f.server.Erasures.Graph().Now()
 		depot.backups = append(depot.backups, erasure.Backup{Name: name, Lineage: now.Lineage, Revision: now.Revision})
 	}
 	backUp("before")

@@ -19,7 +19,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
 
 func TestAUserIsFoundAndErasedUnderBothKeys(t *testing.T) {
@@ -63,8 +62,8 @@ func TestAUserIsFoundAndErasedUnderBothKeys(t *testing.T) {
 		file := f.backUp()
 		// The receipt does not list this session, so a restore must find it by the user's second key.
 		must[*emptypb.Empty](t)(f.DeleteSession(f.ctx(), &pb.DeleteSessionRequest{SessionId: sessions[3]}))
-		receipt := f.eraseNow(&pb.EraseRequest{User: ada, DeletedBefore: true})
-		restored, _ := restoreWith(t, file, []erasure.Receipt{receipt})
+		issued := f.eraseNow(&pb.EraseRequest{User: ada, DeletedBefore: true})
+		restored, _ := restoreWith(t, file, []receipt.Receipt{issued})
 		for _, g := range []*forgetful{f, restored} {
 			hits := g.searchAll(&pb.SearchRequest{Q: "walnut", MatchesOnly: true})
 			if left := g.remains("zebra"); len(left) > 0 || len(hits) != 4 {

@@ -21,7 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 )
 
 func newEraseCommand(p *cli.Program) *cobra.Command {
@@ -167,7 +167,7 @@ func finishErasure(ctx context.Context, c *cli.Call, f erasureFlags, e *pb.Erasu
 			return err
 		}
 	}
-	if r, _, err := rpc.ErasureOpen(e.GetReceipt()); err == nil { // an unfinished erasure has no receipt
+	if r, _, err := receipt.Open(e.GetReceipt()); err == nil { // an unfinished erasure has no receipt
 		warnIncomplete(c, r)
 	}
 	if err := writeReceipt(c, f.receipt, e); err != nil {
@@ -295,7 +295,7 @@ exists in the graph.`,
 			if text, err = textfile.Decode(text); err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
-			r, signed, err := rpc.ErasureOpen(text)
+			r, signed, err := receipt.Open(text)
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
@@ -354,7 +354,7 @@ exists in the graph.`,
 
 // verifySubject fails if a session of the subject predates its erasure, as after a restore. It returns how many sessions
 // cannot be compared with the subject. Only an export matches the values that plugins have masked.
-func verifySubject(ctx context.Context, c *cli.Call, r rpc.ErasureReceipt, req *pb.ExportRequest) (unmatched int64, err error) {
+func verifySubject(ctx context.Context, c *cli.Call, r receipt.Receipt, req *pb.ExportRequest) (unmatched int64, err error) {
 	if subjectKey(req) == "" {
 		return 0, nil
 	}
@@ -387,12 +387,12 @@ func verifySubject(ctx context.Context, c *cli.Call, r rpc.ErasureReceipt, req *
 // warnUnmatched warns that some sessions could not be compared with a subject.
 func warnUnmatched(c *cli.Call, key string, sessions int64) {
 	if sessions > 0 {
-		fmt.Fprintln(c.Stderr, render.Sanitize("warning: "+rpc.ErasureNewUnmatched(key, sessions).Warning))
+		fmt.Fprintln(c.Stderr, render.Sanitize("warning: "+receipt.NewUnmatched(key, sessions).Warning))
 	}
 }
 
 // warnIncomplete warns of a receipt that lacks some digests.
-func warnIncomplete(c *cli.Call, r rpc.ErasureReceipt) {
+func warnIncomplete(c *cli.Call, r receipt.Receipt) {
 	if r.DigestsIncomplete {
 		fmt.Fprintln(c.Stderr, "warning: the receipt has digests_incomplete: an archive could not be read, or the subject had too many calls or "+
 			"memories. Scores, calls and dataset items that name only one of the subject's traces or calls may remain. "+
@@ -408,7 +408,7 @@ func unmatchedText(e *pb.Erasure) string {
 	return fmt.Sprintf("sessions or memories with a masked value for the key %q: %d", e.GetUnmatchedKey(), e.GetSessionsUnmatched())
 }
 
-func isSubject(r rpc.ErasureReceipt, subject string) bool {
+func isSubject(r receipt.Receipt, subject string) bool {
 	kind := "session "
 	if r.TenantDeleted {
 		kind = "tenant "
@@ -416,11 +416,11 @@ func isSubject(r rpc.ErasureReceipt, subject string) bool {
 	if strings.Contains(subject, "=") {
 		kind = "subject "
 	}
-	return bytes.Equal(r.Subject, rpc.ErasureSubject(r.Salt, kind+cli.LowerUUID(subject)))
+	return bytes.Equal(r.Subject, receipt.Subject(r.Salt, kind+cli.LowerUUID(subject)))
 }
 
 // verifyErasure checks a receipt against the cluster.
-func verifyErasure(ctx context.Context, c *cli.Call, r rpc.ErasureReceipt, signed rpc.ErasureSigned) error {
+func verifyErasure(ctx context.Context, c *cli.Call, r receipt.Receipt, signed receipt.Signed) error {
 	key, err := c.Erasures.Key(ctx, &pb.ErasureKeyRequest{})
 	if err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 )
 
 func newTenantCommand(p *cli.Program) *cobra.Command {
@@ -195,12 +195,12 @@ func withoutTenant(ctx context.Context) context.Context {
 }
 
 // inTenantOf returns a context whose calls act for the tenant of a receipt. ctx must name no tenant.
-func inTenantOf(ctx context.Context, r rpc.ErasureReceipt) context.Context {
+func inTenantOf(ctx context.Context, r receipt.Receipt) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, cli.KeyTenant, cmp.Or(r.Tenant, graph.DefaultTenantName))
 }
 
 // verifyTenantDeleted fails if the tenant of a receipt exists. A later tenant with the same name has another id.
-func verifyTenantDeleted(ctx context.Context, c *cli.Call, r rpc.ErasureReceipt) error {
+func verifyTenantDeleted(ctx context.Context, c *cli.Call, r receipt.Receipt) error {
 	all, err := c.Tenants.List(ctx, &pb.ListTenantsRequest{})
 	for _, t := range all.GetTenants() {
 		if t.GetId() == r.TenantID {

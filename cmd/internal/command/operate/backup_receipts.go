@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 )
 
 // receiptOrigin says where a restore found a receipt, which decides how a mismatch is treated.
@@ -34,7 +35,7 @@ const (
 
 // A foundReceipt is a receipt with a valid signature, by a key that is not yet known to be the backup's.
 type foundReceipt struct {
-	rpc.ErasureReceipt
+	receipt.Receipt
 	publicKey []byte
 	source    string
 	origin    receiptOrigin
@@ -135,7 +136,7 @@ func (rr *restoreReceipts) add(source string, text []byte, origin receiptOrigin)
 	if err != nil {
 		return fmt.Errorf("%s: %w", source, err)
 	}
-	r, signed, err := rpc.ErasureOpen(text)
+	r, signed, err := receipt.Open(text)
 	if err != nil {
 		return fmt.Errorf("%s: %w", source, err)
 	}
@@ -151,8 +152,8 @@ func looksLikeReceipt(name string, text []byte) bool {
 // apply erases from the loaded backup the sessions of the receipts that its cluster signed.
 func (rr *restoreReceipts) apply(ctx context.Context, rows *store.Store) (err error) {
 	sys := rows.System()
-	key, used := rpc.ErasurePublicKey(sys.Key[:]), map[string]bool{}
-	var receipts []rpc.ErasureReceipt
+	key, used := receipt.PublicKey(sys.Key[:]), map[string]bool{}
+	var receipts []receipt.Receipt
 	for _, r := range rr.found {
 		foreign := !bytes.Equal(r.publicKey, key)
 		switch {
@@ -162,7 +163,7 @@ func (rr *restoreReceipts) apply(ctx context.Context, rows *store.Store) (err er
 			rr.warn("not applied: erasure %s in %s was signed by a different cluster", r.Erasure, r.source)
 		case foreign:
 		case r.origin != besideBackup || r.Began() < uint64(fsm.Revision(sys))+fsm.RevisionLeap/2:
-			receipts, used[r.Erasure] = append(receipts, r.ErasureReceipt), true
+			receipts, used[r.Erasure] = append(receipts, r.Receipt), true
 		case !used[r.Erasure]:
 			rr.warn("not applied: erasure %s in %s is from another restored copy of this cluster; to apply it, restore again with --receipts", r.Erasure, r.source)
 		}

@@ -20,7 +20,7 @@ func (r *restoredRetention) prepare(rows *store.Store, pause bool) (err error) {
 			return err
 		}
 	}
-	r.RetentionPaused = jobs.Paused(rows, retentionjob.Name)
+	r.RetentionPaused = jobs.Paused(rows, jobs.Retention)
 	r.DeletingPolicies, err = retentionjob.DeletingPolicies(rows)
 	return err
 }

@@ -8,8 +8,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/auditlog"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/embedding"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/senders"
@@ -33,6 +35,8 @@ type Parts struct {
 	Graph              *graphapi.Service
 	Tenants            *tenancy.Directory
 	Admission          *admission.Controller
+	Archives           *archives.Service
+	Erasures           *erase.Service
 	Memories           *memory.Service
 	Pipeline           *ingest.Pipeline
 	Embedding          *embedding.Job

@@ -10,13 +10,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 )
 
 // Offline applies erasures to a store that a backup has been loaded into and that no node is using: those of the
 // receipts, which the caller has verified, and those that were in progress when the backup was taken. It also starts
 // the job [jobs.ErasureReplay], so that a server looks for further receipts before it serves.
-func Offline(ctx context.Context, rows *store.Store, receipts []erasure.Receipt) (Replay, error) {
+func Offline(ctx context.Context, rows *store.Store, receipts []receipt.Receipt) (Replay, error) {
 	machine := fsm.New(rows) // not closed: the store is the caller's
 	done, err := remover{machine, func(ctx context.Context, t graph.Tenant, c *logpb.Command) error {
 		c.Tenant = uint32(t)

@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -31,7 +32,7 @@ const (
 	maxUnread = 500
 )
 
-func isUnread(r erasure.KeptRecord) bool { return r.Reason == unreadReason }
+func isUnread(r receipt.KeptRecord) bool { return r.Reason == unreadReason }
 
 func awaitsArchives(d erasure.Draft) bool { return slices.ContainsFunc(d.ToReview, isUnread) }
 
@@ -41,7 +42,7 @@ type archiveReads struct {
 	isBrief bool
 	// outage is the failure that a retry may not have, and unread lists the sessions that it affects.
 	outage error
-	unread []erasure.KeptRecord
+	unread []receipt.KeptRecord
 	// anyLost is true if an archive will never be read.
 	anyLost bool
 }
@@ -54,7 +55,7 @@ func (r *archiveReads) reader(ctx context.Context) func(*logpb.ArchiveState, fun
 			}
 		}
 		if len(r.unread) < maxUnread {
-			r.unread = append(r.unread, erasure.KeptRecord{ID: state.SessionId, Kind: "session", Reason: unreadReason})
+			r.unread = append(r.unread, receipt.KeptRecord{ID: state.SessionId, Kind: "session", Reason: unreadReason})
 		}
 		return r.outage
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
@@ -76,7 +77,7 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, s ownership.Subject, key, val
 	tenant := cmp.Or(p.TenantName, graph.DefaultTenantName)
 	refusal := &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("no session of tenant %q has this metadata", tenant)}
 	if s.Matcher.Unmatched > 0 {
-		p.draft.Unmatched = erasure.NewUnmatched(strings.Join(subject.Keys(key), " or "), s.Matcher.Unmatched)
+		p.draft.Unmatched = receipt.NewUnmatched(strings.Join(subject.Keys(key), " or "), s.Matcher.Unmatched)
 		refusal.Reason, refusal.Message = "SUBJECT_MASKED", "nothing matches, but "+p.draft.Unmatched.Warning
 	}
 	if p.isEmpty() && p.draft.ToReviewCount == 0 {
@@ -100,8 +101,8 @@ func (p *erasurePlan) addRevision(created graph.Revision) {
 func (p *erasurePlan) markSubject(d subject.Digester, filterKey, value string) {
 	for i, key := range subject.Keys(filterKey) {
 		p.addMark(&p.draft.CallDigests, maxCallMarks, recorded.SubjectMark(d, key, value))
-		plain := erasure.Subject(p.Salt, subjectText(key, value))
-		masked := erasure.Subject(p.Salt, d.Digest(key, value))
+		plain := receipt.Subject(p.Salt, subjectText(key, value))
+		masked := receipt.Subject(p.Salt, d.Digest(key, value))
 		if i == 0 {
 			p.Subject = plain
 			p.draft.MaskedSubject = masked
@@ -113,7 +114,7 @@ func (p *erasurePlan) markSubject(d subject.Digester, filterKey, value string) {
 
 // isSubject reports whether a text, which is a metadata entry or its digest, names the subject of an erasure.
 func isSubject(e *logpb.Erasure, draft *erasure.Draft, text string) bool {
-	hash := erasure.Subject(e.Salt, text)
+	hash := receipt.Subject(e.Salt, text)
 	equal := func(other []byte) bool { return bytes.Equal(hash, other) }
 	return equal(e.Subject) || equal(draft.MaskedSubject) || slices.ContainsFunc(draft.OtherSubjects, equal)
 }

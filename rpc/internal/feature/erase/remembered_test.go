@@ -5,6 +5,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
@@ -25,7 +26,7 @@ func (c *countedErasures) All() ([]*logpb.Erasure, error) {
 
 func (c *countedErasures) addTrace(t graph.Tenant, id string) {
 	e := &logpb.Erasure{OfTenant: uint32(t)}
-	erasure.Draft{Marks: erasure.Marks{CallDigests: recorded.TraceMark(id)}}.Store(e)
+	erasure.Draft{Marks: receipt.Marks{CallDigests: recorded.TraceMark(id)}}.Store(e)
 	c.all = append(c.all, e)
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
@@ -38,7 +39,7 @@ func (e Graph) remover() remover {
 // Again replays the erasures of receipts, and the erasures that were in progress when the backup was taken. When it
 // returns nil, their sessions are in no read, event or new backup. The worker then completes them like any other
 // erasure.
-func (e Graph) Again(ctx context.Context, all []erasure.Receipt) error {
+func (e Graph) Again(ctx context.Context, all []receipt.Receipt) error {
 	s, engine := e.service, e.service.Engine
 	s.replaying.Lock()
 	defer s.replaying.Unlock()
@@ -72,7 +73,7 @@ const maxReplayRecords = graph.MaxErasures - 32
 
 // replay applies the erasures of the receipts that the state has no record of, and continues the recorded erasures that
 // began before the given revision. It records each erasure before it deletes, so it can resume after a crash.
-func (a remover) replay(ctx context.Context, receipts []erasure.Receipt, before uint64) (done Replay, err error) {
+func (a remover) replay(ctx context.Context, receipts []receipt.Receipt, before uint64) (done Replay, err error) {
 	if receipts, err = a.replayTenants(ctx, receipts); err != nil {
 		return done, err
 	}
@@ -116,8 +117,8 @@ func (a remover) replay(ctx context.Context, receipts []erasure.Receipt, before 
 
 // mergeReceipts returns one receipt per erasure. There may be several: the request, the receipt, and the receipts of
 // earlier replays, which list only the sessions that their backups contained.
-func mergeReceipts(all []erasure.Receipt) map[string]erasure.Receipt {
-	byName := map[string]erasure.Receipt{}
+func mergeReceipts(all []receipt.Receipt) map[string]receipt.Receipt {
+	byName := map[string]receipt.Receipt{}
 	for _, r := range all {
 		other, found := byName[r.Erasure]
 		sessions := slices.Concat(r.Sessions, other.Sessions)
@@ -133,7 +134,7 @@ func mergeReceipts(all []erasure.Receipt) map[string]erasure.Receipt {
 
 // remove deletes the sessions of erasures with all their rows, and removes their ids from events and idempotency
 // records. It then marks each erasure as deleted, unless a legal hold has kept one of its sessions.
-func (a remover) remove(ctx context.Context, all []*logpb.Erasure, receipts map[string]erasure.Receipt) (done Replay, err error) {
+func (a remover) remove(ctx context.Context, all []*logpb.Erasure, receipts map[string]receipt.Receipt) (done Replay, err error) {
 	done.Erasures = len(all)
 	if len(all) == 0 {
 		return done, nil

@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -25,14 +26,14 @@ import (
 // A replayPlan selects the sessions of one receipt.
 type replayPlan struct {
 	*erasurePlan
-	receipt erasure.Receipt
+	receipt receipt.Receipt
 	// bySubject is false if the request named a session.
 	bySubject bool
 }
 
 // plan returns an erasure for each receipt that has something to remove. After these come the erasures that are needed
 // only for their marks, by which the cluster refuses late writes (see marks.go).
-func (a remover) plan(ctx context.Context, receipts map[string]erasure.Receipt) (planned []*logpb.Erasure, err error) {
+func (a remover) plan(ctx context.Context, receipts map[string]receipt.Receipt) (planned []*logpb.Erasure, err error) {
 	snap := a.machine.Store().Snapshot()
 	defer snap.Close()
 	st := txn.NewSnapshot(ctx, snap, graph.DefaultTenant)
@@ -107,11 +108,11 @@ func (p replayPlan) addPlaceholder() {
 }
 
 // tenantOfReceipt returns the tenant whose sessions a receipt is for.
-func tenantOfReceipt(r erasure.Receipt) graph.Tenant {
+func tenantOfReceipt(r receipt.Receipt) graph.Tenant {
 	return max(graph.Tenant(r.TenantID), graph.DefaultTenant)
 }
 
-func newReplayPlan(st *txn.Snapshot, r erasure.Receipt, t graph.Tenant) replayPlan {
+func newReplayPlan(st *txn.Snapshot, r receipt.Receipt, t graph.Tenant) replayPlan {
 	p := replayPlan{erasurePlan: newErasurePlan(st, r.Erasure, t), receipt: r}
 	p.Subject = r.Subject
 	p.Salt = r.Salt
@@ -133,7 +134,7 @@ func newReplayPlan(st *txn.Snapshot, r erasure.Receipt, t graph.Tenant) replayPl
 	if !r.Finished.IsZero() {
 		p.draft.SourceLineage, p.draft.SourceRevision = r.Lineage, r.Revision
 	}
-	isRequestedSession := func(id string) bool { return bytes.Equal(r.Subject, erasure.Subject(r.Salt, "session "+id)) }
+	isRequestedSession := func(id string) bool { return bytes.Equal(r.Subject, receipt.Subject(r.Salt, "session "+id)) }
 	p.bySubject = !slices.ContainsFunc(r.Sessions, isRequestedSession)
 	return p
 }

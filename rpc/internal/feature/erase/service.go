@@ -22,6 +22,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -59,7 +60,7 @@ type Service struct {
 	replaying sync.Mutex
 }
 
-// An Archiver deletes archives. Its methods are those of rpc.Archiver.
+// An Archiver deletes archives. Its methods are those of archives.Archiver.
 type Archiver interface {
 	DeleteSeen(ctx context.Context, state *logpb.ArchiveState, p *logpb.RetentionPolicy) error
 	Know(ctx context.Context) error
@@ -121,7 +122,7 @@ func (a *Service) EraseTasks(ctx context.Context, results []*pb.DatasetRunItem) 
 	defer st.Close()
 	for some := range slices.Chunk(results, resultsPerErasure) {
 		p := newRequestedPlan(ctx, st)
-		p.Subject = erasure.Subject(p.Salt, "late results")
+		p.Subject = receipt.Subject(p.Salt, "late results")
 		p.Memories = int64(len(some))
 		p.setTasks(some)
 		p.draft.Store(p.Erasure)
@@ -195,7 +196,7 @@ func (a *Service) plan(ctx context.Context, req *pb.EraseRequest, readArchives b
 		}
 		return p, p.addSubject(st, s, key, value)
 	}
-	p.Subject = erasure.Subject(p.Salt, "session "+id)
+	p.Subject = receipt.Subject(p.Salt, "session "+id)
 	return p, p.addOwned(st, s)
 }
 
@@ -266,7 +267,7 @@ func (a *Service) Key(ctx context.Context, _ *pb.ErasureKeyRequest) (*pb.Erasure
 		return nil, err
 	}
 	key := a.Machine.Store().System().Key
-	return &pb.ErasureKey{Ed25519PublicKey: erasure.PublicKey(key[:])}, nil
+	return &pb.ErasureKey{Ed25519PublicKey: receipt.PublicKey(key[:])}, nil
 }
 
 // erasures returns the erasures of the caller's tenant, and the cluster's key. An operator also gets the deletions of

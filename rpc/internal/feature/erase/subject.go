@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -153,11 +154,11 @@ func (p *erasurePlan) addOwned(st *txn.Snapshot, s ownership.Subject) (err error
 	return err
 }
 
-func keptRecordOf(f *ownership.Finding) erasure.KeptRecord {
-	return erasure.KeptRecord{ID: f.ID, Kind: f.Kind(), Reason: f.Reason}
+func keptRecordOf(f *ownership.Finding) receipt.KeptRecord {
+	return receipt.KeptRecord{ID: f.ID, Kind: f.Kind(), Reason: f.Reason}
 }
 
-func (p *erasurePlan) addToReview(r erasure.KeptRecord) {
+func (p *erasurePlan) addToReview(r receipt.KeptRecord) {
 	p.draft.ToReviewCount++
 	if len(p.draft.ToReview) < maxToReview {
 		p.draft.ToReview = append(p.draft.ToReview, r)

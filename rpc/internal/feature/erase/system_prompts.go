@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -51,7 +52,7 @@ func (p *erasurePlan) addSystemPrompt(f ownership.Finding) {
 	p.addRevision(f.Created)
 	p.draft.SystemPrompts = append(p.draft.SystemPrompts, f.ID)
 	p.findings.All = append(p.findings.All, &f)
-	if i := slices.IndexFunc(p.draft.NearMisses, func(r erasure.KeptRecord) bool { return r.ID == f.ID }); i >= 0 {
+	if i := slices.IndexFunc(p.draft.NearMisses, func(r receipt.KeptRecord) bool { return r.ID == f.ID }); i >= 0 {
 		p.draft.NearMisses = slices.Delete(p.draft.NearMisses, i, i+1)
 		p.draft.NearMissCount--
 	}

@@ -17,9 +17,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
 )
 
@@ -32,7 +32,7 @@ func (a *Service) DeleteTenant(ctx context.Context, t *logpb.Tenant, name string
 	}
 	p := newErasurePlan(st, name, graph.Tenant(t.Id))
 	p.Salt = newSalt()
-	p.Subject = erasure.Subject(p.Salt, "tenant "+t.Name)
+	p.Subject = receipt.Subject(p.Salt, "tenant "+t.Name)
 	held, holds, err := p.addTenant(st)
 	st.Close()
 	switch {
@@ -194,7 +194,7 @@ func (e Graph) deleteStrayArchives(ctx context.Context) error {
 
 // replayTenants starts the deletion of each restored tenant that a receipt says was deleted. It returns the receipts
 // that remain to be replayed: those of sessions, in tenants that stay.
-func (a remover) replayTenants(ctx context.Context, receipts []erasure.Receipt) (rest []erasure.Receipt, err error) {
+func (a remover) replayTenants(ctx context.Context, receipts []receipt.Receipt) (rest []receipt.Receipt, err error) {
 	byName := mergeReceipts(receipts)
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		if r := byName[name]; r.TenantDeleted {
@@ -219,7 +219,7 @@ func (a remover) replayTenants(ctx context.Context, receipts []erasure.Receipt) 
 	return rest, nil
 }
 
-func (a remover) replayDeletion(ctx context.Context, r erasure.Receipt) error {
+func (a remover) replayDeletion(ctx context.Context, r receipt.Receipt) error {
 	snap := a.machine.Store().Snapshot()
 	defer snap.Close()
 	t, err := snap.Tenant(tenantOfReceipt(r))

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 )
 
 // A resolver is a [Graph] that completes an erasure before anything is deleted. Resolve returns the next state of the
@@ -100,7 +101,7 @@ func (w *Worker) storeRequest(ctx context.Context, e *logpb.Erasure, awaitsArchi
 	if err != nil {
 		return nil, err
 	}
-	signed := &logpb.Erasure{Receipt: text, Signature: ed25519.Sign(Key(now.Secret), text)}
+	signed := &logpb.Erasure{Receipt: text, Signature: ed25519.Sign(receipt.Key(now.Secret), text)}
 	next := proto.CloneOf(e)
 	next.Ordered = true
 	return next, w.Depot.PutReceipt(ctx, fileName(e, now), Sealed(signed, now.Secret))

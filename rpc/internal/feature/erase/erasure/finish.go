@@ -14,6 +14,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenantctx"
 )
 
@@ -27,7 +28,7 @@ func (w *Worker) finish(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 	r := receiptOf(e, now)
 	r.Finished, r.DigestAfter = time.Unix(0, next.Finished).UTC(), next.DigestAfter
 	for _, m := range e.Members {
-		r.Members = append(r.Members, Purged{m.NodeId, time.Unix(0, m.Purged).UTC()})
+		r.Members = append(r.Members, receipt.Purged{m.NodeId, time.Unix(0, m.Purged).UTC()})
 	}
 	var err error
 	if r.Backups, err = w.backups(ctx, DraftOf(e), now.Lineage, now.Revision-now.Index+e.Index); err != nil {
@@ -43,7 +44,7 @@ func (w *Worker) finish(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 	if err != nil {
 		return nil, fmt.Errorf("receipt: %w", err)
 	}
-	next.Receipt, next.Signature = text, ed25519.Sign(Key(now.Secret), text)
+	next.Receipt, next.Signature = text, ed25519.Sign(receipt.Key(now.Secret), text)
 	if w.Depot != nil {
 		err = w.Depot.PutReceipt(ctx, fileName(e, now), Sealed(next, now.Secret))
 	}
@@ -107,9 +108,9 @@ func (w *Worker) forgetElsewhere(ctx context.Context, sessions []string, e *logp
 }
 
 // receiptOf returns an unsigned receipt that describes what an erasure covers.
-func receiptOf(e *logpb.Erasure, now State) Receipt {
-	r := Receipt{
-		Version: receiptVersion, Erasure: e.Name,
+func receiptOf(e *logpb.Erasure, now State) receipt.Receipt {
+	r := receipt.Receipt{
+		Version: receipt.Version, Erasure: e.Name,
 		Cluster: now.Cluster, Lineage: now.Lineage, Revision: now.Revision,
 		BeganAt: e.BeganAt, AllDeleted: e.AllDeleted, Subject: e.Subject, Salt: e.Salt,
 		Nodes: e.Nodes, Edges: e.Edges, Memories: e.Memories,
@@ -117,7 +118,7 @@ func receiptOf(e *logpb.Erasure, now State) Receipt {
 		Backups: []string{}, Elsewhere: []string{},
 	}
 	if e.TenantName != "" {
-		r.Version = tenantReceiptVersion
+		r.Version = receipt.TenantVersion
 		r.Tenant = e.TenantName
 		r.TenantID = e.OfTenant
 		r.TenantDeleted = e.WholeTenant
@@ -139,7 +140,7 @@ func receiptOf(e *logpb.Erasure, now State) Receipt {
 
 // Sealed returns the signed receipt of a finished erasure, in the form that clients receive.
 func Sealed(e *logpb.Erasure, clusterSecret []byte) []byte {
-	text, err := json.Marshal(Signed{Receipt: e.Receipt, Signature: e.Signature, PublicKey: PublicKey(clusterSecret)})
+	text, err := json.Marshal(receipt.Signed{Receipt: e.Receipt, Signature: e.Signature, PublicKey: receipt.PublicKey(clusterSecret)})
 	if err != nil {
 		panic("erasure: encode receipt: " + err.Error()) // it was made by json.Marshal
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 )
 
 // The steps of a [logpb.Erasure].
@@ -41,7 +42,7 @@ type Graph interface {
 	// EraseTraces removes ids from the events and idempotency records that refer to the sessions.
 	EraseTraces(ctx context.Context, e *logpb.Erasure) error
 	// Again replays erasures on a restored graph: it removes their sessions and records them for the worker to finish.
-	Again(ctx context.Context, all []Receipt) error
+	Again(ctx context.Context, all []receipt.Receipt) error
 	// Now returns the current position of the replicated state.
 	Now() State
 }
@@ -237,14 +238,14 @@ func (w *Worker) Replay(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var before []Receipt
+	var before []receipt.Receipt
 	for _, text := range texts {
-		r, signed, err := Open(text)
+		r, signed, err := receipt.Open(text)
 		if err != nil {
 			w.Logger.Warn("ignoring an unreadable erasure receipt in the backup repository; its sessions may be present again", "error", err)
 			continue
 		}
-		if !bytes.Equal(signed.PublicKey, PublicKey(now.Secret)) || r.Began() >= now.Before {
+		if !bytes.Equal(signed.PublicKey, receipt.PublicKey(now.Secret)) || r.Began() >= now.Before {
 			continue // from another cluster, or from a trial restore of the same backup
 		}
 		before = append(before, r)

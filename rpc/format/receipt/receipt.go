@@ -1,4 +1,7 @@
-package erasure
+// Package receipt is the format of an erasure's receipt, which the server signs and the commands verify.
+//
+// A receipt holds no personal data. The package does not depend on the graph or the server.
+package receipt
 
 import (
 	"bytes"
@@ -73,8 +76,8 @@ type Purged struct {
 // The versions of receipts. That of a tenant other than `default` has its own, so that a release without tenants refuses
 // it instead of erasing the sessions of `default` that have the same ids.
 const (
-	receiptVersion       = 1
-	tenantReceiptVersion = 2
+	Version       = 1
+	TenantVersion = 2
 )
 
 // A Signed is a receipt as clients receive it, signed with the cluster's key.
@@ -101,28 +104,28 @@ func Key(clusterSecret []byte) ed25519.PrivateKey {
 // PublicKey returns the key that verifies a cluster's receipts.
 func PublicKey(clusterSecret []byte) []byte { return Key(clusterSecret).Public().(ed25519.PublicKey) }
 
-// ErrReceipt means that a receipt does not match its signature.
-var ErrReceipt = errors.New("not a receipt signed by a cluster")
+// ErrUnsigned means that a receipt does not match its signature.
+var ErrUnsigned = errors.New("not a receipt signed by a cluster")
 
 // Open parses a signed receipt and verifies its signature. The caller must check that the key is the expected one.
 func Open(text []byte) (Receipt, Signed, error) {
 	var s Signed
 	var r Receipt
 	if err := json.Unmarshal(text, &s); err != nil {
-		return r, s, fmt.Errorf("%w: %w", ErrReceipt, err)
+		return r, s, fmt.Errorf("%w: %w", ErrUnsigned, err)
 	}
 	var compact bytes.Buffer // a JSON formatter may have indented the file
 	if json.Compact(&compact, s.Receipt) == nil {
 		s.Receipt = compact.Bytes()
 	}
 	if len(s.PublicKey) != ed25519.PublicKeySize || !ed25519.Verify(s.PublicKey, s.Receipt, s.Signature) {
-		return r, s, fmt.Errorf("%w: its signature is invalid", ErrReceipt)
+		return r, s, fmt.Errorf("%w: its signature is invalid", ErrUnsigned)
 	}
 	if err := json.Unmarshal(s.Receipt, &r); err != nil {
-		return r, s, fmt.Errorf("%w: %w", ErrReceipt, err)
+		return r, s, fmt.Errorf("%w: %w", ErrUnsigned, err)
 	}
-	if r.Version != receiptVersion && r.Version != tenantReceiptVersion {
-		return r, s, fmt.Errorf("receipt has version %d, this release supports %d and %d", r.Version, receiptVersion, tenantReceiptVersion)
+	if r.Version != Version && r.Version != TenantVersion {
+		return r, s, fmt.Errorf("receipt has version %d, this release supports %d and %d", r.Version, Version, TenantVersion)
 	}
 	return r, s, nil
 }

@@ -1,18 +1,13 @@
 package rpc
 
-// This file has the exported names whose implementation is in an internal package.
+// This file has what a server needs from its node, and what the node's own jobs need from the features.
 
 import (
-	"context"
-
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/admin"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/events"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/retention"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/transfer"
@@ -49,19 +44,6 @@ type Fleet = admin.Fleet
 // Registry is the model registry, as RegistryService needs it.
 type Registry = admin.Registry
 
-// Archiver archives sessions to a vault and restores them.
-type Archiver = archives.Archiver
-
-// Archives gives the archiver access to the graph: it implements archival.Graph and archival.Sessions.
-type Archives = archives.Graph
-
-// Archives returns the graph for an archiver to work on.
-func (s *Server) Archives() Archives { return s.archives.Graph() }
-
-// SetArchiver sets the archiver behind ArchiveService; it must work on [Server.Archives]. Until then, calls that need a
-// vault fail with NO_VAULT.
-func (s *Server) SetArchiver(a Archiver) { s.archives.SetArchiver(a) }
-
 // PermitPlugin refuses a plugin setting that violates an existing retention policy.
 func PermitPlugin(rows *store.Store, next *logpb.PluginSetting) error {
 	return retention.PermitPlugin(rows, next)
@@ -70,20 +52,4 @@ func PermitPlugin(rows *store.Store, next *logpb.PluginSetting) error {
 // EventOf converts a stored event to its API form.
 func EventOf(lineage uint32, k store.EventKey, e *logpb.StoredEvent) *pb.Event {
 	return events.EventOf(lineage, k, e)
-}
-
-// Erasures is the graph as the erasure worker needs it.
-type Erasures = erase.Graph
-
-// Erasures returns the graph for an [erasure.Worker].
-func (s *Server) Erasures() Erasures { return s.erasures.Graph() }
-
-// ErasureReplay is the result of applying erasures to a restored graph.
-type ErasureReplay = erase.Replay
-
-// ReplayErasures applies erasures to a store that a backup has been loaded into and that no node is using: those of the
-// receipts, which the caller has verified, and those that were in progress when the backup was taken. A server on that
-// store looks for further receipts before it serves.
-func ReplayErasures(ctx context.Context, rows *store.Store, receipts []erasure.Receipt) (ErasureReplay, error) {
-	return erase.Offline(ctx, rows, receipts)
 }

@@ -1,0 +1,60 @@
+package receipt
+
+import "fmt"
+
+// Marks identify erased records that an older backup may hold in another session, or without the subject. Each list of
+// digests is a concatenation of 8 bytes for each.
+type Marks struct {
+	// CallDigests are those of the subject, and of the ids of the erased calls, spans and traces.
+	CallDigests []byte `json:"call_digests,omitempty"`
+	// MemoryDigests are those of the ids of the erased memories.
+	MemoryDigests []byte `json:"memory_digests,omitempty"`
+	// LateDigests are those of the other ids by which late scores, results and calls are refused.
+	LateDigests []byte `json:"late_digests,omitempty"`
+	// DigestsIncomplete is true if a list reached its limit, or an archive could not be read.
+	DigestsIncomplete bool `json:"digests_incomplete,omitempty"`
+	// OtherSubjects are the hashes Subject and MaskedSubject of a [Receipt], for each further key under which a user was erased.
+	OtherSubjects [][]byte `json:"other_subjects_sha256,omitempty"`
+}
+
+// Sharing says what an erasure did with the records that its subject shares with others.
+type Sharing struct {
+	// IncludeShared is true if it erased the shared store items.
+	IncludeShared bool `json:"include_shared,omitempty"`
+	// SystemPrompts has the ids of the imported system prompts that it erased, because no other session used them.
+	SystemPrompts []string `json:"system_prompts,omitempty"`
+	// ToReview lists the first of the records that stay although they may hold the subject's words. ToReviewCount counts all.
+	ToReview      []KeptRecord `json:"to_review,omitempty"`
+	ToReviewCount int64        `json:"to_review_count,omitempty"`
+	// NearMisses lists the first of the records that stay although they have the subject's value in another place, such as
+	// a namespace, or are templates that may be the subject's. NearMissCount counts all.
+	NearMisses    []KeptRecord `json:"near_misses,omitempty"`
+	NearMissCount int64        `json:"near_miss_count,omitempty"`
+}
+
+// A KeptRecord is a record that an erasure left.
+type KeptRecord struct {
+	ID     string `json:"id"`
+	Kind   string `json:"kind"`
+	Reason string `json:"reason"`
+}
+
+// Unmatched reports the sessions and memories that an erasure by subject could not compare, because their values are
+// masked or were not kept.
+type Unmatched struct {
+	Key      string `json:"key"`
+	Sessions int64  `json:"sessions"`
+	// Warning says the same in a sentence.
+	Warning string `json:"warning"`
+}
+
+// NewUnmatched returns the report for a number of sessions and memories, and a metadata key.
+func NewUnmatched(key string, sessions int64) *Unmatched {
+	count := fmt.Sprintf("%d sessions or memories", sessions)
+	if sessions == 1 {
+		count = "1 session or memory"
+	}
+	return &Unmatched{key, sessions, fmt.Sprintf("%s cannot be matched and may belong to the subject: the value of the metadata key %q "+
+		"was masked, or may have been, or was one of too many, and no digest of the original was kept. "+
+		"Review such records and select them by id", count, key)}
+}
