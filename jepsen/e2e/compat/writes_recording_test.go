@@ -239,13 +239,6 @@ func writeNearMisses(w *writer) {
 	w.read("/v1/calls /v1/sessions")
 }
 
-// misreadCaptures are those whose users, traces and counts the last release got wrong, so that its answers are no baseline.
-// The tests of apitest state the right ones.
-var misreadCaptures = []string{
-	"otlp-users/claude-agent-sdk", "otlp-users/claude-agent-sdk-events",
-	"otlp-users/litellm-langfuse_otel", "otlp-users/litellm-otel",
-}
-
 // capturedCases send the OTLP requests of each captured instrumentation twice.
 func capturedCases(t *testing.T) map[string]writeCase {
 	const root = "../../../rpc/internal/apitest/testdata/"
@@ -266,9 +259,6 @@ func capturedCases(t *testing.T) map[string]writeCase {
 	for _, first := range glob(t, root+"otlp*/*/001.*") {
 		dir := filepath.Dir(first)
 		add(dir, glob(t, dir+"/[0-9]*")...)
-	}
-	for _, name := range misreadCaptures {
-		delete(cases, name)
 	}
 	return cases
 }
