@@ -19,9 +19,10 @@ import (
 // The targets of .ci/compat.mk set these flags.
 var (
 	released       = flag.String("released", "", "path of the binary of the last release")
-	writeBaselines = flag.Bool("write-baselines", false, "add what the release has to testdata/surface")
+	writeBaselines = flag.Bool("write-baselines", false, "write what the release has to testdata/surface")
 	writeFixtures  = flag.String("write-fixtures", "", "record testdata/stored/NAME with the released binary")
 	python         = flag.String("python", "", "Python with LangGraph, for -write-fixtures")
+	modelDir       = flag.String("model", "", "directory of the local embedding model, for -write-fixtures; the release downloads it there")
 	sdkCheckout    = flag.String("sdk", "", "checkout with the SDKs; TestSDKNames needs make check-sdk to have run in it")
 )
 

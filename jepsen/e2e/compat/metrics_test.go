@@ -79,10 +79,10 @@ func startSecureNode(t *testing.T, p program) string {
 	return "http://" + node.MetricsAddress()
 }
 
-// startUsedNode starts a node with a priced call, its scores, an extraction, a score rule, a refused call and a key that
-// expires. It returns the URL of its metrics port.
+// startUsedNode starts a node with a priced call, its scores, an extraction, a score rule, a refused call, a key that
+// expires, and alerts. It returns the URL of its metrics port.
 func startUsedNode(t *testing.T, p program) string {
-	node := p.startNode(t, t.TempDir(), slices.Concat(extractionArgs(t), evaluationArgs(t), []string{"--in-memory"})...)
+	node := p.startNode(t, t.TempDir(), slices.Concat(extractionArgs(t), evaluationArgs(t), []string{"--in-memory", "--alerts"})...)
 	a := api{address: node.Address()}
 	p.at(a.address).run(t, "price", "set", "m-1", "2", "8")
 	recordCall(t, a, "ada", 2)

@@ -32,6 +32,7 @@ func TestWriteFixtures(t *testing.T) {
 	recordCluster(t, p, f)
 	recordEncrypted(t, p, f)
 	recordPieces(t, p, f)
+	recordClinic(t, p, f)
 	if slices.Contains(checksOf[*writeFixtures], "plugin") {
 		recordPlugin(t, p, f)
 	}

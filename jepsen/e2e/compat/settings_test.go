@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -8,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 )
 
@@ -38,6 +40,8 @@ var serverVariables = []string{
 	EXTRACTION_TIMEOUT=50s EXTRACTION_DAILY_TOKENS=51 EXTRACTION_FORGET=true
 	DEAD_VOTER_DELAY=52s MEMORY_GRAPH_DEFAULT_DATA_DIR=image MEMORY_GRAPH_DEFAULT_HOST=127.0.0.8`,
 	`EVALUATION_URL=http://127.0.0.7:53 EVALUATION_MODELS=m,n EVALUATION_TIMEOUT=54s EVALUATION_DAILY_TOKENS=55`,
+	`LOCAL_EMBEDDINGS=true LOCAL_EMBEDDINGS_DIR=model ALERTS=true ALERT_CONSOLE_URL=https://a.test ALERT_INTERVAL=56m
+	ALERT_TIMEOUT=57s ALERT_URL=http://127.0.0.7:58 ALERT_SECRET=k`,
 	`API_KEYS=k EVALUATION_API_KEY=k EXTRACTION_API_KEY=k EMBEDDING_API_KEY=k ENCRYPTION_KEY=k`,
 	`RUST_LOG=trace CLUSTER_SECRET=k REGISTRY_API_KEY=k VAULT_API_KEY=k ARCHIVE_KEY=k OBSERVATORY_API_KEY=k`,
 }
@@ -62,6 +66,7 @@ func observeSettings(t *testing.T, p program) []string {
 	}
 	observed = append(observed, observeClientSettings(t, p.at(node.Address()))...)
 	observed = append(observed, observeModelSettings(t, p, node.Address())...)
+	observed = append(observed, observeModelHub(t, p)...)
 	for command, s := range sites {
 		if status, _, _ := request(t, "GET", startSite(t, p, command)+"/metrics", ""); status == http.StatusUnauthorized {
 			observed = append(observed, command+" reads "+s.keyVariable)
@@ -115,6 +120,29 @@ func observeModelSettings(t *testing.T, p program, address string) (observed []s
 			observed = append(observed, "replay reads MEMORY_GRAPH_MODEL_URL", "replay reads "+name)
 		}
 	}
+	return observed
+}
+
+// observeModelHub starts a server that lacks the local embedding model, and expects it to ask a fake hub.
+func observeModelHub(t *testing.T, p program) (observed []string) {
+	var isAsked atomic.Bool
+	hub := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		isAsked.Store(true)
+		w.WriteHeader(http.StatusNotFound)
+	}))
+	defer hub.Close()
+	// A program that ignored the variable would contact Hugging Face, so its proxy is a fake too.
+	proxy := httptest.NewServer(http.NotFoundHandler())
+	defer proxy.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	cmd := p.with("HF_ENDPOINT="+hub.URL, "HTTPS_PROXY="+proxy.URL).command(ctx, "dev", "--in-memory",
+		"--grpc-port", "0", "--metrics-port", "0", "--local-embeddings", "--local-embeddings-dir", t.TempDir())
+	must(t, cmd.Start())
+	if eventually(t, stepTimeout, isAsked.Load) {
+		observed = append(observed, "dev reads HF_ENDPOINT")
+	}
+	cancel()
+	_ = cmd.Wait() // it was killed
 	return observed
 }
 

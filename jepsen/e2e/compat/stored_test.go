@@ -24,6 +24,7 @@ import (
 //	             encrypted/  a data directory with a tenant, left by kill -9, which data.key opens
 //	             encrypted-backup/, tenant.key: a backup of it with one increment, and the tenant's API key
 //	             pieces/     a data directory with a large call and item of the Python package
+//	             clinic/     a data directory with an open alert and a local vector; also clinic-backup/ and alert.json
 //	             plugins/    a signed Go plugin, which plugin.key.pub verifies
 //	             receipt.json, export.jsonl
 //	*.txt        transcripts: client commands and GET requests, each followed by the JSON that the release printed
@@ -45,7 +46,7 @@ var checks = map[string]func(*testing.T, fixture){
 	"backup": openBackup, "export": openExport, "plugin": openPlugin,
 	"encrypted": openEncrypted, "encrypted-backup": openEncryptedBackup, "node/shop": continueShop, "node/desk": continueDesk,
 	"node/lab": continueLab, "node/kiosk": continueKiosk, "node/hotel": continueHotel, "node/spa": continueSpa,
-	"node/indexes": reuseIndexes,
+	"node/indexes": reuseIndexes, "clinic": openClinic, "clinic-backup": openClinicBackup,
 }
 
 // checksOf names the checks of each release. A compiled plugin takes 1 MB, so only a release that changed the plugin SDK
@@ -70,6 +71,10 @@ var checksOf = map[string][]string{
 	"59ba46f4": {
 		"node", "node/continued", "node/shop", "node/desk", "node/lab", "node/kiosk", "node/hotel", "node/spa", "node/indexes",
 		"cluster", "backup", "export", "encrypted", "encrypted-backup",
+	},
+	"6ce41e05": {
+		"node", "node/continued", "node/shop", "node/desk", "node/lab", "node/kiosk", "node/hotel", "node/spa", "node/indexes",
+		"cluster", "backup", "export", "encrypted", "encrypted-backup", "clinic", "clinic-backup",
 	},
 }
 
@@ -232,7 +237,7 @@ func unpack(t *testing.T, source, name string) fixture {
 	must(t, err)
 	defer archive.Close()
 	dir := t.TempDir()
-	dataDirs := []string{"node", "cluster", "encrypted", "pieces"}
+	dataDirs := []string{"node", "cluster", "encrypted", "pieces", "clinic"}
 	for _, file := range archive.File {
 		if top, _, _ := strings.Cut(file.Name, "/"); top != name && slices.Contains(dataDirs, top) {
 			continue

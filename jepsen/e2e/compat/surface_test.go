@@ -32,15 +32,11 @@ func TestSurface(t *testing.T) {
 	}
 }
 
-// guard compares observations with their baseline. With -write-baselines it first adds them to it.
+// guard compares observations with their baseline. With -write-baselines they first replace it.
 func guard(t *testing.T, name string, observed []string) {
 	t.Helper()
 	if *writeBaselines {
-		lines := slices.Clone(observed)
-		if _, err := os.Stat(baselinePath(name)); err == nil {
-			lines = append(lines, baseline(t, name)...)
-		}
-		slices.Sort(lines)
+		lines := slices.Sorted(slices.Values(observed))
 		writeFile(t, baselinePath(name), strings.Join(slices.Compact(lines), "\n")+"\n")
 	}
 	for _, line := range missing(baseline(t, name), observed) {
