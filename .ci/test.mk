@@ -8,9 +8,8 @@ CACHE := 1
 RACE :=
 
 # The process suites, which make test-e2e runs.
-E2E := cmd/program cmd/internal/clitest jepsen jepsen/(cluster|cmd/.*|composite|crash|disk|faultfs|faults|hostile|internal/.*|npm|seeded|workflow|workload)
-# The checks of the repository itself. They match E2E, but start no server, so make test runs them.
-RULES := jepsen/rules
+E2E := cmd/program cmd/internal/clitest jepsen jepsen/(bench/.*|cluster|cmd/.*|crash|disk|e2e/.*|faults|hostile) \
+	jepsen/internal/(budget|composite|faultfs|grpcurl|httpclient|malformed|oracle|overload|rawcall|receive|seeded|workload)
 # The one test of those suites that make test runs instead: the API's contract on three server processes.
 SMOKE_TEST := TestAClusterConforms
 # The packages of make test that start a program whose inputs go test cannot see: the server, the compiler or git.
@@ -20,8 +19,8 @@ UNCACHED := rpc/plugin/(examples|module) rpc/internal/protocol/mcp rpc/internal/
 only   = grep -xE $(foreach p,$(1),-e '$(MODULE)/$(p)')
 except = $(call only,$(1)) -v
 # go test starts packages in this order, so the slowest come first and do not end up running alone.
-LIST_TEST = { $(GO) list ./rpc/internal/apitest ./cluster ./fsm/store ./... | $(call except,$(E2E)); echo $(MODULE)/$(RULES); }
-LIST_E2E  = $(GO) list ./cmd/internal/clitest ./jepsen ./jepsen/hostile ./... | $(call only,$(E2E)) | $(call except,$(RULES))
+LIST_TEST = $(GO) list ./rpc/internal/apitest ./cluster ./fsm/store ./... | $(call except,$(E2E))
+LIST_E2E  = $(GO) list ./cmd/internal/clitest ./jepsen ./jepsen/hostile ./... | $(call only,$(E2E))
 
 DURATIONS = $(BIN)/$@.durations
 SHORTTEST = $(WITH_TMPFS) $(WITH_SERVER) $(BIN)/testreport $(DURATIONS) $(GO) test -json -short $(TEST_FLAGS)
@@ -64,7 +63,7 @@ test-one: export TEST_PATTERN = $(value RUN)
 test-one: ## run one test, or without RUN a package's quick tests (PKG=./cluster RUN=TestName; ARGS are flags of go test)
 	$(if $(PKG),,$(error PKG must name a package, as in: make test-one PKG=./cluster RUN=TestName))
 	@mkdir -p $(BIN) && rm -f $(FAILED)
-	@if $(GO) list $(PKG) | $(call except,$(RULES)) | $(call only,$(E2E) $(UNCACHED)) -q; then $(MAKE) --no-print-directory build; fi
+	@if $(GO) list $(PKG) | $(call only,$(E2E) $(UNCACHED)) -q; then $(MAKE) --no-print-directory build; fi
 	@{ $(WITH_TMPFS) $(GOTEST) $(PKG) $(if $(value RUN),-v,-short) -run "$$TEST_PATTERN" $(ARGS) $(NOTE_FAILURE); } | tee $(BIN)/$@.log
 	@$(REPORT_FAILURE)
 	@grep '^ok ' $(BIN)/$@.log | grep -qv 'no tests to run' || { printf 'make $@: no test in %s matches "%s"\n' '$(PKG)' "$$TEST_PATTERN" >&2; exit 1; }
