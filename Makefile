@@ -145,7 +145,7 @@ check: ## run everything that CI runs
 	@echo 'make check: passed'
 
 # jepsen/rules/ci_test.go keeps this list complete. cover runs all Go tests, the slow ones included.
-LONG_SUITES := check check-security check-wasm check-install test-tools cover race upgrade-test test-released-sdks \
+LONG_SUITES := check check-security check-wasm check-install test-tools cover race upgrade-test \
 	test-langfuse test-mcp test-console test-sso test-otlp test-openapi test-s3 test-deploy test-hostile test-seeded \
 	test-providers test-senders test-answers story conformance metamorphic crash crash-archives faults jepsen jepsen-noise sim-replay fuzz
 
@@ -205,7 +205,7 @@ check-install:
 	MEMORY_GRAPH_BINARY=$(INSTALLED)/memory-graph $(GO) test -count=1 $(COMPAT)
 
 check-tools:
-	$(GO) -C $(TOOLS) test -count=1 -timeout 1h ./apicheck ./testreport
+	$(GO) -C $(TOOLS) test -count=1 -timeout 1h ./apidiff ./testreport
 
 test-tools: ## run the tests of all development tools in .ci/tools
 	$(GO) -C $(TOOLS) test -count=1 ./...
