@@ -2,7 +2,6 @@ package fsm_test
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -24,22 +23,12 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// make compat-baselines runs this file alone in the source of a release, so it uses no helper of the other tests.
-var writeLevel = flag.String("write-level", "", "write the schema of the supported feature level to this directory")
-
 // TestReleasedLevelsAreFrozen fails for a command, stored field, enum value or kind of row that no supported level lists.
 // A released node would accept such a cluster's level, and then stop or diverge.
 func TestReleasedLevelsAreFrozen(t *testing.T) {
 	schema := replicatedSchema{}
 	schema.addProtos()
 	schema.addRowKinds(t)
-	if *writeLevel != "" {
-		text := strings.Join(slices.Sorted(maps.Keys(schema)), "\n") + "\n"
-		if err := os.WriteFile(fmt.Sprintf("%s/%d.txt", *writeLevel, fsm.FeatureLevel), []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		return
-	}
 	listed := replicatedSchema{}
 	for level := 1; level <= fsm.FeatureLevel; level++ {
 		text, err := os.ReadFile(fmt.Sprintf("testdata/levels/%d.txt", level))
