@@ -10,11 +10,13 @@ RACE_FLAGS := -race -tags pebblegozstd -gcflags='all=-dwarf=false -d=checkptr=0'
 # The packages whose own goroutines share state. The race detector does not see into the processes that a test starts.
 # jepsen/rules requires every package of rpc/internal and rpc/integration that starts goroutines. The others, such as
 # record and otlp, run concurrently only in rpc/internal/apitest, where the detector sees them too.
-CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memnet|raftlog|reserve) fsm/store \
-	rpc rpc/internal/apitest rpc/(backups|client|load|nodeapi|plugin|plugin/fleet|telemetry) \
+CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|raftlog|reserve) fsm/store \
+	rpc rpc/internal/apitest rpc/(client|nodeapi|plugin|plugin/fleet|telemetry) \
 	rpc/internal/infra/(admission|auth|derived|portmux|tenancy|tlsconfig) rpc/internal/datapath/(audit|txn|txn/txntest) \
-	rpc/internal/feature/(alert|archives|auditlog|embedding|embedding/minilm|erase|evaluation|extract|scorerule|search|senders|transfer) rpc/internal/protocol/(console|gateway|langfuse|mcp) \
-	rpc/integration/(archival|depot|erasure|inbound|observatory|outbound|registry|vaultserver) cmd/internal/server jepsen/(client|workload)
+	rpc/internal/feature/(alert|archives|archives/archival|auditlog|embedding|embedding/minilm|erase|erase/erasure) \
+	rpc/internal/feature/(evaluation|extract|scorerule|search|senders|transfer) rpc/internal/protocol/(console|gateway|langfuse|mcp) \
+	rpc/integration/(inbound|observatory|outbound|registry|vault/vaultserver) \
+	cmd/internal/(backups|backups/depot|bench/load|server) jepsen/internal/(client|workload)
 
 # The detector makes a test about ten times as slow, so `make test RACE=1` runs the tests that make one call at a time
 # without it. A //test:norace line marks the test below it, and a //test:norace-file line marks every test of its file.

@@ -10,15 +10,15 @@ import (
 	"testing"
 )
 
-// layer is a directory tree, with what its packages may import.
+// A layer is a top-level directory, with what its packages may import.
 type layer struct {
-	dir string
-	// Directories of this repository whose packages it may import, its own included.
+	// dirs are the directories of this repository whose packages it may import, beside its own.
 	dirs []string
-	// Third-party modules that it may use.
+	// modules are the third-party modules that it may use.
 	modules []string
-	// Standard packages that it must not use.
-	forbidden []string
+	// testDirs and testModules are what its tests may use in addition.
+	testDirs    []string
+	testModules []string
 }
 
 const (
@@ -67,310 +67,142 @@ const (
 // impure lists the sources of nondeterminism. The proposer reads them and puts the results into the command.
 var impure = []string{"os", "os/exec", "net", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "syscall"}
 
-// layers lists the import rules. The deepest directory that contains a file applies to it.
-//
-// graph ← fsm ← cluster ← rpc ← cmd: a layer may import those to its left. Package cluster replicates bytes and knows no
-// record types, so it may import only the log and peer messages.
-var layers = []layer{
-	{dir: "proto", dirs: []string{"proto"}, modules: []string{protobuf}},
-	{dir: "proto/llm/memory/graph/v1/graphgrpc", dirs: []string{"proto"}, modules: []string{protobuf, grpcModule}},
-	{dir: peerMessages + "/v1/graphgrpc", dirs: []string{"proto"}, modules: []string{protobuf, grpcModule}},
-	{dir: "graph", dirs: []string{"graph", "proto"}, modules: []string{protobuf}, forbidden: impure},
-	{dir: "graph/samples", dirs: []string{"graph/samples"}},
-	// Bugs that a build can switch on. Some read the clock during apply.
-	{dir: "graph/seeded", forbidden: impure},
-	{dir: "fsm", dirs: []string{"fsm", "graph", "proto"}, modules: []string{protobuf}, forbidden: impure},
-	{dir: "fsm/backup", dirs: []string{"fsm", "graph", "proto"}, modules: []string{protobuf, compress}, forbidden: impure},
-	{dir: "fsm/store", dirs: []string{"fsm/store", "graph", "proto"}, modules: []string{protobuf, pebble, btree}, forbidden: []string{"net", "net/http"}},
-	{
-		dir: "cluster", dirs: []string{"cluster", "fsm", "graph", logMessages, peerMessages},
-		modules:   []string{protobuf, grpcModule, raft, raftBolt, bbolt, goMetrics, hclog, uuid, compress},
-		forbidden: []string{"net/http"},
-	},
-	{dir: "cluster/peer", dirs: []string{"cluster/peer", peerMessages}, modules: []string{grpcModule, raft, hclog}, forbidden: []string{"net/http"}},
-	{dir: "cluster/peer/secret"},
-	{dir: "cluster/internal/memnet"},
-	{dir: "cluster/membership", dirs: []string{"cluster/membership"}, modules: []string{hclog}, forbidden: impure},
-	{dir: "cluster/gossip", dirs: []string{"cluster/gossip", "cluster/peer/secret"}, modules: []string{protobuf, memberlist, hclog}, forbidden: []string{"net/http"}},
-	{
-		dir: "rpc", dirs: []string{"rpc", "cluster", "fsm", "graph", "proto"},
-		modules: []string{protobuf, grpcModule, googleRPC, prometheus, promModel, promCommon, goMetrics, hclog, uuid, otelProto, xtime},
-	},
-	{dir: "rpc/internal/infra/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
-	{dir: "rpc/internal/infra/derived", dirs: []string{"cluster/jobs", "fsm", "graph", "proto"}, modules: []string{protobuf, hclog}},
-	{dir: "rpc/internal/datapath/stored", dirs: []string{"graph", "proto"}, modules: []string{protobuf}},
-	{dir: "rpc/internal/infra/mask"},
-	{dir: "graph/stats"},
-	{dir: "rpc/internal/infra/tally", dirs: []string{"graph", "proto"}},
-	{dir: "rpc/internal/infra/compression", modules: []string{grpcModule, compress}},
-	{dir: "rpc/internal/feature/senders", dirs: feature("rpc/internal/feature/usage", "rpc/internal/datapath/record"), modules: []string{protobuf, grpcModule, prometheus}},
-	{dir: "rpc/internal/infra/jobfailure", dirs: []string{"rpc/integration/outbound", "graph"}, modules: []string{minioS3}},
-	{dir: "rpc/internal/datapath/subject", dirs: []string{"rpc/internal/infra/mask", "rpc/internal/datapath/stored", "rpc/plugin/sdk", "graph", "proto"}, modules: []string{protobuf}},
-	// The read and write path knows no feature.
-	{
-		dir:     "rpc/internal/datapath/txn",
-		dirs:    feature("rpc/internal/infra/admission", "rpc/internal/infra/auth", "rpc/internal/infra/tenancy", "rpc/internal/infra/tenantctx", "rpc/plugin", "rpc/telemetry", "cluster/jobs"),
-		modules: []string{protobuf, grpcModule, hclog, uuid},
-	},
-	{dir: "rpc/internal/datapath/selection", dirs: feature(), modules: []string{protobuf}},
-	{dir: "rpc/internal/datapath/budget", dirs: feature()},
-	{dir: "rpc/internal/feature/evaluation", dirs: feature("rpc/internal/datapath/budget", "rpc/integration/chat", "rpc/integration/outbound")},
-	{dir: "rpc/internal/datapath/keyed", dirs: feature("rpc/internal/infra/message")},
-	{dir: "rpc/internal/datapath/recorded", dirs: feature("rpc/internal/infra/message", "rpc/internal/infra/python", "rpc/internal/infra/rawjson"), modules: []string{protobuf, uuid}},
-	{dir: "rpc/internal/datapath/facts", dirs: feature(), modules: []string{protobuf, "github.com/klauspost/compress"}},
-	{dir: "rpc/internal/datapath/ownership", dirs: feature("rpc/internal/datapath/ingest", "rpc/internal/datapath/record")},
-	{dir: "rpc/internal/feature/checkpoint", dirs: feature("rpc/internal/datapath/record", "rpc/internal/infra/auth"), modules: []string{protobuf, uuid}},
-	{dir: "rpc/internal/feature/trace", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/ingest", "rpc/internal/feature/usage", "rpc/internal/datapath/record"), modules: []string{protobuf}},
-	{dir: "rpc/internal/feature/provenance", dirs: feature("rpc/internal/infra/message"), modules: []string{protobuf}},
-	{dir: "rpc/internal/feature/erase", dirs: feature("rpc/internal/datapath/ownership", "rpc/internal/feature/erase/erasure", "rpc/internal/feature/archives/archival", "rpc/internal/infra/auth", "rpc/internal/feature/memory", "rpc/internal/datapath/record", "rpc/internal/infra/tenancy", "cluster/jobs"), modules: []string{protobuf, hclog}},
-	{dir: "rpc/internal/feature/search", dirs: feature(), modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
-	{dir: "rpc/internal/feature/embedding/minilm", dirs: []string{"rpc/integration/outbound"}, modules: []string{xtext, "golang.org/x/sys"}},
-	{dir: "rpc/internal/feature/promptcache", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/infra/textdiff")},
-	{dir: "rpc/internal/feature/usage/changes", dirs: []string{"graph/stats", "proto"}, modules: []string{protobuf}},
-	{dir: "rpc/internal/feature/usage/prices", dirs: []string{"rpc/internal/infra/message", "graph", "proto"}},
-	{dir: "rpc/internal/feature/usage", dirs: feature("rpc/internal/feature/usage/changes", "rpc/internal/feature/usage/prices", "rpc/internal/datapath/record/folded", "rpc/internal/feature/provenance", "rpc/internal/infra/message", "rpc/internal/feature/promptcache"), modules: []string{protobuf, prometheus}},
-	{
-		dir:     "rpc/internal/feature/transfer",
-		dirs:    feature("rpc/internal/datapath/ownership", "rpc/internal/datapath/record", "rpc/internal/feature/checkpoint", "rpc/internal/infra/admission", "rpc/internal/infra/auth"),
-		modules: []string{protobuf, grpcModule, uuid},
-	},
-	{
-		dir: "rpc/internal/feature/archives",
-		dirs: feature("rpc/format/jsonl", "rpc/internal/feature/archives/archival", "rpc/internal/datapath/record", "rpc/internal/infra/auth",
-			"rpc/internal/feature/dataset", "rpc/internal/feature/promptcache", "rpc/internal/feature/score",
-			"rpc/internal/feature/transfer", "rpc/internal/feature/usage", "rpc/internal/infra/jobfailure", "rpc/internal/infra/tenancy"),
-		modules: []string{grpcModule},
-	},
-	{
-		dir:     "rpc/internal/feature/alert",
-		dirs:    feature("rpc/internal/feature/usage", "rpc/internal/datapath/keyed", "rpc/integration/outbound", "rpc/internal/infra/jobfailure", "cluster/jobs"),
-		modules: []string{protobuf, prometheus},
-	},
-	{dir: "rpc/internal/feature/retention", dirs: feature("rpc/internal/infra/tenancy")},
-	{dir: "rpc/internal/feature/keys", dirs: feature("rpc/internal/infra/auth", "rpc/internal/infra/tenancy"), modules: []string{protobuf}},
-	{
-		dir:     "rpc/internal/feature/tenants",
-		dirs:    feature("rpc/internal/infra/auth", "rpc/internal/infra/tenancy", "rpc/telemetry"),
-		modules: []string{protobuf},
-	},
-	{dir: "rpc/internal/feature/auditlog", dirs: feature("rpc/internal/infra/auth", "rpc/internal/datapath/audit"), modules: []string{protobuf, googleRPC}},
-	{
-		dir:     "rpc/internal/feature/graphapi",
-		dirs:    feature("rpc/internal/feature/prompt", "rpc/internal/feature/usage", "rpc/internal/infra/admission", "rpc/internal/infra/auth"),
-		modules: []string{protobuf, grpcModule},
-	},
-	{dir: "rpc/internal/feature/events", dirs: feature(), modules: []string{protobuf, grpcModule}},
-	{
-		dir:     "rpc/internal/feature/admin",
-		dirs:    []string{"rpc/integration/outbound", "rpc/integration/registry", "rpc/internal/infra/admission", "graph", "proto"},
-		modules: []string{protobuf, grpcModule},
-	},
-	{dir: graphtest, dirs: feature("rpc/internal/feature/graphapi", "rpc/internal/infra/auth"), modules: []string{protobuf, grpcModule}},
-	{
-		dir: callService + "/calltest", dirs: feature(callService, graphtest, "rpc/internal/datapath/record", "rpc/internal/infra/message"),
-		modules: []string{protobuf, otelProto, "github.com/google/go-cmp"},
-	},
-	{dir: "rpc/internal/feature/archives/vaulttest", dirs: []string{"rpc/integration"}},
-	{dir: "rpc/internal/infra/rawjson"},
-	{dir: "rpc/internal/infra/python", dirs: []string{"rpc/internal/infra/rawjson"}},
-	{dir: "rpc/internal/feature/memory", dirs: feature("rpc/internal/feature/quarantine", "rpc/internal/infra/rawjson", "rpc/internal/datapath/record", "rpc/internal/feature/search"), modules: []string{protobuf}},
-	{dir: "rpc/internal/infra/message", dirs: []string{"rpc/internal/infra/rawjson"}, modules: []string{xtext}},
-	{dir: "rpc/internal/datapath/record", dirs: feature("rpc/internal/datapath/record", "rpc/internal/infra/message", "rpc/internal/infra/rawjson"), modules: []string{protobuf}},
-	{dir: "rpc/internal/datapath/record/folded", dirs: feature("rpc/internal/datapath/record/dedup"), modules: []string{uuid}},
-	{dir: "rpc/internal/datapath/ingest", dirs: feature("rpc/internal/datapath/record", "rpc/internal/infra/message"), modules: []string{protobuf}},
-	{dir: callService, dirs: feature("rpc/internal/datapath/ingest", "rpc/internal/datapath/record", "rpc/internal/infra/rawjson"), modules: []string{protobuf}},
-	{dir: "rpc/internal/protocol/otlp", dirs: feature("rpc/internal/datapath/ingest", "rpc/internal/feature/dataset", "rpc/internal/infra/python", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/feature/score", "rpc/internal/datapath/record", "rpc/internal/infra/message", "rpc/internal/infra/rawjson"), modules: []string{protobuf, otelProto}},
-	{dir: "rpc/internal/infra/textdiff", modules: []string{udiff}},
-	{dir: "rpc/internal/feature/score", dirs: feature("rpc/internal/feature/usage", "rpc/internal/feature/provenance", "rpc/internal/datapath/record"), modules: []string{protobuf, uuid}},
-	{dir: "rpc/internal/feature/quarantine", dirs: feature("rpc/internal/feature/provenance"), modules: []string{protobuf, uuid}},
-	{
-		dir: "rpc/internal/feature/dataset", dirs: feature("rpc/internal/feature/prompt", "rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/feature/score", "rpc/internal/feature/usage"),
-		modules: []string{protobuf, otelProto},
-	},
-	{dir: "rpc/internal/feature/prompt", dirs: feature(), modules: []string{protobuf, uuid}},
-	{dir: "rpc/internal/protocol/traffic", dirs: feature("rpc/internal/datapath/ingest", "rpc/internal/protocol/otlp", "rpc/internal/datapath/record"), modules: []string{protobuf, otelProto}},
-	{dir: "rpc/importer/internal/binarytable", modules: []string{uuid, "github.com/xuri/excelize/v2", "github.com/parquet-go/parquet-go"}},
-	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/datapath/record/dedup", "rpc/internal/datapath/subject", "rpc/internal/infra/mask", "rpc/internal/datapath/ingest", "rpc/internal/feature/extract", "rpc/internal/feature/score", "rpc/internal/infra/python", "rpc/internal/protocol/traffic", "rpc/internal/protocol/mcp", "rpc/internal/datapath/txn", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/infra/message", "rpc/internal/protocol/otlp", "rpc/internal/infra/rawjson", "rpc/internal/datapath/recorded", "rpc/internal/datapath/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress, otelProto}},
-	{
-		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},
-		modules: []string{
-			grpcModule, otel, otel + "/sdk", otel + "/trace", otelGRPC,
-			otel + "/exporters/otlp/otlptrace/otlptracegrpc", otel + "/exporters/otlp/otlptrace/otlptracehttp",
-		},
-	},
-	// Plugins are third-party code: they depend on their interface, not on the server.
-	{dir: "rpc/plugin", dirs: []string{"rpc/plugin", "graph", "proto"}, modules: []string{protobuf, hclog, jsonSchema}},
-	// Plugin settings are replicated, and nodes fetch modules from each other.
-	{dir: "rpc/plugin/fleet", dirs: []string{"rpc/plugin", "fsm", "graph", "proto"}, modules: []string{protobuf, grpcModule, hclog}},
-	{dir: "rpc/plugin/sdk", dirs: []string{"rpc/plugin/sdk"}},
-	{dir: "rpc/plugin/module", dirs: []string{"rpc/plugin", "graph"}, modules: []string{wazero, hclog}, forbidden: []string{"net", "net/http", "os/exec"}},
-	{dir: "rpc/plugin/plugintest", dirs: []string{"rpc/plugin"}, modules: []string{protobuf}},
-	{dir: "rpc/plugin/examples", dirs: []string{"rpc/plugin/sdk", "rpc/plugin/examples"}},
-	// Clients of external services, and small reference servers. They learn of the graph through its events.
-	{
-		dir: "rpc/internal/infra/auth", dirs: []string{"rpc/integration/outbound", "graph", "proto"},
-		modules: []string{hclog, "github.com/coreos/go-oidc/v3", "golang.org/x/time"},
-	},
-	{dir: "rpc/integration", dirs: []string{"rpc/integration", "rpc/internal/infra/tenantctx", "graph", "proto"}, modules: []string{hclog, bbolt}},
-	{dir: "rpc/integration/inbound", modules: []string{hclog, prometheus}},
-	// It writes events as log records of OpenTelemetry, and knows no graph.
-	{dir: "rpc/integration/observatory", dirs: []string{"rpc/integration", "proto"}, modules: []string{protobuf, hclog, otelProto}},
-	{dir: "rpc/integration/chat", dirs: []string{"rpc/integration/outbound", "rpc/internal/infra/message"}},
-	// Generic outbound HTTP: it depends on no particular service and not on the graph.
-	{dir: "rpc/integration/outbound", modules: []string{breaker}},
-	// The public client depends on the API definition, not on the server.
-	{dir: "rpc/client", dirs: []string{"rpc/client", "rpc/internal/infra/tlsconfig", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
-	{dir: "rpc/client/internal/modelcall", dirs: []string{"rpc/internal/infra/message", "proto"}, modules: []string{protobuf}},
-	{dir: "rpc/internal/infra/tlsconfig"},
-	// Leaf packages that all of rpc may import.
-	{dir: timetext, modules: []string{protobuf}, forbidden: impure},
-	{dir: scoring, dirs: []string{"proto"}, forbidden: impure},
-	{dir: plural},
-	{dir: paging, dirs: []string{"proto"}, modules: []string{protobuf, grpcModule}},
-	{dir: "rpc/internal/infra/portmux", modules: []string{grpcModule, xnet}},
-	{
-		dir: "rpc/internal/protocol/gateway", dirs: []string{"rpc/internal/infra/admission", "rpc/internal/infra/compression", "rpc/internal/infra/tenancy", "rpc/internal/infra/rawjson", "graph", "proto"},
-		modules: []string{protobuf, grpcModule, googleRPC, "github.com/grpc-ecosystem/grpc-gateway/v2", "github.com/swaggest/swgui"},
-	},
-	// The console is a client of the API: it reads no store.
-	{
-		dir: "rpc/internal/protocol/console", dirs: []string{"rpc/internal/feature/prompt", "rpc/internal/feature/evaluation", "rpc/internal/infra/message", "rpc/internal/datapath/selection", "rpc/internal/datapath/stored", "rpc/internal/infra/textdiff", "rpc/internal/infra/rawjson", "graph/transcript", "proto"},
-		modules: []string{
-			protobuf, grpcModule, hclog, "github.com/grpc-ecosystem/grpc-gateway/v2", "github.com/coreos/go-oidc/v3", "golang.org/x/oauth2",
-			"github.com/yuin/goldmark", "github.com/alecthomas/chroma/v2", "github.com/dustin/go-humanize",
-		},
-	},
-	// So is Langfuse's API. Its translation of events into spans is shared with the importer.
-	{
-		dir: "rpc/internal/protocol/langfuse", dirs: []string{"rpc/internal/protocol/langfuse", "rpc/internal/feature/prompt", "rpc/internal/protocol/gateway", "rpc/internal/infra/mask", "rpc/internal/infra/message", "rpc/internal/datapath/stored", "graph", "proto"},
-		modules: []string{protobuf, grpcModule, googleRPC, uuid, otelProto},
-	},
-	// So is the MCP server.
-	{dir: "rpc/internal/protocol/mcp", dirs: []string{"proto", "rpc/internal/infra/mask", "rpc/internal/datapath/stored"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, jsonSchema, mcpSDK}},
-	// A client that takes backups and restores data directories from them.
-	{dir: "cmd/internal/backups", dirs: []string{"cmd/internal/backups", "cluster", "fsm", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
-	// Archive formats and storage clients, which do not depend on the graph.
-	{dir: "rpc/internal/infra/jsonstream", dirs: []string{"rpc/internal/infra/jsonstream"}, forbidden: impure},
-	{
-		dir: "rpc/format/archive", dirs: []string{"rpc/format/archive", "rpc/internal/infra/jsonstream"},
-		modules: []string{compress, tink}, forbidden: []string{"os", "net", "net/http"},
-	},
-	{dir: "rpc/internal/feature/erase/erasure", dirs: []string{"cluster/jobs", "rpc/internal/feature/erase/erasure", "rpc/internal/infra/tenantctx", "graph", "proto"}, modules: []string{protobuf, hclog}},
-	{
-		dir: "rpc/internal/feature/archives/archival", dirs: []string{"cluster/jobs", "rpc/integration", "rpc/internal/infra/tenantctx", "rpc/format/jsonl", "graph", "proto"}, modules: []string{protobuf, hclog},
-		forbidden: []string{"net", "net/http"},
-	},
-	{dir: "rpc/integration/vault/internal/shelf", dirs: []string{"rpc/integration/vault/internal/shelf"}, forbidden: []string{"net", "net/http"}},
-	{dir: "rpc/integration/vault", dirs: []string{"rpc/integration"}, modules: []string{minioS3}},
-	{dir: "rpc/integration/s3", dirs: []string{"rpc/integration/outbound"}, modules: []string{minioS3}},
-	// The backup repository treats backups as opaque bytes.
-	{dir: "cmd/internal/backups/depot", dirs: []string{"cluster/jobs", "cmd/internal/backups/depot", "rpc/integration/outbound", "rpc/integration/s3"}, modules: []string{minioS3, hclog}},
-	{dir: "rpc/integration/vault/vaultserver", dirs: []string{"rpc/integration"}, modules: []string{hclog}},
-	// The load generator speaks HTTP/2 directly, and also benchmarks the log store in isolation.
-	{dir: "cmd/internal/bench/load", dirs: []string{"cmd/internal/bench/load", "cmd/internal/bench/traffic", "cluster/raftlog", "proto"}, modules: []string{protobuf, hdr, xnet, raft, otelProto}},
-	{dir: "cmd/internal/bench/traffic", dirs: []string{"proto"}, modules: []string{protobuf, otelProto}},
-	{
-		dir: "cmd", dirs: []string{"cmd", "rpc", "cluster", "fsm", "graph", "proto", "deploy"},
-		modules: []string{protobuf, grpcModule, googleRPC, prometheus, hclog, cobra, pflag, goPretty, progress, yaml, term, xnet, otel, logr, udiff},
-	},
-	{dir: "cmd/internal/tablefile", dirs: []string{"cmd/internal/render"}, modules: []string{"github.com/parquet-go/parquet-go", "github.com/xuri/excelize/v2"}},
-	{dir: "cmd/internal/awsenv", dirs: []string{"rpc/integration/outbound", "rpc/integration/s3"}, modules: []string{minioS3, "gopkg.in/ini.v1"}},
-	{dir: "jepsen", dirs: []string{"jepsen", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid}},
-	// Histories and their checkers are pure functions.
-	{dir: "jepsen/internal/history", dirs: []string{"jepsen/internal/history"}, modules: []string{grpcModule, googleRPC}, forbidden: impure[1:]},
-	{dir: "jepsen/internal/check", dirs: []string{"jepsen/internal/check", "jepsen/internal/history"}, modules: []string{porcupine}, forbidden: impure},
-	// Simulated power loss. No server package may import it, which keeps FUSE out of the binary.
-	{dir: "jepsen/internal/faultfs", modules: []string{goFuse}},
-	// It searches Pebble's tables for erased data, and decrypts them if necessary.
-	{dir: "jepsen/remains", dirs: []string{"fsm/store/keyring"}, modules: []string{pebble, compress}},
-	// The simulation runs clusters in one process, so it alone in jepsen imports the server's layers.
-	{
-		dir: "jepsen/sim", dirs: []string{"jepsen", "cluster", "fsm", "rpc", "proto"},
-		modules: []string{protobuf, grpcModule, googleRPC, raft, hclog},
-	},
-	{dir: "jepsen/rules", modules: []string{"github.com/yuin/goldmark"}},
-	{dir: "jepsen/sim/replay", modules: []string{wazero}},
-	// A leaf package that every layer may import.
-	{dir: textfile, forbidden: impure},
-	{dir: "deploy"},
-	{dir: "docs"},
-}
-
 const (
-	textfile     = "graph/textfile"
-	timetext     = "rpc/internal/infra/timetext"
-	plural       = "graph/plural"
-	paging       = "rpc/internal/infra/paging"
-	scoring      = "graph/scoring"
-	graphtest    = "rpc/internal/feature/graphapi/graphtest"
-	callService  = "rpc/internal/feature/calls"
 	logMessages  = "proto/llm/memory/graph/log"
 	peerMessages = "proto/llm/memory/graph/peer"
+	textfile     = "graph/textfile"
+	mockOIDC     = "github.com/oauth2-proxy/mockoidc"
+	parquet      = "github.com/parquet-go/parquet-go"
+	excelize     = "github.com/xuri/excelize/v2"
 )
 
-// Additional imports that tests may use; all of jepsen counts as tests. The black-box tests of the upper layers start the
-// server through jepsen's harness.
-var (
-	testModules = []string{"github.com/google/go-cmp", "pgregory.net/rapid", "go.uber.org/goleak", protobuf, hclog, yaml}
-	testDirs    = map[string][]string{
-		"cluster":                 {"proto", "jepsen/remains"},
-		"fsm/store":               {"jepsen/remains"},
-		"cluster/gossip":          {"cluster/peer"},
-		"rpc":                     {"jepsen"},
-		"cmd/internal/backups":    {"rpc"},
-		"cmd/internal/bench/load": {"jepsen/cluster"},
-		// Certificates for tests.
-		"rpc/internal/infra/portmux":  {"jepsen"},
-		"rpc/internal/feature/search": {"jepsen"},
-		"rpc/internal/protocol/mcp":   {"jepsen", "rpc/internal/feature/extract/extracttest"},
-		// The features that produce their input.
-		"rpc/internal/feature/archives":    {"rpc/internal/feature/retention", "rpc/integration"},
-		"rpc/internal/feature/prompt":      {"rpc/internal/datapath/record"},
-		callService:                        {"rpc/internal/infra/message"},
-		"rpc/internal/feature/trace":       {"rpc/internal/infra/message"},
-		"rpc/internal/protocol/otlp":       {"rpc/internal/feature/trace", "rpc/internal/feature/usage"},
-		"rpc/internal/feature/promptcache": {"rpc/internal/protocol/otlp", "rpc/internal/feature/usage"},
-		"rpc/internal/feature/score":       {"rpc/internal/feature/memory"},
-		"rpc/importer":                     {"rpc/internal/feature/usage"},
-		"rpc/internal/feature/quarantine":  {"rpc/internal/feature/memory", "rpc/internal/feature/search"},
-		"rpc/internal/feature/erase":       {"rpc/internal/feature/search"},
-		// A view to read from.
-		"rpc/integration": {"fsm"},
-		// The example plugins are tested in a host, on real conversations.
-		"rpc/plugin/examples": {"rpc/plugin", "rpc/importer", "proto"},
-		"cmd":                 {"jepsen"},
-		"jepsen":              {"graph", "rpc/importer", "rpc/client"},
-		"deploy":              {"proto"},
-	}
-	blackBoxModules = map[string][]string{
-		"rpc":                              {promCommon, xnet, "github.com/oauth2-proxy/mockoidc"},
-		"rpc/internal/feature/promptcache": {otelProto},
-		"cmd/internal/bench/load":          {grpcModule},
-		"rpc/plugin/examples":              {grpcModule},
-		"rpc/integration/vault":            {gofakes3},
-		"rpc/internal/infra/auth":          {"github.com/golang-jwt/jwt/v5", "github.com/oauth2-proxy/mockoidc"},
-		"cmd/internal/backups/depot":       {gofakes3},
-		"cmd":                              {promCommon, googleRPC, uuid, gofakes3},
-		"jepsen":                           {promModel, promCommon, otelProto, "github.com/standard-webhooks/standard-webhooks/libraries"},
-	}
-)
-
-// feature returns what the package of any feature may import, and more.
-func feature(more ...string) []string {
-	return append(more,
-		"rpc/internal/datapath/facts", "rpc/internal/datapath/keyed", "rpc/internal/datapath/recorded",
-		"rpc/internal/datapath/selection", "rpc/internal/datapath/txn", "rpc/internal/datapath/stored", "rpc/internal/datapath/subject",
-		"rpc/internal/infra/mask", "rpc/internal/infra/derived", "graph/stats", "rpc/internal/infra/tally", "fsm", "graph", "proto")
+// layers has the import rules: graph ← fsm ← cluster ← rpc ← cmd. The black-box tests of the upper layers start the
+// server through jepsen's harness. groups_test.go has the order within rpc/internal.
+var layers = map[string]layer{
+	"proto": {modules: []string{protobuf, grpcModule}},
+	"graph": {dirs: []string{"proto"}, modules: []string{protobuf}},
+	"fsm": {
+		dirs:     []string{"graph", "proto"},
+		modules:  []string{protobuf, compress, pebble, btree},
+		testDirs: []string{"jepsen/remains"},
+	},
+	// Package cluster replicates bytes and knows no record types, so it may import only the log and peer messages.
+	"cluster": {
+		dirs:     []string{"fsm", "graph", logMessages, peerMessages},
+		modules:  []string{protobuf, grpcModule, raft, raftBolt, bbolt, memberlist, goMetrics, hclog, uuid, compress},
+		testDirs: []string{"proto", "jepsen/remains"},
+	},
+	"rpc": {
+		dirs: []string{"cluster", "fsm", "graph", "proto"},
+		modules: []string{
+			protobuf, grpcModule, googleRPC, hclog, uuid, yaml, compress, xnet, xtext, xtime, "golang.org/x/sys",
+			// Telemetry.
+			prometheus, promModel, promCommon, goMetrics, otelProto, otelGRPC, otel, otel + "/sdk", otel + "/trace",
+			otel + "/exporters/otlp/otlptrace/otlptracegrpc", otel + "/exporters/otlp/otlptrace/otlptracehttp",
+			// Protocols and sign-in.
+			"github.com/grpc-ecosystem/grpc-gateway/v2", "github.com/swaggest/swgui", mcpSDK, jsonSchema,
+			"github.com/coreos/go-oidc/v3", "golang.org/x/oauth2",
+			// Text and files.
+			"github.com/yuin/goldmark", "github.com/alecthomas/chroma/v2", "github.com/dustin/go-humanize",
+			"github.com/blevesearch/snowballstem", udiff, parquet, excelize,
+			// Plugins and outside services.
+			wazero, minioS3, tink, bbolt, breaker,
+			// The packages that hold helpers for tests.
+			"github.com/google/go-cmp",
+		},
+		testDirs:    []string{"jepsen"},
+		testModules: []string{gofakes3, mockOIDC, "github.com/golang-jwt/jwt/v5"},
+	},
+	"cmd": {
+		dirs: []string{"rpc", "cluster", "fsm", "graph", "proto", "deploy"},
+		modules: []string{
+			protobuf, grpcModule, googleRPC, prometheus, hclog, otel, otelProto, logr, xnet, raft, hdr,
+			cobra, pflag, goPretty, progress, term, udiff, yaml, parquet, excelize, minioS3, "gopkg.in/ini.v1",
+		},
+		testDirs:    []string{"jepsen"},
+		testModules: []string{promCommon, uuid, gofakes3},
+	},
+	// All of jepsen counts as tests. It sees the server from outside, apart from the packages in exceptions.
+	"jepsen": {
+		dirs: []string{"proto"},
+		modules: []string{
+			protobuf, grpcModule, googleRPC, uuid, promModel, promCommon, otelProto, porcupine, goFuse, pebble, compress, raft, wazero,
+			"github.com/yuin/goldmark", "github.com/standard-webhooks/standard-webhooks/libraries",
+		},
+		testDirs: []string{"graph", "rpc/importer", "rpc/client"},
+	},
+	"deploy": {testDirs: []string{"proto"}},
+	"docs":   {},
 }
 
-func layerOf(dir string) layer {
-	var best layer
-	for _, r := range layers {
-		if within(dir, r.dir) && len(r.dir) > len(best.dir) {
-			best = r
-		}
-	}
-	return best
+// testModules are the modules that every test may use.
+var testModules = []string{"github.com/google/go-cmp", "pgregory.net/rapid", "go.uber.org/goleak", protobuf, hclog, yaml}
+
+// exceptions has, for a directory, what it may import although its layer may not.
+var exceptions = map[string][]string{
+	// The simulation runs clusters in one process.
+	"jepsen/sim": {"cluster", "fsm", "rpc"},
+	// It searches Pebble's tables for erased data, and decrypts them if necessary.
+	"jepsen/remains": {"fsm/store/keyring"},
+}
+
+// A ban keeps the sources in some directories from importing what their layer may.
+type ban struct {
+	reason string
+	dirs   []string
+	// imports are standard packages, modules, or directories of this repository with everything below them.
+	imports []string
+	// except are directories in dirs that the ban leaves out.
+	except []string
+}
+
+var (
+	network = []string{"net", "net/http"}
+	// state is what gives access to a node's replicated state.
+	state = []string{"fsm", "cluster", "rpc/internal/datapath/txn"}
+	// server adds the rest of the server.
+	server = append([]string{"rpc/internal/datapath", "rpc/internal/feature", "rpc/internal/protocol"}, state...)
+)
+
+var bans = []ban{
+	{
+		reason:  "the same input must give the same result",
+		dirs:    []string{"graph", "fsm", "cluster/membership", "jepsen/internal/check"},
+		imports: impure,
+		except:  []string{"graph/samples", "fsm/store"},
+	},
+	{reason: "a history is only read and written as a file", dirs: []string{"jepsen/internal/history"}, imports: impure[1:]},
+	{reason: "it works only on local data", dirs: []string{"fsm/store", "rpc/format"}, imports: network},
+	{reason: "only the store knows its engine", dirs: []string{"fsm"}, imports: []string{pebble}, except: []string{"fsm/store"}},
+	{reason: "nodes talk to each other through the peer port", dirs: []string{"cluster"}, imports: []string{"net/http"}},
+	{
+		reason:  "the transport and the membership know no state",
+		dirs:    []string{"cluster/peer", "cluster/gossip", "cluster/membership"},
+		imports: []string{"fsm"},
+	},
+	{reason: "only its vault client reaches the network", dirs: []string{"rpc/internal/feature/archives/archival"}, imports: network},
+	{reason: "a plugin gets no network and no process", dirs: []string{"rpc/plugin/module"}, imports: append([]string{"os/exec"}, network...)},
+	{
+		reason:  "third-party plugins compile it",
+		dirs:    []string{"rpc/plugin/sdk", "rpc/plugin/examples"},
+		imports: append([]string{"graph", "proto", "rpc/internal", protobuf, grpcModule}, state...),
+	},
+	{reason: "it depends on the API, not on the server", dirs: []string{"rpc/client", "rpc/format", "rpc/integration"}, imports: server},
+	{
+		reason:  "it is a client of the API, so that every call passes the request chain",
+		dirs:    []string{"rpc/internal/protocol/console", "rpc/internal/protocol/langfuse", "rpc/internal/protocol/mcp"},
+		imports: state,
+	},
+}
+
+func withinAny(dir string, trees []string) bool {
+	return slices.ContainsFunc(trees, func(tree string) bool { return within(dir, tree) })
+}
+
+// layerOf returns the name and the rules of a file's layer.
+func layerOf(f *goFile) (string, layer) {
+	name, _, _ := strings.Cut(f.dir, "/")
+	return name, layers[name]
 }
 
 func TestTheTopLevelDirectoriesAreFixed(t *testing.T) {
@@ -400,22 +232,20 @@ func TestEveryLayerHasADesignDocument(t *testing.T) {
 
 func TestImportsGoDownOnly(t *testing.T) {
 	for _, f := range goFiles(t) {
-		r := layerOf(f.dir)
-		if r.dir == "" {
-			t.Errorf("%s belongs to no layer", f.name)
-			continue
-		}
-		dirs := slices.Concat(r.dirs, []string{textfile, timetext, paging, plural, scoring})
+		name, rules := layerOf(f)
+		allowed := slices.Concat(rules.dirs, []string{name, textfile})
 		if f.test {
-			dirs = slices.Concat(dirs, testDirs[r.dir], []string{r.dir, "graph/samples", graphtest, callService, ingestDir})
+			allowed = slices.Concat(allowed, rules.testDirs, []string{"graph/samples"})
+		}
+		for dir, more := range exceptions {
+			if f.inside(dir) {
+				allowed = append(allowed, more...)
+			}
 		}
 		for _, p := range f.imports {
-			if !within(p, modulePath) {
-				continue
-			}
-			imported := strings.TrimPrefix(strings.TrimPrefix(p, modulePath), "/")
-			if !slices.ContainsFunc(dirs, func(allowed string) bool { return within(imported, allowed) }) {
-				t.Errorf("%s: layer %s must not import %s", f.name, r.dir, imported)
+			imported, isOwn := strings.CutPrefix(p, modulePath+"/")
+			if isOwn && !withinAny(imported, allowed) {
+				t.Errorf("%s: layer %s must not import %s", f.name, name, imported)
 			}
 		}
 	}
@@ -424,39 +254,58 @@ func TestImportsGoDownOnly(t *testing.T) {
 func TestLayersUseOnlyTheirModules(t *testing.T) {
 	required := requiredModules(t)
 	for _, f := range goFiles(t) {
-		r := layerOf(f.dir)
-		modules := r.modules
-		if f.test || r.dir == "jepsen" {
-			modules = slices.Concat(modules, testModules, blackBoxModules[r.dir])
+		name, rules := layerOf(f)
+		modules := rules.modules
+		if f.test || name == "jepsen" {
+			modules = slices.Concat(modules, testModules, rules.testModules)
 		}
 		for _, p := range f.imports {
 			if standard(p) || within(p, modulePath) {
 				continue
 			}
 			if m := moduleOf(p, required); !slices.Contains(modules, m) {
-				t.Errorf("%s: layer %s must not use module %s", f.name, r.dir, m)
+				t.Errorf("%s: layer %s must not use module %s", f.name, name, m)
 			}
 		}
 	}
 }
 
-func TestDeterministicLayersReadNoClockOrFile(t *testing.T) {
-	clock := []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"}
-	for _, f := range goFiles(t) {
-		if f.test {
-			continue
-		}
-		r := layerOf(f.dir)
-		for _, p := range f.imports {
-			if slices.Contains(r.forbidden, p) {
-				t.Errorf("%s: layer %s must not import %s", f.name, r.dir, p)
+// covers reports whether a ban names an import. A standard package does not stand for those below it.
+func (b ban) covers(importPath string) bool {
+	if standard(importPath) {
+		return slices.Contains(b.imports, importPath)
+	}
+	return withinAny(strings.TrimPrefix(importPath, modulePath+"/"), b.imports)
+}
+
+func TestBannedImports(t *testing.T) {
+	for _, b := range bans {
+		for _, dir := range b.dirs {
+			sources := sourcesIn(t, dir)
+			if len(sources) == 0 {
+				t.Errorf("a ban names %s, which has no source", dir)
+			}
+			for _, f := range sources {
+				if i := slices.IndexFunc(f.imports, b.covers); i >= 0 && !withinAny(f.dir, b.except) {
+					t.Errorf("%s must not import %s: %s", f.name, f.imports[i], b.reason)
+				}
 			}
 		}
-		if !slices.Contains([]string{"graph", "fsm", "fsm/backup", "fsm/store", "jepsen/internal/history", "jepsen/internal/check"}, r.dir) {
-			continue
-		}
-		for _, call := range f.calls("time", clock...) {
-			t.Errorf("%s: this layer must not read the clock; pass the time in the command", call)
+	}
+}
+
+func TestDeterministicLayersReadNoClock(t *testing.T) {
+	clock := []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"}
+	// Some of the seeded bugs, which a build can switch on, read the clock during apply.
+	exempt := []string{"graph/samples", "graph/seeded"}
+	for _, dir := range []string{"graph", "fsm", "jepsen/internal/history", "jepsen/internal/check"} {
+		for _, f := range sourcesIn(t, dir) {
+			if withinAny(f.dir, exempt) {
+				continue
+			}
+			for _, call := range f.calls("time", clock...) {
+				t.Errorf("%s: this layer must not read the clock; pass the time in the command", call)
+			}
 		}
 	}
 }
@@ -464,7 +313,7 @@ func TestDeterministicLayersReadNoClockOrFile(t *testing.T) {
 // TestOneTableMapsErrorsToCodes: only rpc/status.go chooses the code of an answer. Clients, which read codes, may name them.
 func TestOneTableMapsErrorsToCodes(t *testing.T) {
 	for _, f := range goFiles(t) {
-		if f.test || f.generated || !f.inside("rpc") || f.inside("rpc/importer") || f.inside("rpc/client") || f.inside("cmd/internal/backups") || f.name == "rpc/status.go" ||
+		if f.test || f.generated || !f.inside("rpc") || f.inside("rpc/importer") || f.inside("rpc/client") || f.inside("rpc/evaluate") || f.name == "rpc/status.go" ||
 			f.name == "rpc/nodeapi/forwarding_admin.go" || f.inside("rpc/internal/apitest/fixture") {
 			continue
 		}
