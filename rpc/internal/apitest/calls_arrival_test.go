@@ -4,8 +4,6 @@ package apitest
 
 import (
 	"testing"
-
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // The second call's history has the answer of the first.
@@ -30,16 +28,4 @@ func TestALateCallIsSelectedByItsOwnArrival(t *testing.T) {
 		w.call("GET /v1/"+list+"arrived_after=2100-01-01&arrived_before=1d&before=1d", "").want(200).without(`"late"`)
 	}
 	w.call("GET /v1/traces?with_total=true&arrived_after="+midnight, "").want(200, `"total": "1"`)
-}
-
-func TestTheArrivalOfACallNeedsFeatureLevel5(t *testing.T) {
-	t.Parallel()
-	for r, isStored := range map[*rig]bool{startOtherCluster(t, 4): false, start(t): true} {
-		r.web(nil).call("POST /v1/calls", secondTurn).want(200)
-		r.web(nil).call("POST /v1/calls", firstTurn).want(200)
-		chunks, _ := r.exportAs(&pb.ExportRequest{})
-		if _, err := startOtherCluster(t, 4).importChunks(chunks...); (err != nil) != isStored {
-			t.Errorf("the import at level 4: got %v, want a refusal: %v", err, isStored)
-		}
-	}
 }

@@ -7,10 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
@@ -70,22 +67,6 @@ func TestAsidesAndJudgesScoresLeaveTheirSessionAsItWas(t *testing.T) {
 	if health.Total.Usage.Calls != 1 || health.Total.Traces != 1 {
 		t.Errorf("got the health %v, want one call and one trace", health.Total)
 	}
-}
-
-func TestAsidesNeedFeatureLevel5(t *testing.T) {
-	t.Parallel()
-	a := startArchiveRigAt(t, 4)
-	calls := graphgrpc.NewCallServiceClient(a.conn)
-	_, probeErr := calls.RecordAside(a.ctx(), &pb.RecordAsideRequest{ValidateOnly: true})
-	_, asideErr := calls.RecordAside(a.ctx(), &pb.RecordAsideRequest{Agent: "replay"})
-	score := &pb.Score{Name: "n", Value: structpb.NewNumberValue(1), CallId: "c", KeepsRetention: true}
-	_, scoreErr := graphgrpc.NewScoreServiceClient(a.conn).Put(a.ctx(), score)
-	for i, err := range []error{probeErr, asideErr, scoreErr} {
-		if status.Code(err) != codes.FailedPrecondition {
-			t.Errorf("request %d: got %v, want FAILED_PRECONDITION", i, err)
-		}
-	}
-	a.wantCountedCalls("after the refusals", 0)
 }
 
 func TestAnExperimentDoesNotChangeATraceOfProduction(t *testing.T) {

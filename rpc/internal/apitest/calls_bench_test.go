@@ -21,16 +21,14 @@ import (
 )
 
 // onPebble returns a recorder whose store is on disk. Its log is in memory, and is applied without a sync.
-func onPebble(b *testing.B) (recorder, *fixture.Log) { return onPebbleAt(b, fsm.FeatureLevel) }
-
-func onPebbleAt(b *testing.B, level uint32) (recorder, *fixture.Log) {
+func onPebble(b *testing.B) (recorder, *fixture.Log) {
 	rows, err := store.OpenPebble(b.TempDir(), store.Options{})
 	if err != nil {
 		b.Fatal(err)
 	}
 	log := &fixture.Log{Machine: fsm.New(rows), Stamp: time.Now().UnixNano()}
 	boot, err := fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: &logpb.Bootstrap{
-		ClusterId: txn.NewID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: level,
+		ClusterId: txn.NewID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: fsm.FeatureLevel,
 	}}})
 	if err != nil {
 		b.Fatal(err)

@@ -50,7 +50,4 @@ func TestAContinuationWorksOnAnyNodeButOnlyInItsTenant(t *testing.T) {
 	acme.turn("k", "q", "a:r")
 	_, err := acme.tryRecord(continued(r.turn("k", "q", "a:r")))
 	wantRefusal(t, err, codes.FailedPrecondition, "CONTINUATION_UNKNOWN", "whole request")
-	if token := startOtherCluster(t, 2).turn("k", "q", "a:r").ContinuationToken; token != "" {
-		t.Errorf("feature level 2 has the token %q", token)
-	}
 }

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/samples"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -25,23 +24,19 @@ import (
 func BenchmarkStoreSize(b *testing.B) {
 	path := samples.Published(b, "tau-bench", "historical_trajectories", "gpt-4o-airline.json")
 	content := tauBenchContent(b, path)
-	for _, level := range []uint32{1, fsm.FeatureLevel} {
-		b.Run(fmt.Sprint("level ", level), func(b *testing.B) {
-			for range b.N {
-				r, log := onPebbleAt(b, level)
-				importFile(b, r.server, path)
-				reportDisk(b, log, content)
-				spaces, err := log.Machine.Store().DiskUsage(graph.DefaultTenant)
-				if err != nil {
-					b.Fatal(err)
-				}
-				var list []string
-				for _, space := range spaces {
-					list = append(list, fmt.Sprintf("%s %.2f", space.Space, float64(space.Bytes)/content))
-				}
-				b.Logf("%.0f bytes of content: %s", content, strings.Join(list, ", "))
-			}
-		})
+	for range b.N {
+		r, log := onPebble(b)
+		importFile(b, r.server, path)
+		reportDisk(b, log, content)
+		spaces, err := log.Machine.Store().DiskUsage(graph.DefaultTenant)
+		if err != nil {
+			b.Fatal(err)
+		}
+		var list []string
+		for _, space := range spaces {
+			list = append(list, fmt.Sprintf("%s %.2f", space.Space, float64(space.Bytes)/content))
+		}
+		b.Logf("%.0f bytes of content: %s", content, strings.Join(list, ", "))
 	}
 }
 

@@ -246,16 +246,3 @@ func TestBadCallsAreRefusedWithTheirField(t *testing.T) {
 	fixture.RefusedWith(t, err, codes.NotFound, "Response not found: none", "")
 	r.wantCounts(0, 0, 0, 0)
 }
-
-func TestRecordingNeedsFeatureLevel2(t *testing.T) {
-	t.Parallel()
-	r, source := startOtherCluster(t, 1), start(t)
-	source.turn("k", "q", "a:r")
-	chunks, _ := source.exportAs(&pb.ExportRequest{})
-	_, recorded := r.tryRecord(obj{"input": "q"})
-	_, imported := r.importChunks(chunks...)
-	_, added := r.AddResponse(r.ctx(), &pb.AddResponseRequest{PromptId: r.prompt(r.session().Id, "q").Id, TokenUsage: &pb.TokenUsage{CachedTokens: 1}})
-	for _, err := range []error{recorded, imported, added} {
-		wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "cluster finalize")
-	}
-}

@@ -51,7 +51,6 @@ func TestAReportThatAHoldIgnoresWarns(t *testing.T) {
 func TestACallOfAnArchivedSessionWarns(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)
-	a.raiseToFactsLevel()
 	call := obj{"session_key": "k", "call_id": "id", "input": "q", "output": "r"}
 	a.archiveNow(a.wantWarnings(call, "").SessionId)
 	a.wantWarnings(call, "archived")
@@ -82,7 +81,6 @@ func TestASecondSessionOfALangfuseTraceWarns(t *testing.T) {
 func TestAKeyOrUserForAnArchivedCallWarns(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)
-	a.raiseToFactsLevel()
 	a.ingest(spans(chatSpan(1, 2, 1, "q1", "a:r1")), spans(chatSpan(2, 4, 3, "q2", "a:r2"), keySpan(2, 3, 0, "k")))
 	for _, s := range a.nodesOf(pb.NodeType_NODE_TYPE_SESSION) {
 		a.archiveNow(s.Id)

@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 func (r *rig) session() *pb.Session {
@@ -50,6 +51,22 @@ func (r *rig) template() *pb.TemplateNode {
 			{Name: "name", Required: true}, {Name: "what", DefaultValue: proto.String("welcome")},
 		},
 	}}))
+}
+
+// rewrite changes stored nodes without the checks of any service, to plant records as an earlier release stored them.
+func (r *rig) rewrite(nodes []*pb.Node, change func(*pb.Node)) {
+	r.t.Helper()
+	if len(nodes) == 0 {
+		r.t.Fatal("there is no node to rewrite")
+	}
+	tx := must[*txn.Txn](r.t)(r.server.Engine.Begin(r.t.Context(), "rewriting", nil))
+	must[int](r.t)(0, txn.RunDraft(tx, func(d *txn.Draft) {
+		for _, n := range nodes {
+			n = d.Edit(d.Node(n.Id))
+			change(n)
+			d.Put(n, "")
+		}
+	}))
 }
 
 // nodesOf returns the nodes of a type, oldest first.

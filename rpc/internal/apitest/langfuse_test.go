@@ -151,7 +151,6 @@ func TestLangfuseIngestionReportsEachEvent(t *testing.T) {
 	w.call("GET /api/public/observations/alone", "").want(200, `"output":"found"`)
 	w.call("POST /api/public/ingestion", `{"batch": 1}`).want(400, "batch")
 	w.call("GET /api/public/annotation-queues", "").want(404, "is not supported", "docs/record/langfuse.md")
-	startOtherCluster(t, 2).web(nil).tryEvents(updatedTrace()...).want(400, "cluster finalize")
 }
 
 func TestAnUpdateLeavesTheTextThatOtherSpansShare(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 func agentSpanOf(calls int) obj {
@@ -28,15 +27,13 @@ func TestSendersReportsARemainderUntilItsCallArrives(t *testing.T) {
 	r.wantSenders("/ 3 2 without_price=2")
 }
 
-func TestASpanKeepsItsStatedTokensOnlyFromTheirLevel(t *testing.T) {
+func TestASpanKeepsItsStatedTokens(t *testing.T) {
 	t.Parallel()
-	for _, level := range []uint32{txn.BalanceLevel - 1, txn.BalanceLevel} {
-		r := startOtherCluster(t, level)
-		r.ingest(spans(testSpan(1, 1, 0, agentSpanOf(1)), chatSpan(1, 2, 1, "q", "a")))
-		hasTokens := func(n *pb.Node) bool { return n.Recording.Span.StatedUsage != nil }
-		if got := slices.ContainsFunc(r.nodesOf(pb.NodeType_NODE_TYPE_SPAN), hasTokens); got != (level == txn.BalanceLevel) {
-			t.Errorf("level %d: a span has stated tokens: %v", level, got)
-		}
+	r := start(t)
+	r.ingest(spans(testSpan(1, 1, 0, agentSpanOf(1)), chatSpan(1, 2, 1, "q", "a")))
+	hasTokens := func(n *pb.Node) bool { return n.Recording.Span.StatedUsage != nil }
+	if !slices.ContainsFunc(r.nodesOf(pb.NodeType_NODE_TYPE_SPAN), hasTokens) {
+		t.Error("no span has stated tokens")
 	}
 }
 

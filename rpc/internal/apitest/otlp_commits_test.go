@@ -124,15 +124,6 @@ func TestTheMarkOfAnIncompleteTraceIsDeletedWithItsSession(t *testing.T) {
 	}
 }
 
-func TestLevel3StoresNoMarks(t *testing.T) {
-	t.Parallel()
-	r := startOtherCluster(t, 3)
-	req := spans(toolSpan(1, 3, 0, "found"))
-	if r.exportUpTo(1, req) || r.pendingNodes() != 0 || !r.exportUpTo(1, req) {
-		t.Error("want one commit with the span alone, and one with the waiting tool run")
-	}
-}
-
 // Each turn sees only the one before it, so it begins in a session of its own.
 func TestLateRootsMergeTogetherAsTheyDoSingly(t *testing.T) {
 	t.Parallel()

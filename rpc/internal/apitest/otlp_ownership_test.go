@@ -16,7 +16,6 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/jsonl"
@@ -212,25 +211,17 @@ func TestASecondUserKeyDoesNotClaimTheItemsOfOthers(t *testing.T) {
 	}
 }
 
-func TestLevel3StoresNoOwnershipAndStillFindsSharedItems(t *testing.T) {
+func TestSharedItemsWithoutAnOwnershipAreFound(t *testing.T) {
 	t.Parallel()
-	f := &forgetful{archiveRig: &archiveRig{rig: startOtherCluster(t, 3)}}
+	f := startForgetful(t)
 	f.putStoreItem(2, nil)
 	own := f.runOf(erasedUser, "own").SessionId
 	f.putStoreItem(3, nil, f.runOf(otherUser, "other").SessionId)
 	for marker := range 4 {
 		f.putStoreItem(marker, nil, own)
 	}
+	f.rewrite(f.nodesOf(stored.MemoryType), func(n *pb.Node) { n.Recording.Ownership = nil }) // as below feature level 4
 	f.wantExport(erasedUser, 0, 1)
-	f.readStoreItem(1, "other")
-	must[*emptypb.Empty](t)(f.DeleteSession(f.ctx(), &pb.DeleteSessionRequest{SessionId: own}))
-	snap := f.log.Machine.Store().Snapshot()
-	defer snap.Close()
-	for n, err := range stored.OutsideSessions(snap.View(graph.DefaultTenant), func(k *stored.Kind) bool { return k.Subjects == stored.OwnAndSources }) {
-		if err != nil || n.Recording.Ownership != nil {
-			t.Errorf("stored %v: %v", n.Node, err)
-		}
-	}
 }
 
 func (f *forgetful) putItemOf(user string) {

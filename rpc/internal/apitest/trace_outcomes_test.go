@@ -8,8 +8,9 @@ import (
 
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 )
 
@@ -55,30 +56,36 @@ func TestAnArchivedTraceKeepsTheQuestionOfItsLastTurn(t *testing.T) {
 	}
 }
 
-func TestTheSendersStatusDecidesBelowTheLevelOfOutcomes(t *testing.T) {
+func TestTheSendersStatusDecidesForRecordsWithoutAnOutcome(t *testing.T) {
 	t.Parallel()
-	a := startArchiveRigAt(t, txn.OutcomeLevel-1)
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
 	for _, req := range eachSpan(endedWith(chatSpan(1, 5, 0, ferryQuestion, "a:The ferry"), "CancelledError()")) {
 		a.ingest(req)
 	}
+	// This is how the call and its span were stored below feature level 6.
+	a.rewrite(a.nodesOf(stored.ResponseType), func(n *pb.Node) {
+		n.Recording.Outcome = ""
+		n.Recording.Call.Failed = true
+	})
+	a.rewrite(a.nodesOf(stored.SpanType), func(n *pb.Node) {
+		n.Recording.Span.Outcome = ""
+		n.Recording.Span.SentStatus = ""
+		n.Recording.Span.Failed = true
+	})
 	w := a.browser()
 	w.call("GET /v1/calls", "").want(200, `"outcome":"failed"`)
 	w.call("GET /v1/traces/"+strings.Repeat("01", 16), "").want(200, `"outcome":"failed"`, `"sent_status":""`)
 }
 
-func TestAnUnansweredCallIsAbandonedFromTheLevelOfOutcomes(t *testing.T) {
+func TestAnUnansweredCallIsAbandoned(t *testing.T) {
 	t.Parallel()
-	for want, a := range map[string]*archiveRig{
-		"succeeded": startArchiveRigAt(t, txn.OutcomeLevel-1),
-		"abandoned": startArchiveRigAt(t, txn.OutcomeLevel),
-	} {
-		call := calltest.Span(1, 2, 3, obj{"gen_ai.operation.name": "chat", "gen_ai.prompt": ferryQuestion})
-		for _, req := range eachSpan(call, calltest.Span(1, 3, 0, nil)) {
-			a.ingest(req)
-		}
-		for _, event := range []func(){func() { a.checkRebuiltTraces() }, func() { a.archiveEverySession() }} {
-			event()
-			a.browser().wantCount("traces?outcome="+want, "trace_id", 1)
-		}
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
+	call := calltest.Span(1, 2, 3, obj{"gen_ai.operation.name": "chat", "gen_ai.prompt": ferryQuestion})
+	for _, req := range eachSpan(call, calltest.Span(1, 3, 0, nil)) {
+		a.ingest(req)
+	}
+	for _, event := range []func(){func() { a.checkRebuiltTraces() }, func() { a.archiveEverySession() }} {
+		event()
+		a.browser().wantCount("traces?outcome=abandoned", "trace_id", 1)
 	}
 }

@@ -1,6 +1,7 @@
 package apitest
 
 import (
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
@@ -16,13 +17,14 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 func (r *rig) tryTrace(req *pb.GetTraceRequest) (*pb.Trace, error) {
@@ -160,16 +162,18 @@ func TestSpansFollowTheirConversationInASharedTrace(t *testing.T) {
 	f.checkState()
 }
 
-func TestWaitingPartsArePickedUpAfterFinalize(t *testing.T) {
+// At feature level 2 a call was stored without its spans, whose links waited.
+func TestTheWaitingLinksOfRelease020ArePickedUp(t *testing.T) {
 	t.Parallel()
-	r := startOtherCluster(t, 2)
-	r.ingest(spans(chatSpan(1, 3, 2, "q", "a:r"), chainSpan(1, 2, 1, "not kept")))
-	_, err := r.tryRecord(obj{"input": "q", "tags": []string{"t"}})
-	wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "level 3")
-	if call := r.nodesOf(stored.ResponseType)[0].Recording.Call; call.StartTime != nil || len(r.nodesOf(stored.SpanType)) > 0 {
-		t.Errorf("level 2 stored what release 0.2.0 would drop: %v", call)
-	}
-	must[fsm.Result](t)(r.server.Engine.ProposeInternal(t.Context(), 0, &logpb.Command{Operation: &logpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &logpb.RaiseFeatureLevel{Level: 3}}}))
+	r := start(t)
+	spanID := func(id byte) string { return hex.EncodeToString(testSpan(1, id, 0, nil).SpanId) }
+	r.record(obj{"input": "q", "output": "r", "trace_id": traceID(1), "span_id": spanID(3)})
+	links := message.JSONText(obj{"links": []obj{
+		{"span": spanID(3), "parent": spanID(2), "start": "2026-03-01T11:00:00.3Z", "call": true},
+		{"span": spanID(2), "parent": spanID(1), "start": "2026-03-01T11:00:00.2Z"},
+	}})
+	tx := must[*txn.Txn](t)(r.server.Engine.Begin(t.Context(), "waiting", nil))
+	must[int](t)(0, pending.Update(tx, []*pending.Entry{{TraceID: traceID(1), Data: []byte(links)}}, nil))
 	r.ingest(spans(testSpan(1, 1, 0, obj{"session.id": "k"})))
 	got := r.trace(traceID(1))
 	if len(got.Spans) != 3 || got.Spans[2].ResponseId == "" || r.summarize().Conversation != "k" {

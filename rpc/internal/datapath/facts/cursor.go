@@ -50,10 +50,10 @@ func ReadCursor(tokens txn.Tokens, token string) (c Cursor, err error) {
 	return c, err
 }
 
-// Token returns the token of the next page, or "" for nil. Below the level of facts, it is one that earlier releases read.
+// Token returns the token of the next page, or "" for nil.
 func (c *Cursor) Token(next *graph.Place) string {
-	if next == nil || c.tokens.System.FeatureLevel < txn.FactsLevel {
-		return c.tokens.Token(next)
+	if next == nil {
+		return ""
 	}
 	newest := graph.Position(c.tokens.System.Position)
 	if c.Place != nil && c.Place.Time == next.Time {

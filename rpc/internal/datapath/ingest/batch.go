@@ -27,8 +27,6 @@ type Batch struct {
 	order []*trace
 	// grown has the ids of traces that have gained a call or a file, and whose waiting parts are not loaded yet.
 	grown []string
-	// keepsSpans is true from feature level 3 on.
-	keepsSpans bool
 }
 
 // A Score is a score, and where it was reported.

@@ -94,9 +94,6 @@ func inheritUsers(t *txn.Txn, calls []*request.Call) error {
 		return nil
 	}
 	return t.Peek(func(snap *txn.Snapshot) error {
-		if snap.System().FeatureLevel < txn.TraceLevel {
-			return nil
-		}
 		for traceID, calls := range heirs {
 			if err := inheritUsersIn(snap, traceID, calls); err != nil {
 				return err

@@ -17,9 +17,6 @@ func (r *round) loadWaiting() error {
 		return nil
 	}
 	return r.txn.View(func(snap *txn.Snapshot) error {
-		if r.isFirst || len(r.batch.order) == 0 {
-			r.batch.keepsSpans = snap.System().FeatureLevel >= txn.TraceLevel
-		}
 		if r.isFirst {
 			if err := r.batch.warnOfArchivedCalls(snap); err != nil {
 				return err
@@ -42,9 +39,6 @@ func (r *round) loadWaiting() error {
 func (b *Batch) addGrownTraces(snap *txn.Snapshot) error {
 	ids := slices.Compact(slices.Sorted(slices.Values(b.grown)))
 	b.grown = nil
-	if !b.keepsSpans {
-		return nil
-	}
 	for _, id := range ids {
 		waiting, err := waitingIn(snap, id)
 		if err != nil {
@@ -97,8 +91,8 @@ func (b *Batch) loadParts(snap *txn.Snapshot) error {
 // decideKeeping sets whether the spans of a trace are kept, and reports whether the batch needs the trace's waiting
 // parts. It does not need them if its spans will only wait themselves.
 func (b *Batch) decideKeeping(snap *txn.Snapshot, t *trace) (needed bool, err error) {
-	if t.id == "" || !b.keepsSpans {
-		return t.id != "", nil
+	if t.id == "" {
+		return false, nil
 	}
 	t.keeps = t.keeps || slices.ContainsFunc(t.spans, func(s *request.Span) bool { return s.Kind != "" })
 	if !t.keeps {
@@ -124,7 +118,7 @@ func (b *Batch) loadKept(snap *txn.Snapshot) error {
 // loadOuterCalls finds the model spans to balance. It skips the first round, in which the batch's spans are not committed
 // yet, so that of two concurrent batches one sees the spans of both.
 func (r *round) loadOuterCalls(snap *txn.Snapshot) error {
-	if r.isFirst || snap.System().FeatureLevel < txn.BalanceLevel {
+	if r.isFirst {
 		return nil
 	}
 	d := snap.Draft()

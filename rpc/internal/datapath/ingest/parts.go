@@ -70,7 +70,7 @@ func timestampOf(t time.Time) *timestamppb.Timestamp {
 
 // parts is the stored form of what waits: the links, the scopes or the fragments of one request, or one execution.
 type parts struct {
-	// Links are spans that are not kept, because their trace has no AI span yet or the cluster is at feature level 2.
+	// Links are spans that are not kept, because their trace has no AI span yet.
 	Links []*Link `json:"links,omitempty"`
 	// Scopes are the links of the kept spans that first had a session key or a user.
 	Scopes    []*Link            `json:"scopes,omitempty"`

@@ -40,7 +40,7 @@ type trace struct {
 	warnedOfDepth bool    // the reply already reports a span with too many ancestors
 
 	// Kept spans.
-	keeps   bool             // the trace's spans are kept, which also needs feature level 3
+	keeps   bool             // the trace's spans are kept
 	spans   []*request.Span  // the spans to keep: those of the request, and those made from waiting links
 	adopted []*pending.Entry // the entries of those waiting links, which are deleted once the spans are kept
 	answers []*request.Call  // the amendments that give calls the output of their parent spans

@@ -86,12 +86,8 @@ func (r *round) updateExecutions(change *waitingChange) error {
 	if err := pending.Screen(r.txn, nil, unmatched); err != nil {
 		return err
 	}
-	items := 1
-	if r.batch.keepsSpans { // the span is stored even if its execution cannot wait
-		items = 0
-	}
 	for _, e := range unmatched {
-		change.add(parts{Execution: e}.entry(e.TraceID), items)
+		change.add(parts{Execution: e}.entry(e.TraceID), 0) // the span is stored even if its execution cannot wait
 	}
 	return nil
 }
@@ -111,7 +107,7 @@ func (r *round) updateLinks(change *waitingChange) error {
 		}
 	}
 	for _, t := range r.traces {
-		p := t.unstored(func(l *Link) bool { return r.mustWait(t, l) })
+		p := t.unstored(func(l *Link) bool { return l.Kind == "" && !t.keeps })
 		for _, l := range p.Links {
 			if err := ScreenTexts(r.txn, &l.Name, &l.Error); err != nil {
 				return err
@@ -125,14 +121,6 @@ func (r *round) updateLinks(change *waitingChange) error {
 		}
 	}
 	return nil
-}
-
-// mustWait reports whether the link of one of the batch's spans must wait.
-func (r *round) mustWait(t *trace, l *Link) bool {
-	if !r.batch.keepsSpans {
-		return !l.Transient
-	}
-	return l.Kind == "" && !t.keeps
 }
 
 // ScreenTexts passes texts that have no session yet to the plugins, and changes them in place. A refused text is dropped.

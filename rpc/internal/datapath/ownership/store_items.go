@@ -36,7 +36,7 @@ func (f *finder) isShared(n *pb.Node) bool {
 	if (knowsUser || len(users) > 1) && slices.ContainsFunc(users, isOther) {
 		return true
 	}
-	// Below feature level 4, only its age shows that an item was first written outside the subject's runs.
+	// Of an item that was stored below feature level 4, only the age shows that it was first written outside the subject's runs.
 	onlyOwnThreads := len(threads) > 0 && !slices.ContainsFunc(threads, isOther)
 	hasOwnSource := onlyOwnThreads && f.session(m.SessionIds[0]).Node.Node != nil
 	if hasOwnSource && len(n.Recording.Ownership.GetUsers()) == 0 && m.CreatedAt.AsTime().Before(f.firstWrite) {

@@ -58,7 +58,7 @@ func (p *planner) call(reported *request.Call, result *Result) error {
 	if report.Known != nil {
 		result.Unstored = unstoredValues(response, c)
 	}
-	result.ContinuationToken = request.ContinuationToken(d, c, response)
+	result.ContinuationToken = request.ContinuationToken(c, response)
 	result.warnIfInOtherSession(d, c, response)
 	if c.UsageProblem != "" {
 		result.Warn(tally.Tokens, recorded.Clip(c.UsageProblem, recorded.MaxErrorBytes/8))

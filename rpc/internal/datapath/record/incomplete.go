@@ -15,9 +15,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// incompleteLevel is the feature level of the marks.
-const incompleteLevel = 4
-
 func (it *item) digest() []byte { return stored.PlainKey("item", it.name) }
 
 // markIncomplete adds to the start of the plan a marker for each part that the first command may leave unfinished. At the
@@ -30,9 +27,6 @@ func (p *planner) markIncomplete(b Batch, parts []*plannedPart, results []Result
 	isAtomic := fitsOneCommand(p.draft)
 	if isAtomic {
 		p.draft.KeepTogether()
-	}
-	if p.draft.Snap.System().FeatureLevel < incompleteLevel {
-		return nil
 	}
 	var creates []*txn.Step
 	for _, part := range parts {

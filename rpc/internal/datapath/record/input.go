@@ -32,10 +32,8 @@ func (w *callWriter) storeInput(c *request.Prepared, modelCall *pb.ModelCall) (p
 	modelCall.Partial = modelCall.Partial || c.Incomplete
 	// Another report of the call is compared by the count before any split.
 	modelCall.InputCount = uint32(len(c.Turns))
-	if w.draft.KeepsTraces() {
-		modelCall.NamedReplies = namedReplies(c.Turns)
-		modelCall.Sent = c.Sent
-	}
+	modelCall.NamedReplies = namedReplies(c.Turns)
+	modelCall.Sent = c.Sent
 	first := w.tree.Resume(c, t)
 	if first == 0 {
 		c = w.tree.SplitReplies(request.WithWholeInput(w.draft, c))
@@ -110,10 +108,7 @@ func (w *callWriter) putEntry(m message.Message, digest []byte, parentID, nodeID
 	n := txn.NewNode(w.session.ID, stored.EntryType)
 	n.Recording.Entry = &pb.ContextEntry{
 		Digest: digest, ParentId: parentID, NodeId: nodeID, Role: string(m.Role),
-		ToolCallId: m.ToolCallID, IsError: m.IsError, Named: m.Role == message.Tool && m.Name != "",
-	}
-	if w.keepsRequests() {
-		n.Recording.Entry.Omitted = m.Omitted
+		ToolCallId: m.ToolCallID, IsError: m.IsError, Named: m.Role == message.Tool && m.Name != "", Omitted: m.Omitted,
 	}
 	w.draft.Put(n, "")
 	return n
@@ -128,10 +123,6 @@ func (w *callWriter) sideEntry(m message.Message, digest []byte, field string) *
 	return w.putEntry(m, digest, "", w.storeMessage(m, field))
 }
 
-func (w *callWriter) keepsRequests() bool {
-	return w.draft.Snap.System().FeatureLevel >= txn.ResendLevel
-}
-
 // storeSettings adds the tool definitions, the parameters and the omitted names of a report, unless an earlier one had them.
 func (w *callWriter) storeSettings(modelCall *pb.ModelCall, c *request.Call) {
 	if modelCall.ToolsEntryId == "" && len(c.Tools) > 0 {
@@ -144,7 +135,7 @@ func (w *callWriter) storeSettings(modelCall *pb.ModelCall, c *request.Call) {
 		modelCall.ParametersEntryId = e.Id
 		modelCall.ParametersOrder = w.ownOrder(e, c.ParametersOrder)
 	}
-	if w.keepsRequests() && modelCall.Omitted == nil {
+	if modelCall.Omitted == nil {
 		modelCall.Omitted = c.Omitted
 	}
 }
@@ -154,7 +145,7 @@ func (w *callWriter) storeSettings(modelCall *pb.ModelCall, c *request.Call) {
 func (w *callWriter) ownOrder(entry *pb.Node, order message.Order) []byte {
 	shared := message.Order(stored.Entry(entry).Order)
 	isSame := slices.Equal(shared, order) || shared.IsDefault() && order.IsDefault()
-	if isSame || !w.keepsRequests() {
+	if isSame {
 		return nil
 	}
 	return order

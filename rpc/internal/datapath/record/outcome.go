@@ -7,35 +7,10 @@ import (
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
-
-func keepsOutcomes(d *txn.Draft) bool { return d.Snap.System().FeatureLevel >= txn.OutcomeLevel }
-
-// outcomeOf returns the outcome of a call that the cluster can store.
-func outcomeOf(d *txn.Draft, c *request.Call) string {
-	switch {
-	case keepsOutcomes(d):
-		return c.Outcome()
-	case c.Error != "":
-		return stored.Failed
-	}
-	return stored.Succeeded
-}
-
-// revertToSentStatus removes what a cluster below [txn.OutcomeLevel] cannot store.
-func revertToSentStatus(s *pb.StoredSpan) {
-	s.Failed = s.Failed || s.SentStatus == stored.SentError
-	if !s.Failed {
-		s.Error = ""
-	}
-	s.Outcome = ""
-	s.SentStatus = ""
-	s.TimedOut = false
-}
 
 // setCallOutcome adds the outcome of one report to a response. A failure outranks an interruption, and an interruption
 // outranks a success. It returns the report's finish reason, which is the stated one unless that is empty or
@@ -83,7 +58,7 @@ func AbandonUnanswered(t *txn.Txn, traceID string, spanIDs []string) error {
 // session that is closed or under a legal hold.
 func presumeAbandoned(d *txn.Draft, response *pb.Node) {
 	isUndecided := stored.Call(response) != nil && stored.Outcome(response) == stored.Succeeded && !showsReply(response)
-	if !isUndecided || !keepsOutcomes(d) {
+	if !isUndecided {
 		return
 	}
 	n := d.Edit(response)

@@ -38,7 +38,7 @@ type linker struct {
 
 // linkRecalled gives the new messages of a call their links.
 func linkRecalled(d *txn.Draft, session *txn.Session, c *request.Prepared, messages []newMessage) {
-	if len(messages) == 0 || !d.KeepsTraces() {
+	if len(messages) == 0 {
 		return
 	}
 	l := &linker{draft: d, session: session, c: c}

@@ -48,7 +48,7 @@ func blockName(d *keyed.Digester, folded string) string {
 
 func readsName(sessionKey []byte) string { return "\xffreads" + string(sessionKey) }
 
-// NoteRecall stores the receipt of a reply of Recall, if possible after that reply. Below feature level 3 it does nothing.
+// NoteRecall stores the receipt of a reply of Recall, if possible after that reply.
 func NoteRecall(t *txn.Txn, reply *pb.RecallResponse) error {
 	block := fold(reply.Text)
 	places := itemTexts(reply.Text)
@@ -98,7 +98,7 @@ func itemTexts(block string) (all []recorded.ByteRange) {
 	return all
 }
 
-// NoteReads stores the receipt of memories that a conversation has read. Below feature level 3 it does nothing.
+// NoteReads stores the receipt of memories that a conversation has read.
 func NoteReads(t *txn.Txn, sessionKey string, memories []*pb.Memory) error {
 	return txn.RunDraft(t, func(d *txn.Draft) {
 		name := readsName(d.Digests().SessionKeys(sessionKey)[0])
@@ -158,7 +158,7 @@ func mainString(text string) (best string) {
 // putReceipt plans a receipt. It leaves half of a tenant's pending nodes to traces, which lose data if they cannot
 // store their parts.
 func putReceipt(d *txn.Draft, name, sessionKey string, items []readItem) {
-	if len(items) == 0 || !d.KeepsTraces() {
+	if len(items) == 0 {
 		return
 	}
 	total, err := d.View.CountNodes(0, stored.PendingType)

@@ -2,6 +2,7 @@ package record_test
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -304,19 +305,26 @@ func TestAContinuedCallCostsWhatIsNewInIt(t *testing.T) {
 	}
 }
 
-// atLevel2 is a node that has not applied `cluster finalize` yet, and takes fingerprints as release 0.2.0 does.
-type atLevel2 struct{ calls.Graph }
+// wholeFingerprint stores a result under the fingerprint of the whole request, as release 0.2.0 did.
+type wholeFingerprint struct {
+	calls.Graph
+	whole *pb.RecordCallRequest
+}
 
-func (atLevel2) FeatureLevel() uint32 { return 2 }
+func (g wholeFingerprint) Begin(ctx context.Context, action string, _ proto.Message) (*txn.Txn, error) {
+	return g.Graph.Begin(ctx, action, g.whole)
+}
 
-func TestARetryTakesEffectOnceInAnyFormAndAtAnyLevel(t *testing.T) {
+func TestARetryTakesEffectOnceInAnyFormAndWithEitherFingerprint(t *testing.T) {
 	r := start(t)
 	warm := &calls.Service{Graph: r.Graph, Cache: request.NewCache(1 << 20)}
-	services := []*calls.Service{warm, {Graph: r.Graph}, {Graph: atLevel2{r.Graph}}}
+	services := []*calls.Service{warm, {Graph: r.Graph}}
 	forms := []func(testing.TB, obj) *pb.RecordCallRequest{asText, asValues}
-	for first := range len(services) * len(forms) {
+	for first := range (len(services) + 1) * len(forms) {
 		call, ctx := agentCall(10+2*first), r.Keyed(fmt.Sprint("key ", first))
-		want := txntest.Must(services[first/2].RecordCall(ctx, forms[first%2](t, call)))(t)
+		req := forms[first%2](t, call)
+		old := &calls.Service{Graph: wholeFingerprint{r.Graph, txntest.Must(request.DecodeTexts(ctx, proto.CloneOf(req)))(t)}}
+		want := txntest.Must(append(services, old)[first/2].RecordCall(ctx, req))(t)
 		commands := len(r.Commands)
 		for retry := range len(services) * len(forms) {
 			got, err := services[retry/2].RecordCall(ctx, forms[retry%2](t, call))

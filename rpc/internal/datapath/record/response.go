@@ -40,8 +40,7 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 	if n != nil {
 		c = w.reconcile(n, c)
 	}
-	indexesService := w.draft.Snap.System().FeatureLevel >= txn.ServiceLevel
-	modelCall := cmp.Or(n.GetRecording().GetCall(), &pb.ModelCall{Choice: uint32(c.Choice), ServiceIndexed: indexesService})
+	modelCall := cmp.Or(n.GetRecording().GetCall(), &pb.ModelCall{Choice: uint32(c.Choice), ServiceIndexed: true})
 	// In a chat, an answer may come first or directly after another, and so have no input of its own.
 	addsInput := len(modelCall.Context) == 0 && (len(c.Messages) > 0 || c.IsFromChat())
 	addsOutput := modelCall.OutputDigest == nil && c.Reply != nil
@@ -209,9 +208,6 @@ func (w *callWriter) takeOver(inferred, half *pb.Node) *pb.Node {
 // arrivalOf returns the arrival time of a call that takes over an inferred response. The response's node is older than
 // the call's report. half is nil unless a part of the call was reported before.
 func (w *callWriter) arrivalOf(half *pb.Node) *timestamppb.Timestamp {
-	if w.draft.Snap.System().FeatureLevel < txn.ArrivalLevel {
-		return nil
-	}
 	return cmp.Or(stored.ArrivedAt(half), timestamppb.New(w.draft.Snap.Now))
 }
 
@@ -254,7 +250,7 @@ func (w *callWriter) identify(n *pb.Node, c *request.Prepared) {
 // still counted, without the text that this report adds.
 func (w *callWriter) putResponse(n *pb.Node, c *request.Prepared, withOutput bool) {
 	before := w.draft.Nodes[n.Id]
-	outcome := outcomeOf(w.draft, c.Call)
+	outcome := c.Outcome()
 	wasPresumedAbandoned := isPresumedAbandoned(n)
 	describeResponse(n, c, outcome)
 	if wasPresumedAbandoned && outcome == stored.Succeeded && showsReply(n) {
@@ -383,11 +379,8 @@ func (w *callWriter) absorb(n, redundant *pb.Node) {
 	w.draft.Delete(redundant.Id)
 }
 
-// describeCall adds the fields of feature levels 3 and 4 that no earlier report of a call had, except its texts.
+// describeCall adds the fields that no earlier report of a call had, except its texts.
 func (w *callWriter) describeCall(modelCall *pb.ModelCall, c *request.Prepared) {
-	if !w.draft.KeepsTraces() {
-		return
-	}
 	if start := stored.Timestamp(c.Start); start != nil && (modelCall.StartTime == nil || c.Start.Before(modelCall.StartTime.AsTime())) {
 		modelCall.StartTime = start
 	}
@@ -402,18 +395,13 @@ func (w *callWriter) describeCall(modelCall *pb.ModelCall, c *request.Prepared) 
 	}
 	modelCall.Cost = cmp.Or(modelCall.Cost, c.Cost)
 	modelCall.ServiceTier = cmp.Or(modelCall.ServiceTier, c.ServiceTier)
-	if w.draft.KeepsReports() {
-		modelCall.Host = message.Host(modelCall.Host, c.Host)
-		modelCall.HourCacheTokens = max(modelCall.HourCacheTokens, c.HourWrites)
-	}
+	modelCall.Host = message.Host(modelCall.Host, c.Host)
+	modelCall.HourCacheTokens = max(modelCall.HourCacheTokens, c.HourWrites)
 }
 
 // labelCall adds the labels, the managed prompt and the requested model of a report, and reports whether plugins must
 // see the response again.
 func (w *callWriter) labelCall(modelCall *pb.ModelCall, c *request.Prepared) bool {
-	if !w.draft.KeepsTraces() {
-		return false
-	}
 	name, version := promptOf(w.draft, c)
 	before := modelCall.Labels
 	named := modelCall.PromptName == "" && name != ""
@@ -426,7 +414,7 @@ func (w *callWriter) labelCall(modelCall *pb.ModelCall, c *request.Prepared) boo
 	// The usage index removes the date from a name that is not known to be the requested one.
 	isPinned := modelCall.ServiceIndexed && message.WithoutDate(c.RequestedModel) != c.RequestedModel
 	needsRequestedModel := isAlias || isPinned
-	if needsRequestedModel && modelCall.RequestedModel == "" && w.keepsRequests() {
+	if needsRequestedModel && modelCall.RequestedModel == "" {
 		modelCall.RequestedModel = recorded.Clip(c.RequestedModel, graph.MaxNameBytes)
 		return true
 	}

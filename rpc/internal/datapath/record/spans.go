@@ -120,15 +120,7 @@ func newSpan(d *txn.Draft, session *txn.Session, notes *request.Notes, s *reques
 	if !plugins.Files(n) || !plugins.Node(n, nil, "span") {
 		n.Recording.Span = withoutTexts(s.StoredSpan)
 	}
-	if d.Snap.System().FeatureLevel >= txn.ServiceLevel {
-		n.Recording.Span.Service = new(s.Sender.Service)
-	}
-	if !keepsOutcomes(d) {
-		revertToSentStatus(n.Recording.Span)
-	}
-	if !d.Balances() {
-		n.Recording.Span.StatedUsage = nil
-	}
+	n.Recording.Span.Service = new(s.Sender.Service)
 	if erased.IsLateRoot(d, s) {
 		n.Recording.Span = cleared(n.Recording.Span)
 		return n
@@ -139,9 +131,6 @@ func newSpan(d *txn.Draft, session *txn.Session, notes *request.Notes, s *reques
 	kept.Documents = storeDocuments(d, session, notes, s.Documents, stored.FirstTime(stored.TimeOrZero(s.EndTime), d.Snap.Now))
 	if len(notes.Refused) > 0 {
 		kept.Warnings = append(kept.Warnings, &pb.Warning{Reason: "refused", Message: "a plugin refused a text of the span or of its documents"})
-	}
-	if !d.KeepsReports() {
-		kept.Host = ""
 	}
 	if dedup.RepeatsNested(d, kept) {
 		kept.TokenUsage = nil

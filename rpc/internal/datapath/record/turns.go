@@ -129,7 +129,7 @@ func (w *callWriter) originalOf(c *request.Prepared, i int, t *matching.Cursor) 
 
 // dateTurn returns the timestamp of a new turn, and marks the turn if that is only an upper bound.
 func (w *callWriter) dateTurn(n *pb.Node, original matching.Original) *timestamppb.Timestamp {
-	if !original.Dated && w.draft.Snap.System().FeatureLevel >= txn.UndatedLevel {
+	if !original.Dated {
 		n.Recording.Unstated = append(n.Recording.Unstated, recorded.TimeField)
 	}
 	return stored.Timestamp(original.Time)

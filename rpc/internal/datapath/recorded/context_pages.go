@@ -84,9 +84,6 @@ func (c *Context) resume(tokens txn.Tokens, token string) (int, error) {
 // token returns the token of the page that begins at an index. Each waypoint ends an aligned block of messages, so those
 // of larger blocks stay valid for later pages.
 func (c *Context) token(tokens txn.Tokens, next int) string {
-	if tokens.System.FeatureLevel < txn.TraceLevel { // a node of release 0.2.0 may get the token
-		return tokens.Sign(uint64(next), 0) // #nosec G115 -- an index
-	}
 	cursor := contextCursor{Next: next, Runs: c.digestOfRuns(), Waypoints: map[int]string{}}
 	for block := waypointSpacing; block < c.Len(); block *= 2 {
 		last := (next/block+1)*block - 1

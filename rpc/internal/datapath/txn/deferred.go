@@ -15,8 +15,6 @@ import (
 // for it through [Txn.RequireDeferred].
 
 const (
-	// deferLevel is the feature level from which every member waits for deferred writes.
-	deferLevel = 4
 	// maxDeferred bounds the deferred writes of a node. Further plans are committed before their reply.
 	maxDeferred = 1024
 	// deferredTimeout outlasts an election.
@@ -43,7 +41,7 @@ func (d *deferredWrites) list() []deferredWrite {
 	return slices.Collect(maps.Values(d.running))
 }
 
-func (e *Engine) defersWrites() bool { return e.Cluster != nil && e.FeatureLevel() >= deferLevel }
+func (e *Engine) defersWrites() bool { return e.Cluster != nil }
 
 // commitLater starts to commit a plan in the background, and reports whether it did. It declines a write that is likely
 // to fail, so that the caller gets the error.

@@ -69,7 +69,7 @@ func NewDraft(t *Txn, snap *Snapshot) *Draft {
 // Draft returns a draft for code that has no transaction, and so runs no plugins.
 func (st *Snapshot) Draft() *Draft { return NewDraft(nil, st) }
 
-// ViewDraft calls read with a draft of a linearizable snapshot, at any feature level. Nothing is committed.
+// ViewDraft calls read with a draft of a linearizable snapshot. Nothing is committed.
 func ViewDraft(ctx context.Context, e *Engine, read func(*Draft) error) error {
 	st, err := e.OpenCurrentSnapshot(ctx)
 	if err != nil {
@@ -273,15 +273,6 @@ func StepBytes(steps []*Step) (size int) {
 	}
 	return size
 }
-
-// KeepsTraces reports whether the feature level can store spans, documents and labels.
-func (d *Draft) KeepsTraces() bool { return d.Snap.System().FeatureLevel >= TraceLevel }
-
-// KeepsReports reports whether the feature level can store the reports of a call.
-func (d *Draft) KeepsReports() bool { return d.Snap.System().FeatureLevel >= ReportLevel }
-
-// Balances reports whether the feature level can store the tokens that a span states.
-func (d *Draft) Balances() bool { return d.Snap.System().FeatureLevel >= BalanceLevel }
 
 // Digests returns the tenant's digester for calls.
 func (d *Draft) Digests() *keyed.Digester {

@@ -1,13 +1,13 @@
 package txn
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -114,77 +114,21 @@ func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) 
 // checkNodeFields refuses a command whose nodes have fields of a feature level that the cluster has not reached. A node
 // of an earlier release would drop them, and diverge.
 func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
-	level := uint32(1)
+	level := uint32(fsm.ServingLevel)
 	for _, nodes := range [][]*pb.Node{c.GetCreateNodes().GetNodes(), c.GetImport().GetNodes(), {c.GetUpdateNode().GetNode()}} {
 		for _, n := range nodes {
 			level = max(level, levelOf(n))
 		}
 	}
-	switch level {
-	case ReasonLevel:
-		return e.RequireLevel(ctx, level, "storing the reason for a result's score, or a call or span that was recorded at level 6,")
-	case FoldedLevel:
-		return e.RequireLevel(ctx, level, "storing a score definition, the arrived_at of a call, the stated tokens of a span, "+
-			"the order of schemas, the requested model or the omitted names of a request, "+
-			"an aside, the repetition of a result, or a record that the daily totals count already,")
-	case ReportLevel:
-		return e.RequireLevel(ctx, level, "storing the reports, the host or the one-hour cache writes of a call, an ownership, "+
-			"a daily total, the variables of an item, or the said_at, source digests or tombstone of a memory,")
-	case TraceLevel:
-		return e.RequireLevel(ctx, level, "storing spans, documents, pinned memories, or the labels, start time or cost of a call,")
-	case 2:
-		return e.RequireLevel(ctx, level, "storing recorded calls, or counts of cached or reasoning tokens,")
+	if level == fsm.ServingLevel {
+		return nil
 	}
-	return nil
+	return e.RequireLevel(ctx, level, "storing a field that a later release has added")
 }
 
-// levelOf returns the lowest feature level that can store a node.
-func levelOf(n *pb.Node) uint32 {
-	r := n.GetRecording()
-	u := n.GetResponse().GetTokenUsage()
-	c := cmp.Or(r.GetCall(), &pb.ModelCall{})
-	switch {
-	case r.GetDatasetRunItem().GetScoreReasons() != "":
-		return ReasonLevel
-	case c.ServiceIndexed, r.GetSpan() != nil && r.Span.Service != nil:
-		return ServiceLevel
-	case r.GetOutcome() != "", r.GetSpan().GetOutcome() != "", r.GetSpan().GetSentStatus() != "", r.GetSpan().GetTimedOut():
-		return OutcomeLevel
-	case r.GetFolded(), r.GetFoldedDigests() != nil:
-		return FoldedLevel
-	case c.Aside:
-		return AsideLevel
-	case r.GetScoreDefinition() != nil:
-		return DefinitionLevel
-	case c.ArrivedAt != nil, len(r.GetMemory().GetWarnings()) > 0: // only an edited import has the latter
-		return ArrivalLevel
-	case r.GetSpan().GetStatedUsage() != nil:
-		return BalanceLevel
-	case r.GetDatasetRunItem().GetRepetition() != 0:
-		return RepetitionLevel
-	case len(c.ToolsOrder) > 0, len(c.ParametersOrder) > 0, len(c.Omitted) > 0, c.RequestedModel != "",
-		len(r.GetEntry().GetOrder()) > 0, len(r.GetEntry().GetOmitted()) > 0, len(r.GetArchived().GetAltered()) > 0:
-		return ResendLevel
-	case len(c.Reports) > 0, c.Host != "", c.HourCacheTokens != 0, r.GetSpan().GetHost() != "":
-		return ReportLevel
-	case r.GetOwnership() != nil:
-		return OwnershipLevel
-	case n.GetRecording().GetDailyTotal() != nil:
-		return FactsLevel
-	case r.GetMemory().GetSaidAt() != nil, len(r.GetSourceDigests()) > 0, r.GetForgotten() != nil:
-		return MemoryHistoryLevel
-	case r.GetDatasetItem().GetVariables() != "", r.GetDatasetItem().GetInferred():
-		return ItemLevel
-	case r.GetMemory().GetPinned(), len(r.GetRecalled()) > 0, r.GetPromptVersion() != nil:
-		return TraceLevel
-	case r.GetSpan() != nil, r.GetDocument() != nil, r.GetKind() != nil, c.Labels != nil, len(c.Documents) > 0, c.StartTime != nil,
-		c.TimeToFirstTokenMs != nil, c.Cost != nil, c.Sent != nil, c.NamedReplies > 0, c.PromptName+c.PromptVersion+c.ServiceTier != "":
-		return TraceLevel
-	case r != nil, u.GetCachedTokens()|u.GetCacheCreationTokens()|u.GetReasoningTokens() != 0:
-		return 2
-	}
-	return 1
-}
+// levelOf returns the lowest feature level that serves data and can store a node. Each field that a level above
+// [fsm.ServingLevel] adds to a node needs a case here.
+func levelOf(*pb.Node) uint32 { return fsm.ServingLevel }
 
 // Digester returns the digester of the call's tenant, for work that precedes a snapshot.
 func (e *Engine) Digester(ctx context.Context) (subject.Digester, error) {

@@ -146,7 +146,7 @@ func (w *Write) checkReferences(ctx context.Context, c *logpb.Command) (stored f
 	// A plan that lost its session is made again under the same idempotency key, which must therefore stay unused.
 	plansAgain := c.GetWriteRecords() != nil && isSessionMissing(refusal)
 	isFinal := refused && !plansAgain
-	if isFinal && w.keyed && e.AtLevel2() {
+	if isFinal && w.keyed {
 		stored, err = w.storeRefusal(ctx, refusal)
 		return stored, true, err
 	}
@@ -217,7 +217,7 @@ func (w *Write) purgeAbandonedWrite(ctx context.Context, c *logpb.Command, check
 	e := w.engine
 	failure, ok := errors.AsType[*LogError](cause)
 	mayCommit := ok && failure.Kind == Interrupted && !failure.NotProposed
-	if !mayCommit || !hasReferences(c) || !e.AtLevel2() {
+	if !mayCommit || !hasReferences(c) {
 		return
 	}
 	overlaps := func(one *logpb.Erasure) bool {

@@ -48,10 +48,9 @@ func (s *sharedRead) open(ctx context.Context, e *Engine) (err error) {
 	if s.nodes != nil {
 		return nil
 	}
-	if s.consumer == "" || !e.AtLevel2() {
+	if s.consumer == "" {
 		s.nodes = e.Machine.Store().Snapshot()
 		s.release = s.nodes.Close
-		s.consumer = ""
 		return nil
 	}
 	s.rows, err = e.awaitDerived(ctx, s.consumer)

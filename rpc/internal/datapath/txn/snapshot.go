@@ -184,9 +184,6 @@ func (e *Engine) BeginDerivedRead(ctx context.Context, consumer string) (*Snapsh
 
 // OpenDerived is BeginDerivedRead for a call that has already waited for its consistency.
 func (e *Engine) OpenDerived(ctx context.Context, consumer string) (*Snapshot, *derived.Reader, error) {
-	if err := e.RequireLevel2(ctx, consumer); err != nil {
-		return nil, nil, err
-	}
 	if shared := sharedReadOf(ctx); shared != nil && shared.consumer == consumer {
 		st, err := shared.borrow(ctx, e)
 		return st, shared.rows, err

@@ -39,7 +39,7 @@ func SentMetadata(c *logpb.Command) (sent map[string]map[string]string) {
 }
 
 // AddSubjectDigests adds the subject digests of its new sessions to a command that has passed the hooks, before those
-// that an import has already. Below feature level 2 it does nothing, because nodes of the previous release would not store them.
+// that an import has already.
 func (w *Write) AddSubjectDigests(ctx context.Context, c *logpb.Command, sent map[string]map[string]string) error {
 	if len(sent) == 0 {
 		return nil
@@ -47,11 +47,7 @@ func (w *Write) AddSubjectDigests(ctx context.Context, c *logpb.Command, sent ma
 	if err := w.engine.AwaitBootstrap(ctx); err != nil {
 		return err
 	}
-	sys := w.engine.Machine.Store().System()
-	if sys.FeatureLevel < 2 {
-		return nil
-	}
-	d := subject.Digester{Key: sys.Key, Tenant: w.tenant}
+	d := subject.Digester{Key: w.engine.Machine.Store().System().Key, Tenant: w.tenant}
 	digests := map[string][]byte{}
 	for id, s := range newSessions(c) {
 		if digests[id] == nil {

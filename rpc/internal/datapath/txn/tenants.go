@@ -37,7 +37,7 @@ func (e *Engine) TenantNamed(ctx context.Context, field, name string) (*tenancy.
 func (e *Engine) AuditsReads(t graph.Tenant) bool {
 	all, err := e.Tenants.Get()
 	if err != nil {
-		return e.AtLevel2()
+		return true
 	}
 	return all.AuditsReads(t)
 }

@@ -55,9 +55,6 @@ func (e *Engine) Begin(ctx context.Context, action string, req proto.Message) (*
 	if err := cmp.Or(e.AwaitBootstrap(ctx), e.awaitMinRevision(ctx)); err != nil {
 		return nil, err
 	}
-	if err := e.RequireLevel2(ctx, action); err != nil {
-		return nil, err
-	}
 	active, err := e.HasActivePlugins(ctx)
 	if active {
 		t.hooks = e.newHooks(ctx)

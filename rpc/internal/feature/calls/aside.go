@@ -22,9 +22,6 @@ func (s *Service) RecordAside(ctx context.Context, req *pb.RecordAsideRequest) (
 	if err != nil {
 		return nil, err
 	}
-	if err := t.RequireLevel(txn.AsideLevel, action); err != nil {
-		return nil, err
-	}
 	if req.ValidateOnly {
 		return &pb.RecordAsideResponse{}, t.View(func(snap *txn.Snapshot) error { return call.Validate(snap.Now) })
 	}

@@ -138,9 +138,6 @@ func (s *Service) storeBatch(ctx context.Context, calls []*batchCall, stopOnErro
 	var accepted []*batchCall
 	for _, c := range calls {
 		if c.result.Err == nil {
-			c.result.Err = requireLevel(t, c.call, c.span != nil)
-		}
-		if c.result.Err == nil {
 			accepted = append(accepted, c)
 		} else if stopOnError || !isRefusal(c.result.Err) {
 			break

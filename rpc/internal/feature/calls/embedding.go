@@ -19,9 +19,6 @@ func (s *Service) recordEmbedding(ctx context.Context, req *pb.RecordCallRequest
 	if err != nil {
 		return nil, err
 	}
-	if err := requireLevel(t, c, true); err != nil {
-		return nil, err
-	}
 	if t.Replayed != nil {
 		return replayedCall(txn.FirstNode(*t.Replayed)), nil
 	}

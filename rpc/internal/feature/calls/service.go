@@ -23,7 +23,6 @@ type Graph interface {
 	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
 	BeginRead(context.Context) (*txn.Snapshot, error)
 	Digester(context.Context) (subject.Digester, error)
-	FeatureLevel() uint32
 	TimeRead() func()
 }
 
@@ -67,34 +66,22 @@ func (s *Service) RecordCall(ctx context.Context, req *pb.RecordCallRequest) (*p
 	if txn.CallOf(ctx).IdempotencyKey == "" {
 		return s.record(ctx, call, nil)
 	}
-	// Below feature level 3 the fingerprint covers the whole request, as in earlier releases; from level 3 on it covers
-	// the outline. The level may have changed since the first attempt of a retry, so after a mismatch the other kind is
-	// tried.
-	ofOutline := s.Graph.FeatureLevel() >= txn.TraceLevel
-	attempt := func(ofOutline bool) (*pb.RecordCallResponse, error) {
-		if ofOutline {
-			return s.record(ctx, call, outline)
-		}
-		whole, err := request.DecodeTexts(ctx, req)
-		if err != nil {
-			return nil, err
-		}
-		return s.record(ctx, call, whole)
+	reply, err := s.record(ctx, call, outline)
+	if !txn.HasReason(err, graph.ReasonKeyReused) {
+		return reply, err
 	}
-	reply, err := attempt(ofOutline)
-	if txn.HasReason(err, graph.ReasonKeyReused) {
-		return attempt(!ofOutline)
+	// A result that was stored below feature level 3 has the fingerprint of the whole request.
+	whole, err := request.DecodeTexts(ctx, req)
+	if err != nil {
+		return nil, err
 	}
-	return reply, err
+	return s.record(ctx, call, whole)
 }
 
 // record stores a call. The call's fingerprint is computed from req.
 func (s *Service) record(ctx context.Context, call *request.Call, req proto.Message) (*pb.RecordCallResponse, error) {
 	t, err := s.Graph.Begin(ctx, "recording a call", req)
 	if err != nil {
-		return nil, err
-	}
-	if err := requireLevel(t, call, false); err != nil {
 		return nil, err
 	}
 	var results ingest.Results
@@ -106,9 +93,7 @@ func (s *Service) record(ctx context.Context, call *request.Call, req proto.Mess
 		return nil, err
 	case t.Replayed != nil:
 		reply := replayedCall(txn.FirstNode(*t.Replayed))
-		if s.Graph.FeatureLevel() >= txn.TraceLevel {
-			reply.ContinuationToken = request.ReplayedToken(call, txn.FirstNode(*t.Replayed))
-		}
+		reply.ContinuationToken = request.ReplayedToken(call, txn.FirstNode(*t.Replayed))
 		return reply, nil
 	}
 	return replyOf(results.Calls[0]), results.Calls[0].Err
@@ -117,17 +102,6 @@ func (s *Service) record(ctx context.Context, call *request.Call, req proto.Mess
 // store passes calls to the pipeline.
 func (s *Service) store(ctx context.Context, t *txn.Txn, items record.Batch) (ingest.Results, error) {
 	return s.Pipeline.Store(ctx, t, &ingest.Batch{Items: items, KeepsSessions: true})
-}
-
-// requireLevel refuses a call that the feature level of the cluster cannot store.
-func requireLevel(t *txn.Txn, c *request.Call, embedding bool) error {
-	switch {
-	case embedding:
-		return t.RequireLevel(txn.TraceLevel, "recording an embedding call")
-	case len(c.Documents) > 0 || c.Labels.Stored() != nil:
-		return t.RequireLevel(txn.TraceLevel, "recording documents, an environment, a release or tags")
-	}
-	return nil
 }
 
 func replyOf(r record.Result) *pb.RecordCallResponse {

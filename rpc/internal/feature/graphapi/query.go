@@ -81,7 +81,7 @@ func (s *Service) queryWarnings(ctx context.Context, q *parsedQuery, req *pb.Que
 			selected.Metadata[key] = value
 		}
 	}
-	if wantsMemories && len(selected.Metadata) > 0 && s.Engine.AtLevel2() {
+	if wantsMemories && len(selected.Metadata) > 0 {
 		wait, cancel := context.WithTimeout(ctx, warningIndexWait)
 		defer cancel()
 		rows, err := s.Engine.Indexer.Read(wait, usage.Name, read.State.Tenant)

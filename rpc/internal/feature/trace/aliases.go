@@ -50,21 +50,9 @@ func (s *Service) SetAliases(ctx context.Context, req *pb.Aliases) (*pb.Aliases,
 	if err := checkAliases(req); err != nil {
 		return nil, err
 	}
-	if err := s.Graph.RequireLevel(ctx, txn.AliasLevel, "setting aliases"); err != nil {
-		return nil, err
-	}
-	row := &logpb.TenantAliases{User: req.User, Session: req.Session, Ignore: req.Ignore}
-	if cmp.Or(req.Model, req.Cost, req.NotACall) != nil {
-		err := s.Graph.RequireLevel(ctx, txn.CorrectionLevel, "setting the aliases model, cost or not_a_call")
-		onlyClears := len(req.Model.GetNames())+len(req.Cost.GetNames())+len(req.NotACall.GetNames()) == 0
-		switch {
-		case err == nil:
-			row.Model = storedNames(req.Model)
-			row.Cost = storedNames(req.Cost)
-			row.NotACall = storedNames(req.NotACall)
-		case !onlyClears || !txn.HasReason(err, "FEATURE_LEVEL"): // at a lower level, the lists are empty already
-			return nil, err
-		}
+	row := &logpb.TenantAliases{
+		User: req.User, Session: req.Session, Ignore: req.Ignore,
+		Model: storedNames(req.Model), Cost: storedNames(req.Cost), NotACall: storedNames(req.NotACall),
 	}
 	command := &logpb.Command{Operation: &logpb.Command_SetAliases{SetAliases: row}}
 	if _, err := s.Graph.ProposeInternal(ctx, txn.TenantOf(ctx), command); err != nil {

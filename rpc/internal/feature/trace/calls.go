@@ -81,8 +81,7 @@ func mayLackModelSpans(t recorded.Trace) bool {
 // mayBeDerived reports whether an id can belong to a derived span, so that most unknown ids need not wait for the
 // index.
 func mayBeDerived(st *txn.Snapshot, spanID string) bool {
-	const indexLevel = 2
-	if st.System().FeatureLevel < indexLevel || len(spanID) > graph.MaxIDBytes {
+	if len(spanID) > graph.MaxIDBytes {
 		return false
 	}
 	_, found, err := recorded.WithFacts(st.Graph).NodeByID(spanID)

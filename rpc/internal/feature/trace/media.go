@@ -18,9 +18,6 @@ import (
 func (s *Service) PutMedia(ctx context.Context, req *pb.PutMediaRequest) (*pb.Media, error) {
 	const action = "storing media"
 	contentType, err := checkMedia(req)
-	if err == nil {
-		err = s.Graph.RequireLevel(ctx, txn.TraceLevel, action)
-	}
 	if err != nil {
 		return nil, err
 	}

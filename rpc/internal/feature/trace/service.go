@@ -34,7 +34,6 @@ type Graph interface {
 	OpenSnapshot(context.Context) (*txn.Snapshot, error)
 	TimeRead() func()
 	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
-	RequireLevel(ctx context.Context, level uint32, action string) error
 	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
 }
 

@@ -11,7 +11,6 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -42,22 +41,24 @@ const (
 type alias struct {
 	target target
 	rank   ingest.Rank
-	// level is the feature level from which the row applies, so that every node picks the same session for a span.
-	level uint32
-	names []string
+	// needsWholeSpan is true if the row does not apply to a partial span.
+	needsWholeSpan bool
+	names          []string
 }
 
 // aliasTable is in descending precedence for each target.
 var aliasTable = []alias{
-	{sessionTarget, statedRank, 0, sessionKeys},
-	{sessionTarget, statedRank, txn.TraceLevel, []string{
+	{target: sessionTarget, rank: statedRank, names: sessionKeys},
+	{target: sessionTarget, rank: statedRank, needsWholeSpan: true, names: []string{
 		"metadata.thread_id", "langsmith.metadata.thread_id", "langfuse.observation.metadata.thread_id", "langfuse.trace.metadata.thread_id",
 	}},
-	{sessionTarget, inferredRank, txn.AliasLevel, []string{"*conversationid", "*sessionid", "*threadid", "*chatid", ".session"}},
-	{userTarget, statedRank, 0, userKeys},
-	{userTarget, inferredRank, 0, []string{"*enduserid", "*enduser", "*userid", ".user"}},
-	{userTarget, providerRank, 0, []string{"*safetyidentifier"}},
-	{agentTarget, inferredRank, txn.TraceLevel, []string{"*lcagentname"}},
+	{target: sessionTarget, rank: inferredRank, needsWholeSpan: true, names: []string{
+		"*conversationid", "*sessionid", "*threadid", "*chatid", ".session",
+	}},
+	{target: userTarget, rank: statedRank, names: userKeys},
+	{target: userTarget, rank: inferredRank, names: []string{"*enduserid", "*enduser", "*userid", ".user"}},
+	{target: userTarget, rank: providerRank, names: []string{"*safetyidentifier"}},
+	{target: agentTarget, rank: inferredRank, needsWholeSpan: true, names: []string{"*lcagentname"}},
 }
 
 // The keys that conventions define.
@@ -93,8 +94,6 @@ const (
 
 // aliases are the rows that apply to a request. The zero value has all of aliasTable.
 type aliases struct {
-	// level is the cluster's feature level, or 0 for the latest.
-	level uint32
 	// own are the tenant's rows, and ignored the names that it excludes.
 	own     []alias
 	ignored []string
@@ -102,7 +101,7 @@ type aliases struct {
 	models, costs, notCalls []string
 }
 
-func newAliases(level uint32, own *logpb.TenantAliases) aliases {
+func newAliases(own *logpb.TenantAliases) aliases {
 	endings := func(names []string) (all []string) {
 		for _, name := range names {
 			all = append(all, "*"+strings.Join(wordsOf(name), ""))
@@ -110,16 +109,17 @@ func newAliases(level uint32, own *logpb.TenantAliases) aliases {
 		return all
 	}
 	a := aliases{
-		level: level, ignored: endings(own.GetIgnore()),
-		models: endings(own.GetModel().GetNames()), costs: endings(own.GetCost().GetNames()), notCalls: own.GetNotACall().GetNames(),
+		ignored: endings(own.GetIgnore()),
+		models:  endings(own.GetModel().GetNames()), costs: endings(own.GetCost().GetNames()), notCalls: own.GetNotACall().GetNames(),
 	}
 	if own != nil {
-		a.own = []alias{{userTarget, tenantRank, 0, endings(own.User)}, {sessionTarget, tenantRank, 0, endings(own.Session)}}
+		a.own = []alias{
+			{target: userTarget, rank: tenantRank, names: endings(own.User)},
+			{target: sessionTarget, rank: tenantRank, names: endings(own.Session)},
+		}
 	}
 	return a
 }
-
-func (a aliases) hasLevel(level uint32) bool { return a.level == 0 || a.level >= level }
 
 // aliasEndings are the last letters of the names in aliasTable. They rule out nearly all keys cheaply.
 var aliasEndings = func() (all []string) {
@@ -170,6 +170,9 @@ type aliasSearch struct {
 	builtIn []alias
 	// onlyStated: no built-in ending applies.
 	onlyStated bool
+	// isPartial is true for one event of a Langfuse trace. The trace keeps its first key, so metadata must not preempt the
+	// key that a later event states.
+	isPartial bool
 	// keyOwner is a user whom the sender states although that user only owns its API key.
 	keyOwner string
 	best     [targetCount]candidate
@@ -177,14 +180,11 @@ type aliasSearch struct {
 
 // identify returns the session key, the user and the framework's agent that a span names.
 func (s *span) identify() ingest.Scope {
-	search := aliasSearch{aliases: s.aliases, onlyStated: s.isLeaf(), keyOwner: s.liteLLMKeyOwner()}
+	search := aliasSearch{aliases: s.aliases, onlyStated: s.isLeaf(), isPartial: s.partial, keyOwner: s.liteLLMKeyOwner()}
 	if search.own != nil { // a resource describes a process, so only the tenant can say that it has one user
 		search.addAll("", s.resource, 0)
 	}
 	search.builtIn = aliasTable
-	if s.partial { // the first key of a Langfuse trace stays, so metadata must not preempt the one that a later event states
-		search.level = txn.TraceLevel - 1
-	}
 	search.addAll("", s.attributes, 0)
 	search.addAll("", s.droppedHeaders, 0)
 	search.addAll(requestPath+".", s.request, 1)
@@ -194,7 +194,7 @@ func (s *span) identify() ingest.Scope {
 		Session: session.value, SessionRank: session.rank, User: clip(user.value, graph.MaxNameBytes), UserRank: user.rank,
 		Agent: search.best[agentTarget].value,
 	}
-	if !search.hasLevel(txn.TraceLevel) {
+	if s.partial {
 		return sc
 	}
 	if session.rank == statedRank && session.row > 0 { // a run's group outranks a thread in its metadata
@@ -244,7 +244,7 @@ func (a *aliasSearch) add(key string, v any) {
 	for _, table := range [][]alias{a.own, a.builtIn} {
 		for i, row := range table {
 			column := slices.IndexFunc(row.names, isKey)
-			if column < 0 || !a.hasLevel(row.level) {
+			if column < 0 || row.needsWholeSpan && a.isPartial {
 				continue
 			}
 			if row.rank > statedRank && (a.onlyStated || isForeign(key, words, v)) {
@@ -289,7 +289,8 @@ func (row alias) rankOf(words []string) ingest.Rank {
 // default, and as a key the mask would join all conversations.
 func (row alias) identifier(v any) string {
 	id := message.JSONText(v)
-	if row.rank != statedRank || row.level > 0 {
+	isOfConvention := row.rank == statedRank && !row.needsWholeSpan
+	if !isOfConvention {
 		id = unquote(id)
 	}
 	switch {

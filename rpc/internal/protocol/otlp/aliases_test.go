@@ -6,38 +6,14 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi/graphtest"
 )
 
 func (r *rig) setAliases(names *pb.Aliases) error {
 	_, err := r.traces.SetAliases(r.T.Context(), proto.CloneOf(names))
 	return err
-}
-
-func TestOTLPAliasesOfSessionsNeedFeatureLevel4(t *testing.T) {
-	t.Parallel()
-	r := startAtLevel(t, 3)
-	graphtest.WantReason(t, r.setAliases(&pb.Aliases{User: []string{"customer"}}), graph.Precondition, "FEATURE_LEVEL", "cluster finalize")
-	r.ingest(calltest.Spans(calltest.ChatSpanWith(obj{"x.session_id": "s", "x.user_id": "ann"})))
-	if got := r.NodesOf(pb.NodeType_NODE_TYPE_SESSION)[0].GetSession().Metadata; got["session_key"] != "" || got["user_id"] != "ann" {
-		t.Errorf("the session has %v, want only the user", got)
-	}
-}
-
-func TestOTLPAliasesOfModelsCostsAndSpansNeedFeatureLevel6(t *testing.T) {
-	t.Parallel()
-	r := startAtLevel(t, 5)
-	names := &pb.AliasNames{Names: []string{"x"}}
-	for _, req := range []*pb.Aliases{{Model: names}, {Cost: names}, {NotACall: names}} {
-		graphtest.WantReason(t, r.setAliases(req), graph.Precondition, "FEATURE_LEVEL", "level 6")
-	}
-	if err := r.setAliases(&pb.Aliases{User: []string{"customer"}, Model: &pb.AliasNames{}}); err != nil {
-		t.Errorf("a request that only clears a list: %v", err)
-	}
 }
 
 func TestOTLPAliasesCorrectLaterSpansAndOutlastAnOlderClient(t *testing.T) {
@@ -61,27 +37,26 @@ func TestOTLPAliasesCorrectLaterSpansAndOutlastAnOlderClient(t *testing.T) {
 	}
 }
 
-func TestOTLPThreadsYieldToASessionKeyAndNeedFeatureLevel3(t *testing.T) {
+func TestOTLPThreadsYieldToASessionKey(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		level      uint32
 		attributes obj
 		want       string
 	}{
-		{3, obj{"metadata": obj{"thread_id": 42}}, "42"},
-		{3, obj{"metadata": obj{"thread_id": "t"}, "session.id": "s"}, "s"},
-		{3, obj{"langsmith.metadata.thread_id": "__REDACTED__"}, ""},
-		{3, obj{"group_id": "of another library"}, ""},
-		{2, obj{"langsmith.metadata.thread_id": "t"}, ""},
+		{obj{"metadata": obj{"thread_id": 42}}, "42"},
+		{obj{"metadata": obj{"thread_id": "t"}, "session.id": "s"}, "s"},
+		{obj{"langsmith.metadata.thread_id": "__REDACTED__"}, ""},
+		{obj{"group_id": "of another library"}, ""},
+		{obj{"langsmith.metadata.thread_id": "t"}, "t"},
 	} {
-		r := startAtLevel(t, c.level)
+		r := start(t)
 		r.ingest(calltest.Spans(calltest.Span(1, 1, 0, c.attributes), calltest.ChatSpan(1, 2, 1, "q", "a:r")))
 		var got string
 		for _, n := range r.NodesOf(stored.SessionType) {
 			got += n.GetSession().Metadata["session_key"]
 		}
 		if got != c.want {
-			t.Errorf("%v at level %d: the session key is %q, want %q", c.attributes, c.level, got, c.want)
+			t.Errorf("%v: the session key is %q, want %q", c.attributes, got, c.want)
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -118,7 +117,7 @@ func TestGeminiCLIsChunksAreOneReply(t *testing.T) {
 func TestAliasesCorrectACall(t *testing.T) {
 	names := func(all ...string) *logpb.TenantAliasNames { return &logpb.TenantAliasNames{Names: all} }
 	own := &logpb.TenantAliases{Model: names("upstream", "engine"), Cost: names("usd", "cost.total"), NotACall: names("cache, local")}
-	options := Options{aliases: newAliases(txn.CorrectionLevel, own)}
+	options := Options{aliases: newAliases(own)}
 	const call = "gen_ai.operation.name=chat\ngen_ai.response.model=smart\n"
 	for text, want := range map[string]string{
 		call + "x.engine=b\nx.upstream=a\nx.USD=0.5\nllm.cost.total=2": "model=a cost=0.5",

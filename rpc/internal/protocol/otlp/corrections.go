@@ -16,7 +16,7 @@ func (s *span) aliased(names []string) string {
 	if len(names) == 0 {
 		return ""
 	}
-	search := aliasSearch{aliases: aliases{own: []alias{{correctionTarget, tenantRank, 0, names}}}}
+	search := aliasSearch{aliases: aliases{own: []alias{{target: correctionTarget, rank: tenantRank, names: names}}}}
 	search.addAll("", s.attributes, 0)
 	search.addAll(requestPath+".", s.request, 1)
 	return search.best[correctionTarget].value

@@ -65,7 +65,6 @@ func (r *Request) addPartials(spans []*tracepb.Span, resource object) (whole []*
 		byID[ids].add(raw)
 	}
 	for _, p := range order {
-		r.hasUpdates = true
 		r.addSpan(r.readPartial(p, resource))
 	}
 	return whole

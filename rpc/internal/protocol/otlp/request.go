@@ -46,7 +46,7 @@ type Options struct {
 	tally   *tally.Tally
 	// Warn, if not nil, is called for each warning and each rejection.
 	Warn func(reason, message string)
-	// aliases are those of the tenant, at the feature level of the cluster.
+	// aliases are those of the tenant.
 	aliases aliases
 	tenant  subject.Digester
 }
@@ -57,8 +57,6 @@ type Request struct {
 	Rejected int64
 	problems []string
 	options  Options
-	// hasUpdates is true if the request has a partial span.
-	hasUpdates bool
 
 	batch ingest.Batch
 	// definitions is shared by the spans.

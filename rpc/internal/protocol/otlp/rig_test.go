@@ -8,7 +8,6 @@ import (
 	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
@@ -27,10 +26,8 @@ type rig struct {
 	usage  *usage.Service
 }
 
-func start(t *testing.T) *rig { return startAtLevel(t, fsm.FeatureLevel) }
-
-func startAtLevel(t *testing.T, level uint32) *rig {
-	g := txntest.NewAtLevel(t, level, usage.Consumer(nil))
+func start(t *testing.T) *rig {
+	g := txntest.New(t, usage.Consumer(nil))
 	totals := &usage.Service{Graph: g}
 	return &rig{Graph: calltest.On(t, g), traces: &trace.Service{Graph: g, Index: totals}, usage: totals}
 }

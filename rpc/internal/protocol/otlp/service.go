@@ -41,11 +41,11 @@ func (t *TraceService) Export(ctx context.Context, req *tracecollector.ExportTra
 	return reply, nil
 }
 
-// For returns the options with the aliases and the digester of a transaction's tenant, at the feature level of its cluster.
+// For returns the options with the aliases and the digester of a transaction's tenant.
 func (o Options) For(store *txn.Txn) (Options, error) {
 	err := store.View(func(snap *txn.Snapshot) error {
 		own, err := snap.Aliases(snap.Tenant)
-		o.aliases = newAliases(snap.System().FeatureLevel, own)
+		o.aliases = newAliases(own)
 		o.tenant = snap.Digester()
 		return err
 	})
@@ -103,11 +103,6 @@ func serve(ctx context.Context, g Graph, o Options, translate func(Options) (*Re
 
 // Store completes the batch of a request, and passes it to the pipeline. The request's options must come from [Options.For].
 func (r *Request) Store(ctx context.Context, store *txn.Txn) (ingest.Results, error) {
-	if r.hasUpdates {
-		if err := store.RequireLevel(txn.TraceLevel, "Langfuse's ingestion API"); err != nil {
-			return ingest.Results{}, err
-		}
-	}
 	if err := r.addClientSpans(store); err != nil {
 		return ingest.Results{}, err
 	}

@@ -12,7 +12,6 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 const (
@@ -157,7 +156,7 @@ func TestAliasesFindTheUserAndTheSession(t *testing.T) {
 		"superuser_id=x\nis_new_user=yes\nuser_id=None\nsession_id=":       "/",
 		`tool.parameters={"user_id":"x"}` + "\ngen_ai.prompt.0.user=hello": "/",
 	} {
-		for _, a := range []aliases{{}, newAliases(txn.AliasLevel, own)} {
+		for _, a := range []aliases{{}, newAliases(own)} {
 			if l := readText(text, Options{aliases: a}).link; l.User+"/"+l.Session != want {
 				t.Errorf("%q: got %s/%s, want %s", text, l.User, l.Session, want)
 			}
@@ -167,7 +166,7 @@ func TestAliasesFindTheUserAndTheSession(t *testing.T) {
 		"user.id=v\nmy.shopCustomer=u\n" + `metadata={"TicketNo":4}`: "u/4",
 		"workshop.customer=x\nworker.session.id=x":                   "/",
 	} {
-		if l := readText(text, Options{aliases: newAliases(txn.AliasLevel, own)}).link; l.User+"/"+l.Session != want {
+		if l := readText(text, Options{aliases: newAliases(own)}).link; l.User+"/"+l.Session != want {
 			t.Errorf("%q with the tenant's names: got %s/%s, want %s", text, l.User, l.Session, want)
 		}
 	}

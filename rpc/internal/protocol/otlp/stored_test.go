@@ -13,30 +13,25 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-func TestASpanKeepsWhatAReplayNeedsOnlyFromItsLevel(t *testing.T) {
+func TestASpanKeepsWhatAReplayNeeds(t *testing.T) {
 	t.Parallel()
 	const tools = `[{"name":"f","parameters":{"properties":{"z":{},"a":{}}}}]`
 	const format = `"response_format":{"properties":{"y":{},"b":{}}}`
 	const document = `{"type":"document","title":"Forum","source":{"type":"text","data":"365 days."}}`
-	for level, want := range map[uint32]string{
-		txn.ResendLevel - 1: "[]",
-		txn.ResendLevel:     tools + "{" + format + "}alias[document.title novel]",
-	} {
-		r := startAtLevel(t, level)
-		r.ingest(calltest.Spans(calltest.Span(1, 1, 0, obj{
-			"openinference.span.kind": "LLM", "gen_ai.response.model": "dated", "gen_ai.tool.definitions": tools, "output.value": "a",
-			"input.value": `{"model":"alias","novel":1,"messages":[{"role":"user","content":[` + document + `]}],` + format + `}`,
-		})))
-		c := r.Context(r.NodesOf(pb.NodeType_NODE_TYPE_RESPONSE)[0].Id)
-		if got := fmt.Sprint(c.ToolsJson, c.ParametersJson, c.RequestedModel, c.Missing); got != want {
-			t.Errorf("level %d: got %s, want %s", level, got, want)
-		}
+	const want = tools + "{" + format + "}alias[document.title novel]"
+	r := start(t)
+	r.ingest(calltest.Spans(calltest.Span(1, 1, 0, obj{
+		"openinference.span.kind": "LLM", "gen_ai.response.model": "dated", "gen_ai.tool.definitions": tools, "output.value": "a",
+		"input.value": `{"model":"alias","novel":1,"messages":[{"role":"user","content":[` + document + `]}],` + format + `}`,
+	})))
+	c := r.Context(r.NodesOf(pb.NodeType_NODE_TYPE_RESPONSE)[0].Id)
+	if got := fmt.Sprint(c.ToolsJson, c.ParametersJson, c.RequestedModel, c.Missing); got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // keptOf returns the warnings of a span, and all that would be stored of it.
@@ -112,7 +111,7 @@ func TestCredentialsAreNotStored(t *testing.T) {
 func TestAMaskedHeaderStillNamesTheUserAndTheSession(t *testing.T) {
 	own := &logpb.TenantAliases{User: []string{"x-customer-key"}, Session: []string{"x-session-key"}}
 	for _, kind := range []string{chatAttributes, "openinference.span.kind=CHAIN\n"} {
-		got := readText(kind+"x-customer-key=u\nx-session-key=s", Options{aliases: newAliases(txn.AliasLevel, own)})
+		got := readText(kind+"x-customer-key=u\nx-session-key=s", Options{aliases: newAliases(own)})
 		if got.link.User != "u" || got.link.Session != "s" || got.kept.Attributes["x-session-key"] != "[credential]" {
 			t.Errorf("%q: got the scope %+v, and the attributes %v", kind, got.link.Scope, got.kept.Attributes)
 		}

@@ -116,8 +116,6 @@ func (r recorder) calls(ctx context.Context, traffic *pb.ImportTraffic) error {
 		call, err := r.recognizer.Call(ctx, req)
 		if req.InputJson+req.ToolsJson != "" || req.Continuation != nil || req.Embedding {
 			err = graph.Invalidf("call", "must have no input_json, tools_json, continuation or embedding in an import")
-		} else if err == nil && (len(call.Documents) > 0 || call.Labels.Stored() != nil) {
-			err = r.txn.RequireLevel(txn.TraceLevel, action)
 		}
 		if err == nil && i >= len(traffic.Calls) {
 			err = call.SetAnswer(traffic.Answers[i-len(traffic.Calls)])

@@ -232,7 +232,7 @@ func (b *Balance) isCountedElsewhere() bool {
 // areTotalAndStep reports whether, of a call and a response whose spans are directly nested, the outer one has another input
 // and more tokens of both kinds. It then adds up a loop, even if it has the answer or the id of the last step.
 func areTotalAndStep(d *txn.Draft, c *request.Prepared, response *pb.Node) bool {
-	if !d.Balances() || c.SpanID == "" {
+	if c.SpanID == "" {
 		return false
 	}
 	if response.Recording.Inferred { // a balanced total takes no further report from below

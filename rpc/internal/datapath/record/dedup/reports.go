@@ -50,7 +50,7 @@ type Report struct {
 // the strongest evidence.
 func Find(d *txn.Draft, c *request.Prepared, own *txn.Session, isContended bool) *Report {
 	r := &Report{Known: FindCall(d, c, own), call: c, isContended: isContended}
-	if c.Reporter == "" || !d.KeepsReports() {
+	if c.Reporter == "" {
 		return r
 	}
 	earlier := reportOf(r.Known, c)

@@ -22,11 +22,8 @@ const digestsPerNode = 1000
 
 var countedTypes = []pb.NodeType{stored.ResponseType, stored.ToolType, stored.SpanType, stored.ScoreType}
 
-// Digests returns the writes that store the digests of a live or archived session, and none below [txn.FoldedLevel].
+// Digests returns the writes that store the digests of a live or archived session.
 func Digests(snap *txn.Snapshot, session graph.Position) ([]*logpb.RecordWrite, error) {
-	if snap.System().FeatureLevel < txn.FoldedLevel {
-		return nil, nil
-	}
 	d := snap.Draft()
 	var digests [][]byte
 	for _, t := range countedTypes {

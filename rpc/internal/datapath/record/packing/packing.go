@@ -43,9 +43,7 @@ func PackFacts(snap *txn.Snapshot, source stored.View, sessionID string, annotat
 	p := &packer{
 		draft: snap.Draft(), source: recorded.WithFacts(source), session: session, spanKeys: map[string]bool{}, repeated: map[string]bool{},
 	}
-	if snap.System().FeatureLevel >= txn.ExchangeLevel {
-		annotators = append(slices.Clip(annotators), recorded.KeepExchanges(p.source))
-	}
+	annotators = append(slices.Clip(annotators), recorded.KeepExchanges(p.source))
 	days, err := recorded.SeriesDays(snap.Graph, stub)
 	p.inSeries = p.draft.OK(err) && days != nil
 	members := []facts.Member{{Edges: p.edges(session)}}
@@ -151,9 +149,7 @@ func (p *packer) documents(response *pb.Node) (found []*pb.Document) {
 			found = append(found, c.Document(n, input))
 		}
 	}
-	if p.draft.Snap.System().FeatureLevel >= txn.ResendLevel {
-		c.MarkAltered(found)
-	}
+	c.MarkAltered(found)
 	p.draft.OK(c.Err)
 	return found
 }

@@ -90,7 +90,7 @@ type Call struct {
 	ResponseID string
 	PromptTime time.Time
 
-	// The fields below are stored from feature level 3 on. Of several reports the first value is kept.
+	// Of several reports, the first value of each field below is kept.
 	Labels    recorded.Labels
 	Documents []*pb.Document
 	// FirstToken is the time from Start to the first token, 0 if unknown.
@@ -102,13 +102,12 @@ type Call struct {
 	ServiceTier string
 	Sent        *pb.SentRequest
 
-	// Host is who served the call ([message.Host]), and HourWrites the share of its cache writes that lasts one hour. They
-	// are stored from feature level 4 on.
+	// Host is who served the call ([message.Host]), and HourWrites the share of its cache writes that lasts one hour.
 	Host       string
 	HourWrites int64
 
-	// These are stored from feature level 5 on. Omitted is as in [message.Request].
-	RequestedModel              string
+	RequestedModel string
+	// Omitted is as in [message.Request].
 	Omitted                     []string
 	ToolsOrder, ParametersOrder message.Order
 
@@ -173,7 +172,7 @@ func (t *Template) NamesPrompt() bool {
 // RecordCallReporter is the Reporter of every RecordCall request, and so of the SDKs' wrap.
 const RecordCallReporter = "RecordCall"
 
-// A Span is a span to keep. It needs feature level 3.
+// A Span is a span to keep.
 type Span struct {
 	// StoredSpan must fit into a node. Its documents are set when it is planned.
 	*pb.StoredSpan

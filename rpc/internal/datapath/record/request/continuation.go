@@ -80,24 +80,17 @@ func (r *Recognizer) ReadContinuation(ctx context.Context, req *pb.RecordCallReq
 	return c, decoded, nil
 }
 
-// ContinuationToken returns the token for the input of a call, or "" if the context of its response is not exactly that
-// input. A reply at its end could merge with the first message of the next input.
-func ContinuationToken(d *txn.Draft, c *Prepared, response *pb.Node) string {
-	if !d.KeepsTraces() {
-		return ""
-	}
-	return tokenFor(c, response)
-}
-
 // ReplayedToken is ContinuationToken for a retry that is answered without a plan. A shortened call gets none.
 func ReplayedToken(c *Call, response *pb.Node) string {
 	if c.Shortened != nil {
 		return ""
 	}
-	return tokenFor(withDigests(keyed.New(c.Resent.key), c), response)
+	return ContinuationToken(withDigests(keyed.New(c.Resent.key), c), response)
 }
 
-func tokenFor(c *Prepared, response *pb.Node) string {
+// ContinuationToken returns the token for the input of a call, or "" if the context of its response is not exactly that
+// input. A reply at its end could merge with the first message of the next input.
+func ContinuationToken(c *Prepared, response *pb.Node) string {
 	modelCall := stored.Call(response)
 	if len(c.Turns) == 0 || c.Turns[len(c.Turns)-1].IsReply() || c.PreviousCallID != "" {
 		return ""
@@ -122,7 +115,7 @@ func Expand(d *txn.Draft, c *Call) *Call {
 	id, _, _ := strings.Cut(s.token, ".")
 	earlier := d.Node(recorded.Clip(id, graph.MaxIDBytes))
 	before := stored.Call(earlier)
-	if !d.KeepsTraces() || before == nil || before.Partial {
+	if before == nil || before.Partial {
 		return nil
 	}
 	if tokenOf(earlier) != s.token || answersEarlierReply(c.Input) {

@@ -153,7 +153,7 @@ func recentSessions(d *txn.Draft, key []byte, c *request.Prepared) (ids []string
 // Loose returns the session of a trace's spans if it has neither a key nor a call. Such a session exists when spans
 // arrive before the calls of their trace.
 func Loose(d *txn.Draft, c *request.Prepared) *txn.Session {
-	if c.TraceID == "" || !d.KeepsTraces() {
+	if c.TraceID == "" {
 		return nil
 	}
 	if s := sessionOfSpans(d, c); IsLoose(d, s) {

@@ -32,7 +32,7 @@ func HaveOtherUsers(d *txn.Draft, a, b *txn.Session) bool {
 // before it joins a call to a session by trace or by history, because two users can share a trace, or have the same
 // history, such as a greeting. The owner of an API key differs only from another owner.
 func NamesOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
-	if !d.KeepsTraces() || !subject.HasUserKey(c.SessionMetadata) || hasOnlyBodyUser(d, sessionID, c) {
+	if !subject.HasUserKey(c.SessionMetadata) || hasOnlyBodyUser(d, sessionID, c) {
 		return false
 	}
 	if subject.HasKeyOwner(c.SessionMetadata) != d.HasKeyOwner(sessionID) {

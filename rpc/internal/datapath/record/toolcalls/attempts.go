@@ -60,15 +60,13 @@ func isRetry(tool *pb.Node, e *request.Execution) bool {
 
 // complete updates an invocation from an execution, and plans it. It returns the invocation, or nil if a plugin refuses.
 func (w Writer) complete(n *pb.Node, e *request.Execution) *pb.Node {
-	if w.draft.Snap.System().FeatureLevel >= txn.OutcomeLevel {
-		switch outcome := e.Outcome(); {
-		case stored.IsInterruption(outcome):
-			return w.interrupt(n, e, outcome)
-		case outcome == stored.Succeeded && e.HasFailed(): // an exception that only passes control on
-			e = new(*e)
-			e.Failed = false
-			e.Error = ""
-		}
+	switch outcome := e.Outcome(); {
+	case stored.IsInterruption(outcome):
+		return w.interrupt(n, e, outcome)
+	case outcome == stored.Succeeded && e.HasFailed(): // an exception that only passes control on
+		e = new(*e)
+		e.Failed = false
+		e.Error = ""
 	}
 	t := n.GetToolInvocation()
 	r := n.Recording
