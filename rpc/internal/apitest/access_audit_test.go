@@ -237,27 +237,6 @@ func TestOpenServerAuditsOnlyNewCallsAndJobs(t *testing.T) {
 		"default ErasureBegin OK erasure_id="+erasure.ErasureId, "TenantCreate STARTED name=acme", "acme TenantCreate OK name=acme")
 }
 
-func TestNothingIsAuditedAtLevel1(t *testing.T) {
-	t.Parallel()
-	log := fixture.NewBlankLog(t)
-	log.Apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: &logpb.Bootstrap{
-		ClusterId: "6f1a6c6e-0000-4000-8000-000000000001", Lineage: fixture.Lineage, Key: make([]byte, 32), FeatureLevel: 1,
-	}}})))
-	r := startOn(t, log, func(c *rpc.Config) {
-		c.Credentials = rpc.Credentials{Required: true, StaticKeys: func() ([]string, error) { return []string{auditOperatorKey}, nil }}
-	})
-	a := (&auditRig{rig: r}).withKey(auditOperatorKey)
-	if s := a.session(); s.WrittenBy != "" {
-		t.Errorf("written_by is %q", s.WrittenBy)
-	}
-	_, _ = r.ListSessions(r.ctx(), &pb.ListSessionsRequest{})
-	a.lines()
-	_, err := a.List(a.ctx(), &pb.ListAuditRecordsRequest{})
-	if fixture.InfoOf(err).Reason != "FEATURE_LEVEL" || log.Machine.Applied() != 2 || a.server.Audit.Pending() != 0 {
-		t.Errorf("%d log entries, %d queued records, List: %v", log.Machine.Applied(), a.server.Audit.Pending(), err)
-	}
-}
-
 func TestReadAuditingIsPerTenant(t *testing.T) {
 	t.Parallel()
 	operator := startAuditRig(t)

@@ -18,14 +18,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/alert"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -40,7 +37,7 @@ type alertRig struct {
 	texts []string
 }
 
-func startAlerts(t *testing.T, level uint32) *alertRig {
+func startAlerts(t *testing.T) *alertRig {
 	a := &alertRig{}
 	a.now.Store(time.Now().AddDate(0, 0, -60).UnixNano())
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -54,7 +51,7 @@ func startAlerts(t *testing.T, level uint32) *alertRig {
 	}))
 	t.Cleanup(receiver.Close)
 	a.config = rpc.AlertConfig{URL: receiver.URL, Interval: time.Hour, Timeout: time.Minute}
-	a.rig = startOtherCluster(t, level, func(c *rpc.Config) {
+	a.rig = startOtherCluster(t, fsm.FeatureLevel, func(c *rpc.Config) {
 		c.Alerts = a.config
 		c.Clock = a.clock
 	})
@@ -125,7 +122,7 @@ const alertDay = 24 * time.Hour
 
 func TestASecondFaultSoonAfterARepairIsTold(t *testing.T) {
 	t.Parallel()
-	a := startAlerts(t, fsm.FeatureLevel)
+	a := startAlerts(t)
 	a.pass(13*alertDay, 300, "")
 	a.wantTold()
 	for _, model := range []string{"model-0", "model-1", "model-1"} {
@@ -156,7 +153,7 @@ func TestASecondFaultSoonAfterARepairIsTold(t *testing.T) {
 
 func TestALastingFaultExpiresOnce(t *testing.T) {
 	t.Parallel()
-	a := startAlerts(t, fsm.FeatureLevel)
+	a := startAlerts(t)
 	a.pass(13*alertDay, 300, "")
 	a.pass(alertDay, 40, "model-0")
 	a.wantTold("firing")
@@ -175,7 +172,7 @@ func TestALastingFaultExpiresOnce(t *testing.T) {
 
 func TestASilenceStaysOpenUntilItsApplicationResumes(t *testing.T) {
 	t.Parallel()
-	a := startAlerts(t, fsm.FeatureLevel)
+	a := startAlerts(t)
 	a.pass(13*alertDay, 400, "")
 	a.pass(alertDay, 0, "")
 	a.wantTold("firing Recording has stopped for application shop, environment production. Nothing has arrived since")
@@ -190,7 +187,7 @@ func TestASilenceStaysOpenUntilItsApplicationResumes(t *testing.T) {
 
 func TestATenantAtItsQuotaGetsItsAlert(t *testing.T) {
 	t.Parallel()
-	a := startAlerts(t, fsm.FeatureLevel)
+	a := startAlerts(t)
 	a.createTenant("acme", nil)
 	at := a.clock()
 	for i := range 60 {
@@ -205,29 +202,9 @@ func TestATenantAtItsQuotaGetsItsAlert(t *testing.T) {
 	a.browser().call("GET /v1/alerts", "", "memory-graph-tenant", "acme").want(200, "firing")
 }
 
-func TestAlertsNeedFeatureLevel7(t *testing.T) {
-	t.Parallel()
-	a := startAlerts(t, txn.AlertLevel-1)
-	a.pass(13*alertDay, 300, "")
-	a.pass(2*time.Hour, 60, "model-0")
-	before := a.digest()
-	err := a.step()
-	if err == nil || !strings.Contains(err.Error(), "cluster finalize") || !strings.Contains(jobfailure.Code(err), "cluster finalize") {
-		t.Errorf("got %v, want an error and a code that name the remedy", err)
-	}
-	if a.digest() != before {
-		t.Error("a command was proposed")
-	}
-	a.browser().call("GET /v1/alerts", "").want(200, "cluster finalize")
-	a.browser().call("POST /v1/alerts:test", "{}").want(400, "cluster finalize")
-	raise := &logpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &logpb.RaiseFeatureLevel{Level: txn.AlertLevel}}
-	must[fsm.Result](t)(a.server.Engine.ProposeInternal(t.Context(), 0, &logpb.Command{Operation: raise}))
-	a.wantTold("firing More failures")
-}
-
 func TestANewWebhookIsToldOnlyOfOpenAlerts(t *testing.T) {
 	t.Parallel()
-	a := startAlerts(t, fsm.FeatureLevel)
+	a := startAlerts(t)
 	url := a.config.URL
 	a.config.URL = ""
 	a.pass(13*alertDay, 300, "")

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -114,43 +113,36 @@ func TestAChatIsRecognizedByItsIDsAndItsTextOrTime(t *testing.T) {
 func TestDailyTotalsKeepOnlyDefinedAndSharedLabels(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("long ", 7)
-	for level, want := range map[uint32]map[string]int64{
-		4: {"good": 3, "fine": 5, "other": 10},
-		5: {"good": 3, "fine": 5, "other": 9, "defined": 1},
+	want := map[string]int64{"good": 3, "fine": 5, "other": 9, "defined": 1}
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
+	scores := graphgrpc.NewScoreServiceClient(a.conn)
+	must[*pb.ScoreDefinition](t)(scores.SetDefinition(a.ctx(), &pb.ScoreDefinition{Name: "n", Labels: []*pb.ScoreLabel{{Label: "defined"}}}))
+	anonymous := make([]string, 5)
+	for label, users := range map[string][]string{
+		"good": {"ada", "bob", "bob"}, "Lovelace": {"ada", "ada"}, long: {"ada", "bob"}, "defined": {"ada"},
+		"fine": anonymous, "call 555 0100": anonymous,
 	} {
-		a := startArchiveRigAt(t, level)
-		scores := graphgrpc.NewScoreServiceClient(a.conn)
-		_, err := scores.SetDefinition(a.ctx(), &pb.ScoreDefinition{Name: "n", Labels: []*pb.ScoreLabel{{Label: "defined"}}})
-		if level == 4 {
-			wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "cluster finalize")
-		}
-		anonymous := make([]string, 5)
-		for label, users := range map[string][]string{
-			"good": {"ada", "bob", "bob"}, "Lovelace": {"ada", "ada"}, long: {"ada", "bob"}, "defined": {"ada"},
-			"fine": anonymous, "call 555 0100": anonymous,
-		} {
-			for i, user := range users {
-				call := a.record(obj{"session_key": fmt.Sprint(label, i), "input": "q", "output": "a", "session_metadata": obj{"user_id": user}})
-				must[*pb.Score](t)(scores.Put(a.ctx(), &pb.Score{Name: "n", Value: structpb.NewStringValue(label), ResponseId: call.ResponseId}))
-				if i == 0 {
-					a.archiveNow(call.SessionId)
-				}
+		for i, user := range users {
+			call := a.record(obj{"session_key": fmt.Sprint(label, i), "input": "q", "output": "a", "session_metadata": obj{"user_id": user}})
+			must[*pb.Score](t)(scores.Put(a.ctx(), &pb.Score{Name: "n", Value: structpb.NewStringValue(label), ResponseId: call.ResponseId}))
+			if i == 0 {
+				a.archiveNow(call.SessionId)
 			}
 		}
-		wantLabels := func(when string) {
-			if got := a.usageOfTrace("").Scores["n"].GetLabels(); !maps.Equal(got, want) {
-				t.Errorf("level %d, %s: got %v, want %v", level, when, got, want)
-			}
-		}
-		a.expireEverySession()
-		wantLabels("expired")
-		if hasDigests := len(a.nodesOf(stored.FoldedType)) > 0; hasDigests != (level == 5) {
-			t.Errorf("level %d has digests: %v", level, hasDigests)
-		}
-		want["other"] += must[*pb.FoldScoreLabelResponse](t)(scores.FoldLabel(a.ctx(), &pb.FoldScoreLabelRequest{Name: "n", Label: "good"})).Scores
-		delete(want, "good")
-		wantLabels("folded")
-		a.web(nil).call("GET /v1/audit/records", "").want(200, "FoldLabel").without("good")
-		a.checkState()
 	}
+	wantLabels := func(when string) {
+		if got := a.usageOfTrace("").Scores["n"].GetLabels(); !maps.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", when, got, want)
+		}
+	}
+	a.expireEverySession()
+	wantLabels("expired")
+	if len(a.nodesOf(stored.FoldedType)) == 0 {
+		t.Error("no digests are stored")
+	}
+	want["other"] += must[*pb.FoldScoreLabelResponse](t)(scores.FoldLabel(a.ctx(), &pb.FoldScoreLabelRequest{Name: "n", Label: "good"})).Scores
+	delete(want, "good")
+	wantLabels("folded")
+	a.web(nil).call("GET /v1/audit/records", "").want(200, "FoldLabel").without("good")
+	a.checkState()
 }

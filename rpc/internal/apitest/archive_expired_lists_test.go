@@ -42,9 +42,9 @@ func TestListsWarnOnlyWhereTheyMayLackExpiredRecords(t *testing.T) {
 
 func TestAnEmptyListWarnsOfSessionsThatExpiredWithoutTotals(t *testing.T) {
 	t.Parallel()
-	a := startArchiveRigAt(t, 3)
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
 	a.recordScoredCalls("old", 1)
-	a.expireEverySession()
+	a.expireWithoutTotals()
 	w := a.web(nil)
 	w.call("GET /v1/calls", "").want(200, "may lack calls up to 2030-01-01")
 	w.call("GET /v1/calls?after=2030-01-02", "").want(200).without("expired")

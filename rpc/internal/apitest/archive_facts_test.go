@@ -11,27 +11,19 @@ import (
 
 	gocmp "github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/archival"
 )
-
-func (a *archiveRig) raiseToFactsLevel() {
-	raise := &logpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &logpb.RaiseFeatureLevel{Level: txn.FactsLevel}}
-	must[fsm.Result](a.t)(a.server.Engine.ProposeInternal(a.t.Context(), 0, &logpb.Command{Operation: raise}))
-}
 
 func (a *archiveRig) archiveEverySession() (ids []string) {
 	for _, s := range a.nodesOf(stored.SessionType) {
@@ -238,19 +230,15 @@ func TestScorePagesMergeLiveAndArchivedSessions(t *testing.T) {
 //test:norace
 func TestEarlierArchivesGetTheirFactsFromTheVault(t *testing.T) {
 	t.Parallel()
-	a := startArchiveRigAt(t, 3)
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
 	a.conversation()
 	a.recordScoredCalls("k", 3)
 	before := a.answers()
-	a.archiveEverySession()
+	a.storeWithout(func() { a.archiveEverySession() }, "SetArchive.facts")
 	archiver := archival.New(a.config)
-	if stopped, failure := archiver.Backfill(t.Context()); !errors.Is(stopped, archival.ErrFactsLater) || failure != nil {
-		t.Errorf("at feature level 3: %v, %v", stopped, failure)
-	}
 	if got := a.usageBy(""); len(a.nodesOf(stored.FactsType)) > 0 || !strings.Contains(fmt.Sprint(got.Warnings), "archived sessions (3)") {
-		t.Errorf("at feature level 3: %v", got)
+		t.Errorf("before the backfill: %v", got)
 	}
-	a.raiseToFactsLevel()
 	for range 2 {
 		must[int](t)(0, errors.Join(archiver.Backfill(t.Context())))
 		a.wantAnswers("backfilled", before)
@@ -260,11 +248,10 @@ func TestEarlierArchivesGetTheirFactsFromTheVault(t *testing.T) {
 
 func TestACallResentBeforeTheBackfillCountsOnce(t *testing.T) {
 	t.Parallel()
-	a := startArchiveRigAt(t, 3)
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
 	for range 2 {
-		a.archiveNow(a.record(obj{"session_key": "k", "call_id": "c", "input": "q", "output": "a"}).SessionId)
+		a.archiveWithoutFacts(a.record(obj{"session_key": "k", "call_id": "c", "input": "q", "output": "a"}).SessionId)
 	}
-	a.raiseToFactsLevel()
 	must[int](t)(0, errors.Join(archival.New(a.config).Backfill(t.Context())))
 	if got := a.usageOfTrace("").Calls; got != 1 {
 		t.Errorf("got %d calls", got)
@@ -293,14 +280,13 @@ func TestAQuarantineFindsAMaskedSourceInAnArchivedSession(t *testing.T) {
 
 func TestAQuarantineReachesTheFactsThatABackfillAdds(t *testing.T) {
 	t.Parallel()
-	a := startArchiveRigAt(t, 3)
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
 	recall := func() string {
 		return must[*pb.RecallResponse](t)(a.memories().Recall(a.ctx(), &pb.RecallRequest{Q: "zebra"})).Text
 	}
 	call, _ := a.poison("forum")
-	a.archiveNow(call.SessionId)
+	a.archiveWithoutFacts(call.SessionId)
 	a.quarantineSource("forum")
-	a.raiseToFactsLevel()
 	must[int](t)(0, a.server.Memories.Quarantines.Refresh(t.Context()))
 	if got := recall(); !strings.Contains(got, "zebra") {
 		t.Fatalf("before the backfill, recall gives %q", got)
@@ -327,9 +313,8 @@ func (a *archiveRig) expireEverySession() {
 //test:norace
 func TestRetentionKeepsDailyTotalsThatNameNoUser(t *testing.T) {
 	t.Parallel()
-	a := startArchiveRigAt(t, 3)
-	a.archiveNow(a.recordScoredCalls("without facts", 2).SessionId)
-	a.raiseToFactsLevel()
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
+	a.archiveWithoutFacts(a.recordScoredCalls("without facts", 2).SessionId)
 	a.archiveNow(a.recordScoredCalls("archived", 2).SessionId)
 	twin := startArchiveRigAt(t, fsm.FeatureLevel)
 	twin.recordScoredCalls("without facts", 2)
@@ -359,16 +344,12 @@ func TestRetentionKeepsDailyTotalsThatNameNoUser(t *testing.T) {
 	w.call("GET /v1/usage?after=2030-01-01T00:30:00Z", "").want(200, "the time range cuts")
 	w.call("GET /v1/usage?group_by=user", "").want(200, `"calls":"7"`, "the group without a name")
 	w.call("GET /v1/usage?user=ada&after=2030-01-02T00:00:00Z", "").want(200).without("expired")
-	chunks, _ := a.exportAs(&pb.ExportRequest{})
-	_, err := startArchiveRigAt(t, 3).importChunks(chunks...)
-	wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "cluster finalize")
 }
 
 func TestAnUnreadableArchiveExpiresWithAWarning(t *testing.T) {
 	t.Parallel()
-	a := startArchiveRigAt(t, 3)
-	a.archiveNow(a.recordScoredCalls("k", 1).SessionId)
-	a.raiseToFactsLevel()
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
+	a.archiveWithoutFacts(a.recordScoredCalls("k", 1).SessionId)
 	a.vault.OnOpen = func(m archive.Manifest, payload []byte) (archive.Manifest, []byte) { return m, payload[1:] }
 	a.expireEverySession()
 	a.web(nil).call("GET /v1/usage", "").want(200, "expired without being added")
@@ -376,12 +357,12 @@ func TestAnUnreadableArchiveExpiresWithAWarning(t *testing.T) {
 
 func TestTotalsWarnOfSessionsThatExpiredBelowLevel4(t *testing.T) {
 	t.Parallel()
-	a := startArchiveRigAt(t, 3)
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
 	a.recordScoredCalls("k", 1)
 	w := a.web(nil)
 	w.call("GET /v1/usage", "").want(200).without("expired")
 	keepLonger := func() { a.policy(&pb.RetentionPolicy{Name: "short", Days: 900}) }
-	for _, event := range []func(){a.expireEverySession, a.raiseToFactsLevel, keepLonger} {
+	for _, event := range []func(){a.expireWithoutTotals, keepLonger} {
 		event()
 		w.call("GET /v1/usage", "").want(200, "may lack calls up to 2030-01-01")
 		w.call("GET /v1/usage?after=2030-01-02", "").want(200).without("expired")

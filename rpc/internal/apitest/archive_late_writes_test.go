@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
@@ -214,13 +215,13 @@ func TestAResultThatIsPutAfterArchivalNamesTheSessionWithItsOutput(t *testing.T)
 
 func TestRestoringBothReportsFromBelowLevel4CountsTheLarger(t *testing.T) {
 	t.Parallel()
-	a := startArchiveRigAt(t, 3)
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
 	var ids []string
 	for _, tokens := range []int{10, 30} {
 		call := a.record(obj{"session_key": "k", "call_id": "c", "input": "q", "output": "a", "usage": obj{"prompt_tokens": tokens}})
-		ids = append(ids, a.archiveNow(call.SessionId).SessionId)
+		a.archiveWithoutFacts(call.SessionId)
+		ids = append(ids, call.SessionId)
 	}
-	a.raiseToFactsLevel()
 	must[int](t)(0, errors.Join(archival.New(a.config).Backfill(t.Context())))
 	a.restoreNow(ids[1])
 	a.restoreNow(ids[0])

@@ -58,7 +58,6 @@ func (g pagedGraph) Step(ctx context.Context, s *logpb.SetArchive) error {
 
 // page creates sessions with a prompt each.
 func (a *archiveRig) page(sessions int) pagedGraph {
-	a.raiseToFactsLevel()
 	g := pagedGraph{serverGraph: a.server.Archives.Graph()}
 	for i := range sessions {
 		g.ids = append(g.ids, a.session().Id)

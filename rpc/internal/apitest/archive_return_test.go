@@ -9,12 +9,13 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"google.golang.org/protobuf/reflect/protoreflect"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/archival"
 )
 
@@ -80,29 +81,37 @@ func (r *rig) recallOf(user, question string) *pb.RecallResponse {
 //test:norace
 func TestResentHistoryKeepsItsDatesThroughArchivals(t *testing.T) {
 	t.Parallel()
-	for _, level := range []uint32{txn.FactsLevel, fsm.FeatureLevel} {
-		a := startArchiveRigAt(t, level)
+	for _, isOld := range []bool{true, false} {
+		a := startArchiveRigAt(t, fsm.FeatureLevel)
+		dropOldMark := func(m protoreflect.Message) { // feature level 4 did not mark a timestamp as unstated
+			if r, ok := m.Interface().(*pb.Recording); ok && isOld {
+				r.Unstated = slices.DeleteFunc(r.Unstated, func(field string) bool { return field == "timestamp" })
+			}
+		}
 		history := []any{"Oslo", "a:OK", "Bergen", "a:OK", "Tromso", "a:Cold", "Narvik", "a:Unrecorded", "Bodo", "a:OK"}
-		a.chatAt("k", "2025-01-01", history[:2]...)
-		a.archiveNow(a.chatAt("k", "2025-01-02", history[:4]...))
-		a.archiveNow(a.chatAt("k", "2025-03-01", history[2:6]...))
-		id := a.chatAt("k", "2025-05-01", history...)
+		var id string
+		a.rewriting(dropOldMark, func() {
+			a.chatAt("k", "2025-01-01", history[:2]...)
+			a.archiveNow(a.chatAt("k", "2025-01-02", history[:4]...))
+			a.archiveNow(a.chatAt("k", "2025-03-01", history[2:6]...))
+			id = a.chatAt("k", "2025-05-01", history...)
+		})
 		for word, date := range map[string]string{"Oslo": " 2025-01-01", "Bergen": " 2025-01-02", "Tromso": " 2025-03-01", "Narvik": ""} {
 			if got, want := a.recallOf("ada", word).Text, "[user"+date+"] "+word; !strings.Contains(got, want) {
-				t.Errorf("level %d: recalled %q, want %q", level, got, want)
+				t.Errorf("old records %t: recalled %q, want %q", isOld, got, want)
 			}
 		}
 		marked := slices.ContainsFunc(a.nodesOf(stored.PromptType), func(n *pb.Node) bool { return stored.Unstated(n, "timestamp") })
-		if marked != (level >= txn.UndatedLevel) {
-			t.Errorf("level %d: a timestamp is marked as unstated: %t", level, marked)
+		if marked == isOld {
+			t.Errorf("old records %t: a timestamp is marked as unstated: %t", isOld, marked)
 		}
 		list := must[*pb.ListSessionSummariesResponse](t)(a.usage().ListSessionSummaries(a.ctx(), &pb.ListSessionSummariesRequest{}))
 		if s := list.Sessions[0]; s.Id != id || s.StartedAt.AsTime().Month() != time.May {
-			t.Errorf("level %d: the latest session is %v, want the successor, started by its own call", level, s)
+			t.Errorf("old records %t: the latest session is %v, want the successor, started by its own call", isOld, s)
 		}
 		for user, want := range map[string]bool{"ada": true, "bob": false} {
 			if got := a.recallOf(user, "Oslo").Warnings; strings.Contains(strings.Join(got, " "), "archived") != want {
-				t.Errorf("level %d: %s has the warnings %q", level, user, got)
+				t.Errorf("old records %t: %s has the warnings %q", isOld, user, got)
 			}
 		}
 	}

@@ -9,8 +9,6 @@ import (
 	"time"
 
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -138,17 +136,6 @@ func TestRolloverGivesALateUserTheThreadAndTheEarlierDays(t *testing.T) {
 	}
 	if len(sessions) != 4 {
 		t.Errorf("the user has %d sessions (%v), want three days and the thread", len(sessions), err)
-	}
-}
-
-func TestRolloverNeedsFeatureLevel4(t *testing.T) {
-	t.Parallel()
-	r := startOtherCluster(t, 3)
-	if _, err := r.setPerCallPolicy(); status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("got %v, want a refusal", err)
-	}
-	if r.recordAt(noonOf(0), obj{"input": "a", "output": "b"}).SessionId != r.recordAt(noonOf(1), obj{"input": "c", "output": "d"}).SessionId {
-		t.Error("the key rolled over without a policy")
 	}
 }
 

@@ -204,7 +204,7 @@ func startCountingReads(t *testing.T) *forgetful {
 	rows := must[*store.Store](t)(store.OpenPebble(t.TempDir(), store.Options{CacheBytes: 1 << 20, MemTableBytes: 4 << 20}))
 	log := &fixture.Log{Machine: fsm.New(rows), Stamp: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC).UnixNano()}
 	t.Cleanup(func() { must[int](t)(0, log.Machine.Close()) })
-	boot := &logpb.Bootstrap{ClusterId: txn.NewID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: txn.FactsLevel}
+	boot := &logpb.Bootstrap{ClusterId: txn.NewID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: fsm.FeatureLevel}
 	log.Apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: boot}})))
 	f := &forgetful{archiveRig: startArchiveRigOn(t, log)}
 	f.usePlugins(maskingHost(t))

@@ -45,7 +45,6 @@ type outage struct {
 
 func startOutage(t *testing.T) *outage {
 	f := startForgetful(t)
-	f.raiseToFactsLevel()
 	o := &outage{forgetful: f, vault: &outageVault{Vault: f.vault.Vault}, web: f.web(nil)}
 	f.config.Vault = o.vault
 	f.server.Archives.SetArchiver(archival.New(f.config))

@@ -158,36 +158,26 @@ func TestMaskedValuesWithoutADigestAreReported(t *testing.T) {
 	}
 }
 
-// At level 1 the previous release applies the same log and would not store a digest.
-func TestLevel1StoresNoSubjectDigests(t *testing.T) {
+// Feature level 1 stored no subject digests.
+func TestMaskedSessionsWithoutSubjectDigestsAreUnmatched(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
-	batch := f.log.Machine.Store().Begin()
-	batch.System().FeatureLevel = 1
-	if err := batch.Commit(); err != nil {
-		t.Fatal(err)
-	}
 	f.changeUser(func(c *sdk.Call, value string) {
 		if value == dave {
 			maskUser(c, value)
 		}
 	})
-	f.log.Set(func() {
-		f.log.Meddle = func(c *logpb.Command) {
-			if len(c.GetCreateSession().GetSubjectDigests())+len(c.GetImport().GetSubjectDigests()) > 0 {
-				t.Errorf("proposed %v", c)
-			}
-		}
-	})
-	f.about(dave)
-	f.importAbout(dave, false)
-	f.about("bob")
+	f.storeWithout(func() {
+		f.about(dave)
+		f.importAbout(dave, false)
+		f.about("bob")
+	}, "CreateSession.subject_digests", "Import.subject_digests")
 	if r := f.eraseNow(eraseUser("bob")); r.Unmatched == nil || r.Unmatched.Sessions != 2 {
 		t.Errorf("the receipt reports %+v, want 2 unmatched sessions", r.Unmatched)
 	}
 
 	// An installed module may have dropped the key from any session of level 1.
-	f.session()
+	f.storeWithout(func() { f.session() }, "CreateSession.subject_digests")
 	set, err := fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_SetPlugin{SetPlugin: &logpb.SetPlugin{Setting: &logpb.PluginSetting{
 		Name: "module", Digest: strings.Repeat("a", 64), OnError: "refuse", Config: []byte("{}"), Hooks: []string{string(sdk.BeforeCreateSession)},
 	}}}})

@@ -156,13 +156,30 @@ func TestAnImportResendsASystemPromptThatWasDeletedBeforeItsEdge(t *testing.T) {
 //test:norace
 func TestASystemPromptIsANearMissIfItsUsesCannotBeChecked(t *testing.T) {
 	t.Parallel()
-	for level, reason := range map[uint32]string{txn.FactsLevel - 1: "without facts", txn.UnlinkedLevel - 1: "feature level 6"} {
-		a := startArchiveRigAt(t, level)
-		a.importSystemChats(chatWithSystem(erasedUser, 1), chatWithSystem(otherUser, 2))
-		a.archiveEverySession()
-		preview := a.previewUser(erasedUser)
-		if len(preview.Records) != 1 || !strings.Contains(fmt.Sprint(preview.NearMisses), reason) {
-			t.Errorf("level %d: got %v, want one session and a near miss with %q", level, preview, reason)
+	a := startArchiveRig(t)
+	a.importSystemChats(chatWithSystem(erasedUser, 1), chatWithSystem(otherUser, 2))
+	a.storeWithout(func() { a.archiveEverySession() }, "SetArchive.facts")
+	preview := a.previewUser(erasedUser)
+	if len(preview.Records) != 1 || !strings.Contains(fmt.Sprint(preview.NearMisses), "without facts") {
+		t.Errorf("got %v, want one session and a near miss for the missing facts", preview)
+	}
+}
+
+func TestTheReplayOnABackupOfLevel5ErasesOnlyListedSystemPrompts(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	f.importSystemChats(chatWithSystem(erasedUser, 1))
+	f.overwriteLevel(5)
+	file := f.backUp()
+	f.overwriteLevel(fsm.FeatureLevel)
+	listed := f.eraseNow(&pb.EraseRequest{User: erasedUser})
+	unlisted := listed
+	unlisted.SystemPrompts = nil
+	for want, one := range []receipt.Receipt{listed, unlisted} {
+		restored, _ := restoreWith(t, file, []receipt.Receipt{one})
+		restored.overwriteLevel(fsm.FeatureLevel)
+		if got := len(restored.nodesOf(stored.TemplateType)); got != want {
+			t.Errorf("%d system prompts remain, want %d", got, want)
 		}
 	}
 }

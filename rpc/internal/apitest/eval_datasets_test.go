@@ -17,7 +17,6 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 func (r *rig) datasets() graphgrpc.DatasetServiceClient {
@@ -139,12 +138,4 @@ func TestADatasetItemIsErasedWithAnArchivedSource(t *testing.T) {
 	if left := must[*pb.Dataset](t)(f.datasets().GetDataset(f.ctx(), &pb.DatasetRequest{Dataset: "d"})); left.ItemCount != 0 {
 		t.Errorf("got %d items after the erasure, want none", left.ItemCount)
 	}
-}
-
-func TestTheReasonForAScoreNeedsItsFeatureLevel(t *testing.T) {
-	t.Parallel()
-	const put = `{"run": {"name": "r"}, "items": [{"item_id": "a", "scores": {"s": 1}, "score_reasons": {"s": %q}}]}`
-	w := startArchiveRigAt(t, txn.ReasonLevel-1).web(nil)
-	w.call("POST /v1/dataset-runs", fmt.Sprintf(put, "It agrees.")).want(http.StatusBadRequest, "feature level 6")
-	w.call("POST /v1/dataset-runs", fmt.Sprintf(put, "")).want(http.StatusOK)
 }

@@ -76,18 +76,6 @@ func TestAnErasureFindsTheTracesOfAllRepetitionsAndOfReplacedOnes(t *testing.T) 
 	f.wantErasure(3)
 }
 
-func TestARepetitionNeedsFeatureLevel5(t *testing.T) {
-	t.Parallel()
-	const run = `{"run": {"name": "r"}, "items": [{"item_id": "a", "repetition": 1}]}`
-	current, old := start(t), startOtherCluster(t, 4)
-	old.web(nil).call("POST /v1/dataset-runs", run).want(400, "feature level 5")
-	current.web(nil).call("POST /v1/dataset-runs", run).want(200)
-	chunks, _ := current.exportAs(&pb.ExportRequest{})
-	if _, err := old.importChunks(chunks...); !strings.Contains(fmt.Sprint(err), "feature level 5") {
-		t.Errorf("the import at level 4: got %v, want a refusal", err)
-	}
-}
-
 // copyPromptCall records a call of a chat prompt, and returns the item that is made from it.
 func (r *rig) copyPromptCall(stated obj) *pb.DatasetItem {
 	w := r.web(nil)
@@ -105,15 +93,13 @@ func (r *rig) copyPromptCall(stated obj) *pb.DatasetItem {
 func TestAnItemHasTheVariablesOfItsCall(t *testing.T) {
 	t.Parallel()
 	const common = `{"history":[{"content":"Hi","role":"user"},{"content":"Hello","role":"assistant"}],"question":"Why?","who":`
-	mixed := startOtherCluster(t, 3)
 	for r, want := range map[*rig]string{
-		start(t): common + `"` + dave + `","zone":"x"}`, start(t, maskingHost(t)): common + `"[mail]"}`, mixed: "",
+		start(t): common + `"` + dave + `","zone":"x"}`, start(t, maskingHost(t)): common + `"[mail]"}`,
 	} {
 		if got := r.copyPromptCall(obj{"who": dave, "zone": "x"}).Json.Variables; got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}
-	mixed.web(nil).call("POST /v1/dataset-items", `{"dataset": "d", "variables": {"a": 1}}`).want(400, "feature level 4")
 }
 
 func TestAPromptVersionShowsItsExperiments(t *testing.T) {

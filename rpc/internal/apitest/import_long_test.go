@@ -44,14 +44,12 @@ func TestImportKeepsLongTextsWholeAndShowsThemToPlugins(t *testing.T) {
 	}
 }
 
-func TestImportDropsAnnotationsAtLevel1(t *testing.T) {
+func TestAnImportFindsARecordThatLevel1StoredWithoutAnnotations(t *testing.T) {
 	t.Parallel()
-	r := startOtherCluster(t, 1)
-	session := r.session().Id
-	must[*pb.ImportResponse](t)(r.importChunks(annotatedPrompt("p", session, "q")))
-	if n := r.nodeByID("p"); n.Recording != nil {
-		t.Errorf("stored %v", n)
+	r := start(t)
+	chunk := annotatedPrompt("p", r.session().Id, "q")
+	r.storeWithout(func() { must[*pb.ImportResponse](t)(r.importChunks(chunk)) }, "Node.recording")
+	if got := must[*pb.ImportResponse](t)(r.importChunks(chunk)); got.NodesCreated != 0 {
+		t.Errorf("the second import created %d nodes", got.NodesCreated)
 	}
-	_, err := r.importChunks(annotatedPrompt("long", session, strings.Repeat("x", graph.MaxContentBytes+1)))
-	wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "cluster finalize")
 }

@@ -191,10 +191,3 @@ func TestProgressSurvivesAnArchivalAndAnExport(t *testing.T) {
 	}
 	a.checkState()
 }
-
-func TestExtractionNeedsFeatureLevel3(t *testing.T) {
-	t.Parallel()
-	r := startOtherCluster(t, 2, extractingWith(extracttest.New(t)))
-	_, err := r.tryExtract(r.sayAs("ada", "k", "I row"))
-	wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "cluster finalize")
-}

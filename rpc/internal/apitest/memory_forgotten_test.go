@@ -5,9 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -100,18 +98,6 @@ func TestAFullBatchOfDeletionsLeavesItsTombstones(t *testing.T) {
 	must[*pb.BatchMemoriesResponse](t)(r.memories().Batch(r.ctx(), puts))
 	must[*pb.BatchMemoriesResponse](t)(r.memories().Batch(r.ctx(), deletes))
 	r.wantMentions("ada", "sertraline", false)
-}
-
-func TestLevel3KeepsTheTimeOfAMemoryButNoTombstone(t *testing.T) {
-	t.Parallel()
-	r := startOtherCluster(t, 3)
-	put := putAt("n/k", "Takes sertraline", r.converseAs("ada", "first", statement).PromptId)
-	put.SaidAt = &timestamppb.Timestamp{Seconds: 1_600_000_000}
-	m := r.putMemory(put)
-	must[*emptypb.Empty](t)(r.memories().Delete(r.ctx(), &pb.MemoryRef{Id: m.Id}))
-	if tombstones := r.nodesOf(stored.ForgottenType); m.SaidAt != nil || !proto.Equal(m.UpdatedAt, put.SaidAt) || len(tombstones) > 0 {
-		t.Errorf("level 3 stored %v and %v", m, tombstones)
-	}
 }
 
 func TestAnErasureRemovesATombstoneThatOutlivedItsSession(t *testing.T) {

@@ -135,24 +135,14 @@ func TestMemoriesSurviveExportAndImport(t *testing.T) {
 	}
 }
 
-func TestPinsSurviveAnImportAndNeedFeatureLevel3(t *testing.T) {
+func TestPinsSurviveAnImport(t *testing.T) {
 	t.Parallel()
-	source, current, old := start(t), startOtherCluster(t, 3), startOtherCluster(t, 2)
+	source, current := start(t), startOtherCluster(t, fsm.FeatureLevel)
 	put := putAt("n/k", "Is vegan")
 	put.Pinned = new(true)
 	source.putMemory(put)
 	current.take(source.lines())
 	current.wantRecalled(&pb.RecallRequest{Q: "weather"}, "memory: Is vegan")
-
-	_, imported := old.importChunks(&pb.ImportRequest{Nodes: source.nodesOf(memory.Type)})
-	_, stored := old.memories().Put(old.ctx(), put)
-	put.Pinned = new(false)
-	old.putMemory(put)
-	_, pinned := old.memories().Batch(old.ctx(), &pb.BatchMemoriesRequest{Pins: []*pb.MemoryRef{memoryAt("n/k")}})
-	for _, err := range []error{imported, stored, pinned} {
-		wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "cluster finalize")
-	}
-	old.wantRecalled(&pb.RecallRequest{Q: "weather", Fill: true}, "memory: Is vegan")
 }
 
 func TestRecallAppliesBothFiltersToMaskedEntries(t *testing.T) {

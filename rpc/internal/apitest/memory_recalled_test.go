@@ -176,13 +176,3 @@ func TestLinksSurviveMaskingAndKeepNoErasedText(t *testing.T) {
 	}
 	f.checkState()
 }
-
-func TestNothingIsLinkedBelowFeatureLevel3(t *testing.T) {
-	t.Parallel()
-	r := startOtherCluster(t, 2)
-	r.remember("ada/k", "Is allergic to peanuts")
-	r.wantLinks(r.askAs("ada", r.block("peanuts", "ada")))
-	if n := r.pendingNodes(); n != 0 {
-		t.Errorf("%d receipts", n)
-	}
-}

@@ -118,8 +118,6 @@ func TestSearchRefusals(t *testing.T) {
 	}
 	_, err := start(t, func(c *rpc.Config) { c.SearchOff = true }).trySearch(&pb.SearchRequest{Q: "x"})
 	wantRefusal(t, err, codes.FailedPrecondition, "SEARCH_OFF", "--search=off")
-	_, err = startOtherCluster(t, 1).trySearch(&pb.SearchRequest{Q: "x"})
-	wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "cluster finalize")
 }
 
 func TestAPluginCanChangeAndNarrowASearch(t *testing.T) {

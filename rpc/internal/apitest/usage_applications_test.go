@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/url"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,10 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -53,7 +49,7 @@ func (w *webClient) wantCount(path, member string, want int) {
 
 func TestApplicationsAreSelectedAcrossAnUpgrade(t *testing.T) {
 	t.Parallel()
-	a := startArchiveRigAt(t, txn.ServiceLevel-1)
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
 	w := a.browser()
 	send := func(trace byte) {
 		for i, service := range []string{"shop", "desk", ""} {
@@ -64,14 +60,7 @@ func TestApplicationsAreSelectedAcrossAnUpgrade(t *testing.T) {
 			w.call("POST /v1/scores", fmt.Sprintf(`{"name":"good","value":0,"trace_id":"%x"}`, chat.TraceId)).want(200)
 		}
 	}
-	send(1)
-	for _, n := range slices.Concat(a.nodesOf(stored.ResponseType), a.nodesOf(stored.SpanType)) {
-		if stored.Call(n).GetServiceIndexed() || stored.Span(n) != nil && stored.Span(n).Service != nil {
-			t.Errorf("marked below the feature level: %v", n)
-		}
-	}
-	raise := &logpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &logpb.RaiseFeatureLevel{Level: txn.ServiceLevel}}
-	must[fsm.Result](t)(a.server.Engine.ProposeInternal(t.Context(), 0, &logpb.Command{Operation: raise}))
+	a.storeWithout(func() { send(1) }, "ModelCall.service_indexed", "StoredSpan.service")
 	send(4)
 	a.ingest(spansOfService("index", failing(retrieverSpan(9, 1, 0, "no call follows"))))
 	check := func() {

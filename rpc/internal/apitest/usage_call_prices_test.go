@@ -9,7 +9,6 @@ import (
 
 	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
-	"google.golang.org/grpc/codes"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -92,36 +91,24 @@ func TestAPriceDependsOnHostTierAndCacheLifetime(t *testing.T) {
 	}
 }
 
-func TestReportsHostsAndHourPricesNeedFeatureLevel4(t *testing.T) {
+func TestTwoReportsAreOneCallAndHourWritesHaveTheirOwnPrice(t *testing.T) {
 	t.Parallel()
-	old, current := startOtherCluster(t, 3), start(t)
-	for r, responses := range map[*rig]int{old: 3, current: 2} {
-		r.record(obj{"output": "a", "model": "claude-sonnet-4-5", "usage": hourWrites(), "host": "bedrock"})
-		r.record(obj{"embedding": true, "host": "bedrock"})
-		for i, scope := range []string{"framework", "client"} {
-			s := chatSpan(1, 2, 1, "q", "a:r")
-			s.SpanId[0] += byte(i)
-			req := spans(s).(*tracecollector.ExportTraceServiceRequest)
-			req.ResourceSpans[0].ScopeSpans[0].Scope = &commonpb.InstrumentationScope{Name: scope}
-			r.ingest(req)
-		}
-		if got, kept := len(r.nodesOf(pb.NodeType_NODE_TYPE_RESPONSE)), len(r.nodesOf(pb.NodeType_NODE_TYPE_SPAN)); got != responses || kept != 3 {
-			t.Errorf("got %d responses and %d spans, want %d and 3", got, kept, responses)
-		}
+	r := start(t)
+	r.record(obj{"output": "a", "model": "claude-sonnet-4-5", "usage": hourWrites(), "host": "bedrock"})
+	r.record(obj{"embedding": true, "host": "bedrock"})
+	for i, scope := range []string{"framework", "client"} {
+		s := chatSpan(1, 2, 1, "q", "a:r")
+		s.SpanId[0] += byte(i)
+		req := spans(s).(*tracecollector.ExportTraceServiceRequest)
+		req.ResourceSpans[0].ScopeSpans[0].Scope = &commonpb.InstrumentationScope{Name: scope}
+		r.ingest(req)
 	}
-	chunks, _ := old.exportAs(&pb.ExportRequest{})
-	if _, err := startOtherCluster(t, 3).importChunks(chunks...); err != nil {
-		t.Errorf("level 3 stored what it cannot import: %v", err)
+	if got, kept := len(r.nodesOf(pb.NodeType_NODE_TYPE_RESPONSE)), len(r.nodesOf(pb.NodeType_NODE_TYPE_SPAN)); got != 2 || kept != 3 {
+		t.Errorf("got %d responses and %d spans, want 2 and 3", got, kept)
 	}
-	chunks, _ = current.exportAs(&pb.ExportRequest{})
-	_, err := old.importChunks(chunks...)
-	wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "cluster finalize")
-
 	update := &pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{
 		{Model: "claude-sonnet-4-5", Input: new(1.0), Output: new(1.0), CacheCreationHour: new(20.0)},
 	}}
-	_, err = old.usage().UpdatePrices(old.ctx(), update)
-	wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "cluster finalize")
-	must[*pb.PriceTable](t)(current.usage().UpdatePrices(current.ctx(), update))
-	current.wantCost(2)
+	must[*pb.PriceTable](t)(r.usage().UpdatePrices(r.ctx(), update))
+	r.wantCost(2)
 }

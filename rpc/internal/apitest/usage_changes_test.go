@@ -267,7 +267,6 @@ func (r *rig) changedJudges(req *pb.PeriodRequest) map[string]string {
 func TestChangesNameAJudgeThatChanged(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)
-	a.raiseToFactsLevel()
 	w := a.browser()
 	w.recordTwoDays(40, func(i int, call, _ obj) { call["environment"] = []string{"live", "staging"}[i%2] })
 	put := func(scores []obj) {

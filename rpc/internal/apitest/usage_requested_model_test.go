@@ -9,8 +9,6 @@ import (
 	"testing"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // exchangeOfModels returns a call whose request and reply name these models. Without a reply, it has failed.
@@ -27,11 +25,9 @@ func exchangeOfModels(id, requested, answered string) obj {
 
 func TestFailuresAndSuccessesShareTheRequestedModel(t *testing.T) {
 	t.Parallel()
-	a := startArchiveRigAt(t, txn.ServiceLevel-1)
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
 	w := a.browser()
-	w.record(exchangeOfModels("old", "gpt-4o", "gpt-4o-2024-08-06"))
-	raise := &logpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &logpb.RaiseFeatureLevel{Level: txn.ServiceLevel}}
-	must[fsm.Result](t)(a.server.Engine.ProposeInternal(t.Context(), 0, &logpb.Command{Operation: raise}))
+	a.storeWithout(func() { w.record(exchangeOfModels("old", "gpt-4o", "gpt-4o-2024-08-06")) }, "ModelCall.service_indexed")
 	for id, models := range map[string][2]string{
 		"dated": {"gpt-4o", "gpt-4o-2024-08-06"}, "unstated": {"", "gpt-4o-2024-08-06"}, "failed": {"gpt-4o", ""},
 		"alias": {"smart", "gpt-4o-2024-08-06"}, "pinned": {"gpt-4o-2024-05-13", "gpt-4o-2024-05-13"}, "retired": {"gpt-4o-2024-05-13", ""},
@@ -121,7 +117,7 @@ func TestHealthBlamesAbandonedTracesAndFailuresOnTheirOwnModels(t *testing.T) {
 
 func TestAbandonedCallsHaveAGaugeOfTheirOwn(t *testing.T) {
 	t.Parallel()
-	a := startArchiveRigAt(t, txn.OutcomeLevel)
+	a := startArchiveRigAt(t, fsm.FeatureLevel)
 	w := a.browser()
 	w.record(exchangeOfModels("answered", "gpt-4o", "gpt-4o-2024-08-06"))
 	w.record(obj{"model": "gpt-4o", "input": "q", "error": "CancelledError()"})

@@ -76,9 +76,6 @@ func (s *Service) activeTenants() (active []*logpb.Tenant, _ error) {
 }
 
 func (j *job) step(ctx context.Context) error {
-	if err := j.requireLevel(ctx); err != nil {
-		return err
-	}
 	active, err := j.activeTenants()
 	if err != nil {
 		return err

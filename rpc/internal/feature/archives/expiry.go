@@ -182,14 +182,12 @@ const maxFolds = 4
 func (g Graph) proposeExpiry(ctx context.Context, sessionID string, c *logpb.Command, totals **logpb.WriteRecords) (err error) {
 	var later []*logpb.RecordWrite
 	for attempt := 1; ; attempt++ {
-		if g.keepsFacts() {
-			*totals, later, err = (&usage.Service{Graph: g.engine}).Fold(ctx, sessionID)
-			if err != nil {
-				return fmt.Errorf("add session %s to the daily totals: %w", sessionID, err)
-			}
-			if attempt == maxFolds { // constant writes must not keep a session beyond its period
-				(*totals).Sessions = nil
-			}
+		*totals, later, err = (&usage.Service{Graph: g.engine}).Fold(ctx, sessionID)
+		if err != nil {
+			return fmt.Errorf("add session %s to the daily totals: %w", sessionID, err)
+		}
+		if attempt == maxFolds { // constant writes must not keep a session beyond its period
+			(*totals).Sessions = nil
 		}
 		_, err = g.propose(ctx, c)
 		if err == nil {

@@ -11,16 +11,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/packing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/dataset"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/promptcache"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 )
-
-func (g Graph) keepsFacts() bool {
-	return g.engine.FeatureLevel() >= txn.FactsLevel
-}
 
 // evicts reports whether a step removes the members of a session from the graph.
 func (g Graph) evicts(ctx context.Context, next *logpb.ArchiveState) (bool, error) {
@@ -69,12 +64,8 @@ func (g Graph) storeFacts(ctx context.Context, state *logpb.ArchiveState, source
 	return nil
 }
 
-// AddFacts stores the facts of an evicted session that lacks them. read passes on the records of its archive. Below feature
-// level 4 it returns [archival.ErrFactsLater].
+// AddFacts stores the facts of an evicted session that lacks them. read passes on the records of its archive.
 func (g Graph) AddFacts(ctx context.Context, state *logpb.ArchiveState, read func(archival.RecordVisitor) error) error {
-	if !g.keepsFacts() {
-		return archival.ErrFactsLater
-	}
 	st, err := g.engine.OpenSnapshot(ctx)
 	if err != nil {
 		return err

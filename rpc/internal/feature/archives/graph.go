@@ -224,7 +224,7 @@ func (g Graph) Step(ctx context.Context, s *logpb.SetArchive) error {
 			return err
 		}
 	}
-	if s.GetState().GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_REMOVED && g.engine.AtLevel2() {
+	if s.GetState().GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_REMOVED {
 		g.service.KeepQuarantined(ctx)
 		err := (&dataset.Service{Graph: g.engine}).KeepOrigins(ctx, s.State.SessionId)
 		if err != nil && !errors.Is(err, graph.Exhausted) { // archival must work at a full quota
@@ -236,7 +236,7 @@ func (g Graph) Step(ctx context.Context, s *logpb.SetArchive) error {
 	switch {
 	case err != nil:
 		return err
-	case evicts && g.keepsFacts():
+	case evicts:
 		return g.storeFacts(ctx, s.State, nil)
 	case s.GetPolicy() != nil && s.State.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETING:
 		return g.proposeExpiry(ctx, s.State.SessionId, command, &s.Totals)

@@ -199,7 +199,7 @@ func (s *Service) Restore(ctx context.Context, req *pb.RestoreSessionRequest) (*
 // discountRepeats makes the calls of a restored session count once, also those that were reported again while it was
 // archived, and attaches the scores that waited for it. Repeating a restore repeats this.
 func (s *Service) discountRepeats(ctx context.Context, restored *pb.SessionArchive) error {
-	if !s.Engine.AtLevel2() || restored.ArchiveId == "" {
+	if restored.ArchiveId == "" {
 		return nil
 	}
 	archivedAt, err := archival.RevisionOf(restored.ArchiveId)

@@ -36,9 +36,6 @@ type Service struct {
 // beginRead opens a snapshot after an attempt to commit the queue of this node, so that a caller finds the refusals
 // that it has just caused.
 func (s *Service) beginRead(ctx context.Context) (*txn.Snapshot, error) {
-	if err := s.Engine.RequireLevel2(ctx, "the audit log"); err != nil {
-		return nil, err
-	}
 	if s.Engine.Log.Ready() == nil {
 		s.Writer.Summarize()
 		_ = s.Writer.flushBriefly(ctx) // what is committed can be read even so
@@ -214,9 +211,6 @@ func isOutcome(name string) bool {
 func (s *Service) SetReadAuditing(ctx context.Context, req *pb.SetReadAuditingRequest) (*pb.ReadAuditing, error) {
 	if req.Enabled == nil {
 		return nil, graph.Invalidf("enabled", "is required")
-	}
-	if err := s.Engine.RequireLevel2(ctx, "read auditing"); err != nil {
-		return nil, err
 	}
 	c := txn.CallOf(ctx)
 	set := &logpb.SetReadAuditing{Tenant: uint32(c.Tenant), Enabled: req.GetEnabled()}

@@ -117,9 +117,7 @@ func (d *deletion) saveItemTombstone(item *pb.Node) {
 		kept.SourceSpanId = itemOf(item).SourceSpanId
 		n.Recording.Origin = &pb.Origin{SessionIds: origin.SessionIds, TraceId: origin.TraceId}
 		n.Recording.SubjectDigests = subject.Union(item.Recording.SubjectDigests, d.Digester().Dropped(origin.Metadata, nil), nil)
-		if d.System().FeatureLevel >= txn.OwnershipLevel {
-			subject.AddNames(n, subject.Names(item))
-		}
+		subject.AddNames(n, subject.Names(item))
 	}
 	d.save(old, n, &kept.UpdatedAt)
 }

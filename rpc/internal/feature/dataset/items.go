@@ -214,7 +214,7 @@ func (r *reader) copyCall(call *recorded.Context, it *pb.StoredDatasetItem, valu
 	if values.ExpectedOutput == "" {
 		values.ExpectedOutput = r.answerOf(call)
 	}
-	if r.System().FeatureLevel >= txn.ItemLevel && r.err == nil {
+	if r.err == nil {
 		it.Inferred = call.Inferred
 		// The variables repeat the input, and must not make an item too large to store.
 		if found := r.variablesOf(call.Response, input.Messages); proto.Size(values)+len(found) < maxRecordBytes*9/10 {

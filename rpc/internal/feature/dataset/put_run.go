@@ -193,7 +193,6 @@ func (p *planner) saveResult(run *pb.StoredDatasetRun, sent *pb.DatasetRunItem, 
 	result.LatencyMs = cmp.Or(sent.LatencyMs, result.LatencyMs)
 	result.ItemAsOf = cmp.Or(sent.ItemAsOf, result.ItemAsOf)
 	if sent.Repetition > 0 {
-		p.ok(p.txn.RequireLevel(txn.RepetitionLevel, "storing the repetition of a result"))
 		result.Repetition = sent.Repetition
 	}
 	addOnce(&originOf(n).SourceIds, stored.RunNodeID(run.Id))
@@ -246,7 +245,6 @@ func (p *planner) setReasons(n *pb.Node, sent *pb.DatasetRunItem) {
 	maps.DeleteFunc(reasons, func(_, reason string) bool { return reason == "" })
 	result.ScoreReasons = ""
 	if len(reasons) > 0 {
-		p.ok(p.txn.RequireLevel(txn.ReasonLevel, "storing the reason for a result's score"))
 		p.setJSON(n, "score_reasons", &result.ScoreReasons, p.encode(reasons))
 	}
 }

@@ -34,7 +34,6 @@ func (p *planner) setVariables(n *pb.Node, text string) {
 	if !strings.HasPrefix(strings.TrimSpace(it.Variables), "{") {
 		p.ok(graph.Invalidf("variables", "must be an object"))
 	}
-	p.ok(p.txn.RequireLevel(txn.ItemLevel, "storing the variables of an item"))
 }
 
 // AddTemplate sets the template of a context that has a chat request, and the values of its variables.

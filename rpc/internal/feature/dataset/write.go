@@ -51,9 +51,6 @@ func write[T any](ctx context.Context, s *Service, req proto.Message, c change[T
 }
 
 func writeIn[T any](ctx context.Context, t *txn.Txn, c change[T]) (reply T, err error) {
-	if err := t.RequireLevel(txn.TraceLevel, action); err != nil {
-		return reply, err
-	}
 	unlock, err := t.Lock(c.lock)
 	if err != nil {
 		return reply, err

@@ -63,7 +63,8 @@ func (j *Job) Run(ctx context.Context) {
 			if began {
 				return j.step(ctx)
 			}
-			began, err = j.begin()
+			err = j.begin()
+			began = err == nil
 			return began, err
 		},
 		Interval: pollInterval, Wake: j.backlogs.wake, MaxBackoff: maxBackoff,
@@ -72,19 +73,19 @@ func (j *Job) Run(ctx context.Context) {
 	}.Run(ctx)
 }
 
-// begin starts to follow changes, and schedules a scan of every tenant. It returns false below feature level 2.
-func (j *Job) begin() (bool, error) {
+// begin starts to follow changes, and schedules a scan of every tenant.
+func (j *Job) begin() error {
 	j.backlogs.reset(map[graph.Tenant]*backlog{})
 	sn := j.Store.Snapshot()
 	defer sn.Close()
 	tenants, err := sn.Tenants()
-	if err != nil || sn.System().FeatureLevel < 2 {
-		return false, err
+	if err != nil {
+		return err
 	}
 	for _, t := range append(tenants, &logpb.Tenant{Id: uint32(graph.DefaultTenant)}) {
 		j.backlogs.add(graph.Tenant(t.Id), backlog{scans: []graph.Walk{{}}})
 	}
-	return true, nil
+	return nil
 }
 
 // step embeds one batch of each tenant that has work, and reports whether there was any.

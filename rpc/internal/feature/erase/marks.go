@@ -86,7 +86,7 @@ func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, 
 	engine := e.service.Engine
 	tenant := graph.Tenant(of.OfTenant)
 	p := &erasurePlan{Erasure: proto.CloneOf(of), draft: erasure.DraftOf(of)}
-	if p.draft.Resolved || of.WholeTenant || !engine.AtLevel2() {
+	if p.draft.Resolved || of.WholeTenant {
 		return nil, nil
 	}
 	ctx = txn.ForTenant(ctx, tenant)

@@ -34,7 +34,6 @@ import (
 
 // Engine is what the service needs of a [txn.Engine].
 type Engine interface {
-	AtLevel2() bool
 	AwaitBootstrap(context.Context) error
 	AwaitConsistency(context.Context) error
 	BeginRead(context.Context) (*txn.Snapshot, error)
@@ -152,11 +151,7 @@ func (a *Service) start(ctx context.Context, req *pb.EraseRequest) (*logpb.Erasu
 		return nil, &graph.Error{Kind: graph.NotFound, Reason: "ONLY_SHARED", Message: fmt.Sprintf(
 			"the subject has only records that others share (%d): a dry run lists them, and include_shared erases store items", p.draft.ToReviewCount)}
 	}
-	// Nodes of the previous release show a draft as if it were the receipt. Below feature level 2, the draft is
-	// therefore stored only if it has a warning about unmatched sessions.
-	if a.Engine.AtLevel2() || p.draft.Unmatched != nil {
-		p.draft.Store(p.Erasure)
-	}
+	p.draft.Store(p.Erasure)
 	return a.Graph().Save(ctx, p.Erasure)
 }
 

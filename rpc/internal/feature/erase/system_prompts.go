@@ -18,6 +18,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
 
+// unlinkedLevel is the feature level from which a write can require that a node has no edges. Only the replay on an
+// older backup meets a lower one.
+const unlinkedLevel = 6
+
 // addTemplates adds each template of the erased sessions to the draft, as a system prompt to erase or as a near miss (a
 // related record that stays). A template that the draft already lists for erasure stays listed, although in a backup it
 // may still be shared with the sessions of another receipt.
@@ -30,8 +34,8 @@ func (p *erasurePlan) addTemplates(st *txn.Snapshot) error {
 		case isListed:
 			continue
 		case f.Action != ownership.Erase: // a near miss: f.Reason already says why it stays
-		case st.System().FeatureLevel < txn.UnlinkedLevel:
-			f.Reason += fmt.Sprintf(", but erasing it needs feature level %d", txn.UnlinkedLevel)
+		case st.System().FeatureLevel < unlinkedLevel:
+			f.Reason += fmt.Sprintf(", but erasing it needs feature level %d", unlinkedLevel)
 		case len(p.Sessions)+len(p.draft.SystemPrompts) >= graph.MaxErasedSessions:
 			f.Reason += ", but the receipt is full"
 		default:
@@ -94,7 +98,7 @@ func (a remover) deleteUnused(ctx context.Context, st *txn.Snapshot, f ownership
 		archivedEdges.Newest = uint64(at)
 		break
 	}
-	canCheckEdges := st.System().FeatureLevel >= txn.UnlinkedLevel // false only in the replay on an older backup
+	canCheckEdges := st.System().FeatureLevel >= unlinkedLevel
 	return a.propose(ctx, st.Tenant, txn.WriteRecords(&logpb.WriteRecords{
 		Keys:   []*logpb.KeyCondition{archivedEdges},
 		Nodes:  []*logpb.NodeCondition{{Id: f.ID, Digest: graph.NodeDigest(rec), Unlinked: canCheckEdges}},

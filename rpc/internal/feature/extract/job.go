@@ -255,7 +255,7 @@ func (s *sweep) take(ctx context.Context, d dueSession) error {
 	return s.takeOrPostpone(ctx, r.chatsToRead)
 }
 
-var errNotNow = errors.New("the tenant is not active or has no tokens left, or the cluster's feature level is too low")
+var errNotNow = errors.New("the tenant is not active or has no tokens left")
 
 // scan returns the due sessions among the next ones.
 func (s *sweep) scan(ctx context.Context) (due []dueSession, err error) {
@@ -308,7 +308,7 @@ func (s *sweep) scan(ctx context.Context) (due []dueSession, err error) {
 // isActive reports whether the job may work for the tenant of a snapshot.
 func isActive(st *txn.Snapshot) (bool, error) {
 	row, err := st.Snapshot.Tenant(st.Tenant)
-	return row.GetState() < logpb.TenantState_TENANT_STATE_SUSPENDED && st.System().FeatureLevel >= featureLevel, err
+	return row.GetState() < logpb.TenantState_TENANT_STATE_SUSPENDED, err
 }
 
 // extract reads a session to its end, unless its tenant is suspended meanwhile.

@@ -24,8 +24,6 @@ import (
 
 const (
 	action = "extracting memories"
-	// featureLevel is the feature level that extraction nodes need.
-	featureLevel = 3
 	// maxSteps bounds the model calls of one request.
 	maxSteps = 8
 	// leasePoll is how often a request checks whether another extraction has finished with its session.
@@ -163,9 +161,6 @@ func (x *Extractor) Extract(ctx context.Context, req *pb.ExtractMemoriesRequest)
 	}
 	if t.Replayed != nil {
 		return replayed(t), nil
-	}
-	if err := t.RequireLevel(featureLevel, action); err != nil {
-		return nil, err
 	}
 	if err := t.View(func(st *txn.Snapshot) error { return r.find(st, req.SessionKey) }); err != nil {
 		return nil, err

@@ -45,9 +45,6 @@ func (s *Service) Create(ctx context.Context, req *pb.CreateKeyRequest) (*pb.Cre
 	if err := c.Identity.Require(role, "creating a key with the role "+role.String()); err != nil {
 		return nil, err
 	}
-	if err := s.Engine.RequireLevel2(ctx, "creating an API key"); err != nil {
-		return nil, err
-	}
 	tenant, err := s.tenant(ctx, req.GetTenant())
 	if err != nil {
 		return nil, err

@@ -31,8 +31,6 @@ const (
 	maxSourceDigests = 256
 )
 
-func keepsHistory(st *txn.Snapshot) bool { return st.System().FeatureLevel >= txn.MemoryHistoryLevel }
-
 func idKey(id string) []byte { return stored.PlainKey("forgotten node", id) }
 
 // textKey is the same for a turn and its resent copy, which may have other recalled text and white space.
@@ -132,7 +130,7 @@ func isPreviousAnswer(m *pb.Memory, promptID string) bool {
 // the memory. The same holds for a previous answer, and for the prompt that any other source answers.
 func (p *planner) sourceDigests(n *pb.Node, earlier [][]byte) (keys [][]byte) {
 	m := stored.Memory(n)
-	if !keepsHistory(p.Snap) || len(m.SessionIds) == 0 {
+	if len(m.SessionIds) == 0 {
 		return nil
 	}
 	overlap := overlapWith(m)
@@ -176,7 +174,7 @@ func (p *planner) forget(s stored.Node, path string) {
 // statementKeys returns the keys of the turns that stated or repeat a memory, which may be nil.
 func (p *planner) statementKeys(n *pb.Node) [][]byte {
 	m := stored.Memory(n)
-	if m == nil || p.Err != nil || !keepsHistory(p.Snap) {
+	if m == nil || p.Err != nil {
 		return nil
 	}
 	keys := slices.Concat(n.Recording.SourceDigests, p.sourceDigests(n, nil))
@@ -192,7 +190,7 @@ func (p *planner) statementKeys(n *pb.Node) [][]byte {
 // addTombstone plans the tombstone of a memory, if there are keys of turns to mark.
 func (p *planner) addTombstone(n *pb.Node, keys [][]byte) {
 	keys = firstDistinct(keys, graph.MaxForgottenKeys)
-	if len(keys) == 0 || !keepsHistory(p.Snap) {
+	if len(keys) == 0 {
 		return
 	}
 	m := stored.Memory(n)

@@ -235,14 +235,14 @@ func (p *planner) put(put *Put) *pb.Memory {
 		p.noteWriter(n, current.Node)
 	}
 	resemblesRunItem := put.single && len(m.SourceIds) > 0 && stored.IsStoreItem(n)
-	if resemblesRunItem && keepsOwnership(p.Snap) {
+	if resemblesRunItem {
 		editsRunItem := inPlace && wasWrittenByRun(current.Node)
 		if !editsRunItem {
 			stored.EditOwnership(n).Derived = true
 		}
 	}
 	n.Recording.SourceDigests = p.sourceDigests(n, current.GetRecording().GetSourceDigests())
-	p.setSaidAt(m, put.SaidAt)
+	m.SaidAt = put.SaidAt
 	if put.pinned == nil {
 		m.Pinned = m.Pinned || old.GetPinned() || stored.Memory(superseded).GetPinned()
 	}
@@ -275,15 +275,6 @@ func (p *planner) checkSameUser(put *Put, old *pb.Node) {
 func hasUser(n *pb.Node) bool {
 	metadata := stored.Memory(n).GetMetadata()
 	return slices.ContainsFunc(subject.UserKeys(), func(key string) bool { return metadata[key] != "" })
-}
-
-// setSaidAt stores a time, which may be nil, in the field that the feature level has for it.
-func (p *planner) setSaidAt(m *pb.Memory, at *timestamppb.Timestamp) {
-	m.SaidAt = at
-	if at != nil && !keepsHistory(p.Snap) {
-		m.SaidAt = nil
-		m.UpdatedAt = at
-	}
 }
 
 // inherit gives a memory the subjects of the version that it replaces, which may be nil. The new value is often made
@@ -344,7 +335,7 @@ func (p *planner) putUnlessKnown(put *Put) string {
 			m.Pinned = put.Pinned
 		}
 		if m != nil && put.isSaidAfter(m) {
-			p.setSaidAt(m, put.SaidAt)
+			m.SaidAt = put.SaidAt
 		}
 		return m.GetId()
 	}
@@ -366,7 +357,7 @@ func (p *planner) putUnlessKnown(put *Put) string {
 	}
 	redates := put.isSaidAfter(m)
 	if redates {
-		p.setSaidAt(m, put.SaidAt)
+		m.SaidAt = put.SaidAt
 	}
 	gainsCues := put.addCuesTo(m)
 	changesRank := repins || redates || gainsCues

@@ -152,11 +152,6 @@ func (b *Batch) refs() []*pb.MemoryRef {
 	return slices.Concat(b.deletes, b.refreshes, b.checks, b.pins, b.unpins)
 }
 
-// addsPins reports whether a batch needs the feature level of pinned memories.
-func (b *Batch) addsPins() bool {
-	return len(b.pins) > 0 || slices.ContainsFunc(b.Puts, func(p *Put) bool { return p.Pinned })
-}
-
 func (p *Put) validate() error {
 	size := metadataBytes(p.sent)
 	_, reserved := p.Metadata[txn.AddressEntry]

@@ -145,11 +145,6 @@ func commit(t *txn.Txn, b *Batch, ifNothing error) (_ []*pb.Memory, err error) {
 	if t.Replayed != nil {
 		return memoriesOf(*t.Replayed, nil, nil), nil
 	}
-	if b.addsPins() {
-		if err := t.RequireLevel(txn.TraceLevel, "pinning a memory"); err != nil {
-			return nil, err
-		}
-	}
 	if slices.ContainsFunc(b.Puts, (*Put).inherits) {
 		if err := t.View(b.inheritMetadata); err != nil {
 			return nil, err

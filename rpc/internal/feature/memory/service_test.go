@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -29,10 +28,8 @@ type rig struct {
 	service *memory.Service
 }
 
-func start(t *testing.T) *rig { return startAtLevel(t, fsm.FeatureLevel) }
-
-func startAtLevel(t *testing.T, level uint32) *rig {
-	return startOn(t, txntest.NewAtLevel(t, level, memory.Consumer(), search.Consumer(derived.DefaultStepBytes)))
+func start(t *testing.T) *rig {
+	return startOn(t, txntest.New(t, memory.Consumer(), search.Consumer(derived.DefaultStepBytes)))
 }
 
 func startOn(t *testing.T, g *txntest.Graph) *rig {
@@ -206,9 +203,6 @@ func TestBadMemoriesAreRefused(t *testing.T) {
 	if !errors.Is(err, graph.NotFound) {
 		t.Errorf("a missing source: %v", err)
 	}
-	old := startAtLevel(t, 1)
-	_, err = old.service.Put(t.Context(), putAt("k", "x"))
-	graphtest.WantReason(t, err, graph.Precondition, "FEATURE_LEVEL", "storing memories")
 	r.wantMemories(&pb.ListMemoriesRequest{})
 }
 

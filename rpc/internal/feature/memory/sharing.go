@@ -15,8 +15,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-func keepsOwnership(st *txn.Snapshot) bool { return st.System().FeatureLevel >= txn.OwnershipLevel }
-
 func wasWrittenByRun(n *pb.Node) bool {
 	return stored.IsStoreItem(n) && len(stored.Memory(n).SessionIds) > 0
 }
@@ -41,7 +39,7 @@ func (p *planner) noteWriter(n, old *pb.Node) {
 		p.OK(cmp.Or(err, otherErr))
 		n.Recording.SubjectDigests = subject.Union(n.Recording.SubjectDigests, digests, nil)
 	}
-	if keepsOwnership(p.Snap) && stored.IsStoreItem(n) && wasWrittenByRun(n) != wasWrittenByRun(old) {
+	if stored.IsStoreItem(n) && wasWrittenByRun(n) != wasWrittenByRun(old) {
 		stored.EditOwnership(n).Shared = true
 	}
 }
@@ -53,7 +51,7 @@ func (m *Service) noteReader(ctx context.Context, t *txn.Txn, sessionKey string,
 	err := t.View(func(st *txn.Snapshot) error {
 		p := newPlanner(st)
 		for _, read := range memories {
-			if !keepsOwnership(st) || read.Json == "" || len(read.SessionIds) == 0 {
+			if read.Json == "" || len(read.SessionIds) == 0 {
 				continue
 			}
 			if s := p.withReader(read.Id, sessionKey); s.Node != nil {

@@ -33,9 +33,7 @@ func (m *Service) KeepSubjects(ctx context.Context, sessionID string) error {
 			}
 			derived = append(derived, at)
 		}
-		if keepsOwnership(st) {
-			names = subject.Names(session.Node)
-		}
+		names = subject.Names(session.Node)
 		digests, err = st.Digester().Of(st.Graph, session)
 		return err
 	})

@@ -123,9 +123,6 @@ func (s *Service) write(ctx context.Context, req namedRequest, change func(*edit
 	if t.Replayed != nil {
 		return replyOf(*t.Replayed), nil
 	}
-	if err := t.RequireLevel(txn.TraceLevel, action); err != nil {
-		return nil, err
-	}
 	unlock, err := t.Lock("prompt " + req.GetName())
 	if err != nil {
 		return nil, err

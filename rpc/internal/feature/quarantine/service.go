@@ -118,9 +118,6 @@ func (s *Service) Create(ctx context.Context, req *pb.CreateQuarantineRequest) (
 
 // store commits a new quarantine with its lists.
 func (s *Service) store(ctx context.Context, t *txn.Txn, n *pb.Node, req *pb.CreateQuarantineRequest) (reply *pb.Quarantine, err error) {
-	if err := t.RequireLevel(txn.TraceLevel, action); err != nil {
-		return nil, err
-	}
 	n.SessionId = uuid.Nil.String() // plugins see each text as a prompt, which must name a session
 	if err := cmp.Or(t.Screen(n, false)); err != nil {
 		return nil, err

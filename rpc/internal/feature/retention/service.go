@@ -66,11 +66,6 @@ func (s *Service) parsePolicy(ctx context.Context, req *pb.RetentionPolicy) (*lo
 	}
 	p.Tenant = policyTenant(ctx)
 	p.PerCall = req.GetPerCall()
-	if p.PerCall {
-		if err := s.Engine.RequireLevel(ctx, txn.RolloverLevel, "a per-call retention policy"); err != nil {
-			return nil, err
-		}
-	}
 	if p.Level == "" {
 		p.Level = policy.Standard
 	}

@@ -43,9 +43,6 @@ func (s *Service) SetDefinition(ctx context.Context, req *pb.ScoreDefinition) (*
 	if t.Replayed != nil {
 		return cmp.Or(t.Replayed.Nodes...).GetRecording().GetScoreDefinition(), nil
 	}
-	if err := t.RequireLevel(txn.DefinitionLevel, defineAction); err != nil {
-		return nil, err
-	}
 	n := &pb.Node{Id: recorded.ScoreDefinitionID(req.Name), Type: stored.DefinitionType, Recording: &pb.Recording{
 		Keys: [][]byte{definitionsKey()}, Kind: &pb.Recording_ScoreDefinition{ScoreDefinition: proto.CloneOf(req)},
 	}}

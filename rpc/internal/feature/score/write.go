@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
 	"strconv"
 	"time"
 
@@ -71,13 +70,8 @@ func write(ctx context.Context, t *txn.Txn, scores []*pb.Score) (puts []*put, er
 	for i, req := range scores {
 		puts = append(puts, newPut(txn.CallOf(ctx), req, i))
 	}
-	if err := t.RequireLevel(txn.TraceLevel, action); err != nil || t.Replayed != nil {
-		return puts, err
-	}
-	if slices.ContainsFunc(scores, (*pb.Score).GetKeepsRetention) {
-		if err := t.RequireLevel(txn.AsideLevel, "storing a score with keeps_retention"); err != nil {
-			return puts, err
-		}
+	if t.Replayed != nil {
+		return puts, nil
 	}
 	var accepted []*put
 	for _, p := range puts {

@@ -24,7 +24,6 @@ type Graph interface {
 	ScreenQueryText(ctx context.Context, text string) (string, error)
 	OpenDerived(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
 	TimeRead() func()
-	AtLevel2() bool
 }
 
 // Service implements SearchService.
@@ -302,9 +301,6 @@ func (s *Service) Status(ctx context.Context, _ *pb.SearchStatusRequest) (*pb.Se
 	}
 	if err := s.Graph.AwaitConsistency(ctx); err != nil {
 		return nil, err
-	}
-	if !s.Graph.AtLevel2() {
-		return &pb.SearchStatusResponse{State: "unavailable"}, nil
 	}
 	wait, cancel := context.WithTimeout(ctx, statusWait)
 	defer cancel()

@@ -43,9 +43,6 @@ func (s *Service) Create(ctx context.Context, req *pb.CreateTenantRequest) (*pb.
 	if err := fsm.CheckTenant(&logpb.Tenant{Name: create.Name, State: tenancy.Active}); err != nil { // keeps long names out of the log
 		return nil, err
 	}
-	if err := s.Engine.RequireLevel2(ctx, "creating a tenant"); err != nil {
-		return nil, err
-	}
 	create.CreatedAfter = uint64(fsm.Revision(s.Engine.Machine.Store().System()))
 	return s.commitTenant(ctx, create.Name, &logpb.Command{Operation: &logpb.Command_CreateTenant{CreateTenant: create}})
 }

@@ -112,9 +112,6 @@ func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error 
 		return im.traffic(ctx, req, body)
 	}
 	dropForgedWriters(txn.CallOf(ctx), req)
-	if err := im.service.dropAnnotationsAtLevel1(ctx, req.Nodes); err != nil {
-		return err
-	}
 	if len(encoded) > graph.MaxRequestBytes && !isLongImport(req) {
 		return &graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
 			"received message larger than max (%d vs. %d)", len(encoded), graph.MaxRequestBytes)} // as gRPC words it

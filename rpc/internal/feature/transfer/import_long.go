@@ -91,21 +91,3 @@ func (s *Service) isStored(ctx context.Context, n *pb.Node) (bool, error) {
 	defer st.Close()
 	return st.HasNode(n)
 }
-
-// dropAnnotationsAtLevel1 lets a cluster below feature level 2 import chat files: it removes what only annotates their
-// records, and what that level cannot store.
-func (s *Service) dropAnnotationsAtLevel1(ctx context.Context, nodes []*pb.Node) error {
-	if s.Engine.AtLevel2() || !slices.ContainsFunc(nodes, graph.IsAnnotated) {
-		return nil
-	}
-	err := s.Engine.RequireLevel2(ctx, "importing")
-	if !txn.HasReason(err, "FEATURE_LEVEL") {
-		return err
-	}
-	for _, n := range nodes {
-		if graph.IsAnnotated(n) && !stored.HasLongText(n) {
-			graph.DropAnnotations(n)
-		}
-	}
-	return nil
-}

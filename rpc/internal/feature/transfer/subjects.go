@@ -141,17 +141,10 @@ func restoreSubjectsOf(st *txn.Snapshot, op *logpb.Import, n *pb.Node, d descrip
 	}
 	r := n.Recording
 	session := n.GetSession()
-	if r != nil && st.System().FeatureLevel < txn.RolloverLevel {
-		r.Rollover = nil
-	}
 	if r == nil || !mask.In(session.GetMetadata()[stored.SessionKeyMetadata]) {
 		thread = ""
 	}
-	if r != nil && st.System().FeatureLevel < txn.MemoryHistoryLevel {
-		r.SourceDigests = nil
-	}
 	switch {
-	case st.System().FeatureLevel < 2: // no digests are stored
 	case old.Node != nil && graph.OriginOf(n) != nil:
 		r.SubjectDigests = old.GetRecording().GetSubjectDigests()
 		r.Ownership = old.GetRecording().GetOwnership()
@@ -164,11 +157,9 @@ func restoreSubjectsOf(st *txn.Snapshot, op *logpb.Import, n *pb.Node, d descrip
 			added = append(added, []byte(digest))
 		}
 		r.SubjectDigests = subject.Union(r.SubjectDigests, added, nil)
-		if st.System().FeatureLevel >= txn.OwnershipLevel {
-			subject.SetOwnership(n, &pb.Ownership{Shared: d.ownership.GetShared(), Derived: d.ownership.GetDerived()})
-			if d.keepsNames {
-				subject.AddNames(n, d.ownership.GetUsers())
-			}
+		subject.SetOwnership(n, &pb.Ownership{Shared: d.ownership.GetShared(), Derived: d.ownership.GetDerived()})
+		if d.keepsNames {
+			subject.AddNames(n, d.ownership.GetUsers())
 		}
 	case session != nil:
 		if op.SubjectDigests == nil {

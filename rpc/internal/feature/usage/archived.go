@@ -143,7 +143,7 @@ func (r *Reader) warnings(ctx context.Context, sessionID string, metadata select
 		return all, err
 	}
 	return append(all, "the result may lack the calls of archived sessions ("+number+") whose facts are only in the "+
-		"vault; the job `archival` reads them once the cluster is at feature level 4"), err
+		"vault; the job `archival` reads them"), err
 }
 
 // ArchivedModel is a [recorded.Annotator]. It keeps the model that a response without a recording takes from its prompt.

@@ -39,7 +39,8 @@ func (*Collector) Describe(chan<- *prometheus.Desc) {}
 func (g *Collector) Collect(to chan<- prometheus.Metric) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if began := time.Now(); !began.Before(g.expiry) && g.Engine.AtLevel2() {
+	isBootstrapped := g.Engine.Machine.Store().System().ClusterID != ""
+	if began := time.Now(); !began.Before(g.expiry) && isBootstrapped {
 		g.cached = nil
 		if err := g.readLocked(); err != nil {
 			g.Engine.Logger.Debug("the usage gauges of some tenants are missing", "error", err)

@@ -29,8 +29,6 @@ const (
 	minAnonymous = 5
 	// maxLabelSessions bounds the sessions that are read for one label.
 	maxLabelSessions = 1000
-	// nearDays is how far from its day a label is sought in the totals below [txn.FoldedLevel].
-	nearDays = 7
 )
 
 var plainWord = regexp.MustCompile(`^[\pL\pM\p{So}_-]+$`)
@@ -59,21 +57,19 @@ const (
 	freeText
 )
 
-func (f *fold) keysSharedLabels() bool { return f.state.System().FeatureLevel >= txn.FoldedLevel }
-
-func (f *fold) useOf(ctx context.Context, l scoreLabel, dayBucket int64) (labelUse, error) {
+func (f *fold) useOf(ctx context.Context, l scoreLabel) (labelUse, error) {
 	if l.score == "" || l.label == "" {
 		return noLabel, nil
 	}
 	if use, known := f.labels[l]; known {
 		return use, nil
 	}
-	use, err := f.classify(ctx, l, dayBucket)
+	use, err := f.classify(ctx, l)
 	f.labels[l] = use
 	return use, err
 }
 
-func (f *fold) classify(ctx context.Context, l scoreLabel, dayBucket int64) (labelUse, error) {
+func (f *fold) classify(ctx context.Context, l scoreLabel) (labelUse, error) {
 	definition, err := recorded.ScoreDefinition(f.live, l.score)
 	if err != nil {
 		return noLabel, err
@@ -84,7 +80,7 @@ func (f *fold) classify(ctx context.Context, l scoreLabel, dayBucket int64) (lab
 	if !isShortLabel(l.label) {
 		return freeText, nil
 	}
-	if shared, err := f.wasShared(l, dayBucket); err != nil || shared {
+	if shared, err := f.wasShared(l); err != nil || shared {
 		return sharedLabel, err
 	}
 	if shared, err := f.isShared(ctx, l); err != nil || shared {
@@ -94,17 +90,9 @@ func (f *fold) classify(ctx context.Context, l scoreLabel, dayBucket int64) (lab
 }
 
 // wasShared reports whether an earlier fold has kept a label as shared.
-func (f *fold) wasShared(l scoreLabel, dayBucket int64) (found bool, err error) {
-	if f.keysSharedLabels() {
-		total, err := stored.First(stored.Lookup(f.live, l.sharedKey()))
-		return total != nil, err
-	}
-	near := span{from: bucketStart(dayBucket-nearDays, day), to: bucketStart(dayBucket+nearDays, day)}
-	err = f.eachDailyTotal(near, func(d *pb.DailyTotal, _ span) (bool, error) {
-		found = l.isIn(d)
-		return !found, nil
-	})
-	return found, err
+func (f *fold) wasShared(l scoreLabel) (bool, error) {
+	total, err := stored.First(stored.Lookup(f.live, l.sharedKey()))
+	return total != nil, err
 }
 
 // isShared reports whether the live and archived sessions of several users have a label.

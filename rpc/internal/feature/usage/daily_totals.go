@@ -75,7 +75,7 @@ func (r *Reader) dimensionsOf(c cell) (map[string]string, error) {
 		"kind": kindNames[c.kind], "agent_id": agent.GetId(), "template_id": template.GetId(),
 		"size": strconv.FormatInt(c.size, 10), "states_cost": strconv.FormatBool(c.statesCost),
 	}
-	if c.isClientAside() { // extraction is known by its agent, also below the feature level of asides
+	if c.isClientAside() { // extraction is known by its agent, also in calls that were stored without `aside`
 		dimensions["aside"] = "true"
 	}
 	if c.isMarked {
@@ -222,7 +222,7 @@ func (f *fold) addSession(ctx context.Context, at graph.Position, paged []hourRo
 func (f *fold) addHour(ctx context.Context, hourBucket int64, c cell, t *totals) error {
 	dayBucket := bucketOf(hourBucket, day/hour)
 	label := scoreLabel{score: c.score, label: c.label}
-	use, err := f.useOf(ctx, label, dayBucket)
+	use, err := f.useOf(ctx, label)
 	if err != nil {
 		return err
 	}
@@ -234,7 +234,7 @@ func (f *fold) addHour(ctx context.Context, hourBucket int64, c cell, t *totals)
 	if err := cmp.Or(err, otherErr); err != nil {
 		return err
 	}
-	if use == sharedLabel && f.keysSharedLabels() {
+	if use == sharedLabel {
 		stored.AddKey(total, label.sharedKey())
 	}
 	addTo(total.Recording.GetDailyTotal(), hourBucket, t)

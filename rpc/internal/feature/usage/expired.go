@@ -9,10 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph/retention"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // The warnings for a query that the daily totals cannot answer exactly.
@@ -98,9 +96,6 @@ func (r *Reader) uncountedBefore() (before int64, err error) {
 	policies, err := r.state.Policies()
 	for _, p := range policies {
 		before = max(before, p.UncountedBefore)
-		if sys := r.state.System(); sys.FeatureLevel < txn.FactsLevel {
-			before = max(before, retention.DeletedBefore(p, sys.Instant))
-		}
 	}
 	return before, err
 }

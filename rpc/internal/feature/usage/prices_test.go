@@ -1,14 +1,9 @@
 package usage
 
 import (
-	"context"
-	"slices"
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
@@ -77,34 +72,6 @@ func TestOwnPricesWinOverStatedCostsAndThoseOverListPrices(t *testing.T) {
 		}
 		if got := [3]string{p.currency, source(false), source(true)}; got != c.want {
 			t.Errorf("%v: got %q, want %q", c.row, got, c.want)
-		}
-	}
-}
-
-// atLevel2 is a Graph that can only refuse feature level 3.
-type atLevel2 struct{ Graph }
-
-func (atLevel2) RequireLevel(_ context.Context, level uint32, _ string) error {
-	if level > 2 {
-		return &graph.Error{Kind: graph.Precondition, Reason: "FEATURE_LEVEL"}
-	}
-	return nil
-}
-
-func TestLevel2ProposesNoNewPriceField(t *testing.T) {
-	one := new(1.0)
-	plain := []*pb.ModelPrice{{Model: "m", Input: one, Output: one}}
-	accepted := []*pb.UpdatePricesRequest{{Prices: plain}, {Prices: plain, Defaults: "auto", Currency: "USD", DefaultsApply: true}}
-	for _, req := range append(slices.Clone(accepted),
-		&pb.UpdatePricesRequest{Defaults: "on"}, &pb.UpdatePricesRequest{Currency: "USD"}, &pb.UpdatePricesRequest{Prices: plain, Currency: "EUR"},
-		&pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{{Model: "m", Input: one, Output: one, PerCall: one}}},
-		&pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{{Model: "m", Tiers: []*pb.PriceTier{{ServiceTier: "flex", Input: one, Output: one}}}}},
-	) {
-		update, err := prices.Update(req)
-		succeed(t, err)
-		err = (&Service{Graph: atLevel2{}}).requireLevel(t.Context(), update)
-		if (err == nil) != slices.Contains(accepted, req) || err == nil && !proto.Equal(update, &logpb.UpdatePrices{Prices: plain}) {
-			t.Errorf("%v: got %v, %v", req, update, err)
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -30,7 +29,6 @@ type Graph interface {
 	RunQueryHooks(context.Context, *pb.QueryRequest) (afterQuery func(nodes int), err error)
 	OpenDerived(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
 	TimeRead() func()
-	RequireLevel(ctx context.Context, level uint32, action string) error
 	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
 }
 
@@ -170,38 +168,9 @@ func (u *Service) UpdatePrices(ctx context.Context, req *pb.UpdatePricesRequest)
 	if err != nil {
 		return nil, err
 	}
-	if err := u.requireLevel(ctx, update); err != nil {
-		return nil, err
-	}
 	command := &logpb.Command{Operation: &logpb.Command_UpdatePrices{UpdatePrices: update}}
 	if _, err := u.Graph.ProposeInternal(ctx, txn.TenantOf(ctx), command); err != nil {
 		return nil, err
 	}
 	return u.ListPrices(ctx, nil)
-}
-
-// requireLevel refuses an update that a node of an earlier release would apply differently. Below feature level 3 it
-// removes the settings `auto` and USD from an update of prices, so that a listed table can be sent back.
-func (u *Service) requireLevel(ctx context.Context, update *logpb.UpdatePrices) error {
-	if err := u.Graph.RequireLevel(ctx, 2, "setting a price"); err != nil {
-		return err
-	}
-	if slices.ContainsFunc(update.Prices, hasHourPrice) {
-		return u.Graph.RequireLevel(ctx, txn.ReportLevel, "setting the price of one-hour cache writes")
-	}
-	isNew := slices.ContainsFunc(update.Prices, func(p *pb.ModelPrice) bool { return p.PerCall != nil || len(p.Tiers) > 0 })
-	if !isNew && update.Defaults == nil && update.Currency == nil {
-		return nil
-	}
-	err := u.Graph.RequireLevel(ctx, txn.TraceLevel, "setting price tiers, a price per call, the currency or the use of list prices")
-	isListed := len(update.Prices) > 0 && update.GetDefaults() == "" && cmp.Or(update.GetCurrency(), prices.USD) == prices.USD
-	if !isNew && isListed && txn.HasReason(err, "FEATURE_LEVEL") {
-		update.Defaults, update.Currency = nil, nil
-		return nil
-	}
-	return err
-}
-
-func hasHourPrice(p *pb.ModelPrice) bool {
-	return p.CacheCreationHour != nil || slices.ContainsFunc(p.Tiers, func(t *pb.PriceTier) bool { return t.CacheCreationHour != nil })
 }

@@ -16,9 +16,6 @@ import (
 // A RecordVisitor receives the records of an archive in batches, the nodes first.
 type RecordVisitor func([]*pb.Node, []*pb.Edge) error
 
-// ErrFactsLater means that the cluster cannot store facts yet.
-var ErrFactsLater = errors.New("the facts of archived sessions need feature level 4")
-
 // A factKeeper is a [Graph] that keeps facts. AddFacts calls read only if the session lacks them.
 type factKeeper interface {
 	AddFacts(ctx context.Context, state *logpb.ArchiveState, read func(RecordVisitor) error) error
@@ -49,7 +46,7 @@ func (a *Archiver) Backfill(ctx context.Context) (stopped, ofSession error) {
 		if err == nil || isSessionError(err) || errors.Is(err, archive.ErrKey) {
 			consecutive = 0
 		}
-		if consecutive == maxFailures || errors.Is(err, ErrFactsLater) {
+		if consecutive == maxFailures {
 			return err
 		}
 		return ctx.Err()

@@ -9,13 +9,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// asFailure returns err, or nil if it needs no operator: archive deletion is paused, an upgrade is under way, or a
-// session was written to, deleted or put on hold meanwhile.
+// asFailure returns err, or nil if it needs no operator: archive deletion is paused, or a session was written to,
+// deleted or put on hold meanwhile.
 func asFailure(err error) error {
 	refusal, refused := errors.AsType[*graph.Error](err)
 	deletionBlocked := refused && (refusal.Reason == graph.ReasonArchivesKept || refusal.Reason == graph.ReasonHeld)
 	lostRace := errors.Is(err, graph.Stale) || errors.Is(err, graph.NotFound) || errors.Is(err, errConcurrentArchival)
-	if deletionBlocked || lostRace || errors.Is(err, ErrFactsLater) {
+	if deletionBlocked || lostRace {
 		return nil
 	}
 	return err
