@@ -23,6 +23,8 @@ type Keys interface {
 	Wrap(ctx context.Context, key []byte) (id string, wrapped []byte, err error)
 	// Unwrap reverses Wrap. The error is an ErrKey if the key with that id is missing or fails to decrypt.
 	Unwrap(ctx context.Context, id string, wrapped []byte) ([]byte, error)
+	// CheckCurrent fails if the source of the keys is known to have changed since they were read.
+	CheckCurrent() error
 }
 
 // keyBytes is the length of every key.
@@ -114,3 +116,6 @@ func (r *Keyring) Unwrap(_ context.Context, id string, wrapped []byte) ([]byte, 
 	}
 	return nil, fmt.Errorf("%w %s is not available: add it to the keys", ErrKey, id)
 }
+
+// CheckCurrent succeeds, because a Keyring does not know its source.
+func (*Keyring) CheckCurrent() error { return nil }

@@ -50,6 +50,14 @@ type Archiver interface {
 	// Sought searches the vault for all archives of the given sessions, including those that the graph does not know,
 	// and deletes them. It keeps the archives of later sessions with the same ids.
 	Sought(ctx context.Context, sessionIDs map[string]bool) error
+	// TidyStates is Tidy for some archival states.
+	TidyStates(context.Context, []archival.Archived) error
+	// DeleteTenantArchives deletes every archive of the context's tenant that no session refers to.
+	DeleteTenantArchives(context.Context) error
+	// ReadNodes visits the nodes in the archive of a session, and restores nothing.
+	ReadNodes(ctx context.Context, state *logpb.ArchiveState, visit func(*pb.Node)) error
+	// CheckLost takes an error of ReadNodes. It returns nil if the archive is lost or unreadable.
+	CheckLost(ctx context.Context, err error) error
 }
 
 // ErrNoVault refuses a call that needs an archiver.

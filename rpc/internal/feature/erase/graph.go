@@ -117,7 +117,7 @@ func (e Graph) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
 	}
 	if len(orphans) > 0 {
 		release()
-		return false, tidy(ctx, archiver, orphans)
+		return false, archiver.TidyStates(ctx, orphans)
 	}
 	if of.AllDeleted {
 		switch left, err := orphaned(snap, graph.Tenant(of.OfTenant)); {
@@ -169,17 +169,6 @@ func awaitsSweep(snap *store.Snapshot, of *logpb.Erasure) (bool, error) {
 		}
 	}
 	return false, nil
-}
-
-// tidy deletes the archives of some deleted sessions, or of all if the archiver cannot select.
-func tidy(ctx context.Context, archiver Archiver, orphans []archival.Archived) error {
-	type selective interface {
-		TidyStates(context.Context, []archival.Archived) error
-	}
-	if a, ok := archiver.(selective); ok {
-		return a.TidyStates(ctx, orphans)
-	}
-	return archiver.Tidy(ctx)
 }
 
 // orphaned reports whether the vault may have an archive of a deleted session.

@@ -82,13 +82,10 @@ func (r *archiveReads) read(ctx context.Context, state *logpb.ArchiveState, visi
 // outageOf returns nil if the error of a read shows that the archive is lost or unreadable, and otherwise why to try again.
 func (a *Service) outageOf(ctx context.Context, err error) error {
 	archiver, noVault := a.Archiver()
-	classifier, ok := archiver.(interface {
-		CheckLost(context.Context, error) error
-	})
-	if noVault != nil || !ok {
+	if noVault != nil {
 		return noVault
 	}
-	return classifier.CheckLost(ctx, err)
+	return archiver.CheckLost(ctx, err)
 }
 
 // addTo records the failed reads in a draft.

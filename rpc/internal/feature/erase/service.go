@@ -28,6 +28,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
@@ -59,13 +60,17 @@ type Service struct {
 	replaying sync.Mutex
 }
 
-// An Archiver deletes archives. Its methods are those of archives.Archiver.
+// An Archiver reads and deletes archives. Its methods are those of archives.Archiver.
 type Archiver interface {
 	DeleteSeen(ctx context.Context, state *logpb.ArchiveState, p *logpb.RetentionPolicy) error
 	Know(ctx context.Context) error
 	MayLand(orphan *logpb.ArchiveState) bool
 	Tidy(ctx context.Context) error
 	Sought(ctx context.Context, sessionIDs map[string]bool) error
+	TidyStates(context.Context, []archival.Archived) error
+	DeleteTenantArchives(context.Context) error
+	ReadNodes(ctx context.Context, state *logpb.ArchiveState, visit func(*pb.Node)) error
+	CheckLost(ctx context.Context, err error) error
 }
 
 // newSalt returns the salt of a receipt.

@@ -5,7 +5,6 @@ package erase
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -57,13 +56,10 @@ func named(st *txn.Snapshot, key, value string) (ownership.Subject, error) {
 func (a *Service) archiveReader(ctx context.Context) func(*logpb.ArchiveState, func(*pb.Node)) error {
 	return func(state *logpb.ArchiveState, visit func(*pb.Node)) error {
 		archiver, err := a.Archiver()
-		reader, ok := archiver.(interface {
-			ReadNodes(context.Context, *logpb.ArchiveState, func(*pb.Node)) error
-		})
-		if err != nil || !ok {
-			return cmp.Or(err, errors.ErrUnsupported)
+		if err != nil {
+			return err
 		}
-		return reader.ReadNodes(ctx, state, visit)
+		return archiver.ReadNodes(ctx, state, visit)
 	}
 }
 

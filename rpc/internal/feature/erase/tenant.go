@@ -185,11 +185,10 @@ func (e Graph) emptyTenant(ctx context.Context, of *logpb.Erasure) (done bool, e
 
 // deleteStrayArchives deletes the archives of the context's tenant that the graph does not know.
 func (e Graph) deleteStrayArchives(ctx context.Context) error {
-	archiver, _ := e.service.Archiver() // without a vault there are none
-	if a, ok := archiver.(interface{ DeleteTenantArchives(context.Context) error }); ok {
-		return a.DeleteTenantArchives(ctx)
+	if archiver, noVault := e.service.Archiver(); noVault == nil {
+		return archiver.DeleteTenantArchives(ctx)
 	}
-	return nil
+	return nil // without a vault there are none
 }
 
 // replayTenants starts the deletion of each restored tenant that a receipt says was deleted. It returns the receipts

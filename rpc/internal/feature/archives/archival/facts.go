@@ -16,17 +16,11 @@ import (
 // A RecordVisitor receives the records of an archive in batches, the nodes first.
 type RecordVisitor func([]*pb.Node, []*pb.Edge) error
 
-// A factKeeper is a [Graph] that keeps facts. AddFacts calls read only if the session lacks them.
-type factKeeper interface {
-	AddFacts(ctx context.Context, state *logpb.ArchiveState, read func(RecordVisitor) error) error
-}
-
 func (a *Archiver) addFacts(ctx context.Context, state *logpb.ArchiveState) error {
-	keeper, ok := a.config.Graph.(factKeeper)
-	if !ok || state.GetStep() != removed {
+	if state.GetStep() != removed {
 		return nil
 	}
-	err := keeper.AddFacts(ctx, state, func(visit RecordVisitor) error {
+	err := a.config.Graph.AddFacts(ctx, state, func(visit RecordVisitor) error {
 		return a.readArchive(ctx, state.SessionId, state.VaultId, &batch{restore: visit})
 	})
 	if err != nil {

@@ -12,8 +12,12 @@ import (
 // A Graph is the part of the graph that archival needs. It returns the same errors as the API: a missing session is a
 // [graph.NotFound].
 type Graph interface {
+	Tenants
 	// Look gets the current status of a session.
 	Look(ctx context.Context, sessionID string) (Session, error)
+	// LocalState returns the archival state of a session, or nil, as this node has it. It is cheaper than Look, and may
+	// be out of date.
+	LocalState(ctx context.Context, sessionID string) (*logpb.ArchiveState, error)
 	// Export writes a session and all its members as JSON Lines. An unchanged session yields the same bytes.
 	Export(ctx context.Context, sessionID string, revision uint64, w io.Writer) (Extent, error)
 	// Told waits briefly for the feed consumers (the leader's jobs) to receive all events up to a revision, because
@@ -36,12 +40,11 @@ type Graph interface {
 	Away(ctx context.Context, lately time.Duration, most int) ([]*logpb.ArchiveState, error)
 	// Forget removes the archival state of a deleted session whose archives have been deleted from the vault.
 	Forget(ctx context.Context, gone graph.Position, state *logpb.ArchiveState) error
-}
-
-// A localReader is a [Graph] that reads an archival state more cheaply than Look.
-type localReader interface {
-	// LocalState returns the archival state of a session, or nil, as this node has it. It may be out of date.
-	LocalState(ctx context.Context, sessionID string) (*logpb.ArchiveState, error)
+	// AddFacts stores the facts of an evicted session. It calls read only if the session lacks them.
+	AddFacts(ctx context.Context, state *logpb.ArchiveState, read func(RecordVisitor) error) error
+	// CopiesFrom returns 0 if the graph was not restored from a backup. Otherwise it returns a revision above those of
+	// the graph and of its source, and below those of any graph that is restored from its own backups.
+	CopiesFrom() uint64
 }
 
 // A Session is the status of a session.

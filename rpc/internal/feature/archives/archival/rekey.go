@@ -9,13 +9,11 @@ import (
 )
 
 // Rekey rewraps the data key of every archive with the newest archive key, so that older keys can be retired. The
-// payloads are not rewritten. It reports progress periodically. If the keys have a method CheckCurrent, it must succeed:
-// after a rekey with outdated keys, the operator would discard the only key that opens the archives.
+// payloads are not rewritten. It reports progress periodically. It refuses outdated keys: after a rekey with them,
+// the operator would discard the only key that opens the archives.
 func (a *Archiver) Rekey(ctx context.Context, report func(Progress) error) (p Progress, err error) {
-	if keys, ok := a.config.Keys.(interface{ CheckCurrent() error }); ok {
-		if err := keys.CheckCurrent(); err != nil {
-			return p, refused("%v", err)
-		}
+	if err := a.config.Keys.CheckCurrent(); err != nil {
+		return p, refused("%v", err)
 	}
 	err = a.forEachPage(ctx, func(page []Archived) error {
 		counts := make([]int, len(page))

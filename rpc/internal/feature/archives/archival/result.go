@@ -43,9 +43,9 @@ func runSweeps(ctx context.Context, loop jobs.Loop, sweep func() (stopped, failu
 
 // sweepEach sweeps every tenant. sweep returns why it stopped early, and the first failure of a single session. failure
 // covers both, and names the tenants.
-func sweepEach(ctx context.Context, tenants any, sweep func(context.Context) (stopped, ofSession error)) (stopped, failure error) {
+func sweepEach(ctx context.Context, tenants Tenants, sweep func(context.Context) (stopped, ofSession error)) (stopped, failure error) {
 	began := false
-	failure = eachTenant(ctx, tenants, func(ctx context.Context) error {
+	failure = tenants.EachTenant(ctx, func(ctx context.Context) error {
 		err, ofSession := sweep(ctx)
 		began, stopped = true, errors.Join(stopped, err)
 		return errors.Join(ofSession, asFailure(err))

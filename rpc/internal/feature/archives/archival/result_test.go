@@ -14,6 +14,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
+type oneTenant struct{}
+
+func (oneTenant) EachTenant(ctx context.Context, do func(context.Context) error) error {
+	return do(ctx)
+}
+
 func TestAFailedSessionIsReportedAndRetriedEarlyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
@@ -25,7 +31,7 @@ func TestAFailedSessionIsReportedAndRetriedEarlyOnce(t *testing.T) {
 				failedAt = append(failedAt, time.Since(began))
 			}
 		}}, func() (error, error) {
-			return sweepEach(ctx, nil, func(context.Context) (error, error) { return nil, errNoVault })
+			return sweepEach(ctx, oneTenant{}, func(context.Context) (error, error) { return nil, errNoVault })
 		})
 		if want := []time.Duration{time.Minute, 11 * time.Minute, 71 * time.Minute}; !slices.Equal(failedAt, want) {
 			t.Errorf("failures at %v, want %v", failedAt, want)
@@ -35,7 +41,7 @@ func TestAFailedSessionIsReportedAndRetriedEarlyOnce(t *testing.T) {
 
 func TestPausedArchiveDeletionIsNoFailure(t *testing.T) {
 	paused := &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonArchivesKept}
-	stopped, failure := sweepEach(t.Context(), nil, func(context.Context) (error, error) { return paused, nil })
+	stopped, failure := sweepEach(t.Context(), oneTenant{}, func(context.Context) (error, error) { return paused, nil })
 	if !errors.Is(stopped, paused) || failure != nil {
 		t.Errorf("stopped by %v, with the failure %v", stopped, failure)
 	}

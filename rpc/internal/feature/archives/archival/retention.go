@@ -16,19 +16,17 @@ import (
 
 // Sessions is the part of the graph that retention needs.
 type Sessions interface {
+	Tenants
 	// Tick is the same as in [Graph].
 	Tick(context.Context) error
 	// Due lists sessions, oldest first and after a cursor, whose retention period ends within ahead from now. It scans
 	// a bounded number of sessions; next is zero after the last page.
 	Due(ctx context.Context, after graph.Place, ahead time.Duration) (due []Due, next graph.Place, err error)
+	// WithPage returns the context in which the expiries of one page share their reads. Each is still checked and
+	// committed on its own.
+	WithPage(ctx context.Context, due []Due) context.Context
 	// Expire deletes a session from the graph, unless it or its policy has changed since it was listed.
 	Expire(context.Context, Due) error
-}
-
-// A pager is a Sessions whose expiries can share their reads.
-type pager interface {
-	// WithPage returns the context for the expiries of one page. Each is still checked and committed on its own.
-	WithPage(ctx context.Context, due []Due) context.Context
 }
 
 // A Due is a session whose retention period has ended or is about to.
@@ -142,9 +140,7 @@ func (s *expirer) expireAll(ctx context.Context) error {
 
 // expirePage commits the expiries one by one, because each changes the daily totals. Only the vault's requests overlap.
 func (s *expirer) expirePage(ctx context.Context, due []Due) error {
-	if p, ok := s.Sessions.(pager); ok {
-		ctx = p.WithPage(ctx, due)
-	}
+	ctx = s.Sessions.WithPage(ctx, due)
 	for _, d := range due {
 		switch {
 		case !d.Goes():

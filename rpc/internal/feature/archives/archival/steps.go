@@ -45,11 +45,9 @@ func (a *Archiver) commitStepUnder(ctx context.Context, p *logpb.RetentionPolicy
 		return nil, err
 	}
 	isResult := func(now *logpb.ArchiveState) bool { return now.GetStep() == to && now.GetArchiveId() == next.ArchiveId }
-	if local, ok := a.config.Graph.(localReader); ok {
-		now, err := local.LocalState(ctx, state.SessionId)
-		if err == nil && isResult(now) && now.Changed > state.Changed {
-			return now, nil
-		}
+	now, err := a.config.Graph.LocalState(ctx, state.SessionId)
+	if err == nil && isResult(now) && now.Changed > state.Changed {
+		return now, nil
 	}
 	s, err := a.config.Graph.Look(ctx, state.SessionId)
 	if err != nil {

@@ -29,24 +29,10 @@ func (a *Archiver) Sought(ctx context.Context, sessionIDs map[string]bool) error
 	return err
 }
 
-// A restorable is a [Graph] that knows whether it was restored from a backup.
-type restorable interface {
-	// CopiesFrom returns 0 if it was not. Otherwise it returns a revision above those of the graph and of its source, and
-	// below those of any graph that is restored from its own backups.
-	CopiesFrom() uint64
-}
-
-func (a *Archiver) copiesFrom() uint64 {
-	if g, ok := a.config.Graph.(restorable); ok {
-		return g.CopiesFrom()
-	}
-	return 0
-}
-
 // deleteUnknown deletes and counts the archives of some sessions that the source of a restored graph made after the
 // backup. It does nothing on any other graph, whose unknown archives belong to its restored copies.
 func (a *Archiver) deleteUnknown(ctx context.Context, sessionIDs map[string]bool) (int, error) {
-	copiesFrom := a.copiesFrom()
+	copiesFrom := a.config.Graph.CopiesFrom()
 	if copiesFrom == 0 {
 		return 0, nil
 	}
@@ -108,7 +94,7 @@ const maxUnsearched = 1 << 20
 
 // deleteUnknownOfExpired is deleteUnknown for the sessions of a sweep, and for those of earlier sweeps for which it failed.
 func (a *Archiver) deleteUnknownOfExpired(ctx context.Context, expired []string) error {
-	if a.copiesFrom() == 0 {
+	if a.config.Graph.CopiesFrom() == 0 {
 		return nil
 	}
 	ids := map[string]bool{}

@@ -9,18 +9,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenantctx"
 )
 
-// A multiTenant is a Graph or Sessions with several tenants. The context of each call then selects the tenant.
-type multiTenant interface {
+// Tenants are the tenants of a graph. The context of each call selects one.
+type Tenants interface {
 	// EachTenant calls do once for each tenant, with a context for it, and joins the errors.
 	EachTenant(ctx context.Context, do func(context.Context) error) error
-}
-
-// eachTenant calls do for each tenant of a graph, or once if it has no tenants.
-func eachTenant(ctx context.Context, graph any, do func(context.Context) error) error {
-	if m, ok := graph.(multiTenant); ok {
-		return m.EachTenant(ctx, do)
-	}
-	return do(ctx)
 }
 
 // isOf reports whether a manifest is that of a session of the context's tenant. A manifest names its tenant in the

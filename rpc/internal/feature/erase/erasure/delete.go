@@ -16,64 +16,35 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 )
 
-// A resolver is a [Graph] that completes an erasure before anything is deleted. Resolve returns the next state of the
-// erasure, or nil if it has nothing to add.
-type resolver interface {
-	Resolve(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
-}
-
-// A partEraser is a [Graph] that erases single calls and spans, which it finds through the sessions of an erasure.
-// EraseParts returns the next state of the erasure.
-type partEraser interface {
-	EraseParts(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
-}
-
-// A draftCorrector is a [Graph] that may have to keep a record which the draft lists as erased. CorrectDraft updates the
-// draft in place, after the last deletion.
-type draftCorrector interface {
-	CorrectDraft(context.Context, *logpb.Erasure) error
-}
-
-// A vaultWaiter is a resolver that can delete part of an erasure while the vault is unavailable.
-type vaultWaiter interface {
-	resolver
-	// AwaitsArchives reports whether Resolve has to be repeated once ProbeArchives succeeds.
-	AwaitsArchives(*logpb.Erasure) bool
-	ProbeArchives(context.Context, *logpb.Erasure) error
-	// DeleteLive deletes what needs no vault, and reports whether nothing of that is left.
-	DeleteLive(context.Context, *logpb.Erasure) (bool, error)
-}
-
 var errSlowVault = errors.New("the vault has not returned an archive yet")
 
 // delete deletes the sessions and everything that refers to them.
 func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
-	waiter, canWait := w.Graph.(vaultWaiter)
-	awaitsArchives := canWait && waiter.AwaitsArchives(e)
-	if r, ok := w.Graph.(resolver); ok && !awaitsArchives {
-		if next, err := r.Resolve(ctx, e); next != nil || err != nil {
+	awaitsArchives := w.Graph.AwaitsArchives(e)
+	if !awaitsArchives {
+		if next, err := w.Graph.Resolve(ctx, e); next != nil || err != nil {
 			return next, err
 		}
 	}
 	if w.Depot != nil && !e.Ordered {
 		return w.storeRequest(ctx, e, awaitsArchives)
 	}
-	if p, ok := w.Graph.(partEraser); ok && DraftOf(e).HasParts {
-		return p.EraseParts(ctx, e)
+	if DraftOf(e).HasParts {
+		return w.Graph.EraseParts(ctx, e)
 	}
-	if canWait && !w.liveDeleted[e.Name] {
-		all, err := waiter.DeleteLive(ctx, e)
+	if !w.liveDeleted[e.Name] {
+		all, err := w.Graph.DeleteLive(ctx, e)
 		if err != nil {
 			return nil, err
 		}
 		w.liveDeleted[e.Name] = all
 	}
 	if awaitsArchives {
-		if err := w.callVault(ctx, e, errSlowVault, waiter.ProbeArchives); err != nil {
+		if err := w.callVault(ctx, e, errSlowVault, w.Graph.ProbeArchives); err != nil {
 			return nil, err
 		}
 		delete(w.liveDeleted, e.Name)
-		return waiter.Resolve(ctx, e)
+		return w.Graph.Resolve(ctx, e)
 	}
 	if err := w.callVault(ctx, e, errWaits, w.deleteSessions); err != nil {
 		return nil, err
@@ -86,10 +57,7 @@ func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 	next.Step = purging
 	next.Index = w.Graph.Now().Index
 	next.Problem = ""
-	if c, ok := w.Graph.(draftCorrector); ok {
-		return next, c.CorrectDraft(ctx, next)
-	}
-	return next, nil
+	return next, w.Graph.CorrectDraft(ctx, next)
 }
 
 // storeRequest stores the provisional receipt in the backup repository, so that a restore repeats an unfinished erasure.

@@ -58,9 +58,15 @@ func (c *slowCluster) Gone(_ context.Context, e *logpb.Erasure) (bool, error) {
 	return time.Since(c.start) >= c.requests[e.BeganAt].gone, nil
 }
 
-func (c *slowCluster) EraseTraces(context.Context, *logpb.Erasure) error { return nil }
-func (c *slowCluster) Now() State                                        { return State{Index: c.index} }
-func (c *slowCluster) Pad(context.Context, uint64) error                 { return nil }
+func (c *slowCluster) Resolve(context.Context, *logpb.Erasure) (*logpb.Erasure, error) {
+	return nil, nil
+}
+func (c *slowCluster) DeleteLive(context.Context, *logpb.Erasure) (bool, error) { return true, nil }
+func (c *slowCluster) AwaitsArchives(*logpb.Erasure) bool                       { return false }
+func (c *slowCluster) CorrectDraft(context.Context, *logpb.Erasure) error       { return nil }
+func (c *slowCluster) EraseTraces(context.Context, *logpb.Erasure) error        { return nil }
+func (c *slowCluster) Now() State                                               { return State{Index: c.index} }
+func (c *slowCluster) Pad(context.Context, uint64) error                        { return nil }
 
 func (c *slowCluster) Members() ([]Member, error) {
 	return []Member{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}, nil

@@ -35,12 +35,25 @@ type Graph interface {
 	All() ([]*logpb.Erasure, error)
 	// Save replaces the state of an erasure, and returns the state as stored.
 	Save(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
+	// Resolve completes an erasure before anything is deleted. It returns the next state of the erasure, or nil if it
+	// has nothing to add.
+	Resolve(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
+	// AwaitsArchives reports whether Resolve has to be repeated once ProbeArchives succeeds.
+	AwaitsArchives(*logpb.Erasure) bool
+	ProbeArchives(context.Context, *logpb.Erasure) error
+	// EraseParts erases single calls and spans, which it finds through the sessions of an erasure. It returns the next
+	// state of the erasure.
+	EraseParts(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
+	// DeleteLive deletes what needs no vault, and reports whether nothing of that is left.
+	DeleteLive(context.Context, *logpb.Erasure) (bool, error)
 	// Delete deletes a session and its archives, if they exist.
 	Delete(ctx context.Context, e *logpb.Erasure, s *logpb.ErasedSession) error
 	// Gone reports whether all rows and archives of the sessions have been removed.
 	Gone(ctx context.Context, e *logpb.Erasure) (bool, error)
 	// EraseTraces removes ids from the events and idempotency records that refer to the sessions.
 	EraseTraces(ctx context.Context, e *logpb.Erasure) error
+	// CorrectDraft updates the draft in place after the last deletion, if a record that it lists as erased had to stay.
+	CorrectDraft(context.Context, *logpb.Erasure) error
 	// Again replays erasures on a restored graph: it removes their sessions and records them for the worker to finish.
 	Again(ctx context.Context, all []receipt.Receipt) error
 	// Now returns the current position of the replicated state.
