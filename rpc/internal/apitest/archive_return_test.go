@@ -90,7 +90,7 @@ func TestResentHistoryKeepsItsDatesThroughArchivals(t *testing.T) {
 		}
 		history := []any{"Oslo", "a:OK", "Bergen", "a:OK", "Tromso", "a:Cold", "Narvik", "a:Unrecorded", "Bodo", "a:OK"}
 		var id string
-		a.rewriting(dropOldMark, func() {
+		a.editingCommands(dropOldMark, func() {
 			a.chatAt("k", "2025-01-01", history[:2]...)
 			a.archiveNow(a.chatAt("k", "2025-01-02", history[:4]...))
 			a.archiveNow(a.chatAt("k", "2025-03-01", history[2:6]...))

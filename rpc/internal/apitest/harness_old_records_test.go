@@ -13,8 +13,8 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-// rewriting runs do, and passes each message within its commands to edit before they are applied.
-func (r *rig) rewriting(edit func(protoreflect.Message), do func()) {
+// editingCommands runs do, and passes each message within its commands to edit before they are applied.
+func (r *rig) editingCommands(edit func(protoreflect.Message), do func()) {
 	rewrite := func(c *logpb.Command) {
 		_ = protorange.Range(c.ProtoReflect(), func(path protopath.Values) error {
 			if m, ok := path.Index(-1).Value.Interface().(protoreflect.Message); ok {
@@ -32,7 +32,7 @@ func (r *rig) rewriting(edit func(protoreflect.Message), do func()) {
 func (r *rig) storeWithout(do func(), fields ...string) {
 	r.t.Helper()
 	cleared := map[string]bool{}
-	r.rewriting(func(m protoreflect.Message) {
+	r.editingCommands(func(m protoreflect.Message) {
 		m.Range(func(field protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
 			if name := string(m.Descriptor().Name() + "." + field.Name()); slices.Contains(fields, name) {
 				m.Clear(field)
