@@ -13,7 +13,6 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/alert"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/evaluation"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/scorerule"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
@@ -36,10 +35,8 @@ type Config struct {
 	HTTP HTTPConfig
 	// Console configures the web console on the API port.
 	Console ConsoleConfig
-	// Commands lets the console do what otherwise needs the command line.
+	// Commands lets the console import and export files.
 	Commands Commands
-	// ScoreRules judges traces for the rules of `score watch`. Without it, no rule can be stored.
-	ScoreRules scorerule.Runner
 	// Archival describes the vault and the retention job.
 	Archival ArchivalConfig
 	// Erasure describes what an erasure must reach.

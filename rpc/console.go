@@ -101,9 +101,6 @@ func (s *Server) cookieKey() []byte {
 	return subject.Digester{Key: key}.Sum("console cookie")
 }
 
-// ConsoleTask is the argument of the function Evaluate of [Commands].
-type ConsoleTask = console.Task
-
 // authorizeConsoleWork implements [console.Config.AuthorizeWork]. Work records its model calls as asides, so it needs what
 // RecordAside needs, and a refusal is audited as one of that method.
 func (s *Server) authorizeConsoleWork(request context.Context) (console.Launcher, error) {

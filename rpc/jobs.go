@@ -72,9 +72,6 @@ func (s *Server) eachTenant(ctx context.Context, tasks ...func(context.Context) 
 	})
 }
 
-// A ScoreRuleTask is what the runner in Config.ScoreRules gets for one rule.
-type ScoreRuleTask = scorerule.Task
-
 type ruleService = scorerule.Service
 
 // scoreService joins the two packages that implement ScoreService.
@@ -85,7 +82,7 @@ type scoreService struct {
 
 func (s *Server) newScoreRules() *scorerule.Service {
 	rules := &scorerule.Service{
-		Engine: s.engine, Endpoint: s.evaluation, Runner: s.cfg.ScoreRules,
+		Engine: s.engine, Endpoint: s.evaluation,
 		Connect: func(t graph.Tenant) grpc.ClientConnInterface {
 			// The role admin lets a built-in judge store its definition.
 			return jobConn{s.gateway.Conn(), auth.Identity{CredentialID: "job:" + scorerule.JobName, Role: auth.Admin, TenantID: t}}

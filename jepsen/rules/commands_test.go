@@ -38,8 +38,7 @@ func TestClientPackagesDoNotImportTheServer(t *testing.T) {
 			visit(imported, chain+" imports "+imported)
 		}
 	}
-	for _, name := range []string{"cli", "evaluate", "judge", "render", "replay", "setting", "spend", "tablefile"} {
-		dir := "cmd/internal/" + name
+	for _, dir := range []string{"cmd/internal/cli", "cmd/internal/render", "cmd/internal/setting", "cmd/internal/tablefile", "rpc/evaluate"} {
 		if len(imports[dir]) == 0 {
 			t.Errorf("found no imports of %s: has it moved?", dir)
 		}

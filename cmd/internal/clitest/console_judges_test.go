@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend/spendtest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/clitest/internal/spendtest"
 )
 
 func TestConsoleStartsAndStopsAJudge(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend/spendtest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/clitest/internal/spendtest"
 )
 
 func TestConsoleTestsOnlySelectedSources(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend/spendtest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/clitest/internal/spendtest"
 )
 
 // answerBySize lets the small model answer wrongly, and pass every answer as a judge.

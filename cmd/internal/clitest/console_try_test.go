@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend/spendtest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/clitest/internal/spendtest"
 )
 
 const (

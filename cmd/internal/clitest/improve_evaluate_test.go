@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend/spendtest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/clitest/internal/spendtest"
 )
 
 // An evaluation is a server and a mock endpoint. As the model "judge", that fails a text with WRONG, and gives no verdict on one

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
@@ -9,6 +8,5 @@ import (
 func consoleCommands() rpc.Commands {
 	return rpc.Commands{
 		ImportItems: itemUpload{}.store, ReplaceItems: itemUpload{replace: true}.store, ExportList: exportList,
-		Evaluate: evaluateForConsole, HumanSources: evaluate.HumanSources(),
 	}
 }

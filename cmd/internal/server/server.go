@@ -208,7 +208,6 @@ func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, job
 	api.Archival = jobs.archival
 	api.Erasure = jobs.erasureConfig()
 	api.Commands = consoleCommands()
-	setScoreRuleRunner(&api)
 	api.AwaitErasureReplay = c.Backups.To != ""
 	return api
 }

@@ -4,17 +4,12 @@ package apitest
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
-	"google.golang.org/grpc"
-
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/console"
 )
 
 // consoleNuts are the texts of the calls of recordNuts.
@@ -147,9 +142,7 @@ func TestConsoleSaysThatScoresAreCut(t *testing.T) {
 
 func TestConsoleMarksTheParametersThatAPageIgnores(t *testing.T) {
 	t.Parallel()
-	w := start(t, func(c *rpc.Config) { // without it, Scores shows no agreement
-		c.Commands.Evaluate = func(context.Context, grpc.ClientConnInterface, console.Task) ([]byte, error) { return nil, nil }
-	}).browser()
+	w := start(t).browser()
 	w.recordOn("2018-01-10", "old", "walnut")
 	values := map[string]string{
 		"from": "2018-01-01", "to": "2018-01-31", "after": "2018-01-01", "before": "2018-01-31", "session": "walnut",

@@ -62,7 +62,7 @@ func (h *privacyHistory) ownItem(user string) {
 // watchSession stores a score rule that selects a session.
 func (h *privacyHistory) watchSession(o *owned) {
 	selection := &pb.ListTracesRequest{SessionId: o.id, Metadata: map[string]string{"topic": h.mark(h.derive(o))}}
-	rule := &pb.ScoreRule{Judge: "tone", Model: "m", Selection: selection}
+	rule := &pb.ScoreRule{Judge: "relevance", Model: "m", Selection: selection}
 	must[*pb.ScoreRule](h.t)(graphgrpc.NewScoreServiceClient(h.conn).SetRule(h.ctx(), rule))
 }
 

@@ -3,25 +3,20 @@
 package apitest
 
 import (
-	"context"
 	"net/http"
 	"net/http/httptest"
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
-// withScoreRules lets a server store rules for the model m and any judge. It does not run them.
+// withScoreRules lets a server store rules for the model m. It does not run them.
 func withScoreRules(t *testing.T) func(*rpc.Config) {
 	endpoint := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(endpoint.Close)
 	return func(c *rpc.Config) {
 		c.Evaluation = rpc.EvaluationConfig{URL: endpoint.URL, Models: []string{"m"}, Timeout: time.Minute, DailyTokens: 1}
-		c.ScoreRules.Check = func(context.Context, grpc.ClientConnInterface, *pb.ScoreRule) error { return nil }
 	}
 }
 
@@ -29,7 +24,7 @@ func TestScoreRuleKeepsNoMaskedValueAndIsNotExported(t *testing.T) {
 	t.Parallel()
 	w := start(t, withScoreRules(t)).redact().browser()
 	set := func(selection string) webReply {
-		return w.call("POST /v1/score-rules", `{"judge": "tone", "model": "m", "selection": `+selection+`}`)
+		return w.call("POST /v1/score-rules", `{"judge": "relevance", "model": "m", "selection": `+selection+`}`)
 	}
 	set(`{"user": "ada@example.com"}`).want(400, "selection.user", "masks")
 	set(`{"metadata": {"mail": "ada@example.com"}}`).want(400, "selection.metadata", "masks")

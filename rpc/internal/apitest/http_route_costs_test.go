@@ -197,7 +197,7 @@ func (m *costMeter) writeRecords() map[string]string {
 	m.send(auditedWrite, "POST /v1/prices", obj{"prices": eachRow(func(_ byte, name string) obj { return obj{"model": name, "input": 1, "output": 1} })})
 	m.send(auditedWrite, "POST /v1/aliases", obj{})
 	m.send(auditedWrite, "POST /v1/score-definitions", obj{"name": "r1"})
-	m.send(auditedWrite, "POST /v1/score-rules", obj{"judge": "r1", "model": "m"})
+	m.send(auditedWrite, "POST /v1/score-rules", obj{"name": "r1", "judge": "relevance", "model": "m"})
 	m.send(0, "POST /v1/erasure-preview", obj{"erasure": obj{"user": "ann"}})
 	id, upload := m.announce("r1", "text/plain", "a file")
 	m.measure(1, upload, "a file", "Content-Type", "text/plain")

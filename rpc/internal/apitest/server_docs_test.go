@@ -43,7 +43,7 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 	r.MemoryGraphServiceClient = graphgrpc.NewMemoryGraphServiceClient(r.conn)
 	r.session()
 	r.createTenant("acme", &pb.TenantQuotas{StoredBytes: proto.Int64(1 << 20)})
-	must[*pb.ScoreRule](t)(graphgrpc.NewScoreServiceClient(r.conn).SetRule(r.ctx(), &pb.ScoreRule{Judge: "j", Model: "m"}))
+	must[*pb.ScoreRule](t)(graphgrpc.NewScoreServiceClient(r.conn).SetRule(r.ctx(), &pb.ScoreRule{Judge: "relevance", Model: "m"}))
 	r.useExpiringKey("acme", 24*time.Hour)
 	m := r.server.Metrics()
 	m.JobRan("registry", 1, time.Second, nil)

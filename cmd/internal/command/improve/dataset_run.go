@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
 )
 
 // The server's limits for a result.
@@ -19,7 +19,7 @@ const (
 
 func newDatasetRunCommand(p *cli.Program) *cobra.Command {
 	var o evaluate.DatasetOptions
-	var flags spend.Flags
+	var flags cli.ModelFlags
 	var prompt, version string
 	var variables []string
 	return p.Client(cli.Verb{
@@ -59,7 +59,10 @@ and the model. Repeat the command to continue a run; it does not pay for stored 
 			}
 			o.Dataset = args[0]
 			o.Run = cmp.Or(args[1:]...)
-			return evaluate.RunDataset(ctx, c, &flags, o)
+			return flags.Run(c, func(options evaluate.Options) error {
+				report, err := evaluate.RunDataset(ctx, c.Conn, options, o)
+				return cli.ShowReport(c, report, err, render.DatasetReport)
+			})
 		},
 	})
 }

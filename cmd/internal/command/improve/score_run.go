@@ -7,15 +7,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
 )
 
 func newScoreRunCommand(p *cli.Program) *cobra.Command {
 	req := &pb.ListTracesRequest{}
 	o := evaluate.TrafficOptions{Selection: req}
-	var flags spend.Flags
+	var flags cli.ModelFlags
 	var selection *cli.Selection
 	var given func(flag string) bool
 	return p.Client(cli.Verb{
@@ -56,7 +56,10 @@ An invalid reply stores nothing. Repeat the command to continue; it does not pay
 			}
 			o.Judge = args[0]
 			o.ReviewScore = cmp.Or(o.ReviewScore, o.Judge)
-			return evaluate.ScoreTraces(ctx, c, &flags, o)
+			return flags.Run(c, func(options evaluate.Options) error {
+				report, err := evaluate.ScoreTraces(ctx, c.Conn, options, o)
+				return cli.ShowReport(c, report, err, render.TrafficReport)
+			})
 		},
 	})
 }

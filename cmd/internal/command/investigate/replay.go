@@ -1,23 +1,27 @@
 package investigate
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/replay"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate/spend"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
 )
 
 const replayModelHelp = "model to call (default: the recorded one)"
 
 func newReplayCommand(p *cli.Program) *cobra.Command {
-	var flags spend.Flags
-	var change replay.PromptChange
+	var flags cli.ModelFlags
+	var prompt, version string
+	var variables []string
 	return p.Client(cli.Verb{
 		Use: "replay CALL", Short: "Send a recorded call to a model again, and compare the answers", Kind: cli.Streaming, Args: cobra.ExactArgs(1),
 		Long: `Send the recorded messages, tools and settings of a call to an OpenAI-compatible endpoint, and show the new answer
@@ -29,37 +33,44 @@ executed. The call counts in usage under the agent replay, and its answer is not
 		Flags: func(cmd *cobra.Command) {
 			flags.Add(cmd, replayModelHelp)
 			f := cmd.Flags()
-			f.StringVar(&change.Name, "prompt", "", "managed prompt to use in place of the recorded one")
-			f.StringVar(&change.Version, "prompt-version", "", "version or label of that prompt, or of the recorded one (default production)")
-			f.StringArrayVar(&change.Variables, "var", nil, "NAME=VALUE for a variable of that version; repeatable (default: the recorded values)")
+			f.StringVar(&prompt, "prompt", "", "managed prompt to use in place of the recorded one")
+			f.StringVar(&version, "prompt-version", "", "version or label of that prompt, or of the recorded one (default production)")
+			f.StringArrayVar(&variables, "var", nil, "NAME=VALUE for a variable of that version; repeatable (default: the recorded values)")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			r, err := openReplayer(ctx, c, &flags, args[0])
-			if err != nil {
-				return err
-			}
-			defer r.Caller.Close()
-			return r.Replay(ctx, change)
+			return withReplayer(ctx, c, &flags, args[0], func(r *evaluate.Replayer) error {
+				given, err := cli.ParsePairs("var", variables)
+				if err != nil {
+					return err
+				}
+				change := evaluate.PromptChange{Variables: given}
+				if prompt != "" || version != "" {
+					change.Prompt = cli.PromptRequest(prompt, cmp.Or(version, "production"))
+				}
+				report, err := r.Replay(ctx, change)
+				return cli.ShowReport(c, report, err, render.ReplayReport)
+			})
 		},
 	})
 }
 
-func openReplayer(ctx context.Context, c *cli.Call, flags *spend.Flags, ref string) (*replay.Replayer, error) {
-	caller, err := flags.Open(c)
-	if err != nil {
-		return nil, err
-	}
-	recorded, err := cli.ReadReference(ctx, c, ref, cli.AnswerTarget, func(id string) (*pb.GetContextResponse, error) {
-		return readContext(ctx, c, id)
+func withReplayer(ctx context.Context, c *cli.Call, flags *cli.ModelFlags, ref string, run func(*evaluate.Replayer) error) error {
+	return flags.Run(c, func(options evaluate.Options) error {
+		recorded, err := cli.ReadReference(ctx, c, ref, cli.AnswerTarget, func(id string) (*pb.GetContextResponse, error) {
+			return readContext(ctx, c, id)
+		})
+		if err != nil {
+			return err
+		}
+		return run(evaluate.NewReplayer(c.Conn, options, recorded))
 	})
-	return &replay.Replayer{Server: c, Caller: caller, Flags: flags, Context: recorded}, err
 }
 
 // A causeTest is the part of the command why that --test selects.
 type causeTest struct {
 	enabled bool
-	flags   spend.Flags
-	options replay.TestOptions
+	flags   cli.ModelFlags
+	options evaluate.TestOptions
 }
 
 func (t *causeTest) addFlags(cmd *cobra.Command) {
@@ -99,10 +110,50 @@ func (t *causeTest) run(ctx context.Context, c *cli.Call, ref string) error {
 	case c.Out.Format == render.FormatDOT || c.Out.Format == render.FormatMermaid:
 		return cli.Usagef("--test draws no diagram; use -o table, json or yaml")
 	}
-	r, err := openReplayer(ctx, c, &t.flags, ref)
-	if err != nil {
-		return err
+	return withReplayer(ctx, c, &t.flags, ref, func(r *evaluate.Replayer) error {
+		report, err := r.Test(ctx, t.options)
+		if report == nil {
+			return err
+		}
+		for _, v := range report.Variants {
+			v.UsualAnswer = render.Truncate(v.UsualAnswer, render.MaxAnswerWidth)
+		}
+		for i, f := range report.Findings {
+			report.Findings[i].Quarantine = quarantineCommand(c, f.Key, f.IsNode, "Caused the bad answer "+report.ResponseID)
+		}
+		return cli.ShowReport(c, report, err, render.TestReport)
+	})
+}
+
+// quarantineCommand returns a shell command for the same server and tenant.
+func quarantineCommand(c *cli.Call, key string, isNode bool, reason string) string {
+	words := []string{"memory-graph", "quarantine", "add"}
+	if !isNode {
+		words = append(words, "--source")
 	}
-	defer r.Caller.Close()
-	return r.Test(ctx, t.options)
+	words = append(words, key, "--reason", reason)
+	if c.Address != "" {
+		words = append(words, "--address", c.Address)
+	}
+	if c.Tenant != "" {
+		words = append(words, "--tenant", c.Tenant)
+	}
+	tls := slices.DeleteFunc(c.TLS.Args(), func(flag string) bool { return flag == "--tls=false" })
+	words = slices.Concat(words, tls, c.APIKey.Args())
+	for i, word := range words {
+		words[i] = printableWord(word)
+	}
+	return strings.Join(words, " ")
+}
+
+// printableWord quotes a word for a shell. If a terminal would interpret one of its characters, it escapes every byte.
+func printableWord(word string) string {
+	if !strings.ContainsFunc(word, render.IsUnsafe) {
+		return render.ShellQuote(word)
+	}
+	var escaped strings.Builder
+	for _, b := range []byte(word) {
+		fmt.Fprintf(&escaped, `\%03o`, b)
+	}
+	return "$'" + escaped.String() + "'"
 }

@@ -126,9 +126,6 @@ func (a *Account) charge(decide func(budget.Counter) (budget.Charge, error)) err
 	if err != nil {
 		return err
 	}
-	if err := t.RequireLevel(txn.EvaluationLevel, action); err != nil {
-		return err
-	}
 	unlock, err := t.Lock("evaluation budget")
 	if err != nil {
 		return err

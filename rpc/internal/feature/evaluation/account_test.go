@@ -13,10 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/chat"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/budget"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -171,22 +168,6 @@ func TestARefusedCallIsNeitherSentNorCharged(t *testing.T) {
 	h.wantUsed(0)
 	if got := h.calls.Load(); got != 0 {
 		t.Errorf("%d calls were sent", got)
-	}
-}
-
-func TestEvaluationNeedsFeatureLevel6(t *testing.T) {
-	h := start(t, answer)
-	old := txntest.Must(txn.OpenMemory(t.Context(), h.Clock))(t)
-	closeErr := old.Machine.Close()
-	old.Machine = fsm.New(store.OpenMemory())
-	boot := &logpb.Bootstrap{ClusterId: txn.NewID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: txn.EvaluationLevel - 1}
-	command := txntest.Must(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: boot}}))(t)
-	txntest.Must(old.Log.Propose(t.Context(), command))(t)
-	node := h.node()
-	node.Engine = old
-	h.WantRefusal(h.ask(node.ForRules(graph.DefaultTenant)), graph.Precondition, "FEATURE_LEVEL")
-	if err := errors.Join(closeErr, old.Machine.Close()); err != nil || h.calls.Load() != 0 {
-		t.Errorf("%d calls were sent (%v)", h.calls.Load(), err)
 	}
 }
 

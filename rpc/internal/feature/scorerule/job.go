@@ -10,14 +10,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
 )
 
 // syncInterval is the least time between two reads of all rules.
 const syncInterval = time.Second
-
-// A Step does some of a task's work, and returns the pause before the next step. Before it returns an error, it tries
-// to store that error in the rule's status.
-type Step = func(context.Context) (pause time.Duration, err error)
 
 // A version identifies a rule until it is replaced.
 type version struct {
@@ -42,9 +39,6 @@ type job struct {
 
 // Run runs the rules until ctx is done. Only the leader calls it. onResult receives the result of each read of the rules.
 func (s *Service) Run(ctx context.Context, onResult func(error)) {
-	if s.Runner.Open == nil {
-		return
-	}
 	j := &job{Service: s, workers: map[version]worker{}}
 	defer j.running.Wait()
 	jobs.Loop{
@@ -109,17 +103,17 @@ func (j *job) start(ctx context.Context, v version, tenantName string) {
 	}
 	j.workers[v] = w
 
-	var step Step
+	var watcher *evaluate.Watcher
 	var pause time.Duration
 	loop := jobs.Loop{
 		Step: func(ctx context.Context) (_ bool, err error) {
 			w.stepping.Lock()
 			defer w.stepping.Unlock()
-			if step == nil {
+			if watcher == nil {
 				pause = syncInterval
-				step, err = j.open(ctx, v)
+				watcher, err = j.watch(ctx, v)
 			} else {
-				pause, err = step(ctx)
+				pause, err = watcher.Step(ctx)
 			}
 			if errors.Is(err, errReplaced) {
 				return false, nil // sync stops this worker
@@ -130,4 +124,12 @@ func (j *job) start(ctx context.Context, v version, tenantName string) {
 		Logger: j.Engine.Logger.With("tenant", tenantName, "rule", v.name), Message: "a score rule failed",
 	}
 	j.running.Go(func() { loop.Run(ctx) })
+}
+
+func (j *job) watch(ctx context.Context, v version) (*evaluate.Watcher, error) {
+	t, err := j.open(ctx, v)
+	if err != nil {
+		return nil, err
+	}
+	return evaluate.NewWatcher(j.Connect(v.tenant), t, t.rule, t.checkpoint), nil
 }

@@ -1,7 +1,7 @@
 // Package scorerule stores the rules of `score watch`, and runs one task for each of them on the leader.
 //
 // A rule and its checkpoint are one record, so every node has its status, and an erasure of the user that it selects removes
-// both. The package does not judge: the program passes in the code of `score run` as a [Runner].
+// both. The package does not judge: an [evaluate.Watcher] does.
 package scorerule
 
 import (
@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/evaluation"
@@ -30,19 +31,10 @@ const (
 	action   = "storing a score rule"
 )
 
-// A Runner is the code that judges traces.
-type Runner struct {
-	// Check returns an error if a rule's judge or selection cannot be used.
-	Check func(context.Context, grpc.ClientConnInterface, *pb.ScoreRule) error
-	// Open returns the function that does a few seconds of a task's work, and says how long to pause afterwards.
-	Open func(*Task) Step
-}
-
 // Service implements the calls of ScoreService that concern rules.
 type Service struct {
 	Engine   *txn.Engine
 	Endpoint *evaluation.Endpoint
-	Runner   Runner
 	// Connect returns a connection on which the server calls itself for a tenant.
 	Connect func(graph.Tenant) grpc.ClientConnInterface
 }
@@ -60,13 +52,10 @@ func (s *Service) SetRule(ctx context.Context, req *pb.ScoreRule) (*pb.ScoreRule
 	if t.Replayed != nil {
 		return present(ruleOf(cmp.Or(t.Replayed.Nodes...)))
 	}
-	if err := cmp.Or(t.RequireLevel(txn.EvaluationLevel, action), screen(t, n, req.Selection), s.Endpoint.CheckModel(req.Model)); err != nil {
+	if err := cmp.Or(screen(t, n, req.Selection), s.Endpoint.CheckModel(req.Model)); err != nil {
 		return nil, err
 	}
-	if s.Runner.Check == nil {
-		return nil, &graph.Error{Kind: graph.Precondition, Message: "this program cannot run score rules: use `memory-graph server`"}
-	}
-	if err := s.Runner.Check(ctx, s.Connect(txn.TenantOf(ctx)), req); err != nil {
+	if err := evaluate.CheckRule(ctx, s.Connect(txn.TenantOf(ctx)), req); err != nil {
 		return nil, err
 	}
 	result, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) { return planRule(txn.NewDraft(t, snap), proto.CloneOf(n)) })

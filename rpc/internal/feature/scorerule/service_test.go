@@ -22,6 +22,16 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/transfer"
 )
 
+// anyJudge is a server that has a judge of every name, and nothing else.
+type anyJudge struct{ grpc.ClientConnInterface }
+
+func (anyJudge) Invoke(_ context.Context, _ string, _, reply any, _ ...grpc.CallOption) error {
+	if prompt, ok := reply.(*pb.Prompt); ok {
+		prompt.Text = "Rate {{answer}}."
+	}
+	return nil
+}
+
 // start returns a service that accepts any judge. No test here calls its endpoint.
 func start(t *testing.T) (*Service, *txntest.Graph) {
 	g := txntest.New(t)
@@ -30,19 +40,13 @@ func start(t *testing.T) (*Service, *txntest.Graph) {
 	config := evaluation.Config{URL: model.URL, Models: []string{"m"}, Timeout: time.Minute, DailyTokens: 1}
 	s := &Service{Engine: g.Engine, Endpoint: txntest.Must(evaluation.New(config))(t)}
 	t.Cleanup(s.Endpoint.Close)
-	s.Connect = func(graph.Tenant) grpc.ClientConnInterface { return nil }
-	s.Runner.Check = func(context.Context, grpc.ClientConnInterface, *pb.ScoreRule) error { return nil }
+	s.Connect = func(graph.Tenant) grpc.ClientConnInterface { return anyJudge{} }
 	return s, g
 }
 
-func taskOf(t *testing.T, s *Service, req *pb.ScoreRule) (task *Task) {
+func taskOf(t *testing.T, s *Service, req *pb.ScoreRule) *task {
 	rule := txntest.Must(s.SetRule(t.Context(), req))(t)
-	s.Runner.Open = func(opened *Task) Step {
-		task = opened
-		return nil
-	}
-	txntest.Must(s.open(t.Context(), version{graph.DefaultTenant, rule.Name, rule.Judge, rule.UpdatedAt.AsTime().UnixNano()}))(t)
-	return task
+	return txntest.Must(s.open(t.Context(), version{graph.DefaultTenant, rule.Name, rule.Judge, rule.UpdatedAt.AsTime().UnixNano()}))(t)
 }
 
 func TestInvalidRulesAreRefused(t *testing.T) {
@@ -75,8 +79,8 @@ func TestReplacedRuleKeepsItsProgressAndEndsItsTask(t *testing.T) {
 	txntest.Must(0, first.Save(t.Context(), checkpoint))(t)
 	second := taskOf(t, s, &pb.ScoreRule{Judge: "j", Model: "m", Sample: 0.5})
 	other := taskOf(t, s, &pb.ScoreRule{Name: "j", Judge: "other", Model: "m"})
-	if second.Rule.Status.Backlog != 7 || other.Rule.Status.Backlog != 0 {
-		t.Errorf("with the same judge: %v; with another: %v", second.Rule, other.Rule)
+	if second.rule.Status.Backlog != 7 || other.rule.Status.Backlog != 0 {
+		t.Errorf("with the same judge: %v; with another: %v", second.rule, other.rule)
 	}
 	for range 2 {
 		txntest.Must(s.DeleteRule(t.Context(), &pb.DeleteScoreRuleRequest{Name: "j"}))(t)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -25,18 +24,17 @@ const (
 	slowErasure = time.Minute
 )
 
-// Errors of the kind Stale ask the runner to read the trace again.
+// Errors of the kind Stale ask the watcher to read the trace again.
 var (
 	errReplaced = &graph.Error{Kind: graph.Stale, Message: "the rule was replaced or removed"}
 	errErasing  = &graph.Error{Kind: graph.Stale, Message: "an erasure may cover the trace"}
 )
 
-// A Task is what a [Runner] gets for one rule. It is not safe for concurrent use.
-type Task struct {
+// A task is the evaluate.RuleHost of one rule. It is not safe for concurrent use.
+type task struct {
 	*evaluation.Account
-	Rule       *pb.ScoreRule
-	Checkpoint *pb.ScoreRuleCheckpoint
-	Conn       grpc.ClientConnInterface
+	rule       *pb.ScoreRule
+	checkpoint *pb.ScoreRuleCheckpoint
 
 	engine  *txn.Engine
 	version version
@@ -53,8 +51,8 @@ type activity struct {
 }
 
 // open reads a rule linearizably, because a new leader may not have applied the last checkpoint yet.
-func (s *Service) open(ctx context.Context, v version) (Step, error) {
-	t := &Task{Account: s.Endpoint.ForRules(v.tenant), Conn: s.Connect(v.tenant), engine: s.Engine, version: v}
+func (s *Service) open(ctx context.Context, v version) (*task, error) {
+	t := &task{Account: s.Endpoint.ForRules(v.tenant), engine: s.Engine, version: v}
 	st, err := s.Engine.BeginRead(txn.ForTenant(ctx, v.tenant))
 	if err != nil {
 		return nil, err
@@ -64,15 +62,12 @@ func (s *Service) open(ctx context.Context, v version) (Step, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.Checkpoint = ruleOf(n).Checkpoint
-	t.Rule, err = present(ruleOf(n))
-	if err != nil {
-		return nil, err
-	}
-	return s.Runner.Open(t), nil
+	t.checkpoint = ruleOf(n).Checkpoint
+	t.rule, err = present(ruleOf(n))
+	return t, err
 }
 
-func (t *Task) readRule(d *txn.Draft) (*pb.Node, error) {
+func (t *task) readRule(d *txn.Draft) (*pb.Node, error) {
 	n := requireRule(d, t.version.name)
 	if ruleOf(n).GetUpdatedAt().AsTime().UnixNano() != t.version.updated {
 		return nil, cmp.Or[error](d.Err, errReplaced)
@@ -81,7 +76,7 @@ func (t *Task) readRule(d *txn.Draft) (*pb.Node, error) {
 }
 
 // Changed reports whether the tenant's traces may have changed since it last returned true.
-func (t *Task) Changed() (changed bool, err error) {
+func (t *task) Changed() (changed bool, err error) {
 	snap := t.engine.Machine.Store().Snapshot()
 	defer snap.Close()
 	now := activity{commands: snap.System().Commands, at: t.engine.Clock()}
@@ -100,14 +95,14 @@ func (t *Task) Changed() (changed bool, err error) {
 }
 
 // Complete calls the model, unless the rule is gone or the request may have an erased user's text.
-func (t *Task) Complete(ctx context.Context, req chat.Request) (chat.Reply, error) {
+func (t *task) Complete(ctx context.Context, req chat.Request) (chat.Reply, error) {
 	if err := t.checkCall(ctx); err != nil {
 		return chat.Reply{}, asRefusal(err)
 	}
 	return t.Account.Complete(ctx, req)
 }
 
-// asRefusal converts an error to a graph.Error. That type shows the runner that nothing was sent to the model.
+// asRefusal converts an error to a graph.Error. That type shows the watcher that nothing was sent to the model.
 func asRefusal(err error) error {
 	if refusal, ok := errors.AsType[*graph.Error](err); ok {
 		return refusal
@@ -117,7 +112,7 @@ func asRefusal(err error) error {
 
 // checkCall returns an error if the model must not be called now: the rule is gone, or an erasure is deleting. It also
 // refuses one call after any change to an erasure, because that call's request was built before the change.
-func (t *Task) checkCall(ctx context.Context) error {
+func (t *task) checkCall(ctx context.Context) error {
 	st, err := t.engine.BeginRead(txn.ForTenant(ctx, t.version.tenant))
 	if err != nil {
 		return err
@@ -146,7 +141,7 @@ func (t *Task) checkCall(ctx context.Context) error {
 }
 
 // Save stores a checkpoint, unless the rule was replaced or removed.
-func (t *Task) Save(ctx context.Context, checkpoint *pb.ScoreRuleCheckpoint) error {
+func (t *task) Save(ctx context.Context, checkpoint *pb.ScoreRuleCheckpoint) error {
 	tx, err := t.engine.Begin(txn.ForTenant(ctx, t.version.tenant), action, nil)
 	if err != nil {
 		return err

@@ -10,26 +10,12 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 )
 
-type scoreReport struct {
-	Traces    map[string]int
-	Outdated  map[string]int `json:"outdated_scores"`
-	Replaced  int            `json:"replaced_scores"`
-	Agreement *agreement
-}
-
-type agreement struct {
-	Reviewed, Agreed int
-	ReviewedBad      int `json:"reviewed_bad"`
-	FoundBad         int `json:"found_bad"`
-	NotComparable    int `json:"not_comparable"`
-	Disagreements    []string
-}
-
-// Links returns the disagreements in lists whose addresses are short enough for a proxy.
-func (a *agreement) Links() (links []reference) {
+// disagreementLinks returns the disagreements in lists whose addresses are short enough for a proxy.
+func disagreementLinks(a *evaluate.Agreement) (links []reference) {
 	for ids := range slices.Chunk(a.Disagreements, tracesPerPage) {
 		links = append(links, reference{ID: "traces?" + url.Values{"trace_id": ids}.Encode(), Label: plural(len(ids), "disagreement")})
 	}
@@ -37,7 +23,8 @@ func (a *agreement) Links() (links []reference) {
 }
 
 type agreementPanel struct {
-	scoreReport
+	Agreement *evaluate.Agreement
+	Outdated  map[string]int
 	// Model gave the judge's newest score.
 	Judge, Model, ReviewScore string
 	HasReviews                bool
@@ -58,18 +45,18 @@ func (c *console) agreementOf(v *visit, name string, selected *pb.UsageRequest) 
 	newest, listErr := graphgrpc.NewScoreServiceClient(c.cfg.Conn).List(v.ctx, req)
 	model := cmp.Or(newest.GetScores()...).GetMetadata().GetStructValue().GetFields()["model"].GetStringValue()
 	isJudge := model != "" || slices.Contains(v.Judges(), name)
-	if !isJudge || c.cfg.Commands.Evaluate == nil {
+	if !isJudge {
 		return nil
 	}
 	panel := &agreementPanel{Judge: name, Model: model, ReviewScore: cmp.Or(v.Param("review_score"), name)}
 	ids, err := c.reviewedTraces(v, panel.ReviewScore)
 	panel.HasReviews = len(ids) > 0
 	if panel.HasReviews {
-		task := &ScoreTask{Judge: name, TraceIDs: ids, ReviewScore: panel.ReviewScore, CompareOnly: true}
-		var reports taskReports
-		reports, err = c.runTasks(v.ctx, []Task{{Score: task, Model: model}})
-		if len(reports) > 0 {
-			panel.scoreReport = reports[0].scoreReport
+		var report *evaluate.TrafficReport
+		report, err = evaluate.CompareScores(v.ctx, c.cfg.Conn, model, *scoreOptions(name, panel.ReviewScore, ids))
+		if err == nil {
+			panel.Agreement = report.Agreement
+			panel.Outdated = report.Outdated
 		}
 	}
 	panel.Problem = problem(cmp.Or(listErr, err))
@@ -83,14 +70,14 @@ func (c *console) reviewedTraces(v *visit, name string) (ids []string, err error
 		return nil, err
 	}
 	// The first list is of all sources. The others reach the reviews behind many scores of a judge.
-	for _, source := range append([]string{""}, c.cfg.Commands.HumanSources...) {
+	for _, source := range append([]string{""}, evaluate.HumanSources()...) {
 		req := selection.Copy(&pb.ListScoresRequest{Name: name, Source: source, Limit: maxSessionScores}, selected)
 		page, err := graphgrpc.NewScoreServiceClient(c.cfg.Conn).List(v.ctx, req)
 		if err != nil {
 			return nil, err
 		}
 		for _, s := range page.Scores {
-			isReview := slices.Contains(c.cfg.Commands.HumanSources, strings.ToLower(s.Source))
+			isReview := slices.Contains(evaluate.HumanSources(), strings.ToLower(s.Source))
 			hasTrace := s.ListedTraceId != "" && s.ExpiresAt == nil
 			if isReview && hasTrace && !slices.Contains(ids, s.ListedTraceId) {
 				ids = append(ids, s.ListedTraceId)

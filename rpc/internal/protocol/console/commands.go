@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Commands is the code of the command line that pages run. It lives in the layer above, so the program passes it in. A page
-// does not offer what needs a nil function.
+// Commands is the code of the command line that reads and writes files for pages. It lives in the layer above, so
+// the program passes it in. A page does not offer what needs a nil function.
 type Commands struct {
 	// ImportItems adds the rows of a file to a dataset, as `dataset import` does. columns has entries NAME=MEANING.
 	ImportItems func(
@@ -24,11 +24,6 @@ type Commands struct {
 	) (rows int, notes []string, err error)
 	// ExportList writes all pages of a list of traces, calls, scores or dataset items, in the format of a file name's ending.
 	ExportList func(ctx context.Context, conn grpc.ClientConnInterface, list proto.Message, ending string, w io.Writer) (warnings []string, err error)
-	// Evaluate runs a command that calls a model, and returns what it prints with `-o json`. A command that stops early may
-	// return both that and an error.
-	Evaluate func(context.Context, grpc.ClientConnInterface, Task) ([]byte, error)
-	// HumanSources are the sources of the scores that `score run` takes for reviews.
-	HumanSources []string
 }
 
 var plainShellWord = regexp.MustCompile(`^[\w./:-]+$`)

@@ -24,7 +24,7 @@ func templateFuncs() template.FuncMap {
 		"percent": func(share float64) string { return strconv.FormatFloat(share*100, 'f', 3, 64) + "%" },
 		"share":   share, "linkInSession": linkInSession, "linkToSpan": linkToSpan,
 		"excerpt": excerpt, "namespaceLink": namespaceLink, "last": func(s []string) string { return s[len(s)-1] },
-		"lower": strings.ToLower, "isCutShort": isCutShort,
+		"lower": strings.ToLower, "isCutShort": isCutShort, "disagreementLinks": disagreementLinks,
 		"duration": func(d time.Duration) string { return millis(float64(d.Milliseconds())) },
 		"list":     func(values ...any) []any { return values },
 		"words":    func(name string) string { return strings.ReplaceAll(name, "_", " ") },

@@ -10,28 +10,8 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
 )
-
-type testReport struct {
-	Summary   string
-	Undecided []string
-	MaxCalls  int `json:"max_calls"`
-	Findings  []struct {
-		Key, Evidence string
-		AnswerWithout string `json:"answer_without"`
-		Reached       *struct {
-			Responses, Memories, Sessions int
-			AtLeast                       bool `json:"at_least"`
-		}
-	}
-	Variants []struct {
-		Name                    string
-		UsualAnswer             string `json:"usual_answer"`
-		UndecidedReason         string `json:"undecided_reason"`
-		Without                 []string
-		Bad, Decided, Undecided int
-	}
-}
 
 type causeForm struct {
 	*pb.GetContextResponse
@@ -134,9 +114,9 @@ func (c *console) planCause(v *visit) (*plan, error) {
 	p.nodeIDs = []string{call.ResponseId}
 	p.subject = quotable(call)
 	p.Form = form
-	test := &TestTask{Judge: form.Judge, JudgeModel: v.field("judge_model"), Expected: v.field("expected")}
+	test := &evaluate.TestOptions{Judge: form.Judge, JudgeModel: v.field("judge_model"), Expected: v.field("expected")}
 	if pattern := v.field("bad_if"); pattern != "" {
-		test = &TestTask{BadIf: pattern}
+		test = &evaluate.TestOptions{BadIf: pattern}
 	} else if form.Judge == "" {
 		p.invalid = badRequest("Name a judge, or give a pattern that a bad answer matches.")
 	}

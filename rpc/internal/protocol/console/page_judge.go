@@ -21,7 +21,9 @@ const maxJudgedTraces = 500
 var judgeParameters = []string{"judge", "judge_model", "reviewed"}
 
 type judgeForm struct {
-	ScoreTask
+	Judge, ReviewScore string
+	TraceIDs           []string
+	Replace            bool
 	// Labels are those of the judge's prompt, if it is stored.
 	Labels map[string]int32
 }
@@ -32,23 +34,25 @@ func (c *console) planJudge(v *visit) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	task := ScoreTask{
+	form := judgeForm{
 		Judge: cmp.Or(v.field("judge"), v.Param("judge"), builtInJudges[0]), TraceIDs: ids,
-		ReviewScore: v.Param("reviewed"), Replace: v.Submitted("replace"), ExactEstimate: true,
+		ReviewScore: v.Param("reviewed"), Replace: v.Submitted("replace"),
 	}
-	prompts, err := c.prompts().ListPrompts(v.ctx, &pb.ListPromptsRequest{Name: task.Judge, Limit: 1})
+	prompts, err := c.prompts().ListPrompts(v.ctx, &pb.ListPromptsRequest{Name: form.Judge, Limit: 1})
 	if err != nil {
 		return nil, err
 	}
-	labels := cmp.Or(prompts.Prompts...).GetLabels()
-	version := cmp.Or(labels["production"], labels["latest"])
-	prompt, _ := c.prompts().GetPrompt(v.ctx, &pb.PromptRequest{Name: task.Judge, Version: &version}) // a built-in judge needs none
+	form.Labels = cmp.Or(prompts.Prompts...).GetLabels()
+	version := cmp.Or(form.Labels["production"], form.Labels["latest"])
+	prompt, _ := c.prompts().GetPrompt(v.ctx, &pb.PromptRequest{Name: form.Judge, Version: &version}) // a built-in judge needs none
 	p := c.newPlan(v, "judge", "Judge traces", cmp.Or(configuredModel(prompt), v.Param("judge_model")))
 	p.auditMethod = "ConsoleJudge"
 	p.nodeIDs = nonEmpty([]string{prompt.GetId()})
-	p.Form = judgeForm{ScoreTask: task, Labels: labels}
-	p.Command = v.Command(task.command(cmp.Or(p.Model, "MODEL"), selected)...)
-	p.tasks = []Task{{Score: &task, Model: p.Model}}
+	p.Form = form
+	p.Command = v.Command(form.command(cmp.Or(p.Model, "MODEL"), selected)...)
+	score := scoreOptions(form.Judge, form.ReviewScore, ids)
+	score.Replace = form.Replace
+	p.tasks = []Task{{Score: score, Model: p.Model}}
 	p.conclude = func(state *workState) string {
 		c.hideErrorsOfDeletedTraces(v, ids, state)
 		return ""
@@ -102,13 +106,13 @@ func (c *console) hideErrorsOfDeletedTraces(v *visit, ids []string, state *workS
 	}
 }
 
-func (t ScoreTask) command(model string, selected *pb.ListTracesRequest) []string {
-	words := []string{"score", "run", t.Judge, "--model", model}
-	if t.Replace {
+func (f judgeForm) command(model string, selected *pb.ListTracesRequest) []string {
+	words := []string{"score", "run", f.Judge, "--model", model}
+	if f.Replace {
 		words = append(words, "--replace")
 	}
-	if t.ReviewScore != "" {
-		words = append(words, "--review-score", t.ReviewScore)
+	if f.ReviewScore != "" {
+		words = append(words, "--review-score", f.ReviewScore)
 	}
 	excludesByDefault := selected.Environment == nil && len(selected.TraceIds) == 0
 	if excludesByDefault && selected.ExcludeEnvironment == "" {

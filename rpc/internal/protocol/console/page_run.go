@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
 )
 
 const (
@@ -22,24 +23,19 @@ const (
 	baselineNone  = "none"
 )
 
-type runReport struct {
-	Run                  string
-	RunID                string `json:"run_id"`
-	Results, New, Failed int
-	Stored               int `json:"already_stored"`
-}
-
 // hasFailedItems reports whether a run reached its last item, but with failures.
-func (r runReport) hasFailedItems() bool { return r.Failed > 0 && r.New+r.Stored >= r.Results }
+func (r taskReport) hasFailedItems() bool {
+	return r.Run != nil && r.Run.Failed > 0 && r.Run.New+r.Run.Reused >= r.Run.Results
+}
 
 // ResultsLink returns the page of the run, or of the comparison of both; "" if no run was created.
 func (reports taskReports) ResultsLink() string {
 	if len(reports) == 0 {
 		return ""
 	}
-	query := url.Values{"baseline": {reports[0].RunID}}
+	query := url.Values{"baseline": {reports[0].Run.RunID}}
 	if len(reports) > 1 {
-		query.Set("candidate", reports[1].RunID)
+		query.Set("candidate", reports[1].Run.RunID)
 	}
 	return "dataset-results?" + query.Encode()
 }
@@ -196,8 +192,8 @@ func (c *console) planRuns(v *visit, p *plan, f runForm) ([]Task, error) {
 	if len(f.judges) > maxRunJudges {
 		return nil, badRequest("A run takes at most %d judges.", maxRunJudges)
 	}
-	run := RunTask{
-		Dataset: cmp.Or(f.Dataset, "DATASET"), Name: v.trimmed("run"), Repetitions: int32(repetitions),
+	run := evaluate.DatasetOptions{
+		Dataset: cmp.Or(f.Dataset, "DATASET"), Run: v.trimmed("run"), Repetitions: int32(repetitions),
 		Judges: f.judges, JudgeModel: v.field("judge_model"),
 	}
 	candidate := p.newRun(run, f.Prompt, p.Model)
@@ -215,8 +211,8 @@ func (c *console) planRuns(v *visit, p *plan, f runForm) ([]Task, error) {
 	if model != p.Model {
 		candidate.Run.DefaultJudgeModel = model
 	}
-	if run.Name != "" {
-		run.Name += "-baseline"
+	if run.Run != "" {
+		run.Run += "-baseline"
 	}
 	return []Task{p.newRun(run, version, model), candidate}, nil
 }
@@ -251,14 +247,14 @@ func (c *console) baselineModel(v *visit, p *plan, baseline, candidate *pb.Promp
 }
 
 // newRun returns the task for a version, which may be nil. The default name is that of `dataset run`, with a number if needed.
-func (p *plan) newRun(run RunTask, version *pb.Prompt, model string) Task {
+func (p *plan) newRun(run evaluate.DatasetOptions, version *pb.Prompt, model string) Task {
 	name := model
 	if version != nil {
 		run.Prompt = &pb.PromptRequest{Name: version.Name, Version: &version.Version}
 		name = fmt.Sprintf("%s-v%d-%s", version.Name, version.Version, model)
 	}
-	run.NumbersName = run.Name == ""
-	run.Name = cmp.Or(run.Name, name)
+	run.NumbersName = run.Run == ""
+	run.Run = cmp.Or(run.Run, name)
 	if own := allowedModel(p.Models, configuredModel(version)); own != "" && own != model {
 		p.warn("Version %d names the model %q, but runs on %.80q.", version.GetVersion(), own, model)
 	}
@@ -271,10 +267,10 @@ func runCommands(v *visit, tasks []Task, reports taskReports) string {
 	for i, task := range tasks {
 		run := *task.Run
 		if i < len(reports) {
-			run.Name = reports[i].Run
+			run.Run = reports[i].Run.Run
 		}
-		names = append(names, run.Name)
-		lines = append(lines, v.Command(run.words(task.Model)...))
+		names = append(names, run.Run)
+		lines = append(lines, v.Command(runWords(run, task.Model)...))
 	}
 	if len(tasks) == 2 {
 		lines = append(lines, v.Command("dataset", "compare", tasks[0].Run.Dataset, names[0], names[1]))
@@ -282,8 +278,8 @@ func runCommands(v *visit, tasks []Task, reports taskReports) string {
 	return strings.Join(lines, "\n")
 }
 
-func (r *RunTask) words(model string) []string {
-	words := []string{"dataset", "run", r.Dataset, r.Name, "--model", model}
+func runWords(r evaluate.DatasetOptions, model string) []string {
+	words := []string{"dataset", "run", r.Dataset, r.Run, "--model", model}
 	if r.Prompt != nil {
 		words = append(words, "--prompt", r.Prompt.Name, "--prompt-version", fmt.Sprint(r.Prompt.GetVersion()))
 	}

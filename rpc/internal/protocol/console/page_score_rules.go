@@ -16,6 +16,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -138,19 +139,22 @@ func (c *console) estimateRule(v *visit) (*ruleEstimate, error) {
 	if len(ids) == 0 {
 		return e, nil
 	}
-	dryRun := c.estimateCost(v, &plan{tasks: []Task{{Model: rule.Model, Score: &ScoreTask{Judge: rule.Judge, TraceIDs: ids}}}})
+	score := scoreOptions(rule.Judge, "", ids)
+	score.IgnoreScores = true // these traces stand for future ones, which have no score and have finished
+	score.MaxWait = 0
+	dryRun := c.estimateCost(v, &plan{tasks: []Task{{Model: rule.Model, Score: score}}})
 	if dryRun.Problem != "" {
 		return nil, badRequest("%s", dryRun.Problem)
 	}
 	report := dryRun.Reports[0]
 	perTrace := rule.Sample / float64(len(ids))
-	e.PerThousand = report.Spending.times(1000 * perTrace)
-	e.PerDay = report.Spending.times(float64(recent) * perTrace)
+	e.PerThousand = dryRun.Reports.Spending().times(1000 * perTrace)
+	e.PerDay = dryRun.Reports.Spending().times(float64(recent) * perTrace)
 	e.TokensLeft = dryRun.TokensLeft
 	for _, warning := range report.Warnings {
 		e.Warnings = append(e.Warnings, warning.Text)
 	}
-	for _, reason := range report.SkipReasons {
+	for _, reason := range report.Score.SkipReasons {
 		e.Warnings = append(e.Warnings, fmt.Sprintf("The judge would skip some traces: %s.", reason))
 	}
 	return e, nil
@@ -178,10 +182,10 @@ func (c *console) recentTraces(v *visit, selected *pb.ListTracesRequest) (ids []
 
 func (s spending) times(factor float64) spending {
 	scale := func(n int64) int64 { return int64(math.Round(float64(n) * factor)) }
-	return spending{
+	return spending{evaluate.Totals{
 		Calls: int(scale(int64(s.Calls))), Unpriced: int(scale(int64(s.Unpriced))),
-		Input: scale(s.Input), Output: scale(s.Output), Cost: s.Cost * factor, Currency: s.Currency,
-	}
+		InputTokens: scale(s.InputTokens), OutputTokens: scale(s.OutputTokens), Cost: new(s.Amount() * factor), Currency: s.Currency,
+	}}
 }
 
 // ruleForm handles the buttons of the judges. Without `start` or `stop`, it shows the estimate.

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/prompt"
 )
@@ -21,13 +22,6 @@ const (
 	// exampleCalls is how many of a prompt's latest calls are searched for one that can be replayed.
 	exampleCalls = 5
 )
-
-type replayReport struct {
-	Replayed struct {
-		Model   string
-		Message map[string]any
-	}
-}
 
 type tryForm struct {
 	// Call is nil for a prompt that no call has used. Prompt is nil while the call's messages are edited.
@@ -114,7 +108,7 @@ func (c *console) planTry(v *visit) (*plan, error) {
 	p.subject = append(quotable(call), call.GetVariablesJson(), form.Prompt.GetId(), form.Prompt.GetCreatedAt())
 	p.Form = &form
 
-	task := &ReplayTask{Config: strings.TrimSpace(v.Typed("config", form.Prompt.GetConfigJson())), Question: v.field("question")}
+	task := &evaluate.Edit{Config: strings.TrimSpace(v.Typed("config", form.Prompt.GetConfigJson())), Question: v.field("question")}
 	switch {
 	case form.Prompt != nil:
 		p.invalid = form.editPrompt(v, task, c.includedPrompts(v))
@@ -185,7 +179,7 @@ func resolveDraft(draft *pb.Prompt, included prompt.Source) error {
 	return nil
 }
 
-func (f *tryForm) editMessages(v *visit, task *ReplayTask, included prompt.Source) (err error) {
+func (f *tryForm) editMessages(v *visit, task *evaluate.Edit, included prompt.Source) (err error) {
 	var request struct{ Messages json.RawMessage }
 	if err := json.Unmarshal([]byte(f.Call.ChatRequest.Json), &request); err != nil {
 		return err
@@ -212,7 +206,7 @@ func (f *tryForm) editMessages(v *visit, task *ReplayTask, included prompt.Sourc
 	return err
 }
 
-func (f *tryForm) editPrompt(v *visit, task *ReplayTask, included prompt.Source) (err error) {
+func (f *tryForm) editPrompt(v *visit, task *evaluate.Edit, included prompt.Source) (err error) {
 	draft := &pb.Prompt{Name: f.Prompt.Name, Type: f.Prompt.Type, Text: v.Typed("text", f.Prompt.Text), ConfigJson: task.Config}
 	if f.Prompt.Type == "chat" {
 		f.Turn = v.EditedMessages(f.Prompt.Text)
@@ -239,7 +233,7 @@ func (f *tryForm) editPrompt(v *visit, task *ReplayTask, included prompt.Source)
 }
 
 // fillVariables gives each variable its typed or recorded value, and the task those that differ from the record.
-func (f *tryForm) fillVariables(v *visit, task *ReplayTask) (err error) {
+func (f *tryForm) fillVariables(v *visit, task *evaluate.Edit) (err error) {
 	var recorded map[string]json.RawMessage
 	_ = json.Unmarshal([]byte(f.Call.GetVariablesJson()), &recorded) // it is empty if no value is known
 	task.Variables = map[string]string{}

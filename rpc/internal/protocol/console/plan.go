@@ -15,6 +15,8 @@ import (
 	"path"
 	"slices"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
 )
 
 // quickWork is how long a form waits for its work, so that a quick result needs no second request.
@@ -77,9 +79,6 @@ func (p *plan) digest() string { return digestOf(p.tasks, p.subject) }
 
 // models returns those that pages may call.
 func (c *console) models() []string {
-	if c.cfg.Commands.Evaluate == nil {
-		return nil
-	}
 	return c.cfg.Evaluation.Models()
 }
 
@@ -148,8 +147,8 @@ func (c *console) estimateCost(v *visit, p *plan) *estimate {
 		return &estimate{Problem: problem(err)}
 	}
 	for i := range p.tasks {
-		p.tasks[i].Account = account
-		p.tasks[i].DryRun = true
+		p.tasks[i].options.Account = account
+		p.tasks[i].options.DryRun = true
 	}
 	reports, err := c.runTasks(v.ctx, p.tasks)
 	if v.ctx.Err() != nil {
@@ -270,7 +269,7 @@ func (c *console) startWork(v *visit, makePlan planner) (string, error) {
 		return listed.Link, nil
 	}
 	for i := range p.tasks {
-		p.tasks[i].Account = account
+		p.tasks[i].options.Account = account
 	}
 	err = launch(p.auditMethod, p.nodeIDs, func(ctx context.Context) error { return c.runWork(ctx, w, p.tasks) })
 	if err != nil {
@@ -323,7 +322,9 @@ func (c *console) runWork(ctx context.Context, w *work, tasks []Task) error {
 		if len(tasks) > 1 {
 			prefix = fmt.Sprintf("Run %d of %d:", i+1, len(tasks))
 		}
-		tasks[i].Progress = func(step, spent string) { w.setProgress(fmt.Sprintf("%s %s (%s)", prefix, step, spent)) }
+		tasks[i].options.OnProgress = func(step string, spent evaluate.Totals) {
+			w.setProgress(fmt.Sprintf("%s %s (%s)", prefix, step, spent))
+		}
 	}
 	var reports taskReports
 	failure := "An internal error ended the work. See the node's log."

@@ -1,75 +1,40 @@
 package console
 
-// This file defines the console's input to the commands that call a model, and the parts of their output that it reads.
+// This file runs the work that calls a model, and collects its reports.
 
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"regexp"
+	"errors"
+	"fmt"
+	"net/http"
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/evaluation"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
-// A Task is one execution of a command that calls a model. Exactly one of Replay, Test, Run and Score is set.
+// A Task is one evaluation. Exactly one of Replay, Test, Run and Score is set.
 type Task struct {
-	Replay *ReplayTask
-	Test   *TestTask
-	Run    *RunTask
-	Score  *ScoreTask
+	Replay *evaluate.Edit
+	Test   *evaluate.TestOptions
+	Run    *evaluate.DatasetOptions
+	Score  *evaluate.TrafficOptions
 	Model  string
 	// Call is the whole context of the call to replay or test. It is nil for the replay of a prompt without a call.
 	Call *pb.GetContextResponse `json:"-"`
 
-	Account  *evaluation.Account      `json:"-"`
-	DryRun   bool                     `json:"-"`
-	Progress func(step, spent string) `json:"-"`
-	Warn     func(warning string)     `json:"-"`
+	// options are not part of a plan's digest.
+	options evaluate.Options
 }
 
-// A ReplayTask is `replay` with edits.
-type ReplayTask struct {
-	// Messages is a JSON array that replaces the recorded messages, and Config a prompt's config for them.
-	Messages, Config string
-	// Prompt, which is not stored, replaces the recorded prompt instead. Variables override the recorded values.
-	Prompt    *pb.Prompt
-	Variables map[string]string
-	// Question is the user's message if there is no call.
-	Question string
-}
-
-// A TestTask has the flags of `why --test`.
-type TestTask struct {
-	BadIf, Judge, JudgeModel, Expected string
-	Repeat                             int
-	Sources                            []string
-}
-
-// A RunTask has the arguments of `dataset run`.
-type RunTask struct {
-	Dataset, Name string
-	// Prompt is nil to send the inputs as they are.
-	Prompt      *pb.PromptRequest
-	Judges      []string
-	JudgeModel  string
-	Repetitions int32
-	// DefaultJudgeModel replaces the run's model for the judges that name no model.
-	DefaultJudgeModel string
-	// NumbersName appends a number to Name if that run has results with other settings. The report has the chosen name.
-	NumbersName bool
-}
-
-// A ScoreTask is `score run` on some traces. Its dry run also counts those that have the score already, unless ExactEstimate is set.
-type ScoreTask struct {
-	Judge         string
-	TraceIDs      []string
-	ReviewScore   string
-	Replace       bool
-	ExactEstimate bool
-	// CompareOnly reports on the stored scores, and needs no Account.
-	CompareOnly bool
+// scoreOptions selects some traces for a judge. An empty reviewScore stands for the judge's name.
+func scoreOptions(judge, reviewScore string, traceIDs []string) *evaluate.TrafficOptions {
+	return &evaluate.TrafficOptions{
+		Judge: judge, Selection: &pb.ListTracesRequest{TraceIds: traceIDs}, Sample: 1, MaxWait: evaluate.DefaultMaxWait,
+		ReviewScore: cmp.Or(reviewScore, judge), ReviewSources: evaluate.HumanSources(),
+	}
 }
 
 const (
@@ -77,15 +42,40 @@ const (
 	maxWarningRunes = 500
 )
 
-// A taskReport is the part of a command's JSON output that pages show.
+// A taskReport has the report of a task, in the field of the same name.
 type taskReport struct {
-	replayReport
-	testReport
-	runReport
-	scoreReport
-	SkipReasons []string `json:"skip_reasons"`
-	Spending    spending
-	Warnings    []taskWarning `json:"-"`
+	Replay   *evaluate.ReplayReport
+	Test     *evaluate.TestReport
+	Run      *evaluate.DatasetReport
+	Score    *evaluate.TrafficReport
+	Warnings []taskWarning
+}
+
+// spent returns nil if the task ended without a report.
+func (r taskReport) spent() *evaluate.Totals {
+	switch {
+	case r.Replay != nil:
+		return &r.Replay.Spending
+	case r.Test != nil:
+		return &r.Test.Spending
+	case r.Run != nil:
+		return &r.Run.Spending
+	case r.Score != nil:
+		return &r.Score.Spending
+	}
+	return nil
+}
+
+// dropUnshownTexts releases the answers and reasons that no page shows, because a finished task is kept for a while.
+func (r taskReport) dropUnshownTexts() {
+	if r.Test != nil {
+		for _, variant := range r.Test.Variants {
+			variant.Answers = nil
+		}
+	}
+	if r.Run != nil {
+		r.Run.Bad = nil
+	}
 }
 
 // A taskWarning stands for all warnings with one text. In a run, Item is the first item that had it.
@@ -94,38 +84,26 @@ type taskWarning struct {
 	Count      int
 }
 
-var itemWarning = regexp.MustCompile(`(?s)^item (.+?): (.*)`)
-
-func (r *taskReport) warn(text string) {
-	item := ""
-	if match := itemWarning.FindStringSubmatch(text); match != nil {
-		item, text = match[1], match[2]
-	}
-	text = excerpt(text, maxWarningRunes)
+func (r *taskReport) warn(warning evaluate.Warning) {
+	text := excerpt(warning.Text, maxWarningRunes)
 	at := slices.IndexFunc(r.Warnings, func(w taskWarning) bool { return w.Text == text })
 	if at >= 0 {
 		r.Warnings[at].Count++
 	} else if len(r.Warnings) < maxWarnings {
-		r.Warnings = append(r.Warnings, taskWarning{Text: text, Item: item, Count: 1})
+		r.Warnings = append(r.Warnings, taskWarning{Text: text, Item: warning.Item, Count: 1})
 	}
 }
 
-type spending struct {
-	Calls    int
-	Unpriced int   `json:"unpriced_calls"`
-	Input    int64 `json:"input_tokens"`
-	Output   int64 `json:"output_tokens"`
-	Cost     float64
-	Currency string
-}
+// spending formats totals for a page.
+type spending struct{ evaluate.Totals }
 
 // Tokens returns the sum of input and output.
-func (s spending) Tokens() int64 { return s.Input + s.Output }
+func (s spending) Tokens() int64 { return s.InputTokens + s.OutputTokens }
 
 func (s spending) String() string {
 	text := plural(s.Calls, "model call") + ", " + plural(s.Tokens(), "token")
 	if s.Unpriced < s.Calls {
-		text += ", " + amount(s.Cost) + " " + s.Currency
+		text += ", " + amount(s.Amount()) + " " + s.Currency
 	}
 	if s.Unpriced > 0 {
 		text += ", no price for " + plural(s.Unpriced, "call")
@@ -138,12 +116,13 @@ type taskReports []taskReport
 // Spending adds up that of all tasks.
 func (reports taskReports) Spending() (total spending) {
 	for _, r := range reports {
-		total.Calls += r.Spending.Calls
-		total.Unpriced += r.Spending.Unpriced
-		total.Input += r.Spending.Input
-		total.Output += r.Spending.Output
-		total.Cost += r.Spending.Cost
-		total.Currency = cmp.Or(total.Currency, r.Spending.Currency)
+		spent := r.spent()
+		total.Calls += spent.Calls
+		total.Unpriced += spent.Unpriced
+		total.InputTokens += spent.InputTokens
+		total.OutputTokens += spent.OutputTokens
+		total.Cost = new(total.Amount() + spent.Amount())
+		total.Currency = cmp.Or(total.Currency, spent.Currency)
 	}
 	return total
 }
@@ -152,15 +131,11 @@ func (reports taskReports) Spending() (total spending) {
 // stop the next task.
 func (c *console) runTasks(ctx context.Context, tasks []Task) (reports taskReports, failure error) {
 	for _, task := range tasks {
-		var report taskReport
-		task.Warn = report.warn
-		output, err := c.cfg.Commands.Evaluate(ctx, c.cfg.Conn, task)
-		if len(output) == 0 {
+		report, err := c.runTask(ctx, task)
+		if report.spent() == nil {
 			return reports, err
 		}
-		if err := json.Unmarshal(output, &report); err != nil {
-			return reports, err
-		}
+		report.dropUnshownTexts()
 		reports = append(reports, report)
 		if err != nil && !report.hasFailedItems() {
 			return reports, err
@@ -168,4 +143,31 @@ func (c *console) runTasks(ctx context.Context, tasks []Task) (reports taskRepor
 		failure = cmp.Or(err, failure)
 	}
 	return reports, failure
+}
+
+func (c *console) runTask(ctx context.Context, task Task) (report taskReport, err error) {
+	options := task.options
+	options.Model = task.Model
+	options.OnWarning = report.warn
+	switch {
+	case task.Replay != nil:
+		report.Replay, err = evaluate.NewReplayer(c.cfg.Conn, options, task.Call).ReplayEdited(ctx, *task.Replay)
+	case task.Test != nil:
+		report.Test, err = evaluate.NewReplayer(c.cfg.Conn, options, task.Call).Test(ctx, *task.Test)
+	case task.Run != nil:
+		report.Run, err = evaluate.RunDataset(ctx, c.cfg.Conn, options, *task.Run)
+		err = withoutEndpointText(err)
+	case task.Score != nil:
+		report.Score, err = evaluate.ScoreTraces(ctx, c.cfg.Conn, options, *task.Score)
+	}
+	return report, err
+}
+
+// withoutEndpointText is for the error of a run, which is kept and may quote any item. The items' own warnings have that text.
+func withoutEndpointText(err error) error {
+	failure, ok := errors.AsType[*outbound.StatusError](err)
+	if ok && failure.Status >= http.StatusInternalServerError {
+		return fmt.Errorf("%w: it keeps failing with status %d", evaluate.ErrEndpoint, failure.Status)
+	}
+	return err
 }

@@ -1,0 +1,121 @@
+package replay
+
+import (
+	"cmp"
+	"context"
+	"regexp"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/compose"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/judge"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/spend"
+)
+
+// A criterion decides whether an answer is bad.
+type criterion interface {
+	// decide returns an error only if the test must stop.
+	decide(ctx context.Context, text string, cutOff bool) (sample, error)
+	// plan adds the model calls for some answers to a dry run.
+	plan(ctx context.Context, answers int) error
+}
+
+const cutOffReason = "the answer was cut off"
+
+type patternCriterion struct{ pattern *regexp.Regexp }
+
+func (r *Replayer) newPatternCriterion(expression string) (criterion, error) {
+	pattern, err := regexp.Compile(expression)
+	if err != nil {
+		return nil, spend.Usagef("--bad-if: %w", err)
+	}
+	if !pattern.MatchString(judge.Text(r.call.Output)) {
+		r.warn("the recorded answer does not match --bad-if")
+	}
+	for i, m := range r.call.Messages {
+		if m.Fields["role"].GetStringValue() == "assistant" && pattern.MatchString(judge.Text(m)) {
+			r.warn("an earlier answer matches too, and the model may repeat it; test the first bad call: %s", r.call.NodeIds[i])
+			break
+		}
+	}
+	return patternCriterion{pattern: pattern}, nil
+}
+
+func (c patternCriterion) decide(_ context.Context, text string, cutOff bool) (sample, error) {
+	switch {
+	case c.pattern.MatchString(text):
+		return sample{Verdict: bad, Text: text}, nil
+	case cutOff:
+		return sample{Verdict: undecided, Text: text, Reason: cutOffReason}, nil
+	}
+	return sample{Verdict: notBad, Text: text}, nil
+}
+
+func (patternCriterion) plan(context.Context, int) error { return nil }
+
+type judgeCriterion struct {
+	judge        *judge.Judge
+	caller       *spend.Caller
+	model, about string
+	// original is the case of the recorded answer. Every replay is judged against its context.
+	original judge.Case
+	// judged has the verdicts by answer, so that equal answers are paid for once.
+	judged map[string]sample
+}
+
+func (r *Replayer) newJudgeCriterion(ctx context.Context, o TestOptions, model string) (criterion, error) {
+	j, err := judge.Load(ctx, r.conn, o.Judge)
+	if err != nil {
+		return nil, err
+	}
+	original := judge.NewCase(r.call.Messages)
+	original.Answer = judge.Text(r.call.Output)
+	original.Expected = o.Expected
+	switch j.Name {
+	case judge.SameClaim:
+		original.Expected = cmp.Or(o.Expected, original.Answer)
+	case "faithfulness":
+		r.warn("faithfulness cannot find a wrong source, because the bad answer is faithful to it; use --judge %s", judge.SameClaim)
+	}
+	c := &judgeCriterion{
+		judge: j, caller: r.caller, model: cmp.Or(o.JudgeModel, compose.Model(j.Prompt), model), about: r.call.ResponseId,
+		original: original, judged: map[string]sample{},
+	}
+	return c, c.plan(ctx, 0) // checks the case and the price, before a replay is paid for
+}
+
+func (c *judgeCriterion) decide(ctx context.Context, text string, cutOff bool) (sample, error) {
+	if cutOff {
+		return sample{Verdict: undecided, Text: text, Reason: cutOffReason}, nil
+	}
+	if known, ok := c.judged[text]; ok {
+		return known, nil
+	}
+	replayed := c.original
+	replayed.Answer = text
+	call, err := c.judge.Call(c.model, c.about, replayed)
+	if err != nil {
+		return sample{}, err
+	}
+	result, err := c.caller.Complete(ctx, call)
+	if err != nil {
+		return sample{}, err
+	}
+	v, invalid := c.judge.Verdict(result)
+	invalid = cmp.Or(c.judge.CheckRead(replayed, result), invalid)
+	if invalid != nil {
+		return sample{Verdict: undecided, Text: text, Reason: "judge: " + invalid.Error()}, nil
+	}
+	s := sample{Verdict: notBad, Text: text, Reason: v.Reason}
+	if v.Bad {
+		s.Verdict = bad
+	}
+	c.judged[text] = s
+	return s, nil
+}
+
+func (c *judgeCriterion) plan(ctx context.Context, answers int) error {
+	call, err := c.judge.Call(c.model, c.about, c.original)
+	if err != nil {
+		return err
+	}
+	return c.caller.Plan(ctx, call, answers)
+}
