@@ -111,8 +111,6 @@ type Call struct {
 	Out        *render.Printer
 	// addresses are the servers behind Conn.
 	addresses []string
-	// warn, if not nil, receives each warning.
-	warn func(string)
 }
 
 // Addresses returns the servers that the command was given.
@@ -165,13 +163,11 @@ func (p *Program) Client(v Verb) *cobra.Command {
 	return cmd
 }
 
-// InProcess returns a call on which the server runs the code of a command. out receives the result as JSON. The call has no
-// environment, so the credential and the tenant must come from conn or from the context.
-func InProcess(conn grpc.ClientConnInterface, out io.Writer, warn func(string)) *Call {
-	p := &Program{Stdin: strings.NewReader(""), Stdout: out, Stderr: io.Discard, Getenv: func(string) string { return "" }}
-	call := p.newCall(conn, render.FormatJSON)
-	call.warn = warn
-	return call
+// InProcess returns a call on which the server runs the code of a command. The call has no environment,
+// so the credential and the tenant must come from conn or from the context.
+func InProcess(conn grpc.ClientConnInterface, stdout, stderr io.Writer) *Call {
+	p := &Program{Stdin: strings.NewReader(""), Stdout: stdout, Stderr: stderr, Getenv: func(string) string { return "" }}
+	return p.newCall(conn, render.FormatJSON)
 }
 
 func (p *Program) newCall(conn grpc.ClientConnInterface, format render.Format) *Call {

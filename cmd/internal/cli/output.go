@@ -58,9 +58,6 @@ const BarWidth = 30
 func (c *Call) PrintWarnings(warnings []string) {
 	for _, warning := range warnings {
 		fmt.Fprintln(c.Stderr, "warning:", render.Sanitize(warning))
-		if c.warn != nil {
-			c.warn(warning)
-		}
 	}
 }
 

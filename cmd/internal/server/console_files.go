@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/improve"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/investigate"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
 
@@ -28,27 +29,21 @@ const (
 	maxFileNotes      = 20
 )
 
+func consoleCommands() rpc.Commands {
+	return rpc.Commands{ImportItems: itemUpload{}.store, ReplaceItems: itemUpload{replace: true}.store, ExportList: exportList}
+}
+
 // fileNotes collects the first lines that a command prints to standard error.
 type fileNotes []string
 
-func (n *fileNotes) add(line string) {
+func (n *fileNotes) Write(line []byte) (int, error) {
 	switch {
 	case len(*n) < maxFileNotes:
-		*n = append(*n, line)
+		*n = append(*n, strings.TrimSpace(string(line)))
 	case len(*n) == maxFileNotes:
 		*n = append(*n, "Further warnings are not shown.")
 	}
-}
-
-func (n *fileNotes) Write(line []byte) (int, error) {
-	n.add(strings.TrimSpace(string(line)))
 	return len(line), nil
-}
-
-func (n *fileNotes) newCall(conn grpc.ClientConnInterface, out io.Writer) *cli.Call {
-	c := cli.InProcess(conn, out, n.add)
-	c.Stderr = n
-	return c
 }
 
 type itemUpload struct{ replace bool }
@@ -64,13 +59,13 @@ func (u itemUpload) store(
 		Replace:  u.replace,
 	}
 	var notes fileNotes
-	rows, err := improve.ImportItems(ctx, notes.newCall(conn, io.Discard), dataset, file)
+	rows, err := improve.ImportItems(ctx, cli.InProcess(conn, io.Discard, &notes), dataset, file)
 	return rows, notes, usageAsStatus(err)
 }
 
 func exportList(ctx context.Context, conn grpc.ClientConnInterface, list proto.Message, ending string, w io.Writer) (_ []string, err error) {
 	var notes fileNotes
-	c := notes.newCall(conn, w)
+	c := cli.InProcess(conn, w, &notes)
 	items, isDataset := list.(*pb.ListDatasetItemsRequest)
 	switch {
 	case !isDataset:

@@ -30,6 +30,8 @@ type costMeter struct {
 	log *fixture.Log
 	// lines are the requests that have been measured.
 	lines []string
+	// extraReads is how many further read indexes the next request may take.
+	extraReads int
 }
 
 func (m *costMeter) counts() (commits, readIndexes int) {
@@ -48,8 +50,10 @@ func (m *costMeter) measure(maxCommits int, line, body string, headers ...string
 	commits, readIndexes := m.counts()
 	commits -= commitsBefore
 	readIndexes -= readIndexesBefore
-	if commits > maxCommits || readIndexes > 2 {
-		m.t.Errorf("%s %.100q took %d commits and %d read indexes, want at most %d and 2", line, body, commits, readIndexes, maxCommits)
+	maxReads := 2 + m.extraReads
+	m.extraReads = 0
+	if commits > maxCommits || readIndexes > maxReads {
+		m.t.Errorf("%s %.100q took %d commits and %d read indexes, want at most %d and %d", line, body, commits, readIndexes, maxCommits, maxReads)
 	}
 	if reply.StatusCode >= 400 {
 		m.t.Errorf("%s: %d %.300s", line, reply.StatusCode, reply.text)
@@ -197,6 +201,7 @@ func (m *costMeter) writeRecords() map[string]string {
 	m.send(auditedWrite, "POST /v1/prices", obj{"prices": eachRow(func(_ byte, name string) obj { return obj{"model": name, "input": 1, "output": 1} })})
 	m.send(auditedWrite, "POST /v1/aliases", obj{})
 	m.send(auditedWrite, "POST /v1/score-definitions", obj{"name": "r1"})
+	m.extraReads = 3 // the check of a rule reads the judge's two labels, its definition and one trace
 	m.send(auditedWrite, "POST /v1/score-rules", obj{"name": "r1", "judge": "relevance", "model": "m"})
 	m.send(0, "POST /v1/erasure-preview", obj{"erasure": obj{"user": "ann"}})
 	id, upload := m.announce("r1", "text/plain", "a file")

@@ -16,7 +16,7 @@ func TestARowThatOverwritesAnotherGetsAWarning(t *testing.T) {
 		"a,One?\nb,Two?\na,Six?\nb,Ten?\n": `warning: 2 rows overwrite an earlier row with the same id, first "a" in line 4` + "\n",
 	} {
 		var stderr strings.Builder
-		c := cli.InProcess(nil, io.Discard, func(string) {})
+		c := cli.InProcess(nil, io.Discard, io.Discard)
 		c.Stderr = &stderr
 		open := func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("id,input\n" + rows)), nil }
 		file := ItemFile{Source: importer.Source{Name: "cases.csv", Open: open}, MaxBytes: 1000, MaxRows: 10}
