@@ -152,6 +152,8 @@ type Config struct {
 	openStore    func(folder string, o store.Options) (*store.Store, error)
 	// noReclaim turns space reclamation off, for a test that needs the log to stay in its first file.
 	noReclaim bool
+	// firstLevel is the feature level of a new cluster: firstFeatureLevel, unless a test needs that of an old one.
+	firstLevel uint32
 }
 
 func (c Config) withDefaults() Config {
@@ -173,6 +175,7 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.ScrubInterval, DefaultScrubInterval)
 	setDefault(&c.ScrubRate, DefaultScrubRate)
 	setDefault(&c.TickInterval, DefaultTickInterval)
+	setDefault(&c.firstLevel, firstFeatureLevel)
 	return c
 }
 

@@ -44,8 +44,7 @@ func (l *leadership) healthierVoter(poll clockCheck, ledFor time.Duration) (targ
 	own := connectedVoters(self, all)
 	quorum := len(l.voterIDs())/2 + 1
 	eligible := func(v voterStatus, connected int) bool {
-		// An earlier release does not report which voters it reaches.
-		return v.reply.Health != nil && l.canLead(v, poll) && connectedVoters(v.reply, all) >= max(connected, quorum)
+		return l.canLead(v, poll) && connectedVoters(v.reply, all) >= max(connected, quorum)
 	}
 	if ledFor >= unreachableTransferDelay && slices.ContainsFunc(all, l.cannotForward) {
 		target = mostUpToDate(poll.voters, func(v voterStatus) bool { return eligible(v, own+1) })
@@ -53,7 +52,8 @@ func (l *leadership) healthierVoter(poll clockCheck, ledFor time.Duration) (targ
 	}
 	if missing := l.checkJobs(); missing != nil && ledFor >= jobsTransferDelay {
 		target = mostUpToDate(poll.voters, func(v voterStatus) bool {
-			return eligible(v, own) && len(v.reply.Health.Problems) == 0 && len(l.missingJobs(v.reply.Health.ConfiguredJobs)) == 0
+			health := v.reply.GetHealth()
+			return eligible(v, own) && len(health.GetProblems()) == 0 && len(l.missingJobs(health.GetConfiguredJobs())) == 0
 		})
 		return target, "this node " + missing.Error()
 	}

@@ -139,11 +139,22 @@ func (l *leadership) commitFirstEntries(ctx context.Context) error {
 		l.fatal(fmt.Errorf("log belongs to cluster %s, but this node belongs to %s", known, l.clusterIdentity().ClusterID))
 		return l.life.failed()
 	}
-	if level := l.machine.Store().System().FeatureLevel; l.config.AutoFinalize && l.peers == nil && level < fsm.FeatureLevel {
-		l.config.Logger.Warn("raising the feature level: earlier releases will not open this data directory", "from", level, "to", fsm.FeatureLevel)
-		return l.raiseFeatureLevel(fsm.FeatureLevel)
+	return l.raiseLevelOfSoleMember()
+}
+
+// raiseLevelOfSoleMember takes a cluster without other members to the level that it serves at, before it is ready. In a
+// larger cluster membership.Keeper does that, once it knows what every member supports.
+func (l *leadership) raiseLevelOfSoleMember() error {
+	target := uint32(fsm.ServingLevel)
+	if l.config.AutoFinalize && l.peers == nil {
+		target = fsm.FeatureLevel
 	}
-	return nil
+	level := l.machine.Store().System().FeatureLevel
+	if level >= target || !l.isSoleMember() {
+		return nil
+	}
+	l.config.Logger.Warn("raising the feature level: releases that lack it will not open this data directory", "from", level, "to", target)
+	return l.raiseFeatureLevel(target)
 }
 
 // bootstrapTime returns the first commit timestamp. The jump guard has no earlier one to compare with, so a clock that is
@@ -164,7 +175,7 @@ func (l *leadership) commitBootstrap(ctx context.Context) error {
 		return fmt.Errorf("bootstrap: generate key: %w", err)
 	}
 	command, err := fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: &logpb.Bootstrap{
-		ClusterId: l.clusterIdentity().ClusterID, Lineage: l.clusterIdentity().Lineage, Key: key, FeatureLevel: firstFeatureLevel,
+		ClusterId: l.clusterIdentity().ClusterID, Lineage: l.clusterIdentity().Lineage, Key: key, FeatureLevel: l.config.firstLevel,
 	}}})
 	if err != nil {
 		return fmt.Errorf("bootstrap: %w", err)

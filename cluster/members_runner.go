@@ -167,6 +167,7 @@ func (m *Members) Start(n *Node, g Gossip) error {
 	w.keeper = membership.NewKeeper(membership.KeeperConfig{
 		Self: self, Settings: m.config.Settings, Raft: memberRaft{w}, Gossip: memberGossip{w}, Peers: memberPeers{w},
 		Removals: w.removed, Size: w.size, Logger: logger, Clock: time.Now, Events: m.config.Events,
+		ServingLevel: fsm.ServingLevel,
 	})
 	if n.Identity().Waits() && m.config.Expect == 0 && !m.config.Joins {
 		alone := Server{NodeID: string(self), Address: n.peers.port.Address(), Voter: true}

@@ -63,6 +63,8 @@ type salvage struct {
 	done Salvaged
 	// keyLost is true if the cluster key had to be replaced.
 	keyLost bool
+	// levelRaised is true if the feature level was lost, and may have been lower than this release's.
+	levelRaised bool
 }
 
 func (s *salvage) checkDirectories() (err error) {
@@ -144,6 +146,9 @@ func (s *salvage) copyStore(ctx context.Context, rows *store.Store) (err error) 
 		s.done.Warn("the cluster key is lost and was replaced: masked session keys and subjects no longer match older records, " +
 			"and receipts have a new signing key")
 	}
+	if s.levelRaised {
+		s.done.Warn("the feature level is lost and was set to %d: earlier releases will not open the new directory", fsm.FeatureLevel)
+	}
 	if !s.done.AuditBroken {
 		return nil
 	}
@@ -155,6 +160,8 @@ func (s *salvage) copyStore(ctx context.Context, rows *store.Store) (err error) 
 func (s *salvage) completeSystem(sys *store.System, newest graph.Revision) error {
 	s.keyLost = sys.ClusterID == ""
 	sys.ClusterID, sys.Lineage = s.meta.ClusterID, s.meta.Lineage
+	// The lost row may have had any later level, and a release that lacks it would drop fields of the records.
+	s.levelRaised = sys.FeatureLevel < fsm.FeatureLevel
 	sys.FeatureLevel = max(sys.FeatureLevel, fsm.FeatureLevel)
 	sys.Applied = max(sys.Applied, s.log.durable)
 	sys.Config = s.log.membership.Config

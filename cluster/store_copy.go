@@ -19,9 +19,6 @@ import (
 )
 
 const (
-	// copyStoreLevel is the feature level that the first release with CopyStore supports. The call changes no replicated
-	// state, so it works before the cluster is finalized.
-	copyStoreLevel = 4
 	copyChunkBytes = 256 << 10
 	// copyStallTimeout is how long a node waits for the next chunk before it tries another peer.
 	copyStallTimeout = time.Minute
@@ -34,8 +31,6 @@ type peerState struct {
 }
 
 func (p peerState) isIntact() bool { return !p.status.StoreCorrupt && p.status.Quarantine == "" }
-
-func (p peerState) canSend() bool { return p.isIntact() && p.status.MaxFeatureLevel >= copyStoreLevel }
 
 // pollPeers returns the other members that respond, voters or not.
 func (n *raftNode) pollPeers(ctx context.Context) []peerState {

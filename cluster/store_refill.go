@@ -193,7 +193,7 @@ func (r *storeRepair) refill(ctx context.Context) error {
 	}
 	var failures []error
 	for _, peer := range peers {
-		if !peer.canSend() {
+		if !peer.isIntact() {
 			continue
 		}
 		err := r.refillFrom(ctx, peer.Server)

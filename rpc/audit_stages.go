@@ -33,7 +33,7 @@ func (s *Server) auditRefusals(ctx context.Context, c *call, next chain) error {
 		return err
 	}
 	outcome, reason, refused := auditOutcome(err)
-	if !refused || !s.engine.AtLevel2() || s.isExempt(c) {
+	if !refused || !s.hasAuditLog() || s.isExempt(c) {
 		return err
 	}
 	r := s.newAuditRecord(ctx, c, fsm.AuditRefusal)
@@ -49,6 +49,11 @@ func (s *Server) auditRefusals(ctx context.Context, c *call, next chain) error {
 	s.audit.Add(r)
 	return err
 }
+
+// auditLogLevel is the feature level of the audit log. It matters for the methods that work below fsm.ServingLevel.
+const auditLogLevel = 2
+
+func (s *Server) hasAuditLog() bool { return s.machine.Store().System().FeatureLevel >= auditLogLevel }
 
 func isAdminMode(m auditMode) bool { return m == auditAct || m == auditRepair }
 
@@ -165,7 +170,7 @@ func (a *auditedCall) enabled() bool {
 	if !isAdminMode(a.mode) {
 		return a.server.engine.AuditsReads(a.call.Tenant)
 	}
-	return a.server.engine.AtLevel2() && !a.server.isExempt(a.call)
+	return a.server.hasAuditLog() && !a.server.isExempt(a.call)
 }
 
 // observe sees each request before the handler does, and each streamed reply before it is sent. It writes the STARTED

@@ -65,6 +65,7 @@ func newCall(fullMethod string) *call {
 	c := &call{fullMethod: fullMethod}
 	c.Method = shortName(fullMethod)
 	c.NeedsState = needsState(fullMethod)
+	c.AnyLevel = !c.NeedsState || slices.Contains(anyLevelMethods, fullMethod)
 	c.Tenant, c.TenantName = graph.DefaultTenant, graph.DefaultTenantName
 	if c.Method == "StreamQuery" {
 		c.Cursor = &txn.StreamCursor{}
@@ -128,6 +129,13 @@ func needsState(fullMethod string) bool {
 		return false
 	}
 	return isLoad(fullMethod) && !strings.HasPrefix(fullMethod, clusterCalls)
+}
+
+// anyLevelMethods use the state without interpreting its records, so they work below fsm.ServingLevel.
+var anyLevelMethods = []string{
+	graphgrpc.BackupService_Create_FullMethodName,
+	graphgrpc.BackupService_Follow_FullMethodName,
+	graphgrpc.EncryptionService_Status_FullMethodName,
 }
 
 // needsLeader reports whether a call is a write or a linearizable read. Repairs and reports on the node are neither.

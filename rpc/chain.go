@@ -43,6 +43,7 @@ func (s *Server) newChain() chain {
 		{"messages", accountMessages},
 		{"export", s.finishExport},
 		{"availability", s.checkAvailability},
+		{"level", s.awaitServingLevel},
 		{"revocation", s.checkRevocation},
 		{"tenant", s.enterTenant},
 		{"audit", s.auditCall},
@@ -276,6 +277,14 @@ func (s *Server) fenced(fullMethod string) error {
 		return nil
 	}
 	return s.cfg.Unfit()
+}
+
+// awaitServingLevel holds or refuses a call for data while the cluster is below fsm.ServingLevel.
+func (s *Server) awaitServingLevel(ctx context.Context, c *call, next chain) error {
+	if err := s.engine.AwaitServingLevel(ctx); err != nil {
+		return err
+	}
+	return next.run(ctx, c)
 }
 
 // errNoLeaderContact ends subscriptions that could stay silent forever, so that their clients move to another node.

@@ -57,7 +57,7 @@ func TestChainOrder(t *testing.T) {
 	want := []string{
 		"metrics", "refusals", "senders", "status", "recover",
 		"admission", "identity",
-		"headers", "metadata", "work", "messages", "export", "availability",
+		"headers", "metadata", "work", "messages", "export", "availability", "level",
 		"revocation", "tenant", "audit", "snapshot", "redirect", "handler",
 	}
 	if !slices.Equal(got, want) {

@@ -55,13 +55,12 @@ import (
 func (s *Server) newEngine() *txn.Engine {
 	cfg := s.cfg
 	e := &txn.Engine{
-		Log: s.log, Machine: s.machine, Tenants: s.tenants, Plugins: cfg.Plugins,
+		Log: s.log, Cluster: s.log, Machine: s.machine, Tenants: s.tenants, Plugins: cfg.Plugins,
 		Metrics: s.metrics, Logger: s.logger, Clock: cfg.Clock, Stop: s.stop, RequestTimeout: cfg.RequestTimeout,
 		LeaderTimeout: cfg.LeaderTimeout, InTouch: cfg.InTouch, Limit: cfg.Limit, AwaitErasureReplay: cfg.AwaitErasureReplay,
 	}
 	s.retention = &retention.Service{Engine: e, EncryptedAtRest: cfg.EncryptedAtRest}
 	e.CheckSession = s.retention.CheckSession
-	e.Cluster, _ = s.log.(txn.Cluster)
 	if cfg.Fleet != nil {
 		e.PluginsSettled = cfg.Fleet.Settled
 	}
@@ -301,9 +300,6 @@ func (s *Server) keepQuarantined(ctx context.Context) {
 
 // keepSubjects passes the subjects and quarantines of a session that is about to be deleted to the records derived from it.
 func (s *Server) keepSubjects(ctx context.Context, id string) error {
-	if !s.engine.AtLevel2() { // there are no memories
-		return nil
-	}
 	s.keepQuarantined(ctx)
 	err := errors.Join((&dataset.Service{Graph: s.engine}).KeepOrigins(ctx, id), s.memories.KeepSubjects(ctx, id))
 	var refusal *graph.Error

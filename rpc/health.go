@@ -13,29 +13,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// A healthLog is a [Log] that holds the health state of its node (cluster.Health), and computes it continuously.
-type healthLog interface {
-	// SetServiceChecks adds the checks that depend on the server.
-	SetServiceChecks(func() (read, indexes error))
-	// Health returns the checks that probes use.
-	Health() (read, write, indexes error)
-}
-
 // startHealth connects the server to the node's health state, and mounts the probe for load balancers.
 func (s *Server) startHealth() {
-	if node, ok := s.log.(healthLog); ok {
-		node.SetServiceChecks(s.serviceChecks)
-	}
+	s.log.SetServiceChecks(s.serviceChecks)
 	s.gateway.Mount("/v1/ready", readOnly(http.HandlerFunc(s.serveBalancerProbe)))
-}
-
-// health returns the checks that probes use. Each is nil if it passes.
-func (s *Server) health() (read, write, indexes error) {
-	if node, ok := s.log.(healthLog); ok {
-		return node.Health()
-	}
-	read, indexes = s.serviceChecks()
-	return read, read, indexes
 }
 
 // serviceChecks checks the indexes only once the node can read, so that they must cover the log that it had to catch up on.
@@ -57,10 +38,13 @@ func (s *Server) serving() error {
 	}
 	err := s.log.Ready()
 	now := int64(time.Since(s.started))
-	if err == nil && s.engine.ErasureReplayPending() {
-		return txn.ErrErasureReplay
-	}
 	if err == nil {
+		if err := s.engine.CheckServingLevel(); err != nil {
+			return err
+		}
+		if s.engine.ErasureReplayPending() {
+			return txn.ErrErasureReplay
+		}
 		s.served.Store(true)
 		s.lostLeader.Store(0)
 		return nil
@@ -80,7 +64,7 @@ func (s *Server) serving() error {
 // has no fallback when all nodes fail, so this ignores the lasting faults that replicas share: a full disk, and an index
 // that has failed repeatedly.
 func (s *Server) ready() error {
-	err, _, indexes := s.health()
+	err, indexes := s.serviceChecks()
 	if s.engine.Indexer.Failures.Load() <= 1 {
 		err = cmp.Or(err, indexes)
 	}
@@ -98,7 +82,7 @@ func (s *Server) serveBalancerProbe(w http.ResponseWriter, r *http.Request) {
 	switch unready := r.URL.Query().Get("unready"); {
 	case unready != "" && unready != "403" && unready != "503":
 		http.Error(w, "unready must be 403 or 503", http.StatusBadRequest)
-	case cmp.Or(s.health()) == nil:
+	case cmp.Or(s.serviceChecks()) == nil && s.log.Writable() == nil:
 		w.WriteHeader(http.StatusNoContent)
 	case unready == "403":
 		w.WriteHeader(http.StatusForbidden)

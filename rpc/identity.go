@@ -108,7 +108,7 @@ func (s *Server) checkRevocation(ctx context.Context, c *call, next chain) error
 	if !hasKey || !c.needsLeader() {
 		return next.run(ctx, c)
 	}
-	if replica, ok := s.log.(interface{ CaughtUp() bool }); ok && !replica.CaughtUp() {
+	if !s.log.CaughtUp() {
 		if err := s.engine.Barrier(ctx); err != nil {
 			return err
 		}

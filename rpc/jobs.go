@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
@@ -18,10 +19,10 @@ import (
 
 // jobResults returns the function to which a background job of the service reports its attempts.
 func (s *Server) jobResults(job string) func(error) {
-	if c, ok := s.cfg.Cluster.(interface{ ReportJob(string, error) }); ok {
-		return func(err error) { c.ReportJob(job, err) }
+	if s.cfg.Cluster == nil {
+		return func(error) {}
 	}
-	return func(error) {}
+	return func(err error) { s.cfg.Cluster.ReportJob(job, err) }
 }
 
 // tenantJobInterval is the interval of the jobs that visit all tenants, and the time limit of a step.
@@ -31,7 +32,7 @@ const tenantJobInterval = time.Minute
 func (s *Server) startTenantJob(name string, step func(context.Context) error) {
 	loop := jobs.Loop{
 		Step: func(ctx context.Context) (bool, error) {
-			if !s.engine.AtLevel2() {
+			if s.machine.Store().System().FeatureLevel < fsm.ServingLevel {
 				return false, nil
 			}
 			ctx, cancel := context.WithTimeout(ctx, tenantJobInterval)

@@ -13,10 +13,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/transfer"
 )
 
-// Log is the replicated log, as the server needs it: Propose appends a command and waits until this node has applied it,
-// Barrier waits for a read index, and Ready reports whether this node can serve.
-type Log = txn.Log
-
 // LogError says why the log returned no result.
 type LogError = txn.LogError
 

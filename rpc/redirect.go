@@ -31,8 +31,6 @@ import (
 // The follower still authenticates, charges, audits and counts it.
 
 const (
-	// redirectLevel is the feature level from which every possible leader accepts requests.
-	redirectLevel = 4
 	// maxRedirectBytes keeps a request well within a message of the peer port.
 	maxRedirectBytes = 16 << 20
 	// A call of up to maxDistantBytes goes directly to a leader that is at least distantLeader away, because the read
@@ -44,10 +42,10 @@ const (
 // redirectToLeader is the stage that decides on which node the handler runs.
 func (s *Server) redirectToLeader(ctx context.Context, c *call, next chain) error {
 	repeatable, listed := redirectable[c.fullMethod]
-	if !listed || s.engine.Cluster == nil || s.engine.FeatureLevel() < redirectLevel {
+	if !listed {
 		return next.run(ctx, c)
 	}
-	distance, remote := s.engine.Cluster.LeaderDistance()
+	distance, remote := s.log.LeaderDistance()
 	request := c.unary.request.(proto.Message)
 	if !remote || proto.Size(request) > maxRedirectBytes {
 		return next.run(ctx, c)
@@ -100,7 +98,7 @@ func (s *Server) runOnLeader(ctx context.Context, c *call, encoded []byte) error
 		request.Address = client.Addr.String()
 	}
 	// A mounted handler keeps the client's credential as outgoing metadata, which must not leave this node.
-	reply, err := s.engine.Cluster.ExecuteOnLeader(metadata.NewOutgoingContext(ctx, nil), request)
+	reply, err := s.log.ExecuteOnLeader(metadata.NewOutgoingContext(ctx, nil), request)
 	if err != nil {
 		return err
 	}

@@ -187,9 +187,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	if err := checkRoleTable(s.grpc.GetServiceInfo()); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	if s.engine.Cluster != nil {
-		s.streams.Go(func() { s.engine.Cluster.ServeRequests(s.stop, peers) })
-	}
+	s.streams.Go(func() { s.log.ServeRequests(s.stop, peers) })
 	s.startHealth()
 	s.startLocalModel()
 	s.tls.start(s.stop)

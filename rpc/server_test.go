@@ -24,7 +24,11 @@ type rig struct {
 // newUnconnected returns a rig whose server has no listener and no client.
 func newUnconnected(t *testing.T, configure ...func(*Config)) *rig {
 	t.Helper()
-	log := fixture.NewLog(t)
+	return newUnconnectedOn(t, fixture.NewLog(t), configure...)
+}
+
+func newUnconnectedOn(t *testing.T, log *fixture.Log, configure ...func(*Config)) *rig {
+	t.Helper()
 	cfg := DefaultConfig()
 	cfg.Clock = log.Now
 	for _, f := range configure {

@@ -194,6 +194,7 @@ func sentinelRows() []struct {
 		{admission.ErrTooManyCalls, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
 		{admission.ErrTooManySnapshots, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
 		{auth.ErrIssuerUnavailable, statusRow{codes.Unavailable, "OIDC_UNAVAILABLE", time.Second}, ""},
+		{txn.ErrUpgradeIncomplete, statusRow{codes.Unavailable, "UPGRADE_INCOMPLETE", time.Second}, ""},
 		{txn.ErrErasureReplay, statusRow{codes.Unavailable, "ERASURE_REPLAY", time.Second}, ""},
 		{derived.ErrBehind, statusRow{codes.Unavailable, "INDEX_BUILDING", time.Second}, ""},
 		{derived.ErrBuilding, statusRow{codes.Unavailable, "INDEX_BUILDING", time.Second}, ""},

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
@@ -49,4 +50,25 @@ func TestNothingRunsBeforeTheErasureReplay(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestNothingRunsBelowTheServingLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var delivered notes
+		var dutyRan atomic.Bool
+		w := newTownAt(t, fsm.ServingLevel-1, 1, func(_ int, events []Event) error { delivered.take(events); return nil }, "feed")
+		m := w.members[0]
+		m.config.Duties = []Duty{{Name: "retention", Run: func(context.Context) { dutyRan.Store(true) }}}
+		w.write(0)
+		m.lead(1)
+		time.Sleep(time.Minute)
+		if len(delivered.taken()) > 0 || dutyRan.Load() {
+			t.Fatalf("before the raise: delivered %q, duty ran: %v", delivered.taken(), dutyRan.Load())
+		}
+		w.apply(&logpb.Command{Operation: &logpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &logpb.RaiseFeatureLevel{Level: fsm.ServingLevel}}})
+		time.Sleep(time.Minute)
+		if len(delivered.taken()) != 1 || !dutyRan.Load() {
+			t.Errorf("afterwards: delivered %q, duty ran: %v", delivered.taken(), dutyRan.Load())
+		}
+	})
 }

@@ -121,6 +121,9 @@ func (r *Runner) lead(ctx context.Context, changed <-chan struct{}) {
 	r.warn()
 	var working sync.WaitGroup
 	working.Go(func() {
+		if r.awaitServingLevel(leading); leading.Err() != nil {
+			return
+		}
 		if r.replayErasures(leading); leading.Err() != nil {
 			return
 		}
@@ -134,4 +137,15 @@ func (r *Runner) lead(ctx context.Context, changed <-chan struct{}) {
 	sleep(ctx, never, nil, changed)
 	end()
 	working.Wait()
+}
+
+// awaitServingLevel waits until the cluster is at fsm.ServingLevel, or ctx ends. No job may propose data before.
+func (r *Runner) awaitServingLevel(ctx context.Context) {
+	for ctx.Err() == nil {
+		changed := r.config.Machine.Changed()
+		if r.config.Machine.Store().System().FeatureLevel >= fsm.ServingLevel {
+			return
+		}
+		sleep(ctx, never, nil, changed)
+	}
 }

@@ -43,6 +43,10 @@ type member struct {
 
 // newTown creates members with the same jobs. deliver receives the index of the delivering member.
 func newTown(t *testing.T, members int, deliver func(member int, events []Event) error, names ...string) *town {
+	return newTownAt(t, fsm.ServingLevel, members, deliver, names...)
+}
+
+func newTownAt(t *testing.T, level uint32, members int, deliver func(member int, events []Event) error, names ...string) *town {
 	w := &town{t: t}
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -66,7 +70,7 @@ func newTown(t *testing.T, members int, deliver func(member int, events []Event)
 		}
 	})
 	w.apply(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: &logpb.Bootstrap{
-		ClusterId: "11111111-2222-4333-8444-555555555555", Lineage: 7, Key: make([]byte, 32), FeatureLevel: 1,
+		ClusterId: "11111111-2222-4333-8444-555555555555", Lineage: 7, Key: make([]byte, 32), FeatureLevel: level,
 	}}})
 	return w
 }

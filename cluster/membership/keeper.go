@@ -50,13 +50,15 @@ func (e Events) changed(kind ChangeKind, id NodeID, err error) {
 	}
 }
 
-// KeeperConfig configures a [Keeper]. All fields except Removals, Size and Events are required.
+// KeeperConfig configures a [Keeper]. All fields except ServingLevel, Removals, Size and Events are required.
 type KeeperConfig struct {
 	Self     NodeID
 	Settings Settings
 	Raft     Raft
 	Gossip   Gossip
 	Peers    Peers
+	// ServingLevel is the feature level to which the leader raises a lower one, as soon as every member supports it.
+	ServingLevel uint32
 	// Removals is nil for a keeper that records no removals.
 	Removals Removals
 	// Size is nil for a keeper that tracks no intended size.
@@ -148,16 +150,18 @@ func (k *Keeper) Round(ctx context.Context) (changed bool, err error) {
 	if v.Health == nil || v.Configuration.Index == 0 {
 		return false, nil // not the leader, or the configuration is not committed yet
 	}
+	// The raise comes first: calls wait for it, and it keeps a node of an older release from being admitted.
+	raised, raiseErr := k.raiseToServingLevel(ctx, v)
+	if raised {
+		return true, nil
+	}
 	k.growSize(ctx, v)
 	k.tellRemoved(ctx, v)
 	k.tellObstacles(v)
 	if step := k.config.Settings.Plan(v); step.Change.Kind != 0 {
 		return true, k.take(ctx, v, step)
 	}
-	if k.config.Settings.AutoFinalize {
-		return false, k.raise(ctx, v)
-	}
-	return false, nil
+	return false, raiseErr
 }
 
 // begin acquires the changing semaphore, or fails when ctx is done.
@@ -274,12 +278,20 @@ func (k *Keeper) tellObstacles(v View) {
 	k.told = told
 }
 
-// raise raises the feature level to the highest one that all members support.
-func (k *Keeper) raise(ctx context.Context, v View) error {
-	target, err := k.target(v)
-	if err != nil || target <= v.Level {
-		return nil // a later round retries once all members have reported
+// raiseToServingLevel raises a lower feature level to exactly ServingLevel, if all members support that.
+func (k *Keeper) raiseToServingLevel(ctx context.Context, v View) (raised bool, err error) {
+	if v.Level >= k.config.ServingLevel {
+		return false, nil
 	}
+	if supported, err := k.target(v); err != nil || supported < k.config.ServingLevel {
+		return false, nil // a later round retries, after a member has been started, upgraded or removed
+	}
+	err = k.raise(ctx, v, k.config.ServingLevel)
+	return err == nil, err
+}
+
+// raise raises the feature level to one that all members support.
+func (k *Keeper) raise(ctx context.Context, v View, target uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, k.config.Settings.ChangeTimeout)
 	defer cancel()
 	if err := k.config.Raft.Raise(ctx, target); err != nil {

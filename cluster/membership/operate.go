@@ -101,7 +101,7 @@ func (k *Keeper) Finalize(ctx context.Context) (uint32, error) {
 	if target <= v.Level {
 		return v.Level, nil
 	}
-	if err := k.raise(ctx, v); err != nil {
+	if err := k.raise(ctx, v, target); err != nil {
 		return v.Level, fmt.Errorf("finalize: %w", err)
 	}
 	return target, nil

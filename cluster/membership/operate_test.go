@@ -277,7 +277,7 @@ func TestNodesWhoAreNotTakenIn(t *testing.T) {
 	}
 }
 
-// TestLevelIsRaisedWhenEveryMemberCan covers Finalize and AutoFinalize. A member that has not reported blocks the
+// TestLevelIsRaisedWhenEveryMemberCan covers Finalize and ServingLevel. A member that has not reported blocks the
 // upgrade.
 func TestLevelIsRaisedWhenEveryMemberCan(t *testing.T) {
 	v := newVillage(3)
@@ -299,8 +299,8 @@ func TestLevelIsRaisedWhenEveryMemberCan(t *testing.T) {
 		t.Errorf("all can: got %d, %v, want 2", level, err)
 	}
 	for _, p := range v.people {
-		p.server.MaxLevel = 3
-		p.keeper.config.Settings.AutoFinalize = true
+		p.server.MaxLevel = 4
+		p.keeper.config.ServingLevel = 3
 	}
 	v.rounds(1)
 	v.check(t)

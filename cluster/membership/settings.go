@@ -41,8 +41,6 @@ type Settings struct {
 	Grace time.Duration
 	// PledgeFor is how long a bootstrap promise is valid.
 	PledgeFor time.Duration
-	// AutoFinalize raises the feature level as soon as every member can apply the next one (docs/internals/decisions.md, D1).
-	AutoFinalize bool
 }
 
 func (s Settings) withDefaults() Settings {

@@ -56,11 +56,6 @@ func remoteEncryption(ctx context.Context, node *cluster.Node, server cluster.Se
 		reply, err = graphgrpc.NewEncryptionServiceClient(conn).Status(ctx, &pb.EncryptionStatusRequest{})
 	}
 	switch {
-	case isUnimplemented(err):
-		return &pb.MemberEncryption{
-			NodeId: server.NodeID, State: pb.MemberEncryption_STATE_PLAINTEXT, KeyId: keyring.Plaintext.String(),
-			Problem: "runs a release without encryption, which does not report its size",
-		}
 	case err != nil:
 		return &pb.MemberEncryption{NodeId: server.NodeID, Problem: "unreachable: " + status.Convert(err).Message()}
 	case len(reply.Members) != 1:

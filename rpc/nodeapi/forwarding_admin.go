@@ -198,9 +198,6 @@ func callMember[R any](a *forwardingAdmin, nodeID string,
 	return reply, err
 }
 
-// isUnimplemented reports whether a peer's release lacks the call.
-func isUnimplemented(err error) bool { return status.Code(err) == codes.Unimplemented }
-
 // reasonOf returns the reason code (docs/reference/errors.md) in a peer's status, or "".
 func reasonOf(s *status.Status) string {
 	for _, d := range s.Details() {

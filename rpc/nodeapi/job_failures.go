@@ -54,8 +54,7 @@ func (a *localAdmin) withFailures(ctx context.Context, all []*pb.ClusterJob) []*
 	return append(all, a.peerFailures(ctx)...)
 }
 
-// peerFailures asks the other members for their failing jobs. It skips those that run an earlier release, and those
-// that do not answer, which Health reports.
+// peerFailures asks the other members for their failing jobs. It skips those that do not answer, which Health reports.
 func (a *localAdmin) peerFailures(ctx context.Context) []*pb.ClusterJob {
 	ctx, cancel := context.WithTimeout(ctx, memberStatusTimeout)
 	defer cancel()

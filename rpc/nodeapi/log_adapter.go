@@ -24,8 +24,6 @@ func NewLog(node *cluster.Node) rpc.Log { return &logAdapter{node: node} }
 // logAdapter implements rpc.Log. Each method calls the node's method of the same name and translates its error.
 type logAdapter struct{ node *cluster.Node }
 
-var _ txn.Cluster = (*logAdapter)(nil)
-
 func (l *logAdapter) Propose(ctx context.Context, command []byte) (fsm.Result, error) {
 	result, err := l.node.Propose(ctx, command)
 	return result, LogError(err)
@@ -63,10 +61,7 @@ func (l *logAdapter) ServeRequests(ctx context.Context, handler txn.PeerHandler)
 
 func (l *logAdapter) SetServiceChecks(checks cluster.ServiceChecks) { l.node.SetServiceChecks(checks) }
 
-func (l *logAdapter) Health() (read, write, indexes error) {
-	h := l.node.Health()
-	return h.Read, h.Write, h.Indexes
-}
+func (l *logAdapter) Writable() error { return l.node.Health().Write }
 
 // LogError translates a [*cluster.Error] into an [*rpc.LogError]. It returns any other error, and nil, unchanged.
 func LogError(err error) error {

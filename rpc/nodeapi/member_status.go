@@ -343,11 +343,7 @@ func fillPeerStatus(m *pb.ClusterMember, r *peerpb.StatusReply, err error, leade
 	m.State = raftState(r.GetState())
 	if r.Health != nil {
 		for name := range (cluster.Health{}).Checks() {
-			problem := r.Health.Problems[name]
-			if name == cluster.CheckStore && r.StoreCorrupt { // 0.4.0 sends only this field
-				problem = cmp.Or(problem, "its store is corrupt")
-			}
-			m.Checks = append(m.Checks, &pb.ClusterHealthCheck{Name: name, Problem: problem})
+			m.Checks = append(m.Checks, &pb.ClusterHealthCheck{Name: name, Problem: r.Health.Problems[name]})
 		}
 	}
 	readProblem := r.GetHealth().GetProblems()[cluster.CheckRead]

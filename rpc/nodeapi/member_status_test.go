@@ -155,7 +155,8 @@ func TestFailedChecksAreReportedWithoutLoweringTheTolerance(t *testing.T) {
 
 func TestCorruptionIsReportedBesideAFullDisk(t *testing.T) {
 	m := &pb.ClusterMember{Id: "a", Role: pb.ClusterMember_ROLE_VOTER}
-	fillPeerStatus(m, &peerpb.StatusReply{StoreCorrupt: true, Health: &peerpb.StatusReply_Health{}}, nil, "")
+	health := &peerpb.StatusReply_Health{Problems: map[string]string{cluster.CheckStore: "its store is corrupt"}}
+	fillPeerStatus(m, &peerpb.StatusReply{StoreCorrupt: true, Health: health}, nil, "")
 	got := strings.Join(clusterHealth("", []*pb.ClusterMember{m}, time.Minute).Problems, "|")
 	if !strings.Contains(got, "disk too full") || !strings.Contains(got, "a: its store is corrupt") {
 		t.Errorf("got %s", got)

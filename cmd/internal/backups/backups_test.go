@@ -30,6 +30,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/nodeapi"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -52,12 +53,6 @@ func (s *source) Entries(after, last uint64, bytes int) ([]fsm.LogEntry, error) 
 	return s.node.Entries(after, last, bytes)
 }
 
-func (s *source) Propose(ctx context.Context, command []byte) (fsm.Result, error) {
-	return s.node.Propose(ctx, command)
-}
-func (s *source) Barrier(ctx context.Context, d time.Duration) error { return s.node.Barrier(ctx, d) }
-func (s *source) Ready() error                                       { return s.node.Ready() }
-
 // open starts a node, in memory without a folder.
 func open(t *testing.T, folder string) *source {
 	t.Helper()
@@ -71,7 +66,7 @@ func open(t *testing.T, folder string) *source {
 	}
 	cfg := rpc.DefaultConfig()
 	cfg.NodeID, cfg.History = s.node.Identity().NodeID, s
-	server, err := rpc.New(cfg, s, s.node.Machine())
+	server, err := rpc.New(cfg, nodeapi.NewLog(s.node), s.node.Machine())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -166,6 +166,8 @@ func ReasonAdvice(reason string) string {
 		return "check the voters with: memory-graph cluster health; if they are lost, see: memory-graph cluster recover --help"
 	case "CLUSTER_MISMATCH":
 		return "restore a backup on one node only, and let the others join it (docs/operate/backup.md)"
+	case "UPGRADE_INCOMPLETE":
+		return "see each member's state and level with: memory-graph cluster members (docs/operate/upgrading.md)"
 	case "ERASURE_REPLAY":
 		return "try again later, or serve without those receipts: memory-graph cluster jobs off erasure-replay (docs/operate/backup.md)"
 	case "SUBJECT_MASKED":

@@ -101,7 +101,7 @@ func (f *fakeMembers) SetJob(_ context.Context, req *pb.ClusterSetJobRequest) (*
 
 func (f *fakeMembers) Compact(_ context.Context, req *pb.ClusterCompactRequest) (*pb.ClusterCompactResponse, error) {
 	if req.NodeId == "n2-00000002" {
-		return nil, status.Error(codes.Unimplemented, "unknown method Compact")
+		return nil, status.Error(codes.FailedPrecondition, "its store is being refilled")
 	}
 	return &pb.ClusterCompactResponse{NodeId: req.NodeId, StoreBytesBefore: 200 << 20, StoreBytesAfter: 3 << 19}, f.answer(req)
 }
@@ -110,7 +110,7 @@ func TestCompactContinuesAfterAMemberFails(t *testing.T) {
 	startMembers(t)
 	r := execute(t, "", "cluster", "compact")
 	if r.code != exitFailed || strings.Count(r.out, "1.5 MiB") != 2 || strings.Contains(r.out, "n4-") ||
-		!strings.Contains(r.err, "n2-00000002 was not compacted: it, or the node that was called, runs a release") {
+		!strings.Contains(r.err, "n2-00000002 was not compacted: ") || !strings.Contains(r.err, "its store is being refilled") {
 		t.Errorf("%+v", r)
 	}
 }

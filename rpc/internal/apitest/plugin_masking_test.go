@@ -26,6 +26,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/nodeapi"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	piiredactor "github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/examples/pii_redactor"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
@@ -79,7 +80,7 @@ func TestWhatAPluginMaskedIsNowhere(t *testing.T) {
 	cfg := rpc.DefaultConfig()
 	traces, exporter := collect(t, 1)
 	cfg.Logger, cfg.Plugins, cfg.Tracing = logger, host, exporter
-	server, err := rpc.New(cfg, node, node.Machine())
+	server, err := rpc.New(cfg, nodeapi.NewLog(node), node.Machine())
 	if err != nil {
 		t.Fatal(err)
 	}

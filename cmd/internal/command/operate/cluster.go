@@ -42,12 +42,11 @@ the member's --gossip-addr, port 50053 by default, and not one of the addresses 
 type ClusterStatus struct {
 	ClusterID string `json:"cluster_id"`
 	// Leader is a node id, or empty if no leader is known.
-	Leader   string          `json:"leader"`
-	Term     uint64          `json:"term"`
-	Revision uint64          `json:"revision"`
-	Members  []ClusterMember `json:"members"`
-	// IntendedVoters is absent if an earlier release answers.
-	IntendedVoters int32 `json:"intended_voters,omitempty"`
+	Leader         string          `json:"leader"`
+	Term           uint64          `json:"term"`
+	Revision       uint64          `json:"revision"`
+	Members        []ClusterMember `json:"members"`
+	IntendedVoters int32           `json:"intended_voters,omitempty"`
 }
 
 // ClusterMember is one member in a [ClusterStatus].

@@ -6,8 +6,6 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -88,9 +86,7 @@ func compactMember(ctx context.Context, c *cli.Call, id string) memberCompaction
 		ID: id, StoreBefore: r.GetStoreBytesBefore(), StoreAfter: r.GetStoreBytesAfter(),
 		LogBefore: r.GetLogBytesBefore(), LogAfter: r.GetLogBytesAfter(),
 	}
-	if status.Code(err) == codes.Unimplemented {
-		one.Problem = "it, or the node that was called, runs a release without this command"
-	} else if err != nil {
+	if err != nil {
 		one.Problem = cli.Explain(err)
 	}
 	return one

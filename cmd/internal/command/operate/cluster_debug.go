@@ -16,8 +16,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
@@ -154,13 +152,10 @@ func memberDiagnostics(ctx context.Context, c *cli.Call, address, id string, pro
 }
 
 func (b *debugBundle) addMember(id string, reply *pb.ClusterDebugResponse, err error) {
-	switch {
-	case status.Code(err) == codes.Unimplemented:
-		b.Problems = append(b.Problems, id+": it, or the node that was called, runs a release without this command")
-	case err != nil:
+	if err != nil {
 		cause, _, _ := strings.Cut(cli.Explain(err), "\n")
 		b.Problems = append(b.Problems, id+": "+cause)
-	default:
+	} else {
 		b.Members = append(b.Members, id)
 	}
 	for _, f := range reply.GetFiles() {

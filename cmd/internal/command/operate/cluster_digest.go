@@ -91,8 +91,7 @@ func digestOf(ctx context.Context, c *cli.Call, m *pb.ClusterMember, revision ui
 	if m.GetState() == pb.ClusterMember_STATE_UNREACHABLE {
 		return memberDigest{ID: m.GetId(), Problem: m.GetProblem()}, nil
 	}
-	// A member of an older release ignores Revision, but waits for MinRevision.
-	d, err := c.Cluster.Digest(ctx, &pb.ClusterDigestRequest{NodeId: m.GetId(), Revision: revision, MinRevision: revision})
+	d, err := c.Cluster.Digest(ctx, &pb.ClusterDigestRequest{NodeId: m.GetId(), Revision: revision})
 	if s, _ := status.FromError(err); err != nil && cli.ReasonOf(s) == "MEMBER_STATE" {
 		return memberDigest{ID: m.GetId()}, nil // the caller retries at a new checkpoint
 	}
@@ -135,7 +134,7 @@ func (r *ClusterDigest) problem() error {
 	case r.Equal:
 		return nil
 	case r.Revision == 0:
-		return fmt.Errorf("no revision with a digest from every member after %d attempts: a member is installing a snapshot or runs an older release; try again", DigestTries)
+		return fmt.Errorf("no revision with a digest from every member after %d attempts: a member is installing a snapshot; try again", DigestTries)
 	case r.incomplete():
 		return errors.New("not every member returned its digest")
 	}

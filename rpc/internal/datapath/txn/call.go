@@ -30,6 +30,8 @@ type Call struct {
 	// Method is the short name of the method, and empty for background work. NeedsState is true if it uses the graph.
 	Method     string
 	NeedsState bool
+	// AnyLevel is true if the method also works below fsm.ServingLevel.
+	AnyLevel   bool
 	Tenant     graph.Tenant
 	TenantName string
 	// NamesTenant is true if the caller sent the tenant header.

@@ -145,6 +145,9 @@ func (e *Engine) AwaitBootstrap(ctx context.Context) error {
 	for {
 		changed := e.Machine.Changed()
 		if e.Machine.Store().System().ClusterID != "" {
+			if err := e.AwaitServingLevel(ctx); err != nil {
+				return err
+			}
 			return e.awaitErasureReplay(ctx)
 		}
 		select {

@@ -23,31 +23,20 @@ type Cluster interface {
 	Demote(ctx context.Context, nodeID string) (uint64, error)
 	// TransferLeader transfers leadership to a voter, to the most suitable one if nodeID is empty.
 	TransferLeader(ctx context.Context, nodeID string) (*pb.ClusterTransferLeaderResponse, error)
-	// Snapshot and Digest apply to the node that received the call if the node id is empty.
+	// Snapshot, Compact, Debug and Digest apply to the node that received the call if the node id is empty.
 	Snapshot(ctx context.Context, nodeID string) (*pb.ClusterSnapshotResponse, error)
+	Compact(ctx context.Context, nodeID string) (*pb.ClusterCompactResponse, error)
+	Debug(context.Context, *pb.ClusterDebugRequest) (*pb.ClusterDebugResponse, error)
 	Digest(context.Context, *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error)
+	Expect(context.Context, *pb.ClusterExpectRequest) (*pb.ClusterExpectResponse, error)
 	Finalize(context.Context) (*pb.ClusterFinalizeResponse, error)
 	Jobs(context.Context) (*pb.ClusterJobsResponse, error)
 	SetJob(context.Context, *pb.ClusterSetJobRequest) error
+	// LocalFailures lists the jobs that are failing on this node.
+	LocalFailures() []*pb.ClusterJob
+	// ReportJob records the result of an attempt of a background job on this node. nil means that it succeeded or stopped.
+	ReportJob(job string, err error)
 }
-
-// A compactor is a [Cluster] that implements ClusterService.Compact. An empty node id means the node that was called.
-type compactor interface {
-	Compact(ctx context.Context, nodeID string) (*pb.ClusterCompactResponse, error)
-}
-
-// A sizeSetter is a [Cluster] that implements ClusterService.Expect.
-type sizeSetter interface {
-	Expect(context.Context, *pb.ClusterExpectRequest) (*pb.ClusterExpectResponse, error)
-}
-
-// A debugger is a [Cluster] that implements ClusterService.Debug.
-type debugger interface {
-	Debug(context.Context, *pb.ClusterDebugRequest) (*pb.ClusterDebugResponse, error)
-}
-
-// A failureLister is a [Cluster] that lists the jobs that are failing on this node.
-type failureLister interface{ LocalFailures() []*pb.ClusterJob }
 
 // maxNodeIDBytes is the longest node id that a request may name.
 const maxNodeIDBytes = 128
@@ -130,11 +119,7 @@ func (a *ClusterService) Compact(ctx context.Context, req *pb.ClusterCompactRequ
 	if err := checkOptionalNodeID(req.GetNodeId()); err != nil {
 		return nil, err
 	}
-	c, ok := a.Cluster.(compactor)
-	if !ok {
-		return a.UnimplementedClusterServiceServer.Compact(ctx, req)
-	}
-	return c.Compact(ctx, req.GetNodeId())
+	return a.Cluster.Compact(ctx, req.GetNodeId())
 }
 
 func (a *ClusterService) Digest(ctx context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {
@@ -158,10 +143,7 @@ func (a *ClusterService) Expect(ctx context.Context, req *pb.ClusterExpectReques
 	if req.GetVoters() < 1 || req.GetVoters() > maxIntendedVoters {
 		return nil, graph.Invalidf("voters", "is %d, must be 1 to %d", req.GetVoters(), maxIntendedVoters)
 	}
-	if c, ok := a.Cluster.(sizeSetter); ok {
-		return c.Expect(ctx, req)
-	}
-	return a.UnimplementedClusterServiceServer.Expect(ctx, req)
+	return a.Cluster.Expect(ctx, req)
 }
 
 // MaxCPUProfileSeconds bounds the CPU profile of ClusterService.Debug.
@@ -174,15 +156,12 @@ func (a *ClusterService) Debug(ctx context.Context, req *pb.ClusterDebugRequest)
 	if seconds := req.GetCpuProfileSeconds(); seconds > MaxCPUProfileSeconds {
 		return nil, graph.Invalidf("cpu_profile_seconds", "is %d, at most %d", seconds, MaxCPUProfileSeconds)
 	}
-	if c, ok := a.Cluster.(debugger); ok {
-		return c.Debug(ctx, req)
-	}
-	return a.UnimplementedClusterServiceServer.Debug(ctx, req)
+	return a.Cluster.Debug(ctx, req)
 }
 
 func (a *ClusterService) Jobs(ctx context.Context, req *pb.ClusterJobsRequest) (*pb.ClusterJobsResponse, error) {
-	if c, ok := a.Cluster.(failureLister); ok && req.GetLocalFailures() {
-		return &pb.ClusterJobsResponse{Jobs: c.LocalFailures()}, nil
+	if req.GetLocalFailures() {
+		return &pb.ClusterJobsResponse{Jobs: a.Cluster.LocalFailures()}, nil
 	}
 	return a.Cluster.Jobs(ctx)
 }

@@ -53,6 +53,7 @@ var refusals = map[string]string{
 	"NODE_REMOVED":              refusedNode,
 	"CLUSTER_MISMATCH":          refusedNode,
 	"ERASURE_REPLAY":            refusedNode,
+	"UPGRADE_INCOMPLETE":        refusedNode,
 	"PLUGIN_ABSENT":             refusedPlugin,
 	"PLUGIN_SUSPENDED":          refusedPlugin,
 	"PLUGIN_REFUSED":            refusedPlugin,
