@@ -189,11 +189,16 @@ func TestStreamsEnterTheChainWithoutGRPC(t *testing.T) {
 	s, ctx := r.server, t.Context()
 	session := txntest.Must(s.graph.CreateSession(ctx, &pb.CreateSessionRequest{}))(t)
 	txntest.Must(s.graph.AddPrompt(ctx, &pb.AddPromptRequest{SessionId: session.Id, Content: strings.Repeat("x", 100_000)}))(t)
-	streams := graphgrpc.MemoryGraphService_ServiceDesc.Streams
-	desc := streams[slices.IndexFunc(streams, func(d grpc.StreamDesc) bool { return d.StreamName == "StreamQuery" })]
+	handler := func(_ any, stream grpc.ServerStream) error {
+		req := &pb.QueryRequest{}
+		if err := stream.RecvMsg(req); err != nil {
+			return err
+		}
+		return s.graph.StreamQuery(req, &grpc.GenericServerStream[pb.QueryRequest, pb.Node]{ServerStream: stream})
+	}
 	query := func(onSend func(any) error) (metadata.MD, error) {
 		stream := &memoryStream{ctx: ctx, request: &pb.QueryRequest{SessionId: &session.Id}, onSend: onSend}
-		err := s.serveStream(s, stream, &grpc.StreamServerInfo{FullMethod: graphgrpc.MemoryGraphService_StreamQuery_FullMethodName}, desc.Handler)
+		err := s.serveStream(nil, stream, &grpc.StreamServerInfo{FullMethod: graphgrpc.MemoryGraphService_StreamQuery_FullMethodName}, handler)
 		return stream.header, err
 	}
 	var nodes int
