@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -39,8 +40,8 @@ func (*Collector) Describe(chan<- *prometheus.Desc) {}
 func (g *Collector) Collect(to chan<- prometheus.Metric) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	isBootstrapped := g.Engine.Machine.Store().System().ClusterID != ""
-	if began := time.Now(); !began.Before(g.expiry) && isBootstrapped {
+	isServing := g.Engine.Machine.Store().System().FeatureLevel >= fsm.ServingLevel
+	if began := time.Now(); !began.Before(g.expiry) && isServing {
 		g.cached = nil
 		if err := g.readLocked(); err != nil {
 			g.Engine.Logger.Debug("the usage gauges of some tenants are missing", "error", err)
