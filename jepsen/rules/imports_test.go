@@ -190,7 +190,7 @@ var bans = []ban{
 	{reason: "it depends on the API, not on the server", dirs: []string{"rpc/client", "rpc/format", "rpc/integration"}, imports: server},
 	{
 		reason:  "it is a client of the API, so that every call passes the request chain",
-		dirs:    []string{"rpc/internal/protocol/console", "rpc/internal/protocol/langfuse", "rpc/internal/protocol/mcp"},
+		dirs:    []string{"rpc/evaluate", "rpc/internal/protocol/console", "rpc/internal/protocol/langfuse", "rpc/internal/protocol/mcp"},
 		imports: state,
 	},
 }
