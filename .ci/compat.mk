@@ -40,8 +40,8 @@ test-answers: build ## compare the answers to reads, writes and imports with tho
 test-answers-short: ANSWERS_FLAGS := -short
 test-answers-short: test-answers ## like test-answers, but try each flag of a command with one value only
 
-upgrade-test: build $(RELEASE_BIN) ## upgrade three nodes of the last release under load, roll back, upgrade and finalize (needs git history)
-	$(GOTEST) -v -run '^TestRollingUpgradeFromRelease$$' $(COMPAT) -released $(RELEASE_BIN)
+upgrade-test: build $(RELEASE_BIN) ## upgrade three nodes of the last release under load, roll back, upgrade and finalize; also an unfinalized cluster (needs git history)
+	$(GOTEST) -v -run '^Test(RollingUpgradeFromRelease$$|Upgrade)' $(COMPAT) -released $(RELEASE_BIN)
 
 compat-baselines: $(RELEASE_DIR)/go.mod $(RELEASE_BIN) ## replace the baselines of the guards by those of the last release (needs git history)
 	cp proto/*_test.go $(RELEASE_DIR)/proto/

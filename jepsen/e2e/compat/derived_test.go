@@ -10,8 +10,6 @@ import (
 // not cover those rows, and each binary must rebuild the ones that it finds in the other's version.
 type tracedSessions struct {
 	t *testing.T
-	// level is the feature level at which the cluster began. Level 1 has no derived rows, and level 2 no spans.
-	level uint32
 	// key is that of their tenant. The workload expects the default tenant to hold only its own writes.
 	key     string
 	written int
@@ -19,20 +17,14 @@ type tracedSessions struct {
 	ids []string
 }
 
-func newTracedSessions(t *testing.T, operator program, level uint32) *tracedSessions {
-	s := &tracedSessions{t: t, level: level}
-	if level >= 2 {
-		operator.retry(t, "tenant", "create", "traced")
-		s.key = field(operator.read(t, "key create --tenant traced --role admin -o json")[0], "key").(string)
-	}
-	return s
+func newTracedSessions(t *testing.T, operator program) *tracedSessions {
+	operator.retry(t, "tenant", "create", "traced")
+	key := field(operator.read(t, "key create --tenant traced --role admin -o json")[0], "key").(string)
+	return &tracedSessions{t: t, key: key}
 }
 
 // change adds two sessions and deletes the oldest, which the other binary may have indexed.
 func (s *tracedSessions) change(address string) {
-	if s.level < 2 {
-		return
-	}
 	a := api{address, s.key}
 	for range 2 {
 		s.written++
@@ -46,9 +38,6 @@ func (s *tracedSessions) change(address string) {
 }
 
 func (s *tracedSessions) verify(address string) {
-	if s.level < 2 {
-		return
-	}
 	a := api{address, s.key}
 	expectJSON(s.t, "usage", a.retry(s.t, "GET", "/v1/usage?group_by=model&model=rolling", ""), `{"rows": [{"calls": "%d"}]}`, len(s.ids))
 	var found []string
@@ -58,9 +47,6 @@ func (s *tracedSessions) verify(address string) {
 	slices.Sort(found)
 	if want := slices.Sorted(slices.Values(s.ids)); !slices.Equal(found, want) {
 		s.t.Errorf("%s: search finds the sessions %v, want %v", a.address, found, want)
-	}
-	if s.level < 3 {
-		return
 	}
 	if traces := list(a.retry(s.t, "GET", "/api/public/traces?name=rolling&limit=100", ""), "data"); len(traces) != len(s.ids) {
 		s.t.Errorf("%s lists %d traces, want %d", a.address, len(traces), len(s.ids))

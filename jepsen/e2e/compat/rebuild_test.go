@@ -11,9 +11,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
-// stableIndexLevel is the feature level of 0.5.0. An upgrade from it or a later release builds no index that a read needs.
-const stableIndexLevel = 5
-
 // fixtureUnicode is the Unicode version of the Go release that built 0.5.0. The search index depends on it.
 const fixtureUnicode = "15.0.0"
 

@@ -174,6 +174,7 @@ func openCluster(t *testing.T, f fixture) {
 	c := current.newCluster(t, f.dir+"/cluster", timeless...)
 	must(t, c.StartElsewhere(bounded(t)))
 	must(t, c.AwaitWhole(bounded(t)))
+	expectServingLevel(t, c)
 	// n3 replays entries that n1 and n2 applied with the released binary, so equal digests mean that both apply alike.
 	must(t, c.AwaitSameDigest(bounded(t)))
 	for _, address := range c.Addresses() {

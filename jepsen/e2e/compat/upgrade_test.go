@@ -20,14 +20,12 @@ const writesPerStep = 300
 // TestRollingUpgradeFromRelease upgrades three released nodes one at a time under load, rolls them back, upgrades them
 // again and finalizes. After each pass, every node must hold exactly the acknowledged writes, with equal digests
 // and correct derived rows. Finalizing prevents a rollback only if the current binary supports a higher feature level.
-// An application with all addresses records and recalls throughout, without an error. From 0.5.0 on, an upgraded node
+// An application with all addresses records and recalls throughout, without an error. An upgraded node
 // must not build an index that reads wait for. Neither must a node that is rolled back to a release of the same level.
 func TestRollingUpgradeFromRelease(t *testing.T) {
-	if *released == "" {
-		t.Skip("needs the released binary: run make upgrade-test")
-	}
+	release := releasedProgram(t)
 	// Frequent snapshots make each version start from a store and a snapshot that the other version wrote.
-	c := program{path: *released}.newCluster(t, t.TempDir(), append(cluster.Compacting(), debugLog...)...)
+	c := release.newCluster(t, t.TempDir(), append(cluster.Compacting(), debugLog...)...)
 	must(t, c.Found(bounded(t)))
 	caller := client.New(client.Config{Addresses: c.Addresses, Dial: c.Dial, Attempt: 10 * time.Second, Deadline: stepTimeout})
 	defer caller.Close()
@@ -40,11 +38,8 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 
 	releasedLevel := featureLevel(t, c.Nodes[0])
 	currentLevel := featureLevel(t, current.startNode(t, t.TempDir(), "--in-memory"))
-	traced := newTracedSessions(t, program{path: *released}.at(c.Addresses()...), releasedLevel)
-	var app *application
-	if releasedLevel >= 2 { // level 1 has no recorded calls
-		app = newApplication(t, program{path: *released}.at(c.Addresses()...), c.Addresses())
-	}
+	traced := newTracedSessions(t, release.at(c.Addresses()...))
+	app := newApplication(t, release.at(c.Addresses()...), c.Addresses())
 
 	awaitWrites := func() {
 		want := load.Count() + writesPerStep
@@ -56,10 +51,7 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 	underLoad := func(name string, step func()) {
 		stop := load.Start(t.Context())
 		defer stop()
-		stopApp := func() {}
-		if app != nil {
-			stopApp = app.start(t)
-		}
+		stopApp := app.start(t)
 		defer stopApp()
 		awaitWrites()
 		step()
@@ -85,7 +77,7 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 				makeLeader(t, c, node)
 				traced.change(node.Address())
 				isUpgrade := binary == current.path
-				checksIndexes := releasedLevel >= stableIndexLevel && (isUpgrade || currentLevel == releasedLevel)
+				checksIndexes := isUpgrade || currentLevel == releasedLevel
 				if checksIndexes {
 					awaitIndexes(t, node)
 				}
@@ -97,14 +89,14 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 		}
 	}
 	underLoad("upgrade", rollTo(current.path))
-	underLoad("rollback", rollTo(*released))
+	underLoad("rollback", rollTo(release.path))
 	underLoad("second upgrade", rollTo(current.path))
 	underLoad(fmt.Sprintf("finalize from level %d to %d", releasedLevel, currentLevel), func() {
-		finalize(t, c, currentLevel)
+		finalize(t, current, c, currentLevel)
 		awaitWrites()
 	})
 	if currentLevel == releasedLevel {
-		underLoad("rollback after finalize", rollTo(*released))
+		underLoad("rollback after finalize", rollTo(release.path))
 	} else {
 		expectRefusedRollback(t, c.Nodes[0], currentLevel)
 	}
@@ -127,10 +119,10 @@ func featureLevel(t *testing.T, node *cluster.Node) (level uint32) {
 }
 
 // finalize repeats the command, because the leader may not know yet which level a restarted member supports.
-func finalize(t *testing.T, c *cluster.Cluster, want uint32) {
+func finalize(t *testing.T, operator program, c *cluster.Cluster, want uint32) {
 	for _, node := range c.Nodes {
 		if !eventually(t, stepTimeout, func() bool {
-			current.at(c.Addresses()...).retry(t, "cluster", "finalize")
+			operator.at(c.Addresses()...).retry(t, "cluster", "finalize")
 			return featureLevel(t, node) == want
 		}) {
 			t.Fatalf("%s is at feature level %d, want %d", node.Name(), featureLevel(t, node), want)
