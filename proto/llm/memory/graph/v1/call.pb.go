@@ -78,7 +78,7 @@ type RecordCallRequest struct {
 	Service string `protobuf:"bytes,22,opt,name=service,proto3" json:"service,omitempty"`
 	TraceId string `protobuf:"bytes,23,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
 	SpanId  string `protobuf:"bytes,24,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`
-	// The documents that were retrieved for the call, at most 1000. This field and the next three need feature level 3.
+	// The documents that were retrieved for the call, at most 1000.
 	Documents []*Document `protobuf:"bytes,25,rep,name=documents,proto3" json:"documents,omitempty"`
 	// Where the call ran; each at most 256 bytes, and at most 50 tags.
 	Environment string   `protobuf:"bytes,26,opt,name=environment,proto3" json:"environment,omitempty"`
@@ -96,10 +96,10 @@ type RecordCallRequest struct {
 	// Also treat as hand-offs what OTLP ingestion does: `transfer_to_NAME` without arguments, and `transfer_to_agent`.
 	InferHandoffs bool `protobuf:"varint,51,opt,name=infer_handoffs,json=inferHandoffs,proto3" json:"infer_handoffs,omitempty"`
 	// The call computed embeddings. It is kept as a span of its session and counts in usage apart from chat calls. It has no
-	// input, output or session_id, and the reply's response_id is the span's node. Needs feature level 3.
+	// input, output or session_id, and the reply's response_id is the span's node.
 	Embedding bool `protobuf:"varint,52,opt,name=embedding,proto3" json:"embedding,omitempty"`
 	// Who served the call, which its price depends on: a provider such as `ollama`, a host name or a base URL, of which only
-	// the host name is kept. At most 256 bytes. It is stored from feature level 4 on.
+	// the host name is kept. At most 256 bytes.
 	Host string `protobuf:"bytes,140,opt,name=host,proto3" json:"host,omitempty"`
 	// The provider's service tier, such as `batch` or `flex`; at most 256 bytes. By default the one that the output, the usage
 	// or the parameters name.
@@ -769,7 +769,7 @@ type RecordCallResponse struct {
 	ToolInvocationIds []string `protobuf:"bytes,4,rep,name=tool_invocation_ids,json=toolInvocationIds,proto3" json:"tool_invocation_ids,omitempty"`
 	// The new messages that a plugin refused. The rest of the call is stored.
 	Refused []*RefusedMessage `protobuf:"bytes,5,rep,name=refused,proto3" json:"refused,omitempty"`
-	// Lets later calls leave out this call's input; see Continuation. Empty if they cannot, as below feature level 3.
+	// Lets later calls leave out this call's input; see Continuation. Empty if they cannot.
 	ContinuationToken string `protobuf:"bytes,10,opt,name=continuation_token,json=continuationToken,proto3" json:"continuation_token,omitempty"`
 	// What was not stored as it was sent, or may count twice. The reasons are those of OTLP ingestion.
 	Warnings      []*Warning `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
@@ -1657,8 +1657,7 @@ type RecordAsideRequest struct {
 	// The managed prompt that the input was made from.
 	PromptName    string `protobuf:"bytes,11,opt,name=prompt_name,json=promptName,proto3" json:"prompt_name,omitempty"`
 	PromptVersion string `protobuf:"bytes,12,opt,name=prompt_version,json=promptVersion,proto3" json:"prompt_version,omitempty"`
-	// Store nothing, and only check the caller's role, the feature level and the fields that are set. If it succeeds, the server
-	// also honours Score.keeps_retention.
+	// Store nothing, and only check the caller's role and the fields that are set.
 	ValidateOnly  bool `protobuf:"varint,13,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

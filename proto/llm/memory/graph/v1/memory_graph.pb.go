@@ -73,7 +73,7 @@ const (
 	NodeType_NODE_TYPE_CHECKPOINT NodeType = 105
 	// Content that the checkpoints of a session share, in recording.blob.
 	NodeType_NODE_TYPE_CHECKPOINT_BLOB NodeType = 106
-	// A span of a trace, in recording.span. This type and those below need feature level 3.
+	// A span of a trace, in recording.span.
 	NodeType_NODE_TYPE_SPAN NodeType = 107
 	// A retrieved document, in recording.document and recording.text. A session has each document once.
 	NodeType_NODE_TYPE_DOCUMENT NodeType = 108
@@ -94,20 +94,20 @@ const (
 	NodeType_NODE_TYPE_DATASET_ITEM     NodeType = 117
 	NodeType_NODE_TYPE_DATASET_RUN      NodeType = 118
 	NodeType_NODE_TYPE_DATASET_RUN_ITEM NodeType = 119
-	// What remains of archived and of expired sessions. They belong to no session, and need feature level 4. Only daily
+	// What remains of archived and of expired sessions. They belong to no session. Only daily
 	// totals are exported.
 	NodeType_NODE_TYPE_ARCHIVED_FACTS NodeType = 124
 	NodeType_NODE_TYPE_DAILY_TOTAL    NodeType = 125
-	// The tombstone of a deleted memory, in recording.forgotten. It belongs to no session, and needs feature level 4.
+	// The tombstone of a deleted memory, in recording.forgotten. It belongs to no session.
 	NodeType_NODE_TYPE_FORGOTTEN NodeType = 128
 	// Digests of what the daily totals count, in recording.folded_digests. It is not exported. This type and the next
-	// belong to no session, and need feature level 5.
+	// belong to no session.
 	NodeType_NODE_TYPE_FOLDED_DIGESTS NodeType = 129
 	// What the values of a score mean, in recording.score_definition.
 	NodeType_NODE_TYPE_SCORE_DEFINITION NodeType = 130
-	// A rule of ScoreService, in recording.score_rule. It belongs to no session, is not exported, and needs feature level 6.
+	// A rule of ScoreService, in recording.score_rule. It belongs to no session, and is not exported.
 	NodeType_NODE_TYPE_SCORE_RULE NodeType = 132
-	// An alert of AlertService, in recording.alert. It belongs to no session, is not exported, and needs feature level 7.
+	// An alert of AlertService, in recording.alert. It belongs to no session, and is not exported.
 	NodeType_NODE_TYPE_ALERT NodeType = 133
 )
 
@@ -693,7 +693,8 @@ type Node struct {
 	// read on GraphTransferService.Import only.
 	SessionId string `protobuf:"bytes,102,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// The id of the credential that created the node or last updated it, at most 256 bytes. Empty on a server without
-	// credentials and below feature level 2. Set by the server; read only on GraphTransferService.Import by an operator.
+	// credentials, or if stored below feature level 2. Set by the server; read only on GraphTransferService.Import by an
+	// operator.
 	WrittenBy string `protobuf:"bytes,103,opt,name=written_by,json=writtenBy,proto3" json:"written_by,omitempty"`
 	// What RecordCall knows of the node beyond its data. Set by the server; read on GraphTransferService.Import only.
 	Recording     *Recording `protobuf:"bytes,110,opt,name=recording,proto3" json:"recording,omitempty"`
@@ -1363,11 +1364,10 @@ type StoredDatasetItem struct {
 	Archived         bool                   `protobuf:"varint,8,opt,name=archived,proto3" json:"archived,omitempty"`
 	Incomplete       bool                   `protobuf:"varint,9,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	UpdatedAt        *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
-	// The fields below need feature level 4.
-	Variables     string `protobuf:"bytes,100,opt,name=variables,proto3" json:"variables,omitempty"`
-	Inferred      bool   `protobuf:"varint,101,opt,name=inferred,proto3" json:"inferred,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Variables        string                 `protobuf:"bytes,100,opt,name=variables,proto3" json:"variables,omitempty"`
+	Inferred         bool                   `protobuf:"varint,101,opt,name=inferred,proto3" json:"inferred,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StoredDatasetItem) Reset() {
@@ -1571,19 +1571,18 @@ func (x *StoredDatasetRun) GetUpdatedAt() *timestamppb.Timestamp {
 
 // StoredDatasetRunItem is a DatasetRunItem as it is stored. Its trace and calls are in its origin.
 type StoredDatasetRunItem struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	RunId     string                 `protobuf:"bytes,1,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
-	ItemId    string                 `protobuf:"bytes,2,opt,name=item_id,json=itemId,proto3" json:"item_id,omitempty"`
-	SpanId    string                 `protobuf:"bytes,3,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`
-	Output    string                 `protobuf:"bytes,4,opt,name=output,proto3" json:"output,omitempty"`
-	Error     string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
-	Scores    string                 `protobuf:"bytes,6,opt,name=scores,proto3" json:"scores,omitempty"`
-	LatencyMs *float64               `protobuf:"fixed64,7,opt,name=latency_ms,json=latencyMs,proto3,oneof" json:"latency_ms,omitempty"`
-	ItemAsOf  *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=item_as_of,json=itemAsOf,proto3" json:"item_as_of,omitempty"`
-	UpdatedAt *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
-	// From feature level 5.
-	Repetition int32 `protobuf:"varint,270,opt,name=repetition,proto3" json:"repetition,omitempty"`
-	// A JSON object. From feature level 6.
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	RunId      string                 `protobuf:"bytes,1,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
+	ItemId     string                 `protobuf:"bytes,2,opt,name=item_id,json=itemId,proto3" json:"item_id,omitempty"`
+	SpanId     string                 `protobuf:"bytes,3,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`
+	Output     string                 `protobuf:"bytes,4,opt,name=output,proto3" json:"output,omitempty"`
+	Error      string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	Scores     string                 `protobuf:"bytes,6,opt,name=scores,proto3" json:"scores,omitempty"`
+	LatencyMs  *float64               `protobuf:"fixed64,7,opt,name=latency_ms,json=latencyMs,proto3,oneof" json:"latency_ms,omitempty"`
+	ItemAsOf   *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=item_as_of,json=itemAsOf,proto3" json:"item_as_of,omitempty"`
+	UpdatedAt  *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
+	Repetition int32                  `protobuf:"varint,270,opt,name=repetition,proto3" json:"repetition,omitempty"`
+	// A JSON object.
 	ScoreReasons  string `protobuf:"bytes,400,opt,name=score_reasons,json=scoreReasons,proto3" json:"score_reasons,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2320,7 +2319,7 @@ type TokenUsage struct {
 	CompletionTokens int64                  `protobuf:"varint,2,opt,name=completion_tokens,json=completionTokens,proto3" json:"completion_tokens,omitempty"`
 	// 0 becomes the sum; a total that contradicts the sum is kept as given.
 	TotalTokens int64 `protobuf:"varint,3,opt,name=total_tokens,json=totalTokens,proto3" json:"total_tokens,omitempty"`
-	// The share of prompt_tokens that was read from the provider's cache. This and the next two need feature level 2.
+	// The share of prompt_tokens that was read from the provider's cache.
 	CachedTokens int64 `protobuf:"varint,100,opt,name=cached_tokens,json=cachedTokens,proto3" json:"cached_tokens,omitempty"`
 	// The share of prompt_tokens that was written to that cache.
 	CacheCreationTokens int64 `protobuf:"varint,101,opt,name=cache_creation_tokens,json=cacheCreationTokens,proto3" json:"cache_creation_tokens,omitempty"`
@@ -4553,9 +4552,9 @@ type Recording struct {
 	LostKeys []string `protobuf:"bytes,100,rep,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`
 	// Only in an export, of a session whose session_key is masked: the thread that its checkpoints name.
 	Thread string `protobuf:"bytes,101,opt,name=thread,proto3" json:"thread,omitempty"`
-	// Of a template that PromptService created. Needs feature level 3.
+	// Of a template that PromptService created.
 	PromptVersion *PromptVersion `protobuf:"bytes,102,opt,name=prompt_version,json=promptVersion,proto3" json:"prompt_version,omitempty"`
-	// Of a prompt, a message or a tool invocation: the memories and turns that its text holds, at most 100. Needs feature level 3.
+	// Of a prompt, a message or a tool invocation: the memories and turns that its text holds, at most 100.
 	Recalled []*RecalledPassage `protobuf:"bytes,110,rep,name=recalled,proto3" json:"recalled,omitempty"`
 	// Of a record in `kind` that belongs to no session.
 	Origin *Origin `protobuf:"bytes,111,opt,name=origin,proto3" json:"origin,omitempty"`
@@ -4581,18 +4580,17 @@ type Recording struct {
 	//	*Recording_ScoreRule
 	//	*Recording_Alert
 	Kind isRecording_Kind `protobuf_oneof:"kind"`
-	// Of a record outside sessions, and in an export also of a session. Only exports return it. Needs feature level 4.
+	// Of a record outside sessions, and in an export also of a session. Only exports return it.
 	Ownership *Ownership `protobuf:"bytes,159,opt,name=ownership,proto3" json:"ownership,omitempty"`
 	// Set only in the nodes within ArchivedFacts.
 	Archived *ArchivedNode `protobuf:"bytes,160,opt,name=archived,proto3" json:"archived,omitempty"`
-	// Of a memory: digests of the texts of the turns among its sources, for its tombstone. Needs feature level 4.
+	// Of a memory: digests of the texts of the turns among its sources, for its tombstone.
 	SourceDigests [][]byte `protobuf:"bytes,165,rep,name=source_digests,json=sourceDigests,proto3" json:"source_digests,omitempty"`
-	// Of a session that was created under a per-call retention policy. Needs feature level 4.
+	// Of a session that was created under a per-call retention policy.
 	Rollover *Rollover `protobuf:"bytes,183,opt,name=rollover,proto3" json:"rollover,omitempty"`
 	// The record was sent again after its session had expired. The daily totals count it, so usage leaves this copy out.
-	// Needs feature level 5.
 	Folded bool `protobuf:"varint,202,opt,name=folded,proto3" json:"folded,omitempty"`
-	// Of a response or a tool invocation: `paused` or `abandoned`, or else empty. Needs feature level 6.
+	// Of a response or a tool invocation: `paused` or `abandoned`, or else empty.
 	Outcome       string `protobuf:"bytes,630,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5352,13 +5350,13 @@ type StoredSpan struct {
 	// Of a Langfuse generation: the form in which its input and output were sent.
 	InputForm  ContentForm `protobuf:"varint,136,opt,name=input_form,json=inputForm,proto3,enum=llm.memory.graph.v1.ContentForm" json:"input_form,omitempty"`
 	OutputForm ContentForm `protobuf:"varint,137,opt,name=output_form,json=outputForm,proto3,enum=llm.memory.graph.v1.ContentForm" json:"output_form,omitempty"`
-	// Of an embedding or reranker span: as in ModelCall. Needs feature level 4.
+	// Of an embedding or reranker span: as in ModelCall.
 	Host string `protobuf:"bytes,145,opt,name=host,proto3" json:"host,omitempty"`
-	// The tokens that the span itself states, which may be a total of the calls below it. Usage never counts them. Needs feature level 5.
+	// The tokens that the span itself states, which may be a total of the calls below it. Usage never counts them.
 	StatedUsage *TokenUsage `protobuf:"bytes,146,opt,name=stated_usage,json=statedUsage,proto3" json:"stated_usage,omitempty"`
 	// The application that sent it. Present, even if empty, on the spans that are recorded from feature level 6 on.
 	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
-	// The fields below need feature level 6. `paused` or `abandoned`; otherwise empty, and `failed` gives the outcome.
+	// `paused` or `abandoned`; otherwise empty, and `failed` gives the outcome.
 	Outcome string `protobuf:"bytes,630,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// The status that the sender gave it, if the outcome differs: ok, error or unset. `error` then has the sender's message.
 	SentStatus string `protobuf:"bytes,631,opt,name=sent_status,json=sentStatus,proto3" json:"sent_status,omitempty"`
@@ -5792,10 +5790,10 @@ type ArchivedNode struct {
 	// Of a response: whether its input had each retrieved document, by node id.
 	InContext map[string]bool `protobuf:"bytes,3,rep,name=in_context,json=inContext,proto3" json:"in_context,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Of a response: the responses of the calls that got the question and gave the answer of its trace, unless those are the
-	// first and the last. They need feature level 5.
+	// first and the last.
 	AskedId  string `protobuf:"bytes,4,opt,name=asked_id,json=askedId,proto3" json:"asked_id,omitempty"`
 	AnswerId string `protobuf:"bytes,5,opt,name=answer_id,json=answerId,proto3" json:"answer_id,omitempty"`
-	// Of a response: Document.altered by node id. Needs feature level 5.
+	// Of a response: Document.altered by node id.
 	Altered       map[string]string `protobuf:"bytes,380,rep,name=altered,proto3" json:"altered,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6773,7 +6771,7 @@ type ExtractionBudget struct {
 	Day int64 `protobuf:"varint,1,opt,name=day,proto3" json:"day,omitempty"`
 	// For extraction.
 	Tokens int64 `protobuf:"varint,2,opt,name=tokens,proto3" json:"tokens,omitempty"`
-	// For evaluation. Needs feature level 6.
+	// For evaluation.
 	EvaluationTokens int64 `protobuf:"varint,3,opt,name=evaluation_tokens,json=evaluationTokens,proto3" json:"evaluation_tokens,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -7357,8 +7355,7 @@ type ModelCall struct {
 	// The call ended in an error, which is in the custom metadata as `error`.
 	Failed bool `protobuf:"varint,16,opt,name=failed,proto3" json:"failed,omitempty"`
 	// Above 0 for an alternative output of the same call, which has no token counts of its own.
-	Choice uint32 `protobuf:"varint,17,opt,name=choice,proto3" json:"choice,omitempty"`
-	// The fields below need feature level 3.
+	Choice uint32  `protobuf:"varint,17,opt,name=choice,proto3" json:"choice,omitempty"`
 	Labels *Labels `protobuf:"bytes,18,opt,name=labels,proto3" json:"labels,omitempty"`
 	// The documents that the caller named. Those of the retrieval spans of its trace are not repeated here.
 	Documents          []*DocumentUse         `protobuf:"bytes,19,rep,name=documents,proto3" json:"documents,omitempty"`
@@ -7374,16 +7371,16 @@ type ModelCall struct {
 	NamedReplies uint32 `protobuf:"varint,26,opt,name=named_replies,json=namedReplies,proto3" json:"named_replies,omitempty"`
 	// Absent if the server did not see the request as JSON text.
 	Sent *SentRequest `protobuf:"bytes,27,opt,name=sent,proto3" json:"sent,omitempty"`
-	// The fields below need feature level 4. One report for each instrumentation that reported the call, at most 4.
+	// One report for each instrumentation that reported the call, at most 4.
 	Reports []*CallReport `protobuf:"bytes,140,rep,name=reports,proto3" json:"reports,omitempty"`
 	// The provider or the host name that served the call.
 	Host string `protobuf:"bytes,141,opt,name=host,proto3" json:"host,omitempty"`
 	// The share of cache_creation_tokens that was cached for one hour.
 	HourCacheTokens int64 `protobuf:"varint,142,opt,name=hour_cache_tokens,json=hourCacheTokens,proto3" json:"hour_cache_tokens,omitempty"`
 	// When the call was first reported, if that differs from the node's created_at: a later call's history may have brought
-	// the response before. Needs feature level 5.
+	// the response before.
 	ArrivedAt *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
-	// The fields below need feature level 5. The order of the tool definitions and of the parameters, if not that of their entry.
+	// The order of the tool definitions and of the parameters, if not that of their entry.
 	ToolsOrder      []byte `protobuf:"bytes,380,opt,name=tools_order,json=toolsOrder,proto3" json:"tools_order,omitempty"`
 	ParametersOrder []byte `protobuf:"bytes,381,opt,name=parameters_order,json=parametersOrder,proto3" json:"parameters_order,omitempty"`
 	// The model that the request named, if the reply named another. With service_indexed, also if it has a date suffix.
@@ -7391,7 +7388,7 @@ type ModelCall struct {
 	// The names of the request's members that may shape an answer and are not stored.
 	Omitted []string `protobuf:"bytes,383,rep,name=omitted,proto3" json:"omitted,omitempty"`
 	// The call was made about recorded data, and is no part of a conversation; see CallService.RecordAside. The calls of the
-	// service `memory-extraction` are asides without this field. Needs feature level 5.
+	// service `memory-extraction` are asides without this field.
 	Aside bool `protobuf:"varint,385,opt,name=aside,proto3" json:"aside,omitempty"`
 	// The usage index has the service and the requested model. Set on the calls that are recorded from feature level 6 on.
 	ServiceIndexed bool `protobuf:"varint,620,opt,name=service_indexed,json=serviceIndexed,proto3" json:"service_indexed,omitempty"`
@@ -8041,7 +8038,7 @@ type ContextEntry struct {
 	Named      bool   `protobuf:"varint,7,opt,name=named,proto3" json:"named,omitempty"`
 	// Made for an input that was assembled from OTLP log records, of which some may still be missing.
 	Provisional bool `protobuf:"varint,8,opt,name=provisional,proto3" json:"provisional,omitempty"`
-	// The fields below need feature level 5. Of tool definitions or parameters, which are stored sorted: the order in which
+	// Of tool definitions or parameters, which are stored sorted: the order in which
 	// the members of their objects were first sent. It has positions and no text.
 	Order []byte `protobuf:"bytes,380,opt,name=order,proto3" json:"order,omitempty"`
 	// The names of what the message had and its node lacks, such as `document.title`.

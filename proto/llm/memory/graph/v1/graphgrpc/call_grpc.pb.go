@@ -33,15 +33,14 @@ const (
 // CallService records model calls as applications make them: with the whole conversation in every call.
 type CallServiceClient interface {
 	// RecordCall stores what is new in a call. User messages become prompts, the output a response, and tool calls with their
-	// results tool invocations. Sending a call again, late or to another node does not change the graph. Needs feature level 2.
+	// results tool invocations. Sending a call again, late or to another node does not change the graph.
 	RecordCall(ctx context.Context, in *v1.RecordCallRequest, opts ...grpc.CallOption) (*v1.RecordCallResponse, error)
 	// RecordCalls stores what RecordCall would for each call in turn, in a few commits. A call that is refused has an error in its
 	// result. If the request itself fails, some calls may be stored, and sending it again is safe.
 	RecordCalls(ctx context.Context, in *v1.RecordCallsRequest, opts ...grpc.CallOption) (*v1.RecordCallsResponse, error)
 	// RecordAside counts a model call that was made about recorded data, such as a replay or a judge's call. It stores tokens
 	// and no messages. The call counts in usage under its agent and the environment `experiment`, belongs to no trace or
-	// conversation, and does not prolong the retention of its session. Needs feature level 5: below it the answer is
-	// FAILED_PRECONDITION, and an older server answers UNIMPLEMENTED. Ask with validate_only before calling the model.
+	// conversation, and does not prolong the retention of its session. Ask with validate_only before calling the model.
 	RecordAside(ctx context.Context, in *v1.RecordAsideRequest, opts ...grpc.CallOption) (*v1.RecordAsideResponse, error)
 	// GetContext returns the messages that the call behind a response saw, in OpenAI chat form.
 	GetContext(ctx context.Context, in *v1.GetContextRequest, opts ...grpc.CallOption) (*v1.GetContextResponse, error)
@@ -102,15 +101,14 @@ func (c *callServiceClient) GetContext(ctx context.Context, in *v1.GetContextReq
 // CallService records model calls as applications make them: with the whole conversation in every call.
 type CallServiceServer interface {
 	// RecordCall stores what is new in a call. User messages become prompts, the output a response, and tool calls with their
-	// results tool invocations. Sending a call again, late or to another node does not change the graph. Needs feature level 2.
+	// results tool invocations. Sending a call again, late or to another node does not change the graph.
 	RecordCall(context.Context, *v1.RecordCallRequest) (*v1.RecordCallResponse, error)
 	// RecordCalls stores what RecordCall would for each call in turn, in a few commits. A call that is refused has an error in its
 	// result. If the request itself fails, some calls may be stored, and sending it again is safe.
 	RecordCalls(context.Context, *v1.RecordCallsRequest) (*v1.RecordCallsResponse, error)
 	// RecordAside counts a model call that was made about recorded data, such as a replay or a judge's call. It stores tokens
 	// and no messages. The call counts in usage under its agent and the environment `experiment`, belongs to no trace or
-	// conversation, and does not prolong the retention of its session. Needs feature level 5: below it the answer is
-	// FAILED_PRECONDITION, and an older server answers UNIMPLEMENTED. Ask with validate_only before calling the model.
+	// conversation, and does not prolong the retention of its session. Ask with validate_only before calling the model.
 	RecordAside(context.Context, *v1.RecordAsideRequest) (*v1.RecordAsideResponse, error)
 	// GetContext returns the messages that the call behind a response saw, in OpenAI chat form.
 	GetContext(context.Context, *v1.GetContextRequest) (*v1.GetContextResponse, error)

@@ -43,15 +43,15 @@ type TraceServiceClient interface {
 	GetTrace(ctx context.Context, in *v1.GetTraceRequest, opts ...grpc.CallOption) (*v1.Trace, error)
 	// ListSpans returns spans of any trace, without their input and output, by default the last to arrive first.
 	ListSpans(ctx context.Context, in *v1.ListSpansRequest, opts ...grpc.CallOption) (*v1.ListSpansResponse, error)
-	// PutMedia stores a file in a session, unless that has it. It needs feature level 3.
+	// PutMedia stores a file in a session, unless that has it.
 	PutMedia(ctx context.Context, in *v1.PutMediaRequest, opts ...grpc.CallOption) (*v1.Media, error)
 	// GetMedia returns a file. NOT_FOUND if no session has it.
 	GetMedia(ctx context.Context, in *v1.GetMediaRequest, opts ...grpc.CallOption) (*v1.Media, error)
 	// GetAliases returns the tenant's own names for the span attributes that hold a user, a session key, a model or a cost,
 	// and the names of spans that are no model call.
 	GetAliases(ctx context.Context, in *v1.GetAliasesRequest, opts ...grpc.CallOption) (*v1.Aliases, error)
-	// SetAliases replaces them, for the spans that arrive afterwards. It needs the role admin and feature level 4. A request
-	// without model, cost or not_a_call keeps that list; one with a name in them needs feature level 6.
+	// SetAliases replaces them, for the spans that arrive afterwards. It needs the role admin. A request
+	// without model, cost or not_a_call keeps that list.
 	SetAliases(ctx context.Context, in *v1.Aliases, opts ...grpc.CallOption) (*v1.Aliases, error)
 }
 
@@ -147,15 +147,15 @@ type TraceServiceServer interface {
 	GetTrace(context.Context, *v1.GetTraceRequest) (*v1.Trace, error)
 	// ListSpans returns spans of any trace, without their input and output, by default the last to arrive first.
 	ListSpans(context.Context, *v1.ListSpansRequest) (*v1.ListSpansResponse, error)
-	// PutMedia stores a file in a session, unless that has it. It needs feature level 3.
+	// PutMedia stores a file in a session, unless that has it.
 	PutMedia(context.Context, *v1.PutMediaRequest) (*v1.Media, error)
 	// GetMedia returns a file. NOT_FOUND if no session has it.
 	GetMedia(context.Context, *v1.GetMediaRequest) (*v1.Media, error)
 	// GetAliases returns the tenant's own names for the span attributes that hold a user, a session key, a model or a cost,
 	// and the names of spans that are no model call.
 	GetAliases(context.Context, *v1.GetAliasesRequest) (*v1.Aliases, error)
-	// SetAliases replaces them, for the spans that arrive afterwards. It needs the role admin and feature level 4. A request
-	// without model, cost or not_a_call keeps that list; one with a name in them needs feature level 6.
+	// SetAliases replaces them, for the spans that arrive afterwards. It needs the role admin. A request
+	// without model, cost or not_a_call keeps that list.
 	SetAliases(context.Context, *v1.Aliases) (*v1.Aliases, error)
 	mustEmbedUnimplementedTraceServiceServer()
 }
