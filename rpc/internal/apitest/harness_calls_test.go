@@ -50,7 +50,7 @@ func (r *rig) wantContext(id string, want ...any) {
 type recorder struct{ server *probedServer }
 
 func (r recorder) Record(ctx context.Context, b record.Batch) (record.Results, error) {
-	t, err := r.server.Engine.Begin(ctx, "recording", nil)
+	t, err := r.server.Engine.Begin(ctx, nil)
 	if err != nil {
 		return record.Results{}, err
 	}

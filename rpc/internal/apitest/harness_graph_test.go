@@ -59,7 +59,7 @@ func (r *rig) rewrite(nodes []*pb.Node, change func(*pb.Node)) {
 	if len(nodes) == 0 {
 		r.t.Fatal("there is no node to rewrite")
 	}
-	tx := must[*txn.Txn](r.t)(r.server.Engine.Begin(r.t.Context(), "rewriting", nil))
+	tx := must[*txn.Txn](r.t)(r.server.Engine.Begin(r.t.Context(), nil))
 	must[int](r.t)(0, txn.RunDraft(tx, func(d *txn.Draft) {
 		for _, n := range nodes {
 			n = d.Edit(d.Node(n.Id))

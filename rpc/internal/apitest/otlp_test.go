@@ -60,7 +60,7 @@ func TestAMergeFollowsATargetThatWasMergedMeanwhile(t *testing.T) {
 	t.Parallel()
 	r := start(t)
 	first, second, keyed := r.turn("", "one", "a:1"), r.turn("", "two", "a:2"), r.turn("k", "three", "a:3")
-	store := must[*txn.Txn](t)(r.server.Engine.Begin(t.Context(), "merging", nil))
+	store := must[*txn.Txn](t)(r.server.Engine.Begin(t.Context(), nil))
 	for _, m := range []routing.Merge{
 		{From: second.SessionId, Into: keyed.SessionId},
 		{From: first.SessionId, Into: second.SessionId, Anchor: second.ResponseId},
@@ -86,7 +86,7 @@ func TestAMergeKeepsTheRunOfAToolCallWithSeveralCopies(t *testing.T) {
 	if copies := len(r.nodesOf(stored.ToolType)); copies != 3 {
 		t.Fatalf("%d invocations before the merge, want 3", copies)
 	}
-	store := must[*txn.Txn](t)(r.server.Engine.Begin(t.Context(), "merging", nil))
+	store := must[*txn.Txn](t)(r.server.Engine.Begin(t.Context(), nil))
 	if err := record.MergeSessions(store, routing.Merge{From: from, Into: into}); err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +101,7 @@ func TestAMovedSpanLeavesNoEmptySession(t *testing.T) {
 	r := start(t)
 	r.turn("k", "question", "a:answer")
 	r.ingest(spans(testSpan(1, 2, 1, obj{"openinference.span.kind": "CHAIN"})))
-	store := must[*txn.Txn](t)(r.server.Engine.Begin(t.Context(), "moving", nil))
+	store := must[*txn.Txn](t)(r.server.Engine.Begin(t.Context(), nil))
 	move := &request.Span{StoredSpan: r.nodesOf(stored.SpanType)[0].Recording.Span, SessionKey: "k", Move: true}
 	merge := must[record.Results](t)(record.Run(store, record.Batch{Spans: []*request.Span{move}})).Spans[0].Merge
 	if merge == nil {

@@ -172,7 +172,7 @@ func TestTheWaitingLinksOfRelease020ArePickedUp(t *testing.T) {
 		{"span": spanID(3), "parent": spanID(2), "start": "2026-03-01T11:00:00.3Z", "call": true},
 		{"span": spanID(2), "parent": spanID(1), "start": "2026-03-01T11:00:00.2Z"},
 	}})
-	tx := must[*txn.Txn](t)(r.server.Engine.Begin(t.Context(), "waiting", nil))
+	tx := must[*txn.Txn](t)(r.server.Engine.Begin(t.Context(), nil))
 	must[int](t)(0, pending.Update(tx, []*pending.Entry{{TraceID: traceID(1), Data: []byte(links)}}, nil))
 	r.ingest(spans(testSpan(1, 1, 0, obj{"session.id": "k"})))
 	got := r.trace(traceID(1))

@@ -15,7 +15,7 @@ import (
 // A Purpose selects a counter.
 type Purpose int
 
-// The purposes. Charging Evaluation needs [txn.EvaluationLevel].
+// The purposes.
 const (
 	Extraction Purpose = iota
 	Evaluation

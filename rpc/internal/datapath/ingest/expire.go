@@ -32,7 +32,7 @@ func (p Pipeline) Expire(ctx context.Context, e *txn.Engine, warn func(message s
 	if err != nil || count == 0 {
 		return err
 	}
-	t, err := e.Begin(ctx, "expiring the parts of traces", nil)
+	t, err := e.Begin(ctx, nil)
 	if err != nil {
 		return err
 	}

@@ -44,7 +44,7 @@ func (r *rig) export(links ...*ingest.Link) {
 }
 
 func (r *rig) store(b *ingest.Batch) {
-	t := txntest.Must(r.Begin(r.t.Context(), "exporting", nil))(r.t)
+	t := txntest.Must(r.Begin(r.t.Context(), nil))(r.t)
 	txntest.Must(r.service.Pipeline.Store(r.t.Context(), t, b))(r.t)
 }
 

@@ -16,7 +16,7 @@ func Cost(ctx context.Context, e *txn.Engine, cache *request.Cache, req *pb.Reco
 	if err != nil {
 		return 0, 0, err
 	}
-	t, err := e.Begin(ctx, "", nil)
+	t, err := e.Begin(ctx, nil)
 	if err != nil {
 		return 0, 0, err
 	}

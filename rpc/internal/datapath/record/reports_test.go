@@ -81,7 +81,7 @@ func wrapped(c *request.Call) {
 
 func (r *rig) run(calls ...*request.Call) []record.Result {
 	r.t.Helper()
-	t := txntest.Must(r.Begin(r.t.Context(), "", nil))(r.t)
+	t := txntest.Must(r.Begin(r.t.Context(), nil))(r.t)
 	batch := &ingest.Batch{Items: record.Batch{Calls: calls}, KeepsSessions: true}
 	results := txntest.Must(ingest.Pipeline{}.Store(r.t.Context(), t, batch))(r.t).Calls
 	for _, result := range results {
@@ -303,7 +303,7 @@ func TestTheSearchForARacingReportReadsOnlyNewResponses(t *testing.T) {
 	readsBeside := func(unrelated int) (reads int) {
 		r := start(t)
 		withDraft := func(use func(*txn.Draft)) {
-			tx := txntest.Must(r.Begin(t.Context(), "", nil))(t)
+			tx := txntest.Must(r.Begin(t.Context(), nil))(t)
 			err := tx.View(func(snap *txn.Snapshot) error {
 				d := txn.NewDraft(tx, snap)
 				use(d)

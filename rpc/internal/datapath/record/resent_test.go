@@ -311,8 +311,8 @@ type wholeFingerprint struct {
 	whole *pb.RecordCallRequest
 }
 
-func (g wholeFingerprint) Begin(ctx context.Context, action string, _ proto.Message) (*txn.Txn, error) {
-	return g.Graph.Begin(ctx, action, g.whole)
+func (g wholeFingerprint) Begin(ctx context.Context, _ proto.Message) (*txn.Txn, error) {
+	return g.Graph.Begin(ctx, g.whole)
 }
 
 func TestARetryTakesEffectOnceInAnyFormAndWithEitherFingerprint(t *testing.T) {

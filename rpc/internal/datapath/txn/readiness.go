@@ -14,87 +14,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
-// AtLevel2 reports whether this node has applied feature level 2. The level never falls, but a node that lags may not
-// have seen it rise.
-func (e *Engine) AtLevel2() bool { return e.Machine.Store().System().FeatureLevel >= 2 }
-
-// RequireLevel2 is [Engine.RequireLevel] for feature level 2.
-func (e *Engine) RequireLevel2(ctx context.Context, action string) error {
-	return e.RequireLevel(ctx, 2, action)
-}
-
-// TraceLevel is the feature level of spans, documents, and the labels, times and cost of a call.
-const TraceLevel = 3
-
-// ReportLevel is the feature level of a call's reports and host, and of one-hour cache writes and their price.
-const ReportLevel = 4
-
-// BalanceLevel is the feature level from which a span keeps the tokens that it states.
-const BalanceLevel = 5
-
-// AliasLevel is the feature level of a tenant's attribute names, and of session keys that are matched by their ending.
-const AliasLevel = 4
-
-// CorrectionLevel is the feature level of a tenant's aliases for models and costs, and of its spans that are no call.
-const CorrectionLevel = 6
-
-// FactsLevel is the feature level of the facts of archived sessions, and of daily totals.
-const FactsLevel = 4
-
-// OwnershipLevel is the feature level of Recording.ownership.
-const OwnershipLevel = 4
-
-// MemoryHistoryLevel is the feature level of a memory's said_at, its source digests and its tombstone.
-const MemoryHistoryLevel = 4
-
-// ItemLevel is the feature level of a dataset item's variables, and of its mark as inferred.
-const ItemLevel = 4
-
-// RepetitionLevel is the feature level of the repetition of a result.
-const RepetitionLevel = 5
-
-// ReasonLevel is the feature level of the reasons for a result's scores.
-const ReasonLevel = 6
-
-// RolloverLevel is the feature level from which policies may be per call, and sessions have recording.rollover.
-const RolloverLevel = 4
-
-// FoldedLevel is the feature level of folded digests, of Recording.folded, and of the key of a shared label.
-const FoldedLevel = 5
-
-// AsideLevel is the feature level of ModelCall.aside, and of writes that keep the updated_at of their session.
-const AsideLevel = 5
-
-// DefinitionLevel is the feature level of score definitions.
-const DefinitionLevel = 5
-
-// ArrivalLevel is the feature level of a call's arrived_at.
-const ArrivalLevel = 5
-
-// ExchangeLevel is the feature level from which archived calls name the question and the answer of their trace.
-const ExchangeLevel = 5
-
-// ResendLevel is the feature level of a call's order of schemas, requested model, omitted names and altered documents.
-const ResendLevel = 5
-
-// UndatedLevel is the feature level from which recording.unstated may list the timestamp.
-const UndatedLevel = 5
-
-// UnlinkedLevel is the feature level from which a write can require that a node has no edges.
-const UnlinkedLevel = 6
-
-// EvaluationLevel is the feature level from which the server calls a model for evaluation.
-const EvaluationLevel = 6
-
-// ServiceLevel is the feature level of ModelCall.service_indexed, and of the service of a span.
-const ServiceLevel = 6
-
-// OutcomeLevel is the feature level of the outcomes paused and abandoned. Below it, the sender's status decides.
-const OutcomeLevel = 6
-
-// AlertLevel is the feature level of alerts.
-const AlertLevel = 7
-
 // RequireLevel refuses an action unless the cluster has a feature level. action is the subject of the message. This
 // node may lag, so it waits for a read index before it refuses.
 func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) error {
@@ -135,9 +54,6 @@ func (e *Engine) Digester(ctx context.Context) (subject.Digester, error) {
 	err := e.AwaitBootstrap(ctx)
 	return subject.Digester{Key: e.Machine.Store().System().Key, Tenant: TenantOf(ctx)}, err
 }
-
-// FeatureLevel returns the cluster's feature level as far as this node has applied the log.
-func (e *Engine) FeatureLevel() uint32 { return e.Machine.Store().System().FeatureLevel }
 
 // AwaitBootstrap waits until this node has applied the bootstrap command, which holds the cluster's id and key. Every
 // read and write begins here, so on a restored cluster it also holds calls until known erasures are applied.

@@ -23,7 +23,7 @@ func TestAKeyedWriteIsPlannedAgainIfItsSessionIsDeleted(t *testing.T) {
 				txntest.Must(g.ProposeInternal(t.Context(), 0, &logpb.Command{Operation: &logpb.Command_SetErasure{SetErasure: set}}))(t)
 			}
 			begin := func() *txn.Txn {
-				return txntest.Must(g.Begin(g.Keyed("key"), "recording", &pb.RecordCallRequest{}))(t)
+				return txntest.Must(g.Begin(g.Keyed("key"), &pb.RecordCallRequest{}))(t)
 			}
 			id := txn.NewID()
 			session := &pb.Node{Id: id, Type: stored.SessionType, NodeData: &pb.Node_Session{Session: &pb.Session{Id: id}}}

@@ -36,7 +36,7 @@ func newSession(t *testing.T) *session {
 
 func (s *session) begin(ctx context.Context) *txn.Txn {
 	s.t.Helper()
-	return txntest.Must(s.Begin(ctx, "testing", &pb.AddPromptRequest{}))(s.t)
+	return txntest.Must(s.Begin(ctx, &pb.AddPromptRequest{}))(s.t)
 }
 
 // plan adds n prompts if nobody else has written to the session. Its result is the last of them.
@@ -114,7 +114,7 @@ func TestARetryGetsTheFirstResult(t *testing.T) {
 		}
 	}
 	s.wantPrompts(1)
-	_, err := s.Begin(s.Keyed("k"), "testing", &pb.AddPromptRequest{Content: "another request"})
+	_, err := s.Begin(s.Keyed("k"), &pb.AddPromptRequest{Content: "another request"})
 	s.WantRefusal(err, graph.Invalid, graph.ReasonKeyReused)
 }
 

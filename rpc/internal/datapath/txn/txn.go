@@ -42,9 +42,9 @@ type Totals struct {
 	Sessions     map[string]bool
 }
 
-// Begin starts a transaction. action names it in the error below feature level 2. req is the request as it was received,
-// or nil for work that ignores idempotency keys. If Replayed is set, the caller returns that result and plans nothing.
-func (e *Engine) Begin(ctx context.Context, action string, req proto.Message) (*Txn, error) {
+// Begin starts a transaction. req is the request as it was received, or nil for work that ignores idempotency keys.
+// If Replayed is set, the caller returns that result and plans nothing.
+func (e *Engine) Begin(ctx context.Context, req proto.Message) (*Txn, error) {
 	t := &Txn{engine: e, ctx: ctx}
 	if req != nil && CallOf(ctx).IdempotencyKey != "" {
 		t.keyed = e.NewWrite(ctx, req, 0)

@@ -30,7 +30,7 @@ func (s *Service) RestoreOnDemand(ctx context.Context, id string, audited func(r
 	}
 	ctx, cancel := context.WithTimeout(ctx, onDemandTimeout)
 	defer cancel()
-	t, err := s.Engine.Begin(ctx, "restoring a session", nil)
+	t, err := s.Engine.Begin(ctx, nil)
 	if err != nil {
 		return err
 	}

@@ -214,7 +214,7 @@ func (s *Service) discountRepeats(ctx context.Context, restored *pb.SessionArchi
 	if err != nil {
 		return err
 	}
-	t, err := s.Engine.Begin(ctx, "restoring a session", nil)
+	t, err := s.Engine.Begin(ctx, nil)
 	if err != nil {
 		return err
 	}

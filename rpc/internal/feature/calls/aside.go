@@ -13,12 +13,11 @@ import (
 
 // RecordAside counts a call that was made about recorded data.
 func (s *Service) RecordAside(ctx context.Context, req *pb.RecordAsideRequest) (*pb.RecordAsideResponse, error) {
-	const action = "recording a replay or a judge's call"
 	call, err := asideOf(req)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.Graph.Begin(ctx, action, nil)
+	t, err := s.Graph.Begin(ctx, nil)
 	if err != nil {
 		return nil, err
 	}

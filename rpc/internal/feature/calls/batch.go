@@ -43,7 +43,7 @@ func (s *Service) RecordCalls(ctx context.Context, req *pb.RecordCallsRequest) (
 	}
 	// The idempotency key is committed in a separate command. If it shared a command with a call that is refused, that
 	// call's error would be stored as the result of the whole batch.
-	keyed, err := s.Graph.Begin(ctx, "recording calls", outline)
+	keyed, err := s.Graph.Begin(ctx, outline)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func findStored(_ context.Context, t *txn.Txn, b record.Batch) (ingest.Results, 
 
 // storeBatch runs the calls that could be read, and returns the results of all.
 func (s *Service) storeBatch(ctx context.Context, calls []*batchCall, stopOnError bool, run runner) (*pb.RecordCallsResponse, error) {
-	t, err := s.Graph.Begin(ctx, "recording calls", nil)
+	t, err := s.Graph.Begin(ctx, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ func (s *Service) recordEmbedding(ctx context.Context, req *pb.RecordCallRequest
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.Graph.Begin(ctx, "recording an embedding call", req)
+	t, err := s.Graph.Begin(ctx, req)
 	if err != nil {
 		return nil, err
 	}

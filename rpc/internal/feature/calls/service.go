@@ -20,7 +20,7 @@ import (
 
 // Graph is what the service needs of a [txn.Engine].
 type Graph interface {
-	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	Begin(ctx context.Context, req proto.Message) (*txn.Txn, error)
 	BeginRead(context.Context) (*txn.Snapshot, error)
 	Digester(context.Context) (subject.Digester, error)
 	TimeRead() func()
@@ -80,7 +80,7 @@ func (s *Service) RecordCall(ctx context.Context, req *pb.RecordCallRequest) (*p
 
 // record stores a call. The call's fingerprint is computed from req.
 func (s *Service) record(ctx context.Context, call *request.Call, req proto.Message) (*pb.RecordCallResponse, error) {
-	t, err := s.Graph.Begin(ctx, "recording a call", req)
+	t, err := s.Graph.Begin(ctx, req)
 	if err != nil {
 		return nil, err
 	}

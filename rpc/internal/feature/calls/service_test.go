@@ -153,7 +153,7 @@ func TestPartialReportsCompleteOneResponse(t *testing.T) {
 			r := calltest.New(t)
 			execution := record.Batch{Executions: []*request.Execution{{TraceID: "t", SpanID: "x", Name: "find", Result: new("found")}}}
 			run := func(b record.Batch) record.Results {
-				return txntest.Must(record.Run(txntest.Must(r.Begin(t.Context(), "recording", nil))(t), b))(t)
+				return txntest.Must(record.Run(txntest.Must(r.Begin(t.Context(), nil))(t), b))(t)
 			}
 			early := run(execution).Executions[0]
 			if early.NodeID != "" || early.Err != nil {

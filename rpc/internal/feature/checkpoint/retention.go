@@ -23,7 +23,7 @@ const moveBytes = 32 << 20
 
 // applyPolicy deletes the expired checkpoints of a thread, and moves the others out of a session that has calls.
 func (s *Service) applyPolicy(ctx context.Context, name string, thread threadSession) error {
-	t, err := s.Graph.Begin(ctx, "applying a retention policy to checkpoints", nil)
+	t, err := s.Graph.Begin(ctx, nil)
 	if err == nil && thread.KeepDays > 0 {
 		err = inThread(t, name, func(snap *txn.Snapshot) (*txn.Plan, error) {
 			return planExpiry(snap, name, snap.Now.UTC().AddDate(0, 0, -thread.KeepDays))

@@ -18,7 +18,7 @@ import (
 
 // Graph is what the service needs of a [txn.Engine].
 type Graph interface {
-	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	Begin(ctx context.Context, req proto.Message) (*txn.Txn, error)
 	BeginRead(context.Context) (*txn.Snapshot, error)
 	BeginDerivedRead(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
 }
@@ -40,7 +40,7 @@ func (s *Service) put(ctx context.Context, req *pb.PutCheckpointsRequest) (*pb.P
 	if err := checkPut(req); err != nil {
 		return nil, err
 	}
-	t, err := s.Graph.Begin(ctx, "storing checkpoints", req)
+	t, err := s.Graph.Begin(ctx, req)
 	var thread threadSession
 	if err == nil && t.Replayed == nil {
 		err = inThread(t, req.Thread, func(snap *txn.Snapshot) (_ *txn.Plan, err error) {
@@ -68,7 +68,7 @@ func (s *Service) Delete(ctx context.Context, req *pb.DeleteCheckpointsRequest) 
 }
 
 func (s *Service) delete(ctx context.Context, req *pb.DeleteCheckpointsRequest) (*pb.DeleteCheckpointsResponse, error) {
-	t, err := s.Graph.Begin(ctx, "deleting checkpoints", nil)
+	t, err := s.Graph.Begin(ctx, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -129,7 +129,7 @@ func (r *reader) originKeys(o *pb.Origin) (keys [][]byte) {
 // call arrived. Call KeepOrigins before the session is deleted or archived: until then an erasure finds those records
 // through the session.
 func (s *Service) KeepOrigins(ctx context.Context, sessionID string) error {
-	t, err := s.Graph.Begin(ctx, action, nil)
+	t, err := s.Graph.Begin(ctx, nil)
 	for more := true; more && err == nil; {
 		_, err = t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
 			p := &planner{reader: newReader(ctx, st), txn: t, plan: &txn.Plan{}}

@@ -105,7 +105,7 @@ func (s *Service) PutRun(ctx context.Context, req *pb.PutDatasetRunRequest) (*pb
 	}
 	reply, err := write(ctx, s, req, c)
 	if errors.Is(err, graph.NotFound) {
-		t, lateErr := s.Graph.Begin(ctx, action, nil)
+		t, lateErr := s.Graph.Begin(ctx, nil)
 		if lateErr != nil {
 			return nil, lateErr
 		}

@@ -21,7 +21,7 @@ import (
 
 // Graph is the part of [txn.Engine] that the service uses.
 type Graph interface {
-	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	Begin(ctx context.Context, req proto.Message) (*txn.Txn, error)
 	BeginRead(context.Context) (*txn.Snapshot, error)
 }
 

@@ -14,8 +14,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-const action = "storing datasets"
-
 const (
 	// maxRecordBytes leaves space below the limit of an import for the keys of an earlier version.
 	maxRecordBytes = 990_000
@@ -43,7 +41,7 @@ type change[T any] struct {
 }
 
 func write[T any](ctx context.Context, s *Service, req proto.Message, c change[T]) (reply T, err error) {
-	t, err := s.Graph.Begin(ctx, action, req)
+	t, err := s.Graph.Begin(ctx, req)
 	if err != nil {
 		return reply, err
 	}

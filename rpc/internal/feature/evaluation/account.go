@@ -14,7 +14,6 @@ import (
 )
 
 const (
-	action = "evaluation"
 	// commitTimeout bounds a change of the budget.
 	commitTimeout = 10 * time.Second
 	// ordinaryCallTokens is the reservation up to which a call waits for a larger budget, instead of failing as too large.
@@ -122,7 +121,7 @@ func (a *Account) settle(reserved budget.Charge, used int64) {
 func (a *Account) charge(decide func(budget.Counter) (budget.Charge, error)) error {
 	ctx, cancel := context.WithTimeout(txn.ForTenant(context.Background(), a.tenant), commitTimeout)
 	defer cancel()
-	t, err := a.endpoint.Engine.Begin(ctx, action, nil)
+	t, err := a.endpoint.Engine.Begin(ctx, nil)
 	if err != nil {
 		return err
 	}

@@ -174,7 +174,7 @@ func TestARefusedCallIsNeitherSentNorCharged(t *testing.T) {
 func TestExtractionHasItsOwnCounter(t *testing.T) {
 	h := start(t, answer)
 	for round := range int64(3) {
-		tx := txntest.Must(h.Begin(t.Context(), "test", nil))(t)
+		tx := txntest.Must(h.Begin(t.Context(), nil))(t)
 		_, err := tx.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
 			counter := txntest.Must(budget.Read(st, budget.Extraction))(t)
 			if counter.Used() != round*20_000 {

@@ -95,7 +95,7 @@ func detach(ctx, stop context.Context, timeout time.Duration) (context.Context, 
 func (r *run) step(ctx context.Context, peek bool) (more bool, err error) {
 	ctx, cancel := detach(ctx, r.stop, maxStepCalls*r.config.Timeout+commitTime)
 	defer cancel()
-	t, err := r.Graph.Begin(ctx, action, nil)
+	t, err := r.Graph.Begin(ctx, nil)
 	if err != nil {
 		return false, err
 	}

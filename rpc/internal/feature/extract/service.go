@@ -23,7 +23,6 @@ import (
 )
 
 const (
-	action = "extracting memories"
 	// maxSteps bounds the model calls of one request.
 	maxSteps = 8
 	// leasePoll is how often a request checks whether another extraction has finished with its session.
@@ -61,7 +60,7 @@ func Events() []string {
 
 // Graph is what extraction needs of a [txn.Engine].
 type Graph interface {
-	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	Begin(ctx context.Context, req proto.Message) (*txn.Txn, error)
 	OpenCurrentSnapshot(context.Context) (*txn.Snapshot, error)
 	selection.Snapshots
 }
@@ -155,7 +154,7 @@ func (x *Extractor) Extract(ctx context.Context, req *pb.ExtractMemoriesRequest)
 	r.dryRun = req.DryRun
 	r.promptName = req.InstructionsPrompt
 	r.includesExperiments = req.IncludeExperiments
-	t, err := x.Graph.Begin(ctx, action, req)
+	t, err := x.Graph.Begin(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +164,7 @@ func (x *Extractor) Extract(ctx context.Context, req *pb.ExtractMemoriesRequest)
 	if err := t.View(func(st *txn.Snapshot) error { return r.find(st, req.SessionKey) }); err != nil {
 		return nil, err
 	}
-	unlock, err := t.Lock(action + r.reply.SessionId)
+	unlock, err := t.Lock("extracting memories" + r.reply.SessionId)
 	if err != nil {
 		return nil, err
 	}
@@ -235,7 +234,7 @@ func (r *run) finish(ctx context.Context, req *pb.ExtractMemoriesRequest, failur
 	}
 	ctx, cancel := detach(ctx, r.stop, commitTime)
 	defer cancel()
-	t, err := r.Graph.Begin(ctx, action, req)
+	t, err := r.Graph.Begin(ctx, req)
 	if err == nil && t.Replayed == nil && len(r.reply.Memories) > 0 {
 		plan := &txn.Plan{Final: true, Atomic: true, ResultOnly: true}
 		for _, m := range r.reply.Memories {

@@ -112,7 +112,7 @@ func TestAForgottenFactHidesEveryAnswerThatSawIt(t *testing.T) {
 // withdraw applies the request of a prompt to forget a memory.
 func (r *rig) withdraw(requestID, memoryID string) {
 	r.t.Helper()
-	write := txntest.Must(r.Begin(r.t.Context(), "forgetting", nil))(r.t)
+	write := txntest.Must(r.Begin(r.t.Context(), nil))(r.t)
 	txntest.Must(write.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
 		prompt := txntest.Must(stored.Decode(st.Graph.NodeByID(requestID)))(r.t)
 		return memory.Plan(st, &memory.Batch{Withdrawals: []memory.Withdrawal{{Request: prompt.Node, MemoryID: memoryID}}})
@@ -127,7 +127,7 @@ func (r *rig) deleteByID(id string) {
 // removeWithoutTombstone deletes a node as expiry does.
 func (r *rig) removeWithoutTombstone(id string) {
 	r.t.Helper()
-	write := txntest.Must(r.Begin(r.t.Context(), "removing", nil))(r.t)
+	write := txntest.Must(r.Begin(r.t.Context(), nil))(r.t)
 	txntest.Must(write.Run(func(*txn.Snapshot) (*txn.Plan, error) {
 		return &txn.Plan{Steps: []*txn.Step{{RecordWrite: txn.Delete(id)}}}, nil
 	}))(r.t)

@@ -55,7 +55,7 @@ func (m *Service) note(ctx context.Context, write func(context.Context, *txn.Txn
 	}
 	ctx, cancel := context.WithTimeout(txn.ForTenant(ctx, txn.TenantOf(ctx)), timeout)
 	defer cancel()
-	t, err := m.Graph.Begin(ctx, "linking calls to memories", nil)
+	t, err := m.Graph.Begin(ctx, nil)
 	if err == nil {
 		t.AssumeCurrent()
 		err = write(ctx, t)

@@ -25,7 +25,7 @@ import (
 
 // Graph is what the service needs of a [txn.Engine].
 type Graph interface {
-	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	Begin(ctx context.Context, req proto.Message) (*txn.Txn, error)
 	BeginRead(context.Context) (*txn.Snapshot, error)
 	BeginDerivedRead(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
 	OpenDerived(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
@@ -88,7 +88,7 @@ func (m *Service) write(ctx context.Context, req proto.Message, batch *pb.BatchM
 	if m.BeforeDelete != nil && (len(batch.Deletes) > 0 || m.replacesWithheld(ctx, batch.Puts)) {
 		m.BeforeDelete(ctx)
 	}
-	t, err := m.Graph.Begin(ctx, "storing memories", req)
+	t, err := m.Graph.Begin(ctx, req)
 	if err != nil {
 		return nil, err
 	}

@@ -69,7 +69,7 @@ func (m *Service) noteReader(ctx context.Context, t *txn.Txn, sessionKey string,
 }
 
 func (m *Service) addReader(ctx context.Context, sessionKey string, ids []string) error {
-	t, err := m.Graph.Begin(ctx, "storing memories", nil)
+	t, err := m.Graph.Begin(ctx, nil)
 	if err != nil {
 		return err
 	}

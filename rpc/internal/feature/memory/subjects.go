@@ -15,7 +15,7 @@ import (
 // deleted. Until then an erasure finds those memories through the session, even by a subject that the session gained
 // after they were written.
 func (m *Service) KeepSubjects(ctx context.Context, sessionID string) error {
-	t, err := m.Graph.Begin(ctx, "storing memories", nil)
+	t, err := m.Graph.Begin(ctx, nil)
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ import (
 
 // Graph is what the service needs of a [txn.Engine].
 type Graph interface {
-	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	Begin(ctx context.Context, req proto.Message) (*txn.Txn, error)
 	BeginRead(context.Context) (*txn.Snapshot, error)
 }
 
@@ -112,11 +112,10 @@ type namedRequest interface {
 
 // write commits a change of a prompt, and returns the version that it labelled, if any.
 func (s *Service) write(ctx context.Context, req namedRequest, change func(*edit) error) (*pb.Prompt, error) {
-	const action = "managing prompts"
 	if err := checkName("name", req.GetName()); err != nil {
 		return nil, err
 	}
-	t, err := s.Graph.Begin(ctx, action, req)
+	t, err := s.Graph.Begin(ctx, req)
 	if err != nil {
 		return nil, err
 	}

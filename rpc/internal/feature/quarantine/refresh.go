@@ -189,7 +189,7 @@ func (s *Service) storeLists(ctx context.Context, w *walk) error {
 	if len(w.unlisted) == 0 {
 		return nil
 	}
-	t, err := s.Graph.Begin(ctx, action, nil)
+	t, err := s.Graph.Begin(ctx, nil)
 	if err != nil {
 		return err
 	}

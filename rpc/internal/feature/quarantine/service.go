@@ -24,7 +24,7 @@ import (
 
 // Graph is what the service needs of a [txn.Engine].
 type Graph interface {
-	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	Begin(ctx context.Context, req proto.Message) (*txn.Txn, error)
 	BeginRead(context.Context) (*txn.Snapshot, error)
 	OpenSnapshot(context.Context) (*txn.Snapshot, error)
 	OpenDerived(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
@@ -43,8 +43,6 @@ type Service struct {
 }
 
 const (
-	action = "quarantining a source"
-
 	defaultLimit, maxLimit = 100, 1000
 	maxReasonBytes         = 4096
 	maxChecked             = 10_000
@@ -104,7 +102,7 @@ func (s *Service) Create(ctx context.Context, req *pb.CreateQuarantineRequest) (
 			return w.page(ctx, st, req.Limit, req.PageToken)
 		})
 	}
-	t, err := s.Graph.Begin(ctx, action, req)
+	t, err := s.Graph.Begin(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -207,7 +205,7 @@ func (s *Service) List(ctx context.Context, _ *emptypb.Empty) (*pb.ListQuarantin
 
 // Delete lifts a quarantine.
 func (s *Service) Delete(ctx context.Context, req *pb.DeleteQuarantineRequest) (*emptypb.Empty, error) {
-	t, err := s.Graph.Begin(ctx, action, req)
+	t, err := s.Graph.Begin(ctx, req)
 	if err != nil || t.Replayed != nil {
 		return &emptypb.Empty{}, err
 	}

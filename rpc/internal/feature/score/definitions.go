@@ -29,14 +29,12 @@ const (
 	maxDescriptionBytes = 4096
 )
 
-const defineAction = "defining a score"
-
 // SetDefinition stores a definition, or replaces the one with its name.
 func (s *Service) SetDefinition(ctx context.Context, req *pb.ScoreDefinition) (*pb.ScoreDefinition, error) {
 	if err := checkDefinition(req); err != nil {
 		return nil, err
 	}
-	t, err := s.Graph.Begin(ctx, defineAction, req)
+	t, err := s.Graph.Begin(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -181,7 +179,7 @@ func (s *Service) DeleteDefinition(ctx context.Context, req *pb.DeleteScoreDefin
 	if err := checkName("name", req.Name); err != nil {
 		return nil, err
 	}
-	t, err := s.Graph.Begin(ctx, defineAction, req)
+	t, err := s.Graph.Begin(ctx, req)
 	if err != nil || t.Replayed != nil {
 		return &emptypb.Empty{}, err
 	}
@@ -205,7 +203,7 @@ func (s *Service) FoldLabel(ctx context.Context, req *pb.FoldScoreLabelRequest) 
 	if err := cmp.Or(checkName("name", req.Name), checkName("label", req.Label)); err != nil {
 		return nil, err
 	}
-	t, err := s.Graph.Begin(ctx, "folding a label", nil)
+	t, err := s.Graph.Begin(ctx, nil)
 	if err != nil {
 		return nil, err
 	}

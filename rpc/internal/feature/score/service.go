@@ -23,7 +23,7 @@ import (
 
 // Graph is what the service needs of a [txn.Engine].
 type Graph interface {
-	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	Begin(ctx context.Context, req proto.Message) (*txn.Txn, error)
 	AwaitConsistency(context.Context) error
 	BeginRead(context.Context) (*txn.Snapshot, error)
 	OpenSnapshot(context.Context) (*txn.Snapshot, error)
@@ -40,14 +40,11 @@ type Service struct {
 	Index *usage.Service
 }
 
-const (
-	action   = "storing scores"
-	maxBatch = 1000
-)
+const maxBatch = 1000
 
 // Put stores a score.
 func (s *Service) Put(ctx context.Context, req *pb.Score) (*pb.Score, error) {
-	t, err := s.Graph.Begin(ctx, action, req)
+	t, err := s.Graph.Begin(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +75,7 @@ func (s *Service) Batch(ctx context.Context, req *pb.BatchScoresRequest) (*pb.Ba
 	if len(req.Scores) > maxBatch {
 		return nil, graph.Invalidf("scores", "has %d entries, at most %d", len(req.Scores), maxBatch)
 	}
-	t, err := s.Graph.Begin(ctx, action, req)
+	t, err := s.Graph.Begin(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +88,7 @@ func (s *Service) Delete(ctx context.Context, req *pb.ScoreRequest) (*emptypb.Em
 	if err := checkID(req.Id); err != nil {
 		return nil, err
 	}
-	t, err := s.Graph.Begin(ctx, action, req)
+	t, err := s.Graph.Begin(ctx, req)
 	if err != nil || t.Replayed != nil {
 		return &emptypb.Empty{}, err
 	}
@@ -141,7 +138,7 @@ func AttachRestored(ctx context.Context, g Graph, now time.Time, sessionID strin
 	if err := cmp.Or(err, lateErr); err != nil || len(due) == 0 {
 		return err
 	}
-	t, err := g.Begin(ctx, action, nil)
+	t, err := g.Begin(ctx, nil)
 	if err != nil {
 		return err
 	}

@@ -43,7 +43,7 @@ func (f *fixture) wantSources(fields, want string) {
 // change commits a write to the newest node of a type.
 func (f *fixture) change(of pb.NodeType, write func(*pb.Node) *logpb.RecordWrite) {
 	f.t.Helper()
-	t := txntest.Must(f.Begin(f.t.Context(), "changing a node", nil))(f.t)
+	t := txntest.Must(f.Begin(f.t.Context(), nil))(f.t)
 	txntest.Must(t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
 		for n, err := range stored.Walk(st.Graph, graph.Walk{Type: of}) {
 			return &txn.Plan{Steps: []*txn.Step{{RecordWrite: write(n.Node)}}}, err
@@ -93,7 +93,7 @@ func TestSourcesFollowChangesAfterTheScore(t *testing.T) {
 		StoredSpan: &pb.StoredSpan{TraceId: "t", SpanId: "s", Kind: "retriever", StartTime: earlier, EndTime: earlier},
 		Documents:  []*pb.Document{{Source: "late.md", Text: "Late."}}, SessionKey: "k",
 	}
-	txntest.Must(record.Run(txntest.Must(f.Begin(t.Context(), "recording", nil))(t), record.Batch{Spans: []*request.Span{retrieval}}))(t)
+	txntest.Must(record.Run(txntest.Must(f.Begin(t.Context(), nil))(t), record.Batch{Spans: []*request.Span{retrieval}}))(t)
 	f.wantSources(all, "1/0 late.md 1/0")
 
 	f.change(pb.NodeType_NODE_TYPE_PROMPT, func(n *pb.Node) *logpb.RecordWrite {

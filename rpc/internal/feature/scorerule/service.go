@@ -28,7 +28,6 @@ const (
 	// JobName is the name of the leader's job.
 	JobName  = "evaluation"
 	maxRules = 20
-	action   = "storing a score rule"
 )
 
 // Service implements the calls of ScoreService that concern rules.
@@ -45,7 +44,7 @@ func (s *Service) SetRule(ctx context.Context, req *pb.ScoreRule) (*pb.ScoreRule
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.Engine.Begin(ctx, action, req)
+	t, err := s.Engine.Begin(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +125,7 @@ func (s *Service) DeleteRule(ctx context.Context, req *pb.DeleteScoreRuleRequest
 	if err := checkName("name", req.Name); err != nil {
 		return nil, err
 	}
-	t, err := s.Engine.Begin(ctx, "removing a score rule", req)
+	t, err := s.Engine.Begin(ctx, req)
 	if err != nil || t.Replayed != nil {
 		return &emptypb.Empty{}, err
 	}

@@ -142,7 +142,7 @@ func (t *task) checkCall(ctx context.Context) error {
 
 // Save stores a checkpoint, unless the rule was replaced or removed.
 func (t *task) Save(ctx context.Context, checkpoint *pb.ScoreRuleCheckpoint) error {
-	tx, err := t.engine.Begin(txn.ForTenant(ctx, t.version.tenant), action, nil)
+	tx, err := t.engine.Begin(txn.ForTenant(ctx, t.version.tenant), nil)
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ import (
 )
 
 func write(t testing.TB, e *txn.Engine, b record.Batch) {
-	txntest.Must(record.Run(txntest.Must(e.Begin(t.Context(), "recording", nil))(t), b))(t)
+	txntest.Must(record.Run(txntest.Must(e.Begin(t.Context(), nil))(t), b))(t)
 }
 
 // addTraces stores traces of three spans and a call, a second apart. A session has 10, a user 100, and one in 10 fails.

@@ -16,12 +16,11 @@ import (
 
 // PutMedia stores a file, or, if the request has no data, copies the stored file with the same SHA-256.
 func (s *Service) PutMedia(ctx context.Context, req *pb.PutMediaRequest) (*pb.Media, error) {
-	const action = "storing media"
 	contentType, err := checkMedia(req)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.Graph.Begin(ctx, action, nil)
+	t, err := s.Graph.Begin(ctx, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -33,7 +33,7 @@ type Graph interface {
 	AwaitConsistency(context.Context) error
 	OpenSnapshot(context.Context) (*txn.Snapshot, error)
 	TimeRead() func()
-	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	Begin(ctx context.Context, req proto.Message) (*txn.Txn, error)
 	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
 }
 

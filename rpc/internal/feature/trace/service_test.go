@@ -25,7 +25,7 @@ func keep(t *testing.T, g *txntest.Graph, traceID string, count int) (ids []stri
 			Labels: &pb.Labels{Tags: []string{fmt.Sprint("from ", i/500*500)}},
 		}}
 	}
-	txntest.Must(record.Run(txntest.Must(g.Begin(t.Context(), "keeping spans", nil))(t), record.Batch{Spans: spans}))(t)
+	txntest.Must(record.Run(txntest.Must(g.Begin(t.Context(), nil))(t), record.Batch{Spans: spans}))(t)
 	return ids
 }
 

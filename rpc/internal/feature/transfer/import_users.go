@@ -45,7 +45,7 @@ func (s *Service) addUsers(ctx context.Context, users []*pb.ImportSessionUser) e
 	if v.Err != nil {
 		return v.Err
 	}
-	t, err := s.Engine.Begin(ctx, "adding users to sessions", nil)
+	t, err := s.Engine.Begin(ctx, nil)
 	if err != nil {
 		return err
 	}

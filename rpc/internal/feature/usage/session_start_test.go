@@ -17,7 +17,7 @@ func TestASessionWithoutPromptsStartsWithItsFirstResponse(t *testing.T) {
 	g := txntest.New(t, usage.Consumer(nil))
 	create := func(n *pb.Node) {
 		plan := &txn.Plan{Steps: []*txn.Step{{RecordWrite: txn.Create(n)}}}
-		write := txntest.Must(g.Begin(t.Context(), "recording calls", nil))(t)
+		write := txntest.Must(g.Begin(t.Context(), nil))(t)
 		txntest.Must(write.Run(func(*txn.Snapshot) (*txn.Plan, error) { return plan, nil }))(t)
 	}
 	id := txn.NewID()

@@ -26,7 +26,7 @@ func TestUsageByUserCostsTheSameWithMoreSessions(t *testing.T) {
 			txntest.Must(call, graph.CheckRecorded(call))(t) // it fills in the defaults
 			plan.Steps = append(plan.Steps, &txn.Step{RecordWrite: txn.Create(session)}, &txn.Step{RecordWrite: txn.Create(call)})
 		}
-		write := txntest.Must(g.Begin(t.Context(), "recording calls", nil))(t)
+		write := txntest.Must(g.Begin(t.Context(), nil))(t)
 		txntest.Must(write.Run(func(*txn.Snapshot) (*txn.Plan, error) { return plan, nil }))(t)
 		var reply *pb.UsageResponse
 		req := &pb.UsageRequest{GroupBy: []string{"metadata.user_id"}}

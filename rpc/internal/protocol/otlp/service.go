@@ -16,7 +16,7 @@ import (
 
 // Graph is what the services need of a [txn.Engine].
 type Graph interface {
-	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	Begin(ctx context.Context, req proto.Message) (*txn.Txn, error)
 }
 
 // TraceService implements the OTLP service for spans.
@@ -72,11 +72,9 @@ func (l *LogsService) Export(ctx context.Context, req *logscollector.ExportLogsS
 	return reply, nil
 }
 
-const action = "OTLP ingestion"
-
 // serve translates a request with the options of its tenant, and stores it.
 func serve(ctx context.Context, g Graph, o Options, translate func(Options) (*Request, error)) (*Request, error) {
-	store, err := g.Begin(ctx, action, nil)
+	store, err := g.Begin(ctx, nil)
 	if err != nil {
 		return nil, err
 	}

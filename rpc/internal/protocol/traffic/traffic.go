@@ -23,18 +23,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
-const (
-	action = "importing spans or calls"
-	// maxWarnings bounds the warnings of a message. Half of them are reserved for refusals.
-	maxWarnings = 1000
-)
+// maxWarnings bounds the warnings of a message. Half of them are reserved for refusals.
+const maxWarnings = 1000
 
 // Import records the traffic of an import message, and adds the outcome to done. After an error a part may be stored.
 func Import(ctx context.Context, e *txn.Engine, o otlp.Options, req *pb.ImportRequest, done *pb.ImportResponse) error {
 	if len(req.Nodes)+len(req.Edges) > 0 || len(req.Traffic.Calls)+len(req.Traffic.Answers) > graph.MaxImportRecords {
 		return graph.Invalidf("traffic", "allows no nodes or edges beside it, and at most %d calls", graph.MaxImportRecords)
 	}
-	t, err := e.Begin(ctx, action, nil)
+	t, err := e.Begin(ctx, nil)
 	if err == nil && req.WithoutPlugins {
 		err = t.SkipPlugins()
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/check"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -43,16 +42,6 @@ func (g *Graph) clock() time.Time {
 func New(t testing.TB, consumers ...derived.Consumer) *Graph {
 	t.Helper()
 	return NewOn(t, store.OpenMemory(), consumers...)
-}
-
-// NewAtLevel is New at a feature level. Only the first bootstrap command of a store takes effect.
-func NewAtLevel(t testing.TB, level uint32, consumers ...derived.Consumer) *Graph {
-	boot := &logpb.Bootstrap{ClusterId: txn.NewID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: level}
-	command := Must(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: boot}}))(t)
-	entry := Must(fsm.EncodeEntry([]*logpb.Stamped{{Stamp: 1, Command: command}}))(t)
-	rows := store.OpenMemory()
-	Must(0, fsm.New(rows).Apply([]fsm.LogEntry{{Index: 1, Term: 1, Data: entry}})[0][0].Err)(t)
-	return NewOn(t, rows, consumers...)
 }
 
 // NewOn is New on an empty store, which it closes.
