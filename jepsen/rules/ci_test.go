@@ -57,7 +57,7 @@ func makeTargets(t *testing.T) map[string][]string {
 // notInCheckLong lists the targets that check-long need not reach, apart from benchmarks.
 var notInCheckLong = []string{
 	// Not tests.
-	"help", "help-all", "install", "run", "tutorial", "cluster", "gen", "clean", "release", "manifests", "screenshot", "sdk-tools",
+	"help", "help-all", "install", "run", "tutorial", "cluster", "gen", "clean", "release", "manifests", "screenshot", "sdk", "sdk-tools",
 	"compat-baselines", "compat-fixtures", "version",
 	// Subsets of cover and lint.
 	"test-one", "test-long", "test-unit", "test-integration", "test-npm", "datasets", "check-compat",

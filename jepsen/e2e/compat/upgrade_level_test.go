@@ -6,11 +6,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
-// unfinalizedFixture is the newest fixture below fsm.ServingLevel.
+// servingLevel is the lowest feature level at which this build serves data.
+const servingLevel = 7
+
+// unfinalizedFixture is the newest fixture below servingLevel.
 const unfinalizedFixture = "59ba46f4"
 
 // TestUpgradeOfAnUnfinalizedCluster upgrades a follower of released nodes whose last upgrade nobody finalized. It must
@@ -18,7 +20,7 @@ const unfinalizedFixture = "59ba46f4"
 func TestUpgradeOfAnUnfinalizedCluster(t *testing.T) {
 	release := releasedProgram(t)
 	for name, raise := range map[string]func(*testing.T, *cluster.Cluster, *cluster.Node){
-		"finalize": func(t *testing.T, c *cluster.Cluster, _ *cluster.Node) { finalize(t, release, c, fsm.ServingLevel) },
+		"finalize": func(t *testing.T, c *cluster.Cluster, _ *cluster.Node) { finalize(t, release, c, servingLevel) },
 		"lead":     makeLeader,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -33,8 +35,8 @@ func TestUpgradeOfAnUnfinalizedCluster(t *testing.T) {
 			node.Use(current.path)
 			must(t, node.Start(t.Context()))
 			must(t, c.AwaitWhole(bounded(t)))
-			if level := featureLevel(t, node); level >= fsm.ServingLevel {
-				t.Fatalf("the cluster is at feature level %d, want less than %d", level, fsm.ServingLevel)
+			if level := featureLevel(t, node); level >= servingLevel {
+				t.Fatalf("the cluster is at feature level %d, want less than %d", level, servingLevel)
 			}
 
 			for method, body := range map[string]string{"GET": "", "POST": "{}"} {
@@ -92,13 +94,13 @@ func releasedProgram(t *testing.T) program {
 	return program{path: *released}
 }
 
-// expectServingLevel waits until every node has reached fsm.ServingLevel. A higher level would prevent a rollback.
+// expectServingLevel waits until every node has reached servingLevel. A higher level would prevent a rollback.
 func expectServingLevel(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	for _, node := range c.Nodes {
-		eventually(t, stepTimeout, func() bool { return featureLevel(t, node) >= fsm.ServingLevel })
-		if level := featureLevel(t, node); level != fsm.ServingLevel {
-			t.Fatalf("%s is at feature level %d, want %d", node.Name(), level, fsm.ServingLevel)
+		eventually(t, stepTimeout, func() bool { return featureLevel(t, node) >= servingLevel })
+		if level := featureLevel(t, node); level != servingLevel {
+			t.Fatalf("%s is at feature level %d, want %d", node.Name(), level, servingLevel)
 		}
 	}
 }
