@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -322,10 +323,7 @@ type memoryStreams struct {
 func (s memoryStreams) Addr() net.Addr { return memoryAddr(s.port.address) }
 
 func (s memoryStreams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	nodeID, to, err := SplitPeerAddress(address)
-	if err != nil {
-		return nil, err
-	}
+	nodeID, to, _ := strings.Cut(string(address), "@")
 	s.port.network.mu.Lock()
 	s.port.network.streams[to]++
 	s.port.network.mu.Unlock()

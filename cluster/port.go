@@ -2,9 +2,7 @@ package cluster
 
 import (
 	"errors"
-	"fmt"
 	"net"
-	"strings"
 
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
@@ -50,15 +48,6 @@ type PeersConfig struct {
 // PeerAddress combines a node id and an address into the form that Raft's streams dial: `<node id>@host:port`.
 func PeerAddress(nodeID, address string) raft.ServerAddress {
 	return raft.ServerAddress(nodeID + "@" + address)
-}
-
-// SplitPeerAddress is the inverse of [PeerAddress].
-func SplitPeerAddress(address raft.ServerAddress) (nodeID, hostPort string, err error) {
-	nodeID, hostPort, ok := strings.Cut(string(address), "@")
-	if !ok || nodeID == "" || hostPort == "" {
-		return "", "", fmt.Errorf("peer address %q: want <node id>@host:port", address)
-	}
-	return nodeID, hostPort, nil
 }
 
 // errNoPeers is returned by calls that need a peer port.

@@ -210,8 +210,8 @@ func (r Recovery) look(f identity.Folder) (record RecoveryRecord, err error) {
 				RecoveredMember{NodeID: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter})
 		}
 		record.Revision = record.LastIndex + sys.Base
-		record.Above = record.Revision + RevisionLeap
-		if record.Above+RevisionLeap < record.Revision {
+		record.Above = record.Revision + fsm.RevisionLeap
+		if record.Above+fsm.RevisionLeap < record.Revision {
 			return fmt.Errorf("revision %d is too high to start a new cluster above it", record.Revision)
 		}
 		return nil

@@ -79,7 +79,7 @@ func TestRecoveryOfALostQuorum(t *testing.T) {
 	c.until("the node to lead alone", func() bool { return left.node.Ready() == nil })
 	wantSessions(t, left.node, 10)
 	sys := left.node.Machine().Store().System()
-	if sys.ClusterID != done.ToCluster || sys.Lineage != done.ToLineage || uint64(fsm.Revision(sys)) <= done.Revision+RevisionLeap {
+	if sys.ClusterID != done.ToCluster || sys.Lineage != done.ToLineage || uint64(fsm.Revision(sys)) <= done.Revision+fsm.RevisionLeap {
 		t.Errorf("state: got cluster %s, lineage %x, revision %d, want those of %+v", sys.ClusterID, sys.Lineage, fsm.Revision(sys), done)
 	}
 	if r := propose(t, left.node, repeatable(t, 3)); !r.Replayed {

@@ -20,11 +20,6 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-// RevisionLeap is the gap between the source's highest known revision and the revisions of a restored graph
-// (docs/internals/decisions.md, D5). The source may have kept running after the backup: at 100,000 entries a second it needs 127
-// days to close the gap.
-const RevisionLeap = fsm.RevisionLeap
-
 // Restore creates a data directory from a backup.
 type Restore struct {
 	// Folder is the data directory. It must be empty or absent.
@@ -124,7 +119,7 @@ func (r Restore) rows(folder identity.Folder, meta identity.Meta, method string)
 		}
 	}
 	issued = max(issued, fsm.Revision(rows.System()))
-	if issued+2*RevisionLeap < issued {
+	if issued+2*fsm.RevisionLeap < issued {
 		return done, fmt.Errorf("revision %d of the source is too high to start a new cluster above it", issued)
 	}
 	batch := rows.Begin()
@@ -138,7 +133,7 @@ func (r Restore) rows(folder identity.Folder, meta identity.Meta, method string)
 	sys.Applied = 1
 	sys.Term = 1
 	sys.ConfigIndex = 1
-	sys.Base = uint64(issued) + RevisionLeap
+	sys.Base = uint64(issued) + fsm.RevisionLeap
 	sys.Config = raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{
 		{Suffrage: raft.Voter, ID: raft.ServerID(meta.NodeID), Address: raft.ServerAddress(meta.NodeID)},
 	}})

@@ -72,7 +72,7 @@ func TestARestoredFolderIsThatOfANewCluster(t *testing.T) {
 	if sys.ClusterID == was.ClusterID || sys.Lineage == was.Lineage || sys.ClusterID != n.Identity().ClusterID || sys.Lineage != n.Identity().Lineage {
 		t.Errorf("cluster %s and lineage %x, its folder %v, the source %s and %x", sys.ClusterID, sys.Lineage, n.Identity(), was.ClusterID, was.Lineage)
 	}
-	if got, least := fsm.Revision(sys), fsm.Revision(was)+RevisionLeap; got < least {
+	if got, least := fsm.Revision(sys), fsm.Revision(was)+fsm.RevisionLeap; got < least {
 		t.Errorf("begins at revision %d, at least %d", got, least)
 	}
 	if fsm.Digest(done.Source) != fsm.Digest(was) {

@@ -165,7 +165,7 @@ func (s *salvage) completeSystem(sys *store.System, newest graph.Revision) error
 	sys.FeatureLevel = max(sys.FeatureLevel, fsm.FeatureLevel)
 	sys.Applied = max(sys.Applied, s.log.durable)
 	sys.Config = s.log.membership.Config
-	if s.keyLost && newest >= RevisionLeap { // the node was restored, and the offset of its revisions is lost
+	if s.keyLost && newest >= fsm.RevisionLeap { // the node was restored, and the offset of its revisions is lost
 		sys.Base = uint64(newest) - sys.Applied
 	}
 	sys.Applied = max(sys.Applied, uint64(newest)-sys.Base)

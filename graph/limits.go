@@ -54,11 +54,5 @@ const (
 // MaxAhead is how far a record's own timestamp may be ahead of its commit timestamp.
 const MaxAhead = 5 * time.Minute
 
-// MinTime and MaxTime bound every timestamp, in Unix nanoseconds: the range of int64, 1677-09-21 to 2262-04-11.
-const (
-	MinTime = -1 << 63
-	MaxTime = 1<<63 - 1
-)
-
 // MaxBatchCalls bounds the calls of a RecordCalls request.
 const MaxBatchCalls = 1000

@@ -104,9 +104,6 @@ func JobKey(name string) []byte { return jobKey(name) }
 // ErasureKey is the key of an erasure.
 func ErasureKey(name string) []byte { return erasureKey(name) }
 
-// PolicyKey is the key of a retention policy.
-func PolicyKey(name string) []byte { return policyKey(name) }
-
 // Invocations is the next invocation_order of a response, 0 when it has no row.
 func (sn *Snapshot) Invocations(t graph.Tenant, response graph.Position) (uint64, error) {
 	n, err := sn.Whole(t).counter(positionKey(t, kindInvocations, response))

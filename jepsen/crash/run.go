@@ -144,7 +144,7 @@ func (r *run) round(ctx context.Context) error {
 	return errors.Join(err, scrapeErr)
 }
 
-var compactLogs = regexp.MustCompile(`(?m)^memory_graph_raft_compactLogs_count ([0-9]+)$`)
+var compactLogs = regexp.MustCompile(`(?m)^memory_graph_raft_log_compact_seconds_count ([0-9]+)$`)
 
 // compactions returns how often the server has attempted to compact its log. It proves that the run covers compaction.
 func (r *run) compactions(ctx context.Context) (int, error) {

@@ -38,7 +38,7 @@ func (c *chain) hasEdge(e *pb.Edge) bool {
 
 // chains holds the stored sessions that a batch may continue.
 type chains struct {
-	// results has an element for each graph. They are nil if the server predates the lookup.
+	// results has an element for each graph.
 	results []*pb.ImportConversationResult
 	// bySession has each chain under its origin and under the ids of its sessions.
 	bySession map[string]*chain

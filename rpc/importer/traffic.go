@@ -4,7 +4,6 @@ package importer
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -185,7 +184,7 @@ func (r *recorder) batch(events []records.Event, source string, isNew bool) erro
 		return err
 	}
 	if !r.run.options.DryRun {
-		reply, err = r.send(req)
+		reply, err = sendOne(r.ctx, r.client, req)
 		if err != nil {
 			return err
 		}
@@ -227,17 +226,6 @@ func (r *recorder) session(id string) {
 	if r.run.options.Session != nil && r.reported.Add(id) {
 		r.run.options.Session(id)
 	}
-}
-
-func (r *recorder) send(req *pb.ImportRequest) (*pb.ImportResponse, error) {
-	reply, err := sendOne(r.ctx, r.client, req)
-	if err == nil && reply.Traffic == nil {
-		err = errors.New("the server cannot import spans or calls: upgrade it, or import with the program of its release")
-	}
-	if err == nil && len(req.Traffic.Answers) > 0 && proto.Size(reply.Traffic) == 0 {
-		err = errors.New("the server cannot import chats as calls: upgrade it to 0.6.0 or later")
-	}
-	return reply, err
 }
 
 // encodeEvents returns events as one message, and the position of each call.

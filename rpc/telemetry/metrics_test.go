@@ -162,7 +162,7 @@ func TestWhatRaftMeasures(t *testing.T) {
 	compat.AddSampleWithLabels([]string{"raft", "replication", "heartbeat"}, 500, []compat.Label{{Name: "peer_id", Value: "n2"}})
 	text := scrape(t, &Metrics{registry: registry})
 	for _, line := range []string{
-		"proposals_total 3", "commit_seconds_sum 0.25", "commitTime_sum 250", `heartbeat_seconds_sum{member="n2"} 0.5`,
+		"proposals_total 3", "commit_seconds_sum 0.25", `heartbeat_seconds_sum{member="n2"} 0.5`,
 		"log_append_seconds_count 0",
 	} {
 		if !strings.Contains(text, "\nmemory_graph_raft_"+line+"\n") {
@@ -173,14 +173,10 @@ func TestWhatRaftMeasures(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	found := 0.0
-	for _, f := range families {
-		if f.GetName() == "memory_graph_raft_apply" {
-			found = f.Metric[0].Counter.GetValue()
+	for _, original := range []string{"memory_graph_raft_apply", "raft_commitTime", "raft_replication_heartbeat"} {
+		if strings.Contains(text, original) {
+			t.Errorf("%s is exported under the library's name too", original)
 		}
-	}
-	if found != 3 {
-		t.Errorf("memory_graph_raft_apply is %v", found)
 	}
 	samples := map[string]string{}
 	for _, f := range families {

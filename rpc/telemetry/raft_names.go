@@ -19,8 +19,8 @@ const (
 
 // A raftName gives a library's metric a name that follows the Prometheus conventions. Names lack the namespace.
 type raftName struct {
-	alias, name string
-	kind        raftKind
+	original, name string
+	kind           raftKind
 	// label is `member` or `rpc` if the library's only label is kept under that name. Such series appear on first use.
 	label string
 	help  string
@@ -113,7 +113,7 @@ func (n raftName) register(registerer prometheus.Registerer) (raftSeries, error)
 	return func(v float64, l []string) { histogram.WithLabelValues(l...).Observe(v / divisor) }, registerer.Register(histogram)
 }
 
-// renamingSink records measurements under their conventional names, and passes them on to the sink of the aliases.
+// renamingSink records measurements under their conventional names, and passes on those that have none.
 type renamingSink struct {
 	metrics.MetricSink
 	// series is keyed by the library's name, each part preceded by an underscore. It does not change.
@@ -125,26 +125,29 @@ type renamed struct {
 	labeled bool
 }
 
-func newRenamingSink(aliases metrics.MetricSink, registerer prometheus.Registerer) (*renamingSink, error) {
-	s := &renamingSink{MetricSink: aliases, series: map[string]renamed{}}
+func newRenamingSink(others metrics.MetricSink, registerer prometheus.Registerer) (*renamingSink, error) {
+	s := &renamingSink{MetricSink: others, series: map[string]renamed{}}
 	for _, n := range raftNames() {
 		record, err := n.register(registerer)
 		if err != nil {
 			return nil, err
 		}
-		s.series["_"+namespace+"_"+n.alias] = renamed{record, n.label != ""}
+		s.series["_"+namespace+"_"+n.original] = renamed{record, n.label != ""}
 	}
 	return s, nil
 }
 
-func (s *renamingSink) record(parts []string, value float32, labels []metrics.Label) {
+// record reports whether a measurement has a conventional name.
+func (s *renamingSink) record(parts []string, value float32, labels []metrics.Label) bool {
 	var buffer [64]byte
-	switch series, ok := s.series[string(joinName(buffer[:0], parts))]; {
+	series, ok := s.series[string(joinName(buffer[:0], parts))]
+	switch {
 	case ok && !series.labeled:
 		series.record(float64(value), nil)
 	case ok && len(labels) > 0:
 		series.record(float64(value), []string{labels[0].Value})
 	}
+	return ok
 }
 
 // joinName appends each part to name, preceded by an underscore.
@@ -160,16 +163,19 @@ func (s *renamingSink) IncrCounter(parts []string, v float32) { s.IncrCounterWit
 func (s *renamingSink) SetGauge(parts []string, v float32)    { s.SetGaugeWithLabels(parts, v, nil) }
 
 func (s *renamingSink) AddSampleWithLabels(parts []string, v float32, labels []metrics.Label) {
-	s.record(parts, v, labels)
-	s.MetricSink.AddSampleWithLabels(parts, v, labels)
+	if !s.record(parts, v, labels) {
+		s.MetricSink.AddSampleWithLabels(parts, v, labels)
+	}
 }
 
 func (s *renamingSink) IncrCounterWithLabels(parts []string, v float32, labels []metrics.Label) {
-	s.record(parts, v, labels)
-	s.MetricSink.IncrCounterWithLabels(parts, v, labels)
+	if !s.record(parts, v, labels) {
+		s.MetricSink.IncrCounterWithLabels(parts, v, labels)
+	}
 }
 
 func (s *renamingSink) SetGaugeWithLabels(parts []string, v float32, labels []metrics.Label) {
-	s.record(parts, v, labels)
-	s.MetricSink.SetGaugeWithLabels(parts, v, labels)
+	if !s.record(parts, v, labels) {
+		s.MetricSink.SetGaugeWithLabels(parts, v, labels)
+	}
 }

@@ -156,7 +156,7 @@ func TestAFileAppearsWhenItIsWhole(t *testing.T) {
 	s.write(10)
 	path := filepath.Join(t.TempDir(), "full.mgb")
 	told := int64(0)
-	f, err := CreateFile(t.Context(), s.client, path, func(bytes int64) { told = bytes })
+	f, err := Creator{Client: s.client, Progress: func(bytes int64) { told = bytes }}.ToFile(t.Context(), path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,13 +166,13 @@ func TestAFileAppearsWhenItIsWhole(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := CreateFile(ctx, s.client, path, nil); err == nil {
+	if _, err := (Creator{Client: s.client}).ToFile(ctx, path); err == nil {
 		t.Error("cancelled: no error")
 	}
 	if left := names(t, filepath.Dir(path)); len(left) != 1 {
 		t.Errorf("left behind: %v", left)
 	}
-	if _, err := CreateFile(t.Context(), s.client, os.DevNull, nil); err == nil || !strings.Contains(err.Error(), "not a regular file") {
+	if _, err := (Creator{Client: s.client}).ToFile(t.Context(), os.DevNull); err == nil || !strings.Contains(err.Error(), "not a regular file") {
 		t.Errorf("into a device: %v", err)
 	}
 	if after, err := os.Stat(path); err != nil || after.Size() != info.Size() {

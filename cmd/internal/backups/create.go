@@ -27,11 +27,6 @@ type Creator struct {
 	Progress func(bytes int64)
 }
 
-// Create is [Creator.To] without keys.
-func Create(ctx context.Context, c graphgrpc.BackupServiceClient, w io.Writer, progress func(bytes int64)) (backup.File, error) {
-	return Creator{Client: c, Progress: progress}.To(ctx, w)
-}
-
 // To takes a full backup and writes it to w as it arrives, checking every block. The output is complete only if there
 // is no error.
 func (c Creator) To(ctx context.Context, w io.Writer) (backup.File, error) {
@@ -100,11 +95,6 @@ func receive(stream interface {
 			return fmt.Errorf("write the backup: %w", err)
 		}
 	}
-}
-
-// CreateFile is [Creator.ToFile] without keys.
-func CreateFile(ctx context.Context, c graphgrpc.BackupServiceClient, path string, progress func(bytes int64)) (f backup.File, err error) {
-	return Creator{Client: c, Progress: progress}.ToFile(ctx, path)
 }
 
 // ToFile writes a full backup to a file, which atomically replaces any existing one once it is complete and synced. It

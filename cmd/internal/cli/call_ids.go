@@ -17,14 +17,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
-// matches returns the records that a text identifies, by any kind of id or key. An older server, or an invalid text,
-// has none.
+// matches returns the records that a text identifies, by any kind of id or key. An invalid text has none.
 func (c *Call) matches(ctx context.Context, ref, kind string) (*pb.ResolveResponse, error) {
 	if ref == "" {
 		return nil, nil
 	}
 	reply, err := c.Usage().Resolve(ctx, &pb.ResolveRequest{Ref: ref, Kind: kind})
-	if code := status.Code(err); code == codes.Unimplemented || code == codes.InvalidArgument {
+	if status.Code(err) == codes.InvalidArgument {
 		return nil, nil
 	}
 	return reply, err

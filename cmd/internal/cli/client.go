@@ -296,7 +296,7 @@ func (p *Program) Dial(addresses string, verbose bool) (*client.Client, error) {
 	}
 	cfg := client.Config{
 		FailFast: true, Timeout: longestCall, Patience: reconnecting, MaxReplyBytes: MaxReplyBytes,
-		Watch: client.Watch{Lost: p.ReportLostStream}, TLS: p.TLS.Config,
+		Watch: client.Watch{Lost: p.ReportLostStream}, TLS: p.TLS.Config, DialOptions: RefuseOldServers(),
 	}
 	p.APIKey.Apply(&cfg)
 	if report := p.RevisionTo(verbose); report != nil {
@@ -304,6 +304,9 @@ func (p *Program) Dial(addresses string, verbose bool) (*client.Client, error) {
 			ctx context.Context, method string, req, reply any,
 			cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
 		) error {
+			if slices.Contains(opts, grpc.CallOption(versionCheck{})) {
+				return invoke(ctx, method, req, reply, cc, opts...)
+			}
 			var md metadata.MD
 			err := invoke(ctx, method, req, reply, cc, append(opts, grpc.Header(&md))...)
 			report(md)

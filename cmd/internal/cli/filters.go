@@ -13,8 +13,6 @@ import (
 type filter struct {
 	field protoreflect.Name
 	flag  string
-	// since is nil if no server needs to be checked for the field.
-	since *release
 	// help may have the placeholders of helpFor.
 	help string
 }
@@ -27,52 +25,52 @@ const (
 
 // filters has the selection flags. A command gets each row whose field its request has.
 var filters = []filter{
-	{"session_id", "session", release4.in("ScoreSourcesRequest", "ListSessionSummariesRequest"), SessionFlagHelp},
-	{"user", "user", release4, UserFlagHelp},
-	{"metadata", "metadata", release4InScores, "only sessions with this key=value"},
-	{"session_metadata", "metadata", nil, "only sessions with this key=value"},
+	{"session_id", "session", SessionFlagHelp},
+	{"user", "user", UserFlagHelp},
+	{"metadata", "metadata", "only sessions with this key=value"},
+	{"session_metadata", "metadata", "only sessions with this key=value"},
 
-	{"after", "after", nil, "from this time on: a date, yesterday, today, RFC 3339, or a duration ago such as 7d"},
-	{"before", "before", nil, "up to this time, which is not included"},
-	{"active_after", "active-after", nil, "only {records} with a call or tool invocation at or after this time"},
-	{"active_before", "active-before", nil, "only {records} with a call or tool invocation before this time"},
-	{"arrived_after", "arrived-after", release5, "only what the server stored from this time on, whenever it happened"},
-	{"arrived_before", "arrived-before", release5, "only what the server stored before this time"},
+	{"after", "after", "from this time on: a date, yesterday, today, RFC 3339, or a duration ago such as 7d"},
+	{"before", "before", "up to this time, which is not included"},
+	{"active_after", "active-after", "only {records} with a call or tool invocation at or after this time"},
+	{"active_before", "active-before", "only {records} with a call or tool invocation before this time"},
+	{"arrived_after", "arrived-after", "only what the server stored from this time on, whenever it happened"},
+	{"arrived_before", "arrived-before", "only what the server stored before this time"},
 
-	{"service", "service", release6, "only this application, by its service.name; '' selects those without one"},
-	{"environment", "environment", release4InScores, "only this environment; '' selects those without one"},
-	{"exclude_environment", "exclude-environment", release4, "leave out this environment, such as experiment"},
-	{"release", "release", release4InScores, "only this release; '' selects those without one"},
-	{"tags", "tag", release4InScores, "only those with this tag"},
+	{"service", "service", "only this application, by its service.name; '' selects those without one"},
+	{"environment", "environment", "only this environment; '' selects those without one"},
+	{"exclude_environment", "exclude-environment", "leave out this environment, such as experiment"},
+	{"release", "release", "only this release; '' selects those without one"},
+	{"tags", "tag", "only those with this tag"},
 
-	{"model", "model", nil, "only {calls} of this model"},
-	{"requested_model", "requested-model", release6, "only {calls} that asked for this model, whichever name the reply has"},
-	{"agent", "agent", nil, "only {calls} of the agent with this name"},
-	{"tool", "tool", nil, "only {records} that invoked this tool"},
-	{"template", "template", nil, "only {calls} from the prompt or template with this name"},
-	{"template_version", "template-version", nil, "only {calls} from this version of a prompt or template"},
-	{"call_metadata", "call-metadata", nil, "only {calls} with this key=value"},
-	{"finish_reason", "finish-reason", nil, "only {calls} with this finish reason, such as length"},
-	{"cache_cause", "cache-cause", nil, "only {calls} with this result in the prompt cache, such as system_changed"},
-	{"kind", "kind", nil, "chat (the default), embedding, rerank or all"},
-	{"exclude_asides", "exclude-asides", release5, "leave out replays, judges' calls and the calls of extraction"},
-	{"contains", "contains", nil, "only those with this text in their parameters, result or error, in any case"},
-	{"score", "score", nil, "only {records} with such a score: helpful, 'helpful<0.5', tone=rude, tone=@bad, or helpful= for none"},
-	{"with_session_scores", "with-session-scores", release6, "also use the scores of whole sessions"},
+	{"model", "model", "only {calls} of this model"},
+	{"requested_model", "requested-model", "only {calls} that asked for this model, whichever name the reply has"},
+	{"agent", "agent", "only {calls} of the agent with this name"},
+	{"tool", "tool", "only {records} that invoked this tool"},
+	{"template", "template", "only {calls} from the prompt or template with this name"},
+	{"template_version", "template-version", "only {calls} from this version of a prompt or template"},
+	{"call_metadata", "call-metadata", "only {calls} with this key=value"},
+	{"finish_reason", "finish-reason", "only {calls} with this finish reason, such as length"},
+	{"cache_cause", "cache-cause", "only {calls} with this result in the prompt cache, such as system_changed"},
+	{"kind", "kind", "chat (the default), embedding, rerank or all"},
+	{"exclude_asides", "exclude-asides", "leave out replays, judges' calls and the calls of extraction"},
+	{"contains", "contains", "only those with this text in their parameters, result or error, in any case"},
+	{"score", "score", "only {records} with such a score: helpful, 'helpful<0.5', tone=rude, tone=@bad, or helpful= for none"},
+	{"with_session_scores", "with-session-scores", "also use the scores of whole sessions"},
 
-	{"failed", "failed", nil, "only those with a failure; --failed=false leaves them out"},
-	{"has_failure", "failed", nil, "only {records} with a failed step of any kind"},
-	{"outcome", "outcome", release6, "only traces that ended this way: succeeded, failed, paused or abandoned"},
-	{"failed_step", "failed-step", nil, "only traces in which a model, tool or span with this name failed"},
-	{"error", "error", nil, "only those with this error, ignoring ids and numbers in its text"},
+	{"failed", "failed", "only those with a failure; --failed=false leaves them out"},
+	{"has_failure", "failed", "only {records} with a failed step of any kind"},
+	{"outcome", "outcome", "only traces that ended this way: succeeded, failed, paused or abandoned"},
+	{"failed_step", "failed-step", "only traces in which a model, tool or span with this name failed"},
+	{"error", "error", "only those with this error, ignoring ids and numbers in its text"},
 
-	{"name", "name", nil, "only {records} with this name"},
-	{"source", "source", nil, "only traces in which a call had a document of this source"},
-	{"min_duration_ms", "min-duration-ms", nil, "only traces that took at least this many milliseconds"},
-	{"edges", "edge", release5, `only traces with this edge of the agent graph, such as 'handoff "triage" "billing"'`},
-	{"infer_agents", "infer-agents", release6, "for --edge, name a call without an agent by its speaker or its LangGraph node"},
-	{"trace_id", "trace", nil, "only the trace with this id, or of the call with this call_id"},
-	{"trace_ids", "trace", nil, "only the trace with this id, or of the call with this call_id"},
+	{"name", "name", "only {records} with this name"},
+	{"source", "source", "only traces in which a call had a document of this source"},
+	{"min_duration_ms", "min-duration-ms", "only traces that took at least this many milliseconds"},
+	{"edges", "edge", `only traces with this edge of the agent graph, such as 'handoff "triage" "billing"'`},
+	{"infer_agents", "infer-agents", "for --edge, name a call without an agent by its speaker or its LangGraph node"},
+	{"trace_id", "trace", "only the trace with this id, or of the call with this call_id"},
+	{"trace_ids", "trace", "only the trace with this id, or of the call with this call_id"},
 }
 
 // fieldOf returns nil if a request lacks the filter.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -34,6 +35,9 @@ const (
 // maxCandidates is how many ids the error for an ambiguous prefix lists.
 const maxCandidates = 5
 
+// uuidPrefix matches the first 4 to 35 characters of a UUID.
+var uuidPrefix = regexp.MustCompile(`^[0-9a-f]{4}[0-9a-f-]{0,31}$`)
+
 // IsUUID reports whether a text has the form of a session id.
 func IsUUID(text string) bool {
 	_, err := graph.CheckSessionID("id", text)
@@ -46,20 +50,12 @@ type resolution struct {
 	ref       string
 	matches   []*pb.Reference
 	truncated bool
-	// olderServer is set if the server lacks Resolve.
-	olderServer bool
 }
 
 // resolve asks what a reference names. An ambiguous prefix is an error; no match is not.
 func (c *Call) resolve(ctx context.Context, ref, kind string) (resolution, error) {
 	reply, err := c.Usage().Resolve(ctx, &pb.ResolveRequest{Ref: ref, Kind: kind})
-	r := resolution{ref: ref, olderServer: status.Code(err) == codes.Unimplemented}
-	if r.olderServer {
-		if kind != SessionKind {
-			return r, nil
-		}
-		reply, err = c.resolveOnOlderServer(ctx, ref)
-	}
+	r := resolution{ref: ref}
 	if err != nil {
 		return r, err
 	}
@@ -118,44 +114,24 @@ func (c *Call) resolveSessions(ctx context.Context, ref string) (resolution, err
 // SelectSessions translates an id, a unique prefix or a key into either the session_id or the session_key of a request.
 // Commands that remove data resolve no references: a mistyped prefix must not delete a session.
 func (c *Call) SelectSessions(ctx context.Context, ref string) (id, key string, err error) {
-	r, key, err := c.findSessions(ctx, ref)
-	if err != nil || key != "" {
-		return "", key, err
-	}
-	return c.newest(r).Id, "", nil
-}
-
-// SelectAllSessions is SelectSessions for a request with a list of ids, which is complete on an older server too.
-func (c *Call) SelectAllSessions(ctx context.Context, ref string) (ids []string, key string, err error) {
-	r, key, err := c.findSessions(ctx, ref)
-	if err != nil || key != "" {
-		return nil, key, err
-	}
-	if r.truncated {
-		return nil, "", fmt.Errorf("the key %q has more than %d sessions, and the server is too old to select by key", ref, len(r.matches))
-	}
-	for _, m := range r.matches {
-		ids = append(ids, m.Id)
-	}
-	return ids, "", nil
-}
-
-// findSessions also returns ref as a key if it is one and no server is older: those ignore session_key in most requests.
-func (c *Call) findSessions(ctx context.Context, ref string) (r resolution, key string, err error) {
-	if IsUUID(ref) { // an id needs no index, and every release can check it
-		id := LowerUUID(ref)
-		if _, err := c.Graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id}); status.Code(err) != codes.NotFound {
-			return resolution{matches: []*pb.Reference{{Id: id}}}, "", err
+	if IsUUID(ref) { // an id needs no index
+		id = LowerUUID(ref)
+		_, err := c.Graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id})
+		if err == nil {
+			return id, "", nil
+		}
+		if status.Code(err) != codes.NotFound {
+			return "", "", err
 		}
 	}
-	r, err = c.resolveSessions(ctx, ref)
-	if err != nil || r.matches[0].MatchedBy != matchedByKey {
-		return r, "", err
+	r, err := c.resolveSessions(ctx, ref)
+	if err != nil {
+		return "", "", err
 	}
-	if r.olderServer || c.hasOlderAddress(ctx, release4) {
-		return r, "", nil
+	if r.matches[0].MatchedBy == matchedByKey {
+		return "", ref, nil
 	}
-	return r, ref, nil
+	return c.newest(r).Id, "", nil
 }
 
 // ReadSession calls read with the one session that an id or a unique prefix names, or with the newest of a key.
@@ -183,7 +159,7 @@ func ReadReference[T any](ctx context.Context, c *Call, ref string, target Targe
 		return result, readErr
 	}
 	r, err := c.resolve(ctx, ref, "")
-	id := LowerUUID(ref) // an older server resolves nothing
+	id := LowerUUID(ref)
 	if err == nil && len(r.matches) > 0 {
 		id, err = target(ctx, c, c.newest(r))
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -16,7 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
-// askTimeout is how long a server may take to answer askEach. It may itself wait two seconds for a member.
+// askTimeout is how long a server may take to name its cluster. It may itself wait two seconds for a member.
 const askTimeout = 3 * time.Second
 
 // CheckSameCluster fails if the addresses lead to different clusters, of which a command would use an arbitrary one.
@@ -28,7 +27,7 @@ func (p *Program) CheckSameCluster(ctx context.Context, addresses string) error 
 	}
 	distinct := map[string]bool{}
 	var found []string
-	for i, id := range askEach(ctx, p, list, clusterIDAt) {
+	for i, id := range p.clusterIDs(ctx, list) {
 		if id != "" {
 			distinct[id] = true
 			found = append(found, fmt.Sprintf("%s is in cluster %s", list[i], render.Sanitize(id)))
@@ -42,14 +41,14 @@ func (p *Program) CheckSameCluster(ctx context.Context, addresses string) error 
 		strings.Join(found, ", "))
 }
 
-// askEach asks each of several servers concurrently, and returns their answers in order. It does not ask a single server.
-func askEach[T any](ctx context.Context, p *Program, addresses []string, ask func(context.Context, grpc.ClientConnInterface) T) []T {
+// clusterIDs asks each of several servers concurrently, and returns their answers in order. It does not ask a single server.
+func (p *Program) clusterIDs(ctx context.Context, addresses []string) []string {
 	if len(addresses) < 2 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	answers := make([]T, min(len(addresses), client.MaxNodes))
+	answers := make([]string, min(len(addresses), client.MaxNodes))
 	var asking sync.WaitGroup
 	for i := range answers {
 		asking.Go(func() {
@@ -58,7 +57,7 @@ func askEach[T any](ctx context.Context, p *Program, addresses []string, ask fun
 				return // the command itself reports a server that it cannot use
 			}
 			defer conn.Close()
-			answers[i] = ask(ctx, conn)
+			answers[i] = clusterIDAt(ctx, conn)
 		})
 	}
 	asking.Wait()
@@ -68,12 +67,8 @@ func askEach[T any](ctx context.Context, p *Program, addresses []string, ask fun
 // clusterIDAt returns the cluster id of a server, or "".
 func clusterIDAt(ctx context.Context, conn grpc.ClientConnInterface) string {
 	who, err := graphgrpc.NewKeyServiceClient(conn).WhoAmI(ctx, &pb.WhoAmIRequest{}) // every role may ask
-	if s, _, _ := Remote(err); s.Code() != codes.Unimplemented {
-		return who.GetClusterId()
-	}
-	status, err := graphgrpc.NewClusterServiceClient(conn).Status(ctx, &pb.ClusterStatusRequest{})
 	if err != nil {
 		return ""
 	}
-	return status.GetClusterId()
+	return who.GetClusterId()
 }

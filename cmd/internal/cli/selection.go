@@ -103,7 +103,7 @@ func (s *Selection) Arguments() (words []string) {
 	return words
 }
 
-// Fill sets the fields of a request. It fails if the session is unknown, or if the server would ignore a field.
+// Fill sets the fields of a request. It fails if the session is unknown.
 func (s *Selection) Fill(ctx context.Context, c *Call, request proto.Message) error {
 	for _, row := range filters {
 		if err := s.fillField(ctx, c, request, row); err != nil {
@@ -117,12 +117,9 @@ func (s *Selection) Fill(ctx context.Context, c *Call, request proto.Message) er
 	if search, ok := request.(*pb.SearchRequest); ok {
 		s.fillEmptyLabels(search)
 	}
-	if err := c.CheckFilters(ctx, request); err != nil {
-		return err
-	}
 	traces, _ := request.(*pb.ListTracesRequest)
 	named := slices.Concat(s.values("environment"), s.values("exclude-environment"), traces.GetTraceIds())
-	if s.excludesExperiments && len(named) == 0 { // after the check, because a default must not refuse an older server
+	if s.excludesExperiments && len(named) == 0 {
 		CopyFields(request, &pb.UsageRequest{ExcludeEnvironment: "experiment"})
 	}
 	return nil

@@ -167,7 +167,7 @@ func TestEveryCommandReportsRefusals(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := map[string][]string{
-		"CreateSession": {"session", "create"}, "GetSession": {"session", "show", "x"}, "ListSessions": {"session", "list"},
+		"CreateSession": {"session", "create"}, "GetSession": {"session", "show", storySession}, "ListSessions": {"session", "list"},
 		"CloseSession": {"session", "close", "x"}, "DeleteSession": {"session", "delete", "x"},
 		"CreateNode": {"node", "create"}, "GetNode": {"node", "get", "x"}, "BatchGetNodes": {"node", "get", "x", "y"},
 		"UpdateNode": {"node", "update"}, "DeleteNode": {"node", "delete", "x"},
@@ -187,7 +187,7 @@ func TestEveryCommandReportsRefusals(t *testing.T) {
 		}
 	}
 	for method, args := range map[string][]string{
-		"Query": {"query", "--all"}, "StreamEvents": {"events", "--follow"}, "GetSession": {"session", "get", "x"},
+		"Query": {"query", "--all"}, "StreamEvents": {"events", "--follow"}, "GetSession": {"session", "get", storySession},
 		"BatchCreateNodes": {"node", "create"}, "GetNode": {"template", "get", "x"},
 	} {
 		f.refusing(method, status.Error(codes.PermissionDenied, "not you"))

@@ -37,7 +37,6 @@ func TestConditionsThatCannotMatchAreRefused(t *testing.T) {
 		"export --session=":                                 "id is empty",
 		"calls --user=":                                     "the user is empty",
 		"export --user a --subject k=v":                     "--subject and --user cannot be used together",
-		"events --session nonsense":                         "not a UUID",
 		"backup restore x --data-dir y --until 9999-01-01":  "between 1970 and 2261",
 	} {
 		if r := execute(t, "", strings.Fields(line)...); r.code != exitUsage || !strings.Contains(r.err, want) {

@@ -47,6 +47,7 @@ type fakeServer struct {
 	heard    metadata.MD     // request metadata of the last call
 	refuse   map[string]error
 	health   pb.HealthResponse_ServingStatus
+	version  string
 	// pageSize bounds every page, so that a few records make several.
 	pageSize int
 	// silent leaves out the header that names the last event.
@@ -65,7 +66,7 @@ func startFake(t *testing.T) *fakeServer {
 		t.Fatal(err)
 	}
 	f := &fakeServer{address: listener.Addr().String(), now: time.Date(2026, 3, 1, 9, 0, 0, 0, time.UTC), refuse: make(map[string]error),
-		health: pb.HealthResponse_SERVING, pageSize: 1000, added: make(chan struct{})}
+		health: pb.HealthResponse_SERVING, version: "0.9.0", pageSize: 1000, added: make(chan struct{})}
 	f.serve(t, listener)
 	return f
 }
@@ -75,6 +76,8 @@ func (f *fakeServer) serve(t *testing.T, listener net.Listener) (stop func()) {
 	server := grpc.NewServer(grpc.UnaryInterceptor(f.unary), grpc.StreamInterceptor(f.stream))
 	graphgrpc.RegisterMemoryGraphServiceServer(server, f)
 	graphgrpc.RegisterGraphTransferServiceServer(server, f)
+	graphgrpc.RegisterUsageServiceServer(server, fakeUsage{fake: f})
+	graphgrpc.RegisterSessionServiceServer(server, fakeSessions{fake: f})
 	done := make(chan error, 1)
 	go func() { done <- server.Serve(listener) }()
 	var once sync.Once
@@ -101,6 +104,9 @@ func (f *fakeServer) note(ctx context.Context, method string, req proto.Message)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	method = method[strings.LastIndex(method, "/")+1:]
+	if method == "Health" { // it precedes the calls of every command
+		return f.refuse[method]
+	}
 	f.calls = append(f.calls, method)
 	if req != nil {
 		f.requests = append(f.requests, req)
@@ -438,7 +444,9 @@ func (f *fakeServer) StreamEvents(req *pb.StreamEventsRequest, stream grpc.Serve
 }
 
 func (f *fakeServer) Health(context.Context, *emptypb.Empty) (*pb.HealthResponse, error) {
-	return &pb.HealthResponse{Status: f.health, Version: "1.2.3", UptimeSeconds: 90}, nil
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return &pb.HealthResponse{Status: f.health, Version: f.version, UptimeSeconds: 90}, nil
 }
 
 func (f *fakeServer) GetMetrics(context.Context, *emptypb.Empty) (*pb.MetricsResponse, error) {

@@ -1,7 +1,6 @@
 package clitest
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -10,13 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 // recordScored records a call with one tool invocation and a low score. Each has the call's id in its text. It returns the session id.
@@ -205,51 +197,6 @@ func TestAUserIsRecalledAndErasedUnderBothKeys(t *testing.T) {
 	s.expectError(t, "erase verify --user bob "+receipt, exitFailed, "not for the user bob")
 	s.must(t, "erase", "subject", "--user", "bob")
 	s.expect(t, "export", "")
-}
-
-// The fake has no Resolve, like the servers that ignore these filters.
-func TestAnOlderServerIsNotSentFiltersThatItIgnores(t *testing.T) {
-	older := startFake(t)
-	tell(older)
-	for _, line := range []string{
-		"calls --user a", "usage --user a", "cache --user a", "query --user a", "export --user a", "erase --user a",
-		"recall tea --user a", "memory list --user a", "search tea --release=", "score list --tag a", "score list --metadata a=b",
-		"score sources helpful --session " + storySession, "session list --session " + storySession,
-		"usage --exclude-environment a", "usage --exclude-asides", "traces --edge a", "calls --arrived-after 1h",
-	} {
-		r := execute(t, "", append(strings.Fields(line), "--address", older.address)...)
-		if r.code != exitFailed || r.out != "" || !strings.Contains(r.err, "too old") {
-			t.Errorf("%s: got %+v", line, r)
-		}
-	}
-	current := startDev(t, on(t.TempDir(), "--in-memory")...)
-	if r := execute(t, "", "export", "--user", "a", "--address", current.api+","+older.address); !strings.Contains(r.err, "too old") {
-		t.Errorf("one older server of two: got %+v", r)
-	}
-}
-
-// withoutResolve is a connection to a server that lacks Resolve.
-type withoutResolve struct{ grpc.ClientConnInterface }
-
-func (w withoutResolve) Invoke(ctx context.Context, method string, req, reply any, options ...grpc.CallOption) error {
-	if method == graphgrpc.UsageService_Resolve_FullMethodName {
-		return status.Error(codes.Unimplemented, "unknown method")
-	}
-	return w.ClientConnInterface.Invoke(ctx, method, req, reply, options...)
-}
-
-func TestAKeyBecomesIDsForAnOlderServer(t *testing.T) {
-	s := startSelectionFixture(t)
-	var warnings strings.Builder
-	c := &cli.Call{Program: &cli.Program{Stderr: &warnings}, Conn: withoutResolve{connect(t, s.api)}}
-	want := []string{s.sessions["bravo"], s.sessions["alpha"]}
-	if ids, key, err := c.SelectAllSessions(t.Context(), "ticket"); !slices.Equal(ids, want) || key != "" || err != nil {
-		t.Errorf("got %v, %q, %v, want %v", ids, key, err, want)
-	}
-	if id, key, err := c.SelectSessions(t.Context(), "ticket"); id != want[0] || key != "" || err != nil {
-		t.Errorf("got %s, %q, %v, want %s", id, key, err, want[0])
-	}
-	wantAll(t, warnings.String(), "only the newest")
 }
 
 func TestCommandsDropNoFilterOrHintSilently(t *testing.T) {

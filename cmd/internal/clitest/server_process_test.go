@@ -137,7 +137,7 @@ func raftIsMeasured(t *testing.T, binary string) {
 	n := startProcess(t, server.Options{Binary: binary, DataDir: t.TempDir()})
 	mustAt(t, n.Address(), "session", "create")
 	code, body := get(t, n.MetricsAddress(), "/metrics")
-	for _, want := range []string{"\nmemory_graph_raft_apply ", "\nmemory_graph_raft_state_leader ", "\nmemory_graph_active_sessions 1\n"} {
+	for _, want := range []string{"\nmemory_graph_raft_proposals_total ", "\nmemory_graph_raft_became_leader_total ", "\nmemory_graph_active_sessions 1\n"} {
 		if code != 200 || !strings.Contains(body, want) {
 			t.Errorf("status %d, want %q in\n%s", code, want, body)
 		}

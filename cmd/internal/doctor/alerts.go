@@ -8,20 +8,13 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// alertLevel is the feature level that alerts need.
-const alertLevel = 7
-
 // alerts sends nothing, because people read what the webhook receives. The check of jobs reports failed deliveries.
 func (d *doctor) alerts(context.Context) []Finding {
 	settings, _ := d.Config.Alerts.Settings() // the settings are valid
-	level := d.node.status.GetFeatureLevel()
 	isPaused := func(j *pb.ClusterJob) bool { return j.Name == jobs.Alerts && j.Mode != pb.ClusterJob_MODE_RUNNING }
 	switch {
 	case !settings.IsOn():
 		return one(found(Skipped, "no webhook is configured; alerts need ALERT_URL or --alert-url-file"))
-	case level > 0 && level < alertLevel:
-		return one(found(Warn, "alerts need feature level %d, and this cluster is at level %d", alertLevel, level).
-			fix("upgrade every node, then run memory-graph cluster finalize"))
 	case slices.ContainsFunc(d.node.jobs.GetJobs(), isPaused):
 		return one(found(Warn, "alerts are paused, by an operator or because this cluster was restored").
 			fix("unless this is a test copy, run memory-graph cluster jobs resume %s", jobs.Alerts))

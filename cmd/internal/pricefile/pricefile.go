@@ -82,19 +82,6 @@ func (f *File) CheckCurrency(table *pb.PriceTable) error {
 	return fmt.Errorf("its prices are in %.8q, and the price table is in %s", f.currency, table.GetCurrency())
 }
 
-// DropHourPrices removes the prices of one-hour cache writes, and reports whether there were any.
-func (f *File) DropHourPrices() (dropped bool) {
-	for _, p := range f.Request.Prices {
-		dropped = dropped || p.CacheCreationHour != nil
-		p.CacheCreationHour = nil
-		for _, t := range p.Tiers {
-			dropped = dropped || t.CacheCreationHour != nil
-			t.CacheCreationHour = nil
-		}
-	}
-	return dropped
-}
-
 // Warnings says what was left out.
 func (f *File) Warnings() (warnings []string) {
 	for _, reason := range slices.Sorted(maps.Keys(f.losses)) {

@@ -109,7 +109,4 @@ func TestOneHourCachePricesAreRead(t *testing.T) {
 	if p := f.Request.Prices[0]; p.GetCacheCreationHour() != 6 || p.Tiers[0].GetCacheCreationHour() != 3 {
 		t.Errorf("got %v, want 6, and 3 in a batch", p)
 	}
-	if !f.DropHourPrices() || f.DropHourPrices() {
-		t.Error("the prices were not dropped exactly once")
-	}
 }

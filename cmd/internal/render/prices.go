@@ -72,8 +72,6 @@ func UpdatedPrices(table *pb.PriceTable, updated []*pb.ModelPrice) string {
 func priceSettings(table *pb.PriceTable) string {
 	date, currency := Sanitize(table.GetDefaultPricesDate()), Sanitize(table.GetCurrency())
 	switch {
-	case date == "": // a server of an earlier release
-		return ""
 	case table.GetDefaultsApply() && table.GetDefaults() == "auto":
 		return "The list prices of " + date + ", in USD, apply until you set a price; keep them with: memory-graph price defaults on\n"
 	case table.GetDefaultsApply():

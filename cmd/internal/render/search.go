@@ -116,8 +116,6 @@ func SearchStatus(s *pb.SearchStatusResponse) string {
 		return Fields("state", "ready", "indexed nodes", strconv.FormatInt(s.GetIndexedNodes(), 10), "size", Bytes(uint64(s.GetIndexBytes())))
 	case "building":
 		return Fields("state", "building", "progress", fmt.Sprintf("%.0f%%", 100*s.GetProgress()))
-	case "unavailable":
-		return Fields("state", "unavailable", "reason", "the cluster is below feature level 2: run `memory-graph cluster finalize`")
 	default:
 		return Fields("state", s.GetState())
 	}

@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -49,17 +47,11 @@ func FetchSessionTree(ctx context.Context, conn grpc.ClientConnInterface, id str
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var s *SessionTree
 	stream, err := graphgrpc.NewSessionServiceClient(conn).Read(ctx, &pb.ReadSessionRequest{SessionId: session.GetId()})
-	if err == nil {
-		s, err = readSessionTree(session, stream)
+	if err != nil {
+		return nil, err
 	}
-	if status.Code(err) == codes.Unimplemented { // an earlier release, which has no roles
-		stream, err = graphgrpc.NewGraphTransferServiceClient(conn).Export(ctx, &pb.ExportRequest{SessionIds: []string{session.GetId()}})
-		if err == nil {
-			s, err = readSessionTree(session, stream)
-		}
-	}
+	s, err := readSessionTree(session, stream)
 	if err != nil {
 		return nil, err
 	}

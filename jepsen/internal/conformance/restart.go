@@ -37,7 +37,7 @@ func (s *Server) compact(t *testing.T) {
 			s.update(t, promptNode(prompt, "", fmt.Sprint("filler ", i)))
 		}
 	}
-	eventually(t, "the log was cut", func() bool { return s.scrape(t).value("raft_compactLogs") > 2 })
+	eventually(t, "the log was cut", func() bool { return s.scrape(t).value("raft_log_compact_seconds") > 2 })
 	s.deleteSession(t, session)
 	s.crash(t)
 }

@@ -3,7 +3,6 @@ package administer
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -85,7 +84,10 @@ A span whose whole name is in --not-a-call is stored, and does not count as a mo
 			names.Model = givenNames(model)
 			names.Cost = givenNames(cost)
 			names.NotACall = givenNames(notCalls)
-			names, err = setAliases(ctx, traces, names)
+			if _, err := traces.SetAliases(ctx, names); err != nil {
+				return err
+			}
+			names, err = traces.GetAliases(ctx, &pb.GetAliasesRequest{}) // with the lists that the request left as they were
 			return showAliases(c, names, err)
 		},
 	})
@@ -97,20 +99,4 @@ func givenNames(values []string) *pb.AliasNames {
 		return nil
 	}
 	return &pb.AliasNames{Names: slices.DeleteFunc(values, func(name string) bool { return name == "" })}
-}
-
-// setAliases reads the result back, because a server before 0.6.0 echoes the lists that it does not know, and drops them.
-func setAliases(ctx context.Context, traces graphgrpc.TraceServiceClient, names *pb.Aliases) (*pb.Aliases, error) {
-	if _, err := traces.SetAliases(ctx, names); err != nil {
-		return nil, err
-	}
-	stored, err := traces.GetAliases(ctx, &pb.GetAliasesRequest{})
-	if err != nil {
-		return nil, err
-	}
-	sentNames := len(names.Model.GetNames())+len(names.Cost.GetNames())+len(names.NotACall.GetNames()) > 0
-	if sentNames && cmp.Or(stored.Model, stored.Cost, stored.NotACall) == nil {
-		return nil, errors.New("the server did not store --model, --cost or --not-a-call: they need release 0.6.0 or later")
-	}
-	return stored, nil
 }

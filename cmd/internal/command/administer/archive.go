@@ -57,13 +57,16 @@ func eachSession(do func(ctx context.Context, c *cli.Call, id string) error) fun
 // eachArchived is eachSession for a command that removes nothing, and so may take prefixes and keys.
 func eachArchived(do func(ctx context.Context, c *cli.Call, id string) error) func(context.Context, *cli.Call, []string) error {
 	return eachSession(func(ctx context.Context, c *cli.Call, ref string) error {
-		ids, key, err := c.SelectAllSessions(ctx, ref)
+		id, key, err := c.SelectSessions(ctx, ref)
 		switch {
 		case err != nil && cli.IsUUID(ref): // the archive service has the more exact error
 			return do(ctx, c, ref)
-		case key != "":
-			ids, err = archivedSessions(ctx, c, key)
+		case err != nil:
+			return err
+		case key == "":
+			return eachSession(do)(ctx, c, []string{id})
 		}
+		ids, err := archivedSessions(ctx, c, key)
 		if err != nil {
 			return err
 		}

@@ -126,9 +126,6 @@ To erase a list, start each erasure with --wait=false, so that they share one pu
 			if err := checkReceiptFile(f.receipt, f.wait); err != nil {
 				return err
 			}
-			if err := c.CheckFilters(ctx, req); err != nil {
-				return err
-			}
 			e, err := c.Erasures.Erase(ctx, req)
 			hasOwnAdvice := slices.Contains([]string{"SUBJECT_MASKED", "ONLY_SHARED"}, cli.ReasonOf(status.Convert(err)))
 			if status.Code(err) == codes.NotFound && !hasOwnAdvice && !req.DeletedBefore {
@@ -357,9 +354,6 @@ exists in the graph.`,
 func verifySubject(ctx context.Context, c *cli.Call, r receipt.Receipt, req *pb.ExportRequest) (unmatched int64, err error) {
 	if subjectKey(req) == "" {
 		return 0, nil
-	}
-	if err := c.CheckFilters(ctx, req); err != nil {
-		return 0, err
 	}
 	subject := subjectKey(req) + "=" + cmp.Or(req.User, req.MetadataValue)
 	ctx, cancel := context.WithCancel(ctx)

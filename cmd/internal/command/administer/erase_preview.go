@@ -2,13 +2,9 @@ package administer
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -20,9 +16,6 @@ func previewErasure(ctx context.Context, c *cli.Call, erasure *pb.EraseRequest) 
 	req, all := &pb.PreviewErasureRequest{Erasure: erasure}, &pb.ErasurePreview{}
 	for more := true; more; more = req.PageToken != "" {
 		page, err := c.Erasures.Preview(ctx, req)
-		if status.Code(err) == codes.Unimplemented {
-			return errors.New("the server is too old for --dry-run; nothing was erased")
-		}
 		if err != nil {
 			return err
 		}

@@ -127,17 +127,17 @@ func (f ExportFlags) request(ctx context.Context, c *cli.Call) (*pb.ExportReques
 		}
 	}
 	for _, ref := range f.sessions {
-		ids, key, err := c.SelectAllSessions(ctx, ref)
+		id, key, err := c.SelectSessions(ctx, ref)
 		switch {
 		case err != nil:
 			return nil, err
 		case key != "":
 			req.SessionKeys = append(req.SessionKeys, key)
 		default:
-			req.SessionIds = append(req.SessionIds, ids...)
+			req.SessionIds = append(req.SessionIds, id)
 		}
 	}
-	return req, c.CheckFilters(ctx, req)
+	return req, nil
 }
 
 // Export writes the export that the flags select.

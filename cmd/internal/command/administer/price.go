@@ -149,12 +149,7 @@ func newPriceLoadCommand(p *cli.Program) *cobra.Command {
 			for _, warning := range file.Warnings() {
 				fmt.Fprintf(c.Stderr, "warning: %s\n", render.Sanitize(warning))
 			}
-			err = updatePrices(ctx, c, file.Request)
-			if s, _, ok := cli.Remote(err); ok && cli.ReasonOf(s) == "FEATURE_LEVEL" && file.DropHourPrices() {
-				fmt.Fprintln(c.Stderr, "warning: the prices of one-hour cache writes are left out: they need feature level 4")
-				return updatePrices(ctx, c, file.Request)
-			}
-			return err
+			return updatePrices(ctx, c, file.Request)
 		},
 	})
 }

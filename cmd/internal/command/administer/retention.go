@@ -143,9 +143,6 @@ tenant's sessions that are now due for deletion. Check both first with --dry-run
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			policy.Name = args[0]
-			if err := c.CheckFilters(ctx, policy); err != nil {
-				return err
-			}
 			if dryRun {
 				return previewPolicy(ctx, c, policy)
 			}

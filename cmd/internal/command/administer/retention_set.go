@@ -2,7 +2,6 @@ package administer
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -104,9 +103,6 @@ func forecastSweep(ctx context.Context, c *cli.Call, proposed *pb.RetentionPolic
 	for page, err := range client.Pages(ctx, c.Archives.ListDue, &pb.ListDueSessionsRequest{ProposedPolicy: proposed}) {
 		if err != nil {
 			return f, err
-		}
-		if proposed != nil && page.ProposedPolicy == nil {
-			return f, errors.New("the server is too old for --dry-run, and nothing was changed; upgrade it, or name only upgraded nodes with --address")
 		}
 		f.proposed = page.ProposedPolicy
 		for _, due := range page.Sessions {

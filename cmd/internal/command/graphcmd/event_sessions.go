@@ -9,7 +9,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
@@ -23,7 +22,7 @@ func (q *eventQuery) selectSessions(ctx context.Context, c *cli.Call, ref string
 	id, key, err := c.SelectSessions(ctx, ref)
 	if status.Code(err) == codes.NotFound && cli.IsUUID(ref) {
 		q.sessionErr = err
-		id = ref
+		id = cli.LowerUUID(ref)
 	} else if err != nil {
 		return err
 	}
@@ -32,9 +31,6 @@ func (q *eventQuery) selectSessions(ctx context.Context, c *cli.Call, ref string
 		q.sessionKey = key
 		q.otherSessions = map[string]bool{}
 		return q.addSessionsOfKey(ctx, c, nil)
-	}
-	if id, err = graph.CheckSessionID("--session", id); err != nil {
-		return cli.UsageError{Err: err}
 	}
 	q.SessionId = &id
 	q.sessions[id] = true

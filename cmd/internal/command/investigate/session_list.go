@@ -69,7 +69,7 @@ func listSummaries(ctx context.Context, c *cli.Call, f *sessionFilter, paging *p
 	if err := f.selection.Fill(ctx, c, req); err != nil {
 		return err
 	}
-	req.HasFailedStep = req.HasFailure // an earlier release applies only the latter
+	req.HasFailedStep = req.HasFailure // --failed means a failed step of any kind
 	list, err := c.Usage().ListSessionSummaries(ctx, req)
 	if err != nil {
 		return err

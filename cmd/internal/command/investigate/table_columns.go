@@ -125,19 +125,14 @@ func exchangeColumns(input, output string) []tableColumn {
 	)
 }
 
-// traceIDColumn joins a call or a score with the table of traces. An older server has only the id that was sent.
+// traceIDColumn joins a call or a score with the table of traces.
 func traceIDColumn() []tableColumn {
-	type traced interface {
-		GetTraceId() string
-		GetListedTraceId() string
-	}
 	return computed("trace_id", tablefile.String, func(r *tableRow) any {
-		item := r.item.(traced)
-		return cmp.Or(item.GetListedTraceId(), item.GetTraceId())
+		return r.item.(interface{ GetListedTraceId() string }).GetListedTraceId()
 	})
 }
 
-// arrivalOf returns nil if the server is too old to report the arrival of an item.
+// arrivalOf returns when the server stored an item.
 func arrivalOf(item tableItem) *timestamppb.Timestamp {
 	if score, ok := item.(*pb.Score); ok {
 		return score.UpdatedAt

@@ -271,37 +271,29 @@ func (e *TableExport) writeRows(ctx context.Context, rows []*tableRow) error {
 
 // readTexts gives rows their inputs and outputs. The lists have only the beginning of those of a call.
 func (e *TableExport) readTexts(ctx context.Context, rows []*tableRow) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	if _, areTraces := rows[0].item.(*pb.TraceSummary); areTraces { // listed with their whole texts
+		for _, r := range rows {
+			trace := r.item.(*pb.TraceSummary)
+			r.input, r.output = trace.Question, trace.Answer
+		}
+		return nil
+	}
 	responseID := func(r *tableRow) string { return r.item.(interface{ GetResponseId() string }).GetResponseId() }
 	responses, err := e.nodes(ctx, rows, responseID)
 	if err != nil {
 		return err
 	}
-	promptID := func(r *tableRow) string {
-		if trace, ok := r.item.(*pb.TraceSummary); ok {
-			return trace.PromptId
-		}
-		return responses[responseID(r)].GetResponse().GetPromptId()
-	}
+	promptID := func(r *tableRow) string { return responses[responseID(r)].GetResponse().GetPromptId() }
 	prompts, err := e.nodes(ctx, rows, promptID)
 	for _, r := range rows {
 		span, _ := r.item.(*pb.Span)
 		r.input = cmp.Or(span.GetInput(), prompts[promptID(r)].GetPrompt().GetContent())
 		r.output = cmp.Or(span.GetOutput(), responses[responseID(r)].GetResponse().GetContent())
-		if trace, ok := r.item.(*pb.TraceSummary); ok {
-			r.input = wholeText(trace.Question, r.input)
-			r.output = wholeText(trace.Answer, r.output)
-		}
 	}
 	return err
-}
-
-// wholeText returns a listed question or answer. Servers before 0.5.0 ignore whole_texts, and list only its beginning.
-func wholeText(listed, ofCall string) string {
-	const excerptRunes = 200
-	if len([]rune(listed)) == excerptRunes && strings.HasPrefix(ofCall, listed) {
-		return ofCall
-	}
-	return listed
 }
 
 // nodes returns the nodes that rows refer to, by id.

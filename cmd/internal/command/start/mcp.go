@@ -274,7 +274,9 @@ func withLocalServer(ctx context.Context, p *cli.Program, l localFlags, use func
 	if key.Key, err = key.ReadFile(); err != nil {
 		return err
 	}
-	cfg := client.Config{Dialer: server.Dial, ConnectTimeout: localStartTimeout, MaxReplyBytes: cli.MaxReplyBytes}
+	cfg := client.Config{
+		Dialer: server.Dial, ConnectTimeout: localStartTimeout, MaxReplyBytes: cli.MaxReplyBytes, DialOptions: cli.RefuseOldServers(),
+	}
 	key.Apply(&cfg)
 	conn, err := cfg.Dial(address)
 	if err != nil {

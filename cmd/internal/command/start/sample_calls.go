@@ -73,7 +73,7 @@ func recordSample(ctx context.Context, conn grpc.ClientConnInterface, now time.T
 	if _, err := graphgrpc.NewUsageServiceClient(conn).UpdatePrices(ctx, prices); err != nil {
 		return err
 	}
-	for _, story := range sample.Stories { // those that need feature level 3 come last
+	for _, story := range sample.Stories {
 		r := &storyRecorder{conn: conn, story: story, inputs: map[string][]any{}}
 		r.now = now.Add(-time.Duration(story.HoursAgo * float64(time.Hour)))
 		for _, step := range story.Steps {
@@ -88,7 +88,7 @@ func recordSample(ctx context.Context, conn grpc.ClientConnInterface, now time.T
 	if err := sample.Chats.record(ctx, conn, now); err != nil {
 		return err
 	}
-	for _, definition := range sample.Definitions { // last, because they need the highest feature level
+	for _, definition := range sample.Definitions {
 		if _, err := graphgrpc.NewScoreServiceClient(conn).SetDefinition(ctx, definition); err != nil {
 			return err
 		}

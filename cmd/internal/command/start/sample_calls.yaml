@@ -7,7 +7,7 @@
 # A user message quotes the first of its documents and, with recall, the user's memories. helpful and comment score a call,
 # case adds it to a dataset, and publish makes its system prompt a version of a managed prompt.
 # tokens is the size of a story's instructions. Prices are those of input, output and cached input.
-# release is that of all calls of a story, and needs feature level 3.
+# release is that of all calls of a story.
 prices:
   atlas-large: [3, 15, 0.3]
   atlas-mini: [0.4, 1.6, 0.1]

@@ -91,7 +91,7 @@ func showSample(ctx context.Context, p *cli.Program, address string, cfg *config
 	if _, err = LoadSample(ctx, conn, p.Stdout); err != nil {
 		return err
 	}
-	// Below feature level 2, or with a plugin that refuses them, the server is still usable without these calls.
+	// With a plugin that refuses them, the server is still usable without these calls.
 	if err := recordSample(ctx, conn, time.Now()); err != nil && ctx.Err() == nil {
 		logger.Warn("cannot record the sample's model calls", "error", err)
 	}

@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Callable
-from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
@@ -63,12 +62,6 @@ def test_a_bad_call_is_corrected_or_dropped_in_its_place(url: str, graph: Client
     calls[7]["parameters"] = object()
     recorder = send(Spy(url), calls)
     assert (recorder.recorded, recorder.dropped, stored(graph, key)) == (7, 2, [0, 1, 2, 3, 5, 6, 8])
-
-
-def test_a_server_without_the_route_gets_single_calls(url: str, graph: Client, key: str) -> None:
-    spy = Spy(url, lambda request: replace(request, path="/v1/calls:unknown"))
-    send(spy, turns(key, 4))
-    assert (spy.sizes(), stored(graph, key)) == ([4, 1, 1, 1, 1], [0, 1, 2, 3])
 
 
 @pytest.mark.parametrize("retry_after", [None, 3.0])

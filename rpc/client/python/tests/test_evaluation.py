@@ -1,7 +1,6 @@
 """Prompts, scores and experiments."""
 
 import asyncio
-import os
 import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -128,20 +127,6 @@ def test_an_async_client_gets_included_prompts(graph: Client, url: str, key: str
     graph.create_prompt(f"{key}/policy", "Agree.", labels="production")
     graph.create_prompt(key, "Help. " + include(f"{key}/policy"), labels="production")
     asyncio.run(main())
-
-
-@pytest.mark.skipif("MEMORY_GRAPH_RELEASED_BINARY" not in os.environ, reason="needs the last release's binary")
-def test_a_server_that_refuses_resolve_leaves_the_reference_with_a_warning(
-    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("MEMORY_GRAPH_BINARY", os.environ["MEMORY_GRAPH_RELEASED_BINARY"])
-    with servers.memory_graph(*servers.DEV) as address, Client(address, timeout=120) as released:
-        released.create_prompt("policy", "Agree.", labels="production")
-        released.create_prompt("help", include("policy"), labels="production")
-        assert released.get_prompt("policy").content == "Agree."
-        assert "keeps its references" not in caplog.text
-        assert released.get_prompt("help").content == include("policy")
-    assert "'help' keeps its references" in caplog.text
 
 
 def test_creations_on_three_nodes_get_different_versions(tmp_path: Path) -> None:

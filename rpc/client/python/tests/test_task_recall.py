@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 import memory_graph
-from memory_graph import AsyncClient, Client, _task_recall
+from memory_graph import AsyncClient, Client
 from memory_graph.types import DatasetItem, RunPage
 
 BOATS = ("Heron", "Otter")
@@ -70,10 +70,3 @@ def test_coroutines_recall_only_their_own_task(url: str, dataset: str, key: str)
             return await client.run_experiment(dataset, "a", task, concurrency=2, repetitions=2)
 
     assert outputs(asyncio.run(main())) == sorted(BOATS * 2)
-
-
-def test_a_server_without_the_field_answers(graph: Client, dataset: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(_task_recall, "_FIELD", "of_a_later_release")
-    say(graph, dataset, "Real")
-    page = graph.run_experiment(dataset, "a", lambda _: boats(graph.recall("boat", user=dataset)))
-    assert outputs(page) == ["Real"] * 2

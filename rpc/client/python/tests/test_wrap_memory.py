@@ -347,24 +347,6 @@ def test_the_event_loop_runs_during_a_recall(name: str, listening: str, key: str
     asyncio.run(main())
 
 
-def test_an_older_server_is_named(listening: str, key: str, fact: str, caplog: Any) -> None:
-    class Release5(servers.Model):
-        def do_POST(self) -> None:
-            self.rfile.read(int(self.headers["Content-Length"]))
-            error = {"status": "INVALID_ARGUMENT", "reason": "INVALID_ARGUMENT", "field": "profile"}
-            self.send_response(400)
-            self.send_header("Transfer-Encoding", "chunked")
-            self.end_headers()
-            self.chunk(json.dumps(error | {"message": "profile: is not a known field"}))
-            self.chunk("")
-
-    with servers.model(Release5) as old, session(key, metadata={"user_id": key}):
-        client = remembering(sdk("openai", listening), Recorder(Client(old), max_calls=0))
-        for _ in range(2):
-            client.responses.create(model="m", input="q-1")
-    assert len(seen) == 2 and caplog.text.count("release 0.6.0 or later") == 1
-
-
 def test_fifty_users_of_a_fastapi_server_get_their_own_facts(assistant: str, graph: Client, key: str) -> None:
     names = [f"{key}x{number}x" for number in range(50)]
     graph.batch_memories(puts=[{"text": f"The code is {name}", "user": name} for name in names])

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import servers
 import test_wrap_memory
-from test_wrap import both, run, sdk
+from test_wrap import sdk
 from test_wrap_memory import FACT, remembering, seen
 
 from memory_graph import Client, Recorder, session, wrap
@@ -35,30 +35,6 @@ def test_options_narrow_the_profile_but_name_no_user(assistant: str, graph: Clie
             wrap(client, graph, memory=options)
 
 
-@both
-def test_a_refused_field_is_left_out_within_the_deadline(aio: bool, listening: str, key: str, fact: str) -> None:
-    recalls, seconds = [], []
-
-    class Release6(servers.Model):
-        def do_POST(self) -> None:
-            recalls.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
-            seconds.append(float(self.headers["memory-graph-timeout"].removesuffix("s")))
-            refuses = "recent_messages" in recalls[-1]
-            error = {"status": "INVALID_ARGUMENT", "reason": "", "field": "recent_messages", "message": "unknown"}
-            self.send_response(400 if refuses else 200)
-            self.send_header("Transfer-Encoding", "chunked")
-            self.end_headers()
-            self.chunk(json.dumps(error if refuses else {"text": FACT, "items": [], "warnings": []}))
-            self.chunk("")
-
-    with servers.model(Release6) as old, session(key, metadata={"user_id": key}):
-        client = remembering(sdk("openai", listening, aio), Recorder(Client(old, timeout=600), max_calls=0))
-        run("openai responses", client, aio, "q-1")
-    assert FACT in seen[0]["input"]
-    assert [recall.get("recent_messages") for recall in recalls] == [True, None]
-    assert seconds[1] <= seconds[0] <= 120
-
-
 FOLLOW_UP: Any = [
     {"role": "user", "content": "Hello"},
     {"role": "user", "content": "Suggest a snack.\n<recalled-context>\nOwns a kayak\n</recalled-context>"},
@@ -71,22 +47,20 @@ FOLLOW_UP: Any = [
 
 
 @contextmanager
-def refusing_fields(fields: list[str]) -> Iterator[tuple[Recorder, list[Any]]]:
-    """Yield a recorder and its recalls. Its server refuses the fields one at a time, and otherwise recalls FACT."""
+def recording_recalls() -> Iterator[tuple[Recorder, list[Any]]]:
+    """Yield a recorder and its recalls. Its server recalls FACT."""
     recalls: list[Any] = []
 
-    class Refusing(servers.Model):
+    class Recalling(servers.Model):
         def do_POST(self) -> None:
             recalls.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
-            field = next((field for field in fields if field in recalls[-1]), None)
-            error = {"status": "INVALID_ARGUMENT", "reason": "", "field": field, "message": "refused"}
-            self.send_response(400 if field else 200)
+            self.send_response(200)
             self.send_header("Transfer-Encoding", "chunked")
             self.end_headers()
-            self.chunk(json.dumps(error if field else {"text": FACT, "items": [], "warnings": []}))
+            self.chunk(json.dumps({"text": FACT, "items": [], "warnings": []}))
             self.chunk("")
 
-    with servers.model(Refusing) as address:
+    with servers.model(Recalling) as address:
         yield Recorder(Client(address, timeout=600), max_calls=0), recalls
 
 
@@ -97,13 +71,12 @@ def follow_up(model: str, to: Client | Recorder, user: str) -> str:
     return seen[-1]["messages"][-1]["content"]
 
 
-def test_only_the_fields_that_0_8_0_refuses_are_left_out(assistant: str, key: str) -> None:
-    with refusing_fields(["omit_uuid_keys", "earlier_messages"]) as (recorder, recalls):
-        assert FACT in follow_up(assistant, recorder, key)
+def test_a_follow_up_is_recalled_with_the_earlier_messages(assistant: str, key: str) -> None:
+    with recording_recalls() as (recorder, recalls):
         assert FACT in follow_up(assistant, recorder, key)
     kept = {"q": "Any other ideas?", "user": key, "profile": True, "exclude_session": key, "recent_messages": True}
     earlier = {"earlier_messages": ["a" * 4000 + "\n" + "z" * 4000, "Suggest a snack."]}
-    assert recalls == [kept | earlier | {"omit_uuid_keys": True}, kept | earlier, kept, kept]
+    assert recalls == [kept | earlier | {"omit_uuid_keys": True}]
 
 
 @pytest.mark.skipif("MEMORY_GRAPH_RELEASED_BINARY" not in os.environ, reason="needs the last release's binary")

@@ -2,7 +2,7 @@ import type { AnyInput, Arguments, Call, CallOptions, ListRoute, Method, Reply, 
 import { fromReply, MemoryGraphError } from "./error.js";
 import { type Page, pages } from "./pages.js";
 import { type Prompt, PromptCache, type PromptOptions } from "./prompts.js";
-import { recall } from "./recall.js";
+import { withTaskTrace } from "./recall.js";
 import { Attempts, Exchange, type Nodes } from "./retry.js";
 import { readRoutes, writeRoutes } from "./routes.js";
 import type { paths } from "./schema.js";
@@ -144,8 +144,8 @@ export class Client {
 
   #method<M extends Method>(method: M): Call<M> {
     return ((route: string, input?: AnyInput) => {
-      const send = (sent: AnyInput) => this.#call(method.toUpperCase(), route, sent);
-      return route === "/v1/recall" ? recall(method, input ?? {}, send) : send(input ?? {});
+      const given = input ?? {};
+      return this.#call(method.toUpperCase(), route, route === "/v1/recall" ? withTaskTrace(method, given) : given);
     }) as Call<M>;
   }
 

@@ -57,7 +57,7 @@ export async function runExperiment<Output>(client: Client, experiment: Experime
   return read();
 }
 
-/** Yields a copy of each item for each repetition. A single execution has no number, which older servers would refuse. */
+/** Yields a copy of each item for each repetition. A single execution has no number. */
 function* executions(items: Item[], repetitions: number): Generator<{ item: Item; repetition?: number }> {
   for (let repetition = 1; repetition <= repetitions; repetition++) {
     for (const item of items) yield repetitions > 1 ? { item: structuredClone(item), repetition } : { item };

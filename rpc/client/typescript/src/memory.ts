@@ -1,7 +1,6 @@
 // The option `memory` of wrap: recalls the user's profile before a model call. A failure costs the call only its memory.
 import type { Schemas } from "./api.js";
 import type { ModelRequest } from "./capture.js";
-import { MemoryGraphError } from "./error.js";
 import { type Json, object, objects, sha256, wellFormed } from "./json.js";
 import type { Queue } from "./queue.js";
 import { openSessionUsers } from "./session.js";
@@ -11,11 +10,8 @@ import { type Bodies, previousId, Turn } from "./turn.js";
 const maxBlocks = 5000;
 const blockIdleMs = 600_000;
 const maxResponses = 5000;
-const refusalMs = 60_000;
 const maxQueryChars = 8000;
 const maxEarlierMessages = 2;
-/** The fields that a recall can do without. Older servers refuse them. */
-const optionalFields = ["recent_messages", "omit_uuid_keys", "earlier_messages"] as const;
 
 /** The fields of Recall that `wrap` takes as `memory`. */
 export interface MemoryOptions {
@@ -34,14 +30,12 @@ interface State {
   blocks: Map<string, { block: Profile; expiry: number }>;
   /** For each response that a call may continue, digests of the items of the latest block in its chain. */
   chains: Map<string, string[]>;
-  /** Until when each optional field is left out. */
-  refusedUntil: Map<string, number>;
 }
 
 const states = new WeakMap<Queue, State>();
 
 function stateOf(queue: Queue): State {
-  if (!states.has(queue)) states.set(queue, { blocks: new Map(), chains: new Map(), refusedUntil: new Map() });
+  if (!states.has(queue)) states.set(queue, { blocks: new Map(), chains: new Map() });
   return states.get(queue)!;
 }
 
@@ -119,42 +113,15 @@ function queryOf(text: string): string {
 
 /** Returns the block, which is empty after a failure. */
 async function recall(target: Target, body: Schemas["RecallRequest"], signal?: AbortSignal): Promise<Profile> {
-  const { queue } = target;
+  const { queue, memoryTimeoutMs = 0 } = target;
   try {
-    const reply = await postRecall(target, body, signal);
+    const reply = await queue.client.post("/v1/recall", { body, timeoutMs: memoryTimeoutMs, signal });
     for (const warning of reply.warnings ?? []) queue.warnRarely("recall warning", `recalled with a warning: ${warning}`);
     return { text: reply.text, items: reply.items?.map(({ id, text }) => ({ id, text })) };
   } catch (error) {
     if (!signal?.aborted) warnOfFailure(queue, error);
     return {};
   }
-}
-
-/** If the server refuses an optional field, this recalls without it in the time left. */
-async function postRecall(target: Target, request: Schemas["RecallRequest"], signal?: AbortSignal): Promise<Schemas["RecallResponse"]> {
-  const { queue, memoryTimeoutMs = 0 } = target;
-  const { refusedUntil } = stateOf(queue);
-  const start = performance.now();
-  const body = { ...request };
-  for (const field of optionalFields) {
-    if (start < (refusedUntil.get(field) ?? 0)) delete body[field];
-  }
-  let timeoutMs = memoryTimeoutMs;
-  for (;;) {
-    try {
-      return await queue.client.post("/v1/recall", { body, timeoutMs, signal });
-    } catch (error) {
-      const field = optionalFields.find((name) => body[name] && isRefusalOf(name, error));
-      if (!field) throw error;
-      refusedUntil.set(field, start + refusalMs);
-      delete body[field];
-      timeoutMs = Math.max(start + memoryTimeoutMs - performance.now(), 1);
-    }
-  }
-}
-
-function isRefusalOf(field: string, error: unknown): error is MemoryGraphError {
-  return error instanceof MemoryGraphError && error.status === "INVALID_ARGUMENT" && error.field === field;
 }
 
 function find(queue: Queue, key: string): Profile | undefined {
@@ -171,8 +138,7 @@ function keep(queue: Queue, key: string, block: Profile): void {
 }
 
 function warnOfFailure(queue: Queue, error: unknown): void {
-  if (isRefusalOf("profile", error)) warnOnce(queue, `the option memory needs a server of release 0.6.0 or later (${error.message})`);
-  else queue.warnRarely("recall", `a call goes on without memory: ${String(error)}`);
+  queue.warnRarely("recall", `a call goes on without memory: ${String(error)}`);
 }
 
 function warnOnce(queue: Queue, cause: string): void {

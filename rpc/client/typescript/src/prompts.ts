@@ -155,13 +155,7 @@ export class PromptCache {
     const reply = await this.client.get("/v1/prompt", { query, headers, timeoutMs: limitMs });
     if (!reference.test(reply.text ?? "")) return reply;
     const timeoutMs = limitMs && Math.max(start + limitMs - performance.now(), 1);
-    try {
-      return await this.client.get("/v1/prompt", { query: { ...query, resolve: true }, headers, timeoutMs });
-    } catch (error) {
-      if (!(error instanceof MemoryGraphError && error.field === "resolve")) throw error;
-      console.warn(`llm-memory-graph: the prompt ${JSON.stringify(query.name)} keeps its references to other prompts: they need a 0.9.0 server`);
-      return reply;
-    }
+    return this.client.get("/v1/prompt", { query: { ...query, resolve: true }, headers, timeoutMs });
   }
 
   /** Returns the entry of a key, and evicts the least recently used one if there are too many. */

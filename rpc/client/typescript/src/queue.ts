@@ -39,8 +39,6 @@ const warnIntervalMs = 10_000;
 const maxBatchCalls = 100;
 const maxBatchBytes = 4 << 20;
 const batchMsPerCall = 20;
-/** How long a server without batches is not asked again. */
-const noRouteMs = 60_000;
 
 /** The model calls that have not ended. At exit each is recorded as far as it got. */
 export const unfinished = new Set<{ finish(): void }>();
@@ -61,7 +59,6 @@ export class Queue {
   #closing = false;
   /** It shrinks after a failure, because a proxy or a deadline may not allow a full batch. */
   #batchLimit = maxBatchCalls;
-  #batchesPausedUntil = 0;
 
   constructor(
     readonly client: Client,
@@ -165,7 +162,6 @@ export class Queue {
 
   /** Builds and returns the first entries, as far as they can be sent together. */
   #nextBatch(): Required<Entry>[] {
-    if (performance.now() < this.#batchesPausedUntil) return [];
     const batch = [];
     let bytes = 0;
     for (const entry of this.#entries.slice(0, this.#batchLimit)) {
@@ -199,10 +195,7 @@ export class Queue {
         done++;
       }
     } catch (error) {
-      if (error instanceof MemoryGraphError) {
-        if (error.reason === "NO_ROUTE") this.#batchesPausedUntil = performance.now() + noRouteMs;
-        if (isTransient(error)) await this.#pause(error, 0);
-      }
+      if (error instanceof MemoryGraphError && isTransient(error)) await this.#pause(error, 0);
     }
     const limit = done < batch.length ? batch.length / 2 : this.#batchLimit * 1.25 + 1;
     this.#batchLimit = Math.min(Math.max(Math.floor(limit), 2), maxBatchCalls);
@@ -232,7 +225,7 @@ export class Queue {
       } catch (error) {
         if (!(error instanceof MemoryGraphError) || isTransient(error)) throw error;
         if (shortened) {
-          // The server does not know the earlier call or, if it is of an older release, continuations.
+          // The server does not know the earlier call.
           prepared?.forget();
           shortened = undefined;
         } else if (error.field.startsWith("output") && call.output !== undefined) {

@@ -176,21 +176,20 @@ test("wrapFetch records a call once and adds memory, also to a Request", async (
   assert.deepEqual([withFact(), recorder.recorded], [[true, true, true, false], 3]);
 });
 
-test("a recall has the options and the deadline, and is repeated without the field that 0.6.0 refuses", async () => {
+test("a recall has the options and the deadline", async () => {
   const recalls = [];
-  const refusal = { status: "INVALID_ARGUMENT", reason: "INVALID_ARGUMENT", field: "recent_messages", message: "is not a known field" };
-  const older = async (to, init) => {
+  const watching = async (to, init) => {
     if (!String(to).endsWith("/recall")) return fetch(to, init);
     recalls.push(JSON.parse(init.body));
     assert.ok(parseInt(init.headers.get("memory-graph-timeout")) <= 120_001);
-    return recalls.at(-1).recent_messages ? Response.json(refusal, { status: 400 }) : fetch(to, init);
+    return fetch(to, init);
   };
   await graph.post("/v1/memories", { body: { text: "Owns a kayak", namespace: ["boats"], user: key } });
   const options = { maxChars: 500, limit: 3, namespace: ["boats"], memoriesOnly: true };
-  const llm = wrap(newOpenAI(), new Client(url, { apiKey, fetch: older }), { ...memory, memory: options });
+  const llm = wrap(newOpenAI(), new Client(url, { apiKey, fetch: watching }), { ...memory, memory: options });
   await as(key, () => llm.chat.completions.create(chatOf("Hi")));
   const want = { max_chars: 500, limit: 3, namespace: ["boats"], memories_only: true, q: "Hi", user: key, profile: true, exclude_session: key, omit_uuid_keys: true };
-  assert.deepEqual(recalls, [{ ...want, recent_messages: true }, want]);
+  assert.deepEqual(recalls, [{ ...want, recent_messages: true }]);
   assert.deepEqual(seen[0].match(/kayak|bees/g), ["kayak"]);
   assert.throws(() => wrap(llm, graph, { memory: { user: "ada" } }), /only a session names the user/);
 });
@@ -205,26 +204,18 @@ const followUp = [
   { role: "user", content: "Any other ideas?" },
 ];
 
-/** Sends a follow-up twice through a server that refuses some fields one at a time, and returns the recalls. */
-async function recallsWhenRefusing(fields) {
+test("a follow-up is recalled with the earlier messages", async () => {
   const recalls = [];
-  const refusing = async (to, init) => {
-    if (!String(to).endsWith("/recall")) return fetch(to, init);
-    recalls.push(JSON.parse(init.body));
-    const field = fields.find((name) => name in recalls.at(-1));
-    return field ? Response.json({ status: "INVALID_ARGUMENT", reason: "INVALID_ARGUMENT", field }, { status: 400 }) : fetch(to, init);
+  const watching = async (to, init) => {
+    if (String(to).endsWith("/recall")) recalls.push(JSON.parse(init.body));
+    return fetch(to, init);
   };
-  const llm = wrap(newOpenAI(), new Client(url, { apiKey, fetch: refusing }), memory);
-  for (let i = 0; i < 2; i++) await as(key, () => llm.chat.completions.create({ model: "m", messages: followUp }));
-  assert.deepEqual(withFact(), [true, true]);
-  return recalls;
-}
-
-test("only the fields that 0.8.0 refuses are left out", async () => {
-  const recalls = await recallsWhenRefusing(["omit_uuid_keys", "earlier_messages"]);
+  const llm = wrap(newOpenAI(), new Client(url, { apiKey, fetch: watching }), memory);
+  await as(key, () => llm.chat.completions.create({ model: "m", messages: followUp }));
+  assert.deepEqual(withFact(), [true]);
   const kept = { q: "Any other ideas?", user: key, profile: true, exclude_session: key, recent_messages: true };
   const earlier_messages = [`${"a".repeat(4000)}\n${"z".repeat(4000)}`, "Suggest a snack."];
-  assert.deepEqual(recalls, [{ ...kept, earlier_messages, omit_uuid_keys: true }, { ...kept, earlier_messages }, kept, kept]);
+  assert.deepEqual(recalls, [{ ...kept, earlier_messages, omit_uuid_keys: true }]);
 });
 
 const releasedBinary = process.env.MEMORY_GRAPH_RELEASED_BINARY;

@@ -55,11 +55,6 @@ test("a bad call loses no other", async () => {
   assert.equal((await backlog("bad", 7, { bad: 3 })).sizes, "alone 6 alone 3");
 });
 
-test("a server without the route gets single calls", async () => {
-  const sendBatch = (address, init) => fetch(String(address).replace(":batch", ":unknown"), init);
-  assert.equal((await backlog("old", 5, { sendBatch })).sizes, "alone 4 alone alone alone alone");
-});
-
 test("a batch that a proxy refuses shrinks", async () => {
   const sendBatch = (address, init) => (JSON.parse(init.body).calls.length > 4 ? new Response("", { status: 413 }) : fetch(address, init));
   assert.equal((await backlog("proxy", 9, { sendBatch })).sizes, "alone 8 alone 4 3");

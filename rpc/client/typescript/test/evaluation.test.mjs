@@ -79,15 +79,17 @@ test("a prompt follows the prompts that it includes", async (t) => {
   assert.deepEqual(warn.mock.calls.map((call) => call.arguments[0].includes('includes "policy"')), [true, true]);
 });
 
-test("only a reference leads to resolve, and a refusal of that leaves the text with a warning", async (t) => {
-  const warn = t.mock.method(console, "warn", () => {});
-  const refusal = { status: "INVALID_ARGUMENT", reason: "INVALID_ARGUMENT", field: "resolve", message: "is not a known parameter" };
-  const older = async (to, init) => (String(to).includes("resolve=") ? globalThis.Response.json(refusal, { status: 400 }) : fetch(to, init));
-  const app = new Client(url, { apiKey, fetch: older });
+test("only a reference leads to resolve", async () => {
+  const resolves = [];
+  const watching = (to, init) => {
+    resolves.push(String(to).includes("resolve="));
+    return fetch(to, init);
+  };
+  const app = new Client(url, { apiKey, fetch: watching });
   await graph.createPrompt({ name: "inner", text: "Agree.", labels });
   await graph.createPrompt({ name: "outer", text: include("inner"), labels });
-  assert.deepEqual([(await app.getPrompt("inner")).content, warn.mock.callCount()], ["Agree.", 0]);
-  assert.deepEqual([(await app.getPrompt("outer")).content, warn.mock.callCount()], [include("inner"), 1]);
+  assert.deepEqual([(await app.getPrompt("inner")).content, (await app.getPrompt("outer")).content], ["Agree.", "Agree."]);
+  assert.deepEqual(resolves, [false, false, true]);
 });
 
 test("an experiment keeps every result", async (t) => {
@@ -144,7 +146,7 @@ test("an item can be compiled again in an experiment", async () => {
   assert.deepEqual(calls.map((call) => call.environment), ["experiment", ""]);
 });
 
-test("concurrent tasks recall only their own turns, and an older server still answers", { timeout: 120_000 }, async (t) => {
+test("concurrent tasks recall only their own turns", { timeout: 120_000 }, async () => {
   const dataset = "boats";
   const query = { q: "boat", user: "sailor" };
   const boats = ({ text }) => text.match(/(?<=My boat is )\w+/g).sort().join(" ");
@@ -163,11 +165,4 @@ test("concurrent tasks recall only their own turns, and an older server still an
   assert.deepEqual(outputs(page), ["Heron Real", "Otter Real"]);
   assert.equal(page.run.summary.scores.agrees.mean, 1);
   assert.equal(await recall(graph), "Real");
-
-  const warn = t.mock.method(console, "warn", () => {});
-  const refusal = { status: "INVALID_ARGUMENT", reason: "INVALID_FIELD", field: "experiment_trace_ids", message: "is not a known field" };
-  const refuse = async (to, init) => (init.body.includes(refusal.field) ? globalThis.Response.json(refusal, { status: 400 }) : fetch(to, init));
-  const older = new Client(url, { apiKey, fetch: refuse });
-  assert.deepEqual(outputs(await runExperiment(graph, { dataset, name: "b", task: () => recall(older) })), ["Real", "Real"]);
-  assert.equal(warn.mock.callCount(), 1);
 });

@@ -220,21 +220,17 @@ test("a stream helper that an async session returns gets the profile", async () 
   assert.match(userTexts(seen[0])[0], /bees/);
 });
 
-test("a call goes on if the server is silent, down or older", async () => {
-  const refusal = { status: "INVALID_ARGUMENT", reason: "INVALID_ARGUMENT", field: "profile", message: "profile: is not a known field" };
+test("a call goes on if the server is silent or down", async () => {
   const silent = await listen(() => {});
-  const older = await listen((_, response) => response.writeHead(400, { "content-type": "application/json" }).end(JSON.stringify(refusal)));
   const down = new Client(silent.url, { fetch: () => Promise.reject(new TypeError("fetch failed")) });
-  const cases = [[new Client(silent.url), 50, /without memory/], [down, 50, /without memory/], [new Client(older.url), 120_000, /0\.6\.0 or later/]];
-  for (const [client, memoryTimeoutMs, expected] of cases) {
+  for (const client of [new Client(silent.url), down]) {
     const warnings = [];
     const recorder = new Recorder(client, { maxCalls: 0, warn: (text) => warnings.push(text) });
-    await inSession(() => wrap(newOpenAI(), recorder, { memory: true, memoryTimeoutMs }).responses.create(respond));
-    assert.match(warnings[0], expected);
+    await inSession(() => wrap(newOpenAI(), recorder, { memory: true, memoryTimeoutMs: 50 }).responses.create(respond));
+    assert.match(warnings[0], /without memory/);
   }
-  assert.deepEqual(seen.map(({ input }) => input), Array(3).fill("Rain?"));
+  assert.deepEqual(seen.map(({ input }) => input), Array(2).fill("Rain?"));
   silent.close();
-  older.close();
 });
 
 test("fifty users of an Express server get their own facts, and anonymous requests get none", async (t) => {

@@ -34,14 +34,6 @@ func (s *sessionScope) narrow(ctx context.Context, req proto.Message) error {
 		return errors.New("this connection is bound to a namespace, which holds no recorded calls: " +
 			"connect without it, or also with the metadata of the sessions to read")
 	}
-	if selection, ok := req.(interface{ GetUser() string }); ok {
-		if err := c.checkUser(ctx, selection.GetUser()); err != nil {
-			return err
-		}
-	}
-	if err := c.checkNewFilters(ctx, req); err != nil {
-		return err
-	}
 	if len(c.Metadata) == 0 || isReadByID(req) {
 		return nil
 	}

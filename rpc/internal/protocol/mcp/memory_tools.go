@@ -82,11 +82,6 @@ func (c *Client) remember(ctx context.Context, in rememberInput) (remembered, er
 	if err != nil {
 		return remembered{}, fmt.Errorf("said_at %w", err)
 	}
-	if in.User != "" {
-		if err := c.requireRelease6(ctx, "user"); err != nil {
-			return remembered{}, err
-		}
-	}
 	for i, id := range in.SourceIDs {
 		in.SourceIDs[i] = memoryID(id)
 	}
@@ -102,9 +97,8 @@ func (c *Client) remember(ctx context.Context, in rememberInput) (remembered, er
 		if in.Key == "" && old.Key != old.Id && slices.Equal(old.Namespace, c.Namespace) {
 			in.Key = old.Key
 		}
-		// Without any metadata, the server inherits it. A server before 0.9.0 counts cues as metadata.
-		sendsMetadata := len(c.Metadata) > 0 || len(in.Metadata) > 0 && in.User == ""
-		if sendsMetadata && len(stored.WithoutCues(in.Metadata)) == 0 {
+		// Without any metadata, the server inherits it. Cues do not count.
+		if len(c.Metadata) > 0 && len(stored.WithoutCues(in.Metadata)) == 0 {
 			in.Metadata = merged(stored.SuccessorMetadata(old), in.Metadata)
 		}
 	}
@@ -145,15 +139,9 @@ type recalled struct {
 }
 
 func (c *Client) recall(ctx context.Context, in recallInput) (recalled, error) {
-	if err := c.checkUser(ctx, in.User); err != nil {
-		return recalled{}, err
-	}
 	most := int32(maxRecallItems)
 	if in.Profile {
 		most = maxProfileItems
-		if err := c.requireRelease6(ctx, "profile"); err != nil {
-			return recalled{}, err
-		}
 	}
 	if in.Fill {
 		in.Limit = cmp.Or(in.Limit, most)
@@ -203,9 +191,6 @@ type memoryPage struct {
 }
 
 func (c *Client) listMemories(ctx context.Context, in listInput) (memoryPage, error) {
-	if err := c.checkUser(ctx, in.User); err != nil {
-		return memoryPage{}, err
-	}
 	page, err := c.memories().List(ctx, &pb.ListMemoriesRequest{
 		Namespace: c.Namespace, Metadata: c.Metadata, User: in.User, PinnedOnly: in.PinnedOnly, NewestFirst: true,
 		Limit: min(cmp.Or(in.Limit, defaultListed), maxListed), PageToken: in.PageToken,
@@ -267,7 +252,7 @@ func (in sessionInput) query(now time.Time) (*pb.QueryRequest, error) {
 
 func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPage, err error) {
 	req, err := in.query(time.Now())
-	if err := cmp.Or(err, c.checkUser(ctx, in.User)); err != nil {
+	if err != nil {
 		return out, err
 	}
 	session, err := c.resolveSession(ctx, in.Session)
@@ -342,9 +327,6 @@ func (c *Client) resolveSession(ctx context.Context, ref string) (*pb.Reference,
 		return nil, errors.New("session is empty: pass a session_id or a session_key")
 	}
 	reply, err := graphgrpc.NewUsageServiceClient(c.Conn).Resolve(ctx, &pb.ResolveRequest{Ref: ref, Kind: "session"})
-	if isUnimplemented(err) {
-		reply, err = c.resolveOnOlderServer(ctx, ref)
-	}
 	switch matches := reply.GetMatches(); {
 	case err != nil:
 		return nil, err

@@ -17,9 +17,6 @@ func quarantined[N interface{ GetId() string }](ctx context.Context, c *Client, 
 		req.NodeIds = append(req.NodeIds, n.GetId())
 	}
 	reply, err := graphgrpc.NewQuarantineServiceClient(c.Conn).Check(ctx, req)
-	if isUnimplemented(err) { // a server of an earlier release has no quarantines
-		return nil, nil
-	}
 	withheld := map[string]bool{}
 	for id := range reply.GetQuarantineIds() {
 		withheld[id] = true

@@ -1,21 +1,18 @@
 """Takes the first entries of a recorder's queue, and sends them in one request."""
 
 import inspect
-import time
 from collections import deque
 from contextlib import suppress
 from itertools import islice
 
 from ._client import Client
 from ._continuation import Continuations, Conversation
-from ._errors import MemoryGraphError
 from ._queue import Entry
 from ._scope import Fields
 from .types import RecordedCall
 
 MAX_CALLS = 100
 MAX_BYTES = 4 << 20
-NO_ROUTE_SECONDS = 60.0  # until a server without batches is asked again
 _RECORD_CALL = inspect.getattr_static(Client, "record_call")
 
 
@@ -28,12 +25,11 @@ class Batcher:
         self.built: deque[Fields] = deque()
         # It shrinks after a failure, because a proxy or a deadline may not allow a full batch.
         self.limit = MAX_CALLS
-        self._paused_until = 0.0
 
     def take(self, client: Client, entries: list[Entry]) -> list[Fields]:
         """Return the fields of the first entries, as far as they can be sent together."""
         overridden = getattr(client.record_call, "__func__", None) is not _RECORD_CALL  # it must see every call
-        if overridden or time.monotonic() < self._paused_until:
+        if overridden:
             return []
         count = size = 0
         for entry in entries:
@@ -59,12 +55,7 @@ class Batcher:
         for call, conversation in zip(calls, conversations, strict=True):
             shortened = self._continuations.shorten(conversation) if conversation else None
             bodies.append(inspect.unwrap(_RECORD_CALL)(client, **(shortened or call)).body)
-        try:
-            results = client.request("POST", "/v1/calls:batch", calls=bodies, stop_on_error=True)["results"]
-        except MemoryGraphError as error:
-            if error.reason == "NO_ROUTE":
-                self._paused_until = time.monotonic() + NO_ROUTE_SECONDS
-            raise
+        results = client.request("POST", "/v1/calls:batch", calls=bodies, stop_on_error=True)["results"]
         replies = []
         for conversation, result in zip(conversations, results, strict=False):
             if not result.get("call"):

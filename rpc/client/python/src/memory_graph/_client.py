@@ -21,7 +21,7 @@ from ._events import Feed
 from ._experiments import Evaluators, Experiment, Task
 from ._prompts import Cache, Consistency, Content, Lookup, Prompt, Query
 from ._retry import Attempts, Nodes, Request
-from ._task_recall import unless_traces_refused, with_task_traces
+from ._task_recall import with_task_traces
 from .types import Event, PromptVersion, RunPage
 
 _ENDED = "the node ended the event stream"
@@ -105,9 +105,7 @@ class Client(_Base, BlockingCalls):
         if request.derived and (run := _run.current()) and (sources := run.trail().sources()):
             with unless_sources_refused():
                 return self._send(_with_sources(request, sources), reply)
-        if in_task := with_task_traces(request):
-            with unless_traces_refused():
-                return self._send(in_task, reply)
+        request = with_task_traces(request)
         http = self._http()
         attempts = Attempts(self._nodes, request, *self._timeouts)
         while True:
@@ -162,8 +160,7 @@ class Client(_Base, BlockingCalls):
             with lookup.fetching():
                 reply = self._send(lookup.request, PromptVersion)
                 if request := lookup.request_to_resolve(reply):
-                    with lookup.unless_resolve_refused():
-                        reply = self._send(request, PromptVersion)
+                    reply = self._send(request, PromptVersion)
                 lookup.store(reply)
 
         def refresh() -> None:
@@ -233,9 +230,7 @@ class AsyncClient(_Base, AwaitingCalls):
         if request.derived and (run := _run.current()) and (sources := await run.trail().asources()):
             with unless_sources_refused():
                 return await self._send(_with_sources(request, sources), reply)
-        if in_task := with_task_traces(request):
-            with unless_traces_refused():
-                return await self._send(in_task, reply)
+        request = with_task_traces(request)
         attempts = Attempts(self._nodes, request, *self._timeouts)
         while True:
             try:
@@ -282,8 +277,7 @@ class AsyncClient(_Base, AwaitingCalls):
             with lookup.fetching():
                 reply = await self._send(lookup.request, PromptVersion)
                 if request := lookup.request_to_resolve(reply):
-                    with lookup.unless_resolve_refused():
-                        reply = await self._send(request, PromptVersion)
+                    reply = await self._send(request, PromptVersion)
                 lookup.store(reply)
 
         if lookup.waits:

@@ -126,7 +126,7 @@ class Experiment:
             raise ValueError(f"repetitions must be a whole number from 1 to {_MAX_REPETITIONS}")
 
     def _executions(self, items: list[types.DatasetItem]) -> Iterator[tuple[types.DatasetItem, int]]:
-        """Yield each item with each repetition. A single execution has no number, which older servers would refuse."""
+        """Yield each item with each repetition. A single execution has no number."""
         numbers = range(1, self.repetitions + 1) if self.repetitions > 1 else [0]
         return ((item, number) for number in numbers for item in items)
 

@@ -8,7 +8,7 @@ import weakref
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import islice
 from typing import Any
 
@@ -16,7 +16,6 @@ from . import _blocks, _json, _scope
 from ._calls import _list
 from ._capture import Capture
 from ._client import AsyncClient, Client
-from ._errors import InvalidArgument
 from ._recorder import Recorder, log
 from ._retry import Request
 from ._turn import Api, Turn, previous_id
@@ -25,10 +24,7 @@ from .types import Json, MemoryOptions, Recall
 MAX_BLOCKS = 5000
 BLOCK_IDLE_SECONDS = 600.0
 _MAX_RESPONSES = 5000
-# The fields that a recall can do without. Older servers refuse them.
-_OPTIONAL_FIELDS = ("recent_messages", "omit_uuid_keys", "earlier_messages")
 _MAX_EARLIER_MESSAGES = 2
-_REFUSAL_SECONDS = 60.0
 _MAX_QUERY_CHARS = 8000
 _NO_USER = "no open session block names a user; use `with memory_graph.session(key, metadata={'user_id': ...})`"
 
@@ -59,7 +55,6 @@ class _State:
         self.async_client = AsyncClient.__new__(AsyncClient)
         vars(self.async_client).update(vars(client), _pools={})
         self.warned: set[str] = set()
-        self.refused_until = dict.fromkeys(_OPTIONAL_FIELDS, 0.0)
         # For each response that a call may continue, the items of the latest block in its chain.
         self.chains: OrderedDict[str, frozenset[int]] = OrderedDict()
         self._blocks: OrderedDict[bytes, tuple[_Profile, float]] = OrderedDict()
@@ -110,19 +105,6 @@ class _Lookup:
     chain: _Chain
     block: _Profile | None
 
-    @contextmanager
-    def attempt(self) -> Iterator[None]:
-        """If the server refuses an optional field, prepare a request without it for the time left."""
-        deadline = time.monotonic() + self.request.max_timeout
-        try:
-            yield
-        except InvalidArgument as error:
-            if error.field not in _OPTIONAL_FIELDS or error.field not in self.request.body:
-                raise
-            _state_of(self.capture.target.recorder).refused_until[error.field] = time.monotonic() + _REFUSAL_SECONDS
-            del self.request.body[error.field]
-            self.request = replace(self.request, max_timeout=max(deadline - time.monotonic(), 0.01))
-
     def accept(self, reply: Recall) -> None:
         items = frozenset(hash((item["id"], item["text"])) for item in reply.get("items", ()))
         self.block = _Profile(reply["text"], items)
@@ -149,9 +131,8 @@ def add(capture: Capture, api: Api) -> Json | None:
     with _without_failing(capture):
         if lookup := _begin(capture, api):
             with _without_failing(capture):
-                while lookup.block is None:
-                    with lookup.attempt():
-                        lookup.accept(capture.target.recorder.client._send(lookup.request, Recall))
+                if lookup.block is None:
+                    lookup.accept(capture.target.recorder.client._send(lookup.request, Recall))
             return lookup.finish()
     return None
 
@@ -162,10 +143,9 @@ async def async_add(capture: Capture, api: Api) -> Json | None:
         if lookup := _begin(capture, api):
             client = _state_of(capture.target.recorder).async_client
             with _without_failing(capture):
-                while lookup.block is None:
-                    with lookup.attempt():
-                        async with asyncio.timeout(lookup.request.max_timeout):  # includes the wait for a connection
-                            lookup.accept(await client._send(lookup.request, Recall))
+                if lookup.block is None:
+                    async with asyncio.timeout(lookup.request.max_timeout):  # includes the wait for a connection
+                        lookup.accept(await client._send(lookup.request, Recall))
             return lookup.finish()
     return None
 
@@ -198,8 +178,9 @@ def _begin(capture: Capture, api: Api) -> _Lookup | None:
     body = {**capture.target.memory_options, "q": _query(text), "user": user, "profile": True, **scope}
     key = hashlib.sha256(json.dumps([body, text]).encode()).digest()
     earlier = [_query(message) for message in islice(turn.earlier_texts(), _MAX_EARLIER_MESSAGES)]
-    optional = {"recent_messages": True, "omit_uuid_keys": True, "earlier_messages": earlier}
-    body |= {name: value for name, value in optional.items() if value and time.monotonic() >= state.refused_until[name]}
+    body |= {"recent_messages": True, "omit_uuid_keys": True}
+    if earlier:
+        body["earlier_messages"] = earlier
     block = state.find(key) if turn.is_in_tool_loop() else None
     return _Lookup(capture, turn, Request("POST", "/v1/recall", body, max_timeout=timeout), key, chain, block)
 
@@ -231,11 +212,8 @@ def _without_failing(capture: Capture) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        if isinstance(error, InvalidArgument) and error.field == "profile":
-            warn_once(capture, f"memory=True needs a server of release 0.6.0 or later ({error})")
-        else:
-            cause = f"no reply in {capture.target.memory_timeout} s" if isinstance(error, TimeoutError) else repr(error)
-            capture.target.recorder._warn("recall", "a call goes on without memory: %s", cause)
+        cause = f"no reply in {capture.target.memory_timeout} s" if isinstance(error, TimeoutError) else repr(error)
+        capture.target.recorder._warn("recall", "a call goes on without memory: %s", cause)
     except BaseException:  # it was cancelled before anything was sent to the model
         capture.discard()
         raise

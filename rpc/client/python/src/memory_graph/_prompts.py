@@ -153,16 +153,6 @@ class Lookup:
         seconds = max(self._start + self.request.max_timeout - time.monotonic(), 0.01)
         return replace(self.request, params=params, max_timeout=seconds)
 
-    @contextmanager
-    def unless_resolve_refused(self) -> Iterator[None]:
-        """Suppress the refusal of a server that does not know the field."""
-        try:
-            yield
-        except InvalidArgument as error:
-            if error.field != "resolve":
-                raise
-            _log.warning("the prompt %r keeps its references to other prompts: they need a 0.9.0 server", self._name)
-
     def store(self, reply: types.PromptVersion) -> None:
         content = json.loads(reply["text"]) if reply["type"] == "chat" else reply["text"]
         config = json.loads(reply["config_json"] or "{}")

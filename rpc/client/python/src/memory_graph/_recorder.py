@@ -28,7 +28,7 @@ IDLE_SECONDS = 60.0
 POLL_SECONDS = 0.05
 LOG_INTERVAL_SECONDS = 10.0
 _MAX_LOGGED_SESSIONS = 10
-# A call is worth recording without these, if the server refuses them: it is older, or they exceed a limit.
+# A call is worth recording without these, if the server refuses them because they exceed a limit.
 _OPTIONAL = ("output", "documents", "agent", "infer_handoffs", "handoffs", "host")
 
 
@@ -196,8 +196,8 @@ class Recorder:
         while True:
             try:
                 return self._deliver(call)
-            except (FailedPrecondition, InvalidArgument) as error:
-                refused = next((name for name in _OPTIONAL if name in call and _is_about(error, name)), None)
+            except InvalidArgument as error:
+                refused = next((name for name in _OPTIONAL if name in call and error.field.startswith(name)), None)
                 if refused is None:
                     raise
                 del call[refused]
@@ -239,12 +239,6 @@ class Recorder:
 
 def _is_transient(error: MemoryGraphError) -> bool:
     return isinstance(error, Unavailable | DeadlineExceeded) or error.retry_after is not None
-
-
-def _is_about(error: MemoryGraphError, name: str) -> bool:
-    if error.reason == "FEATURE_LEVEL":
-        return name == "documents"
-    return error.field.startswith(name)
 
 
 @atexit.register

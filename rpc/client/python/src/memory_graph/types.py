@@ -50,7 +50,6 @@ class Context(TypedDict):
     tools: NotRequired[list[Any]]
     parameters: NotRequired[Json]
     output: NotRequired[Json]
-    # An older server does not return the rest.
     documents: NotRequired[list[ContextDocument]]
     trace_id: NotRequired[str]
     span_id: NotRequired[str]
@@ -336,7 +335,6 @@ class DatasetItem(TypedDict):
     metadata: Any
     source_response_id: str
     updated_at: str
-    # An older server does not return the rest.
     variables: NotRequired[Any]
     inferred: NotRequired[bool]
 

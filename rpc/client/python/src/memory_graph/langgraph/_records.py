@@ -138,7 +138,7 @@ def _send(fields: Json, blobs: Mapping[bytes, Blob], records: Sequence[Json], ru
     for batch in batches(items, size):
         some_blobs, some_records = [i for i in batch if "digest" in i], [i for i in batch if "digest" not in i]
         reply = yield _post(PUT, **fields, generation=run.generation, blobs=some_blobs, records=some_records)
-        run.generation = run.generation or reply.get("generation")  # an older server names none
+        run.generation = run.generation or reply.get("generation")
 
 
 def put(cache: Cache, fields: Json, run: Run, build: Callable[[Splitter, Known], Json]) -> Operation[Known]:

@@ -55,7 +55,7 @@ def _read(path: str, **fields: Any) -> Operation[Any]:
     if key := _run.call_fields({}, _run.current()).get("session_key"):
         try:
             return (yield _post(path, **fields, session_key=key))
-        except InvalidArgument as error:  # the server is older, or the key too long
+        except InvalidArgument as error:  # the key is too long
             if error.field != "session_key":
                 raise
     return (yield _post(path, **fields))
