@@ -820,7 +820,7 @@ type RetentionPolicy struct {
 	// Only in replies: what its level demands and the server does not do any more. Empty when all is well.
 	Unmet string `protobuf:"bytes,6,opt,name=unmet,proto3" json:"unmet,omitempty"`
 	// A conversation gets a session for each UTC day of its calls, so that new calls do not postpone the archival and expiry
-	// of old ones. Needs feature level 4.
+	// of old ones.
 	PerCall       bool `protobuf:"varint,100,opt,name=per_call,json=perCall,proto3" json:"per_call,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

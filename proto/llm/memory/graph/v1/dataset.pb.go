@@ -336,7 +336,7 @@ type DatasetItem struct {
 	UpdatedAt *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
 	// The copied context lacks something that the model saw.
 	Incomplete bool `protobuf:"varint,14,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
-	// The values of the prompt's variables, as an object. A copy of a call gets those of the call. Needs feature level 4.
+	// The values of the prompt's variables, as an object. A copy of a call gets those of the call.
 	Variables *structpb.Value `protobuf:"bytes,100,opt,name=variables,proto3" json:"variables,omitempty"`
 	// Set by the server: the copied context was inferred from an imported conversation.
 	Inferred bool `protobuf:"varint,101,opt,name=inferred,proto3" json:"inferred,omitempty"`
@@ -1259,12 +1259,12 @@ type DatasetRunItem struct {
 	ResponseId string `protobuf:"bytes,16,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
 	// A span or a call of trace_id is stored.
 	HasTrace bool `protobuf:"varint,110,opt,name=has_trace,json=hasTrace,proto3" json:"has_trace,omitempty"`
-	// Set by the client: which execution of the item this is, 1 to 1,000, or 0 for no number. Needs feature level 5.
+	// Set by the client: which execution of the item this is, 1 to 1,000, or 0 for no number.
 	Repetition int32 `protobuf:"varint,270,opt,name=repetition,proto3" json:"repetition,omitempty"`
 	// Only in a comparison: the number of repetitions that this result stands for. Its scores are then their means.
 	AveragedRepetitions int32 `protobuf:"varint,271,opt,name=averaged_repetitions,json=averagedRepetitions,proto3" json:"averaged_repetitions,omitempty"`
 	// Set by the client: the reason for each of the scores that it sends, by name, in at most 16,000 bytes. A score that is
-	// sent again loses its earlier reason. Needs feature level 6.
+	// sent again loses its earlier reason.
 	ScoreReasons  map[string]string `protobuf:"bytes,400,rep,name=score_reasons,json=scoreReasons,proto3" json:"score_reasons,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -49,10 +49,9 @@ type PutMemoryRequest struct {
 	// Write only if the memory with this key has this version. 0 means only if there is none.
 	IfVersion *int64 `protobuf:"varint,10,opt,name=if_version,json=ifVersion,proto3,oneof" json:"if_version,omitempty"`
 	// Recall returns a pinned memory first for every query in its scope. If absent, the memory is pinned if the one that it
-	// replaces or supersedes was. True needs feature level 3.
+	// replaces or supersedes was.
 	Pinned *bool `protobuf:"varint,11,opt,name=pinned,proto3,oneof" json:"pinned,omitempty"`
-	// When it was said; by default now. Recall shows this date, and prefers the memory for a question that names it. Below
-	// feature level 4 it is stored as updated_at.
+	// When it was said; by default now. Recall shows this date, and prefers the memory for a question that names it.
 	SaidAt *timestamppb.Timestamp `protobuf:"bytes,100,opt,name=said_at,json=saidAt,proto3" json:"said_at,omitempty"`
 	// Whom the memory is about. It is stored as the metadata entry `user_id`, unless `metadata` already names this user. Metadata
 	// that names another user is refused.
@@ -263,7 +262,7 @@ type BatchMemoriesRequest struct {
 	Refreshes []*MemoryRef `protobuf:"bytes,3,rep,name=refreshes,proto3" json:"refreshes,omitempty"`
 	// Conditions on other memories. Without if_version, the memory must exist.
 	Checks []*MemoryRef `protobuf:"bytes,4,rep,name=checks,proto3" json:"checks,omitempty"`
-	// Pin these memories, without a change of version. Each must exist and be current. It needs feature level 3.
+	// Pin these memories, without a change of version. Each must exist and be current.
 	Pins []*MemoryRef `protobuf:"bytes,5,rep,name=pins,proto3" json:"pins,omitempty"`
 	// Unpin these memories, likewise.
 	Unpins []*MemoryRef `protobuf:"bytes,6,rep,name=unpins,proto3" json:"unpins,omitempty"`
@@ -472,7 +471,7 @@ type ListMemoriesRequest struct {
 	// next_page_token of the page before.
 	PageToken  string `protobuf:"bytes,9,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	PinnedOnly bool   `protobuf:"varint,10,opt,name=pinned_only,json=pinnedOnly,proto3" json:"pinned_only,omitempty"`
-	// The conversation that reads, at most 4096 bytes. From feature level 3 on, a call that is recorded in it within an hour is
+	// The conversation that reads, at most 4096 bytes. A call that is recorded in it within an hour is
 	// linked to those of the first 100 memories of the reply that its input holds.
 	SessionKey string `protobuf:"bytes,20,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
 	// Also list the memories that a source quarantine withholds.

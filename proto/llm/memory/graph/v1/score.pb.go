@@ -73,8 +73,7 @@ type Score struct {
 	// The archived session that has its target, or an earlier score with its id. The score counts once that session is
 	// restored, and does not expire while the archive exists.
 	AwaitsRestoreOf string `protobuf:"bytes,192,opt,name=awaits_restore_of,json=awaitsRestoreOf,proto3" json:"awaits_restore_of,omitempty"`
-	// Only in a put: leave the session's updated_at as it is, so that a judge's score does not prolong its retention. Needs
-	// feature level 5. An older server ignores it: see RecordAsideRequest.validate_only.
+	// Only in a put: leave the session's updated_at as it is, so that a judge's score does not prolong its retention.
 	KeepsRetention bool `protobuf:"varint,280,opt,name=keeps_retention,json=keepsRetention,proto3" json:"keeps_retention,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

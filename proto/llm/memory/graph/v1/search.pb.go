@@ -589,7 +589,7 @@ func (*SearchStatusRequest) Descriptor() ([]byte, []int) {
 
 type SearchStatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// ready; building; off (--search=off); or unavailable (below feature level 2).
+	// ready; building; or off (--search=off).
 	State string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
 	// How much of this node's data the index has passed, from 0 to 1.
 	Progress float64 `protobuf:"fixed64,2,opt,name=progress,proto3" json:"progress,omitempty"`

@@ -32,7 +32,7 @@ const (
 type AlertServiceClient interface {
 	// ListAlerts returns the tenant's open alerts, and those that ended in the last 30 days. It needs the role reader.
 	ListAlerts(ctx context.Context, in *v1.ListAlertsRequest, opts ...grpc.CallOption) (*v1.ListAlertsResponse, error)
-	// TestAlert sends a sample to the webhook of the node that answers. It needs the role operator and feature level 7.
+	// TestAlert sends a sample to the webhook of the node that answers. It needs the role operator.
 	TestAlert(ctx context.Context, in *v1.TestAlertRequest, opts ...grpc.CallOption) (*v1.TestAlertResponse, error)
 }
 
@@ -72,7 +72,7 @@ func (c *alertServiceClient) TestAlert(ctx context.Context, in *v1.TestAlertRequ
 type AlertServiceServer interface {
 	// ListAlerts returns the tenant's open alerts, and those that ended in the last 30 days. It needs the role reader.
 	ListAlerts(context.Context, *v1.ListAlertsRequest) (*v1.ListAlertsResponse, error)
-	// TestAlert sends a sample to the webhook of the node that answers. It needs the role operator and feature level 7.
+	// TestAlert sends a sample to the webhook of the node that answers. It needs the role operator.
 	TestAlert(context.Context, *v1.TestAlertRequest) (*v1.TestAlertResponse, error)
 	mustEmbedUnimplementedAlertServiceServer()
 }

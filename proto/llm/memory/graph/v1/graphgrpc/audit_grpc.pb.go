@@ -29,7 +29,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// AuditService reads the audit log (docs/privacy/audit.md). It needs feature level 2.
+// AuditService reads the audit log (docs/privacy/audit.md).
 type AuditServiceClient interface {
 	// List returns records, newest first. An admin gets those of its tenant, an operator all. A page may be short or empty
 	// and still have a next_page_token.
@@ -83,7 +83,7 @@ func (c *auditServiceClient) SetReadAuditing(ctx context.Context, in *v1.SetRead
 // All implementations must embed UnimplementedAuditServiceServer
 // for forward compatibility.
 //
-// AuditService reads the audit log (docs/privacy/audit.md). It needs feature level 2.
+// AuditService reads the audit log (docs/privacy/audit.md).
 type AuditServiceServer interface {
 	// List returns records, newest first. An admin gets those of its tenant, an operator all. A page may be short or empty
 	// and still have a next_page_token.

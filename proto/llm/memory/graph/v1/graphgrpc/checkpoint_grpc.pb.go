@@ -31,7 +31,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // CheckpointService stores opaque checkpoints in the session whose session_key is their thread. Plugins do not see them.
-// It needs feature level 2. A writer's call restores an archived thread, and a reader's fails with FAILED_PRECONDITION.
+// A writer's call restores an archived thread, and a reader's fails with FAILED_PRECONDITION.
 type CheckpointServiceClient interface {
 	// Put stores blobs and records. If a blob that they need is neither stored nor earlier in the request, it stores
 	// nothing and fails with FAILED_PRECONDITION and the reason BLOB_MISSING.
@@ -98,7 +98,7 @@ func (c *checkpointServiceClient) Delete(ctx context.Context, in *v1.DeleteCheck
 // for forward compatibility.
 //
 // CheckpointService stores opaque checkpoints in the session whose session_key is their thread. Plugins do not see them.
-// It needs feature level 2. A writer's call restores an archived thread, and a reader's fails with FAILED_PRECONDITION.
+// A writer's call restores an archived thread, and a reader's fails with FAILED_PRECONDITION.
 type CheckpointServiceServer interface {
 	// Put stores blobs and records. If a blob that they need is neither stored nor earlier in the request, it stores
 	// nothing and fails with FAILED_PRECONDITION and the reason BLOB_MISSING.

@@ -41,8 +41,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// DatasetService stores test cases and the results that an application got for them. It calls no model. Writes need feature
-// level 3. A field `dataset` takes a name or an id. Names and ids have at most 256 bytes, and a record at most 990,000.
+// DatasetService stores test cases and the results that an application got for them. It calls no model.
+// A field `dataset` takes a name or an id. Names and ids have at most 256 bytes, and a record at most 990,000.
 type DatasetServiceClient interface {
 	// PutDataset creates a dataset, or updates the fields that are set in the one of that name.
 	PutDataset(ctx context.Context, in *v1.Dataset, opts ...grpc.CallOption) (*v1.Dataset, error)
@@ -226,8 +226,8 @@ func (c *datasetServiceClient) DeleteRun(ctx context.Context, in *v1.DeleteDatas
 // All implementations must embed UnimplementedDatasetServiceServer
 // for forward compatibility.
 //
-// DatasetService stores test cases and the results that an application got for them. It calls no model. Writes need feature
-// level 3. A field `dataset` takes a name or an id. Names and ids have at most 256 bytes, and a record at most 990,000.
+// DatasetService stores test cases and the results that an application got for them. It calls no model.
+// A field `dataset` takes a name or an id. Names and ids have at most 256 bytes, and a record at most 990,000.
 type DatasetServiceServer interface {
 	// PutDataset creates a dataset, or updates the fields that are set in the one of that name.
 	PutDataset(context.Context, *v1.Dataset) (*v1.Dataset, error)

@@ -36,7 +36,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// MemoryService stores and recalls memories. It needs feature level 2. No call returns an expired memory. A failed
+// MemoryService stores and recalls memories. No call returns an expired memory. A failed
 // `if_version` is ABORTED with the reason MEMORY_CHANGED: read again and retry.
 type MemoryServiceClient interface {
 	// Put creates a memory, or replaces the one with its namespace and key.
@@ -44,7 +44,7 @@ type MemoryServiceClient interface {
 	// Get returns a memory, or NOT_FOUND. A superseded memory is found only by its id.
 	Get(ctx context.Context, in *v1.MemoryRef, opts ...grpc.CallOption) (*v1.Memory, error)
 	// Delete deletes a memory, or returns NOT_FOUND. By key it also deletes the superseded memories with that key.
-	// From feature level 4 on, Recall and extraction then skip the turns that stated it.
+	// Recall and extraction then skip the turns that stated it.
 	Delete(ctx context.Context, in *v1.MemoryRef, opts ...grpc.CallOption) (*emptypb.Empty, error)
 	// Batch makes several changes, all or none.
 	Batch(ctx context.Context, in *v1.BatchMemoriesRequest, opts ...grpc.CallOption) (*v1.BatchMemoriesResponse, error)
@@ -57,7 +57,7 @@ type MemoryServiceClient interface {
 	// Recall returns the best memories and past turns for a query, within a size budget.
 	Recall(ctx context.Context, in *v1.RecallRequest, opts ...grpc.CallOption) (*v1.RecallResponse, error)
 	// Extract asks the server's extraction model for the facts in the users' messages of a session, and stores those that quote
-	// a message. It skips the messages that an earlier extraction has read. Needs feature level 3.
+	// a message. It skips the messages that an earlier extraction has read.
 	Extract(ctx context.Context, in *v1.ExtractMemoriesRequest, opts ...grpc.CallOption) (*v1.ExtractMemoriesResponse, error)
 }
 
@@ -163,7 +163,7 @@ func (c *memoryServiceClient) Extract(ctx context.Context, in *v1.ExtractMemorie
 // All implementations must embed UnimplementedMemoryServiceServer
 // for forward compatibility.
 //
-// MemoryService stores and recalls memories. It needs feature level 2. No call returns an expired memory. A failed
+// MemoryService stores and recalls memories. No call returns an expired memory. A failed
 // `if_version` is ABORTED with the reason MEMORY_CHANGED: read again and retry.
 type MemoryServiceServer interface {
 	// Put creates a memory, or replaces the one with its namespace and key.
@@ -171,7 +171,7 @@ type MemoryServiceServer interface {
 	// Get returns a memory, or NOT_FOUND. A superseded memory is found only by its id.
 	Get(context.Context, *v1.MemoryRef) (*v1.Memory, error)
 	// Delete deletes a memory, or returns NOT_FOUND. By key it also deletes the superseded memories with that key.
-	// From feature level 4 on, Recall and extraction then skip the turns that stated it.
+	// Recall and extraction then skip the turns that stated it.
 	Delete(context.Context, *v1.MemoryRef) (*emptypb.Empty, error)
 	// Batch makes several changes, all or none.
 	Batch(context.Context, *v1.BatchMemoriesRequest) (*v1.BatchMemoriesResponse, error)
@@ -184,7 +184,7 @@ type MemoryServiceServer interface {
 	// Recall returns the best memories and past turns for a query, within a size budget.
 	Recall(context.Context, *v1.RecallRequest) (*v1.RecallResponse, error)
 	// Extract asks the server's extraction model for the facts in the users' messages of a session, and stores those that quote
-	// a message. It skips the messages that an earlier extraction has read. Needs feature level 3.
+	// a message. It skips the messages that an earlier extraction has read.
 	Extract(context.Context, *v1.ExtractMemoriesRequest) (*v1.ExtractMemoriesResponse, error)
 	mustEmbedUnimplementedMemoryServiceServer()
 }

@@ -35,7 +35,7 @@ const (
 // QuarantineService withholds a wrong or hostile source, and all that derives from it, from recall. It deletes nothing.
 // Every call but Check needs the role admin.
 type QuarantineServiceClient interface {
-	// Create quarantines a source, and returns what it has reached so far. It needs feature level 3.
+	// Create quarantines a source, and returns what it has reached so far.
 	Create(ctx context.Context, in *v1.CreateQuarantineRequest, opts ...grpc.CallOption) (*v1.Quarantine, error)
 	// Get returns a quarantine with what it affects now.
 	Get(ctx context.Context, in *v1.GetQuarantineRequest, opts ...grpc.CallOption) (*v1.Quarantine, error)
@@ -112,7 +112,7 @@ func (c *quarantineServiceClient) Check(ctx context.Context, in *v1.CheckQuarant
 // QuarantineService withholds a wrong or hostile source, and all that derives from it, from recall. It deletes nothing.
 // Every call but Check needs the role admin.
 type QuarantineServiceServer interface {
-	// Create quarantines a source, and returns what it has reached so far. It needs feature level 3.
+	// Create quarantines a source, and returns what it has reached so far.
 	Create(context.Context, *v1.CreateQuarantineRequest) (*v1.Quarantine, error)
 	// Get returns a quarantine with what it affects now.
 	Get(context.Context, *v1.GetQuarantineRequest) (*v1.Quarantine, error)

@@ -40,7 +40,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ScoreService stores how good an answer, a trace, a session or a dataset run was. Writes need feature level 3.
+// ScoreService stores how good an answer, a trace, a session or a dataset run was.
 type ScoreServiceClient interface {
 	// Put stores a score, or replaces the one with its id. The target may arrive later.
 	Put(ctx context.Context, in *v1.Score, opts ...grpc.CallOption) (*v1.Score, error)
@@ -54,7 +54,7 @@ type ScoreServiceClient interface {
 	Delete(ctx context.Context, in *v1.ScoreRequest, opts ...grpc.CallOption) (*emptypb.Empty, error)
 	// Sources lists the documents, memories and prompt versions behind the answers that scored low.
 	Sources(ctx context.Context, in *v1.ScoreSourcesRequest, opts ...grpc.CallOption) (*v1.ScoreSourcesResponse, error)
-	// SetDefinition stores a definition, or replaces the one with its name. It needs the role admin and feature level 5.
+	// SetDefinition stores a definition, or replaces the one with its name. It needs the role admin.
 	SetDefinition(ctx context.Context, in *v1.ScoreDefinition, opts ...grpc.CallOption) (*v1.ScoreDefinition, error)
 	// ListDefinitions returns the tenant's definitions, ordered by name.
 	ListDefinitions(ctx context.Context, in *v1.ListScoreDefinitionsRequest, opts ...grpc.CallOption) (*v1.ListScoreDefinitionsResponse, error)
@@ -64,7 +64,7 @@ type ScoreServiceClient interface {
 	// role admin. NOT_FOUND if no total has the label.
 	FoldLabel(ctx context.Context, in *v1.FoldScoreLabelRequest, opts ...grpc.CallOption) (*v1.FoldScoreLabelResponse, error)
 	// SetRule stores a rule by which the leader judges new traces. A rule with the same name is replaced, and its progress kept.
-	// It needs the role admin, feature level 6 and an evaluation endpoint.
+	// It needs the role admin and an evaluation endpoint.
 	SetRule(ctx context.Context, in *v1.ScoreRule, opts ...grpc.CallOption) (*v1.ScoreRule, error)
 	// ListRules returns the tenant's rules with their status, ordered by name. It needs the role admin.
 	ListRules(ctx context.Context, in *v1.ListScoreRulesRequest, opts ...grpc.CallOption) (*v1.ListScoreRulesResponse, error)
@@ -214,7 +214,7 @@ func (c *scoreServiceClient) DeleteRule(ctx context.Context, in *v1.DeleteScoreR
 // All implementations must embed UnimplementedScoreServiceServer
 // for forward compatibility.
 //
-// ScoreService stores how good an answer, a trace, a session or a dataset run was. Writes need feature level 3.
+// ScoreService stores how good an answer, a trace, a session or a dataset run was.
 type ScoreServiceServer interface {
 	// Put stores a score, or replaces the one with its id. The target may arrive later.
 	Put(context.Context, *v1.Score) (*v1.Score, error)
@@ -228,7 +228,7 @@ type ScoreServiceServer interface {
 	Delete(context.Context, *v1.ScoreRequest) (*emptypb.Empty, error)
 	// Sources lists the documents, memories and prompt versions behind the answers that scored low.
 	Sources(context.Context, *v1.ScoreSourcesRequest) (*v1.ScoreSourcesResponse, error)
-	// SetDefinition stores a definition, or replaces the one with its name. It needs the role admin and feature level 5.
+	// SetDefinition stores a definition, or replaces the one with its name. It needs the role admin.
 	SetDefinition(context.Context, *v1.ScoreDefinition) (*v1.ScoreDefinition, error)
 	// ListDefinitions returns the tenant's definitions, ordered by name.
 	ListDefinitions(context.Context, *v1.ListScoreDefinitionsRequest) (*v1.ListScoreDefinitionsResponse, error)
@@ -238,7 +238,7 @@ type ScoreServiceServer interface {
 	// role admin. NOT_FOUND if no total has the label.
 	FoldLabel(context.Context, *v1.FoldScoreLabelRequest) (*v1.FoldScoreLabelResponse, error)
 	// SetRule stores a rule by which the leader judges new traces. A rule with the same name is replaced, and its progress kept.
-	// It needs the role admin, feature level 6 and an evaluation endpoint.
+	// It needs the role admin and an evaluation endpoint.
 	SetRule(context.Context, *v1.ScoreRule) (*v1.ScoreRule, error)
 	// ListRules returns the tenant's rules with their status, ordered by name. It needs the role admin.
 	ListRules(context.Context, *v1.ListScoreRulesRequest) (*v1.ListScoreRulesResponse, error)

@@ -32,7 +32,7 @@ const (
 type SearchServiceClient interface {
 	// Search returns the nodes that match a text, best first. It sees every acknowledged write and no deleted record.
 	// UNAVAILABLE with the reason INDEX_BUILDING while this node builds its index; FAILED_PRECONDITION if search is off on
-	// this node, or below feature level 2.
+	// this node.
 	Search(ctx context.Context, in *v1.SearchRequest, opts ...grpc.CallOption) (*v1.SearchResponse, error)
 	// Status returns the state of the index on the node that answers.
 	Status(ctx context.Context, in *v1.SearchStatusRequest, opts ...grpc.CallOption) (*v1.SearchStatusResponse, error)
@@ -74,7 +74,7 @@ func (c *searchServiceClient) Status(ctx context.Context, in *v1.SearchStatusReq
 type SearchServiceServer interface {
 	// Search returns the nodes that match a text, best first. It sees every acknowledged write and no deleted record.
 	// UNAVAILABLE with the reason INDEX_BUILDING while this node builds its index; FAILED_PRECONDITION if search is off on
-	// this node, or below feature level 2.
+	// this node.
 	Search(context.Context, *v1.SearchRequest) (*v1.SearchResponse, error)
 	// Status returns the state of the index on the node that answers.
 	Status(context.Context, *v1.SearchStatusRequest) (*v1.SearchStatusResponse, error)

@@ -58,7 +58,6 @@ type UsageServiceClient interface {
 	// ListPrices returns the tenant's own prices and its price settings.
 	ListPrices(ctx context.Context, in *v1.ListPricesRequest, opts ...grpc.CallOption) (*v1.PriceTable, error)
 	// UpdatePrices sets and removes prices, all or none, and returns the table. The cost of past calls follows at once.
-	// Needs feature level 2; tiers, per_call, defaults and currency need level 3.
 	UpdatePrices(ctx context.Context, in *v1.UpdatePricesRequest, opts ...grpc.CallOption) (*v1.PriceTable, error)
 }
 
@@ -196,7 +195,6 @@ type UsageServiceServer interface {
 	// ListPrices returns the tenant's own prices and its price settings.
 	ListPrices(context.Context, *v1.ListPricesRequest) (*v1.PriceTable, error)
 	// UpdatePrices sets and removes prices, all or none, and returns the table. The cost of past calls follows at once.
-	// Needs feature level 2; tiers, per_call, defaults and currency need level 3.
 	UpdatePrices(context.Context, *v1.UpdatePricesRequest) (*v1.PriceTable, error)
 	mustEmbedUnimplementedUsageServiceServer()
 }
