@@ -197,7 +197,7 @@ func (f *traceFindings) doubledCalls() (n int, example string) {
 // serializedMessage matches a text that is a message in JSON or as Python prints it, or several with their roles.
 var serializedMessage = regexp.MustCompile(`^(?s)([\[{].{0,300}["'](role|tool_calls|function)["']: ?["'\[{]|role='|(system|developer): .*\nuser: )`)
 
-func (f *traceFindings) checkCall(view stored.View, response *pb.Node) error {
+func (f *traceFindings) checkCall(view graph.View, response *pb.Node) error {
 	call := stored.Call(response)
 	span, err := recorded.Trace{View: view, ID: call.TraceId}.Span(call.SpanId)
 	prompt, failed := stored.In(view)(response.GetResponse().GetPromptId())

@@ -58,7 +58,7 @@ func (s *Scratch) Add(nodes []*pb.Node, edges []*pb.Edge) error {
 }
 
 // View ends the additions, and returns the graph.
-func (s *Scratch) View() (stored.View, error) {
+func (s *Scratch) View() (graph.View, error) {
 	err := s.batch.Commit()
 	s.snapshot = s.store.Snapshot()
 	return s.snapshot.View(graph.DefaultTenant), err

@@ -19,7 +19,7 @@ const maxCachedBytes = 8 << 20
 // A View is a graph in which archived sessions still have their members. Live nodes come first wherever both match.
 // NodeReader, the counts of a tenant, and reads of an edge by its id or position cover only live records.
 type View struct {
-	stored.View
+	graph.View
 	// OnlyArchived hides the live members of sessions. A session has both while it is being evicted or restored.
 	OnlyArchived bool
 
@@ -32,7 +32,7 @@ type View struct {
 }
 
 // Over returns the view of a graph that does not change. It reads nothing yet.
-func Over(v stored.View, keys Keys) *View { return &View{View: v, keys: keys} }
+func Over(v graph.View, keys Keys) *View { return &View{View: v, keys: keys} }
 
 // Any reports whether the tenant has blocks. After an error it reports true, so that the next read fails.
 func (v *View) Any() bool {
@@ -44,7 +44,7 @@ func (v *View) Any() bool {
 }
 
 // Complete reports whether all blocks of a session are stored.
-func Complete(v stored.View, sessionID string) (bool, error) {
+func Complete(v graph.View, sessionID string) (bool, error) {
 	for n, err := range stored.Lookup(v, graph.FactsKey(sessionID)) {
 		if f := n.GetRecording().GetArchivedFacts(); f != nil || err != nil {
 			return f.GetIndex()+1 == f.GetCount(), err

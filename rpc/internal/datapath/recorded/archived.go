@@ -17,7 +17,7 @@ import (
 )
 
 // WithFacts returns a view in which archived sessions have their members, without texts.
-func WithFacts(v stored.View) *facts.View {
+func WithFacts(v graph.View) *facts.View {
 	if already, ok := v.(*facts.View); ok {
 		return already
 	}
@@ -99,7 +99,7 @@ func AddRestoreHint(warnings []string, sessionID string) []string {
 
 // ExplainMissing returns the error for an id that was not found. If the id is archived, the error names its session;
 // otherwise it is missing itself. Its kind stays NotFound, which clients of earlier releases expect.
-func ExplainMissing(v stored.View, missing *graph.Error) *graph.Error {
+func ExplainMissing(v graph.View, missing *graph.Error) *graph.Error {
 	archived := WithFacts(v)
 	if !archived.Any() {
 		return missing

@@ -14,7 +14,7 @@ const maxCheckMessages = 2
 
 // Checks recognizes the prompts with which an application had a reply checked or titled, in one snapshot.
 type Checks struct {
-	View   stored.View
+	View   graph.View
 	traces map[string]*Exchange
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -34,7 +35,7 @@ type Context struct {
 
 // ReadContext returns the context of the response with an id or, if there is none, of the newest response with that call
 // id.
-func ReadContext(v stored.View, id string) (*Context, error) {
+func ReadContext(v graph.View, id string) (*Context, error) {
 	c, err := openContext(v, id)
 	if err != nil {
 		return nil, err
@@ -44,7 +45,7 @@ func ReadContext(v stored.View, id string) (*Context, error) {
 }
 
 // openContext is ReadContext, but loads no entries.
-func openContext(v stored.View, id string) (*Context, error) {
+func openContext(v graph.View, id string) (*Context, error) {
 	c := &Context{Cache: stored.NewCache(v), reached: map[int]string{}}
 	c.Response, c.Err = FindResponse(v, id)
 	if c.Err != nil {

@@ -42,7 +42,7 @@ func ContextPage(ctx context.Context, st *txn.Snapshot, req *pb.GetContextReques
 // A contextPage builds one reply of GetContext.
 type contextPage struct {
 	ctx  context.Context
-	view stored.View
+	view graph.View
 	req  *pb.GetContextRequest
 	seen *Context
 	// size is the page size, 0 for everything. bytes is the size of the reply so far.

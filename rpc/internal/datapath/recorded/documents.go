@@ -55,7 +55,7 @@ func DocumentUses(n *pb.Node) []*pb.DocumentUse {
 
 // Retrieved returns the documents that were retrieved for the call behind a response: those that it names, and those of the
 // spans of its trace and session that ended before it began.
-func Retrieved(v stored.View, response *pb.Node) ([]*pb.DocumentUse, error) {
+func Retrieved(v graph.View, response *pb.Node) ([]*pb.DocumentUse, error) {
 	var retrievals []*pb.StoredSpan
 	if traceID := stored.TraceID(response); traceID != "" {
 		read := 0
@@ -94,7 +94,7 @@ func startOf(response *pb.Node) time.Time {
 
 // Documents returns the documents that were retrieved for the call, and then the earlier documents of its session whose
 // text is in its input.
-func (c *Context) Documents(v stored.View) (all []*pb.Document, err error) {
+func (c *Context) Documents(v graph.View) (all []*pb.Document, err error) {
 	session, _, err := v.NodeByID(c.Response.SessionId)
 	if err != nil || c.Response.SessionId == "" {
 		return nil, err

@@ -425,7 +425,7 @@ func (x *Exchange) kept(id func(*pb.ArchivedNode) string) stored.Node {
 
 // KeepExchanges returns an [Annotator] that stores which calls asked and answered. The rule needs their texts, which the
 // facts lack.
-func KeepExchanges(v stored.View) Annotator {
+func KeepExchanges(v graph.View) Annotator {
 	type result struct{ askedID, answerID string }
 	results := map[string]result{}
 	return func(n stored.Node, kept *pb.Node) (err error) {

@@ -11,7 +11,7 @@ import (
 
 // FindNode returns the node with an id or, if there is none, the newest response with that call id, or the
 // answer of the trace with that id; or nil. A trace without a call is an error.
-func FindNode(v stored.View, id string) (*pb.Node, error) {
+func FindNode(v graph.View, id string) (*pb.Node, error) {
 	r := stored.NewCache(v)
 	n := r.Node(id)
 	if n == nil {
@@ -31,7 +31,7 @@ func FindNode(v stored.View, id string) (*pb.Node, error) {
 }
 
 // FindResponse is FindNode for a response. It returns an error if there is none.
-func FindResponse(v stored.View, id string) (*pb.Node, error) {
+func FindResponse(v graph.View, id string) (*pb.Node, error) {
 	n, err := FindNode(v, id)
 	switch {
 	case err != nil:
@@ -45,7 +45,7 @@ func FindResponse(v stored.View, id string) (*pb.Node, error) {
 }
 
 // ResponsesOf returns the responses of all choices of the call with a response id or a call id.
-func ResponsesOf(v stored.View, id string) (all []*pb.Node, err error) {
+func ResponsesOf(v graph.View, id string) (all []*pb.Node, err error) {
 	n, err := stored.In(v)(id)
 	if n == nil && err == nil {
 		n, err = ResponseOfCall(v, id)
@@ -61,6 +61,6 @@ func ResponsesOf(v stored.View, id string) (all []*pb.Node, err error) {
 }
 
 // ResponseOfCall returns the newest response with a call id, or nil.
-func ResponseOfCall(v stored.View, callID string) (*pb.Node, error) {
+func ResponseOfCall(v graph.View, callID string) (*pb.Node, error) {
 	return stored.First(stored.Lookup(v, CallKey(callID, 0)))
 }

@@ -27,7 +27,7 @@ func TraceMediaKey(traceID string) []byte {
 const maxMediaCopies = 64
 
 // FindPiece returns the node with a lookup key in a session, or nil. It does not decode the nodes of other sessions.
-func FindPiece(v stored.View, key []byte, session graph.Position) (*pb.Node, error) {
+func FindPiece(v graph.View, key []byte, session graph.Position) (*pb.Node, error) {
 	seen := 0
 	for at, err := range v.Lookup(0, key) {
 		if err != nil || seen == maxMediaCopies {
@@ -43,7 +43,7 @@ func FindPiece(v stored.View, key []byte, session graph.Position) (*pb.Node, err
 }
 
 // ReadMedia returns the newest complete copy of a file.
-func ReadMedia(v stored.View, id string) (*pb.Media, error) {
+func ReadMedia(v graph.View, id string) (*pb.Media, error) {
 copies:
 	for last, err := range stored.Lookup(v, MediaKey(id)) {
 		if err != nil {

@@ -36,7 +36,7 @@ func DayKey(series, day string) []byte { return stored.PlainKey("day", series, d
 func HeadKey(series string) []byte { return stored.PlainKey("head", series) }
 
 // SeriesDays returns the sessions of the series that a session is in, earliest day first, or nil if it is in none.
-func SeriesDays(v stored.View, session stored.Node) ([]graph.Position, error) {
+func SeriesDays(v graph.View, session stored.Node) ([]graph.Position, error) {
 	series := session.GetRecording().GetRollover().GetSeriesId()
 	if series == "" { // it may predate the policy
 		series = session.GetId()

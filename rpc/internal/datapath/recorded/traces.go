@@ -14,7 +14,7 @@ import (
 
 // A Trace reads the records of one trace. Its lists are newest first.
 type Trace struct {
-	View stored.View
+	View graph.View
 	ID   string
 }
 
@@ -62,7 +62,7 @@ func SpansByStart(v *store.View, traceID string, after *graph.Place) iter.Seq2[s
 	}
 }
 
-func isNewestCopy(v stored.View, span stored.Node) (bool, error) {
+func isNewestCopy(v graph.View, span stored.Node) (bool, error) {
 	s := stored.Span(span.Node)
 	for at, err := range v.Lookup(0, SpanKey(s.TraceId, s.SpanId)) {
 		if err != nil || at == span.Record.Position {
@@ -76,7 +76,7 @@ func isNewestCopy(v stored.View, span stored.Node) (bool, error) {
 }
 
 // IsResentSpan reports whether a span is the copy of one that arrived earlier, and was archived at the time. v has the facts.
-func IsResentSpan(v stored.View, span stored.Node) (bool, error) {
+func IsResentSpan(v graph.View, span stored.Node) (bool, error) {
 	s := stored.Span(span.Node)
 	for at, err := range v.Lookup(0, SpanKey(s.GetTraceId(), s.GetSpanId())) {
 		if err != nil {

@@ -56,7 +56,7 @@ func Resolve(ctx context.Context, graphs Snapshots, index Index, req *pb.Resolve
 // A resolver collects the matches of one reference.
 type resolver struct {
 	ref, kind string
-	view      stored.View
+	view      graph.View
 	// keyed has the sessions whose key is the reference.
 	keyed *Scope
 	reply *pb.ResolveResponse

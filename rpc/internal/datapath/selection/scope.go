@@ -23,7 +23,7 @@ const maxCached = 100_000
 // A Scope is a view whose walks and node counts cover only the sessions with certain metadata. Its other reads are not
 // restricted.
 type Scope struct {
-	stored.View
+	graph.View
 	// Masked has the warnings about values that could not be compared.
 	Masked   *subject.Lookup
 	metadata Metadata
@@ -34,7 +34,7 @@ type Scope struct {
 }
 
 // NewScope returns a scope that tests each session when it first meets it.
-func NewScope(v stored.View, masked *subject.Lookup, m Metadata) *Scope {
+func NewScope(v graph.View, masked *subject.Lookup, m Metadata) *Scope {
 	return &Scope{View: v, Masked: masked, metadata: m, tested: map[graph.Position]bool{}}
 }
 

@@ -8,7 +8,7 @@ import (
 
 // CheckNoHeldEdge refuses the deletion of an agent or a template that has an edge to a session under a legal hold. Apply
 // checks only as many edges as one command may read.
-func CheckNoHeldEdge(v View, id string) error {
+func CheckNoHeldEdge(v graph.View, id string) error {
 	rec, found, err := v.NodeByID(id)
 	if err != nil || !found {
 		return err

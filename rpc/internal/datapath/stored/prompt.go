@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strconv"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -13,7 +14,7 @@ func PromptVersionKey(name, version string) []byte { return PlainKey("prompt ver
 
 // PromptVersion returns the template that is a version of a prompt, if there is one. If an import has brought a second,
 // the first counts: a version never changes.
-func PromptVersion(v View, name, version string) (oldest Node, err error) {
+func PromptVersion(v graph.View, name, version string) (oldest Node, err error) {
 	for n, err := range Lookup(v, PromptVersionKey(name, version)) {
 		if err != nil {
 			return Node{}, err

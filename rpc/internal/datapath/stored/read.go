@@ -9,9 +9,6 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// View reads the graph of one tenant.
-type View = graph.View
-
 // A Node is a decoded node with its record. The zero value stands for none.
 type Node struct {
 	*pb.Node
@@ -47,7 +44,7 @@ func Walk(v graph.View, w graph.Walk) iter.Seq2[Node, error] {
 }
 
 // Lookup yields the nodes with a lookup key that has a prefix, by key and then newest first. It stops after an error.
-func Lookup(v View, prefix []byte) iter.Seq2[Node, error] { return At(v, v.Lookup(0, prefix)) }
+func Lookup(v graph.View, prefix []byte) iter.Seq2[Node, error] { return At(v, v.Lookup(0, prefix)) }
 
 // At yields the nodes at some positions, without those that are absent. It stops after an error.
 func At(v graph.View, positions iter.Seq2[graph.Position, error]) iter.Seq2[Node, error] {

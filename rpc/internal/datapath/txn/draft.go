@@ -28,7 +28,7 @@ type Draft struct {
 	// Bytes estimates the size of the steps.
 	Bytes int
 	// Facts holds the view of recorded.FactsOf, which has its own caches.
-	Facts stored.View
+	Facts graph.View
 
 	// puts has the create or replace of each node that has one. Later changes are folded into it.
 	puts map[string]*Step

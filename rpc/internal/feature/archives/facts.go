@@ -10,7 +10,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/packing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/dataset"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/promptcache"
@@ -30,7 +29,7 @@ func (g Graph) evicts(ctx context.Context, next *logpb.ArchiveState) (bool, erro
 }
 
 // packFacts returns the blocks of a session from a copy of its archive or, if that is nil, from the graph.
-func (g Graph) packFacts(ctx context.Context, sessionID string, source stored.View) ([]*pb.ArchivedFacts, error) {
+func (g Graph) packFacts(ctx context.Context, sessionID string, source graph.View) ([]*pb.ArchivedFacts, error) {
 	st, err := g.beginRead(ctx)
 	if err != nil {
 		return nil, err
@@ -45,7 +44,7 @@ func (g Graph) packFacts(ctx context.Context, sessionID string, source stored.Vi
 }
 
 // storeFacts stores the facts of a session. The first command also evicts it, unless that has happened.
-func (g Graph) storeFacts(ctx context.Context, state *logpb.ArchiveState, source stored.View) error {
+func (g Graph) storeFacts(ctx context.Context, state *logpb.ArchiveState, source graph.View) error {
 	blocks, err := g.packFacts(ctx, state.SessionId, source)
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -12,7 +13,7 @@ import (
 
 // ArchivedResults is a [recorded.Annotator]. It keeps the texts that the results of experiments show from their spans
 // and calls. source is the view that contains the session.
-func ArchivedResults(ctx context.Context, st *txn.Snapshot, source stored.View) recorded.Annotator {
+func ArchivedResults(ctx context.Context, st *txn.Snapshot, source graph.View) recorded.Annotator {
 	r := newReader(ctx, st)
 	hasResults := r.hasAny(stored.RunItemType)
 	texts := &stored.SpanReader{Read: stored.In(source)}

@@ -41,7 +41,7 @@ type reader struct {
 	ctx context.Context
 	err error
 	// withFacts is the graph with the facts of archived sessions.
-	withFacts stored.View
+	withFacts graph.View
 	// names caches the names of datasets by id.
 	names  map[string]string
 	pricer *usage.Pricer

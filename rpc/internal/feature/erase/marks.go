@@ -189,7 +189,7 @@ func (p replayPlan) addMerged(st *txn.Snapshot) error {
 const maxReplayedCalls = 2000
 
 // pendingOf returns the ids of the parts that wait in the traces of an erasure.
-func pendingOf(v stored.View, draft erasure.Draft) (ids []string, err error) {
+func pendingOf(v graph.View, draft erasure.Draft) (ids []string, err error) {
 	if count, err := v.CountNodes(0, stored.PendingType); err != nil || count == 0 {
 		return nil, err
 	}

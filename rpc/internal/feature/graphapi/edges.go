@@ -11,7 +11,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -30,7 +29,7 @@ func (s *Service) CreateEdge(ctx context.Context, req *pb.CreateEdgeRequest) (*p
 		return done.Edge, err
 	}
 	ctx = txn.ForTenant(ctx, txn.TenantOf(ctx)) // the reply keeps the revision of the edge
-	ends := func(stored.View) ([]string, error) { return []string{e.FromNodeId, e.ToNodeId}, nil }
+	ends := func(graph.View) ([]string, error) { return []string{e.FromNodeId, e.ToNodeId}, nil }
 	if s.AnyQuarantined(ctx, ends) { // a read does not find the older dependents by itself
 		s.KeepQuarantined(ctx)
 	}

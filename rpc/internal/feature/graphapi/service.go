@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -28,7 +28,7 @@ type Service struct {
 	// Scanning is a semaphore for the queries that scan records one by one.
 	Scanning chan struct{}
 	// AnyQuarantined reports whether a quarantine affects one of the records that find returns.
-	AnyQuarantined func(ctx context.Context, find func(stored.View) ([]string, error)) bool
+	AnyQuarantined func(ctx context.Context, find func(graph.View) ([]string, error)) bool
 	// KeepQuarantined stores what the tenant's quarantines have reached.
 	KeepQuarantined func(context.Context)
 	// KeepSubjects passes the subjects of a session to the records derived from it, before the session is deleted.

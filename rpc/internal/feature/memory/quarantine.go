@@ -68,7 +68,7 @@ func (m *Service) checkWithheld(st *txn.Snapshot, batch *pb.BatchMemoriesRequest
 
 // replacesWithheld reports whether a put may replace or supersede a quarantined memory.
 func (m *Service) replacesWithheld(ctx context.Context, puts []*pb.PutMemoryRequest) bool {
-	return m.Quarantines != nil && m.Quarantines.AffectsAny(ctx, func(v stored.View) (ids []string, _ error) {
+	return m.Quarantines != nil && m.Quarantines.AffectsAny(ctx, func(v graph.View) (ids []string, _ error) {
 		for _, put := range puts {
 			old, err := find(v, &pb.MemoryRef{Namespace: put.Namespace, Key: put.Key})
 			if err != nil {

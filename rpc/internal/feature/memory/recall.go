@@ -103,7 +103,7 @@ type Recaller struct {
 	unrelated map[string]bool
 	// archiveWarning is empty unless the scope has archived turns. withFacts shows them, without texts.
 	archiveWarning string
-	withFacts      stored.View
+	withFacts      graph.View
 }
 
 // A candidate is an item with the passage that replaces its text if that is too long.

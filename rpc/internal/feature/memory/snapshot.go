@@ -11,7 +11,7 @@ import (
 )
 
 // underKey yields the memories that have a lookup key, newest first. It stops after an error.
-func underKey(v stored.View, key []byte) iter.Seq2[stored.Node, error] {
+func underKey(v graph.View, key []byte) iter.Seq2[stored.Node, error] {
 	return func(yield func(stored.Node, error) bool) {
 		for at, err := range v.Lookup(0, key) {
 			var s stored.Node
@@ -30,7 +30,7 @@ func underKey(v stored.View, key []byte) iter.Seq2[stored.Node, error] {
 }
 
 // find returns the memory that a reference names, even an expired one.
-func find(v stored.View, ref *pb.MemoryRef) (stored.Node, error) {
+func find(v graph.View, ref *pb.MemoryRef) (stored.Node, error) {
 	if ref.Id == "" {
 		for s, err := range underKey(v, graph.MemoryKey(ref.Namespace, ref.Key, false)) {
 			return s, err
@@ -45,7 +45,7 @@ func find(v stored.View, ref *pb.MemoryRef) (stored.Node, error) {
 }
 
 // Get returns the memory that a valid reference names, or nil. path is the prefix of its fields in the request.
-func Get(v stored.View, ref *pb.MemoryRef, path string, now time.Time) (*pb.Memory, error) {
+func Get(v graph.View, ref *pb.MemoryRef, path string, now time.Time) (*pb.Memory, error) {
 	s, err := find(v, ref)
 	if err != nil {
 		return nil, err

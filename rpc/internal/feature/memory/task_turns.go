@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -17,7 +18,7 @@ type taskTurns struct {
 
 // turnsOfTraces returns the ids of the turns that the newest recorded.MaxTraceResponses calls of each trace produced or
 // were sent.
-func turnsOfTraces(v stored.View, traceIDs []string) (map[string]bool, error) {
+func turnsOfTraces(v graph.View, traceIDs []string) (map[string]bool, error) {
 	t := taskTurns{nodes: stored.NewCache(v), ids: map[string]bool{}, walked: map[string]int{}}
 	for _, id := range traceIDs {
 		calls := 0

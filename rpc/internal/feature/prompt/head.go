@@ -25,7 +25,7 @@ const (
 type head struct {
 	*pb.PromptHead
 	node stored.Node
-	view stored.View
+	view graph.View
 }
 
 func headKey(name string) []byte { return stored.PlainKey("prompt head", name) }
@@ -33,7 +33,7 @@ func headKey(name string) []byte { return stored.PlainKey("prompt head", name) }
 // headID depends only on the name, so that an import refuses a different prompt with that name.
 func headID(name string) string { return uuid.NewSHA1(uuid.Nil, headKey(name)).String() }
 
-func readHead(v stored.View, name string) (head, error) {
+func readHead(v graph.View, name string) (head, error) {
 	n, err := stored.Decode(v.NodeByID(headID(name)))
 	return head{cmp.Or(n.GetRecording().GetPromptHead(), &pb.PromptHead{Name: name}), n, v}, err
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 // Limits of a prompt with the prompts that it includes. The first also bounds the depth.
@@ -31,7 +30,7 @@ var ReferencePattern = regexp.MustCompile(`@@@langfusePrompt:name=([^|\n]{1,256}
 type Source func(*pb.PromptRequest) (*pb.Prompt, error)
 
 // StoredIn returns the source of the prompts in a snapshot.
-func StoredIn(v stored.View) Source {
+func StoredIn(v graph.View) Source {
 	return func(req *pb.PromptRequest) (*pb.Prompt, error) {
 		p, err := get(v, req)
 		if errors.Is(err, graph.NotFound) {

@@ -28,7 +28,7 @@ func (s *Service) GetPrompt(ctx context.Context, req *pb.PromptRequest) (*pb.Pro
 }
 
 // get returns a version as it is stored.
-func get(v stored.View, req *pb.PromptRequest) (*pb.Prompt, error) {
+func get(v graph.View, req *pb.PromptRequest) (*pb.Prompt, error) {
 	if req.Id != "" {
 		return getByID(v, req)
 	}
@@ -44,7 +44,7 @@ func get(v stored.View, req *pb.PromptRequest) (*pb.Prompt, error) {
 	return describe(n, h.PromptHead), err
 }
 
-func getByID(v stored.View, req *pb.PromptRequest) (*pb.Prompt, error) {
+func getByID(v graph.View, req *pb.PromptRequest) (*pb.Prompt, error) {
 	if req.Name != "" || req.Version != nil || req.Label != nil {
 		return nil, graph.Invalidf("id", "cannot be combined with name, version or label")
 	}
@@ -127,7 +127,7 @@ func summarize(h *pb.PromptHead) *pb.PromptSummary {
 }
 
 // summarizeTemplate returns nil unless n is the newest template of a name that no prompt has.
-func summarizeTemplate(v stored.View, n stored.Node) (*pb.PromptSummary, error) {
+func summarizeTemplate(v graph.View, n stored.Node) (*pb.PromptSummary, error) {
 	name := n.GetTemplate().GetName()
 	for newest, err := range v.Walk(templatesNamed(name)) {
 		if err != nil || newest.Position != n.Record.Position {

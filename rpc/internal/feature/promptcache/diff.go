@@ -76,7 +76,7 @@ type transcript struct {
 	complete, masked bool
 }
 
-func (t *transcript) read(ctx context.Context, v stored.View, id string) error {
+func (t *transcript) read(ctx context.Context, v graph.View, id string) error {
 	seen, err := recorded.ReadContext(v, id)
 	if err != nil {
 		return err

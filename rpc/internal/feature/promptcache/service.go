@@ -82,7 +82,7 @@ func checkID(field, id string) error {
 	return nil
 }
 
-func findResponse(v stored.View, id string) (stored.Node, error) {
+func findResponse(v graph.View, id string) (stored.Node, error) {
 	n, err := recorded.FindResponse(v, id)
 	if err != nil {
 		return stored.Node{}, err

@@ -15,7 +15,7 @@ const retrieved = "retrieved"
 
 // A meteredView charges a walk for the nodes that another package reads by position.
 type meteredView struct {
-	stored.View
+	graph.View
 	reader *reader
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 // An Extension is the difference between a baseline and a later state. Only one goroutine may extend a baseline.
@@ -25,7 +24,7 @@ type Extension struct {
 }
 
 // Extend completes extensions from the nodes that were created, changed or linked since their baselines.
-func Extend(v stored.View, extensions []*Extension, changed []graph.Position) error {
+func Extend(v graph.View, extensions []*Extension, changed []graph.Position) error {
 	for _, e := range extensions {
 		e.Replaced = map[string]bool{}
 	}

@@ -24,13 +24,13 @@ type InputReader struct {
 }
 
 // NewInputReader returns a reader of a view.
-func NewInputReader(v stored.View) *InputReader { return &InputReader{reader: newUnboundedReader(v)} }
+func NewInputReader(v graph.View) *InputReader { return &InputReader{reader: newUnboundedReader(v)} }
 
 // maxCachedNodes is the size at which a reader without a budget should be replaced.
 const maxCachedNodes = 50_000
 
 // newUnboundedReader returns a reader that only the deadline of its view stops.
-func newUnboundedReader(v stored.View) *reader {
+func newUnboundedReader(v graph.View) *reader {
 	r := newReader(v)
 	r.unbounded = true
 	return r

@@ -64,12 +64,12 @@ type reacher struct {
 }
 
 // Reach returns the seeds and all nodes that depend on them, by id. The copies of a document must each be a seed.
-func Reach(v stored.View, seeds []Reached) (map[string]*Reached, error) {
+func Reach(v graph.View, seeds []Reached) (map[string]*Reached, error) {
 	return reachBeyond(v, seeds, func(*node) bool { return false })
 }
 
 // reachBeyond is like [Reach], but neither returns nor expands a known node unless that node is a seed.
-func reachBeyond(v stored.View, seeds []Reached, known func(*node) bool) (map[string]*Reached, error) {
+func reachBeyond(v graph.View, seeds []Reached, known func(*node) bool) (map[string]*Reached, error) {
 	w := &reacher{reached: map[string]*Reached{}, known: known}
 	w.reset(v)
 	var inferred []Reached
@@ -93,7 +93,7 @@ func reachBeyond(v stored.View, seeds []Reached, known func(*node) bool) (map[st
 }
 
 // reset drops the cached nodes.
-func (w *reacher) reset(v stored.View) {
+func (w *reacher) reset(v graph.View) {
 	w.reader = newUnboundedReader(recorded.WithFacts(v))
 	w.unwanted = func(n *node) bool { return w.reached[n.Id] != nil || w.known(n) }
 	w.uninferred, w.derived = map[graph.Position][]*node{}, map[graph.Position][]*node{}

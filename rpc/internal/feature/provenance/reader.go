@@ -68,7 +68,7 @@ func compareNodes(a, b *node) int {
 
 // A reader reads and caches nodes. After its first error it finds nothing, and keeps that error.
 type reader struct {
-	view  stored.View
+	view  graph.View
 	steps int
 	err   error
 	// unbounded lifts the budget, and leaves out the copies of documents and the link properties that are costly to
@@ -90,7 +90,7 @@ type reader struct {
 	documentTexts map[graph.Position]*recorded.DocumentTexts
 }
 
-func newReader(v stored.View) *reader {
+func newReader(v graph.View) *reader {
 	return &reader{
 		view: v, ids: map[string]*node{}, positions: map[graph.Position]*node{},
 		adjacency: map[graph.EdgeWalk][]*node{}, contexts: map[graph.Position]*sessionContexts{},

@@ -46,7 +46,7 @@ func (b *Baseline) AddListed(ids []string, instant int64) {
 
 // CoverNewDocuments makes a [Taint] cover the dependents of the source documents after a position. A late span adds a
 // document upstream of older nodes, which a Taint does not walk through. instant is the commit timestamp of the view.
-func (b *Baseline) CoverNewDocuments(v stored.View, after graph.Position, instant int64) error {
+func (b *Baseline) CoverNewDocuments(v graph.View, after graph.Position, instant int64) error {
 	b.mu.RLock()
 	after = max(after, b.Position)
 	b.mu.RUnlock()
@@ -121,7 +121,7 @@ type Taint struct {
 }
 
 // NewTaint returns a Taint for one view.
-func NewTaint(v stored.View, baselines []*Baseline) *Taint {
+func NewTaint(v graph.View, baselines []*Baseline) *Taint {
 	t := &Taint{reader: newUnboundedReader(recorded.WithFacts(v)), baselines: baselines, clean: map[*node]bool{}}
 	for i, b := range baselines {
 		b.mu.RLock()

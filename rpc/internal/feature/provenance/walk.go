@@ -101,7 +101,7 @@ type walker struct {
 }
 
 // Walk returns the provenance of start, which is a node of v.
-func (q Query) Walk(v stored.View, start *pb.Node) (*pb.ProvenanceResponse, error) {
+func (q Query) Walk(v graph.View, start *pb.Node) (*pb.ProvenanceResponse, error) {
 	if graph.Hidden(start.Type) && !HasContent(start.Type) {
 		return nil, graph.Invalidf("node_id", "%s is %v, which has no provenance", start.Id, start.Type)
 	}

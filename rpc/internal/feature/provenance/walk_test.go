@@ -6,12 +6,11 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 // endlessView is a graph in which every id is one node, with endlessly many edges to itself. It has no other methods.
 type endlessView struct {
-	stored.View
+	graph.View
 	node *pb.Node
 }
 

@@ -153,7 +153,7 @@ func (c *cached) get(st *txn.Snapshot, n *pb.Node) (*walk, error) {
 }
 
 // coverNewLists lets filters see the lists that other replicas have stored, before this one extends its walk.
-func (w *walk) coverNewLists(v stored.View) error {
+func (w *walk) coverNewLists(v graph.View) error {
 	newest := w.newestCovered
 	for at, err := range v.Lookup(0, listKey(w.node.Id)) {
 		if err != nil {

@@ -42,7 +42,7 @@ func newNode(q *pb.StoredQuarantine) *pb.Node {
 
 // load returns the lists of a quarantine or, for an empty id, all quarantines, newest first. It also returns the
 // condition that no such node is added.
-func load(v stored.View, quarantineID string) (all []*pb.Node, unchanged []*logpb.KeyCondition, err error) {
+func load(v graph.View, quarantineID string) (all []*pb.Node, unchanged []*logpb.KeyCondition, err error) {
 	condition := &logpb.KeyCondition{Key: listKey(quarantineID)}
 	for n, err := range stored.Lookup(v, condition.Key) {
 		if err != nil {
@@ -56,7 +56,7 @@ func load(v stored.View, quarantineID string) (all []*pb.Node, unchanged []*logp
 	return all, []*logpb.KeyCondition{condition}, nil
 }
 
-func find(v stored.View, id string) (*pb.Node, error) {
+func find(v graph.View, id string) (*pb.Node, error) {
 	if id == "" || len(id) > graph.MaxNameBytes {
 		return nil, graph.Invalidf("id", "is %d bytes, must be 1 to %d", len(id), graph.MaxNameBytes)
 	}
@@ -134,7 +134,7 @@ func (w *walk) apply(st *txn.Snapshot, e *provenance.Extension) {
 }
 
 // sources returns the node that the quarantine names, its members if it is a session, and the documents.
-func (w *walk) sources(v stored.View) (seeds []provenance.Reached, err error) {
+func (w *walk) sources(v graph.View) (seeds []provenance.Reached, err error) {
 	var groups []iter.Seq2[stored.Node, error]
 	for _, key := range w.DocumentKeys {
 		groups = append(groups, stored.Lookup(v, key))
@@ -164,7 +164,7 @@ func (w *walk) sources(v stored.View) (seeds []provenance.Reached, err error) {
 
 // readLists reads the lists that were stored since its last call. It skips a listed memory that was replaced after its
 // list was stored.
-func (w *walk) readLists(v stored.View) error {
+func (w *walk) readLists(v graph.View) error {
 	var lists []stored.Node
 	for list, err := range stored.Lookup(v, listKey(w.node.Id)) {
 		if err != nil {

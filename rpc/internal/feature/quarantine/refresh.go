@@ -64,7 +64,7 @@ func (s *Service) KeepReached(ctx context.Context) error {
 
 // AffectsAny reports whether a quarantine may affect one of the nodes that find returns. Without a quarantine it costs one
 // lookup, and does not call find.
-func (s *Service) AffectsAny(ctx context.Context, find func(stored.View) ([]string, error)) bool {
+func (s *Service) AffectsAny(ctx context.Context, find func(graph.View) ([]string, error)) bool {
 	st, err := s.beginReadIfAny(ctx)
 	if st == nil {
 		return err != nil
@@ -157,7 +157,7 @@ func extend(st *txn.Snapshot, rows *derived.Reader, walks []*walk) error {
 
 // documentsNamed returns the documents that have each name as their source or id. An imported document has the lookup
 // keys of another cluster, so only this scan finds it.
-func documentsNamed(v stored.View, names ...string) (map[string][]provenance.Reached, error) {
+func documentsNamed(v graph.View, names ...string) (map[string][]provenance.Reached, error) {
 	if len(names) == 0 {
 		return nil, nil
 	}

@@ -163,7 +163,7 @@ func (s *Service) ListDefinitions(ctx context.Context, _ *pb.ListScoreDefinition
 	return &pb.ListScoreDefinitionsResponse{Definitions: all}, err
 }
 
-func readDefinitions(v stored.View) (all []*pb.ScoreDefinition, _ error) {
+func readDefinitions(v graph.View) (all []*pb.ScoreDefinition, _ error) {
 	for n, err := range stored.Walk(v, graph.Walk{Type: stored.DefinitionType}) {
 		if err != nil {
 			return nil, err

@@ -16,16 +16,16 @@ import (
 )
 
 // OfTrace returns the scores of a trace and of its spans, including those that wait.
-func OfTrace(v stored.View, id string) ([]*pb.StoredScore, error) { return under(v, "trace", id) }
+func OfTrace(v graph.View, id string) ([]*pb.StoredScore, error) { return under(v, "trace", id) }
 
 // OfResponse returns the scores of a response, its call id and its span.
-func OfResponse(v stored.View, id string) ([]*pb.StoredScore, error) { return under(v, "response", id) }
+func OfResponse(v graph.View, id string) ([]*pb.StoredScore, error) { return under(v, "response", id) }
 
 // OfRun returns the scores whose target is a dataset run.
-func OfRun(v stored.View, id string) ([]*pb.StoredScore, error) { return under(v, "run", id) }
+func OfRun(v graph.View, id string) ([]*pb.StoredScore, error) { return under(v, "run", id) }
 
 // under returns the scores that have the lookup key of a field and its value.
-func under(v stored.View, field, value string) (all []*pb.StoredScore, err error) {
+func under(v graph.View, field, value string) (all []*pb.StoredScore, err error) {
 	for n, err := range stored.Lookup(v, recorded.ScoreKey(field, value)) {
 		if err != nil {
 			return nil, err

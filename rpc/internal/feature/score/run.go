@@ -8,7 +8,7 @@ import (
 )
 
 // resolveRun returns the id of the dataset run with an id or a name. Any other ref is the id of a run that may arrive later.
-func resolveRun(v stored.View, ref string) (id string, err error) {
+func resolveRun(v graph.View, ref string) (id string, err error) {
 	if ref == "" {
 		return "", nil
 	}

@@ -139,7 +139,7 @@ func present(rule *pb.StoredScoreRule) (*pb.ScoreRule, error) {
 	return shown, nil
 }
 
-func readRules(v stored.View) (all []*pb.StoredScoreRule, _ error) {
+func readRules(v graph.View) (all []*pb.StoredScoreRule, _ error) {
 	for n, err := range stored.Walk(v, graph.Walk{Type: stored.ScoreRuleType}) {
 		if err != nil {
 			return nil, err

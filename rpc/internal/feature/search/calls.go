@@ -38,7 +38,7 @@ func callLabels(environment, release string, tags []string) []field {
 // responses.
 type callFilter struct {
 	*index
-	view   stored.View
+	view   graph.View
 	wanted selection.Labels
 	// responses lists the responses that have the labels. It is nil if the filter names a service or a label that must
 	// be absent, because the index cannot decide either condition.
@@ -48,7 +48,7 @@ type callFilter struct {
 	retrieved map[graph.Position]map[graph.Position]bool
 }
 
-func (f *filter) restrictCalls(view stored.View, req *pb.SearchRequest, wanted selection.Labels) (err error) {
+func (f *filter) restrictCalls(view graph.View, req *pb.SearchRequest, wanted selection.Labels) (err error) {
 	if wanted.IsZero() {
 		return nil
 	}
@@ -184,7 +184,7 @@ func traceOf(view graph.View, at graph.Position, n *pb.Node) (string, error) {
 
 // traceSignal returns the signal that makes hits of the responses of a trace, if the query is a trace id. The words of
 // the query still match, because an application may choose any text as an id.
-func traceSignal(view stored.View, query string) (signals []Signal, warnings []string, err error) {
+func traceSignal(view graph.View, query string) (signals []Signal, warnings []string, err error) {
 	id := strings.TrimSpace(query)
 	if id == "" || len(id) > graph.MaxNameBytes {
 		return nil, nil, nil
@@ -217,7 +217,7 @@ func constantSignal(name string, matches map[graph.Position]float64) Signal {
 }
 
 // idSignal returns the signal that makes hits of the node, or of the model calls and tool calls, whose id is the query.
-func idSignal(view stored.View, rows *derived.Reader, query string) (signals []Signal, warnings []string, err error) {
+func idSignal(view graph.View, rows *derived.Reader, query string) (signals []Signal, warnings []string, err error) {
 	id := strings.TrimSpace(query)
 	if len(id) < minCallID || len(id) > graph.MaxNameBytes || strings.Contains(id, " ") {
 		return nil, nil, nil

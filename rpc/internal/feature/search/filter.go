@@ -104,7 +104,7 @@ type filter struct {
 // only in the text.
 const maxConditions = 32
 
-func newFilter(x *index, view stored.View, req *pb.SearchRequest, q *query) (*filter, error) {
+func newFilter(x *index, view graph.View, req *pb.SearchRequest, q *query) (*filter, error) {
 	selected, err := selectionOf(req)
 	if err != nil {
 		return nil, err
@@ -198,7 +198,7 @@ func selectsMemories(m selection.Metadata) bool { return len(m) == 1 && m[subjec
 // restrictSessions keeps the documents of the sessions with some metadata. If the metadata names only a user, it also
 // keeps that user's memories. The index knows neither absent keys nor the originals of masked values, so it only
 // supplies candidates. A candidate is read when one of its documents scores high enough.
-func (f *filter) restrictSessions(view stored.View, metadata selection.Metadata) error {
+func (f *filter) restrictSessions(view graph.View, metadata selection.Metadata) error {
 	if len(metadata) == 0 {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -21,7 +22,7 @@ const checked = "checked"
 // A reporter completes counts from a snapshot, and keeps the first error.
 type reporter struct {
 	snap   *txn.Snapshot
-	view   stored.View
+	view   graph.View
 	prices *usage.Pricer
 	// hasUser caches by session id.
 	hasUser map[string]bool

@@ -129,7 +129,7 @@ func (p *page) get(req *pb.GetTraceRequest, span *pb.Node, source spanSource) (*
 
 // find returns the stored span with an id or, if spanID is empty, any span of the trace. Hex digits may be in either
 // case: each id is tried as it was given, and then in lower case if that differs.
-func find(v stored.View, traceID, spanID string) (*pb.Node, error) {
+func find(v graph.View, traceID, spanID string) (*pb.Node, error) {
 	missing := stored.NotFound("trace", "Trace", traceID)
 	for _, id := range slices.Compact([]string{traceID, strings.ToLower(traceID)}) {
 		t := recorded.Trace{View: v, ID: id}

@@ -160,7 +160,7 @@ func (s *step) deriveInputs(reader *provenance.InputReader, call graph.Position)
 
 // A remainingView hides the nodes that a step removes.
 type remainingView struct {
-	stored.View
+	graph.View
 	removed map[graph.Position]bool
 }
 

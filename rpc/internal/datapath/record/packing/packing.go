@@ -22,7 +22,7 @@ const maxSearchedBytes = 64 << 20
 
 type packer struct {
 	draft   *txn.Draft
-	source  stored.View
+	source  graph.View
 	session stored.Node
 	// spanKeys has the lookup keys by which the spans of the session find their calls and tool invocations.
 	spanKeys map[string]bool
@@ -34,7 +34,7 @@ type packer struct {
 
 // PackFacts returns the blocks of a session. source has its records: it is the snapshot's graph or, if the session is
 // evicted already, a copy of its archive.
-func PackFacts(snap *txn.Snapshot, source stored.View, sessionID string, annotators ...recorded.Annotator) ([]*pb.ArchivedFacts, error) {
+func PackFacts(snap *txn.Snapshot, source graph.View, sessionID string, annotators ...recorded.Annotator) ([]*pb.ArchivedFacts, error) {
 	stub, err := stored.Decode(snap.Graph.NodeByID(sessionID))
 	session, otherErr := stored.Decode(source.NodeByID(sessionID))
 	if err := cmp.Or(err, otherErr); err != nil || stub.Node == nil || session.Node == nil {

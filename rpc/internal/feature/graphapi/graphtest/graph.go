@@ -13,7 +13,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi"
@@ -38,7 +37,7 @@ func New(t testing.TB, consumers ...derived.Consumer) *Graph {
 func On(t testing.TB, g *txntest.Graph) *Graph {
 	return &Graph{Graph: g, Engine: g.Engine, T: t, Service: &graphapi.Service{
 		Engine: g.Engine, Scanning: make(chan struct{}, 1),
-		AnyQuarantined:  func(context.Context, func(stored.View) ([]string, error)) bool { return false },
+		AnyQuarantined:  func(context.Context, func(graph.View) ([]string, error)) bool { return false },
 		KeepQuarantined: func(context.Context) {},
 		KeepSubjects:    func(context.Context, string) error { return nil },
 	}}
