@@ -69,9 +69,11 @@ func TestVerbs(t *testing.T) {
 
 func TestQueryRequest(t *testing.T) {
 	f := startFake(t)
-	f.must(t, "query", "--session", "s", "--type", "response", "--after", "2026-03-01", "--before", "2026-03-01T10:00:00+01:00", "--limit", "7", "--offset", "3",
+	tell(f)
+	f.must(t, "query", "--session", storySession, "--type", "response",
+		"--after", "2026-03-01", "--before", "2026-03-01T10:00:00+01:00", "--limit", "7", "--offset", "3",
 		"--filter", "model=gpt=4", "--filter", "latency_ms>5", "--filter", "custom.k=")
-	session, nodeType := "s", pb.NodeType_NODE_TYPE_RESPONSE
+	session, nodeType := storySession, pb.NodeType_NODE_TYPE_RESPONSE
 	want := &pb.QueryRequest{SessionId: &session, NodeType: &nodeType, Limit: 7, Offset: 3,
 		Filters: map[string]string{"model": "gpt=4", "latency_ms>": "5", "custom.k": ""}}
 	times := &pb.QueryRequest{}

@@ -115,7 +115,7 @@ func TestEmptySession(t *testing.T) {
 func TestSessionShowReportsEveryFailedCall(t *testing.T) {
 	f := startFake(t)
 	tell(f)
-	for _, method := range []string{"GetSession", "Export", "BatchGetNodes"} {
+	for _, method := range []string{"GetSession", "Read", "BatchGetNodes"} {
 		f.refusing(method, status.Error(codes.PermissionDenied, "not you"))
 		r := execute(t, "", "session", "show", storySession, "--address", f.address)
 		if r.code != exitFailed || !strings.Contains(r.err, "not you") {
@@ -170,7 +170,7 @@ func TestLoadSample(t *testing.T) {
 	if _, err := start.LoadSample(t.Context(), conn, &out); err != nil || len(f.nodes)+len(f.edges) != records {
 		t.Errorf("the second time: %v, %d records, before %d", err, len(f.nodes)+len(f.edges), records)
 	}
-	f.refusing("Export", status.Error(codes.Internal, "broken"))
+	f.refusing("Read", status.Error(codes.Internal, "broken"))
 	if _, err := start.LoadSample(t.Context(), conn, &out); err == nil || !strings.Contains(err.Error(), "show the sample") {
 		t.Errorf("got %v", err)
 	}
