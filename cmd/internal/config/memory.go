@@ -170,6 +170,7 @@ func (m *memory) divide() MemoryPlan {
 	if p.Total == 0 {
 		return p
 	}
+	p.Total = max(p.Total, m.minimum()) // validate refuses less, and budgets of 0 would add errors that hide that one
 	share := func(of Size) Size { return (p.Total - fixedBytes - m.model) / of / mebibyte * mebibyte }
 	cache := share(3)
 	margin := max(p.Total/16, minMargin)

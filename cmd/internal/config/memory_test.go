@@ -118,6 +118,17 @@ func TestMemorySizesTheServer(t *testing.T) {
 	}
 }
 
+func TestTooLittleMemoryForTheLocalModelIsOneError(t *testing.T) {
+	for _, limit := range []string{"192MiB", "256MiB", "319MiB"} {
+		c, _ := loadMemory(t, container("max"), nil, "--memory="+limit, "--local-embeddings", "--local-embeddings-dir=model", "--node-id=n1")
+		c.Version = "test"
+		want := "--memory " + limit + " is too little for --local-embeddings: the minimum is 320MiB"
+		if err := c.Validate(); err == nil || err.Error() != want {
+			t.Errorf("got %v, want only %q", err, want)
+		}
+	}
+}
+
 func TestMemoryBoundsTheStepsOfTheIndexer(t *testing.T) {
 	for limit, want := range map[string]int{"auto": 0, "192MiB": 1 << 20, "256MiB": 2 << 20, "640MiB": 8 << 20} {
 		c, _ := loadMemory(t, container("max"), nil, "--memory="+limit)
