@@ -42,6 +42,7 @@ type JobConfig struct {
 type Job struct {
 	JobConfig
 	backlogs backlogs
+	overload overloadTracker
 	// embedded reports whether the last step called the endpoint. One that only scans does not show a recovery.
 	embedded bool
 }

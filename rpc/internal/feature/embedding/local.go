@@ -31,23 +31,33 @@ const (
 	megabyte         = 1_000_000
 )
 
+// An encoder is a [minilm.Model].
+type encoder interface {
+	IsEnglish(text string) bool
+	CountTokens(text string) int
+	Embed(ctx context.Context, text string) ([]float64, error)
+}
+
 // A localModel is all-MiniLM-L6-v2, once its files are there.
 type localModel struct {
 	download minilm.Download
 	// passes is a semaphore for the texts that are being embedded.
-	passes chan struct{}
-	// checked is closed after the first look at the directory, and loaded once model is set.
+	passes  chan struct{}
+	queries queryQueue
+	// checked is closed after the first look at the directory, and loaded once other goroutines may read model.
 	checked, loaded chan struct{}
-	model           atomic.Pointer[minilm.Model]
+	model           encoder
 	// failure is that of the last attempt to get the model.
 	failure     atomic.Pointer[minilm.Error]
 	downloading atomic.Bool
 }
 
 func newLocalModel(c Config) *localModel {
+	passes := min(runtime.GOMAXPROCS(0), maxLocalPasses)
 	return &localModel{
 		download: minilm.Download{Dir: c.LocalDir, Hub: c.LocalHub},
-		passes:   make(chan struct{}, min(runtime.GOMAXPROCS(0), maxLocalPasses)),
+		passes:   make(chan struct{}, passes),
+		queries:  queryQueue{maxTokens: passes * queuedTokensPerPass},
 		checked:  make(chan struct{}),
 		loaded:   make(chan struct{}),
 	}
@@ -57,7 +67,7 @@ func newLocalModel(c Config) *localModel {
 // done. Every node calls it once.
 func (j *Job) LoadLocalModel(ctx context.Context) {
 	l := j.Client.local
-	err := l.load()
+	err := j.Client.loadLocal(ctx)
 	close(l.checked)
 	announce := sync.OnceFunc(func() {
 		_, total := l.download.Progress()
@@ -67,7 +77,7 @@ func (j *Job) LoadLocalModel(ctx context.Context) {
 	for backoff := minLoadBackoff; ; backoff *= 2 {
 		if errors.Is(err, fs.ErrNotExist) {
 			announce()
-			err = l.downloadAndLoad(ctx)
+			err = j.Client.downloadAndLoad(ctx)
 		}
 		if err == nil {
 			break
@@ -82,33 +92,41 @@ func (j *Job) LoadLocalModel(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		err = l.load()
+		err = j.Client.loadLocal(ctx)
 	}
 	j.Logger.Info("loaded the local embedding model", "dir", l.download.Dir)
 }
 
-func (l *localModel) load() error {
-	model, err := minilm.Load(l.download.Dir)
-	if err == nil {
-		l.model.Store(model)
-		close(l.loaded)
+// loadLocal also calibrates the model. A query would abandon that work when its caller leaves.
+func (c *Client) loadLocal(ctx context.Context) error {
+	model, err := minilm.Load(c.LocalDir)
+	if err != nil {
+		return err
 	}
-	return err
+	c.local.model = model
+	if c.CalibrateRecall {
+		if _, err := c.calibrate(ctx, minilm.Dimensions); err != nil {
+			return err // ctx is done
+		}
+	}
+	close(c.local.loaded)
+	return nil
 }
 
-func (l *localModel) downloadAndLoad(ctx context.Context) error {
+func (c *Client) downloadAndLoad(ctx context.Context) error {
+	l := c.local
 	l.downloading.Store(true)
 	err := l.download.Run(ctx)
 	l.downloading.Store(false)
 	if err != nil {
 		return err
 	}
-	return l.load()
+	return c.loadLocal(ctx)
 }
 
 // reportFailure logs a failure unless it repeats the last one.
 func (l *localModel) reportFailure(err error, logger hclog.Logger) {
-	failure, _ := errors.AsType[*minilm.Error](err) // the package returns no other error
+	failure, _ := errors.AsType[*minilm.Error](err) // any other error is that of a cancelled context
 	if last := l.failure.Swap(failure); last == nil || last.Summary != failure.Summary {
 		logger.Warn("the local embedding model is unavailable; retrying, and recall ranks by words meanwhile", "error", err)
 	}
@@ -122,12 +140,17 @@ func (l *localModel) maxBackoff() time.Duration {
 }
 
 // current returns the model, or nil if this node lacks it. Just after a start, it waits for files that are there.
-func (l *localModel) current(ctx context.Context) *minilm.Model {
+func (l *localModel) current(ctx context.Context) encoder {
 	select {
 	case <-l.checked:
 	case <-ctx.Done():
 	}
-	return l.model.Load()
+	select {
+	case <-l.loaded:
+		return l.model
+	default:
+		return nil
+	}
 }
 
 // LocalProblem returns why the local model is not loaded, or "". It names no path or address.
@@ -161,15 +184,26 @@ func (l *localModel) embed(ctx context.Context, texts []string) ([][]byte, error
 		if !minilm.IsMostlyLatin(text) {
 			continue
 		}
-		select {
-		case l.passes <- struct{}{}:
-			vectors[i] = quantize(l.model.Load().Embed(text))
-			<-l.passes
-		case <-ctx.Done():
-			return nil, ctx.Err()
+		vector, err := l.runPass(ctx, text)
+		if err != nil {
+			return nil, err
 		}
+		vectors[i] = quantize(vector)
 	}
 	return vectors, nil
+}
+
+// runPass waits for a free pass, and embeds a text.
+func (l *localModel) runPass(ctx context.Context, text string) ([]float64, error) {
+	select {
+	case l.passes <- struct{}{}:
+		defer func() { <-l.passes }()
+	case <-ctx.Done():
+	}
+	if err := ctx.Err(); err != nil { // select picks at random if both cases are ready
+		return nil, err
+	}
+	return l.model.Embed(ctx, text)
 }
 
 // await reports whether the model was loaded before ctx was done.

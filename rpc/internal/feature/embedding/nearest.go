@@ -27,14 +27,22 @@ type Query struct {
 }
 
 // Query embeds the text of a search. It fails within a few seconds if the endpoint does not answer. The query is nil
-// if the local model is not loaded, or does not understand the text.
+// if the local model is not loaded, or does not understand the text. If that model is too busy to start soon, Query
+// returns [search.ErrOverloaded] at once.
 func (c *Client) Query(ctx context.Context, text string, forRecall bool) (*Query, error) {
 	// Later than the client's own timeout, which the circuit breaker counts as a failure.
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout+time.Second)
 	defer cancel()
 	text = graph.EmbeddingText(&pb.Node{NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{Content: text}}})
-	if c.IsLocal() && !c.local.understands(ctx, text) {
-		return nil, nil
+	if c.IsLocal() {
+		if !c.local.understands(ctx, text) {
+			return nil, nil
+		}
+		tokens := c.local.model.CountTokens(text)
+		if !c.local.queries.tryEnter(tokens) {
+			return nil, search.ErrOverloaded
+		}
+		defer c.local.queries.leave(tokens)
 	}
 	vectors, err := c.embed(ctx, c.queries, text)
 	if err != nil {

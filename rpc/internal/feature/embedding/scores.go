@@ -56,7 +56,13 @@ func (j *Job) Embed(ctx context.Context, text string, forRecall bool) (search.Qu
 	if err == nil {
 		return query, nil
 	}
-	if ctx.Err() == nil && !errors.Is(err, outbound.ErrOpen) {
+	switch {
+	case ctx.Err() != nil, errors.Is(err, outbound.ErrOpen):
+	case j.Client.IsLocal(): // the query was shed, or timed out on a node that lacks CPU
+		if j.overload.recordShed() {
+			j.Logger.Warn("the local embedding model is overloaded; some queries rank by words: add CPU or nodes, or set --embedding-url")
+		}
+	default:
 		j.Logger.Warn("embedding a query failed", "error", err)
 	}
 	return nil, err

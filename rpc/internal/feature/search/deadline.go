@@ -34,8 +34,9 @@ func (r *Run) WarnIfLate(err error, warning string) error {
 	return nil
 }
 
-// embedInTime stops waiting at the deadline for vectors. The request goes on until the embedder's own timeout, so that the
-// circuit breaker counts it, and later calls do not wait for an endpoint that hangs.
+// embedInTime stops waiting at the deadline for vectors. The local model stops then too. A request to an endpoint
+// goes on until the embedder's own timeout, so that the circuit breaker counts it, and later calls do not wait for an
+// endpoint that hangs.
 func (r *Run) embedInTime(text string) (QueryVector, error) {
 	if r.vectorDeadline.IsZero() {
 		return r.service.Embed(r.ctx, text, r.ForRecall)
@@ -45,11 +46,15 @@ func (r *Run) embedInTime(text string) (QueryVector, error) {
 	if wait.Err() != nil {
 		return nil, wait.Err()
 	}
+	work := wait
+	if r.service.LocalProblem == nil {
+		work = context.WithoutCancel(wait)
+	}
 	var vector QueryVector
 	done := make(chan error, 1)
 	go func() {
 		var err error
-		vector, err = r.service.Embed(context.WithoutCancel(wait), text, r.ForRecall)
+		vector, err = r.service.Embed(work, text, r.ForRecall)
 		done <- err
 	}()
 	select {

@@ -3,6 +3,7 @@ package search
 import (
 	"cmp"
 	"context"
+	"errors"
 	"iter"
 	"maps"
 	"slices"
@@ -16,6 +17,9 @@ import (
 // An Embedder gets the vector of a query from an endpoint. The vector needs to support Margins only if forRecall is
 // set. It is nil, without an error, if the local model cannot embed the query.
 type Embedder func(ctx context.Context, text string, forRecall bool) (QueryVector, error)
+
+// ErrOverloaded is the error of an [Embedder] that is too busy to start a query soon.
+var ErrOverloaded = errors.New("embedding model is overloaded")
 
 // Positions yields nodes, and stops after an error.
 type Positions = iter.Seq2[graph.Position, error]
@@ -86,7 +90,9 @@ func (r *Run) requestVector(text string) QueryVector {
 	if r.service.LocalProblem != nil {
 		embedder = "the local embedding model"
 	}
-	if r.WarnIfLate(err, embedder+" is too slow: ranked by words only") != nil {
+	if errors.Is(err, ErrOverloaded) {
+		r.Warnings = append(r.Warnings, embedder+" is overloaded: ranked by words only")
+	} else if r.WarnIfLate(err, embedder+" is too slow: ranked by words only") != nil {
 		r.Warnings = append(r.Warnings, embedder+" is unavailable: ranked by words only")
 	}
 	if vector != nil && r.ForRecall {

@@ -3,7 +3,13 @@
 // It accepts only files with fixed checksums, so the model's shape is constant. See ../DESIGN.md.
 package minilm
 
-import "math"
+import (
+	"context"
+	"math"
+)
+
+// Dimensions is the size of a vector.
+const Dimensions = width
 
 // The shape of the model, a BERT encoder.
 const (
@@ -52,8 +58,12 @@ func newPass(tokens int) *pass {
 	}
 }
 
-// Embed returns the mean of the vectors of a text's first maxTokens tokens. It is not scaled to the length 1.
-func (m *Model) Embed(text string) []float64 {
+// CountTokens returns how many tokens of a text the model reads. The time of a pass is about proportional to that.
+func (m *Model) CountTokens(text string) int { return len(m.vocabulary.tokens(text)) }
+
+// Embed returns the mean of the vectors of a text's first MaxTokens tokens. It is not scaled to the length 1. Once ctx is
+// done, Embed starts no further layer, and returns the context's error.
+func (m *Model) Embed(ctx context.Context, text string) ([]float64, error) {
 	tokens := m.vocabulary.tokens(text)
 	p := newPass(len(tokens))
 	for i, token := range tokens {
@@ -63,6 +73,9 @@ func (m *Model) Embed(text string) []float64 {
 	}
 	m.first.addAndNormalize(p.state, m.positions[:len(tokens)*width])
 	for i := range m.layers {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
 		p.attend(&m.layers[i])
 		p.feedForward(&m.layers[i])
 	}
@@ -70,7 +83,7 @@ func (m *Model) Embed(text string) []float64 {
 	for i, value := range p.state[:len(tokens)*width] {
 		mean[i%width] += float64(value) / float64(len(tokens))
 	}
-	return mean
+	return mean, nil
 }
 
 // attend applies a layer's self-attention to the state.

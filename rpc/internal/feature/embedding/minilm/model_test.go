@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -58,8 +59,12 @@ func TestModelAgreesWithOnnxruntime(t *testing.T) {
 		if got := m.vocabulary.tokens(want.Text); !slices.Equal(got, want.Tokens) {
 			t.Errorf("%.40q: tokens %v, want %v", want.Text, got, want.Tokens)
 		}
+		vector, err := m.Embed(t.Context(), want.Text)
+		if err != nil {
+			t.Fatal(err)
+		}
 		var ab, aa, bb float64
-		for i, a := range m.Embed(want.Text) {
+		for i, a := range vector {
 			b := float64(math.Float32frombits(binary.LittleEndian.Uint32(want.Vector[4*i:])))
 			ab += a * b
 			aa += a * a
@@ -122,6 +127,14 @@ func TestTheVectorKernelEqualsThePlainOne(t *testing.T) {
 	}
 }
 
+func TestModelStopsWhenItsContextIsDone(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if vector, err := realModel(t).Embed(ctx, "hello"); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %d dimensions and the error %v", len(vector), err)
+	}
+}
+
 func BenchmarkEmbed(b *testing.B) {
 	m := realModel(b)
 	for _, c := range []struct{ name, text string }{
@@ -130,7 +143,9 @@ func BenchmarkEmbed(b *testing.B) {
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			for b.Loop() {
-				m.Embed(c.text)
+				if _, err := m.Embed(b.Context(), c.text); err != nil {
+					b.Fatal(err)
+				}
 			}
 		})
 	}

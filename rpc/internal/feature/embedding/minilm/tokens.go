@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// maxTokens is the length at which sentence-transformers cuts a text for this model. It bounds the cost of a pass.
-	maxTokens = 256
+	// MaxTokens is the length at which sentence-transformers cuts a text for this model. It bounds the cost of a pass.
+	MaxTokens = 256
 	// A word of more than maxWordRunes is unknown.
 	maxWordRunes = 100
 )
@@ -25,16 +25,16 @@ func newVocabulary(text string) vocabulary {
 	return v
 }
 
-// tokens returns at most maxTokens ids, including those that mark the start and the end.
+// tokens returns at most MaxTokens ids, including those that mark the start and the end.
 func (v vocabulary) tokens(text string) []int {
 	ids := []int{v["[CLS]"]}
 	for word := range strings.FieldsSeq(normalize(text)) {
 		ids = append(ids, v.pieces([]rune(word))...)
-		if len(ids) >= maxTokens {
+		if len(ids) >= MaxTokens {
 			break
 		}
 	}
-	return append(ids[:min(len(ids), maxTokens-1)], v["[SEP]"])
+	return append(ids[:min(len(ids), MaxTokens-1)], v["[SEP]"])
 }
 
 // normalize prepares a text as BERT's uncased tokenizer does: it drops case, accents and control characters, and puts
