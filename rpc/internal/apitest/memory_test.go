@@ -120,7 +120,7 @@ func TestRecallLeadsToProvenance(t *testing.T) {
 	fact := r.remember("u/ada/", "Ada has a peanut allergy", recorded.PromptId)
 	r.remember("u/bob/", "Bob loves peanuts")
 	r.record(obj{"session_key": "bob", "input": "More peanuts please", "output": "Sure."})
-	question := &pb.RecallRequest{Q: `Are "the peanuts" -safe?`, Namespace: fact.Namespace, Metadata: ada}
+	question := &pb.RecallRequest{Q: `Am I -allergic to "the peanuts"?`, Namespace: fact.Namespace, Metadata: ada}
 	want := []string{"memory: Ada has a peanut allergy", "user: I am allergic to peanuts", "assistant: Noted."}
 	recalled := r.wantRecalled(question, want...)
 	r.wantRecalled(&pb.RecallRequest{Q: "peanuts", Namespace: fact.Namespace}, want[0])

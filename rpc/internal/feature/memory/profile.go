@@ -13,9 +13,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 )
 
-// profileTurnRelevance is the default of min_relevance in a profile, where it applies only to turns.
-const profileTurnRelevance = 0.4
-
 // Beyond the first unfilteredChars of a profile of the default size, a memory with cues and a vector needs furtherRelevance.
 // The relevance of other memories says too little: such a minimum would lose facts.
 const (

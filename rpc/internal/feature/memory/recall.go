@@ -194,24 +194,13 @@ func limitOf(req *pb.RecallRequest) int32 {
 	return cmp.Or(req.Limit, defaultItems)
 }
 
-// floorOf returns the least relevance of an item.
-func floorOf(req *pb.RecallRequest) float64 {
-	switch {
-	case req.MinRelevance != nil:
-		return *req.MinRelevance
-	case req.Profile:
-		return profileTurnRelevance
-	}
-	return search.DefaultMinRelevance
-}
-
 // isRelevant reports whether a memory belongs in a recall that is not a profile.
 func isRelevant(m search.RankedMemory, req *pb.RecallRequest) bool {
 	matchesOnlyByCues := !m.MatchesText && stored.Cues(stored.Memory(m.Node)) != ""
 	if matchesOnlyByCues && req.MinRelevance == nil {
 		return m.Relevance >= cuedRelevance
 	}
-	return m.Relevance > 0 && m.Relevance >= floorOf(req)
+	return m.Relevance > 0 && m.Relevance >= minRelevanceOr(req, search.DefaultMinRelevance)
 }
 
 // inScope applies the checks of a memory that the index cannot decide.

@@ -87,7 +87,7 @@ func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32) (found foundTur
 
 // matchingTurns returns the turns that match the words of the question, and then those of the time that it is about.
 func (r *Recaller) matchingTurns(req *pb.RecallRequest, scope search.Turns, filters *pb.SearchRequest) ([]candidate, error) {
-	floor := floorOf(req)
+	floor := minTurnRelevance(req)
 	byTime, err := r.turnsByTime(scope, floor)
 	skipsWords := r.Question.AsksOnlyWhatWasSaid()
 	if req.Profile && err == nil && len(byTime) == 0 {

@@ -60,6 +60,8 @@ type Question struct {
 	asked    string
 	words    []contentWord
 	passages []passage
+	// passagesWith has, for each term that can match a word, the indexes of the passages with that word.
+	passagesWith map[term][]int
 	// shareWeight is the sum of the share weights of the distinct words.
 	shareWeight float64
 	times       namedTimes
@@ -157,6 +159,7 @@ func (q *Question) Weigh(r *Run) error {
 			q.passages = append(q.passages, passage{words, sentenceFactor * x.coverageScale(words), 2})
 		}
 	}
+	q.passagesWith = indexByTerm(q.passages)
 	return nil
 }
 
@@ -216,33 +219,29 @@ func appendClue(clues []clue, w contentWord, p *postings, memories int) []clue {
 	return append(clues, clue{w, p, p.docs > max(rareMemories, int(rareShare*float64(memories)))})
 }
 
-// termsOf returns the terms of texts. It drops the function words of each text's own language, because a question may
-// be too short to show that language. A capitalized function word stays, because it may be a name.
+// termsOf returns the terms that [eachTerm] finds in texts.
 func termsOf(texts ...string) map[term]bool {
-	a := analyzers.Get().(*analyzer)
 	has := map[term]bool{}
-	defer analyzers.Put(a)
 	for _, text := range texts {
-		text = plainText(text)
-		var d detector
-		a.tokens(text, func(t token) { d.add(text, t) })
-		own := d.languages(1)
-		a.allTerms(text, func(t token) {
-			if own == 0 || functionWords()[text[t.start:t.end]]&own == 0 {
-				has[t.term] = true
-			}
-		})
+		eachTerm(plainText(text), func(t token) { has[t.term] = true })
 	}
 	return has
 }
 
-// Coverage returns the share of the question, or of its best sentence, that occurs in a turn's speaker name and text.
-func (q *Question) Coverage(name, text string) (best float64) {
-	has := termsOf(name, text)
-	for _, p := range q.passages {
-		best = max(best, p.coverage(has))
-	}
-	return min(best, 1)
+// eachTerm calls emit with the terms of a plain text, in no particular order. It drops the function words of the text's
+// own language, because a question may be too short to show that language. A capitalized function word stays, because
+// it may be a name.
+func eachTerm(text string, emit func(token)) {
+	a := analyzers.Get().(*analyzer)
+	defer analyzers.Put(a)
+	var d detector
+	a.tokens(text, func(t token) { d.add(text, t) })
+	own := d.languages(1)
+	a.allTerms(text, func(t token) {
+		if own == 0 || functionWords()[text[t.start:t.end]]&own == 0 {
+			emit(t)
+		}
+	})
 }
 
 // Best returns the part of a memory with the greatest weight of clues, or "" if no part has a clue. Clues that occur in
