@@ -23,7 +23,7 @@ type Session struct {
 	Key string
 	// User is the end user, which is stored as the metadata user_id.
 	User string
-	// Metadata is added to that of the session.
+	// Metadata is added to that of the session. The entry "memory": "off" marks a private chat.
 	Metadata map[string]string
 	// These label each call, like the fields of RecordCall with the same names.
 	Agent, Service, Environment, Release string

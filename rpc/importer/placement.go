@@ -16,6 +16,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
@@ -80,6 +81,8 @@ func successor(previous *records.StoredSession, metadata map[string]string, firs
 			s.Metadata[key] = metadata[key]
 		}
 	}
+	maps.Copy(s.Metadata, stored.PrivateMarkOf(previous.Metadata))
+	maps.Copy(s.Metadata, stored.PrivateMarkOf(metadata))
 	recorded.AddMissing(s.Metadata, metadata)
 	recorded.AddMissing(s.Metadata, previous.Metadata)
 	delete(s.Metadata, graph.ArchiveKey)
@@ -99,7 +102,8 @@ func sessionNode(s *pb.Session) *pb.Node {
 // keepIdentifiers removes the metadata that may describe erased messages, such as a title.
 func (p *placement) keepIdentifiers() {
 	maps.DeleteFunc(p.Nodes[0].GetSession().Metadata, func(key, value string) bool {
-		return value != p.conversation.ID && value != p.conversation.User() && !strings.HasPrefix(key, "import_")
+		isMark := key == stored.MemoryMetadata && stored.IsMemoryOff(value)
+		return !isMark && value != p.conversation.ID && value != p.conversation.User() && !strings.HasPrefix(key, "import_")
 	})
 }
 

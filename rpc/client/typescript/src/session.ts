@@ -26,11 +26,15 @@ export interface SessionOptions extends Labels {
   documents?: (string | Schemas["Document"])[];
   /** Links the calls to a version of a managed prompt. */
   prompt?: Prompt;
+  /** `false` marks a private chat, for good: its calls are recorded, but get no memory and add none. Nested sessions are private too. */
+  memory?: boolean;
 }
 
 let storage: Storage<Call> | undefined;
 /** For the fields of each session, the state of the session that named their user. */
 const owners = new WeakMap<Call, Lease>();
+/** For the fields of each session, its own state. */
+const states = new WeakMap<Call, Lease>();
 let prepare: (() => void) | undefined;
 
 /** Sets the function that runs before each session. */
@@ -44,7 +48,11 @@ export function beforeSessions(run: () => void): void {
  * returns or resolves to stays in the session, and keeps its user's memory until it ends or is cancelled.
  */
 export function session<T>(options: string | number | SessionOptions, body: () => T): T {
-  return withFields(toFields(typeof options === "object" ? options : { key: options }), body);
+  const given: SessionOptions = typeof options === "object" ? options : { key: options };
+  const { memory = true } = given;
+  if (typeof memory !== "boolean") throw new TypeError("the option memory of a session is true or false");
+  const fields = toFields(given);
+  return withFields(memory ? fields : merge(fields, privateChat), body);
 }
 
 /** Is `session` for any fields. */
@@ -53,8 +61,11 @@ export function withFields<T>(inner: Call, body: () => T): T {
   if (!current) throw new TypeError("session needs AsyncLocalStorage (Node.js 20.16 or later); pass sessionKey to wrap");
   prepare?.();
   const outer = current.getStore() ?? {};
-  const fields = nest(outer, inner);
+  const nested = nest(outer, inner);
+  // Work that outlives a private session may serve another user's chat, which `nest` has left unmarked.
+  const fields = states.get(outer)?.ended ? nested : keepPrivate(nested, outer);
   const state: Lease = { ended: false, run: (step) => current.run(fields, step) };
+  states.set(fields, state);
   owners.set(fields, users(inner).length > 0 ? state : (owners.get(outer) ?? state));
   const result = current.run(fields, body);
   // Not a subclass: `then` makes the promise of a provider's SDK read its response.
@@ -92,7 +103,7 @@ export function currentFields(defaults: Call): Call {
 }
 
 /** Returns a copy of the options that are set, as fields. */
-export function toFields(options: SessionOptions & { service?: string }): Call {
+export function toFields(options: Omit<SessionOptions, "memory"> & { service?: string }): Call {
   const { key, metadata, agent, service, environment, release, tags, memoryIds, documents } = options;
   const entries = Object.entries(metadata ?? {}).filter(([, value]) => value !== null && value !== undefined);
   const fields: Call = {
@@ -112,6 +123,17 @@ export function users(call: Call): unknown[] {
   return userKeys.map((key) => call.session_metadata?.[key]).filter(Boolean);
 }
 
+const privateChat: Call = { session_metadata: { memory: "off" } };
+
+export function isPrivate(call: Call): boolean {
+  return /^(off|false)$/i.test(call.session_metadata?.memory ?? "");
+}
+
+/** Returns fields that mark a private chat if they or any of the scopes do. */
+export function keepPrivate(inner: Call, ...scopes: Call[]): Call {
+  return !isPrivate(inner) && scopes.some(isPrivate) ? merge(inner, privateChat) : inner;
+}
+
 /** Returns the fields of a session inside another. It is the outer user's, unless it names its own. */
 function nest(outer: Call, inner: Call): Call {
   if ((inner.session_key ?? outer.session_key) === outer.session_key) return merge(outer, inner);
@@ -126,10 +148,11 @@ function nest(outer: Call, inner: Call): Call {
 
 function merge(outer: Call, inner: Call): Call {
   const tags = [...new Set([...(outer.tags ?? []), ...(inner.tags ?? [])])];
-  return {
+  const merged = {
     ...outer,
     ...inner,
     session_metadata: { ...outer.session_metadata, ...inner.session_metadata },
     tags: tags.length > 0 ? tags : undefined,
   };
+  return keepPrivate(merged, outer);
 }

@@ -5,7 +5,7 @@
 import type { Schemas } from "./api.js";
 import type { Queue } from "./queue.js";
 import { builtin, newStorage, nodeProcess, type Storage } from "./runtime.js";
-import { type Call, users } from "./session.js";
+import { type Call, keepPrivate, users } from "./session.js";
 
 /** Where the calls of a wrapped client go, and their default fields. */
 export interface Target {
@@ -111,7 +111,7 @@ function intersect(earlier: Target, later: Target): Target {
   if (!equal(users(earlier.fields), users(later.fields))) delete fields.session_key; // that session belongs to one of them
   return {
     queue: later.queue,
-    fields,
+    fields: keepPrivate(fields, earlier.fields, later.fields),
     unknownFields: earlier.unknownFields || !equal(earlier.fields, later.fields),
     unknownTenant: earlier.unknownTenant || earlier.queue.destination !== later.queue.destination,
     memoryTimeoutMs: equal(earlier.memoryOptions, later.memoryOptions) ? earlier.memoryTimeoutMs && later.memoryTimeoutMs : undefined,

@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -253,11 +254,14 @@ func interval(at *timestamppb.Timestamp, milliseconds int64) (start, end *timest
 	return timestamppb.New(end.AsTime().Add(-offset.Abs())), end
 }
 
-// sessionMetadata returns the session metadata of a call. Calls after the first get only the user and the format, so
-// that they do not bring back the title of a conversation whose beginning was erased.
+// sessionMetadata returns the session metadata of a call. Calls after the first get only the user, the format and
+// a private mark, so that they do not bring back the title of a conversation whose beginning was erased.
 func (c *callChain) sessionMetadata(isFirst bool) map[string]string {
 	all := c.Session.Metadata
 	required := append(subject.UserKeys(), records.FormatKey)
+	if stored.HasPrivateMark(all) {
+		required = append(required, stored.MemoryMetadata)
+	}
 	pairs := slices.DeleteFunc(pairsOf(all), func(p records.Pair) bool { return !slices.Contains(required, p.Key) })
 	if isFirst {
 		pairs = append(pairs, pairsOf(all, append(required, records.VersionKey, records.IndexKey, records.SourceKey)...)...)

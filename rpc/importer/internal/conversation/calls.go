@@ -56,7 +56,8 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 		answer = call.output[0]
 	}
 	body, parsed := providerBody(c, call)
-	session := records.WithUser(s.Spec.Metadata, userOf(c.rest))
+	metadata := records.Flatten(c.metadata(s.Builder).Without("model", "error"))
+	session := records.WithPrivateMark(records.WithUser(s.Spec.Metadata, userOf(c.rest)), metadata...)
 	sent := requestBody(c, call)
 	req := &pb.RecordCallRequest{
 		CallId: recorded.DerivedCallPrefix + id, PreviousCallId: call.previous, Input: jsonValue(sent), Output: jsonValue(body),
@@ -64,7 +65,7 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 		Agent:        records.CutText(answer.agent, graph.MaxNameBytes),
 		FinishReason: records.CutText(answer.finish, graph.MaxNameBytes), Error: answer.failure,
 		SessionMetadata: callMetadata(append([]records.Pair{records.Entry(records.FormatKey, s.FormatName)}, session...)),
-		Metadata:        callMetadata(records.Flatten(c.metadata(s.Builder).Without("model", "error"))),
+		Metadata:        callMetadata(metadata),
 		Host:            answer.host, ServiceTier: answer.billedUsage().SpecialTier(),
 	}
 	if fields, _ := jsonvalue.ParseFields(sent); bytes.Contains(sent, []byte(`"properties"`)) {

@@ -275,7 +275,7 @@ func (s *Builder) NewSession(spec SessionSpec) *Session {
 	one.nameUser()
 	one.Graph.Chat = &Chat{ID: cmp.Or(one.Graph.Conversation.ID, spec.ExportID, spec.ID), Session: one.Record}
 	one.Graph.Chat.AsCalls = s.AsCalls && len(one.Graph.Conversation.Users) <= 1
-	AddMetadata(one.Record.Metadata, one.Spec.Metadata)
+	AddMetadata(one.Record.Metadata, WithPrivateMark(one.Spec.Metadata))
 	one.Graph.Nodes = []*pb.Node{{Id: one.Record.Id, Type: pb.NodeType_NODE_TYPE_SESSION,
 		NodeData: &pb.Node_Session{Session: one.Record}}}
 	s.Sessions = append(s.Sessions, one)
@@ -326,7 +326,7 @@ func (s *Session) fillTimes() {
 func (s *Builder) Verbatim(g Batch) error { return s.yield(g) }
 
 // Metadata adds entries to the session's metadata, as far as they fit.
-func (s *Session) Metadata(pairs ...Pair) { AddMetadata(s.Record.Metadata, pairs) }
+func (s *Session) Metadata(pairs ...Pair) { AddMetadata(s.Record.Metadata, WithPrivateMark(pairs)) }
 
 // Position is where for reports, that of the session when empty.
 func (s *Session) Position(where string) string {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -68,6 +69,18 @@ func appendPairs(pairs []Pair, f jsonvalue.Fields, prefix string, depth int) []P
 			value = jsonvalue.Compact(f[k])
 		}
 		pairs = append(pairs, Pair{prefix + k, value, depth})
+	}
+	return pairs
+}
+
+// WithPrivateMark returns the pairs of a session. If they or others have the mark of a private chat, as a member of the
+// record or of its metadata object, the mark comes first, so that it fits.
+func WithPrivateMark(pairs []Pair, others ...Pair) []Pair {
+	for _, p := range slices.Concat(pairs, others) {
+		if strings.TrimPrefix(p.Key, "metadata.") == stored.MemoryMetadata && stored.IsMemoryOff(p.Value) {
+			rest := slices.DeleteFunc(slices.Clone(pairs), func(p Pair) bool { return p.Key == stored.MemoryMetadata })
+			return append([]Pair{Entry(stored.MemoryMetadata, p.Value)}, rest...)
+		}
 	}
 	return pairs
 }

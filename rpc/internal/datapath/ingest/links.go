@@ -153,21 +153,30 @@ func (t *trace) linkOf(s *pb.StoredSpan) *Link {
 		l.User = first.User
 		l.SessionRank = first.SessionRank
 		l.UserRank = first.UserRank
+		l.Private = first.Private
 	}
 	return l
 }
 
-// scopeSpans maps each pair of a session key and a user to the first span that has it. Waiting spans come before the
+// A scopeKey is the part of a scope that waits, because a kept span does not store it.
+type scopeKey struct {
+	session, user string
+	private       bool
+}
+
+func (s Scope) key() scopeKey { return scopeKey{s.Session, s.User, s.Private} }
+
+// scopeSpans maps each scope with a session key or a user to the first span that has it. Waiting spans come before the
 // spans that are about to be kept.
-func (t *trace) scopeSpans() map[[2]string]*Link {
-	first := map[[2]string]*Link{}
+func (t *trace) scopeSpans() map[scopeKey]*Link {
+	first := map[scopeKey]*Link{}
 	links := slices.Clone(t.scopes)
 	for _, s := range t.spans {
 		links = append(links, t.links[s.SpanId])
 	}
 	for _, l := range links {
-		if l != nil && l.Session+l.User != "" && first[[2]string{l.Session, l.User}] == nil {
-			first[[2]string{l.Session, l.User}] = l
+		if l != nil && l.Session+l.User != "" && first[l.key()] == nil {
+			first[l.key()] = l
 		}
 	}
 	return first
@@ -191,7 +200,7 @@ func (t *trace) placeSpans(now tree) []*request.Span {
 		own := t.links[s.SpanId]
 		inherited := now.scopeOf(s.SpanId)
 		// A span that has only a key's owner must be able to follow its call to the session of a named user.
-		if l := first[[2]string{own.Session, own.User}]; l != nil && own.Session+own.NamedUser() != "" {
+		if l := first[own.key()]; l != nil && own.Session+own.NamedUser() != "" {
 			s.ScopeSpanId = l.Span
 		}
 		s.SessionKey = inherited.Session
@@ -200,6 +209,7 @@ func (t *trace) placeSpans(now tree) []*request.Span {
 		s.Labels = own.Labels.Stored()
 		s.Unattributed = now.sessions > 0 && s.SessionKey == ""
 		s.SeveralUsers = now.users > 1
+		s.Private = inherited.Private && !s.Unattributed
 	}
 	rank := func(s *request.Span) int {
 		switch {

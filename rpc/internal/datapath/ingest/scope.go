@@ -34,6 +34,8 @@ type Scope struct {
 	Labels      recorded.Labels `json:"labels,omitzero"`
 	SessionRank Rank            `json:"session_rank,omitempty"`
 	UserRank    Rank            `json:"user_rank,omitempty"`
+	// Private is true if the span or any above it has the mark of a private chat.
+	Private bool `json:"private,omitempty"`
 }
 
 // Or completes a scope with that of a span above.
@@ -48,6 +50,7 @@ func (s Scope) Or(other Scope) Scope {
 	}
 	s.Agent = cmp.Or(s.Agent, other.Agent)
 	s.Labels = s.Labels.Or(other.Labels)
+	s.Private = s.Private || other.Private
 	return s
 }
 
@@ -64,7 +67,7 @@ func (s Scope) NamedUser() string {
 // Equal reports whether two scopes have the same values. Of the ranks, it compares only whether the user is a key's owner.
 func (s Scope) Equal(other Scope) bool {
 	sameOwner := s.Session == other.Session && s.User == other.User && s.hasKeyOwner() == other.hasKeyOwner()
-	return sameOwner && s.Agent == other.Agent && s.Labels.Equal(other.Labels)
+	return sameOwner && s.Agent == other.Agent && s.Private == other.Private && s.Labels.Equal(other.Labels)
 }
 
 // without returns the part of an inherited scope that a span's own scope does not override.
@@ -83,6 +86,7 @@ func (s Scope) without(own Scope) Scope {
 		s.User = unless(s.User, own.User)
 	}
 	s.Agent = unless(s.Agent, own.Agent)
+	s.Private = s.Private && !own.Private
 	s.Labels = recorded.Labels{
 		Environment: unless(s.Labels.Environment, own.Labels.Environment), Release: unless(s.Labels.Release, own.Labels.Release), Tags: tags,
 	}
@@ -94,8 +98,12 @@ func (s Scope) Apply(c *request.Call) {
 	c.SessionKey = cmp.Or(c.SessionKey, s.Session)
 	c.Agent = cmp.Or(c.Agent, s.Agent)
 	c.Labels = c.Labels.Or(s.Labels)
-	if s.User != "" && c.SessionMetadata == nil {
+	mark := stored.PrivateMarkOf(c.SessionMetadata)
+	if s.User != "" && len(c.SessionMetadata) == len(mark) {
 		c.SessionMetadata = subject.MetadataOfUser(s.User, s.hasKeyOwner())
+	}
+	if s.Private || mark != nil {
+		c.SessionMetadata = stored.WithPrivateMark(c.SessionMetadata)
 	}
 }
 
@@ -236,7 +244,7 @@ func (t tree) place(c *request.Call) *request.Call {
 			c.SessionKey = ""
 		}
 		if own.User != "" && c.SessionMetadata[recorded.UserMetadata] == own.User {
-			c.SessionMetadata = nil
+			c.SessionMetadata = stored.PrivateMarkOf(c.SessionMetadata)
 		}
 	}
 	t.scopeOf(c.SpanID).Apply(c)

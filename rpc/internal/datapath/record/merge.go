@@ -92,6 +92,7 @@ func merge(d *txn.Draft, session, from *txn.Session, members []*pb.Node) {
 
 // mergeMetadata gives the session the metadata of another, so that the erasure of a subject still finds its nodes.
 func mergeMetadata(d *txn.Draft, session, from *txn.Session) {
+	routing.InheritPrivateMark(d, session, from)
 	if d.HasNamedUser(from.ID) {
 		routing.RemoveKeyOwner(d, session)
 	}

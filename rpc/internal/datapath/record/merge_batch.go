@@ -132,6 +132,7 @@ func adoptKeys(d *txn.Draft, merges []routing.Merge) (done int) {
 			n.Recording.SessionKeys = d.Node(into.ID).Recording.SessionKeys
 			d.PutSession(from, n)
 			mergeMetadata(d, from, into)
+			routing.InheritPrivateMark(d, into, from)
 		}
 	}
 	return len(merges)

@@ -138,6 +138,7 @@ func moveCall(d *txn.Draft, c *request.Prepared) (sessionID string) {
 	if refusal != nil {
 		return ""
 	}
+	routing.InheritPrivateMark(d, to, from)
 	copyMembers(d, to, used, responses)
 	remove(d, from, removed...)
 	d.KeepTogether()

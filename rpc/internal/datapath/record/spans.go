@@ -93,6 +93,9 @@ func scopeOfSpan(d *txn.Draft, s *request.Span) *request.Prepared {
 	if s.User != "" && (!s.Unattributed || s.SeveralUsers) {
 		c.SessionMetadata = subject.MetadataOfUser(s.User, s.UserIsKeyOwner)
 	}
+	if s.Private {
+		c.SessionMetadata = stored.WithPrivateMark(c.SessionMetadata)
+	}
 	return &request.Prepared{Call: c, SessionKeys: d.Digests().SessionKeys(s.SessionKey)}
 }
 

@@ -19,7 +19,8 @@ func IsAnonymous(snap *txn.Snapshot, session stored.Node) (bool, error) {
 	}
 	// Any entry may name a person: one that a plugin added cannot be distinguished from one that RecordCall sent.
 	for key := range session.GetSession().GetMetadata() {
-		if key != PreviousSessionMetadata {
+		isMark := key == stored.MemoryMetadata && stored.IsPrivate(session.GetSession())
+		if key != PreviousSessionMetadata && !isMark {
 			return false, err
 		}
 	}

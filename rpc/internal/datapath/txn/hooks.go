@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
@@ -134,9 +135,16 @@ func (e *Engine) runBeforeHooks(ctx context.Context, c *logpb.Command) ([]hookRe
 }
 
 // runBeforeHook passes one record to the plugins. They may wait for other services, so another batch computes meanwhile.
+// They can neither mask nor remove the mark of a private session.
 func (e *Engine) runBeforeHook(ctx context.Context, hook sdk.Hook, caller *plugin.Caller, r *plugin.Record) error {
 	defer admission.Yield(ctx)()
-	return e.Plugins.Before(ctx, hook, caller, r)
+	session, _ := r.Message.(*pb.Session)
+	wasPrivate := stored.IsPrivate(session)
+	err := e.Plugins.Before(ctx, hook, caller, r)
+	if wasPrivate {
+		session.Metadata = stored.WithPrivateMark(session.Metadata)
+	}
+	return err
 }
 
 // HasActivePlugins reports whether any plugin must see writes, after waiting for the current plugin settings.

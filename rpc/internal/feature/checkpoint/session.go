@@ -211,6 +211,7 @@ func chooseSession(d *txn.Draft, req *pb.PutCheckpointsRequest) (*txn.Session, e
 	source := sessionOfThread(d, req.SourceThread)
 	if source != nil {
 		copied, _ := routing.CopiedEntries(d, source, c.NamesUser())
+		maps.Copy(c.SessionMetadata, stored.PrivateMarkOf(copied))
 		recorded.AddMissing(c.SessionMetadata, copied)
 	}
 	if !isNew && source == nil {

@@ -171,14 +171,14 @@ func (ex *export) parts() error {
 	return nil
 }
 
-// partOf sends some members of a session, after the session node without its metadata. It leaves out, and counts, their
-// edges to other nodes.
+// partOf sends some members of a session, after the session node with no metadata but a private mark. It leaves out,
+// and counts, their edges to other nodes.
 func (ex *export) partOf(sessionID string, members []graph.Position) error {
 	n, rec, err := stored.Get(ex.view, "session", "Session", sessionID)
 	if err != nil {
 		return err
 	}
-	n.GetSession().Metadata = nil
+	n.GetSession().Metadata = stored.PrivateMarkOf(n.GetSession().Metadata)
 	n.Recording = &pb.Recording{KeyId: n.Recording.GetKeyId()}
 	if err := ex.reserve(n); err != nil {
 		return err

@@ -76,6 +76,23 @@ var metadataSources = []string{
 	"metadata", "traceloop.association.properties", "ai.telemetry.metadata", "langfuse.trace.metadata", "langfuse.observation.metadata",
 }
 
+// privateMarkSources are the attributes whose entry can mark a private chat.
+var privateMarkSources = append([]string{"langsmith.metadata"}, metadataSources...)
+
+// hasPrivateMark reports whether the application's metadata in some attributes marks a private chat.
+func hasPrivateMark(attributes object) bool {
+	isMark := func(v any) bool { return v != nil && stored.IsMemoryOff(unquote(message.JSONText(v))) }
+	return slices.ContainsFunc(privateMarkSources, func(source string) bool {
+		if isMark(attributes[source+"."+stored.MemoryMetadata]) {
+			return true
+		}
+		if text, isText := attributes[source].(string); isText && !strings.Contains(text, stored.MemoryMetadata) {
+			return false // it need not be decoded
+		}
+		return isMark(asObject(structured(attributes[source]))[stored.MemoryMetadata])
+	})
+}
+
 // metadata returns the metadata that the span's response keeps: the provider's name, and the entries of metadataSources
 // within the limits above, with credentials masked.
 func (s *span) metadata() map[string]string {

@@ -173,6 +173,7 @@ func (s *span) scope() ingest.Scope {
 		sc.UserRank = keyOwnerRank
 	}
 	sc.Agent = cmp.Or(s.attributes.name(keysOf[agentName]...), sc.Agent)
+	sc.Private = hasPrivateMark(s.attributes) || hasPrivateMark(s.resource)
 	return sc
 }
 

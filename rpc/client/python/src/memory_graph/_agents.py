@@ -126,6 +126,8 @@ def _observing(options: dict[str, Any]) -> Iterator[_run.Run]:
         if options.get("session") is not None or "session_key" not in run.fields:  # not in another run's session
             user = _user_fields(options.get("context"))
             run.fields = _scope.merge(user, run.fields) if "session_key" in run.fields else user or run.fields
+        if outer:
+            run.fields = _scope.keep_private(run.fields, outer.fields)
     tokens = _run.agents_run.set(run), _observer.set(observer)
     try:
         with _blocks.pinned():

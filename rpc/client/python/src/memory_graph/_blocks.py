@@ -249,6 +249,7 @@ def session(
     release: str | None = None,
     tags: str | Iterable[str] | None = None,
     prompt: Prompt | None = None,
+    memory: bool = True,
 ) -> _Session:
     """Record the calls of wrapped clients that begin in this block in the session with this key.
 
@@ -258,12 +259,17 @@ def session(
     It also decorates functions, coroutine functions and generators. A block that changes the key inherits no
     `memory_ids` or `documents`, and no `metadata` if it names another user.
     `prompt` links the calls to a version of a managed prompt.
+    `memory=False` marks a private chat, for good: its calls are recorded, but get no memory and add none. Blocks
+    inside it are private too.
     """
+    if not isinstance(memory, bool):
+        raise TypeError(f"memory is True or False, not {type(memory).__qualname__}")
 
     def fields() -> _scope.Fields:
         ids = None if memory_ids is None else list(memory_ids)
         others = _scope.labels(environment, release, tags) | {"documents": _scope.copy_documents(documents)}
         linked = {"template": template_of(prompt)} if prompt else {}  # a fallback hides the prompt of an outer block
-        return _scope.fields(key, metadata, agent=agent, memory_ids=ids, **others) | linked
+        stated = _scope.fields(key, metadata, agent=agent, memory_ids=ids, **others) | linked
+        return stated if memory else _scope.merge(stated, _scope.PRIVATE)
 
     return _Session(fields)

@@ -159,7 +159,7 @@ def warn_once(capture: Capture, cause: str) -> None:
 
 def _begin(capture: Capture, api: Api) -> _Lookup | None:
     timeout = capture.target.memory_timeout
-    if timeout is None or capture.exchange.kind != "chat":
+    if timeout is None or capture.exchange.kind != "chat" or _scope.is_private(capture.exchange.fields):
         return None
     user = _user(capture)
     if not user:

@@ -91,4 +91,4 @@ def call_fields(defaults: Fields, run: Run | None) -> Fields:
     if run.fields and stated.get("session_key", key) == key:
         stated = _scope.merge(_scope.merge(defaults, run.fields), block.fields if block else None)
     implied = {"agent": run.agent, "handoffs": dict(run.handoffs or {}), "documents": run.trail().documents()}
-    return {name: value for name, value in implied.items() if value} | stated
+    return {name: value for name, value in implied.items() if value} | _scope.keep_private(stated, run.fields)

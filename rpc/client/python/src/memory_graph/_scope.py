@@ -12,6 +12,8 @@ Fields = dict[str, Any]
 _SOURCE_NAMES = ("source", "url", "uri", "file_path", "file_name", "filename", "path")  # as in OTLP ingestion
 _OF_ONE_SESSION = ("documents", "memory_ids")
 _USER_KEYS = ("user_id", "user")
+_MEMORY_KEY = "memory"
+PRIVATE: Fields = {"session_metadata": {_MEMORY_KEY: "off"}}
 
 
 class LangChainDocument(Protocol):
@@ -103,6 +105,17 @@ def with_user(metadata: Fields, *scopes: Fields) -> Fields:
     return metadata
 
 
+def is_private(of: Fields) -> bool:
+    return str(of.get("session_metadata", {}).get(_MEMORY_KEY)).lower() in ("off", "false")
+
+
+def keep_private(inner: Fields, *scopes: Fields) -> Fields:
+    """Return fields that mark a private chat if they or any of the scopes do."""
+    if is_private(inner) or not any(map(is_private, scopes)):
+        return inner
+    return merge(inner, PRIVATE)
+
+
 def changes_key(outer: Fields, inner: Fields) -> bool:
     return "session_key" in outer and bool(inner.get("session_key", outer["session_key"]) != outer["session_key"])
 
@@ -117,7 +130,7 @@ def nest(outer: Fields, inner: Fields) -> Fields:
             metadata = {name: value for name, value in metadata.items() if name not in _USER_KEYS}
     if changes_key(outer, inner):
         outer = {name: value for name, value in outer.items() if name not in _OF_ONE_SESSION}
-    return merge(outer | {"session_metadata": metadata} if inner else outer, inner)
+    return keep_private(merge(outer | {"session_metadata": metadata} if inner else outer, inner), outer)
 
 
 def merge(outer: Fields, inner: Fields | None) -> Fields:
@@ -127,4 +140,4 @@ def merge(outer: Fields, inner: Fields | None) -> Fields:
     merged["session_metadata"] = outer.get("session_metadata", {}) | inner.get("session_metadata", {})
     if "tags" in merged:
         merged["tags"] = sorted({*outer.get("tags", ()), *inner.get("tags", ())})
-    return merged
+    return keep_private(merged, outer)

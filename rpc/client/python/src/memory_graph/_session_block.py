@@ -37,7 +37,9 @@ class Block:
             return self.fields
         if _scope.users(self.fields) and not _scope.users(inner):
             warn_of_no_user("their session began after the block around it had ended; name the user in it")
-        return self.fields | {"session_metadata": {}}
+        anonymous: _scope.Fields = self.fields | {"session_metadata": {}}
+        serves_other_user = self.ended and _scope.users(inner) - _scope.users(self.fields)
+        return anonymous if serves_other_user else _scope.keep_private(anonymous, self.fields)
 
     def user_has_left(self) -> bool:
         """Report whether the block that named the user has ended."""

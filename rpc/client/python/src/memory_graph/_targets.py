@@ -139,7 +139,7 @@ def _intersect(earlier: Target, later: Target) -> Target:
     is_same_recall = earlier.memory_options == later.memory_options
     return Target(
         later.recorder,
-        fields,
+        _scope.keep_private(fields, earlier.fields, later.fields),
         unknown_fields=earlier.unknown_fields or earlier.fields != later.fields,
         unknown_tenant=earlier.unknown_tenant or is_elsewhere,
         memory_timeout=(earlier.memory_timeout and later.memory_timeout) if is_same_recall else None,

@@ -183,6 +183,8 @@ type Span struct {
 	UserIsKeyOwner bool
 	// SessionMetadata is added to the session of a span without a User.
 	SessionMetadata map[string]string
+	// Private marks the session of the span as a private chat.
+	Private bool
 	// BodyUser is as in a Call.
 	BodyUser string
 	// Unattributed marks a span without a key in a trace that has one. It may belong to another conversation.

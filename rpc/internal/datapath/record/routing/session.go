@@ -42,6 +42,10 @@ func CreateInSeries(d *txn.Draft, c *request.Prepared, previous *txn.Session, ro
 	}
 	s := &txn.Session{Guard: txn.Guard{ID: id}, Active: true}
 	sent := metadataForSuccessor(d, previous, c)
+	maps.Copy(data.Metadata, stored.PrivateMarkOf(sent))
+	if isPrivate(d, previous) {
+		data.Metadata = stored.WithPrivateMark(data.Metadata)
+	}
 	if previous != nil {
 		data.Metadata[recorded.PreviousSessionMetadata] = previous.ID
 		inherited, _ := EntriesToPassOn(d, previous, c.NamesUser())
@@ -70,6 +74,9 @@ func CreateInSeries(d *txn.Draft, c *request.Prepared, previous *txn.Session, ro
 	if previous != nil && rollover == nil { // an edge would make the archival of one day wait for that of the next
 		d.Link(id, previous.ID, pb.EdgeType_EDGE_TYPE_REFERENCES, map[string]string{"relation": "continues"})
 	}
+	if previous != nil {
+		InheritPrivateMark(d, previous, s)
+	}
 	return s, nil
 }
 
@@ -84,8 +91,19 @@ func setSessionKeys(n *pb.Node, c *request.Prepared) {
 }
 
 // Annotate gives the session the call's metadata under the keys that it lacks. If no session has the call's key
-// (keyIsFree), a session without a key takes it.
+// (keyIsFree), a session without a key takes it. The mark of a private chat reaches all sessions of the chat.
 func Annotate(d *txn.Draft, session *txn.Session, notes *request.Notes, c *request.Prepared, keyIsFree bool) error {
+	wasPrivate := isPrivate(d, session)
+	if err := addMetadata(d, session, notes, c, keyIsFree); err != nil {
+		return err
+	}
+	if !wasPrivate && stored.HasPrivateMark(c.SessionMetadata) {
+		markChat(d, session, notes)
+	}
+	return nil
+}
+
+func addMetadata(d *txn.Draft, session *txn.Session, notes *request.Notes, c *request.Prepared, keyIsFree bool) error {
 	if OutranksKeyOwner(d, c, session) {
 		c = WithoutKeyOwner(d, c)
 	}
@@ -144,8 +162,9 @@ func Annotate(d *txn.Draft, session *txn.Session, notes *request.Notes, c *reque
 	return nil
 }
 
-// AddSubjectsOf gives the session the subjects of a session whose texts it copies.
+// AddSubjectsOf gives the session the subjects and the private mark of a session whose texts it copies.
 func AddSubjectsOf(d *txn.Draft, session, from *txn.Session) {
+	InheritPrivateMark(d, session, from)
 	if from != nil && d.HasNamedUser(from.ID) {
 		RemoveKeyOwner(d, session)
 	}

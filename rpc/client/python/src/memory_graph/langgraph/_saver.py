@@ -131,6 +131,7 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
         fields = self._thread_fields(config)
         if block := _blocks.current():
             fields["session_metadata"] = _scope.with_user(fields["session_metadata"], block.fields)
+            fields = _scope.keep_private(fields, block.fields)
         return fields
 
     def _session_of(self, config: RunnableConfig) -> Operation[str]:

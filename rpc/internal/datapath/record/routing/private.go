@@ -1,0 +1,108 @@
+package routing
+
+// This file sets the mark of a private chat. Unlike other metadata, it replaces the value of its key, and always fits.
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/retention"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// maxMarkedSessions bounds the other sessions of a chat that get a late mark.
+const maxMarkedSessions = 400
+
+// isPrivate reports whether a session, which may be nil, is private.
+func isPrivate(d *txn.Draft, s *txn.Session) bool {
+	return s != nil && stored.IsPrivate(d.Node(s.ID).GetSession())
+}
+
+// InheritPrivateMark makes a session private if the session whose texts it takes, which may be nil, is.
+func InheritPrivateMark(d *txn.Draft, session, from *txn.Session) {
+	if isPrivate(d, from) && !isPrivate(d, session) {
+		markChat(d, session, &request.Notes{})
+	}
+}
+
+// markChat marks a session and the other sessions of its chat.
+func markChat(d *txn.Draft, session *txn.Session, notes *request.Notes) {
+	markSession(d, session, notes)
+	for _, id := range sessionsOfChat(d, session.ID) {
+		markSession(d, d.Session(id), notes)
+	}
+}
+
+// sessionsOfChat returns the sessions that a session continues, and those that have its session key.
+func sessionsOfChat(d *txn.Draft, id string) (ids []string) {
+	add := func(other string) bool {
+		if other != id && !slices.Contains(ids, other) {
+			ids = append(ids, other)
+		}
+		return len(ids) < maxMarkedSessions
+	}
+	for _, key := range d.Node(id).GetRecording().GetSessionKeys() {
+		for n, err := range stored.Lookup(d.View, key) {
+			if !d.OK(err) || !add(n.Id) {
+				return ids
+			}
+		}
+	}
+	earlier := id
+	for range maxMarkedSessions {
+		earlier = recorded.ContinuedSession(d.Node(earlier))
+		if d.Node(earlier) == nil || !add(earlier) {
+			break
+		}
+	}
+	return ids
+}
+
+// markSession marks one session, which may be nil. An archived or held session cannot be changed.
+func markSession(d *txn.Draft, s *txn.Session, notes *request.Notes) {
+	if s == nil || isPrivate(d, s) {
+		return
+	}
+	if s.Held {
+		notes.Warn(recorded.HeldReason, "a session of the chat is under a legal hold, so it is not private; mark it again after the release")
+		return
+	}
+	if s.Position != 0 && !s.Guarded {
+		notes.Warn(recorded.ArchivedReason, "a session of the chat is archived, so it is not private; delete the memories that came from it")
+		return
+	}
+	n := d.Edit(d.Node(s.ID))
+	before := n.GetSession().Metadata
+	metadata := stored.WithPrivateMark(before)
+	for _, key := range evictionOrder(before) {
+		if graph.CheckMetadata("", metadata) == nil {
+			break
+		}
+		delete(metadata, key)
+		s.Subjects = d.Snap.Digester().Add(s.Subjects, map[string]string{key: before[key]}, metadata) // an erasure still finds it
+		notes.Warn(recorded.CutReason, "the session's metadata was full, so the mark of a private chat replaced another entry")
+	}
+	n.GetSession().Metadata = metadata
+	d.PutSession(s, n)
+}
+
+// evictionOrder returns the keys that may make room for the mark: the largest entries first, and last those that the server reads.
+func evictionOrder(metadata map[string]string) []string {
+	read := append(subject.UserKeys(), subject.UserSourceKey, retention.MetadataKey,
+		recorded.SessionKeyMetadata, recorded.PreviousSessionMetadata, recorded.SharedTraceMetadata)
+	size := func(key string) int {
+		if slices.Contains(read, key) || strings.HasPrefix(key, "import_") {
+			return 0
+		}
+		return len(key) + len(metadata[key])
+	}
+	keys := slices.SortedFunc(maps.Keys(metadata), func(a, b string) int { return cmp.Or(size(b)-size(a), strings.Compare(a, b)) })
+	return slices.DeleteFunc(keys, func(key string) bool { return key == stored.MemoryMetadata })
+}
