@@ -271,8 +271,8 @@ relevant, the output is empty, except with --profile. TEXT - reads standard inpu
 			f.StringArrayVar(&req.EarlierMessages, "earlier-message", nil, "a message of the user before TEXT, for which memories are ranked too; at most twice")
 			f.BoolVar(&req.OmitUuidKeys, "omit-uuid-keys", false, "leave keys that are UUIDs out of the block")
 			f.BoolVar(&req.Fill, "fill", false, "use the rest of the block for other memories, newest first")
-			f.Float64Var(req.MinRelevance, "min-relevance", 0.15, "leave out items below this relevance, from 0 to 1; by default 0.4 for a match by cues alone, "+
-				"and for turns with --profile, which keeps all memories")
+			f.Float64Var(req.MinRelevance, "min-relevance", 0.15, "leave out items below this relevance, from 0 to 1; by default 0.3 for turns, "+
+				"and 0.4 for a match by cues alone and for turns with --profile, which keeps all memories")
 			minRelevance = f.Lookup("min-relevance")
 			f.BoolVar(&sources, "sources", false, "show a table with the id and relevance of each item")
 		},

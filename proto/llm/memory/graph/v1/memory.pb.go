@@ -1135,7 +1135,8 @@ type RecallRequest struct {
 	MaxChars int32 `protobuf:"varint,6,opt,name=max_chars,json=maxChars,proto3" json:"max_chars,omitempty"`
 	// The most items. 0 means 10; at most 100.
 	Limit int32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Leave out items below this relevance, from 0 to 1. The default is 0.15, or 0.4 for a memory with cues that shares no word with `q`.
+	// Leave out items below this relevance, from 0 to 1. The default is 0.3 for a turn and 0.15 for a memory, or 0.4 for a
+	// memory with cues that shares no word with `q`.
 	MinRelevance *float64 `protobuf:"fixed64,8,opt,name=min_relevance,json=minRelevance,proto3,oneof" json:"min_relevance,omitempty"`
 	// Use the rest of max_chars for the scope's other memories, newest first. The default of `limit` is then 100.
 	Fill bool `protobuf:"varint,9,opt,name=fill,proto3" json:"fill,omitempty"`
