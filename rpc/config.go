@@ -76,6 +76,8 @@ type Config struct {
 	AuditRetention uint64
 	// SearchOff disables search on this node, and deletes its index.
 	SearchOff bool
+	// IsOnePersons says that all data belongs to one person. A recall that names no user then reads that of every user.
+	IsOnePersons bool
 	// IndexStepBytes is how many bytes of nodes are indexed at a time; that takes about ten times as much memory. The
 	// default, which 0 selects, is also the maximum: 8 MiB. Search's cache of word counts has the same size.
 	IndexStepBytes int

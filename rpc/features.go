@@ -92,6 +92,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 		searches.LocalProblem = s.embedding.Client.LocalProblem
 	}
 	s.memories = &memory.Service{Graph: e, Search: searches, Clock: s.cfg.Clock, Quarantines: &quarantine.Service{Graph: e}}
+	s.memories.IsOnePersons = s.cfg.IsOnePersons
 	s.memories.BeforeDelete = s.keepQuarantined
 	searches.OmittedSessions = s.omittedSessions
 	searches.OmittedMemories = s.memories.OmittedMemories

@@ -36,6 +36,9 @@ type MCPBridge struct {
 	Tools []string
 }
 
+// CheckUser refuses metadata with an empty user.
+func (b *MCPBridge) CheckUser() error { return (*mcp.Client)(b).CheckUser() }
+
 // Serve speaks the stdio transport of the Model Context Protocol until in ends or ctx is done.
 func (b *MCPBridge) Serve(ctx context.Context, version string, in io.Reader, out io.Writer) error {
 	return (*mcp.Client)(b).Serve(ctx, version, in, out)

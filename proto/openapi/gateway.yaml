@@ -122,6 +122,7 @@ http:
     - {selector: llm.memory.graph.v1.MemoryService.Extract, post: "/v1/memories/extract", body: "*"}
     - {selector: llm.memory.graph.v1.MemoryService.ListNamespaces, get: "/v1/namespaces"}
     - {selector: llm.memory.graph.v1.MemoryService.Recall, post: "/v1/recall", body: "*", additional_bindings: [{get: "/v1/recall"}]}
+    - {selector: llm.memory.graph.v1.MemoryService.CheckRecall, post: "/v1/recall/check", body: "*"}
     - {selector: llm.memory.graph.v1.PromptService.CreatePrompt, post: "/v1/prompts", body: "*"}
     - {selector: llm.memory.graph.v1.PromptService.GetPrompt, get: "/v1/prompt", additional_bindings: [{get: "/v1/prompts/{name}"}]}
     - {selector: llm.memory.graph.v1.PromptService.ListPrompts, get: "/v1/prompts"}

@@ -75,6 +75,7 @@ var kinds = map[string]kind{
 	"/llm.memory.graph.v1.MemoryGraphService/UpdateNode":          writes,
 	"/llm.memory.graph.v1.MemoryService/Batch":                    writes,
 	"/llm.memory.graph.v1.MemoryService/BatchGet":                 reads,
+	"/llm.memory.graph.v1.MemoryService/CheckRecall":              reads,
 	"/llm.memory.graph.v1.MemoryService/Delete":                   writes,
 	"/llm.memory.graph.v1.MemoryService/Extract":                  writes,
 	"/llm.memory.graph.v1.MemoryService/Get":                      reads,

@@ -47,6 +47,8 @@ type Config struct {
 	Version string
 	// Dev is set by `dev`, whose defaults suit a laptop. It is not a setting.
 	Dev bool
+	// IsOnePersons is set by `mcp` for its local server. It is not a setting.
+	IsOnePersons bool
 
 	DataDir          string
 	InMemory, Sample bool
@@ -258,6 +260,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 	cfg.Credentials = c.credentials.api(c.TLS.ClientCAFile != "")
 	cfg.EncryptedAtRest = c.Encryption.Keys.Encrypts()
 	cfg.BackupKeys = c.Encryption.Keys
+	cfg.IsOnePersons = c.IsOnePersons
 	cfg.SearchOff = !bool(c.search)
 	cfg.IndexStepBytes = c.Memory().indexStep
 	cfg.CallCacheBytes = c.Memory().callCache

@@ -32,6 +32,8 @@ func memories(t *testing.T, e *Env) {
 	wantEqual(t, "listed", 1, len(must(client.List(ctx, &graphpb.ListMemoriesRequest{Namespace: namespace}))(t).GetMemories()))
 	wantEqual(t, "namespaces", 1, len(must(client.ListNamespaces(ctx, &graphpb.ListNamespacesRequest{Prefix: namespace}))(t).GetNamespaces()))
 	wantEqual(t, "recalled", []string{first.GetId()}, must(client.Recall(ctx, &graphpb.RecallRequest{Q: "coffee", Namespace: namespace}))(t).GetMemoryIds())
+	elsewhere := &graphpb.CheckRecallRequest{NodeIds: []string{first.GetId()}, Namespace: []string{"elsewhere"}}
+	wantEqual(t, "restriction", "out_of_scope", must(client.CheckRecall(ctx, elsewhere))(t).GetRestrictions()[first.GetId()].GetReason())
 	must(client.Delete(ctx, ref))(t)
 	refusal(client.Extract(ctx, &graphpb.ExtractMemoriesRequest{Namespace: namespace}))(t, codes.InvalidArgument)
 	wantEqual(t, "found", 0, len(must(client.BatchGet(ctx, &graphpb.BatchGetMemoriesRequest{Refs: []*graphpb.MemoryRef{ref}}))(t).GetMemories()))

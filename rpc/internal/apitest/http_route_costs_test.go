@@ -194,6 +194,7 @@ func (m *costMeter) writeRecords() map[string]string {
 	ids["/v1/memories/{id}"] = m.send(1, "POST /v1/memories", obj{"namespace": ann, "text": "likes tea"}).field("id")
 	m.send(1, "POST /v1/recall", obj{"q": "peanuts"})
 	ids["/v1/quarantines/{id}"] = m.send(auditedWrite, "POST /v1/quarantines", obj{"source": "faq", "reason": "wrong"}).matches(`"id":\s*"([^"]+)"`)[0]
+	m.send(0, "POST /v1/recall/check", obj{"node_ids": eachRow(func(byte, string) string { return txn.NewID() })})
 	m.send(0, "POST /v1/quarantines/check", obj{"node_ids": eachRow(func(byte, string) string { return txn.NewID() })})
 	m.send(1, "POST /v1/checkpoints", obj{"thread": "t", "records": eachRow(func(_ byte, name string) obj { return obj{"checkpoint_id": name} })})
 	m.send(0, "POST /v1/checkpoints/list", obj{"thread": "t"})

@@ -250,7 +250,8 @@ func newRecallCommand(p *cli.Program) *cobra.Command {
 	return p.Client(cli.Verb{
 		Use: "recall TEXT...", Short: "Print the memories and past turns that are relevant to a question", Args: cobra.MinimumNArgs(1),
 		Long: `Print the best memories and past turns for a question, as one block for a prompt. If nothing is pinned or
-relevant, the output is empty, except with --profile. TEXT - reads standard input.`,
+relevant, the output is empty, except with --profile. Without --user, --metadata or --namespace, it reads only
+what has no user. TEXT - reads standard input.`,
 		Example: `  memory-graph recall "Which tea does Ada like?" -n users/ada --user ada
   memory-graph recall "What do you know about me?" --user ada --profile
   memory-graph recall deploy checklist --max-chars 1000 --sources`,

@@ -8,8 +8,13 @@ import (
 )
 
 // NewDevCommand returns the command `dev`.
-func NewDevCommand(p *cli.Program) *cobra.Command {
-	cfg := &config.Config{Version: p.Version, Dev: true, AutoFinalize: true, Peers: config.Peers{NodeID: "dev"}}
+func NewDevCommand(p *cli.Program) *cobra.Command { return newDevCommand(p, devConfig(p)) }
+
+func devConfig(p *cli.Program) *config.Config {
+	return &config.Config{Version: p.Version, Dev: true, AutoFinalize: true, Peers: config.Peers{NodeID: "dev"}}
+}
+
+func newDevCommand(p *cli.Program, cfg *config.Config) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Start a single-node server",

@@ -41,7 +41,8 @@ get_session, why and forget, and the nine of @modelcontextprotocol/server-memory
 read-only tools for recorded calls instead: changes, traces, trace, context, search, usage, runs and compare.
 
 Unless --address or ` + cli.AddressVariable + ` names a server, it uses a local one that is private to this user. The first
-mcp command starts that server in the background, and it stops after the last one has exited.`,
+mcp command starts that server in the background, and it stops after the last one has exited. On any other
+server, tools that get no user, metadata or namespace read only what has no user.`,
 		Example: `  claude mcp add memory -- memory-graph mcp --local-embeddings
   memory-graph mcp --namespace projects/shop
   memory-graph mcp --tools investigate --address 127.0.0.1:50051
@@ -167,7 +168,7 @@ func mcpClient(p *cli.Program, cmd *cobra.Command, run func(context.Context, *rp
 		if b.Metadata, err = p.ParseFilterPairs("metadata", metadata); err != nil {
 			return err
 		}
-		if err := graph.CheckMemoryKey("--namespace", b.Namespace, ""); err != nil {
+		if err := cmp.Or(graph.CheckMemoryKey("--namespace", b.Namespace, ""), b.CheckUser()); err != nil {
 			return err
 		}
 		serve := func(conn *client.Client) error {
@@ -330,7 +331,9 @@ func newMCPLocalServerCommand(p *cli.Program) *cobra.Command {
 					Version: p.Version, CompiledIn: p.CompiledIn,
 					Stdout: p.Stdout, Stderr: p.Stderr, Getenv: getenv, Self: p.Self, Now: p.Now,
 				}
-				dev := NewDevCommand(isolated)
+				cfg := devConfig(isolated)
+				cfg.IsOnePersons = true
+				dev := newDevCommand(isolated, cfg)
 				dev.SilenceErrors = true
 				dev.SilenceUsage = true
 				isolated.NormalizeInput(dev)

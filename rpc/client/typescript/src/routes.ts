@@ -16,6 +16,7 @@ export const readRoutes = [
   "POST /v1/nodes:stream",
   "POST /v1/quarantines/check",
   "POST /v1/recall",
+  "POST /v1/recall/check",
   "POST /v1/resolve",
   "POST /v1/search",
   "POST /v1/session-summaries:query",

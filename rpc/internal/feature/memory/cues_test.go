@@ -68,11 +68,11 @@ func TestTheWordsOfCuesAreMatchedWithoutVectors(t *testing.T) {
 	if reply.Items[0].Text != "Has a cat" || reply.Items[1].Text != "Is vegan" || strings.Contains(reply.String(), "furniture") {
 		t.Errorf("got %v", reply)
 	}
-	r.wantRecalled(&pb.RecallRequest{Q: "submarine", MinRelevance: new(0.0)})
+	r.wantRecalled(&pb.RecallRequest{User: "ada", Q: "submarine", MinRelevance: new(0.0)})
 	const unrelated = "Explain the chemistry of chlorophyll in algae, ferns and houseplants"
-	r.wantRecalled(&pb.RecallRequest{Q: "Which houseplants should I buy?"}, "Has a cat")
-	r.wantRecalled(&pb.RecallRequest{Q: unrelated})
-	r.wantRecalled(&pb.RecallRequest{Q: unrelated, MinRelevance: new(0.15)}, "Has a cat")
+	r.wantRecalled(&pb.RecallRequest{User: "ada", Q: "Which houseplants should I buy?"}, "Has a cat")
+	r.wantRecalled(&pb.RecallRequest{User: "ada", Q: unrelated})
+	r.wantRecalled(&pb.RecallRequest{User: "ada", Q: unrelated, MinRelevance: new(0.15)}, "Has a cat")
 	r.wantRecalled(&pb.RecallRequest{Q: "houseplants", User: "bob"})
 }
 
@@ -81,19 +81,19 @@ func TestAVectorDoesNotLoseALiteralMatchOfACue(t *testing.T) {
 	r.rememberWithCues("Has a cat", "pets, houseplants, furniture, travel")
 	for _, q := range []string{"Which houseplants should I buy?", "What furniture should I get?", "Travel plans?"} {
 		r.service.Search.Embed = nil
-		byWords := r.wantRecalled(&pb.RecallRequest{Q: q}, "Has a cat")
+		byWords := r.wantRecalled(&pb.RecallRequest{User: "ada", Q: q}, "Has a cat")
 		r.useMargins(fixedMargins{})
-		withVector := r.wantRecalled(&pb.RecallRequest{Q: q}, "Has a cat")
+		withVector := r.wantRecalled(&pb.RecallRequest{User: "ada", Q: q}, "Has a cat")
 		if !t.Failed() && withVector.Items[0].Relevance != byWords.Items[0].Relevance {
 			t.Errorf("%s: got %v with a vector, and %v without", q, withVector.Items, byWords.Items)
 		}
 	}
-	r.wantRecalled(&pb.RecallRequest{Q: "Explain the chemistry of chlorophyll in algae, ferns and houseplants"})
+	r.wantRecalled(&pb.RecallRequest{User: "ada", Q: "Explain the chemistry of chlorophyll in algae, ferns and houseplants"})
 	r.rememberOf("ada", "Plays chess")
 	r.useMargins(fixedMargins{"Plays chess": -0.28})
 	r.wantRecalled(profileOf("ada", "Which houseplants should I buy?"), "Has a cat", "Plays chess")
 	r.useMargins(fixedMargins{"Has a cat": 1})
-	if items := r.recall(&pb.RecallRequest{Q: "Travel plans?"}).Items; len(items) != 1 || items[0].Relevance < 0.9 {
+	if items := r.recall(&pb.RecallRequest{User: "ada", Q: "Travel plans?"}).Items; len(items) != 1 || items[0].Relevance < 0.9 {
 		t.Errorf("with a close vector, got %v", items)
 	}
 }
@@ -104,11 +104,11 @@ func TestAMemoryWithCuesNeedsMoreRelevanceUnlessItSharesAWord(t *testing.T) {
 	r.rememberWithCues("Is vegan", "food")
 	r.rememberOf("ada", "Plays chess")
 	r.useMargins(fixedMargins{"Is vegan": 0.2, "Plays chess": 0.02, "Has a ferret": 0.001})
-	r.wantRecalled(&pb.RecallRequest{Q: "evening"}, "Is vegan", "Plays chess")
-	r.wantRecalled(&pb.RecallRequest{Q: "evening", MinRelevance: new(0.15)}, "Is vegan", "Plays chess", "Has a ferret")
+	r.wantRecalled(&pb.RecallRequest{User: "ada", Q: "evening"}, "Is vegan", "Plays chess")
+	r.wantRecalled(&pb.RecallRequest{User: "ada", Q: "evening", MinRelevance: new(0.15)}, "Is vegan", "Plays chess", "Has a ferret")
 	r.wantRecalled(profileOf("ada", "evening"), "Is vegan", "Plays chess", "Has a ferret")
 	r.useMargins(fixedMargins{"Has a ferret": -0.07})
-	r.wantRecalled(&pb.RecallRequest{Q: "ferret grooming salons nearby"}, "Has a ferret")
+	r.wantRecalled(&pb.RecallRequest{User: "ada", Q: "ferret grooming salons nearby"}, "Has a ferret")
 }
 
 func TestABasicFactGainsOnlyInAProfile(t *testing.T) {
@@ -118,7 +118,7 @@ func TestABasicFactGainsOnlyInAProfile(t *testing.T) {
 	r.rememberOf("ada", "Owns a kayak")
 	r.useMargins(fixedMargins{"Is vegan": 0.1, "Plays chess": 0.23, "Owns a kayak": 0.25})
 	r.wantRecalled(profileOf("ada", "evening"), "Owns a kayak", "Is vegan", "Plays chess")
-	r.wantRecalled(&pb.RecallRequest{Q: "evening"}, "Owns a kayak", "Plays chess", "Is vegan")
+	r.wantRecalled(&pb.RecallRequest{User: "ada", Q: "evening"}, "Owns a kayak", "Plays chess", "Is vegan")
 }
 
 func TestADefaultProfileEndsEarlyOnlyForUnrelatedMemoriesWithCuesAndVectors(t *testing.T) {
@@ -231,7 +231,7 @@ func TestAFollowUpKeepsTheFactsOfEarlierMessages(t *testing.T) {
 		t.Errorf("after a change of subject, got %v; the first message gave %v", items[:2], direct)
 	}
 	for _, earlier := range [][]string{{"a", "b", "c"}, {strings.Repeat("x", search.MaxQueryBytes+1)}} {
-		_, err := r.service.Recall(t.Context(), &pb.RecallRequest{Q: "more", EarlierMessages: earlier})
+		_, err := r.service.Recall(t.Context(), &pb.RecallRequest{User: "ada", Q: "more", EarlierMessages: earlier})
 		r.WantRefusal(err, graph.Invalid, "earlier_messages")
 	}
 }
@@ -244,7 +244,7 @@ func TestAFailedEndpointIsAskedOnceForARecall(t *testing.T) {
 		calls++
 		return nil, context.DeadlineExceeded
 	}
-	reply := r.wantRecalled(&pb.RecallRequest{Q: "more", EarlierMessages: []string{"hello", "kayak"}}, "Owns a kayak")
+	reply := r.wantRecalled(&pb.RecallRequest{User: "ada", Q: "more", EarlierMessages: []string{"hello", "kayak"}}, "Owns a kayak")
 	if calls != 1 || len(reply.Warnings) != 1 {
 		t.Errorf("got %d calls and the warnings %q", calls, reply.Warnings)
 	}

@@ -3,12 +3,10 @@ package memory
 // This file has what the option `profile` changes in a recall.
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 )
@@ -31,52 +29,6 @@ func checkProfile(req *pb.RecallRequest) error {
 		return graph.Invalidf("recent_messages", "needs profile and a user")
 	}
 	return nil
-}
-
-// A singleUserFilter rejects the turns of sessions with several users, and the facts that were extracted from them. A
-// message does not say whose it is, so they may be about someone else.
-type singleUserFilter struct {
-	view     graph.View
-	digester subject.Digester
-	// sessions caches what was read about each session.
-	sessions map[string]sessionUsers
-	err      error
-}
-
-type sessionUsers struct{ exists, several bool }
-
-func (f *singleUserFilter) accepts(n *pb.Node) bool {
-	m := stored.Memory(n)
-	if m == nil {
-		return !f.session(n.SessionId).several
-	}
-	if m.Metadata[stored.ExtractedByMetadata] == "" {
-		return true
-	}
-	return !slices.ContainsFunc(m.SessionIds, func(id string) bool {
-		if s := f.session(id); s.exists {
-			return s.several
-		}
-		return f.hasSeveral(n) // the deletion of a session copies its users to its memories
-	})
-}
-
-func (f *singleUserFilter) session(id string) sessionUsers {
-	s, known := f.sessions[id]
-	if !known {
-		n, err := stored.Decode(f.view.NodeByID(id))
-		f.err = cmp.Or(f.err, err)
-		s.exists = n.GetSession() != nil
-		s.several = s.exists && f.hasSeveral(n.Node)
-		f.sessions[id] = s
-	}
-	return s
-}
-
-func (f *singleUserFilter) hasSeveral(n *pb.Node) bool {
-	several, err := f.digester.HasSeveralUsers(f.view, n)
-	f.err = cmp.Or(f.err, err)
-	return several
 }
 
 // addProfile adds the unpinned memories and the turns to a block with the pinned memories. ranked is best first. It reports

@@ -60,7 +60,7 @@ func TestAProfileHasPinnedThenRelevantThenNewMemories(t *testing.T) {
 	if reply := r.wantRecalled(profileOf("ada", "chess"), "Is vegan", "Plays chess", "Owns a kayak"); len(reply.Warnings) != 1 {
 		t.Errorf("without the endpoint, got the warnings %q", reply.Warnings)
 	}
-	for _, metadata := range []map[string]string{nil, {"app": "desk"}, {"user_id": ""}} {
+	for _, metadata := range []map[string]string{nil, {"app": "desk"}} {
 		_, err := r.service.Recall(t.Context(), &pb.RecallRequest{Profile: true, Metadata: metadata})
 		r.WantRefusal(err, graph.Invalid, "profile")
 	}
@@ -168,7 +168,7 @@ func TestAProfileHasOnlyCurrentFacts(t *testing.T) {
 	}
 }
 
-func TestAProfileHasNothingOfASessionWithSeveralUsers(t *testing.T) {
+func TestARecallHasNothingOfASessionWithSeveralUsers(t *testing.T) {
 	for _, key := range []string{"user_id", "user"} {
 		r := start(t)
 		extract := func(text string, from *pb.RecordCallResponse) {
@@ -180,7 +180,7 @@ func TestAProfileHasNothingOfASessionWithSeveralUsers(t *testing.T) {
 		shared := r.exchange("group", key+"=ada", "Hello", "Welcome")
 		extract("Was greeted", shared)
 		r.exchange("group", key+"=bob", "I have asthma", "Noted")
-		r.wantRecalled(&pb.RecallRequest{Q: "asthma", User: "ada", Limit: 3}, "Was greeted", "Plays chess", "I have asthma")
+		r.wantRecalled(&pb.RecallRequest{Q: "asthma", User: "ada", Limit: 3}, "Plays chess")
 		r.wantRecalled(profileOf("ada", "asthma"), "Plays chess")
 		r.wantRecalled(profileOf("ada", "Where did we leave off?"), "Plays chess", "I play chess", "Fine")
 		for _, id := range []string{own.SessionId, shared.SessionId} {

@@ -19,8 +19,8 @@ func (m *Service) Quarantined(st *txn.Snapshot) *quarantine.Filter {
 }
 
 // withoutQuarantined returns a user's message without the quarantined documents that the application pasted into it.
-func (r *Recaller) withoutQuarantined(text, sessionID string) string {
-	blanked := r.QuarantinedDocuments(sessionID).Blank(text)
+func (r *rule) withoutQuarantined(text, sessionID string) string {
+	blanked := r.quarantines.DocumentsOf(sessionID).Blank(text)
 	if blanked == text {
 		return text
 	}
@@ -29,8 +29,8 @@ func (r *Recaller) withoutQuarantined(text, sessionID string) string {
 
 // quotesQuarantined reports whether a fact was extracted from a quarantined document that is pasted into a turn, and
 // not from the user's words.
-func (r *Recaller) quotesQuarantined(m *pb.Memory, turn *pb.Node) bool {
-	quoted := r.QuarantinedDocuments(turn.SessionId).Quoted(turn.GetPrompt().GetContent(), m.Metadata[stored.QuoteMetadata])
+func (r *rule) quotesQuarantined(m *pb.Memory, turn *pb.Node) bool {
+	quoted := r.quarantines.DocumentsOf(turn.SessionId).Quoted(turn.GetPrompt().GetContent(), m.Metadata[stored.QuoteMetadata])
 	return len(quoted) > 0
 }
 

@@ -213,11 +213,11 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 	if req.Profile {
 		defer run.KeepDeadline()()
 	}
-	r := &Recaller{View: run.State.Graph, Run: run, Now: m.Clock(), Lookup: run.State.NewLookup()}
-	withheld := m.Quarantined(run.State)
-	r.Narrow = withheld.Narrow(narrowed.Accept)
-	r.Unquarantined = withheld.Narrow(nil)
-	r.QuarantinedDocuments = withheld.DocumentsOf
+	rule, err := m.newRule(run.State, req)
+	if err != nil {
+		return nil, err
+	}
+	r := &Recaller{View: run.State.Graph, Run: run, Now: rule.now, Lookup: rule.lookup, Narrow: narrowed.Accept, rule: rule}
 	r.Search = func(filters *pb.SearchRequest, options search.Options) ([]*pb.SearchHit, error) {
 		filters.Q = text
 		found, _, err := run.Search(filters, options)
@@ -231,7 +231,7 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 	r.Question.ForProfile = req.Profile
 	finishEarlier := m.addEarlierMessages(ctx, r, req)
 	reply, err := r.Recall(req)
-	if err = cmp.Or(err, withheld.Err()); err != nil {
+	if err = cmp.Or(err, rule.err()); err != nil {
 		return nil, err
 	}
 	reply.Warnings = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reply.Warnings, warnings, run.Warnings, r.Lookup.Warnings()))))

@@ -12,7 +12,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
@@ -38,8 +37,6 @@ const (
 	// maxUnranked bounds the memories that one pass reads without ranking, such as the pinned memories or those for
 	// fill.
 	maxUnranked = 3 * maxItems
-	// maxCorrections bounds the superseded memories that a recall reads for one source.
-	maxCorrections = 16
 	// maxExperimentTraces bounds experiment_trace_ids.
 	maxExperimentTraces = 16
 )
@@ -63,8 +60,7 @@ func ValidateRecall(req *pb.RecallRequest) error {
 			return graph.Invalidf("experiment_trace_ids", "must have ids of 1 to %d bytes, got one of %d", graph.MaxNameBytes, len(id))
 		}
 	}
-	return cmp.Or(graph.CheckMemoryKey("namespace", req.GetNamespace(), ""), graph.CheckMetadata("metadata", req.GetMetadata()),
-		checkProfile(req), checkEarlierMessages(req))
+	return cmp.Or(checkScope(req), checkProfile(req), checkEarlierMessages(req))
 }
 
 var searchOperator = regexp.MustCompile(`["“”„*]|(^|[\s\p{Z}\x{85}\v"“”„])-+`)
@@ -86,19 +82,12 @@ type Recaller struct {
 	Question *search.Question
 	// Search runs the query with the filters of req.
 	Search func(req *pb.SearchRequest, options search.Options) ([]*pb.SearchHit, error)
-	// Unquarantined is nil if the tenant has no quarantine.
-	Unquarantined func(*pb.Node) bool
-	// QuarantinedDocuments returns the documents to remove from the user's messages in a session.
-	QuarantinedDocuments func(sessionID string) *recorded.DocumentTexts
 	// Unextracted is nil unless the recall includes recent messages.
 	Unextracted UnextractedText
 
+	rule *rule
 	// filterErr is the first error that occurred while turns were filtered.
 	filterErr error
-	// corrections caches the superseded memories of a source.
-	corrections map[string][]*pb.Memory
-	// corrected caches mayHaveCorrections.
-	corrected map[string]bool
 	// unrelated has the ids of the memories whose cues and vectors show that they are unrelated to the question.
 	unrelated map[string]bool
 	// archiveWarning is empty unless the scope has archived turns. withFacts shows them, without texts.
@@ -114,26 +103,17 @@ type candidate struct {
 
 // Recall answers a valid request.
 func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
-	r.corrections = map[string][]*pb.Memory{}
-	r.corrected = map[string]bool{}
 	r.unrelated = map[string]bool{}
 	r.withFacts = recorded.WithFacts(r.Run.State.Graph)
 	limit := limitOf(req)
-	singleUser := &singleUserFilter{view: r.View, digester: r.Lookup.Digester, sessions: map[string]sessionUsers{}}
-	if req.Profile {
-		r.Narrow = search.Both(r.Narrow, singleUser.accepts)
-	}
-	metadata, err := selection.NewMetadata(req.Metadata, "", req.User)
-	if err != nil {
-		return nil, err
-	}
-	filter := search.MemoryFilter{Namespace: req.Namespace, Metadata: metadata, KeysOptional: len(req.Namespace) > 0, Recallable: true}
-	scope, err := r.Run.SelectMemories(filter)
+	metadata := r.rule.metadata
+	scope, err := r.Run.SelectMemories(r.rule.memoryFilter())
 	if err != nil {
 		return nil, err
 	}
 	acceptWith := func(n *pb.Node, metadataOf resolver) bool {
-		return (r.Narrow == nil || r.Narrow(n)) && r.inScope(n, metadataOf(n), filter)
+		isSelected := stored.Memory(n) != nil && (r.Narrow == nil || r.Narrow(n))
+		return isSelected && r.rule.hasMemory(n, metadataOf(n)) && r.rule.judge(n, "").isCurrent()
 	}
 	omitted, err := omissionCheck{req.Namespace, metadata, acceptWith}.warnings(r.Run.State, r.Run.Rows.Tx)
 	if err != nil {
@@ -168,7 +148,8 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	if req.Profile {
 		isFullOfPins, err = r.addProfile(b, memories, turns, scope, accept)
 	} else {
-		b.addAlternately(slices.DeleteFunc(memories, func(c candidate) bool { return c.Pinned }), turns.matching)
+		unpinned := slices.DeleteFunc(memories, func(c candidate) bool { return c.Pinned })
+		b.addAlternately(unpinned, slices.Concat(turns.matching, turns.superseded))
 	}
 	if req.Fill && err == nil {
 		err = r.fill(b, scope, accept)
@@ -183,7 +164,7 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	if r.archiveWarning != "" {
 		reply.Warnings = append(reply.Warnings, r.archiveWarning)
 	}
-	return reply, cmp.Or(err, singleUser.err, r.filterErr)
+	return reply, cmp.Or(err, r.filterErr)
 }
 
 // limitOf returns the maximum number of items in a reply.
@@ -201,21 +182,6 @@ func isRelevant(m search.RankedMemory, req *pb.RecallRequest) bool {
 		return m.Relevance >= cuedRelevance
 	}
 	return m.Relevance > 0 && m.Relevance >= minRelevanceOr(req, search.DefaultMinRelevance)
-}
-
-// inScope applies the checks of a memory that the index cannot decide.
-func (r *Recaller) inScope(n *pb.Node, metadata subject.Resolved, f search.MemoryFilter) bool {
-	has := func(key string) bool {
-		_, found := metadata[key]
-		return found
-	}
-	wanted := map[string]string{}
-	for key, value := range f.Metadata {
-		if !f.KeysOptional || slices.ContainsFunc(subject.Keys(key), has) {
-			wanted[key] = value
-		}
-	}
-	return stored.Current(stored.Memory(n), r.Now) && r.Lookup.Has(metadata, wanted)
 }
 
 // addPinned adds the scope's pinned memories: the relevant ones, and then the others, newest first. It reports whether the

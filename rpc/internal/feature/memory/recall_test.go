@@ -148,10 +148,12 @@ func TestIndexedFiltersSelectWhatAScanWould(t *testing.T) {
 		}
 		return entries
 	}
+	hadUser := map[string]bool{}
 	for range 3 { // the later rounds replace most memories
 		r.putAll(40+random.IntN(20), func(i int) *pb.PutMemoryRequest {
 			put := putAt(fmt.Sprint(i%3, "/k", i), fmt.Sprint("note ", i))
 			put.Metadata, put.Pinned = someEntries(), new(random.IntN(3) == 0)
+			hadUser[put.Key] = hadUser[put.Key] || put.Metadata["user"] == "a"
 			return put
 		})
 	}
@@ -169,7 +171,8 @@ func TestIndexedFiltersSelectWhatAScanWould(t *testing.T) {
 			if under && has && (m.Pinned || !req.PinnedOnly) {
 				listed = append(listed, m.Text)
 			}
-			if inScope := under && (has || len(req.Namespace) > 0 && !conflicts); inScope && m.Pinned {
+			isOthers := len(req.Namespace)+len(req.Metadata) == 0 && (m.Metadata["user"] != "" || hadUser[m.Key])
+			if inScope := under && !isOthers && (has || len(req.Namespace) > 0 && !conflicts); inScope && m.Pinned {
 				pinned = slices.Insert(pinned, 0, m.Text)
 			} else if inScope {
 				filled = slices.Insert(filled, 0, m.Text)
@@ -179,7 +182,13 @@ func TestIndexedFiltersSelectWhatAScanWould(t *testing.T) {
 		slices.Reverse(listed)
 		req.NewestFirst = true
 		r.wantMemories(req, listed...)
-		r.wantRecalled(&pb.RecallRequest{Namespace: req.Namespace, Metadata: req.Metadata, Fill: true}, append(pinned, filled...)...)
+		recall := &pb.RecallRequest{Namespace: req.Namespace, Metadata: req.Metadata, Fill: true}
+		if user, has := req.Metadata["user"]; has && user == "" {
+			_, err := r.service.Recall(t.Context(), recall)
+			r.WantRefusal(err, graph.Invalid, "metadata")
+		} else {
+			r.wantRecalled(recall, append(pinned, filled...)...)
+		}
 	}
 }
 

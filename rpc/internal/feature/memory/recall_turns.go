@@ -4,10 +4,8 @@ package memory
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -19,19 +17,16 @@ import (
 // turnFilter returns a predicate for the conditions on a turn that the index cannot decide. The predicate stores its
 // first error in r.filterErr.
 func (r *Recaller) turnFilter(req *pb.RecallRequest) (func(*pb.Node) bool, error) {
-	accept := isTurn
-	// An empty value must not widen a recall to the sessions without the key, which a search would select.
-	hasEmpty := slices.Contains(slices.Collect(maps.Values(req.Metadata)), "")
-	if req.ExcludeSession != "" || hasEmpty {
-		key := map[string]string{stored.SessionKeyMetadata: req.ExcludeSession}
-		accept = func(n *pb.Node) bool {
-			s, err := stored.Decode(r.View.NodeByID(n.SessionId))
-			metadata, otherErr := r.Lookup.Resolve(r.View, s.Node)
-			r.filterErr = cmp.Or(r.filterErr, err, otherErr)
-			excluded := req.ExcludeSession != "" && (strings.EqualFold(n.SessionId, req.ExcludeSession) || r.Lookup.Has(metadata, key))
-			return isTurn(n) && !excluded && r.Lookup.Has(metadata, req.Metadata)
+	key := map[string]string{stored.SessionKeyMetadata: req.ExcludeSession}
+	isExcluded := func(sessionID string) bool {
+		if req.ExcludeSession == "" {
+			return false
 		}
+		metadata, err := r.Lookup.Resolve(r.View, r.rule.nodes.Node(sessionID))
+		r.filterErr = cmp.Or(r.filterErr, err)
+		return strings.EqualFold(sessionID, req.ExcludeSession) || r.Lookup.Has(metadata, key)
 	}
+	accept := func(n *pb.Node) bool { return r.rule.inScope(n) && !isExcluded(n.SessionId) && r.rule.admits(n) }
 	experiments := recorded.Experiments{View: r.View}
 	ofTask, err := turnsOfTraces(r.Run.State.Graph, req.ExperimentTraceIds)
 	if err != nil {
@@ -39,17 +34,17 @@ func (r *Recaller) turnFilter(req *pb.RecallRequest) (func(*pb.Node) bool, error
 	}
 	checks := recorded.Checks{View: r.Run.State.Graph}
 	remembered := func(n *pb.Node) bool {
-		forgotten, err := IsForgotten(r.Run.State, n)
 		isExperiment := !req.IncludeExperiments && !ofTask[n.Id] && experiments.Own(n)
 		isCheck, checkErr := checks.Repeats(n)
-		r.filterErr = cmp.Or(r.filterErr, err, experiments.Err, checkErr)
-		return !forgotten && !isExperiment && !isCheck
+		r.filterErr = cmp.Or(r.filterErr, experiments.Err, checkErr)
+		return !r.rule.isWithdrawn(n) && !isExperiment && !isCheck
 	}
 	return search.Both(search.Both(accept, r.Narrow), remembered), nil
 }
 
 // foundTurns are the turns that the question selects, best first, and the recent messages, newest first.
-type foundTurns struct{ matching, recent []candidate }
+// Those that may be given only with a mark are in superseded.
+type foundTurns struct{ matching, superseded, recent []candidate }
 
 // findTurns returns the turns of a recall. After an error it returns those that have passed all checks.
 func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32) (found foundTurns, _ error) {
@@ -58,12 +53,11 @@ func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32) (found foundTur
 		return found, err
 	}
 	types := []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE}
-	filters := &pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, User: req.User, Limit: limit}
+	filters := &pb.SearchRequest{Types: types, SessionMetadata: r.rule.sessionFilter(req.Metadata), User: req.User, Limit: limit}
 	scope := r.Run.SelectTurns(filters, accept)
-	check := r.newOutdatedCheck()
 	r.archiveWarning, err = scope.ArchiveWarning()
 	if err == nil && r.Unextracted != nil {
-		found.recent, err = r.recentMessages(scope, check)
+		found.recent, err = r.recentMessages(scope)
 	}
 	if err != nil {
 		return found, err
@@ -76,12 +70,18 @@ func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32) (found foundTur
 		if err := r.Run.Err(); err != nil {
 			return found, err
 		}
-		isOutdated := req.Profile && check.isOutdated(c)
-		if !isOutdated && !check.sawWithdrawn(c.Id) {
+		turn := r.rule.nodes.Node(c.Id)
+		if turn == nil {
+			return found, r.rule.err()
+		}
+		v := r.rule.judge(turn, c.Text)
+		if v.isCurrent() {
 			found.matching = append(found.matching, c)
+		} else if !v.isWithheld {
+			c.SupersededBy = v.supersededBy
+			found.superseded = append(found.superseded, c)
 		}
 	}
-	r.filterErr = cmp.Or(r.filterErr, check.nodes.Err)
 	return found, nil
 }
 
@@ -150,9 +150,8 @@ func (r *Recaller) isUndated(turn stored.Node) (bool, error) {
 	return recorded.IsUndated(r.withFacts, turn)
 }
 
-// relevant returns the hits that reach the minimum relevance, in their order, but with superseded turns last. A turn
-// next to a match counts almost as much as the best turn of its session, because an answer seldom repeats the words of
-// its question.
+// relevant returns the hits that reach the minimum relevance, in their order. A turn next to a match counts almost as
+// much as the best turn of its session, because an answer seldom repeats the words of its question.
 func (r *Recaller) relevant(hits []*pb.SearchHit, floor float64) (all []candidate, err error) {
 	best := map[string]float64{}
 	for _, hit := range hits {
@@ -170,13 +169,6 @@ func (r *Recaller) relevant(hits []*pb.SearchHit, floor float64) (all []candidat
 		}
 	}
 	all = slices.DeleteFunc(all, func(c candidate) bool { return c.Text == "" || c.Relevance == 0 || c.Relevance < floor })
-	rank := func(c candidate) int {
-		if c.SupersededBy != "" {
-			return 1
-		}
-		return 0
-	}
-	slices.SortStableFunc(all, func(a, b candidate) int { return rank(a) - rank(b) })
 	return all, nil
 }
 
@@ -229,79 +221,11 @@ func (r *Recaller) turn(hit *pb.SearchHit, at graph.Position) (c candidate, err 
 		if c.Text, err = r.ownText(n, at); err != nil {
 			return c, err
 		}
-		c.Text = r.withoutQuarantined(c.Text, n.SessionId)
+		c.Text = r.rule.withoutQuarantined(c.Text, n.SessionId)
 		if c.Text != textOf(n) {
 			c.snippet = clip(c.Text, snippetChars)
 		}
 	}
 	c.Relevance = r.Question.Coverage(stored.Speaker(n), c.Text)
-	c.SupersededBy, err = r.correctionOf(n, c.Text)
-	return c, err
-}
-
-// correctionOf looks for a superseded memory that was derived from a turn, and returns the id of its successor, or "".
-// A memory whose source is the turn's prompt or its whole session counts only if the turn has one of the memory's
-// words. The same holds for a previous answer.
-func (r *Recaller) correctionOf(turn *pb.Node, text string) (string, error) {
-	terms := sync.OnceValue(func() search.Terms { return search.TermsOf(text) })
-	for _, source := range []string{turn.Id, turn.GetResponse().GetPromptId(), turn.SessionId} {
-		superseded, err := r.supersededFrom(source, turn.SessionId)
-		if err != nil {
-			return "", err
-		}
-		for _, m := range superseded {
-			isStatement := source == turn.Id && !isPreviousAnswer(m, turn.GetResponse().GetPromptId())
-			if isStatement || overlapWith(m)(terms()) > 0 {
-				return m.SupersededBy, nil
-			}
-		}
-	}
-	return "", nil
-}
-
-// mayHaveCorrections reports whether a superseded memory may derive from a session. This check takes one seek, whereas
-// a search of the index takes a seek for each source and segment.
-func (r *Recaller) mayHaveCorrections(sessionID string) (bool, error) {
-	if may, known := r.corrected[sessionID]; known {
-		return may, nil
-	}
-	read := 0
-	for n, err := range stored.Lookup(r.Run.State.Graph, graph.ReferenceKey(sessionID)) {
-		read++
-		if err != nil || read > maxCorrections || stored.Memory(n.Node).GetSupersededBy() != "" {
-			r.corrected[sessionID] = true
-			return true, err
-		}
-	}
-	r.corrected[sessionID] = false
-	return false, nil
-}
-
-// supersededFrom returns the newest superseded memories that have a source, which is a session or one of its turns.
-func (r *Recaller) supersededFrom(source, sessionID string) ([]*pb.Memory, error) {
-	found, known := r.corrections[source]
-	if known || source == "" {
-		return found, nil
-	}
-	if may, err := r.mayHaveCorrections(sessionID); err != nil || !may {
-		return nil, err
-	}
-	set, err := search.SupersededFrom(r.Run.Rows, source)
-	if err != nil {
-		return nil, err
-	}
-	for at, err := range set.NewestFirst() {
-		s, readErr := stored.Decode(r.View.NodeAt(at))
-		if err := cmp.Or(err, readErr); err != nil {
-			return nil, err
-		}
-		if m := stored.Memory(s.Node); m != nil {
-			found = append(found, m)
-		}
-		if len(found) == maxCorrections {
-			break
-		}
-	}
-	r.corrections[source] = found
-	return found, nil
+	return c, nil
 }

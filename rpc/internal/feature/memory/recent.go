@@ -23,7 +23,7 @@ const (
 type UnextractedText func(prompt stored.Node) (string, error)
 
 // recentMessages returns enough distinct messages to fill recentChars, newest first. Long ones are cut.
-func (r *Recaller) recentMessages(scope search.Turns, check *outdatedCheck) (recent []candidate, _ error) {
+func (r *Recaller) recentMessages(scope search.Turns) (recent []candidate, _ error) {
 	seen := map[string]bool{}
 	for prompt, err := range scope.PromptsSince(r.Now.Add(-recentAge), maxRecentRead) {
 		if err != nil || totalSize(recent) >= recentChars {
@@ -33,7 +33,7 @@ func (r *Recaller) recentMessages(scope search.Turns, check *outdatedCheck) (rec
 		if err != nil {
 			return nil, err
 		}
-		text = r.withoutQuarantined(text, prompt.SessionId)
+		text = r.rule.withoutQuarantined(text, prompt.SessionId)
 		if text == "" || seen[text] || !scope.Accepts(prompt.Node) {
 			continue
 		}
@@ -44,7 +44,7 @@ func (r *Recaller) recentMessages(scope search.Turns, check *outdatedCheck) (rec
 		seen[text] = true
 		c.Text = clip(text, 2*snippetChars)
 		c.Truncated = c.Text != text
-		if c.Timestamp != nil && !check.isOutdated(c) {
+		if c.Timestamp != nil && r.rule.judge(prompt.Node, text).isCurrent() {
 			recent = append(recent, c)
 		}
 	}

@@ -39,6 +39,8 @@ type Service struct {
 	Graph  Graph
 	Search *search.Service
 	Clock  func() time.Time
+	// IsOnePersons is set if the server serves one person. A recall that names no user then reads every user's data.
+	IsOnePersons bool
 	// Quarantines may be nil.
 	Quarantines *quarantine.Service
 	// BeforeDelete, if not nil, is called before memories are deleted or expire, and before a quarantined one is replaced.

@@ -57,17 +57,13 @@ func (c omissionCheck) find(st *txn.Snapshot, rows *derived.Tx, digest string) (
 	read := 0
 	err = rows.Scan(derived.Range{Kind: kindMember, Prefix: unlistedPrefix(d, digest), Reverse: true}, func(key, _ []byte) (bool, error) {
 		n, err := stored.Decode(st.Graph.NodeAt(positionOf(key)))
-		if c.inNamespace(stored.Memory(n.Node)) && c.accepts(n.Node, asSent) && !c.accepts(n.Node, d.ResolveMemory) {
+		if isUnder(stored.Memory(n.Node), c.namespace) && c.accepts(n.Node, asSent) && !c.accepts(n.Node, d.ResolveMemory) {
 			id = n.Id
 		}
 		read++
 		return id == "" && read < maxUnlistedRead, err
 	})
 	return id, err
-}
-
-func (c omissionCheck) inNamespace(m *pb.Memory) bool {
-	return m != nil && len(m.Namespace) >= len(c.namespace) && slices.Equal(m.Namespace[:len(c.namespace)], c.namespace)
 }
 
 func (s *Selection) omitted(st *txn.Snapshot, rows *derived.Tx) ([]string, error) {

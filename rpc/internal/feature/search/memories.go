@@ -12,7 +12,6 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
 func (x *index) digester() subject.Digester {
@@ -36,11 +35,6 @@ func (x *index) memoryLabels(n *pb.Node) (labels []term) {
 	}
 	if m.Pinned {
 		labels = append(labels, label("pinned"))
-	}
-	if m.SupersededBy != "" {
-		for _, id := range m.SourceIds {
-			labels = append(labels, label("superseded source", id))
-		}
 	}
 	if m.SupersededBy != "" || strings.TrimSpace(graph.WithoutRecalled(graph.MemoryValue(m))) == "" {
 		labels = append(labels, label("not recalled"))
@@ -123,15 +117,6 @@ func (r *Run) SelectMemories(f MemoryFilter) (*Memories, error) {
 		return s.Pinned()
 	}
 	return s, nil
-}
-
-// SupersededFrom returns the superseded memories that have a node or a session among their sources.
-func SupersededFrom(rows *derived.Reader, id string) (*Memories, error) {
-	x, err := openIndex(rows.Tx)
-	if err != nil {
-		return nil, err
-	}
-	return x.memoriesWith(label("superseded source", id))
 }
 
 // memoriesWith returns the memories that have any of the labels.

@@ -125,8 +125,32 @@ func (x *exchange) decodeMessage(data []byte, req proto.Message, times timeTexts
 	if err := protojson.Unmarshal(textfile.QuoteLargeIntegers(data), m.Interface()); err != nil {
 		return explainJSON(data, m, x.route.bodyField, err)
 	}
+	if hasEmptyUser(data, m) {
+		return errEmptyUser()
+	}
 	return nil
 }
+
+// hasEmptyUser reports whether a valid body has the filter `"user": ""`, which its message cannot tell from no filter.
+func hasEmptyUser(data []byte, m protoreflect.Message) bool {
+	f := m.Descriptor().Fields().ByName("user")
+	if f == nil || m.Has(f) {
+		return false
+	}
+	switch m.Interface().(type) {
+	case *pb.PutMemoryRequest, *pb.EraseRequest, *pb.Aliases: // an empty user selects nothing
+		return false
+	}
+	for name, value := range rawjson.Members(data) {
+		if name == "user" && string(value) == `""` {
+			return true
+		}
+	}
+	return false
+}
+
+// errEmptyUser keeps an unset variable in a script from selecting every user.
+func errEmptyUser() error { return invalidField("user", "is empty; name a user, or leave it out") }
 
 // decodeCall decodes a RecordCall request, but leaves its input and its tool definitions as text: most of that was sent
 // before, and the handler recognizes it. If it returns false, the request must be decoded as any other.
@@ -203,8 +227,8 @@ func setQuery(req proto.Message, rawQuery string, times timeTexts) error {
 	for _, key := range slices.Sorted(maps.Keys(query)) {
 		values := query[key]
 		switch name := times.nameOf(req.ProtoReflect().Descriptor(), key); {
-		case key == "user" && values[0] == "": // an unset variable in a script must not select every user
-			err = invalidField(key, "is empty; leave it out to select all users")
+		case key == "user" && values[0] == "":
+			err = errEmptyUser()
 		case name == "":
 			err = setParameter(req, key, values)
 		case len(values) > 1:

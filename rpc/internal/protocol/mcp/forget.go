@@ -4,6 +4,7 @@ package mcp
 // id of its own, MEMORY#DIGEST, so that forget deletes no more than the agent saw.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,13 +72,17 @@ type forgetInput struct {
 }
 
 func (c *Client) forget(ctx context.Context, in forgetInput) (out outcome, err error) {
-	switch id := memoryID(in.ID); {
+	id := memoryID(in.ID)
+	switch {
 	case (in.ID == "") == (in.Key == ""):
 		return out, errors.New("give either id or key")
 	case in.Key != "":
-		_, err = c.memories().Delete(ctx, &pb.MemoryRef{Namespace: c.Namespace, Key: in.Key})
-		return deleted("Memory"), err
-	case id != in.ID:
+		return deleted("Memory"), c.forgetKey(ctx, in.Key)
+	}
+	if err := c.checkInScope(ctx, id); err != nil {
+		return out, err
+	}
+	if id != in.ID {
 		digest := strings.TrimPrefix(in.ID, id+partSeparator)
 		return deleted("Observation"), retry(ctx, entities, func() error { return c.forgetObservation(ctx, id, digest) })
 	}
@@ -87,11 +92,29 @@ func (c *Client) forget(ctx context.Context, in forgetInput) (out outcome, err e
 	}
 	kind, owner := graphKind(m.Namespace)
 	if _, ok := entityOf(m); ok && kind == entities && m.SupersededBy == "" {
-		_, err = (&Client{Conn: c.Conn, Namespace: owner}).deleteEntities(ctx, entityNames{[]string{m.Key}})
+		_, err = (&Client{Conn: c.Conn, Namespace: owner, Metadata: c.Metadata}).deleteEntities(ctx, entityNames{[]string{m.Key}})
+		err = cmp.Or(err, c.deleteAll(ctx, []*pb.MemoryRef{{Id: id}})) // a connection without a scope may name a user's entity
 		return deleted("Entity, with its observations and relations,"), err
 	}
 	_, err = c.memories().Delete(ctx, &pb.MemoryRef{Id: in.ID})
 	return deleted("Memory"), err
+}
+
+// forgetKey deletes the memory with a key. Users may share a namespace, so a connection with metadata first checks whose it is.
+func (c *Client) forgetKey(ctx context.Context, key string) error {
+	ref := &pb.MemoryRef{Namespace: c.Namespace, Key: key}
+	if len(c.Metadata) > 0 {
+		m, err := c.memories().Get(ctx, ref)
+		if err != nil {
+			return err
+		}
+		if err := c.checkInScope(ctx, m.Id); err != nil {
+			return err
+		}
+		ref.IfVersion = &m.Version
+	}
+	_, err := c.memories().Delete(ctx, ref)
+	return err
 }
 
 // forgetObservation is one attempt to delete an observation from an entity or an addition.

@@ -66,14 +66,14 @@ func (t *transaction) additionsTo(name string) (all []*added, err error) {
 	return all, err
 }
 
-// owns reports whether an entity is new, or has all of the caller's metadata.
+// owns reports whether an entity is new, or is visible and has all of the caller's metadata.
 func (t *transaction) owns(name string) bool {
 	for key, value := range t.metadata {
 		if m := t.stored[name]; m != nil && !hasEntry(m.Metadata, key, value) {
 			return false
 		}
 	}
-	return true
+	return !t.isHidden(name)
 }
 
 func hasEntry(metadata map[string]string, key, value string) bool {
@@ -99,7 +99,7 @@ func (c *Client) writeAdditions(batch *pb.BatchMemoriesRequest, names []string, 
 }
 
 // scanEntities visits the entities with their additions, until visit returns false. Additions whose entity was erased
-// come last, as entities without a type.
+// or is hidden come last, as entities without a type.
 func (c *Client) scanEntities(ctx context.Context, visit func(entity) bool) error {
 	all, err := c.listAdditions(ctx, c.namespaceOf(additions))
 	if err != nil {

@@ -115,15 +115,20 @@ func (c *Client) scan(ctx context.Context, kind string, visit func(*pb.Memory) b
 	return c.list(ctx, namespace, func(m *pb.Memory) bool { return len(m.Namespace) > len(namespace) || visit(m) })
 }
 
-// list visits the memories in and below a namespace in the order of their creation, until visit returns false.
+// list visits the memories in and below a namespace that the agent may get, in the order of their creation, until visit
+// returns false.
 func (c *Client) list(ctx context.Context, namespace []string, visit func(*pb.Memory) bool) error {
 	req := &pb.ListMemoriesRequest{Namespace: namespace, Limit: maxBatch}
 	for page, err := range paging.Pages(ctx, c.memories().List, req) {
 		if err != nil {
 			return err
 		}
+		restricted, err := c.graphRestrictions(ctx, idsOf(page.Memories))
+		if err != nil {
+			return err
+		}
 		for _, m := range page.Memories {
-			if !visit(m) {
+			if restricted[m.Id] == nil && !visit(m) {
 				return nil
 			}
 		}
@@ -135,6 +140,8 @@ func (c *Client) list(ctx context.Context, namespace []string, visit func(*pb.Me
 type transaction struct {
 	// stored has the memories that were read, by key.
 	stored map[string]*pb.Memory
+	// restricted has those of them that the agent may not get, by id.
+	restricted restrictions
 	// values has the new JSON of the keys in written, which is in the order of their first write.
 	values  map[string]string
 	written []string
@@ -147,18 +154,42 @@ type transaction struct {
 
 func (t *transaction) exists(key string) bool { return t.stored[key] != nil || t.values[key] != "" }
 
+// isHidden reports whether a key belongs to a memory that the agent may not get, usually another user's.
+func (t *transaction) isHidden(key string) bool { return t.restricted[t.stored[key].GetId()] != nil }
+
+// set gives a key a new value, unless it is hidden.
 func (t *transaction) set(key, value string) {
+	if t.isHidden(key) {
+		return
+	}
 	if t.values[key] == "" {
 		t.written = append(t.written, key)
 	}
 	t.values[key] = value
 }
 
+// entity returns an entity without its additions. A hidden one has only its name.
 func (t *transaction) entity(name string) (entity, bool) {
+	if t.isHidden(name) {
+		return entity{Name: name}, true
+	}
 	if value := t.values[name]; value != "" {
 		return entityOf(&pb.Memory{Key: name, Json: value})
 	}
 	return entityOf(t.stored[name])
+}
+
+// addRelation creates a relation, and reports whether it is new.
+func (t *transaction) addRelation(r relation) (bool, error) {
+	key := r.key()
+	if t.isHidden(key) {
+		return false, fmt.Errorf("the relation %.200s exists outside this connection's scope: give each user a namespace", r.value())
+	}
+	isNew := !t.exists(key)
+	if isNew {
+		t.set(key, r.value())
+	}
+	return isNew, nil
 }
 
 func (t *transaction) setEntity(e entity) error {
@@ -173,10 +204,13 @@ func (c *Client) update(ctx context.Context, kind string, keys []string, change 
 		return fmt.Errorf("the call has %d items, at most %d: split it", len(keys), maxBatch)
 	}
 	keys = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(keys))), func(key string) bool { return !validName(key) })
-	return retry(ctx, kind, func() error {
+	return retry(ctx, kind, func() (err error) {
 		t := &transaction{stored: map[string]*pb.Memory{}, values: map[string]string{}, metadata: c.Metadata, additions: map[string][]*added{}}
 		t.readAdditions = func(name string) ([]*added, error) { return c.additionsTo(ctx, name) }
 		if err := c.read(ctx, kind, keys, t.stored); err != nil {
+			return err
+		}
+		if t.restricted, err = c.graphRestrictions(ctx, idsOf(slices.Collect(maps.Values(t.stored)))); err != nil {
 			return err
 		}
 		if err := change(t); err != nil {
@@ -253,6 +287,32 @@ func (c *Client) put(ref *pb.MemoryRef, old *pb.Memory, value string) *pb.PutMem
 		}
 	}
 	return put
+}
+
+// deleteKeys deletes the entities or relations with some keys, except those outside the connection's scope.
+func (c *Client) deleteKeys(ctx context.Context, kind string, keys []string) error {
+	keys = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(keys))), func(key string) bool { return !validName(key) })
+	for part := range slices.Chunk(keys, maxBatch) {
+		found := map[string]*pb.Memory{}
+		if err := c.read(ctx, kind, part, found); err != nil {
+			return err
+		}
+		restricted, err := c.graphRestrictions(ctx, idsOf(slices.Collect(maps.Values(found))))
+		if err != nil {
+			return err
+		}
+		var refs []*pb.MemoryRef
+		for _, key := range part {
+			mayBeForeign := found[key] == nil && c.user() != "" // a read by key does not return a quarantined memory
+			if !mayBeForeign && restricted[found[key].GetId()].GetReason() != outOfScope {
+				refs = append(refs, c.ref(kind, key))
+			}
+		}
+		if err := c.deleteAll(ctx, refs); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // deleteAll deletes in batches, in order.

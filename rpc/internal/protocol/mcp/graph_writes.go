@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -80,7 +79,7 @@ func (c *Client) createEntities(ctx context.Context, in entityList) (out created
 	err = c.update(ctx, entities, keysOf(in.Entities, nameOf), func(t *transaction) error {
 		out.Entities = []entity{}
 		for _, e := range in.Entities {
-			if t.stored[e.Name] != nil {
+			if t.stored[e.Name] != nil && !t.isHidden(e.Name) {
 				continue
 			}
 			out.Entities = append(out.Entities, e)
@@ -137,12 +136,12 @@ type createdRelations struct {
 func (l createdRelations) text() string { return encode(l.Relations, "  ") }
 
 func (c *Client) createRelations(ctx context.Context, in relationList) (out createdRelations, err error) {
-	keys := keysOf(in.Relations, relation.key)
-	err = c.update(ctx, relations, keys, func(t *transaction) error {
+	err = c.update(ctx, relations, keysOf(in.Relations, relation.key), func(t *transaction) error {
 		out.Relations = []relation{}
-		for i, r := range in.Relations {
-			if !t.exists(keys[i]) {
-				t.set(keys[i], r.value())
+		for _, r := range in.Relations {
+			if isNew, err := t.addRelation(r); err != nil {
+				return err
+			} else if isNew {
 				out.Relations = append(out.Relations, r)
 			}
 		}
@@ -220,12 +219,10 @@ func (c *Client) deleteEntities(ctx context.Context, in entityNames) (outcome, e
 	if err != nil {
 		return outcome{}, err
 	}
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		if validName(name) {
-			refs = append(refs, c.ref(entities, name))
-		}
-	}
 	if err := c.deleteAll(ctx, refs); err != nil {
+		return outcome{}, err
+	}
+	if err := c.deleteKeys(ctx, entities, in.EntityNames); err != nil {
 		return outcome{}, err
 	}
 	// An addition needs its entity, so none can follow now.
@@ -282,9 +279,5 @@ func (c *Client) deleteRelations(ctx context.Context, in relationList) (outcome,
 	if err != nil {
 		return outcome{}, err
 	}
-	var refs []*pb.MemoryRef
-	for key := range setOf(append(masked, keysOf(in.Relations, relation.key)...)) {
-		refs = append(refs, c.ref(relations, key))
-	}
-	return deleted("Relations"), c.deleteAll(ctx, refs)
+	return deleted("Relations"), c.deleteKeys(ctx, relations, append(masked, keysOf(in.Relations, relation.key)...))
 }

@@ -1,6 +1,7 @@
 package mcp
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -93,5 +94,5 @@ func (c *Client) readQuery(raw string) error {
 		c.Namespace = append(c.Namespace, element)
 	}
 	_, err = c.toolSets()
-	return err
+	return cmp.Or(err, c.CheckUser())
 }

@@ -295,7 +295,10 @@ func TestForgetDeletesWhatWasRecalled(t *testing.T) {
 	a.call("create_relations", obj{"relations": []obj{{"from": "Ada", "to": "Eve", "relationType": "knows"}}})
 	guest.call("add_observations", observe("Ada", "Owns a kayak"))
 
-	for _, query := range []string{"Is Ada allergic to shellfish?", "oboe", "kayak", "chess"} {
+	added := decode[recalledItems](t, guest.call("recall", obj{"query": "kayak"}, `"kind":"observation"`)).Items[0].ID
+	guest.call("forget", obj{"id": added}, "Observation deleted")
+	guest.call("list_memories", obj{}, `"memories":[]`)
+	for _, query := range []string{"Is Ada allergic to shellfish?", "oboe", "chess"} {
 		id := recall(query, "observation")
 		a.call("why", obj{"id": id})
 		a.call("forget", obj{"id": id}, "Observation deleted")

@@ -112,9 +112,9 @@ func (c *Client) Merge(ctx context.Context, data []byte) (m Merged, err error) {
 		err = inBatches(ctx, rs, func(ctx context.Context, part []relation) error {
 			keys, created := keysOf(part, relation.key), 0
 			err := c.update(ctx, relations, keys, func(t *transaction) error {
-				for i, r := range part {
-					if !t.exists(keys[i]) {
-						t.set(keys[i], r.value())
+				for _, r := range part {
+					if _, err := t.addRelation(r); err != nil {
+						return err
 					}
 				}
 				created = len(t.written)

@@ -6,15 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/google/uuid"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/timetext"
 )
 
@@ -29,6 +25,9 @@ const (
 	maxWhyEdges              = 100
 	labelBytes               = 128
 )
+
+// maxPageReads bounds the reads that fill one page.
+const maxPageReads = 100
 
 func (s *server) addMemoryTools() {
 	addTool(s, "remember", replaces, "Store one lasting fact, preference or decision, worded so that it is clear without this "+
@@ -88,6 +87,9 @@ func (c *Client) remember(ctx context.Context, in rememberInput) (remembered, er
 	if memoryID(in.Supersedes) != in.Supersedes {
 		return remembered{}, errors.New("supersedes names an observation: forget it, and add the new one with add_observations")
 	}
+	if err := c.checkRemembered(ctx, in); err != nil {
+		return remembered{}, err
+	}
 	in.Metadata = in.metadataWithCues()
 	if in.Supersedes != "" {
 		old, err := c.memories().Get(ctx, &pb.MemoryRef{Id: in.Supersedes})
@@ -109,6 +111,31 @@ func (c *Client) remember(ctx context.Context, in rememberInput) (remembered, er
 	return remembered{ID: m.GetId(), Warnings: m.GetWarnings()}, err
 }
 
+// checkRemembered refuses a memory that would name another user, or change or cite what is outside the connection's scope.
+func (c *Client) checkRemembered(ctx context.Context, in rememberInput) error {
+	ids := []string{in.Supersedes}
+	if user := c.user(); user != "" {
+		for _, key := range subject.UserKeys() {
+			if other := in.Metadata[key]; other != "" && other != cmp.Or(c.Metadata[key], user) {
+				return errors.New("metadata names another user than this connection does")
+			}
+		}
+		ids = append(ids, in.SourceIDs...)
+	}
+	if in.Key != "" && len(c.Metadata) > 0 {
+		old, err := c.memories().BatchGet(ctx, &pb.BatchGetMemoriesRequest{Refs: []*pb.MemoryRef{{Namespace: c.Namespace, Key: in.Key}}})
+		if err == nil {
+			err = c.checkInScope(ctx, idsOf(old.Memories)...)
+		}
+		if errors.Is(err, errNotInScope) {
+			return errors.New("a memory outside this connection's scope has this key: use another key")
+		} else if err != nil {
+			return err
+		}
+	}
+	return c.checkInScope(ctx, ids...)
+}
+
 type recallInput struct {
 	Query        string   `json:"query"`
 	Limit        int32    `json:"limit,omitempty" jsonschema:"most items; default 10, at most 25; with profile 100"`
@@ -116,7 +143,7 @@ type recallInput struct {
 	MinRelevance *float64 `json:"min_relevance,omitempty" jsonschema:"0 to 1; pass 0 to get weak matches too"`
 	MemoriesOnly bool     `json:"memories_only,omitempty" jsonschema:"leave out conversation turns"`
 	Fill         bool     `json:"fill,omitempty" jsonschema:"add other memories, newest first, while they fit"`
-	User         string   `json:"user,omitempty" jsonschema:"only the memories and turns of this user"`
+	User         string   `json:"user,omitempty" jsonschema:"whose memories and turns to read, unless the connection has a user"`
 	Profile      bool     `json:"profile,omitempty" jsonschema:"begin with the user's memories, matching or not; needs user, unless the connection has a user or a namespace"`
 }
 
@@ -128,7 +155,7 @@ type recalledItem struct {
 	Truncated    bool    `json:"truncated,omitempty"`
 	Pinned       bool    `json:"pinned,omitempty"`
 	Observation  string  `json:"observation,omitempty" jsonschema:"the observation of an entity that the id names"`
-	SupersededBy string  `json:"superseded_by,omitempty" jsonschema:"id of the memory that corrects what this turn says"`
+	SupersededBy string  `json:"superseded_by,omitempty" jsonschema:"id of the memory that corrects what this turn says, or that has lapsed"`
 }
 
 type recalled struct {
@@ -172,7 +199,7 @@ type listInput struct {
 	Limit      int32  `json:"limit,omitempty" jsonschema:"most memories; default 50, at most 100. Fewer memories are cut less"`
 	PinnedOnly bool   `json:"pinned_only,omitempty"`
 	PageToken  string `json:"page_token,omitempty" jsonschema:"next_page_token of a result, for the older memories"`
-	User       string `json:"user,omitempty" jsonschema:"only the memories of this user"`
+	User       string `json:"user,omitempty" jsonschema:"whose memories to list, unless the connection has a user"`
 }
 
 type listedMemory struct {
@@ -191,7 +218,7 @@ type memoryPage struct {
 }
 
 func (c *Client) listMemories(ctx context.Context, in listInput) (memoryPage, error) {
-	page, err := c.memories().List(ctx, &pb.ListMemoriesRequest{
+	page, err := c.listCurrent(ctx, &pb.ListMemoriesRequest{
 		Namespace: c.Namespace, Metadata: c.Metadata, User: in.User, PinnedOnly: in.PinnedOnly, NewestFirst: true,
 		Limit: min(cmp.Or(in.Limit, defaultListed), maxListed), PageToken: in.PageToken,
 	})
@@ -210,191 +237,30 @@ func (c *Client) listMemories(ctx context.Context, in listInput) (memoryPage, er
 	return out, err
 }
 
-type sessionInput struct {
-	Session   string `json:"session" jsonschema:"a session_id, or the session_key that the application gave it; a key selects all its sessions"`
-	Limit     int32  `json:"limit,omitempty" jsonschema:"most turns; default 20, at most 100. Fewer turns are cut less"`
-	PageToken string `json:"page_token,omitempty" jsonschema:"next_page_token of a result, for the turns before it"`
-	User      string `json:"user,omitempty" jsonschema:"only the sessions of this user"`
-	After     string `json:"after,omitempty" jsonschema:"only turns from this time on: RFC 3339, a date, yesterday, or an age such as 90m or 7d"`
-	Before    string `json:"before,omitempty" jsonschema:"only turns before this time; the same date as after selects that day"`
-	TimeZone  string `json:"time_zone,omitempty" jsonschema:"IANA zone of after and before; default UTC"`
-}
-
-type turn struct {
-	ID        string `json:"id"`
-	Role      string `json:"role"`
-	Time      string `json:"time"`
-	Tool      string `json:"tool,omitempty"`
-	Arguments string `json:"arguments,omitempty"`
-	Text      string `json:"text"`
-}
-
-type sessionPage struct {
-	SessionID     string   `json:"session_id" jsonschema:"of the latest turn"`
-	Turns         []turn   `json:"turns"`
-	NextPageToken string   `json:"next_page_token,omitempty" jsonschema:"set if there may be earlier turns"`
-	Warnings      []string `json:"warnings,omitempty"`
-}
-
-// query returns the request for the turns, without their session.
-func (in sessionInput) query(now time.Time) (*pb.QueryRequest, error) {
-	zone, err := timetext.LoadZone(in.TimeZone)
-	if err != nil {
-		return nil, fmt.Errorf("time_zone %w", err)
-	}
-	req := &pb.QueryRequest{User: in.User, Limit: min(cmp.Or(in.Limit, defaultTurns), maxTurns), PageToken: in.PageToken, SkipTotal: true}
-	req.After, req.Before, err = timetext.ParseRange(in.After, in.Before, now, zone)
-	if req.Before != nil { // this bound is inclusive
-		req.Before = timestamppb.New(req.Before.AsTime().Add(-time.Nanosecond))
-	}
-	return req, err
-}
-
-func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPage, err error) {
-	req, err := in.query(time.Now())
-	if err != nil {
-		return out, err
-	}
-	session, err := c.resolveSession(ctx, in.Session)
-	if err != nil {
-		return out, err
-	}
-	if session.MatchedBy == "session_key" {
-		req.SessionKey = in.Session
-	} else {
-		req.SessionId = &session.Id
-	}
-	page, err := c.queryTurns(ctx, req)
-	if err != nil {
-		return out, err
-	}
-	withheld, err := quarantined(ctx, c, page.Nodes)
-	if err != nil {
-		return out, err
-	}
-	page.Nodes = slices.DeleteFunc(page.Nodes, func(n *pb.Node) bool { return withheld[n.Id] })
-	const framingBytes = 300 // of a turn
-	share := replyBytes/max(len(page.Nodes), 1) - framingBytes
-	out = sessionPage{SessionID: session.Id, Turns: []turn{}, NextPageToken: page.NextPageToken, Warnings: page.Warnings}
-	for _, n := range slices.Backward(page.Nodes) {
-		out.SessionID = n.SessionId
-		if p := n.GetPrompt(); p != nil {
-			out.Turns = append(out.Turns, turn{ID: n.Id, Role: "user", Time: timeOf(p.Timestamp), Text: clip(p.Content, share)})
-		} else if r := n.GetResponse(); r != nil {
-			out.Turns = append(out.Turns, turn{ID: n.Id, Role: "assistant", Time: timeOf(r.Timestamp), Text: clip(r.Content, share)})
-		} else if t := n.GetToolInvocation(); t != nil {
-			out.Turns = append(out.Turns, turn{
-				ID: n.Id, Role: "tool", Time: timeOf(t.Timestamp), Tool: clip(t.ToolName, labelBytes),
-				Arguments: clip(t.Parameters, share/4), Text: clip(t.GetResult()+t.GetError(), share/2),
-			})
+// listCurrent returns a page of the memories that a model may get, and reads further ones in place of the others.
+func (c *Client) listCurrent(ctx context.Context, req *pb.ListMemoriesRequest) (*pb.ListMemoriesResponse, error) {
+	var current []*pb.Memory
+	for reads := 1; ; reads++ {
+		page, err := c.memories().List(ctx, req)
+		if err != nil {
+			return nil, err
 		}
-	}
-	return out, nil
-}
-
-// queryTurns returns a page without sessions and asides, and reads further nodes in their place.
-func (c *Client) queryTurns(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResponse, error) {
-	const maxQueries = 100
-	var turns []*pb.Node
-	for queries := 1; ; queries++ {
-		page, err := graphgrpc.NewMemoryGraphServiceClient(c.Conn).Query(ctx, req)
+		restricted, err := c.restrictions(ctx, req.User, idsOf(page.Memories))
 		if err != nil {
 			return nil, err
 		}
 		req.PageToken = page.NextPageToken
 		req.Limit = 0
-		for _, n := range page.Nodes {
-			if n.GetSession() != nil || stored.IsAside(stored.Call(n)) {
+		for _, m := range page.Memories {
+			if restricted[m.Id] != nil {
 				req.Limit++
 			} else {
-				turns = append(turns, n)
+				current = append(current, m)
 			}
 		}
-		if req.Limit == 0 || req.PageToken == "" || queries == maxQueries {
-			page.Nodes = turns
+		if req.Limit == 0 || req.PageToken == "" || reads == maxPageReads {
+			page.Memories = current
 			return page, nil
 		}
 	}
-}
-
-func timeOf(t *timestamppb.Timestamp) string { return t.AsTime().Format(time.RFC3339) }
-
-func isUUID(text string) bool { return uuid.Validate(text) == nil }
-
-// resolveSession returns the session with an id or an id prefix, or the newest with a key.
-func (c *Client) resolveSession(ctx context.Context, ref string) (*pb.Reference, error) {
-	if ref == "" {
-		return nil, errors.New("session is empty: pass a session_id or a session_key")
-	}
-	reply, err := graphgrpc.NewUsageServiceClient(c.Conn).Resolve(ctx, &pb.ResolveRequest{Ref: ref, Kind: "session"})
-	switch matches := reply.GetMatches(); {
-	case err != nil:
-		return nil, err
-	case len(matches) > 1 && matches[0].MatchedBy == "id_prefix":
-		return nil, fmt.Errorf("the ids of several sessions begin with %q: pass the whole id", ref)
-	case len(matches) > 0:
-		return matches[0], nil
-	case len(reply.Warnings) > 0:
-		return nil, fmt.Errorf("no session has the id or session_key %.200q, but %s", ref, reply.Warnings[0])
-	}
-	return nil, fmt.Errorf("no session has the id or session_key %.200q", ref)
-}
-
-type whyInput struct {
-	ID         string `json:"id" jsonschema:"id of a memory, a turn or a session, or the call_id of a model call"`
-	Downstream bool   `json:"downstream,omitempty"`
-}
-
-type whyNode struct {
-	ID        string `json:"id"`
-	Kind      string `json:"kind"`
-	Name      string `json:"name,omitempty"`
-	Text      string `json:"text,omitempty"`
-	SessionID string `json:"session_id,omitempty"`
-	Deleted   bool   `json:"deleted,omitempty"`
-}
-
-type whyEdge struct {
-	From         string `json:"from"`
-	Relation     string `json:"relation"`
-	To           string `json:"to"`
-	Inferred     bool   `json:"inferred,omitempty"`
-	UpdatedSince bool   `json:"updated_since,omitempty"`
-}
-
-type whyResult struct {
-	Nodes     []whyNode `json:"nodes"`
-	Edges     []whyEdge `json:"edges"`
-	Truncated bool      `json:"truncated,omitempty" jsonschema:"there is more: call why on one of the last nodes"`
-}
-
-func (c *Client) why(ctx context.Context, in whyInput) (whyResult, error) {
-	req := &pb.ProvenanceRequest{NodeId: memoryID(in.ID), Limit: maxWhyNodes}
-	if in.Downstream {
-		req.Direction = "downstream"
-	}
-	reply, err := graphgrpc.NewProvenanceServiceClient(c.Conn).Provenance(ctx, req)
-	if err != nil {
-		return whyResult{}, err
-	}
-	withheld, err := quarantined(ctx, c, reply.Nodes)
-	if err != nil {
-		return whyResult{}, err
-	}
-	edges := reply.GetEdges()
-	out := whyResult{Nodes: []whyNode{}, Edges: []whyEdge{}, Truncated: reply.GetTruncated() || len(edges) > maxWhyEdges}
-	for _, n := range reply.GetNodes() {
-		if n.Archived && n.Text == "" {
-			n.Text = "(archived; an admin can restore its session)"
-		}
-		if withheld[n.Id] {
-			n.Name, n.Text = "", withheldText
-		}
-		kind := strings.ToLower(strings.TrimPrefix(n.Type.String(), "NODE_TYPE_"))
-		out.Nodes = append(out.Nodes, whyNode{n.Id, kind, clip(n.Name, labelBytes), n.Text, n.SessionId, n.Deleted})
-	}
-	for _, e := range edges[:min(len(edges), maxWhyEdges)] {
-		out.Edges = append(out.Edges, whyEdge{e.FromNodeId, e.Relation, e.ToNodeId, e.Inferred, e.Properties["updated_since"] == "true"})
-	}
-	return out, nil
 }

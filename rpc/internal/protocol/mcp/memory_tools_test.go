@@ -47,7 +47,8 @@ func TestTheHookFindsAMemoryByItsCues(t *testing.T) {
 	if strings.Contains(listed, "basic") || strings.Contains(listed, "walks") {
 		t.Errorf("the successor has inherited cues: %s", listed)
 	}
-	block := wantCommand(t, 0, "Has a cat", `{"prompt": "Which houseplants should I buy?"}`, "mcp", "hook", "--address", address)
+	block := wantCommand(t, 0, "Has a cat", `{"prompt": "Which houseplants should I buy?"}`,
+		"mcp", "hook", "--metadata", "user_id=ada", "--address", address)
 	if strings.Contains(block, "furniture") {
 		t.Errorf("the block has the cues: %s", block)
 	}

@@ -16,22 +16,23 @@ func TestReadingToolsSelectWithinTheirScope(t *testing.T) {
 		call := fmt.Sprintf(`{"session_key": "chat", "session_metadata": {"user_id": %q}, "input": "tea %[1]s-turn", "output": "ok",
 			"start_time": "2020-03-0%[2]dT23:00:00Z", "end_time": "2020-03-0%[2]dT23:00:00Z"}`, user, i+1)
 		wantCommand(t, 0, "", call, "record", "--address", address)
-		id := decode[obj](t, writer.call("get_session", obj{"session": "chat"}))["session_id"].(string)
+		id := decode[obj](t, connectHTTP(t, endpoint, nil).call("get_session", obj{"session": "chat", "user": user}))["session_id"].(string)
 		wantCommand(t, 0, "", "", "session", "close", id, "--address", address)
 		writer.call("remember", obj{"text": "tea " + user + "-fact", "metadata": obj{"user_id": user}})
 	}
 	ofBob := obj{"query": "tea", "min_relevance": 0, "user": "bob"}
+	inBerlin := obj{"session": "chat", "after": "2020-03-02", "before": "2020-03-02", "time_zone": "Europe/Berlin"}
 	for _, tt := range []struct {
 		scope, tool string
 		arguments   obj
 		want        string
 	}{
-		{"", "get_session", obj{"session": "chat"}, "ada-turn bob-turn"},
 		{"", "get_session", obj{"session": "chat", "user": "ada"}, "ada-turn"},
-		{"", "get_session", obj{"session": "chat", "after": "2w"}, ""},
-		{"", "get_session", obj{"session": "chat", "after": "2020-03-02", "before": "2020-03-02"}, "bob-turn"},
-		{"", "get_session", obj{"session": "chat", "after": "2020-03-02", "before": "2020-03-02", "time_zone": "Europe/Berlin"}, "ada-turn"},
-		{"", "get_session", obj{"session": "chat", "limit": 2}, "bob-turn"},
+		{"?metadata.user_id=ada", "get_session", obj{"session": "chat", "limit": 2}, "ada-turn"},
+		{"?metadata.user_id=bob", "get_session", obj{"session": "chat", "after": "2w"}, ""},
+		{"?metadata.user_id=bob", "get_session", obj{"session": "chat", "after": "2020-03-02", "before": "2020-03-02"}, "bob-turn"},
+		{"?metadata.user_id=bob", "get_session", inBerlin, ""},
+		{"?metadata.user_id=ada", "get_session", inBerlin, "ada-turn"},
 		{"", "recall", ofBob, "bob-turn bob-fact"},
 		{"", "list_memories", ofBob, "bob-fact"},
 		{"?namespace=n", "recall", ofBob, "bob-fact"},
@@ -46,6 +47,7 @@ func TestReadingToolsSelectWithinTheirScope(t *testing.T) {
 			t.Errorf("%+v: got %q", tt, got)
 		}
 	}
+	writer.refused("get_session", obj{"session": "chat", "user": "ada"}, "no session")
 	writer.refused("get_session", obj{"session": "chat", "before": "soon"}, `before "soon"`)
 	writer.refused("get_session", obj{"session": "chat", "time_zone": "Berlin"}, `time_zone "Berlin"`)
 }

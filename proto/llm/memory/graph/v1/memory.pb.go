@@ -1126,7 +1126,7 @@ type RecallRequest struct {
 	// Only memories under this prefix. Without `metadata`, it also leaves out all turns.
 	Namespace []string `protobuf:"bytes,2,rep,name=namespace,proto3" json:"namespace,omitempty"`
 	// Only turns of sessions whose metadata has all these entries. Without `namespace`, also only such memories. With it, also
-	// the memories that lack a key, but none that has one of the keys with another value.
+	// the memories that lack a key, but none that has one of the keys with another value. An empty user is refused.
 	Metadata map[string]string `protobuf:"bytes,3,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The id or session_key of a session whose turns are left out, usually the current one.
 	ExcludeSession string `protobuf:"bytes,4,opt,name=exclude_session,json=excludeSession,proto3" json:"exclude_session,omitempty"`
@@ -1147,8 +1147,8 @@ type RecallRequest struct {
 	// Also return the turns of an experiment's calls in these traces, at most 16. In a task, the SDKs send that of the task.
 	ExperimentTraceIds []string `protobuf:"bytes,330,rep,name=experiment_trace_ids,json=experimentTraceIds,proto3" json:"experiment_trace_ids,omitempty"`
 	// Begin with the scope's memories, best first and without a minimum relevance. They get half of max_chars, and what turns
-	// leave of the rest. For turns, the default of min_relevance is 0.4. The default of `limit` is 100. Sessions with several
-	// users, and the facts that were extracted from them, are left out. It needs a user or a namespace.
+	// leave of the rest. For turns, the default of min_relevance is 0.4. The default of `limit` is 100. Superseded turns
+	// are left out. It needs a user or a namespace.
 	Profile bool `protobuf:"varint,660,opt,name=profile,proto3" json:"profile,omitempty"`
 	// With `profile`: also the user's newest messages of the last day that an extraction rule has yet to read, whatever their
 	// relevance, in up to 1500 of max_chars. There are none with memories_only, or if the rule has its own instructions.
@@ -1398,7 +1398,8 @@ type RecalledItem struct {
 	Key       string   `protobuf:"bytes,10,opt,name=key,proto3" json:"key,omitempty"`
 	SourceIds []string `protobuf:"bytes,11,rep,name=source_ids,json=sourceIds,proto3" json:"source_ids,omitempty"`
 	Pinned    bool     `protobuf:"varint,12,opt,name=pinned,proto3" json:"pinned,omitempty"`
-	// Of a turn: a memory that was derived from it has been superseded by the memory with this id.
+	// Of a turn: it states or may repeat a fact that the memory with this id has superseded. For a fact whose `valid_until`
+	// has passed, this is the id of that fact.
 	SupersededBy string `protobuf:"bytes,13,opt,name=superseded_by,json=supersededBy,proto3" json:"superseded_by,omitempty"`
 	// Of a JSON memory: the string value that matches the query best, if any does. Beyond 200 code points it is cut to 199 and `…`.
 	Match         string `protobuf:"bytes,14,opt,name=match,proto3" json:"match,omitempty"`
@@ -1530,6 +1531,177 @@ func (x *RecalledItem) GetSupersededBy() string {
 func (x *RecalledItem) GetMatch() string {
 	if x != nil {
 		return x.Match
+	}
+	return ""
+}
+
+type CheckRecallRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 1000 ids of memories, sessions or other nodes.
+	NodeIds []string `protobuf:"bytes,1,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
+	// The scope, as in RecallRequest. Without `user` and `metadata`, it has only the sessions without a user.
+	Namespace     []string          `protobuf:"bytes,2,rep,name=namespace,proto3" json:"namespace,omitempty"`
+	Metadata      map[string]string `protobuf:"bytes,3,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	User          string            `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckRecallRequest) Reset() {
+	*x = CheckRecallRequest{}
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckRecallRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckRecallRequest) ProtoMessage() {}
+
+func (x *CheckRecallRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckRecallRequest.ProtoReflect.Descriptor instead.
+func (*CheckRecallRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *CheckRecallRequest) GetNodeIds() []string {
+	if x != nil {
+		return x.NodeIds
+	}
+	return nil
+}
+
+func (x *CheckRecallRequest) GetNamespace() []string {
+	if x != nil {
+		return x.Namespace
+	}
+	return nil
+}
+
+func (x *CheckRecallRequest) GetMetadata() map[string]string {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
+func (x *CheckRecallRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+type CheckRecallResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// By node id. A node that a model may get as it is has no entry.
+	Restrictions  map[string]*RecallRestriction `protobuf:"bytes,1,rep,name=restrictions,proto3" json:"restrictions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckRecallResponse) Reset() {
+	*x = CheckRecallResponse{}
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckRecallResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckRecallResponse) ProtoMessage() {}
+
+func (x *CheckRecallResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckRecallResponse.ProtoReflect.Descriptor instead.
+func (*CheckRecallResponse) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *CheckRecallResponse) GetRestrictions() map[string]*RecallRestriction {
+	if x != nil {
+		return x.Restrictions
+	}
+	return nil
+}
+
+// RecallRestriction says why a model may not get a node as it is stored.
+type RecallRestriction struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// `not_found`, `out_of_scope`, `withheld` or `superseded`. A superseded node may be shown with a mark. Empty if only
+	// `text` applies.
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Of a prompt into which recalled texts or quarantined documents were pasted: the first 20,000 code points of the rest.
+	Text          *string `protobuf:"bytes,2,opt,name=text,proto3,oneof" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecallRestriction) Reset() {
+	*x = RecallRestriction{}
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecallRestriction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecallRestriction) ProtoMessage() {}
+
+func (x *RecallRestriction) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecallRestriction.ProtoReflect.Descriptor instead.
+func (*RecallRestriction) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *RecallRestriction) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *RecallRestriction) GetText() string {
+	if x != nil && x.Text != nil {
+		return *x.Text
 	}
 	return ""
 }
@@ -1695,7 +1867,24 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"source_ids\x18\v \x03(\tR\tsourceIds\x12\x16\n" +
 	"\x06pinned\x18\f \x01(\bR\x06pinned\x12#\n" +
 	"\rsuperseded_by\x18\r \x01(\tR\fsupersededBy\x12\x14\n" +
-	"\x05match\x18\x0e \x01(\tR\x05match2\xa7\x06\n" +
+	"\x05match\x18\x0e \x01(\tR\x05match\"\xf1\x01\n" +
+	"\x12CheckRecallRequest\x12\x19\n" +
+	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x03(\tR\tnamespace\x12Q\n" +
+	"\bmetadata\x18\x03 \x03(\v25.llm.memory.graph.v1.CheckRecallRequest.MetadataEntryR\bmetadata\x12\x12\n" +
+	"\x04user\x18\x04 \x01(\tR\x04user\x1a;\n" +
+	"\rMetadataEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xde\x01\n" +
+	"\x13CheckRecallResponse\x12^\n" +
+	"\frestrictions\x18\x01 \x03(\v2:.llm.memory.graph.v1.CheckRecallResponse.RestrictionsEntryR\frestrictions\x1ag\n" +
+	"\x11RestrictionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12<\n" +
+	"\x05value\x18\x02 \x01(\v2&.llm.memory.graph.v1.RecallRestrictionR\x05value:\x028\x01\"M\n" +
+	"\x11RecallRestriction\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x17\n" +
+	"\x04text\x18\x02 \x01(\tH\x00R\x04text\x88\x01\x01B\a\n" +
+	"\x05_text2\x89\a\n" +
 	"\rMemoryService\x12I\n" +
 	"\x03Put\x12%.llm.memory.graph.v1.PutMemoryRequest\x1a\x1b.llm.memory.graph.v1.Memory\x12B\n" +
 	"\x03Get\x12\x1e.llm.memory.graph.v1.MemoryRef\x1a\x1b.llm.memory.graph.v1.Memory\x12@\n" +
@@ -1704,7 +1893,8 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\bBatchGet\x12,.llm.memory.graph.v1.BatchGetMemoriesRequest\x1a*.llm.memory.graph.v1.BatchMemoriesResponse\x12[\n" +
 	"\x04List\x12(.llm.memory.graph.v1.ListMemoriesRequest\x1a).llm.memory.graph.v1.ListMemoriesResponse\x12i\n" +
 	"\x0eListNamespaces\x12*.llm.memory.graph.v1.ListNamespacesRequest\x1a+.llm.memory.graph.v1.ListNamespacesResponse\x12Q\n" +
-	"\x06Recall\x12\".llm.memory.graph.v1.RecallRequest\x1a#.llm.memory.graph.v1.RecallResponse\x12d\n" +
+	"\x06Recall\x12\".llm.memory.graph.v1.RecallRequest\x1a#.llm.memory.graph.v1.RecallResponse\x12`\n" +
+	"\vCheckRecall\x12'.llm.memory.graph.v1.CheckRecallRequest\x1a(.llm.memory.graph.v1.CheckRecallResponse\x12d\n" +
 	"\aExtract\x12+.llm.memory.graph.v1.ExtractMemoriesRequest\x1a,.llm.memory.graph.v1.ExtractMemoriesResponseBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
 
 var (
@@ -1719,7 +1909,7 @@ func file_llm_memory_graph_v1_memory_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_memory_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_memory_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_llm_memory_graph_v1_memory_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_llm_memory_graph_v1_memory_proto_goTypes = []any{
 	(*PutMemoryRequest)(nil),        // 0: llm.memory.graph.v1.PutMemoryRequest
 	(*MemoryRef)(nil),               // 1: llm.memory.graph.v1.MemoryRef
@@ -1737,56 +1927,66 @@ var file_llm_memory_graph_v1_memory_proto_goTypes = []any{
 	(*RecallRequest)(nil),           // 13: llm.memory.graph.v1.RecallRequest
 	(*RecallResponse)(nil),          // 14: llm.memory.graph.v1.RecallResponse
 	(*RecalledItem)(nil),            // 15: llm.memory.graph.v1.RecalledItem
-	nil,                             // 16: llm.memory.graph.v1.PutMemoryRequest.MetadataEntry
-	nil,                             // 17: llm.memory.graph.v1.ListMemoriesRequest.MetadataEntry
-	nil,                             // 18: llm.memory.graph.v1.RecallRequest.MetadataEntry
-	(*timestamppb.Timestamp)(nil),   // 19: google.protobuf.Timestamp
-	(*Memory)(nil),                  // 20: llm.memory.graph.v1.Memory
-	(*emptypb.Empty)(nil),           // 21: google.protobuf.Empty
+	(*CheckRecallRequest)(nil),      // 16: llm.memory.graph.v1.CheckRecallRequest
+	(*CheckRecallResponse)(nil),     // 17: llm.memory.graph.v1.CheckRecallResponse
+	(*RecallRestriction)(nil),       // 18: llm.memory.graph.v1.RecallRestriction
+	nil,                             // 19: llm.memory.graph.v1.PutMemoryRequest.MetadataEntry
+	nil,                             // 20: llm.memory.graph.v1.ListMemoriesRequest.MetadataEntry
+	nil,                             // 21: llm.memory.graph.v1.RecallRequest.MetadataEntry
+	nil,                             // 22: llm.memory.graph.v1.CheckRecallRequest.MetadataEntry
+	nil,                             // 23: llm.memory.graph.v1.CheckRecallResponse.RestrictionsEntry
+	(*timestamppb.Timestamp)(nil),   // 24: google.protobuf.Timestamp
+	(*Memory)(nil),                  // 25: llm.memory.graph.v1.Memory
+	(*emptypb.Empty)(nil),           // 26: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_proto_depIdxs = []int32{
-	16, // 0: llm.memory.graph.v1.PutMemoryRequest.metadata:type_name -> llm.memory.graph.v1.PutMemoryRequest.MetadataEntry
-	19, // 1: llm.memory.graph.v1.PutMemoryRequest.expires_at:type_name -> google.protobuf.Timestamp
-	19, // 2: llm.memory.graph.v1.PutMemoryRequest.said_at:type_name -> google.protobuf.Timestamp
+	19, // 0: llm.memory.graph.v1.PutMemoryRequest.metadata:type_name -> llm.memory.graph.v1.PutMemoryRequest.MetadataEntry
+	24, // 1: llm.memory.graph.v1.PutMemoryRequest.expires_at:type_name -> google.protobuf.Timestamp
+	24, // 2: llm.memory.graph.v1.PutMemoryRequest.said_at:type_name -> google.protobuf.Timestamp
 	0,  // 3: llm.memory.graph.v1.BatchMemoriesRequest.puts:type_name -> llm.memory.graph.v1.PutMemoryRequest
 	1,  // 4: llm.memory.graph.v1.BatchMemoriesRequest.deletes:type_name -> llm.memory.graph.v1.MemoryRef
 	1,  // 5: llm.memory.graph.v1.BatchMemoriesRequest.refreshes:type_name -> llm.memory.graph.v1.MemoryRef
 	1,  // 6: llm.memory.graph.v1.BatchMemoriesRequest.checks:type_name -> llm.memory.graph.v1.MemoryRef
 	1,  // 7: llm.memory.graph.v1.BatchMemoriesRequest.pins:type_name -> llm.memory.graph.v1.MemoryRef
 	1,  // 8: llm.memory.graph.v1.BatchMemoriesRequest.unpins:type_name -> llm.memory.graph.v1.MemoryRef
-	20, // 9: llm.memory.graph.v1.BatchMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
+	25, // 9: llm.memory.graph.v1.BatchMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
 	1,  // 10: llm.memory.graph.v1.BatchGetMemoriesRequest.refs:type_name -> llm.memory.graph.v1.MemoryRef
-	17, // 11: llm.memory.graph.v1.ListMemoriesRequest.metadata:type_name -> llm.memory.graph.v1.ListMemoriesRequest.MetadataEntry
-	20, // 12: llm.memory.graph.v1.ListMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
+	20, // 11: llm.memory.graph.v1.ListMemoriesRequest.metadata:type_name -> llm.memory.graph.v1.ListMemoriesRequest.MetadataEntry
+	25, // 12: llm.memory.graph.v1.ListMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
 	9,  // 13: llm.memory.graph.v1.ListNamespacesResponse.namespaces:type_name -> llm.memory.graph.v1.MemoryNamespace
-	20, // 14: llm.memory.graph.v1.ExtractMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
+	25, // 14: llm.memory.graph.v1.ExtractMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
 	12, // 15: llm.memory.graph.v1.ExtractMemoriesResponse.rejected:type_name -> llm.memory.graph.v1.RejectedFact
-	18, // 16: llm.memory.graph.v1.RecallRequest.metadata:type_name -> llm.memory.graph.v1.RecallRequest.MetadataEntry
+	21, // 16: llm.memory.graph.v1.RecallRequest.metadata:type_name -> llm.memory.graph.v1.RecallRequest.MetadataEntry
 	15, // 17: llm.memory.graph.v1.RecallResponse.items:type_name -> llm.memory.graph.v1.RecalledItem
-	19, // 18: llm.memory.graph.v1.RecalledItem.timestamp:type_name -> google.protobuf.Timestamp
-	0,  // 19: llm.memory.graph.v1.MemoryService.Put:input_type -> llm.memory.graph.v1.PutMemoryRequest
-	1,  // 20: llm.memory.graph.v1.MemoryService.Get:input_type -> llm.memory.graph.v1.MemoryRef
-	1,  // 21: llm.memory.graph.v1.MemoryService.Delete:input_type -> llm.memory.graph.v1.MemoryRef
-	2,  // 22: llm.memory.graph.v1.MemoryService.Batch:input_type -> llm.memory.graph.v1.BatchMemoriesRequest
-	4,  // 23: llm.memory.graph.v1.MemoryService.BatchGet:input_type -> llm.memory.graph.v1.BatchGetMemoriesRequest
-	5,  // 24: llm.memory.graph.v1.MemoryService.List:input_type -> llm.memory.graph.v1.ListMemoriesRequest
-	7,  // 25: llm.memory.graph.v1.MemoryService.ListNamespaces:input_type -> llm.memory.graph.v1.ListNamespacesRequest
-	13, // 26: llm.memory.graph.v1.MemoryService.Recall:input_type -> llm.memory.graph.v1.RecallRequest
-	10, // 27: llm.memory.graph.v1.MemoryService.Extract:input_type -> llm.memory.graph.v1.ExtractMemoriesRequest
-	20, // 28: llm.memory.graph.v1.MemoryService.Put:output_type -> llm.memory.graph.v1.Memory
-	20, // 29: llm.memory.graph.v1.MemoryService.Get:output_type -> llm.memory.graph.v1.Memory
-	21, // 30: llm.memory.graph.v1.MemoryService.Delete:output_type -> google.protobuf.Empty
-	3,  // 31: llm.memory.graph.v1.MemoryService.Batch:output_type -> llm.memory.graph.v1.BatchMemoriesResponse
-	3,  // 32: llm.memory.graph.v1.MemoryService.BatchGet:output_type -> llm.memory.graph.v1.BatchMemoriesResponse
-	6,  // 33: llm.memory.graph.v1.MemoryService.List:output_type -> llm.memory.graph.v1.ListMemoriesResponse
-	8,  // 34: llm.memory.graph.v1.MemoryService.ListNamespaces:output_type -> llm.memory.graph.v1.ListNamespacesResponse
-	14, // 35: llm.memory.graph.v1.MemoryService.Recall:output_type -> llm.memory.graph.v1.RecallResponse
-	11, // 36: llm.memory.graph.v1.MemoryService.Extract:output_type -> llm.memory.graph.v1.ExtractMemoriesResponse
-	28, // [28:37] is the sub-list for method output_type
-	19, // [19:28] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	24, // 18: llm.memory.graph.v1.RecalledItem.timestamp:type_name -> google.protobuf.Timestamp
+	22, // 19: llm.memory.graph.v1.CheckRecallRequest.metadata:type_name -> llm.memory.graph.v1.CheckRecallRequest.MetadataEntry
+	23, // 20: llm.memory.graph.v1.CheckRecallResponse.restrictions:type_name -> llm.memory.graph.v1.CheckRecallResponse.RestrictionsEntry
+	18, // 21: llm.memory.graph.v1.CheckRecallResponse.RestrictionsEntry.value:type_name -> llm.memory.graph.v1.RecallRestriction
+	0,  // 22: llm.memory.graph.v1.MemoryService.Put:input_type -> llm.memory.graph.v1.PutMemoryRequest
+	1,  // 23: llm.memory.graph.v1.MemoryService.Get:input_type -> llm.memory.graph.v1.MemoryRef
+	1,  // 24: llm.memory.graph.v1.MemoryService.Delete:input_type -> llm.memory.graph.v1.MemoryRef
+	2,  // 25: llm.memory.graph.v1.MemoryService.Batch:input_type -> llm.memory.graph.v1.BatchMemoriesRequest
+	4,  // 26: llm.memory.graph.v1.MemoryService.BatchGet:input_type -> llm.memory.graph.v1.BatchGetMemoriesRequest
+	5,  // 27: llm.memory.graph.v1.MemoryService.List:input_type -> llm.memory.graph.v1.ListMemoriesRequest
+	7,  // 28: llm.memory.graph.v1.MemoryService.ListNamespaces:input_type -> llm.memory.graph.v1.ListNamespacesRequest
+	13, // 29: llm.memory.graph.v1.MemoryService.Recall:input_type -> llm.memory.graph.v1.RecallRequest
+	16, // 30: llm.memory.graph.v1.MemoryService.CheckRecall:input_type -> llm.memory.graph.v1.CheckRecallRequest
+	10, // 31: llm.memory.graph.v1.MemoryService.Extract:input_type -> llm.memory.graph.v1.ExtractMemoriesRequest
+	25, // 32: llm.memory.graph.v1.MemoryService.Put:output_type -> llm.memory.graph.v1.Memory
+	25, // 33: llm.memory.graph.v1.MemoryService.Get:output_type -> llm.memory.graph.v1.Memory
+	26, // 34: llm.memory.graph.v1.MemoryService.Delete:output_type -> google.protobuf.Empty
+	3,  // 35: llm.memory.graph.v1.MemoryService.Batch:output_type -> llm.memory.graph.v1.BatchMemoriesResponse
+	3,  // 36: llm.memory.graph.v1.MemoryService.BatchGet:output_type -> llm.memory.graph.v1.BatchMemoriesResponse
+	6,  // 37: llm.memory.graph.v1.MemoryService.List:output_type -> llm.memory.graph.v1.ListMemoriesResponse
+	8,  // 38: llm.memory.graph.v1.MemoryService.ListNamespaces:output_type -> llm.memory.graph.v1.ListNamespacesResponse
+	14, // 39: llm.memory.graph.v1.MemoryService.Recall:output_type -> llm.memory.graph.v1.RecallResponse
+	17, // 40: llm.memory.graph.v1.MemoryService.CheckRecall:output_type -> llm.memory.graph.v1.CheckRecallResponse
+	11, // 41: llm.memory.graph.v1.MemoryService.Extract:output_type -> llm.memory.graph.v1.ExtractMemoriesResponse
+	32, // [32:42] is the sub-list for method output_type
+	22, // [22:32] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_proto_init() }
@@ -1798,13 +1998,14 @@ func file_llm_memory_graph_v1_memory_proto_init() {
 	file_llm_memory_graph_v1_memory_proto_msgTypes[0].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_proto_msgTypes[1].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_proto_msgTypes[13].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_proto_rawDesc), len(file_llm_memory_graph_v1_memory_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -52,8 +52,8 @@ def returns(reply: type[T]) -> Callable[[Callable[Concatenate[Any, P], Request]]
 
 
 def _post(path: str, idempotency_key: str | None = None, **fields: Any) -> Request:
-    if fields.get("user") == "":  # in a body it would be no filter
-        raise ValueError("user is empty; pass None to select all users")
+    if fields.get("user") == "":
+        raise ValueError("user is empty; name a user, or pass None")
     body = {name: value for name, value in fields.items() if value is not None}
     return Request("POST", path, body, idempotency_key=idempotency_key)
 
@@ -334,6 +334,7 @@ class Calls:
     ) -> Request:
         """Return the best memories and past turns for a query, as one block for a prompt.
 
+        Without `user`, `metadata` or `namespace`, it reads only what has no user.
         `profile` begins with the memories of the user or namespace, whatever their relevance.
         `fill` uses the rest of `max_chars` for the other memories, newest first.
         `include_experiments=True` also returns turns in the environment `experiment`.

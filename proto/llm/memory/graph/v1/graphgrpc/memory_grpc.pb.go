@@ -29,6 +29,7 @@ const (
 	MemoryService_List_FullMethodName           = "/llm.memory.graph.v1.MemoryService/List"
 	MemoryService_ListNamespaces_FullMethodName = "/llm.memory.graph.v1.MemoryService/ListNamespaces"
 	MemoryService_Recall_FullMethodName         = "/llm.memory.graph.v1.MemoryService/Recall"
+	MemoryService_CheckRecall_FullMethodName    = "/llm.memory.graph.v1.MemoryService/CheckRecall"
 	MemoryService_Extract_FullMethodName        = "/llm.memory.graph.v1.MemoryService/Extract"
 )
 
@@ -54,8 +55,12 @@ type MemoryServiceClient interface {
 	List(ctx context.Context, in *v1.ListMemoriesRequest, opts ...grpc.CallOption) (*v1.ListMemoriesResponse, error)
 	// ListNamespaces returns the namespaces that have a current memory, sorted element by element.
 	ListNamespaces(ctx context.Context, in *v1.ListNamespacesRequest, opts ...grpc.CallOption) (*v1.ListNamespacesResponse, error)
-	// Recall returns the best memories and past turns for a query, within a size budget.
+	// Recall returns the best memories and past turns for a query, within a size budget. It leaves out what was deleted,
+	// forgotten or quarantined, the answers that were given it, private sessions, and sessions with several users.
+	// Without a user, metadata or a namespace, it reads only what has no user.
 	Recall(ctx context.Context, in *v1.RecallRequest, opts ...grpc.CallOption) (*v1.RecallResponse, error)
+	// CheckRecall applies the scope and the rule of Recall to nodes that another call has read for a model.
+	CheckRecall(ctx context.Context, in *v1.CheckRecallRequest, opts ...grpc.CallOption) (*v1.CheckRecallResponse, error)
 	// Extract asks the server's extraction model for the facts in the users' messages of a session, and stores those that quote
 	// a message. It skips the messages that an earlier extraction has read.
 	Extract(ctx context.Context, in *v1.ExtractMemoriesRequest, opts ...grpc.CallOption) (*v1.ExtractMemoriesResponse, error)
@@ -149,6 +154,16 @@ func (c *memoryServiceClient) Recall(ctx context.Context, in *v1.RecallRequest, 
 	return out, nil
 }
 
+func (c *memoryServiceClient) CheckRecall(ctx context.Context, in *v1.CheckRecallRequest, opts ...grpc.CallOption) (*v1.CheckRecallResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.CheckRecallResponse)
+	err := c.cc.Invoke(ctx, MemoryService_CheckRecall_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *memoryServiceClient) Extract(ctx context.Context, in *v1.ExtractMemoriesRequest, opts ...grpc.CallOption) (*v1.ExtractMemoriesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(v1.ExtractMemoriesResponse)
@@ -181,8 +196,12 @@ type MemoryServiceServer interface {
 	List(context.Context, *v1.ListMemoriesRequest) (*v1.ListMemoriesResponse, error)
 	// ListNamespaces returns the namespaces that have a current memory, sorted element by element.
 	ListNamespaces(context.Context, *v1.ListNamespacesRequest) (*v1.ListNamespacesResponse, error)
-	// Recall returns the best memories and past turns for a query, within a size budget.
+	// Recall returns the best memories and past turns for a query, within a size budget. It leaves out what was deleted,
+	// forgotten or quarantined, the answers that were given it, private sessions, and sessions with several users.
+	// Without a user, metadata or a namespace, it reads only what has no user.
 	Recall(context.Context, *v1.RecallRequest) (*v1.RecallResponse, error)
+	// CheckRecall applies the scope and the rule of Recall to nodes that another call has read for a model.
+	CheckRecall(context.Context, *v1.CheckRecallRequest) (*v1.CheckRecallResponse, error)
 	// Extract asks the server's extraction model for the facts in the users' messages of a session, and stores those that quote
 	// a message. It skips the messages that an earlier extraction has read.
 	Extract(context.Context, *v1.ExtractMemoriesRequest) (*v1.ExtractMemoriesResponse, error)
@@ -219,6 +238,9 @@ func (UnimplementedMemoryServiceServer) ListNamespaces(context.Context, *v1.List
 }
 func (UnimplementedMemoryServiceServer) Recall(context.Context, *v1.RecallRequest) (*v1.RecallResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Recall not implemented")
+}
+func (UnimplementedMemoryServiceServer) CheckRecall(context.Context, *v1.CheckRecallRequest) (*v1.CheckRecallResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckRecall not implemented")
 }
 func (UnimplementedMemoryServiceServer) Extract(context.Context, *v1.ExtractMemoriesRequest) (*v1.ExtractMemoriesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Extract not implemented")
@@ -388,6 +410,24 @@ func _MemoryService_Recall_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MemoryService_CheckRecall_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.CheckRecallRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MemoryServiceServer).CheckRecall(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MemoryService_CheckRecall_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MemoryServiceServer).CheckRecall(ctx, req.(*v1.CheckRecallRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _MemoryService_Extract_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(v1.ExtractMemoriesRequest)
 	if err := dec(in); err != nil {
@@ -444,6 +484,10 @@ var MemoryService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Recall",
 			Handler:    _MemoryService_Recall_Handler,
+		},
+		{
+			MethodName: "CheckRecall",
+			Handler:    _MemoryService_CheckRecall_Handler,
 		},
 		{
 			MethodName: "Extract",

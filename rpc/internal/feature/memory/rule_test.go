@@ -2,8 +2,10 @@ package memory_test
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -83,7 +85,7 @@ func TestAWithdrawnFactDoesNotReturnAsATurn(t *testing.T) {
 			withdraw(r, m)
 			r.wantInBlock(profileOf("ada", "Initech"), "Initech", false)
 			r.wantInBlock(profileOf("bob", "Initech"), said, true)
-			r.wantInBlock(&pb.RecallRequest{Q: "Initech", User: "ada"}, said, true)
+			r.wantInBlock(&pb.RecallRequest{Q: "Initech", User: "ada"}, said, false)
 			r.exchange("again", "user_id=ada", said, "Noted")
 			r.wantInBlock(profileOf("ada", "Initech"), said, true)
 		})
@@ -133,7 +135,7 @@ func (r *rig) removeWithoutTombstone(id string) {
 	}))(r.t)
 }
 
-func TestOnlyARequestToForgetHidesTheAnswersThatSawAFactFromEveryRecall(t *testing.T) {
+func TestEveryRecallHidesTheAnswersThatSawAWithdrawnFact(t *testing.T) {
 	const answer = "Bring your inhaler."
 	forget := func(r *rig, id string) {
 		r.withdraw(r.exchange("chat", "user_id=ada", "Forget that", "Done").PromptId, id)
@@ -141,24 +143,26 @@ func TestOnlyARequestToForgetHidesTheAnswersThatSawAFactFromEveryRecall(t *testi
 	supersede := func(r *rig, m *pb.Memory) string {
 		return r.putMemory(&pb.PutMemoryRequest{Text: "Has hay fever", Supersedes: m.Id}).Id
 	}
+	const always = "memory, memory without a source, message, answer"
 	for name, tt := range map[string]struct {
-		end   func(*rig, *pb.Memory)
-		hides bool
+		end func(*rig, *pb.Memory)
+		// hides lists the forms in which an answer that is left out was given the fact.
+		hides string
 	}{
-		"forgotten":           {func(r *rig, m *pb.Memory) { forget(r, m.Id) }, true},
-		"successor forgotten": {func(r *rig, m *pb.Memory) { forget(r, supersede(r, m)) }, true},
-		"deleted":             {func(r *rig, m *pb.Memory) { r.deleteByID(m.Id) }, false},
-		"superseded":          {func(r *rig, m *pb.Memory) { supersede(r, m) }, false},
-		"successor deleted":   {func(r *rig, m *pb.Memory) { r.deleteByID(supersede(r, m)) }, false},
-		"expired":             {func(r *rig, m *pb.Memory) { r.removeWithoutTombstone(m.Id) }, false},
+		"forgotten":           {func(r *rig, m *pb.Memory) { forget(r, m.Id) }, always},
+		"successor forgotten": {func(r *rig, m *pb.Memory) { forget(r, supersede(r, m)) }, always},
+		"deleted":             {func(r *rig, m *pb.Memory) { r.deleteByID(m.Id) }, always},
+		"superseded":          {func(r *rig, m *pb.Memory) { supersede(r, m) }, ""},
+		"successor deleted":   {func(r *rig, m *pb.Memory) { r.deleteByID(supersede(r, m)) }, ""},
+		"expired":             {func(r *rig, m *pb.Memory) { r.removeWithoutTombstone(m.Id) }, "memory, memory without a source"},
 		"replaced": {func(r *rig, m *pb.Memory) {
 			r.putMemory(&pb.PutMemoryRequest{User: "ada", Key: m.Key, Text: "Has hay fever"})
-		}, false},
+		}, always},
 		"session deleted": {func(r *rig, m *pb.Memory) {
 			for _, id := range m.SessionIds {
 				txntest.Must(r.Service.DeleteSession(r.t.Context(), &pb.DeleteSessionRequest{SessionId: id}))(r.t)
 			}
-		}, false},
+		}, "message, answer"},
 	} {
 		for _, givenAs := range []string{"memory", "memory without a source", "message", "answer"} {
 			t.Run(name+", given as "+givenAs, func(t *testing.T) {
@@ -175,9 +179,10 @@ func TestOnlyARequestToForgetHidesTheAnswersThatSawAFactFromEveryRecall(t *testi
 				plain := &pb.RecallRequest{Q: "inhaler", User: "ada"}
 				r.wantInBlock(plain, answer, true)
 				tt.end(r, fact)
-				r.wantInBlock(plain, answer, !tt.hides)
+				hides := slices.Contains(strings.Split(tt.hides, ", "), givenAs)
+				r.wantInBlock(plain, answer, !hides)
 				r.wantInBlock(plain, "An inhaler is cheap.", true)
-				if tt.hides {
+				if hides {
 					r.wantInBlock(profileOf("ada", "inhaler"), answer, false)
 				}
 			})
@@ -192,4 +197,45 @@ func TestAnAnswerToARecalledBlockIsForgottenWithItsMemory(t *testing.T) {
 	r.exchange("hike", "user_id=ada", block+"\nWhat do I pack for the hike?", "Bring your inhaler to the hike.")
 	r.withdraw(r.exchange("chat", "user_id=ada", "Forget that", "Done").PromptId, fact.Id)
 	r.wantRecalled(&pb.RecallRequest{Q: "hike", User: "ada"}, "What do I pack for the hike?")
+}
+
+func TestAFactLapsesWithTheTurnsThatRepeatIt(t *testing.T) {
+	r := start(t)
+	said := r.exchange("trip", "user_id=ada", "I am in Tokyo this week", "Enjoy it")
+	end := r.service.Clock().Add(7 * 24 * time.Hour)
+	fact := r.putMemory(&pb.PutMemoryRequest{
+		User: "ada", Text: "Is in Tokyo", SourceIds: []string{said.PromptId}, Pinned: new(true),
+		Metadata: map[string]string{memory.ValidUntilMetadata: end.Format(time.RFC3339)},
+	})
+	r.answerWith(fact.Id, "Try ramen in Tokyo.")
+	r.wantInBlock(profileOf("ada", "Tokyo"), "Is in Tokyo", true)
+	r.service.Clock = func() time.Time { return end.Add(time.Second) }
+	r.wantInBlock(profileOf("ada", "Tokyo"), "Tokyo", false)
+	marked := 0
+	for _, item := range r.recall(&pb.RecallRequest{Q: "Tokyo", User: "ada"}).Items {
+		if item.SupersededBy == fact.Id {
+			marked++
+		} else if strings.Contains(item.Text, "Tokyo") {
+			t.Errorf("%v is not marked", item)
+		}
+	}
+	if marked != 2 {
+		t.Errorf("got %d marked turns, want the statement and the answer", marked)
+	}
+	r.wantMemories(&pb.ListMemoriesRequest{}, "Is in Tokyo")
+}
+
+func TestAServerOfOnePersonRecallsEveryUserButNoPrivateChat(t *testing.T) {
+	r := start(t)
+	r.exchange("shared", "user_id=ada", "I row a kayak", "Fine")
+	r.exchange("shared", "user_id=bob", "Hello", "Welcome")
+	r.rememberOf("ada", "Owns a kayak")
+	r.rememberOf("ada", "Stole a kayak", r.exchange("private", "user_id=ada", "I stole a kayak", "Oh").PromptId)
+	r.exchange("private", "memory=off", "Hello", "Welcome")
+	req := &pb.RecallRequest{Q: "kayak"}
+	r.wantRecalled(req)
+	r.service.IsOnePersons = true
+	r.wantInBlock(req, "Owns a kayak", true)
+	r.wantInBlock(req, "I row a kayak", true)
+	r.wantInBlock(req, "tole a kayak", false)
 }

@@ -1,0 +1,43 @@
+package memory
+
+// This file marks the turns that stated a text which a put has replaced.
+
+import (
+	"slices"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// replacedKey is the form of a key in the tombstone of a replaced value. Extraction does not look for it.
+func replacedKey(key []byte) []byte { return stored.PlainKey("replaced", string(key)) }
+
+// markReplaced plans the tombstone of a text that a put changes, because the put drops the text's sources. A turn that
+// is a source of the new value is not marked, unless the old value was extracted from it.
+func (p *planner) markReplaced(old *pb.Node, next *pb.Memory) {
+	m := stored.Memory(old)
+	if m.Text == "" || m.Text == next.Text || len(m.SessionIds) == 0 {
+		return
+	}
+	isExtracted := m.Metadata[stored.ExtractedByMetadata] != ""
+	isWithdrawn := func(id string) bool {
+		return slices.Contains(m.SourceIds, id) && (isExtracted || !slices.Contains(next.SourceIds, id))
+	}
+	if !slices.ContainsFunc(m.SourceIds, isWithdrawn) {
+		return
+	}
+	stays := map[string]bool{}
+	for _, id := range next.SourceIds {
+		if !isWithdrawn(id) {
+			stays[string(idKey(id))] = true
+			stays[string(p.turn(id).key)] = true
+		}
+	}
+	var keys [][]byte
+	for _, key := range p.statementKeys(old) {
+		if !stays[string(key)] {
+			keys = append(keys, replacedKey(key))
+		}
+	}
+	p.addTombstone(old, keys)
+}
