@@ -226,6 +226,9 @@ func (s selectionServer) langfuse(path string, selection url.Values) string {
 }
 
 func (s selectionServer) mcp(tool string, selection url.Values) string {
+	if !selection.Has("user") { // a tool reads a user's session only for that user, and the table names only Ada's
+		selection.Set("user", "ada")
+	}
 	arguments := s.asJSON(renamed(selection, "session_id", "session", "session_key", "session"))
 	return s.send("POST", "/mcp", fmt.Sprintf(`{"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": %q, "arguments": %s}}`, tool, arguments))
 }

@@ -103,7 +103,7 @@ func (s server) ask(t *testing.T, r read) answer {
 	case kindCommand:
 		return s.runCommand(t, strings.Split(r.target, " "))
 	case kindTool:
-		r = read{"POST", "/mcp?namespace=users/ada", fmt.Sprintf(call, r.target, r.body)}
+		r = read{"POST", "/mcp?namespace=users/ada&metadata.user=ada@example.com", fmt.Sprintf(call, r.target, r.body)}
 	case kindInvestigation:
 		r = read{"POST", "/mcp?tools=investigate", fmt.Sprintf(call, r.target, r.body)}
 	}

@@ -105,7 +105,7 @@ func TestMCPAdditionsOutliveTheirEntityAndCanBeDeleted(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
 	create := obj{"entities": []any{obj{"name": "Project", "entityType": "plan", "observations": []string{"bob's"}}}}
-	add := obj{"observations": []any{obj{"entityName": "Project", "contents": []string{"bob's", "ada's", "wrong"}}}}
+	add := obj{"observations": []any{obj{"entityName": "Project", "contents": []string{"ada's", "wrong"}}}}
 	want := func(entities string) {
 		t.Helper()
 		if got := f.callTool("ada", "read_graph", obj{}); !strings.Contains(got, `"structuredContent":{"entities":[`+entities+`]`) {
@@ -115,11 +115,13 @@ func TestMCPAdditionsOutliveTheirEntityAndCanBeDeleted(t *testing.T) {
 	f.callTool("bob", "create_entities", create)
 	f.callTool("ada", "add_observations", add)
 	f.callTool("cy", "add_observations", add)
-	f.callTool("bob", "delete_observations", obj{"deletions": []any{obj{"entityName": "Project", "observations": []string{"wrong"}}}})
-	want(`{"entityType":"plan","name":"Project","observations":["bob's","ada's"]}`)
+	f.callTool("ada", "delete_observations", obj{"deletions": []any{obj{"entityName": "Project", "observations": []string{"wrong"}}}})
+	want(`{"entityType":"","name":"Project","observations":["ada's"]}`)
 	f.eraseNow(&pb.EraseRequest{MetadataKey: recorded.UserMetadata, MetadataValue: "bob"})
 	want(`{"entityType":"","name":"Project","observations":["ada's"]}`)
 	f.callTool("cy", "delete_entities", obj{"entityNames": []string{"Project"}})
+	want(`{"entityType":"","name":"Project","observations":["ada's"]}`)
+	f.callTool("ada", "delete_entities", obj{"entityNames": []string{"Project"}})
 	want("")
 	f.wantMemories(&pb.ListMemoriesRequest{})
 }

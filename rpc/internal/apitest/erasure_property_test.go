@@ -287,7 +287,11 @@ func (h *privacyHistory) extendEntity(user string) {
 // callTool returns the reply of an MCP tool.
 func (f *forgetful) callTool(user, tool string, arguments obj) string {
 	body := must[[]byte](f.t)(json.Marshal(obj{"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": obj{"name": tool, "arguments": arguments}}))
-	req := httptest.NewRequest(http.MethodPost, mcp.Path+"?metadata.user_id="+url.QueryEscape(user), bytes.NewReader(body))
+	target := mcp.Path
+	if user != "" {
+		target += "?metadata.user_id=" + url.QueryEscape(user)
+	}
+	req := httptest.NewRequest(http.MethodPost, target, bytes.NewReader(body))
 	req.Header = http.Header{"Content-Type": {"application/json"}, "Accept": {"application/json, text/event-stream"}}
 	reply := httptest.NewRecorder()
 	mcp.NewHandler(f.conn, "test").ServeHTTP(reply, req)

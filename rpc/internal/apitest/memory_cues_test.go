@@ -33,13 +33,13 @@ func TestTheVectorOfAMemoryFollowsItsCues(t *testing.T) {
 		}
 	}
 	put("dog")
-	r.wantRecalled(&pb.RecallRequest{Q: "puppy"}, "memory: garden")
+	r.wantRecalled(&pb.RecallRequest{Q: "puppy", User: "ada"}, "memory: garden")
 	put("cat")
-	r.wantRecalled(&pb.RecallRequest{Q: "puppy"})
-	r.wantRecalled(&pb.RecallRequest{Q: "kitten"}, "memory: garden")
+	r.wantRecalled(&pb.RecallRequest{Q: "puppy", User: "ada"})
+	r.wantRecalled(&pb.RecallRequest{Q: "kitten", User: "ada"}, "memory: garden")
 	put("poison") // the endpoint refuses it
 	r.awaitVectors("a", 1, 0)
-	r.wantRecalled(&pb.RecallRequest{Q: "kitten"})
+	r.wantRecalled(&pb.RecallRequest{Q: "kitten", User: "ada"})
 }
 
 func TestCuesAreMaskedQuarantinedExportedAndErased(t *testing.T) {

@@ -117,7 +117,7 @@ func TestMCPWithholdsAQuarantinedSource(t *testing.T) {
 	call, fact := f.poison("bad.md")
 	for _, shown := range []bool{true, false} {
 		for tool, arguments := range map[string]obj{"get_session": {"session": call.SessionId}, "why": {"id": fact.Id}} {
-			if got := f.callTool("ada", tool, arguments); strings.Contains(got, "zebra") != shown {
+			if got := f.callTool("", tool, arguments); strings.Contains(got, "zebra") != shown {
 				t.Errorf("%s: got %s, want the answer shown: %t", tool, got, shown)
 			}
 		}
@@ -132,7 +132,7 @@ func TestMCPWithholdsAMessageWithAQuarantinedDocument(t *testing.T) {
 	call := f.record(obj{"input": document + " How long?", "output": "ok", "documents": []obj{{"source": "bad.md", "text": document}}})
 	for _, shown := range []bool{true, false} {
 		for tool, arguments := range map[string]obj{"get_session": {"session": call.SessionId}, "why": {"id": call.ResponseId}} {
-			if got := f.callTool("ada", tool, arguments); strings.Contains(got, "zebra") != shown {
+			if got := f.callTool("", tool, arguments); strings.Contains(got, "zebra") != shown {
 				t.Errorf("%s: got %s, want the document shown: %t", tool, got, shown)
 			}
 		}
