@@ -242,7 +242,7 @@ func (m *costMeter) useMCP() {
 	m.tool(1, "recall", obj{"query": "peanuts"})
 	m.tool(0, "list_memories", obj{})
 	m.tool(0, "get_session", obj{"session": "long"})
-	m.tool(0, "why", obj{"id": "r1"})
+	m.tool(0, "why", obj{"id": "r1", "user": "ann"})
 	m.tool(1, "delete_observations", obj{"deletions": eachRow(func(_ byte, name string) obj { return obj{"entityName": name, "observations": names} })})
 	m.tool(1, "delete_relations", relations)
 	m.tool(1, "delete_entities", obj{"entityNames": names})
