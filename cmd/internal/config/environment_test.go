@@ -92,7 +92,7 @@ func TestFlagBeforeEnvironmentBeforeDefault(t *testing.T) {
 		"EXTRACTION_URL":                   {"http://a", "http://a", "http://b", "http://b"},
 		"EXTRACTION_MODEL":                 {"a", "a", "b", "b"},
 		"EXTRACTION_RULES":                 {"a,b", "[a,b]", "c", "[c]"},
-		"EXTRACTION_FORGET":                {"1", "true", "false", "false"},
+		"EXTRACTION_FORGET":                {"0", "false", "true", "true"},
 		"EXTRACTION_IDLE":                  {"1m", "1m0s", "2m", "2m0s"},
 		"EXTRACTION_TIMEOUT":               {"1m", "1m0s", "3m", "3m0s"},
 		"EXTRACTION_DAILY_TOKENS":          {"8", "8", "16", "16"},

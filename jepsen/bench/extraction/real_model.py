@@ -229,7 +229,6 @@ def start_server(stack: contextlib.ExitStack, binary: str, relay: Relay) -> str:
         "EXTRACTION_URL": f"http://127.0.0.1:{relay.server_port}/v1",
         "EXTRACTION_MODEL": "local",
         "EXTRACTION_TIMEOUT": f"{TIMEOUT_SECONDS}s",
-        "EXTRACTION_FORGET": "true",
     }
     stack.enter_context(running(command, env, f"http://127.0.0.1:{port}/v1/sessions"))
     return f"http://127.0.0.1:{port}/v1"

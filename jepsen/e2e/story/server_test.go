@@ -117,7 +117,7 @@ func (s *server) flags() []string {
 		flags = append(flags, "--evaluation-url", s.evaluationURL, "--evaluation-models", experimentModel)
 	}
 	if s.extractionURL != "" {
-		flags = append(flags, "--extraction-url", s.extractionURL, "--extraction-model", "extractor", "--extraction-forget")
+		flags = append(flags, "--extraction-url", s.extractionURL, "--extraction-model", "extractor")
 	}
 	return flags
 }

@@ -70,7 +70,7 @@ class Endpoints(servers.Model):
 def setup() -> Iterator[tuple[str, Client]]:
     with servers.model(Endpoints) as model:
         env = {"EXTRACTION_URL": model, "EXTRACTION_MODEL": "extractor", "EXTRACTION_RULES": "users/{user_id}"}
-        env |= {"EXTRACTION_FORGET": "true", "EMBEDDING_URL": model, "EMBEDDING_MODEL": "e"}
+        env |= {"EMBEDDING_URL": model, "EMBEDDING_MODEL": "e"}
         with servers.memory_graph(*servers.DEV, **env) as address, Client(address, timeout=120) as graph:
             yield model, graph
 

@@ -53,7 +53,6 @@ before(async () => {
     EXTRACTION_URL: endpoints.url,
     EXTRACTION_MODEL: "extractor",
     EXTRACTION_RULES: "users/{user_id}",
-    EXTRACTION_FORGET: "true",
     EMBEDDING_URL: endpoints.url,
     EMBEDDING_MODEL: "e",
   });

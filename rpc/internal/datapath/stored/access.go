@@ -66,6 +66,9 @@ const (
 	BasicMetadata = "basic"
 )
 
+// ValidUntilMetadata is the metadata key of the end of a fact that holds only for a time. Its value is in RFC 3339.
+const ValidUntilMetadata = "valid_until"
+
 // maxCueBytes bounds the part of a memory's cues that is matched.
 const maxCueBytes = 200
 
@@ -83,10 +86,11 @@ func WithoutCues(metadata map[string]string) map[string]string {
 	return rest
 }
 
-// SuccessorMetadata returns the metadata that a memory passes on to one that supersedes it. Cues and the entries of
-// extraction are left out, because they describe the old text.
+// SuccessorMetadata returns the metadata that a memory passes on to one that supersedes it. Cues, the end and the entries
+// of extraction are left out, because they describe the old text.
 func SuccessorMetadata(m *pb.Memory) map[string]string {
 	metadata := WithoutCues(m.GetMetadata())
+	delete(metadata, ValidUntilMetadata)
 	if metadata[ExtractedByMetadata] != "" {
 		delete(metadata, ExtractedByMetadata)
 		delete(metadata, QuoteMetadata)

@@ -79,6 +79,8 @@ type fact struct {
 	Pinned      bool
 	// Cues is a string and Basic a boolean. A value of another type is ignored, so that the fact stays usable.
 	Cues, Basic any
+	// Until is the last day of a fact that is limited in time. It may have any type too.
+	Until any
 }
 
 // A memoryID is the id of a memory in an answer. A value that is not a string becomes an unknown id, so that the other

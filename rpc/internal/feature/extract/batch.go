@@ -41,6 +41,9 @@ type session struct {
 	digests string
 }
 
+// isPrivate reports whether the session is a private chat, which is read only for requests to forget.
+func (s *session) isPrivate() bool { return stored.IsPrivate(s.GetSession()) }
+
 func readSession(st *txn.Snapshot, id string) (*session, error) {
 	n, err := stored.Decode(st.Graph.NodeByID(id))
 	if err != nil || n.GetSession() == nil {
@@ -102,6 +105,8 @@ type passage struct {
 	// FromAnotherChat marks a later request to forget, which is not a message of the batch.
 	FromAnotherChat bool `json:"from_another_chat,omitempty"`
 	prompt          *pb.Node
+	// writtenAfter is the result of recorded.Prompts.WrittenAfter.
+	writtenAfter int64
 	// isShort is true if the whole message has at most maxShortBytes.
 	isShort bool
 }
@@ -125,6 +130,7 @@ type batch struct {
 // nextBatch returns the batch to work on, or nil. An abandoned batch is retried only by a request that has nothing else
 // to read.
 func (r *run) nextBatch(t *txn.Txn, st *txn.Snapshot, s *session) (*batch, error) {
+	r.prompts = recorded.NewPrompts(st.Graph)
 	p, err := readProgress(st.Graph, s.Record.Position)
 	if err = cmp.Or(err, r.readRoles(st, s)); err != nil {
 		return nil, err
@@ -298,8 +304,12 @@ func (r *run) readWords(t *txn.Txn, st *txn.Snapshot, s *session, prompt stored.
 	if resent, err := r.isResent(st, s, prompt); err != nil || resent || r.otherRoles[prompt.Id] {
 		return p, "", err
 	}
+	if isNested := r.prompts.IsNested(prompt.Node); isNested || r.prompts.Err != nil {
+		return p, "", r.prompts.Err
+	}
+	p.writtenAfter = r.prompts.WrittenAfter(prompt.Id)
 	text, err := ownWords(st.Graph, prompt)
-	if err != nil {
+	if err := cmp.Or(err, r.prompts.Err); err != nil {
 		return p, "", err
 	}
 	if len(text) > maxMessageBytes {

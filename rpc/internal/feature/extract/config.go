@@ -36,7 +36,7 @@ type Config struct {
 	Idle, Timeout time.Duration
 	// DailyTokens is a tenant's token budget for a UTC day. Once it is reached, no further model call begins.
 	DailyTokens int64
-	// Forget lets users ask, in their messages, that their extracted memories be no longer recalled.
+	// Forget lets users ask, in their messages, that their text memories be no longer recalled.
 	Forget bool
 }
 

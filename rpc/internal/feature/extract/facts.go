@@ -46,7 +46,7 @@ func (r *run) inScope(st *txn.Snapshot, s *session, n *pb.Node) bool {
 
 // belongsTo is like inScope, but also accepts a memory that is not current.
 func (r *run) belongsTo(st *txn.Snapshot, s *session, n *pb.Node) bool {
-	if !slices.Equal(stored.Memory(n).Namespace, r.reply.Namespace) {
+	if !slices.Equal(stored.Memory(n).Namespace, r.reply.Namespace) || isFromPrivateChat(st, n) {
 		return false
 	}
 	identity := func(key, resolved string) string {
@@ -56,6 +56,14 @@ func (r *run) belongsTo(st *txn.Snapshot, s *session, n *pb.Node) bool {
 	metadata := st.Digester().ResolveMemory(n)
 	return !slices.ContainsFunc(subject.UserKeys(), func(key string) bool {
 		return metadata[key] != "" && s.metadata[key] != "" && identity(key, metadata[key]) != identity(key, s.metadata[key])
+	})
+}
+
+// isFromPrivateChat reports whether a memory came from a session that was marked as private since, or cannot be read.
+func isFromPrivateChat(st *txn.Snapshot, n *pb.Node) bool {
+	return slices.ContainsFunc(stored.Memory(n).SessionIds, func(id string) bool {
+		s, err := stored.Decode(st.Graph.NodeByID(id))
+		return err != nil || stored.IsPrivate(s.GetSession())
 	})
 }
 
@@ -69,6 +77,8 @@ type shownMemory struct {
 	ID   string `json:"id"`
 	Date string `json:"date"`
 	Text string `json:"text,omitempty"`
+	// Until is the last day of a memory that is limited in time.
+	Until string `json:"until,omitempty"`
 	// Unassigned is true if the memory lacks the user, or is an orphan. A fact does not count as known because of it.
 	Unassigned bool `json:"unassigned,omitempty"`
 }
@@ -154,8 +164,8 @@ func refused(err error) bool {
 	return byPlugin || errors.Is(err, graph.Invalid) || errors.Is(err, graph.Precondition)
 }
 
-// memoriesToShow returns the first memories that a fact may supersede, after the plugins. JSON values and long texts are not among
-// them: one sentence cannot replace those.
+// memoriesToShow returns the first text memories, after the plugins. One sentence cannot replace a long text, so the model
+// sees only its beginning, and only if a request could forget it.
 func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string) (shown []shownMemory, err error) {
 	err = r.view(t, func(st *txn.Snapshot, s *session) error {
 		left := maxInputBytes - min(b.bytes, maxBatchBytes) - b.requestBytes - len(r.addedInstructions())
@@ -168,6 +178,9 @@ func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string) (shown []shownM
 			}
 			m := stored.Memory(n.Node)
 			text := m.GetText()
+			if r.config.Forget {
+				text = text[:cutAt(text, maxFactBytes)]
+			}
 			fits := text != "" && len(text) <= min(left-shownOverhead, maxFactBytes)
 			if !fits || !isReachable || !withheld.Allows(id) {
 				continue
@@ -178,7 +191,9 @@ func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string) (shown []shownM
 			}
 			if refusal == nil {
 				isUnassigned := lacksUser(s, n.Node) || m.SupersededBy != ""
-				shown = append(shown, shownMemory{id, dateOf(stored.SaidAt(m).AsTime().UnixNano()), text, isUnassigned})
+				shown = append(shown, shownMemory{
+					ID: id, Date: dateOf(stored.SaidAt(m).AsTime().UnixNano()), Text: text, Until: lastDay(m), Unassigned: isUnassigned,
+				})
 				left -= len(text) + shownOverhead
 			}
 		}
@@ -196,6 +211,8 @@ type proposal struct {
 	rejected *pb.RejectedFact
 	// message is the index of its passage in the batch.
 	message int
+	// writtenAfter is the earliest time at which its message may have been written.
+	writtenAfter int64
 	// previousIDs has the assistant's answers that the fact may rest on. They become sources, so that a quarantine reaches it.
 	previousIDs []string
 }
@@ -241,6 +258,8 @@ func (r *run) propose(t *txn.Txn, s *session, f fact, b *batch, shown []string) 
 	}
 	p.put = &memory.Put{Memory: m, SubjectDigests: append(originals, changed...)}
 	p.source = source.prompt
+	p.writtenAfter = source.writtenAfter
+	r.setEnd(&p)
 	p.previousIDs = b.previousAnswerIDs(f.Quote)
 	p.message = slices.IndexFunc(b.passages, func(other passage) bool { return other.prompt == source.prompt })
 	return p, err

@@ -141,7 +141,10 @@ func (a *attempt) checkRequest(st *txn.Snapshot, request forgetRequest, source *
 	return reject(reason, message), err
 }
 
-const notExtracted = "the memory was put or imported, not extracted: delete it if the user meant it"
+const notText = "the memory is a JSON value: delete it if the user meant it"
+
+// hasOwnNamespace reports whether the run's namespace is that of one user, who then also owns its memories without a user.
+func (r *run) hasOwnNamespace() bool { return rule{namespace: r.template}.userKey() != "" }
 
 // checkMemory returns why a user's request may not forget a memory. The reason is empty if it may.
 func (a *attempt) checkMemory(st *txn.Snapshot, id string, user subject.Users, request *pb.Node) (reason, message string, _ error) {
@@ -153,11 +156,14 @@ func (a *attempt) checkMemory(st *txn.Snapshot, id string, user subject.Users, r
 	}
 	owner, err := soleUser(st, n.Node)
 	isOwn := len(owner) > 0 && !owner.Differ(user)
+	if len(owner) == 0 && a.hasOwnNamespace() {
+		isOwn = lacksUser(a.session, n.Node)
+	}
 	switch {
 	case !isOwn:
-		return "refused", "the memory was not extracted from this user's messages", err
-	case m.Metadata[stored.ExtractedByMetadata] == "":
-		return "refused", notExtracted, err
+		return "refused", "the memory is not this user's", err
+	case m.Text == "":
+		return "refused", notText, err
 	case stored.SaidAt(m).AsTime().UnixNano() > graph.Time(request):
 		return "outdated", "its message is older than the memory", err
 	}
@@ -201,28 +207,34 @@ func (c *candidate) applyWithdrawals(withdrawals []withdrawal, forgotten []strin
 	}
 }
 
-// isReachable is like inScope, but also accepts an extracted memory whose successor is gone. No current memory leads a
+// isReachable is like inScope, but also accepts a memory with sources whose successor is gone. No current memory leads a
 // request to such an orphan, yet recall returns the turn that stated it.
 func (r *run) isReachable(st *txn.Snapshot, s *session, n *pb.Node) (bool, error) {
 	m := stored.Memory(n)
-	if m.GetSupersededBy() == "" || m.Metadata[stored.ExtractedByMetadata] == "" {
+	if m.GetSupersededBy() == "" || !mayHaveTurns(m) {
 		return r.inScope(st, s, n), nil
 	}
 	_, hasSuccessor, err := st.Graph.NodeByID(m.SupersededBy)
 	return !hasSuccessor && r.belongsTo(st, s, n), err
 }
 
-// withSuperseded adds the memories that may be orphans to some candidates, first if they share a word with a message.
+func mayHaveTurns(m *pb.Memory) bool {
+	return len(m.SourceIds) > 0 || m.Metadata[stored.ExtractedByMetadata] != ""
+}
+
+// withSuperseded adds the memories that have lapsed or may be orphans to some candidates, first if they share a word
+// with a message.
 func (a *attempt) withSuperseded(ctx context.Context, ids []string) ([]string, error) {
 	page, err := a.Memories.List(ctx, &pb.ListMemoriesRequest{
 		Namespace: a.reply.Namespace, User: a.session.userName(), NewestFirst: true, IncludeSuperseded: true, Limit: maxListed,
 	})
 	terms := search.TermsOf(a.query())
 	for _, m := range page.GetMemories() {
-		if m.SupersededBy != "" && search.SharesWord(m.Text, terms) {
-			ids = slices.Insert(ids, 0, m.Id)
-		} else if m.SupersededBy != "" {
-			ids = append(ids, m.Id)
+		isPast := m.SupersededBy != "" || memory.IsLapsed(m, a.Clock())
+		if isPast && search.SharesWord(m.Text, terms) {
+			ids = slices.Insert(slices.DeleteFunc(ids, func(id string) bool { return id == m.Id }), 0, m.Id)
+		} else if isPast {
+			ids = appendNew(ids, m.Id)
 		}
 	}
 	return ids, err

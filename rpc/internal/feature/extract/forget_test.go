@@ -129,13 +129,13 @@ func TestRequestsToForgetThatAreRejected(t *testing.T) {
 	h.chat("group", nil, "Hello there")
 	h.chat("group", obj{"user": "eve"}, askToForget)
 	h.wantRejected(h.learn("group", forgetting(id)), "refused")
-	put := h.put(&pb.PutMemoryRequest{Namespace: []string{"all"}, Text: "Owes 40 euros", User: "ada"})
+	put := h.put(&pb.PutMemoryRequest{Namespace: []string{"all"}, Text: "The shop closes at six"})
 	h.chat("debt", nil, askToForget)
 	h.wantRejected(h.learn("debt", forgetting(put.Id)), "refused")
 	h.want(6, pregnant.Text, put.Text)
 }
 
-func TestForgettingIsOffByDefault(t *testing.T) {
+func TestForgettingCanBeTurnedOff(t *testing.T) {
 	h := start(t)
 	id := h.learnPregnancy("chat", nil)
 	h.chat("chat", nil, askToForget)

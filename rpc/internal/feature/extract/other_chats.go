@@ -94,7 +94,8 @@ func (s *session) userName() (name string) {
 	return name
 }
 
-// findOtherChats returns the other sessions of the user that are not archived, newest first. Their rule may be nil.
+// findOtherChats returns the other sessions of the user that are neither archived nor private, newest first. Their rule
+// may be nil.
 func (a *attempt) findOtherChats(ctx context.Context) (chats []dueSession, _ error) {
 	name := a.session.userName()
 	if name == "" {
@@ -121,7 +122,7 @@ func (a *attempt) findOtherChats(ctx context.Context) (chats []dueSession, _ err
 			return nil, err
 		}
 		isOwn := len(owner) > 0 && !owner.Differ(user) // the names of other users may be masked alike
-		if isOwn && n.Id != a.session.Id && state.State != graph.SessionArchived {
+		if isOwn && n.Id != a.session.Id && state.State != graph.SessionArchived && !stored.IsPrivate(n.GetSession()) {
 			matching, _ := ruleFor(a.rules, a.tenantName, st, metadata)
 			chats = append(chats, dueSession{id: n.Id, updated: state.Updated, rule: matching, onlyBeforeRequests: true})
 		}

@@ -32,9 +32,9 @@ func (b *batch) isPage() bool { return strings.HasPrefix(b.CallId, pageCallPrefi
 // A broadRequest is a request to forget that may concern more memories than the model saw.
 type broadRequest struct {
 	prompt *pb.Node
-	// memoryIDs has the extracted memories of the user that are older than the request, newest first.
+	// memoryIDs has the text memories of the user that are older than the request, newest first.
 	memoryIDs []string
-	// others counts the user's memories in the namespace that were not extracted, which no request can forget.
+	// others counts the user's memories in the namespace that are JSON values, which no request can forget.
 	others int
 }
 
@@ -78,6 +78,9 @@ func (a *attempt) listReach(ctx context.Context, prompt *pb.Node) error {
 		Namespace: a.reply.Namespace, User: a.session.userName(), NewestFirst: true, Limit: maxListed,
 		IncludeQuarantined: true, IncludeSuperseded: true,
 	}
+	if a.hasOwnNamespace() {
+		req.User = ""
+	}
 	for more := true; more && len(a.broad.memoryIDs) < maxListed; more = req.PageToken != "" {
 		page, err := a.Memories.List(ctx, req)
 		if err != nil {
@@ -102,7 +105,7 @@ func (a *attempt) addReachable(st *txn.Snapshot, memories []*pb.Memory) error {
 		if err := cmp.Or(checkErr, err); err != nil {
 			return err
 		}
-		if message == notExtracted {
+		if message == notText {
 			a.broad.others++
 		}
 		if reason == "" && !isNew {
@@ -182,7 +185,7 @@ func (a *attempt) reportPage(o outcome) {
 	}
 	if a.broad.others > 0 {
 		a.warn(fmt.Sprintf("the request to forget in message %s cannot reach %s of the user's memories in this namespace, "+
-			"which were put or imported: list them, and delete those that the user meant", a.broad.prompt.Id, a.broad.amount(a.broad.others)))
+			"which are JSON values: list them, and delete those that the user meant", a.broad.prompt.Id, a.broad.amount(a.broad.others)))
 	}
 }
 
@@ -191,6 +194,6 @@ func (a *attempt) reportLeft(count int, reason string) {
 	prefix := "the request to forget in message " + a.broad.prompt.Id + " leaves "
 	a.reply.Warnings = slices.DeleteFunc(a.reply.Warnings, func(warning string) bool { return strings.HasPrefix(warning, prefix) })
 	if count > 0 {
-		a.warn(fmt.Sprintf("%s%s of the user's extracted memories: %s", prefix, a.broad.amount(count), reason))
+		a.warn(fmt.Sprintf("%s%s of the user's memories: %s", prefix, a.broad.amount(count), reason))
 	}
 }

@@ -5,6 +5,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -62,7 +65,7 @@ func TestARequestReachesEveryPageOfItsUser(t *testing.T) {
 			h := startWithPages(t)
 			h.config.DailyTokens = 1
 			h.putExtracted("eve", "Owns car", 3)
-			h.put(&pb.PutMemoryRequest{Text: "Owes 40 euros", User: "ada"})
+			h.put(&pb.PutMemoryRequest{Text: "Owes 40 euros", User: "ada", SaidAt: timestamppb.New(h.Now.Add(-time.Hour))})
 			if by == "dry run" {
 				if reply := h.dryRun("chat"); !hasWarning(reply, "it is not finished") {
 					t.Errorf("the dry run has the warnings %q", reply.Warnings)
@@ -73,29 +76,30 @@ func TestARequestReachesEveryPageOfItsUser(t *testing.T) {
 				txntest.Must(h.sweep(h.job()))(t)
 			} else {
 				reply := h.extract()
-				warnsOnlyOfPut := len(reply.Warnings) == 1 && hasWarning(reply, "cannot reach 1 of")
-				if len(reply.ForgottenIds) != 200 || !warnsOnlyOfPut || reply.More {
+				if len(reply.ForgottenIds) != 201 || len(reply.Warnings) > 0 || reply.More {
 					t.Errorf("forgot %d memories, with the warnings %q", len(reply.ForgottenIds), reply.Warnings)
 				}
 			}
-			h.want(3, "Rows", "Owes 40 euros", "Owns car 0", "Owns car 1", "Owns car 2")
+			h.want(3, "Rows", "Owns car 0", "Owns car 1", "Owns car 2")
 		})
 	}
 }
 
-func TestImportedMemoriesStayAndAreCounted(t *testing.T) {
+func TestARequestReachesPutTextsAndCountsJSONValues(t *testing.T) {
 	h := startWithForget(t)
 	h.put(&pb.PutMemoryRequest{Text: "Has a parrot", User: "ada"})
+	h.put(&pb.PutMemoryRequest{Text: strings.Repeat("Keeps bees. ", 500), User: "ada"})
+	h.put(&pb.PutMemoryRequest{Text: "Has a dog"})
 	h.put(&pb.PutMemoryRequest{Json: `{"seat": "aisle"}`, User: "ada"})
 	h.put(&pb.PutMemoryRequest{Text: "Has a cat", Metadata: map[string]string{"user": "eve"}})
 	h.model.Script(forgetsEvery(""))
 	h.chat("chat", nil, forgetAll+". I row")
 	reply := h.extract()
-	h.wantRejected(reply, "refused")
-	if !hasWarning(reply, "cannot reach 2 of") || reply.Rejected[0].Message != notExtracted {
+	h.wantRejected(reply)
+	if !hasWarning(reply, "cannot reach 1 of") || len(reply.ForgottenIds) != 3 {
 		t.Errorf("got %v", reply)
 	}
-	h.wantMemories("ada", 3)
+	h.want(1, "Rows", "Has a cat", `{"seat": "aisle"}`)
 }
 
 func TestACrashBetweenPagesLosesNoPage(t *testing.T) {

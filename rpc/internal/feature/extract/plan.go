@@ -57,6 +57,13 @@ func (a *attempt) planFacts(st *txn.Snapshot, proposals []proposal) (o outcome, 
 	if err != nil {
 		return o, nil, err
 	}
+	current, err := readSession(st, a.session.Id)
+	if err != nil {
+		return o, nil, err
+	}
+	if current.isPrivate() { // the mark may have arrived during the model call
+		proposals = nil
+	}
 	all := make([]candidate, len(proposals))
 	for i, p := range proposals {
 		all[i].proposal = p
@@ -68,6 +75,9 @@ func (a *attempt) planFacts(st *txn.Snapshot, proposals []proposal) (o outcome, 
 		}
 	}
 	valid := shareClaims(all)
+	for _, c := range valid {
+		c.applyEnd()
+	}
 	if err := addQuotedDocuments(st, a.session, valid); err != nil {
 		return o, nil, err
 	}
@@ -141,7 +151,7 @@ func (r *run) lookUp(st *txn.Snapshot, s *session, c *candidate) error {
 		}
 	}
 	n, err := stored.Decode(st.Graph.NodeByID(string(c.Supersedes)))
-	if err != nil || !r.inScope(st, s, n.Node) {
+	if err != nil || !r.inScope(st, s, n.Node) || len(stored.Memory(n.Node).Text) > maxFactBytes {
 		return err
 	}
 	owner, err := soleUser(st, n.Node)
@@ -211,10 +221,20 @@ func (c *candidate) check(before, after []*candidate) *pb.RejectedFact {
 		return c.reject("known", "memory "+c.known.Id+" has this text")
 	case slices.ContainsFunc(before, func(other *candidate) bool { return other.rejected == nil && other.text == c.text }):
 		return c.reject("known", "it repeats another fact")
+	case slices.ContainsFunc(after, c.isRedatedBy):
+		return c.reject("outdated", "the user later restates it with another end")
 	case c.old != nil && stored.SaidAt(c.old).AsTime().After(c.put.UpdatedAt.AsTime()):
 		return c.reject("outdated", "its message is older than memory "+c.old.Id+", which it would supersede")
+	case c.old != nil && c.mayPrecede(c.old):
+		return c.reject("outdated", "its message is from a resent history, and may be older than memory "+c.old.Id+", which it would supersede")
 	}
 	return nil
+}
+
+// mayPrecede reports whether the message of a candidate may be older than a memory from elsewhere. A resent message has
+// the time of the call that resent it.
+func (c *candidate) mayPrecede(m *pb.Memory) bool {
+	return c.writtenAfter < stored.SaidAt(m).AsTime().UnixNano() && !slices.Contains(m.SessionIds, c.source.SessionId)
 }
 
 // successorOf returns the accepted put that supersedes a memory, or nil.
@@ -239,10 +259,6 @@ func (o *outcome) accept(c *candidate) {
 		}
 		if old.Key != old.Id { // the application reads it by that key
 			c.put.Key = old.Key
-		}
-		if c.source.GetRecording().GetInferred() && !slices.Contains(old.SessionIds, c.source.SessionId) {
-			o.warnings = append(o.warnings, fmt.Sprintf(
-				"memory %s %s superseded by a fact from message %s, which is from a resent history and may be older", old.Id, o.verb(), c.source.Id))
 		}
 	}
 	o.puts = append(o.puts, c.put)

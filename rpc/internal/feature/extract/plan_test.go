@@ -123,13 +123,31 @@ func TestTheJobReportsAnExhaustedBudgetOnce(t *testing.T) {
 	h.want(2, "Said I row", "Said I swim")
 }
 
-func TestAResentMessageThatSupersedesAMemoryHasAWarning(t *testing.T) {
-	h := start(t)
-	tea := h.put(&pb.PutMemoryRequest{Text: "tea"})
-	history := []obj{{"role": "user", "content": "I drink coffee"}, {"role": "assistant", "content": "ok"}, {"role": "user", "content": "Hi"}}
-	h.record(obj{"input": history, "output": "ok"})
-	h.model.Answer(http.StatusOK, extracttest.Facts(testFact{Text: "coffee", Quote: "I drink coffee", Supersedes: tea.Id}))
-	if got := h.extract().Warnings; len(got) != 1 || !strings.Contains(got[0], tea.Id) {
-		t.Errorf("got the warnings %q, want one about %s", got, tea.Id)
+func TestAResentMessageSupersedesOnlyWhatIsKnownToBeOlder(t *testing.T) {
+	const coffee = "I drink coffee"
+	for name, c := range map[string]struct {
+		history []obj
+		// afterHello makes the history continue a call that is newer than the memory.
+		afterHello bool
+		want       string
+	}{
+		"resent":                 {[]obj{fromUser(coffee), fromAssistant("ok"), fromUser("Hi")}, false, "tea"},
+		"resent with another":    {[]obj{fromUser(coffee), fromUser("Really"), fromAssistant("ok"), fromUser("Hi")}, false, "tea"},
+		"two new messages":       {[]obj{fromUser(coffee), fromUser("Hi")}, false, "coffee"},
+		"new after a history":    {[]obj{fromUser("Hi"), fromAssistant("ok"), fromUser(coffee)}, false, "coffee"},
+		"its call is unrecorded": {[]obj{fromUser("Hello"), fromAssistant("ok"), fromUser(coffee), fromAssistant("Good"), fromUser("Hi")}, true, "coffee"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := start(t)
+			tea := h.put(&pb.PutMemoryRequest{Text: "tea"})
+			h.Now = h.Now.Add(time.Hour)
+			if c.afterHello {
+				h.say("Hello")
+			}
+			h.record(obj{"input": c.history, "output": "ok"})
+			h.model.Answer(http.StatusOK, extracttest.Facts(testFact{Text: "coffee", Quote: coffee, Supersedes: tea.Id}))
+			h.extract()
+			h.want(1, c.want)
+		})
 	}
 }

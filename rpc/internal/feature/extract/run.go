@@ -53,6 +53,8 @@ type run struct {
 	// passedOver has the open batches that the run does not take again: a dry run has shown them, or they are pages that failed.
 	passedOver []string
 
+	// prompts reads the snapshot from which the current batch is selected.
+	prompts *recorded.Prompts
 	// promptsRead and entriesRead are cursors, so that a step does not read the whole session again.
 	promptsRead, entriesRead *graph.Place
 	// otherRoles has the ids of the prompts that are not a user's, and resent is the cache of isResent.
@@ -186,6 +188,12 @@ func (a *attempt) read(st *txn.Snapshot, s *session) (err error) {
 		}
 	}
 	a.session = s
+	if s.isPrivate() && !a.byJob {
+		a.warn("the session is private, so it yields no facts")
+	}
+	if s.isPrivate() && !a.config.Forget {
+		return nil
+	}
 	a.batch, err = a.nextBatch(a.t, st, s)
 	if a.batch == nil {
 		return err
@@ -314,6 +322,9 @@ func (a *attempt) settle(st *txn.Snapshot, plan *txn.Plan, done, failed bool) er
 func (a *attempt) commit() error {
 	var proposals []proposal
 	for _, f := range a.facts {
+		if a.session.isPrivate() {
+			break
+		}
 		p, err := a.propose(a.t, a.session, f, a.batch, a.shown)
 		if err != nil {
 			return err

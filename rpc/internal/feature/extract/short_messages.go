@@ -123,7 +123,7 @@ func (p previousAnswers) findWithoutHistory(prompt *pb.Node) (*pb.Node, error) {
 		}
 		promptID := n.GetResponse().GetPromptId()
 		isOfOtherPrompt := promptID == prompt.Id || followedID != "" && promptID != followedID
-		if isOfOtherPrompt || stored.IsAside(stored.Call(n.Node)) || experiments.Own(n.Node) {
+		if isOfOtherPrompt || stored.IsAside(stored.Call(n.Node)) || experiments.Own(n.Node) || p.prompts.IsNested(n.Node) {
 			continue
 		}
 		if followedID == "" && p.parentEntries[promptID] != "" { // the application sends histories, so the prompt begins a conversation

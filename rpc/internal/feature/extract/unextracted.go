@@ -32,13 +32,13 @@ func (x *Extractor) Unextracted(st *txn.Snapshot, tenant string) memory.Unextrac
 	}
 }
 
-// unextractedIn returns the function that reads the unextracted messages of one session. It returns nil if no rule
-// matches the session, or if the matching rule has its own instructions.
+// unextractedIn returns the function that reads the unextracted messages of one session. It returns nil if the
+// session is private, if no rule matches it, or if the matching rule has its own instructions.
 func (x *Extractor) unextractedIn(st *txn.Snapshot, tenant string, at graph.Position) (memory.UnextractedText, error) {
 	n, err := stored.Decode(st.Graph.NodeAt(at))
 	metadata, resolveErr := st.Digester().Resolve(st.Graph, n.Node)
 	matching, _ := ruleFor(x.rules, tenant, st, metadata)
-	if err := cmp.Or(err, resolveErr); err != nil || matching == nil || matching.promptName != "" {
+	if err := cmp.Or(err, resolveErr); err != nil || matching == nil || matching.promptName != "" || stored.IsPrivate(n.GetSession()) {
 		return nil, err
 	}
 	p, err := readProgress(st.Graph, at)

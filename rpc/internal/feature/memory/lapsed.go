@@ -4,10 +4,11 @@ import (
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 // ValidUntilMetadata is the metadata key of the end of a fact that holds only for a time. Its value is in RFC 3339.
-const ValidUntilMetadata = "valid_until"
+const ValidUntilMetadata = stored.ValidUntilMetadata
 
 // ValidUntil returns the end of a fact. ok is false for a lasting fact, and for a value that is not a time.
 func ValidUntil(m *pb.Memory) (end time.Time, ok bool) {

@@ -227,10 +227,12 @@ func (p *planner) put(put *Put) *pb.Memory {
 	if put.Supersedes != "" {
 		superseded = p.supersede(put, m.Id)
 		p.checkSameUser(put, superseded)
+		p.dropInheritedUser(put, n, superseded)
 		p.inherit(n, superseded)
 	}
 	if inPlace {
 		p.checkSameUser(put, current.Node)
+		p.keepUser(put, n, current.Node)
 		p.inherit(n, current.Node)
 		p.noteWriter(n, current.Node)
 	}
@@ -257,53 +259,6 @@ func (p *planner) put(put *Put) *pb.Memory {
 		p.write(n, put.Path, txn.Create(n))
 	}
 	return m
-}
-
-// checkSameUser refuses a put with `user` that replaces a memory of another user. A key is unique in its namespace, not for
-// each user.
-func (p *planner) checkSameUser(put *Put, old *pb.Node) {
-	if put.user == "" || !hasUser(old) {
-		return
-	}
-	lookup := p.Snap.NewLookup()
-	isSame := lookup.Has(lookup.ResolveMemory(old), map[string]string{subject.User: put.user})
-	if !isSame && !lookup.IsUndecided("user_id") && !lookup.IsUndecided("user") {
-		p.OK(graph.Invalidf(put.Path+"user", "differs from that of memory %s, which the put would replace: give each user a namespace", old.Id))
-	}
-}
-
-func hasUser(n *pb.Node) bool {
-	metadata := stored.Memory(n).GetMetadata()
-	return slices.ContainsFunc(subject.UserKeys(), func(key string) bool { return metadata[key] != "" })
-}
-
-// inherit gives a memory the subjects of the version that it replaces, which may be nil. The new value is often made
-// from the old one, and a caller that passes masked metadata back cannot name the subject again.
-func (p *planner) inherit(n, old *pb.Node) {
-	if hasUser(old) && !hasUser(n) {
-		p.lostUser[n.Id] = true
-	}
-	dropped := p.Snap.Digester().Dropped(stored.Memory(old).GetMetadata(), stored.Memory(n).Metadata)
-	n.Recording.SubjectDigests = subject.Union(n.Recording.SubjectDigests, old.GetRecording().GetSubjectDigests(), dropped)
-	subject.AddNames(n, old.GetRecording().GetOwnership().GetUsers())
-}
-
-// inheritMetadata copies the metadata of a superseded memory to a successor whose put has no metadata but cues, so
-// that the successor stays with the same user. It runs before the plugins, which may have been enabled since the
-// predecessor was stored.
-func (b *Batch) inheritMetadata(state *txn.Snapshot) error {
-	p := newPlanner(state)
-	for _, put := range b.Puts {
-		if put.inherits() {
-			_, put.predecessor = p.resolve(&pb.MemoryRef{Id: put.Supersedes}, put.Path)
-			metadata := map[string]string{}
-			maps.Copy(metadata, stored.SuccessorMetadata(put.predecessor))
-			maps.Copy(metadata, put.Metadata)
-			put.Metadata = metadata
-			put.clipCues()
-		}
-	}
-	return p.Err
 }
 
 // supersede plans the end of the memory that a put supersedes, and returns it.

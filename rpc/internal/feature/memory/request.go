@@ -48,8 +48,8 @@ type Put struct {
 	single bool
 }
 
-// inherits reports whether a put takes the metadata of the memory that it supersedes.
-func (p *Put) inherits() bool { return p.Supersedes != "" && len(p.sent) == 0 }
+// inherits reports whether a put takes metadata from the memory that it supersedes.
+func (p *Put) inherits() bool { return p.Supersedes != "" && !p.statesUser() }
 
 // clipCues cuts the cues to the part that is matched if the metadata is too large, so that no put is refused for them.
 func (p *Put) clipCues() {

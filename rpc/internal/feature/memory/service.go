@@ -107,7 +107,7 @@ func (m *Service) write(ctx context.Context, req proto.Message, batch *pb.BatchM
 }
 
 const lostUserWarning = "user_dropped: the earlier version had a user in its metadata and this one has none, so lists and recall " +
-	"by user may miss it; a put replaces all metadata, so send user_id or user again"
+	"by user may miss it; a put keeps the user only if it sends none and has no source of another user"
 
 const keptCuesWarning = "cues_not_stored: the memory exists already, and keeps its cues and basic; to set them, " +
 	"send it again with the key %q, which replaces all its metadata and sources"

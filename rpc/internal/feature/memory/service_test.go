@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi/graphtest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
@@ -177,7 +179,9 @@ func TestASuccessorWithoutMetadataInheritsIt(t *testing.T) {
 	}
 	r.wantRecalled(&pb.RecallRequest{Q: "salary", Metadata: ada}, "Salary is 60k")
 	r.wantRecalled(&pb.RecallRequest{Q: "salary", Namespace: old.Namespace, Metadata: bob})
-	if named := put("Salary is 70k", next.Id, map[string]string{"app": "hr"}); len(named.Metadata) != 1 || named.Metadata["app"] != "hr" {
+	named := put("Salary is 70k", next.Id, map[string]string{"app": "hr"})
+	named = put("Salary is 80k", named.Id, map[string]string{"team": "sales"})
+	if !maps.Equal(named.Metadata, map[string]string{"team": "sales", "user": "ada"}) {
 		t.Errorf("a successor with metadata of its own has %v", named.Metadata)
 	}
 }
@@ -206,28 +210,44 @@ func TestBadMemoriesAreRefused(t *testing.T) {
 	r.wantMemories(&pb.ListMemoriesRequest{})
 }
 
-func TestAPutThatDropsTheUserWarns(t *testing.T) {
+func TestAPutWithoutAUserKeepsThatOfTheMemoryItReplaces(t *testing.T) {
 	t.Parallel()
 	r := start(t)
-	put := func(req *pb.PutMemoryRequest, warns bool) *pb.Memory {
-		t.Helper()
-		req.Text = "tea"
-		m := r.putMemory(req)
-		if strings.Contains(m.String(), "user_dropped") != warns {
-			t.Errorf("got %v, want the warning user_dropped: %t", m, warns)
+	said := map[string]string{}
+	for _, user := range []string{"ada", "bob", ""} {
+		req := &pb.RecordCallRequest{
+			SessionKey: "chat of " + user, SessionMetadata: map[string]string{"user_id": user},
+			Input: structpb.NewStringValue("I drink tea"), Output: structpb.NewStringValue("ok"),
 		}
-		return m
+		said[user] = txntest.Must((&calls.Service{Graph: r.Graph.Graph}).RecordCall(t.Context(), req))(t).PromptId
 	}
-	put(&pb.PutMemoryRequest{Key: "k", Metadata: map[string]string{"user_id": "ada"}}, false)
-	put(&pb.PutMemoryRequest{Key: "k", Metadata: map[string]string{"user": "ada"}}, false)
-	put(&pb.PutMemoryRequest{Key: "k"}, true)
-	listed := txntest.Must(r.service.List(t.Context(), &pb.ListMemoriesRequest{}))(t).String()
-	if !strings.Contains(listed, "tea") || strings.Contains(listed, "user_dropped") {
-		t.Errorf("the list is %s, want the memory without its warning", listed)
+	for name, c := range map[string]struct {
+		metadata map[string]string
+		sources  []string
+		want     string
+	}{
+		"nothing":            {want: "ada"},
+		"other metadata":     {metadata: map[string]string{"topic": "drinks"}, want: "ada"},
+		"her source":         {sources: []string{said["ada"]}, want: "ada"},
+		"anonymous source":   {sources: []string{said[""]}, want: "ada"},
+		"another's source":   {sources: []string{said["ada"], said["bob"]}},
+		"explicitly no user": {metadata: map[string]string{"user_id": ""}},
+	} {
+		for _, supersedes := range []bool{false, true} {
+			key := fmt.Sprint(name, supersedes)
+			old := r.putMemory(&pb.PutMemoryRequest{Key: key, Text: "tea", Metadata: map[string]string{"user_id": "ada", "valid_until": "2030-01-01T00:00:00Z"}})
+			req := &pb.PutMemoryRequest{Key: key, Text: "coffee", Metadata: c.metadata, SourceIds: c.sources}
+			if supersedes {
+				req.Supersedes = old.Id
+			}
+			m := r.putMemory(req)
+			warns := strings.Contains(m.String(), "user_dropped")
+			if m.Metadata["user_id"] != c.want || warns != (c.want == "") || m.Metadata["valid_until"] != "" || m.Metadata["topic"] != c.metadata["topic"] {
+				t.Errorf("%s: got %v, want the user %q and no end", key, m, c.want)
+			}
+		}
 	}
-	put(&pb.PutMemoryRequest{Key: "k"}, false)
-
-	first := put(&pb.PutMemoryRequest{Key: "l", Metadata: map[string]string{"user_id": "ada"}}, false)
-	inherited := put(&pb.PutMemoryRequest{Supersedes: first.Id}, false)
-	put(&pb.PutMemoryRequest{Supersedes: inherited.Id, Metadata: map[string]string{"topic": "drinks"}}, true)
+	if listed := txntest.Must(r.service.List(t.Context(), &pb.ListMemoriesRequest{}))(t).String(); strings.Contains(listed, "user_dropped") {
+		t.Errorf("the list is %s, want the memories without their warnings", listed)
+	}
 }

@@ -25,7 +25,7 @@ type Request struct {
 		Date, Speaker, Text string
 		PreviousAnswer      string `json:"previous_answer"`
 	} `json:"user_messages"`
-	Memories []struct{ ID, Date, Text string }
+	Memories []struct{ ID, Date, Text, Until string }
 }
 
 // A Fact is one of an answer.
@@ -34,6 +34,7 @@ type Fact struct {
 	Quote      string `json:"quote"`
 	Supersedes any    `json:"supersedes"`
 	Pinned     bool   `json:"pinned"`
+	Until      any    `json:"until,omitempty"`
 	Cues       any    `json:"cues,omitempty"`
 	Basic      any    `json:"basic,omitempty"`
 }

@@ -1,0 +1,261 @@
+package recorded
+
+// This file has the one rule for which prompts a tool or a nested agent wrote. docs/reference/rules/memory.md describes it.
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// maxEarlierTools bounds the tool invocations before a prompt among which a running one is sought.
+const maxEarlierTools = 256
+
+// Prompts tells who sent the prompts of one snapshot, and when. Check Err after using it.
+type Prompts struct {
+	*stored.Cache
+	// The maps are caches. The keys of the first three are prompts, and those of runs are tool invocations.
+	nested  map[string]bool
+	answers map[graph.Position][]stored.Node
+	firsts  map[graph.Position]graph.Position
+	runs    map[graph.Position]toolRun
+}
+
+// NewPrompts returns the reader for a snapshot.
+func NewPrompts(v graph.View) *Prompts {
+	return &Prompts{
+		Cache: stored.NewCache(v), nested: map[string]bool{}, answers: map[graph.Position][]stored.Node{},
+		firsts: map[graph.Position]graph.Position{}, runs: map[graph.Position]toolRun{},
+	}
+}
+
+// IsNested reports whether a turn is the prompt of a model call that a tool or a nested agent made, or answers one. Such a
+// prompt has the role of a user, but the user did not write it.
+func (p *Prompts) IsNested(turn *pb.Node) bool {
+	if turn.GetRecording() == nil || turn.GetPrompt() == nil && turn.GetResponse().GetPromptId() == "" {
+		return false
+	}
+	id := cmp.Or(turn.GetResponse().GetPromptId(), turn.Id)
+	if _, known := p.nested[id]; !known {
+		prompt := p.decode(p.View.NodeByID(id))
+		p.nested[id] = prompt.Node != nil && p.isNested(prompt)
+	}
+	return p.nested[id]
+}
+
+// isNested requires that all calls of a prompt are nested, because a tool may pass the user's own message on.
+func (p *Prompts) isNested(prompt stored.Node) bool {
+	_, calls := p.firstSentWith(prompt)
+	if len(calls) == 0 {
+		return false
+	}
+	hasOuterCall := slices.ContainsFunc(calls, func(call stored.Node) bool { return !p.isNestedInTrace(call) })
+	if !hasOuterCall {
+		return true
+	}
+	// A message that the user sends while a tool runs continues a conversation that began before, or goes to the same agent.
+	caller := p.waitingCall(p.firstOfConversation(prompt))
+	if caller == nil || p.waitingCall(prompt) == nil {
+		return false
+	}
+	return !slices.ContainsFunc(calls, func(call stored.Node) bool { return isOtherRunOf(stored.Call(call.Node), stored.Call(caller)) })
+}
+
+// WrittenAfter returns the earliest time at which a prompt may have been written, in Unix nanoseconds. That is its own time,
+// unless it is known only from a resent history. Then it is that of the last message before it that a call asked, or 0.
+func (p *Prompts) WrittenAfter(id string) int64 {
+	prompt := p.decode(p.View.NodeByID(id))
+	if !prompt.GetRecording().GetInferred() {
+		return graph.Time(prompt.Node)
+	}
+	if isAnswered, _ := p.firstSentWith(prompt); !isAnswered {
+		return graph.Time(prompt.Node)
+	}
+	seen := map[graph.Position]bool{}
+	for at := prompt.Record.Position; at != 0 && !seen[at]; at = p.neighbor(at, false) {
+		seen[at] = true
+		if earlier := p.NodeAt(at); earlier != nil && !earlier.GetRecording().GetInferred() {
+			return graph.Time(earlier)
+		}
+	}
+	return 0
+}
+
+func (p *Prompts) decode(rec graph.NodeRecord, found bool, err error) stored.Node {
+	n, err := stored.Decode(rec, found, err)
+	p.OK(err)
+	return n
+}
+
+// neighbor returns the prompt before or after another in its conversation, or 0.
+func (p *Prompts) neighbor(prompt graph.Position, after bool) graph.Position {
+	for e, err := range p.View.Edges(graph.EdgeWalk{Node: prompt, Type: pb.EdgeType_EDGE_TYPE_FOLLOWS, Incoming: after}) {
+		if !p.OK(err) {
+			break
+		}
+		if after {
+			return e.From
+		}
+		return e.To
+	}
+	return 0
+}
+
+// firstOfConversation returns the prompt with which the history of a prompt begins.
+func (p *Prompts) firstOfConversation(prompt stored.Node) stored.Node {
+	var path []graph.Position
+	first := prompt.Record.Position
+	for at := first; at != 0; at = p.neighbor(at, false) {
+		if known := p.firsts[at]; known != 0 {
+			first = known
+			break
+		}
+		first = at
+		p.firsts[at] = at // edges may form a cycle
+		path = append(path, at)
+	}
+	for _, at := range path {
+		p.firsts[at] = first
+	}
+	return p.decode(p.View.NodeAt(first))
+}
+
+// answersTo returns the responses to a prompt by their time.
+func (p *Prompts) answersTo(prompt stored.Node) []stored.Node {
+	answers, known := p.answers[prompt.Record.Position]
+	if !known {
+		answers = adjacent(p.Cache, prompt, pb.EdgeType_EDGE_TYPE_RESPONDS_TO, true)
+		slices.SortFunc(answers, func(a, b stored.Node) int { return comparePlaces(placeOfNode(a), placeOfNode(b)) })
+		p.answers[prompt.Record.Position] = answers
+	}
+	return answers
+}
+
+func (p *Prompts) callsOf(prompt stored.Node) []stored.Node {
+	return slices.DeleteFunc(slices.Clone(p.answersTo(prompt)), func(n stored.Node) bool { return stored.Call(n.Node) == nil })
+}
+
+// firstSentWith returns the calls that answered a prompt, or else those of the next prompt that has any. isAnswered is
+// true if their history already had an answer after the prompt.
+func (p *Prompts) firstSentWith(prompt stored.Node) (isAnswered bool, calls []stored.Node) {
+	seen := map[string]bool{}
+	for prompt.Node != nil && !seen[prompt.Id] {
+		seen[prompt.Id] = true
+		calls = p.callsOf(prompt)
+		next := p.neighbor(prompt.Record.Position, true)
+		if len(calls) > 0 || next == 0 {
+			break
+		}
+		isAnswered = isAnswered || len(p.answersTo(prompt)) > 0
+		prompt = p.decode(p.View.NodeAt(next))
+	}
+	return isAnswered, calls
+}
+
+// isNestedInTrace reports whether the span of a call is below that of a tool, or below an agent that another agent
+// started with a prompt of its own.
+func (p *Prompts) isNestedInTrace(call stored.Node) bool {
+	trace := Trace{View: p.View, ID: stored.Call(call.Node).TraceId}
+	x := &Exchange{Cache: p.Cache, trace: trace, spans: map[string]*pb.Node{}}
+	above := func(n stored.Node, kind string) []*pb.Node {
+		return slices.DeleteFunc(x.ancestors(n), func(span *pb.Node) bool { return stored.Span(span).Kind != kind })
+	}
+	if len(above(call, "tool")) > 0 {
+		return true
+	}
+	agents := above(call, "agent")
+	if len(agents) < 2 {
+		return false
+	}
+	all := trace.readCalls(call.Record.Session)
+	p.OK(all.Err)
+	return slices.ContainsFunc(all.Calls, func(outer stored.Node) bool {
+		own := above(outer, "agent")
+		isOfOuterAgent := len(own) > 0 && slices.Contains(agents[1:], own[0])
+		hasOtherPrompt := outer.GetResponse().PromptId != call.GetResponse().PromptId
+		return isOfOuterAgent && hasOtherPrompt && !startOf(call.Node).Before(time.Unix(0, graph.Time(outer.Node)))
+	})
+}
+
+// A toolRun is the call that requested a tool, and the latest moment at which it is known to have waited for that tool.
+type toolRun struct {
+	caller *pb.Node
+	end    graph.Place
+}
+
+// waitingCall returns the outermost call of the session that waited for a tool when a prompt was sent, or nil.
+func (p *Prompts) waitingCall(prompt stored.Node) (caller *pb.Node) {
+	if prompt.Node == nil {
+		return nil
+	}
+	sent := placeOfNode(prompt)
+	var tools []graph.Position
+	for e, err := range p.View.Walk(graph.Walk{Session: prompt.Record.Session, Type: stored.ToolType, From: &sent}) {
+		if !p.OK(err) || len(tools) == maxEarlierTools {
+			break
+		}
+		tools = append(tools, e.Position)
+	}
+	for _, at := range tools {
+		if _, known := p.runs[at]; !known {
+			p.runs[at] = p.readRun(p.decode(p.View.NodeAt(at)))
+		}
+		if run := p.runs[at]; run.caller != nil && comparePlaces(sent, run.end) < 0 {
+			caller = run.caller
+		}
+	}
+	return caller
+}
+
+// readRun takes the end of a run from the tool's execution, or else from the call that got its result. A request that has
+// neither may never run, as when it only carries a structured answer.
+func (p *Prompts) readRun(tool stored.Node) toolRun {
+	invocation := tool.GetToolInvocation()
+	caller := p.Node(invocation.GetResponseId())
+	if stored.Call(caller) == nil {
+		return toolRun{}
+	}
+	if invocation.DurationMs > 0 {
+		return toolRun{caller, graph.Place{Time: graph.Time(tool.Node) + invocation.DurationMs*int64(time.Millisecond)}}
+	}
+	prompt := p.decode(p.View.NodeByID(caller.GetResponse().GetPromptId()))
+	if prompt.Node == nil {
+		return toolRun{}
+	}
+	calls := p.callsOf(prompt)
+	at := slices.IndexFunc(calls, func(n stored.Node) bool { return n.Id == caller.Id })
+	if at < 0 || at+1 == len(calls) {
+		return toolRun{}
+	}
+	next := calls[at+1]
+	if stored.Call(next.Node).ParentEntryId == stored.Call(caller).ParentEntryId { // it is another attempt
+		return toolRun{}
+	}
+	return toolRun{caller, graph.Place{Time: startOf(next.Node).UnixNano(), Position: next.Record.Position}}
+}
+
+// isOtherRunOf reports whether a call goes to the same agent as another, and not within that one's trace.
+func isOtherRunOf(call, other *pb.ModelCall) bool {
+	sharesTrace := call.TraceId != "" && call.TraceId == other.TraceId
+	return !sharesTrace && agentEntry(call) != "" && agentEntry(call) == agentEntry(other)
+}
+
+// agentEntry identifies the agent of a call by its tool definitions, or else by its instructions.
+func agentEntry(call *pb.ModelCall) string {
+	if call.ToolsEntryId == "" && len(call.Context) > 1 {
+		return call.Context[0].LastEntryId
+	}
+	return call.ToolsEntryId
+}
+
+func placeOfNode(n stored.Node) graph.Place {
+	return graph.Place{Time: graph.Time(n.Node), Position: n.Record.Position}
+}
+
+func comparePlaces(a, b graph.Place) int {
+	return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Position, b.Position))
+}
