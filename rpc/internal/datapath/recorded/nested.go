@@ -18,18 +18,19 @@ const maxEarlierTools = 256
 // Prompts tells who sent the prompts of one snapshot, and when. Check Err after using it.
 type Prompts struct {
 	*stored.Cache
-	// The maps are caches. The keys of the first three are prompts, and those of runs are tool invocations.
-	nested  map[string]bool
-	answers map[graph.Position][]stored.Node
-	firsts  map[graph.Position]graph.Position
-	runs    map[graph.Position]toolRun
+	// The maps are caches. The keys of runs are tool invocations, and those of the others are prompts.
+	nested   map[string]bool
+	answers  map[graph.Position][]stored.Node
+	sendings map[graph.Position]sending
+	firsts   map[graph.Position]graph.Position
+	runs     map[graph.Position]toolRun
 }
 
 // NewPrompts returns the reader for a snapshot.
 func NewPrompts(v graph.View) *Prompts {
 	return &Prompts{
 		Cache: stored.NewCache(v), nested: map[string]bool{}, answers: map[graph.Position][]stored.Node{},
-		firsts: map[graph.Position]graph.Position{}, runs: map[graph.Position]toolRun{},
+		sendings: map[graph.Position]sending{}, firsts: map[graph.Position]graph.Position{}, runs: map[graph.Position]toolRun{},
 	}
 }
 
@@ -49,13 +50,16 @@ func (p *Prompts) IsNested(turn *pb.Node) bool {
 
 // isNested requires that all calls of a prompt are nested, because a tool may pass the user's own message on.
 func (p *Prompts) isNested(prompt stored.Node) bool {
-	_, calls := p.firstSentWith(prompt)
+	calls := p.sendingOf(prompt).calls
 	if len(calls) == 0 {
 		return false
 	}
 	hasOuterCall := slices.ContainsFunc(calls, func(call stored.Node) bool { return !p.isNestedInTrace(call) })
 	if !hasOuterCall {
 		return true
+	}
+	if tools, err := p.View.CountNodes(prompt.Record.Session, stored.ToolType); !p.OK(err) || tools == 0 {
+		return false
 	}
 	// A message that the user sends while a tool runs continues a conversation that began before, or goes to the same agent.
 	caller := p.waitingCall(p.firstOfConversation(prompt))
@@ -69,10 +73,7 @@ func (p *Prompts) isNested(prompt stored.Node) bool {
 // unless it is known only from a resent history. Then it is that of the last message before it that a call asked, or 0.
 func (p *Prompts) WrittenAfter(id string) int64 {
 	prompt := p.decode(p.View.NodeByID(id))
-	if !prompt.GetRecording().GetInferred() {
-		return graph.Time(prompt.Node)
-	}
-	if isAnswered, _ := p.firstSentWith(prompt); !isAnswered {
+	if !prompt.GetRecording().GetInferred() || !p.sendingOf(prompt).isResent {
 		return graph.Time(prompt.Node)
 	}
 	seen := map[graph.Position]bool{}
@@ -139,21 +140,38 @@ func (p *Prompts) callsOf(prompt stored.Node) []stored.Node {
 	return slices.DeleteFunc(slices.Clone(p.answersTo(prompt)), func(n stored.Node) bool { return stored.Call(n.Node) == nil })
 }
 
-// firstSentWith returns the calls that answered a prompt, or else those of the next prompt that has any. isAnswered is
-// true if their history already had an answer after the prompt.
-func (p *Prompts) firstSentWith(prompt stored.Node) (isAnswered bool, calls []stored.Node) {
-	seen := map[string]bool{}
-	for prompt.Node != nil && !seen[prompt.Id] {
-		seen[prompt.Id] = true
-		calls = p.callsOf(prompt)
-		next := p.neighbor(prompt.Record.Position, true)
-		if len(calls) > 0 || next == 0 {
+// A sending is the calls that first sent a prompt. isResent is true if their input already had an answer after it.
+type sending struct {
+	calls    []stored.Node
+	isResent bool
+}
+
+// sendingOf returns the calls that answered a prompt, or else those of the next prompt that has any.
+func (p *Prompts) sendingOf(prompt stored.Node) (s sending) {
+	var uncalled []stored.Node
+	for prompt.Node != nil {
+		at := prompt.Record.Position
+		if known, ok := p.sendings[at]; ok {
+			s = known
 			break
 		}
-		isAnswered = isAnswered || len(p.answersTo(prompt)) > 0
+		s = sending{calls: p.callsOf(prompt)}
+		p.sendings[at] = s
+		if len(s.calls) > 0 {
+			break
+		}
+		next := p.neighbor(at, true)
+		if next == 0 {
+			break
+		}
+		uncalled = append(uncalled, prompt)
 		prompt = p.decode(p.View.NodeAt(next))
 	}
-	return isAnswered, calls
+	for _, earlier := range slices.Backward(uncalled) {
+		s.isResent = s.isResent || len(p.answersTo(earlier)) > 0
+		p.sendings[earlier.Record.Position] = s
+	}
+	return s
 }
 
 // isNestedInTrace reports whether the span of a call is below that of a tool, or below an agent that another agent
