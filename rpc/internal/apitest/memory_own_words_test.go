@@ -27,7 +27,7 @@ func TestSpansShowWhichPromptsAreTheUsers(t *testing.T) {
 			t.Parallel()
 			r := start(t, extractingWith(extracttest.New(t)))
 			kind := func(kind string) obj {
-				return obj{"openinference.span.kind": kind, "session.id": "chat", "user.id": "ann"}
+				return obj{"openinference.span.kind": kind, "tool.name": "read", "session.id": "chat", "user.id": "ann"}
 			}
 			r.ingest(eachSpan(
 				testSpan(1, 1, 0, kind(c.outer)), chatSpan(1, 2, 1, "I row", "a:Good"),
