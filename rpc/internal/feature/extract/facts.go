@@ -63,6 +63,9 @@ func (r *run) belongsTo(st *txn.Snapshot, s *session, n *pb.Node) bool {
 func isFromPrivateChat(st *txn.Snapshot, n *pb.Node) bool {
 	return slices.ContainsFunc(stored.Memory(n).SessionIds, func(id string) bool {
 		s, err := stored.Decode(st.Graph.NodeByID(id))
+		if err == nil && s.Node == nil { // the deletion of a private session marks its memories
+			return stored.HasPrivateMark(stored.Memory(n).Metadata)
+		}
 		return err != nil || stored.IsPrivate(s.GetSession())
 	})
 }

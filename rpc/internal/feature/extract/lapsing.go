@@ -7,6 +7,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 )
 
@@ -28,9 +29,9 @@ func (f fact) end(prompt *pb.Node) (end time.Time, ok bool) {
 
 // setEnd stores the end of a fact in its memory. Call it after the plugins, which could take a date for a phone number.
 func (r *run) setEnd(p *proposal) {
-	delete(p.put.Metadata, memory.ValidUntilMetadata) // a session may have an entry of that name
+	delete(p.put.Metadata, stored.ValidUntilMetadata) // a session may have an entry of that name
 	if end, ok := p.end(p.source); ok {
-		p.put.Metadata[memory.ValidUntilMetadata] = end.Format(time.RFC3339)
+		p.put.Metadata[stored.ValidUntilMetadata] = end.Format(time.RFC3339)
 	} else if p.isLimited() {
 		r.warn("a fact from message " + p.source.Id + " has no end and replaces no lasting memory, because the model's end is not a usable date")
 	}

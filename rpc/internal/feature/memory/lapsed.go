@@ -7,12 +7,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// ValidUntilMetadata is the metadata key of the end of a fact that holds only for a time. Its value is in RFC 3339.
-const ValidUntilMetadata = stored.ValidUntilMetadata
-
 // ValidUntil returns the end of a fact. ok is false for a lasting fact, and for a value that is not a time.
 func ValidUntil(m *pb.Memory) (end time.Time, ok bool) {
-	value := m.GetMetadata()[ValidUntilMetadata]
+	value := m.GetMetadata()[stored.ValidUntilMetadata]
 	if value == "" {
 		return end, false
 	}

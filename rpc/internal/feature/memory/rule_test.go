@@ -205,7 +205,7 @@ func TestAFactLapsesWithTheTurnsThatRepeatIt(t *testing.T) {
 	end := r.service.Clock().Add(7 * 24 * time.Hour)
 	fact := r.putMemory(&pb.PutMemoryRequest{
 		User: "ada", Text: "Is in Tokyo", SourceIds: []string{said.PromptId}, Pinned: new(true),
-		Metadata: map[string]string{memory.ValidUntilMetadata: end.Format(time.RFC3339)},
+		Metadata: map[string]string{stored.ValidUntilMetadata: end.Format(time.RFC3339)},
 	})
 	r.answerWith(fact.Id, "Try ramen in Tokyo.")
 	r.wantInBlock(profileOf("ada", "Tokyo"), "Is in Tokyo", true)
