@@ -61,9 +61,6 @@ unless a flag gives them.`,
 func showComparison(c *cli.Call, reply *pb.CompareDatasetRunsResponse, check *runCheck) error {
 	c.PrintWarnings(reply.Warnings)
 	isMarkdown := c.Out.Format == render.FormatMarkdown
-	if reply.Verdict == nil && (check.isOn() || isMarkdown) {
-		return errors.New("the server is too old to give a verdict; upgrade it")
-	}
 	gaps := check.missingEvidence(reply.Verdict)
 	c.PrintWarnings(gaps)
 	result, failure := check.result(reply, len(gaps) == 0)
@@ -150,7 +147,7 @@ func (k *runCheck) missingEvidence(v *pb.DatasetVerdict) (all []string) {
 		}
 	}
 	if k.requiresEvidence && len(v.MissingEvidence) == 0 && !slices.ContainsFunc(v.Scores, hasInterval) {
-		all = append(all, prefix+"no score has an interval, which needs numbers or good labels, and a server of release 0.5.0 or later")
+		all = append(all, prefix+"no score has an interval, which needs numbers or good labels")
 	}
 	if len(all) == 0 && k.isOn() {
 		for _, gap := range k.unreachableThresholds(v) {

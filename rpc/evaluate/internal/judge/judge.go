@@ -120,7 +120,7 @@ func newJudge(prompt *pb.Prompt, definition *pb.ScoreDefinition) (*Judge, error)
 func (j *Judge) isBuiltIn() bool { return j.Prompt.Text == builtIn[j.Name] }
 
 // Register stores the prompt and the definition of a built-in judge, where Load found none. It moves no label. The judge works
-// without them, so it is no error if the key's role or the feature level does not allow a write.
+// without them, so it is no error if the key's role or the tenant's state does not allow a write.
 func (j *Judge) Register(ctx context.Context, conn grpc.ClientConnInterface) error {
 	if j.Prompt.Version == 0 {
 		stored, err := graphgrpc.NewPromptServiceClient(conn).CreatePrompt(ctx, j.Prompt)

@@ -61,7 +61,8 @@ func (a *Analyzer) ok(err error) bool {
 	return a.err == nil
 }
 
-// Cause returns one of [Causes] for the response at a position, and the tokens that it lost.
+// Cause returns the cause for the response at a position, and the tokens that it lost. The rollups of usage store causes,
+// so a change to a rule needs a new format there.
 func (a *Analyzer) Cause(session, at graph.Position, response *pb.Node) (cause string, lostTokens int64) {
 	if kept := response.GetRecording().GetArchived(); kept != nil {
 		return kept.CacheCause, kept.LostTokens

@@ -19,11 +19,6 @@ const (
 	unknown          = "unknown"
 )
 
-// Causes lists every cause. The rollups of usage store causes, so a change to a rule needs a new format there.
-var Causes = []string{
-	hit, firstCall, modelChanged, toolsChanged, systemChanged, messagesChanged, historyShortened, expired, unknown,
-}
-
 const (
 	// defaultTTL is the shortest time for which OpenAI and Anthropic keep a prefix.
 	defaultTTL = 5 * time.Minute
