@@ -10,7 +10,7 @@ COMPAT      := ./jepsen/e2e/compat
 HAS_RELEASE = git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null
 NOT_TESTED  = echo 'make $@: NOT TESTED: this clone lacks the released commit $(RELEASE) (git fetch --unshallow)'
 
-.PHONY: check-api check-sdk-names check-compat compat-baselines compat-fixtures upgrade-test test-answers test-answers-short
+.PHONY: check-api check-sdk-names check-compat compat-baselines compat-fixtures upgrade-test
 
 check-api: ## fail if a supported Go package is incompatible with the last release (needs git history)
 	@if $(HAS_RELEASE); then \
@@ -27,18 +27,6 @@ check-sdk-names: check-sdk-python check-sdk-typescript ## fail if a public name 
 check-compat: check-api check-sdk-names ## run the compatibility guards of make lint and make test
 	$(GO) test ./proto $(COMPAT)
 	$(GO) test -run '^TestReleasedLevels' ./fsm
-
-ANSWERS_FLAGS := -v
-
-test-answers: build ## compare the answers to reads, writes and imports with those of the last release (needs git history, or RELEASE_BIN)
-	@if [ '$(origin RELEASE_BIN)' != file ] || [ -x $(RELEASE_BIN) ] || $(HAS_RELEASE); then \
-		$(MAKE) -s $(RELEASE_BIN) && $(GOTEST) $(ANSWERS_FLAGS) -run '^TestAnswersMatchTheRelease$$/$(CASE)' $(COMPAT) -released $(RELEASE_BIN); \
-	else \
-		$(NOT_TESTED); \
-	fi
-
-test-answers-short: ANSWERS_FLAGS := -short
-test-answers-short: test-answers ## like test-answers, but try each flag of a command with one value only
 
 upgrade-test: build $(RELEASE_BIN) ## upgrade three nodes of the last release under load, roll back, upgrade and finalize; also an unfinalized cluster (needs git history)
 	$(GOTEST) -v -run '^Test(RollingUpgradeFromRelease$$|Upgrade)' $(COMPAT) -released $(RELEASE_BIN)

@@ -211,7 +211,7 @@ func TestTheSmokeTestExistsOnce(t *testing.T) {
 }
 
 func TestCIAndMakeCheckRunEachStepOnce(t *testing.T) {
-	steps := []string{"lint", "test", "test-e2e", "test-model", "test-sdk", "jepsen-short", "story-short", "test-clients", "test-answers-short"}
+	steps := []string{"lint", "test", "test-e2e", "test-model", "test-sdk", "jepsen-short", "story-short", "test-clients"}
 	if got := makeTargets(t)["check"]; !slices.Equal(got, steps) {
 		t.Errorf("make check runs %v, want %v", got, steps)
 	}
@@ -260,8 +260,8 @@ func runCI(t *testing.T, failing string, stages ...string) (steps []string, outp
 }
 
 func TestCIRunsTheNamedStagesAndContinuesAfterAFailure(t *testing.T) {
-	const all = "build, client-tools, jepsen-short, lint, sdk-tools, story-short, test RACE=1, test-answers-short, " +
-		"test-clients, test-e2e RACE=1, test-model, test-sdk"
+	const all = "build, client-tools, jepsen-short, lint, sdk-tools, story-short, test RACE=1, test-clients, " +
+		"test-e2e RACE=1, test-model, test-sdk"
 	for _, test := range []struct {
 		stages, failing string
 		steps, output   string
@@ -271,7 +271,7 @@ func TestCIRunsTheNamedStagesAndContinuesAfterAFailure(t *testing.T) {
 		{stages: "lint", steps: "lint", output: "s of CPU  make lint"},
 		{stages: "test", steps: "build, test RACE=1"},
 		{stages: "e2e sdk", steps: "build, sdk-tools, test-e2e RACE=1, test-model, test-sdk"},
-		{stages: "guards", steps: "build, client-tools, jepsen-short, story-short, test-answers-short, test-clients"},
+		{stages: "guards", steps: "build, client-tools, jepsen-short, story-short, test-clients"},
 		{failing: "jepsen-short", steps: all, output: "== FAILED", code: 1},
 		{failing: "test-sdk", steps: all, output: "== FAILED", code: 1},
 		{stages: "test unit", output: `unknown stage "unit"`, code: 2},

@@ -295,27 +295,19 @@ func clearExtractionTraces(calls []any) {
 	}
 }
 
-func values(t *testing.T, text string) []any {
-	t.Helper()
-	all, err := decodeValues(text)
-	must(t, err)
-	return all
-}
-
-// decodeValues decodes a stream of JSON values. It drops what describes the server and not the data: the header of an export,
+// values decodes a stream of JSON values. It drops what describes the server and not the data: the header of an export,
 // the date of its list prices, and whether a usage report came from a scan.
-func decodeValues(text string) (all []any, err error) {
+func values(t *testing.T, text string) (all []any) {
+	t.Helper()
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.UseNumber()
 	for {
 		var value any
 		err := decoder.Decode(&value)
 		if errors.Is(err, io.EOF) {
-			return all, nil
+			return all
 		}
-		if err != nil {
-			return nil, err
-		}
+		must(t, err)
 		delete(object(value), "scanned")
 		delete(object(value), "default_prices_date")
 		if field(value, "memory_graph_export") == nil {
