@@ -118,3 +118,34 @@ def test_the_first_five_trials(setup: tuple[str, Client], caplog: Any) -> None:
     # The facts arrive while the embedding endpoint hangs.
     assert "Lives in Porto" in say("ada", SLOW)
     assert "recalled with a warning" in caplog.text
+
+
+def test_a_private_chat_is_neither_learned_nor_recalled(setup: tuple[str, Client]) -> None:
+    model, graph = setup
+    client = remembering(sdk("openai", model), Recorder(graph))
+
+    def say(chat: str, text: str, memory: bool = True) -> str:
+        """Send a message of Ada, extract her chat, and return what the model was sent."""
+        with session(chat, metadata={"user_id": "ada"}, memory=memory):
+            CALLS["openai chat"](client, text)
+        assert memory_graph.flush(120)
+        graph.request("POST", "/v1/memories/extract", session_key=chat, namespace=["users", "{user_id}"])
+        return seen[-1]
+
+    say("allergy", "I am allergic to peanuts.")
+    assert "peanuts" not in say("private", "I live in Lisbon.", memory=False)
+    sent = say("next", "Where do I live?")
+    assert ("peanuts" in sent, "Lisbon" in sent) == (True, False)
+    assert [memory["text"] for memory in graph.list_memories(["users", "ada"])["memories"]] == [
+        "Is allergic to peanuts"
+    ]
+
+    # A mark that arrives later hides the chat's fact and its turns.
+    say("move", "I moved to Porto.")
+    assert "Lives in Porto" in say("before", "Hello.")
+    say("move", "Keep that to yourself.", memory=False)
+    assert "Porto" not in say("after", "Which city is mine?")
+
+    # A request to forget is obeyed.
+    say("private", FORGET, memory=False)
+    assert "allerg" not in say("last", "May I eat peanuts?")
