@@ -17,8 +17,9 @@ bench-search: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure sear
 		$(if $(VECTORS),-embedding-python $(EMBEDDING_VENV)/bin/python)
 	$(GO) test -timeout 2h -run '^$$' -bench 'Usage|Calls' ./rpc/internal/feature/usage -args -nodes $(NODES) -calls $(NODES)
 
-bench-recall: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure how many short facts Recall finds, and how much unrelated text it returns, with and without profile, cues and the local model, which it downloads (VECTORS=1; PERSISTBENCH=DIR; ARGS='-embedding-url URL -embedding-model NAME')
-	MEMORY_GRAPH_PERSISTBENCH=$(abspath $(PERSISTBENCH)) MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 1h -run '^$$' -bench Recall -benchtime 1x ./jepsen/bench/search \
+bench-recall: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure how many short facts and evidence turns Recall finds, and how much unrelated text it returns, with and without profile, cues and the local model, which it downloads (VECTORS=1; PERSISTBENCH=DIR; BEAM=DIR; ARGS='-embedding-url URL -embedding-model NAME')
+	MEMORY_GRAPH_PERSISTBENCH=$(abspath $(PERSISTBENCH)) MEMORY_GRAPH_BEAM=$(abspath $(BEAM)) MEMORY_GRAPH_BINARY=$(BIN)/memory-graph \
+		$(GO) test -timeout 1h -run '^$$' -bench Recall -benchtime 1x ./jepsen/bench/search \
 		-args $(if $(VECTORS),-embedding-python $(EMBEDDING_VENV)/bin/python) $(ARGS)
 
 bench-profile: build $(RELEASE_BIN) ## measure the CPU of a profile among 240,000 calls against the last release (ARGS='-profile-calls 40000')

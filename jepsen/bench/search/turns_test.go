@@ -8,14 +8,17 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// BenchmarkRecallTurns counts the questions for which a recall with the default settings returns an evidence turn.
+// BenchmarkRecallTurns counts the questions for which a recall returns an evidence turn: with the default settings, and
+// with the minimum relevance of memories.
 func BenchmarkRecallTurns(b *testing.B) {
 	b.Run("LoCoMo", func(b *testing.B) { measureEvidence(b, readLoCoMo(b)) })
 	b.Run("BEAM", func(b *testing.B) { measureEvidence(b, readBEAM(b)) })
 }
 
 func measureEvidence(b *testing.B, conversations []conversation) {
-	var questions, found float64
+	var questions float64
+	minimums := map[string]*float64{"found": nil, "found-at-0.15": new(0.15)}
+	found := map[string]float64{}
 	for _, c := range conversations {
 		s := start(b, b.TempDir())
 		turnOf := c.load(b, s)
@@ -23,14 +26,19 @@ func measureEvidence(b *testing.B, conversations []conversation) {
 		memories := graphgrpc.NewMemoryServiceClient(s.conn)
 		for _, q := range c.Questions {
 			questions++
-			ids := must(memories.Recall(b.Context(), &pb.RecallRequest{Q: q.Text}))(b).MemoryIds
-			if slices.ContainsFunc(ids, func(id string) bool { return slices.Contains(q.Evidence, turnOf[id]) }) {
-				found++
+			isEvidence := func(id string) bool { return slices.Contains(q.Evidence, turnOf[id]) }
+			for metric, minimum := range minimums {
+				reply := must(memories.Recall(b.Context(), &pb.RecallRequest{Q: q.Text, MinRelevance: minimum}))(b)
+				if slices.ContainsFunc(reply.MemoryIds, isEvidence) {
+					found[metric]++
+				}
 			}
 		}
 		must(0, s.Kill())(b)
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(questions, "questions")
-	b.ReportMetric(found, "found")
+	for metric := range minimums {
+		b.ReportMetric(found[metric], metric)
+	}
 }
