@@ -41,6 +41,8 @@ type weightedWord struct {
 	word
 	weight  float64
 	unknown bool
+	// passages are the indexes of the question's passages that have the word.
+	passages []int
 }
 
 // A passage is a query or one of its sentences.
@@ -60,8 +62,8 @@ type Question struct {
 	asked    string
 	words    []contentWord
 	passages []passage
-	// passagesWith has, for each term that can match a word, the indexes of the passages with that word.
-	passagesWith map[term][]int
+	// wordsWith has the words of the passages, by each term that helps to match them.
+	wordsWith map[term][]*weightedWord
 	// shareWeight is the sum of the share weights of the distinct words.
 	shareWeight float64
 	times       namedTimes
@@ -140,7 +142,7 @@ func (q *Question) Weigh(r *Run) error {
 			return err
 		}
 		found := max(either[0].docs, either[len(either)-1].docs)
-		byTerm[w.term] = &weightedWord{w.word, rarity(max(1, found), int(x.texts)), found == 0}
+		byTerm[w.term] = &weightedWord{word: w.word, weight: rarity(max(1, found), int(x.texts)), unknown: found == 0}
 		whole = append(whole, byTerm[w.term])
 	}
 	whole = whole[:min(len(whole), maxWords)] // the tail counts only by its sentences
@@ -159,7 +161,7 @@ func (q *Question) Weigh(r *Run) error {
 			q.passages = append(q.passages, passage{words, sentenceFactor * x.coverageScale(words), 2})
 		}
 	}
-	q.passagesWith = indexByTerm(q.passages)
+	q.indexPassages()
 	return nil
 }
 

@@ -25,37 +25,56 @@ type placedTerm struct {
 
 // Coverage returns the greatest share of the question, or of one of its sentences, that occurs in a turn's speaker name
 // and in one window of its text.
-func (q *Question) Coverage(name, text string) (best float64) {
-	has := termsOf(name)
-	for _, p := range q.passages {
-		best = max(best, p.coverage(has))
+func (q *Question) Coverage(name, text string) float64 {
+	w := &textWindow{
+		question: q, counts: map[term]int{}, has: map[term]bool{},
+		covered: map[*weightedWord]bool{}, weights: make([]float64, len(q.passages)),
 	}
-	var window []placedTerm
-	counts := map[term]int{}
-	for t := range has {
-		counts[t] = 1 // the name is in every window
+	for t := range termsOf(name) {
+		w.adjust(t, +1)
 	}
+	var inside []placedTerm
 	for next := range q.termsIn(plainText(text)) {
-		for len(window) > 0 && next.offset-window[0].offset >= windowChars {
-			oldest := window[0].term
-			window = window[1:]
-			counts[oldest]--
-			has[oldest] = counts[oldest] > 0
+		for len(inside) > 0 && next.offset-inside[0].offset >= windowChars {
+			w.adjust(inside[0].term, -1)
+			inside = inside[1:]
 		}
-		window = append(window, next)
-		counts[next.term]++
-		if has[next.term] {
+		inside = append(inside, next)
+		w.adjust(next.term, +1)
+	}
+	return min(w.best, 1)
+}
+
+// A textWindow has the terms of a part of a text, and the best coverage that it has had.
+type textWindow struct {
+	question *Question
+	counts   map[term]int
+	has      map[term]bool
+	covered  map[*weightedWord]bool
+	// weights has the weight of the covered words of each passage. These running sums gather rounding errors, so they
+	// only decide when a coverage is computed.
+	weights []float64
+	best    float64
+}
+
+// adjust adds or removes one occurrence of a term.
+func (w *textWindow) adjust(t term, by int) {
+	const roundingError = 1e-9
+	w.counts[t] += by
+	w.has[t] = w.counts[t] > 0
+	for _, word := range w.question.wordsWith[t] {
+		isCovered := word.in(w.has)
+		if isCovered == w.covered[word] {
 			continue
 		}
-		has[next.term] = true
-		for _, i := range q.passagesWith[next.term] { // only their coverage can have risen
-			best = max(best, q.passages[i].coverage(has))
-		}
-		if best >= 1 {
-			break
+		w.covered[word] = isCovered
+		for _, i := range word.passages {
+			w.weights[i] += float64(by) * word.weight
+			if p := w.question.passages[i]; w.weights[i]*p.scale > w.best+roundingError {
+				w.best = max(w.best, p.coverage(w.has))
+			}
 		}
 	}
-	return min(best, 1)
 }
 
 // termsIn yields the question's terms in a plain text, in order, with offsets in code points.
@@ -63,7 +82,7 @@ func (q *Question) termsIn(text string) iter.Seq[placedTerm] {
 	return func(yield func(placedTerm) bool) {
 		blocks := make([][]placedTerm, len(text)/sortBlockBytes+1)
 		eachTerm(text, func(t token) {
-			if q.passagesWith[t.term] != nil {
+			if q.wordsWith[t.term] != nil {
 				i := t.start / sortBlockBytes
 				blocks[i] = append(blocks[i], placedTerm{t.term, t.start})
 			}
@@ -82,17 +101,18 @@ func (q *Question) termsIn(text string) iter.Seq[placedTerm] {
 	}
 }
 
-// indexByTerm returns the value of Question.passagesWith.
-func indexByTerm(passages []passage) map[term][]int {
-	index := map[term][]int{}
-	for i, p := range passages {
+// indexPassages sets wordsWith, and the passages of each word.
+func (q *Question) indexPassages() {
+	q.wordsWith = map[term][]*weightedWord{}
+	for i, p := range q.passages {
 		for _, w := range p.words {
+			w.passages = append(w.passages, i)
+			if len(w.passages) > 1 {
+				continue
+			}
 			for _, t := range slices.Concat([]term{w.term}, w.stems, w.parts) {
-				if !slices.Contains(index[t], i) {
-					index[t] = append(index[t], i)
-				}
+				q.wordsWith[t] = append(q.wordsWith[t], w)
 			}
 		}
 	}
-	return index
 }
