@@ -76,7 +76,7 @@ func (r *rig) lookUp(user string) (found map[string][]string, warned map[string]
 		}
 		warned["memories "+q] = len(reply.Warnings) > 0
 	}
-	for call, req := range map[string]*pb.RecallRequest{"recall": {Metadata: by}, "exclude": {ExcludeSession: user}} {
+	for call, req := range map[string]*pb.RecallRequest{"recall": {Metadata: by}, "exclude": {Metadata: by, ExcludeSession: user}} {
 		req.Q, req.Limit, req.MinRelevance = "walnut", 100, new(0.0)
 		reply := must[*pb.RecallResponse](t)(r.memories().Recall(r.ctx(), req))
 		for _, item := range reply.Items {
