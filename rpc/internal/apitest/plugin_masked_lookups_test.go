@@ -76,7 +76,7 @@ func (r *rig) lookUp(user string) (found map[string][]string, warned map[string]
 		}
 		warned["memories "+q] = len(reply.Warnings) > 0
 	}
-	for call, req := range map[string]*pb.RecallRequest{"recall": {Metadata: by}, "exclude": {Metadata: by, ExcludeSession: user}} {
+	for call, req := range map[string]*pb.RecallRequest{"recall": {Metadata: by}, "exclude": {ExcludeSession: user}} {
 		req.Q, req.Limit, req.MinRelevance = "walnut", 100, new(0.0)
 		reply := must[*pb.RecallResponse](t)(r.memories().Recall(r.ctx(), req))
 		for _, item := range reply.Items {
@@ -100,7 +100,9 @@ func TestMaskingChangesNoLookupAndAnImportSaysWhatItCannotMatch(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		rollups := func(c *rpc.Config) { c.UsageMetadataKeys = []string{"user"} }
-		plain, masked, imported := start(t), start(t, rollups).redact(), startOtherCluster(t, fsm.FeatureLevel).redact()
+		allUsers := func(c *rpc.Config) { c.IsOnePersons = true } // so that only exclude_session narrows a recall without a user
+		plain, masked := start(t, allUsers), start(t, allUsers, rollups).redact()
+		imported := startOtherCluster(t, fsm.FeatureLevel, allUsers).redact()
 		plain.writeAsUsers()
 		masked.writeAsUsers()
 		imported.importFrom(masked)
