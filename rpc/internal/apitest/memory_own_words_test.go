@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/emptypb"
+
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract/extracttest"
@@ -59,4 +61,19 @@ func TestMaskingKeepsTheEndOfAFactAndTheUserOfAReplacedMemory(t *testing.T) {
 	}
 	r.wantMemories(&pb.ListMemoriesRequest{User: ada}, "Is in Tokyo", "coffee")
 	r.wantMemories(&pb.ListMemoriesRequest{User: "bob@example.com"})
+}
+
+func TestAFactStaysPrivateAfterItsSessionIsDeleted(t *testing.T) {
+	t.Parallel()
+	r := start(t, extractingWith(extracttest.New(t)))
+	id := r.sayAs("ada", "1", "I row")
+	r.extract(id)
+	r.record(obj{"session_key": "1", "input": "Hello", "output": "ok", "session_metadata": obj{stored.MemoryMetadata: stored.MemoryOff}})
+	must[*emptypb.Empty](t)(r.DeleteSession(r.ctx(), &pb.DeleteSessionRequest{SessionId: id}))
+	if got := must[*pb.RecallResponse](t)(r.memories().Recall(r.ctx(), &pb.RecallRequest{Q: "row", User: "ada", Profile: true})); len(got.Items) > 0 {
+		t.Errorf("recalled %v", got.Items)
+	}
+	if again := r.extract(r.sayAs("ada", "2", "I row")); len(again.Memories) != 1 {
+		t.Errorf("the fact cannot be stated again: %v", again)
+	}
 }

@@ -13,7 +13,7 @@ import (
 
 // KeepSubjects copies the subjects of a session to the records that were derived from it. Call it before the session is
 // deleted. Until then an erasure finds those memories through the session, even by a subject that the session gained
-// after they were written.
+// after they were written. The memories of a private session also get its mark.
 func (m *Service) KeepSubjects(ctx context.Context, sessionID string) error {
 	t, err := m.Graph.Begin(ctx, nil)
 	if err != nil {
@@ -22,6 +22,7 @@ func (m *Service) KeepSubjects(ctx context.Context, sessionID string) error {
 	var digests [][]byte
 	var names []string
 	var derived []graph.Position
+	var isPrivate bool
 	err = t.View(func(st *txn.Snapshot) error {
 		session, err := stored.Decode(st.Graph.NodeByID(sessionID))
 		if err != nil || session.GetSession() == nil {
@@ -34,13 +35,14 @@ func (m *Service) KeepSubjects(ctx context.Context, sessionID string) error {
 			derived = append(derived, at)
 		}
 		names = subject.Names(session.Node)
+		isPrivate = stored.IsPrivate(session.GetSession())
 		digests, err = st.Digester().Of(st.Graph, session)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return editEach(t, len(derived), func(p *planner, i int) { p.addSubjects(derived[i], digests, names) })
+	return editEach(t, len(derived), func(p *planner, i int) { p.addSubjects(derived[i], digests, names, isPrivate) })
 }
 
 // editEach plans and commits a number of edits, as many in one command as fit.
@@ -57,15 +59,21 @@ func editEach(t *txn.Txn, count int, edit func(p *planner, i int)) (err error) {
 	return err
 }
 
-// addSubjects plans to add to a record the subject digests and names that it lacks. Its version and its times stay.
-func (p *planner) addSubjects(at graph.Position, digests [][]byte, names []string) {
+// addSubjects plans to add to a record the subject digests, the names and the private mark that it lacks. Its version
+// and its times stay.
+func (p *planner) addSubjects(at graph.Position, digests [][]byte, names []string, isPrivate bool) {
 	s, err := stored.Decode(p.Snap.Graph.NodeAt(at))
 	if !p.OK(err) || graph.OriginOf(s.Node) == nil {
 		return
 	}
 	all := subject.Union(s.Recording.SubjectDigests, digests, nil)
 	named := subject.AddNames(s.Node, names)
-	if named || len(all) > len(s.Recording.SubjectDigests) {
+	m := stored.Memory(s.Node)
+	needsMark := isPrivate && m != nil && !stored.HasPrivateMark(m.Metadata)
+	if needsMark {
+		m.Metadata = stored.WithPrivateMark(m.Metadata)
+	}
+	if needsMark || named || len(all) > len(s.Recording.SubjectDigests) {
 		s.Recording.SubjectDigests = all
 		p.watch(s)
 		p.spend(proto.Size(s.Node), 0)
