@@ -111,7 +111,7 @@ func restartKeepsEverything(t *testing.T, binary string) {
 	}
 	small := []string{"--snapshot-threshold", "1", "--snapshot-interval", "10ms", "--trailing-logs", "1024"}
 	n = check("after a crash", server.Options{DataDir: home, Args: small})
-	awaitMetric(t, n.MetricsAddress(), "memory_graph_raft_snapshot_persist_count ")
+	awaitMetric(t, n.MetricsAddress(), "memory_graph_raft_snapshot_persist_seconds_count ")
 	before.wantSame(t, "after a snapshot", readEverything(t, n.Address()))
 	if err := n.Kill(); err != nil {
 		t.Fatal(err)

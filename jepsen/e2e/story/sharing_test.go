@@ -164,7 +164,7 @@ func (w *world) sendOldSheets() {
 // readShared checks both directions: nothing of the erased user stays, and nothing of others goes.
 func readShared(w *world) {
 	for _, user := range append([]string{""}, Users...) {
-		export, answer := w.call("POST", "/v1/export", encode(object{"user": user})), "user-export:shared-"
+		export, answer := w.exportOf(user), "user-export:shared-"
 		if user == "" {
 			answer = "export:shared-"
 		}
@@ -195,4 +195,13 @@ func (w *world) checkDryRun(args []string) {
 			w.count(nil, "dry-run", id, 0, true)
 		}
 	}
+}
+
+// exportOf returns the export of a user, or the full export if user is empty.
+func (w *world) exportOf(user string) string {
+	request := object{}
+	if user != "" {
+		request["user"] = user
+	}
+	return w.call("POST", "/v1/export", encode(request))
 }

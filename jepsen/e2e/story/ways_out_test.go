@@ -370,7 +370,7 @@ func readExports(w *world) {
 			answer = "export:"
 		}
 		got := map[string]int{}
-		for _, marker := range Markers(w.call("POST", "/v1/export", encode(object{"user": user}))) {
+		for _, marker := range Markers(w.exportOf(user)) {
 			got[marker] = 1
 		}
 		for _, s := range w.withText() {

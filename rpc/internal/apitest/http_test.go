@@ -48,7 +48,7 @@ func overEachHTTPVersion(t *testing.T, test func(t *testing.T, w *webClient), co
 
 func TestEveryMethodHasAnHTTPRoute(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *rpc.Config) { c.Cluster, c.Fleet = struct{ rpc.Cluster }{}, struct{ rpc.Fleet }{} })
+	r := start(t, func(c *rpc.Config) { c.Cluster, c.Fleet = &fixture.Cluster{}, struct{ rpc.Fleet }{} })
 	for service, info := range r.server.GRPC.GetServiceInfo() {
 		for _, m := range info.Methods {
 			if name := "/" + service + "/" + m.Name; !strings.HasPrefix(service, "grpc.") && !r.server.Gateway.HasRoute(name) {
