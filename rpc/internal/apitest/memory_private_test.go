@@ -6,13 +6,13 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"testing"
 
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
@@ -136,18 +136,33 @@ func TestPluginsCannotMaskAPrivateMark(t *testing.T) {
 	r.wantPrivate(4, 0)
 }
 
-func TestAHeldSessionWarnsThatItIsNotPrivate(t *testing.T) {
+func TestALateMarkReachesASessionThatCannotBeChanged(t *testing.T) {
 	t.Parallel()
-	a := startArchiveRig(t)
-	id := a.turn("k", "q", "a:r").SessionId
-	a.hold(id, "case 7")
-	warnings := a.recordWithMemory("k", "next", "off").Warnings
-	if !slices.ContainsFunc(warnings, func(w *pb.Warning) bool { return strings.Contains(w.Message, "not private") }) {
-		t.Errorf("got the warnings %v", warnings)
+	for name, freeze := range map[string]func(a *archiveRig, id string){
+		"held":     func(a *archiveRig, id string) { a.hold(id, "case 7") },
+		"archived": func(a *archiveRig, id string) { a.archiveNow(id) },
+	} {
+		a := startArchiveRig(t)
+		call := a.turn("k", "I keep bees", "a:Noted")
+		memories := graphgrpc.NewMemoryServiceClient(a.conn)
+		must[*pb.Memory](t)(memories.Put(a.ctx(), &pb.PutMemoryRequest{Text: "Keeps bees", SourceIds: []string{call.PromptId}}))
+		recalled := func() string {
+			return must[*pb.RecallResponse](t)(memories.Recall(a.ctx(), &pb.RecallRequest{Q: "bees"})).Text
+		}
+		freeze(a, call.SessionId)
+		if text := recalled(); !strings.Contains(text, "Keeps bees") {
+			t.Fatalf("%s: before the mark, a recall has %q", name, text)
+		}
+		a.recordWithMemory("k", "next", "off")
+		a.recordWithMemory("k", "last", "off")
+		if text := recalled(); text != "" {
+			t.Errorf("%s: after the mark, a recall has %q", name, text)
+		}
+		if tombstones := a.nodesOf(stored.ForgottenType); len(tombstones) != 1 {
+			t.Errorf("%s: got %d tombstones, want 1", name, len(tombstones))
+		}
+		a.checkState()
 	}
-	a.hold(id, "")
-	a.recordWithMemory("k", "last", "off")
-	a.wantPrivate(1, 0)
 }
 
 func TestSpansMarkAPrivateChatInAnyOrder(t *testing.T) {

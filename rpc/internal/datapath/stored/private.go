@@ -4,6 +4,7 @@ import (
 	"maps"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -13,8 +14,22 @@ const (
 	MemoryOff      = "off"
 )
 
-// IsPrivate reports whether a session, which may be nil, is a private chat: its calls are recorded, but neither they nor
-// the facts that came from them may reach a model.
+// IsPrivateChat reports whether a session is a private chat: its calls are recorded, but neither they nor the facts that
+// came from them may reach a model. session is nil if the session with that id has been deleted.
+func IsPrivateChat(v graph.View, id string, session *pb.Session) (bool, error) {
+	if IsPrivate(session) {
+		return true, nil
+	}
+	for _, err := range v.Lookup(0, PrivateKey(id)) {
+		return true, err
+	}
+	return false, nil
+}
+
+// PrivateKey is the key of the tombstone that marks a session which could not be changed when its mark arrived.
+func PrivateKey(sessionID string) []byte { return PlainKey("private", sessionID) }
+
+// IsPrivate reports whether a session, which may be nil, has the mark in its own metadata.
 func IsPrivate(s *pb.Session) bool { return HasPrivateMark(s.GetMetadata()) }
 
 // HasPrivateMark reports whether metadata marks its session as private.

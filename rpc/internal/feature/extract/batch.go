@@ -39,10 +39,11 @@ type session struct {
 	metadata subject.Resolved
 	// digests is graph.SessionRecord.SubjectDigests.
 	digests string
+	private bool
 }
 
 // isPrivate reports whether the session is a private chat, which is read only for requests to forget.
-func (s *session) isPrivate() bool { return stored.IsPrivate(s.GetSession()) }
+func (s *session) isPrivate() bool { return s.private }
 
 func readSession(st *txn.Snapshot, id string) (*session, error) {
 	n, err := stored.Decode(st.Graph.NodeByID(id))
@@ -52,6 +53,7 @@ func readSession(st *txn.Snapshot, id string) (*session, error) {
 	state, _, stateErr := st.Graph.Session(n.Record.Position)
 	archive, archiveErr := st.Graph.Archive(n.Record.Position)
 	metadata, err := st.Digester().Resolve(st.Graph, n.Node)
+	private, privateErr := stored.IsPrivateChat(st.Graph, id, n.GetSession())
 	refusal := &graph.Error{Kind: graph.Precondition, ResourceType: "session", ResourceName: id}
 	switch {
 	case state.State == graph.SessionArchived:
@@ -59,7 +61,8 @@ func readSession(st *txn.Snapshot, id string) (*session, error) {
 	case archive.GetHold() != nil:
 		refusal.Reason, refusal.Message = graph.ReasonHeld, "the session is under a legal hold, so extraction cannot store its progress"
 	default:
-		return &session{n, &txn.Guard{ID: id, Guarded: true, Updated: state.Updated}, metadata, state.SubjectDigests}, cmp.Or(stateErr, archiveErr, err)
+		guard := &txn.Guard{ID: id, Guarded: true, Updated: state.Updated}
+		return &session{n, guard, metadata, state.SubjectDigests, private}, cmp.Or(stateErr, archiveErr, privateErr, err)
 	}
 	return nil, refusal
 }

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -18,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
@@ -63,10 +65,11 @@ func (r *run) belongsTo(st *txn.Snapshot, s *session, n *pb.Node) bool {
 func isFromPrivateChat(st *txn.Snapshot, n *pb.Node) bool {
 	return slices.ContainsFunc(stored.Memory(n).SessionIds, func(id string) bool {
 		s, err := stored.Decode(st.Graph.NodeByID(id))
-		if err == nil && s.Node == nil { // the deletion of a private session marks its memories
-			return stored.HasPrivateMark(stored.Memory(n).Metadata)
+		if s.Node == nil && stored.HasPrivateMark(stored.Memory(n).Metadata) { // the deletion of a private session marks its memories
+			return true
 		}
-		return err != nil || stored.IsPrivate(s.GetSession())
+		isPrivate, privateErr := stored.IsPrivateChat(st.Graph, id, s.GetSession())
+		return err != nil || privateErr != nil || isPrivate
 	})
 }
 
@@ -118,7 +121,7 @@ func appendNew(ids []string, more ...string) []string {
 
 // nearest returns the ids of the memories that have some relevance to a text, best first.
 func (r *run) nearest(ctx context.Context, text string, floor float64) (ids []string, err error) {
-	reply, err := r.Memories.Recall(ctx, &pb.RecallRequest{
+	reply, err := r.recallByMeaning(ctx, &pb.RecallRequest{
 		Q: text, Namespace: r.reply.Namespace, MemoriesOnly: true, MinRelevance: &floor, Limit: maxCandidates, MaxChars: 100_000,
 	})
 	if refused(err) { // search is off, or a plugin refuses the query
@@ -133,6 +136,24 @@ func (r *run) nearest(ctx context.Context, text string, floor float64) (ids []st
 		}
 	}
 	return ids, err
+}
+
+// overloadPause is how long extraction waits before it repeats a query that the local model has shed.
+const overloadPause = 100 * time.Millisecond
+
+// recallByMeaning waits out an overload of the local model. Words alone could miss the fact to supersede or to forget.
+func (r *run) recallByMeaning(ctx context.Context, req *pb.RecallRequest) (*pb.RecallResponse, error) {
+	for {
+		reply, err := r.Memories.Recall(ctx, req)
+		if !slices.Contains(reply.GetWarnings(), search.OverloadWarning) {
+			return reply, err
+		}
+		select {
+		case <-time.After(overloadPause):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
 }
 
 // nearFacts returns the ids of the memories that an output names, or that its facts resemble. A fact is worded like the

@@ -6,7 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 )
 
@@ -36,6 +38,18 @@ func (h *harness) runTool(agent string, input []obj, tool func()) {
 	tool()
 	result := obj{"role": "tool", "tool_call_id": agent, "content": "done"}
 	h.call(agent, slices.Concat(input, []obj{toolRequest(agent), result}), fromAssistant("ok"))
+}
+
+// promptsWith returns the ids of the prompts with a text.
+func (h *harness) promptsWith(text string) (ids []string) {
+	st := txntest.Must(h.BeginRead(h.t.Context()))(h.t)
+	defer st.Close()
+	for n, err := range stored.Walk(st.Graph, graph.Walk{Type: stored.PromptType}) {
+		if txntest.Must(n, err)(h.t).GetPrompt().GetContent() == text {
+			ids = append(ids, n.Id)
+		}
+	}
+	return ids
 }
 
 func TestOnlyTheUsersOwnPromptsAreLearnedAndRecalled(t *testing.T) {
@@ -91,6 +105,11 @@ func TestOnlyTheUsersOwnPromptsAreLearnedAndRecalled(t *testing.T) {
 			}
 			items := txntest.Must(h.memories.Recall(t.Context(), &pb.RecallRequest{Q: moved, User: "ada"}))(t).Items
 			isRecalled := slices.ContainsFunc(items, func(item *pb.RecalledItem) bool { return item.Text == moved })
+			check := &pb.CheckRecallRequest{User: "ada", NodeIds: h.promptsWith(moved)}
+			restrictions := txntest.Must(h.memories.CheckRecall(t.Context(), check))(t).Restrictions
+			if isShown := len(restrictions) < len(check.NodeIds); isShown && !c.isHers {
+				t.Error("MCP's tools would show it")
+			}
 			isLearned := len(h.extract().Memories) > 0
 			if isRecalled != c.isHers || isLearned != c.isHers {
 				t.Errorf("recalled: %t, learned: %t, want %t", isRecalled, isLearned, c.isHers)

@@ -118,11 +118,12 @@ func (a *attempt) findOtherChats(ctx context.Context) (chats []dueSession, _ err
 		state, _, stateErr := st.Graph.Session(n.Record.Position)
 		owner, ownerErr := soleUser(st, n.Node)
 		metadata, resolveErr := st.Digester().Resolve(st.Graph, n.Node)
-		if err := cmp.Or(stateErr, ownerErr, resolveErr); err != nil {
+		isPrivate, privateErr := stored.IsPrivateChat(st.Graph, n.Id, n.GetSession())
+		if err := cmp.Or(stateErr, ownerErr, resolveErr, privateErr); err != nil {
 			return nil, err
 		}
 		isOwn := len(owner) > 0 && !owner.Differ(user) // the names of other users may be masked alike
-		if isOwn && n.Id != a.session.Id && state.State != graph.SessionArchived && !stored.IsPrivate(n.GetSession()) {
+		if isOwn && n.Id != a.session.Id && state.State != graph.SessionArchived && !isPrivate {
 			matching, _ := ruleFor(a.rules, a.tenantName, st, metadata)
 			chats = append(chats, dueSession{id: n.Id, updated: state.Updated, rule: matching, onlyBeforeRequests: true})
 		}

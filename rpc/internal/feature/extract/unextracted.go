@@ -38,7 +38,8 @@ func (x *Extractor) unextractedIn(st *txn.Snapshot, tenant string, at graph.Posi
 	n, err := stored.Decode(st.Graph.NodeAt(at))
 	metadata, resolveErr := st.Digester().Resolve(st.Graph, n.Node)
 	matching, _ := ruleFor(x.rules, tenant, st, metadata)
-	if err := cmp.Or(err, resolveErr); err != nil || matching == nil || matching.promptName != "" || stored.IsPrivate(n.GetSession()) {
+	isPrivate, privateErr := stored.IsPrivateChat(st.Graph, n.GetId(), n.GetSession())
+	if err := cmp.Or(err, resolveErr, privateErr); err != nil || matching == nil || matching.promptName != "" || isPrivate {
 		return nil, err
 	}
 	p, err := readProgress(st.Graph, at)

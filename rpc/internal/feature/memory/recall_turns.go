@@ -33,13 +33,11 @@ func (r *Recaller) turnFilter(req *pb.RecallRequest) (func(*pb.Node) bool, error
 		return nil, err
 	}
 	checks := recorded.Checks{View: r.Run.State.Graph}
-	prompts := recorded.NewPrompts(r.Run.State.Graph)
 	remembered := func(n *pb.Node) bool {
 		isExperiment := !req.IncludeExperiments && !ofTask[n.Id] && experiments.Own(n)
 		isCheck, checkErr := checks.Repeats(n)
-		isNested := prompts.IsNested(n)
-		r.filterErr = cmp.Or(r.filterErr, experiments.Err, checkErr, prompts.Err)
-		return !r.rule.isWithdrawn(n) && !isExperiment && !isCheck && !isNested
+		r.filterErr = cmp.Or(r.filterErr, experiments.Err, checkErr)
+		return !r.rule.isWithdrawn(n) && !isExperiment && !isCheck && !r.rule.prompts.IsNested(n)
 	}
 	return search.Both(search.Both(accept, r.Narrow), remembered), nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -36,6 +37,7 @@ type rule struct {
 	lookup      *subject.Lookup
 	quarantines *quarantine.Filter
 	nodes       *stored.Cache
+	prompts     *recorded.Prompts
 
 	// These cache the methods session, endedFacts and isWithdrawn.
 	sessions  map[string]sessionTraits
@@ -48,11 +50,12 @@ func (m *Service) newRule(st *txn.Snapshot, req scopedRequest) (*rule, error) {
 	return &rule{
 		scope: scope{req.GetNamespace(), metadata, m.IsOnePersons},
 		st:    st, now: m.Clock(), lookup: st.NewLookup(), quarantines: m.Quarantined(st), nodes: stored.NewCache(st.Graph),
+		prompts:  recorded.NewPrompts(st.Graph),
 		sessions: map[string]sessionTraits{}, ended: map[string][]*pb.Node{}, withdrawn: map[string]bool{},
 	}, err
 }
 
-func (r *rule) err() error { return cmp.Or(r.nodes.Err, r.quarantines.Err()) }
+func (r *rule) err() error { return cmp.Or(r.nodes.Err, r.prompts.Err, r.quarantines.Err()) }
 
 // A verdict says how a model may get a node. The zero value means as it is.
 type verdict struct {
@@ -81,7 +84,7 @@ func (r *rule) judge(n *pb.Node, text string) verdict {
 	if stored.Memory(n) != nil {
 		return r.judgeFact(n)
 	}
-	if r.isWithdrawn(n) {
+	if r.isWithdrawn(n) || r.prompts.IsNested(n) {
 		return verdict{isWithheld: true}
 	}
 	terms := sync.OnceValue(func() search.Terms { return search.TermsOf(text) })

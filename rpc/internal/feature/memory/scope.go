@@ -125,12 +125,16 @@ func (r *rule) session(id string) sessionTraits {
 	if known {
 		return s
 	}
-	if n := r.nodes.Node(id); n.GetSession() != nil {
+	n := r.nodes.Node(id)
+	if id != "" {
+		isPrivate, err := stored.IsPrivateChat(r.st.Graph, id, n.GetSession())
+		s.isPrivate = !r.nodes.OK(err) || isPrivate
+	}
+	if n.GetSession() != nil {
 		metadata, err := r.lookup.Resolve(r.st.Graph, n)
 		s.exists = r.nodes.OK(err)
 		isExcluded := r.excludesUsers() && r.hasUser(n)
 		s.inScope = !isExcluded && r.lookup.Has(metadata, r.metadata)
-		s.isPrivate = stored.IsPrivate(n.GetSession())
 		s.isShared = r.isShared(n)
 	}
 	r.sessions[id] = s
@@ -168,9 +172,7 @@ func (r *rule) isPrivate(n *pb.Node) bool {
 		return r.session(sessionIDOf(n)).isPrivate
 	}
 	return slices.ContainsFunc(m.SessionIds, func(id string) bool {
-		if s := r.session(id); s.exists {
-			return s.isPrivate
-		}
-		return stored.HasPrivateMark(m.Metadata)
+		s := r.session(id)
+		return s.isPrivate || !s.exists && stored.HasPrivateMark(m.Metadata)
 	})
 }

@@ -21,6 +21,9 @@ type Embedder func(ctx context.Context, text string, forRecall bool) (QueryVecto
 // ErrOverloaded is the error of an [Embedder] that is too busy to start a query soon.
 var ErrOverloaded = errors.New("embedding model is overloaded")
 
+// OverloadWarning is in the reply to a query that met [ErrOverloaded].
+const OverloadWarning = "the local embedding model is overloaded: ranked by words only"
+
 // Positions yields nodes, and stops after an error.
 type Positions = iter.Seq2[graph.Position, error]
 
@@ -91,7 +94,7 @@ func (r *Run) requestVector(text string) QueryVector {
 		embedder = "the local embedding model"
 	}
 	if errors.Is(err, ErrOverloaded) {
-		r.Warnings = append(r.Warnings, embedder+" is overloaded: ranked by words only")
+		r.Warnings = append(r.Warnings, OverloadWarning)
 	} else if r.WarnIfLate(err, embedder+" is too slow: ranked by words only") != nil {
 		r.Warnings = append(r.Warnings, embedder+" is unavailable: ranked by words only")
 	}

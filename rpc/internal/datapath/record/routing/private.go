@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/retention"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -27,7 +28,10 @@ func isPrivate(d *txn.Draft, s *txn.Session) bool {
 
 // InheritPrivateMark makes a session private if the session whose texts it takes, which may be nil, is.
 func InheritPrivateMark(d *txn.Draft, session, from *txn.Session) {
-	if isPrivate(d, from) && !isPrivate(d, session) {
+	if from == nil || isPrivate(d, session) {
+		return
+	}
+	if isPrivate(d, from) || hasTombstone(d, from) {
 		markChat(d, session, &request.Notes{})
 	}
 }
@@ -65,17 +69,36 @@ func sessionsOfChat(d *txn.Draft, id string) (ids []string) {
 	return ids
 }
 
-// markSession marks one session, which may be nil. An archived or held session cannot be changed.
+func hasTombstone(d *txn.Draft, s *txn.Session) bool {
+	if s.Position == 0 {
+		return false
+	}
+	for range d.Planned("", stored.PrivateKey(s.ID)) {
+		return true
+	}
+	isStored, err := stored.IsPrivateChat(d.View, s.ID, nil)
+	return d.OK(err) && isStored
+}
+
+// addTombstone marks a session by a record outside it, which is erased with the session.
+func addTombstone(d *txn.Draft, s *txn.Session) {
+	if hasTombstone(d, s) {
+		return
+	}
+	d.Put(&pb.Node{Id: txn.NewID(), Type: stored.ForgottenType, Recording: &pb.Recording{
+		Kind:   &pb.Recording_Forgotten{Forgotten: &pb.Forgotten{Keys: [][]byte{stored.PrivateKey(s.ID)}}},
+		Origin: &pb.Origin{SessionIds: []string{s.ID}},
+	}}, "")
+}
+
+// markSession marks one session, which may be nil. An archived or held session cannot be changed, and gets a tombstone.
 func markSession(d *txn.Draft, s *txn.Session, notes *request.Notes) {
 	if s == nil || isPrivate(d, s) {
 		return
 	}
-	if s.Held {
-		notes.Warn(recorded.HeldReason, "a session of the chat is under a legal hold, so it is not private; mark it again after the release")
-		return
-	}
-	if s.Position != 0 && !s.Guarded {
-		notes.Warn(recorded.ArchivedReason, "a session of the chat is archived, so it is not private; delete the memories that came from it")
+	isArchived := s.Position != 0 && !s.Guarded
+	if s.Held || isArchived {
+		addTombstone(d, s)
 		return
 	}
 	n := d.Edit(d.Node(s.ID))

@@ -75,6 +75,7 @@ func CreateInSeries(d *txn.Draft, c *request.Prepared, previous *txn.Session, ro
 		d.Link(id, previous.ID, pb.EdgeType_EDGE_TYPE_REFERENCES, map[string]string{"relation": "continues"})
 	}
 	if previous != nil {
+		InheritPrivateMark(d, s, previous)
 		InheritPrivateMark(d, previous, s)
 	}
 	return s, nil
