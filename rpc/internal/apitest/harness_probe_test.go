@@ -53,6 +53,8 @@ func newProbedServer(cfg rpc.Config, log *fixture.Log) (*probedServer, error) {
 	}
 	parts := probing.parts
 	parts.UsageGauges.Timeout = callTimeout // a busy machine can exceed the default
+	// Without a cluster the engine defers no write, so a test finds the commits of a request by the time of its reply.
+	parts.Engine.Cluster = nil
 	return &probedServer{Server: server, Parts: parts, cfg: parts.Config.(*rpc.Config)}, nil
 }
 

@@ -33,13 +33,10 @@ func (r *round) storeScores() error {
 		scores = append(scores, s.Score)
 	}
 	results, err := r.pipeline.StoreScores(r.ctx, r.txn, scores)
-	if err != nil && !txn.HasReason(err, "FEATURE_LEVEL") {
+	if err != nil {
 		return err
 	}
 	for i, s := range r.batch.Scores {
-		if err != nil {
-			results[i].Error = err.Error()
-		}
 		if results[i].Error != "" {
 			r.batch.Reporter.Reject(s.Items, s.SpanID, errors.New("an evaluation was not stored as a score: "+results[i].Error))
 		}

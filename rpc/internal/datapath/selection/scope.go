@@ -69,7 +69,7 @@ type Snapshots interface {
 func Open(ctx context.Context, graphs Snapshots, index Index, m Metadata) (Read, error) {
 	if index != nil && len(m) > 0 {
 		read, err := index(ctx, m)
-		if !errors.Is(err, derived.ErrBehind) && !txn.HasReason(err, "FEATURE_LEVEL") {
+		if !errors.Is(err, derived.ErrBehind) {
 			return read, err
 		}
 	}

@@ -60,7 +60,7 @@ func (m *Service) note(ctx context.Context, write func(context.Context, *txn.Txn
 		t.AssumeCurrent()
 		err = write(ctx, t)
 	}
-	if err == nil || txn.HasReason(err, "FEATURE_LEVEL") {
+	if err == nil {
 		return nil
 	}
 	return []string{"a call that holds these items may not be linked to them, unless it passes memory_ids: " + err.Error()}

@@ -51,7 +51,7 @@ func (s *Service) Sources(ctx context.Context, req *pb.ScoreSourcesRequest) (*pb
 	set.withSessions = req.WithSessionScores
 	if s.Index != nil && f.selected.SessionID == "" && len(f.selected.Metadata) == 0 {
 		reply, err := s.compareIndexed(ctx, set, req)
-		if !errors.Is(err, derived.ErrBehind) && !txn.HasReason(err, "FEATURE_LEVEL") {
+		if !errors.Is(err, derived.ErrBehind) {
 			return reply, err
 		}
 	}
