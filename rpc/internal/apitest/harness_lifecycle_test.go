@@ -58,6 +58,7 @@ func restoreWith(t *testing.T, file []byte, receipts []receipt.Receipt, configur
 	}
 	log.Index = rows.System().Applied
 	log.Machine.Apply(nil) // publishes the applied index
+
 	if rows.System().FeatureLevel < fsm.ServingLevel { // as a leader does
 		raise := &logpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &logpb.RaiseFeatureLevel{Level: fsm.ServingLevel}}
 		must[int](t)(0, log.Apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: raise}))).Err)
