@@ -63,23 +63,3 @@ func TestAnUnfilledPlaceholderWarns(t *testing.T) {
 		}
 	}
 }
-
-func TestAUserInTheCallsMetadataWarns(t *testing.T) {
-	s := startDev(t, on(t.TempDir())...)
-	for i, c := range []struct {
-		fields string
-		warns  bool
-	}{
-		{`"metadata": {"user_id": "ada"}`, true},
-		{`"metadata": {"userId": "ada"}`, true},
-		{`"metadata": {"user_agent": "curl", "user": ""}`, false},
-		{`"metadata": {"user_id": "ada"}, "session_metadata": {"user_id": "ada"}`, false},
-		{`"metadata": {"user_id": "ada"}`, false}, // the session has a user now
-	} {
-		call := `{"session_key": "k", "input": "q` + strings.Repeat("?", i) + `", "output": "a", ` + c.fields + `}`
-		r := execute(t, call, "record", "-o", "json", "--address", s.api)
-		if r.code != exitOK || strings.Contains(r.out, "misplaced_user") != c.warns {
-			t.Errorf("%s: got %+v, want a warning: %v", call, r, c.warns)
-		}
-	}
-}

@@ -31,11 +31,15 @@ import (
 const (
 	userPrefix   = "user-"
 	secretPrefix = "secret-of-"
+	// guest has texts, but is never named. Her records are in no user's export or erasure.
+	guest = "guest"
+	// account owns the sender's key or workspace, and has no texts.
+	account = "carol"
 )
 
 var (
 	secretPattern = regexp.MustCompile(secretPrefix + `([a-z]+)(?:-[0-9]+)?`)
-	captureFile   = regexp.MustCompile(`\.pb$|\.(traces|logs)\.json$`)
+	captureFile   = regexp.MustCompile(`\.pb$|\.(traces|logs|ingestion)\.json$`)
 )
 
 func TestAnErasureTakesOneUserOfEachCapture(t *testing.T) {
@@ -44,7 +48,7 @@ func TestAnErasureTakesOneUserOfEachCapture(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			requests := readRequests(t, files)
-			users := usersIn(requests)
+			users := slices.DeleteFunc(usersIn(requests), func(user string) bool { return user == guest })
 			if len(users) == 0 {
 				wantErasureOf(t, "ada", copyForTwoUsers(t, requests))
 				return
@@ -250,7 +254,10 @@ func wantErasureOf(t *testing.T, erased string, requests []proto.Message) {
 // wantExportsOf checks that each user's export has all of that user's records, and none of another user's.
 func (f *forgetful) wantExportsOf(records map[string][]string, nodes map[string]*pb.Node) {
 	f.t.Helper()
-	for user := range records {
+	for _, user := range append(slices.Collect(maps.Keys(records)), account) {
+		if user == guest {
+			continue
+		}
 		exported := map[string]bool{}
 		chunks, _ := f.exportAs(&pb.ExportRequest{User: userPrefix + user})
 		for _, chunk := range chunks {

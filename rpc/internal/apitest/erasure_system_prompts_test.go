@@ -198,7 +198,7 @@ func TestAUserInCallMetadataOrAResourceIsANearMiss(t *testing.T) {
 		call("own", obj{"user_id": user}, obj{"user_id": user})
 		call("similar", obj{}, obj{"user_id": user + "x"})
 		call("coincidence", obj{"user_id": otherUser}, obj{"step": user})
-		want = append(want, call("archived", obj{}, obj{"customer": user}), call("twice", obj{}, obj{"user_id": user, "user": user}),
+		want = append(want, call("archived", obj{}, obj{"customer": user}), call("twice", obj{}, obj{"buyer": user, "payer": user}),
 			call("other", obj{"user_id": otherUser}, obj{"userId": user}))
 		f.archiveNow(want[1])
 		f.usageBy("model") // waits for the index

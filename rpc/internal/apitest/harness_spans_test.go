@@ -1,6 +1,7 @@
 package apitest
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -20,12 +21,17 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
 // readRequests reads the files of a capture.
 func readRequests(t *testing.T, files []string) (requests []proto.Message) {
 	for _, file := range files {
+		if strings.HasSuffix(file, ".ingestion.json") {
+			requests = append(requests, readLangfuseEvents(t, file)...)
+			continue
+		}
 		var req proto.Message = &tracecollector.ExportTraceServiceRequest{}
 		if strings.Contains(filepath.Base(file), ".logs.") {
 			req = &logscollector.ExportLogsServiceRequest{}
@@ -38,6 +44,18 @@ func readRequests(t *testing.T, files []string) (requests []proto.Message) {
 			t.Fatal(err)
 		}
 		requests = append(requests, req)
+	}
+	return requests
+}
+
+// readLangfuseEvents returns a request for each event in a body of Langfuse's ingestion API, translated as that API does.
+func readLangfuseEvents(t *testing.T, file string) (requests []proto.Message) {
+	var body struct{ Batch []legacy.Event }
+	if err := json.Unmarshal(must[[]byte](t)(os.ReadFile(file)), &body); err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range body.Batch {
+		requests = append(requests, spans(must[*tracepb.Span](t)(legacy.Span(e))))
 	}
 	return requests
 }

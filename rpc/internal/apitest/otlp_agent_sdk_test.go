@@ -134,6 +134,8 @@ func TestAgentSDKCallsCountOnceForTheApplicationsUser(t *testing.T) {
 		"events":           readAgentSDK(t, agentSDKEvents),
 		"started from a terminal": readAgentSDK(t, agentSDKEvents).with("terminal.type", "tmux").with("app.entrypoint", "sdk-ts").
 			with("user.id", "").with("user.email", "owner@example.com"),
+		"events at a terminal, without an entry point": readAgentSDK(t, agentSDKEvents).with("terminal.type", "tmux"),
+		"spans at a terminal, without an entry point":  readAgentSDK(t, agentSDKCapture).with("terminal.type", "tmux"),
 	} {
 		for order, requests := range ordersOf(run.requests, 3) {
 			t.Run(fmt.Sprint(name, " ", order), func(t *testing.T) {
@@ -170,11 +172,25 @@ func TestAgentSDKUserWinsOverAnAliasOfTheAccount(t *testing.T) {
 	}
 }
 
-func TestAgentSDKThatLooksLikeATerminalIsReported(t *testing.T) {
+func TestClaudeCodeWithTracesAndNoApplicationKeepsItsUser(t *testing.T) {
 	t.Parallel()
-	w := startAfterCaptures(t).web(nil)
-	w.ingest(readAgentSDK(t, agentSDKEvents).with("terminal.type", "tmux").requests...)
-	w.call("GET /v1/senders", "").want(200, "misplaced_user", "OTEL_METRICS_INCLUDE_ENTRYPOINT=1")
+	r := startAfterCaptures(t)
+	r.ingest(readAgentSDK(t, agentSDKEvents).with("terminal.type", "tmux").with("query_source", "repl_main_thread").own...)
+	r.wantAgentSDKCounts(installation, installation)
+
+	run := readAgentSDK(t, agentSDKCapture).with("terminal.type", "tmux")
+	for _, scope := range run.scopes {
+		for _, s := range scope.Spans {
+			if s.Name == "claude_code.interaction" {
+				s.ParentSpanId = nil
+			}
+		}
+	}
+	for _, requests := range ordersOf(run.own, 3) {
+		r = startAfterCaptures(t)
+		r.ingest(requests...)
+		r.wantAgentSDKCounts(installation, installation)
+	}
 }
 
 func TestATurnOfClaudeCodeIsNoManagedPrompt(t *testing.T) {
@@ -184,12 +200,12 @@ func TestATurnOfClaudeCodeIsNoManagedPrompt(t *testing.T) {
 	w.call("GET /v1/usage?group_by=template&after=2020-01-01T00:00:00Z", "").want(200, `"calls":`).without("a-turn")
 }
 
-func TestAgentSDKRunKeepsItsUser(t *testing.T) {
+func TestAgentSDKRunHasOnlyTheUserThatItStates(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{agentSDKCapture, agentSDKEvents} {
 		r := startAfterCaptures(t)
 		r.ingest(readAgentSDK(t, name).own...)
-		r.wantAgentSDKCounts(installation, installation)
+		r.wantAgentSDKCounts("", "")
 
 		r = startAfterCaptures(t)
 		r.ingest(readAgentSDK(t, name).with("enduser.id", "cleo").own...)

@@ -26,15 +26,8 @@ func proxySpan(trace, id, parent byte, marker int, owner string) *tracepb.Span {
 	return withAttributes(chatSpan(trace, id, parent, numbered(marker), "a:one"), obj{"metadata.user_api_key_user_id": owner})
 }
 
-func (f *forgetful) wantOwnerErased(stay ...int) {
-	f.t.Helper()
-	f.eraseNow(&pb.EraseRequest{User: keyOwner})
-	f.wantExport("", stay...)
-	f.checkState()
-}
-
-// In each case the erased user has the markers 1 and 2, the other user 4, and the owner 7.
-func TestAKeysOwnerIsAUserOnlyWhereNobodyElseIsNamed(t *testing.T) {
+// In each case the erased user has the markers 1 and 2, the other user 4, and an anonymous customer 7.
+func TestAKeysOwnerIsNoUser(t *testing.T) {
 	t.Parallel()
 	call := func(trace, id, parent byte, marker int) *tracepb.Span {
 		return proxySpan(trace, id, parent, marker, keyOwner)
@@ -58,10 +51,6 @@ func TestAKeysOwnerIsAUserOnlyWhereNobodyElseIsNamed(t *testing.T) {
 			testSpan(1, 1, 0, nil), testSpan(1, 2, 1, hers), call(1, 3, 2, 1), withAttributes(chainSpan(1, 4, 2, numbered(2)), ofOwner),
 			testSpan(1, 5, 1, his), withAttributes(chainSpan(1, 6, 5, numbered(4)), ofOwner), call(1, 7, 6, 4),
 		},
-		"a batch of owners": {
-			testSpan(1, 1, 0, nil), proxySpan(1, 2, 1, 1, erasedUser), chainSpan(1, 3, 2, numbered(2)),
-			proxySpan(1, 4, 1, 4, otherUser), chainSpan(1, 5, 4, numbered(4)),
-		},
 	} {
 		seeds := uint64(40)
 		if testing.Short() {
@@ -82,100 +71,85 @@ func TestAKeysOwnerIsAUserOnlyWhereNobodyElseIsNamed(t *testing.T) {
 				}
 				f.wantExport(erasedUser, 1, 2)
 				f.wantExport(otherUser, 4)
-				f.wantExport(keyOwner, 7)
-				f.wantOwnerErased(1, 2, 4)
+				f.wantExport(keyOwner)
 				f.eraseNow(&pb.EraseRequest{User: erasedUser})
-				f.wantExport("", 4)
+				f.wantExport("", 4, 7)
+				f.checkState()
 			})
 		}
 	}
 }
 
-func TestATraceShowsTheKeysOwnerOnlyIfNobodyElseIsNamed(t *testing.T) {
+func TestATraceShowsTheKeysOwnerOnlyAsMetadata(t *testing.T) {
 	t.Parallel()
 	ofOwner := obj{"user.id": keyOwner, "metadata": `{"user_api_key_user_id": "` + keyOwner + `"}`}
-	for want, root := range map[string]obj{erasedUser: {"enduser.id": erasedUser}, keyOwner: nil} {
+	for want, root := range map[string]obj{erasedUser: {"enduser.id": erasedUser}, "": nil} {
 		f := startForgetful(t)
 		f.ingest(spans(testSpan(1, 1, 0, root), withAttributes(chatSpan(1, 2, 1, numbered(1), "a:one"), ofOwner)))
 		if listed := f.listTraces(&pb.ListTracesRequest{}); len(listed) != 1 || listed[0].User != want {
-			t.Errorf("got %v, want one trace of %s", listed, want)
+			t.Errorf("got %v, want one trace of %q", listed, want)
 		}
+		f.web(nil).call("GET /v1/export", "").want(200, `"api_key_owner":"`+keyOwner+`"`)
 	}
 }
 
-func TestAnotherReportOfACallReplacesTheKeysOwner(t *testing.T) {
+func TestAnAliasMakesTheOwnersOfPersonalKeysUsers(t *testing.T) {
 	t.Parallel()
-	withAndWithoutMasking(t, func(t *testing.T, f *forgetful) {
-		byProxy := func(n byte) {
-			f.ingest(spans(withAttributes(proxySpan(n, 1, 0, int(n), keyOwner), obj{"gen_ai.response.id": fmt.Sprint("call", n)})))
+	for _, attributes := range []func(owner string) obj{
+		func(owner string) obj { return obj{"metadata.user_api_key_user_id": owner} },
+		func(owner string) obj {
+			return obj{"user.id": owner, "metadata": `{"user_api_key_user_id": "` + owner + `"}`}
+		},
+	} {
+		f := startForgetful(t)
+		if err := f.setAliases(&pb.Aliases{User: []string{"user_api_key_user_id"}}); err != nil {
+			t.Fatal(err)
 		}
-		byApplication := func(n int, userKey string) {
-			f.record(obj{
-				"session_key": fmt.Sprint("k", n), "session_metadata": obj{userKey: erasedUser}, "call_id": fmt.Sprint("call", n),
-				"input": numbered(n), "output": "one",
-			})
+		for i, owner := range []string{erasedUser, otherUser} {
+			f.ingest(spans(withAttributes(chatSpan(byte(i+1), 1, 0, numbered(i+1), "a:one"), attributes(owner))))
 		}
-		byApplication(1, "user_id")
-		byProxy(1)
-		byProxy(2)
-		byProxy(3)
-		f.wantCallsOfUser(keyOwner, 2)
-		byApplication(2, "user_id")
-		byApplication(3, "user")
-		byProxy(4)
-		f.wantCallsOfUser(keyOwner, 1)
-		f.wantCallsOfUser(erasedUser, 3)
-		f.wantExport(keyOwner, 4)
-		f.wantOwnerErased(1, 2, 3)
-	})
+		f.wantExport(erasedUser, 1)
+		f.wantErasure(2)
+	}
 }
 
-func TestALateSpanOfAProxyFollowsTheErasureOfItsNamedUser(t *testing.T) {
+func TestALateSpanOfAProxyFollowsTheErasureOfItsUser(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
-	calls := []*tracepb.Span{proxySpan(1, 2, 1, 1, keyOwner), proxySpan(2, 2, 0, 7, keyOwner)}
-	f.ingest(spans(testSpan(1, 1, 0, obj{"user.id": erasedUser})), spans(calls...))
-	f.wantOwnerErased(1)
-	resend := func(late *tracepb.Span, wantRejected int64) {
-		if rejected, text, err := f.tryExport(spans(append(calls, late)...)); err != nil || rejected != wantRejected {
-			t.Errorf("rejected %d spans, want %d: %s, %v", rejected, wantRejected, text, err)
-		}
-		f.finishErasures()
-	}
-	resend(proxySpan(1, 3, 1, 2, keyOwner), 1)
-	f.wantExport("", 1, 2)
+	call := proxySpan(1, 2, 1, 1, keyOwner)
+	f.ingest(spans(testSpan(1, 1, 0, obj{"user.id": erasedUser})), spans(call))
 	f.eraseNow(&pb.EraseRequest{User: erasedUser})
-	resend(proxySpan(1, 4, 1, 3, otherUser), 3)
+	if rejected, text, err := f.tryExport(spans(call, proxySpan(1, 3, 1, 2, keyOwner))); err != nil || rejected != 2 {
+		t.Errorf("rejected %d spans, want 2: %s, %v", rejected, text, err)
+	}
+	f.finishErasures()
 	f.wantExport("")
 }
 
-func TestTheSuccessorOfAnArchivedSessionHasTheNamedUser(t *testing.T) {
+// recordAsRelease9 stores a session with a marker as 0.9.0 did for a call that named only the owner of its key.
+func (f *forgetful) recordAsRelease9(key string, marker int) (sessionID string) {
+	metadata := obj{"user_id": keyOwner, "user_id_source": "api_key_owner"}
+	return f.record(obj{"session_key": key, "session_metadata": metadata, "input": numbered(marker), "output": "one"}).SessionId
+}
+
+func TestAnOwnersSessionOfRelease9IsTheOwnersUntilAUserIsNamed(t *testing.T) {
 	t.Parallel()
 	withAndWithoutMasking(t, func(t *testing.T, f *forgetful) {
-		var ids []string
-		for i, scope := range []obj{{}, {"user.id": erasedUser}, {}} {
-			scope["session.id"] = "k"
-			f.ingest(spans(withAttributes(proxySpan(byte(i+1), 1, 0, i+1, keyOwner), scope)))
-			for _, s := range must[*pb.ListSessionsResponse](t)(f.ListSessions(f.ctx(), &pb.ListSessionsRequest{})).Sessions {
-				if !slices.Contains(ids, s.Id) {
-					ids = append(ids, s.Id)
-					f.archiveNow(s.Id)
-				}
-			}
-		}
+		f.recordAsRelease9("k", 1)
+		f.recordAsRelease9("other", 7)
+		f.wantExport(keyOwner, 1, 7)
+		f.ingest(spans(withAttributes(proxySpan(1, 1, 0, 2, keyOwner), obj{"session.id": "k", "user.id": erasedUser})))
+		f.wantExport(erasedUser, 1, 2)
 		f.eraseNow(&pb.EraseRequest{User: keyOwner})
-		for _, id := range ids[1:] {
-			must[*pb.RestoreSessionResponse](t)(f.Restore(f.ctx(), &pb.RestoreSessionRequest{SessionId: id}))
-		}
-		f.wantExport(erasedUser, 2, 3)
+		f.wantExport("", 1, 2)
+		f.checkState()
 	})
 }
 
-func TestANamedUsersErasureTakesTheArchivedPartThatHasOnlyTheKeysOwner(t *testing.T) {
+func TestANamedUsersErasureTakesTheArchivedPartOfRelease9ThatHasOnlyTheKeysOwner(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
-	f.ingest(spans(withAttributes(proxySpan(1, 1, 0, 1, keyOwner), obj{"session.id": "k"})))
-	earlier := f.listTraces(&pb.ListTracesRequest{})[0].SessionId
+	earlier := f.recordAsRelease9("k", 1)
 	f.archiveNow(earlier)
 	f.runOf(erasedUser, "k")
 	if receipt := f.wantErasure(); !slices.Contains(receipt.Sessions, earlier) {

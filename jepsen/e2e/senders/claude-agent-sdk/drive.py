@@ -39,7 +39,7 @@ SPANS = {"OTEL_TRACES_EXPORTER": "otlp", "CLAUDE_CODE_ENHANCED_TELEMETRY_BETA": 
 SETUPS = {
     "claude-agent-sdk": EVENTS | SPANS,
     "claude-agent-sdk-events": EVENTS,
-    "claude-agent-sdk-terminal": EVENTS | {"TERM": "xterm-256color", "OTEL_METRICS_INCLUDE_ENTRYPOINT": "1"},
+    "claude-agent-sdk-terminal": EVENTS | {"TERM": "xterm-256color"},
 }
 
 

@@ -1,6 +1,6 @@
 """Capture what LiteLLM's proxy and its application export, once for each callback: drive.py DIRECTORY.
 
-Every request uses one key, which Carol owns. Each other user is named in a different way.
+Every request uses one key, which Carol owns. Each user is named in a different way, and a guest not at all.
 """
 
 import json
@@ -121,7 +121,7 @@ class Application:
             self.ask("Where is secret-of-ada-3?")
         self.ask("Where is secret-of-bob-1?", user="user-bob")
         self.ask("Where is secret-of-bob-2?", {"x-litellm-end-user-id": "user-bob"})
-        self.ask("Where is secret-of-carol-1?")
+        self.ask("Where is secret-of-guest-1?")
         self.tracing.shutdown()
 
 

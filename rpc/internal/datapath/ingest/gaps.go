@@ -51,7 +51,7 @@ func (g guess) complete(s Scope, l *Link) Scope {
 	}
 	// A session keeps its first user, and a call cannot leave the session that it names.
 	if s.Session == "" || g.rootHasUser {
-		s = s.Or(Scope{User: g.user, UserRank: KeyOwnerRank - 1})
+		s = s.Or(Scope{User: g.user, UserRank: AccountRank - 1})
 	}
 	s.Session = cmp.Or(s.Session, g.session)
 	return s

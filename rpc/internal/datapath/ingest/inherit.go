@@ -131,7 +131,7 @@ func inheritUsersIn(snap *txn.Snapshot, traceID string, calls []*request.Call) e
 // already.
 func inheritUser(snap *txn.Snapshot, c *request.Call, from Scope) error {
 	isOtherConversation := c.SessionKey != "" && from.Session != "" && c.SessionKey != from.Session
-	if from.User == "" || isOtherConversation {
+	if from.NamedUser() == "" || isOtherConversation {
 		return nil
 	}
 	isNamed, err := routing.KeyHasNamedUser(snap, c.SessionKey)
@@ -140,7 +140,7 @@ func inheritUser(snap *txn.Snapshot, c *request.Call, from Scope) error {
 	}
 	metadata := map[string]string{}
 	maps.Copy(metadata, c.SessionMetadata)
-	maps.Copy(metadata, subject.MetadataOfUser(from.User, from.hasKeyOwner()))
+	metadata[recorded.UserMetadata] = from.User
 	if graph.CheckMetadata("", metadata) == nil {
 		c.SessionMetadata = metadata
 	}

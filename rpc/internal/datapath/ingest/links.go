@@ -199,13 +199,12 @@ func (t *trace) placeSpans(now tree) []*request.Span {
 	for _, s := range t.spans {
 		own := t.links[s.SpanId]
 		inherited := now.scopeOf(s.SpanId)
-		// A span that has only a key's owner must be able to follow its call to the session of a named user.
+		// A span that has only an account must be able to follow its call to the session of a named user.
 		if l := first[own.key()]; l != nil && own.Session+own.NamedUser() != "" {
 			s.ScopeSpanId = l.Span
 		}
 		s.SessionKey = inherited.Session
-		s.User = inherited.User
-		s.UserIsKeyOwner = inherited.hasKeyOwner()
+		s.User = inherited.NamedUser()
 		s.Labels = own.Labels.Stored()
 		s.Unattributed = now.sessions > 0 && s.SessionKey == ""
 		s.SeveralUsers = now.users > 1
@@ -225,7 +224,7 @@ func (t *trace) placeSpans(now tree) []*request.Span {
 	return placed
 }
 
-// moves returns the kept spans that have gained a session key, or a user in place of a key's owner.
+// moves returns the kept spans that have gained a session key, or a user in place of an account.
 func (t *trace) moves(now tree) (spans []*request.Span) {
 	before := newTree(t.before)
 	placed := map[string]bool{}
@@ -242,7 +241,7 @@ func (t *trace) moves(now tree) (spans []*request.Span) {
 		}
 		was := before.scopeOf(id)
 		user := ""
-		if was.hasKeyOwner() { // its session may have no call that would name the user
+		if was.hasAccount() { // its session may have no call that would name the user
 			user = is.NamedUser()
 		}
 		if is.Session != was.Session || user != "" {
@@ -262,7 +261,7 @@ func (t *trace) mayShareSpans(now tree) bool {
 		return true
 	}
 	return slices.ContainsFunc(t.spans, func(s *request.Span) bool {
-		mayTakeAnotherUser := s.User == "" || s.UserIsKeyOwner || s.ScopeSpanId != ""
+		mayTakeAnotherUser := s.User == "" || s.ScopeSpanId != ""
 		mayChangeOwners := now.users <= fewUsers && mayTakeAnotherUser
 		return !s.OfCall && (s.ParentSpanId == "" || mayChangeOwners)
 	})

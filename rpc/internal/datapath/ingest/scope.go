@@ -11,7 +11,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
 // maxAncestors bounds the walk from a span to its root, which may be a cycle.
@@ -21,8 +20,9 @@ const maxAncestors = 256
 // even if it comes from a span further up.
 type Rank int
 
-// KeyOwnerRank is the rank of the owner of an API key, who is a user only where nobody else is named.
-const KeyOwnerRank Rank = 3
+// AccountRank is the rank of a sender's own account. It is never stored as a user, and only shows that the user of a
+// conversation is still unknown.
+const AccountRank Rank = 3
 
 // A Scope holds the values that a call inherits. Each comes from the nearest ancestor span that has it, unless another
 // span outranks that one.
@@ -54,19 +54,19 @@ func (s Scope) Or(other Scope) Scope {
 	return s
 }
 
-func (s Scope) hasKeyOwner() bool { return s.User != "" && s.UserRank == KeyOwnerRank }
+func (s Scope) hasAccount() bool { return s.User != "" && s.UserRank == AccountRank }
 
-// NamedUser returns the user, or "" if that only owns an API key.
+// NamedUser returns the user, or "" if that is only an account.
 func (s Scope) NamedUser() string {
-	if s.hasKeyOwner() {
+	if s.hasAccount() {
 		return ""
 	}
 	return s.User
 }
 
-// Equal reports whether two scopes have the same values. Of the ranks, it compares only whether the user is a key's owner.
+// Equal reports whether two scopes have the same values. Of the ranks, it compares only whether the user is an account.
 func (s Scope) Equal(other Scope) bool {
-	sameOwner := s.Session == other.Session && s.User == other.User && s.hasKeyOwner() == other.hasKeyOwner()
+	sameOwner := s.Session == other.Session && s.User == other.User && s.hasAccount() == other.hasAccount()
 	return sameOwner && s.Agent == other.Agent && s.Private == other.Private && s.Labels.Equal(other.Labels)
 }
 
@@ -99,8 +99,8 @@ func (s Scope) Apply(c *request.Call) {
 	c.Agent = cmp.Or(c.Agent, s.Agent)
 	c.Labels = c.Labels.Or(s.Labels)
 	mark := stored.PrivateMarkOf(c.SessionMetadata)
-	if s.User != "" && len(c.SessionMetadata) == len(mark) {
-		c.SessionMetadata = subject.MetadataOfUser(s.User, s.hasKeyOwner())
+	if s.NamedUser() != "" && len(c.SessionMetadata) == len(mark) {
+		c.SessionMetadata = map[string]string{recorded.UserMetadata: s.User}
 	}
 	if s.Private || mark != nil {
 		c.SessionMetadata = stored.WithPrivateMark(c.SessionMetadata)
@@ -148,19 +148,17 @@ func newTree(links map[string]*Link) tree {
 	return t
 }
 
-// countUsers sets users and userOfOnly. A user whom an ancestor outranks does not count, and the owners of API keys
-// count only if nobody else is named, or if a missing ancestor may yet name the user of their session.
+// countUsers sets users and userOfOnly. A user whom an ancestor outranks does not count, and an account
+// counts only if a missing ancestor may yet name the user of its session.
 func (t *tree) countUsers() {
 	rootHasUser := false
 	for _, l := range t.links {
 		rootHasUser = rootHasUser || l.Parent == "" && l.NamedUser() != ""
 	}
-	users := map[string]bool{}
 	named := map[string]bool{}
 	for id, l := range t.links {
 		if l.User != "" {
 			s, hasGap := t.statedScope(id)
-			users[s.User] = true
 			named[s.NamedUser()] = true
 			if hasGap && s.Session != "" && !rootHasUser {
 				named[s.User] = true
@@ -171,7 +169,7 @@ func (t *tree) countUsers() {
 		}
 	}
 	delete(named, "")
-	t.users = cmp.Or(len(named), len(users))
+	t.users = len(named)
 }
 
 // scopeOf returns the scope of a span, which is provisional while one of its ancestors is missing.
@@ -193,7 +191,7 @@ func (t tree) statedScope(spanID string) (s Scope, hasGap bool) {
 		}
 		above := l.Scope
 		isOtherUser := s.User != "" && above.User != "" && s.User != above.User
-		if isOtherUser && above.UserRank >= s.UserRank && above.hasKeyOwner() == s.hasKeyOwner() {
+		if isOtherUser && above.UserRank >= s.UserRank && above.hasAccount() == s.hasAccount() {
 			above.Session = ""
 		}
 		s = s.Or(above)

@@ -19,9 +19,6 @@ func (r *Result) checkErased(d *txn.Draft, c *request.Prepared) error {
 		r.checked = c
 	}
 	earlierSessionID, err := erased.CheckCall(d, c)
-	if err != nil && routing.OutranksKeyOwner(d, c, d.Session(earlierSessionID), routing.ByKey(d, c.SessionKeys), routing.OfTrace(d, c)) {
-		earlierSessionID, err = erased.CheckCall(d, routing.WithoutKeyOwner(d, c))
-	}
 	if earlierSessionID != "" {
 		r.noteErased(d, earlierSessionID, c)
 	}
@@ -64,9 +61,6 @@ func eraseRacing(t *txn.Txn, results []Result) error {
 		d := txn.NewDraft(t, snap)
 		for i, r := range results {
 			if r.Err != nil || r.checked == nil || r.SessionID == "" {
-				continue
-			}
-			if routing.OutranksKeyOwner(d, r.checked, d.Session(r.SessionID)) {
 				continue
 			}
 			if err := erased.CheckSubject(d, r.checked, stored.FirstTime(r.checked.Start, r.checked.End)); err != nil {

@@ -14,7 +14,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/screening"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -88,10 +87,10 @@ func scopeOfSpan(d *txn.Draft, s *request.Span) *request.Prepared {
 		TraceID:         s.TraceId,
 		Start:           stored.TimeOrZero(s.StartTime),
 		End:             stored.TimeOrZero(s.EndTime),
-		SeveralUsers:    s.SeveralUsers && s.User != "",
+		SeveralUsers:    s.SeveralUsers && s.User+s.SessionKey != "",
 	}
 	if s.User != "" && (!s.Unattributed || s.SeveralUsers) {
-		c.SessionMetadata = subject.MetadataOfUser(s.User, s.UserIsKeyOwner)
+		c.SessionMetadata = map[string]string{recorded.UserMetadata: s.User}
 	}
 	if s.Private {
 		c.SessionMetadata = stored.WithPrivateMark(c.SessionMetadata)
@@ -168,10 +167,10 @@ func moveSpan(d *txn.Draft, old *pb.Node, c *request.Prepared) (merge *routing.M
 	return merge
 }
 
-// nameUserOfSpan replaces the owner of a key in the session of a kept span, which may be nil, with the user of its late ancestor.
+// nameUserOfSpan gives the session of a kept span, which may be nil, the user of a late ancestor, unless it has one.
 func nameUserOfSpan(d *txn.Draft, span *pb.Node, c *request.Prepared, result *Result) error {
 	session := d.Session(span.GetSessionId())
-	if !c.NamesUser() || !routing.HasSessionKey(d, session, c) || !d.HasKeyOwner(session.ID) {
+	if !c.NamesUser() || !routing.HasSessionKey(d, session, c) || d.HasNamedUser(session.ID) {
 		return nil
 	}
 	return routing.Annotate(d, session, &result.Notes, c, false)

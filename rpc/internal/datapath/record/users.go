@@ -123,10 +123,8 @@ func reassign(t *txn.Txn, amendment *request.Call) (moved bool, err error) {
 func separateSpans(d *txn.Draft, traceID string, members []recorded.Member) (more bool) {
 	parties := map[string]string{}
 	all := subject.Users{}
-	hasNamedUser := slices.ContainsFunc(members, func(m recorded.Member) bool { return d.HasNamedUser(m.SessionID) })
 	for _, m := range members {
-		isOutranked := hasNamedUser && d.HasKeyOwner(m.SessionID)
-		if _, known := parties[m.SessionID]; !known && !isOutranked && !recorded.HoldsSharedSpans(d.Node(m.SessionID)) {
+		if _, known := parties[m.SessionID]; !known && !recorded.HoldsSharedSpans(d.Node(m.SessionID)) {
 			users := d.UsersOf(m.SessionID)
 			parties[m.SessionID] = strings.Join(slices.Sorted(maps.Keys(users)), "")
 			addStatedUsers(d, all, m.SessionID)

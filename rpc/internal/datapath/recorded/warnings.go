@@ -27,7 +27,6 @@ const (
 	OtherSessionReason  = "other_session"
 	OtherLabelReason    = "other_label"
 	SecondUserReason    = "second_user"
-	MisplacedUserReason = "misplaced_user"
 	ArchivedReason      = "archived"
 	AwaitsRestoreReason = "awaits_restore"
 	ImportedReason      = "imported"

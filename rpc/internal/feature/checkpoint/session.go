@@ -210,7 +210,7 @@ func chooseSession(d *txn.Draft, req *pb.PutCheckpointsRequest) (*txn.Session, e
 	maps.Copy(c.SessionMetadata, req.SessionMetadata)
 	source := sessionOfThread(d, req.SourceThread)
 	if source != nil {
-		copied, _ := routing.CopiedEntries(d, source, c.NamesUser())
+		copied, _ := routing.CopiedEntries(d, source)
 		maps.Copy(c.SessionMetadata, stored.PrivateMarkOf(copied))
 		recorded.AddMissing(c.SessionMetadata, copied)
 	}
@@ -247,7 +247,7 @@ func markThread(d *txn.Draft, s, source *txn.Session) {
 		stored.AddKey(n, key)
 	}
 	if source != nil {
-		copied, subjects := routing.CopiedEntries(d, source, d.HasNamedUser(s.ID))
+		copied, subjects := routing.CopiedEntries(d, source)
 		s.Subjects = routing.WithOtherSubjects(d, subject.Join(s.Subjects, subjects), copied, n.GetSession().GetMetadata())
 	}
 	d.PutSession(s, n)

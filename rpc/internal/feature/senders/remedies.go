@@ -42,8 +42,6 @@ var remedies = []struct{ reason, text string }{
 	{tally.LikelyDuplicate, recorded.DuplicateRemedy + notACall},
 	{recorded.OtherSessionReason, "these calls were stored without their session key or user, and could not move; set both on the model spans"},
 	{recorded.SecondUserReason, "filters and usage attribute a session to its first user; give each user a session key of their own"},
-	{recorded.MisplacedUserReason, "erasing a user will miss these calls; send user_id in session_metadata, " +
-		"or give the Claude Agent SDK OTEL_METRICS_INCLUDE_ENTRYPOINT=1"},
 	{recorded.OtherLabelReason, "a call keeps its first environment and release; set them when you create the trace"},
 	{recorded.HeldReason, "a legal hold kept these reports from changing stored records; send them again after its release"},
 	{withoutUser, "erasing a user will miss these calls; set user.id on the span or an ancestor, or user_id in the session's " +

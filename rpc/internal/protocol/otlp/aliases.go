@@ -21,6 +21,8 @@ const (
 	userTarget target = iota
 	sessionTarget
 	agentTarget
+	// keyOwnerTarget is the owner of an API key, who is no user.
+	keyOwnerTarget
 	// correctionTarget is a model or a cost, which are searched for separately.
 	correctionTarget
 	targetCount
@@ -33,7 +35,6 @@ const (
 	inferredRank
 	// providerRank is the id that a request passes to the provider, which is often a hash.
 	providerRank
-	keyOwnerRank = ingest.KeyOwnerRank
 )
 
 // An alias is a row of names. A name is a whole key; or "*" and the last words of a key, in lower case and without
@@ -178,7 +179,7 @@ type aliasSearch struct {
 	best     [targetCount]candidate
 }
 
-// identify returns the session key, the user and the framework's agent that a span names.
+// identify returns the session key, the user and the framework's agent that a span names. It also sets s.keyOwner.
 func (s *span) identify() ingest.Scope {
 	search := aliasSearch{aliases: s.aliases, onlyStated: s.isLeaf(), isPartial: s.partial, keyOwner: s.liteLLMKeyOwner()}
 	if search.own != nil { // a resource describes a process, so only the tenant can say that it has one user
@@ -188,6 +189,7 @@ func (s *span) identify() ingest.Scope {
 	search.addAll("", s.attributes, 0)
 	search.addAll("", s.droppedHeaders, 0)
 	search.addAll(requestPath+".", s.request, 1)
+	s.keyOwner = clip(search.best[keyOwnerTarget].value, graph.MaxNameBytes)
 	session := search.best[sessionTarget]
 	user := search.best[userTarget]
 	sc := ingest.Scope{
@@ -203,9 +205,12 @@ func (s *span) identify() ingest.Scope {
 	return sc.Or(s.logfireScope())
 }
 
-// resourceUserMetadata is the key under which a call's metadata stores the user of its resource. An erasure lists it as
-// a near miss.
-const resourceUserMetadata = "resource.user.id"
+// The keys under which a call's metadata stores the user of its resource, and the owner of its API key. An erasure lists
+// them as near misses.
+const (
+	resourceUserMetadata = "resource.user.id"
+	keyOwnerMetadata     = "api_key_owner"
+)
 
 // resourceUser returns the user that a span's resource names, who may be the person or only the owner of the process.
 func (s *span) resourceUser() string {
@@ -250,12 +255,14 @@ func (a *aliasSearch) add(key string, v any) {
 			if row.rank > statedRank && (a.onlyStated || isForeign(key, words, v)) {
 				continue
 			}
-			c := candidate{key: key, value: row.identifier(v), rank: row.rankOf(words), row: i, column: column}
-			if row.target == userTarget && row.rank == statedRank && c.value == a.keyOwner {
-				c.rank = keyOwnerRank
+			c := candidate{key: key, value: row.identifier(v), row: i, column: column}
+			found, rank := row.classify(words)
+			c.rank = rank
+			if found == userTarget && rank == statedRank && c.value == a.keyOwner {
+				found = keyOwnerTarget
 			}
-			if c.value != "" && c.outranks(a.best[row.target]) {
-				a.best[row.target] = c
+			if c.value != "" && c.outranks(a.best[found]) {
+				a.best[found] = c
 			}
 			return
 		}
@@ -272,17 +279,16 @@ func isForeign(key string, words []string, v any) bool {
 	return isNumber && hasAny(words, "thread") && !hasAny(words, metadataNames...)
 }
 
-// rankOf returns the rank of a key that the row matches.
-func (row alias) rankOf(words []string) ingest.Rank {
+// classify returns the target and the rank of a key that the row matches.
+func (row alias) classify(words []string) (target, ingest.Rank) {
 	switch {
 	case row.target != userTarget || row.rank != inferredRank || hasAny(words, "end", "enduser"):
-		return row.rank
 	case hasAny(words, "key", "apikey", "owner"):
-		return keyOwnerRank
+		return keyOwnerTarget, row.rank
 	case hasAny(words, requestPath, "parameters"):
-		return providerRank
+		return userTarget, providerRank
 	}
-	return row.rank
+	return row.target, row.rank
 }
 
 // identifier returns a value as an id, or "" if it is not one. Logfire masks every attribute with "session" in its name by

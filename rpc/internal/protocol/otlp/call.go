@@ -69,6 +69,9 @@ func (s *span) call() *request.Call {
 	if user := s.resourceUser(); user != "" && user != s.own.User {
 		c.Metadata[resourceUserMetadata] = user
 	}
+	if s.keyOwner != "" && s.keyOwner != s.own.User {
+		c.Metadata[keyOwnerMetadata] = s.keyOwner
+	}
 	if member := cmp.Or(message.Referenced(asked), message.Referenced(s.request), reply.referenced); member != "" {
 		s.lacks(incomplete, "the input lacks what the provider keeps for the request's %s", member)
 	}

@@ -6,7 +6,6 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
 // entryPointKey says how Claude Code was started: cli, sdk-cli for "claude -p", or the Agent SDK's sdk-py or sdk-ts.
@@ -33,7 +32,7 @@ var claudeCode = &codingClient{
 
 func classifyClaudeCode(e *clientEvent) {
 	a := e.attributes
-	e.isEmbedded = e.traceID != "" && e.id != "" && isRunByProgram(a)
+	e.isEmbedded = e.traceID != "" && e.id != "" && mayBeRunByProgram(a)
 	if a["tool_name"] == request.UnnamedMCPTool {
 		e.toolName = a.object("tool_parameters").text("mcp_tool_name")
 	}
@@ -50,11 +49,6 @@ func classifyClaudeCode(e *clientEvent) {
 			written, _ := a.count("cache_creation_tokens")
 			a["input_tokens"] = uncached + read + written
 		}
-		mayBeEmbedded := e.traceID != "" && a[querySourceKey] == "sdk" && a[entryPointKey] == nil
-		if mayBeEmbedded && !e.isEmbedded {
-			e.note(recorded.MisplacedUserReason, "Claude Code names a terminal, so the call does not take the user of the application's span; "+
-				"set OTEL_METRICS_INCLUDE_ENTRYPOINT=1")
-		}
 		if a["speed"] == "fast" {
 			a["gen_ai.request.service_tier"] = "fast"
 		}
@@ -69,11 +63,11 @@ func classifyClaudeCode(e *clientEvent) {
 	}
 }
 
-// isRunByProgram reports whether an application runs Claude Code, as the Agent SDK does. The entry point is sent only on
-// request, and the terminal is that of the application, if it has one.
-func isRunByProgram(a object) bool {
+// mayBeRunByProgram reports whether an application may run Claude Code, as the Agent SDK does. The entry point is sent only
+// on request, and a terminal may be the application's.
+func mayBeRunByProgram(a object) bool {
 	entry := a.text(entryPointKey)
-	return a["terminal.type"] == "non-interactive" || strings.HasPrefix(entry, "sdk-") && entry != "sdk-cli"
+	return entry == "" || a["terminal.type"] == "non-interactive" || strings.HasPrefix(entry, "sdk-") && entry != "sdk-cli"
 }
 
 // translateClaudeCode translates a span of Claude Code so that it agrees with the log event of the same call or tool run.
@@ -84,7 +78,7 @@ func (r *Request) translateClaudeCode(s *span, raw *tracepb.Span) reading {
 	if isSubagent {
 		a["gen_ai.conversation.id"] = key
 	}
-	s.setClientUser(claudeCode, isRunByProgram(a))
+	s.setClientUser(claudeCode, s.parentID != "" && mayBeRunByProgram(a))
 	got := r.translate(s, raw)
 	if c := got.call; c != nil {
 		c.RequestID = a.name("request_id")
@@ -104,5 +98,8 @@ const querySourceKey = "query_source"
 
 // answersUser reports whether a call from a source, which may be unstated, has the user's prompt. A subagent's does not.
 func answersUser(source string) bool {
-	return source == "" || source == "sdk" || strings.HasPrefix(source, "repl_main_thread")
+	return source == "" || source == "sdk" || isInteractive(source)
 }
+
+// isInteractive reports whether a call from a source answers a person at Claude Code's own prompt.
+func isInteractive(source string) bool { return strings.HasPrefix(source, "repl_main_thread") }

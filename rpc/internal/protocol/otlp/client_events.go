@@ -167,8 +167,11 @@ func (s *span) setClientUser(client *codingClient, isEmbedded bool) {
 	if user := cmp.Or(named, a.text(client.userKeys...)); user != "" {
 		a["user.id"] = user
 	}
+	if !isEmbedded || isInteractive(a.text(querySourceKey)) {
+		return
+	}
 	for _, key := range client.userKeys {
-		if id := a.text(key); isEmbedded && id != named {
+		if id := a.text(key); id != named {
 			s.installation = append(s.installation, id)
 		}
 	}

@@ -16,7 +16,7 @@ type convention struct {
 
 // knownConventions is in descending precedence: a field comes from the first attribute that a span has.
 var knownConventions = []convention{
-	genAI, vercel, openInference, langfuse, openLLMetry, logfire, googleADK, mlflow, langSmith, liteLLM, llamaIndex, beeAI,
+	genAI, vercel, openInference, langfuse, openLLMetry, logfire, googleADK, mlflow, langSmith, liteLLM, llamaIndex, beeAI, dify,
 }
 
 // A kindAttribute is an attribute in which a convention states the kind of a span.

@@ -148,7 +148,7 @@ func TestAliasesFindTheUserAndTheSession(t *testing.T) {
 		"x.metadata={'user_id': 'u'}":                                      "u/",
 		"x.user_api_key_user_id=o\nx.user_api_key_end_user_id=u":           "u/",
 		"x.user_api_key_user_id=o\nllm.user=u":                             "u/",
-		"x.user_api_key_user_id=o":                                         "o/",
+		"x.user_api_key_user_id=o":                                         "/",
 		"x.user_id=v\nuser.id=u\nx.conversation_id=t\nsession.id=s":        "u/s",
 		strings.Replace(bothBodies, `"model"`, `"user":"u","model"`, 1):    "u/",
 		"db.user=d\ndb.session.id=d\nthread.id=1\nmcp.session.id=m":        "/",

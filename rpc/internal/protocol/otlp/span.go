@@ -76,8 +76,10 @@ type span struct {
 	own ingest.Scope
 	// found is what the span's values are by their shape, or nil if the conventions sufficed.
 	found *evidence
-	// installation has the ids of a coding client's own account, which name the user only if no span above does.
+	// installation has the ids of a coding client's own account, if an application runs it. They name no user.
 	installation []string
+	// keyOwner is the owner of the API key, once the scope is read.
+	keyOwner string
 }
 
 type event struct {
@@ -170,7 +172,7 @@ func (s *span) isLeaf() bool { return s.attributes.value("db.system", "db.system
 func (s *span) scope() ingest.Scope {
 	sc := s.identify()
 	if sc.User != "" && slices.Contains(s.installation, sc.User) {
-		sc.UserRank = keyOwnerRank
+		sc.UserRank = ingest.AccountRank
 	}
 	sc.Agent = cmp.Or(s.attributes.name(keysOf[agentName]...), sc.Agent)
 	sc.Private = hasPrivateMark(s.attributes) || hasPrivateMark(s.resource)

@@ -37,7 +37,7 @@ func Reasons() []string {
 		unreadable, cutBySender, cutByServer, tokens, incomplete, refused, credential, noAnswer,
 		recorded.ImportedReason,
 		recorded.DuplicateReason, recorded.HeldReason, recorded.OtherSessionReason, recorded.SecondUserReason, recorded.ArchivedReason,
-		recorded.AwaitsRestoreReason, recorded.OtherLabelReason, recorded.MisplacedUserReason,
+		recorded.AwaitsRestoreReason, recorded.OtherLabelReason,
 	}
 }
 

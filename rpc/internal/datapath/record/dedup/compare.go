@@ -180,13 +180,9 @@ func hasOtherUser(d *txn.Draft, c *request.Prepared, own *txn.Session, n *pb.Nod
 	if user == "" && own != nil && own.ID != n.SessionId {
 		user = userOf(d.Node(own.ID).GetSession().GetMetadata())
 	}
-	if user == "" && subject.HasKeyOwner(c.SessionMetadata) {
-		return routing.NamesOtherUser(d, n.SessionId, c)
-	}
 	named := &request.Call{SessionMetadata: map[string]string{}}
-	sent, _ := d.Snap.Digester().WithoutKeyOwner(c.SessionMetadata, "")
 	for _, key := range subject.UserKeys() {
-		named.SessionMetadata[key] = cmp.Or(sent[key], user)
+		named.SessionMetadata[key] = cmp.Or(c.SessionMetadata[key], user)
 	}
 	return routing.NamesOtherUser(d, n.SessionId, &request.Prepared{Call: named})
 }

@@ -20,7 +20,7 @@ type Call struct {
 	SessionMetadata       map[string]string
 	// BodyUser is the user in the request body, if SessionMetadata names a user of its own.
 	BodyUser string
-	// UserInMetadata is true if the field metadata of a RecordCall request appears to name a user.
+	// UserInMetadata is true if the user_id of SessionMetadata comes from Metadata. It never becomes a session's second user.
 	UserInMetadata bool
 	// CallID is the provider's id of the response. PreviousCallID is the call whose conversation the provider continued.
 	CallID, PreviousCallID string
@@ -179,8 +179,6 @@ type Span struct {
 	Documents []*pb.Document
 	// SessionKey and User come from the span, or else from an ancestor.
 	SessionKey, User string
-	// UserIsKeyOwner is true if User only owns the API key of a proxy.
-	UserIsKeyOwner bool
 	// SessionMetadata is added to the session of a span without a User.
 	SessionMetadata map[string]string
 	// Private marks the session of the span as a private chat.

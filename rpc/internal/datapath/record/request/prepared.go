@@ -157,9 +157,15 @@ func LastReply(turns []*Message) int {
 // InTrace returns a call that names only a trace.
 func InTrace(traceID string) *Prepared { return &Prepared{Call: &Call{TraceID: traceID}} }
 
-// NamesUser reports whether the call's session metadata has a user other than the owner of an API key.
-func (c *Prepared) NamesUser() bool {
-	return subject.HasUserKey(c.SessionMetadata) && !subject.HasKeyOwner(c.SessionMetadata)
+// NamesUser reports whether the call's session metadata has a user.
+func (c *Prepared) NamesUser() bool { return subject.HasUserKey(c.SessionMetadata) }
+
+// WithoutUserOfMetadata returns the call without the user that only its own metadata names.
+func (c *Prepared) WithoutUserOfMetadata() *Prepared {
+	prepared, call := *c, *c.Call
+	call.removeUserOfMetadata()
+	prepared.Call = &call
+	return &prepared
 }
 
 // SelectReply makes one of the call's alternative outputs its reply.

@@ -78,8 +78,7 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	c.describe(message.BillingOf(parameters, body), output, stated)
 	c.Cost = statedCost(counts, output)
 	c.RawStream = streamStart.MatchString(req.GetOutput().GetStringValue())
-	c.addBodyUser(input.User)
-	c.UserInMetadata = appearsToNameUser(c.Metadata)
+	c.addUsers(input.User)
 	v.handoffs(req.GetHandoffs())
 	c.MarkHandoffs(req.GetHandoffs(), req.GetInferHandoffs())
 	if t := req.GetTemplate(); t != nil {
@@ -95,33 +94,40 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	return c, v.Err
 }
 
-var userLikeKey = regexp.MustCompile(`(?i)^user([_.-]?id)?$`)
-
-func appearsToNameUser(metadata map[string]string) bool {
-	for key, value := range metadata {
-		if value != "" && userLikeKey.MatchString(key) {
-			return true
-		}
+// addUsers gives a call whose session metadata names no user those of its request body and of its own metadata. Any other
+// call keeps the first as BodyUser.
+func (c *Call) addUsers(bodyUser string) {
+	isNamed := subject.HasUserKey(c.SessionMetadata)
+	switch {
+	case !subject.IsID(bodyUser):
+	case isNamed:
+		c.BodyUser = bodyUser
+	default:
+		c.addSessionEntry(subject.BodyUserKey, bodyUser)
 	}
-	return false
+	if key := subject.UserKeyIn(c.Metadata); key != "" && !isNamed {
+		c.UserInMetadata = c.addSessionEntry(recorded.UserMetadata, c.Metadata[key])
+	}
 }
 
-// addBodyUser gives a call without a user the one in its request body. Any other call keeps it as BodyUser.
-func (c *Call) addBodyUser(user string) {
-	if !subject.IsID(user) {
-		return
-	}
-	if subject.HasUserKey(c.SessionMetadata) {
-		c.BodyUser = user
-		return
-	}
+// addSessionEntry adds an entry to a copy of the session metadata, and reports whether it fits.
+func (c *Call) addSessionEntry(key, value string) bool {
 	metadata := map[string]string{}
 	maps.Copy(metadata, c.SessionMetadata)
-	metadata[subject.BodyUserKey] = user
+	metadata[key] = value
 	limits := &Validator{}
 	limits.Metadata("session_metadata", metadata)
 	if limits.Err == nil {
 		c.SessionMetadata = metadata
+	}
+	return limits.Err == nil
+}
+
+func (c *Call) removeUserOfMetadata() {
+	if c.UserInMetadata {
+		c.SessionMetadata = maps.Clone(c.SessionMetadata)
+		delete(c.SessionMetadata, recorded.UserMetadata)
+		c.UserInMetadata = false
 	}
 }
 
@@ -137,6 +143,7 @@ func (c *Call) SetAnswer(a *pb.ImportAnswer) error {
 	}
 	c.ResponseID = a.ResponseId
 	c.AnswerID = a.Id
+	c.removeUserOfMetadata() // the metadata of a message may name its speaker
 	asked := v.time("prompt_time", a.PromptTime)
 	if asked.Unix() > 0 && asked.Before(cmp.Or(c.End, c.Start)) {
 		c.PromptTime = asked

@@ -30,7 +30,9 @@ func Call(d *txn.Draft, notes *request.Notes, c *request.Prepared, named *txn.Se
 	if decision.Merge != (Merge{}) {
 		route.Merge = new(decision.Merge)
 	}
-	warnIfUserMisplaced(d, route.Session, notes, c)
+	if c.UserInMetadata && route.Session != nil && d.HasNamedUser(route.Session.ID) { // it may be another name of that user
+		c = c.WithoutUserOfMetadata()
+	}
 	if decision.Action == JoinSession {
 		return route, Annotate(d, route.Session, notes, c, decision.TakesKey)
 	}

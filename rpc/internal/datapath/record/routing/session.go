@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
@@ -27,9 +26,6 @@ func Create(d *txn.Draft, c *request.Prepared, previous *txn.Session) (*txn.Sess
 
 // CreateInSeries is Create with a given position in a series, which may be nil.
 func CreateInSeries(d *txn.Draft, c *request.Prepared, previous *txn.Session, rollover *pb.Rollover) (*txn.Session, error) {
-	if OutranksKeyOwner(d, c, previous) {
-		c = WithoutKeyOwner(d, c)
-	}
 	id := txn.NewID()
 	data := &pb.Session{Id: id, Metadata: map[string]string{}}
 	n := &pb.Node{
@@ -105,9 +101,6 @@ func Annotate(d *txn.Draft, session *txn.Session, notes *request.Notes, c *reque
 }
 
 func addMetadata(d *txn.Draft, session *txn.Session, notes *request.Notes, c *request.Prepared, keyIsFree bool) error {
-	if OutranksKeyOwner(d, c, session) {
-		c = WithoutKeyOwner(d, c)
-	}
 	if c.NamesUser() {
 		RemoveKeyOwner(d, session)
 	}
@@ -173,11 +166,8 @@ func AddSubjectsOf(d *txn.Draft, session, from *txn.Session) {
 	if n == nil || from == nil {
 		return
 	}
-	metadata, subjects := CopiedEntries(d, from, d.HasNamedUser(session.ID))
+	metadata, subjects := CopiedEntries(d, from)
 	data := n.GetSession()
-	if marked := subject.MarkKeyOwner(data.Metadata); subject.HasKeyOwner(metadata) && graph.CheckMetadata("", marked) == nil {
-		data.Metadata = marked // so that a named user can replace the digest
-	}
 	subjects = WithOtherSubjects(d, subject.Join(session.Subjects, subjects), metadata, data.Metadata)
 	if subjects != session.Subjects {
 		session.Subjects = subjects
@@ -208,9 +198,9 @@ func screenSession(d *txn.Draft, of *txn.Session, s *pb.Session) error {
 	return nil
 }
 
-// CopiedEntries is [EntriesToPassOn] without the entries that identify a thread.
-func CopiedEntries(d *txn.Draft, source *txn.Session, toNamed bool) (metadata map[string]string, subjects string) {
-	metadata, subjects = EntriesToPassOn(d, source, toNamed)
+// CopiedEntries is [EntriesToPassOn] without the entries that identify a thread or the owner of an API key.
+func CopiedEntries(d *txn.Draft, source *txn.Session) (metadata map[string]string, subjects string) {
+	metadata, subjects = EntriesToPassOn(d, source, true)
 	metadata = maps.Clone(metadata)
 	delete(metadata, recorded.SessionKeyMetadata)
 	delete(metadata, recorded.PreviousSessionMetadata)
@@ -246,17 +236,4 @@ func warnIfSecondUser(d *txn.Draft, session *txn.Session, notes *request.Notes, 
 			notes.Warn(recorded.SecondUserReason, "the session already has another "+key+", to whom filters and usage attribute all its calls")
 		}
 	}
-}
-
-// warnIfUserMisplaced warns if only the call's own metadata names a user. session, which may be nil, is the one that the
-// call joins or continues. The user is not adopted, because that would change which records an erasure removes.
-func warnIfUserMisplaced(d *txn.Draft, session *txn.Session, notes *request.Notes, c *request.Prepared) {
-	if !c.UserInMetadata || c.NamesUser() || c.IsFromChat() {
-		return
-	}
-	if session != nil && subject.HasUserKey(d.Node(session.ID).GetSession().GetMetadata()) {
-		return
-	}
-	notes.Warn(recorded.MisplacedUserReason, "the call's metadata names a user, but its session has none, so filters, usage and "+
-		"erasure by user miss it; send user_id in session_metadata (in an SDK, the metadata of the session)")
 }

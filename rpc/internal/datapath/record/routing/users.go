@@ -23,19 +23,16 @@ func KeyHasNamedUser(snap *txn.Snapshot, key string) (bool, error) {
 	return isNamed, d.Err
 }
 
-// HaveOtherUsers reports whether two sessions name different users. The owner of an API key differs only from another owner.
+// HaveOtherUsers reports whether two sessions name different users.
 func HaveOtherUsers(d *txn.Draft, a, b *txn.Session) bool {
-	return d.HasKeyOwner(a.ID) == d.HasKeyOwner(b.ID) && d.UsersOf(a.ID).Differ(d.UsersOf(b.ID))
+	return d.HasNamedUser(a.ID) && d.HasNamedUser(b.ID) && d.UsersOf(a.ID).Differ(d.UsersOf(b.ID))
 }
 
 // NamesOtherUser reports whether a session and a call each name a user, and the users differ. Routing checks this
 // before it joins a call to a session by trace or by history, because two users can share a trace, or have the same
-// history, such as a greeting. The owner of an API key differs only from another owner.
+// history, such as a greeting.
 func NamesOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
-	if !subject.HasUserKey(c.SessionMetadata) || hasOnlyBodyUser(d, sessionID, c) {
-		return false
-	}
-	if subject.HasKeyOwner(c.SessionMetadata) != d.HasKeyOwner(sessionID) {
+	if !c.NamesUser() || hasOnlyBodyUser(d, sessionID, c) || d.HasKeyOwner(sessionID) {
 		return false
 	}
 	for _, key := range subject.UserKeys() {
@@ -54,6 +51,26 @@ func NamesOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
 		}
 	}
 	return d.UsersOf(sessionID).Differ(d.Snap.Digester().Users(c.SessionMetadata, nil))
+}
+
+// mayBeOtherUser reports whether, in a trace with several users, one of a call and a session has a user, and the other has
+// only a session key of its own. A late span may name any of those users for that conversation.
+func mayBeOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
+	if !c.SeveralUsers || c.NamesUser() == d.HasNamedUser(sessionID) || HasSessionKey(d, d.Session(sessionID), c) {
+		return false
+	}
+	if c.NamesUser() {
+		return d.IsKeyed(sessionID)
+	}
+	return c.SessionKey != ""
+}
+
+// MayBeOtherUsers is mayBeOtherUser for two sessions, which may be nil: the first has a user, and the second only a session key.
+func MayBeOtherUsers(d *txn.Draft, named, keyed *txn.Session) bool {
+	if named == nil || keyed == nil {
+		return false
+	}
+	return d.HasNamedUser(named.ID) && !d.HasNamedUser(keyed.ID) && d.IsKeyed(keyed.ID)
 }
 
 // IsMisplaced reports whether a stored call is in the session of another user or session key, and can leave it. That
