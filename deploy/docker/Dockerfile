@@ -30,7 +30,7 @@ HEALTHCHECK --interval=10s --timeout=5s --start-period=10s --retries=3 \
   CMD ["/memory-graph", "health", "--probe"]
 ENTRYPOINT ["/memory-graph"]
 # These defaults rank below flags, all other variables and the configuration file.
-# Inside a container every address is as private as the ports that are published. Publish them to loopback unless TLS
-# and credentials are configured (docs/operate/tls.md).
+# Without credential settings, the server generates /data/operator.key and requires it; `/memory-graph key show` prints
+# it. Publish the ports to loopback unless TLS is configured (docs/operate/tls.md).
 ENV MEMORY_GRAPH_DEFAULT_DATA_DIR=/data MEMORY_GRAPH_DEFAULT_HOST=0.0.0.0
 CMD ["server"]

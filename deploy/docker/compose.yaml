@@ -1,5 +1,6 @@
 # One durable node:  docker compose -f deploy/docker/compose.yaml up --build --wait
-# It has no TLS and no credentials, so its ports are published on loopback only. See docs/start/install.md.
+# Its operator key:  docker compose -f deploy/docker/compose.yaml exec memory-graph /memory-graph key show
+# The API requires that key but has no TLS, so its ports are published on loopback only. See docs/start/install.md.
 name: memory-graph
 
 services:
@@ -12,6 +13,8 @@ services:
     environment:
       LOG_LEVEL: info
       HTTP_ALLOWED_HOSTS: memory-graph # the name that other services use
+      # The value false, from your shell or .env, makes every caller an operator.
+      API_KEY_REQUIRED:
       # The model endpoint of score rules and the console, from your shell or .env. It is off without a URL.
       EVALUATION_URL:
       EVALUATION_MODELS:

@@ -58,3 +58,22 @@ func TestACutIsOneWay(t *testing.T) {
 	}
 	wantReach(0, 1, true)
 }
+
+// A node in a namespace listens beyond loopback, where it refuses to start without credentials unless it opts out.
+func TestAnUnsecuredNodeStartsInANamespace(t *testing.T) {
+	network := namespaces(t, 1)
+	binary, err := cluster.Binary(t.Context(), t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := cluster.NewCluster(cluster.Config{
+		Binary: binary, Dir: t.TempDir(), Size: 1, Network: network, Args: []string{"--disk-reserve", "0"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	node := c.Nodes[0]
+	if err := errors.Join(node.Start(t.Context()), node.Stop(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+}

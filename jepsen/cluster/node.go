@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -148,6 +149,9 @@ func (n *Node) startLocked(cmd *exec.Cmd) (err error) {
 	m := n.options.member
 	if m == nil {
 		return cmd.Start()
+	}
+	if host, _, _ := net.SplitHostPort(m.place().API); n.options.Security == nil && !net.ParseIP(host).IsLoopback() {
+		cmd.Env = append(cmd.Env, "API_KEY_REQUIRED=false") // an unsecured node in a network namespace
 	}
 	cmd.Env = append(cmd.Env, m.env...)
 	if !m.skewed {

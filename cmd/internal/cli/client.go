@@ -298,7 +298,7 @@ func (p *Program) Dial(addresses string, verbose bool) (*client.Client, error) {
 		FailFast: true, Timeout: longestCall, Patience: reconnecting, MaxReplyBytes: MaxReplyBytes,
 		Watch: client.Watch{Lost: p.ReportLostStream}, TLS: p.TLS.Config, DialOptions: RefuseOldServers(),
 	}
-	p.APIKey.Apply(&cfg)
+	p.keyFor(list).Apply(&cfg)
 	if report := p.RevisionTo(verbose); report != nil {
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithUnaryInterceptor(func(
 			ctx context.Context, method string, req, reply any,

@@ -183,7 +183,8 @@ func ReasonAdvice(reason string) string {
 	case "JOB_CHANGED":
 		return "it was changed concurrently; see its current state with: memory-graph cluster jobs"
 	case "MISSING_CREDENTIAL":
-		return "set " + APIKeyVariable + ", or give --api-key-file (docs/operate/access.md)"
+		return "set " + APIKeyVariable + ", or give --api-key-file (docs/operate/access.md); " +
+			"if the server has generated its key, print it there with: memory-graph key show"
 	case "INVALID_CREDENTIAL":
 		return "check the key in " + APIKeyVariable + " or --api-key-file; an admin sees its state with: memory-graph key list"
 	case "ROLE_REQUIRED":

@@ -10,10 +10,20 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
-// A LocalServer finds the server beside which `health --probe` runs.
+// A LocalServer finds the server beside which a command runs in the container image.
 type LocalServer struct {
 	Flags   func(self string, getenv func(string) string) (flags []string, inContainer bool)
 	Address func(flags []string, getenv func(string) string) (string, error)
+	// Key returns the key that the server has generated if address is the server's, else "".
+	Key func(self, address string, getenv func(string) string) string
+}
+
+// keyFor returns the credential for the servers at the addresses: the given one, or else that of the local server.
+func (p *Program) keyFor(addresses []string) *ClientKey {
+	if p.APIKey.Key != "" || p.TLS.Probe || p.LocalServer.Key == nil || len(addresses) != 1 {
+		return &p.APIKey
+	}
+	return &ClientKey{Key: p.LocalServer.Key(p.Self, strings.TrimPrefix(addresses[0], "https://"), p.Getenv)}
 }
 
 // prepareProbe returns the address that `health --probe` checks, given its --address, and selects TLS unless the

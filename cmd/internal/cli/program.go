@@ -45,7 +45,7 @@ type Program struct {
 	// TLS holds the TLS settings of a command that connects.
 	TLS  clientTLS
 	zone zoneFlag
-	// LocalServer is set by the command that has --probe.
+	// LocalServer is set by the root command.
 	LocalServer LocalServer
 }
 

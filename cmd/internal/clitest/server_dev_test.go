@@ -171,7 +171,7 @@ func TestPortInUse(t *testing.T) {
 func TestAddressThatIsNotHere(t *testing.T) {
 	for _, flag := range []string{"--grpc-host", "--metrics-host"} {
 		// 192.0.2.0/24 is for documentation: no machine has such an address.
-		r := dev(t, nil, on(t.TempDir(), "--in-memory", flag, "192.0.2.1")...)
+		r := dev(t, nil, on(t.TempDir(), "--in-memory", "--api-key-required=false", flag, "192.0.2.1")...)
 		if r.code != exitFailed || !strings.Contains(r.err, "choose another address with "+flag) {
 			t.Errorf("%s: %+v", flag, r)
 		}
@@ -236,11 +236,11 @@ func TestDamagedIdentity(t *testing.T) {
 }
 
 func TestLogs(t *testing.T) {
-	s := startDev(t, on(t.TempDir(), "--in-memory", "--log-json", "--log-level", "debug", "--grpc-host", "0.0.0.0")...)
+	s := startDev(t, on(t.TempDir(), "--in-memory", "--log-json", "--log-level", "debug", "--grpc-host", "0.0.0.0", "--api-key-required=false")...)
 	if !strings.HasPrefix(s.api, "0.0.0.0:") {
 		t.Errorf("listens on %s, want IPv4 alone", s.api)
 	}
-	s.must(t, "health")
+	mustAt(t, onLoopback(s), "health")
 	s.stop(t)
 	warned := false
 	for line := range strings.Lines(s.err.String()) {
@@ -257,7 +257,7 @@ func TestLogs(t *testing.T) {
 	if !warned {
 		t.Errorf("nobody was warned of the open address:\n%s", s.err)
 	}
-	s = startDev(t, on(t.TempDir(), "--in-memory", "--log-level", "off", "--grpc-host", "0.0.0.0")...)
+	s = startDev(t, on(t.TempDir(), "--in-memory", "--log-level", "off", "--grpc-host", "0.0.0.0", "--api-key-required=false")...)
 	s.stop(t)
 	if got := s.err.String(); got != "" {
 		t.Errorf("log at level off:\n%s", got)

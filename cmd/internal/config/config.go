@@ -203,7 +203,7 @@ func (c *Config) Validate() error {
 	return errors.Join(append(problems, c.Node(nil, nil).Validate(), c.API(nil).Validate(), c.Plugins.Validate(), c.memory.validate(),
 		c.Peers.validate(c), c.credentials.validate(), c.Tracing.validate(), c.Registry.validate(), c.Archive.validate(),
 		c.Backups.validate(), c.Observatory.validate(), c.Embedding.validate(), c.Extraction.validate(), c.Evaluation.validate(),
-		c.Alerts.validate())...)
+		c.Alerts.validate(), c.validateExposure())...)
 }
 
 // Node returns the configuration of the Raft node. The node calls fail when it cannot continue.
@@ -258,6 +258,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 	cfg.SpanContentOff = !c.spanContent
 	c.limits.apply(&cfg)
 	cfg.Credentials = c.credentials.api(c.TLS.ClientCAFile != "")
+	cfg.Credentials.Required = cfg.Credentials.Required || c.isExposed()
 	cfg.EncryptedAtRest = c.Encryption.Keys.Encrypts()
 	cfg.BackupKeys = c.Encryption.Keys
 	cfg.IsOnePersons = c.IsOnePersons

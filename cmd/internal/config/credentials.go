@@ -32,7 +32,7 @@ func (c *Credentials) addFlags(cmd *cobra.Command) {
 	f.StringVar(&c.keysFile, "api-keys-file", "", "file with static operator keys, one per line; reloaded when it changes "+
 		"(API_KEYS_FILE, or set the keys in "+APIKeysVariable+")")
 	f.VarPF(&c.required, "api-key-required", "", "refuse callers without a credential: true, false, or auto for true if "+
-		"static keys, an OIDC issuer or a client CA is configured (API_KEY_REQUIRED)").NoOptDefVal = "true"
+		"static keys, an OIDC issuer or a client CA is configured, or the API listens beyond loopback (API_KEY_REQUIRED)").NoOptDefVal = "true"
 	f.StringVar(&c.oidc.OIDCIssuer, "oidc-issuer", "", "accept the tokens of this OpenID Connect issuer (OIDC_ISSUER)")
 	f.StringVar(&c.oidc.OIDCAudience, "oidc-audience", "", "audience that a token must name; required with an issuer (OIDC_AUDIENCE)")
 	f.StringVar(&c.oidc.OIDCTenantClaim, "oidc-tenant-claim", "", "claim in which every token must name its tenant; "+
@@ -47,6 +47,11 @@ func (c *Credentials) addFlags(cmd *cobra.Command) {
 }
 
 func (c *Credentials) hasStaticKeys() bool { return c.keysFile != "" || c.keysFromEnv != "" }
+
+// hasSource reports whether a source of credentials is configured. clientCA says whether client certificates are verified.
+func (c *Credentials) hasSource(clientCA bool) bool {
+	return c.hasStaticKeys() || c.oidc.OIDCIssuer != "" || clientCA
+}
 
 // staticKeys returns the keys of API_KEYS and of the file, and the process's own.
 func (c *Credentials) staticKeys() ([]string, error) {
@@ -76,7 +81,7 @@ func (c *Credentials) api(clientCA bool) rpc.Credentials {
 	if c.hasStaticKeys() || c.ownKey != "" {
 		api.StaticKeys = c.staticKeys
 	}
-	api.Required = c.hasStaticKeys() || c.oidc.OIDCIssuer != "" || clientCA
+	api.Required = c.hasSource(clientCA)
 	if c.required.given {
 		api.Required = c.required.value
 	}
@@ -97,6 +102,10 @@ func (c *Config) GenerateOwnKey() (err error) {
 
 // StaticKey returns the first static key, or "" if there is none or the keys cannot be read.
 func (c *Config) StaticKey() string {
+	if c.GeneratedKeyFile() != "" {
+		key, _ := ReadOperatorKey(c.DataDir) // there is none before the first start
+		return key
+	}
 	if keys, _ := c.credentials.staticKeys(); len(keys) > 0 { // Validate reports the error
 		return keys[0]
 	}

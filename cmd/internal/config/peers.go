@@ -325,7 +325,7 @@ func splitAddress(address, port string) (host, digits string, err error) {
 // isLoopback reports whether the host of an address is localhost or a loopback IP.
 func isLoopback(address string) bool {
 	host, _, err := splitAddress(address, DefaultPeerPort)
-	return err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
+	return err == nil && IsLoopbackHost(host)
 }
 
 // Values of --raft-timing.

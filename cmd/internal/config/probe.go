@@ -52,3 +52,28 @@ func LocalAddress(flags []string, getenv func(string) string) (string, error) {
 	}
 	return net.JoinHostPort(c.GRPCHost, strconv.Itoa(c.GRPCPort)), nil
 }
+
+// ContainerServerKey returns the key that this container's server has generated, if address is that server's. It
+// returns "" otherwise, and outside the image, so that the key is sent to no other server.
+func ContainerServerKey(self, address string, getenv func(string) string) string {
+	if getenv(DefaultHostVariable) == "" {
+		return ""
+	}
+	flags, _ := ContainerServerFlags(self, getenv) // without them, the environment still describes the server
+	var c Config
+	cmd := &cobra.Command{FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true}}
+	c.AddFlags(cmd)
+	c.Peers.AddFlags(cmd)
+	cmd.Flags().BoolVar(&c.InMemory, "in-memory", false, "")
+	AddFileFlags(cmd)
+	if cmd.ParseFlags(flags) != nil {
+		return ""
+	}
+	_, _ = Load(cmd, &c, getenv) // the server reports invalid settings
+	host, port, _ := net.SplitHostPort(address)
+	isServersHost := host == c.GRPCHost || IsUnspecified(c.GRPCHost) && IsLoopbackHost(host)
+	if c.GeneratedKeyFile() == "" || !isServersHost || port != strconv.Itoa(c.GRPCPort) {
+		return ""
+	}
+	return c.StaticKey()
+}

@@ -108,12 +108,12 @@ func (d *doctor) settings(context.Context) []Finding {
 	for _, warning := range c.Warnings {
 		all = append(all, found(Warn, "%s", warning).fix("correct it; --print-config shows the source of each setting"))
 	}
-	if isLoopback(c.GRPCHost) {
+	if config.IsLoopbackHost(c.GRPCHost) {
 		return all
 	}
 	if !c.RequiresCredentials() {
 		all = append(all, found(Warn, "the API on %s treats callers without a credential as operators", c.GRPCHost).
-			fix("set --api-keys-file or --oidc-issuer, and leave --api-key-required on"))
+			fix("give every client a credential, and unset API_KEY_REQUIRED or --api-key-required"))
 	}
 	if !c.UsesTLS() {
 		all = append(all, found(Warn, "the API on %s is plaintext", c.GRPCHost).

@@ -48,8 +48,6 @@ type runningNode struct {
 	metrics map[string]float64
 }
 
-func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
-
 func hostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
 
 // local returns the address at which this machine reaches a listener.

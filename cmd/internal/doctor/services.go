@@ -100,7 +100,7 @@ func checkNames(leaf *x509.Certificate, listenHost, peerAddr string) Finding {
 	}
 	f := found(Fail, "--tls-cert is for %q, not for this node's %s", names, host).
 		fix("clients that connect to %s reject it; create one with: memory-graph tls server %[1]s", host)
-	if everywhere || slices.ContainsFunc(leaf.DNSNames, func(name string) bool { return !isLoopback(name) }) {
+	if everywhere || slices.ContainsFunc(leaf.DNSNames, func(name string) bool { return !config.IsLoopbackHost(name) }) {
 		f.Status = Warn
 	}
 	return f

@@ -25,6 +25,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/other"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/start"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/examples"
 )
@@ -59,6 +60,7 @@ func NewProgram(version string, stdin io.Reader, stdout, stderr io.Writer) *cli.
 
 // New returns the root command with all its subcommands.
 func New(p *cli.Program) *cobra.Command {
+	p.LocalServer = cli.LocalServer{Flags: config.ContainerServerFlags, Address: config.LocalAddress, Key: config.ContainerServerKey}
 	root := &cobra.Command{
 		Use:   "memory-graph",
 		Short: "A durable graph of what LLM applications said, saw and did",

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -18,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/nodeapi"
@@ -45,6 +47,8 @@ type Options struct {
 	Plugins []func() sdk.Plugin
 	// Settings are the redacted settings that `cluster debug` collects.
 	Settings string
+	// Program is how this program was called, for the commands that the log suggests.
+	Program string
 	// OnReady is called once, when the node serves reads and writes. An error stops the server. It is not called on a
 	// node that is quarantined or removed.
 	OnReady func(context.Context, Endpoints) error
@@ -106,6 +110,9 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	if err := peers.checkMembership(node); err != nil {
 		return err
 	}
+	if err := useGeneratedKey(cfg, opts); err != nil {
+		return err
+	}
 	admin.SetNode(node)
 	jobs.open(node)
 	if err := plugins.open(node); err != nil {
@@ -141,6 +148,25 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	}
 	opts.OnReady = jobs.afterErasureReplay(opts.OnReady)
 	return serving{server: server, node: node, ports: ports, peers: peers}.run(ctx, opts, failed)
+}
+
+// useGeneratedKey gives an exposed server its operator key, and logs where to find it.
+func useGeneratedKey(cfg *config.Config, opts Options) error {
+	path, created, err := cfg.UseGeneratedKey()
+	if path == "" {
+		return err
+	}
+	dir, err := filepath.Abs(cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	level := hclog.Info
+	if created {
+		level = hclog.Warn // callers without a key are refused from now on
+	}
+	opts.Logger.Log(level, "the API listens beyond loopback, so it requires the generated operator key; API_KEY_REQUIRED=false opts out",
+		"path", config.OperatorKeyFile(dir), "print_with", render.ShellQuote(opts.Program)+" key show --data-dir "+render.ShellQuote(dir))
+	return nil
 }
 
 // serving has the parts of a server that take part in answering calls.

@@ -20,6 +20,7 @@ image:
 existingSecret: ""
 
 auth:
+  # false makes every caller an operator. It sets api-key-required, without which a node refuses to start open.
   required: true
 
 encryption:

@@ -3,6 +3,7 @@ package deployment
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -31,6 +32,31 @@ func TestImageDefaultsRankLowestAndTheProbeFollows(t *testing.T) {
 			wantAll(t, s.serve(t, c.args), "ready grpc="+c.want, "listening: api="+c.want)
 		})
 	}
+}
+
+func TestImageRequiresTheKeyThatItGenerates(t *testing.T) {
+	s := newSandbox(t)
+	var keys []string
+	for range 2 {
+		log := s.serve(t, "server --data-dir /store --grpc-port 6000")
+		wantAll(t, log, "/store/operator.key", "/memory-graph key show --data-dir /store")
+		key := strings.TrimSpace(must(s.cli(t, "", "key show --data-dir /store"))(t))
+		if strings.Contains(log, key) {
+			t.Errorf("the log has the key %q:\n%s", key, log)
+		}
+		keys = append(keys, key)
+		const whoami = "key whoami --address 127.0.0.1:6000"
+		wantAll(t, must(s.cli(t, "", whoami))(t), "static")
+		outside := s.exec(t, slices.Concat(s.entrypoint, strings.Fields(whoami))...)
+		outside.Env = []string{}
+		_, err := output(outside)
+		wantAll(t, fmt.Sprint(err), "Missing authorization header")
+		s.stop()
+	}
+	if keys[0] != keys[1] {
+		t.Errorf("a restart changes the key: %q", keys)
+	}
+	wantAll(t, s.run(t, "dev --in-memory"), "API_KEY_REQUIRED=false")
 }
 
 func TestImageProbeWithTLSOnTheContainersAddress(t *testing.T) {

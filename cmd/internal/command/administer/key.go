@@ -3,12 +3,15 @@ package administer
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -19,7 +22,8 @@ func newKeyCommand(p *cli.Program) *cobra.Command {
 		`  memory-graph key create --tenant acme --role writer --expires 90d
   memory-graph key list
   memory-graph key revoke key-3f9c2a7be01d44c8`,
-		newKeyCreateCommand(p), newKeyListCommand(p), newKeyRevokeCommand(p), newKeyWhoAmICommand(p), newKeyGenerateCommand(p))
+		newKeyCreateCommand(p), newKeyListCommand(p), newKeyRevokeCommand(p), newKeyWhoAmICommand(p), newKeyGenerateCommand(p),
+		newKeyShowCommand(p))
 }
 
 func newKeyCreateCommand(p *cli.Program) *cobra.Command {
@@ -122,4 +126,38 @@ func newKeyGenerateCommand(p *cli.Program) *cobra.Command {
   memory-graph server --api-keys-file operator.key`,
 		RunE: p.PrintSecret,
 	}
+}
+
+func newKeyShowCommand(p *cli.Program) *cobra.Command {
+	var dir string
+	cmd := &cobra.Command{
+		Use: "show", Short: "Print the operator key that a server generated in its data directory", Args: cobra.NoArgs,
+		Long: `show prints the key in the file operator.key of a data directory. A single server generates that file if its API
+listens beyond loopback without credential settings. Run it on the server's machine or in its container, as the
+server's user.`,
+		Example: "  memory-graph key show --data-dir /var/lib/memory-graph",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			warnings, err := config.LoadDataDir(cmd, &dir, p.Getenv)
+			if err != nil {
+				return err
+			}
+			for _, warning := range warnings {
+				fmt.Fprintln(p.Stderr, "warning:", warning)
+			}
+			p.Started = true
+			key, err := config.ReadOperatorKey(dir)
+			if errors.Is(err, fs.ErrNotExist) {
+				return fmt.Errorf("%s does not exist: give the server's --data-dir; a server that listens on loopback, "+
+					"or has credential settings, generates no key", config.OperatorKeyFile(dir))
+			}
+			if err != nil {
+				return fmt.Errorf("operator key %s: %w", config.OperatorKeyFile(dir), err)
+			}
+			_, err = fmt.Fprintln(p.Stdout, key)
+			return err
+		},
+	}
+	cmd.Flags().StringVar(&dir, "data-dir", config.DefaultDataDir, "data directory of the server (DB_PATH)")
+	_ = cmd.MarkFlagDirname("data-dir")
+	return cmd
 }

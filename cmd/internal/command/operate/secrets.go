@@ -1,18 +1,15 @@
 package operate
 
 import (
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
-	"runtime"
 
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 )
 
 func newSecretsCommand(p *cli.Program) *cobra.Command {
@@ -46,52 +43,14 @@ func ensureSecret(p *cli.Program, path string) error {
 	if err != nil {
 		return err
 	}
+	created, err := setting.EnsureSecretFile(path)
+	if err != nil {
+		return err
+	}
 	outcome := "kept"
-	if _, err = os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
-		if err = writeNewSecret(path); err == nil {
-			outcome = "created"
-		}
-	}
-	if err != nil && !errors.Is(err, fs.ErrExist) { // ErrExist: a concurrent run has created it
-		return err
-	}
-	switch info, err := os.Stat(path); {
-	case err != nil:
-		return err
-	case !info.Mode().IsRegular():
-		return errors.New("exists, but is not a regular file")
-	case info.Size() == 0:
-		return errors.New("exists, but is empty: restore its content, or delete it to get a new secret")
+	if created {
+		outcome = "created"
 	}
 	_, err = fmt.Fprintln(p.Stdout, outcome, render.QuoteValue(path))
 	return err
-}
-
-// writeNewSecret makes the file appear complete and durable, or fails with fs.ErrExist. Durability matters because
-// data may be encrypted with the secret a moment later.
-func writeNewSecret(path string) (err error) {
-	dir := filepath.Dir(path)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	temp, err := os.CreateTemp(dir, ".new-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.Remove(temp.Name())) }()
-	var secret [32]byte
-	_, _ = rand.Read(secret[:]) // never fails
-	_, err = fmt.Fprintf(temp, "%x\n", secret)
-	if err := errors.Join(err, temp.Sync(), temp.Close()); err != nil {
-		return err
-	}
-	// Unlike a rename, a link never replaces a file. Windows cannot sync a directory.
-	if err := os.Link(temp.Name(), path); err != nil || runtime.GOOS == "windows" {
-		return err
-	}
-	d, err := os.Open(filepath.Clean(dir))
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

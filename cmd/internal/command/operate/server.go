@@ -31,8 +31,8 @@ all are accepted, and the file is reloaded when it changes.
 ` + start.SettingsHelp,
 		Example: `  memory-graph server --data-dir /var/lib/memory-graph
   memory-graph server --node-id n1 --peer-addr 10.0.0.1 --grpc-host 10.0.0.1 \
-    --join 10.0.0.1,10.0.0.2,10.0.0.3 \
-    --bootstrap-expect 3 --cluster-secret-file cluster.secret
+    --join 10.0.0.1,10.0.0.2,10.0.0.3 --bootstrap-expect 3 \
+    --cluster-secret-file cluster.secret --api-keys-file operator.key
   memory-graph server --config node.yaml --print-config`,
 		Args: cobra.NoArgs,
 	}

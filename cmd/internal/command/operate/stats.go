@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -38,7 +37,6 @@ func newHealthCommand(p *cli.Program) *cobra.Command {
 		Use: "health", Short: "Check the server's health; exit code 0 if it is serving, else 1", Args: cobra.NoArgs,
 		Example: "  memory-graph health --address 127.0.0.1:50051 --timeout 2s\n  memory-graph health --url http://127.0.0.1:8081/health",
 		Flags: func(cmd *cobra.Command) {
-			p.LocalServer = cli.LocalServer{Flags: config.ContainerServerFlags, Address: config.LocalAddress}
 			cmd.Flags().BoolVar(&p.TLS.Probe, "probe", false, "for container health checks: check the server at a loopback --address, "+
 				"or by default where its settings make it listen; use TLS if it does, without verifying its certificate or sending credentials")
 		},

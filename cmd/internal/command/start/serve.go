@@ -14,7 +14,11 @@ import (
 // SettingsHelp is the part of every server's help that explains its settings.
 const SettingsHelp = `Each setting comes from its flag, then the environment variable shown with the flag, then the --config file,
 then its default. The file is YAML, with flag names as keys. --print-config prints the effective settings and
-their sources, and exits. In the container image, the defaults are /data and the host 0.0.0.0.`
+their sources, and exits. In the container image, the defaults are /data and the host 0.0.0.0.
+
+If the API listens beyond loopback without credential settings, a single server generates the file operator.key
+in its data directory, and requires that key; memory-graph key show prints it. An in-memory server or a cluster
+node refuses to start so. API_KEY_REQUIRED=false makes every caller an operator instead.`
 
 // RunAsServer makes a command run a server, with the configuration from its flags.
 func RunAsServer(p *cli.Program, cmd *cobra.Command, cfg *config.Config) {
@@ -39,7 +43,7 @@ func RunAsServer(p *cli.Program, cmd *cobra.Command, cfg *config.Config) {
 		}
 		logger := cfg.NewLogger(p.Stderr)
 		return server.Run(cmd.Context(), *cfg, server.Options{
-			Logger: logger, Plugins: p.CompiledIn, Settings: settings,
+			Logger: logger, Plugins: p.CompiledIn, Settings: settings, Program: p.Self,
 			OnReady: func(ctx context.Context, at server.Endpoints) error {
 				return Welcome(ctx, p, *cfg, logger, at.API, at.Metrics, at.PeerFields)
 			},

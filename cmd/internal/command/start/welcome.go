@@ -109,7 +109,9 @@ func NextSteps(p *cli.Program, cfg config.Config, api, metrics string) string {
 	if cfg.UsesTLS() {
 		address += " --tls-ca CA_FILE"
 	}
-	if cfg.RequiresCredentials() {
+	if file := cfg.GeneratedKeyFile(); file != "" {
+		address += " --api-key-file " + render.ShellQuote(file)
+	} else if cfg.RequiresCredentials() {
 		address += " --api-key-file KEY_FILE"
 	}
 	scheme := "http"
