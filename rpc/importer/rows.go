@@ -23,13 +23,17 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
+// MaskedCredential is the text that replaces a credential.
+const MaskedCredential = message.MaskedCredential
+
 // A Row is one record of a table.
 type Row struct {
 	// Where is its position in the file, such as "line 3".
 	Where string
 	// JSON is the row as an object. That of a JSON file keeps its bytes.
 	JSON json.RawMessage
-	// Values has each value under its column. Empty cells of CSV are left out.
+	// Values has each value under its column. Empty cells of CSV are left out. A column whose name can only be that of a
+	// credential is masked here, but not in JSON.
 	Values map[string]json.RawMessage
 	// Header has the named columns of CSV or a sheet, sorted and spelled as in Values. The rows of a table share it.
 	Header []string
@@ -81,6 +85,7 @@ func ReadRows(ctx context.Context, s Source, o RowOptions, visit func(Row) error
 	}
 	var credentials records.Credentials
 	check := func(row Row) error {
+		credentials.MaskData(row.Values)
 		credentials.AddStored(row.Values, message.InContent)
 		return visit(row)
 	}

@@ -57,13 +57,48 @@ func TestOtherNotesDoNotDisplaceThoseOnCredentials(t *testing.T) {
 	}
 }
 
-func TestDatasetImportNamesTheCredentialsThatItKeeps(t *testing.T) {
+func TestDatasetImportMasksCredentialColumnsLikeThoseOfMessages(t *testing.T) {
 	s := startDev(t, on(t.TempDir(), "--in-memory")...)
-	r := execute(t, "input,api_key,key\nQ,kept-1,a\nR,kept-2,b\n", "dataset", "import", "d", "-", "--address", s.api)
-	if strings.Count(r.err, `note: values that look like credentials are stored unmasked in "api_key",`) != 1 {
-		t.Errorf("got %+v", r)
+	for dataset, file := range map[string]string{
+		"sheet":     "input,api_key,token\nQ,secret-1,kept\nR,secret-2,\n",
+		"variables": `{"topic":"Q","api_key":"secret-1","token":"kept"}`,
+		"marked":    "input,api_key,token,json_columns\nQ,987654321,kept,api_key\n",
+		"lines":     `{"input":"Q","api_key":"secret-1","token":"kept"}`,
+	} {
+		r := execute(t, file, "dataset", "import", dataset, "-", "--address", s.api)
+		wantAll(t, r.err, `masked or left out in "api_key";`, `stored unmasked in "token",`)
+		items := mustAt(t, s.api, "dataset", "export", dataset, "--format", "items")
+		wantAll(t, items, `"api_key":"[credential]"`, `"token":"kept"`)
+		if strings.Contains(items, "secret-") || strings.Contains(items, "987654321") {
+			t.Errorf("%s: got the items %s", dataset, items)
+		}
 	}
-	if items := mustAt(t, s.api, "dataset", "export", "d", "--format", "items"); strings.Count(items, "kept-") != 2 {
-		t.Errorf("got the items %s", items)
+}
+
+func TestAKeyInAURLThatAnErrorQuotesIsNotStored(t *testing.T) {
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
+	quote := func(name string) string { return `"429 for url 'https://h.test/` + name + `?key=secret-1'"` }
+	attribute := func(key, name string) string {
+		return `{"key":"` + key + `","value":{"stringValue":` + quote(name) + `}}`
+	}
+	call := `{"input":"Q","model":"m","error":` + quote("call") + `}
+{"input":"R","output":{"role":"assistant","tool_calls":[{"id":"t","type":"function","function":{"name":"get","arguments":"{}"}}]},` +
+		`"tool_executions":[{"tool_call_id":"t","failed":true,"error":` + quote("tool") + `}]}`
+	if r := execute(t, call, "record", "--address", s.api); r.code != exitOK {
+		t.Fatalf("%+v", r)
+	}
+	importText(t, s.api, `{"resourceSpans":[{"scopeSpans":[{"spans":[{"traceId":"0123456789abcdef0123456789abcdef",`+
+		`"spanId":"0123456789abcdef","name":"chat","startTimeUnixNano":"1700000000000000000","endTimeUnixNano":"1700000001000000000",`+
+		`"status":{"code":2,"message":`+quote("status")+`},"attributes":[{"key":"gen_ai.operation.name","value":{"stringValue":"chat"}},`+
+		`{"key":"gen_ai.prompt.0.role","value":{"stringValue":"user"}},{"key":"gen_ai.prompt.0.content","value":{"stringValue":"S"}},`+
+		attribute("error.message", "attribute")+`],"events":[{"name":"exception","attributes":[`+
+		attribute("exception.message", "message")+`,`+attribute("exception.stacktrace", "stack")+`]}]}]}]}]}`)
+	importText(t, s.api, `{"error":`+quote("chat")+`,"messages":[{"role":"user","content":"T"},{"role":"assistant","content":"A"}]}`)
+	export := mustAt(t, s.api, "export")
+	for _, name := range []string{"call", "tool", "status", "attribute", "message", "stack", "chat"} {
+		wantAll(t, export, "h.test/"+name+"?key=[credential]'")
+	}
+	if strings.Contains(export, "secret-1") {
+		t.Errorf("got the export\n%s", export)
 	}
 }

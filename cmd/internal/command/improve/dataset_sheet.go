@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/tablefile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
 
 const (
@@ -80,7 +81,7 @@ func (r itemRow) decodeMarked(unknown map[string]bool) error {
 		if name != "" && !slices.Contains(r.Header, name) {
 			unknown[name] = true
 		}
-		if r.Values[name] == nil || r.isLeftOut(name) {
+		if r.Values[name] == nil || r.isLeftOut(name) || textOf(r.Values[name]) == importer.MaskedCredential {
 			continue
 		}
 		r.Values[name] = []byte(textOf(r.Values[name]))

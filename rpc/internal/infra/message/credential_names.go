@@ -27,6 +27,8 @@ const (
 	inMetadata
 	// inCopiedHeaders is such a copy, or the headers of a reply. Only the headers with the name of a credential are masked.
 	inCopiedHeaders
+	// inError is an error in an application's own data. The URLs that it quotes have credentials.
+	inError
 )
 
 var (
@@ -44,6 +46,10 @@ var (
 	// droppedMembers are left out of a request and, by the Go transport, of its tools, where all others are masked.
 	droppedMembers = strings.Fields(`authorization authorization_token api_key apiKey apiAuth authConfig domain_secrets
 		headers extra_headers request_headers`)
+
+	// errorEndings end the names of an error, or of the object that describes one.
+	errorEndings = strings.Fields(`error errors errormessage exception exceptionmessage stacktrace traceback statusmessage
+		statusdescription`)
 
 	// toolItems are the types of the input items that define tools.
 	toolItems = []string{"tool_search_output", "additional_tools"}
@@ -133,6 +139,16 @@ func (n plainName) isCredentialHeader() bool {
 	return n.isCredential() || n.endsWith(headerEndings...) && !n.endsWith("idempotencykey")
 }
 
+// IsError reports whether a name, which may be a path with dots, is that of an error or of a part of one.
+func IsError(path string) bool {
+	for name := range strings.SplitSeq(path, ".") {
+		if NameEndsWith(name, errorEndings...) {
+			return true
+		}
+	}
+	return false
+}
+
 // IsDropped reports whether a member of a request is left out of what is recorded, because it may have a credential.
 func IsDropped(name string) bool { return slices.Contains(droppedMembers, name) }
 
@@ -178,6 +194,11 @@ func (p Place) belowName(n plainName) Place {
 		return p
 	case p == inCopiedHeaders && n.isCredentialHeader():
 		return inCredential
+	case p == inError, p == InData && n.endsWith(errorEndings...):
+		if group, ok := n.group(); ok {
+			return group
+		}
+		return inError
 	case contentNames[string(n)], n.endsWith("schema"), p == InTools && schemaNames[string(n)]:
 		return InContent
 	}

@@ -23,6 +23,11 @@ var (
 		`(?i)(://)[^/?#@]+(@)|((?:^|[?&])(?:[\w-]*(?:key|token|secret|password|signature|credential)|sig|auth|authorization)=)[^&#]+`)
 	// functionKey matches the key of an Azure function. A shorter code is an ordinary value, such as that of a country.
 	functionKey = regexp.MustCompile(`((?:^|[?&])code=)[^&#]{20,}`)
+	// quotedURL matches a URL in a text, from its host or from its query: some libraries quote only the path and the query.
+	// A backslash ends it, except in JSON's escapes of a slash and an ampersand.
+	quotedURL = regexp.MustCompile(`(?:://|\?)(?:[^\s"'<>\\\x60]|\\/|\\u0026)+`)
+	// queryPiece matches a part of such a URL up to an escaped ampersand, or up to the punctuation after the URL.
+	queryPiece  = regexp.MustCompile(`(.*?)(&amp;|\\u0026|[.,;:)]*$)`)
 	hiddenValue = regexp.MustCompile(`(?i)^(none|\*+|\W*_*redacted_*\W*|\[scrubbed due to .*)?$`)
 )
 
@@ -34,11 +39,33 @@ func WithoutURLCredentials(url string) string {
 	return urlCredential.ReplaceAllString(functionKey.ReplaceAllString(url, "$1"), "$1$3")
 }
 
+// MaskError returns the text of an error with the credentials masked in each URL that it quotes.
+func MaskError(text string) string {
+	if !strings.ContainsAny(text, "?@") {
+		return text
+	}
+	return quotedURL.ReplaceAllStringFunc(text, func(url string) string {
+		var masked strings.Builder
+		for _, piece := range queryPiece.FindAllStringSubmatch(url, -1) {
+			masked.WriteString(maskURL(piece[1]) + piece[2])
+		}
+		return masked.String()
+	})
+}
+
+func maskURL(url string) string {
+	url = functionKey.ReplaceAllString(url, "${1}"+MaskedCredential)
+	return urlCredential.ReplaceAllString(url, "${1}${3}"+MaskedCredential+"${2}")
+}
+
 // MaskCredentials returns the value at a place with its credentials masked. The value is plain text, JSON, which may be
 // cut off, or Python's form of a dictionary or a list.
 func MaskCredentials(value string, at Place) string { return maskValue(value, at, 0) }
 
 func maskValue(value string, at Place, embedding int) string {
+	if at == inError {
+		value = MaskError(value)
+	}
 	start := strings.TrimLeft(value, " \t\r\n")
 	hasMembers := strings.HasPrefix(start, "{") || strings.HasPrefix(start, "[")
 	switch {
@@ -50,8 +77,7 @@ func maskValue(value string, at Place, embedding int) string {
 	case hasMembers && embedding <= maxEmbedding:
 		return (&masker{text: value, next: at, open: []container{{place: at}}, embedding: embedding}).run()
 	case at == inURL && strings.ContainsAny(value, "?@"):
-		value = functionKey.ReplaceAllString(value, "${1}"+MaskedCredential)
-		return urlCredential.ReplaceAllString(value, "${1}${3}"+MaskedCredential+"${2}")
+		return maskURL(value)
 	}
 	return value
 }

@@ -132,3 +132,21 @@ func TestCredentialsUnderOrdinaryNames(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestAnErrorLosesTheCredentialsOfTheURLsThatItQuotes(t *testing.T) {
+	for _, text := range []string{
+		`Client error '429 Too Many Requests' for url 'https://h.test/m:generate?key=SECRET' and more`,
+		`Max retries exceeded with url: /v1/m?alt=sse&api_key=SECRET (Caused by a timeout)`,
+		`Post "https://SECRET@h.test/v1?sig=SECRET&v=2": EOF`,
+		"[Errno 1] https://h.test?token=SECRET, then (https://h.test?a=1,2&key=SECRET).\nWhy? key=kept",
+		`{"error":{"url":"https:\/\/h.test\/?a=1\u0026key=SECRET\u0026b=2","at":"<a href=/x?a=1&amp;key=SECRET>"}}`,
+		`write to ada@example.com, or see https://h.test/docs?page=2`,
+	} {
+		want := strings.ReplaceAll(text, "SECRET", MaskedCredential)
+		if got := MaskError(text); got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+		wantMasked(t, text, InData.Below("error.message"))
+	}
+	wantMasked(t, `{"link":"https://h.test?key=kept","error":{"message":"https://h.test?key=SECRET","tools":[{"api_key":"SECRET"}]}}`, InData)
+}

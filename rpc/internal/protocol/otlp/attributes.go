@@ -34,7 +34,11 @@ type object map[string]any
 func attributesOf(list []*commonpb.KeyValue, depth int) object {
 	o := make(object, len(list))
 	for _, kv := range list {
-		o[kv.GetKey()] = valueOf(kv.GetValue(), depth)
+		v := valueOf(kv.GetValue(), depth)
+		if text, isText := v.(string); isText && depth == 0 && message.IsError(kv.GetKey()) {
+			v = message.MaskError(text)
+		}
+		o[kv.GetKey()] = v
 	}
 	return o
 }

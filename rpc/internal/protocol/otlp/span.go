@@ -94,7 +94,7 @@ func newSpan(raw *tracepb.Span, resource object) *span {
 		traceID: hexID(raw.GetTraceId(), traceIDBytes), id: hexID(raw.GetSpanId(), spanIDBytes), parentID: hexID(raw.GetParentSpanId(), spanIDBytes),
 		name: raw.GetName(), attributes: attributesOf(raw.GetAttributes(), 0), resource: resource,
 		start: timeOf(raw.GetStartTimeUnixNano()), end: timeOf(raw.GetEndTimeUnixNano()),
-		status: raw.GetStatus().GetMessage(), truncated: raw.GetDroppedAttributesCount() > 0,
+		status: message.MaskError(raw.GetStatus().GetMessage()), truncated: raw.GetDroppedAttributesCount() > 0,
 		isServer:  raw.GetKind() == tracepb.Span_SPAN_KIND_SERVER,
 		succeeded: raw.GetStatus().GetCode() == tracepb.Status_STATUS_CODE_OK,
 	}

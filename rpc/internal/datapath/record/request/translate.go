@@ -56,7 +56,8 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 		CallID: cmp.Or(req.GetCallId(), output.ID), PreviousCallID: cmp.Or(req.GetPreviousCallId(), input.PreviousID),
 		Service: req.GetService(), TraceID: req.GetTraceId(), SpanID: req.GetSpanId(),
 		Input: slices.Concat(system, input.Messages), Output: output.Messages, Usage: cmp.Or(usage, output.Usage),
-		Model: cmp.Or(req.GetModel(), output.Model, input.Model), FinishReason: req.GetFinishReason(), Error: cmp.Or(req.GetError(), output.Error),
+		Model: cmp.Or(req.GetModel(), output.Model, input.Model), FinishReason: req.GetFinishReason(),
+		Error: message.MaskError(cmp.Or(req.GetError(), output.Error)),
 		Start: v.time("start_time", req.GetStartTime()), End: v.time("end_time", req.GetEndTime()),
 		Agent: req.GetAgent(), Tools: input.Tools, Metadata: req.GetMetadata(), MemoryIDs: req.GetMemoryIds(),
 		Labels:    recorded.Labels{Environment: req.GetEnvironment(), Release: req.GetRelease(), Tags: req.GetTags()},
@@ -87,7 +88,7 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	for i, e := range req.GetToolExecutions() {
 		path := fmt.Sprintf("tool_executions[%d].", i)
 		c.Executions = append(c.Executions, &Execution{
-			ToolCallID: e.ToolCallId, Name: e.Name, Arguments: e.Arguments, Result: e.Result, Failed: e.Failed, Error: e.Error,
+			ToolCallID: e.ToolCallId, Name: e.Name, Arguments: e.Arguments, Result: e.Result, Failed: e.Failed, Error: message.MaskError(e.Error),
 			Start: v.time(path+"start_time", e.StartTime), End: v.time(path+"end_time", e.EndTime),
 		})
 	}
