@@ -2,6 +2,7 @@ package administer
 
 import (
 	"bufio"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/investigate"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/tablefile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
@@ -29,6 +31,7 @@ type ExportFlags struct {
 	subject  string
 	user     string
 	file     string
+	format   string
 	// includeArchives restores archived sessions first. omitArchives accepts an export without their contents.
 	includeArchives, omitArchives bool
 }
@@ -37,7 +40,7 @@ func newExportCommand(p *cli.Program) *cobra.Command {
 	var f ExportFlags
 	var table investigate.TableFlags
 	return p.Client(cli.Verb{
-		Use: "export", Short: "Export the graph as JSON Lines, or a table for analysis", Args: cobra.NoArgs, Kind: cli.Download,
+		Use: "export", Short: "Export the graph as JSON Lines, a person's data as text, or a table for analysis", Args: cobra.NoArgs, Kind: cli.Download,
 		Long: `Export sessions, nodes and edges with their ids, timestamps and counters, one JSON value per line: a header,
 agents and templates, each session, and a trailer with totals. memory-graph import recreates the same graph
 from it. The export is a consistent snapshot, even while writes continue. Selected sessions come with the agents
@@ -50,11 +53,15 @@ A file whose name ends in .gz is compressed. A file appears only when it is comp
 terminal is first buffered in a temporary file, so a slow reader cannot time out; TMPDIR needs space for the
 whole export.
 
+--format markdown writes the conversations, memories and scores of a --user, --subject or --session as text that
+a person can read. It has no system prompts, tools, spans or calls of judges, and cannot be imported.
+
 --table writes one row for each call, trace, span or score, as Parquet, CSV or JSON Lines by the file extension. It
 takes the filters of the lists, such as --after and --model. An erasure does not reach exported files.`,
 		Example: `  memory-graph export -o graph.jsonl.gz
   memory-graph export --session 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
   memory-graph export --user ada@example.com --include-archives -o ada.jsonl
+  memory-graph export --user ada@example.com --include-archives --format markdown -o ada.md
   memory-graph export --since 24h | ssh backup 'cat >today.jsonl'
   memory-graph export --table calls --arrived-after yesterday --arrived-before today -o calls.parquet`,
 		Flags: func(cmd *cobra.Command) {
@@ -64,6 +71,8 @@ takes the filters of the lists, such as --after and --model. An erasure does not
 			cmd.Flags().StringVar(&f.since, "since", "", "only sessions written to since this time: RFC 3339, a date, or a duration ago such as 7d")
 			cmd.Flags().StringVar(&f.subject, "subject", "", "only sessions whose metadata contain `KEY=VALUE`")
 			cmd.Flags().StringVarP(&f.file, "output", "o", "", "write to this file (default: standard output)")
+			cmd.Flags().StringVar(&f.format, "format", formatJSONL, "jsonl, or markdown for a person to read")
+			setting.SetChoices(cmd, "format", formatJSONL, formatMarkdown)
 			cmd.Flags().BoolVar(&f.includeArchives, "include-archives", false, "first restore the selected sessions that are archived")
 			cmd.Flags().BoolVar(&f.omitArchives, "omit-archives", false, "succeed although the contents of archived sessions are missing")
 			cmd.MarkFlagsMutuallyExclusive("include-archives", "omit-archives")
@@ -72,26 +81,32 @@ takes the filters of the lists, such as --after and --model. An erasure does not
 			table.Add(p, cmd.Flags())
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
-			if err := table.Check(); err != nil {
+			if err := cmp.Or(table.Check(), f.checkFormat(table.Table)); err != nil {
 				return err
 			}
 			if table.Table != "" {
 				return exportTable(ctx, c, f, &table)
 			}
 			c.WarnIfFormatName(f.file)
-			warnOfTableExtension(c, f.file)
+			if f.format == formatJSONL {
+				warnOfOtherExtension(c, f.file)
+			}
 			return Export(ctx, c, f)
 		},
 	})
 }
 
-// warnOfTableExtension warns if the graph is exported to a file whose name promises another format than JSON Lines.
-func warnOfTableExtension(c *cli.Call, file string) {
+// warnOfOtherExtension warns if the graph is exported to a file whose name promises another format than JSON Lines.
+func warnOfOtherExtension(c *cli.Call, file string) {
 	switch strings.ToLower(filepath.Ext(strings.TrimSuffix(file, ".gz"))) {
 	case ".parquet", ".csv":
 		c.PrintWarnings([]string{file + " is written as JSON Lines; for Parquet or CSV, add --table calls, traces, spans or scores"})
+	case ".md":
+		c.PrintWarnings([]string{file + " is written as JSON Lines; for text, add --format markdown"})
 	}
 }
+
+func (f ExportFlags) hasFile() bool { return f.file != "" && f.file != "-" }
 
 func exportTable(ctx context.Context, c *cli.Call, f ExportFlags, table *investigate.TableFlags) error {
 	format, err := tablefile.FormatOf(f.file)
@@ -104,7 +119,7 @@ func exportTable(ctx context.Context, c *cli.Call, f ExportFlags, table *investi
 		return cli.Usagef("--table takes neither --include-archives nor --omit-archives: archived rows come without texts")
 	}
 	export := investigate.TableExport{TableFlags: table, Call: c, Format: format, User: f.user, Sessions: f.sessions}
-	if f.file == "" || f.file == "-" {
+	if !f.hasFile() {
 		return export.Write(ctx, c.Stdout)
 	}
 	if err := writeWhole(f.file, func(w io.Writer) error { return export.Write(ctx, w) }); err != nil {
@@ -153,14 +168,17 @@ func Export(ctx context.Context, c *cli.Call, f ExportFlags) error {
 	}
 	var done exportTotals
 	write := func(w io.Writer) (err error) {
-		done, err = exportTo(ctx, c, req, w)
+		if f.format == formatMarkdown {
+			done, err = f.writeMarkdown(ctx, c, req, w)
+		} else {
+			done, err = exportTo(ctx, c, req, w)
+		}
 		return err
 	}
-	if f.file == "" || f.file == "-" {
+	if !f.hasFile() {
 		err = spoolToStdout(c, write)
 	} else if err = writeWhole(f.file, write); err == nil {
-		fmt.Fprintf(c.Stderr, "%s: %s, %s\n", f.file, plural.Count(done.Nodes, "node"),
-			plural.Count(done.Edges, "edge"))
+		fmt.Fprintf(c.Stderr, "%s: %s\n", f.file, done.summary)
 	}
 	switch {
 	case err != nil || done.archived == 0 || f.omitArchives:
@@ -185,6 +203,8 @@ func subjectKey(req *pb.ExportRequest) string {
 type exportTotals struct {
 	jsonl.Trailer
 	archived int64
+	// summary says what the file has.
+	summary string
 }
 
 // restoreSelected restores the archived sessions among those that an export selects.
@@ -228,7 +248,7 @@ func spoolToStdout(c *cli.Call, write func(io.Writer) error) (err error) {
 			return write(f)
 		}
 	}
-	spool, remove, err := temporaryFile("memory-graph-export-*")
+	spool, remove, err := temporaryFile("", "memory-graph-export-*")
 	if err != nil {
 		return fmt.Errorf("buffer the export in a temporary file (-o FILE avoids this): %w", err)
 	}
@@ -245,10 +265,10 @@ func spoolToStdout(c *cli.Call, write func(io.Writer) error) (err error) {
 	return nil
 }
 
-// temporaryFile opens a new file. Where the system allows it, the file is unlinked at once, so that even a crash leaves
-// nothing behind.
-func temporaryFile(pattern string) (f *os.File, remove func() error, err error) {
-	f, err = os.CreateTemp("", pattern)
+// temporaryFile opens a new file in dir, or in TMPDIR if that is "". Where the system allows it, the file is unlinked at
+// once, so that even a crash leaves nothing behind.
+func temporaryFile(dir, pattern string) (f *os.File, remove func() error, err error) {
+	f, err = os.CreateTemp(dir, pattern)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -261,8 +281,39 @@ func temporaryFile(pattern string) (f *os.File, remove func() error, err error) 
 // ExportBufferBytes is the size of an export's write buffer.
 const ExportBufferBytes = 1 << 20
 
-// exportTo writes an export and returns its totals.
+// exportTo writes an export as JSON Lines.
 func exportTo(ctx context.Context, c *cli.Call, req *pb.ExportRequest, w io.Writer) (exportTotals, error) {
+	out := bufio.NewWriterSize(w, ExportBufferBytes)
+	var line []byte
+	hasHeader := false
+	done, err := receiveExport(ctx, c, req, func(m *pb.ExportResponse, lineage string) error {
+		line = line[:0]
+		if !hasHeader {
+			line = jsonl.AppendHeader(line, jsonl.Header{Version: jsonl.Version, Lineage: lineage, Revision: m.Revision})
+			hasHeader = true
+		}
+		line = jsonl.AppendRecords(line, m.Nodes, m.Edges)
+		if m.EdgesLeftOut > 0 {
+			fmt.Fprintf(c.Stderr, "omitted: %s to nodes outside the export\n", plural.Count(m.EdgesLeftOut, "edge"))
+		}
+		_, err := out.Write(line)
+		return err
+	})
+	if err != nil {
+		return done, err
+	}
+	_, err = out.Write(jsonl.AppendTrailer(line[:0], done.Trailer))
+	if err := cmp.Or(err, out.Flush()); err != nil {
+		return done, fmt.Errorf("write the export: %w", err)
+	}
+	done.summary = plural.Count(done.Nodes, "node") + ", " + plural.Count(done.Edges, "edge")
+	return done, nil
+}
+
+// receiveExport passes each message of an export to write, and warns of the sessions that the export lacks.
+func receiveExport(
+	ctx context.Context, c *cli.Call, req *pb.ExportRequest, write func(m *pb.ExportResponse, lineage string) error,
+) (exportTotals, error) {
 	var done exportTotals
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -270,9 +321,7 @@ func exportTo(ctx context.Context, c *cli.Call, req *pb.ExportRequest, w io.Writ
 	if err != nil {
 		return done, err
 	}
-	out := bufio.NewWriterSize(w, ExportBufferBytes)
-	var line []byte
-	for first := true; ; first = false {
+	for {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
 			break
@@ -280,24 +329,15 @@ func exportTo(ctx context.Context, c *cli.Call, req *pb.ExportRequest, w io.Writ
 		if err != nil {
 			return done, err
 		}
-		line = line[:0]
-		if first {
-			header, err := stream.Header()
-			if err != nil {
-				return done, err
-			}
-			lineage := strings.Join(header.Get(cli.KeyLineage), "")
-			line = jsonl.AppendHeader(line, jsonl.Header{Version: jsonl.Version, Lineage: lineage, Revision: m.Revision})
+		header, err := stream.Header()
+		if err != nil {
+			return done, err
 		}
-		line = jsonl.AppendRecords(line, m.Nodes, m.Edges)
-		done.Nodes += int64(len(m.Nodes))
-		done.Edges += int64(len(m.Edges))
-		if _, err := out.Write(line); err != nil {
+		if err := write(m, strings.Join(header.Get(cli.KeyLineage), "")); err != nil {
 			return done, fmt.Errorf("write the export: %w", err)
 		}
-		if m.EdgesLeftOut > 0 {
-			fmt.Fprintf(c.Stderr, "omitted: %s to nodes outside the export\n", plural.Count(m.EdgesLeftOut, "edge"))
-		}
+		done.Nodes += int64(len(m.Nodes))
+		done.Edges += int64(len(m.Edges))
 		warnUnmatched(c, subjectKey(req), m.SessionsUnmatched)
 		if m.SessionsArchived > 0 {
 			done.archived = m.SessionsArchived
@@ -307,12 +347,6 @@ func exportTo(ctx context.Context, c *cli.Call, req *pb.ExportRequest, w io.Writ
 	}
 	if done.Nodes == 0 && (subjectKey(req) != "" || req.UpdatedSince != nil) {
 		fmt.Fprintln(c.Stderr, "warning: no session matches; the export is empty")
-	}
-	if _, err := out.Write(jsonl.AppendTrailer(line[:0], done.Trailer)); err != nil {
-		return done, fmt.Errorf("write the export: %w", err)
-	}
-	if err := out.Flush(); err != nil {
-		return done, fmt.Errorf("write the export: %w", err)
 	}
 	return done, nil
 }

@@ -1,0 +1,67 @@
+package clitest
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+)
+
+func TestAPersonCanReadHerExport(t *testing.T) {
+	env := map[string]string{config.ArchiveKeyVariable: strings.Repeat("0123456789abcdef", 4)}
+	s := startDevWith(t, env, on(t.TempDir(), "--vault-url", "file://"+t.TempDir())...)
+	long := strings.Repeat("word ", 210_000) + "end"
+	calls := `{"session_key":"a","session_metadata":{"user_id":"ada"},"call_id":"c1","system":"hidden rules","input":"Where is <b>it</b>?",` +
+		`"output":"In Leeds.","tools":[{"type":"function","function":{"name":"track","description":"hidden tool"}}]}
+{"session_key":"a","input":"` + long + `","output":"Noted."}
+{"session_key":"b","session_metadata":{"user_id":"bob"},"input":"hidden question","output":"hidden answer"}`
+	if r := execute(t, calls, "record", "--address", s.api); r.code != exitOK {
+		t.Fatalf("%+v", r)
+	}
+	importText(t, s.api, "memory,user_id\nLikes tea,ada\nhidden taste,bob\n", "-n", "users/{user_id}")
+	s.must(t, "score", "put", "helpful", "1", "--call-id", "c1", "--comment", "Quick.", "--source", "user")
+
+	const want = "# Data of ada\n\nThese are the stored memories, conversations and scores. Times are in UTC.\n\n" +
+		"## Memories\n\n**Memory** in users/ada, X\n\n> Likes tea\n\n## Conversation of X\n\nSession X\n\n" +
+		"**User**, X\n\n> Where is \\<b\\>it\\</b\\>?\n\n**Assistant**, X\n\n> In Leeds.\n\n" +
+		"**Score** helpful: 1, from user, X\n\n> Quick.\n\n**User**, X\n\n> LONG\n\n**Assistant**, X\n\n> Noted.\n"
+	varying := regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d|[0-9a-f-]{36}`)
+	wantTranscript := func(text string) {
+		t.Helper()
+		if got := varying.ReplaceAllString(strings.Replace(text, long, "LONG", 1), "X"); got != want {
+			t.Errorf("got\n%.2000s\nwant\n%s", got, want)
+		}
+	}
+	export := func(more ...string) result {
+		return runWith(t, nil, []string{"export", "--user", "ada", "--format", "markdown", "--address", s.api}, more)
+	}
+	wantTranscript(export().out)
+
+	s.must(t, "archive", "now", regexp.MustCompile(`Session (\S+)`).FindStringSubmatch(export().out)[1])
+	if r := export(); r.code != exitFailed || !strings.Contains(r.out, "is archived") || !strings.Contains(r.err, "--include-archives") {
+		t.Errorf("with an archived session: %+v", r)
+	}
+	file := filepath.Join(t.TempDir(), "ada.md")
+	wantAll(t, export("--include-archives", "-o", file).err, "ada.md: 1 conversation, 1 memory, 1 score\n")
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantTranscript(string(text))
+}
+
+func TestExportRefusesAFormatThatDoesNotFit(t *testing.T) {
+	for args, want := range map[string]string{
+		"--format pdf --user ada":                    "use jsonl or markdown",
+		"--format markdown":                          "add --user",
+		"--format markdown --user ada --table calls": "file extension",
+	} {
+		r := runWith(t, nil, strings.Fields("export "+args), []string{"--address", startFake(t).address})
+		if r.code != exitUsage || !strings.Contains(r.err, want) {
+			t.Errorf("%s: got %+v, want %q", args, r, want)
+		}
+	}
+}
