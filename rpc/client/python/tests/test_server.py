@@ -1,153 +1,16 @@
-"""Requests that wrap one client, and the stop of a real web server."""
+"""The stop of a real web server."""
 
-import asyncio
 import os
 import signal
 import socket
 import subprocess
 import sys
-import threading
-from concurrent.futures import ThreadPoolExecutor
-from contextvars import copy_context
 from pathlib import Path
-from typing import Any
 
 import httpx2
 import pytest
-from test_wrap import run, sdk
 
-import memory_graph
-from memory_graph import Client, wrap
-
-USERS = ["ada", "bob", "cy"]
-
-
-class App:
-    def __init__(self, name: str, model: str, graph: Client, key: str) -> None:
-        self.name, self.graph, self.key = name, graph, key
-        self.client = sdk(name, model)
-
-    def login(self, user: str | None) -> Any:
-        return wrap(self.client, self.graph, session_key=user and self.key + user, metadata={"user_id": user})
-
-    def ask(self, text: str | None, client: Any = None) -> None:
-        run(self.name, client or self.client, False, f"q-{self.key}-{text}")
-
-    def users(self, texts: list[Any]) -> list[str | None]:
-        assert memory_graph.flush(120)
-        sessions = [self.graph.get_context(f"q-{self.key}-{text}")["session_id"] for text in texts]
-        return [self.graph.get_session(session)["metadata"].get("user_id") for session in sessions]
-
-
-@pytest.fixture
-def app(request: pytest.FixtureRequest, model: str, graph: Client, key: str) -> App:
-    return App(getattr(request, "param", "openai chat"), model, graph, key)
-
-
-def in_thread(function: Any, *args: Any) -> None:
-    thread = threading.Thread(target=function, args=args)
-    thread.start()
-    thread.join()
-
-
-def concurrently(handle: Any, users: list[Any]) -> None:
-    async def main() -> None:
-        barrier = asyncio.Barrier(len(users))
-        await asyncio.gather(*(handle(user, barrier) for user in users))
-
-    asyncio.run(main())
-
-
-@pytest.mark.parametrize("app", ["openai chat", "openai copy", "anthropic copy", "google generate"], indirect=True)
-def test_concurrent_tasks_keep_their_users(app: App, caplog: pytest.LogCaptureFixture) -> None:
-    async def handle(user: str | None, barrier: asyncio.Barrier) -> None:
-        assert app.login(user) is app.client
-        await barrier.wait()
-        await asyncio.to_thread(app.ask, user)
-
-    app.login("startup")
-    concurrently(handle, [None, *USERS])
-    assert app.users([None, *USERS]) == [None, *USERS] and "no user" not in caplog.text
-
-
-def test_concurrent_threads_keep_their_users(app: App) -> None:
-    barrier = threading.Barrier(len(USERS))
-
-    def handle(user: str) -> None:
-        app.login(user)
-        barrier.wait()
-        app.ask(user)
-
-    with ThreadPoolExecutor(len(USERS)) as pool:
-        list(pool.map(handle, USERS))
-    assert app.users(USERS) == USERS
-
-
-@pytest.mark.parametrize("at_startup", [False, True])
-def test_a_call_of_any_request_has_no_user(app: App, at_startup: bool, caplog: pytest.LogCaptureFixture) -> None:
-    async def handle(user: str, barrier: asyncio.Barrier) -> None:
-        await asyncio.to_thread(app.login, user)
-        await barrier.wait()
-        app.ask(user)
-
-    caplog.set_level("DEBUG", "memory_graph")
-    if at_startup:
-        app.login(None)
-    concurrently(handle, USERS)
-    with memory_graph.session(app.key, metadata={"user_id": "dan"}):
-        app.ask("dan")
-    assert app.users([*USERS, "dan"]) == [None, None, None, "dan"] and caplog.text.count("has no user") == 3
-
-
-def test_a_call_of_any_tenant_is_dropped(app: App, url: str, caplog: pytest.LogCaptureFixture) -> None:
-    async def handle(tenant: str, barrier: asyncio.Barrier) -> None:
-        wrap(app.client, Client(url, tenant=tenant))
-        await barrier.wait()
-
-    concurrently(handle, USERS)
-    app.ask("lost")
-    assert "tenant is unknown" in caplog.text
-
-
-@pytest.mark.parametrize("first", [[], [None], ["startup"]])
-@pytest.mark.parametrize("where", ["here", "task", "thread", "before a worker"])
-def test_wrapping_in_sequence_replaces_the_user(app: App, where: str, first: list[Any]) -> None:
-    async def login(user: str) -> None:
-        app.login(user)
-
-    async def main() -> None:
-        for user in first:
-            app.login(user)
-        for user in USERS:
-            if where == "thread":
-                in_thread(copy_context().run, app.login, user)
-            else:
-                await (asyncio.create_task(login(user)) if where == "task" else login(user))
-            if where == "before a worker":
-                await asyncio.get_running_loop().run_in_executor(None, app.ask, user)
-            else:
-                app.ask(user)
-
-    asyncio.run(main())
-    assert app.users(USERS) == USERS
-
-
-def test_a_script_may_wrap_in_one_thread_after_another(app: App) -> None:
-    app.login("startup")
-    for user in USERS:
-        in_thread(app.login, user)
-        app.ask(user)
-    assert app.users(USERS) == USERS
-
-
-def test_a_copy_keeps_its_user(app: App) -> None:
-    copies = {user: app.login(user).with_options() for user in USERS}
-    wrap(app.client.with_options(), app.graph, metadata={"user_id": "dan"})
-    for user, copy in copies.items():
-        app.ask(user, copy)
-    app.ask("original")
-    assert app.users([*USERS, "original"]) == [*USERS, "cy"]
-
+from memory_graph import Client
 
 APP = """
 import os, memory_graph, openai

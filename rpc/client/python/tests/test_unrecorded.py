@@ -66,7 +66,8 @@ async def live(prepare: Prepare, address: str) -> None:
 @pytest.mark.parametrize("call", [responses_of_a_copy, realtime, agent, live])
 def test_only_a_wrapped_client_warns(call: Any, address: str, graph: Client, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("DEBUG", "memory_graph")  # the level of a repeated warning
-    asyncio.run(call(lambda client: wrap(wrap(client, graph), Recorder(graph)), address))
+    recorder = Recorder(graph)
+    asyncio.run(call(lambda client: wrap(wrap(client, recorder), recorder), address))
     asyncio.run(call(lambda client: client, address))
     logged = [(record.levelname, record.message) for record in caplog.records if record.name == "memory_graph"]
     assert logged == [("WARNING", "memory_graph: wrap does not record WebSocket calls, so usage and cost lack them")]

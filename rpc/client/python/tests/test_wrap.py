@@ -204,7 +204,7 @@ def test_blocks_set_the_session_of_each_task(model: str, graph: Client, key: str
 @pytest.mark.parametrize("name", ["openai chat", "google generate"])
 def test_only_the_wrapped_client_records_and_only_once(name: str, model: str, graph: Client, key: str) -> None:
     recorder, http = Recorder(graph), httpx2.Client()
-    client = wrap(wrap(sdk(name, model, http_client=http), recorder), recorder, session_key=key)
+    client = wrap(wrap(sdk(name, model, http_client=http), recorder, session_key=key), recorder, session_key=key)
     run(name, client, False, f"q-{key}")
     run(name, sdk(name, model, http_client=http), False, "q-other")
     assert recorded(graph, key) and recorder.recorded == 1

@@ -272,10 +272,10 @@ def test_a_cache_breakpoint_precedes_the_block(assistant: str, graph: Client, ke
 
 
 def test_only_an_open_block_names_the_user(assistant: str, graph: Client, key: str, fact: str, caplog: Any) -> None:
-    client = remembering(sdk("openai", assistant, aio=True), Recorder(graph), metadata={"user_id": key})
+    client = remembering(sdk("openai", assistant, aio=True), Recorder(graph))
 
-    async def ask() -> None:
-        await client.responses.create(model="m", input="Hi")
+    async def ask(llm: Any = client) -> None:
+        await llm.responses.create(model="m", input="Hi")
 
     async def main() -> None:
         await ask()
@@ -287,8 +287,7 @@ def test_only_an_open_block_names_the_user(assistant: str, graph: Client, key: s
         with session(key, metadata={"user_id": key, "user": "another"}):
             await ask()
         with session(key, metadata={"user_id": key}):
-            wrap(client, graph)
-            await ask()
+            await ask(wrap(client.with_options(), graph))
 
     asyncio.run(main())
     assert [request["input"] for request in seen] == ["Hi"] * 5
@@ -365,7 +364,7 @@ def test_fifty_users_of_a_fastapi_server_get_their_own_facts(assistant: str, gra
     def in_a_thread(name: str) -> None:
         threads[bool(name)].add(threading.get_ident())
         if name:
-            remembering(blocking, graph, metadata={"user_id": name})
+            remembering(blocking, graph)
             with session(name, metadata={"user_id": name}):
                 blocking.responses.create(model=name, input="Who am I?")
         else:

@@ -27,7 +27,8 @@ def test_options_narrow_the_profile_but_name_no_user(assistant: str, graph: Clie
     client = sdk("openai", assistant)
     for options in ({}, {"namespace": "boats", "max_chars": 500, "limit": 3, "memories_only": True}):
         with session(key, metadata={"user_id": key}):
-            wrap(client, graph, memory=options, memory_timeout=120).responses.create(model="m", input="Hi")
+            llm = wrap(client.with_options(), graph, memory=options, memory_timeout=120)
+            llm.responses.create(model="m", input="Hi")
     got = [[word for word in ("bees", "kayak", "yacht") if word in request["input"]] for request in seen]
     assert got == [["bees", "kayak"], ["kayak"]]
     for options in ({"user": "ada"}, {"metadata": {"user_id": "ada"}}):

@@ -1,6 +1,7 @@
 import type { AnyInput, Arguments, Call, CallOptions, ListRoute, Method, Reply, Schemas } from "./api.js";
 import { fromReply, MemoryGraphError } from "./error.js";
 import { type Page, pages } from "./pages.js";
+import { erase, type EraseOptions, type Erasure, type Export, type ExportOptions, exportSelected, getErasure } from "./privacy.js";
 import { type Prompt, PromptCache, type PromptOptions } from "./prompts.js";
 import { withTaskTrace } from "./recall.js";
 import { Attempts, Exchange, type Nodes } from "./retry.js";
@@ -126,6 +127,24 @@ export class Client {
     return this.#call("POST", "/v1/memories/extract", { ...options, body }, 300_000) as Promise<Schemas["ExtractMemoriesResponse"]>;
   }
 
+  /**
+   * Returns the nodes and edges of a user, or of the other selection in `body`, within at least 5 minutes. If sessions are
+   * archived, it throws FAILED_PRECONDITION, unless an option says what to do with them.
+   */
+  export(body: Schemas["ExportRequest"], options: ExportOptions = {}): Promise<Export> {
+    return exportSelected(this.#call.bind(this), body, options);
+  }
+
+  /** Irreversibly erases a user or a session, and waits until the erasure has `finished_at`. Check its `state`, and keep its `receipt`. */
+  erase(body: Schemas["EraseRequest"], options: EraseOptions = {}): Promise<Erasure> {
+    return erase(this.#call.bind(this), body, options);
+  }
+
+  /** Returns an erasure, which has ended if it has `finished_at`. */
+  getErasure(id: string, options: CallOptions = {}): Promise<Erasure> {
+    return getErasure(this.#call.bind(this), id, options);
+  }
+
   /** Returns a prompt from the cache or the server. A cached version is also served while the server is down. */
   getPrompt(name: string, options: PromptOptions = {}): Promise<Prompt> {
     return this.#prompts.get(name, options);
@@ -213,8 +232,20 @@ function pattern(routes: string[]): RegExp {
 
 async function reply(response: Response): Promise<unknown> {
   const text = await response.text();
-  if (response.ok && response.headers.get("content-type")?.startsWith("application/json")) return JSON.parse(text);
+  const type = response.ok ? response.headers.get("content-type") : undefined;
+  if (type?.startsWith("application/json")) return JSON.parse(text);
+  if (type?.startsWith("application/x-ndjson")) return { messages: messagesOf(text) };
   throw fromReply(response.status, text);
+}
+
+/** A stream has one message to a line, and its error as the last line. A heartbeat is a space. */
+function messagesOf(text: string): object[] {
+  const lines = text.split("\n");
+  if (lines.pop()?.trim()) throw new MemoryGraphError("UNAVAILABLE", "the stream ended inside a message");
+  const messages = lines.map((line) => JSON.parse(line) as { error?: object });
+  const last = messages.at(-1) ?? {};
+  if (Object.keys(last).join() === "error") throw fromReply(200, JSON.stringify(last.error));
+  return messages;
 }
 
 function baseURL(address: string): string {

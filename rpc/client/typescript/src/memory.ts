@@ -3,8 +3,7 @@ import type { Schemas } from "./api.js";
 import type { ModelRequest } from "./capture.js";
 import { type Json, object, objects, sha256, wellFormed } from "./json.js";
 import type { Queue } from "./queue.js";
-import { isPrivate, openSessionUsers } from "./session.js";
-import type { Target } from "./targets.js";
+import { type Call, isPrivate, openSessionUsers } from "./session.js";
 import { type Bodies, previousId, Turn } from "./turn.js";
 
 const maxBlocks = 5000;
@@ -19,6 +18,16 @@ export interface MemoryOptions {
   limit?: number;
   namespace?: string[];
   memoriesOnly?: boolean;
+}
+
+/** Where the calls of a wrapped client go, their default fields, and their memory. */
+export interface Target {
+  queue: Queue;
+  fields: Call;
+  /** The time for the recall before each call. Undefined if the calls get no memory. */
+  memoryTimeoutMs?: number;
+  /** The fields of that recall which the application has chosen. */
+  memoryOptions?: Schemas["RecallRequest"];
 }
 
 /** A recalled block, and its items. */
@@ -93,13 +102,12 @@ function followChain(queue: Queue, request: ModelRequest, call: Json): { items: 
   return chain;
 }
 
-/** Returns the user of the open session. The options of `wrap` may be those of another request. */
-function userOf({ queue, unknownTenant }: Target, init?: RequestInit): string | undefined {
+/** Returns the user of the open session. */
+function userOf({ queue }: Target, init?: RequestInit): string | undefined {
   const [user, other] = openSessionUsers();
   const isSigned = new Headers(init?.headers).get("authorization")?.startsWith("AWS4-");
   if (typeof user !== "string") warnOnce(queue, "no open session names a user; use session({ key, metadata: { user_id } }, ...)");
   else if (other) warnOnce(queue, "their session names different users as `user_id` and `user`");
-  else if (unknownTenant) warnOnce(queue, "concurrent requests wrap their client for different clusters or tenants");
   else if (isSigned) warnOnce(queue, "their requests are signed with AWS credentials, and so cannot be changed");
   else return user;
   return undefined;

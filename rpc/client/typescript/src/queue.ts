@@ -94,12 +94,6 @@ export class Queue {
     beforeTermination(() => Queue.#atExit());
   }
 
-  /** It is equal for queues with the same cluster and credentials. */
-  get destination(): string {
-    const endpoint = endpoints.get(this.client)?.();
-    return JSON.stringify([endpoint?.nodes.urls, endpoint?.headers]);
-  }
-
   submit(entry: Entry): void {
     const { maxCalls = 10_000, maxBytes = 128 << 20 } = this.options;
     if (this.#entries.length >= maxCalls || this.#bytes + entry.bytes > maxBytes) {
@@ -120,10 +114,6 @@ export class Queue {
 
   warnUnrecorded(what: string): void {
     this.warnRarely(what, `wrap does not record ${what}, so usage and cost lack them`);
-  }
-
-  warnOfNoUser(cause: string): void {
-    this.warnRarely(cause, `a call has no user: ${cause}`);
   }
 
   flush(timeoutMs: number): Promise<boolean> {

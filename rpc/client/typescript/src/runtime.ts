@@ -3,17 +3,14 @@
 export interface Storage<T> {
   getStore(): T | undefined;
   run<R>(store: T, body: (...args: unknown[]) => R, ...args: unknown[]): R;
-  enterWith(store: T): void;
 }
 
 interface AsyncHooks {
   AsyncLocalStorage?: new <T>() => Storage<T>;
-  executionAsyncId?(): number;
 }
 
 interface Builtins {
   "node:async_hooks": AsyncHooks;
-  "node:diagnostics_channel": { subscribe(name: string, listener: () => void): void };
   "node:module": { createRequire(path: string): { cache?: Record<string, { exports?: { default?: unknown } }> } };
   "node:stream": { finished(stream: object, listener: () => void): void };
   "node:worker_threads": { isMainThread: boolean; Worker: new (source: string, options: object) => { terminate(): Promise<number> } };

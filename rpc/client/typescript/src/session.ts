@@ -9,7 +9,7 @@ export type Call = Schemas["RecordCallRequest"];
 
 /** What the calls of a wrapped client or of a session are recorded with. */
 export interface Labels {
-  /** Added to the session. `user_id` lets an erasure find it. */
+  /** Added to the session. `user_id`, which only `session` takes, lets an erasure find it. */
   metadata?: Record<string, string | number | bigint | boolean | null | undefined>;
   agent?: string;
   environment?: string;
@@ -129,9 +129,9 @@ export function isPrivate(call: Call): boolean {
   return /^(off|false)$/i.test(call.session_metadata?.memory ?? "");
 }
 
-/** Returns fields that mark a private chat if they or any of the scopes do. */
-export function keepPrivate(inner: Call, ...scopes: Call[]): Call {
-  return !isPrivate(inner) && scopes.some(isPrivate) ? merge(inner, privateChat) : inner;
+/** Returns fields that mark a private chat if they or the outer ones do. */
+function keepPrivate(inner: Call, outer: Call): Call {
+  return !isPrivate(inner) && isPrivate(outer) ? merge(inner, privateChat) : inner;
 }
 
 /** Returns the fields of a session inside another. It is the outer user's, unless it names its own. */

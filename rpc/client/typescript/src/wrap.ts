@@ -5,11 +5,10 @@ import { Client } from "./client.js";
 import { credentialsOf } from "./credentials.js";
 import { recordedFetch } from "./fetch.js";
 import { guardQueued, watchLangChain } from "./langchain.js";
-import { addMemory, type MemoryOptions, recallOptions } from "./memory.js";
+import { addMemory, type MemoryOptions, recallOptions, type Target } from "./memory.js";
 import { active, Queue, type RecorderOptions } from "./queue.js";
 import { nodeProcess } from "./runtime.js";
-import { currentFields, type Labels, toFields, users } from "./session.js";
-import { type Target, Targets } from "./targets.js";
+import { currentFields, type Labels, toFields } from "./session.js";
 import { observeLive, observeWebSockets, unrecorded } from "./unrecorded.js";
 
 export interface WrapOptions extends Labels {
@@ -51,8 +50,8 @@ export async function flush(timeoutMs = 30_000): Promise<boolean> {
 
 /** The fetch function that each recording one calls, and its queue. */
 const recordings = new WeakMap<object, { original: typeof fetch; queue: Queue }>();
-/** The wraps of each client, and its own fetch function unless the application has replaced that since. */
-const wrapped = new WeakMap<object, { targets: Targets; original?: typeof fetch }>();
+/** The target of each wrapped client. */
+const wrapped = new WeakMap<object, Target>();
 /** Marks the options of a request that a wrapped client or its copy makes. A framework may borrow the client's `fetch`. */
 const ownRequest = Symbol("request of a wrapped client");
 
@@ -60,37 +59,44 @@ const ownRequest = Symbol("request of a wrapped client");
  * Records the model calls of an OpenAI, Anthropic or Google GenAI client in the background, and returns the client.
  *
  * @param to The cluster: its addresses, a Client or a Recorder. The default is MEMORY_GRAPH_ADDRESS.
- * @param options They apply to every call, unless a `session` overrides them. Wrapping again replaces them, but
- * concurrent requests that wrap one client each keep their own.
+ * @param options They apply to every call, unless a `session` overrides them. Only a session names the user.
+ * Wrapping a client again with other arguments throws; a copy from `withOptions` is a new client.
  */
 export function wrap<T extends object>(client: T, to?: string | string[] | Client | Recorder, options: WrapOptions = {}): T {
   const sdk = client as { fetch?: typeof fetch; fetchWithTimeout?: unknown; fetchOptions?: object; apiClient?: GoogleApi };
   if (typeof sdk.apiClient?.apiCall === "function") {
-    wrapGoogle(client, sdk.apiClient, targetOf(to, options));
+    const target = targetOf(to, options);
+    if (claim(client, target)) wrapGoogle(client, sdk.apiClient, target);
     return client;
   }
-  const known = wrapped.get(client);
-  const inner = known?.original ?? sdk.fetch;
+  const inner = sdk.fetch;
   if (typeof inner !== "function" || typeof sdk.fetchWithTimeout !== "function") {
     throw new TypeError("wrap takes a client of the package openai or @anthropic-ai/sdk, or of @google/genai; for a framework, use wrapFetch");
   }
   const target = targetOf(to, options);
-  const original = recordings.get(inner)?.original ?? inner;
-  known?.targets.add(target);
-  const targets = known?.targets ?? new Targets(target);
-  wrapped.set(client, { targets, original });
-  // The SDK reads it for each request and each copy, so a copy keeps the target that applies when it is made.
-  Object.defineProperty(client, "fetch", {
-    configurable: true,
-    get: () => recording(original, targets.current()),
-    set(value: unknown) {
-      wrapped.set(client, { targets });
-      Object.defineProperty(client, "fetch", { value, writable: true });
-    },
-  });
+  claim(client, target);
+  sdk.fetch = recording(recordings.get(inner)?.original ?? inner, target);
   sdk.fetchOptions = { ...sdk.fetchOptions, [ownRequest]: true };
   observeWebSockets(client, warnOfWebSocket);
   return client;
+}
+
+const useSession = "session({ key, metadata: { user_id } }, ...)";
+
+/** Notes the target of a client, and reports whether it is the first. */
+function claim(client: object, target: Target): boolean {
+  const known = wrapped.get(client);
+  if (known && (known.queue !== target.queue || settingsOf(known) !== settingsOf(target))) {
+    const remedy = `use ${useSession} for what varies, or wrap a new client, such as client.withOptions({})`;
+    throw new TypeError(`this client is already wrapped with other arguments; ${remedy}`);
+  }
+  wrapped.set(client, target);
+  return !known;
+}
+
+function settingsOf({ fields, memoryOptions, memoryTimeoutMs }: Target): string {
+  const session_metadata = Object.entries(fields.session_metadata ?? {}).sort();
+  return JSON.stringify([{ ...fields, session_metadata }, memoryOptions, memoryTimeoutMs]);
 }
 
 /**
@@ -119,7 +125,11 @@ function recordingAnyRequest(inner: typeof fetch, target: Target): typeof fetch 
   return normalized;
 }
 
+const userName = /^(end[\W_]?)?user([\W_]?id)?$/i;
+
 function targetOf(to: string | string[] | Client | Recorder | undefined, options: WrapOptions): Target {
+  const user = Object.keys({ ...options, ...options.metadata }).find((name) => userName.test(name));
+  if (user) throw new TypeError(`wrap takes no user ("${user}"), because every later call would be theirs; use ${useSession}`);
   const { memory, memoryTimeoutMs = 2000 } = options;
   if (!(memoryTimeoutMs > 0)) throw new TypeError("memoryTimeoutMs must be positive");
   watchLangChain();
@@ -133,17 +143,13 @@ interface GoogleApi {
 }
 
 function wrapGoogle(client: object, api: GoogleApi, target: Target): void {
-  const known = wrapped.get(client);
-  if (known) return known.targets.add(target);
-  const targets = new Targets(target);
-  wrapped.set(client, { targets });
   const inner = api.apiCall.bind(api);
   api.apiCall = (url, init, ...rest) => {
     const signal = init?.signal ?? rest.find((value) => value instanceof AbortSignal);
-    return recording((to, sent) => inner(to, sent, ...rest), targets.current())(url, asOwn({ ...init, signal }));
+    return recording((to, sent) => inner(to, sent, ...rest), target)(url, asOwn({ ...init, signal }));
   };
-  observeLive(client, () => targets.current().queue.warnUnrecorded("WebSocket calls"));
-  wrapInteractions(client, targets);
+  observeLive(client, () => target.queue.warnUnrecorded("WebSocket calls"));
+  wrapInteractions(client, target);
 }
 
 interface GoogleInteractions {
@@ -151,9 +157,9 @@ interface GoogleInteractions {
 }
 
 /** Interactions have their own HTTP client, and a new one for each call that names an API version. */
-function wrapInteractions({ interactions }: { interactions?: GoogleInteractions }, targets: Targets): void {
+function wrapInteractions({ interactions }: { interactions?: GoogleInteractions }, target: Target): void {
   if (!interactions) return;
-  const warn = (): void => targets.current().queue.warnUnrecorded("the interactions of this version of @google/genai");
+  const warn = (): void => target.queue.warnUnrecorded("the interactions of this version of @google/genai");
   const getClient = interactions.getClient?.bind(interactions);
   if (!getClient) return warn();
   interactions.getClient = (...args) => {
@@ -161,10 +167,9 @@ function wrapInteractions({ interactions }: { interactions?: GoogleInteractions 
     const http = sdk._httpClient;
     if (!http) {
       warn();
-    } else if (!wrapped.has(http)) {
-      const { fetcher } = http;
-      wrapped.set(http, { targets });
-      http.fetcher = (input, init) => recordingAnyRequest(fetcher, targets.current())(input, asOwn(init));
+    } else if (claim(http, target)) {
+      const record = recordingAnyRequest(http.fetcher, target);
+      http.fetcher = (input, init) => record(input, asOwn(init));
     }
     return sdk;
   };
@@ -185,15 +190,10 @@ function recording(original: typeof fetch, target: Target): typeof fetch {
     const request = begin(target, url, init);
     if (!request) return original(url, init);
     const start = performance.now();
-    target.waiting = (target.waiting ?? 0) + 1;
-    try {
-      const bodies = target.memoryTimeoutMs ? await addMemory(target, request, init) : undefined;
-      const capture = new Capture(target.queue, bodies ? { ...request, body: bodies.recorded } : request);
-      const sent = bodies ? { ...init, body: bodies.sent } : init;
-      return await recordedFetch(capture, () => original(url, sent), start, init);
-    } finally {
-      target.waiting--;
-    }
+    const bodies = target.memoryTimeoutMs ? await addMemory(target, request, init) : undefined;
+    const capture = new Capture(target.queue, bodies ? { ...request, body: bodies.recorded } : request);
+    const sent = bodies ? { ...init, body: bodies.sent } : init;
+    return await recordedFetch(capture, () => original(url, sent), start, init);
   };
   recordings.set(record, { original, queue: target.queue });
   return record;
@@ -253,8 +253,6 @@ function pathOf(url: RequestInfo | URL): string {
   return addressOf(url).replace(/[?#].*/s, "");
 }
 
-const ambiguous = "concurrent requests wrap one client, and the call may be any one's; wrap it in the function that calls";
-
 function begin(target: Target, url: RequestInfo | URL, init?: RequestInit): ModelRequest | undefined {
   const { queue } = target;
   if (init?.method?.toUpperCase() !== "POST") return undefined;
@@ -270,12 +268,7 @@ function begin(target: Target, url: RequestInfo | URL, init?: RequestInit): Mode
     queue.drop(`to ${match[0]}`, "its request body is not a string");
     return undefined;
   }
-  if (target.unknownTenant) {
-    queue.drop(`to ${match[0]}`, `its cluster or tenant is unknown: ${ambiguous}`);
-    return undefined;
-  }
   const fields = currentFields(target.fields);
-  if (target.unknownFields && users(fields).length === 0) queue.warnOfNoUser(`${ambiguous}, or use session()`);
   Queue.watchSignals();
   const { embedding, compaction, model } = match.groups ?? {};
   const kind: Kind = embedding ? "embedding" : compaction ? "compaction" : "chat";

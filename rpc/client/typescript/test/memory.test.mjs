@@ -198,7 +198,7 @@ test("a cache breakpoint precedes the block", async () => {
 test("only an open session names the user", async () => {
   const warnings = [];
   const recorder = new Recorder(graph, { warn: (text) => warnings.push(text) });
-  const llm = wrap(newOpenAI(), recorder, { ...memory, metadata: { user_id: key } });
+  const llm = wrap(newOpenAI(), recorder, memory);
   const ask = () => llm.responses.create(respond);
   await ask();
   await session(key, ask);
@@ -209,7 +209,7 @@ test("only an open session names the user", async () => {
   await session({ key, metadata: { user_id: key, user: "another" } }, ask);
   const signed = newOpenAI({ defaultHeaders: { Authorization: "AWS4-HMAC-SHA256 Signature=0" } });
   await inSession(() => wrap(signed, recorder, memory).responses.create(respond));
-  await inSession(() => wrap(llm, recorder).responses.create(respond));
+  await inSession(() => wrap(llm.withOptions({}), recorder).responses.create(respond));
   assert.deepEqual(seen.map(({ input }) => input), Array(6).fill("Rain?"));
   assert.deepEqual(warnings.flatMap((text) => /no open session|different users|signed/.exec(text) ?? []), ["no open session", "different users", "signed"]);
 });

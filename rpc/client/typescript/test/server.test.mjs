@@ -1,15 +1,14 @@
-// Requests that wrap one client, the ways in which a server stops, and CommonJS.
+// What wrap refuses, the ways in which a server stops, and CommonJS.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { Agent, get } from "node:http";
 import { createRequire } from "node:module";
 import { text } from "node:stream/consumers";
 import { after, before, test } from "node:test";
-import { setImmediate as turn } from "node:timers/promises";
+import { GoogleGenAI } from "@google/genai";
 import OpenAI from "openai";
-import { Client, flush, Recorder, wrap } from "llm-memory-graph";
-import { apiKey, listen, startModel, startServer } from "./servers.mjs";
+import { Client, flush, Recorder, wrap, wrapFetch } from "llm-memory-graph";
+import { apiKey, startModel, startServer } from "./servers.mjs";
 
 let server, url, graph, model;
 before(async () => {
@@ -19,81 +18,52 @@ before(async () => {
 });
 after(() => (server.kill("SIGKILL"), model.close()));
 
-const users = ["ada", "bob", "cy"];
-let calls = 0;
+const newOpenAI = () => new OpenAI({ baseURL: model.url + "/v1", apiKey: "mock" });
 
-function newApp() {
-  const warnings = [];
-  const warn = (line) => warnings.push(line);
-  const recorder = new Recorder(graph, { warn });
-  const client = new OpenAI({ baseURL: model.url + "/v1", apiKey: "mock" });
-  const login = (user) => wrap(client, recorder, { sessionKey: user, metadata: { user_id: user } });
-  const ask = async (llm = client) => (await llm.responses.create({ model: "m", input: `Question ${++calls}` })).id;
-  return { client, warnings, warn, login, ask };
-}
-
-async function usersOf(ids) {
+async function metadataOfCall(llm, input) {
+  const response_id = (await llm.responses.create({ model: "m", input })).id;
   assert.ok(await flush());
-  return Promise.all(ids.map(async (response_id) => {
-    const { session_id } = await graph.get("/v1/responses/{response_id}/context", { path: { response_id } });
-    return (await graph.get("/v1/sessions/{session_id}", { path: { session_id } })).metadata.user_id;
-  }));
+  const { session_id } = await graph.get("/v1/responses/{response_id}/context", { path: { response_id } });
+  return (await graph.get("/v1/sessions/{session_id}", { path: { session_id } })).metadata;
 }
 
-test("concurrent requests and their copies keep their users", async () => {
-  for (const awaitsFirst of [false, true]) {
-    const { client, warnings, login, ask } = newApp();
-    const all = [undefined, ...users];
-    const ids = await Promise.all(all.map(async (user) => {
-      if (awaitsFirst) await turn();
-      assert.equal(login(user), client);
-      await turn();
-      return [await ask(), await ask(client.withOptions({}))];
-    }));
-    assert.deepEqual([await usersOf(ids.flat()), warnings], [all.flatMap((user) => [user, user]), []]);
-  }
-});
-
-test("a request inherits no user from its connection", async (t) => {
-  const { login, ask } = newApp();
-  let release;
-  const released = new Promise((resolve) => (release = resolve));
-  const ids = [];
-  const web = await listen((request, response) => {
-    if (request.url !== "/") login(request.url.slice(1));
-    ids.push(released.then(() => ask()));
-    response.end();
-  });
-  t.after(web.close);
-  const agent = new Agent({ keepAlive: true, maxSockets: 1 });
-  for (const user of [...users, ""]) await text((await once(get(`${web.url}/${user}`, { agent }), "response"))[0]);
-  release();
-  assert.deepEqual(await usersOf(await Promise.all(ids)), [...users, undefined]);
-});
-
-test("a call of any request has no user, and one of any tenant is dropped", async () => {
-  const { client, warnings, warn, login, ask } = newApp();
-  await Promise.all(users.map((user) => turn().then(() => login(user))));
-  assert.deepEqual(await usersOf([await ask()]), [undefined]);
-  await turn().then(() => wrap(client, new Recorder(new Client(url, { apiKey, tenant: "other" }), { warn })));
-  await ask();
-  assert.match(warnings.join("\n"), /has no user.*\n.*dropped a call.*tenant is unknown/);
-});
-
-test("wrapping in sequence replaces the user, except in earlier copies", async () => {
-  for (const first of [[], [undefined], ["startup"]]) {
-    for (const inHelper of [false, true]) {
-      const { login, ask } = newApp();
-      const copies = first.map((user) => login(user).withOptions({}));
-      const ids = [];
-      for (const user of users) {
-        await (inHelper ? turn().then(() => login(user)) : login(user));
-        ids.push(await ask(), await ask());
-      }
-      for (const copy of copies) ids.push(await ask(copy));
-      assert.deepEqual(await usersOf(ids), [...users.flatMap((user) => [user, user]), ...first]);
+test("a user is refused", () => {
+  const client = newOpenAI();
+  for (const name of ["user", "user_id", "userId", "User-ID", "user.id", "enduser.id", "end_user"]) {
+    for (const options of [{ [name]: "ada" }, { metadata: { [name]: "ada" } }, { metadata: { [name]: undefined } }]) {
+      assert.throws(() => wrap(client, graph, options), /takes no user.*session\(/);
+      assert.throws(() => wrapFetch(fetch, graph, options), /takes no user.*session\(/);
     }
   }
+  wrap(client, graph, { metadata: { user_agent: "cli", superuser: false } });
+});
+
+test("wrapping again needs the same arguments", async () => {
+  const first = { sessionKey: "first", metadata: { a: 1, b: 2 }, memory: { limit: 3 } };
+  const changes = [
+    ...["sessionKey", "agent", "service", "environment", "release"].map((name) => ({ [name]: "other" })),
+    ...[false, true, { limit: 4 }].map((memory) => ({ memory })),
+    ...[{ sessionKey: undefined }, { metadata: { a: 1 } }, { tags: ["t"] }, { memoryTimeoutMs: 9 }],
+  ];
+  const recorder = new Recorder(graph, { warn() {} });
+  const openai = newOpenAI();
+  for (const client of [openai, new GoogleGenAI({ apiKey: "mock", httpOptions: { baseUrl: model.url } })]) {
+    wrap(client, recorder, first);
+    assert.equal(wrap(client, recorder, { ...first, metadata: { b: 2, a: 1 } }), client);
+    for (const change of changes) assert.throws(() => wrap(client, recorder, { ...first, ...change }), /already wrapped/);
+    assert.throws(() => wrap(client, graph, first), /already wrapped/);
+  }
+  assert.deepEqual(await metadataOfCall(openai, "Again?"), { session_key: "first", a: "1", b: "2" });
+  assert.equal(recorder.recorded, 1);
+});
+
+test("a copy is a new client", async () => {
+  const recorder = new Recorder(graph);
+  const client = wrap(newOpenAI(), recorder, { sessionKey: "original", metadata: { app: "shop" } });
+  assert.deepEqual(await metadataOfCall(wrap(client.withOptions({}), recorder, { sessionKey: "own" }), "Own?"), { session_key: "own" });
+  assert.deepEqual(await metadataOfCall(client.withOptions({}), "Plain?"), { session_key: "original", app: "shop" });
+  assert.deepEqual(await metadataOfCall(client, "Original?"), { session_key: "original", app: "shop" });
+  assert.equal(recorder.recorded, 3);
 });
 
 const stops = {
@@ -105,7 +75,7 @@ const stops = {
 for (const [name, [handler, status]] of Object.entries(stops)) {
   test(`SIGTERM sends the queue of a CommonJS program with ${name}`, async () => {
     const program = `
-      const { Client, Recorder, wrap } = require("llm-memory-graph");
+      const { Client, Recorder, wrap, wrapFetch } = require("llm-memory-graph");
       const { OpenAI } = require("openai");
       const recorder = new Recorder(new Client("${url}", { apiKey: "${apiKey}" }), { exitTimeoutMs: 60_000 });
       const client = wrap(new OpenAI({ baseURL: "${model.url}/v1", apiKey: "mock", fetch }), recorder, { sessionKey: "${name}" });

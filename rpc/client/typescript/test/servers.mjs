@@ -8,8 +8,8 @@ import { json } from "node:stream/consumers";
 
 export const apiKey = "0123456789abcdef0123456789abcdef";
 
-export async function startServer(binary, env) {
-  const server = spawn(binary, ["dev", "--in-memory", "--grpc-port", "0", "--metrics-port", "0"], {
+export async function startServer(binary, env, flags = ["--in-memory"]) {
+  const server = spawn(binary, ["dev", ...flags, "--grpc-port", "0", "--metrics-port", "0"], {
     env: { API_KEYS: apiKey, HTTP_BASE_PATH: "/tools/graph", ...env },
     stdio: ["ignore", "pipe", "ignore"],
   });

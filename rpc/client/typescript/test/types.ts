@@ -13,11 +13,13 @@ export const seen: boolean | null | undefined = context.documents?.[0]?.in_conte
 export const trace: Schemas["Trace"] = await graph.get("/v1/traces/{trace_id}", { path: { trace_id: "t" } });
 for await (const event of graph.events({ event_types: ["EVENT_TYPE_NODE_CREATED"] })) event.id?.trim();
 
-const model = wrap({ ask: async () => "text" }, new Recorder(graph, { maxCalls: 1 }), { sessionKey: 7, metadata: { user_id: 1 } });
+const model = wrap({ ask: async () => "text" }, new Recorder(graph, { maxCalls: 1 }), { sessionKey: 7, metadata: { shop: 1 } });
 export const answer: string = await session({ key: "ticket-42", tags: ["t"] }, () => model.ask());
-wrap(model, graph, { memory: true, memoryTimeoutMs: 500 });
+wrap({}, graph, { memory: true, memoryTimeoutMs: 500 });
 await graph.post("/v1/memories", { body: { text: "Likes tea", user: "ada" } });
 await graph.post("/v1/recall", { body: { q: "Drinks?", user: "ada", profile: true } });
+export const nodes: Schemas["Node"][] = (await graph.export({ user: "ada" }, { includeArchives: true })).nodes;
+export const receipt: string = (await graph.erase({ user: "ada" }, { waitTimeoutMs: 1000 })).receipt;
 export const sent: boolean = await flush();
 
 // @ts-expect-error: no such route

@@ -101,7 +101,7 @@ test("embeddings count in usage without their texts", async () => {
 });
 
 test("concurrent sessions, their generators and copies of a client keep their calls apart", async () => {
-  const client = wrap(wrap(newOpenAI(), graph, { sessionKey: "replaced" }), graph, { sessionKey: "default", tags: ["a"] });
+  const client = wrap(newOpenAI(), graph, { sessionKey: "default", tags: ["a"] });
   const ask = (content) => client.withOptions({}).chat.completions.create({ model: "m", messages: [{ role: "user", content }] });
   const streamFor = (user) =>
     session({ key: user, metadata: { user_id: user }, tags: ["b"] }, async function* () {
@@ -271,7 +271,7 @@ test("a WebSocket is logged only if its client is wrapped", async () => {
     _createSocket = () => ({ on() {}, once() {} });
   }
   const logged = [];
-  const client = wrap(wrap(newOpenAI(), graph), new Recorder(graph, { warn: (line) => logged.push(line) }));
+  const client = wrap(wrap(newOpenAI(), graph).withOptions({}), new Recorder(graph, { warn: (line) => logged.push(line) }));
   await client.responses.create({ model: "m", input: "q" }, { query: {} });
   new Connection(newOpenAI())._connectInitial();
   assert.ok(await flush());

@@ -170,7 +170,7 @@ def _install() -> None:
     AgentRunner.run, AgentRunner.run_streamed = observed_run, observed_run_streamed
     _error_tracing.attach_error_to_span = observed_attach_error
     if model := getattr(agents, "OpenAIResponsesWSModel", None):  # it opens its WebSocket without the client
-        warn_on_use(model, "_prepare_websocket_url", "WebSocket calls", lambda self: self._client._client._target())
+        warn_on_use(model, "_prepare_websocket_url", "WebSocket calls", lambda self: self._client._client._target)
 
 
 _install()

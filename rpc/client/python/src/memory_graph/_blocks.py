@@ -20,7 +20,7 @@ from contextvars import ContextVar, Token
 from types import FrameType
 from typing import Any, TypeVar
 
-from . import _decorate, _handoff, _langchain_state, _scope
+from . import _decorate, _handoff, _langchain_state, _scope, _spans
 from ._prompts import Prompt, template_of
 from ._session_block import Block, Lease, StreamStep, warn_of_no_user
 
@@ -196,6 +196,7 @@ def _close(block: Block, token: Token[tuple[Block, ...]]) -> None:
 
 @contextmanager
 def _block(fields: Callable[[], _scope.Fields]) -> Iterator[None]:
+    _spans.observe(current)
     block = Block(fields(), current(), _owning_generator(sys._getframe(1)))
     token = _open(block)
     try:
@@ -261,6 +262,7 @@ def session(
     `prompt` links the calls to a version of a managed prompt.
     `memory=False` marks a private chat, for good: its calls are recorded, but get no memory and add none. Blocks
     inside it are private too.
+    OpenTelemetry's GenAI spans that begin in the block get its key, its user and that mark, for every exporter.
     """
     if not isinstance(memory, bool):
         raise TypeError(f"memory is True or False, not {type(memory).__qualname__}")

@@ -63,6 +63,18 @@ def _list(value: str | Sequence[str]) -> list[str]:
     return [value] if isinstance(value, str) else list(value)
 
 
+def any_route(
+    method: str, path: str, body: Any, params: types.Json | None, idempotency_key: str | None, fields: types.Json
+) -> Request:
+    if not path.startswith("/"):
+        raise ValueError(f"path {path!r} must begin with /")
+    if fields and method.upper() in ("GET", "DELETE"):
+        params = {**(params or {}), **fields}
+    elif fields:
+        body = {**(body or {}), **fields}
+    return Request(method.upper(), path, body, params, idempotency_key)
+
+
 class Calls:
     """Further keyword arguments are fields of the call's request; the server refuses a name that it does not know.
 
@@ -81,17 +93,12 @@ class Calls:
         idempotency_key: str | None = None,
         **fields: Any,
     ) -> Request:
-        """Call any unary route of /openapi.json, with failover and retries. 64-bit integers stay strings.
+        """Call any route of /openapi.json, with failover and retries. 64-bit integers stay strings.
 
         `fields` are added to the `params` of a GET or DELETE, and to the `body` of other methods.
+        A streamed reply is read to its end, and returned as {"messages": [...]}; `stream` yields each as it arrives.
         """
-        if not path.startswith("/"):
-            raise ValueError(f"path {path!r} must begin with /")
-        if fields and method.upper() in ("GET", "DELETE"):
-            params = {**(params or {}), **fields}
-        elif fields:
-            body = {**(body or {}), **fields}
-        return Request(method.upper(), path, body, params, idempotency_key)
+        return any_route(method, path, body, params, idempotency_key, fields)
 
     @returns(types.RecordedCall)
     def record_call(

@@ -31,7 +31,6 @@ _EMBEDDING_FIELDS = ("session_key", "session_metadata", "agent", "environment", 
 # The server assumes these, so a call need not name them.
 _DEFAULT_HOSTS = (None, "api.openai.com", "api.anthropic.com", "generativelanguage.googleapis.com")
 _PROCESS = uuid.uuid4().hex
-_AMBIGUOUS = "concurrent requests wrap one client, and the call may be any one's; wrap it in the task that calls"
 
 
 @dataclass(frozen=True)
@@ -40,9 +39,6 @@ class Target:
 
     recorder: Recorder
     fields: _scope.Fields
-    # It stands for several wraps that differ in this respect.
-    unknown_fields: bool = False
-    unknown_tenant: bool = False
     # The seconds for the recall before each call. None if the calls get no memory.
     memory_timeout: float | None = None
     # The fields of that recall which the application has chosen.
@@ -180,8 +176,6 @@ class Capture:
         _frameworks.observe()
         run = _run.current()
         fields = _run.call_fields(target.fields, run)
-        if target.unknown_fields and not _scope.users(fields):
-            self._recorder._warn("ambiguous", "a call has no user: %s, or use session()", _AMBIGUOUS)
         if (run is None or run.handoffs is None) and b"transfer_to_" in request:
             fields = fields | {"infer_handoffs": True}
         if host not in _DEFAULT_HOSTS:
@@ -227,9 +221,6 @@ class Capture:
             exchange.error = f"{type(error).__name__}: {error}"
         if self._size > MAX_RESPONSE_BYTES:
             self._recorder._drop(self._label(), f"the response is larger than {MAX_RESPONSE_BYTES >> 20} MiB")
-            return
-        if self.target.unknown_tenant:
-            self._recorder._drop(self._label(), f"its cluster or tenant is unknown: {_AMBIGUOUS}")
             return
         size = len(exchange.request) + self._size
         entry = Entry(self._label(), size, partial(_build, exchange, self.target), exchange.fields.get("session_key"))

@@ -9,12 +9,12 @@ import time
 from collections.abc import AsyncGenerator, Generator, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
-from typing import Any
+from typing import Any, TypeVar, cast
 
 import httpx2
 
-from . import _config, _json, _run
-from ._calls import Calls
+from . import _config, _json, _ndjson, _privacy, _run
+from ._calls import Calls, any_route
 from ._errors import MemoryGraphError, Unavailable, error_from_reply
 from ._evaluation import AwaitingCalls, BlockingCalls, EvaluationCalls
 from ._events import Feed
@@ -22,7 +22,9 @@ from ._experiments import Evaluators, Experiment, Task
 from ._prompts import Cache, Consistency, Content, Lookup, Prompt, Query
 from ._retry import Attempts, Nodes, Request
 from ._task_recall import with_task_traces
-from .types import Event, PromptVersion, RunPage
+from .types import Erasure, Event, Export, Json, PromptVersion, RunPage
+
+T = TypeVar("T")
 
 _ENDED = "the node ended the event stream"
 MAX_CONNECTIONS = 32  # for the unary calls of one event loop
@@ -75,6 +77,12 @@ def _reply(status: int, body: bytes, kind: Any) -> Any:
     raise error_from_reply(status, body)
 
 
+def _reply_of(response: httpx2.Response, kind: Any) -> Any:
+    if _ndjson.is_stream(response):
+        return {"messages": _ndjson.messages(response.content)}
+    return _reply(response.status_code, response.content, kind)
+
+
 @contextmanager
 def unless_sources_refused() -> Iterator[None]:
     """Suppress the refusal of implied sources: they may have been deleted, or be in another cluster or tenant."""
@@ -112,10 +120,74 @@ class Client(_Base, BlockingCalls):
             try:
                 response = http.request(**attempts.next())
                 request.on_reply()
-                return _reply(response.status_code, response.content, reply)
+                return _reply_of(response, reply)
             except (MemoryGraphError, httpx2.RequestError) as failure:
                 pause = attempts.failed(failure)
             time.sleep(pause)
+
+    def stream(
+        self, /, method: str, path: str, body: Any = None, *, params: Json | None = None, **fields: Any
+    ) -> Generator[Json, None, None]:
+        """Yield the messages of any streaming route as they arrive. It takes the arguments of `request`.
+
+        The call has no deadline. It moves to another node only before its first message, and raises afterwards.
+        """
+        return self._stream(any_route(method, path, body, params, fields.pop("idempotency_key", None), fields))
+
+    def _stream(self, request: Request) -> Generator[Json, None, None]:
+        stream = _ndjson.Stream(self._nodes, request, self._timeouts[0])
+        while True:
+            try:
+                with self._http().stream(**stream.next()) as response:
+                    if not _ndjson.is_stream(response):
+                        response.read()
+                        yield _reply_of(response, Json)
+                        return
+                    for chunk in response.iter_bytes():
+                        yield from stream.read(chunk)
+                stream.end()
+                return
+            except (MemoryGraphError, httpx2.RequestError) as failure:
+                pause = stream.failed(failure)
+            time.sleep(pause)
+
+    def _follow(self, steps: _privacy.Steps[T]) -> T:
+        reply: Any = None
+        while True:
+            try:
+                step = steps.send(reply)
+            except StopIteration as end:
+                return cast(T, end.value)
+            if not isinstance(step, Request):
+                time.sleep(step)
+            elif step.streams:
+                reply = list(self._stream(step))
+            else:
+                reply = self._send(step, Json)
+
+    def export(
+        self, /, *, user: str | None = None, include_archives: bool = False, omit_archives: bool = False, **fields: Any
+    ) -> Export:
+        """Return the nodes and edges of a user, or of `session_ids`, `session_keys` or a `metadata_key` and its value.
+
+        If sessions are archived, it raises FailedPrecondition, unless `include_archives` restores them first or
+        `omit_archives` accepts them without their contents.
+        """
+        return self._follow(_privacy.export({"user": user, **fields}, include_archives, omit_archives))
+
+    def erase(
+        self, /, *, user: str | None = None, wait: bool = True, wait_timeout: float = 600.0, **fields: Any
+    ) -> Erasure:
+        """Irreversibly erase a user, a `session_id`, or a `metadata_key` and its value; or raise NotFound.
+
+        It waits until the erasure has `finished_at`. Check its `state`, and keep its `receipt`. After `wait_timeout`
+        seconds it raises DeadlineExceeded, with `erasure_id` in its metadata, and the erasure goes on.
+        """
+        return self._follow(_privacy.erase({"user": user, **fields}, wait, wait_timeout))
+
+    def get_erasure(self, erasure_id: str) -> Erasure:
+        """Return an erasure, which has ended if it has `finished_at`; or raise NotFound."""
+        return self._follow(_privacy.get_erasure(erasure_id))
 
     def events(
         self, after: str | None = None, *, retry_timeout: float = 300.0, **fields: Any
@@ -237,10 +309,64 @@ class AsyncClient(_Base, AwaitingCalls):
                 async with self._http().slots:  # it may be closed, and replaced, while the call waits
                     response = await self._http().request(**attempts.next())
                 request.on_reply()
-                return _reply(response.status_code, response.content, reply)
+                return _reply_of(response, reply)
             except (MemoryGraphError, httpx2.RequestError) as failure:
                 pause = attempts.failed(failure)
             await asyncio.sleep(pause)
+
+    def stream(
+        self, /, method: str, path: str, body: Any = None, *, params: Json | None = None, **fields: Any
+    ) -> AsyncGenerator[Json, None]:
+        """As Client.stream, for `async for`."""
+        return self._stream(any_route(method, path, body, params, fields.pop("idempotency_key", None), fields))
+
+    async def _stream(self, request: Request) -> AsyncGenerator[Json, None]:
+        stream = _ndjson.Stream(self._nodes, request, self._timeouts[0])
+        while True:
+            try:
+                async with self._http().stream(**stream.next()) as response:
+                    if not _ndjson.is_stream(response):
+                        await response.aread()
+                        yield _reply_of(response, Json)
+                        return
+                    async for chunk in response.aiter_bytes():
+                        for message in stream.read(chunk):
+                            yield message
+                stream.end()
+                return
+            except (MemoryGraphError, httpx2.RequestError) as failure:
+                pause = stream.failed(failure)
+            await asyncio.sleep(pause)
+
+    async def _follow(self, steps: _privacy.Steps[T]) -> T:
+        reply: Any = None
+        while True:
+            try:
+                step = steps.send(reply)
+            except StopIteration as end:
+                return cast(T, end.value)
+            if not isinstance(step, Request):
+                await asyncio.sleep(step)
+            elif step.streams:
+                reply = [message async for message in self._stream(step)]
+            else:
+                reply = await self._send(step, Json)
+
+    async def export(
+        self, /, *, user: str | None = None, include_archives: bool = False, omit_archives: bool = False, **fields: Any
+    ) -> Export:
+        """As Client.export."""
+        return await self._follow(_privacy.export({"user": user, **fields}, include_archives, omit_archives))
+
+    async def erase(
+        self, /, *, user: str | None = None, wait: bool = True, wait_timeout: float = 600.0, **fields: Any
+    ) -> Erasure:
+        """As Client.erase."""
+        return await self._follow(_privacy.erase({"user": user, **fields}, wait, wait_timeout))
+
+    async def get_erasure(self, erasure_id: str) -> Erasure:
+        """As Client.get_erasure."""
+        return await self._follow(_privacy.get_erasure(erasure_id))
 
     async def events(
         self, after: str | None = None, *, retry_timeout: float = 300.0, **fields: Any

@@ -186,15 +186,13 @@ def _begin(capture: Capture, api: Api) -> _Lookup | None:
 
 
 def _user(capture: Capture) -> str | None:
-    """Return the user of the open block. A thread's `wrap`, or a task that outlives its block, may serve others too."""
+    """Return the user of the open block. A task that outlives its block may serve others too."""
     block = _blocks.current()
     users = _scope.users(block.fields) if block and not block.user_has_left() else set()
     if not users:
         warn_once(capture, _NO_USER)
     elif len(users) > 1:
         warn_once(capture, "their session block names different users as `user_id` and `user`")
-    elif capture.target.unknown_tenant:
-        warn_once(capture, "concurrent requests wrap their client for different clusters or tenants")
     else:
         return users.pop()
     return None

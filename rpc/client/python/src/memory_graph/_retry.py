@@ -49,6 +49,8 @@ class Request:
     max_timeout: float = math.inf
     on_reply: Callable[[], None] = lambda: None
     consistency: str | None = None
+    # Its reply is a stream, which may take any time.
+    streams: bool = False
 
 
 class Nodes:
@@ -81,6 +83,7 @@ class Attempts:
         self._key = request.idempotency_key or (uuid.uuid4().hex if self._writes else None)
         self._index = self._count = 0
         self._uncertain = False
+        self._has_replied = False
         self._declined = False  # a node that builds an index has refused the call without waiting
         self._errors: dict[str, MemoryGraphError] = {}
 
@@ -117,6 +120,10 @@ class Attempts:
         """Forget the failures so far, and allow another `timeout` seconds."""
         self._deadline, self._count, self._errors = time.monotonic() + timeout, 0, {}
 
+    def forbid_repeats(self) -> None:
+        """Make the next failure final, because the caller has a part of the reply."""
+        self._has_replied = self._uncertain = True
+
     def failed(self, failure: MemoryGraphError | httpx2.RequestError) -> float:
         """Return the seconds to wait before the next attempt, or raise the error of the call."""
         error = failure if isinstance(failure, MemoryGraphError) else _from_transport(failure)
@@ -128,7 +135,7 @@ class Attempts:
         if not transient:
             raise self._final(error)
         self._nodes.leave(self._index)
-        if uncertain and not self._repeatable:
+        if self._has_replied or uncertain and not self._repeatable:
             raise self._final(error)
         self._errors[self._nodes.urls[self._index]] = error
         self._declined |= self._can_fail_over() and error.reason == "INDEX_BUILDING"

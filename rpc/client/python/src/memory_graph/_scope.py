@@ -97,6 +97,11 @@ def users(of: Fields) -> set[str]:
     return {value for name, value in of.get("session_metadata", {}).items() if name in _USER_KEYS and value}
 
 
+def user(of: Fields) -> str | None:
+    """Return the user under the first key that names one."""
+    return next(filter(None, map(of.get("session_metadata", {}).get, _USER_KEYS)), None)
+
+
 def with_user(metadata: Fields, *scopes: Fields) -> Fields:
     """Return metadata that has, unless it names a user itself, the user of the first scope that names one."""
     for named in (metadata, *(scope.get("session_metadata", {}) for scope in scopes)):

@@ -1,8 +1,11 @@
 """memory_graph.wrap. It recognizes an SDK by the modules of a client's classes, and so imports none of them."""
 
+import re
+import threading
+import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any, Never, TypeVar
 
 from . import _frameworks, _memory, _scope, _wrap_google, _wrap_http
 from ._capture import Target
@@ -25,6 +28,10 @@ _LANGCHAIN_MEMBERS = (
 _MAX_DEPTH = 12
 # One recorder for each cluster and credential, so that wrapping a client for each request starts no further thread.
 _shared: dict[object, Recorder] = {}
+_targets: weakref.WeakKeyDictionary[Any, Target] = weakref.WeakKeyDictionary()
+_attaching = threading.RLock()
+_USER_NAME = re.compile(r"(end[\W_]?)?user([\W_]?id)?", re.IGNORECASE)
+_USE_SESSION = "`with memory_graph.session(key, metadata={'user_id': ...})`"
 
 
 def wrap(
@@ -40,6 +47,7 @@ def wrap(
     tags: str | Iterable[str] | None = None,
     memory: bool | MemoryOptions = False,
     memory_timeout: float = 2.0,
+    **unknown: Never,
 ) -> T:
     """Record the model calls of an OpenAI, Anthropic or Google GenAI client in the background, and return the client.
 
@@ -47,13 +55,16 @@ def wrap(
     of the Agents SDK, calls go to the session of that thread or run.
 
     `to` is the cluster: its addresses, a Client or a Recorder; by default MEMORY_GRAPH_ADDRESS. The other arguments
-    apply to every call, unless a `memory_graph.session` block overrides them. Wrapping again replaces them, but
-    concurrent tasks and threads that wrap one client each keep their own.
+    apply to every call, unless a `memory_graph.session` block overrides them. Only a block names the user.
+    Wrapping a client again with other arguments raises ValueError; a copy from `with_options` is a new client.
 
     With `memory`, the newest user message of each call also carries the recalled profile of the user that an open
     `memory_graph.session` block names. After `memory_timeout` seconds, the call goes on without it.
     A dict also sets Recall's `max_chars`, `limit`, `namespace` or `memories_only`.
     """
+    _refuse_user([*unknown, *(metadata or ())])
+    if unknown:
+        raise TypeError(f"wrap() got an unexpected keyword argument {next(iter(unknown))!r}")
     if not memory_timeout > 0:
         raise ValueError("memory_timeout must be positive")
     clients = _sdk_clients(client)
@@ -65,15 +76,31 @@ def wrap(
     options = _memory.recall_options(memory) if isinstance(memory, Mapping) else {}
     timeout = memory_timeout if memory or isinstance(memory, Mapping) else None
     target = Target(_recorder(to), fields, memory_timeout=timeout, memory_options=options)
-    for sdk, attach in clients:
-        if type(sdk).__name__.endswith("AnthropicBedrock"):
-            log.warning("memory_graph: the calls of %s are not recorded", type(sdk).__name__)
-        try:
-            attach(sdk, target)
-        except AttributeError as error:
-            log.warning("memory_graph: this version of the SDK is not supported, and is not recorded: %s", error)
+    with _attaching:
+        _claim([sdk for sdk, _ in clients], target)
+        for sdk, attach in clients:
+            if type(sdk).__name__.endswith("AnthropicBedrock"):
+                log.warning("memory_graph: the calls of %s are not recorded", type(sdk).__name__)
+            try:
+                attach(sdk, target)
+            except AttributeError as error:
+                log.warning("memory_graph: this version of the SDK is not supported, and is not recorded: %s", error)
     _frameworks.observe(wrapping=True)
     return client
+
+
+def _refuse_user(names: Iterable[object]) -> None:
+    if name := next(filter(_USER_NAME.fullmatch, map(str, names)), None):
+        raise ValueError(f"wrap takes no user ({name!r}), because every later call would be theirs; use {_USE_SESSION}")
+
+
+def _claim(clients: list[Any], target: Target) -> None:
+    """Note the target of all the clients, or of none if one has another."""
+    owners = [getattr(sdk, "_api_client", sdk) for sdk in clients]  # Google's client shares it with its `aio`
+    if any(_targets.get(owner, target) != target for owner in owners):
+        remedy = f"use {_USE_SESSION} for what varies, or wrap a new client, such as client.with_options()"
+        raise ValueError(f"this client is already wrapped with other arguments; {remedy}")
+    _targets.update(dict.fromkeys(owners, target))
 
 
 def _sdk_clients(value: Any, depth: int = 0) -> list[tuple[Any, Callable[[Any, Target], None]]]:

@@ -12,7 +12,6 @@ from urllib.parse import urlsplit
 from . import _credentials, _json, _memory
 from ._capture import Capture, Kind, Target
 from ._recorder import log
-from ._targets import Targets
 from ._unrecorded import warn_on_use
 from ._wrap_http import recording_client
 from .types import Json
@@ -24,24 +23,23 @@ _METHODS = ("request", "request_streamed", "async_request", "async_request_strea
 
 def attach(client: Any, target: Target) -> None:
     api = client._api_client
-    if isinstance(recording := getattr(api.request, "__self__", None), _Recording):
-        recording.targets.add(target)
+    if isinstance(getattr(api.request, "__self__", None), _Recording):
         return
     recording = _Recording(api, target)
     for name in _METHODS:
         setattr(api, name, getattr(recording, name))
     for owner in (client, getattr(client, "aio", client)):
         for name, what in {"live": "WebSocket calls", "decisions": "decisions"}.items():
-            warn_on_use(type(owner), name, what, lambda sdk: _targets_of(sdk).current())
+            warn_on_use(type(owner), name, what, _target_of)
         _observe_interactions(type(owner))
         if existing := getattr(owner, "_interactions", None):
-            _record_interactions(existing, recording.targets)
+            _record_interactions(existing, target)
 
 
-def _targets_of(sdk: Any) -> Targets:
+def _target_of(sdk: Any) -> Target:
     """Raise AttributeError if the client is not wrapped."""
-    targets: Targets = sdk._api_client.request.__self__.targets
-    return targets
+    target: Target = sdk._api_client.request.__self__.target
+    return target
 
 
 def _observe_interactions(owner: Any) -> None:
@@ -54,21 +52,21 @@ def _observe_interactions(owner: Any) -> None:
     def interactions(client: Any) -> Any:
         resource = inner(client)
         with suppress(AttributeError):
-            _record_interactions(resource, _targets_of(client))
+            _record_interactions(resource, _target_of(client))
         return resource
 
     vars(interactions)["_memory_graph_records"] = True
     owner.interactions = property(interactions)
 
 
-def _record_interactions(resource: Any, targets: Targets) -> None:
+def _record_interactions(resource: Any, target: Target) -> None:
     config = getattr(resource, "sdk_configuration", None)
     members = [name for name in ("client", "async_client") if getattr(config, name, None)]
     if not members:
-        targets.current().warn_unrecorded("the interactions of this version of google-genai")
+        target.warn_unrecorded("the interactions of this version of google-genai")
     for name in members:
-        setattr(config, name, recording_client(getattr(config, name), targets.current))
-    warn_on_use(type(resource), "connect", "WebSocket calls", lambda sdk: _targets_of(sdk).current())
+        setattr(config, name, recording_client(getattr(config, name), target))
+    warn_on_use(type(resource), "connect", "WebSocket calls", _target_of)
 
 
 def _body(response: Any) -> bytes:
@@ -101,7 +99,7 @@ class _Recording:
     def __init__(self, api: Any, target: Target) -> None:
         self.api = api
         self.inner = {name: getattr(api, name) for name in _METHODS}
-        self.targets = Targets(target)
+        self.target = target
         self.host = urlsplit(getattr(getattr(api, "_http_options", None), "base_url", None) or "").hostname
 
     def _begin(
@@ -117,10 +115,10 @@ class _Recording:
             match = _MODEL_CALL.search(path)
             if not match:
                 if http_method.lower() == "post" and (other := _UNRECORDED.search(path)):
-                    self.targets.current().warn_unrecorded("predict requests" if other[1] else "batches")
+                    self.target.warn_unrecorded("predict requests" if other[1] else "batches")
                 return None
             kind: Kind = "embedding" if match[2] else "chat"
-            capture = Capture(self.targets.current(), _json.encode(request_dict), match[1], kind, self.host)
+            capture = Capture(self.target, _json.encode(request_dict), match[1], kind, self.host)
             capture.exchange.credentials = functools.partial(_credentials_of, self.api, http_options)
             return capture
         except Exception:

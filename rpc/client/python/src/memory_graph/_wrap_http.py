@@ -1,17 +1,12 @@
 """Records an OpenAI or Anthropic client at its HTTP client, which every method, helper and copy of it goes through."""
 
-import functools
 import inspect
 import re
-import threading
-import weakref
-from collections.abc import Callable
 from typing import Any
 
 from . import _credentials, _json, _memory
 from ._capture import Capture, Kind, Target
 from ._recorder import log
-from ._targets import Targets
 from ._turn import Api
 from ._unrecorded import warn_on_use
 from .types import Json
@@ -27,58 +22,27 @@ _UNRECORDED = {
     "image, audio and video calls": r"/(images/\w+|audio/(speech|transcriptions|translations)|videos(/.+)?)$",
     "the runs of hosted agents": r"/(threads/([^/]+/)?runs|agents/sessions|sessions/[^/]+/events)$",
 }
-_attaching = threading.RLock()
-_targets: weakref.WeakKeyDictionary[Any, Targets] = weakref.WeakKeyDictionary()
 
 
 def attach(client: Any, target: Target) -> None:
-    with _attaching:
-        if client in _targets:
-            _targets[client].add(target)
-        else:
-            _targets[client] = Targets(target)
-        _record(client, _targets[client].current)
-        for name in ("copy", "with_options"):
-            _pin_copies(type(client), name)
-        warn_on_use(type(client), "_websocket_query_params", "WebSocket calls", lambda sdk: sdk._client._target())
-
-
-def _record(client: Any, target: Callable[[], Target]) -> None:
     client._client = recording_client(client._client, target)
+    warn_on_use(type(client), "_websocket_query_params", "WebSocket calls", lambda sdk: sdk._client._target)
 
 
-def recording_client(http: Any, target: Callable[[], Target]) -> Any:
+def recording_client(http: Any, target: Target) -> Any:
     """Return a stand-in for an HTTP client that records its model calls once."""
     if isinstance(http, _Recording):
         http = http._inner
     return (_AsyncRecording if inspect.iscoroutinefunction(http.send) else _Recording)(http, target)
 
 
-def _pin_copies(owner: type, name: str) -> None:
-    """Make the copies that a method returns keep the target that applies when they are made."""
-    inner = getattr(owner, name, None)
-    if inner is None or hasattr(inner, "_memory_graph_pins"):
-        return
-
-    @functools.wraps(inner)
-    def pinning(*args: Any, **kwargs: Any) -> Any:
-        copy = inner(*args, **kwargs)
-        if isinstance(getattr(copy, "_client", None), _Recording):
-            target = copy._client._target()
-            _record(copy, lambda: target)
-        return copy
-
-    vars(pinning)["_memory_graph_pins"] = True
-    setattr(owner, name, pinning)
-
-
 class _Recording:
     """Stands in for an HTTP client without changing it, because SDK clients that are not wrapped may share it."""
 
     _inner: Any
-    _target: Callable[[], Target]
+    _target: Target
 
-    def __init__(self, inner: Any, target: Callable[[], Target]) -> None:
+    def __init__(self, inner: Any, target: Target) -> None:
         vars(self).update(_inner=inner, _target=target)
 
     @property  # type: ignore[misc]  # the SDKs check the type of an HTTP client that they copy
@@ -99,11 +63,11 @@ class _Recording:
             if not match:
                 for what, pattern in _UNRECORDED.items():
                     if re.search(pattern, request.url.path):
-                        self._target().warn_unrecorded(what)
+                        self._target.warn_unrecorded(what)
                 return None
             kind: Kind = "embedding" if match["embedding"] else "compaction" if match["compaction"] else "chat"
             credentials = _credentials.among([*request.headers.multi_items(), *request.url.params.multi_items()])
-            capture = Capture(self._target(), request.content, match["model"], kind, request.url.host)
+            capture = Capture(self._target, request.content, match["model"], kind, request.url.host)
             capture.exchange.credentials = lambda: credentials
             return capture
         except Exception:

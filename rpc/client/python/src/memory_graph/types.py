@@ -375,3 +375,29 @@ class RunPage(TypedDict):
     run: Run
     items: list[RunItem]
     next_page_token: str
+
+
+class Export(TypedDict):
+    """`sessions_unmatched` counts the sessions that were left out because their user is masked beyond comparison."""
+
+    nodes: list[Json]
+    edges: list[Json]
+    sessions_archived: int
+    sessions_unmatched: int
+
+
+class Erasure(TypedDict):
+    """It has ended when it has `finished_at`. `receipt` is then the signed JSON text."""
+
+    erasure_id: str
+    state: str
+    finished_at: NotRequired[str]
+    problem: str
+    receipt: str
+    sessions: int
+    nodes: int
+    edges: int
+    memories: int
+    sessions_unmatched: int
+    records_to_review: int
+    near_misses: int
