@@ -287,7 +287,8 @@ func checkTenantState(t *logpb.Tenant, c *logpb.Command) error {
 
 // obstructsDeletion reports whether a command adds records, places a legal hold or starts an archival.
 func obstructsDeletion(c *logpb.Command) bool {
-	return writesRecords(c) || c.GetSetHold().GetReason() != "" || startsArchival(c)
+	addsList := slices.ContainsFunc(c.GetWriteRecords().GetWrites(), createsList)
+	return writesRecords(c) || addsList || c.GetSetHold().GetReason() != "" || startsArchival(c)
 }
 
 func startsArchival(c *logpb.Command) bool {
@@ -304,8 +305,14 @@ func writesRecords(c *logpb.Command) bool {
 	}
 	writes := c.GetWriteRecords().GetWrites()
 	return len(writes) == 0 || slices.ContainsFunc(writes, func(w *logpb.RecordWrite) bool {
-		return w.GetDelete() == "" && w.GetCreate().GetType() != pb.NodeType_NODE_TYPE_FORGOTTEN // that is part of a deletion
+		isPartOfDeletion := w.GetCreate().GetType() == pb.NodeType_NODE_TYPE_FORGOTTEN || createsList(w)
+		return w.GetDelete() == "" && !isPartOfDeletion
 	})
+}
+
+// createsList reports whether a write stores the undecided list of an erasure.
+func createsList(w *logpb.RecordWrite) bool {
+	return w.GetCreate().GetType() == pb.NodeType_NODE_TYPE_UNDECIDED
 }
 
 // isBoundByQuota reports whether the quota of stored bytes may refuse a command.

@@ -48,6 +48,9 @@ func (c *Change) DeleteNode(id string, cascade bool) error {
 	if n.Type == alert && c.Credential != "" { // or any writer could withhold its message
 		return invalid("node_id", "%s is an alert, which the server deletes after its end", id)
 	}
+	if n.Type == undecided && c.Credential != "" { // or any writer could complete an erasure
+		return invalid("node_id", "%s is the list of an incomplete erasure: finish that erasure", id)
+	}
 	if n.Type == quarantine && c.Credential != "" { // or any writer could lift it
 		return invalid("node_id", "%s is a source quarantine: use QuarantineService.Delete", id)
 	}

@@ -44,6 +44,7 @@ var recordKinds = []recordKind{
 	{scoreDefinition, "score_definition", inTenant},
 	{scoreRule, "score_rule", inTenant},
 	{alert, "alert", inTenant},
+	{undecided, "undecided", inTenant},
 }
 
 // typesPlaced returns the types of recordKinds that have one of the placements.

@@ -32,6 +32,7 @@ const (
 	scoreDefinition  = pb.NodeType_NODE_TYPE_SCORE_DEFINITION
 	scoreRule        = pb.NodeType_NODE_TYPE_SCORE_RULE
 	alert            = pb.NodeType_NODE_TYPE_ALERT
+	undecided        = pb.NodeType_NODE_TYPE_UNDECIDED
 )
 
 var hiddenTypes = append([]pb.NodeType{
@@ -215,6 +216,9 @@ func (c *checker) recording(n *pb.Node) {
 	}
 	if n.Type == foldedDigests {
 		c.fail("folded_digests", "cannot be imported")
+	}
+	if n.Type == undecided {
+		c.fail("undecided", "cannot be imported")
 	}
 	if n.Type == archivedFacts || r.Archived != nil {
 		c.fail("", "holds archived facts, which cannot be imported")

@@ -350,7 +350,7 @@ func (r *recordWriter) delete(id string) error {
 		return nil
 	case err != nil:
 		return err
-	case n.typ == chunk, n.typ == quarantine, n.typ == scoreDefinition, n.typ == scoreRule, n.typ == alert:
+	case n.typ == chunk, n.typ == quarantine, n.typ == scoreDefinition, n.typ == scoreRule, n.typ == alert, n.typ == undecided:
 		r.Tx.RemoveNode(n.rec)
 		return nil
 	case n.typ == checkpoint || n.typ == checkpointBlob:

@@ -52,6 +52,9 @@ func (s *Server) ReplayReceipts(ctx context.Context) error { return s.erasureWor
 // ErasureStates returns the stored erasures of all tenants, as far as this node has applied the log.
 func (s *Server) ErasureStates() ([]*logpb.Erasure, error) { return s.erasures.Graph().All() }
 
+// IncompleteErasures counts the erasures of all tenants whose lists wait for a decision.
+func (s *Server) IncompleteErasures() (int, error) { return s.erasures.CountIncomplete() }
+
 // ErasureReplay is the result of applying erasures to a restored graph.
 type ErasureReplay = erase.Replay
 

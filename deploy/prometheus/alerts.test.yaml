@@ -208,6 +208,15 @@ tests:
       - { expr: 'count by (job) (ALERTS{alertname="MemoryGraphErasureWaits"})', eval_time: 24h, exp_samples: [] }
       - { expr: 'count by (job) (ALERTS{alertname="MemoryGraphErasureWaits"})', eval_time: 28h, exp_samples: [{ labels: '{job="mg"}', value: 1 }] }
 
+  - name: an erasure that is incomplete for a day
+    interval: 1m
+    input_series:
+      - { series: 'memory_graph_erasures_incomplete{job="mg",instance="a"}', values: 1x1600 }
+      - { series: 'memory_graph_erasures_incomplete{job="finished",instance="b"}', values: 1x600 0x1000 }
+    promql_expr_test:
+      - { expr: 'count by (job) (ALERTS{alertname="MemoryGraphErasureIncomplete",alertstate="firing"})', eval_time: 23h, exp_samples: [] }
+      - { expr: 'count by (job) (ALERTS{alertname="MemoryGraphErasureIncomplete",alertstate="firing"})', eval_time: 25h, exp_samples: [{ labels: '{job="mg"}', value: 1 }] }
+
   - name: the error budget burns at three rates, and within the objective
     interval: 1m
     input_series:

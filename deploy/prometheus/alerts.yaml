@@ -326,6 +326,14 @@ groups:
           summary: An erasure has been open for {{ $value | humanizeDuration }}.
           description: The GDPR allows one month. `memory-graph erase list` shows what blocks it.
           runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#an-erasure-request
+      - alert: MemoryGraphErasureIncomplete
+        expr: max by (job, namespace) (memory_graph_erasures_incomplete) > 0
+        for: 1d
+        labels: { severity: warning }
+        annotations:
+          summary: An erasure has listed records that nobody has decided for a day.
+          description: They may hold the subject's words. `memory-graph erase list` shows the erasure, and `erase finish` completes it.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#an-erasure-request
 
   # The objective: 99.9 % of the calls in 30 days end without a server failure. A burn rate of 1 spends the error budget in
   # exactly 30 days. Each alert needs a long window and a short one, so that it clears soon after the failures stop.

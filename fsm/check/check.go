@@ -257,6 +257,10 @@ func (r *rules) node(row store.NodeRow) {
 			if len(n.GetRecording().GetFoldedDigests().GetKeys()) == 0 || n.NodeData != nil || n.CreatedAt == nil {
 				r.fault(FaultRecord, key, "is a node of folded digests, which must have keys and created_at, and no node_data")
 			}
+		} else if n.Type == pb.NodeType_NODE_TYPE_UNDECIDED { // likewise
+			if list := n.GetRecording().GetUndecided(); list.GetErasureId() == "" || len(list.Records) == 0 || n.NodeData != nil {
+				r.fault(FaultRecord, key, "is the list of an erasure, which must have erasure_id and records, and no node_data")
+			}
 		} else if n.Type == pb.NodeType_NODE_TYPE_ARCHIVED_FACTS {
 			r.facts(key, row)
 		} else if err := graph.VerifyNode(n); err != nil {

@@ -146,6 +146,13 @@ func NewErasureGauge(oldest func() time.Time) prometheus.Collector {
 	})
 }
 
+// NewIncompleteErasuresGauge returns a gauge for the erasures whose lists wait for a decision.
+func NewIncompleteErasuresGauge(count func() float64) prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: namespace, Name: "erasures_incomplete", Help: "Erasures of all tenants that wait for `erase finish`. Replicated.",
+	}, count)
+}
+
 // Describe implements prometheus.Collector.
 func (g *JobGauges) Describe(to chan<- *prometheus.Desc) { to <- g.desc }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/url"
 	"slices"
 	"time"
@@ -195,6 +196,15 @@ func canList(v vault.Vault) func(context.Context, string) (bool, error) {
 		probed = true
 		return can, nil
 	}
+}
+
+// incompleteErasures counts the erasures that wait for a decision. It is NaN if the store cannot be read.
+func (j *leaderJobs) incompleteErasures() float64 {
+	count, err := j.server.IncompleteErasures()
+	if err != nil {
+		return math.NaN()
+	}
+	return float64(count)
 }
 
 // oldestErasure returns the start time of the oldest unfinished erasure, or the zero time.

@@ -184,6 +184,7 @@ func (j *leaderJobs) start(server *rpc.Server) error {
 	return errors.Join(server.Metrics().Registry().Register(telemetry.NewJobGauges(j.backlog)),
 		server.Metrics().Registry().Register(telemetry.NewJobFailures(j.eachFailure)),
 		server.Metrics().Registry().Register(j.pausedPoliciesGauge()),
+		server.Metrics().Registry().Register(telemetry.NewIncompleteErasuresGauge(j.incompleteErasures)),
 		server.Metrics().Registry().Register(telemetry.NewErasureGauge(j.oldestErasure)))
 }
 

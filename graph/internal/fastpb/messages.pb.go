@@ -123,6 +123,10 @@ func appendAny(b []byte, m any) ([]byte, bool) {
 		return appendScoreRuleStatus(b, m), true
 	case *v1.StoredAlert:
 		return appendStoredAlert(b, m), true
+	case *v1.UndecidedList:
+		return appendUndecidedList(b, m), true
+	case *v1.UndecidedRecord:
+		return appendUndecidedRecord(b, m), true
 	case *v1.Ownership:
 		return appendOwnership(b, m), true
 	case *v1.ArchivedNode:
@@ -421,6 +425,10 @@ func sizeAny(s *sizer, m any) int {
 		return sizeScoreRuleStatus(s, m)
 	case *v1.StoredAlert:
 		return sizeStoredAlert(s, m)
+	case *v1.UndecidedList:
+		return sizeUndecidedList(s, m)
+	case *v1.UndecidedRecord:
+		return sizeUndecidedRecord(s, m)
 	case *v1.Ownership:
 		return sizeOwnership(s, m)
 	case *v1.ArchivedNode:
@@ -664,6 +672,10 @@ func decodeAny(d *decoder, m any) {
 		decodeScoreRuleStatus(d, d.end, m)
 	case *v1.StoredAlert:
 		decodeStoredAlert(d, d.end, m)
+	case *v1.UndecidedList:
+		decodeUndecidedList(d, d.end, m)
+	case *v1.UndecidedRecord:
+		decodeUndecidedRecord(d, d.end, m)
 	case *v1.Ownership:
 		decodeOwnership(d, d.end, m)
 	case *v1.ArchivedNode:
@@ -1314,6 +1326,10 @@ func appendRecording(b []byte, m *v1.Recording) []byte {
 	if w, _ := m.Kind.(*v1.Recording_Alert); w != nil {
 		v := w.Alert
 		b = putMessage(putVarint(b, 1250), v, appendStoredAlert)
+	}
+	if w, _ := m.Kind.(*v1.Recording_Undecided); w != nil {
+		v := w.Undecided
+		b = putMessage(putVarint(b, 1258), v, appendUndecidedList)
 	}
 	if v := m.Ownership; v != nil {
 		b = putMessage(putVarint(b, 1274), v, appendOwnership)
@@ -2698,6 +2714,44 @@ func appendStoredAlert(b []byte, m *v1.StoredAlert) []byte {
 	}
 	if v := m.OfSessions; v {
 		b = putBool(putVarint(b, 88), v)
+	}
+	return b
+}
+
+func appendUndecidedList(b []byte, m *v1.UndecidedList) []byte {
+	if m == nil {
+		return b
+	}
+	if v := m.ErasureId; len(v) > 0 {
+		b = putString(putVarint(b, 10), v)
+	}
+	for _, v := range m.Records {
+		b = putMessage(putVarint(b, 18), v, appendUndecidedRecord)
+	}
+	return b
+}
+
+func appendUndecidedRecord(b []byte, m *v1.UndecidedRecord) []byte {
+	if m == nil {
+		return b
+	}
+	if v := m.Id; len(v) > 0 {
+		b = putString(putVarint(b, 10), v)
+	}
+	if v := m.SessionId; len(v) > 0 {
+		b = putString(putVarint(b, 18), v)
+	}
+	if v := m.Kind; len(v) > 0 {
+		b = putString(putVarint(b, 26), v)
+	}
+	if v := m.Reason; len(v) > 0 {
+		b = putString(putVarint(b, 34), v)
+	}
+	if v := m.NearMiss; v {
+		b = putBool(putVarint(b, 40), v)
+	}
+	if v := m.Shared; v {
+		b = putBool(putVarint(b, 48), v)
 	}
 	return b
 }
@@ -6238,6 +6292,10 @@ func sizeRecording(s *sizer, m *v1.Recording) (n int) {
 		v := w.Alert
 		n += 2 + delimited(sizeStoredAlert(s, v))
 	}
+	if w, _ := m.Kind.(*v1.Recording_Undecided); w != nil {
+		v := w.Undecided
+		n += 2 + delimited(sizeUndecidedList(s, v))
+	}
 	if v := m.Ownership; v != nil {
 		n += 2 + delimited(sizeOwnership(s, v))
 	}
@@ -6390,6 +6448,9 @@ func decodeRecording(d *decoder, outerEnd int, m *v1.Recording) *v1.Recording {
 		case 1250:
 			d.require(m.Kind == nil)
 			m.Kind = &v1.Recording_Alert{Alert: decodeStoredAlert(d, d.enter(), new(v1.StoredAlert))}
+		case 1258:
+			d.require(m.Kind == nil)
+			m.Kind = &v1.Recording_Undecided{Undecided: decodeUndecidedList(d, d.enter(), new(v1.UndecidedList))}
 		case 1274:
 			d.require(m.Ownership == nil)
 			m.Ownership = decodeOwnership(d, d.enter(), new(v1.Ownership))
@@ -9021,6 +9082,84 @@ func decodeStoredAlert(d *decoder, outerEnd int, m *v1.StoredAlert) *v1.StoredAl
 			m.Unsent = append(m.Unsent, d.readString())
 		case 88:
 			m.OfSessions = d.readBool()
+		default:
+			d.fail()
+		}
+	}
+	d.leave(outerEnd)
+	return m
+}
+
+func sizeUndecidedList(s *sizer, m *v1.UndecidedList) (n int) {
+	if m == nil {
+		return 0
+	}
+	s.requireKnown(m)
+	if v := m.ErasureId; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	for _, v := range m.Records {
+		n += 1 + delimited(sizeUndecidedRecord(s, v))
+	}
+	return n
+}
+
+func decodeUndecidedList(d *decoder, outerEnd int, m *v1.UndecidedList) *v1.UndecidedList {
+	for d.more() {
+		switch d.readVarint() {
+		case 10:
+			m.ErasureId = d.readString()
+		case 18:
+			m.Records = append(m.Records, decodeUndecidedRecord(d, d.enter(), new(v1.UndecidedRecord)))
+		default:
+			d.fail()
+		}
+	}
+	d.leave(outerEnd)
+	return m
+}
+
+func sizeUndecidedRecord(s *sizer, m *v1.UndecidedRecord) (n int) {
+	if m == nil {
+		return 0
+	}
+	s.requireKnown(m)
+	if v := m.Id; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.SessionId; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.Kind; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.Reason; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.NearMiss; v {
+		n += 1 + s.ofBool(v)
+	}
+	if v := m.Shared; v {
+		n += 1 + s.ofBool(v)
+	}
+	return n
+}
+
+func decodeUndecidedRecord(d *decoder, outerEnd int, m *v1.UndecidedRecord) *v1.UndecidedRecord {
+	for d.more() {
+		switch d.readVarint() {
+		case 10:
+			m.Id = d.readString()
+		case 18:
+			m.SessionId = d.readString()
+		case 26:
+			m.Kind = d.readString()
+		case 34:
+			m.Reason = d.readString()
+		case 40:
+			m.NearMiss = d.readBool()
+		case 48:
+			m.Shared = d.readBool()
 		default:
 			d.fail()
 		}

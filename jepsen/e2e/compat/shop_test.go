@@ -205,7 +205,7 @@ func expectEveryNodeType(t *testing.T, export string) {
 	// No export has the first six, and chunks are in pieces/.
 	elsewhere := []string{
 		"NODE_TYPE_PENDING", "NODE_TYPE_EXTRACTION_BUDGET", "NODE_TYPE_ARCHIVED_FACTS", "NODE_TYPE_FOLDED_DIGESTS",
-		"NODE_TYPE_SCORE_RULE", "NODE_TYPE_ALERT", "NODE_TYPE_CHUNK",
+		"NODE_TYPE_SCORE_RULE", "NODE_TYPE_ALERT", "NODE_TYPE_UNDECIDED", "NODE_TYPE_CHUNK",
 	}
 	for name, number := range pb.NodeType_value {
 		if number >= firstHidden && !slices.Contains(elsewhere, name) && !strings.Contains(export, `"`+name+`"`) {

@@ -3,6 +3,7 @@ package story
 // This file adds a survey that expires and is imported again, its score's definition, and a near miss of the erasure.
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -81,7 +82,18 @@ func (w *world) eraseBesideNearMiss(args []string) {
 	id := w.post("/v1/memories", object{"namespace": []string{"near", w.story.Subject}, "key": "k", "text": "Kept."}).text("id")
 	receipt := filepath.Join(w.tempDir(), "receipt.json")
 	w.count(nil, "dry-run:near-miss", id, strings.Count(w.command(append(args, "--dry-run")...), id), true)
-	w.command(append(args, "--receipt", receipt)...)
-	w.count(nil, "receipt:near-miss", id, strings.Count(string(must(os.ReadFile(receipt))), id), true)
+	var started object
+	check(json.Unmarshal([]byte(w.command(append(args, "--wait=false", "-o", "json")...)), &started))
+	erasure := started.text("erasure_id")
+	w.await(func() error {
+		if shown := w.get("/v1/erasures/" + erasure); shown.text("state") != "incomplete" {
+			return fmt.Errorf("the erasure does not wait for a decision: %v", shown)
+		}
+		return nil
+	})
+	w.count(nil, "receipt:near-miss", id, strings.Count(w.command("erase", "show", erasure, "--receipt"), id), true)
+	w.command("erase", "finish", erasure, "--keep-all", "--receipt", receipt) // the model keeps other sessions with the same words
+	w.count(nil, "finish:near-miss", id, strings.Count(string(must(os.ReadFile(receipt))), id), true)
+	w.count(nil, "finish:state", erasure, strings.Count(w.get("/v1/erasures/"+erasure).text("state"), "done"), true)
 	w.get("/v1/memories/" + id)
 }

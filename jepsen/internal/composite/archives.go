@@ -337,12 +337,12 @@ func (c *client) askUnrecorded(ctx context.Context, q call) error {
 	}
 }
 
-// erasures returns an error that says what an unfinished erasure waits for, or nil if all are done.
+// erasures returns an error that says what an unfinished erasure waits for, or nil if all have ended.
 func (c *client) erasures(ctx context.Context) error {
 	list := func(ctx context.Context, to grpc.ClientConnInterface, o ...grpc.CallOption) (any, error) {
 		all, err := graphgrpc.NewErasureServiceClient(to).List(ctx, &pb.ListErasuresRequest{}, o...)
 		for _, e := range all.GetErasures() {
-			if e.GetState() != "done" {
+			if e.GetFinishedAt() == nil {
 				return nil, status.Errorf(codes.Unavailable, "erasure %s is %s: %s", e.GetErasureId(), e.GetState(), e.GetProblem())
 			}
 		}

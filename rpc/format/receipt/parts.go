@@ -30,6 +30,24 @@ type Sharing struct {
 	// a namespace, or are templates that may be the subject's. NearMissCount counts all.
 	NearMisses    []KeptRecord `json:"near_misses,omitempty"`
 	NearMissCount int64        `json:"near_miss_count,omitempty"`
+	// Undecided counts the records of both lists that an operator has to decide. The erasure is incomplete until a
+	// later one finishes it.
+	Undecided int64 `json:"undecided,omitempty"`
+	// Unsearched counts the messages and archives that the search for quotes left out.
+	Unsearched int64 `json:"unsearched,omitempty"`
+	Decision
+}
+
+// A Decision is what an operator decided about the list of an incomplete erasure.
+type Decision struct {
+	// Finishes is the id of that erasure.
+	Finishes string `json:"finishes,omitempty"`
+	// Confirmed has the ids of the erased calls and spans by their session, and under "" those of the erased records
+	// outside sessions. Whole sessions are in [Receipt.Sessions].
+	Confirmed map[string][]string `json:"confirmed,omitempty"`
+	// Kept has the ids of the first of the records that stay. KeptCount counts all.
+	Kept      []string `json:"kept,omitempty"`
+	KeptCount int64    `json:"kept_count,omitempty"`
 }
 
 // A KeptRecord is a record that an erasure left.
@@ -37,6 +55,12 @@ type KeptRecord struct {
 	ID     string `json:"id"`
 	Kind   string `json:"kind"`
 	Reason string `json:"reason"`
+	// Session is the session of a call or a span.
+	Session string `json:"session,omitempty"`
+	// Shared is true if it is known to hold the words of others too.
+	Shared bool `json:"shared,omitempty"`
+	// OtherUser is true for a near miss that names another user. It needs no decision.
+	OtherUser bool `json:"other_user,omitempty"`
 }
 
 // Unmatched reports the sessions and memories that an erasure by subject could not compare, because their values are
@@ -57,4 +81,10 @@ func NewUnmatched(key string, sessions int64) *Unmatched {
 	return &Unmatched{key, sessions, fmt.Sprintf("%s cannot be matched and may belong to the subject: the value of the metadata key %q "+
 		"was masked, or may have been, or was one of too many, and no digest of the original was kept. "+
 		"Review such records and select them by id", count, key)}
+}
+
+// UnsearchedWarning says in a sentence what [Sharing.Unsearched] means.
+func UnsearchedWarning(count int64) string {
+	return fmt.Sprintf("the search for quotes left out messages or archives (%d), because of its limits or an unreadable archive: "+
+		"records that quote the subject may remain unlisted", count)
 }

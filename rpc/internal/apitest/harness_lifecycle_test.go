@@ -41,7 +41,8 @@ func startForgetful(t *testing.T, configure ...func(*rpc.Config)) *forgetful {
 	return f
 }
 
-func isDone(e *pb.Erasure) bool { return e.State == "done" }
+// isDone reports whether the worker is done with an erasure, which may be incomplete.
+func isDone(e *pb.Erasure) bool { return e.FinishedAt != nil }
 
 // restoreWith loads a backup, replays erasures on it offline, checks the result and serves it.
 func restoreWith(t *testing.T, file []byte, receipts []receipt.Receipt, configure ...func(*rpc.Config)) (*forgetful, rpc.ErasureReplay) {

@@ -1,13 +1,8 @@
 package administer
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -19,7 +14,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 )
@@ -41,7 +35,7 @@ func newEraseCommand(p *cli.Program) *cobra.Command {
 		return nil
 	}
 	cmd.AddCommand(newEraseSessionCommand(p), newEraseSubjectCommand(p), newEraseListCommand(p), newEraseShowCommand(p),
-		newEraseVerifyCommand(p))
+		newEraseVerifyCommand(p), newEraseFinishCommand(p))
 	return cmd
 }
 
@@ -112,6 +106,9 @@ The data is removed from the graph, its indexes, the event feed, the idempotency
 disks of all members. This cannot be undone. The command waits until every member has purged the data,
 including members that are down now. If you interrupt it, the erasure continues in the cluster.
 
+If records stay that may be the subject's, the erasure is incomplete: the command lists them and exits with 1.
+Decide them with "erase finish".
+
 To erase a list, start each erasure with --wait=false, so that they share one purge.`,
 		Flags: func(cmd *cobra.Command) {
 			f.add(cmd)
@@ -149,7 +146,7 @@ type erasureFlags struct {
 func (f *erasureFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.receipt, "receipt", "", "write the signed receipt to this file")
 	_ = cmd.MarkFlagFilename("receipt")
-	cmd.Flags().BoolVar(&f.wait, "wait", true, "wait until the erasure is complete")
+	cmd.Flags().BoolVar(&f.wait, "wait", true, "wait until the erasure has ended")
 }
 
 // finishErasure waits for an erasure and saves its receipt, as far as the flags ask for that, and prints it.
@@ -170,17 +167,20 @@ func finishErasure(ctx context.Context, c *cli.Call, f erasureFlags, e *pb.Erasu
 	if err := writeReceipt(c, f.receipt, e); err != nil {
 		return err
 	}
-	return c.Out.Show(e, func() string { return erasureText(e) })
+	if err := c.Out.Show(e, func() string { return erasureText(e) }); err != nil {
+		return err
+	}
+	return checkDecided(ctx, c, e)
 }
 
-// awaitErasure waits until an erasure is done, and reports its progress.
+// awaitErasure waits until an erasure has ended, and reports its progress.
 func awaitErasure(ctx context.Context, c *cli.Call, id string) (*pb.Erasure, error) {
 	tick := time.NewTicker(erasurePause)
 	defer tick.Stop()
 	told := ""
 	for {
 		e, err := c.Erasures.Show(ctx, &pb.ShowErasureRequest{ErasureId: id})
-		if err != nil || e.GetState() == "done" {
+		if err != nil || e.GetFinishedAt() != nil {
 			return e, err
 		}
 		now := fmt.Sprintf("%s, purged on %s", e.GetState(), plural.Count(len(e.GetMembers()), "node"))
@@ -207,6 +207,7 @@ func erasureText(e *pb.Erasure) string {
 	return render.Fields(
 		"erasure", e.GetErasureId(),
 		"deletes tenant", e.GetDeletedTenant(),
+		"finishes", e.GetFinishes(),
 		"state", e.GetState(),
 		"sessions", cli.FormatUint(uint64(e.GetSessions())),
 		"nodes", cli.FormatUint(uint64(e.GetNodes())),
@@ -214,6 +215,9 @@ func erasureText(e *pb.Erasure) string {
 		"memories", outsideSessionsText(e),
 		"to review", cli.CountIfAny(e.GetRecordsToReview()),
 		"near misses", cli.CountIfAny(e.GetNearMisses()),
+		"to decide", cli.CountIfAny(e.GetUndecided()),
+		"kept", cli.CountIfAny(e.GetKept()),
+		"not searched", cli.CountIfAny(e.GetUnsearched()),
 		"started", cli.InstantText(e.GetStartedAt()),
 		"finished", cli.InstantText(e.GetFinishedAt()),
 		"purged on", strings.Join(members, ", "),
@@ -237,11 +241,11 @@ func newEraseListCommand(p *cli.Program) *cobra.Command {
 				var rows [][]string
 				for _, e := range r.GetErasures() {
 					rows = append(rows, []string{
-						e.GetErasureId(), e.GetState(), cli.FormatUint(uint64(e.GetSessions())),
+						e.GetErasureId(), e.GetState(), cli.FormatUint(uint64(e.GetSessions())), cli.CountIfAny(e.GetUndecided()),
 						cli.InstantText(e.GetStartedAt()), cli.InstantText(e.GetFinishedAt()), e.GetProblem(),
 					})
 				}
-				return render.Table([]string{"erasure", "state", "sessions", "started", "finished", "problem"}, rows)
+				return render.Table([]string{"erasure", "state", "sessions", "to decide", "started", "finished", "problem"}, rows)
 			})
 		},
 	})
@@ -263,6 +267,9 @@ func newEraseShowCommand(p *cli.Program) *cobra.Command {
 			if !receipt {
 				return c.Out.Show(e, func() string { return erasureText(e) })
 			}
+			if len(e.GetReceipt()) == 0 && e.GetFinishedAt() != nil {
+				return fmt.Errorf("the cluster no longer has the receipt of erasure %s, only its list", e.GetErasureId())
+			}
 			if len(e.GetReceipt()) == 0 {
 				return fmt.Errorf("erasure %s is not complete and has no receipt yet", e.GetErasureId())
 			}
@@ -272,112 +279,6 @@ func newEraseShowCommand(p *cli.Program) *cobra.Command {
 	})
 }
 
-func newEraseVerifyCommand(p *cli.Program) *cobra.Command {
-	var subject, user string
-	return p.Client(cli.Verb{
-		Use: "verify FILE", Short: "Verify a receipt", Args: cobra.ExactArgs(1), Kind: cli.Plain,
-		Long: `verify checks a receipt's signature, that it was signed with this cluster's key, and that none of its sessions
-exists in the graph.`,
-		Example: `  memory-graph erase verify receipt.json --user ada@example.com`,
-		Flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringVar(&subject, "subject", "", "also verify that the receipt is for this subject (KEY=VALUE), session id or deleted tenant")
-			cmd.Flags().StringVar(&user, "user", "", "also verify that the receipt is for this user")
-			cmd.MarkFlagsMutuallyExclusive("user", "subject")
-		},
-		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			text, err := os.ReadFile(args[0])
-			if err != nil {
-				return err
-			}
-			if text, err = textfile.Decode(text); err != nil {
-				return fmt.Errorf("%s: %w", args[0], err)
-			}
-			r, signed, err := receipt.Open(text)
-			if err != nil {
-				return fmt.Errorf("%s: %w", args[0], err)
-			}
-			if r.Finished.IsZero() {
-				return fmt.Errorf("%s is an erasure request, not a receipt: the erasure was not complete when it was written", args[0])
-			}
-			ctx = withoutTenant(ctx)
-			if err := verifyErasure(ctx, c, r, signed); err != nil {
-				return err
-			}
-			ctx = inTenantOf(ctx, r)
-			if subject != "" && !isSubject(r, subject) {
-				return fmt.Errorf("%s is a valid receipt, but not for %s", args[0], subject)
-			}
-			if user != "" && !isSubject(r, "user_id="+user) && !isSubject(r, "user="+user) {
-				return fmt.Errorf("%s is a valid receipt, but not for the user %s", args[0], user)
-			}
-			remains := &pb.ExportRequest{User: user, SelfContained: true}
-			if key, value, ok := strings.Cut(subject, "="); ok {
-				remains.MetadataKey = key
-				remains.MetadataValue = value
-			}
-			unmatched, err := verifySubject(ctx, c, r, remains)
-			if err != nil {
-				return err
-			}
-			e := &pb.Erasure{
-				ErasureId: r.Erasure, State: "done", Sessions: int32(len(r.Sessions)) + int32(r.TenantSessions),
-				Nodes: r.Nodes, Edges: r.Edges, Memories: r.Memories,
-			}
-			if r.TenantDeleted {
-				e.DeletedTenant = r.Tenant
-			}
-			if unmatched > 0 { // receipts of earlier releases do not report them
-				e.UnmatchedKey = subjectKey(remains)
-				e.SessionsUnmatched = unmatched
-			} else if r.Unmatched != nil {
-				e.UnmatchedKey = r.Unmatched.Key
-				e.SessionsUnmatched = r.Unmatched.Sessions
-			}
-			warnUnmatched(c, e.UnmatchedKey, e.SessionsUnmatched)
-			warnIncomplete(c, r)
-			return c.Out.Show(e, func() string {
-				return render.Fields(
-					"receipt", "valid",
-					"erasure", r.Erasure,
-					"cluster", r.Cluster,
-					"tenant", r.Tenant,
-					"sessions", cli.FormatUint(uint64(e.GetSessions())),
-					"finished", r.Finished.Format(time.RFC3339),
-					"backups with the data", strings.Join(r.Backups, ", "), "not erased", unmatchedText(e))
-			})
-		},
-	})
-}
-
-// verifySubject fails if a session of the subject predates its erasure, as after a restore. It returns how many sessions
-// cannot be compared with the subject. Only an export matches the values that plugins have masked.
-func verifySubject(ctx context.Context, c *cli.Call, r receipt.Receipt, req *pb.ExportRequest) (unmatched int64, err error) {
-	if subjectKey(req) == "" {
-		return 0, nil
-	}
-	subject := subjectKey(req) + "=" + cmp.Or(req.User, req.MetadataValue)
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := c.Transfer.Export(ctx, req)
-	for err == nil {
-		var m *pb.ExportResponse
-		m, err = stream.Recv()
-		unmatched += m.GetSessionsUnmatched()
-		for _, n := range m.GetNodes() {
-			if s := n.GetSession(); s != nil && s.GetCreatedAt().AsTime().Before(r.Started) {
-				return 0, fmt.Errorf("session %s matches %s and predates the erasure, but still exists; if a backup was restored since, erase it again", s.GetId(), subject)
-			}
-			if m := n.GetRecording().GetMemory(); m != nil && m.GetUpdatedAt().AsTime().Before(r.Started) {
-				return 0, fmt.Errorf("memory %s matches %s and predates the erasure, but still exists; erase the subject again", m.GetId(), subject)
-			}
-		}
-	}
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return unmatched, err
-}
-
 // warnUnmatched warns that some sessions could not be compared with a subject.
 func warnUnmatched(c *cli.Call, key string, sessions int64) {
 	if sessions > 0 {
@@ -385,8 +286,11 @@ func warnUnmatched(c *cli.Call, key string, sessions int64) {
 	}
 }
 
-// warnIncomplete warns of a receipt that lacks some digests.
+// warnIncomplete warns of a receipt that lacks some digests, or whose search left something out.
 func warnIncomplete(c *cli.Call, r receipt.Receipt) {
+	if r.Unsearched > 0 {
+		fmt.Fprintln(c.Stderr, "warning: "+receipt.UnsearchedWarning(r.Unsearched))
+	}
 	if r.DigestsIncomplete {
 		fmt.Fprintln(c.Stderr, "warning: the receipt has digests_incomplete: an archive could not be read, or the subject had too many calls or "+
 			"memories. Scores, calls and dataset items that name only one of the subject's traces or calls may remain. "+
@@ -400,40 +304,4 @@ func unmatchedText(e *pb.Erasure) string {
 		return ""
 	}
 	return fmt.Sprintf("sessions or memories with a masked value for the key %q: %d", e.GetUnmatchedKey(), e.GetSessionsUnmatched())
-}
-
-func isSubject(r receipt.Receipt, subject string) bool {
-	kind := "session "
-	if r.TenantDeleted {
-		kind = "tenant "
-	}
-	if strings.Contains(subject, "=") {
-		kind = "subject "
-	}
-	return bytes.Equal(r.Subject, receipt.Subject(r.Salt, kind+cli.LowerUUID(subject)))
-}
-
-// verifyErasure checks a receipt against the cluster.
-func verifyErasure(ctx context.Context, c *cli.Call, r receipt.Receipt, signed receipt.Signed) error {
-	key, err := c.Erasures.Key(ctx, &pb.ErasureKeyRequest{})
-	if err != nil {
-		return err
-	}
-	if !bytes.Equal(key.GetEd25519PublicKey(), signed.PublicKey) {
-		return errors.New("the receipt was signed by a different cluster")
-	}
-	if r.TenantDeleted {
-		return verifyTenantDeleted(ctx, c, r)
-	}
-	ctx = inTenantOf(ctx, r)
-	for _, id := range r.Sessions {
-		_, err := c.Graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id})
-		if err == nil {
-			return fmt.Errorf("session %s was erased but exists; if a backup was restored since, erase it again", id)
-		}
-		if status.Code(err) != codes.NotFound {
-			return err
-		}
-	}
-	return nil
 }

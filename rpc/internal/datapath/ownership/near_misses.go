@@ -106,11 +106,24 @@ func NearMisses(s Subject, found *Findings, key, value string) (misses []Finding
 				continue
 			}
 			if place := f.placeIn(n.Node); place != "" {
-				misses = append(misses, Finding{ID: n.Id, Type: n.Type, Action: Keep, Reason: "has the subject's value in " + place})
+				reason := "has the subject's value in " + place
+				misses = append(misses, Finding{ID: n.Id, Type: n.Type, Action: Keep, Reason: reason, OtherUser: f.namesOtherUser(n.Node)})
 			}
 		}
 	}
 	return misses, f.err
+}
+
+// namesOtherUser reports whether a record has a user who is not the subject in another spelling.
+func (f nearFinder) namesOtherUser(n *pb.Node) bool {
+	metadata, _, err := subject.Entries(f.st.Graph, n)
+	f.ok(err)
+	isSubject := slices.ContainsFunc(subject.UserKeys(), func(key string) bool { return f.isSpelling(metadata[key]) })
+	return !isSubject && len(f.usersOf(n)) > 0
+}
+
+func (f nearFinder) isSpelling(value string) bool {
+	return slices.ContainsFunc(f.spellings, func(s string) bool { return strings.EqualFold(strings.TrimSpace(value), s) })
 }
 
 // CallNearMisses returns the sessions that stay although one of some responses has a subject's value in its metadata. In
@@ -124,9 +137,10 @@ func CallNearMisses(st *txn.Snapshot, found *Findings, responses iter.Seq2[store
 				continue
 			}
 			namesSubject := name == key || strings.Contains(strings.ToLower(name), "user")
-			if namesSubject || len(f.session(n.SessionId).users) == 0 {
+			hasUser := len(f.session(n.SessionId).users) > 0
+			if namesSubject || !hasUser {
 				reason := "has the subject's value in the metadata of a call"
-				misses = append(misses, Finding{ID: n.SessionId, Type: stored.SessionType, Action: Keep, Reason: reason})
+				misses = append(misses, Finding{ID: n.SessionId, Type: stored.SessionType, Action: Keep, Reason: reason, OtherUser: hasUser})
 			}
 		}
 	}
@@ -220,7 +234,7 @@ func (f nearFinder) isInEntry(key, value string, digests []string) bool {
 	case mask.In(value) && slices.Contains(digests, f.st.Digester().Digest(key, f.value)):
 		return true
 	case slices.Contains(f.exactKeys, key):
-		return slices.ContainsFunc(f.spellings, func(s string) bool { return strings.EqualFold(strings.TrimSpace(value), s) })
+		return f.isSpelling(value)
 	}
 	return isSearched(key, value) && f.isIn(value)
 }

@@ -40,6 +40,10 @@ type Subject struct {
 	Until graph.Revision
 	// IncludeShared takes every store item that the subject's runs wrote.
 	IncludeShared bool
+	// Confirmed has the listed calls and spans that an operator has decided to erase, by session, and under "" such records
+	// outside sessions. Spared has the ids of those that the operator keeps. They get no finding.
+	Confirmed map[string][]string
+	Spared    map[string]bool
 	// InBackup leaves out anonymous sessions, which may have gained another user since.
 	InBackup bool
 	// ReadArchive, if not nil, visits the nodes of an archived session.
@@ -104,6 +108,8 @@ type Finding struct {
 	Reason, SourceID string
 	// Mixed is true if the record holds the words of others too.
 	Mixed bool
+	// OtherUser is true for a near miss that names another user.
+	OtherUser bool
 	// SessionID is the session of a member, and MoveTo the session in which a span stays.
 	SessionID, MoveTo string
 	Position          graph.Position
@@ -130,11 +136,15 @@ type Findings struct {
 	FirstTraced time.Time
 	// Incomplete is true if an archive could not be read.
 	Incomplete bool
+	// Unsearched counts the messages and archives that a [QuoteSearch] left out.
+	Unsearched int64
 	// Source is the source of the search. It is valid while its snapshot is open.
 	Source *Source
 
 	// archivedTemplates has the ids of the templates in the archives that were read, which may lack their facts.
 	archivedTemplates []string
+	// finder is the search that made the findings.
+	finder *finder
 }
 
 // Exported yields the records of some types that the subject's export has, oldest first within each type. The snapshot
@@ -218,6 +228,7 @@ func Find(st *txn.Snapshot, s Subject) (_ *Findings, err error) {
 	}
 	f := newFinder(st, s)
 	f.Source = s.source
+	f.finder = f
 	f.leftovers = newLeftovers(f)
 	for _, id := range s.Deleted {
 		f.ByID[id] = &Finding{ID: id, Action: Erase}
@@ -227,6 +238,7 @@ func Find(st *txn.Snapshot, s Subject) (_ *Findings, err error) {
 		f.addOwnSession(f.session(id))
 	}
 	historyFinder{f}.searchHistories()
+	f.addConfirmed()
 	for before := -1; len(f.All) > before && f.err == nil; {
 		f.searchTraces()
 		f.addCopies()
@@ -268,6 +280,9 @@ func (f *finder) each(nodes iter.Seq2[stored.Node, error]) iter.Seq[stored.Node]
 
 // add records a finding. It replaces an earlier finding about the same record, unless the earlier action is Erase.
 func (f *finder) add(found Finding) {
+	if f.Spared[found.ID] {
+		return
+	}
 	rec, _, err := f.st.Graph.NodeByID(found.ID)
 	f.ok(err)
 	found.Position = rec.Position

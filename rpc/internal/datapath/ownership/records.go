@@ -23,7 +23,7 @@ func (f *finder) searchRecords() {
 		unmatched = f.Matcher.Unmatched
 	}
 	for n := range f.ownRecords {
-		if !f.erases(n.Id) {
+		if !f.erases(n.Id) && !f.Spared[n.Id] {
 			f.decide(n)
 		}
 		if stored.KindOf(n.Type).CopiedToCalls {

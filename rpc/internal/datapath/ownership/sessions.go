@@ -150,13 +150,18 @@ func (f *finder) addSession(s *session, reason, sourceID string) {
 func (f *finder) addDerivedSession(s *session, reason, sourceID string) {
 	if s.archive.GetHold() != nil {
 		f.review(s, reason+", but is under a legal hold")
-	} else if !f.erases(s.id) {
+	} else if !f.erases(s.id) && !f.Spared[s.id] {
 		f.addSession(s, reason, sourceID)
 	}
 }
 
 func (f *finder) review(s *session, reason string) {
 	f.add(Finding{ID: s.id, Type: stored.SessionType, Action: Review, Reason: reason})
+}
+
+// reviewShared is review for a session that is known to hold the words of others.
+func (f *finder) reviewShared(s *session, reason string) {
+	f.add(Finding{ID: s.id, Type: stored.SessionType, Action: Review, Reason: reason, Mixed: true})
 }
 
 // addMember records a finding about a member of a session that may stay.
@@ -167,7 +172,7 @@ func (f *finder) addMember(found Finding) {
 		f.review(s, "holds words of the subject, but is under a legal hold")
 		return
 	case s.archive.GetArchiveId() != "":
-		f.review(s, "its archive holds words of the subject and of others")
+		f.reviewShared(s, "its archive holds words of the subject and of others")
 	}
 	if f.node(found.ID).Node != nil {
 		f.add(found)

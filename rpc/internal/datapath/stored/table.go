@@ -40,6 +40,7 @@ const (
 	DefinitionType = pb.NodeType_NODE_TYPE_SCORE_DEFINITION
 	ScoreRuleType  = pb.NodeType_NODE_TYPE_SCORE_RULE
 	AlertType      = pb.NodeType_NODE_TYPE_ALERT
+	UndecidedType  = pb.NodeType_NODE_TYPE_UNDECIDED
 )
 
 // originIDs are the identifiers of a record that has an origin.
@@ -207,6 +208,9 @@ var kinds = []*Kind{{
 	Type: AlertType, Owner: Server, Subjects: NoSubjects, Screening: EachText,
 	Identifiers: paths("recording.alert.{measure,status,unsent}"),
 	Opaque:      paths("recording.keys recording.alert.{topic_digest,group_digest}"),
+}, {
+	Type: UndecidedType, Owner: Server, Subjects: NoSubjects, Screening: EachText,
+	Identifiers: paths("recording.undecided.erasure_id recording.undecided.records.{id,session_id,kind,reason}"),
 }, {
 	Type: DefinitionType, Owner: Standalone, Subjects: NoSubjects, Screening: EachText,
 	Text:        paths("recording.score_definition.{description,labels.label}"),

@@ -101,10 +101,19 @@ func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, 
 	if err := cmp.Or(p.addOwned(st, s), ctx.Err()); err != nil {
 		return nil, err
 	}
+	if !resumes && earlier.SearchAgain && reads.outage == nil { // the vault has returned since the search
+		next := proto.CloneOf(of)
+		earlier.Searched = false
+		earlier.Store(next)
+		return next, nil
+	}
 	if resumes {
 		if err := cmp.Or(reads.outage, p.resume(st, of, earlier)); err != nil {
 			return nil, err
 		}
+	}
+	if err := e.remover().storeOverflow(ctx, p, earlier); err != nil {
+		return nil, err
 	}
 	err := engine.MarkErased(ctx, tenant, marksIn(slices.Concat(p.draft.CallDigests, p.draft.LateDigests)))
 	var refusal *graph.Error

@@ -103,9 +103,11 @@ func (p *erasurePlan) resume(st *txn.Snapshot, before *logpb.Erasure, earlier er
 	p.Ordered = false // the backup repository needs the new marks
 	added := (len(p.draft.MemoryDigests) - len(earlier.MemoryDigests)) / recorded.MarkBytes
 	p.Memories = max(p.Memories, before.Memories+int64(added))
+	listed := list{}
+	listed.addKept(p.toReview, false)
 	for _, r := range earlier.ToReview {
 		if !isUnread(r) {
-			if p.findings.ByID[r.ID] == nil {
+			if p.findings.ByID[r.ID] == nil && listed[r.ID] == nil && !isQuote(r) {
 				p.addToReview(r)
 			}
 			continue

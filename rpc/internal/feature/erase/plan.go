@@ -31,6 +31,13 @@ type erasurePlan struct {
 	marked map[string]bool
 	// findings is the result of the last call of addOwned.
 	findings *ownership.Findings
+	// toReview and nearMisses have all that this pass has added to those lists of the draft, which are bounded.
+	toReview, nearMisses []receipt.KeptRecord
+	// verdicts are those of an erasure that finishes another. deferred has the records that it has no room to erase.
+	verdicts []verdict
+	deferred list
+	// stoppedEarly is true if the search for quotes of a dry run reached its deadline.
+	stoppedEarly bool
 	// callsWithValue, if not nil, yields the responses that may make their session a near miss.
 	callsWithValue func(value string) iter.Seq2[stored.Node, error]
 }
@@ -126,15 +133,19 @@ func (p *erasurePlan) addRequested(st *txn.Snapshot, at graph.Position) error {
 		return &graph.Error{Kind: graph.Exhausted, Message: fmt.Sprintf(
 			"more than %d sessions have this metadata: erase some of them by id first", graph.MaxErasedSessions)}
 	}
-	a, err := st.Graph.Archive(at)
-	if err != nil {
+	if err := checkNoHold(st, at); err != nil {
 		return err
 	}
+	return p.add(st, at)
+}
+
+func checkNoHold(st *txn.Snapshot, at graph.Position) error {
+	a, err := st.Graph.Archive(at)
 	if h := a.GetHold(); h != nil {
 		return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonHeld, ResourceType: "session", ResourceName: a.SessionId,
 			Message: fmt.Sprintf("session %s is under a legal hold (%s): nothing is erased", a.SessionId, h.Reason)}
 	}
-	return p.add(st, at)
+	return err
 }
 
 // add adds the session at a position, with its counts.

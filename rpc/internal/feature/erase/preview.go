@@ -8,6 +8,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 )
 
@@ -24,18 +25,15 @@ func (a *Service) Preview(ctx context.Context, req *pb.PreviewErasureRequest) (*
 		return nil, err
 	}
 	reply := &pb.ErasurePreview{}
-	slices.SortFunc(p.findings.All, func(a, b *ownership.Finding) int { return strings.Compare(a.ID, b.ID) })
-	for _, f := range p.findings.All {
-		if f.Action == ownership.Keep || f.ID <= req.PageToken {
+	for _, r := range p.previewRecords() {
+		if r.Id <= req.PageToken {
 			continue
 		}
 		if len(reply.Records) == previewPage {
 			reply.NextPageToken = reply.Records[previewPage-1].Id
 			break
 		}
-		reply.Records = append(reply.Records, &pb.ErasureRecord{
-			Id: f.ID, Kind: f.Kind(), Action: string(f.Action), Reason: f.Reason, SourceId: f.SourceID, Exported: f.Exported(),
-		})
+		reply.Records = append(reply.Records, r)
 	}
 	if req.PageToken == "" {
 		for _, r := range p.draft.NearMisses {
@@ -51,5 +49,42 @@ func (a *Service) Preview(ctx context.Context, req *pb.PreviewErasureRequest) (*
 	if p.findings.Incomplete {
 		reply.Warnings = append(reply.Warnings, "an archive could not be read, so copies of its calls may be missing")
 	}
+	if p.stoppedEarly {
+		reply.Warnings = append(reply.Warnings, "the search for quotes stopped early to answer in time, so the erasure may list other records")
+	}
+	if n := p.findings.Unsearched; n > 0 {
+		reply.Warnings = append(reply.Warnings, receipt.UnsearchedWarning(n))
+	}
+	for _, v := range p.verdicts {
+		if v.refusal != nil {
+			reply.Warnings = append(reply.Warnings, "this decision would be refused: "+v.refusal.Error())
+		}
+	}
 	return reply, nil
+}
+
+// previewRecords returns the findings and the verdicts of a plan, ordered by id.
+func (p *erasurePlan) previewRecords() (all []*pb.ErasureRecord) {
+	listed := map[string]bool{}
+	for _, v := range p.verdicts {
+		r := &pb.ErasureRecord{
+			Id: v.Id, Kind: v.Kind, Action: string(ownership.Keep), Reason: v.Reason, Listed: true, User: v.user, SessionId: v.SessionId,
+		}
+		if v.NearMiss {
+			r.Reason = "near miss: " + r.Reason
+		}
+		if v.erases {
+			r.Action = string(ownership.Erase)
+		}
+		listed[v.Id] = true
+		all = append(all, r)
+	}
+	for _, f := range p.findings.All {
+		if f.Action != ownership.Keep && !listed[f.ID] {
+			exported := f.Exported() && p.draft.Finishes == ""
+			all = append(all, &pb.ErasureRecord{Id: f.ID, Kind: f.Kind(), Action: string(f.Action), Reason: f.Reason, SourceId: f.SourceID, Exported: exported})
+		}
+	}
+	slices.SortFunc(all, func(a, b *pb.ErasureRecord) int { return strings.Compare(a.Id, b.Id) })
+	return all
 }

@@ -301,6 +301,9 @@ func (a remover) eraseTraces(ctx context.Context, t graph.Tenant, of ...*logpb.E
 		if err := cmp.Or(a.eraseRecords(ctx, e), a.eraseSystemPrompts(ctx, e), a.erasePending(ctx, t, e)); err != nil {
 			return err
 		}
+		if err := a.deleteList(ctx, e, erasure.DraftOf(e).Finishes); err != nil {
+			return err
+		}
 		for _, s := range e.Sessions {
 			sessions[graph.Position(s.Position)] = s.Position != 0
 		}

@@ -53,6 +53,9 @@ func (a remover) plan(ctx context.Context, receipts map[string]receipt.Receipt) 
 			if err := cmp.Or(p.addMerged(st), p.addOwned(st, replayedSubject(p.Erasure, p.draft)), p.addWaiting(st)); err != nil {
 				return nil, err
 			}
+			if err := p.addDecision(st, slices.Concat(planned, marksOnly)); err != nil {
+				return nil, err
+			}
 			if !p.isEmpty() {
 				p.draft.Store(p.Erasure)
 				planned = append(planned, p.Erasure)
@@ -70,6 +73,24 @@ func (a remover) plan(ctx context.Context, receipts map[string]receipt.Receipt) 
 		}
 	}
 	return append(planned, marksOnly...), nil
+}
+
+// addDecision adds a placeholder to a plan that has nothing to remove, if it finishes an erasure that this graph has
+// or that is among the planned ones. That erasure would otherwise stay incomplete.
+func (p replayPlan) addDecision(st *txn.Snapshot, planned []*logpb.Erasure) error {
+	if !p.isEmpty() || p.draft.Finishes == "" {
+		return nil
+	}
+	known, err := st.Erasures()
+	if err != nil {
+		return err
+	}
+	lists, err := storedLists(st.Graph)
+	isTarget := func(e *logpb.Erasure) bool { return e.Name == p.draft.Finishes }
+	if lists[p.draft.Finishes] != nil || slices.ContainsFunc(slices.Concat(known, planned), isTarget) {
+		p.Memories = 1
+	}
+	return err
 }
 
 // needsMarks reports whether an erasure with nothing to remove must still be recorded, so that the worker stores its
@@ -133,6 +154,7 @@ func newReplayPlan(st *txn.Snapshot, r receipt.Receipt, t graph.Tenant) replayPl
 	p.draft.Resolved = time.Since(r.Started) > markTTL
 	if !r.Finished.IsZero() {
 		p.draft.SourceLineage, p.draft.SourceRevision = r.Lineage, r.Revision
+		p.draft.Decided = r.Undecided == 0 && r.Finishes == "" // this graph may have archived what a decision erased
 	}
 	isRequestedSession := func(id string) bool { return bytes.Equal(r.Subject, receipt.Subject(r.Salt, "session "+id)) }
 	p.bySubject = !slices.ContainsFunc(r.Sessions, isRequestedSession)

@@ -5,6 +5,7 @@
 package erase
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -39,6 +40,7 @@ type Engine interface {
 	AwaitConsistency(context.Context) error
 	BeginRead(context.Context) (*txn.Snapshot, error)
 	OpenSnapshot(context.Context) (*txn.Snapshot, error)
+	RequireLevel(ctx context.Context, level uint32, action string) error
 	MarkErased(ctx context.Context, t graph.Tenant, keys [][]byte) error
 	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
 }
@@ -156,12 +158,25 @@ func (a *Service) start(ctx context.Context, req *pb.EraseRequest) (*logpb.Erasu
 		return nil, &graph.Error{Kind: graph.NotFound, Reason: "ONLY_SHARED", Message: fmt.Sprintf(
 			"the subject has only records that others share (%d): a dry run lists them, and include_shared erases store items", p.draft.ToReviewCount)}
 	}
+	// Only the request finds near misses, and only it knows what a decision has deferred.
+	p.toReview = nil
+	remover := a.Graph().remover()
+	if err := cmp.Or(remover.storeOverflow(ctx, p, erasure.Draft{}), remover.storeList(ctx, p.Erasure, p.deferred)); err != nil {
+		return nil, err
+	}
 	p.draft.Store(p.Erasure)
-	return a.Graph().Save(ctx, p.Erasure)
+	saved, err := a.Graph().Save(ctx, p.Erasure)
+	if errors.Is(err, graph.Exhausted) {
+		return nil, cmp.Or(remover.deleteList(ctx, p.Erasure, p.Name), err)
+	}
+	return saved, err
 }
 
 // plan selects the records of a request.
-func (a *Service) plan(ctx context.Context, req *pb.EraseRequest, readArchives bool) (*erasurePlan, error) {
+func (a *Service) plan(ctx context.Context, req *pb.EraseRequest, isDryRun bool) (*erasurePlan, error) {
+	if req.GetFinish() != nil {
+		return a.planFinish(ctx, req, isDryRun)
+	}
 	key, value, err := selection.SubjectOf(req)
 	if err != nil {
 		return nil, err
@@ -187,14 +202,17 @@ func (a *Service) plan(ctx context.Context, req *pb.EraseRequest, readArchives b
 		return nil, err
 	}
 	s.IncludeShared = req.GetIncludeShared()
-	if readArchives {
+	if isDryRun {
 		s.ReadArchive = a.archiveReader(ctx)
 	}
 	if id == "" {
 		if a.CallsWithValue != nil && value != "" {
 			p.callsWithValue = func(value string) iter.Seq2[stored.Node, error] { return a.CallsWithValue(ctx, st, value) }
 		}
-		return p, p.addSubject(st, s, key, value)
+		if err := p.addSubject(st, s, key, value); err != nil || !isDryRun {
+			return p, err
+		}
+		return p, a.previewQuotes(ctx, st, p)
 	}
 	p.Subject = receipt.Subject(p.Salt, "session "+id)
 	return p, p.addOwned(st, s)
@@ -234,31 +252,26 @@ func (a *Service) addDeletedSession(st *txn.Snapshot, p *erasurePlan, id string)
 	return err
 }
 
-// Show returns an erasure, with its receipt once it is done.
+// Show returns an erasure, with its receipt once it has ended.
 func (a *Service) Show(ctx context.Context, req *pb.ShowErasureRequest) (*pb.Erasure, error) {
-	all, secret, err := a.erasures(ctx)
+	all, err := a.erasures(ctx, req.GetErasureId())
 	if err != nil {
 		return nil, err
 	}
-	for _, e := range all {
-		if e.Name == req.GetErasureId() {
-			return erasureOf(e, secret), nil
-		}
+	if len(all) == 0 || req.GetErasureId() == "" {
+		return nil, erasureNotFound(req.GetErasureId())
 	}
-	return nil, &graph.Error{
-		Kind: graph.NotFound, Message: fmt.Sprintf("erasure %.80q not found", req.GetErasureId()),
-		ResourceType: "erasure", ResourceName: req.GetErasureId(),
-	}
+	return all[0], nil
+}
+
+func erasureNotFound(id string) error {
+	return &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("erasure %.80q not found", id), ResourceType: "erasure", ResourceName: id}
 }
 
 // List returns the erasures that the caller may see.
 func (a *Service) List(ctx context.Context, _ *pb.ListErasuresRequest) (*pb.ListErasuresResponse, error) {
-	all, _, err := a.erasures(ctx)
-	reply := &pb.ListErasuresResponse{}
-	for _, e := range all {
-		reply.Erasures = append(reply.Erasures, erasureOf(e, nil))
-	}
-	return reply, err
+	all, err := a.erasures(ctx, "")
+	return &pb.ListErasuresResponse{Erasures: all}, err
 }
 
 // Key returns the public key of receipts.
@@ -270,27 +283,49 @@ func (a *Service) Key(ctx context.Context, _ *pb.ErasureKeyRequest) (*pb.Erasure
 	return &pb.ErasureKey{Ed25519PublicKey: receipt.PublicKey(key[:])}, nil
 }
 
-// erasures returns the erasures of the caller's tenant, and the cluster's key. An operator also gets the deletions of
-// tenants.
-func (a *Service) erasures(ctx context.Context) (own []*logpb.Erasure, secret []byte, err error) {
+// erasures returns the erasures of the caller's tenant, ordered by id. An operator also gets the deletions of tenants.
+// With an id, it returns only that erasure, with its receipt.
+func (a *Service) erasures(ctx context.Context, id string) (own []*pb.Erasure, _ error) {
 	st, err := a.Engine.BeginRead(ctx)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	defer st.Close()
 	all, err := st.Erasures()
+	if err != nil {
+		return nil, err
+	}
+	waiting, err := incompleteIn(st.Graph, st.Tenant, all)
+	if err != nil {
+		return nil, err
+	}
+	var secret []byte
+	if key := st.System().Key; id != "" {
+		secret = key[:]
+	}
 	paused := jobs.Paused(a.Machine.Store(), jobs.Erasure)
 	for _, e := range all {
+		isVisible := e.OfTenant == uint32(txn.TenantOf(ctx)) || e.WholeTenant && txn.CallOf(ctx).Identity.Role == auth.Operator
+		if !isVisible || id != "" && e.Name != id {
+			continue
+		}
 		if paused && e.Finished == 0 {
 			e.Problem = "the erasure job is paused; an operator resumes it with `memory-graph cluster jobs resume erasure`"
 		}
-		isOfCallersTenant := e.OfTenant == uint32(txn.TenantOf(ctx))
-		if isOfCallersTenant || (e.WholeTenant && txn.CallOf(ctx).Identity.Role == auth.Operator) {
-			own = append(own, e)
+		shown := erasureOf(e, secret)
+		if w := waiting[e.Name]; w != nil {
+			shown.State, shown.Undecided = w.State, w.Undecided
+			delete(waiting, e.Name)
+		}
+		own = append(own, shown)
+	}
+	for name, evicted := range waiting {
+		if id == "" || name == id {
+			own = append(own, evicted)
 		}
 	}
-	key := st.System().Key
-	return own, key[:], err
+	slices.SortFunc(own, func(a, b *pb.Erasure) int { return strings.Compare(a.ErasureId, b.ErasureId) })
+	return own, nil
 }
 
 // erasureOf returns an erasure as callers see it, with its receipt when the secret of the cluster is given.
@@ -298,7 +333,7 @@ func erasureOf(e *logpb.Erasure, secret []byte) *pb.Erasure {
 	shown := &pb.Erasure{
 		ErasureId: e.Name, State: strings.ToLower(strings.TrimPrefix(e.Step.String(), "ERASURE_STEP_")),
 		Sessions: int32(len(e.Sessions)) + int32(e.TenantSessions), Nodes: e.Nodes, Edges: e.Edges,
-		StartedAt: graph.Timestamp(e.Started), Problem: e.Problem, Memories: e.Memories,
+		StartedAt: graph.Timestamp(e.Started), Problem: e.Problem,
 	}
 	if e.WholeTenant {
 		shown.DeletedTenant = e.TenantName
@@ -310,6 +345,9 @@ func erasureOf(e *logpb.Erasure, secret []byte) *pb.Erasure {
 		shown.Members = append(shown.Members, &pb.ErasureMember{NodeId: m.NodeId, PurgedAt: graph.Timestamp(m.Purged)})
 	}
 	draft := erasure.DraftOf(e)
+	shown.Memories = draft.Memories(e)
+	shown.Finishes, shown.Kept = draft.Finishes, draft.KeptCount
+	shown.Unsearched = draft.Unsearched
 	shown.RecordsToReview = draft.ToReviewCount
 	shown.NearMisses = draft.NearMissCount
 	if u := draft.Unmatched; u != nil {

@@ -69,7 +69,8 @@ func subjectOf(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
 	_ = proto.Unmarshal(draft.Tasks, &late) // setTasks encoded it
 	s := ownership.Subject{
 		Marks: markSet(slices.Concat(draft.CallDigests, draft.MemoryDigests)), Kept: map[string]bool{}, Tasks: late.Items,
-		Until: graph.Revision(e.BeganAt), IncludeShared: draft.IncludeShared, InBackup: draft.DeletedRevision != 0,
+		Until: graph.Revision(e.BeganAt), IncludeShared: draft.IncludeShared, InBackup: draft.DeletedRevision != 0 || draft.Finishes != "",
+		Confirmed: draft.Confirmed, Spared: map[string]bool{},
 		IsIn: func(metadata map[string]string, digests []string) bool {
 			return namesSubject(e, &draft, metadata, digests)
 		},
@@ -82,7 +83,10 @@ func subjectOf(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
 		}
 	}
 	for _, kept := range draft.ToReview {
-		s.Kept[kept.ID] = true
+		s.Kept[kept.ID] = !isQuote(kept)
+	}
+	for _, id := range draft.Kept {
+		s.Spared[id] = true
 	}
 	return s
 }
@@ -117,6 +121,8 @@ func (p *erasurePlan) addOwned(st *txn.Snapshot, s ownership.Subject) (err error
 		planned[session.Id] = true
 	}
 	p.draft.IncludeShared = s.IncludeShared
+	earlier := p.draft.ToReview
+	p.toReview = nil
 	p.draft.ToReview = nil
 	p.draft.ToReviewCount = 0
 	var records int64
@@ -144,17 +150,32 @@ func (p *erasurePlan) addOwned(st *txn.Snapshot, s ownership.Subject) (err error
 			p.Memories = max(p.Memories, records)
 		}
 	}
+	p.keepListed(earlier)
 	err = cmp.Or(err, p.addTemplates(st))
 	p.addMarks()
 	p.fitReceipt()
 	return err
 }
 
+// keepListed lists again the earlier entries that the search cannot find: the quotes, and in a replay all that are undecided.
+func (p *erasurePlan) keepListed(earlier []receipt.KeptRecord) {
+	isReplay := p.draft.SourceLineage != "" || p.draft.DeletedRevision != 0
+	keepsAll := isReplay && !p.draft.Decided
+	for _, r := range earlier {
+		session := p.findings.ByID[r.Session]
+		hasFinding := p.findings.ByID[r.ID] != nil || session != nil && session.Action == ownership.Erase
+		if !hasFinding && (isQuote(r) || keepsAll && !isUnread(r)) {
+			p.addToReview(r)
+		}
+	}
+}
+
 func keptRecordOf(f *ownership.Finding) receipt.KeptRecord {
-	return receipt.KeptRecord{ID: f.ID, Kind: f.Kind(), Reason: f.Reason}
+	return receipt.KeptRecord{ID: f.ID, Kind: f.Kind(), Reason: f.Reason, Session: f.SessionID, Shared: f.Mixed, OtherUser: f.OtherUser}
 }
 
 func (p *erasurePlan) addToReview(r receipt.KeptRecord) {
+	p.toReview = append(p.toReview, r)
 	p.draft.ToReviewCount++
 	if len(p.draft.ToReview) < maxToReview {
 		p.draft.ToReview = append(p.draft.ToReview, r)
@@ -186,6 +207,7 @@ func (p *erasurePlan) addNearMisses(misses []ownership.Finding) {
 			continue
 		}
 		seen[f.ID] = true
+		p.nearMisses = append(p.nearMisses, keptRecordOf(&f))
 		p.draft.NearMissCount++
 		if len(p.draft.NearMisses) < maxToReview {
 			p.draft.NearMisses = append(p.draft.NearMisses, keptRecordOf(&f))

@@ -31,7 +31,7 @@ func (p *erasurePlan) addTemplates(st *txn.Snapshot) error {
 	var misses []ownership.Finding
 	for _, f := range templates {
 		switch _, isListed := slices.BinarySearch(listed, f.ID); {
-		case isListed:
+		case isListed, p.findings.ByID[f.ID] != nil, slices.Contains(p.draft.Kept, f.ID):
 			continue
 		case f.Action != ownership.Erase: // a near miss: f.Reason already says why it stays
 		case st.System().FeatureLevel < unlinkedLevel:
@@ -107,7 +107,7 @@ func (a remover) deleteUnused(ctx context.Context, st *txn.Snapshot, f ownership
 }
 
 // CorrectDraft updates the draft of an erasure after EraseTraces. A listed system prompt that still exists was used or
-// edited meanwhile, so the draft lists it as a near miss instead of as erased.
+// edited meanwhile, so the draft lists it as a near miss instead of as erased. It then completes the undecided list.
 func (e Graph) CorrectDraft(ctx context.Context, of *logpb.Erasure) error {
 	st := e.remover().open(ctx, of)
 	defer st.Close()
@@ -127,7 +127,8 @@ func (e Graph) CorrectDraft(ctx context.Context, of *logpb.Erasure) error {
 	if len(kept) > 0 {
 		p.draft.SystemPrompts = erased
 		p.addNearMisses(kept)
-		p.draft.Store(of)
 	}
-	return nil
+	err := e.remover().completeList(ctx, st, p)
+	p.draft.Store(of)
+	return err
 }

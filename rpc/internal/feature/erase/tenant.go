@@ -183,6 +183,14 @@ func (e Graph) emptyTenant(ctx context.Context, of *logpb.Erasure) (done bool, e
 	}), err
 }
 
+// endsTenant reports whether a tenant's deletion has begun. row is nil for `default`.
+func endsTenant(row *logpb.Tenant) bool { return row.GetState() >= tenancy.Deleting }
+
+func isBeingDeleted(st *txn.Snapshot) (bool, error) {
+	row, err := st.Snapshot.Tenant(st.Tenant)
+	return endsTenant(row), err
+}
+
 // deleteStrayArchives deletes the archives of the context's tenant that the graph does not know.
 func (e Graph) deleteStrayArchives(ctx context.Context) error {
 	if archiver, noVault := e.service.Archiver(); noVault == nil {

@@ -138,7 +138,7 @@ func (r *usersRig) erase(user string) {
 	defer working.Wait()
 	defer stop()
 	working.Go(func() { worker.Run(ctx) })
-	for poll := time.Tick(time.Millisecond); e.State != "done"; <-poll {
+	for poll := time.Tick(time.Millisecond); e.FinishedAt == nil; <-poll {
 		txntest.Must(0, ctx.Err())(r.T)
 		if chore := txntest.Must(r.Engine.Machine.Chore(fsm.Retention{}))(r.T); chore != nil {
 			txntest.Must(r.Engine.Log.Propose(ctx, chore))(r.T)

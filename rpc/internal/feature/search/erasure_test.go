@@ -71,7 +71,7 @@ func TestNoTermOfAnErasedTextIsInAnyFile(t *testing.T) {
 
 	erasures := graphgrpc.NewErasureServiceClient(conn)
 	e := must(erasures.Erase(ctx, &pb.EraseRequest{MetadataKey: "user", MetadataValue: "erasedperson"}))
-	for poll, deadline := time.Tick(20*time.Millisecond), time.Now().Add(3*time.Minute); e.State != "done"; {
+	for poll, deadline := time.Tick(20*time.Millisecond), time.Now().Add(3*time.Minute); e.FinishedAt == nil; {
 		if now := <-poll; now.After(deadline) {
 			t.Fatalf("the erasure does not end: %v", e)
 		}

@@ -24,7 +24,7 @@ type erasurePlan struct {
 	*pb.ErasurePreview
 	// Groups has the records by action and kind.
 	Groups map[string]erasureGroup
-	// Digest identifies the listed records. The form sends it back, so that the user confirms what the page showed.
+	// Digest identifies the records that would change. The form sends it back, so that the user confirms what the page showed.
 	Digest string
 }
 
@@ -46,7 +46,9 @@ func newErasurePlan(preview *pb.ErasurePreview) erasurePlan {
 	}
 	var listed []string
 	for _, r := range preview.Records {
-		listed = append(listed, r.Action, r.Id)
+		if r.Action != "review" { // those stay, and a search that stops early may find others
+			listed = append(listed, r.Action, r.Id)
+		}
 	}
 	plan.Digest = stored.DerivedID("dry run", strings.Join(listed, " "))
 	return plan
@@ -95,10 +97,65 @@ func (c *console) erase(v *visit) error {
 	return v.redirect(v.Base + "erasures")
 }
 
+// maxUndecidedRows bounds the boxes of one form. The other records of a list get the default decision.
+const maxUndecidedRows = 1000
+
+// An undecidedList is the list of an incomplete erasure, with the default decisions.
+type undecidedList struct {
+	ID       string
+	Records  []*pb.ErasureRecord
+	Warnings []string
+	// HasMore is true if Records is only the beginning of the list.
+	HasMore bool
+}
+
+func (c *console) undecidedPage(v *visit) error {
+	v.Section = "settings"
+	list := undecidedList{ID: v.r.PathValue("id")}
+	req := &pb.PreviewErasureRequest{Erasure: &pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: list.ID}}}
+	for more := true; more && !list.HasMore; more = req.PageToken != "" {
+		preview, err := c.erasures().Preview(v.ctx, req)
+		if err != nil {
+			return err
+		}
+		list.Records = append(list.Records, slices.DeleteFunc(preview.Records, func(r *pb.ErasureRecord) bool { return !r.Listed })...)
+		list.Warnings = preview.Warnings
+		list.HasMore = len(list.Records) > maxUndecidedRows
+		req.PageToken = preview.NextPageToken
+	}
+	list.Records = list.Records[:min(len(list.Records), maxUndecidedRows)]
+	if v.Submitted("listed") { // a refused form keeps its ticks
+		for _, r := range list.Records {
+			r.Action = "keep"
+			if slices.Contains(v.r.PostForm["erase"], r.Id) {
+				r.Action = "erase"
+			}
+		}
+	}
+	return v.show("erasure_list", "Finish an erasure", list)
+}
+
+// finishErasure erases the ticked records of a list, and keeps the others that the page showed.
+func (c *console) finishErasure(v *visit) error {
+	decision := &pb.ErasureDecision{ErasureId: v.r.PathValue("id"), Erase: v.r.PostForm["erase"]}
+	for _, id := range v.r.PostForm["listed"] {
+		if !slices.Contains(decision.Erase, id) {
+			decision.Keep = append(decision.Keep, id)
+		}
+	}
+	if _, err := c.erasures().Erase(v.ctx, &pb.EraseRequest{Finish: decision}); err != nil {
+		return v.refuse(err, c.undecidedPage)
+	}
+	return v.redirect(v.Base + "erasures")
+}
+
 func (c *console) downloadReceipt(v *visit) error {
 	e, err := c.erasures().Show(v.ctx, &pb.ShowErasureRequest{ErasureId: v.r.PathValue("id")})
 	if err != nil {
 		return err
+	}
+	if len(e.Receipt) == 0 && e.FinishedAt != nil {
+		return &pageError{http.StatusGone, "The cluster no longer has the receipt of this erasure, only its list."}
 	}
 	if len(e.Receipt) == 0 {
 		return &pageError{http.StatusConflict, "This erasure is not complete and has no receipt yet."}

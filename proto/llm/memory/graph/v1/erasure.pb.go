@@ -37,6 +37,8 @@ type EraseRequest struct {
 	User string `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`
 	// Also erase the store items that the subject's runs wrote and that others wrote or read too.
 	IncludeShared bool `protobuf:"varint,6,opt,name=include_shared,json=includeShared,proto3" json:"include_shared,omitempty"`
+	// In place of all other fields: decide the list of an incomplete erasure. Preview shows that list.
+	Finish        *ErasureDecision `protobuf:"bytes,7,opt,name=finish,proto3" json:"finish,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -113,6 +115,94 @@ func (x *EraseRequest) GetIncludeShared() bool {
 	return false
 }
 
+func (x *EraseRequest) GetFinish() *ErasureDecision {
+	if x != nil {
+		return x.Finish
+	}
+	return nil
+}
+
+// ErasureDecision finishes an incomplete erasure with a second one. By default, that erases the listed records that name no
+// user. It keeps near misses, records that are known to be shared, and records that name another user.
+// It erases at most 5,000 records, and lists any others again. It needs feature level 8.
+type ErasureDecision struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ErasureId string                 `protobuf:"bytes,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
+	// The ids of listed records to keep, and to erase.
+	Keep  []string `protobuf:"bytes,2,rep,name=keep,proto3" json:"keep,omitempty"`
+	Erase []string `protobuf:"bytes,3,rep,name=erase,proto3" json:"erase,omitempty"`
+	// At most one of these. It replaces the default for the records that `keep` and `erase` do not name.
+	KeepAll       bool `protobuf:"varint,4,opt,name=keep_all,json=keepAll,proto3" json:"keep_all,omitempty"`
+	EraseAll      bool `protobuf:"varint,5,opt,name=erase_all,json=eraseAll,proto3" json:"erase_all,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErasureDecision) Reset() {
+	*x = ErasureDecision{}
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErasureDecision) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErasureDecision) ProtoMessage() {}
+
+func (x *ErasureDecision) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErasureDecision.ProtoReflect.Descriptor instead.
+func (*ErasureDecision) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ErasureDecision) GetErasureId() string {
+	if x != nil {
+		return x.ErasureId
+	}
+	return ""
+}
+
+func (x *ErasureDecision) GetKeep() []string {
+	if x != nil {
+		return x.Keep
+	}
+	return nil
+}
+
+func (x *ErasureDecision) GetErase() []string {
+	if x != nil {
+		return x.Erase
+	}
+	return nil
+}
+
+func (x *ErasureDecision) GetKeepAll() bool {
+	if x != nil {
+		return x.KeepAll
+	}
+	return false
+}
+
+func (x *ErasureDecision) GetEraseAll() bool {
+	if x != nil {
+		return x.EraseAll
+	}
+	return false
+}
+
 type PreviewErasureRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Erasure       *EraseRequest          `protobuf:"bytes,1,opt,name=erasure,proto3" json:"erasure,omitempty"`
@@ -123,7 +213,7 @@ type PreviewErasureRequest struct {
 
 func (x *PreviewErasureRequest) Reset() {
 	*x = PreviewErasureRequest{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -135,7 +225,7 @@ func (x *PreviewErasureRequest) String() string {
 func (*PreviewErasureRequest) ProtoMessage() {}
 
 func (x *PreviewErasureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -148,7 +238,7 @@ func (x *PreviewErasureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewErasureRequest.ProtoReflect.Descriptor instead.
 func (*PreviewErasureRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{1}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *PreviewErasureRequest) GetErasure() *EraseRequest {
@@ -180,7 +270,7 @@ type ErasurePreview struct {
 
 func (x *ErasurePreview) Reset() {
 	*x = ErasurePreview{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -192,7 +282,7 @@ func (x *ErasurePreview) String() string {
 func (*ErasurePreview) ProtoMessage() {}
 
 func (x *ErasurePreview) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -205,7 +295,7 @@ func (x *ErasurePreview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasurePreview.ProtoReflect.Descriptor instead.
 func (*ErasurePreview) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{2}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ErasurePreview) GetRecords() []*ErasureRecord {
@@ -243,21 +333,27 @@ type ErasureRecord struct {
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Its node type in lower case, such as `session`, `memory` or `dataset_item`.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	// `erase`, `clear` (a span loses its content) or `review` (the record stays).
+	// `erase`, `clear` (a span loses its content) or `review` (the record stays, and is listed). With `finish`, also `keep`.
 	Action string `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
 	// Why, for people.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The record through which it was found, if any.
 	SourceId string `protobuf:"bytes,5,opt,name=source_id,json=sourceId,proto3" json:"source_id,omitempty"`
 	// The subject's export has it.
-	Exported      bool `protobuf:"varint,6,opt,name=exported,proto3" json:"exported,omitempty"`
+	Exported bool `protobuf:"varint,6,opt,name=exported,proto3" json:"exported,omitempty"`
+	// With `finish`: it is in the list of the incomplete erasure. Other records derive from one that is.
+	Listed bool `protobuf:"varint,7,opt,name=listed,proto3" json:"listed,omitempty"`
+	// Of a listed record: the user whom it or its session names, or `(unknown)` if only a digest is stored.
+	User string `protobuf:"bytes,8,opt,name=user,proto3" json:"user,omitempty"`
+	// Of a listed call or span: its session.
+	SessionId     string `protobuf:"bytes,9,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ErasureRecord) Reset() {
 	*x = ErasureRecord{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -269,7 +365,7 @@ func (x *ErasureRecord) String() string {
 func (*ErasureRecord) ProtoMessage() {}
 
 func (x *ErasureRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -282,7 +378,7 @@ func (x *ErasureRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasureRecord.ProtoReflect.Descriptor instead.
 func (*ErasureRecord) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{3}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ErasureRecord) GetId() string {
@@ -327,6 +423,27 @@ func (x *ErasureRecord) GetExported() bool {
 	return false
 }
 
+func (x *ErasureRecord) GetListed() bool {
+	if x != nil {
+		return x.Listed
+	}
+	return false
+}
+
+func (x *ErasureRecord) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *ErasureRecord) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
+}
+
 type ShowErasureRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ErasureId     string                 `protobuf:"bytes,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
@@ -336,7 +453,7 @@ type ShowErasureRequest struct {
 
 func (x *ShowErasureRequest) Reset() {
 	*x = ShowErasureRequest{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -348,7 +465,7 @@ func (x *ShowErasureRequest) String() string {
 func (*ShowErasureRequest) ProtoMessage() {}
 
 func (x *ShowErasureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -361,7 +478,7 @@ func (x *ShowErasureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowErasureRequest.ProtoReflect.Descriptor instead.
 func (*ShowErasureRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{4}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ShowErasureRequest) GetErasureId() string {
@@ -379,7 +496,7 @@ type ListErasuresRequest struct {
 
 func (x *ListErasuresRequest) Reset() {
 	*x = ListErasuresRequest{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -391,7 +508,7 @@ func (x *ListErasuresRequest) String() string {
 func (*ListErasuresRequest) ProtoMessage() {}
 
 func (x *ListErasuresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -404,7 +521,7 @@ func (x *ListErasuresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListErasuresRequest.ProtoReflect.Descriptor instead.
 func (*ListErasuresRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{5}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{6}
 }
 
 type ErasureKeyRequest struct {
@@ -415,7 +532,7 @@ type ErasureKeyRequest struct {
 
 func (x *ErasureKeyRequest) Reset() {
 	*x = ErasureKeyRequest{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +544,7 @@ func (x *ErasureKeyRequest) String() string {
 func (*ErasureKeyRequest) ProtoMessage() {}
 
 func (x *ErasureKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +557,7 @@ func (x *ErasureKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasureKeyRequest.ProtoReflect.Descriptor instead.
 func (*ErasureKeyRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{6}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{7}
 }
 
 type ErasureKey struct {
@@ -452,7 +569,7 @@ type ErasureKey struct {
 
 func (x *ErasureKey) Reset() {
 	*x = ErasureKey{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -464,7 +581,7 @@ func (x *ErasureKey) String() string {
 func (*ErasureKey) ProtoMessage() {}
 
 func (x *ErasureKey) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -477,7 +594,7 @@ func (x *ErasureKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasureKey.ProtoReflect.Descriptor instead.
 func (*ErasureKey) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{7}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ErasureKey) GetEd25519PublicKey() []byte {
@@ -496,7 +613,7 @@ type ListErasuresResponse struct {
 
 func (x *ListErasuresResponse) Reset() {
 	*x = ListErasuresResponse{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -508,7 +625,7 @@ func (x *ListErasuresResponse) String() string {
 func (*ListErasuresResponse) ProtoMessage() {}
 
 func (x *ListErasuresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -521,7 +638,7 @@ func (x *ListErasuresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListErasuresResponse.ProtoReflect.Descriptor instead.
 func (*ListErasuresResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{8}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListErasuresResponse) GetErasures() []*Erasure {
@@ -535,19 +652,19 @@ func (x *ListErasuresResponse) GetErasures() []*Erasure {
 type Erasure struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ErasureId string                 `protobuf:"bytes,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
-	// `deleting`, `purging` (members drop the bytes), `done`.
+	// `deleting`, `purging` (members drop the bytes), and then `done`, or `incomplete` until its list is decided.
 	State     string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	Sessions  int32                  `protobuf:"varint,3,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	Nodes     int64                  `protobuf:"varint,4,opt,name=nodes,proto3" json:"nodes,omitempty"`
 	Edges     int64                  `protobuf:"varint,5,opt,name=edges,proto3" json:"edges,omitempty"`
 	StartedAt *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
-	// Absent until it is done.
+	// Absent until it is `done` or `incomplete`.
 	FinishedAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=finished_at,json=finishedAt,proto3" json:"finished_at,omitempty"`
 	// Members that have dropped the bytes.
 	Members []*ErasureMember `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
 	// Why it goes no further, for people; it is tried again. Empty when nothing is wrong.
 	Problem string `protobuf:"bytes,9,opt,name=problem,proto3" json:"problem,omitempty"`
-	// The signed receipt, JSON, once it is done.
+	// The signed receipt, JSON, from `finished_at` on.
 	Receipt []byte `protobuf:"bytes,10,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	// How many sessions were not erased because their value for the metadata key `unmatched_key` is masked and cannot be
 	// compared. Some may belong to the subject.
@@ -560,14 +677,21 @@ type Erasure struct {
 	// How many records stay although they may hold the subject's words. The receipt lists them.
 	RecordsToReview int64 `protobuf:"varint,40,opt,name=records_to_review,json=recordsToReview,proto3" json:"records_to_review,omitempty"`
 	// How many records stay although they have the subject's value in another place. The receipt lists them.
-	NearMisses    int64 `protobuf:"varint,41,opt,name=near_misses,json=nearMisses,proto3" json:"near_misses,omitempty"`
+	NearMisses int64 `protobuf:"varint,41,opt,name=near_misses,json=nearMisses,proto3" json:"near_misses,omitempty"`
+	// Of an incomplete erasure: how many records it left to decide.
+	Undecided int64 `protobuf:"varint,42,opt,name=undecided,proto3" json:"undecided,omitempty"`
+	// The id of the erasure whose list this one decides, and how many of those records it keeps.
+	Finishes string `protobuf:"bytes,43,opt,name=finishes,proto3" json:"finishes,omitempty"`
+	Kept     int64  `protobuf:"varint,44,opt,name=kept,proto3" json:"kept,omitempty"`
+	// How many messages and archives the search for quotes left out, because of its limits or an unreadable archive.
+	Unsearched    int64 `protobuf:"varint,45,opt,name=unsearched,proto3" json:"unsearched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -579,7 +703,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -592,7 +716,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{9}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Erasure) GetErasureId() string {
@@ -707,6 +831,34 @@ func (x *Erasure) GetNearMisses() int64 {
 	return 0
 }
 
+func (x *Erasure) GetUndecided() int64 {
+	if x != nil {
+		return x.Undecided
+	}
+	return 0
+}
+
+func (x *Erasure) GetFinishes() string {
+	if x != nil {
+		return x.Finishes
+	}
+	return ""
+}
+
+func (x *Erasure) GetKept() int64 {
+	if x != nil {
+		return x.Kept
+	}
+	return 0
+}
+
+func (x *Erasure) GetUnsearched() int64 {
+	if x != nil {
+		return x.Unsearched
+	}
+	return 0
+}
+
 // ErasureMember is a member that has dropped the bytes.
 type ErasureMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -718,7 +870,7 @@ type ErasureMember struct {
 
 func (x *ErasureMember) Reset() {
 	*x = ErasureMember{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -730,7 +882,7 @@ func (x *ErasureMember) String() string {
 func (*ErasureMember) ProtoMessage() {}
 
 func (x *ErasureMember) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -743,7 +895,7 @@ func (x *ErasureMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasureMember.ProtoReflect.Descriptor instead.
 func (*ErasureMember) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{10}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ErasureMember) GetNodeId() string {
@@ -764,7 +916,7 @@ var File_llm_memory_graph_v1_erasure_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\n" +
-	"!llm/memory/graph/v1/erasure.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd9\x01\n" +
+	"!llm/memory/graph/v1/erasure.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x97\x02\n" +
 	"\fEraseRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12!\n" +
@@ -772,7 +924,15 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\x0emetadata_value\x18\x03 \x01(\tR\rmetadataValue\x12%\n" +
 	"\x0edeleted_before\x18\x04 \x01(\bR\rdeletedBefore\x12\x12\n" +
 	"\x04user\x18\x05 \x01(\tR\x04user\x12%\n" +
-	"\x0einclude_shared\x18\x06 \x01(\bR\rincludeShared\"s\n" +
+	"\x0einclude_shared\x18\x06 \x01(\bR\rincludeShared\x12<\n" +
+	"\x06finish\x18\a \x01(\v2$.llm.memory.graph.v1.ErasureDecisionR\x06finish\"\x92\x01\n" +
+	"\x0fErasureDecision\x12\x1d\n" +
+	"\n" +
+	"erasure_id\x18\x01 \x01(\tR\terasureId\x12\x12\n" +
+	"\x04keep\x18\x02 \x03(\tR\x04keep\x12\x14\n" +
+	"\x05erase\x18\x03 \x03(\tR\x05erase\x12\x19\n" +
+	"\bkeep_all\x18\x04 \x01(\bR\akeepAll\x12\x1b\n" +
+	"\terase_all\x18\x05 \x01(\bR\beraseAll\"s\n" +
 	"\x15PreviewErasureRequest\x12;\n" +
 	"\aerasure\x18\x01 \x01(\v2!.llm.memory.graph.v1.EraseRequestR\aerasure\x12\x1d\n" +
 	"\n" +
@@ -782,14 +942,18 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12C\n" +
 	"\vnear_misses\x18\x04 \x03(\v2\".llm.memory.graph.v1.ErasureRecordR\n" +
-	"nearMisses\"\x9c\x01\n" +
+	"nearMisses\"\xe7\x01\n" +
 	"\rErasureRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06action\x18\x03 \x01(\tR\x06action\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1b\n" +
 	"\tsource_id\x18\x05 \x01(\tR\bsourceId\x12\x1a\n" +
-	"\bexported\x18\x06 \x01(\bR\bexported\"3\n" +
+	"\bexported\x18\x06 \x01(\bR\bexported\x12\x16\n" +
+	"\x06listed\x18\a \x01(\bR\x06listed\x12\x12\n" +
+	"\x04user\x18\b \x01(\tR\x04user\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\t \x01(\tR\tsessionId\"3\n" +
 	"\x12ShowErasureRequest\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\tR\terasureId\"\x15\n" +
@@ -799,7 +963,7 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"ErasureKey\x12,\n" +
 	"\x12ed25519_public_key\x18\x01 \x01(\fR\x10ed25519PublicKey\"P\n" +
 	"\x14ListErasuresResponse\x128\n" +
-	"\berasures\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.ErasureR\berasures\"\xd4\x04\n" +
+	"\berasures\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.ErasureR\berasures\"\xc2\x05\n" +
 	"\aErasure\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\tR\terasureId\x12\x14\n" +
@@ -821,7 +985,13 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\bmemories\x18' \x01(\x03R\bmemories\x12*\n" +
 	"\x11records_to_review\x18( \x01(\x03R\x0frecordsToReview\x12\x1f\n" +
 	"\vnear_misses\x18) \x01(\x03R\n" +
-	"nearMisses\"a\n" +
+	"nearMisses\x12\x1c\n" +
+	"\tundecided\x18* \x01(\x03R\tundecided\x12\x1a\n" +
+	"\bfinishes\x18+ \x01(\tR\bfinishes\x12\x12\n" +
+	"\x04kept\x18, \x01(\x03R\x04kept\x12\x1e\n" +
+	"\n" +
+	"unsearched\x18- \x01(\x03R\n" +
+	"unsearched\"a\n" +
 	"\rErasureMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x127\n" +
 	"\tpurged_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bpurgedAt2\xb2\x03\n" +
@@ -844,45 +1014,47 @@ func file_llm_memory_graph_v1_erasure_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_erasure_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_erasure_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_llm_memory_graph_v1_erasure_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_llm_memory_graph_v1_erasure_proto_goTypes = []any{
 	(*EraseRequest)(nil),          // 0: llm.memory.graph.v1.EraseRequest
-	(*PreviewErasureRequest)(nil), // 1: llm.memory.graph.v1.PreviewErasureRequest
-	(*ErasurePreview)(nil),        // 2: llm.memory.graph.v1.ErasurePreview
-	(*ErasureRecord)(nil),         // 3: llm.memory.graph.v1.ErasureRecord
-	(*ShowErasureRequest)(nil),    // 4: llm.memory.graph.v1.ShowErasureRequest
-	(*ListErasuresRequest)(nil),   // 5: llm.memory.graph.v1.ListErasuresRequest
-	(*ErasureKeyRequest)(nil),     // 6: llm.memory.graph.v1.ErasureKeyRequest
-	(*ErasureKey)(nil),            // 7: llm.memory.graph.v1.ErasureKey
-	(*ListErasuresResponse)(nil),  // 8: llm.memory.graph.v1.ListErasuresResponse
-	(*Erasure)(nil),               // 9: llm.memory.graph.v1.Erasure
-	(*ErasureMember)(nil),         // 10: llm.memory.graph.v1.ErasureMember
-	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
+	(*ErasureDecision)(nil),       // 1: llm.memory.graph.v1.ErasureDecision
+	(*PreviewErasureRequest)(nil), // 2: llm.memory.graph.v1.PreviewErasureRequest
+	(*ErasurePreview)(nil),        // 3: llm.memory.graph.v1.ErasurePreview
+	(*ErasureRecord)(nil),         // 4: llm.memory.graph.v1.ErasureRecord
+	(*ShowErasureRequest)(nil),    // 5: llm.memory.graph.v1.ShowErasureRequest
+	(*ListErasuresRequest)(nil),   // 6: llm.memory.graph.v1.ListErasuresRequest
+	(*ErasureKeyRequest)(nil),     // 7: llm.memory.graph.v1.ErasureKeyRequest
+	(*ErasureKey)(nil),            // 8: llm.memory.graph.v1.ErasureKey
+	(*ListErasuresResponse)(nil),  // 9: llm.memory.graph.v1.ListErasuresResponse
+	(*Erasure)(nil),               // 10: llm.memory.graph.v1.Erasure
+	(*ErasureMember)(nil),         // 11: llm.memory.graph.v1.ErasureMember
+	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
 }
 var file_llm_memory_graph_v1_erasure_proto_depIdxs = []int32{
-	0,  // 0: llm.memory.graph.v1.PreviewErasureRequest.erasure:type_name -> llm.memory.graph.v1.EraseRequest
-	3,  // 1: llm.memory.graph.v1.ErasurePreview.records:type_name -> llm.memory.graph.v1.ErasureRecord
-	3,  // 2: llm.memory.graph.v1.ErasurePreview.near_misses:type_name -> llm.memory.graph.v1.ErasureRecord
-	9,  // 3: llm.memory.graph.v1.ListErasuresResponse.erasures:type_name -> llm.memory.graph.v1.Erasure
-	11, // 4: llm.memory.graph.v1.Erasure.started_at:type_name -> google.protobuf.Timestamp
-	11, // 5: llm.memory.graph.v1.Erasure.finished_at:type_name -> google.protobuf.Timestamp
-	10, // 6: llm.memory.graph.v1.Erasure.members:type_name -> llm.memory.graph.v1.ErasureMember
-	11, // 7: llm.memory.graph.v1.ErasureMember.purged_at:type_name -> google.protobuf.Timestamp
-	0,  // 8: llm.memory.graph.v1.ErasureService.Erase:input_type -> llm.memory.graph.v1.EraseRequest
-	1,  // 9: llm.memory.graph.v1.ErasureService.Preview:input_type -> llm.memory.graph.v1.PreviewErasureRequest
-	4,  // 10: llm.memory.graph.v1.ErasureService.Show:input_type -> llm.memory.graph.v1.ShowErasureRequest
-	5,  // 11: llm.memory.graph.v1.ErasureService.List:input_type -> llm.memory.graph.v1.ListErasuresRequest
-	6,  // 12: llm.memory.graph.v1.ErasureService.Key:input_type -> llm.memory.graph.v1.ErasureKeyRequest
-	9,  // 13: llm.memory.graph.v1.ErasureService.Erase:output_type -> llm.memory.graph.v1.Erasure
-	2,  // 14: llm.memory.graph.v1.ErasureService.Preview:output_type -> llm.memory.graph.v1.ErasurePreview
-	9,  // 15: llm.memory.graph.v1.ErasureService.Show:output_type -> llm.memory.graph.v1.Erasure
-	8,  // 16: llm.memory.graph.v1.ErasureService.List:output_type -> llm.memory.graph.v1.ListErasuresResponse
-	7,  // 17: llm.memory.graph.v1.ErasureService.Key:output_type -> llm.memory.graph.v1.ErasureKey
-	13, // [13:18] is the sub-list for method output_type
-	8,  // [8:13] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	1,  // 0: llm.memory.graph.v1.EraseRequest.finish:type_name -> llm.memory.graph.v1.ErasureDecision
+	0,  // 1: llm.memory.graph.v1.PreviewErasureRequest.erasure:type_name -> llm.memory.graph.v1.EraseRequest
+	4,  // 2: llm.memory.graph.v1.ErasurePreview.records:type_name -> llm.memory.graph.v1.ErasureRecord
+	4,  // 3: llm.memory.graph.v1.ErasurePreview.near_misses:type_name -> llm.memory.graph.v1.ErasureRecord
+	10, // 4: llm.memory.graph.v1.ListErasuresResponse.erasures:type_name -> llm.memory.graph.v1.Erasure
+	12, // 5: llm.memory.graph.v1.Erasure.started_at:type_name -> google.protobuf.Timestamp
+	12, // 6: llm.memory.graph.v1.Erasure.finished_at:type_name -> google.protobuf.Timestamp
+	11, // 7: llm.memory.graph.v1.Erasure.members:type_name -> llm.memory.graph.v1.ErasureMember
+	12, // 8: llm.memory.graph.v1.ErasureMember.purged_at:type_name -> google.protobuf.Timestamp
+	0,  // 9: llm.memory.graph.v1.ErasureService.Erase:input_type -> llm.memory.graph.v1.EraseRequest
+	2,  // 10: llm.memory.graph.v1.ErasureService.Preview:input_type -> llm.memory.graph.v1.PreviewErasureRequest
+	5,  // 11: llm.memory.graph.v1.ErasureService.Show:input_type -> llm.memory.graph.v1.ShowErasureRequest
+	6,  // 12: llm.memory.graph.v1.ErasureService.List:input_type -> llm.memory.graph.v1.ListErasuresRequest
+	7,  // 13: llm.memory.graph.v1.ErasureService.Key:input_type -> llm.memory.graph.v1.ErasureKeyRequest
+	10, // 14: llm.memory.graph.v1.ErasureService.Erase:output_type -> llm.memory.graph.v1.Erasure
+	3,  // 15: llm.memory.graph.v1.ErasureService.Preview:output_type -> llm.memory.graph.v1.ErasurePreview
+	10, // 16: llm.memory.graph.v1.ErasureService.Show:output_type -> llm.memory.graph.v1.Erasure
+	9,  // 17: llm.memory.graph.v1.ErasureService.List:output_type -> llm.memory.graph.v1.ListErasuresResponse
+	8,  // 18: llm.memory.graph.v1.ErasureService.Key:output_type -> llm.memory.graph.v1.ErasureKey
+	14, // [14:19] is the sub-list for method output_type
+	9,  // [9:14] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_erasure_proto_init() }
@@ -896,7 +1068,7 @@ func file_llm_memory_graph_v1_erasure_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_erasure_proto_rawDesc), len(file_llm_memory_graph_v1_erasure_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,6 +22,9 @@ var errSlowVault = errors.New("the vault has not returned an archive yet")
 func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
 	awaitsArchives := w.Graph.AwaitsArchives(e)
 	if !awaitsArchives {
+		if w.Graph.NeedsSearch(e) {
+			return w.search(ctx, e)
+		}
 		if next, err := w.Graph.Resolve(ctx, e); next != nil || err != nil {
 			return next, err
 		}
@@ -40,11 +43,7 @@ func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 		w.liveDeleted[e.Name] = all
 	}
 	if awaitsArchives {
-		if err := w.callVault(ctx, e, errSlowVault, w.Graph.ProbeArchives); err != nil {
-			return nil, err
-		}
-		delete(w.liveDeleted, e.Name)
-		return w.Graph.Resolve(ctx, e)
+		return w.resume(ctx, e)
 	}
 	if err := w.callVault(ctx, e, errWaits, w.deleteSessions); err != nil {
 		return nil, err
@@ -58,6 +57,20 @@ func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 	next.Index = w.Graph.Now().Index
 	next.Problem = ""
 	return next, w.Graph.CorrectDraft(ctx, next)
+}
+
+// resume resolves an erasure once the vault returns the archives that it waits for.
+func (w *Worker) resume(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
+	if w.searches[e.Name] == nil {
+		if err := w.callVault(ctx, e, errSlowVault, w.Graph.ProbeArchives); err != nil {
+			return nil, err
+		}
+	}
+	if w.Graph.NeedsSearch(e) {
+		return w.search(ctx, e)
+	}
+	delete(w.liveDeleted, e.Name)
+	return w.Graph.Resolve(ctx, e)
 }
 
 // storeRequest stores the provisional receipt in the backup repository, so that a restore repeats an unfinished erasure.
@@ -159,5 +172,8 @@ func (w *Worker) callVault(ctx context.Context, e *logpb.Erasure, pending error,
 func (w *Worker) awaitCalls() {
 	for _, call := range w.calls {
 		<-call.done
+	}
+	for _, s := range w.searches {
+		<-s.done
 	}
 }

@@ -18,6 +18,11 @@ type Draft struct {
 	receipt.Marks
 	// Resolved is true once the marks are complete and the cluster has stored them.
 	Resolved bool `json:"resolved,omitempty"`
+	// Searched is true once the quotes are listed. SearchAgain is true if that search lacked an archive of the subject.
+	Searched    bool `json:"searched,omitempty"`
+	SearchAgain bool `json:"search_again,omitempty"`
+	// Decided is true for the replay of an erasure that left nothing to decide.
+	Decided bool `json:"decided,omitempty"`
 	// HasParts is true until the erasure has dealt with its calls and spans in sessions that stay.
 	HasParts bool `json:"has_parts,omitempty"`
 	// Tasks is an encoded PutDatasetRunRequest with the results whose calls a late erasure is for.
@@ -42,6 +47,15 @@ func DraftOf(e *logpb.Erasure) (d Draft) {
 		return Draft{} // it has none
 	}
 	return d
+}
+
+// Memories returns how many records outside sessions an erasure with this draft covers. One that only finishes another
+// may have a placeholder instead.
+func (d Draft) Memories(e *logpb.Erasure) int64 {
+	if d.Finishes != "" && len(d.MemoryDigests) == 0 {
+		return 0
+	}
+	return e.Memories
 }
 
 // Store puts the draft into the record of an unfinished erasure.

@@ -113,7 +113,7 @@ func receiptOf(e *logpb.Erasure, now State) receipt.Receipt {
 		Version: receipt.Version, Erasure: e.Name,
 		Cluster: now.Cluster, Lineage: now.Lineage, Revision: now.Revision,
 		BeganAt: e.BeganAt, AllDeleted: e.AllDeleted, Subject: e.Subject, Salt: e.Salt,
-		Nodes: e.Nodes, Edges: e.Edges, Memories: e.Memories,
+		Nodes: e.Nodes, Edges: e.Edges,
 		Started: time.Unix(0, e.Started).UTC(), DigestBefore: e.DigestBefore,
 		Backups: []string{}, Elsewhere: []string{},
 	}
@@ -125,6 +125,7 @@ func receiptOf(e *logpb.Erasure, now State) receipt.Receipt {
 		r.TenantSessions = e.TenantSessions
 	}
 	draft := DraftOf(e)
+	r.Memories = draft.Memories(e)
 	r.MaskedSubject = draft.MaskedSubject
 	r.Unmatched = draft.Unmatched
 	r.Marks = draft.Marks

@@ -54,6 +54,8 @@ func (c *slowCluster) Save(_ context.Context, e *logpb.Erasure) (*logpb.Erasure,
 	return e, nil
 }
 
+func (c *slowCluster) NeedsSearch(*logpb.Erasure) bool { return false }
+
 func (c *slowCluster) Gone(_ context.Context, e *logpb.Erasure) (bool, error) {
 	return time.Since(c.start) >= c.requests[e.BeganAt].gone, nil
 }

@@ -35,6 +35,10 @@ type Graph interface {
 	All() ([]*logpb.Erasure, error)
 	// Save replaces the state of an erasure, and returns the state as stored.
 	Save(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
+	// NeedsSearch reports whether Search has to run before Resolve. Search lists the records that quote the subjects of some
+	// erasures of one tenant, and returns their next drafts.
+	NeedsSearch(*logpb.Erasure) bool
+	Search(context.Context, []*logpb.Erasure) ([]Draft, error)
 	// Resolve completes an erasure before anything is deleted. It returns the next state of the erasure, or nil if it
 	// has nothing to add.
 	Resolve(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
@@ -52,7 +56,7 @@ type Graph interface {
 	Gone(ctx context.Context, e *logpb.Erasure) (bool, error)
 	// EraseTraces removes ids from the events and idempotency records that refer to the sessions.
 	EraseTraces(ctx context.Context, e *logpb.Erasure) error
-	// CorrectDraft updates the draft in place after the last deletion, if a record that it lists as erased had to stay.
+	// CorrectDraft updates the draft in place after the last deletion, and stores the list of its undecided records.
 	CorrectDraft(context.Context, *logpb.Erasure) error
 	// Again replays erasures on a restored graph: it removes their sessions and records them for the worker to finish.
 	Again(ctx context.Context, all []receipt.Receipt) error
@@ -151,6 +155,9 @@ type Worker struct {
 	// liveDeleted has the erasures that have deleted what needs no vault, and calls has their calls of the vault.
 	liveDeleted map[string]bool
 	calls       map[callKey]*vaultCall
+	// searches has the search of each erasure that has not taken its result. sharedSearch is the last that served several.
+	searches     map[string]*search
+	sharedSearch *search
 }
 
 // Run advances erasures until ctx is done.
@@ -160,6 +167,7 @@ func (w *Worker) Run(ctx context.Context) {
 	w.purges = purgeSchedule{requested: map[purgeRequest]uint64{}}
 	w.liveDeleted = map[string]bool{}
 	w.calls = map[callKey]*vaultCall{}
+	w.searches = map[string]*search{}
 	defer w.awaitCalls()
 	jobs.Loop{
 		Step: w.step, Interval: w.Interval,

@@ -39,9 +39,9 @@ type ErasureServiceClient interface {
 	Erase(ctx context.Context, in *v1.EraseRequest, opts ...grpc.CallOption) (*v1.Erasure, error)
 	// Preview lists what Erase would remove or leave for review, and why. It changes nothing.
 	Preview(ctx context.Context, in *v1.PreviewErasureRequest, opts ...grpc.CallOption) (*v1.ErasurePreview, error)
-	// Show tells how far an erasure is, with its receipt when it is done.
+	// Show tells how far an erasure is, with its receipt once it has ended.
 	Show(ctx context.Context, in *v1.ShowErasureRequest, opts ...grpc.CallOption) (*v1.Erasure, error)
-	// List tells of the erasures that the cluster remembers, without their receipts. It remembers 256.
+	// List tells of the erasures that the cluster remembers, without their receipts. It remembers 256, and all that are incomplete.
 	List(ctx context.Context, in *v1.ListErasuresRequest, opts ...grpc.CallOption) (*v1.ListErasuresResponse, error)
 	// Key is what receipts of this cluster are verified with.
 	Key(ctx context.Context, in *v1.ErasureKeyRequest, opts ...grpc.CallOption) (*v1.ErasureKey, error)
@@ -117,9 +117,9 @@ type ErasureServiceServer interface {
 	Erase(context.Context, *v1.EraseRequest) (*v1.Erasure, error)
 	// Preview lists what Erase would remove or leave for review, and why. It changes nothing.
 	Preview(context.Context, *v1.PreviewErasureRequest) (*v1.ErasurePreview, error)
-	// Show tells how far an erasure is, with its receipt when it is done.
+	// Show tells how far an erasure is, with its receipt once it has ended.
 	Show(context.Context, *v1.ShowErasureRequest) (*v1.Erasure, error)
-	// List tells of the erasures that the cluster remembers, without their receipts. It remembers 256.
+	// List tells of the erasures that the cluster remembers, without their receipts. It remembers 256, and all that are incomplete.
 	List(context.Context, *v1.ListErasuresRequest) (*v1.ListErasuresResponse, error)
 	// Key is what receipts of this cluster are verified with.
 	Key(context.Context, *v1.ErasureKeyRequest) (*v1.ErasureKey, error)

@@ -1,0 +1,124 @@
+package erase
+
+// This file searches for the records that quote the subjects of erasures, before their words are deleted.
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
+)
+
+const (
+	// maxPreviewSearch bounds the search of a dry run.
+	maxPreviewSearch = 15 * time.Second
+	// otherArchiveTimeout bounds the read of an archive that is not the subject's. The search skips one that takes longer.
+	otherArchiveTimeout = 10 * time.Second
+)
+
+func isQuote(r receipt.KeptRecord) bool { return strings.HasPrefix(r.Reason, ownership.QuoteReason) }
+
+// NeedsSearch reports whether an erasure must pass through Search before it is resolved. Only an erasure by subject does,
+// and no replay, which takes the list from the receipt.
+func (Graph) NeedsSearch(of *logpb.Erasure) bool {
+	d := erasure.DraftOf(of)
+	if d.MaskedSubject == nil || d.DeletedRevision != 0 || d.Resolved {
+		return false
+	}
+	return !d.Searched || d.SearchAgain && awaitsArchives(d)
+}
+
+// Search lists the records that quote the subjects of some erasures of one tenant, and returns their next drafts.
+func (e Graph) Search(ctx context.Context, all []*logpb.Erasure) (drafts []erasure.Draft, err error) {
+	ctx = txn.ForTenant(ctx, graph.Tenant(all[0].OfTenant))
+	plans, err := e.searchQuotes(ctx, all)
+	for _, p := range plans {
+		err = cmp.Or(err, e.remover().storeOverflow(ctx, p, erasure.DraftOf(p.Erasure)))
+		drafts = append(drafts, p.draft)
+	}
+	return drafts, err
+}
+
+func (e Graph) searchQuotes(ctx context.Context, all []*logpb.Erasure) (plans []*erasurePlan, err error) {
+	st := e.remover().open(ctx, all[0])
+	defer st.Close()
+	var subjects []*ownership.Findings
+	var reads []*archiveReads
+	var outage error
+	for _, of := range all {
+		p := &erasurePlan{Erasure: proto.CloneOf(of), draft: erasure.DraftOf(of)}
+		r := &archiveReads{service: e.service, isBrief: !awaitsArchives(p.draft), outage: outage}
+		s := subjectOf(of, p.draft)
+		s.ReadArchive = r.reader(ctx)
+		p.findings, err = ownership.Find(st, s)
+		if err != nil {
+			return nil, err
+		}
+		outage = r.outage // the others need not wait for the vault too
+		plans = append(plans, p)
+		subjects = append(subjects, p.findings)
+		reads = append(reads, r)
+	}
+	if _, err := (ownership.QuoteSearch{ReadArchive: e.service.otherArchiveReader(ctx, outage)}).Run(ctx, st, subjects...); err != nil {
+		return nil, err
+	}
+	for i, p := range plans {
+		if awaitsArchives(p.draft) && reads[i].outage != nil {
+			return nil, reads[i].outage
+		}
+		p.addQuotes()
+		p.draft.Searched = true
+		p.draft.SearchAgain = len(reads[i].unread) > 0
+	}
+	return plans, nil
+}
+
+// addQuotes adds the quotes among the findings to the draft.
+func (p *erasurePlan) addQuotes() {
+	listed := map[string]bool{}
+	for _, r := range p.draft.ToReview {
+		listed[r.ID] = true
+		p.toReview = append(p.toReview, r)
+	}
+	for _, f := range p.findings.All {
+		if r := keptRecordOf(f); isQuote(r) && !listed[r.ID] {
+			p.addToReview(r)
+		}
+	}
+	p.draft.Unsearched = max(p.draft.Unsearched, p.findings.Unsearched)
+	p.fitReceipt()
+}
+
+// otherArchiveReader returns a function that reads archives until the vault has an outage, which may be known already.
+func (a *Service) otherArchiveReader(ctx context.Context, outage error) func(*logpb.ArchiveState, func(*pb.Node)) error {
+	reads := &archiveReads{service: a, outage: outage}
+	return func(state *logpb.ArchiveState, visit func(*pb.Node)) error {
+		ctx, cancel := context.WithTimeout(ctx, otherArchiveTimeout)
+		defer cancel()
+		return reads.reader(ctx)(state, visit)
+	}
+}
+
+// previewQuotes adds the quotes to the findings of a dry run. It leaves half of the caller's time for the rest.
+func (a *Service) previewQuotes(ctx context.Context, st *txn.Snapshot, p *erasurePlan) error {
+	limit := maxPreviewSearch
+	if deadline, has := ctx.Deadline(); has {
+		limit = min(limit, time.Until(deadline)/2)
+	}
+	reading, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	search := ownership.QuoteSearch{ReadArchive: a.otherArchiveReader(reading, nil), Deadline: time.Now().Add(limit)}
+	complete, err := search.Run(ctx, st, p.findings)
+	p.stoppedEarly = !complete
+	return err
+}
