@@ -183,3 +183,31 @@ func TestEraseSaysThatItCountsDatasetItemsWithMemories(t *testing.T) {
 	wantAll(t, s.must(t, "erase", "--user", "ada"), "memories   1 (including dataset items")
 	wantAll(t, s.must(t, "erase", "list", "-o", "json"), `"memories"`)
 }
+
+func TestAnIncompleteErasureFailsUntilItIsFinished(t *testing.T) {
+	const question = "My landlord in Coimbra kept the deposit, can I sue?"
+	s := startDev(t, on(t.TempDir())...)
+	for user, input := range map[string]string{"ada": question, "job": "Sum up: " + question} {
+		call := `{"session_metadata": {"user": "` + user + `"}, "input": "` + input + `", "output": "a"}`
+		wantAll(t, execute(t, call, "--address", s.api, "record", "-").out, "response")
+	}
+	receipt := filepath.Join(t.TempDir(), "receipt.json")
+	erased := execute(t, "", "erase", "--user", "ada", "--receipt", receipt, "-o", "json", "--address", s.api)
+	var e struct {
+		ID    string `json:"erasure_id"`
+		State string
+	}
+	if err := json.Unmarshal([]byte(erased.out), &e); err != nil || erased.code != exitFailed || e.State != "incomplete" {
+		t.Fatalf("%+v: %v", erased, err)
+	}
+	wantAll(t, erased.err, "keep", "job", "quotes the subject", "memory-graph erase finish "+e.ID)
+	s.expectError(t, "erase verify "+receipt, exitFailed, "the erasure is incomplete")
+	wantAll(t, s.must(t, "erase", "list"), "incomplete")
+	wantAll(t, s.must(t, "erase", "finish", e.ID, "--erase-all", "--dry-run"), "erase", "job")
+	wantAll(t, s.must(t, "export"), "Coimbra")
+	wantAll(t, s.must(t, "erase", "finish", e.ID, "--erase-all"), "finishes", e.ID, "done")
+	s.must(t, "erase", "verify", receipt, "--user", "ada")
+	if export := s.must(t, "export"); strings.Contains(export, "Coimbra") {
+		t.Errorf("her words remain: %s", export)
+	}
+}

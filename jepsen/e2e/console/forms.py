@@ -104,7 +104,24 @@ def score_and_erase(tour: Tour) -> None:
         tour.report("the erased session is still shown")
 
 
+def finish_an_erasure(tour: Tour) -> None:
+    page = tour.page
+    question = "My landlord in Coimbra kept the deposit, can I sue?"
+    tour.site.post("/v1/calls", {"input": question, "output": "Maybe", "session_metadata": {"user": "lodger"}})
+    title = tour.site.post("/v1/calls", {"input": f"Write a title for: {question}", "output": "Deposit"})
+    tour.site.post("/v1/erasures", {"user": "lodger"})
+    page.goto("/ui/erasures")
+    page.get_by_role("link", name="Decide the listed records").click()
+    tour.inspect("erasure-list", "quotes the subject")
+    tour.press("Finish the erasure")
+    tour.inspect("erasure-finished", "Finishes")
+    page.get_by_role("link", name="Decide the listed records").wait_for(state="detached")
+    if page.request.get(f"/ui/sessions/{title['session_id']}").ok:
+        tour.report("the title call is still shown")
+
+
 def use_the_forms(tour: Tour) -> None:
     edit_test_cases(tour)
     change_settings(tour)
     score_and_erase(tour)
+    finish_an_erasure(tour)
