@@ -201,7 +201,9 @@ func TestAnIncompleteErasureFailsUntilItIsFinished(t *testing.T) {
 		t.Fatalf("%+v: %v", erased, err)
 	}
 	wantAll(t, erased.err, "keep", "job", "quotes the subject", "memory-graph erase finish "+e.ID)
-	s.expectError(t, "erase verify "+receipt, exitFailed, "the erasure is incomplete")
+	if r := execute(t, "", "erase", "verify", receipt, "--address", s.api); r.code != exitFailed || !strings.Contains(r.err, "is incomplete") {
+		t.Errorf("verify: %+v", r)
+	}
 	wantAll(t, s.must(t, "erase", "list"), "incomplete")
 	wantAll(t, s.must(t, "erase", "finish", e.ID, "--erase-all", "--dry-run"), "erase", "job")
 	wantAll(t, s.must(t, "export"), "Coimbra")

@@ -29,7 +29,7 @@ func TestAnErasureAndItsFinishSurviveFaults(t *testing.T) {
 	s.run("archive", "now", s.sideCall("Write a title for: question "+archived))
 	s.sideCall("Moderate: question " + archived)
 	backup := s.path("before.backup")
-	s.run("backup", "create", backup)
+	s.run("backup", "create", "-o", backup)
 
 	receipts := s.path("receipts")
 	s.must(os.Mkdir(receipts, 0o700))
