@@ -15,7 +15,10 @@ import (
 
 const confirmedReason = "was listed, and is not kept"
 
-func (f *finder) addConfirmed() {
+// A confirmedFinder adds [Subject.Confirmed] to a search.
+type confirmedFinder struct{ *finder }
+
+func (f confirmedFinder) addConfirmed() {
 	for _, sessionID := range slices.Sorted(maps.Keys(f.Confirmed)) {
 		ids := f.Confirmed[sessionID]
 		if sessionID != "" && stored.IsEvicted(f.session(sessionID).archive) {
@@ -37,7 +40,7 @@ func (f *finder) addConfirmed() {
 
 // addConfirmedArchive decides about a session that was archived after some of its members were listed. An archive cannot
 // lose single members, so one that has other work is listed in turn.
-func (f *finder) addConfirmedArchive(s *session, ids []string) {
+func (f confirmedFinder) addConfirmedArchive(s *session, ids []string) {
 	hasConfirmed, hasOthers := false, false
 	complete := f.eachMember(s, func(n stored.Node) {
 		isConfirmed := slices.Contains(ids, n.Id)

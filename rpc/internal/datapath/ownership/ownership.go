@@ -238,7 +238,7 @@ func Find(st *txn.Snapshot, s Subject) (_ *Findings, err error) {
 		f.addOwnSession(f.session(id))
 	}
 	historyFinder{f}.searchHistories()
-	f.addConfirmed()
+	confirmedFinder{f}.addConfirmed()
 	for before := -1; len(f.All) > before && f.err == nil; {
 		f.searchTraces()
 		f.addCopies()
