@@ -328,7 +328,7 @@ groups:
           runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#an-erasure-request
       - alert: MemoryGraphErasureIncomplete
         expr: max by (job, namespace) (memory_graph_erasures_incomplete) > 0
-        for: 1d
+        for: 24h
         labels: { severity: warning }
         annotations:
           summary: An erasure has listed records that nobody has decided for a day.
