@@ -30,6 +30,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/checkpoint"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/dataset"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/deletion"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/events"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi"
@@ -152,6 +153,7 @@ func (s *Server) registerGraph(services grpc.ServiceRegistrar) {
 	s.graph = &graphapi.Service{
 		Engine: s.engine, Memories: s.memories, Sessions: s.sessionIndex, OmittedSessions: s.omittedSessions, Scanning: s.scanning,
 		AnyQuarantined: s.memories.Quarantines.AffectsAny, KeepQuarantined: s.keepQuarantined, KeepSubjects: s.keepSubjects,
+		AroundDeletion: s.aroundDeletion,
 	}
 	s.events = &events.Service{Engine: s.engine}
 	type (
@@ -172,6 +174,7 @@ func (s *Server) registerGraph(services grpc.ServiceRegistrar) {
 func (s *Server) registerArchives(services grpc.ServiceRegistrar) {
 	s.archives = &archives.Service{
 		Engine: s.engine, KeepQuarantined: s.keepQuarantined, KeepSubjects: s.keepSubjects, PreviewPolicy: s.retention.Preview,
+		AroundDeletion: s.aroundDeletion,
 	}
 	s.connectVault()
 	type policies = retention.Service
@@ -297,6 +300,12 @@ func (s *Server) keepQuarantined(ctx context.Context) {
 	if err := s.memories.Quarantines.KeepReached(ctx); err != nil {
 		s.logger.Warn("a source quarantine may miss what it reached since its last refresh", "error", err)
 	}
+}
+
+// aroundDeletion looks up the memories when it is called, because the archives are registered before them.
+func (s *Server) aroundDeletion(ctx context.Context, id string, expires bool, remove func() error) error {
+	cleaner := &deletion.Cleaner{Engine: s.engine, Memories: s.memories, Logger: s.logger}
+	return cleaner.Around(ctx, id, expires, remove)
 }
 
 // keepSubjects passes the subjects and quarantines of a session that is about to be deleted to the records derived from it.

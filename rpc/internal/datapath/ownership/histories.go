@@ -4,15 +4,74 @@ package ownership
 // memories without a source, which only their session key ties to a session.
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
+
+// The first elements of the namespaces of histories.
+const (
+	historyRoot = "openai-agents"
+	hashedKeys  = "sha256"
+)
+
+// maxPlainKeyBytes is the length of the longest session key that is an element of its history's namespace.
+const maxPlainKeyBytes = 256
+
+// IsHistoryItem reports whether a memory belongs to a history.
+func IsHistoryItem(m *pb.Memory) bool {
+	return len(m.GetNamespace()) >= 2 && m.Namespace[0] == historyRoot
+}
+
+// A HistoryKey identifies the history of a session, also after the session's deletion.
+type HistoryKey struct {
+	// Prefix begins the namespace of each item. It is nil if the session has no key.
+	Prefix []string
+	digest string
+}
+
+// HistoryKeyOf returns the key of a session's history.
+func HistoryKeyOf(st *txn.Snapshot, session *pb.Node) (HistoryKey, error) {
+	f := historyFinder{newFinder(st, Subject{})}
+	k := HistoryKey{digest: f.keyOf(session)}
+	switch key := session.GetSession().GetMetadata()[stored.SessionKeyMetadata]; {
+	case k.digest == "":
+	case k.digest != st.Digester().Digest(stored.SessionKeyMetadata, key): // it is masked
+		k.Prefix = []string{historyRoot}
+	case len(key) > maxPlainKeyBytes || strings.Contains(key, "\x00"):
+		k.Prefix = []string{historyRoot, hashedKeys, fmt.Sprintf("%x", sha256.Sum256([]byte(key)))}
+	default:
+		k.Prefix = []string{historyRoot, key}
+	}
+	return k, f.err
+}
+
+// Has reports whether a memory is an item of the history.
+func (k HistoryKey) Has(st *txn.Snapshot, n *pb.Node) (bool, error) {
+	f := historyFinder{&finder{st: st}}
+	has := f.keyOfItem(n) == k.digest
+	return has, f.err
+}
+
+// HasSession reports whether a session has the key, in the graph or archived.
+func (k HistoryKey) HasSession(st *txn.Snapshot) (bool, error) {
+	source, err := Open(st)
+	if err != nil {
+		return false, err
+	}
+	f := newFinder(st, Subject{source: source})
+	ids := f.sessionsWithKey(k.digest)
+	return len(ids) > 0, f.err
+}
 
 // A historyFinder adds the subject's histories to a search that has the subject's sessions.
 type historyFinder struct{ *finder }
@@ -101,23 +160,30 @@ func (f historyFinder) historiesOfSessions() map[string]history {
 	return histories
 }
 
-// historyItems yields the items that predate the erasure, each with the digest of its session key. The namespace of an
-// item is openai-agents/KEY or, for a key that is no valid element, openai-agents/sha256/HASH.
+// historyItems yields the items that predate the erasure, each with the digest of its session key.
 func (f historyFinder) historyItems() iter.Seq2[string, *pb.Node] {
 	return func(yield func(string, *pb.Node) bool) {
 		for n := range f.each(f.source.ofKind(stored.MemoryType)) {
-			namespace := stored.Memory(n.Node).GetNamespace()
-			if len(namespace) < 2 || namespace[0] != "openai-agents" || f.isLater(n.Record.Created) {
+			if f.isLater(n.Record.Created) {
 				continue
 			}
-			key := f.st.Digester().Digest(stored.SessionKeyMetadata, namespace[1])
-			if namespace[1] == "sha256" {
-				key = f.keyOf(n.Node)
-			}
-			if key != "" && !yield(key, n.Node) {
+			if key := f.keyOfItem(n.Node); key != "" && !yield(key, n.Node) {
 				return
 			}
 		}
+	}
+}
+
+// keyOfItem returns the digest of the session key of an item, or "" for any other memory. The namespace of an item is
+// openai-agents/KEY or, for a key that is no valid element, openai-agents/sha256/HASH.
+func (f historyFinder) keyOfItem(n *pb.Node) string {
+	switch namespace := stored.Memory(n).GetNamespace(); {
+	case !IsHistoryItem(stored.Memory(n)):
+		return ""
+	case namespace[1] == hashedKeys:
+		return f.keyOf(n)
+	default:
+		return f.st.Digester().Digest(stored.SessionKeyMetadata, namespace[1])
 	}
 }
 

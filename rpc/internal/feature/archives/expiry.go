@@ -172,7 +172,9 @@ func (g Graph) Expire(ctx context.Context, d archival.Due) error {
 		return err
 	}
 	command := &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: deletion}}
-	return g.proposeExpiry(ctx, d.SessionID, command, &deletion.Totals)
+	return g.service.AroundDeletion(ctx, d.SessionID, true, func() error {
+		return g.proposeExpiry(ctx, d.SessionID, command, &deletion.Totals)
+	})
 }
 
 // maxFolds bounds how often the totals of an expiring session are computed.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
@@ -240,9 +241,30 @@ func (g Graph) Step(ctx context.Context, s *logpb.SetArchive) error {
 		return g.storeFacts(ctx, s.State, nil)
 	case s.GetPolicy() != nil && s.State.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETING:
 		return g.proposeExpiry(ctx, s.State.SessionId, command, &s.Totals)
+	case s.State.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETED:
+		return g.finishDeletion(ctx, s.State.SessionId, command)
 	}
 	_, err = g.propose(ctx, command)
 	return err
+}
+
+// finishDeletion proposes the last step of an archive's deletion, which deletes an evicted session.
+func (g Graph) finishDeletion(ctx context.Context, sessionID string, command *logpb.Command) error {
+	remove := func() error {
+		_, err := g.propose(ctx, command)
+		return err
+	}
+	erasures, err := txn.ErasuresIn(g.engine.Machine.Store())
+	if err != nil {
+		return err
+	}
+	for _, e := range erasures { // an erasure has its own rules for what is outside its sessions
+		hasSession := slices.ContainsFunc(e.Sessions, func(s *logpb.ErasedSession) bool { return s.Id == sessionID })
+		if e.Finished == 0 && graph.Tenant(e.OfTenant) == txn.TenantOf(ctx) && (hasSession || e.WholeTenant) {
+			return remove()
+		}
+	}
+	return g.service.AroundDeletion(ctx, sessionID, true, remove)
 }
 
 // Forget removes the archival state of a deleted session whose archives have been deleted from the vault.

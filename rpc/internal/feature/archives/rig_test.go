@@ -32,7 +32,7 @@ type rig struct {
 
 func start(t *testing.T) *rig {
 	g := graphtest.New(t, usage.Consumer(nil))
-	s := &Service{Engine: g.Engine, KeepQuarantined: g.KeepQuarantined, KeepSubjects: g.KeepSubjects}
+	s := &Service{Engine: g.Engine, KeepQuarantined: g.KeepQuarantined, KeepSubjects: g.KeepSubjects, AroundDeletion: g.AroundDeletion}
 	a := &rig{Graph: g, Service: s, policies: &retention.Service{Engine: g.Engine}, vault: &vaulttest.Faulty{Vault: vaulttest.Empty(t)}}
 	s.PreviewPolicy = a.policies.Preview
 	keys := txntest.Must(archive.ParseKeyring([]byte(archive.NewKey())))(t)

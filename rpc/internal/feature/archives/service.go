@@ -77,6 +77,8 @@ type Service struct {
 	KeepQuarantined func(context.Context)
 	// KeepSubjects passes the subjects of a session to the records derived from it, before the session is deleted.
 	KeepSubjects func(ctx context.Context, sessionID string) error
+	// AroundDeletion calls remove, which deletes a session, and then deletes what goes with the session but is outside it.
+	AroundDeletion func(ctx context.Context, sessionID string, expires bool, remove func() error) error
 	// PreviewPolicy returns a proposed policy with its defaults, and the policies that the tenant would have with it.
 	PreviewPolicy func(context.Context, *pb.RetentionPolicy) (*pb.RetentionPolicy, []*logpb.RetentionPolicy, error)
 

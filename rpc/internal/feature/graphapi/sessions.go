@@ -53,10 +53,12 @@ func (s *Service) DeleteSession(ctx context.Context, req *pb.DeleteSessionReques
 	if err := s.KeepSubjects(ctx, id); err != nil {
 		return nil, err
 	}
-	_, err = w.Propose(ctx, &logpb.Command{Operation: &logpb.Command_DeleteSession{
-		DeleteSession: &logpb.DeleteSession{SessionId: id},
-	}})
-	return &emptypb.Empty{}, err
+	return &emptypb.Empty{}, s.AroundDeletion(ctx, id, false, func() error {
+		_, err := w.Propose(ctx, &logpb.Command{Operation: &logpb.Command_DeleteSession{
+			DeleteSession: &logpb.DeleteSession{SessionId: id},
+		}})
+		return err
+	})
 }
 
 // CloseSession ends a session.

@@ -40,6 +40,7 @@ func On(t testing.TB, g *txntest.Graph) *Graph {
 		AnyQuarantined:  func(context.Context, func(graph.View) ([]string, error)) bool { return false },
 		KeepQuarantined: func(context.Context) {},
 		KeepSubjects:    func(context.Context, string) error { return nil },
+		AroundDeletion:  func(_ context.Context, _ string, _ bool, remove func() error) error { return remove() },
 	}}
 }
 
