@@ -22,7 +22,7 @@ func TestAnImportedChatComesBackFromADataset(t *testing.T) {
 	run := startWithImport(t, chat)
 	run("dataset collect d --expect-answers")
 	for command, want := range map[string]string{
-		"dataset export d": chat, "dataset items d -o json": `"inferred": true`, "cache -o json": "unknown for 4 of 4 calls",
+		"dataset export d --format chat": chat, "dataset items d -o json": `"inferred": true`, "cache -o json": "unknown for 4 of 4 calls",
 	} {
 		if got := run(command); !strings.Contains(got, want) {
 			t.Errorf("%s lacks %s:\n%s", command, want, got)
@@ -38,7 +38,7 @@ func TestAnImportedAnswerSawOnlyItsBranch(t *testing.T) {
 	}
 	run := startWithImport(t, `{"conversationId": "c", "messages": [`+strings.Join(messages, ",")+`]}`)
 	run("dataset collect d --expect-answers")
-	texts := strings.NewReplacer(`{"content":"`, "", `","role":"user"}`, "", `","role":"assistant"}`, "").Replace(run("dataset export d"))
+	texts := strings.NewReplacer(`{"content":"`, "", `","role":"user"}`, "", `","role":"assistant"}`, "").Replace(run("dataset export d --format chat"))
 	for _, want := range []string{"[q,q1]", "[q,q2]", "[q,q1,q1q,q1q1]", "[q,q2,q2q,q2q1]"} {
 		if !strings.Contains(texts, want) {
 			t.Errorf("%s is missing in\n%s", want, texts)

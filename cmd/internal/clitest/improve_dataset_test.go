@@ -32,9 +32,9 @@ func TestDataset(t *testing.T) {
 {"messages":[{"role":"user","content":"=SUM(A1)"},{"role":"assistant","content":"@x"}]}
 {"messages":[{"role":"user","content":"{\"role\":\"user\",\"n\":9007199254740993}"},{"role":"assistant","content":"4"}]}
 `
-	run("", "dataset export d", want)
+	run("", "dataset export d --format chat", want)
 	run(want+want, "dataset import copy - -o json", `"item_count": 3`)
-	run("", "dataset export copy", want)
+	run("", "dataset export copy --format chat", want)
 	run(run("", "dataset export d --format items"), "dataset import d - -o json", `"item_count": 3`)
 	run(`{"input": 1}`+"\n"+`{"id": "x", "inptu": 2}`, "dataset import bad -", "line 2", `"inptu"`)
 	run("Cases\nQuestion; Expected Output; Topic; Metadata\n\"a;b\"; NULL; shop; {\"n\":1}\n", "dataset import sheet -")
@@ -77,15 +77,12 @@ func TestImportedDatasetItemsAreErasedWithTheirSources(t *testing.T) {
 	run(`{"call_id": "b", "session_metadata": {"user_id": "bob"}, "input": "pear", "output": "y"}`, "record", "", "")
 	run(`[{"input": "walnut cake", "source_trace_id": "t"}, {"input": "plum"}]`, "dataset import d -", "1 of 2 lines", "")
 	s.must(t, "dataset", "collect", "d", "--expect-answers")
-	items := strings.ReplaceAll(run("", "dataset export d --format items", "", ""), `{"id":"`, `{"id":"copy-`)
+	items := strings.ReplaceAll(run("", "dataset export d", "", ""), `{"id":"`, `{"id":"copy-`)
 	run(items, "dataset import items -", "3 of 4 lines", "")
-	run(run("", "dataset export d", "", ""), "dataset import chat -", "3 of 4 lines", "")
 
 	s.must(t, "erase", "subject", "user_id=ada")
-	for _, name := range []string{"items", "chat"} {
-		if left := run("", "dataset export "+name, "pear", ""); strings.Contains(left, "walnut") || !strings.Contains(left, "plum") {
-			t.Errorf("after the erasure, the copy %q has:\n%s", name, left)
-		}
+	if left := run("", "dataset export items", "pear", ""); strings.Contains(left, "walnut") || !strings.Contains(left, "plum") {
+		t.Errorf("after the erasure, the copy has:\n%s", left)
 	}
 
 	items += `{"input": "fig", "source_trace_id": "unknown"}`

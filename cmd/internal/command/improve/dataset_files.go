@@ -82,20 +82,23 @@ func newDatasetExportCommand(p *cli.Program) *cobra.Command {
 	var format, asOf string
 	return p.Client(cli.Verb{
 		Use: "export DATASET", Short: "Write a dataset as JSONL or as an Excel workbook", Kind: cli.Download, Args: cobra.ExactArgs(1),
-		Long: `Write one line for each item to standard output, oldest first. In the format chat, a line has the "messages" and
-"tools" that the model saw, with the expected output as the last message.
+		Long: `Write one line for each item to standard output, oldest first. In the format items, a line has the id, input,
+expected_output, metadata, variables and source, so an erasure finds what is imported from it.
+
+The format chat is for fine-tuning. A line has the "messages" and "tools" that the model saw, with the expected output
+as the last message. It names no source, so an erasure misses an item that is imported from it.
 
 The format xlsx is a sheet to edit and import again. It holds 32 MiB of items in 1,000,000 cells, each of at most 32,767
 characters. A longer input is left out, and an import keeps the stored one. A dataset that exceeds another limit is refused.`,
-		Example: "  memory-graph dataset export support > train.jsonl",
+		Example: "  memory-graph dataset export support > items.jsonl\n  memory-graph dataset export support --format chat > train.jsonl",
 		Flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringVar(&format, "format", "chat", "chat, or items or xlsx for the id, input, expected_output, metadata, variables and source")
+			cmd.Flags().StringVar(&format, "format", "items", "items, chat or xlsx")
 			cmd.Flags().StringVar(&asOf, "as-of", "", "export the items as they were at this time, or this long ago")
 			p.AddTimeZoneFlag(cmd.Flags())
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			if format != "chat" && format != "items" && format != "xlsx" {
-				return cli.Usagef("--format %q: want chat, items or xlsx", format)
+				return cli.Usagef("--format %q: want items, chat or xlsx", format)
 			}
 			if format == "xlsx" && p.TerminalWidth() > 0 {
 				return cli.Usagef("a workbook is binary: redirect it to a file, as in > cases.xlsx")

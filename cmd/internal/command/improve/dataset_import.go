@@ -140,8 +140,6 @@ func (r itemRow) item(dataset string, hasCaseColumn bool) (*pb.DatasetItem, erro
 type fileItem struct {
 	*pb.DatasetItem
 	where string
-	// isChat is set for a row with "messages".
-	isChat bool
 	// isVariables is set if the columns became variables.
 	isVariables bool
 	header      []string
@@ -189,7 +187,6 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 			return err
 		}
 		read.question = textOf(itemRow(row).take(questionColumn))
-		read.isChat = row.Values["messages"] != nil
 		hasCaseColumn = hasCaseColumn || containsAny(row.Header, caseColumns) || containsAny(slices.Collect(maps.Keys(row.Values)), caseColumns)
 		item, err := itemRow(row).item(dataset, hasCaseColumn)
 		if err != nil {
@@ -270,9 +267,6 @@ func storeItems(ctx context.Context, c *cli.Call, dataset string, items []fileIt
 		}
 	}
 	if _, err := datasets(c).PutDataset(ctx, &pb.Dataset{Name: dataset}); err != nil {
-		return 0, err
-	}
-	if err := findChatSources(ctx, c, items); err != nil {
 		return 0, err
 	}
 	m := &merge{Call: c, dataset: dataset, replace: replace, stored: map[string]*itemState{}}

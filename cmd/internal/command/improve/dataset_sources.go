@@ -4,8 +4,6 @@ package improve
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 
 	"google.golang.org/grpc/codes"
@@ -13,11 +11,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
 // keyRefuseErased is the header by which the server refuses to store an erased item again.
@@ -26,50 +22,6 @@ const keyRefuseErased = "memory-graph-refuse-erased"
 func isErasedItem(err error) bool { return cli.ReasonOf(status.Convert(err)) == "ITEM_ERASED" }
 
 func hasSource(item *pb.DatasetItem) bool { return item.SourceResponseId+item.SourceTraceId != "" }
-
-// chatDigest identifies an item's line in the format `chat`, whatever its key order and escapes.
-func chatDigest(item *pb.DatasetItem) [sha256.Size]byte {
-	line := render.CompactJSON(exportedLine(item, "chat"))
-	var value any
-	if json.Unmarshal([]byte(line), &value) == nil {
-		line = render.CompactJSON(value)
-	}
-	return sha256.Sum256([]byte(line))
-}
-
-// findChatSources gives each chat row the source of the oldest stored item that is exported as that row. The format
-// has no field for a source, because it is the input of fine-tuning.
-func findChatSources(ctx context.Context, c *cli.Call, items []fileItem) error {
-	rows := map[[sha256.Size]byte][]fileItem{}
-	for _, item := range items {
-		if item.isChat && !hasSource(item.DatasetItem) {
-			digest := chatDigest(item.DatasetItem)
-			rows[digest] = append(rows[digest], item)
-		}
-	}
-	if len(rows) == 0 {
-		return nil
-	}
-	all := &pb.ListDatasetItemsRequest{IncludeArchived: true, AsJson: true, Limit: itemsPerPage}
-	for page, err := range client.Pages(ctx, datasets(c).ListItems, all) {
-		for _, original := range page.GetItems() {
-			if !hasSource(original) {
-				continue
-			}
-			digest := chatDigest(original)
-			for _, row := range rows[digest] {
-				row.SourceResponseId = original.SourceResponseId
-				row.SourceTraceId = original.SourceTraceId
-				row.SourceSpanId = original.SourceSpanId
-			}
-			delete(rows, digest)
-		}
-		if err != nil || len(rows) == 0 {
-			return err
-		}
-	}
-	return nil
-}
 
 // putItems stores the items that were not erased, warns of missing sources, and returns the number of items whose
 // source exists.
