@@ -287,8 +287,8 @@ func checkTenantState(t *logpb.Tenant, c *logpb.Command) error {
 
 // obstructsDeletion reports whether a command adds records, places a legal hold or starts an archival.
 func obstructsDeletion(c *logpb.Command) bool {
-	addsList := slices.ContainsFunc(c.GetWriteRecords().GetWrites(), createsList)
-	return writesRecords(c) || addsList || c.GetSetHold().GetReason() != "" || startsArchival(c)
+	addsRecordOfRemoval := slices.ContainsFunc(c.GetWriteRecords().GetWrites(), createsRecordOfRemoval)
+	return writesRecords(c) || addsRecordOfRemoval || c.GetSetHold().GetReason() != "" || startsArchival(c)
 }
 
 func startsArchival(c *logpb.Command) bool {
@@ -305,14 +305,15 @@ func writesRecords(c *logpb.Command) bool {
 	}
 	writes := c.GetWriteRecords().GetWrites()
 	return len(writes) == 0 || slices.ContainsFunc(writes, func(w *logpb.RecordWrite) bool {
-		isPartOfDeletion := w.GetCreate().GetType() == pb.NodeType_NODE_TYPE_FORGOTTEN || createsList(w)
+		isPartOfDeletion := w.GetCreate().GetType() == pb.NodeType_NODE_TYPE_FORGOTTEN || createsRecordOfRemoval(w)
 		return w.GetDelete() == "" && !isPartOfDeletion
 	})
 }
 
-// createsList reports whether a write stores the undecided list of an erasure.
-func createsList(w *logpb.RecordWrite) bool {
-	return w.GetCreate().GetType() == pb.NodeType_NODE_TYPE_UNDECIDED
+// createsRecordOfRemoval reports whether a write stores the undecided list of an erasure, or lasting marks.
+func createsRecordOfRemoval(w *logpb.RecordWrite) bool {
+	t := w.GetCreate().GetType()
+	return t == pb.NodeType_NODE_TYPE_UNDECIDED || t == pb.NodeType_NODE_TYPE_REMOVAL_MARKS
 }
 
 // isBoundByQuota reports whether the quota of stored bytes may refuse a command.

@@ -36,7 +36,7 @@ func (c *Change) DeleteNode(id string, cascade bool) error {
 		return invalid("node_id", "%s is %v, which is deleted with its owner", id, n.Type)
 	}
 	isAccounting := n.Type == extractionBudget || n.Type == dailyTotal || n.Type == foldedDigests
-	if isAccounting && c.Credential != "" { // or any writer could reset them
+	if (isAccounting || n.Type == removalMarks) && c.Credential != "" { // or any writer could reset them
 		return invalid("node_id", "%s is %v, which is deleted with its tenant", id, n.Type)
 	}
 	if n.Type == scoreDefinition && c.Credential != "" { // that needs the role admin

@@ -45,6 +45,7 @@ var recordKinds = []recordKind{
 	{scoreRule, "score_rule", inTenant},
 	{alert, "alert", inTenant},
 	{undecided, "undecided", inTenant},
+	{removalMarks, "removal_marks", inTenant},
 }
 
 // typesPlaced returns the types of recordKinds that have one of the placements.

@@ -33,6 +33,7 @@ const (
 	scoreRule        = pb.NodeType_NODE_TYPE_SCORE_RULE
 	alert            = pb.NodeType_NODE_TYPE_ALERT
 	undecided        = pb.NodeType_NODE_TYPE_UNDECIDED
+	removalMarks     = pb.NodeType_NODE_TYPE_REMOVAL_MARKS
 )
 
 var hiddenTypes = append([]pb.NodeType{
@@ -115,6 +116,9 @@ func LookupKeys(n *pb.Node) (keys [][]byte, inSession bool) {
 	}
 	if f := r.GetFoldedDigests(); f != nil { // only the server writes them, and each once
 		return f.Keys, false
+	}
+	if m := r.GetRemovalMarks(); m != nil { // likewise
+		return m.Keys, false
 	}
 	for _, key := range slices.Concat(r.GetKeys(), r.GetSessionKeys(), memoryKeys(r)) {
 		if len(key) == LookupKeyBytes && !slices.ContainsFunc(keys, func(k []byte) bool { return slices.Equal(k, key) }) {
@@ -219,6 +223,9 @@ func (c *checker) recording(n *pb.Node) {
 	}
 	if n.Type == undecided {
 		c.fail("undecided", "cannot be imported")
+	}
+	if n.Type == removalMarks {
+		c.fail("removal_marks", "cannot be imported")
 	}
 	if n.Type == archivedFacts || r.Archived != nil {
 		c.fail("", "holds archived facts, which cannot be imported")

@@ -165,6 +165,7 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".PromptVersion":                   "makes a template a version of a prompt",
 	apiPackage + ".PromptHead":                      "what the versions of a prompt share",
 	apiPackage + ".Forgotten":                       "the tombstone of a deleted memory",
+	apiPackage + ".RemovalMarks":                    "digests of what was erased or deleted",
 	apiPackage + ".PromptLabelMove":                 "records who moved a label",
 	apiPackage + ".CheckpointService":               "stores the checkpoints of agent frameworks",
 	apiPackage + ".CheckpointRecord":                "a checkpoint, or the writes of a task",

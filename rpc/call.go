@@ -253,6 +253,7 @@ func (c *call) readCascade(md metadata.MD) (err error) {
 
 func (c *call) readRefuseErased(md metadata.MD) (err error) {
 	c.RefuseErased, err = boolValue(md, keyRefuseErased)
+	c.IncludeErased = !c.RefuseErased && len(md.Get(keyRefuseErased)) > 0
 	return err
 }
 

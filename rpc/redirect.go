@@ -200,6 +200,7 @@ func redirectedCall(ctx context.Context, request *peerpb.ExecuteRequest) (contex
 	for i := 0; i+1 < len(request.Headers); i += 2 {
 		headers.Append(string(request.Headers[i]), string(request.Headers[i+1]))
 	}
+	_ = c.readRefuseErased(headers) // the follower has refused an invalid value
 	ctx = metadata.NewIncomingContext(ctx, headers)
 	if address, err := netip.ParseAddrPort(request.Address); err == nil {
 		ctx = peer.NewContext(ctx, &peer.Peer{Addr: net.TCPAddrFromAddrPort(address)})

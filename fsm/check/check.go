@@ -261,6 +261,10 @@ func (r *rules) node(row store.NodeRow) {
 			if list := n.GetRecording().GetUndecided(); list.GetErasureId() == "" || len(list.Records) == 0 || n.NodeData != nil {
 				r.fault(FaultRecord, key, "is the list of an erasure, which must have erasure_id and records, and no node_data")
 			}
+		} else if n.Type == pb.NodeType_NODE_TYPE_REMOVAL_MARKS { // likewise
+			if m := n.GetRecording().GetRemovalMarks(); len(m.GetKeys()) == 0 || m.RemovedAt == nil || n.NodeData != nil {
+				r.fault(FaultRecord, key, "is a node of removal marks, which must have keys and removed_at, and no node_data")
+			}
 		} else if n.Type == pb.NodeType_NODE_TYPE_ARCHIVED_FACTS {
 			r.facts(key, row)
 		} else if err := graph.VerifyNode(n); err != nil {

@@ -5,7 +5,6 @@ package importer
 import (
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -138,10 +137,10 @@ func (r *recorder) splitAnswers(queue []Graph) (fresh, known []records.Event, er
 		}
 		r.run.merger.noteOtherChat(g, found.candidates(&g.Graph, withID))
 		r.run.merger.referToCalls(g, found.callSessions(found.results[i]))
-		erasedAt := found.results[i].GetErasedAt()
+		removed := r.run.merger.removalOf(found.results[i])
 		erased := 0
 		for _, e := range g.events {
-			if erasedAt != nil && e.Time.AsTime().Before(erasedAt.AsTime()) { // the server would take an undated call for a new one
+			if removed.covers(stored.TimeOrZero(e.Time)) {
 				known = append(known, e)
 				erased++
 			} else {
@@ -149,9 +148,8 @@ func (r *recorder) splitAnswers(queue []Graph) (fresh, known []records.Event, er
 			}
 		}
 		if erased > 0 {
-			const reason = "it or its user was erased at %s, and %d %s not dated after that"
 			answersAre := plural.Choose(erased, "answer is", "answers are")
-			r.run.problem(g.problem(reason, erasedAt.AsTime().Format(time.RFC3339), erased, answersAre))
+			r.run.problem(g.problem("%s, and %d %s not dated after that", removed, erased, answersAre))
 		}
 	}
 	return fresh, known, nil

@@ -128,6 +128,7 @@ func newFollower(client graphgrpc.GraphTransferServiceClient, paths []string, o 
 			note(n)
 		}
 	}
+	o.follows = true
 	return &follower{client: client, paths: paths, options: o}
 }
 

@@ -69,6 +69,8 @@ type Options struct {
 	Strict bool
 	// WithoutPlugins keeps the records from the plugins of the server: for exports, whose records have passed them once.
 	WithoutPlugins bool
+	// IncludeErased also stores what an erasure or the deletion of a memory has removed.
+	IncludeErased bool
 	// Graph is a client of the server that the import writes to. With it, the import compares each session with the stored
 	// one: it completes the tool calls and responses of a log that has grown, and recognizes what release 0.1.0 imported.
 	// Without it, both may be stored a second time.
@@ -90,6 +92,9 @@ type Options struct {
 	Item func(source string, f Format)
 	// Progress, when set, is called with the bytes that were read since the last call, as they are on disk.
 	Progress func(bytes int)
+
+	// follows is set by Follow. The import then leaves out what predates the deletion of a session.
+	follows bool
 }
 
 func (o Options) problem(p Problem) {
@@ -155,7 +160,7 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	if err := errors.Join(err, orderErr, columnsErr); err != nil {
 		return Summary{}, fmt.Errorf("import: %w", err)
 	}
-	ctx, stop := context.WithCancelCause(ctx)
+	ctx, stop := context.WithCancelCause(WithErased(ctx, o.IncludeErased))
 	defer stop(nil)
 	run := &importRun{options: o, stop: stop, clock: &records.Clock{Zone: o.Timezone, Order: order}, encoding: charset, columns: columns}
 	run.sender = newSender(ctx, client, o.DryRun, func(from origin, reason string) {
@@ -164,6 +169,7 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	defer run.sender.abort()
 	run.sender.withoutPlugins = o.WithoutPlugins
 	run.merger = &merger{sender: run.sender, problem: run.problem, note: run.note, sessions: run.sessions, chatNoteOf: map[[2]string]*chatNote{}}
+	run.merger.follows = o.follows
 	if o.Graph != nil && !o.DryRun {
 		run.merger.stored = &records.StoredGraph{Ctx: ctx, Graph: o.Graph, Transfer: client}
 	}

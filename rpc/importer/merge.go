@@ -30,6 +30,9 @@ type merger struct {
 	// sessions receives each graph with the ids under which it is stored.
 	sessions func(Graph)
 
+	// follows is that of Options.
+	follows bool
+
 	batch []sourcedGraph
 	bytes int
 	// sources has the file of each session that the server may not have committed yet.
@@ -152,7 +155,7 @@ func (m *merger) merge(g sourcedGraph, found *chains, result *pb.ImportConversat
 			m.users = append(m.users, &pb.ImportSessionUser{SessionId: s.ID, User: user})
 		}
 	}
-	if !m.place(&g, c, actions, result.GetErasedAt()) {
+	if !m.place(&g, c, actions, m.removalOf(result)) {
 		return nil
 	}
 	for _, user := range g.conversation.Users[min(1, len(g.conversation.Users)):] {

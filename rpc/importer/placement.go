@@ -55,10 +55,15 @@ func (p *placement) omit(n *pb.Node) {
 	p.actions[n.Id] = actionOmit
 }
 
-// omitBefore leaves out the new nodes that are dated before a time, and returns their number.
-func (p *placement) omitBefore(at time.Time) (count int) {
+// omitRemoved leaves out the new nodes that a removal covers, and returns their number. A node without a date has that of
+// the node before it.
+func (p *placement) omitRemoved(r removal) (count int) {
+	date := stored.TimeOrZero(p.Nodes[0].GetSession().GetCreatedAt())
 	for _, n := range p.Nodes[1:] {
-		if f := records.FactsOf(n); p.isNew(n) && f.Dated && f.Time < at.UnixNano() {
+		if f := records.FactsOf(n); f.Dated {
+			date = time.Unix(0, f.Time)
+		}
+		if p.isNew(n) && r.covers(date) {
 			p.omit(n)
 			count++
 		}
@@ -188,9 +193,9 @@ func withEdgeID(e *pb.Edge) *pb.Edge {
 	return e
 }
 
-// place rewrites a graph and its actions for a chain, which may be empty, and for an erasure, which may be nil. It returns
+// place rewrites a graph and its actions for a chain, which may be empty, and for its last removal. It returns
 // false if all of the graph is refused.
-func (m *merger) place(g *sourcedGraph, c *chain, actions map[string]action, erasedAt *timestamppb.Timestamp) bool {
+func (m *merger) place(g *sourcedGraph, c *chain, actions map[string]action, removed removal) bool {
 	p := newPlacement(&g.Graph, c, actions)
 	last := records.SessionOf(g.Nodes[0])
 	if c.sessions != nil {
@@ -199,13 +204,11 @@ func (m *merger) place(g *sourcedGraph, c *chain, actions map[string]action, era
 	// If the server has no facts of an archived session, it is unknown which messages are new.
 	needsSuccessor := last.Archived && len(last.Nodes) > 0
 	erased := 0
-	if erasedAt != nil {
-		erased = p.omitBefore(erasedAt.AsTime())
+	if !removed.at.IsZero() {
+		erased = p.omitRemoved(removed)
 	}
 	if erased > 0 {
-		m.problem(g.problem("it or its user was erased at %s, and %s %s dated before that",
-			erasedAt.AsTime().Format(time.RFC3339), plural.Count(erased, "message"),
-			plural.Choose(erased, "is", "are")))
+		m.problem(g.problem("%s, and %s %s not dated after that", removed, plural.Count(erased, "message"), plural.Choose(erased, "is", "are")))
 		p.keepIdentifiers()
 		needsSuccessor = needsSuccessor || c.sessions == nil
 	}

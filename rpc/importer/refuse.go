@@ -24,7 +24,8 @@ func isRefusal(err error) bool {
 	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists:
 		return true
 	case codes.FailedPrecondition:
-		return hasReason(err, "PLUGIN_REFUSED") || hasReason(err, graph.ReasonSessionArchived) || hasReason(err, recorded.ReasonErased)
+		isRemoved := hasReason(err, recorded.ReasonErased) || hasReason(err, recorded.ReasonMemoryDeleted)
+		return isRemoved || hasReason(err, "PLUGIN_REFUSED") || hasReason(err, graph.ReasonSessionArchived)
 	}
 	return false
 }

@@ -93,6 +93,9 @@ func TestImportedDatasetItemsAreErasedWithTheirSources(t *testing.T) {
 	if left := run("", "export", "pear", ""); strings.Contains(left, "walnut") {
 		t.Errorf("an old file brought back erased text:\n%s", left)
 	}
+	const ofAda = `{"input": "hazel", "user_id": "ada"}`
+	run(ofAda, "dataset import named - -o json", `"item_count": 0`, "left out 1 of 1 row")
+	run(ofAda, "dataset import named - --include-erased -o json", `"item_count": 1`, "become metadata")
 
 	s = startDev(t, on(t.TempDir())...)
 	run(items, "dataset import items - -o json", `"item_count": 5`, "the source of 4 of 5 rows is not in this cluster")

@@ -127,6 +127,8 @@ func appendAny(b []byte, m any) ([]byte, bool) {
 		return appendUndecidedList(b, m), true
 	case *v1.UndecidedRecord:
 		return appendUndecidedRecord(b, m), true
+	case *v1.RemovalMarks:
+		return appendRemovalMarks(b, m), true
 	case *v1.Ownership:
 		return appendOwnership(b, m), true
 	case *v1.ArchivedNode:
@@ -429,6 +431,8 @@ func sizeAny(s *sizer, m any) int {
 		return sizeUndecidedList(s, m)
 	case *v1.UndecidedRecord:
 		return sizeUndecidedRecord(s, m)
+	case *v1.RemovalMarks:
+		return sizeRemovalMarks(s, m)
 	case *v1.Ownership:
 		return sizeOwnership(s, m)
 	case *v1.ArchivedNode:
@@ -676,6 +680,8 @@ func decodeAny(d *decoder, m any) {
 		decodeUndecidedList(d, d.end, m)
 	case *v1.UndecidedRecord:
 		decodeUndecidedRecord(d, d.end, m)
+	case *v1.RemovalMarks:
+		decodeRemovalMarks(d, d.end, m)
 	case *v1.Ownership:
 		decodeOwnership(d, d.end, m)
 	case *v1.ArchivedNode:
@@ -1330,6 +1336,10 @@ func appendRecording(b []byte, m *v1.Recording) []byte {
 	if w, _ := m.Kind.(*v1.Recording_Undecided); w != nil {
 		v := w.Undecided
 		b = putMessage(putVarint(b, 1258), v, appendUndecidedList)
+	}
+	if w, _ := m.Kind.(*v1.Recording_RemovalMarks); w != nil {
+		v := w.RemovalMarks
+		b = putMessage(putVarint(b, 1266), v, appendRemovalMarks)
 	}
 	if v := m.Ownership; v != nil {
 		b = putMessage(putVarint(b, 1274), v, appendOwnership)
@@ -2752,6 +2762,19 @@ func appendUndecidedRecord(b []byte, m *v1.UndecidedRecord) []byte {
 	}
 	if v := m.Shared; v {
 		b = putBool(putVarint(b, 48), v)
+	}
+	return b
+}
+
+func appendRemovalMarks(b []byte, m *v1.RemovalMarks) []byte {
+	if m == nil {
+		return b
+	}
+	for _, v := range m.Keys {
+		b = putBytes(putVarint(b, 10), v)
+	}
+	if v := m.RemovedAt; v != nil {
+		b = putMessage(putVarint(b, 18), v, appendTimestamp)
 	}
 	return b
 }
@@ -6296,6 +6319,10 @@ func sizeRecording(s *sizer, m *v1.Recording) (n int) {
 		v := w.Undecided
 		n += 2 + delimited(sizeUndecidedList(s, v))
 	}
+	if w, _ := m.Kind.(*v1.Recording_RemovalMarks); w != nil {
+		v := w.RemovalMarks
+		n += 2 + delimited(sizeRemovalMarks(s, v))
+	}
 	if v := m.Ownership; v != nil {
 		n += 2 + delimited(sizeOwnership(s, v))
 	}
@@ -6451,6 +6478,9 @@ func decodeRecording(d *decoder, outerEnd int, m *v1.Recording) *v1.Recording {
 		case 1258:
 			d.require(m.Kind == nil)
 			m.Kind = &v1.Recording_Undecided{Undecided: decodeUndecidedList(d, d.enter(), new(v1.UndecidedList))}
+		case 1266:
+			d.require(m.Kind == nil)
+			m.Kind = &v1.Recording_RemovalMarks{RemovalMarks: decodeRemovalMarks(d, d.enter(), new(v1.RemovalMarks))}
 		case 1274:
 			d.require(m.Ownership == nil)
 			m.Ownership = decodeOwnership(d, d.enter(), new(v1.Ownership))
@@ -9160,6 +9190,36 @@ func decodeUndecidedRecord(d *decoder, outerEnd int, m *v1.UndecidedRecord) *v1.
 			m.NearMiss = d.readBool()
 		case 48:
 			m.Shared = d.readBool()
+		default:
+			d.fail()
+		}
+	}
+	d.leave(outerEnd)
+	return m
+}
+
+func sizeRemovalMarks(s *sizer, m *v1.RemovalMarks) (n int) {
+	if m == nil {
+		return 0
+	}
+	s.requireKnown(m)
+	for _, v := range m.Keys {
+		n += 1 + s.ofBytes(v)
+	}
+	if v := m.RemovedAt; v != nil {
+		n += 1 + delimited(sizeTimestamp(s, v))
+	}
+	return n
+}
+
+func decodeRemovalMarks(d *decoder, outerEnd int, m *v1.RemovalMarks) *v1.RemovalMarks {
+	for d.more() {
+		switch d.readVarint() {
+		case 10:
+			m.Keys = append(m.Keys, d.readBytes())
+		case 18:
+			d.require(m.RemovedAt == nil)
+			m.RemovedAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
 		default:
 			d.fail()
 		}

@@ -202,10 +202,10 @@ func (s shop) erase() {
 // expectEveryNodeType fails the recording of a fixture whose export lacks a hidden type of node.
 func expectEveryNodeType(t *testing.T, export string) {
 	const firstHidden = 100
-	// No export has the first six, and chunks are in pieces/.
+	// No export has the first eight, and chunks are in pieces/.
 	elsewhere := []string{
 		"NODE_TYPE_PENDING", "NODE_TYPE_EXTRACTION_BUDGET", "NODE_TYPE_ARCHIVED_FACTS", "NODE_TYPE_FOLDED_DIGESTS",
-		"NODE_TYPE_SCORE_RULE", "NODE_TYPE_ALERT", "NODE_TYPE_UNDECIDED", "NODE_TYPE_CHUNK",
+		"NODE_TYPE_SCORE_RULE", "NODE_TYPE_ALERT", "NODE_TYPE_UNDECIDED", "NODE_TYPE_REMOVAL_MARKS", "NODE_TYPE_CHUNK",
 	}
 	for name, number := range pb.NodeType_value {
 		if number >= firstHidden && !slices.Contains(elsewhere, name) && !strings.Contains(export, `"`+name+`"`) {

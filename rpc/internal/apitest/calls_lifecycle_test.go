@@ -18,6 +18,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
@@ -75,12 +76,17 @@ func TestRecordedCallsSurviveBackup(t *testing.T) {
 	restored.wantContinued(first)
 }
 
-// recordedRows lists the rows of nodes and of the lookup index.
+// recordedRows lists the rows of nodes and of the lookup index, except those of lasting marks.
 func (r *rig) recordedRows() (found []string) {
 	snap := r.log.Machine.Store().Snapshot()
 	defer snap.Close()
+	var ofMarks []string
+	for n, err := range stored.Walk(snap.View(graph.DefaultTenant), graph.Walk{Type: stored.MarksType}) {
+		ofMarks = append(ofMarks, fmt.Sprint(" position ", must[stored.Node](r.t)(n, err).Record.Position))
+	}
 	err := snap.WalkRows(func(key, _ []byte) error {
-		if space := store.Space(key); space == "node" || space == "lookup index" {
+		isOfMarks := slices.ContainsFunc(ofMarks, func(end string) bool { return strings.HasSuffix(store.Describe(key), end) })
+		if space := store.Space(key); !isOfMarks && (space == "node" || space == "lookup index") {
 			found = append(found, store.Describe(key))
 		}
 		return nil

@@ -479,7 +479,8 @@ func TestAnErasureLeavesLaterSessions(t *testing.T) {
 	e := must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{MetadataKey: "user", MetadataValue: "eve"}))
 	f.hold(held, "case 12")
 	f.work(e.ErasureId, f.worker.Graph, func(e *pb.Erasure) bool { return e.Problem != "" })
-	must[*pb.ImportResponse](t)(f.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{{Id: first, NodeData: &pb.Node_Session{Session: &pb.Session{Id: first, IsActive: true}}}}}))
+	later := &pb.Session{Id: first, IsActive: true, CreatedAt: graph.Timestamp(time.Now().UnixNano())}
+	must[*pb.ImportResponse](t)(f.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{{Id: first, NodeData: &pb.Node_Session{Session: later}}}}))
 	f.prompt(first, "what came later")
 	f.archiveNow(first)
 	f.hold(held, "")

@@ -53,6 +53,9 @@ func TestAHistoryIsDeletedWithTheLastSessionOfItsKey(t *testing.T) {
 			f.hold(last, "")
 			f.deleteSessionNow(last)
 			f.wantItems("after the last session", 1)
+			if marks := f.nodesOf(stored.MarksType); len(marks) > 0 {
+				t.Errorf("a history left marks: %v", marks)
+			}
 		}
 	}
 }

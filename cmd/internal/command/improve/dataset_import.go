@@ -164,6 +164,8 @@ type ItemFile struct {
 	MaxBytes, MaxRows int
 	// Replace restores the archived items that it has, and archives those that it lacks.
 	Replace bool
+	// IncludeErased also stores the items that an erasure removed.
+	IncludeErased bool
 }
 
 func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) (items []fileItem, err error) {
@@ -257,8 +259,8 @@ func (r *repeatedIDs) add(id string, row importer.Row) {
 }
 
 // storeItems creates the dataset if it is new, adds the items, and returns the number of those whose source exists.
-func storeItems(ctx context.Context, c *cli.Call, dataset string, items []fileItem, replace bool) (linked int, err error) {
-	if replace && len(items) == 0 {
+func storeItems(ctx context.Context, c *cli.Call, dataset string, items []fileItem, file ItemFile) (linked int, err error) {
+	if file.Replace && len(items) == 0 {
 		return 0, cli.Usagef("the file has no rows, so --replace would archive every item")
 	}
 	if i := slices.IndexFunc(items, fileItem.needsStoredItem); i >= 0 { // a refused file must not create the dataset
@@ -269,7 +271,7 @@ func storeItems(ctx context.Context, c *cli.Call, dataset string, items []fileIt
 	if _, err := datasets(c).PutDataset(ctx, &pb.Dataset{Name: dataset}); err != nil {
 		return 0, err
 	}
-	m := &merge{Call: c, dataset: dataset, replace: replace, stored: map[string]*itemState{}}
+	m := &merge{Call: c, dataset: dataset, replace: file.Replace, includeErased: file.IncludeErased, stored: map[string]*itemState{}}
 	if err := m.match(ctx, items); err != nil {
 		return 0, err
 	}
@@ -289,29 +291,29 @@ func ImportItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile
 	if len(items) == 0 {
 		return 0, cli.Usagef("%s has no rows", file.Source.Name)
 	}
-	_, err = storeItems(ctx, c, dataset, items, file.Replace)
+	_, err = storeItems(ctx, c, dataset, items, file)
 	return len(items), err
 }
 
 func newDatasetImportCommand(p *cli.Program) *cobra.Command {
 	var options importer.RowOptions
-	var replace bool
+	var replace, includeErased bool
 	return p.Client(cli.Verb{
 		Use: "import DATASET FILE", Short: "Add the rows of a CSV, Excel, Parquet or JSON file to a dataset", Kind: cli.Upload, Args: cobra.ExactArgs(2),
 		Long: `Add the rows of a file, and create the dataset if it is new. A row has "input" and "expected_output", or the
-"messages" of "dataset export". Columns other than these, "id", "tools" and "variables" become metadata. FILE - reads
+"messages" of a chat. Columns other than these, "id", "tools" and "variables" become metadata. FILE - reads
 standard input. Equal rows are one item, so repeating an import changes nothing.
 
 Without an input column, the other columns also become the variables of a prompt. An id that another dataset has gets
 a suffix. An empty cell leaves the stored expected output, variables or metadata, but with --replace it clears them.
 
-An item is erased with the call or trace that its row names in "source_response_id" or "source_trace_id". A row of
-"messages" takes the source of the stored item that has the same messages. A row whose source is gone is left out,
-with a warning, if an erasure removed its item or its source.`,
+An item is erased with the call or trace that its row names in "source_response_id" or "source_trace_id". A row whose
+source is gone is left out, with a warning, if an erasure removed its item, its source or a subject in its metadata.`,
 		Example: "  memory-graph dataset import support cases.csv",
 		Flags: func(cmd *cobra.Command) {
 			cmd.Flags().BoolVar(&replace, "replace", false,
 				"restore the archived items that the file has, then archive those that it lacks, except items collected from traces")
+			cmd.Flags().BoolVar(&includeErased, "include-erased", false, "also store the rows that an erasure removed, as for a user who has returned")
 			cmd.Flags().StringVar(&options.Encoding, "encoding", "", "character encoding of a file without a byte order mark, such as windows-1252 (default UTF-8)")
 			cmd.Flags().StringArrayVar(&options.Meanings, "column", nil,
 				"NAME=MEANING: read a column as input, expected_output, id, messages, tools, variables or metadata; may be repeated")
@@ -322,11 +324,15 @@ with a warning, if an erasure removed its item or its source.`,
 				return err
 			}
 			source := importer.Source{Name: args[1], Open: func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil }}
-			items, err := readItems(ctx, c, args[0], ItemFile{Source: source, Options: options, MaxBytes: maxDatasetFileBytes, MaxRows: math.MaxInt})
+			file := ItemFile{
+				Source: source, Options: options, MaxBytes: maxDatasetFileBytes, MaxRows: math.MaxInt,
+				Replace: replace, IncludeErased: includeErased,
+			}
+			items, err := readItems(ctx, c, args[0], file)
 			if err != nil {
 				return err
 			}
-			linked, err := storeItems(ctx, c, args[0], items, replace)
+			linked, err := storeItems(ctx, c, args[0], items, file)
 			if err != nil {
 				return err
 			}

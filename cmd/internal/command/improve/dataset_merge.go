@@ -90,6 +90,8 @@ type merge struct {
 	renamed, archived, emptied []string
 	// The ids of the rows that turn a JSON value into text, and whose cell of questionColumn was edited.
 	unmarked, reworded []string
+	// includeErased is that of ItemFile.
+	includeErased bool
 }
 
 // derivedID is the id of a row whose own id is taken by another dataset.

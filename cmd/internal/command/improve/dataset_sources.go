@@ -7,17 +7,14 @@ import (
 	"fmt"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
-
-// keyRefuseErased is the header by which the server refuses to store an erased item again.
-const keyRefuseErased = "memory-graph-refuse-erased"
 
 func isErasedItem(err error) bool { return cli.ReasonOf(status.Convert(err)) == "ITEM_ERASED" }
 
@@ -39,7 +36,7 @@ func (m *merge) putItems(ctx context.Context, items []fileItem) (linked int, _ e
 				len(missing), plural.Count(len(items), "row"), missing[0])
 		}
 	}()
-	ctx = metadata.AppendToOutgoingContext(ctx, keyRefuseErased, "true")
+	ctx = importer.WithErased(ctx, m.includeErased)
 	for _, item := range items {
 		namesSource := hasSource(item.DatasetItem)
 		found, err := m.putItem(ctx, item)

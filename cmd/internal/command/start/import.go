@@ -37,6 +37,7 @@ type importFlags struct {
 	columns   []string
 	// withoutPlugins is for exports: their records have passed the plugins once.
 	withoutPlugins bool
+	includeErased  bool
 }
 
 func newImportCommand(p *cli.Program) *cobra.Command {
@@ -56,7 +57,9 @@ interrupted import. With --follow the command keeps running and imports files as
 Unreadable files and records, and records that conflict with a stored one, are reported and skipped. Symbolic
 links to files are followed; links to directories inside a directory are reported and skipped. --verbose
 reports every problem instead of only the first few. A warning names the keys whose text or token counts were not
-understood. The exit code is 1 if nothing usable was found.`,
+understood. The exit code is 1 if nothing usable was found.
+
+What was erased, and a memory that was deleted, is skipped unless the file dates it after that.`,
 		Example: `  memory-graph import chats.jsonl
   memory-graph import --as-calls history.jsonl
   memory-graph import --without-plugins graph.jsonl.gz
@@ -77,6 +80,7 @@ understood. The exit code is 1 if nothing usable was found.`,
 			cmd.Flags().BoolVar(&f.follow, "follow", false, "keep importing new and growing files until interrupted")
 			cmd.Flags().BoolVar(&f.strict, "strict", false, "fail at the first record that is unreadable or refused, and at the first warning")
 			cmd.Flags().BoolVar(&f.withoutPlugins, "without-plugins", false, "bypass the server's plugins; meant for exports, whose records have already passed them")
+			cmd.Flags().BoolVar(&f.includeErased, "include-erased", false, "also store what was erased, and deleted memories, as for a user who has returned")
 			cli.AddNamespaceFlag(cmd, &f.namespace, "prefix for the namespaces of a file of memories; {user_id} stands for that entry of each record")
 			setting.SetChoices(cmd, "format", names...)
 		},
@@ -100,7 +104,7 @@ func importPaths(ctx context.Context, c *cli.Call, f importFlags, paths []string
 	options := importer.Options{
 		Format: format, Timezone: zone, Encoding: f.encoding, DateOrder: f.dateOrder,
 		DryRun: f.dryRun, Strict: f.strict, WithoutPlugins: f.withoutPlugins, Graph: c.Graph,
-		Memories: c.Conn, Namespace: f.namespace, Meanings: f.columns, AsCalls: f.asCalls,
+		Memories: c.Conn, Namespace: f.namespace, Meanings: f.columns, AsCalls: f.asCalls, IncludeErased: f.includeErased,
 	}
 	return UntilInterrupted(ctx, func() error {
 		if f.follow {

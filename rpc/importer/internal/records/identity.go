@@ -23,7 +23,7 @@ const (
 	// digest of the longer file that added the node to its session.
 	SourceKey = "import_source"
 	// OriginKey is, on a successor, the id of the first session of its conversation. PartKey counts the successors from 1.
-	OriginKey = "import_origin"
+	OriginKey = recorded.ImportOriginMetadata
 	PartKey   = "import_part"
 	// VersionKey distinguishes the sessions of this importer from those of release 0.1.0, which lack it.
 	VersionKey      = "import_version"

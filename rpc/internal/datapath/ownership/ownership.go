@@ -168,7 +168,7 @@ func (f *Findings) Exported(types ...pb.NodeType) iter.Seq2[stored.Node, error] 
 }
 
 // RecordMark returns the mark of a record outside sessions.
-func RecordMark(id string) []byte { return stored.PlainKey("memory", id)[:recorded.MarkBytes] }
+func RecordMark(id string) []byte { return recorded.RecordMark(id) }
 
 // A finder holds the state of one search. It keeps the first error of its reads.
 type finder struct {

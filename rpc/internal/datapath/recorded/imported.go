@@ -10,6 +10,9 @@ import (
 // ImportFormatMetadata marks a session that was made of a file.
 const ImportFormatMetadata = "import_format"
 
+// ImportOriginMetadata has the id of the first session of an imported conversation, in the sessions that continue it.
+const ImportOriginMetadata = "import_origin"
+
 // DerivedCallPrefix begins the id of an imported call that has none in its file.
 const DerivedCallPrefix = "import-"
 

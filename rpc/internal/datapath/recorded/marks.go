@@ -15,6 +15,9 @@ const MarkBytes = 8
 // ReasonErased refuses a write that would bring back erased data.
 const ReasonErased = "SESSION_ERASED"
 
+// ReasonMemoryDeleted refuses the import of a memory that was deleted or forgotten.
+const ReasonMemoryDeleted = "MEMORY_DELETED"
+
 // CallMark returns the mark of a call id.
 func CallMark(callID string) []byte { return CallKey(callID, 0)[:MarkBytes] }
 
@@ -24,6 +27,22 @@ func TraceMark(traceID string) []byte { return TraceKey(traceID)[:MarkBytes] }
 // NodeMark returns the mark of the id of a session, response or turn, by which a score may name it.
 func NodeMark(id string) []byte {
 	return stored.PlainKey("erased node", strings.ToLower(id))[:MarkBytes]
+}
+
+// RecordMark returns the mark of the id of a record outside sessions.
+func RecordMark(id string) []byte { return stored.PlainKey("memory", id)[:MarkBytes] }
+
+// IDMarks returns the marks that an id has as that of a record, a response, a call or a trace.
+func IDMarks(id string) [][]byte {
+	return [][]byte{RecordMark(id), NodeMark(id), CallMark(id), TraceMark(id), TraceMark(strings.ToLower(id))}
+}
+
+// KeyMarks returns the marks of the key of a session.
+func KeyMarks(session *pb.Node) (marks [][]byte) {
+	for _, key := range session.GetRecording().GetSessionKeys() {
+		marks = append(marks, key[:MarkBytes])
+	}
+	return marks
 }
 
 // TaskMark returns the mark of a trace or a call id of an experiment on an erased item. It holds for any session and date.

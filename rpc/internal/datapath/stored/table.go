@@ -41,6 +41,7 @@ const (
 	ScoreRuleType  = pb.NodeType_NODE_TYPE_SCORE_RULE
 	AlertType      = pb.NodeType_NODE_TYPE_ALERT
 	UndecidedType  = pb.NodeType_NODE_TYPE_UNDECIDED
+	MarksType      = pb.NodeType_NODE_TYPE_REMOVAL_MARKS
 )
 
 // originIDs are the identifiers of a record that has an origin.
@@ -211,6 +212,9 @@ var kinds = []*Kind{{
 }, {
 	Type: UndecidedType, Owner: Server, Subjects: NoSubjects, Screening: EachText,
 	Identifiers: paths("recording.undecided.erasure_id recording.undecided.records.{id,session_id,kind,reason}"),
+}, {
+	Type: MarksType, Owner: Server, Subjects: NoSubjects, Screening: EachText,
+	Opaque: paths("recording.removal_marks.keys"),
 }, {
 	Type: DefinitionType, Owner: Standalone, Subjects: NoSubjects, Screening: EachText,
 	Text:        paths("recording.score_definition.{description,labels.label}"),

@@ -47,8 +47,9 @@ type Call struct {
 	MinRevision    graph.Revision
 	// Cascade makes DeleteNode delete the dependents of the node too.
 	Cascade bool
-	// RefuseErased makes PutItem refuse a dataset item that an erasure removed.
-	RefuseErased bool
+	// RefuseErased says that a write comes from a file, and must not bring back what an erasure removed. IncludeErased is
+	// the opposite, for a method that imports: the caller has set the same header to false.
+	RefuseErased, IncludeErased bool
 	// Failover is true if the caller has another node to try, and so does not wait for an index build.
 	Failover bool
 	// Cursor is the position of a StreamQuery, and nil for other calls.

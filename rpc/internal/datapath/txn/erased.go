@@ -46,6 +46,17 @@ func (e *Engine) mark(ctx context.Context, t graph.Tenant, id []byte) error {
 	return err
 }
 
+// BeginImport declares that the transaction stores the records of a file.
+func (t *Txn) BeginImport() { t.imports = true }
+
+// RefusesRemoved reports whether the lasting marks of erasures and deletions apply to the transaction.
+func (t *Txn) RefusesRemoved() bool {
+	return t.imports && !t.IncludesErased() || CallOf(t.ctx).RefuseErased
+}
+
+// IncludesErased reports whether the transaction is an import to which no mark applies.
+func (t *Txn) IncludesErased() bool { return t.imports && CallOf(t.ctx).IncludeErased }
+
 // MayBeErased reports whether the cluster has ever had an erasure. Otherwise [Snapshot.ErasedAt] finds nothing.
 func (t *Txn) MayBeErased() (bool, error) {
 	return t.engine.erasureHistory.exists(t.engine.Machine.Store())

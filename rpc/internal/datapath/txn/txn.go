@@ -34,6 +34,8 @@ type Txn struct {
 	sawDeferred bool
 	// staysLocal forbids a [Redirect].
 	staysLocal bool
+	// imports is set by BeginImport.
+	imports bool
 }
 
 // Totals are the listed nodes and the edges that plans created, and the sessions that they depended on.

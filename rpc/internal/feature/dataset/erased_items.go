@@ -8,6 +8,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
@@ -19,13 +20,17 @@ type Erasures interface {
 }
 
 // refuseErasedItem refuses an item whose source is gone, if an erasure names its id or its source. An item that is
-// stored with that source may still be updated.
+// stored with that source may still be updated. It also refuses a new item whose metadata names an erased subject, unless
+// its source exists.
 func (s *Service) refuseErasedItem(r *reader, req *pb.DatasetItem) {
 	id := stored.ItemNodeID(req.Id)
 	old := r.node(id, stored.ItemType).Node
 	hasNewResponse := req.SourceResponseId != "" && req.SourceResponseId != itemOf(old).SourceResponseId
 	hasNewTrace := req.SourceTraceId != "" && req.SourceTraceId != graph.OriginOf(old).GetTraceId()
-	if !hasNewResponse && !hasNewTrace {
+	d := r.Draft()
+	defer func() { r.ok(d.Err) }()
+	namesSubject := old == nil && !lasting.Erased.At(d, r.subjectMarks(req)...).IsZero()
+	if !hasNewResponse && !hasNewTrace && !namesSubject {
 		return
 	}
 	names := func(id string) bool {
@@ -33,11 +38,11 @@ func (s *Service) refuseErasedItem(r *reader, req *pb.DatasetItem) {
 			return false
 		}
 		found, err := s.Erasures.Names(r.Tenant, id)
-		return r.ok(err) && found
+		return r.ok(err) && (found || !lasting.Erased.At(d, recorded.IDMarks(id)...).IsZero())
 	}
 	namesID := names(id)
 	namesTrace := names(req.SourceTraceId)
-	isNamed := namesID || namesTrace || names(req.SourceResponseId)
+	isNamed := namesSubject || namesID || namesTrace || names(req.SourceResponseId)
 	// What is left of an erased trace belongs to other users, so it is no source for an erased id.
 	lostItsPart := namesID && namesTrace && req.SourceResponseId == ""
 	if lostItsPart || isNamed && !r.hasLiveSource(req) {
@@ -48,10 +53,21 @@ func (s *Service) refuseErasedItem(r *reader, req *pb.DatasetItem) {
 	}
 }
 
+// subjectMarks returns the marks of the subjects in the metadata of an item.
+func (r *reader) subjectMarks(req *pb.DatasetItem) (marks [][]byte) {
+	for key, value := range subjectsIn(req.GetJson().GetMetadata()) {
+		marks = append(marks, recorded.SubjectMark(r.Digester(), key, value))
+	}
+	return marks
+}
+
 // hasLiveSource reports whether the narrowest source that an item names exists: its call, its span or its trace.
 func (r *reader) hasLiveSource(req *pb.DatasetItem) bool {
 	if req.SourceResponseId != "" {
 		return r.response(req.SourceResponseId) != nil
+	}
+	if req.SourceTraceId == "" {
+		return false
 	}
 	for _, traceID := range []string{req.SourceTraceId, strings.ToLower(req.SourceTraceId)} {
 		trace := recorded.Trace{View: r.withFacts, ID: traceID}

@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/transfer"
 )
 
 // afterDeletionTimeout bounds the work after a session's deletion, which goes on if the caller disconnects.
@@ -38,13 +39,14 @@ func (c *Cleaner) Around(ctx context.Context, id string, expires bool, remove fu
 		before.Close()
 		return err
 	}
+	marks := transfer.DeletionMarks(before.Digester(), session.Node)
 	history, err := c.Memories.HistoryOf(ctx, before, session.Node, expires)
 	before.Close()
 	if err != nil {
 		return fmt.Errorf("find the history of session %s: %w", id, err)
 	}
 	removeErr := remove() // after an error too, the session may be gone
-	if history == nil {
+	if history == nil && marks == nil {
 		return removeErr
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), afterDeletionTimeout)
@@ -56,6 +58,12 @@ func (c *Cleaner) Around(ctx context.Context, id string, expires bool, remove fu
 	defer after.Close()
 	if _, stays, err := after.Graph.NodeByID(id); err != nil || stays {
 		return cmp.Or(removeErr, err)
+	}
+	if err := transfer.MarkDeleted(ctx, c.Engine, after, marks); err != nil {
+		c.Logger.Warn("`import --follow` may store a deleted session again", "session", id, "error", err)
+	}
+	if history == nil {
+		return removeErr
 	}
 	if err := history.DeleteIfOrphaned(ctx, after); err != nil {
 		return fmt.Errorf("session %s is deleted, but not the Agents SDK's history of its key: %w", id, err)

@@ -122,6 +122,9 @@ func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, 
 	} else if err != nil {
 		return nil, err
 	}
+	if err := e.remover().keepPlannedMarks(ctx, p); err != nil {
+		return nil, err
+	}
 	if err := e.service.eraseRacing(ctx, p); err != nil {
 		return nil, err
 	}

@@ -6,12 +6,10 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
@@ -35,10 +33,7 @@ func compareMarks(a, b packedMark) int { return bytes.Compare(a[:], b[:]) }
 // Names reports whether an erasure of a tenant names the id of a record, a response, a call or a trace.
 func (r *Remembered) Names(t graph.Tenant, id string) (bool, error) {
 	erased, err := r.sortedMarks(t)
-	marks := [][]byte{
-		ownership.RecordMark(id), recorded.NodeMark(id), recorded.CallMark(id), recorded.TraceMark(id), recorded.TraceMark(strings.ToLower(id)),
-	}
-	return slices.ContainsFunc(marks, func(mark []byte) bool {
+	return slices.ContainsFunc(recorded.IDMarks(id), func(mark []byte) bool {
 		_, found := slices.BinarySearchFunc(erased, packedMark(mark), compareMarks)
 		return found
 	}), err

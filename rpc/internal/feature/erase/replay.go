@@ -99,6 +99,9 @@ func (a remover) replay(ctx context.Context, receipts []receipt.Receipt, before 
 			pending = append(pending, e)
 		}
 	}
+	if err := a.keepReplayedMarks(ctx, byName, pending); err != nil {
+		return done, err
+	}
 	planned, err := a.plan(ctx, unknown)
 	if err != nil {
 		return done, err

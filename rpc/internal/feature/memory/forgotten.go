@@ -168,6 +168,7 @@ func firstDistinct(keys [][]byte, limit int) (distinct [][]byte) {
 // forget plans the deletion of a memory, which may be absent, and its tombstone if any turn stated it.
 func (p *planner) forget(s stored.Node, path string) {
 	p.delete(s, path)
+	p.noteRemoved(stored.Memory(s.Node))
 	p.addTombstone(s.Node, p.statementKeys(s.Node))
 }
 

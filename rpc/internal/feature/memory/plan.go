@@ -40,6 +40,8 @@ type planner struct {
 	turns       turnCache
 	// lostUser has the ids of the memories that have no user although they replace or supersede a memory with one.
 	lostUser map[string]bool
+	// removed has the marks of the memories that the plan deletes or withdraws.
+	removed [][]byte
 }
 
 func newPlanner(snap *txn.Snapshot) *planner {
@@ -85,6 +87,7 @@ func (p *planner) planBatch(b *Batch) (*txn.Plan, error) {
 			p.replace(s.Node, "")
 		}
 	}
+	p.markRemoved()
 	plan := p.Plan()
 	plan.ResultIDs = ids
 	plan.Final = true

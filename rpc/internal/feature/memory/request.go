@@ -96,6 +96,8 @@ type Batch struct {
 	deletes, refreshes, checks []*pb.MemoryRef
 	pins, unpins               []*pb.MemoryRef
 	Withdrawals                []Withdrawal
+	// imported is set if the puts come from a file.
+	imported bool
 }
 
 // Pin adds a memory to those that the batch pins.

@@ -15,7 +15,6 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/erased"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
@@ -84,6 +83,7 @@ func (m *Service) write(ctx context.Context, req proto.Message, batch *pb.BatchM
 	if err != nil {
 		return nil, err
 	}
+	b.imported = batch.Imported
 	if _, single := req.(*pb.PutMemoryRequest); single {
 		b.Puts[0].single = true
 	}
@@ -93,11 +93,6 @@ func (m *Service) write(ctx context.Context, req proto.Message, batch *pb.BatchM
 	t, err := m.Graph.Begin(ctx, req)
 	if err != nil {
 		return nil, err
-	}
-	if batch.Imported && t.Replayed == nil {
-		if err := checkErased(t, b.Puts); err != nil {
-			return nil, err
-		}
 	}
 	put, err = commit(t, b, ifNothing)
 	if txn.HasReason(err, "MEMORY_CHANGED") {
@@ -129,19 +124,6 @@ func memoriesOf(done fsm.Result, puts []*Put, lostUser map[string]bool) (all []*
 	return all
 }
 
-// checkErased refuses a put that was said before the erasure of one of its subjects.
-func checkErased(t *txn.Txn, puts []*Put) error {
-	return t.View(func(st *txn.Snapshot) error {
-		d := txn.NewDraft(t, st)
-		for _, put := range puts {
-			if err := erased.CheckEntries(d, put.sent, stored.TimeOrZero(put.SaidAt)); err != nil {
-				return err
-			}
-		}
-		return d.Err
-	})
-}
-
 // commit passes the values of a batch to the plugins, once, and then plans and commits it.
 func commit(t *txn.Txn, b *Batch, ifNothing error) (_ []*pb.Memory, err error) {
 	if t.Replayed != nil {
@@ -154,6 +136,11 @@ func commit(t *txn.Txn, b *Batch, ifNothing error) (_ []*pb.Memory, err error) {
 	}
 	for _, put := range b.Puts {
 		if put.SubjectDigests, err = t.ScreenMemory(put.Memory, put.Path); err != nil {
+			return nil, err
+		}
+	}
+	if b.imported {
+		if err := checkRemoved(t, b.Puts); err != nil {
 			return nil, err
 		}
 	}

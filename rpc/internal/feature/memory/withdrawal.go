@@ -116,6 +116,7 @@ func (p *planner) withdraw(w Withdrawal) {
 // withdrawStatements plans the tombstone of a memory. sessions are those in which the user may have stated it again.
 func (p *planner) withdrawStatements(n *pb.Node, sessions []string, request *pb.Node) {
 	m := stored.Memory(n)
+	p.noteRemoved(m)
 	around := p.sessionsAround(m)
 	searched := p.withReadersOf(m.SourceIds, around)
 	keys := slices.Concat([][]byte{withdrawnKey(m.Id)}, p.statementKeys(n), p.repeatsOf(n, searched[len(around):]))

@@ -29,8 +29,8 @@ const (
 	maxContinued = 100
 )
 
-// findConversations returns, for each conversation, the stored sessions that it may continue, and the time of a recent
-// erasure that covers it.
+// findConversations returns, for each conversation, the stored sessions that it may continue, and the times of its last
+// erasure and deletion.
 func (s *Service) findConversations(ctx context.Context, list []*pb.ImportConversation) (results []*pb.ImportConversationResult, err error) {
 	err = txn.AtMost("conversations", len(list), graph.MaxImportRecords)
 	for i, c := range list {
@@ -41,6 +41,7 @@ func (s *Service) findConversations(ctx context.Context, list []*pb.ImportConver
 		return nil, err
 	}
 	err = txn.ViewDraft(ctx, s.Engine, func(d *txn.Draft) error {
+		d.Txn.BeginImport()
 		byID, err := sessionsByConversation(d.Snap, list)
 		for _, c := range list {
 			results = append(results, conversationResult(d, c, byID[c.Id]))
@@ -57,6 +58,7 @@ func conversationResult(d *txn.Draft, c *pb.ImportConversation, sessionsWithID [
 	if at := erased.ConversationAt(d, c); !at.IsZero() {
 		result.ErasedAt = timestamppb.New(at)
 	}
+	result.DeletedAt = stored.Timestamp(deletedAt(d, c))
 	for _, s := range slices.Backward(sessionsWithID) {
 		if s.isChat && len(result.SessionIds) < maxContinued && s.mayBelongTo(d.Snap.Digester(), c.User) {
 			result.SessionIds = append(result.SessionIds, s.id)

@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// checkErased refuses the records that a recent erasure would have removed. The kind is NotFound, because importers of
+// checkErased refuses the records that an erasure would have removed. The kind is NotFound, because importers of
 // earlier releases skip such a record, and stop at a failed precondition.
 func (s *Service) checkErased(ctx context.Context, nodes []*pb.Node) error {
 	hasSubjects := func(n *pb.Node) bool { return n.GetSession() != nil || graph.OriginOf(n) != nil }
@@ -24,8 +24,9 @@ func (s *Service) checkErased(ctx context.Context, nodes []*pb.Node) error {
 		return nil
 	}
 	return txn.ViewDraft(ctx, s.Engine, func(d *txn.Draft) error {
-		if possible, err := d.Txn.MayBeErased(); err != nil || !possible {
-			return err
+		d.Txn.BeginImport()
+		if !erased.HasMarks(d) {
+			return nil
 		}
 		for i, n := range nodes {
 			if refusal, ok := errors.AsType[*graph.Error](erased.CheckImported(d, n)); ok {

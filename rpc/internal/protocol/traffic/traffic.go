@@ -38,6 +38,7 @@ func Import(ctx context.Context, e *txn.Engine, o otlp.Options, req *pb.ImportRe
 	if err != nil {
 		return err
 	}
+	t.BeginImport()
 	t.Totals = &txn.Totals{Sessions: map[string]bool{}}
 	done.Traffic = &pb.ImportTrafficResult{}
 	tenant, err := e.Digester(ctx)

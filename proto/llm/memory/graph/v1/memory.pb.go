@@ -266,7 +266,8 @@ type BatchMemoriesRequest struct {
 	Pins []*MemoryRef `protobuf:"bytes,5,rep,name=pins,proto3" json:"pins,omitempty"`
 	// Unpin these memories, likewise.
 	Unpins []*MemoryRef `protobuf:"bytes,6,rep,name=unpins,proto3" json:"unpins,omitempty"`
-	// The puts come from a file. One whose said_at is before the erasure of a subject in its metadata is refused for 24 hours.
+	// The puts come from a file. One is refused if a subject in its metadata was erased, or a memory with its namespace and its
+	// key or value was deleted, unless its said_at is later than that.
 	Imported      bool `protobuf:"varint,7,opt,name=imported,proto3" json:"imported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

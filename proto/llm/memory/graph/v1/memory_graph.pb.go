@@ -111,6 +111,8 @@ const (
 	NodeType_NODE_TYPE_ALERT NodeType = 133
 	// A part of the list of an incomplete erasure, in recording.undecided. It belongs to no session, and is not exported.
 	NodeType_NODE_TYPE_UNDECIDED NodeType = 134
+	// Digests of what was erased or deleted, in recording.removal_marks. It belongs to no session, and is not exported.
+	NodeType_NODE_TYPE_REMOVAL_MARKS NodeType = 135
 )
 
 // Enum value maps for NodeType.
@@ -150,6 +152,7 @@ var (
 		132: "NODE_TYPE_SCORE_RULE",
 		133: "NODE_TYPE_ALERT",
 		134: "NODE_TYPE_UNDECIDED",
+		135: "NODE_TYPE_REMOVAL_MARKS",
 	}
 	NodeType_value = map[string]int32{
 		"NODE_TYPE_UNSPECIFIED":       0,
@@ -186,6 +189,7 @@ var (
 		"NODE_TYPE_SCORE_RULE":        132,
 		"NODE_TYPE_ALERT":             133,
 		"NODE_TYPE_UNDECIDED":         134,
+		"NODE_TYPE_REMOVAL_MARKS":     135,
 	}
 )
 
@@ -575,7 +579,7 @@ func (x CacheBreakpoint_Part) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CacheBreakpoint_Part.Descriptor instead.
 func (CacheBreakpoint_Part) EnumDescriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{80, 0}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{81, 0}
 }
 
 // Session groups the prompts, responses and tool invocations of one conversation or agent run.
@@ -4584,6 +4588,7 @@ type Recording struct {
 	//	*Recording_ScoreRule
 	//	*Recording_Alert
 	//	*Recording_Undecided
+	//	*Recording_RemovalMarks
 	Kind isRecording_Kind `protobuf_oneof:"kind"`
 	// Of a record outside sessions, and in an export also of a session. Only exports return it.
 	Ownership *Ownership `protobuf:"bytes,159,opt,name=ownership,proto3" json:"ownership,omitempty"`
@@ -5024,6 +5029,15 @@ func (x *Recording) GetUndecided() *UndecidedList {
 	return nil
 }
 
+func (x *Recording) GetRemovalMarks() *RemovalMarks {
+	if x != nil {
+		if x, ok := x.Kind.(*Recording_RemovalMarks); ok {
+			return x.RemovalMarks
+		}
+	}
+	return nil
+}
+
 func (x *Recording) GetOwnership() *Ownership {
 	if x != nil {
 		return x.Ownership
@@ -5142,6 +5156,10 @@ type Recording_Undecided struct {
 	Undecided *UndecidedList `protobuf:"bytes,157,opt,name=undecided,proto3,oneof"`
 }
 
+type Recording_RemovalMarks struct {
+	RemovalMarks *RemovalMarks `protobuf:"bytes,158,opt,name=removal_marks,json=removalMarks,proto3,oneof"`
+}
+
 func (*Recording_Extraction) isRecording_Kind() {}
 
 func (*Recording_ExtractionBudget) isRecording_Kind() {}
@@ -5177,6 +5195,8 @@ func (*Recording_ScoreRule) isRecording_Kind() {}
 func (*Recording_Alert) isRecording_Kind() {}
 
 func (*Recording_Undecided) isRecording_Kind() {}
+
+func (*Recording_RemovalMarks) isRecording_Kind() {}
 
 // Rollover is the place of a session among those of one conversation.
 type Rollover struct {
@@ -6166,6 +6186,61 @@ func (x *UndecidedRecord) GetShared() bool {
 	return false
 }
 
+// RemovalMarks keeps an import from bringing back what was erased or deleted. It names no user.
+type RemovalMarks struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Lookup keys: digests under the cluster's secret.
+	Keys [][]byte `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	// When the erasure began, or the time of the deletion.
+	RemovedAt     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=removed_at,json=removedAt,proto3" json:"removed_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemovalMarks) Reset() {
+	*x = RemovalMarks{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemovalMarks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemovalMarks) ProtoMessage() {}
+
+func (x *RemovalMarks) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemovalMarks.ProtoReflect.Descriptor instead.
+func (*RemovalMarks) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *RemovalMarks) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *RemovalMarks) GetRemovedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RemovedAt
+	}
+	return nil
+}
+
 // ScoreDefinition says what the values of a tenant's scores with one name mean. It refuses no score.
 type ScoreDefinition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6198,7 +6273,7 @@ type ScoreDefinition struct {
 
 func (x *ScoreDefinition) Reset() {
 	*x = ScoreDefinition{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[61]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6210,7 +6285,7 @@ func (x *ScoreDefinition) String() string {
 func (*ScoreDefinition) ProtoMessage() {}
 
 func (x *ScoreDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[61]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6223,7 +6298,7 @@ func (x *ScoreDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScoreDefinition.ProtoReflect.Descriptor instead.
 func (*ScoreDefinition) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{61}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ScoreDefinition) GetName() string {
@@ -6323,7 +6398,7 @@ type ScoreLabel struct {
 
 func (x *ScoreLabel) Reset() {
 	*x = ScoreLabel{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[62]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6335,7 +6410,7 @@ func (x *ScoreLabel) String() string {
 func (*ScoreLabel) ProtoMessage() {}
 
 func (x *ScoreLabel) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[62]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6348,7 +6423,7 @@ func (x *ScoreLabel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScoreLabel.ProtoReflect.Descriptor instead.
 func (*ScoreLabel) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{62}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ScoreLabel) GetLabel() string {
@@ -6390,7 +6465,7 @@ type MediaPiece struct {
 
 func (x *MediaPiece) Reset() {
 	*x = MediaPiece{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[63]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6402,7 +6477,7 @@ func (x *MediaPiece) String() string {
 func (*MediaPiece) ProtoMessage() {}
 
 func (x *MediaPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[63]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6415,7 +6490,7 @@ func (x *MediaPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MediaPiece.ProtoReflect.Descriptor instead.
 func (*MediaPiece) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{63}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *MediaPiece) GetMediaId() string {
@@ -6477,7 +6552,7 @@ type SharedText struct {
 
 func (x *SharedText) Reset() {
 	*x = SharedText{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[64]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6489,7 +6564,7 @@ func (x *SharedText) String() string {
 func (*SharedText) ProtoMessage() {}
 
 func (x *SharedText) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[64]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6502,7 +6577,7 @@ func (x *SharedText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedText.ProtoReflect.Descriptor instead.
 func (*SharedText) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{64}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SharedText) GetBaseId() string {
@@ -6545,7 +6620,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[65]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6557,7 +6632,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[65]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6570,7 +6645,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{65}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Warning) GetReason() string {
@@ -6600,7 +6675,7 @@ type Labels struct {
 
 func (x *Labels) Reset() {
 	*x = Labels{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[66]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6612,7 +6687,7 @@ func (x *Labels) String() string {
 func (*Labels) ProtoMessage() {}
 
 func (x *Labels) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[66]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6625,7 +6700,7 @@ func (x *Labels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Labels.ProtoReflect.Descriptor instead.
 func (*Labels) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{66}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Labels) GetEnvironment() string {
@@ -6663,7 +6738,7 @@ type StoredDocument struct {
 
 func (x *StoredDocument) Reset() {
 	*x = StoredDocument{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[67]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6675,7 +6750,7 @@ func (x *StoredDocument) String() string {
 func (*StoredDocument) ProtoMessage() {}
 
 func (x *StoredDocument) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[67]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6688,7 +6763,7 @@ func (x *StoredDocument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredDocument.ProtoReflect.Descriptor instead.
 func (*StoredDocument) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{67}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *StoredDocument) GetId() string {
@@ -6723,7 +6798,7 @@ type DocumentUse struct {
 
 func (x *DocumentUse) Reset() {
 	*x = DocumentUse{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[68]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6735,7 +6810,7 @@ func (x *DocumentUse) String() string {
 func (*DocumentUse) ProtoMessage() {}
 
 func (x *DocumentUse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[68]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6748,7 +6823,7 @@ func (x *DocumentUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DocumentUse.ProtoReflect.Descriptor instead.
 func (*DocumentUse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{68}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DocumentUse) GetNodeId() string {
@@ -6786,7 +6861,7 @@ type Extraction struct {
 
 func (x *Extraction) Reset() {
 	*x = Extraction{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[69]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6798,7 +6873,7 @@ func (x *Extraction) String() string {
 func (*Extraction) ProtoMessage() {}
 
 func (x *Extraction) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[69]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6811,7 +6886,7 @@ func (x *Extraction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extraction.ProtoReflect.Descriptor instead.
 func (*Extraction) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{69}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Extraction) GetMessages() []*MessageRange {
@@ -6876,7 +6951,7 @@ type MessageRange struct {
 
 func (x *MessageRange) Reset() {
 	*x = MessageRange{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[70]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6888,7 +6963,7 @@ func (x *MessageRange) String() string {
 func (*MessageRange) ProtoMessage() {}
 
 func (x *MessageRange) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[70]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6901,7 +6976,7 @@ func (x *MessageRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageRange.ProtoReflect.Descriptor instead.
 func (*MessageRange) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{70}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *MessageRange) GetPromptId() string {
@@ -6940,7 +7015,7 @@ type ExtractionBudget struct {
 
 func (x *ExtractionBudget) Reset() {
 	*x = ExtractionBudget{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[71]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6952,7 +7027,7 @@ func (x *ExtractionBudget) String() string {
 func (*ExtractionBudget) ProtoMessage() {}
 
 func (x *ExtractionBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[71]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6965,7 +7040,7 @@ func (x *ExtractionBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtractionBudget.ProtoReflect.Descriptor instead.
 func (*ExtractionBudget) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{71}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ExtractionBudget) GetDay() int64 {
@@ -7020,7 +7095,7 @@ type CheckpointRecord struct {
 
 func (x *CheckpointRecord) Reset() {
 	*x = CheckpointRecord{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[72]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7032,7 +7107,7 @@ func (x *CheckpointRecord) String() string {
 func (*CheckpointRecord) ProtoMessage() {}
 
 func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[72]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7045,7 +7120,7 @@ func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRecord.ProtoReflect.Descriptor instead.
 func (*CheckpointRecord) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{72}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *CheckpointRecord) GetThread() string {
@@ -7140,7 +7215,7 @@ type CheckpointBlob struct {
 
 func (x *CheckpointBlob) Reset() {
 	*x = CheckpointBlob{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[73]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7152,7 +7227,7 @@ func (x *CheckpointBlob) String() string {
 func (*CheckpointBlob) ProtoMessage() {}
 
 func (x *CheckpointBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[73]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7165,7 +7240,7 @@ func (x *CheckpointBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointBlob.ProtoReflect.Descriptor instead.
 func (*CheckpointBlob) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{73}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *CheckpointBlob) GetDigest() []byte {
@@ -7228,7 +7303,7 @@ type Memory struct {
 
 func (x *Memory) Reset() {
 	*x = Memory{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[74]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7240,7 +7315,7 @@ func (x *Memory) String() string {
 func (*Memory) ProtoMessage() {}
 
 func (x *Memory) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[74]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7253,7 +7328,7 @@ func (x *Memory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Memory.ProtoReflect.Descriptor instead.
 func (*Memory) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{74}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Memory) GetId() string {
@@ -7400,7 +7475,7 @@ type Forgotten struct {
 
 func (x *Forgotten) Reset() {
 	*x = Forgotten{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[75]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7412,7 +7487,7 @@ func (x *Forgotten) String() string {
 func (*Forgotten) ProtoMessage() {}
 
 func (x *Forgotten) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[75]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7425,7 +7500,7 @@ func (x *Forgotten) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forgotten.ProtoReflect.Descriptor instead.
 func (*Forgotten) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{75}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Forgotten) GetKeys() [][]byte {
@@ -7447,7 +7522,7 @@ type Attachment struct {
 
 func (x *Attachment) Reset() {
 	*x = Attachment{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[76]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7459,7 +7534,7 @@ func (x *Attachment) String() string {
 func (*Attachment) ProtoMessage() {}
 
 func (x *Attachment) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[76]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7472,7 +7547,7 @@ func (x *Attachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attachment.ProtoReflect.Descriptor instead.
 func (*Attachment) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{76}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Attachment) GetField() string {
@@ -7559,7 +7634,7 @@ type ModelCall struct {
 
 func (x *ModelCall) Reset() {
 	*x = ModelCall{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[77]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7571,7 +7646,7 @@ func (x *ModelCall) String() string {
 func (*ModelCall) ProtoMessage() {}
 
 func (x *ModelCall) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[77]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7584,7 +7659,7 @@ func (x *ModelCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelCall.ProtoReflect.Descriptor instead.
 func (*ModelCall) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{77}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ModelCall) GetCallId() string {
@@ -7870,7 +7945,7 @@ type CallReport struct {
 
 func (x *CallReport) Reset() {
 	*x = CallReport{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[78]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7882,7 +7957,7 @@ func (x *CallReport) String() string {
 func (*CallReport) ProtoMessage() {}
 
 func (x *CallReport) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[78]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7895,7 +7970,7 @@ func (x *CallReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallReport.ProtoReflect.Descriptor instead.
 func (*CallReport) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{78}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *CallReport) GetReporter() uint32 {
@@ -7990,7 +8065,7 @@ type SentRequest struct {
 
 func (x *SentRequest) Reset() {
 	*x = SentRequest{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[79]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8002,7 +8077,7 @@ func (x *SentRequest) String() string {
 func (*SentRequest) ProtoMessage() {}
 
 func (x *SentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[79]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8015,7 +8090,7 @@ func (x *SentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SentRequest.ProtoReflect.Descriptor instead.
 func (*SentRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{79}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SentRequest) GetTools() []byte {
@@ -8081,7 +8156,7 @@ type CacheBreakpoint struct {
 
 func (x *CacheBreakpoint) Reset() {
 	*x = CacheBreakpoint{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[80]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8093,7 +8168,7 @@ func (x *CacheBreakpoint) String() string {
 func (*CacheBreakpoint) ProtoMessage() {}
 
 func (x *CacheBreakpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[80]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8106,7 +8181,7 @@ func (x *CacheBreakpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CacheBreakpoint.ProtoReflect.Descriptor instead.
 func (*CacheBreakpoint) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{80}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *CacheBreakpoint) GetPart() CacheBreakpoint_Part {
@@ -8141,7 +8216,7 @@ type ContextRun struct {
 
 func (x *ContextRun) Reset() {
 	*x = ContextRun{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[81]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8153,7 +8228,7 @@ func (x *ContextRun) String() string {
 func (*ContextRun) ProtoMessage() {}
 
 func (x *ContextRun) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[81]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8166,7 +8241,7 @@ func (x *ContextRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextRun.ProtoReflect.Descriptor instead.
 func (*ContextRun) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{81}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ContextRun) GetLastEntryId() string {
@@ -8210,7 +8285,7 @@ type ContextEntry struct {
 
 func (x *ContextEntry) Reset() {
 	*x = ContextEntry{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[82]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8222,7 +8297,7 @@ func (x *ContextEntry) String() string {
 func (*ContextEntry) ProtoMessage() {}
 
 func (x *ContextEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[82]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8235,7 +8310,7 @@ func (x *ContextEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextEntry.ProtoReflect.Descriptor instead.
 func (*ContextEntry) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{82}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ContextEntry) GetDigest() []byte {
@@ -8323,7 +8398,7 @@ type PromptVersion struct {
 
 func (x *PromptVersion) Reset() {
 	*x = PromptVersion{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[83]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8335,7 +8410,7 @@ func (x *PromptVersion) String() string {
 func (*PromptVersion) ProtoMessage() {}
 
 func (x *PromptVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[83]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8348,7 +8423,7 @@ func (x *PromptVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromptVersion.ProtoReflect.Descriptor instead.
 func (*PromptVersion) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{83}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PromptVersion) GetNumber() int32 {
@@ -8399,7 +8474,7 @@ type PromptHead struct {
 
 func (x *PromptHead) Reset() {
 	*x = PromptHead{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[84]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8411,7 +8486,7 @@ func (x *PromptHead) String() string {
 func (*PromptHead) ProtoMessage() {}
 
 func (x *PromptHead) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[84]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8424,7 +8499,7 @@ func (x *PromptHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromptHead.ProtoReflect.Descriptor instead.
 func (*PromptHead) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{84}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PromptHead) GetName() string {
@@ -8497,7 +8572,7 @@ type PromptLabelMove struct {
 
 func (x *PromptLabelMove) Reset() {
 	*x = PromptLabelMove{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8509,7 +8584,7 @@ func (x *PromptLabelMove) String() string {
 func (*PromptLabelMove) ProtoMessage() {}
 
 func (x *PromptLabelMove) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8522,7 +8597,7 @@ func (x *PromptLabelMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromptLabelMove.ProtoReflect.Descriptor instead.
 func (*PromptLabelMove) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{85}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *PromptLabelMove) GetLabel() string {
@@ -8577,7 +8652,7 @@ type Ownership struct {
 
 func (x *Ownership) Reset() {
 	*x = Ownership{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8589,7 +8664,7 @@ func (x *Ownership) String() string {
 func (*Ownership) ProtoMessage() {}
 
 func (x *Ownership) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8602,7 +8677,7 @@ func (x *Ownership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ownership.ProtoReflect.Descriptor instead.
 func (*Ownership) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{86}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Ownership) GetUsers() []string {
@@ -8657,7 +8732,7 @@ type StoredAlert struct {
 
 func (x *StoredAlert) Reset() {
 	*x = StoredAlert{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[87]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8669,7 +8744,7 @@ func (x *StoredAlert) String() string {
 func (*StoredAlert) ProtoMessage() {}
 
 func (x *StoredAlert) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[87]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8682,7 +8757,7 @@ func (x *StoredAlert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredAlert.ProtoReflect.Descriptor instead.
 func (*StoredAlert) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{87}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *StoredAlert) GetMeasure() string {
@@ -8782,7 +8857,7 @@ type StoredScoreRule struct {
 
 func (x *StoredScoreRule) Reset() {
 	*x = StoredScoreRule{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[88]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8794,7 +8869,7 @@ func (x *StoredScoreRule) String() string {
 func (*StoredScoreRule) ProtoMessage() {}
 
 func (x *StoredScoreRule) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[88]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8807,7 +8882,7 @@ func (x *StoredScoreRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredScoreRule.ProtoReflect.Descriptor instead.
 func (*StoredScoreRule) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{88}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *StoredScoreRule) GetName() string {
@@ -8895,7 +8970,7 @@ type ScoreRuleCheckpoint struct {
 
 func (x *ScoreRuleCheckpoint) Reset() {
 	*x = ScoreRuleCheckpoint{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[89]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8907,7 +8982,7 @@ func (x *ScoreRuleCheckpoint) String() string {
 func (*ScoreRuleCheckpoint) ProtoMessage() {}
 
 func (x *ScoreRuleCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[89]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8920,7 +8995,7 @@ func (x *ScoreRuleCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScoreRuleCheckpoint.ProtoReflect.Descriptor instead.
 func (*ScoreRuleCheckpoint) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{89}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ScoreRuleCheckpoint) GetCursor() *timestamppb.Timestamp {
@@ -8978,7 +9053,7 @@ type ScoreRuleStatus struct {
 
 func (x *ScoreRuleStatus) Reset() {
 	*x = ScoreRuleStatus{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[90]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8990,7 +9065,7 @@ func (x *ScoreRuleStatus) String() string {
 func (*ScoreRuleStatus) ProtoMessage() {}
 
 func (x *ScoreRuleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[90]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9003,7 +9078,7 @@ func (x *ScoreRuleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScoreRuleStatus.ProtoReflect.Descriptor instead.
 func (*ScoreRuleStatus) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{90}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ScoreRuleStatus) GetBacklog() int64 {
@@ -9512,7 +9587,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\a \x01(\x03R\x11requestsPerSecond\"4\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xbb\x16\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\x86\x17\n" +
 	"\tRecording\x12\x1a\n" +
 	"\bunstated\x18\x01 \x03(\tR\bunstated\x12\x18\n" +
 	"\achanged\x18\x02 \x03(\tR\achanged\x12\x18\n" +
@@ -9575,7 +9650,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"score_rule\x18\x9b\x01 \x01(\v2$.llm.memory.graph.v1.StoredScoreRuleH\x00R\tscoreRule\x129\n" +
 	"\x05alert\x18\x9c\x01 \x01(\v2 .llm.memory.graph.v1.StoredAlertH\x00R\x05alert\x12C\n" +
-	"\tundecided\x18\x9d\x01 \x01(\v2\".llm.memory.graph.v1.UndecidedListH\x00R\tundecided\x12=\n" +
+	"\tundecided\x18\x9d\x01 \x01(\v2\".llm.memory.graph.v1.UndecidedListH\x00R\tundecided\x12I\n" +
+	"\rremoval_marks\x18\x9e\x01 \x01(\v2!.llm.memory.graph.v1.RemovalMarksH\x00R\fremovalMarks\x12=\n" +
 	"\townership\x18\x9f\x01 \x01(\v2\x1e.llm.memory.graph.v1.OwnershipR\townership\x12>\n" +
 	"\barchived\x18\xa0\x01 \x01(\v2!.llm.memory.graph.v1.ArchivedNodeR\barchived\x12&\n" +
 	"\x0esource_digests\x18\xa5\x01 \x03(\fR\rsourceDigests\x12:\n" +
@@ -9713,7 +9789,11 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1b\n" +
 	"\tnear_miss\x18\x05 \x01(\bR\bnearMiss\x12\x16\n" +
-	"\x06shared\x18\x06 \x01(\bR\x06shared\"\xd9\x03\n" +
+	"\x06shared\x18\x06 \x01(\bR\x06shared\"]\n" +
+	"\fRemovalMarks\x12\x12\n" +
+	"\x04keys\x18\x01 \x03(\fR\x04keys\x129\n" +
+	"\n" +
+	"removed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tremovedAt\"\xd9\x03\n" +
 	"\x0fScoreDefinition\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tdirection\x18\x02 \x01(\tR\tdirection\x12\x15\n" +
@@ -10026,7 +10106,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"skipReason\x1a9\n" +
 	"\vTracesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01*\xf7\x06\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01*\x95\a\n" +
 	"\bNodeType\x12\x19\n" +
 	"\x15NODE_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_TYPE_SESSION\x10\x01\x12\x14\n" +
@@ -10061,7 +10141,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x1aNODE_TYPE_SCORE_DEFINITION\x10\x82\x01\x12\x19\n" +
 	"\x14NODE_TYPE_SCORE_RULE\x10\x84\x01\x12\x14\n" +
 	"\x0fNODE_TYPE_ALERT\x10\x85\x01\x12\x18\n" +
-	"\x13NODE_TYPE_UNDECIDED\x10\x86\x01*\x8c\x02\n" +
+	"\x13NODE_TYPE_UNDECIDED\x10\x86\x01\x12\x1c\n" +
+	"\x17NODE_TYPE_REMOVAL_MARKS\x10\x87\x01*\x8c\x02\n" +
 	"\bEdgeType\x12\x19\n" +
 	"\x15EDGE_TYPE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14EDGE_TYPE_BELONGS_TO\x10\x01\x12\x19\n" +
@@ -10141,7 +10222,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_memory_graph_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 113)
+var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
 var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(NodeType)(0),                      // 0: llm.memory.graph.v1.NodeType
 	(EdgeType)(0),                      // 1: llm.memory.graph.v1.EdgeType
@@ -10211,67 +10292,68 @@ var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(*FoldedDigests)(nil),              // 65: llm.memory.graph.v1.FoldedDigests
 	(*UndecidedList)(nil),              // 66: llm.memory.graph.v1.UndecidedList
 	(*UndecidedRecord)(nil),            // 67: llm.memory.graph.v1.UndecidedRecord
-	(*ScoreDefinition)(nil),            // 68: llm.memory.graph.v1.ScoreDefinition
-	(*ScoreLabel)(nil),                 // 69: llm.memory.graph.v1.ScoreLabel
-	(*MediaPiece)(nil),                 // 70: llm.memory.graph.v1.MediaPiece
-	(*SharedText)(nil),                 // 71: llm.memory.graph.v1.SharedText
-	(*Warning)(nil),                    // 72: llm.memory.graph.v1.Warning
-	(*Labels)(nil),                     // 73: llm.memory.graph.v1.Labels
-	(*StoredDocument)(nil),             // 74: llm.memory.graph.v1.StoredDocument
-	(*DocumentUse)(nil),                // 75: llm.memory.graph.v1.DocumentUse
-	(*Extraction)(nil),                 // 76: llm.memory.graph.v1.Extraction
-	(*MessageRange)(nil),               // 77: llm.memory.graph.v1.MessageRange
-	(*ExtractionBudget)(nil),           // 78: llm.memory.graph.v1.ExtractionBudget
-	(*CheckpointRecord)(nil),           // 79: llm.memory.graph.v1.CheckpointRecord
-	(*CheckpointBlob)(nil),             // 80: llm.memory.graph.v1.CheckpointBlob
-	(*Memory)(nil),                     // 81: llm.memory.graph.v1.Memory
-	(*Forgotten)(nil),                  // 82: llm.memory.graph.v1.Forgotten
-	(*Attachment)(nil),                 // 83: llm.memory.graph.v1.Attachment
-	(*ModelCall)(nil),                  // 84: llm.memory.graph.v1.ModelCall
-	(*CallReport)(nil),                 // 85: llm.memory.graph.v1.CallReport
-	(*SentRequest)(nil),                // 86: llm.memory.graph.v1.SentRequest
-	(*CacheBreakpoint)(nil),            // 87: llm.memory.graph.v1.CacheBreakpoint
-	(*ContextRun)(nil),                 // 88: llm.memory.graph.v1.ContextRun
-	(*ContextEntry)(nil),               // 89: llm.memory.graph.v1.ContextEntry
-	(*PromptVersion)(nil),              // 90: llm.memory.graph.v1.PromptVersion
-	(*PromptHead)(nil),                 // 91: llm.memory.graph.v1.PromptHead
-	(*PromptLabelMove)(nil),            // 92: llm.memory.graph.v1.PromptLabelMove
-	(*Ownership)(nil),                  // 93: llm.memory.graph.v1.Ownership
-	(*StoredAlert)(nil),                // 94: llm.memory.graph.v1.StoredAlert
-	(*StoredScoreRule)(nil),            // 95: llm.memory.graph.v1.StoredScoreRule
-	(*ScoreRuleCheckpoint)(nil),        // 96: llm.memory.graph.v1.ScoreRuleCheckpoint
-	(*ScoreRuleStatus)(nil),            // 97: llm.memory.graph.v1.ScoreRuleStatus
-	nil,                                // 98: llm.memory.graph.v1.Session.MetadataEntry
-	nil,                                // 99: llm.memory.graph.v1.Origin.MetadataEntry
-	nil,                                // 100: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	nil,                                // 101: llm.memory.graph.v1.AgentNode.MetadataEntry
-	nil,                                // 102: llm.memory.graph.v1.TemplateNode.MetadataEntry
-	nil,                                // 103: llm.memory.graph.v1.Edge.PropertiesEntry
-	nil,                                // 104: llm.memory.graph.v1.PromptMetadata.CustomEntry
-	nil,                                // 105: llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	nil,                                // 106: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	nil,                                // 107: llm.memory.graph.v1.QueryRequest.FiltersEntry
-	nil,                                // 108: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
-	nil,                                // 109: llm.memory.graph.v1.StoredSpan.AttributesEntry
-	nil,                                // 110: llm.memory.graph.v1.StoredSpan.FieldTimesEntry
-	nil,                                // 111: llm.memory.graph.v1.ArchivedNode.InContextEntry
-	nil,                                // 112: llm.memory.graph.v1.ArchivedNode.AlteredEntry
-	nil,                                // 113: llm.memory.graph.v1.DailyTotal.DimensionsEntry
-	nil,                                // 114: llm.memory.graph.v1.DailyTotal.CountersEntry
-	nil,                                // 115: llm.memory.graph.v1.DailyTotal.DurationsEntry
-	nil,                                // 116: llm.memory.graph.v1.DailyTotal.FirstTokensEntry
-	nil,                                // 117: llm.memory.graph.v1.Memory.MetadataEntry
-	nil,                                // 118: llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntry
-	nil,                                // 119: llm.memory.graph.v1.ScoreRuleStatus.TracesEntry
-	(*timestamppb.Timestamp)(nil),      // 120: google.protobuf.Timestamp
-	(*emptypb.Empty)(nil),              // 121: google.protobuf.Empty
+	(*RemovalMarks)(nil),               // 68: llm.memory.graph.v1.RemovalMarks
+	(*ScoreDefinition)(nil),            // 69: llm.memory.graph.v1.ScoreDefinition
+	(*ScoreLabel)(nil),                 // 70: llm.memory.graph.v1.ScoreLabel
+	(*MediaPiece)(nil),                 // 71: llm.memory.graph.v1.MediaPiece
+	(*SharedText)(nil),                 // 72: llm.memory.graph.v1.SharedText
+	(*Warning)(nil),                    // 73: llm.memory.graph.v1.Warning
+	(*Labels)(nil),                     // 74: llm.memory.graph.v1.Labels
+	(*StoredDocument)(nil),             // 75: llm.memory.graph.v1.StoredDocument
+	(*DocumentUse)(nil),                // 76: llm.memory.graph.v1.DocumentUse
+	(*Extraction)(nil),                 // 77: llm.memory.graph.v1.Extraction
+	(*MessageRange)(nil),               // 78: llm.memory.graph.v1.MessageRange
+	(*ExtractionBudget)(nil),           // 79: llm.memory.graph.v1.ExtractionBudget
+	(*CheckpointRecord)(nil),           // 80: llm.memory.graph.v1.CheckpointRecord
+	(*CheckpointBlob)(nil),             // 81: llm.memory.graph.v1.CheckpointBlob
+	(*Memory)(nil),                     // 82: llm.memory.graph.v1.Memory
+	(*Forgotten)(nil),                  // 83: llm.memory.graph.v1.Forgotten
+	(*Attachment)(nil),                 // 84: llm.memory.graph.v1.Attachment
+	(*ModelCall)(nil),                  // 85: llm.memory.graph.v1.ModelCall
+	(*CallReport)(nil),                 // 86: llm.memory.graph.v1.CallReport
+	(*SentRequest)(nil),                // 87: llm.memory.graph.v1.SentRequest
+	(*CacheBreakpoint)(nil),            // 88: llm.memory.graph.v1.CacheBreakpoint
+	(*ContextRun)(nil),                 // 89: llm.memory.graph.v1.ContextRun
+	(*ContextEntry)(nil),               // 90: llm.memory.graph.v1.ContextEntry
+	(*PromptVersion)(nil),              // 91: llm.memory.graph.v1.PromptVersion
+	(*PromptHead)(nil),                 // 92: llm.memory.graph.v1.PromptHead
+	(*PromptLabelMove)(nil),            // 93: llm.memory.graph.v1.PromptLabelMove
+	(*Ownership)(nil),                  // 94: llm.memory.graph.v1.Ownership
+	(*StoredAlert)(nil),                // 95: llm.memory.graph.v1.StoredAlert
+	(*StoredScoreRule)(nil),            // 96: llm.memory.graph.v1.StoredScoreRule
+	(*ScoreRuleCheckpoint)(nil),        // 97: llm.memory.graph.v1.ScoreRuleCheckpoint
+	(*ScoreRuleStatus)(nil),            // 98: llm.memory.graph.v1.ScoreRuleStatus
+	nil,                                // 99: llm.memory.graph.v1.Session.MetadataEntry
+	nil,                                // 100: llm.memory.graph.v1.Origin.MetadataEntry
+	nil,                                // 101: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	nil,                                // 102: llm.memory.graph.v1.AgentNode.MetadataEntry
+	nil,                                // 103: llm.memory.graph.v1.TemplateNode.MetadataEntry
+	nil,                                // 104: llm.memory.graph.v1.Edge.PropertiesEntry
+	nil,                                // 105: llm.memory.graph.v1.PromptMetadata.CustomEntry
+	nil,                                // 106: llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	nil,                                // 107: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	nil,                                // 108: llm.memory.graph.v1.QueryRequest.FiltersEntry
+	nil,                                // 109: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	nil,                                // 110: llm.memory.graph.v1.StoredSpan.AttributesEntry
+	nil,                                // 111: llm.memory.graph.v1.StoredSpan.FieldTimesEntry
+	nil,                                // 112: llm.memory.graph.v1.ArchivedNode.InContextEntry
+	nil,                                // 113: llm.memory.graph.v1.ArchivedNode.AlteredEntry
+	nil,                                // 114: llm.memory.graph.v1.DailyTotal.DimensionsEntry
+	nil,                                // 115: llm.memory.graph.v1.DailyTotal.CountersEntry
+	nil,                                // 116: llm.memory.graph.v1.DailyTotal.DurationsEntry
+	nil,                                // 117: llm.memory.graph.v1.DailyTotal.FirstTokensEntry
+	nil,                                // 118: llm.memory.graph.v1.Memory.MetadataEntry
+	nil,                                // 119: llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntry
+	nil,                                // 120: llm.memory.graph.v1.ScoreRuleStatus.TracesEntry
+	(*timestamppb.Timestamp)(nil),      // 121: google.protobuf.Timestamp
+	(*emptypb.Empty)(nil),              // 122: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
-	120, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
-	120, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
-	98,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
+	121, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
+	121, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
+	99,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
 	0,   // 3: llm.memory.graph.v1.Node.type:type_name -> llm.memory.graph.v1.NodeType
-	120, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
+	121, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
 	16,  // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
 	17,  // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
 	18,  // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
@@ -10279,33 +10361,33 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	20,  // 9: llm.memory.graph.v1.Node.template:type_name -> llm.memory.graph.v1.TemplateNode
 	7,   // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
 	57,  // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
-	99,  // 12: llm.memory.graph.v1.Origin.metadata:type_name -> llm.memory.graph.v1.Origin.MetadataEntry
-	120, // 13: llm.memory.graph.v1.StoredScore.timestamp:type_name -> google.protobuf.Timestamp
-	120, // 14: llm.memory.graph.v1.StoredScore.created_at:type_name -> google.protobuf.Timestamp
-	120, // 15: llm.memory.graph.v1.StoredScore.updated_at:type_name -> google.protobuf.Timestamp
-	120, // 16: llm.memory.graph.v1.StoredDataset.updated_at:type_name -> google.protobuf.Timestamp
-	120, // 17: llm.memory.graph.v1.StoredDatasetItem.updated_at:type_name -> google.protobuf.Timestamp
-	120, // 18: llm.memory.graph.v1.StoredDatasetRun.updated_at:type_name -> google.protobuf.Timestamp
-	120, // 19: llm.memory.graph.v1.StoredDatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
-	120, // 20: llm.memory.graph.v1.StoredDatasetRunItem.updated_at:type_name -> google.protobuf.Timestamp
-	120, // 21: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
+	100, // 12: llm.memory.graph.v1.Origin.metadata:type_name -> llm.memory.graph.v1.Origin.MetadataEntry
+	121, // 13: llm.memory.graph.v1.StoredScore.timestamp:type_name -> google.protobuf.Timestamp
+	121, // 14: llm.memory.graph.v1.StoredScore.created_at:type_name -> google.protobuf.Timestamp
+	121, // 15: llm.memory.graph.v1.StoredScore.updated_at:type_name -> google.protobuf.Timestamp
+	121, // 16: llm.memory.graph.v1.StoredDataset.updated_at:type_name -> google.protobuf.Timestamp
+	121, // 17: llm.memory.graph.v1.StoredDatasetItem.updated_at:type_name -> google.protobuf.Timestamp
+	121, // 18: llm.memory.graph.v1.StoredDatasetRun.updated_at:type_name -> google.protobuf.Timestamp
+	121, // 19: llm.memory.graph.v1.StoredDatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
+	121, // 20: llm.memory.graph.v1.StoredDatasetRunItem.updated_at:type_name -> google.protobuf.Timestamp
+	121, // 21: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
 	23,  // 22: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	120, // 23: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
+	121, // 23: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
 	22,  // 24: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	24,  // 25: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	120, // 26: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
-	100, // 27: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	120, // 28: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
-	101, // 29: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
+	121, // 26: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
+	101, // 27: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	121, // 28: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
+	102, // 29: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
 	25,  // 30: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
-	120, // 31: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
-	102, // 32: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
+	121, // 31: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
+	103, // 32: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
 	1,   // 33: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
-	120, // 34: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
-	103, // 35: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
-	104, // 36: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
-	105, // 37: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	106, // 38: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	121, // 34: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
+	104, // 35: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
+	105, // 36: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
+	106, // 37: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	107, // 38: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
 	7,   // 39: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
 	8,   // 40: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
 	8,   // 41: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
@@ -10317,165 +10399,167 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	1,   // 47: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
 	21,  // 48: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
 	0,   // 49: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
-	120, // 50: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
-	120, // 51: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
-	107, // 52: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
+	121, // 50: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
+	121, // 51: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
+	108, // 52: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
 	8,   // 53: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
 	23,  // 54: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
 	22,  // 55: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	24,  // 56: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
 	18,  // 57: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
 	20,  // 58: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
-	108, // 59: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	109, // 59: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
 	3,   // 60: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
 	3,   // 61: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
-	120, // 62: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
+	121, // 62: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
 	51,  // 63: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
 	5,   // 64: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
-	83,  // 65: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
-	84,  // 66: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
-	89,  // 67: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
-	81,  // 68: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
-	79,  // 69: llm.memory.graph.v1.Recording.checkpoint:type_name -> llm.memory.graph.v1.CheckpointRecord
-	80,  // 70: llm.memory.graph.v1.Recording.blob:type_name -> llm.memory.graph.v1.CheckpointBlob
+	84,  // 65: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
+	85,  // 66: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
+	90,  // 67: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
+	82,  // 68: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
+	80,  // 69: llm.memory.graph.v1.Recording.checkpoint:type_name -> llm.memory.graph.v1.CheckpointRecord
+	81,  // 70: llm.memory.graph.v1.Recording.blob:type_name -> llm.memory.graph.v1.CheckpointBlob
 	60,  // 71: llm.memory.graph.v1.Recording.span:type_name -> llm.memory.graph.v1.StoredSpan
-	74,  // 72: llm.memory.graph.v1.Recording.document:type_name -> llm.memory.graph.v1.StoredDocument
-	90,  // 73: llm.memory.graph.v1.Recording.prompt_version:type_name -> llm.memory.graph.v1.PromptVersion
+	75,  // 72: llm.memory.graph.v1.Recording.document:type_name -> llm.memory.graph.v1.StoredDocument
+	91,  // 73: llm.memory.graph.v1.Recording.prompt_version:type_name -> llm.memory.graph.v1.PromptVersion
 	59,  // 74: llm.memory.graph.v1.Recording.recalled:type_name -> llm.memory.graph.v1.RecalledPassage
 	9,   // 75: llm.memory.graph.v1.Recording.origin:type_name -> llm.memory.graph.v1.Origin
-	76,  // 76: llm.memory.graph.v1.Recording.extraction:type_name -> llm.memory.graph.v1.Extraction
-	78,  // 77: llm.memory.graph.v1.Recording.extraction_budget:type_name -> llm.memory.graph.v1.ExtractionBudget
+	77,  // 76: llm.memory.graph.v1.Recording.extraction:type_name -> llm.memory.graph.v1.Extraction
+	79,  // 77: llm.memory.graph.v1.Recording.extraction_budget:type_name -> llm.memory.graph.v1.ExtractionBudget
 	10,  // 78: llm.memory.graph.v1.Recording.score:type_name -> llm.memory.graph.v1.StoredScore
 	11,  // 79: llm.memory.graph.v1.Recording.quarantine:type_name -> llm.memory.graph.v1.StoredQuarantine
 	12,  // 80: llm.memory.graph.v1.Recording.dataset:type_name -> llm.memory.graph.v1.StoredDataset
 	13,  // 81: llm.memory.graph.v1.Recording.dataset_item:type_name -> llm.memory.graph.v1.StoredDatasetItem
 	14,  // 82: llm.memory.graph.v1.Recording.dataset_run:type_name -> llm.memory.graph.v1.StoredDatasetRun
 	15,  // 83: llm.memory.graph.v1.Recording.dataset_run_item:type_name -> llm.memory.graph.v1.StoredDatasetRunItem
-	70,  // 84: llm.memory.graph.v1.Recording.media:type_name -> llm.memory.graph.v1.MediaPiece
-	91,  // 85: llm.memory.graph.v1.Recording.prompt_head:type_name -> llm.memory.graph.v1.PromptHead
-	82,  // 86: llm.memory.graph.v1.Recording.forgotten:type_name -> llm.memory.graph.v1.Forgotten
+	71,  // 84: llm.memory.graph.v1.Recording.media:type_name -> llm.memory.graph.v1.MediaPiece
+	92,  // 85: llm.memory.graph.v1.Recording.prompt_head:type_name -> llm.memory.graph.v1.PromptHead
+	83,  // 86: llm.memory.graph.v1.Recording.forgotten:type_name -> llm.memory.graph.v1.Forgotten
 	61,  // 87: llm.memory.graph.v1.Recording.archived_facts:type_name -> llm.memory.graph.v1.ArchivedFacts
 	64,  // 88: llm.memory.graph.v1.Recording.daily_total:type_name -> llm.memory.graph.v1.DailyTotal
 	65,  // 89: llm.memory.graph.v1.Recording.folded_digests:type_name -> llm.memory.graph.v1.FoldedDigests
-	68,  // 90: llm.memory.graph.v1.Recording.score_definition:type_name -> llm.memory.graph.v1.ScoreDefinition
-	95,  // 91: llm.memory.graph.v1.Recording.score_rule:type_name -> llm.memory.graph.v1.StoredScoreRule
-	94,  // 92: llm.memory.graph.v1.Recording.alert:type_name -> llm.memory.graph.v1.StoredAlert
+	69,  // 90: llm.memory.graph.v1.Recording.score_definition:type_name -> llm.memory.graph.v1.ScoreDefinition
+	96,  // 91: llm.memory.graph.v1.Recording.score_rule:type_name -> llm.memory.graph.v1.StoredScoreRule
+	95,  // 92: llm.memory.graph.v1.Recording.alert:type_name -> llm.memory.graph.v1.StoredAlert
 	66,  // 93: llm.memory.graph.v1.Recording.undecided:type_name -> llm.memory.graph.v1.UndecidedList
-	93,  // 94: llm.memory.graph.v1.Recording.ownership:type_name -> llm.memory.graph.v1.Ownership
-	63,  // 95: llm.memory.graph.v1.Recording.archived:type_name -> llm.memory.graph.v1.ArchivedNode
-	58,  // 96: llm.memory.graph.v1.Recording.rollover:type_name -> llm.memory.graph.v1.Rollover
-	120, // 97: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
-	120, // 98: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
-	109, // 99: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
-	72,  // 100: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
-	75,  // 101: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	73,  // 102: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
-	22,  // 103: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	71,  // 104: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
-	110, // 105: llm.memory.graph.v1.StoredSpan.field_times:type_name -> llm.memory.graph.v1.StoredSpan.FieldTimesEntry
-	4,   // 106: llm.memory.graph.v1.StoredSpan.input_form:type_name -> llm.memory.graph.v1.ContentForm
-	4,   // 107: llm.memory.graph.v1.StoredSpan.output_form:type_name -> llm.memory.graph.v1.ContentForm
-	22,  // 108: llm.memory.graph.v1.StoredSpan.stated_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	62,  // 109: llm.memory.graph.v1.ArchivedFacts.ranges:type_name -> llm.memory.graph.v1.ArchivedRange
-	0,   // 110: llm.memory.graph.v1.ArchivedRange.type:type_name -> llm.memory.graph.v1.NodeType
-	111, // 111: llm.memory.graph.v1.ArchivedNode.in_context:type_name -> llm.memory.graph.v1.ArchivedNode.InContextEntry
-	112, // 112: llm.memory.graph.v1.ArchivedNode.altered:type_name -> llm.memory.graph.v1.ArchivedNode.AlteredEntry
-	113, // 113: llm.memory.graph.v1.DailyTotal.dimensions:type_name -> llm.memory.graph.v1.DailyTotal.DimensionsEntry
-	114, // 114: llm.memory.graph.v1.DailyTotal.counters:type_name -> llm.memory.graph.v1.DailyTotal.CountersEntry
-	115, // 115: llm.memory.graph.v1.DailyTotal.durations:type_name -> llm.memory.graph.v1.DailyTotal.DurationsEntry
-	116, // 116: llm.memory.graph.v1.DailyTotal.first_tokens:type_name -> llm.memory.graph.v1.DailyTotal.FirstTokensEntry
-	67,  // 117: llm.memory.graph.v1.UndecidedList.records:type_name -> llm.memory.graph.v1.UndecidedRecord
-	69,  // 118: llm.memory.graph.v1.ScoreDefinition.labels:type_name -> llm.memory.graph.v1.ScoreLabel
-	120, // 119: llm.memory.graph.v1.ScoreDefinition.updated_at:type_name -> google.protobuf.Timestamp
-	120, // 120: llm.memory.graph.v1.ScoreDefinition.created_at:type_name -> google.protobuf.Timestamp
-	120, // 121: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
-	77,  // 122: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
-	120, // 123: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
-	117, // 124: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
-	120, // 125: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
-	120, // 126: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
-	120, // 127: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
-	120, // 128: llm.memory.graph.v1.Memory.said_at:type_name -> google.protobuf.Timestamp
-	88,  // 129: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
-	73,  // 130: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
-	75,  // 131: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	120, // 132: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
-	86,  // 133: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
-	85,  // 134: llm.memory.graph.v1.ModelCall.reports:type_name -> llm.memory.graph.v1.CallReport
-	120, // 135: llm.memory.graph.v1.ModelCall.arrived_at:type_name -> google.protobuf.Timestamp
-	87,  // 136: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
-	6,   // 137: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
-	92,  // 138: llm.memory.graph.v1.PromptHead.labels:type_name -> llm.memory.graph.v1.PromptLabelMove
-	92,  // 139: llm.memory.graph.v1.PromptHead.moves:type_name -> llm.memory.graph.v1.PromptLabelMove
-	120, // 140: llm.memory.graph.v1.PromptHead.updated_at:type_name -> google.protobuf.Timestamp
-	120, // 141: llm.memory.graph.v1.PromptLabelMove.time:type_name -> google.protobuf.Timestamp
-	120, // 142: llm.memory.graph.v1.StoredAlert.checked_at:type_name -> google.protobuf.Timestamp
-	120, // 143: llm.memory.graph.v1.StoredAlert.since:type_name -> google.protobuf.Timestamp
-	120, // 144: llm.memory.graph.v1.StoredAlert.ended_at:type_name -> google.protobuf.Timestamp
-	120, // 145: llm.memory.graph.v1.StoredScoreRule.created_at:type_name -> google.protobuf.Timestamp
-	120, // 146: llm.memory.graph.v1.StoredScoreRule.updated_at:type_name -> google.protobuf.Timestamp
-	96,  // 147: llm.memory.graph.v1.StoredScoreRule.checkpoint:type_name -> llm.memory.graph.v1.ScoreRuleCheckpoint
-	120, // 148: llm.memory.graph.v1.ScoreRuleCheckpoint.cursor:type_name -> google.protobuf.Timestamp
-	118, // 149: llm.memory.graph.v1.ScoreRuleCheckpoint.finished:type_name -> llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntry
-	97,  // 150: llm.memory.graph.v1.ScoreRuleCheckpoint.status:type_name -> llm.memory.graph.v1.ScoreRuleStatus
-	120, // 151: llm.memory.graph.v1.ScoreRuleStatus.oldest_waiting_at:type_name -> google.protobuf.Timestamp
-	119, // 152: llm.memory.graph.v1.ScoreRuleStatus.traces:type_name -> llm.memory.graph.v1.ScoreRuleStatus.TracesEntry
-	120, // 153: llm.memory.graph.v1.ScoreRuleStatus.last_error_at:type_name -> google.protobuf.Timestamp
-	26,  // 154: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
-	27,  // 155: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
-	28,  // 156: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
-	29,  // 157: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
-	31,  // 158: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
-	32,  // 159: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
-	33,  // 160: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
-	34,  // 161: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
-	35,  // 162: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
-	37,  // 163: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
-	39,  // 164: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
-	40,  // 165: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
-	42,  // 166: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
-	43,  // 167: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
-	43,  // 168: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
-	45,  // 169: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
-	46,  // 170: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
-	47,  // 171: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
-	48,  // 172: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
-	49,  // 173: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
-	50,  // 174: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
-	52,  // 175: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
-	121, // 176: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
-	121, // 177: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
-	56,  // 178: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
-	7,   // 179: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
-	7,   // 180: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
-	121, // 181: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
-	30,  // 182: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
-	8,   // 183: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
-	8,   // 184: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
-	8,   // 185: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
-	121, // 186: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
-	36,  // 187: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
-	38,  // 188: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
-	21,  // 189: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
-	41,  // 190: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
-	121, // 191: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
-	44,  // 192: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
-	8,   // 193: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
-	16,  // 194: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
-	17,  // 195: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
-	18,  // 196: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
-	20,  // 197: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
-	16,  // 198: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
-	51,  // 199: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
-	53,  // 200: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
-	54,  // 201: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
-	55,  // 202: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
-	7,   // 203: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
-	179, // [179:204] is the sub-list for method output_type
-	154, // [154:179] is the sub-list for method input_type
-	154, // [154:154] is the sub-list for extension type_name
-	154, // [154:154] is the sub-list for extension extendee
-	0,   // [0:154] is the sub-list for field type_name
+	68,  // 94: llm.memory.graph.v1.Recording.removal_marks:type_name -> llm.memory.graph.v1.RemovalMarks
+	94,  // 95: llm.memory.graph.v1.Recording.ownership:type_name -> llm.memory.graph.v1.Ownership
+	63,  // 96: llm.memory.graph.v1.Recording.archived:type_name -> llm.memory.graph.v1.ArchivedNode
+	58,  // 97: llm.memory.graph.v1.Recording.rollover:type_name -> llm.memory.graph.v1.Rollover
+	121, // 98: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
+	121, // 99: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
+	110, // 100: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
+	73,  // 101: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
+	76,  // 102: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	74,  // 103: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
+	22,  // 104: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	72,  // 105: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
+	111, // 106: llm.memory.graph.v1.StoredSpan.field_times:type_name -> llm.memory.graph.v1.StoredSpan.FieldTimesEntry
+	4,   // 107: llm.memory.graph.v1.StoredSpan.input_form:type_name -> llm.memory.graph.v1.ContentForm
+	4,   // 108: llm.memory.graph.v1.StoredSpan.output_form:type_name -> llm.memory.graph.v1.ContentForm
+	22,  // 109: llm.memory.graph.v1.StoredSpan.stated_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	62,  // 110: llm.memory.graph.v1.ArchivedFacts.ranges:type_name -> llm.memory.graph.v1.ArchivedRange
+	0,   // 111: llm.memory.graph.v1.ArchivedRange.type:type_name -> llm.memory.graph.v1.NodeType
+	112, // 112: llm.memory.graph.v1.ArchivedNode.in_context:type_name -> llm.memory.graph.v1.ArchivedNode.InContextEntry
+	113, // 113: llm.memory.graph.v1.ArchivedNode.altered:type_name -> llm.memory.graph.v1.ArchivedNode.AlteredEntry
+	114, // 114: llm.memory.graph.v1.DailyTotal.dimensions:type_name -> llm.memory.graph.v1.DailyTotal.DimensionsEntry
+	115, // 115: llm.memory.graph.v1.DailyTotal.counters:type_name -> llm.memory.graph.v1.DailyTotal.CountersEntry
+	116, // 116: llm.memory.graph.v1.DailyTotal.durations:type_name -> llm.memory.graph.v1.DailyTotal.DurationsEntry
+	117, // 117: llm.memory.graph.v1.DailyTotal.first_tokens:type_name -> llm.memory.graph.v1.DailyTotal.FirstTokensEntry
+	67,  // 118: llm.memory.graph.v1.UndecidedList.records:type_name -> llm.memory.graph.v1.UndecidedRecord
+	121, // 119: llm.memory.graph.v1.RemovalMarks.removed_at:type_name -> google.protobuf.Timestamp
+	70,  // 120: llm.memory.graph.v1.ScoreDefinition.labels:type_name -> llm.memory.graph.v1.ScoreLabel
+	121, // 121: llm.memory.graph.v1.ScoreDefinition.updated_at:type_name -> google.protobuf.Timestamp
+	121, // 122: llm.memory.graph.v1.ScoreDefinition.created_at:type_name -> google.protobuf.Timestamp
+	121, // 123: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
+	78,  // 124: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
+	121, // 125: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
+	118, // 126: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
+	121, // 127: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
+	121, // 128: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
+	121, // 129: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
+	121, // 130: llm.memory.graph.v1.Memory.said_at:type_name -> google.protobuf.Timestamp
+	89,  // 131: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
+	74,  // 132: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
+	76,  // 133: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	121, // 134: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
+	87,  // 135: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
+	86,  // 136: llm.memory.graph.v1.ModelCall.reports:type_name -> llm.memory.graph.v1.CallReport
+	121, // 137: llm.memory.graph.v1.ModelCall.arrived_at:type_name -> google.protobuf.Timestamp
+	88,  // 138: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
+	6,   // 139: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
+	93,  // 140: llm.memory.graph.v1.PromptHead.labels:type_name -> llm.memory.graph.v1.PromptLabelMove
+	93,  // 141: llm.memory.graph.v1.PromptHead.moves:type_name -> llm.memory.graph.v1.PromptLabelMove
+	121, // 142: llm.memory.graph.v1.PromptHead.updated_at:type_name -> google.protobuf.Timestamp
+	121, // 143: llm.memory.graph.v1.PromptLabelMove.time:type_name -> google.protobuf.Timestamp
+	121, // 144: llm.memory.graph.v1.StoredAlert.checked_at:type_name -> google.protobuf.Timestamp
+	121, // 145: llm.memory.graph.v1.StoredAlert.since:type_name -> google.protobuf.Timestamp
+	121, // 146: llm.memory.graph.v1.StoredAlert.ended_at:type_name -> google.protobuf.Timestamp
+	121, // 147: llm.memory.graph.v1.StoredScoreRule.created_at:type_name -> google.protobuf.Timestamp
+	121, // 148: llm.memory.graph.v1.StoredScoreRule.updated_at:type_name -> google.protobuf.Timestamp
+	97,  // 149: llm.memory.graph.v1.StoredScoreRule.checkpoint:type_name -> llm.memory.graph.v1.ScoreRuleCheckpoint
+	121, // 150: llm.memory.graph.v1.ScoreRuleCheckpoint.cursor:type_name -> google.protobuf.Timestamp
+	119, // 151: llm.memory.graph.v1.ScoreRuleCheckpoint.finished:type_name -> llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntry
+	98,  // 152: llm.memory.graph.v1.ScoreRuleCheckpoint.status:type_name -> llm.memory.graph.v1.ScoreRuleStatus
+	121, // 153: llm.memory.graph.v1.ScoreRuleStatus.oldest_waiting_at:type_name -> google.protobuf.Timestamp
+	120, // 154: llm.memory.graph.v1.ScoreRuleStatus.traces:type_name -> llm.memory.graph.v1.ScoreRuleStatus.TracesEntry
+	121, // 155: llm.memory.graph.v1.ScoreRuleStatus.last_error_at:type_name -> google.protobuf.Timestamp
+	26,  // 156: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
+	27,  // 157: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
+	28,  // 158: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
+	29,  // 159: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
+	31,  // 160: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
+	32,  // 161: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
+	33,  // 162: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
+	34,  // 163: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
+	35,  // 164: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
+	37,  // 165: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
+	39,  // 166: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
+	40,  // 167: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
+	42,  // 168: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
+	43,  // 169: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
+	43,  // 170: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
+	45,  // 171: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
+	46,  // 172: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
+	47,  // 173: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
+	48,  // 174: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
+	49,  // 175: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
+	50,  // 176: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
+	52,  // 177: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
+	122, // 178: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
+	122, // 179: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
+	56,  // 180: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
+	7,   // 181: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
+	7,   // 182: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
+	122, // 183: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
+	30,  // 184: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
+	8,   // 185: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
+	8,   // 186: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
+	8,   // 187: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
+	122, // 188: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
+	36,  // 189: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
+	38,  // 190: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
+	21,  // 191: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
+	41,  // 192: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
+	122, // 193: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
+	44,  // 194: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
+	8,   // 195: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
+	16,  // 196: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
+	17,  // 197: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
+	18,  // 198: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
+	20,  // 199: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
+	16,  // 200: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
+	51,  // 201: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
+	53,  // 202: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
+	54,  // 203: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
+	55,  // 204: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
+	7,   // 205: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
+	181, // [181:206] is the sub-list for method output_type
+	156, // [156:181] is the sub-list for method input_type
+	156, // [156:156] is the sub-list for extension type_name
+	156, // [156:156] is the sub-list for extension extendee
+	0,   // [0:156] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_graph_proto_init() }
@@ -10523,20 +10607,21 @@ func file_llm_memory_graph_v1_memory_graph_proto_init() {
 		(*Recording_ScoreRule)(nil),
 		(*Recording_Alert)(nil),
 		(*Recording_Undecided)(nil),
+		(*Recording_RemovalMarks)(nil),
 	}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[53].OneofWrappers = []any{}
-	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[61].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[62].OneofWrappers = []any{}
-	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[68].OneofWrappers = []any{}
-	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[77].OneofWrappers = []any{}
-	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[88].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[63].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[69].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[78].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[89].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_graph_proto_rawDesc), len(file_llm_memory_graph_v1_memory_graph_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   113,
+			NumMessages:   114,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

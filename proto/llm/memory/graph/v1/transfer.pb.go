@@ -214,12 +214,14 @@ type ImportConversationResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The imported sessions that have its id and no other user, and the successors of session_id: the newest 100 of each.
 	SessionIds []string `protobuf:"bytes,1,rep,name=session_ids,json=sessionIds,proto3" json:"session_ids,omitempty"`
-	// Set if its user or its session was erased in the last 24 hours.
+	// Set if its user or its session was erased: the time of the latest erasure.
 	ErasedAt *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=erased_at,json=erasedAt,proto3" json:"erased_at,omitempty"`
 	// Up to 100 sessions that may have its answers as calls, imported or recorded live. A server before 0.7.0 returns none.
 	CallSessionIds []string `protobuf:"bytes,3,rep,name=call_session_ids,json=callSessionIds,proto3" json:"call_session_ids,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set if a session that was imported from it was deleted or has expired: the latest time of that.
+	DeletedAt     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=deleted_at,json=deletedAt,proto3" json:"deleted_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ImportConversationResult) Reset() {
@@ -269,6 +271,13 @@ func (x *ImportConversationResult) GetErasedAt() *timestamppb.Timestamp {
 func (x *ImportConversationResult) GetCallSessionIds() []string {
 	if x != nil {
 		return x.CallSessionIds
+	}
+	return nil
+}
+
+func (x *ImportConversationResult) GetDeletedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DeletedAt
 	}
 	return nil
 }
@@ -904,12 +913,14 @@ const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
 	"\aid_keys\x18\x03 \x03(\tR\x06idKeys\x12\x12\n" +
 	"\x04user\x18\x04 \x01(\tR\x04user\x12\x1d\n" +
 	"\n" +
-	"answer_ids\x18\x05 \x03(\tR\tanswerIds\"\x9e\x01\n" +
+	"answer_ids\x18\x05 \x03(\tR\tanswerIds\"\xd9\x01\n" +
 	"\x18ImportConversationResult\x12\x1f\n" +
 	"\vsession_ids\x18\x01 \x03(\tR\n" +
 	"sessionIds\x127\n" +
 	"\terased_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\berasedAt\x12(\n" +
-	"\x10call_session_ids\x18\x03 \x03(\tR\x0ecallSessionIds\"F\n" +
+	"\x10call_session_ids\x18\x03 \x03(\tR\x0ecallSessionIds\x129\n" +
+	"\n" +
+	"deleted_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tdeletedAt\"F\n" +
 	"\x11ImportSessionUser\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x12\n" +
@@ -1001,25 +1012,26 @@ var file_llm_memory_graph_v1_transfer_proto_depIdxs = []int32{
 	1,  // 3: llm.memory.graph.v1.ImportRequest.conversations:type_name -> llm.memory.graph.v1.ImportConversation
 	3,  // 4: llm.memory.graph.v1.ImportRequest.session_users:type_name -> llm.memory.graph.v1.ImportSessionUser
 	13, // 5: llm.memory.graph.v1.ImportConversationResult.erased_at:type_name -> google.protobuf.Timestamp
-	14, // 6: llm.memory.graph.v1.ImportTraffic.calls:type_name -> llm.memory.graph.v1.RecordCallRequest
-	5,  // 7: llm.memory.graph.v1.ImportTraffic.answers:type_name -> llm.memory.graph.v1.ImportAnswer
-	14, // 8: llm.memory.graph.v1.ImportAnswer.call:type_name -> llm.memory.graph.v1.RecordCallRequest
-	13, // 9: llm.memory.graph.v1.ImportAnswer.prompt_time:type_name -> google.protobuf.Timestamp
-	7,  // 10: llm.memory.graph.v1.ImportTrafficResult.warnings:type_name -> llm.memory.graph.v1.ImportWarning
-	6,  // 11: llm.memory.graph.v1.ImportResponse.traffic:type_name -> llm.memory.graph.v1.ImportTrafficResult
-	2,  // 12: llm.memory.graph.v1.ImportResponse.conversations:type_name -> llm.memory.graph.v1.ImportConversationResult
-	13, // 13: llm.memory.graph.v1.ExportRequest.updated_since:type_name -> google.protobuf.Timestamp
-	11, // 14: llm.memory.graph.v1.ExportResponse.nodes:type_name -> llm.memory.graph.v1.Node
-	12, // 15: llm.memory.graph.v1.ExportResponse.edges:type_name -> llm.memory.graph.v1.Edge
-	0,  // 16: llm.memory.graph.v1.GraphTransferService.Import:input_type -> llm.memory.graph.v1.ImportRequest
-	9,  // 17: llm.memory.graph.v1.GraphTransferService.Export:input_type -> llm.memory.graph.v1.ExportRequest
-	8,  // 18: llm.memory.graph.v1.GraphTransferService.Import:output_type -> llm.memory.graph.v1.ImportResponse
-	10, // 19: llm.memory.graph.v1.GraphTransferService.Export:output_type -> llm.memory.graph.v1.ExportResponse
-	18, // [18:20] is the sub-list for method output_type
-	16, // [16:18] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	13, // 6: llm.memory.graph.v1.ImportConversationResult.deleted_at:type_name -> google.protobuf.Timestamp
+	14, // 7: llm.memory.graph.v1.ImportTraffic.calls:type_name -> llm.memory.graph.v1.RecordCallRequest
+	5,  // 8: llm.memory.graph.v1.ImportTraffic.answers:type_name -> llm.memory.graph.v1.ImportAnswer
+	14, // 9: llm.memory.graph.v1.ImportAnswer.call:type_name -> llm.memory.graph.v1.RecordCallRequest
+	13, // 10: llm.memory.graph.v1.ImportAnswer.prompt_time:type_name -> google.protobuf.Timestamp
+	7,  // 11: llm.memory.graph.v1.ImportTrafficResult.warnings:type_name -> llm.memory.graph.v1.ImportWarning
+	6,  // 12: llm.memory.graph.v1.ImportResponse.traffic:type_name -> llm.memory.graph.v1.ImportTrafficResult
+	2,  // 13: llm.memory.graph.v1.ImportResponse.conversations:type_name -> llm.memory.graph.v1.ImportConversationResult
+	13, // 14: llm.memory.graph.v1.ExportRequest.updated_since:type_name -> google.protobuf.Timestamp
+	11, // 15: llm.memory.graph.v1.ExportResponse.nodes:type_name -> llm.memory.graph.v1.Node
+	12, // 16: llm.memory.graph.v1.ExportResponse.edges:type_name -> llm.memory.graph.v1.Edge
+	0,  // 17: llm.memory.graph.v1.GraphTransferService.Import:input_type -> llm.memory.graph.v1.ImportRequest
+	9,  // 18: llm.memory.graph.v1.GraphTransferService.Export:input_type -> llm.memory.graph.v1.ExportRequest
+	8,  // 19: llm.memory.graph.v1.GraphTransferService.Import:output_type -> llm.memory.graph.v1.ImportResponse
+	10, // 20: llm.memory.graph.v1.GraphTransferService.Export:output_type -> llm.memory.graph.v1.ExportResponse
+	19, // [19:21] is the sub-list for method output_type
+	17, // [17:19] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_transfer_proto_init() }

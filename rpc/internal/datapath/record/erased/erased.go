@@ -1,5 +1,5 @@
-// Package erased refuses the reports of what was erased in the last 24 hours. An erasure leaves marks of the keys of its
-// sessions, of its subject, and of the ids of its sessions, calls and traces.
+// Package erased refuses the reports of what was erased in the last 24 hours, and the imports of what was ever erased. An
+// erasure leaves marks of the keys of its sessions, of its subject, and of the ids of its sessions, calls and traces.
 //
 // The package only reads those marks.
 package erased
@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
@@ -18,13 +19,39 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// check refuses a report that has a key that was erased after its date. The zero date is before every erasure.
-func check(d *txn.Draft, key []byte, date time.Time, field, what string) error {
-	if possible, err := d.Txn.MayBeErased(); !d.OK(err) || !possible {
-		return nil
+// HasMarks reports whether any mark may apply to the draft's transaction.
+func HasMarks(d *txn.Draft) bool {
+	if d.Txn.IncludesErased() {
+		return false
+	}
+	possible, err := d.Txn.MayBeErased()
+	if err == nil && !possible && d.Txn.RefusesRemoved() {
+		possible, err = lasting.Any(d.Snap)
+	}
+	return d.OK(err) && possible
+}
+
+// timeOf returns when a key was last erased, as far as that applies to the draft's transaction, or the zero time.
+func timeOf(d *txn.Draft, key []byte) time.Time {
+	if !HasMarks(d) {
+		return time.Time{}
 	}
 	at, err := d.Snap.ErasedAt(key)
-	if !d.OK(err) || !date.Before(at) {
+	if d.OK(err) && d.Txn.RefusesRemoved() {
+		if kept := lasting.Erased.At(d, key); kept.After(at) {
+			return kept
+		}
+	}
+	return at
+}
+
+// isNew reports whether a report has no date and so counts as new. A record in a file does not.
+func isNew(d *txn.Draft, date time.Time) bool { return date.IsZero() && !d.Txn.RefusesRemoved() }
+
+// check refuses a report that has a key that was erased after its date. The zero date is before every erasure.
+func check(d *txn.Draft, key []byte, date time.Time, field, what string) error {
+	at := timeOf(d, key)
+	if !date.Before(at) {
 		return nil
 	}
 	message := fmt.Sprintf("%s was erased at %s", what, at.UTC().Format(time.RFC3339))
@@ -34,9 +61,9 @@ func check(d *txn.Draft, key []byte, date time.Time, field, what string) error {
 	return &graph.Error{Kind: graph.Precondition, Reason: recorded.ReasonErased, Field: field, Message: message}
 }
 
-// CheckKey refuses a report that is dated before the erasure of its session key. A report without a date counts as new.
+// CheckKey refuses a report that is dated before the erasure of its session key.
 func CheckKey(d *txn.Draft, keys [][]byte, date time.Time) error {
-	if len(keys) == 0 || date.IsZero() {
+	if len(keys) == 0 || isNew(d, date) {
 		return nil
 	}
 	const what = "the session with this key"
@@ -57,7 +84,7 @@ func CheckSubject(d *txn.Draft, c *request.Prepared, date time.Time) error {
 }
 
 func checkSubjects(d *txn.Draft, metadata map[string]string, date time.Time, field, what string) error {
-	if date.IsZero() {
+	if isNew(d, date) {
 		return nil
 	}
 	for key, value := range metadata {
@@ -71,7 +98,7 @@ func checkSubjects(d *txn.Draft, metadata map[string]string, date time.Time, fie
 // CheckCall refuses a call that an erasure would have removed, had it arrived in time. If an earlier report of
 // it was stored without the erased key or subject, it also returns that session.
 func CheckCall(d *txn.Draft, c *request.Prepared) (earlierSessionID string, _ error) {
-	if possible, err := d.Txn.MayBeErased(); !d.OK(err) || !possible {
+	if !HasMarks(d) {
 		return "", nil
 	}
 	for _, id := range []string{c.TraceID, c.CallID} {
@@ -83,6 +110,9 @@ func CheckCall(d *txn.Draft, c *request.Prepared) (earlierSessionID string, _ er
 	byKey := CheckKey(d, c.SessionKeys, date)
 	bySubject := CheckSubject(d, c, date)
 	if byKey != nil || bySubject != nil {
+		if d.Txn.RefusesRemoved() { // an import erases nothing: the stored call may be one that an operator included
+			return "", cmp.Or(byKey, bySubject)
+		}
 		if id := dedup.FindCall(d, c, nil).GetSessionId(); id != "" && (bySubject != nil || !d.IsKeyed(id)) {
 			earlierSessionID = id
 		}

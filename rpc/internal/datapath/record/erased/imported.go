@@ -14,19 +14,25 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// CheckImported refuses a new session or standalone record that is dated before the erasure of one of its subjects. A
-// session that was made of a chat file is also refused by its own id, even without a date.
+// CheckImported refuses a new session or standalone record that was erased, or one of whose subjects was, unless it is
+// dated after that.
 func CheckImported(d *txn.Draft, n *pb.Node) error {
 	date := stored.TimeOrZero(cmp.Or(n.GetSession().GetCreatedAt(), n.CreatedAt))
-	metadata := n.GetSession().GetMetadata()
-	err := cmp.Or(CheckEntries(d, metadata, date), CheckEntries(d, graph.OriginOf(n).GetMetadata(), date))
-	if err == nil && metadata[recorded.ImportFormatMetadata] != "" {
-		err = check(d, recorded.NodeMark(n.Id), date, "", "this session")
+	var err error
+	if s := n.GetSession(); s != nil {
+		err = cmp.Or(CheckEntries(d, s.Metadata, date), check(d, recorded.NodeMark(cmp.Or(n.Id, s.Id)), date, "", "this session"))
+	} else if o := graph.OriginOf(n); o != nil {
+		err = cmp.Or(CheckEntries(d, o.Metadata, date), CheckRecord(d, n.Id, date))
 	}
 	if err == nil || d.Node(n.Id) != nil {
 		return nil
 	}
 	return err
+}
+
+// CheckRecord refuses a standalone record that is dated before the erasure of its id.
+func CheckRecord(d *txn.Draft, id string, date time.Time) error {
+	return check(d, recorded.RecordMark(id), date, "", "this record")
 }
 
 // CheckEntries refuses a record that is dated before the erasure of a subject in its metadata.
@@ -36,7 +42,7 @@ func CheckEntries(d *txn.Draft, metadata map[string]string, date time.Time) erro
 
 // ConversationAt returns when a conversation of a file or its user was last erased, or the zero time.
 func ConversationAt(d *txn.Draft, c *pb.ImportConversation) (last time.Time) {
-	if possible, err := d.Txn.MayBeErased(); !d.OK(err) || !possible {
+	if !HasMarks(d) {
 		return last
 	}
 	digester := d.Snap.Digester()
@@ -47,7 +53,7 @@ func ConversationAt(d *txn.Draft, c *pb.ImportConversation) (last time.Time) {
 		}
 	}
 	for _, mark := range marks {
-		if at, err := d.Snap.ErasedAt(mark); d.OK(err) && at.After(last) {
+		if at := timeOf(d, mark); at.After(last) {
 			last = at
 		}
 	}

@@ -1,0 +1,214 @@
+package apitest
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+func (f *forgetful) importOptions(o importer.Options) importer.Options {
+	o.Graph = graphgrpc.NewMemoryGraphServiceClient(f.conn)
+	o.Memories = f.conn
+	o.Namespace = []string{"facts"}
+	return o
+}
+
+// importText imports a text, and returns how much it skipped.
+func (f *forgetful) importText(text string, o importer.Options) int64 {
+	f.t.Helper()
+	source := importer.Source{Name: "file", Open: func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(text)), nil }}
+	client := graphgrpc.NewGraphTransferServiceClient(f.conn)
+	return must[importer.Summary](f.t)(importer.Import(f.t.Context(), client, []importer.Source{source}, f.importOptions(o))).Skipped
+}
+
+// passDays moves the clock past the marks that refuse late calls.
+func (f *forgetful) passDays(days int) {
+	f.log.Set(func() { f.log.Stamp = max(f.log.Stamp, time.Now().UnixNano()) + int64(days)*int64(24*time.Hour) })
+	f.session()
+}
+
+func (f *forgetful) wantStored(when, text string, want bool) {
+	f.t.Helper()
+	export, _ := f.exportAs(&pb.ExportRequest{})
+	if got := strings.Contains(fmt.Sprint(export), text); got != want {
+		f.t.Errorf("%s: %q is stored: got %t, want %t", when, text, got, want)
+	}
+}
+
+// filesOfAda returns files in which ada says a text. date is a JSON member with its comma, or empty.
+func filesOfAda(text, date string) map[string]string {
+	messages := fmt.Sprintf(`[{%[2]s"role":"user","content":%[1]q},{%[2]s"role":"assistant","content":"ok"}]`, text, date)
+	chat := fmt.Sprintf(`{"thread_id":"t-%s","user_id":"ada","messages":%s}`, text, messages)
+	return map[string]string{
+		"chat":     chat,
+		"as calls": chat,
+		"memory":   fmt.Sprintf(`{%s"memory":%q,"user_id":"ada"}`, date, text),
+		"log": fmt.Sprintf(`{%s"session_id":"s-%s","request":{"model":"m","user":"ada","messages":[{"role":"user","content":%[2]q}]},"response":"ok"}`,
+			date, text),
+	}
+}
+
+func TestAnImportDoesNotUndoAnErasureFortyDaysLater(t *testing.T) {
+	t.Parallel()
+	const before = `"timestamp":"2020-03-01T09:00:00Z",`
+	for kind := range filesOfAda("", "") {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			f := startForgetful(t)
+			o := importer.Options{AsCalls: kind == "as calls"}
+			old := filesOfAda("walnut", before)[kind]
+			f.importText(old, o)
+			export, _ := f.exportAs(&pb.ExportRequest{})
+			f.eraseNow(&pb.EraseRequest{User: "ada"})
+			f.passDays(40)
+
+			for name, file := range map[string]string{"the old file": old, "an undated file": filesOfAda("walnuts", "")[kind]} {
+				if f.importText(file, o) == 0 {
+					t.Errorf("%s: nothing counts as skipped", name)
+				}
+				f.wantStored(name, "walnut", false)
+			}
+			_, err := f.importChunks(export...)
+			wantRefusal(t, err, codes.NotFound, "SESSION_ERASED", "was erased")
+			if marks := fmt.Sprint(f.nodesOf(stored.MarksType)); !strings.Contains(marks, "removed_at") || strings.Contains(marks, `"ada"`) {
+				t.Errorf("got the marks %s, want some without her name", marks)
+			}
+
+			after := fmt.Sprintf(`"said_at":%q,"timestamp":%[1]q,`, f.log.Now().Format(time.RFC3339))
+			f.importText(filesOfAda("pear", after)[kind], o)
+			f.wantStored("dated after the erasure", "pear", true)
+			f.record(obj{"session_metadata": asUser("ada"), "input": "plum", "output": "a", "start_time": "2020-03-01T09:00:00Z"})
+			f.wantStored("a live call", "plum", true)
+			f.importText(old, importer.Options{AsCalls: o.AsCalls, IncludeErased: true})
+			f.importText(old, o)
+			f.wantStored("included once", "walnut", true)
+		})
+	}
+}
+
+func TestARestoreWritesTheLastingMarksOfAReceiptOnce(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	f.session()
+	file := f.backUp()
+	chat := filesOfAda("walnut", "")["chat"]
+	f.importText(chat, importer.Options{})
+	issued := f.eraseNow(&pb.EraseRequest{User: "ada"})
+	issued.Started = issued.Started.Add(-40 * 24 * time.Hour)
+
+	restored, _ := restoreWith(t, file, []receipt.Receipt{issued})
+	restored, _ = restoreWith(t, restored.backUp(), []receipt.Receipt{issued})
+	restored.importText(chat, importer.Options{})
+	restored.wantStored("after the restore", "walnut", false)
+	if marks := restored.nodesOf(stored.MarksType); len(marks) != 1 {
+		t.Errorf("got %d nodes of marks, want 1", len(marks))
+	}
+}
+
+func TestNoMarkIsStoredBelowLevel8(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	f.overwriteLevel(7)
+	files := filesOfAda("walnut", "")
+	f.importText(files["chat"], importer.Options{})
+	f.importText(`{"id":"m","memory":"pear"}`, importer.Options{})
+	must[*emptypb.Empty](t)(f.memories().Delete(f.ctx(), &pb.MemoryRef{Namespace: []string{"facts"}, Key: "m"}))
+	f.eraseNow(&pb.EraseRequest{User: "ada"})
+	f.wantStored("at level 7", "walnut", false)
+	if marks := f.nodesOf(stored.MarksType); len(marks) > 0 {
+		t.Errorf("at level 7: got %v, want no marks", marks)
+	}
+
+	f.overwriteLevel(8)
+	f.eraseNow(&pb.EraseRequest{User: "ada", DeletedBefore: true})
+	f.passDays(40)
+	f.importText(files["chat"], importer.Options{})
+	f.wantStored("after a repeated erasure", "walnut", false)
+}
+
+func TestAnImportDoesNotUndoTheDeletionOfAMemory(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	f.usePlugins(maskingHost(t))
+	const file = `{"id":"m","memory":"walnut for a@example.com"}`
+	f.importText(file, importer.Options{})
+	export, _ := f.exportAs(&pb.ExportRequest{})
+	remove := func() {
+		must[*emptypb.Empty](t)(f.memories().Delete(f.ctx(), &pb.MemoryRef{Namespace: []string{"facts"}, Key: "m"}))
+	}
+	remove()
+	f.passDays(40)
+	for _, again := range []string{file, `{"id":"other","memory":"walnut for a@example.com"}`, `{"id":"m","memory":"walnut, before an edit"}`} {
+		if skipped := f.importText(again, importer.Options{}); skipped != 1 {
+			t.Errorf("%s: got %d skipped, want 1", again, skipped)
+		}
+	}
+	f.wantStored("imported again", "walnut", false)
+
+	for name, restore := range map[string]func(){
+		"our own export": func() { must[*pb.ImportResponse](t)(f.importChunks(export...)) },
+		"included":       func() { f.importText(file, importer.Options{IncludeErased: true}) },
+		"dated later": func() {
+			f.importText(`{"id":"m","memory":"walnut","said_at":"2200-01-01T00:00:00Z"}`, importer.Options{})
+		},
+	} {
+		restore()
+		f.wantStored(name, "walnut", true)
+		remove()
+	}
+}
+
+// followOnce follows a file with a text until the first import has ended.
+func (f *forgetful) followOnce(path, text string, o importer.Options) {
+	f.t.Helper()
+	must[int](f.t)(0, os.WriteFile(path, []byte(text), 0o600))
+	ctx, stop := context.WithCancel(f.t.Context())
+	defer stop()
+	client := graphgrpc.NewGraphTransferServiceClient(f.conn)
+	must[int](f.t)(0, importer.Follow(ctx, client, []string{path}, f.importOptions(o), func(_ importer.Summary, err error) {
+		must[int](f.t)(0, err)
+		stop()
+	}))
+}
+
+func TestFollowingStoresOnlyTheTurnsAfterADeletion(t *testing.T) {
+	t.Parallel()
+	for _, asCalls := range []bool{false, true} {
+		f := startForgetful(t)
+		o := importer.Options{AsCalls: asCalls}
+		path := filepath.Join(t.TempDir(), "chats.csv")
+		file := "conversation_id,role,content,timestamp\n"
+		previous := "nothing"
+		for _, word := range []string{"walnut", "pear", "plum"} {
+			f.passDays(1)
+			now := f.log.Now().UTC()
+			file += fmt.Sprintf("ticket-7,user,%s,%s\nticket-7,assistant,answer %d,%s\n",
+				word, now.Format(time.RFC3339), len(file), now.Add(time.Second).Format(time.RFC3339))
+			f.followOnce(path, file, o)
+			when := fmt.Sprintf("as calls %t", asCalls)
+			f.wantStored(when, word, true)
+			f.wantStored(when, previous, false)
+			f.passDays(1)
+			for _, session := range f.nodesOf(stored.SessionType) {
+				f.deleteSessionNow(session.Id)
+			}
+			previous = word
+		}
+		f.importText(file, o)
+		f.wantStored("imported without following", "walnut", true)
+	}
+}

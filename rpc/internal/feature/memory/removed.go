@@ -1,0 +1,75 @@
+package memory
+
+// This file keeps an import from bringing back a memory that was deleted, forgotten or erased.
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/erased"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// marksOf returns the marks of a memory's key and of its value, each within its namespace.
+func marksOf(m *pb.Memory) [][]byte {
+	return [][]byte{graph.MemoryKey(m.Namespace, m.Key, false), graph.MemoryValueKey(m)}
+}
+
+// noteRemoved notes the marks of a memory that the plan deletes or withdraws, which may be nil.
+func (p *planner) noteRemoved(m *pb.Memory) {
+	if m == nil || stored.Expired(m, p.Snap.Now) || ownership.IsHistoryItem(m) {
+		return
+	}
+	p.removed = append(p.removed, marksOf(m)...)
+}
+
+// markRemoved plans the marks that noteRemoved has noted.
+func (p *planner) markRemoved() {
+	writes, err := lasting.Deleted.Writes(p.Snap, p.removed, p.Snap.Now)
+	p.OK(err)
+	for _, write := range writes {
+		p.Append(write)
+	}
+}
+
+// checkRemoved refuses the puts of an import if one of them was erased or deleted, and is not dated after that. The puts
+// must have passed the plugins, because the mark of a value is that of its stored form.
+func checkRemoved(t *txn.Txn, puts []*Put) error {
+	t.BeginImport()
+	if t.IncludesErased() {
+		return nil
+	}
+	return t.View(func(st *txn.Snapshot) error {
+		d := txn.NewDraft(t, st)
+		for _, put := range puts {
+			if err := put.checkRemoved(d); err != nil {
+				return err
+			}
+		}
+		return d.Err
+	})
+}
+
+func (p *Put) checkRemoved(d *txn.Draft) error {
+	date := stored.TimeOrZero(p.SaidAt)
+	// The key of a memory that was put without one is its id.
+	err := cmp.Or(erased.CheckEntries(d, p.sent, date), erased.CheckRecord(d, p.Key, date))
+	if at := lasting.Deleted.At(d, marksOf(p.Memory)...); err == nil && date.Before(at) {
+		err = &graph.Error{Kind: graph.Precondition, Reason: recorded.ReasonMemoryDeleted,
+			Message: "this memory was deleted at " + at.UTC().Format(time.RFC3339) + ", and the record is not dated after that"}
+	}
+	if err == nil || p.ifVersion == nil || *p.ifVersion != 0 {
+		return err
+	}
+	current := d.Newest(graph.MemoryKey(p.Namespace, p.Key, false))
+	if stored.Current(stored.Memory(current), d.Snap.Now) { // it was stored again, so the put fails by its condition
+		return nil
+	}
+	return err
+}
