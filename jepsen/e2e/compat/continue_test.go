@@ -121,7 +121,7 @@ func eraseUser(t *testing.T, a api, client program, user string) {
 		}
 	}
 	expectStored(true)
-	client.run(t, "erase", "subject", "user="+user+"@example.com")
+	client.erase(t, "user="+user+"@example.com")
 	expectStored(false)
 }
 

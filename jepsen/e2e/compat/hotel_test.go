@@ -77,7 +77,7 @@ func continueHotel(t *testing.T, f fixture) {
 		s := shop{t, a, user}
 		s.continueHotel()
 		s.resendHostedTool()
-		current.at(a.address).run(t, "erase", "subject", "user=guest-"+user)
+		current.at(a.address).erase(t, "user=guest-"+user)
 		expectJSON(t, "the calls after the erasure", s.get("/v1/calls?user=guest-USER"), `{"calls": []}`)
 	}
 	must(t, node.Stop(t.Context()))

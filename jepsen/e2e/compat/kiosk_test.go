@@ -109,7 +109,7 @@ func continueKiosk(t *testing.T, f fixture) {
 	for _, user := range []string{"ada", "bob"} {
 		s := shop{t, a, user}
 		s.continueKiosk()
-		current.at(a.address).run(t, "erase", "subject", "user=kiosk-"+user)
+		current.at(a.address).erase(t, "user=kiosk-"+user)
 		expectJSON(t, "the calls after the erasure", s.get("/v1/calls?service=kiosk-USER"), `{"calls": []}`)
 	}
 	must(t, node.Stop(t.Context()))

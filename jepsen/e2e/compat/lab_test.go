@@ -152,6 +152,6 @@ func (s shop) continueLab() {
 		}
 	}
 
-	current.at(s.api.address).run(s.t, "erase", "subject", "user=lab-"+s.user)
+	current.at(s.api.address).erase(s.t, "user=lab-"+s.user)
 	expectJSON(s.t, "the calls after the erasure", s.get("/v1/calls?session_key=lab-USER"), `{"calls": []}`)
 }

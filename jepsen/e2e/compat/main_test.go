@@ -101,6 +101,19 @@ func (p program) run(t *testing.T, args ...string) string {
 	return out
 }
 
+// erase erases a subject, and keeps what the erasure lists: the users of a fixture say the same words at the same time.
+func (p program) erase(t *testing.T, subject string, flags ...string) {
+	t.Helper()
+	out, err := p.try(t, append([]string{"erase", "subject", subject, "-o", "json"}, flags...)...)
+	if err == nil {
+		return
+	}
+	if !strings.Contains(err.Error(), "the erasure is incomplete") {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	p.run(t, "erase", "finish", field(values(t, out)[0], "erasure_id").(string), "--keep-all")
+}
+
 // retry runs a command until it succeeds, for those that an election or a plugin that is still loading can fail.
 func (p program) retry(t *testing.T, args ...string) (out string) {
 	t.Helper()

@@ -72,7 +72,7 @@ func recordNode(t *testing.T, p program, f fixture) {
 	populate(t, node.Address(), "erased")
 	shop{t, application, "erased"}.recordSession()
 	recordUser(t, application, "erased")
-	client.run(t, "erase", "subject", erasedSubject, "--receipt", f.dir+"/receipt.json")
+	client.erase(t, erasedSubject, "--receipt", f.dir+"/receipt.json")
 	rust := readFile(t, "../../../rpc/plugin/module/testdata/rust/plugin.wasm")
 	client.run(t, "plugin", "install", writePlugin(t, "word-guard", "before_create_node", rust))
 	client.run(t, "plugin", "enable", "word-guard")

@@ -190,7 +190,7 @@ func (s shop) liftQuarantine() {
 }
 
 func (s shop) erase() {
-	current.at(s.api.address).run(s.t, "erase", "subject", s.expand("user=USER@example.com"))
+	current.at(s.api.address).erase(s.t, s.expand("user=USER@example.com"))
 	for _, path := range s.paths("/v1/traces/TRACE /v1/scores/stars-USER /v1/dataset-items/copied-USER") {
 		if status, reply := s.api.try(s.t, "GET", path, ""); status != 404 {
 			s.t.Errorf("%s after the erasure: status %d, %v", path, status, reply)

@@ -213,12 +213,23 @@ func (s *soak) finalize(t *testing.T) {
 func (s *soak) erase(user int, selector ...string) func(*testing.T) {
 	return func(t *testing.T) {
 		eventually(t, func() error { return s.traffic.retire(userName(user)) })
-		file := filepath.Join(s.dir, userName(user)+".json")
 		began := time.Now()
 		args := append([]string{"erase"}, selector...)
-		s.run(t, "", append(args, "--receipt", file, "--timeout", stepTimeout.String())...)
+		// The users say similar words, so the erasure may end as incomplete, which fails a command that waits.
+		var e struct {
+			ID       string `json:"erasure_id"`
+			Finished string `json:"finished_at"`
+		}
+		check(t, json.Unmarshal([]byte(s.run(t, "", append(args, "--wait=false", "-o", "json")...)), &e))
+		eventually(t, func() error {
+			shown := s.run(t, "", "erase", "show", e.ID, "-o", "json")
+			if err := json.Unmarshal([]byte(shown), &e); err != nil || e.Finished != "" {
+				return err
+			}
+			return fmt.Errorf("the erasure has not ended: %s", shown)
+		})
 		var signed struct{ Receipt struct{ Sessions []string } }
-		check(t, json.Unmarshal([]byte(readFile(t, file)), &signed))
+		check(t, json.Unmarshal([]byte(s.run(t, "", "erase", "show", e.ID, "--receipt")), &signed))
 		if len(signed.Receipt.Sessions) == 0 {
 			t.Error("the receipt names no session")
 		}
