@@ -105,7 +105,7 @@ type Client struct {
 	http     *http.Client
 	calls    chan struct{}
 	breaker  *gobreaker.CircuitBreaker[int]
-	throttle throttle
+	throttle Throttle
 	last     lastFailure
 }
 
@@ -201,7 +201,7 @@ func (c *Client) attempt(ctx context.Context, r Request) error {
 	case <-ctx.Done():
 		return localError{context.Cause(ctx)}
 	}
-	if err := c.throttle.await(ctx); err != nil { // after the queue, where a call may have waited for long
+	if err := c.throttle.Await(ctx); err != nil { // after the queue, where a call may have waited for long
 		return localError{c.last.explain(err)}
 	}
 	began, status := time.Now(), 0
@@ -230,7 +230,7 @@ func (c *Client) send(caller context.Context, r Request) (status int, err error)
 	if err != nil {
 		return 0, c.noResponseError(caller, err)
 	}
-	c.throttle.observe(res)
+	c.throttle.Observe(res)
 	body := &reply{body: res.Body, left: c.config.MaxReplyBytes}
 	defer body.finish()
 	if res.StatusCode/100 != 2 {

@@ -13,16 +13,16 @@ import (
 // maxRetryAfter caps a Retry-After header, so that one wrong response cannot suspend an integration indefinitely.
 const maxRetryAfter = time.Hour
 
-// A throttle enforces Retry-After for all requests to one host. Because it outlives the call that received the header,
+// A Throttle enforces Retry-After for all requests to one host. Because it outlives the call that received the header,
 // no retry loop above the client can send a request early. The zero value is ready to use.
-type throttle struct {
+type Throttle struct {
 	mu     sync.Mutex
 	until  time.Time // guarded by mu
 	status int       // of the response that set until; guarded by mu
 }
 
-// observe records the Retry-After header of a response with a retryable status. It never shortens an earlier delay.
-func (t *throttle) observe(res *http.Response) {
+// Observe records the Retry-After header of a response with a retryable status. It never shortens an earlier delay.
+func (t *Throttle) Observe(res *http.Response) {
 	if !retryableStatus(res.StatusCode) {
 		return
 	}
@@ -35,15 +35,15 @@ func (t *throttle) observe(res *http.Response) {
 }
 
 // current returns the delay in force. Its remaining time is not positive if there is none.
-func (t *throttle) current() *throttledError {
+func (t *Throttle) current() *throttledError {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return &throttledError{status: t.status, remaining: time.Until(t.until)}
 }
 
-// await blocks until the host accepts requests again. It fails at once if that would take more than maxBackoff or pass
-// the deadline of ctx.
-func (t *throttle) await(ctx context.Context) error {
+// Await blocks until the host accepts requests again. It fails at once if that would take more than 30 s or pass
+// the deadline of ctx. [Cause] then returns the status that asked for the delay.
+func (t *Throttle) Await(ctx context.Context) error {
 	for budget := maxBackoff; ; {
 		delay := t.current()
 		if delay.remaining <= 0 {

@@ -18,7 +18,7 @@ type Transport struct {
 	config   Config
 	next     http.RoundTripper
 	breaker  *gobreaker.TwoStepCircuitBreaker[any]
-	throttle throttle
+	throttle Throttle
 }
 
 // NewTransport creates a transport for the host of c.URL. Timeout is how long a connection may stall.
@@ -54,7 +54,7 @@ func NewTransport(c Config) (*Transport, error) {
 
 // RoundTrip sends a request, unless the circuit breaker or a Retry-After delay prevents it.
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
-	if err := t.throttle.await(r.Context()); err != nil {
+	if err := t.throttle.Await(r.Context()); err != nil {
 		return nil, t.notSent(r, err)
 	}
 	done, err := t.breaker.Allow()
@@ -68,7 +68,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch {
 	case err == nil:
 		status = res.StatusCode
-		t.throttle.observe(res)
+		t.throttle.Observe(res)
 		if status/100 == 5 && status != http.StatusNotImplemented { // a healthy service answers 501 to an optional feature
 			outcome = &StatusError{Status: status}
 		}

@@ -42,6 +42,7 @@ type Download struct {
 	// transport replaces the network in tests.
 	transport http.RoundTripper
 	received  atomic.Int64
+	throttle  outbound.Throttle
 }
 
 // Progress returns the bytes that the current or last attempt has received, and the size of the model.
@@ -49,7 +50,8 @@ func (d *Download) Progress() (received, total int64) {
 	return d.received.Load(), vocabularyFile.size + weightsFile.size
 }
 
-// Run makes one attempt. It leaves an existing file alone, whatever its content. Its error is an [Error].
+// Run makes one attempt, but sends no request before an earlier Retry-After has passed. It leaves an existing file alone,
+// whatever its content. Its error is an [Error].
 func (d *Download) Run(ctx context.Context) error {
 	d.received.Store(0)
 	for _, f := range []file{vocabularyFile, weightsFile} {
@@ -106,14 +108,12 @@ func (d *Download) createPartial(f file) (*os.File, error) {
 	return os.CreateTemp(d.Dir, pattern)
 }
 
-// A statusError is a response other than 200.
-type statusError int
-
-func (e statusError) Error() string { return fmt.Sprintf("HTTP %d", int(e)) }
-
 // receive writes a file's content to out, and verifies it. Unlike an outbound.Client it follows redirects: Hugging Face
 // serves large files from other hosts, and the request has no key.
 func (d *Download) receive(ctx context.Context, f file, out io.Writer) error {
+	if err := d.throttle.Await(ctx); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stall := time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
@@ -128,8 +128,9 @@ func (d *Download) receive(ctx context.Context, f file, out io.Writer) error {
 		return cmp.Or(context.Cause(ctx), failure.Err) // the URL of a redirect contains a signature
 	}
 	defer response.Body.Close()
+	d.throttle.Observe(response)
 	if response.StatusCode != http.StatusOK {
-		return statusError(response.StatusCode)
+		return &outbound.StatusError{Status: response.StatusCode}
 	}
 	progress := writerFunc(func(p []byte) (int, error) {
 		stall.Reset(stallTimeout)
@@ -168,12 +169,14 @@ type writerFunc func([]byte) (int, error)
 func (w writerFunc) Write(p []byte) (int, error) { return w(p) }
 
 func downloadError(f file, err error) error {
-	_, isStatus := errors.AsType[statusError](err)
+	refusal, isStatus := errors.AsType[*outbound.StatusError](outbound.Cause(err))
 	_, isPath := errors.AsType[*fs.PathError](err)
 	_, isRename := errors.AsType[*os.LinkError](err)
 	reason := "no connection to Hugging Face or HF_ENDPOINT"
 	switch {
-	case isStatus, errors.Is(err, errStalled), errors.Is(err, errHub):
+	case isStatus:
+		reason = fmt.Sprintf("HTTP %d", refusal.Status)
+	case errors.Is(err, errStalled), errors.Is(err, errHub):
 		reason = err.Error()
 	case errors.Is(err, outbound.ErrForbidden):
 		reason = "the host's address is not allowed, or needs https"

@@ -160,3 +160,33 @@ func TestDownloadsShareADirectoryAndRemoveAbandonedFiles(t *testing.T) {
 		t.Errorf("got %q (%v), want %q", got, err, smallContent)
 	}
 }
+
+// A busyHub refuses each request with a Retry-After, and notes its time. It uses no socket.
+type busyHub struct {
+	retryAfter string
+	requests   []time.Time
+}
+
+func (h *busyHub) RoundTrip(*http.Request) (*http.Response, error) {
+	h.requests = append(h.requests, time.Now())
+	return &http.Response{StatusCode: http.StatusTooManyRequests, Header: http.Header{"Retry-After": {h.retryAfter}}, Body: http.NoBody}, nil
+}
+
+func TestADownloadIsNotRepeatedBeforeRetryAfter(t *testing.T) {
+	for header, want := range map[string]time.Duration{
+		"7":                             7 * time.Second,
+		"Sat, 01 Jan 2000 00:00:45 GMT": 45 * time.Second, // the virtual clock starts at midnight
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			hub := &busyHub{retryAfter: header}
+			d := &Download{Dir: t.TempDir(), Hub: "http://127.0.0.1", transport: hub}
+			for len(hub.requests) < 2 {
+				wantSummary(t, d.fetch(t.Context(), smallFile()), "HTTP 429")
+				time.Sleep(time.Second)
+			}
+			if got := hub.requests[1].Sub(hub.requests[0]); got != want {
+				t.Errorf("%s: repeated after %v, want %v", header, got, want)
+			}
+		})
+	}
+}
