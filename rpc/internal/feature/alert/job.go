@@ -5,6 +5,7 @@ package alert
 import (
 	"context"
 	"errors"
+	"net/http"
 	"slices"
 	"time"
 
@@ -28,7 +29,7 @@ const (
 type job struct {
 	*Service
 	tenants map[graph.Tenant]*tenantState
-	// isUnreachable is true once the webhook has not answered in this step, so that the step waits for it only once.
+	// isUnreachable is true once the webhook has not answered in this step or is overloaded, so that the step waits for it only once.
 	isUnreachable bool
 }
 
@@ -153,7 +154,7 @@ func (j *job) tell(ctx context.Context, t *tenantState, l *ledger, r record, sta
 	}
 	if m := t.built[key]; !m.isAccepted {
 		code, err := j.webhook.send(ctx, m)
-		j.isUnreachable = code == 0
+		j.isUnreachable = code == 0 || code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable
 		if err != nil {
 			return err
 		}

@@ -17,7 +17,7 @@ func TestARecordedNameStaysText(t *testing.T) {
 		"[a](b)\n> quote\u202e":             "[a]|(b) &gt; quote ",
 		strings.Repeat("é", 2000):           strings.Repeat("é", maxTextRunes) + "…",
 	} {
-		if got := strings.ReplaceAll(chatText(name), wordJoiner, "|"); got != want {
+		if got := strings.ReplaceAll(slackEscapes.Replace(chatText(name)), wordJoiner, "|"); got != want {
 			t.Errorf("%q: got %q, want %q", name, got, want)
 		}
 	}

@@ -31,6 +31,9 @@ type webhook struct {
 	secret  []byte
 	timeout time.Duration
 	client  *http.Client
+	// body returns what the receiver expects for a message.
+	body     func(*message) any
+	throttle outbound.Throttle
 }
 
 func newWebhook(c Config) (*webhook, error) {
@@ -43,7 +46,9 @@ func newWebhook(c Config) (*webhook, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &webhook{url: c.URL, secret: secret, timeout: c.Timeout, client: outbound.NewWebhookClient(u.Scheme)}, nil
+	w := &webhook{secret: secret, timeout: c.Timeout, client: outbound.NewWebhookClient(u.Scheme)}
+	w.url, w.body = receiverAt(*u)
+	return w, nil
 }
 
 func parseSecret(text string) ([]byte, error) {
@@ -59,8 +64,12 @@ func parseSecret(text string) ([]byte, error) {
 }
 
 // send posts a message once. It returns the status of the response, or 0 if there was none, and an error unless that is 2xx.
+// It first waits for an earlier Retry-After, or fails at once if that is long.
 func (w *webhook) send(ctx context.Context, m *message) (status int, _ error) {
-	body, err := json.Marshal(m)
+	if err := w.throttle.Await(ctx); err != nil {
+		return 0, err
+	}
+	body, err := json.Marshal(w.body(m))
 	if err != nil {
 		return 0, err
 	}
@@ -79,6 +88,7 @@ func (w *webhook) send(ctx context.Context, m *message) (status int, _ error) {
 		return 0, jobfailure.WithCode(fmt.Errorf("the webhook did not answer: %s", code), code)
 	}
 	defer res.Body.Close()
+	w.throttle.Observe(res)
 	if res.StatusCode/100 != 2 {
 		return res.StatusCode, fmt.Errorf("the webhook answered with %w", &outbound.StatusError{Status: res.StatusCode})
 	}
