@@ -28,7 +28,7 @@ func (w *Worker) finish(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 	r := receiptOf(e, now)
 	r.Finished, r.DigestAfter = time.Unix(0, next.Finished).UTC(), next.DigestAfter
 	for _, m := range e.Members {
-		r.Members = append(r.Members, receipt.Purged{m.NodeId, time.Unix(0, m.Purged).UTC()})
+		r.Members = append(r.Members, receipt.Purged{Node: m.NodeId, At: time.Unix(0, m.Purged).UTC()})
 	}
 	var err error
 	if r.Backups, err = w.backups(ctx, DraftOf(e), now.Lineage, now.Revision-now.Index+e.Index); err != nil {
