@@ -271,6 +271,21 @@ def test_a_thread_is_erased_with_the_user_in_its_configurable(graph: Client, key
     assert [saver.get(config) is None for config in erased + kept] == [True, True, False, False]
 
 
+@pytest.mark.parametrize("name", ["user_id", "userId", "user"])
+def test_a_thread_is_erased_with_the_user_in_its_metadata(graph: Client, key: str, name: str) -> None:
+    saver = MemoryGraphSaver(graph)
+    agent, stated = chat(saver), {"metadata": {name: key}}
+    erased = thread(key) | stated
+    of_configurable = thread(key + "-a", user_id="other") | stated
+    of_block = thread(key + "-b") | stated
+    agent.invoke({"messages": "secret"}, erased)
+    agent.invoke({"messages": "secret"}, of_configurable)
+    with memory_graph.session(metadata={"user_id": "other"}):
+        agent.invoke({"messages": "secret"}, of_block)
+    graph.erase(user=key)
+    assert [saver.get(config) is None for config in (erased, of_configurable, of_block)] == [True, False, False]
+
+
 def test_erasing_a_subject_erases_threads_and_stops_their_runs(graph: Client, key: str) -> None:
     def erase(state: Value) -> Any:
         if state["value"] == "erase":

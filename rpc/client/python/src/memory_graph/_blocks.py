@@ -109,6 +109,12 @@ def _bind(work: _handoff.Function, in_copy: bool) -> _handoff.Function:
     return bound
 
 
+def current_fields() -> _scope.Fields:
+    """Return the fields of the innermost block, or none."""
+    block = current()
+    return block.fields if block else {}
+
+
 def current() -> Block | None:
     """Return the innermost block."""
     candidates, has_plain = [], False

@@ -30,8 +30,7 @@ class Run:
 
     def trail(self) -> Trail:
         """Return the trail of the session that a call would now go to, so that sessions share no documents."""
-        block = _blocks.current()
-        fields = _scope.merge(self.fields, block.fields if block else None)
+        fields = _scope.merge(self.fields, _blocks.current_fields())
         identity = fields.get("session_key") or frozenset(fields.get("session_metadata", {}).items())
         if identity not in self.trails and len(self.trails) >= _MAX_SESSIONS:
             self.trails.pop(list(self.trails)[0], None)
@@ -49,7 +48,7 @@ def _thread_id(config: Any) -> str | None:
 def _thread_fields(config: Any) -> Fields:
     values = config.get("configurable") or {}
     of_saver = getattr(values.get("__pregel_checkpointer"), "_session_metadata", {})
-    return _scope.fields(_thread_id(config), _scope.thread_metadata(values, of_saver))
+    return _scope.fields(_thread_id(config), _scope.thread_metadata(config, of_saver, _blocks.current_fields()))
 
 
 def _agent_name(config: Any, observed: Observed) -> str | None:
@@ -83,12 +82,12 @@ def current() -> Run | None:
 
 def call_fields(defaults: Fields, run: Run | None) -> Fields:
     """Return the fields of a call that begins now. What `wrap` and `session` state overrides what the run implies."""
-    block = _blocks.current()
-    stated = _scope.merge(defaults, block.fields if block else None)
+    of_block = _blocks.current_fields()
+    stated = _scope.merge(defaults, of_block)
     if run is None:
         return stated
     key = run.fields.get("session_key")
     if run.fields and stated.get("session_key", key) == key:
-        stated = _scope.merge(_scope.merge(defaults, run.fields), block.fields if block else None)
+        stated = _scope.merge(_scope.merge(defaults, run.fields), of_block)
     implied = {"agent": run.agent, "handoffs": dict(run.handoffs or {}), "documents": run.trail().documents()}
     return {name: value for name, value in implied.items() if value} | _scope.keep_private(stated, run.fields)

@@ -1,10 +1,12 @@
 """The session, and the other fields of RecordCall, that `wrap` and `session` give to model calls."""
 
 import math
+import re
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 from numbers import Real
 from typing import Any, Protocol
+from uuid import UUID
 
 from .types import ContextDocument, Document
 
@@ -12,6 +14,7 @@ Fields = dict[str, Any]
 _SOURCE_NAMES = ("source", "url", "uri", "file_path", "file_name", "filename", "path")  # as in OTLP ingestion
 _OF_ONE_SESSION = ("documents", "memory_ids")
 _USER_KEYS = ("user_id", "user")
+USER_NAME = re.compile(r"(end[\W_]?)?user([\W_]?id)?", re.IGNORECASE)
 _MEMORY_KEY = "memory"
 PRIVATE: Fields = {"session_metadata": {_MEMORY_KEY: "off"}}
 
@@ -40,11 +43,25 @@ def stored_metadata(metadata: Mapping[str, object] | None) -> Fields:
     return {name: value if isinstance(value, str | bytes | datetime) else str(value) for name, value in given.items()}
 
 
-def thread_metadata(configurable: Mapping[str, Any], of_saver: Fields) -> Fields:
-    """Return the session metadata of a LangGraph thread, for its checkpoints and its calls."""
+def thread_metadata(config: Mapping[str, Any], of_saver: Fields, of_block: Fields) -> Fields:
+    """Return the session metadata of a LangGraph thread, for its checkpoints and its calls.
+
+    A user in LangGraph's own `metadata` counts only if nothing else names one.
+    """
+    configurable = config.get("configurable") or {}
     user = configurable.get("user_id")
     named: Fields = {} if user is None else {"user_id": str(user)}
-    return named | of_saver | stored_metadata(configurable.get("session_metadata"))
+    named = named | of_saver | stored_metadata(configurable.get("session_metadata"))
+    if users(of_block):
+        return named
+    return with_user(named, fields(None, {"user_id": _stated_user(config.get("metadata") or {})}))
+
+
+def _stated_user(metadata: Mapping[object, object]) -> object:
+    """Return the id under a key that names a user. `user_id` precedes `user`, which may be a display name."""
+    names = [name for name in metadata if USER_NAME.fullmatch(str(name))]
+    values = (metadata[name] for name in sorted(names, key=lambda name: -len(str(name))))
+    return next((value for value in values if isinstance(value, str | int | UUID) and value != ""), None)
 
 
 def labels(environment: object, release: object, tags: str | Iterable[str] | None) -> Fields:

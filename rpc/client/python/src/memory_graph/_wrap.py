@@ -1,6 +1,5 @@
 """memory_graph.wrap. It recognizes an SDK by the modules of a client's classes, and so imports none of them."""
 
-import re
 import threading
 import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -30,7 +29,6 @@ _MAX_DEPTH = 12
 _shared: dict[object, Recorder] = {}
 _targets: weakref.WeakKeyDictionary[Any, Target] = weakref.WeakKeyDictionary()
 _attaching = threading.RLock()
-_USER_NAME = re.compile(r"(end[\W_]?)?user([\W_]?id)?", re.IGNORECASE)
 _USE_SESSION = "`with memory_graph.session(key, metadata={'user_id': ...})`"
 
 
@@ -90,7 +88,7 @@ def wrap(
 
 
 def _refuse_user(names: Iterable[object]) -> None:
-    if name := next(filter(_USER_NAME.fullmatch, map(str, names)), None):
+    if name := next(filter(_scope.USER_NAME.fullmatch, map(str, names)), None):
         raise ValueError(f"wrap takes no user ({name!r}), because every later call would be theirs; use {_USE_SESSION}")
 
 

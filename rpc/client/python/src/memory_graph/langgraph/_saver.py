@@ -91,7 +91,8 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
 
     `url` is addresses, or a Client for credentials and TLS. `metadata`, and `user_id` and `session_metadata` in a run's
     `configurable`, are added to the session, so that retention policies and the erasure of a subject find it. If these
-    name no user, the session takes that of the `memory_graph.session` block around the run.
+    name no user, the session takes that of the `memory_graph.session` block around the run, or else that in the
+    config's own `metadata`.
     `cache_bytes` bounds the content that is remembered so that it is not transferred again.
     """
 
@@ -123,7 +124,7 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
         values = config["configurable"]
         return {
             "thread": _thread(values.get("thread_id")),
-            "session_metadata": _scope.thread_metadata(values, self._session_metadata),
+            "session_metadata": _scope.thread_metadata(config, self._session_metadata, _blocks.current_fields()),
             "continues_from": _time_of(values.get("checkpoint_id")),
         }
 
