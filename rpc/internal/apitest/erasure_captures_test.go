@@ -320,6 +320,7 @@ func readOriginal(t *testing.T, requests []proto.Message) original {
 		o.users.add(metadata["user_id"])
 		o.ids.add(metadata["session_key"])
 		o.ids.add(stored.Call(n).GetCallId())
+		o.ids.add(stored.TraceID(n)) // Langfuse's ids are attributes
 		o.phrases.add(phrasePattern.FindString(n.GetPrompt().GetContent() + n.GetResponse().GetContent()))
 		o.templates = append(o.templates, n.GetTemplate().GetTemplateText())
 	}
@@ -347,6 +348,14 @@ func (w words) replace(text, replacement string) string {
 
 // personalize gives a request the id, the secret, the session keys, the call ids and the traces of one user.
 func (o original) personalize(req proto.Message, name string, number byte) {
+	o.rewrite(req, number, func(text string) string {
+		text = o.users.replace(text, userPrefix+name)
+		return o.phrases.replace(text, "${0} "+secretPrefix+name+"-2027")
+	})
+}
+
+// rewrite gives a request other session keys, call ids and traces, which depend on number, and edits its other texts.
+func (o original) rewrite(req proto.Message, number byte, edit func(string) string) {
 	editValues(req, func(field protoreflect.Name, v any) any {
 		switch field {
 		case "trace_id", "span_id", "parent_span_id":
@@ -357,9 +366,7 @@ func (o original) personalize(req proto.Message, name string, number byte) {
 			if slices.Contains(o.templates, v.(string)) {
 				return nil
 			}
-			text := o.users.replace(v.(string), userPrefix+name)
-			text = o.ids.replace(text, fmt.Sprint("${0}-", number))
-			return o.phrases.replace(text, "${0} "+secretPrefix+name)
+			return edit(o.ids.replace(v.(string), fmt.Sprint("${0}-", number)))
 		}
 		return nil
 	})

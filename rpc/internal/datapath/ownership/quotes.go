@@ -18,6 +18,8 @@ import (
 // QuoteReason begins the reason of each finding that [QuoteSearch] adds.
 const QuoteReason = "quotes the subject"
 
+const besideQuoteReason = QuoteReason + " elsewhere in its trace"
+
 // A record quotes the subject if it has:
 //   - within nearTime, a whole message, or minRun distinctive phrases in a row;
 //   - at any time, two whole distinctive messages, or a mark as the duplicate of a call of the subject;
@@ -283,13 +285,10 @@ func (q *quoteFinder) list() {
 // listMembers lists the calls and spans of a session that have some quotes. If their removal would leave one, also in an
 // archive, it lists the session.
 func (q *quoteFinder) listMembers(s *session, quotes map[string]bool) {
-	var work []Finding
+	work := q.quotingWork(s, quotes)
 	ids := map[string]bool{}
-	for n := range q.members(s, stored.ResponseType, stored.SpanType) {
-		if isWork(n.Node) && (quotes[n.Id] || quotes[n.GetResponse().GetPromptId()]) {
-			work = append(work, Finding{ID: n.Id, Type: n.Type, SessionID: s.id, SourceID: s.id, Action: Review, Reason: QuoteReason})
-			ids[n.Id] = true
-		}
+	for _, found := range work {
+		ids[found.ID] = true
 	}
 	removed, err := record.Exclusive(q.st, s.id, ids)
 	q.ok(err)
@@ -304,4 +303,36 @@ func (q *quoteFinder) listMembers(s *session, quotes map[string]bool) {
 	for _, found := range work {
 		q.add(found)
 	}
+}
+
+// quotingWork returns the calls and spans of a session that have some quotes. If a trace has such a call, and no call with
+// another prompt, all of it was made for the same words. Its other members, such as tool runs, are then returned too.
+func (q *quoteFinder) quotingWork(s *session, quotes map[string]bool) (work []Finding) {
+	otherPrompts := map[string]bool{}
+	for n := range q.members(s, stored.PromptType) {
+		otherPrompts[n.Id] = !quotes[n.Id] && n.GetPrompt().GetContent() != ""
+	}
+	rest := map[string][]Finding{}
+	hasQuote, hasOtherPrompt := map[string]bool{}, map[string]bool{}
+	for n := range q.members(s, stored.ResponseType, stored.SpanType) {
+		found := Finding{ID: n.Id, Type: n.Type, SessionID: s.id, SourceID: s.id, Action: Review, Reason: QuoteReason}
+		trace, prompt := stored.TraceID(n.Node), n.GetResponse().GetPromptId()
+		switch {
+		case !isWork(n.Node):
+		case quotes[n.Id] || quotes[prompt]:
+			work = append(work, found)
+			hasQuote[trace] = hasQuote[trace] || n.Type == stored.ResponseType
+		case otherPrompts[prompt]:
+			hasOtherPrompt[trace] = true
+		default:
+			found.Reason = besideQuoteReason
+			rest[trace] = append(rest[trace], found)
+		}
+	}
+	for trace, members := range rest {
+		if trace != "" && hasQuote[trace] && !hasOtherPrompt[trace] {
+			work = append(work, members...)
+		}
+	}
+	return work
 }
