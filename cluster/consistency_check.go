@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
@@ -210,7 +211,7 @@ func (c *consistencyChecker) fetchDigests(ctx context.Context, members raft.Conf
 	defer cancel()
 	var mu sync.Mutex
 	var digests []memberDigest
-	var wg sync.WaitGroup
+	var wg panics.Group
 	for _, s := range members.Servers {
 		voter := s.Suffrage == raft.Voter
 		if s.ID == self {

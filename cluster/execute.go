@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/transport"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
@@ -117,7 +118,7 @@ func (s *peerServer) Execute(ctx context.Context, request *peerpb.ExecuteRequest
 // AwaitDeferred waits until the other members have finished the writes that they have deferred so far, or ctx ends. It
 // skips a member that it cannot reach.
 func (n *Node) AwaitDeferred(ctx context.Context) {
-	var asking sync.WaitGroup
+	var asking panics.Group
 	for _, member := range n.members().Servers {
 		if n.peers == nil || string(member.ID) == n.nodeID() {
 			continue

@@ -179,13 +179,15 @@ func (m *Members) Start(n *Node, g Gossip) error {
 	ctx, stop := context.WithCancel(context.Background())
 	w.stop = stop
 	m.running.Store(w)
-	w.loops.Go(func() { w.syncWithGossip(ctx) })
-	w.loops.Go(func() { w.runGossipRejoin(ctx) })
+	w.loops.Go(func() { n.supervise(ctx, "gossip", w.syncWithGossip) })
+	w.loops.Go(func() { n.supervise(ctx, "gossip", w.runGossipRejoin) })
 	w.loops.Go(func() {
-		if w.former.Run(ctx) == nil {
-			w.publish()
-			_ = w.keeper.Run(ctx) // it returns only the error of ctx
-		}
+		n.supervise(ctx, "membership", func(ctx context.Context) {
+			if w.former.Run(ctx) == nil {
+				w.publish()
+				_ = w.keeper.Run(ctx) // it returns only the error of ctx
+			}
+		})
 	})
 	return nil
 }

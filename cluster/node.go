@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/raftlog"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
@@ -125,19 +126,24 @@ func (n *Node) open() error {
 	n.servePeers()
 	n.writes.startProposer(proposing, n.leadership.stampClock())
 	n.life.background.Go(func() { n.leadership.watchLeadership(ctx) })
-	n.life.background.Go(func() { n.watchHealth(ctx) })
-	n.life.background.Go(func() { n.maintenance.runGC(ctx) })
-	n.life.background.Go(func() { n.maintenance.runCompaction(ctx) })
-	n.life.background.Go(func() { n.maintenance.runReclaim(ctx) })
-	n.life.background.Go(func() { n.runReencryption(ctx) })
-	n.life.background.Go(func() { n.repair.runScrub(ctx) })
+	n.life.background.Go(func() { n.supervise(ctx, "health", n.watchHealth) })
+	n.life.background.Go(func() { n.supervise(ctx, "chores", n.maintenance.runGC) })
+	n.life.background.Go(func() { n.supervise(ctx, "snapshot", n.maintenance.runCompaction) })
+	n.life.background.Go(func() { n.supervise(ctx, "reclaim", n.maintenance.runReclaim) })
+	n.life.background.Go(func() { n.supervise(ctx, "re-encryption", n.runReencryption) })
+	n.life.background.Go(func() { n.supervise(ctx, "scrub", n.repair.runScrub) })
 	if n.raftFSM.positions != nil {
-		n.life.background.Go(func() { n.repair.runRefill(ctx) })
+		n.life.background.Go(func() { n.supervise(ctx, "refill", n.repair.runRefill) })
 	}
 	if n.health.space != nil {
-		n.life.background.Go(func() { n.health.space.Run(ctx) })
+		n.life.background.Go(func() { n.supervise(ctx, "disk-space", n.health.space.Run) })
 	}
 	return nil
+}
+
+// supervise runs a job of this node, and restarts it after a panic. The goroutines of consensus do not use it.
+func (n *Node) supervise(ctx context.Context, task string, run func(context.Context)) {
+	jobs.Supervise(ctx, n.logger.With("job", task), func(err error) { n.config.Events.maintained(task, err) }, run)
 }
 
 func (n *Node) startRaft(ctx context.Context, f storage) error {

@@ -9,8 +9,11 @@ import (
 
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/transport"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
 
@@ -88,7 +91,8 @@ func (n *Node) servePeers() {
 	if p == nil {
 		return
 	}
-	p.server = grpc.NewServer(append([]grpc.ServerOption{grpc.MaxRecvMsgSize(maxMessageBytes)}, p.port.ServerOptions()...)...)
+	options := []grpc.ServerOption{grpc.MaxRecvMsgSize(maxMessageBytes), grpc.ChainUnaryInterceptor(n.recoverPeerCall)}
+	p.server = grpc.NewServer(append(options, p.port.ServerOptions()...)...)
 	graphgrpc.RegisterPeerServiceServer(p.server, &peerServer{node: n})
 	if n.config.Peers.Register != nil {
 		n.config.Peers.Register(n, p.server)
@@ -99,6 +103,16 @@ func (n *Node) servePeers() {
 			n.logger.Warn("peer service failed", "error", err)
 		}
 	})
+}
+
+// recoverPeerCall turns a panic in another member's call into the error of that call.
+func (n *Node) recoverPeerCall(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	reply, err := panics.Call(func() (any, error) { return handler(ctx, request) })
+	if errors.Is(err, panics.ErrPanic) {
+		panics.Log(n.logger, err)
+		return nil, grpcstatus.Error(codes.Internal, "internal error; see the log of node "+n.nodeID())
+	}
+	return reply, err
 }
 
 // startPeerLoops starts tracking the leader and, on a node with peers, the loops that involve other nodes.
@@ -117,7 +131,7 @@ func (n *Node) startPeerLoops(ctx context.Context) {
 	n.life.background.Go(func() { n.reads.refreshReadIndex(ctx) })
 	n.life.background.Go(func() { n.leadership.runLeaderLoops(ctx) })
 	n.life.background.Go(func() { n.leadership.watchVoters(ctx) })
-	n.life.background.Go(func() { n.consistency.runConsistencyChecks(ctx) })
+	n.life.background.Go(func() { n.supervise(ctx, "consistency-check", n.consistency.runConsistencyChecks) })
 	n.life.background.Go(func() { n.duplicates.watchForDuplicate(ctx) })
 	n.life.background.Go(func() { n.failover.watchLeaderProcess(ctx) })
 	n.life.background.Go(func() { n.disk.run(ctx) })

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
@@ -50,7 +51,7 @@ func (n *Node) Pad(ctx context.Context, index uint64) error {
 			return ctx.Err()
 		}
 		errs := make([]error, min(padsInFlight, padAppends*n.config.AppendEntries))
-		var proposing sync.WaitGroup
+		var proposing panics.Group
 		for i := range errs {
 			proposing.Go(func() { errs[i] = n.raft.Apply(data, enqueueTimeout).Error() })
 		}
@@ -113,7 +114,8 @@ func (m *maintenance) purge(index uint64) (done bool, err error) {
 	p.running = index
 	p.invalidated = false
 	m.life.background.Go(func() {
-		err := m.runPurge(m.life.ctx, index)
+		err := panics.Catch(func() error { return m.runPurge(m.life.ctx, index) })
+		panics.Log(m.logger, err)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.failed, p.running = err, 0

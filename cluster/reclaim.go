@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 )
 
 // Each node reclaims the disk space of deleted data in its own log and store. That does not require a leader.
@@ -105,7 +107,7 @@ func (m *maintenance) runReclaim(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case done := <-m.compactRequests:
-			done <- r.compact(ctx, logTruncation{m.machine.Applied(), minLogTailBytes})
+			done <- panics.Catch(func() error { return r.compact(ctx, logTruncation{m.machine.Applied(), minLogTailBytes}) })
 		case <-tick.C:
 			worked, err := r.reclaimIfDue(ctx)
 			if err != nil && !r.failing && ctx.Err() == nil {

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"runtime/debug"
 	"slices"
 	"strconv"
 	"time"
@@ -16,6 +14,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/probe"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -157,11 +156,14 @@ func (s *Server) recoverPanics(ctx context.Context, c *call, next chain) (err er
 	return next.run(ctx, c)
 }
 
-// panicToError recovers from a panic, logs its stack and stores an error in err. It must be deferred directly.
+// panicToError recovers from a panic and stores an error in err. It logs the stack, also that of a panic in a goroutine
+// whose error the handler has returned. It must be deferred directly.
 func (s *Server) panicToError(c *call, err *error) {
 	if p := recover(); p != nil {
-		s.logger.Error("panic in a call", "method", c.Method, "panic", p, "stack", string(debug.Stack()))
-		*err = fmt.Errorf("%s: %w: %v", c.Method, errPanic, p)
+		*err = panics.From(p)
+	}
+	if errors.Is(*err, panics.ErrPanic) {
+		panics.Log(s.logger.With("method", c.Method), *err)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 )
@@ -108,7 +109,7 @@ func (st *serverStream) RecvMsg(m any) error {
 	st.server.streams.Add(1)
 	go func() {
 		defer st.server.streams.Done()
-		err := st.ServerStream.RecvMsg(m)
+		err := panics.Catch(func() error { return st.ServerStream.RecvMsg(m) })
 		received <- cmp.Or(err, st.call.Ticket.Received(m)) // also after an error: it takes over the reserved bytes
 	}()
 	select {

@@ -15,6 +15,7 @@ import (
 	protobuf "google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
@@ -104,6 +105,14 @@ func TestUnaryCallsEnterTheChainWithoutGRPC(t *testing.T) {
 		t.Errorf("the reply to a panic has headers %v", header)
 	}
 	fixture.WantCalls(r.t, r.server.Metrics(), "GetNode", "Internal", 1)
+
+	_, _, err = enter(ctx, s, "GetNode", func(context.Context, *pb.GetNodeRequest) (*pb.Node, error) {
+		var readers panics.Group
+		readers.Go(func() { panic("boom") })
+		readers.Wait()
+		return &pb.Node{}, nil
+	}, nil)
+	fixture.RefusedWith(t, err, codes.Internal, "", "")
 	r.wantIdle()
 }
 

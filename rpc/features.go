@@ -88,6 +88,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	searches.Counts = s.wordCounts
 	if s.embedding != nil {
 		searches.Embed = s.embedding.Embed
+		searches.Logger = s.logger
 	}
 	if s.cfg.Embedding.IsLocal() {
 		searches.LocalProblem = s.embedding.Client.LocalProblem
@@ -291,7 +292,7 @@ func (s *Server) startIndexer() {
 	s.metrics.Registry().MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "memory_graph_index_failures_total", Help: "Failed updates of this node's indexes. Node-local.",
 	}, func() float64 { return float64(s.engine.Indexer.Failures.Load()) }))
-	s.streams.Go(func() { s.engine.Indexer.Run(s.stop, s.machine.Changed) })
+	s.startWorker("index", func(ctx context.Context) { s.engine.Indexer.Run(ctx, s.machine.Changed) })
 }
 
 // keepQuarantined stores what the tenant's quarantines have reached. A failure is only logged, because deletions must also

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/keys"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
@@ -181,7 +182,7 @@ func cancelOnExpiry(parent context.Context, check func() error) (ctx context.Con
 			case <-ctx.Done():
 				return
 			case <-ticker.C:
-				if err := check(); err != nil {
+				if err := panics.Catch(check); err != nil {
 					cancel(err)
 				}
 			}

@@ -25,6 +25,11 @@ func (s *Server) jobResults(job string) func(error) {
 	return func(err error) { s.cfg.Cluster.ReportJob(job, err) }
 }
 
+// startWorker calls run in the background until the server stops, and again after a panic.
+func (s *Server) startWorker(name string, run func(context.Context)) {
+	s.streams.Go(func() { jobs.Supervise(s.stop, s.logger.With("job", name), s.jobResults(name), run) })
+}
+
 // tenantJobInterval is the interval of the jobs that visit all tenants, and the time limit of a step.
 const tenantJobInterval = time.Minute
 
@@ -42,7 +47,7 @@ func (s *Server) startTenantJob(name string, step func(context.Context) error) {
 		Delay: tenantJobInterval, Interval: tenantJobInterval,
 		OnResult: s.jobResults(name), Logger: s.logger, Message: name + " failed",
 	}
-	s.streams.Go(func() { loop.Run(s.stop) })
+	s.startWorker(name, loop.Run)
 }
 
 // expire deletes the memories, pending parts of traces and waiting scores that have expired.

@@ -42,3 +42,19 @@ func TestTenantJobsRunAndReportFailuresWithoutTheirText(t *testing.T) {
 		}
 	})
 }
+
+func TestAPanicForOneTenantIsTheJobsFailure(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := &trackingCluster{}
+		r := newUnconnected(t, func(c *Config) { c.Cluster = cluster })
+		r.server.startTenantJob("broken", func(ctx context.Context) error {
+			return r.server.eachTenant(ctx, func(context.Context) error { panic("private") })
+		})
+		time.Sleep(2*tenantJobInterval + time.Second)
+		if f := cluster.Failing()["broken"]; f.Tries != 2 || f.String() != "INTERNAL" {
+			t.Errorf("the failure is %#v", f)
+		}
+		txntest.Must(r.server.memories.Put(t.Context(), &pb.PutMemoryRequest{Key: "served", Text: "x"}))(t)
+	})
+}

@@ -28,7 +28,7 @@ const (
 func (s *Server) Serve(lis net.Listener) error {
 	limited := admission.LimitListener(lis, s.cfg.MaxConnections, s.cfg.MaxPerAddress,
 		s.metrics.Connections, func() { s.metrics.Closed(telemetry.AddressShare) })
-	cfg := portmux.Config{Timeout: handshakeTimeout, MaxPending: s.cfg.MaxConnections, OnRefuse: s.tls.refused}
+	cfg := portmux.Config{Timeout: handshakeTimeout, MaxPending: s.cfg.MaxConnections, OnRefuse: s.tls.refused, Logger: s.logger}
 	if s.tls.enabled() {
 		// h2 is first because reverse proxies offer both protocols when they forward gRPC.
 		cfg.TLS = s.tls.certs.Config("h2", "http/1.1")

@@ -176,7 +176,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	s.evaluation.Engine = s.engine
 	s.audit = auditlog.NewWriter(s.engine, cfg.AuditRetention)
 	s.metrics.Registry().MustRegister(s.audit.Gauge())
-	s.streams.Go(func() { s.tenants.Run(s.stop) })
+	s.startWorker("tenants", s.tenants.Run)
 	s.startIndexer()
 	s.grpc = s.admission.NewGRPCServer(s.refuseGRPC, s.grpcOptions()...)
 	s.grpc.Precheck = s.refuseUnauthenticated

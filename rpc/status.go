@@ -17,6 +17,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/admin"
@@ -206,17 +207,14 @@ func sentinelRows() []struct {
 		{context.DeadlineExceeded, statusRow{codes.DeadlineExceeded, "DEADLINE_EXCEEDED", 0}, ""},
 		{context.Canceled, statusRow{codes.Canceled, "CANCELLED", 0}, "the call was cancelled"},
 		{store.ErrClosed, statusRow{codes.Unavailable, "STOPPING", time.Second}, "this node is shutting down"},
-		{errPanic, statusRow{codes.Internal, "INTERNAL", 0}, "internal error; see this node's log"},
+		{panics.ErrPanic, statusRow{codes.Internal, "INTERNAL", 0}, "internal error; see this node's log"},
 	}
 }
 
 // corruptionMessage is all that a caller learns of an error that no input can cause. The details are logged.
 const corruptionMessage = "this node's store is corrupt or unreadable; see this node's log"
 
-var (
-	errPanic   = errors.New("panic")
-	errStalled = errors.New("the client read too slowly while the stream held a store snapshot")
-)
+var errStalled = errors.New("the client read too slowly while the stream held a store snapshot")
 
 // callError maps the error of one call of a batch, or returns nil if it concerns the whole request.
 func callError(err error) *pb.RecordCallError {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
@@ -110,7 +111,7 @@ func TestErrorsThatAreNoRefusals(t *testing.T) {
 		{fmt.Errorf("x: %w", store.ErrDamaged), codes.DataLoss, 0, "DATA_LOSS", "", true},
 		{fixture.ErrDisk, codes.DataLoss, 0, "DATA_LOSS", "", true},
 		{errStalled, codes.ResourceExhausted, 0, "READ_TOO_SLOWLY", "", false},
-		{fmt.Errorf("x: %w", errPanic), codes.Internal, 0, "INTERNAL", "", false},
+		{fmt.Errorf("x: %w", panics.ErrPanic), codes.Internal, 0, "INTERNAL", "", false},
 		{status.Error(codes.Unimplemented, "x"), codes.Unimplemented, 0, "", "", false},
 	} {
 		st, corrupt := toStatus(c.err)

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tlsconfig"
 )
 
@@ -87,7 +88,7 @@ func (t *serverTLS) enabled() bool { return t.certs != nil }
 func (t *serverTLS) start(ctx context.Context) {
 	if t.enabled() {
 		t.logger.Info("the API port requires TLS 1.3", "certificate_expires", t.certs.Expires().UTC().Format(time.RFC3339))
-		t.watching.Go(func() { t.watch(ctx) })
+		t.watching.Go(func() { jobs.Supervise(ctx, t.logger, nil, t.watch) })
 	}
 }
 

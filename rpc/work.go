@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
@@ -68,7 +69,7 @@ func (s *Server) finishExport(ctx context.Context, c *call, next chain) error {
 // detachExport returns the context for an export that has its turn. The caller must call done when the export ends.
 func (s *Server) detachExport(sender context.Context, ticket *admission.Ticket) (_ context.Context, done func()) {
 	export, cancel := ticket.Detach(sender)
-	go func() { cancel(s.watchExport(export, sender)) }()
+	go func() { cancel(panics.Catch(func() error { return s.watchExport(export, sender) })) }()
 	return context.WithValue(export, detachedKey{}, true), func() { cancel(nil) }
 }
 

@@ -50,7 +50,7 @@ func (r *Runner) attend(ctx context.Context, d Duty) {
 	for d.Run != nil && r.await(ctx, d.Name, false) {
 		active, end := context.WithCancel(ctx)
 		var running sync.WaitGroup
-		running.Go(func() { d.Run(active) })
+		running.Go(func() { r.supervise(active, d.Name, d.Run) })
 		r.await(ctx, d.Name, true)
 		end()
 		running.Wait()

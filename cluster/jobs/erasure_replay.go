@@ -38,7 +38,7 @@ func (r *Runner) replayErasures(ctx context.Context) {
 			"fix the cause, or accept that erased data may reappear with `memory-graph cluster jobs off " + ErasureReplay + "`",
 	}
 	var running sync.WaitGroup
-	running.Go(func() { loop.Run(pending) })
+	running.Go(func() { r.supervise(pending, ErasureReplay, loop.Run) })
 	r.AwaitErasureReplay(ctx)
 	finish()
 	running.Wait()

@@ -128,7 +128,7 @@ func (r *Runner) lead(ctx context.Context, changed <-chan struct{}) {
 			return
 		}
 		for _, w := range r.workers {
-			working.Go(func() { w.work(leading) })
+			working.Go(func() { r.supervise(leading, w.job.Name, w.work) })
 		}
 		for _, duty := range r.config.Duties {
 			working.Go(func() { r.attend(leading, duty) })
@@ -137,6 +137,11 @@ func (r *Runner) lead(ctx context.Context, changed <-chan struct{}) {
 	sleep(ctx, never, nil, changed)
 	end()
 	working.Wait()
+}
+
+// supervise is [Supervise] for a job or duty.
+func (r *Runner) supervise(ctx context.Context, name string, run func(context.Context)) {
+	Supervise(ctx, r.config.Logger.With("job", name), func(err error) { r.config.OnResult(name, err) }, run)
 }
 
 // awaitServingLevel waits until the cluster is at fsm.ServingLevel, or ctx ends. No job may propose data before.

@@ -3,10 +3,13 @@ package jobs
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 )
 
 const (
@@ -21,7 +24,8 @@ const (
 //
 // It needs Step, Logger, Message, and one of Interval and Backoff.
 type Loop struct {
-	// Step does some work, and reports whether more is due at once. It returns soon after ctx is done.
+	// Step does some work, and reports whether more is due at once. It returns soon after ctx is done. A panic is
+	// its error.
 	Step func(ctx context.Context) (more bool, err error)
 
 	// Delay is the wait before the first step, and Interval that after a step without more work. If Interval is 0, only
@@ -60,8 +64,9 @@ func (l Loop) Run(ctx context.Context) {
 		if l.Changed != nil {
 			changed = l.Changed() // before the step, so that no change is missed
 		}
-		more, err := l.Step(ctx)
+		more, err := panics.Call(func() (bool, error) { return l.Step(ctx) })
 		if ctx.Err() != nil {
+			panics.Log(l.Logger, err)
 			return
 		}
 		if err != nil {
@@ -70,6 +75,7 @@ func (l Loop) Run(ctx context.Context) {
 			backoff = min(backoff, wait)
 			if logged.update(err, backoff) {
 				l.Logger.Log(cmp.Or(l.Level, hclog.Warn), l.Message, "error", err, "retry_in", wait.String())
+				panics.Log(l.Logger, err)
 			}
 			l.report(err)
 			sleep(ctx, wait, nil, nil)
@@ -89,6 +95,9 @@ func (l Loop) Run(ctx context.Context) {
 func (l Loop) reschedule(planned time.Duration, err error) time.Duration {
 	if l.Reschedule == nil {
 		return planned
+	}
+	if errors.Is(err, panics.ErrPanic) { // the step may have left its own schedule overdue
+		return max(l.Reschedule(planned, err), min(planned, firstPause))
 	}
 	return l.Reschedule(planned, err)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
@@ -119,7 +120,7 @@ func (w *worker) step(ctx context.Context) (more bool, err error) {
 	if len(events) > 0 {
 		w.move(w.at, events[0].Stored.Instant)
 		began := time.Now()
-		err := w.job.Deliver(ctx, events)
+		err := panics.Catch(func() error { return w.job.Deliver(ctx, events) })
 		w.config.Delivered(w.job.Name, len(events), time.Since(began), err)
 		if err != nil {
 			return false, err

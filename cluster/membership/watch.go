@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 )
 
 // view builds the current View. Only the leader polls the other servers.
@@ -98,7 +100,7 @@ func freshened(live []Server, answers map[NodeID]answer) []Server {
 func askAll(ctx context.Context, peers Peers, timeout time.Duration, self NodeID, servers []Server) map[NodeID]answer {
 	var mu sync.Mutex
 	answers := map[NodeID]answer{}
-	var waiting sync.WaitGroup
+	var waiting panics.Group
 	slots := make(chan struct{}, maxAsked)
 	for _, s := range servers {
 		if s.ID == self {

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/judge"
@@ -98,7 +99,7 @@ func durationOr(ms *int64, fallback time.Duration) time.Duration {
 
 // Step judges traces for a few seconds, saves the checkpoint, and returns the pause before the next step. Its error may be logged.
 func (w *Watcher) Step(ctx context.Context) (pause time.Duration, err error) {
-	more, failure := w.work(ctx)
+	more, failure := panics.Call(func() (bool, error) { return w.work(ctx) })
 	switch {
 	case ctx.Err() != nil:
 		return 0, ctx.Err()
@@ -106,6 +107,9 @@ func (w *Watcher) Step(ctx context.Context) (pause time.Duration, err error) {
 		return pollInterval, w.save(ctx)
 	}
 	w.progress.endStep(failure)
+	if errors.Is(failure, panics.ErrPanic) { // the caller logs its stack
+		return w.pauseAfter(failure), errors.Join(failure, w.save(ctx))
+	}
 	if failure != nil {
 		return w.pauseAfter(failure), errors.Join(errors.New(describeFailure(failure)), w.save(ctx))
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -31,7 +31,7 @@ func (a *Admin) EncryptionStatus(ctx context.Context) (*pb.EncryptionStatusRespo
 	defer cancel()
 	others := slices.DeleteFunc(slices.Clone(c.Servers), func(s cluster.Server) bool { return s.NodeID == node.Identity().NodeID })
 	members := make([]*pb.MemberEncryption, len(others), len(others)+1)
-	var asking sync.WaitGroup
+	var asking panics.Group
 	for i, server := range others {
 		asking.Go(func() { members[i] = remoteEncryption(ctx, node, server) })
 	}

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -60,7 +60,7 @@ func (a *localAdmin) peerFailures(ctx context.Context) []*pb.ClusterJob {
 	defer cancel()
 	others := a.node.Progress()
 	failures := make([][]*pb.ClusterJob, len(others))
-	var asking sync.WaitGroup
+	var asking panics.Group
 	for i, other := range others {
 		if other.Silence > maxLeaderSilence {
 			continue

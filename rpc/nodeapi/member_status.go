@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -16,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/membership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -265,7 +265,7 @@ func (a *localAdmin) fillStatuses(ctx context.Context, s cluster.Status, members
 	defer cancel()
 	replies := make([]*peerpb.StatusReply, len(members))
 	problems := make([]error, len(members))
-	var waiting sync.WaitGroup
+	var waiting panics.Group
 	for i, m := range members {
 		if m.Id == s.NodeID {
 			replies[i] = a.node.OwnPeerStatus()

@@ -5,10 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"runtime"
 	"sync/atomic"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
@@ -102,7 +102,7 @@ func limited(ctx context.Context, f func(context.Context) error, ended func()) e
 func contained(ctx context.Context, f func(context.Context) error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = panicked(p)
+			err = &trap{panics.From(p)}
 		}
 	}()
 	return f(ctx)
@@ -110,23 +110,10 @@ func contained(ctx context.Context, f func(context.Context) error) (err error) {
 
 var errGoexit = fmt.Errorf("%w: it ended its goroutine", ErrTrap)
 
-// panicked returns the error for a panic. Unless the runtime raised it, the panic value may contain user data.
-func panicked(p any) error {
-	stack := make([]byte, 4<<10)
-	stack = stack[:runtime.Stack(stack, false)]
-	if known, ok := p.(runtime.Error); ok {
-		return &trap{known.Error(), stack}
-	}
-	return &trap{fmt.Sprintf("panic with a %T", p), stack}
-}
-
 // A trap is a recovered panic.
-type trap struct {
-	what  string
-	stack []byte
-}
+type trap struct{ cause *panics.Error }
 
-func (t *trap) Error() string { return ErrTrap.Error() + ": " + t.what }
+func (t *trap) Error() string { return ErrTrap.Error() + ": " + t.cause.Error() }
 func (t *trap) Unwrap() error { return ErrTrap }
 
 // Circuit breaker settings. The first suspension is short, because simultaneous timeouts may only indicate a busy

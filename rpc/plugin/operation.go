@@ -305,7 +305,7 @@ func sizeOf(c *sdk.Call) int64 {
 func (h *Host) logFailure(first, suspended bool, name string, hook sdk.Hook, err error) {
 	var crash *trap
 	if first && errors.As(err, &crash) {
-		h.logger.Warn("a plugin crashed", "plugin", name, "hook", hook, "error", forLog(err), "stack", string(crash.stack))
+		h.logger.Warn("a plugin crashed", "plugin", name, "hook", hook, "error", forLog(err), "stack", crash.cause.Stack)
 	} else if first {
 		h.logger.Warn("a plugin failed", "plugin", name, "hook", hook, "error", forLog(err))
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/gossip"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/membership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
@@ -206,7 +207,7 @@ func (p *peering) start(node *cluster.Node) error {
 	}
 	p.admin.SetMembers(p.members)
 	p.warnOfRawUTF16()
-	p.watching.Go(func() { p.watchSecrets(ctx) })
+	p.watching.Go(func() { jobs.Supervise(ctx, p.logger, nil, p.watchSecrets) })
 	return nil
 }
 

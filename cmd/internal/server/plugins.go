@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
@@ -131,7 +132,7 @@ func (p *pluginRuntime) start() {
 	ctx, stop := context.WithCancel(context.Background())
 	p.cancel = stop
 	p.started.Store(true)
-	p.running.Go(func() { p.fleet.Run(ctx) })
+	p.running.Go(func() { jobs.Supervise(ctx, p.logger, nil, p.fleet.Run) })
 }
 
 // check is the health check of the plugins.

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
@@ -254,7 +255,7 @@ func (s *Sync) noteUnknown(model string) {
 func each[T any](ctx context.Context, items []T, do func(context.Context, T) error) error {
 	var next atomic.Int64
 	var failed atomic.Pointer[error]
-	var workers sync.WaitGroup
+	var workers panics.Group
 	for range min(len(items), callsAtOnce) {
 		workers.Go(func() {
 			for ctx.Err() == nil && failed.Load() == nil {

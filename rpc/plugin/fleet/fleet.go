@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
@@ -144,7 +145,11 @@ func (f *Fleet) Run(ctx context.Context) {
 			}
 			if !busy {
 				busy = true
-				fetching.Go(func() { fetched <- f.fetchLacking(ctx) })
+				fetching.Go(func() {
+					hasAll, err := panics.Call(func() (bool, error) { return f.fetchLacking(ctx), nil })
+					panics.Log(f.config.Logger, err)
+					fetched <- hasAll
+				})
 			}
 		}
 		select {

@@ -8,12 +8,12 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
@@ -180,7 +180,7 @@ func (f *Fleet) reports(ctx context.Context) ([]report, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	all := make([]report, len(members))
-	var asking sync.WaitGroup
+	var asking panics.Group
 	for i, m := range members {
 		all[i] = report{member: m, plugins: map[string]*peerpb.NodePlugin{}}
 		asking.Go(func() {
@@ -269,7 +269,7 @@ func (f *Fleet) send(ctx context.Context, module []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
 	problems := make([]error, len(others))
-	var sending sync.WaitGroup
+	var sending panics.Group
 	for i, m := range others {
 		sending.Go(func() {
 			_, err := ask(f, m, func(c graphgrpc.PluginPeerServiceClient) (*peerpb.KeepReply, error) {

@@ -9,11 +9,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
@@ -105,7 +105,7 @@ func (f *Fleet) lacking(v *view, s *logpb.PluginSetting) (ids []string) {
 // tryEverywhere tests a setting by starting the plugin on every responding member that has it.
 func (f *Fleet) tryEverywhere(ctx context.Context, v *view, s *logpb.PluginSetting) error {
 	problems := make([]error, len(v.reports))
-	var trying sync.WaitGroup
+	var trying panics.Group
 	for i, r := range v.reports {
 		trying.Go(func() {
 			err := f.tryAt(ctx, r, s)

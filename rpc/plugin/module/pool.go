@@ -10,6 +10,7 @@ import (
 
 	"github.com/tetratelabs/wazero"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
@@ -183,7 +184,7 @@ func (p *pool) grow() {
 	p.work.Go(func() {
 		ctx, done := context.WithTimeout(p.ctx, startTime)
 		defer done()
-		i, err := p.start(ctx)
+		i, err := panics.Call(func() (*instance, error) { return p.start(ctx) })
 		p.free <- started{i, err}
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/s3"
 )
@@ -150,16 +151,17 @@ func (d *Depot) Read(ctx context.Context, name string) (io.ReadCloser, error) {
 // nil.
 func (d *Depot) write(ctx context.Context, name string, write func(io.Writer) error) error {
 	out, in := io.Pipe()
-	written := make(chan struct{})
-	go func() {
-		defer close(written)
+	var writing panics.Group
+	writing.Go(func() {
+		defer in.CloseWithError(io.ErrClosedPipe) // after a panic; an earlier close takes precedence
 		err := write(in)
 		if err != nil {
 			err = fmt.Errorf("create it: %w", err) // wrapped, so that an io.EOF is not taken for the backup's end
 		}
 		in.CloseWithError(err)
-	}()
-	defer func() { <-written }()
+	})
+	defer writing.Wait()
+	defer out.Close() // a panic of put must not leave the writer blocked
 	defer context.AfterFunc(ctx, func() { out.CloseWithError(context.Cause(ctx)) })()
 	err := d.files.put(ctx, name, out, -1)
 	out.CloseWithError(cmp.Or(err, io.ErrClosedPipe))

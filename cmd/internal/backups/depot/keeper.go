@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 )
 
 // ErrFaulty is wrapped by the error of Config.Verify if the backup is invalid. Any other error says nothing about the
@@ -72,7 +73,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	var untilDue time.Duration
 	jobs.Loop{
 		Step: func(ctx context.Context) (more bool, err error) {
-			untilDue, err = k.round(ctx)
+			untilDue, err = panics.Call(func() (time.Duration, error) { return k.round(ctx) })
 			if err != nil && ctx.Err() == nil {
 				k.config.Failed()
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -74,7 +75,7 @@ func NewRecorder(prepare Prepare, logger hclog.Logger) *Recorder {
 		prepare: prepare, logger: logger, wake: make(chan struct{}, 1), stop: stop, flushing: make(chan struct{}, 1),
 		queued: map[string]int{}, refusals: map[string]int{}, suppressed: map[string]*pb.AuditRecord{},
 	}
-	r.running.Go(func() { r.run(ctx) })
+	r.running.Go(func() { jobs.Supervise(ctx, logger, nil, r.run) })
 	return r
 }
 
@@ -220,6 +221,7 @@ func (r *Recorder) dequeueBatch() {
 }
 
 func (r *Recorder) run(ctx context.Context) {
+	r.signal() // after a panic, records may be queued
 	var summarize, retry <-chan time.Time
 	for wake := r.wake; ; {
 		select {

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 )
 
@@ -72,8 +74,9 @@ func (t *Txn) commitLater(p *Plan) bool {
 		defer close(done)
 		defer cancel()
 		later := &Txn{engine: e, ctx: ctx}
-		_, err := later.commit(p)
+		_, err := panics.Call(func() (fsm.Result, error) { return later.commit(p) })
 		if err != nil {
+			panics.Log(e.Logger, err)
 			e.Logger.Warn("a receipt was not stored, so a call may lack its link to recalled memories", "error", err)
 		}
 		d.mu.Lock()

@@ -7,11 +7,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -23,7 +23,7 @@ const markWriters = 64
 func (e *Engine) MarkErased(ctx context.Context, t graph.Tenant, keys [][]byte) error {
 	sys := e.Machine.Store().System()
 	problems := make([]error, markWriters)
-	var writers sync.WaitGroup
+	var writers panics.Group
 	for w := range min(markWriters, len(keys)) {
 		writers.Go(func() {
 			for i := w; i < len(keys) && problems[w] == nil; i += markWriters {

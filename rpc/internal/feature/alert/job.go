@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
@@ -105,7 +106,7 @@ func (j *job) attend(ctx context.Context, t *tenantState) error {
 	defer cancel()
 	if began := time.Now(); !began.Before(t.nextCheck) {
 		t.built = map[[2]string]*message{}
-		t.checkErr = j.check(ctx)
+		t.checkErr = panics.Catch(func() error { return j.check(ctx) })
 		if t.checkErr == nil {
 			t.backoff = 0
 			t.nextCheck = began.Add(j.config.Interval)

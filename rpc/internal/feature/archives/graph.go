@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/retention"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -55,7 +56,7 @@ func (g Graph) EachTenant(ctx context.Context, do func(context.Context) error) e
 		if t.Row.State == tenancy.Deleting || ctx.Err() != nil {
 			continue
 		}
-		err := do(txn.ForTenant(ctx, graph.Tenant(t.Row.Id)))
+		err := panics.Catch(func() error { return do(txn.ForTenant(ctx, graph.Tenant(t.Row.Id))) })
 		if err != nil && all.OnlyDefault() {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
@@ -94,11 +95,12 @@ func (j *Job) step(ctx context.Context) (worked bool, err error) {
 	j.embedded = false
 	for _, t := range j.backlogs.waiting() {
 		part := j.backlogs.take(t, j.Client.BatchSize)
-		b, err := j.collect(t, part)
+		b, err := panics.Call(func() (batch, error) { return j.collect(t, part) }) // a panic must not lose part
 		if err == nil && len(b.texts) > 0 {
 			started := time.Now()
 			j.embedded = true
-			if err = j.embed(ctx, t, b); ctx.Err() == nil {
+			err = panics.Catch(func() error { return j.embed(ctx, t, b) })
+			if ctx.Err() == nil {
 				j.OnBatch(len(b.texts), time.Since(started), err)
 			}
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/embedding/minilm"
 )
 
@@ -67,7 +68,7 @@ func newLocalModel(c Config) *localModel {
 // done. Every node calls it once.
 func (j *Job) LoadLocalModel(ctx context.Context) {
 	l := j.Client.local
-	err := j.Client.loadLocal(ctx)
+	err := j.tryLoad(ctx, j.Client.loadLocal)
 	close(l.checked)
 	announce := sync.OnceFunc(func() {
 		_, total := l.download.Progress()
@@ -77,7 +78,7 @@ func (j *Job) LoadLocalModel(ctx context.Context) {
 	for backoff := minLoadBackoff; ; backoff *= 2 {
 		if errors.Is(err, fs.ErrNotExist) {
 			announce()
-			err = j.Client.downloadAndLoad(ctx)
+			err = j.tryLoad(ctx, j.Client.downloadAndLoad)
 		}
 		if err == nil {
 			break
@@ -92,9 +93,20 @@ func (j *Job) LoadLocalModel(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		err = j.Client.loadLocal(ctx)
+		err = j.tryLoad(ctx, j.Client.loadLocal)
 	}
 	j.Logger.Info("loaded the local embedding model", "dir", l.download.Dir)
+}
+
+// tryLoad returns the error of load, also if that panics.
+func (j *Job) tryLoad(ctx context.Context, load func(context.Context) error) error {
+	err := panics.Catch(func() error { return load(ctx) })
+	if errors.Is(err, panics.ErrPanic) {
+		panics.Log(j.Logger, err)
+		j.Client.local.downloading.Store(false)
+		return &minilm.Error{Summary: "an internal error occurred", Cause: err}
+	}
+	return err
 }
 
 // loadLocal also calibrates the model. A query would abandon that work when its caller leaves.

@@ -11,10 +11,10 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
@@ -138,7 +138,7 @@ func sequentially(page []*logpb.ErasedSession, do func(*logpb.ErasedSession) err
 
 func concurrently(page []*logpb.ErasedSession, do func(*logpb.ErasedSession) error) error {
 	errs := make([]error, len(page))
-	var running sync.WaitGroup
+	var running panics.Group
 	for i, record := range page {
 		running.Go(func() { errs[i] = do(record) })
 	}

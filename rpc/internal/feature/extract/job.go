@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/budget"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -154,6 +155,7 @@ func (s *sweep) endsAll(ctx context.Context, err error) bool {
 func (j *Job) fail(last *error, err error) {
 	if *last != nil {
 		j.Logger.Warn("extraction failed", "error", *last)
+		panics.Log(j.Logger, *last)
 	}
 	*last = err
 }
@@ -231,7 +233,7 @@ func (s *sweep) take(ctx context.Context, d dueSession) error {
 	r := s.runOf(ctx, s.tenant.Name, d)
 	r.byJob = true
 	r.isSuspect = s.suspects[d.id] > 0
-	switch err := s.extract(ctx, r); {
+	switch err := panics.Catch(func() error { return s.extract(ctx, r) }); {
 	case txn.HasReason(err, reasonUnavailable):
 		s.incidents++
 		s.suspects[d.id] = s.incidents

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -162,7 +163,11 @@ func (r *run) awaitOtherChats(ctx context.Context) {
 	}
 	done := make(chan error, 1)
 	background := txn.ForTenant(r.Stop, txn.TenantOf(ctx))
-	r.background.Go(func() { done <- r.readOtherChats(background) })
+	r.background.Go(func() {
+		err := panics.Catch(func() error { return r.readOtherChats(background) })
+		panics.Log(r.Logger, err)
+		done <- err
+	})
 	select {
 	case err := <-done:
 		if err != nil {

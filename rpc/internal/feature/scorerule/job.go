@@ -123,7 +123,7 @@ func (j *job) start(ctx context.Context, v version, tenantName string) {
 		Interval: syncInterval, Reschedule: func(time.Duration, error) time.Duration { return pause },
 		Logger: j.Engine.Logger.With("tenant", tenantName, "rule", v.name), Message: "a score rule failed",
 	}
-	j.running.Go(func() { loop.Run(ctx) })
+	j.running.Go(func() { jobs.Supervise(ctx, loop.Logger, nil, loop.Run) })
 }
 
 func (j *job) watch(ctx context.Context, v version) (*evaluate.Watcher, error) {

@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 )
 
 // KeepDeadline gives the embedding endpoint half of the time until the call's deadline, and all searches three
@@ -54,11 +56,15 @@ func (r *Run) embedInTime(text string) (QueryVector, error) {
 	done := make(chan error, 1)
 	go func() {
 		var err error
-		vector, err = r.service.Embed(work, text, r.ForRecall)
+		vector, err = panics.Call(func() (QueryVector, error) { return r.service.Embed(work, text, r.ForRecall) })
+		panics.Log(r.service.Logger, err)
 		done <- err
 	}()
 	select {
 	case err := <-done:
+		if errors.Is(err, panics.ErrPanic) {
+			panic(err) // it fails the request, as it does without a deadline
+		}
 		return vector, err
 	case <-wait.Done():
 		return nil, wait.Err()

@@ -5,7 +5,8 @@ import (
 	"container/heap"
 	"math"
 	"slices"
-	"sync"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 )
 
 // The parameters of BM25.
@@ -71,7 +72,8 @@ func (x *index) readPostings(p *postings, listOf func(segment int) (list, error)
 			p.lists[i], docs[i], errs[reader] = x.listIn(i, known, listOf)
 		}
 	}
-	var readers sync.WaitGroup
+	var readers panics.Group
+	defer readers.Wait() // if read panics, the snapshot must outlast the others
 	for reader := 1; reader < len(errs); reader++ {
 		readers.Go(func() { read(reader) })
 	}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
@@ -44,6 +45,8 @@ type Service struct {
 	Unrestricted bool
 	// Embed is nil unless an embedding endpoint or the local model is configured.
 	Embed Embedder
+	// Logger receives the panics of Embed.
+	Logger panics.Logger
 	// LocalProblem is nil unless Embed uses the local model, which ranks only memories. It returns why that model is not
 	// loaded, or "".
 	LocalProblem func(context.Context) string

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	peergrpc "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -75,7 +76,7 @@ func (s *Service) collect(ctx context.Context) (map[string]*peerpb.SendersReply,
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()
 	var mu sync.Mutex
-	var requests sync.WaitGroup
+	var requests panics.Group
 	for id, conn := range peers {
 		requests.Go(func() {
 			var counts *peerpb.SendersReply

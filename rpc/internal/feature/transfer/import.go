@@ -14,6 +14,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -255,9 +256,6 @@ func (im *importStream) startCommit(ctx context.Context, body [sha256.Size]byte,
 	im.inFlight = func() error {
 		defer admission.Yield(ctx)()
 		o := <-done
-		if o.panicked != nil {
-			panic(o.panicked)
-		}
 		if o.err != nil {
 			return o.err
 		}
@@ -270,23 +268,16 @@ func (im *importStream) startCommit(ctx context.Context, body [sha256.Size]byte,
 	}
 	release := txn.CallOf(ctx).Ticket.DetachTurn()
 	go func() {
-		var o chunkResult
-		defer func() {
-			o.panicked = recover()
-			release()
-			done <- o
-		}()
-		result, err := propose()
-		o = chunkResult{imported: result.Imported, err: err}
+		result, err := panics.Call(propose)
+		release()
+		done <- chunkResult{imported: result.Imported, err: err}
 	}()
 }
 
-// A chunkResult is the result of committing a chunk. A panic is raised again in the handler's goroutine, which
-// recovers.
+// A chunkResult is the result of committing a chunk.
 type chunkResult struct {
 	imported graph.Imported
 	err      error
-	panicked any
 }
 
 // wait waits for the chunk in flight, if there is one.

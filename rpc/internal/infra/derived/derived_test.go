@@ -15,6 +15,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -227,7 +228,7 @@ func TestAFailingConsumerLosesItsRowsAndDoesNotStopTheOthers(t *testing.T) {
 	for range 10 {
 		write(t, s, r, 2)
 	}
-	if _, err := x.Step(); !errors.Is(err, errPanic) {
+	if _, err := x.Step(); !errors.Is(err, panics.ErrPanic) {
 		t.Fatalf("step = %v, want the panic", err)
 	}
 	wantMirror(t, x, 2, 1)

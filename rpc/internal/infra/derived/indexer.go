@@ -6,7 +6,6 @@ package derived
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -18,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 )
 
 // Change is the net effect of writes to one node. Tombstones are no change: the removal arrives with the sweep.
@@ -322,21 +322,14 @@ func (c Consumer) find(sets []store.DerivedSet) *store.DerivedSet {
 	return nil
 }
 
-var errPanic = errors.New("panic")
-
-// applyByTenant turns a panic into an error: derived data is not worth the process.
-func (c Consumer) applyByTenant(nodes *store.Snapshot, batch *store.DerivedBatch, changes []Change) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: %v", errPanic, p)
-		}
-	}()
+// applyByTenant returns a panic as an error, so that it suspends only this consumer.
+func (c Consumer) applyByTenant(nodes *store.Snapshot, batch *store.DerivedBatch, changes []Change) error {
 	for len(changes) > 0 {
 		n := 1
 		for n < len(changes) && changes[n].Tenant == changes[0].Tenant {
 			n++
 		}
-		if err := c.apply(nodes, batch, changes[:n:n]); err != nil {
+		if err := panics.Catch(func() error { return c.apply(nodes, batch, changes[:n:n]) }); err != nil {
 			return fmt.Errorf("tenant %d: %w", changes[0].Tenant, err)
 		}
 		changes = changes[n:]

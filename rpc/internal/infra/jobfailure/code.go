@@ -16,6 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
@@ -43,6 +44,8 @@ func Code(err error) string {
 	}
 	network, isNetwork := errors.AsType[net.Error](err)
 	switch {
+	case errors.Is(err, panics.ErrPanic):
+		return "INTERNAL"
 	case errors.Is(err, outbound.ErrForbidden):
 		return "address not allowed"
 	case errors.As(err, new(*net.DNSError)):

@@ -13,6 +13,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 )
 
 // evictAfter is how long a pending connection is safe from eviction. It lets a burst of real clients finish their
@@ -21,6 +23,8 @@ const evictAfter = 500 * time.Millisecond
 
 // Config configures a Mux.
 type Config struct {
+	// Logger receives a panic in the routing of a connection, which is then closed.
+	Logger panics.Logger
 	// TLS is nil for a plaintext port.
 	TLS *tls.Config
 	// Timeout is how long a connection may be pending: from accept to the end of the handshake and its first bytes.
@@ -103,7 +107,12 @@ func (m *Mux) acceptLoop() {
 			return
 		}
 		m.running.Go(func() {
-			to, routed := m.route(c)
+			var to *listener
+			var routed net.Conn
+			panics.Log(m.cfg.Logger, panics.Catch(func() error {
+				to, routed = m.route(c)
+				return nil
+			}))
 			m.removePending(entry)
 			if to == nil || !to.deliver(accepted{conn: routed}) {
 				_ = c.Close() // the connection is being discarded

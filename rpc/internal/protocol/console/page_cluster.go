@@ -5,9 +5,9 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -32,7 +32,7 @@ func (c *console) clusterPage(v *visit) error {
 	cluster := graphgrpc.NewClusterServiceClient(c.cfg.Conn)
 	view := &clusterView{}
 	var statusErr, healthErr error
-	var asking sync.WaitGroup // each request waits for a member that hangs
+	var asking panics.Group // each request waits for a member that hangs
 	asking.Go(func() { view.Status, statusErr = cluster.Status(v.ctx, &pb.ClusterStatusRequest{}) })
 	view.Health, healthErr = cluster.Health(v.ctx, &pb.ClusterHealthRequest{})
 	asking.Wait()
@@ -54,7 +54,7 @@ func (c *console) clusterPage(v *visit) error {
 func (c *console) askLeader(ctx context.Context, view *clusterView) {
 	ctx, cancel := context.WithTimeout(ctx, leaderWait)
 	defer cancel()
-	var asking sync.WaitGroup
+	var asking panics.Group
 	defer asking.Wait()
 	asking.Go(func() {
 		plugins, err := graphgrpc.NewPluginServiceClient(c.cfg.Conn).List(ctx, &pb.ListPluginsRequest{})

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
@@ -323,6 +324,7 @@ const (
 // archival.
 func (a *Archiver) whilePlanned(ctx context.Context, plan *logpb.ArchiveState, do func(context.Context) error) error {
 	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil) // also after a panic
 	var poller sync.WaitGroup
 	poller.Go(func() {
 		tick := time.NewTicker(planPollInterval)
@@ -330,7 +332,7 @@ func (a *Archiver) whilePlanned(ctx context.Context, plan *logpb.ArchiveState, d
 		for ctx.Err() == nil {
 			select {
 			case <-tick.C:
-				if err := a.checkPlan(ctx, plan); err != nil {
+				if err := panics.Catch(func() error { return a.checkPlan(ctx, plan) }); err != nil {
 					stop(err)
 				}
 			case <-ctx.Done():

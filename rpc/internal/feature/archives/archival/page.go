@@ -8,11 +8,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenantctx"
 )
@@ -156,7 +156,7 @@ func (s *sweeper) fail(id string, err error) error {
 // inParallel calls do for 0 to n-1 on some goroutines, until ctx is done.
 func inParallel(ctx context.Context, n, goroutines int, do func(i int)) {
 	var next atomic.Int64
-	var working sync.WaitGroup
+	var working panics.Group
 	for range min(goroutines, n) {
 		working.Go(func() {
 			for i := int(next.Add(1)) - 1; i < n && ctx.Err() == nil; i = int(next.Add(1)) - 1 {

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 )
@@ -152,7 +153,8 @@ func (w *Worker) callVault(ctx context.Context, e *logpb.Erasure, pending error,
 		w.calls[key] = call
 		go func(e *logpb.Erasure) {
 			defer close(call.done)
-			call.err = do(ctx, e)
+			call.err = panics.Catch(func() error { return do(ctx, e) })
+			panics.Log(w.Logger, call.err)
 		}(proto.CloneOf(e))
 		select {
 		case <-call.done:

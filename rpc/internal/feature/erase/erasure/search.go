@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
@@ -73,7 +74,11 @@ func (w *Worker) startSearch(ctx context.Context, e *logpb.Erasure) error {
 	}
 	go func() {
 		defer close(s.done)
-		s.drafts, s.err = w.Graph.Search(ctx, s.erasures)
+		s.err = panics.Catch(func() (err error) {
+			s.drafts, err = w.Graph.Search(ctx, s.erasures)
+			return err
+		})
+		panics.Log(w.Logger, s.err)
 	}()
 	select {
 	case <-s.done:

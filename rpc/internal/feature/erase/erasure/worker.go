@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 )
@@ -179,7 +180,7 @@ func (w *Worker) Run(ctx context.Context) {
 // step replays receipts and advances erasures, if either is due.
 func (w *Worker) step(ctx context.Context) (more bool, err error) {
 	if w.Depot != nil && !w.repeated && !time.Now().Before(w.nextReplay) {
-		w.replayErr = w.Replay(ctx)
+		w.replayErr = panics.Catch(func() error { return w.Replay(ctx) })
 		w.repeated = w.replayErr == nil
 		w.nextReplay = time.Now().Add(repeatPause)
 		if !w.repeated {
@@ -191,9 +192,10 @@ func (w *Worker) step(ctx context.Context) (more bool, err error) {
 	if version == w.seen && !retry {
 		return false, err
 	}
-	w.seen = version
+	w.seen = version - 1 // a pass that panics is repeated
 	var busy bool
 	w.waiting, busy = w.look(ctx)
+	w.seen = version
 	w.nextPass = time.Time{}
 	if w.blocked != nil && !busy {
 		w.nextPass = time.Now().Add(stuckPauses * w.Interval)
