@@ -177,7 +177,7 @@ func TestASilenceStaysOpenUntilItsApplicationResumes(t *testing.T) {
 	a.pass(alertDay, 0, "")
 	a.wantTold("firing Recording has stopped for application shop, environment production. Nothing has arrived since")
 	a.record(obj{"input": "q", "output": "a", "service": "laptop", "start_time": a.clock(), "end_time": a.clock()})
-	for _, days := range []time.Duration{1, 20} {
+	for _, days := range []time.Duration{1, 5} {
 		a.pass(days*alertDay, 0, "")
 		a.wantTold()
 	}

@@ -14,19 +14,18 @@ import (
 func (u *Service) EachSender(ctx context.Context, req *pb.PeriodRequest, visit func(causes []*pb.RiseCause)) error {
 	return u.compare(ctx, req, func(c *comparison) error {
 		seen := map[[2]string]bool{}
-		return c.eachTrace(c.current, func(row *traceRow) error {
-			key := [2]string{row.services, row.environment}
-			if seen[key] || stored.IsExperiment(row.environment) {
-				return nil
+		return c.sumTraces([]int64{c.current.from, c.current.to}, func(_ int, traces traceGroup, _ *totals) {
+			key := [2]string{traces.services, traces.environment}
+			if seen[key] || stored.IsExperiment(traces.environment) {
+				return
 			}
 			seen[key] = true
-			environment := &pb.RiseCause{Kind: "environment", Name: row.environment}
+			environment := &pb.RiseCause{Kind: "environment", Name: traces.environment}
 			visit(nil)
 			visit([]*pb.RiseCause{environment})
-			for _, s := range c.sendersOf(row) {
+			for _, s := range c.sendersOf(traces) {
 				visit([]*pb.RiseCause{{Kind: "service", Name: s.service}, environment})
 			}
-			return nil
 		})
 	})
 }

@@ -134,7 +134,7 @@ func (l *traceListing) takeTotal() (*int64, error) {
 	}
 	l.total = nil
 	var sum totals
-	err := l.sumTraces([]int64{l.Time.From, l.Time.To}, func(_ int, _ string, t *totals) { sum.add(t, 1) })
+	err := l.sumTraces([]int64{l.Time.From, l.Time.To}, func(_ int, _ traceGroup, t *totals) { sum.add(t, 1) })
 	switch {
 	case l.req.Failed == nil:
 		return &sum.counters[count], err

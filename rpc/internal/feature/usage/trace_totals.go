@@ -66,15 +66,25 @@ func (s *traceSearch) eachTrace(within span, visit func(*traceRow) error) error 
 	})
 }
 
+// A traceGroup is what the traces of one total have in common. They start within an hour from start.
+type traceGroup struct {
+	start                          int64
+	environment, release, services string
+}
+
+func (t *traceRow) group() traceGroup {
+	return traceGroup{start: t.Time, environment: t.environment, release: t.release, services: t.services}
+}
+
 // sumTraces passes on the totals of the selected traces, each with the index of the last bound that is not after their start.
 // It reads single traces only for the hours that a bound divides, and for the services of unmarked traces.
-func (s *traceSearch) sumTraces(bounds []int64, add func(interval int, release string, t *totals)) error {
+func (s *traceSearch) sumTraces(bounds []int64, add func(interval int, of traceGroup, t *totals)) error {
 	intervalOf := func(instant int64) int {
 		next, _ := slices.BinarySearch(bounds, instant+1)
 		return next - 1
 	}
 	addRow := func(row *traceRow) error {
-		add(intervalOf(row.Time), row.release, row.totals())
+		add(intervalOf(row.Time), row.group(), row.totals())
 		return nil
 	}
 	all := span{bounds[0], bounds[len(bounds)-1]}
@@ -99,7 +109,7 @@ func (s *traceSearch) sumTraces(bounds []int64, add func(interval int, release s
 		case s.Labels.Service != nil && !labels.isMarked:
 			unmarked = append(unmarked, span{from, to})
 		case s.Labels.Service == nil || s.hasService(decodeServices(labels.service)):
-			add(intervalOf(from), labels.release, &t)
+			add(intervalOf(from), traceGroup{from, labels.environment, labels.release, labels.service}, &t)
 		}
 		return true, err
 	})

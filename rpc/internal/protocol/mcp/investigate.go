@@ -34,8 +34,9 @@ var investigationReads = []read{{
 	name: "changes", method: graphgrpc.UsageService_ListChanges_FullMethodName,
 	request: &pb.PeriodRequest{}, reply: &pb.ListChangesResponse{},
 	description: "Find what got worse in a period (by default the last 7 days) against the one before, and the models, prompt " +
-		"versions, releases, tools or document sources behind it. Read onsets first: each says what became much worse in the " +
-		"last three days and since when, even if the verdict is steady. It also reports if recording has stopped. " +
+		"versions, releases, tools or document sources behind it. Read onsets first: each is a present fault of the last " +
+		"seven days, with its cause and start, even if the verdict is steady. ended_onsets are those that are over, each with " +
+		"its end in until. It also reports if recording has stopped. " +
 		"Read untested before you blame a cause: a score's judge may have changed, or a new version may have too few scores. " +
 		"The environment experiment is left out unless you select it.",
 }, {
@@ -44,7 +45,8 @@ var investigationReads = []read{{
 	description: "List traces with their question, answer, scores and cost. For a finding of changes, pass its condition " +
 		`as score, such as ["helpful<0.5"], and its cause as source, model, release, service, tool, or template and template_version ` +
 		"for a prompt, or requested_model if it is marked as requested. For a score of whole sessions, set with_session_scores. " +
-		"Repeat the filters and the before that you gave to changes. For an onset, pass its since as after.",
+		"Repeat the filters and the before that you gave to changes. For an onset, pass its since as after, " +
+		"and its until as before.",
 }, {
 	name: "trace", method: graphgrpc.TraceService_GetTrace_FullMethodName,
 	request: &pb.GetTraceRequest{PageSize: 30}, reply: &pb.Trace{},

@@ -25,9 +25,11 @@ const (
 )
 
 type ListAlertsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Leave out `finding`, which costs a comparison of two weeks for each alert.
+	WithoutFindings bool `protobuf:"varint,1,opt,name=without_findings,json=withoutFindings,proto3" json:"without_findings,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ListAlertsRequest) Reset() {
@@ -60,12 +62,21 @@ func (*ListAlertsRequest) Descriptor() ([]byte, []int) {
 	return file_llm_memory_graph_v1_alert_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *ListAlertsRequest) GetWithoutFindings() bool {
+	if x != nil {
+		return x.WithoutFindings
+	}
+	return false
+}
+
 type ListAlertsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The open ones first, and then the newest first.
 	Alerts []*Alert `protobuf:"bytes,1,rep,name=alerts,proto3" json:"alerts,omitempty"`
 	// Why no new alert is found or sent.
-	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Set if the tenant's last check failed, so that `alerts` may be outdated. `warnings` has the same text.
+	CheckFailure  string `protobuf:"bytes,3,opt,name=check_failure,json=checkFailure,proto3" json:"check_failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -114,11 +125,18 @@ func (x *ListAlertsResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *ListAlertsResponse) GetCheckFailure() string {
+	if x != nil {
+		return x.CheckFailure
+	}
+	return ""
+}
+
 // Alert is one fault, from the check that found it to its end.
 type Alert struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// `firing`, `resolved`, or `expired` after seven days without a recovery.
+	// `firing`, `resolved`, or `expired` after seven days without a recovery or once the traces no longer show it.
 	Status string `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
 	// As in ChangeFinding.
 	Measure string `protobuf:"bytes,3,opt,name=measure,proto3" json:"measure,omitempty"`
@@ -341,11 +359,13 @@ var File_llm_memory_graph_v1_alert_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_alert_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/alert.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\x13\n" +
-	"\x11ListAlertsRequest\"d\n" +
+	"\x1fllm/memory/graph/v1/alert.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fllm/memory/graph/v1/usage.proto\">\n" +
+	"\x11ListAlertsRequest\x12)\n" +
+	"\x10without_findings\x18\x01 \x01(\bR\x0fwithoutFindings\"\x89\x01\n" +
 	"\x12ListAlertsResponse\x122\n" +
 	"\x06alerts\x18\x01 \x03(\v2\x1a.llm.memory.graph.v1.AlertR\x06alerts\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xfc\x02\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x12#\n" +
+	"\rcheck_failure\x18\x03 \x01(\tR\fcheckFailure\"\xfc\x02\n" +
 	"\x05Alert\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06status\x18\x02 \x01(\tR\x06status\x12\x18\n" +

@@ -1970,9 +1970,11 @@ type ClusterJob struct {
 	// The cause in short: a provider's HTTP status and error code, such as `429 insufficient_quota`, or a class, such as `timeout`.
 	FailureCode string `protobuf:"bytes,100,opt,name=failure_code,json=failureCode,proto3" json:"failure_code,omitempty"`
 	// When the first of the consecutive failures happened.
-	FailingSince  *timestamppb.Timestamp `protobuf:"bytes,101,opt,name=failing_since,json=failingSince,proto3" json:"failing_since,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FailingSince *timestamppb.Timestamp `protobuf:"bytes,101,opt,name=failing_since,json=failingSince,proto3" json:"failing_since,omitempty"`
+	// The failure code of each tenant for which the last try failed, by name. Empty if the job failed as a whole.
+	TenantFailureCodes map[string]string `protobuf:"bytes,102,rep,name=tenant_failure_codes,json=tenantFailureCodes,proto3" json:"tenant_failure_codes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ClusterJob) Reset() {
@@ -2078,6 +2080,13 @@ func (x *ClusterJob) GetFailureCode() string {
 func (x *ClusterJob) GetFailingSince() *timestamppb.Timestamp {
 	if x != nil {
 		return x.FailingSince
+	}
+	return nil
+}
+
+func (x *ClusterJob) GetTenantFailureCodes() map[string]string {
+	if x != nil {
+		return x.TenantFailureCodes
 	}
 	return nil
 }
@@ -2309,7 +2318,7 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\x12ClusterJobsRequest\x12%\n" +
 	"\x0elocal_failures\x18d \x01(\bR\rlocalFailures\"J\n" +
 	"\x13ClusterJobsResponse\x123\n" +
-	"\x04jobs\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.ClusterJobR\x04jobs\"\xd7\x03\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.ClusterJobR\x04jobs\"\x89\x05\n" +
 	"\n" +
 	"ClusterJob\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
@@ -2322,7 +2331,11 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\afailure\x18\b \x01(\tR\afailure\x12\x14\n" +
 	"\x05tries\x18\t \x01(\rR\x05tries\x12!\n" +
 	"\ffailure_code\x18d \x01(\tR\vfailureCode\x12?\n" +
-	"\rfailing_since\x18e \x01(\v2\x1a.google.protobuf.TimestampR\ffailingSince\"M\n" +
+	"\rfailing_since\x18e \x01(\v2\x1a.google.protobuf.TimestampR\ffailingSince\x12i\n" +
+	"\x14tenant_failure_codes\x18f \x03(\v27.llm.memory.graph.v1.ClusterJob.TenantFailureCodesEntryR\x12tenantFailureCodes\x1aE\n" +
+	"\x17TenantFailureCodesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +
 	"\x04Mode\x12\x14\n" +
 	"\x10MODE_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fMODE_RUNNING\x10\x01\x12\x0f\n" +
@@ -2363,7 +2376,7 @@ func file_llm_memory_graph_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_llm_memory_graph_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_llm_memory_graph_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_llm_memory_graph_v1_cluster_proto_goTypes = []any{
 	(ClusterMember_Role)(0),               // 0: llm.memory.graph.v1.ClusterMember.Role
 	(ClusterMember_State)(0),              // 1: llm.memory.graph.v1.ClusterMember.State
@@ -2401,60 +2414,62 @@ var file_llm_memory_graph_v1_cluster_proto_goTypes = []any{
 	(*ClusterJob)(nil),                    // 33: llm.memory.graph.v1.ClusterJob
 	(*ClusterSetJobRequest)(nil),          // 34: llm.memory.graph.v1.ClusterSetJobRequest
 	(*ClusterSetJobResponse)(nil),         // 35: llm.memory.graph.v1.ClusterSetJobResponse
-	(*durationpb.Duration)(nil),           // 36: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),         // 37: google.protobuf.Timestamp
+	nil,                                   // 36: llm.memory.graph.v1.ClusterJob.TenantFailureCodesEntry
+	(*durationpb.Duration)(nil),           // 37: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),         // 38: google.protobuf.Timestamp
 }
 var file_llm_memory_graph_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: llm.memory.graph.v1.ClusterMember.role:type_name -> llm.memory.graph.v1.ClusterMember.Role
 	1,  // 1: llm.memory.graph.v1.ClusterMember.state:type_name -> llm.memory.graph.v1.ClusterMember.State
-	36, // 2: llm.memory.graph.v1.ClusterMember.last_contact:type_name -> google.protobuf.Duration
-	37, // 3: llm.memory.graph.v1.ClusterMember.clock:type_name -> google.protobuf.Timestamp
+	37, // 2: llm.memory.graph.v1.ClusterMember.last_contact:type_name -> google.protobuf.Duration
+	38, // 3: llm.memory.graph.v1.ClusterMember.clock:type_name -> google.protobuf.Timestamp
 	5,  // 4: llm.memory.graph.v1.ClusterMember.usage:type_name -> llm.memory.graph.v1.ClusterMemberUsage
 	4,  // 5: llm.memory.graph.v1.ClusterMember.checks:type_name -> llm.memory.graph.v1.ClusterHealthCheck
-	36, // 6: llm.memory.graph.v1.ClusterMemberUsage.uptime:type_name -> google.protobuf.Duration
+	37, // 6: llm.memory.graph.v1.ClusterMemberUsage.uptime:type_name -> google.protobuf.Duration
 	3,  // 7: llm.memory.graph.v1.ClusterStatusResponse.members:type_name -> llm.memory.graph.v1.ClusterMember
 	3,  // 8: llm.memory.graph.v1.ClusterMembersResponse.members:type_name -> llm.memory.graph.v1.ClusterMember
 	14, // 9: llm.memory.graph.v1.ClusterDebugResponse.files:type_name -> llm.memory.graph.v1.ClusterDebugFile
 	33, // 10: llm.memory.graph.v1.ClusterJobsResponse.jobs:type_name -> llm.memory.graph.v1.ClusterJob
 	2,  // 11: llm.memory.graph.v1.ClusterJob.mode:type_name -> llm.memory.graph.v1.ClusterJob.Mode
-	37, // 12: llm.memory.graph.v1.ClusterJob.behind_since:type_name -> google.protobuf.Timestamp
-	37, // 13: llm.memory.graph.v1.ClusterJob.failing_since:type_name -> google.protobuf.Timestamp
-	2,  // 14: llm.memory.graph.v1.ClusterSetJobRequest.mode:type_name -> llm.memory.graph.v1.ClusterJob.Mode
-	6,  // 15: llm.memory.graph.v1.ClusterService.Status:input_type -> llm.memory.graph.v1.ClusterStatusRequest
-	8,  // 16: llm.memory.graph.v1.ClusterService.Members:input_type -> llm.memory.graph.v1.ClusterMembersRequest
-	10, // 17: llm.memory.graph.v1.ClusterService.Health:input_type -> llm.memory.graph.v1.ClusterHealthRequest
-	17, // 18: llm.memory.graph.v1.ClusterService.Remove:input_type -> llm.memory.graph.v1.ClusterRemoveRequest
-	18, // 19: llm.memory.graph.v1.ClusterService.Promote:input_type -> llm.memory.graph.v1.ClusterPromoteRequest
-	19, // 20: llm.memory.graph.v1.ClusterService.Demote:input_type -> llm.memory.graph.v1.ClusterDemoteRequest
-	21, // 21: llm.memory.graph.v1.ClusterService.TransferLeader:input_type -> llm.memory.graph.v1.ClusterTransferLeaderRequest
-	23, // 22: llm.memory.graph.v1.ClusterService.Snapshot:input_type -> llm.memory.graph.v1.ClusterSnapshotRequest
-	25, // 23: llm.memory.graph.v1.ClusterService.Compact:input_type -> llm.memory.graph.v1.ClusterCompactRequest
-	27, // 24: llm.memory.graph.v1.ClusterService.Digest:input_type -> llm.memory.graph.v1.ClusterDigestRequest
-	29, // 25: llm.memory.graph.v1.ClusterService.Finalize:input_type -> llm.memory.graph.v1.ClusterFinalizeRequest
-	31, // 26: llm.memory.graph.v1.ClusterService.Jobs:input_type -> llm.memory.graph.v1.ClusterJobsRequest
-	34, // 27: llm.memory.graph.v1.ClusterService.SetJob:input_type -> llm.memory.graph.v1.ClusterSetJobRequest
-	15, // 28: llm.memory.graph.v1.ClusterService.Expect:input_type -> llm.memory.graph.v1.ClusterExpectRequest
-	12, // 29: llm.memory.graph.v1.ClusterService.Debug:input_type -> llm.memory.graph.v1.ClusterDebugRequest
-	7,  // 30: llm.memory.graph.v1.ClusterService.Status:output_type -> llm.memory.graph.v1.ClusterStatusResponse
-	9,  // 31: llm.memory.graph.v1.ClusterService.Members:output_type -> llm.memory.graph.v1.ClusterMembersResponse
-	11, // 32: llm.memory.graph.v1.ClusterService.Health:output_type -> llm.memory.graph.v1.ClusterHealthResponse
-	20, // 33: llm.memory.graph.v1.ClusterService.Remove:output_type -> llm.memory.graph.v1.ClusterChangeResponse
-	20, // 34: llm.memory.graph.v1.ClusterService.Promote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
-	20, // 35: llm.memory.graph.v1.ClusterService.Demote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
-	22, // 36: llm.memory.graph.v1.ClusterService.TransferLeader:output_type -> llm.memory.graph.v1.ClusterTransferLeaderResponse
-	24, // 37: llm.memory.graph.v1.ClusterService.Snapshot:output_type -> llm.memory.graph.v1.ClusterSnapshotResponse
-	26, // 38: llm.memory.graph.v1.ClusterService.Compact:output_type -> llm.memory.graph.v1.ClusterCompactResponse
-	28, // 39: llm.memory.graph.v1.ClusterService.Digest:output_type -> llm.memory.graph.v1.ClusterDigestResponse
-	30, // 40: llm.memory.graph.v1.ClusterService.Finalize:output_type -> llm.memory.graph.v1.ClusterFinalizeResponse
-	32, // 41: llm.memory.graph.v1.ClusterService.Jobs:output_type -> llm.memory.graph.v1.ClusterJobsResponse
-	35, // 42: llm.memory.graph.v1.ClusterService.SetJob:output_type -> llm.memory.graph.v1.ClusterSetJobResponse
-	16, // 43: llm.memory.graph.v1.ClusterService.Expect:output_type -> llm.memory.graph.v1.ClusterExpectResponse
-	13, // 44: llm.memory.graph.v1.ClusterService.Debug:output_type -> llm.memory.graph.v1.ClusterDebugResponse
-	30, // [30:45] is the sub-list for method output_type
-	15, // [15:30] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	38, // 12: llm.memory.graph.v1.ClusterJob.behind_since:type_name -> google.protobuf.Timestamp
+	38, // 13: llm.memory.graph.v1.ClusterJob.failing_since:type_name -> google.protobuf.Timestamp
+	36, // 14: llm.memory.graph.v1.ClusterJob.tenant_failure_codes:type_name -> llm.memory.graph.v1.ClusterJob.TenantFailureCodesEntry
+	2,  // 15: llm.memory.graph.v1.ClusterSetJobRequest.mode:type_name -> llm.memory.graph.v1.ClusterJob.Mode
+	6,  // 16: llm.memory.graph.v1.ClusterService.Status:input_type -> llm.memory.graph.v1.ClusterStatusRequest
+	8,  // 17: llm.memory.graph.v1.ClusterService.Members:input_type -> llm.memory.graph.v1.ClusterMembersRequest
+	10, // 18: llm.memory.graph.v1.ClusterService.Health:input_type -> llm.memory.graph.v1.ClusterHealthRequest
+	17, // 19: llm.memory.graph.v1.ClusterService.Remove:input_type -> llm.memory.graph.v1.ClusterRemoveRequest
+	18, // 20: llm.memory.graph.v1.ClusterService.Promote:input_type -> llm.memory.graph.v1.ClusterPromoteRequest
+	19, // 21: llm.memory.graph.v1.ClusterService.Demote:input_type -> llm.memory.graph.v1.ClusterDemoteRequest
+	21, // 22: llm.memory.graph.v1.ClusterService.TransferLeader:input_type -> llm.memory.graph.v1.ClusterTransferLeaderRequest
+	23, // 23: llm.memory.graph.v1.ClusterService.Snapshot:input_type -> llm.memory.graph.v1.ClusterSnapshotRequest
+	25, // 24: llm.memory.graph.v1.ClusterService.Compact:input_type -> llm.memory.graph.v1.ClusterCompactRequest
+	27, // 25: llm.memory.graph.v1.ClusterService.Digest:input_type -> llm.memory.graph.v1.ClusterDigestRequest
+	29, // 26: llm.memory.graph.v1.ClusterService.Finalize:input_type -> llm.memory.graph.v1.ClusterFinalizeRequest
+	31, // 27: llm.memory.graph.v1.ClusterService.Jobs:input_type -> llm.memory.graph.v1.ClusterJobsRequest
+	34, // 28: llm.memory.graph.v1.ClusterService.SetJob:input_type -> llm.memory.graph.v1.ClusterSetJobRequest
+	15, // 29: llm.memory.graph.v1.ClusterService.Expect:input_type -> llm.memory.graph.v1.ClusterExpectRequest
+	12, // 30: llm.memory.graph.v1.ClusterService.Debug:input_type -> llm.memory.graph.v1.ClusterDebugRequest
+	7,  // 31: llm.memory.graph.v1.ClusterService.Status:output_type -> llm.memory.graph.v1.ClusterStatusResponse
+	9,  // 32: llm.memory.graph.v1.ClusterService.Members:output_type -> llm.memory.graph.v1.ClusterMembersResponse
+	11, // 33: llm.memory.graph.v1.ClusterService.Health:output_type -> llm.memory.graph.v1.ClusterHealthResponse
+	20, // 34: llm.memory.graph.v1.ClusterService.Remove:output_type -> llm.memory.graph.v1.ClusterChangeResponse
+	20, // 35: llm.memory.graph.v1.ClusterService.Promote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
+	20, // 36: llm.memory.graph.v1.ClusterService.Demote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
+	22, // 37: llm.memory.graph.v1.ClusterService.TransferLeader:output_type -> llm.memory.graph.v1.ClusterTransferLeaderResponse
+	24, // 38: llm.memory.graph.v1.ClusterService.Snapshot:output_type -> llm.memory.graph.v1.ClusterSnapshotResponse
+	26, // 39: llm.memory.graph.v1.ClusterService.Compact:output_type -> llm.memory.graph.v1.ClusterCompactResponse
+	28, // 40: llm.memory.graph.v1.ClusterService.Digest:output_type -> llm.memory.graph.v1.ClusterDigestResponse
+	30, // 41: llm.memory.graph.v1.ClusterService.Finalize:output_type -> llm.memory.graph.v1.ClusterFinalizeResponse
+	32, // 42: llm.memory.graph.v1.ClusterService.Jobs:output_type -> llm.memory.graph.v1.ClusterJobsResponse
+	35, // 43: llm.memory.graph.v1.ClusterService.SetJob:output_type -> llm.memory.graph.v1.ClusterSetJobResponse
+	16, // 44: llm.memory.graph.v1.ClusterService.Expect:output_type -> llm.memory.graph.v1.ClusterExpectResponse
+	13, // 45: llm.memory.graph.v1.ClusterService.Debug:output_type -> llm.memory.graph.v1.ClusterDebugResponse
+	31, // [31:46] is the sub-list for method output_type
+	16, // [16:31] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_cluster_proto_init() }
@@ -2468,7 +2483,7 @@ func file_llm_memory_graph_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_cluster_proto_rawDesc), len(file_llm_memory_graph_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

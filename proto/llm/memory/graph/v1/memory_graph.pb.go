@@ -8712,7 +8712,7 @@ func (x *Ownership) GetReaderDigests() [][]byte {
 type StoredAlert struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Measure string                 `protobuf:"bytes,1,opt,name=measure,proto3" json:"measure,omitempty"`
-	// A keyed digest of the measure with its score, or of what is silent. At most one open alert has it.
+	// A keyed digest of the measure with its score, or of what is silent.
 	TopicDigest []byte `protobuf:"bytes,2,opt,name=topic_digest,json=topicDigest,proto3" json:"topic_digest,omitempty"`
 	// A keyed digest of the model, tool, version or source whose traces are worse. Empty for all traces.
 	GroupDigest  []byte                 `protobuf:"bytes,3,opt,name=group_digest,json=groupDigest,proto3" json:"group_digest,omitempty"`

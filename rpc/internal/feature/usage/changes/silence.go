@@ -84,7 +84,7 @@ func (r *Recording) ownSilence() ([]*pb.ChangeFinding, error) {
 		Kind: "traffic", Measure: "silence", Title: r.silenceTitle(), Current: &pb.TraceMeasure{}, Baseline: usual,
 		Since: timestamppb.New(last), Causes: r.Filters,
 		Detail: fmt.Sprintf("Nothing has arrived since %s. A week earlier, the same hours had %d sessions.",
-			last.Format("2006-01-02 15:04 MST"), len(sessions)),
+			last.Format(timeLayout), len(sessions)),
 	}}, nil
 }
 
