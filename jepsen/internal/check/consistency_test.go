@@ -73,7 +73,7 @@ func testExists(t *testing.T, root, name string) bool {
 	if !sourceHas(t, path.Join(root, dir, "*_test.go"), "func "+test+"(") {
 		return false
 	}
-	return !ofTable || sourceHas(t, path.Join(root, dir, "conformance", "*.go"), `Name: "`+claim+`"`)
+	return !ofTable || sourceHas(t, path.Join(root, dir, "internal", "conformance", "*.go"), `Name: "`+claim+`"`)
 }
 
 func sourceHas(t *testing.T, pattern, text string) bool {
