@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -18,14 +19,16 @@ const (
 	etcdKey, etcdValue               protowire.Number = 1, 2 // of a put
 	etcdRangeEnd, etcdLimit          protowire.Number = 2, 3 // of a range, whose key is 1
 	etcdSuccess, etcdRequestPut      protowire.Number = 2, 2 // of a transaction and of one of its operations
+	etcdCompare, etcdFailure         protowire.Number = 1, 3 // of a transaction
+	etcdRequestRange, etcdSucceeded  protowire.Number = 1, 2 // of an operation, and of a transaction's reply
+	etcdComparedKey, etcdVersion     protowire.Number = 3, 4 // of a comparison, which by default is "the version equals"
 	etcdPairs, etcdFoundKey, etcdHas protowire.Number = 2, 1, 5
 )
 
 const (
-	// etcdRows is how many rows one AddPrompt writes unpacked, without the one that all commands of a batch share: the
-	// node with its id and index entries, its edges with theirs, the session, counters, events and the outcome for its
-	// request id.
-	etcdRows = 23
+	// etcdRows are the keys that a client of etcd needs for the guarantees of AddPrompt: the node, its two edges in both
+	// directions, the session's entry, and the idempotency key.
+	etcdRows = 7
 	// etcdRowBytes is the length of a value of a transaction beside the first, which has the size of the content.
 	etcdRowBytes = 32
 	etcdPage     = 1000
@@ -37,7 +40,7 @@ const (
 func EtcdWorkloads() []Workload {
 	return []Workload{
 		{Name: "etcd-put", Short: "Put of one key", clients: 256, batch: 1, run: (*bench).etcdPuts},
-		{Name: "etcd-txn", Short: "Txn that puts 23 keys", clients: 256, batch: etcdRows, run: (*bench).etcdPuts},
+		{Name: "etcd-txn", Short: "Txn that puts the 7 keys of a prompt, unless its idempotency key exists", clients: 256, batch: etcdRows, run: (*bench).etcdPuts},
 		{Name: "etcd-get", Short: "Range of one key, linearizable", clients: 64, run: (*bench).etcdGets},
 	}
 }
@@ -55,14 +58,17 @@ type etcdWriter struct {
 	part    []byte
 }
 
+// firstEtcdCall numbers the calls of a run above those of earlier runs, so that its keys are new.
+func firstEtcdCall() uint64 { return uint64(time.Now().UnixMicro()) }
+
 // etcdKeyOf is the name of the n-th key of a call, in ascending order for each client.
 func etcdKeyOf(b []byte, client int, call uint64, n int) []byte {
-	return fmt.Appendf(b, "c%05d/%012d/%03d", client, call, n)
+	return fmt.Appendf(b, "c%05d/%016d/%03d", client, call, n)
 }
 
 // seedOfCall gives each call distinct contents.
 func (w *etcdWriter) seedOfCall(call uint64, n int) uint64 {
-	return uint64(w.client)<<40 | call<<8 | uint64(n)
+	return uint64(w.client)<<40 ^ call<<8 ^ uint64(n)
 }
 
 func (w *etcdWriter) sizeOf(n int) int {
@@ -85,14 +91,38 @@ func (w *etcdWriter) next(b []byte) (method, []byte) {
 	}
 	for n := range w.keys {
 		w.part = w.put(w.part[:0], n)
-		b = protowire.AppendTag(b, etcdSuccess, protowire.BytesType)
-		b = protowire.AppendVarint(b, uint64(1+protowire.SizeBytes(len(w.part))))
-		b = appendBytesField(b, etcdRequestPut, w.part)
+		b = appendEtcdOperation(b, etcdSuccess, etcdRequestPut, w.part)
 	}
-	return methodEtcdTxn, b
+	// The last key is the idempotency key. An absent key has version 0, and a retry would read the first outcome.
+	w.part = appendVarintField(appendBytesField(w.part[:0], etcdComparedKey, w.key), etcdVersion, 0)
+	b = appendBytesField(b, etcdCompare, w.part)
+	w.part = appendBytesField(w.part[:0], etcdKey, w.key)
+	return methodEtcdTxn, appendEtcdOperation(b, etcdFailure, etcdRequestRange, w.part)
 }
 
-func (w *etcdWriter) took([]byte) error {
+// appendEtcdOperation appends a request to a branch of a transaction.
+func appendEtcdOperation(b []byte, branch, kind protowire.Number, request []byte) []byte {
+	b = protowire.AppendTag(b, branch, protowire.BytesType)
+	b = protowire.AppendVarint(b, uint64(1+protowire.SizeBytes(len(request))))
+	return appendBytesField(b, kind, request)
+}
+
+// etcdSucceededIn reports whether the condition of a transaction held. Protobuf omits a field that is false.
+func etcdSucceededIn(reply []byte) bool {
+	for len(reply) > 0 {
+		field, _, n := protowire.ConsumeField(reply)
+		if n < 0 || field == etcdSucceeded {
+			return n > 0
+		}
+		reply = reply[n:]
+	}
+	return false
+}
+
+func (w *etcdWriter) took(reply []byte) error {
+	if w.keys > 1 && !etcdSucceededIn(reply) {
+		return fmt.Errorf("key %s exists, so the transaction stored nothing", w.key)
+	}
 	w.written = append(w.written, w.asked)
 	if w.left > 0 {
 		w.left--
@@ -209,7 +239,7 @@ func (g *etcdGetter) operations() int64 { return 1 }
 func (b *bench) etcdPuts(ctx context.Context) error {
 	var writers []*etcdWriter
 	scripts := b.each(func() script {
-		w := &etcdWriter{client: len(writers), size: b.Size, keys: b.Batch, left: -1}
+		w := &etcdWriter{client: len(writers), size: b.Size, keys: b.Batch, left: -1, asked: firstEtcdCall()}
 		writers = append(writers, w)
 		return w
 	})
@@ -224,7 +254,7 @@ func (b *bench) etcdGets(ctx context.Context) error {
 	var writers []*etcdWriter
 	var scripts []script
 	for i := range at {
-		w := &etcdWriter{client: i, size: b.Size, keys: etcdLoad, same: true, left: max(1, b.Preload/at/etcdLoad)}
+		w := &etcdWriter{client: i, size: b.Size, keys: etcdLoad, same: true, left: max(1, b.Preload/at/etcdLoad), asked: firstEtcdCall()}
 		writers, scripts = append(writers, w), append(scripts, w)
 	}
 	if err := b.target.exhaust(ctx, scripts); err != nil {

@@ -14,14 +14,14 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// An etcdFake keeps keys in a map. It knows puts, transactions of puts, and ranges without options but the limit.
+// An etcdFake keeps keys in a map. It knows puts, transactions of puts that depend on an absent key, and ranges without options but the limit.
 type etcdFake struct {
 	mu     sync.Mutex
 	keys   map[string]string
 	sorted []string // the keys of the last range
-	// lose makes it forget every other call that it has acknowledged, spoil changes values.
-	lose, spoil bool
-	calls       int
+	// lose makes it forget every other call that it has acknowledged, spoil changes values, and taken fails all conditions.
+	lose, spoil, taken bool
+	calls              int
 }
 
 // pageOfFake is less than what is asked for, so that there are pages.
@@ -55,14 +55,34 @@ func (f *etcdFake) answer(m method, request []byte) (reply []byte, err error) {
 	case methodEtcdPut:
 		return nil, f.put(request)
 	case methodEtcdTxn:
-		return nil, eachField(request, func(_ protowire.Number, operation []byte) error {
-			put, err := bytesField(operation, etcdRequestPut)
-			return errors.Join(err, f.put(put))
-		})
+		return f.transact(request)
 	case methodEtcdRange:
 		return f.find(request)
 	}
 	return nil, errors.New("unknown")
+}
+
+// transact requires that a transaction stores the key that it depends on, so that a retry would store nothing.
+func (f *etcdFake) transact(request []byte) (reply []byte, err error) {
+	comparison, err := bytesField(request, etcdCompare)
+	key, err2 := bytesField(comparison, etcdComparedKey)
+	if _, exists := f.keys[string(key)]; exists || f.taken {
+		return nil, nil
+	}
+	storesKey := false
+	err3 := eachField(request, func(branch protowire.Number, operation []byte) error {
+		if branch != etcdSuccess {
+			return nil
+		}
+		put, err := bytesField(operation, etcdRequestPut)
+		stored, err2 := bytesField(put, etcdKey)
+		storesKey = storesKey || string(stored) == string(key)
+		return errors.Join(err, err2, f.put(put))
+	})
+	if !storesKey {
+		return nil, errors.New("the transaction is not idempotent")
+	}
+	return appendVarintField(nil, etcdSucceeded, 1), errors.Join(err, err2, err3)
 }
 
 func (f *etcdFake) put(put []byte) error {
@@ -144,5 +164,12 @@ func TestNoFigureOfEtcdWithoutWhatWasAcknowledged(t *testing.T) {
 				t.Errorf("%s, lose %v: %v", workload, f.lose, err)
 			}
 		}
+	}
+}
+
+func TestATransactionThatStoresNothingIsNoWrite(t *testing.T) {
+	o := options(serveEtcd(t, &etcdFake{taken: true}), "etcd-txn")
+	if err := untilItFails(t, o); err == nil || !strings.Contains(err.Error(), "stored nothing") {
+		t.Error(err)
 	}
 }

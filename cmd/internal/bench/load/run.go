@@ -138,6 +138,8 @@ func Workloads() []Workload {
 		{Name: "sessions", Short: "first page (100) of ListSessions", clients: 16, run: (*bench).listSessions},
 		{Name: "calls", Short: "RecordCall of an agent's conversations, with documents and tool calls", clients: 16, run: (*bench).calls},
 		{Name: "traces", Short: "the same conversations as OTLP traces; an operation is a model call", clients: 2, batch: defaultTraces, run: (*bench).traces},
+		{Name: "recall", Short: "Recall for one of the users of calls; it first stores 10,000 memories, unless --preload is 0", clients: 16, run: (*bench).recalls},
+		{Name: "profile", Short: "the same, as a profile", clients: 16, run: (*bench).profiles},
 	}
 }
 
