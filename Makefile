@@ -234,8 +234,10 @@ FIGURES    = mkdir -p $(BENCH_DIR) && $(GO) -C $(TOOLS) build -o $(BIN)/pgbench 
 bench-node: build ## measure one node, also against PostgreSQL (about 6 minutes; ARGS='-row GetNode' selects rows)
 	$(FIGURES) $(ARGS)
 
-bench-targets: build ## measure the latency, throughput and memory of the design targets (about 10 minutes; ARGS='-row burst' selects rows)
-	export MEMORY_GRAPH_BINARY=$(BIN)/memory-graph TMPDIR=$(BENCH_DIR); $(FIGURES) -only targets -duration 5s $(ARGS)
+# The row of recalls also measures the last release.
+bench-targets: build ## measure the latency, throughput and memory of the design targets (about 35 minutes; ARGS='-row burst' selects rows)
+	@$(MAKE) --no-print-directory $(RELEASE_BIN)
+	export MEMORY_GRAPH_BINARY=$(BIN)/memory-graph TMPDIR=$(BENCH_DIR); $(FIGURES) -only targets -released $(RELEASE_BIN) -duration 5s $(ARGS)
 
 bench-postgres: build ## run only the comparison with PostgreSQL
 	$(FIGURES) -only postgres $(ARGS)

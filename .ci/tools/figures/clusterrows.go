@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -41,8 +40,9 @@ func clusterRows(count int64) []row {
 		{"AddPrompt, 256 clients, to all nodes", "–", clusterWrite(0, "256", toAll)},
 		{"AddPrompt, 1,024 clients, to the leader", "–", clusterWrite(0, "1024", toLeader)},
 		{"AddPrompt, 1,024 clients, to all nodes", "–", clusterWrite(0, "1024", toAll)},
-		{"AddPrompt against an etcd put, 256 clients", "1 ×", againstEtcd("256")},
-		{"AddPrompt against an etcd put, 1,024 clients", "1 ×", againstEtcd("1024")},
+		{"AddPrompt against an etcd put, 256 clients", "1 ×", againstEtcd("etcd-put", "256")},
+		{"AddPrompt against an etcd put, 1,024 clients", "1 ×", againstEtcd("etcd-put", "1024")},
+		{"AddPrompt against an etcd transaction, 256 clients", "1 ×", againstEtcd("etcd-txn", "256")},
 		{"BatchCreateNodes of 100", "15,000 nodes/s", inCluster(func(s *session, t *trio) (string, verdict, error) {
 			r, err := s.on(t, toLeader, "batch", "--batch", "100")
 			return perNode(r), judge(r.PerSecond >= clusterBatched), err
@@ -72,10 +72,7 @@ func (s *session) on(t *trio, to string, args ...string) (result, error) {
 			addresses = append(addresses, n.address)
 		}
 	}
-	if !slices.Contains(args, "--duration") && args[0] != "fill" {
-		args = append(args, "--duration", s.bench.duration.String())
-	}
-	return s.check(s.run(s.bench.binary, append(append([]string{"bench"}, args...), "--address", to), "",
+	return s.check(s.run(s.bench.binary, append(s.benchArgs(args), "--address", to), "",
 		"--address", strings.Join(addresses, ","), "--pid", strings.Join(pids, ","), "-o", "json"))
 }
 
@@ -184,7 +181,9 @@ func (s *session) held(start func(context.Context) (*trio, error), args []string
 func (b *bench) alone(ctx context.Context) (*trio, error) {
 	return b.startTrio(func(t *trio) (err error) {
 		n := &node{name: "n1", folder: filepath.Join(t.folder, "n1")}
-		out, err := t.start(n, b.binary, []string{"server", "--data-dir", n.folder, "--grpc-port", "0", "--metrics-port", "0", "--log-level", "warn"})
+		out, err := t.start(n, b.binary, []string{
+			"server", "--data-dir", n.folder, "--grpc-host", "127.0.0.1", "--grpc-port", "0", "--metrics-port", "0", "--log-level", "warn",
+		})
 		if err != nil {
 			return err
 		}

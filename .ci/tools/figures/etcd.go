@@ -19,9 +19,10 @@ type system struct {
 // A comparedRun measures one system on a running cluster. The note is printed beside the result.
 type comparedRun func(*session, *trio, system) (r result, note string, err error)
 
-func againstEtcd(clients string) func(*session) (string, verdict, error) {
+// againstEtcd compares AddPrompt with a workload that writes to etcd.
+func againstEtcd(etcdWrite, clients string) func(*session) (string, verdict, error) {
 	return func(s *session) (string, verdict, error) {
-		return s.versus(timesPut, func(s *session, t *trio, sys system) (result, string, error) {
+		return s.versus(timesPut, etcdWrite, func(s *session, t *trio, sys system) (result, string, error) {
 			r, err := s.on(t, toLeader, sys.write, "--clients", clients)
 			return r, "", err
 		})
@@ -29,11 +30,11 @@ func againstEtcd(clients string) func(*session) (string, verdict, error) {
 }
 
 func readsAgainstEtcd(s *session) (string, verdict, error) {
-	return s.versus(timesGet, readFromFollower)
+	return s.versus(timesGet, "etcd-put", readFromFollower)
 }
 
 func readsUnderWritesAgainstEtcd(s *session) (string, verdict, error) {
-	return s.versus(timesBeside, readUnderWrites)
+	return s.versus(timesBeside, "etcd-put", readUnderWrites)
 }
 
 func readFromFollower(s *session, t *trio, sys system) (result, string, error) {
@@ -62,7 +63,7 @@ func readUnderWrites(s *session, t *trio, sys system) (result, string, error) {
 }
 
 // versus measures this server and etcd alternately, twice each, every time on a new cluster.
-func (s *session) versus(times float64, run comparedRun) (string, verdict, error) {
+func (s *session) versus(times float64, etcdWrite string, run comparedRun) (string, verdict, error) {
 	const rounds = 2
 	version, err := s.bench.etcdVersion(s.ctx)
 	if err != nil {
@@ -72,7 +73,7 @@ func (s *session) versus(times float64, run comparedRun) (string, verdict, error
 	var sums [2]float64
 	sameLoad := true
 	for range rounds {
-		for i, sys := range []system{{s.bench.ours, "write", "read"}, {s.bench.etcds, "etcd-put", "etcd-get"}} {
+		for i, sys := range []system{{s.bench.ours, "write", "read"}, {s.bench.etcds, etcdWrite, "etcd-get"}} {
 			t, err := sys.start(s.ctx)
 			if err != nil {
 				return "", no, err

@@ -25,6 +25,7 @@ func main() {
 	var b bench
 	var only string
 	flag.StringVar(&b.binary, "binary", "bin/memory-graph", "the program to measure")
+	flag.StringVar(&b.released, "released", "", "the last release, whose recalls are compared; none: no comparison")
 	flag.StringVar(&b.pgbench, "pgbench", "bin/pgbench", "the program that measures PostgreSQL")
 	flag.StringVar(&b.etcd, "etcd", "etcd", "the etcd to compare with: a path, or a name on PATH")
 	flag.StringVar(&b.root, "root", ".", "the directory of the repository")
@@ -32,6 +33,8 @@ func main() {
 	flag.StringVar(&only, "only", "figures,postgres", "which tables: figures, postgres, large, cluster, plugins, targets")
 	flag.StringVar(&b.row, "row", "", "measure only the rows whose name matches this regular expression")
 	flag.DurationVar(&b.duration, "duration", 8*time.Second, "how long each run is measured")
+	flag.DurationVar(&b.callsDuration, "calls-duration", 80*time.Second, "how long a run of RecordCall is measured, so that it includes compactions")
+	flag.Float64Var(&b.callRate, "call-rate", 0, "calls recorded a second while recalls are measured; 0: search for the rate of 70 % CPU")
 	flag.Int64Var(&b.nodes, "nodes", 0, "prompts of the large graph (10 million unless told), and of the one that a new follower fetches (1 million)")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -46,10 +49,11 @@ const manyNodes, someNodes = 10_000_000, 1_000_000
 
 // A bench is where things are and how long to measure.
 type bench struct {
-	binary, pgbench, etcd, root, dataDir, row string
+	binary, released, pgbench, etcd, root, dataDir, row string
 
-	duration time.Duration
-	nodes    int64
+	duration, callsDuration time.Duration
+	callRate                float64
+	nodes                   int64
 }
 
 // A line is one line of a table: the measurement, its target and its result.

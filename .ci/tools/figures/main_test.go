@@ -17,7 +17,7 @@ func fake(t *testing.T, script string) *bench {
 	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+script), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	return &bench{binary: path, pgbench: path, duration: time.Second}
+	return &bench{binary: path, pgbench: path, duration: time.Second, callsDuration: 80 * time.Second}
 }
 
 const printed = `echo '{"server": {"version": "abc", "fsync": "on", "log_store": "boltdb", "raft_timing": "300/300/150 ms"},
@@ -83,7 +83,7 @@ func TestNumbers(t *testing.T) {
 func TestEtcdMayBeAbsent(t *testing.T) {
 	b := fake(t, printing("1", "7"))
 	b.etcd = filepath.Join(t.TempDir(), "etcd")
-	l := b.measure(t.Context(), row{"writes", "1 ×", againstEtcd("256")})
+	l := b.measure(t.Context(), row{"writes", "1 ×", againstEtcd("etcd-put", "256")})
 	if l.met != open || !strings.HasPrefix(l.figure, "not measured: etcd is not installed") {
 		t.Errorf("%+v", l)
 	}
@@ -150,7 +150,47 @@ echo "{\"operations_per_second\": $rate, \"latency_ms\": {\"p95\": $p95}}"`)
 	if !strings.HasPrefix(l.figure, "75/s;") || !strings.HasSuffix(l.figure, "missed at 100/s, with p95 60.0 ms") {
 		t.Errorf("figure: %s", l.figure)
 	}
-	if want := "program bench calls --clients 16 --rate 50 --duration 30s"; l.commands[0] != want {
+	if want := "program bench calls --clients 16 --rate 50 --duration 1m20s"; l.commands[0] != want {
 		t.Errorf("ran %q, want %q", l.commands[0], want)
+	}
+}
+
+// TestOnlyTheLastRunsOfCallsAreLong: the CPU follows the rate, and a call costs a given percentage of a probe's in a long run.
+func TestOnlyTheLastRunsOfCallsAreLong(t *testing.T) {
+	for percent, wantLong := range map[int]int{110: 1, 140: 2} {
+		b := fake(t, fmt.Sprintf(`rate=$6; cost=100; [ $8 = 1m20s ] && cost=%d
+echo $8 >>"$0.asked"
+echo "{\"operations_per_second\": $rate, \"server_cpu_cores\": $((rate * cost))e-5}"`, percent))
+		l := b.measure(t.Context(), row{"calls", "", atBusy(callsOnOne, 50)})
+		asked, err := os.ReadFile(b.binary + ".asked")
+		if err != nil || strings.Count(string(asked), "1m20s") != wantLong {
+			t.Errorf("at %d %%, the runs took %q: %v", percent, asked, err)
+		}
+		if l.met != yes || len(l.commands) != 1 || !strings.HasSuffix(l.commands[0], "--duration 1m20s") {
+			t.Errorf("at %d %%: %+v", percent, l)
+		}
+	}
+}
+
+// TestRecallsAreComparedWithTheLastRelease: each fake server names the p95 of its replies as its address.
+func TestRecallsAreComparedWithTheLastRelease(t *testing.T) {
+	const script = `case "$1" in
+server) trap 'exit 0' TERM; echo ready grpc=%d data=; while :; do sleep 0.1; done;;
+bench) p95=$(echo "$*" | sed 's/.*--address \([0-9]*\) .*/\1/')
+echo "{\"operations_per_second\": 500, \"latency_ms\": {\"p95\": $p95}}";;
+esac`
+	for _, tt := range []struct {
+		p95  int
+		rate float64
+		want verdict
+	}{{20, 500, yes}, {40, 500, no}, {20, 600, no}} {
+		b := fake(t, fmt.Sprintf(script, tt.p95))
+		b.released = fake(t, fmt.Sprintf(script, 30)).binary
+		b.callRate = tt.rate
+		l := b.measure(t.Context(), row{"recall", "", recallUnderLoad})
+		ours, released, _ := strings.Cut(l.figure, "The last release")
+		if l.met != tt.want || !strings.Contains(ours, fmt.Sprintf("p95 %d.0", tt.p95)) || !strings.Contains(released, "p95 30.0") {
+			t.Errorf("%+v: %+v", tt, l)
+		}
 	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"math"
-	"runtime"
 	"strconv"
 )
 
@@ -26,7 +25,6 @@ const (
 	heard      = 80_000
 	eventP99   = 20
 	mixedP95   = 100
-	busy       = 0.70
 	crowdRSS   = 1.5 * (1 << 30)
 	steadyRSS  = 64 << 20
 )
@@ -46,8 +44,8 @@ func figures() []row {
 		{"event delivery latency", "p99 < 20 ms above the write", lateness},
 		{"mixed workload, 1,000 concurrent calls", "p95 < 100 ms", mixed},
 		{"10,000 connections", "all answered, RSS < 1.5 GB", crowd},
-		{"writes at 70 % CPU", "–", atBusy("write", "256", writes256, 0)},
-		{"reads at 70 % CPU", "–", atBusy("read", "64", gotten, 0)},
+		{"writes at 70 % CPU", "–", atBusy(pacedLoad{(*session).ours, "write", "256", 4000}, 0)},
+		{"reads at 70 % CPU", "–", atBusy(pacedLoad{(*session).ours, "read", "64", 9000}, 0)},
 	}
 }
 
@@ -157,54 +155,6 @@ func crowd(s *session) (string, verdict, error) {
 		return "", no, err
 	}
 	return details(r), judge(r.Refused == 0 && r.ServerRSS < crowdRSS), nil
-}
-
-// atBusy searches for the rate at which the server keeps 70 % of the machine's processors busy, by narrowing a lower
-// and an upper bound. Calls get cheaper with concurrency, so the next rate to try is not simply proportional. There is
-// a verdict if p95 is not 0.
-func atBusy(workload, clients string, rate, p95 float64) func(*session) (string, verdict, error) {
-	const tries = 6
-	return func(s *session) (string, verdict, error) {
-		want := busy * float64(runtime.NumCPU())
-		var best, low, high result
-		for range tries {
-			r, err := s.ours(workload, "--clients", clients, "--rate", strconv.FormatFloat(math.Round(rate), 'f', -1, 64))
-			if err != nil {
-				return "", no, err
-			}
-			if math.Abs(r.ServerCores-want) <= math.Abs(best.ServerCores-want) {
-				best = r
-				s.commands = s.commands[len(s.commands)-1:]
-			} else {
-				s.commands = s.commands[:1]
-			}
-			if math.Abs(r.ServerCores-want) < 0.03*want {
-				break
-			}
-			if r.ServerCores < want && r.PerSecond >= keptUp*rate {
-				low = r
-			} else {
-				high = r
-			}
-			if high.PerSecond == 0 {
-				rate *= 1.3
-				continue
-			}
-			share := 0.5
-			if high.ServerCores > want {
-				share = (want - low.ServerCores) / (high.ServerCores - low.ServerCores)
-			}
-			rate = low.PerSecond + (high.PerSecond-low.PerSecond)*min(max(share, 0.1), 0.9)
-		}
-		figure := fmt.Sprintf("%.0f %% CPU; %s", 100*best.ServerCores/float64(runtime.NumCPU()), details(best))
-		if math.Abs(best.ServerCores-want) > 0.07*want {
-			return figure + "; no rate came close to 70 % CPU", open, nil
-		}
-		if p95 == 0 {
-			return figure, open, nil
-		}
-		return figure, judge(best.answeredWithin(p95)), nil
-	}
 }
 
 // keptUp is the share of the scheduled calls that a server must answer; otherwise the rate was too high for it.

@@ -20,9 +20,6 @@ var errSkipped = errors.New("skipped")
 // exitAbsent is pgbench's exit code if PostgreSQL is not installed.
 const exitAbsent = 3
 
-// minCallsDuration lets a run of RecordCall include a flush of the store. The first one comes after about 12 s.
-const minCallsDuration = 30 * time.Second
-
 // A session is the runs of one row.
 type session struct {
 	bench    *bench
@@ -73,14 +70,21 @@ type latency struct {
 
 // ours runs a workload of memory-graph bench.
 func (s *session) ours(args ...string) (result, error) {
-	if args[0] != "grow" && args[0] != "transfer" { // which end by themselves
-		duration := s.bench.duration
-		if args[0] == "calls" {
-			duration = max(duration, minCallsDuration)
-		}
-		args = slices.Insert(args, serverFlags(args), "--duration", duration.String())
+	return s.check(s.run(s.bench.binary, s.benchArgs(args), "--data-dir", "-o", "json"))
+}
+
+// benchArgs returns the arguments of memory-graph for a workload, with a duration unless it has one or ends by itself.
+func (s *session) benchArgs(args []string) []string {
+	duration := s.bench.duration
+	if args[0] == "calls" {
+		duration = s.bench.callsDuration
 	}
-	return s.check(s.run(s.bench.binary, append([]string{"bench"}, args...), "--data-dir", "-o", "json"))
+	endsByItself := slices.Contains([]string{"grow", "transfer", "fill"}, args[0])
+	args = append([]string{"bench"}, args...)
+	if endsByItself || slices.Contains(args, "--duration") {
+		return args
+	}
+	return slices.Insert(args, serverFlags(args), "--duration", duration.String())
 }
 
 // serverFlags is where the flags of the server begin in the arguments of memory-graph bench: those of bench go before.

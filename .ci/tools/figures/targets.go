@@ -6,12 +6,13 @@ import (
 	"strconv"
 )
 
-// targetRows are the design targets that one node can show in a few minutes.
+// targetRows are the design targets that one machine can show.
 func targetRows() []row {
-	cores := float64(runtime.NumCPU()) // the rates are where the search for 70 % CPU starts
+	onOne := (*session).ours
 	return []row{
-		{"mixed at 70 % CPU, 1,000 clients", "p95 < 50 ms", atBusy("mixed", "1000", 3000*cores, 50)},
-		{"RecordCall at 70 % CPU, 16 clients", "p95 < 50 ms", atBusy("calls", "16", 200*cores, 50)},
+		{"mixed at 70 % CPU, 1,000 clients", "p95 < 50 ms", atBusy(pacedLoad{onOne, "mixed", "1000", 5000}, 50)},
+		{"RecordCall at 70 % CPU, 16 clients", "p95 < 50 ms", atBusy(callsOnOne, 50)},
+		{"recall while calls are recorded", "a profile's p95 < 50 ms; no slower than the last release", recallUnderLoad},
 		{"RecordCall at a fixed rate, 16 clients", "the highest rate with p95 < 50 ms", highestCallRate(runtime.NumCPU())},
 		{"burst of 1,000, mixed", "p95 < 100 ms", burst("mixed")},
 		{"burst of 1,000, all writes", "p95 < 100 ms", burst("write")},
@@ -21,8 +22,12 @@ func targetRows() []row {
 		{"StreamQuery of 200,000 prompts", "10,000 nodes/s", atRate(10_000, 0, "stream", "--preload", "200000")},
 		{"a module, prompt of 1 kB", "p99 < 10 ms per hook", oneModule(10_000)},
 		{"10,000 connections", "all answered, RSS < 4 GB", connections},
-		{"AddPrompt at 70 % CPU, 256 clients", "–", atBusy("write", "256", 2000*cores, 0)},
-		{"GetNode at 70 % CPU, 64 clients", "–", atBusy("read", "64", 8000*cores, 0)},
+		{"AddPrompt at 70 % CPU, 256 clients", "p95 < 50 ms", atBusy(pacedLoad{onOne, "write", "256", 4000}, 50)},
+		{"GetNode at 70 % CPU, 64 clients", "p95 < 50 ms", atBusy(pacedLoad{onOne, "read", "64", 12_000}, 50)},
+		{"mixed at 70 % CPU, 1,000 clients, three nodes", "p95 < 50 ms", atBusy(pacedLoad{onThree, "mixed", "1000", 3000}, 50)},
+		{"RecordCall at 70 % CPU, 16 clients, three nodes", "p95 < 50 ms", atBusy(pacedLoad{onThree, "calls", "16", 120}, 50)},
+		{"AddPrompt at 70 % CPU, 256 clients, three nodes", "p95 < 50 ms", atBusy(pacedLoad{onThree, "write", "256", 1500}, 50)},
+		{"GetNode at 70 % CPU, 64 clients, three nodes", "p95 < 50 ms", atBusy(pacedLoad{onThree, "read", "64", 6000}, 50)},
 	}
 }
 
