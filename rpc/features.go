@@ -123,6 +123,9 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterUsageServiceServer(services, totals)
 	s.alerts.Engine = e
 	s.alerts.Usage = totals
+	if s.cfg.Cluster != nil {
+		s.alerts.Jobs = s.cfg.Cluster.Jobs
+	}
 	graphgrpc.RegisterAlertServiceServer(services, s.alerts)
 	s.metrics.Registry().MustRegister(alert.Collector{Alerts: s.alerts})
 	s.usageGauges = &usage.Collector{Engine: e, Service: totals}

@@ -31,7 +31,8 @@ func (a *localAdmin) LocalFailures() (all []*pb.ClusterJob) {
 		f := failing[name]
 		all = append(all, &pb.ClusterJob{
 			Name: name, NodeId: a.node.Identity().NodeID, Due: true,
-			Failure: f.String(), FailureCode: f.Code, Tries: f.Tries, FailingSince: timestamppb.New(f.Since),
+			Failure: f.String(), FailureCode: f.Code, TenantFailureCodes: f.TenantCodes,
+			Tries: f.Tries, FailingSince: timestamppb.New(f.Since),
 			Detail: fmt.Sprintf("failing, will be retried: %v (attempt %d, since %s)", f, f.Tries, f.Since.UTC().Format(time.RFC3339)),
 		})
 	}

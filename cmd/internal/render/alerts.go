@@ -8,6 +8,9 @@ import (
 
 // Alerts shows each alert with its finding.
 func Alerts(r *pb.ListAlertsResponse) string {
+	if len(r.Alerts) == 0 && r.CheckFailure != "" {
+		return "unknown: the last check failed"
+	}
 	if len(r.Alerts) == 0 {
 		return "no alerts"
 	}

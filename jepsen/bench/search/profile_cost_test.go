@@ -78,13 +78,16 @@ func (s *server) addUsers(b *testing.B, calls int) {
 	}
 }
 
-func (s *server) cpuSeconds(b *testing.B) (seconds float64) {
+func (s *server) cpuSeconds(b *testing.B) float64 { return s.metric(b, "process_cpu_seconds_total") }
+
+// metric returns the value of a metric without labels.
+func (s *server) metric(b *testing.B, name string) (number float64) {
 	reply := must(http.Get("http://" + s.MetricsAddress() + "/metrics"))(b)
 	page := must(io.ReadAll(reply.Body))(b)
 	must(0, reply.Body.Close())(b)
-	_, value, _ := strings.Cut(string(page), "\nprocess_cpu_seconds_total ")
-	must(fmt.Sscan(value, &seconds))(b)
-	return seconds
+	_, value, _ := strings.Cut(string(page), "\n"+name+" ")
+	must(fmt.Sscan(value, &number))(b)
+	return number
 }
 
 // awaitIdle waits for the compactions that follow a start, and returns the CPU time so far.

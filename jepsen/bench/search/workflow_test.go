@@ -75,16 +75,24 @@ func BenchmarkWorkflow(b *testing.B) {
 	}
 }
 
-// BenchmarkCheck reports the server's CPU for one ListChanges, with all calls in the compared periods.
+// BenchmarkCheck reports the server's CPU for one ListChanges, with all calls in the compared periods, and how much its
+// resident memory has grown after any of them. That includes the block cache.
 func BenchmarkCheck(b *testing.B) {
-	s := start(b, b.TempDir(), "--search=off", "--request-timeout=1h")
+	const resident = "process_resident_memory_bytes"
+	dataDir := b.TempDir()
+	s := start(b, dataDir, "--search=off", "--request-timeout=1h")
 	s.addTwoWeeks(b, *workflowCalls)
-	before := s.awaitIdle(b)
+	must(0, s.Stop(b.Context()))(b) // or the check would reuse the memory of the load
+	s = start(b, dataDir, "--search=off", "--request-timeout=1h")
+	cpuBefore := s.awaitIdle(b)
+	memoryBefore, growth := s.metric(b, resident), 0.0
 	for b.Loop() {
 		reply := must(graphgrpc.NewUsageServiceClient(s.conn).ListChanges(b.Context(), &pb.PeriodRequest{}))(b)
 		if len(reply.Onsets) == 0 {
 			b.Fatalf("got %v, want an onset", reply)
 		}
+		growth = max(growth, s.metric(b, resident)-memoryBefore)
 	}
-	b.ReportMetric((s.cpuSeconds(b)-before)/float64(b.N), "cpu-s/op")
+	b.ReportMetric((s.cpuSeconds(b)-cpuBefore)/float64(b.N), "cpu-s/op")
+	b.ReportMetric(growth/1e6, "added-MB")
 }

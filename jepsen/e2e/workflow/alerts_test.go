@@ -37,9 +37,9 @@ const (
 
 // A delivery is a request that the receiver got, with its mode at that time.
 type delivery struct {
-	mode, id             string
-	Status, Tenant, Text string
-	Test                 bool
+	mode, id                 string
+	ID, Status, Tenant, Text string
+	Test                     bool
 }
 
 // A receiver is a webhook whose mode is "up", "down" or "hung". It checks every request.
@@ -94,11 +94,13 @@ type alertStage struct {
 	*ruleStage
 	receiver *receiver
 	flags    []string
+	// tenant gets the recorded sessions.
+	tenant   string
 	sessions int
 }
 
 func newAlertStage(t *testing.T) *alertStage {
-	s := &alertStage{ruleStage: &ruleStage{stage: &stage{t: t, dir: t.TempDir()}}}
+	s := &alertStage{tenant: "acme", ruleStage: &ruleStage{stage: &stage{t: t, dir: t.TempDir()}}}
 	verifier, err := standardwebhooks.NewWebhook(webhookSecret)
 	s.check(err)
 	s.receiver = &receiver{t: t, verifier: verifier, mode: "up"}
@@ -112,26 +114,33 @@ func newAlertStage(t *testing.T) *alertStage {
 	return s
 }
 
-// record stores sessions of the tenant acme, each with one run of a tool. They go back from now in steps.
+// record stores sessions, each with one run of a tool. They go back from now in steps.
 func (s *alertStage) record(count int, step time.Duration, failure string) {
+	s.recordTools(count, step, map[string]string{"<!channel>": failure})
+}
+
+// recordTools is like record for several tools at once, each with its error.
+func (s *alertStage) recordTools(count int, step time.Duration, failures map[string]string) {
 	req := &pb.RecordCallsRequest{}
-	output, err := structpb.NewValue(map[string]any{"role": "assistant", "tool_calls": []any{
-		map[string]any{"id": "t", "type": "function", "function": map[string]any{"name": "<!channel>", "arguments": "{}"}},
-	}})
-	s.check(err)
 	now := time.Now()
-	for i := range count {
-		s.sessions++
-		at := timestamppb.New(now.Add(-time.Duration(i) * step))
-		req.Calls = append(req.Calls, &pb.RecordCallRequest{
-			SessionKey: fmt.Sprint(s.sessions), CallId: fmt.Sprint(s.sessions), StartTime: at, EndTime: at,
-			Input: structpb.NewStringValue("A question."), Output: output,
-			ToolExecutions: []*pb.ToolExecution{{ToolCallId: "t", Result: new("done"), Error: failure, StartTime: at, EndTime: at}},
-		})
+	for tool, failure := range failures {
+		output, err := structpb.NewValue(map[string]any{"role": "assistant", "tool_calls": []any{
+			map[string]any{"id": "t", "type": "function", "function": map[string]any{"name": tool, "arguments": "{}"}},
+		}})
+		s.check(err)
+		for i := range count {
+			s.sessions++
+			at := timestamppb.New(now.Add(-time.Duration(i) * step))
+			req.Calls = append(req.Calls, &pb.RecordCallRequest{
+				SessionKey: fmt.Sprint(s.sessions), CallId: fmt.Sprint(s.sessions), StartTime: at, EndTime: at,
+				Input: structpb.NewStringValue("A question."), Output: output,
+				ToolExecutions: []*pb.ToolExecution{{ToolCallId: "t", Result: new("done"), Error: failure, StartTime: at, EndTime: at}},
+			})
+		}
 	}
 	calls := graphgrpc.NewCallServiceClient(dial(s.t, s.node))
 	s.until("the calls are recorded", func() bool {
-		_, err := calls.RecordCalls(metadata.AppendToOutgoingContext(s.t.Context(), "memory-graph-tenant", "acme"), req)
+		_, err := calls.RecordCalls(metadata.AppendToOutgoingContext(s.t.Context(), "memory-graph-tenant", s.tenant), req)
 		return err == nil
 	})
 }
@@ -192,9 +201,51 @@ func TestAlertsOutlastAFailoverARestartAndAnOutage(t *testing.T) {
 	}
 }
 
+func TestTwoOverlappingFaultsGiveFourMessagesAcrossAFailover(t *testing.T) {
+	s := newAlertStage(t)
+	s.do("tenant create acme")
+	s.recordTools(200, 90*time.Minute, map[string]string{"invoice": "", "search": "", "weather": ""})
+	steps := []struct{ invoice, search, status, tool string }{
+		{"down", "", "firing", "invoice"},
+		{"down", "down", "firing", "search"},
+		{"", "down", "resolved", "invoice"},
+		{"", "", "resolved", "search"},
+	}
+	for i, step := range steps {
+		if i == 2 {
+			killed := s.leader()
+			s.check(killed.Kill())
+			s.node = s.cluster.Others(killed)[0]
+		}
+		s.recordTools(40, 0, map[string]string{"invoice": step.invoice, "search": step.search, "weather": ""})
+		s.until("the next message arrives", func() bool { return len(s.accepted()) > i })
+		s.awaitSent(step.status)
+	}
+	// The alert of another tenant shows that a later check has run.
+	s.do("tenant create later")
+	s.tenant = "later"
+	s.record(200, 90*time.Minute, "")
+	s.record(30, time.Second, "down")
+	s.until("the other tenant is told", func() bool {
+		return slices.ContainsFunc(s.accepted(), func(d delivery) bool { return d.Tenant == "later" })
+	})
+
+	got := slices.DeleteFunc(s.accepted(), func(d delivery) bool { return d.Tenant != "acme" })
+	if len(got) != len(steps) || got[0].ID != got[2].ID || got[1].ID != got[3].ID || got[0].ID == got[1].ID {
+		t.Fatalf("got %+v, want the start and the end of two alerts", got)
+	}
+	for i, step := range steps {
+		if got[i].Status != step.status || !strings.Contains(got[i].Text, "with the tool "+step.tool) {
+			t.Errorf("got %+v, want the tool %s as %s", got[i], step.tool, step.status)
+		}
+	}
+}
+
+// accepted returns the accepted messages without repeats. A busy machine may cause an election between a message and its mark.
+func (s *alertStage) accepted() []delivery { return slices.Compact(s.receiver.during("up")) }
+
 func (s *alertStage) wantOneMessageEach() {
-	// A busy machine may cause an election between a message and its mark.
-	accepted := slices.Compact(s.receiver.during("up"))
+	accepted := s.accepted()
 	if len(accepted) != 2 || accepted[0].Status != "firing" || accepted[1].Status != "resolved" || accepted[0].id == accepted[1].id {
 		s.t.Fatalf("accepted: %+v", accepted)
 	}

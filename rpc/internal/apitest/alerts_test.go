@@ -20,6 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/alert"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -32,13 +33,16 @@ type alertRig struct {
 	config rpc.AlertConfig
 	now    atomic.Int64
 	calls  int
+	// pass records calls of this application, and of so many models in turn.
+	service string
+	models  int
 
 	mu    sync.Mutex
 	texts []string
 }
 
 func startAlerts(t *testing.T) *alertRig {
-	a := &alertRig{}
+	a := &alertRig{service: "shop", models: 2}
 	a.now.Store(time.Now().AddDate(0, 0, -60).UnixNano())
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var m struct{ Status, Text string }
@@ -60,7 +64,7 @@ func startAlerts(t *testing.T) *alertRig {
 
 func (a *alertRig) clock() time.Time { return time.Unix(0, a.now.Load()).UTC() }
 
-// pass moves the clock, and records evenly spaced sessions meanwhile. Those of the model `failing` fail.
+// pass moves the clock, and records evenly spaced sessions meanwhile. Those of the models in `failing` fail.
 func (a *alertRig) pass(d time.Duration, sessions int, failing string) {
 	from := a.clock()
 	a.now.Add(int64(d))
@@ -69,10 +73,10 @@ func (a *alertRig) pass(d time.Duration, sessions int, failing string) {
 		a.calls++
 		at := from.Add(d / time.Duration(sessions+1) * time.Duration(i+1))
 		call := obj{
-			"session_key": fmt.Sprint("s", a.calls), "model": fmt.Sprint("model-", a.calls%2), "input": "q", "output": "a",
-			"start_time": at, "end_time": at, "service": "shop", "environment": "production",
+			"session_key": fmt.Sprint("s", a.calls), "model": fmt.Sprint("model-", a.calls%a.models), "input": "q", "output": "a",
+			"start_time": at, "end_time": at, "service": a.service, "environment": "production",
 		}
-		if call["model"] == failing {
+		if strings.Contains(failing, fmt.Sprint(call["model"])) {
 			call["error"] = "timeout"
 		}
 		calls = append(calls, call)
@@ -168,6 +172,113 @@ func TestALastingFaultExpiresOnce(t *testing.T) {
 	a.wantTold("expired Expired: More failures, with the model model-0")
 	a.pass(time.Hour, 10, "model-0")
 	a.wantTold()
+}
+
+func TestOverlappingFaultsAreEachToldOnce(t *testing.T) {
+	t.Parallel()
+	a := startAlerts(t)
+	a.models = 4
+	a.pass(13*alertDay, 600, "")
+	for _, step := range []struct {
+		failing string
+		want    []string
+	}{
+		{"model-0", []string{"firing More failures, with the model model-0"}},
+		{"model-0 model-1", []string{"firing More failures, with the model model-1"}},
+		{"model-0 model-1", nil},
+		{"model-1", []string{"resolved Resolved: More failures, with the model model-0. From about"}},
+		{"", []string{"resolved Resolved: More failures, with the model model-1. From about"}},
+		{"", nil},
+	} {
+		a.pass(3*time.Hour, 160, step.failing)
+		a.wantTold(step.want...)
+	}
+}
+
+func TestAFaultBetweenTwoChecksIsToldWithItsEnd(t *testing.T) {
+	t.Parallel()
+	for repaired, want := range map[time.Duration][]string{
+		time.Hour:     {"firing More failures, with the model model-0. From about", "resolved Resolved: More failures"},
+		5 * time.Hour: nil,
+	} {
+		a := startAlerts(t)
+		a.pass(13*alertDay, 300, "")
+		a.pass(2*time.Hour, 60, "model-0")
+		a.pass(repaired, 80, "")
+		a.wantTold(want...)
+	}
+}
+
+func TestTheAlertOfErasedTracesExpiresAfterADay(t *testing.T) {
+	t.Parallel()
+	a := startAlerts(t)
+	a.pass(13*alertDay, 300, "")
+	a.pass(2*time.Hour, 60, "model-0")
+	a.wantTold("firing")
+	for _, call := range must[*pb.ListCallsResponse](t)(a.usage().ListCalls(a.ctx(), &pb.ListCallsRequest{Limit: 60})).Calls {
+		a.browser().call("DELETE /v1/sessions/"+call.SessionId, "").want(200)
+	}
+	a.pass(20*time.Hour, 20, "")
+	a.wantTold()
+	a.pass(5*time.Hour, 5, "")
+	a.wantTold("The traces now show neither it nor a recovery.")
+}
+
+func TestARenamedApplicationHidesNoLaterSilence(t *testing.T) {
+	t.Parallel()
+	a := startAlerts(t)
+	a.pass(13*alertDay, 400, "")
+	a.service = "storefront"
+	a.pass(2*alertDay, 60, "")
+	a.wantTold("firing Recording has stopped for application shop")
+	a.pass(alertDay, 0, "")
+	a.wantTold("firing Recording has stopped. Nothing has arrived")
+	a.pass(6*alertDay, 0, "")
+	a.wantTold("expired Expired: Recording has stopped for application shop")
+	a.pass(alertDay, 0, "")
+	a.wantTold("expired Expired: Recording has stopped. ")
+	for _, days := range []time.Duration{1, 10, 25, 1} {
+		a.pass(days*alertDay, 0, "")
+		a.wantTold()
+	}
+}
+
+// A failingJobs is a cluster whose job for alerts has failed.
+type failingJobs struct {
+	fixture.Cluster
+	job *pb.ClusterJob
+}
+
+func (f *failingJobs) Jobs(context.Context) (*pb.ClusterJobsResponse, error) {
+	return &pb.ClusterJobsResponse{Jobs: []*pb.ClusterJob{{Name: "backups", FailureCode: "timeout"}, f.job}}, nil
+}
+
+func TestOnlyItsTenantIsToldOfAFailedCheck(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		codes    map[string]string
+		isFailed bool
+	}{
+		"its check":       {map[string]string{"acme": "500", "default": "check: timeout"}, true},
+		"the whole job":   {nil, true},
+		"its delivery":    {map[string]string{"default": "500"}, false},
+		"another's check": {map[string]string{"acme": "check: timeout"}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := start(t, func(config *rpc.Config) {
+				config.Alerts = rpc.AlertConfig{Enabled: true, Interval: time.Hour, Timeout: time.Minute}
+				config.Cluster = &failingJobs{job: &pb.ClusterJob{Name: "alerts", FailureCode: "timeout", TenantFailureCodes: c.codes}}
+			})
+			for _, page := range []string{"GET /v1/alerts", "GET /ui/health"} {
+				reply := r.browser().call(page, "").want(200)
+				if c.isFailed {
+					reply.want(200, "the last check for alerts failed (timeout)")
+				} else {
+					reply.without("last check")
+				}
+			}
+		})
+	}
 }
 
 func TestASilenceStaysOpenUntilItsApplicationResumes(t *testing.T) {

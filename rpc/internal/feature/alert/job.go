@@ -106,7 +106,7 @@ func (j *job) attend(ctx context.Context, t *tenantState) error {
 	defer cancel()
 	if began := time.Now(); !began.Before(t.nextCheck) {
 		t.built = map[[2]string]*message{}
-		t.checkErr = panics.Catch(func() error { return j.check(ctx) })
+		t.checkErr = ofCheck(panics.Catch(func() error { return j.check(ctx) }))
 		if t.checkErr == nil {
 			t.backoff = 0
 			t.nextCheck = began.Add(j.config.Interval)
@@ -115,7 +115,7 @@ func (j *job) attend(ctx context.Context, t *tenantState) error {
 			t.nextCheck = time.Now().Add(t.backoff)
 		}
 	}
-	return errors.Join(j.deliver(ctx, t), t.checkErr)
+	return errors.Join(t.checkErr, j.deliver(ctx, t))
 }
 
 // deliver sends the unsent messages of a tenant, oldest first. One that the webhook refuses holds back only the end of

@@ -38,6 +38,9 @@ type Service struct {
 	Graph Graph
 	// MetadataKeys are those of the [Consumer].
 	MetadataKeys []string
+
+	// sampleLimits replaces the usual limits in tests.
+	sampleLimits sampleLimits
 }
 
 // read calls fn with the usage rows of the call's tenant, without what is under a tombstone.

@@ -11,8 +11,10 @@ import (
 type Failure struct {
 	// Code and Tenant are those of the last attempt. Tenant is the first one that it failed for, or empty.
 	Code, Tenant string
-	Tries        uint32
-	Since        time.Time
+	// TenantCodes has the code of each tenant that the last attempt failed for. It is not changed later.
+	TenantCodes map[string]string
+	Tries       uint32
+	Since       time.Time
 }
 
 // String returns the cause, for operators.
@@ -45,6 +47,7 @@ func (t *Tracker) Report(job string, err error) {
 	if !again {
 		f.Since = time.Now()
 	}
+	f.TenantCodes = tenantCodes(err)
 	tenant, ok := errors.AsType[tenantError](err)
 	if ok {
 		err = tenant // of joined errors, take the code of the tenant that is named
@@ -56,6 +59,19 @@ func (t *Tracker) Report(job string, err error) {
 		t.failing = map[string]Failure{}
 	}
 	t.failing[job] = f
+}
+
+// tenantCodes returns the codes of the joined results of [OfTenant], by name.
+func tenantCodes(err error) map[string]string {
+	codes := map[string]string{}
+	if joined, isJoined := err.(interface{ Unwrap() []error }); isJoined {
+		for _, part := range joined.Unwrap() {
+			maps.Copy(codes, tenantCodes(part))
+		}
+	} else if tenant, ok := errors.AsType[tenantError](err); ok {
+		codes[tenant.name] = Code(tenant)
+	}
+	return codes
 }
 
 // Failing returns the failures by job.

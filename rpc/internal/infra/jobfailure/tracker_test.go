@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"maps"
 	"net/http"
 	"strings"
 	"syscall"
@@ -48,6 +49,15 @@ func TestAProvidersCodeSurvivesBackoffAndItsTextDoesNot(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestEachTenantKeepsItsCode(t *testing.T) {
+	var tracker Tracker
+	tracker.Report("job", errors.Join(OfTenant("a", context.DeadlineExceeded), OfTenant("b", errors.Join(io.EOF, syscall.ENOSPC))))
+	want := map[string]string{"a": "timeout", "b": syscall.ENOSPC.Error()}
+	if got := tracker.Failing()["job"].TenantCodes; !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

@@ -20,13 +20,16 @@ const (
 	minUsualSessions = 20
 	// maxSilence bounds the search for the last trace.
 	maxSilence = 366 * 24 * time.Hour
+	// EnoughTraces bounds each scan of a [Recording].
+	EnoughTraces = 100_000
 )
 
 // A Recording is the selected traces up to an instant, also those before the periods.
 type Recording struct {
 	// End is not in the future. Its zone says which hours are the same a week earlier.
 	End time.Time
-	// Traces visits those that start in [from, to), each with the last instant before End at which it was active.
+	// Traces visits those that start in [from, to), each with the last instant before End at which it was active. Beyond
+	// EnoughTraces, it may leave out the earliest.
 	Traces func(from, to time.Time, visit func(session int64, active time.Time)) error
 	// Parts returns the recordings of the large pairs of application and environment. It may be nil.
 	Parts func() ([]*Recording, error)
@@ -80,11 +83,14 @@ func (r *Recording) ownSilence() ([]*pb.ChangeFinding, error) {
 	if err != nil || len(sessions) < minUsualSessions {
 		return nil, err
 	}
+	count := fmt.Sprint(len(sessions))
+	if usual.Traces >= EnoughTraces {
+		count = "at least " + count
+	}
 	return []*pb.ChangeFinding{{
 		Kind: "traffic", Measure: "silence", Title: r.silenceTitle(), Current: &pb.TraceMeasure{}, Baseline: usual,
 		Since: timestamppb.New(last), Causes: r.Filters,
-		Detail: fmt.Sprintf("Nothing has arrived since %s. A week earlier, the same hours had %d sessions.",
-			last.Format(timeLayout), len(sessions)),
+		Detail: fmt.Sprintf("Nothing has arrived since %s. A week earlier, the same hours had %s sessions.", last.Format(timeLayout), count),
 	}}, nil
 }
 
