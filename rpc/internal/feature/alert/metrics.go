@@ -35,7 +35,7 @@ func (c Collector) collect(to chan<- prometheus.Metric) error {
 		if err != nil {
 			return err
 		}
-		open := map[string]float64{"failures": 0, "abandoned": 0, "latency": 0, "cost": 0, "low_scores": 0, silence: 0}
+		open := map[string]float64{"failures": 0, "abandoned": 0, "latency": 0, cost: 0, spending: 0, "low_scores": 0, silence: 0}
 		for _, r := range records {
 			if r.isOpen() {
 				open[r.Measure]++

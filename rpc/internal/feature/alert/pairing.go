@@ -32,6 +32,10 @@ func (l *ledger) pair(changes *pb.ListChangesResponse, at time.Time) *pairing {
 	for _, r := range alerts {
 		p.take(r, all, func(f *pb.ChangeFinding) bool { return l.fits(r, f, at) })
 	}
+	// Spending can be found first. Once a fault of cost explains it, only that one is listed.
+	for _, r := range alerts {
+		p.take(r, p.unpaired, func(f *pb.ChangeFinding) bool { return r.Measure == spending && f.Measure == cost && r.overlaps(f, at) })
+	}
 	return p
 }
 
@@ -50,13 +54,18 @@ func (p *pairing) take(r record, onsets []*pb.ChangeFinding, fits func(*pb.Chang
 	p.unpaired = slices.DeleteFunc(p.unpaired, func(f *pb.ChangeFinding) bool { return f == nearest })
 }
 
-// fits reports whether an onset has the measure of an alert, and overlaps the time that the alert's check saw. An alert
-// that was resolved by a time stands for no onset that lasts.
+// fits reports whether an onset has the measure of an alert, and overlaps it.
 func (l *ledger) fits(r record, f *pb.ChangeFinding, at time.Time) bool {
-	if f.Measure != r.Measure || f.OfSessions != r.OfSessions || f.Since.AsTime().After(r.CheckedAt.AsTime()) {
+	if f.Measure != r.Measure || f.OfSessions != r.OfSessions {
 		return false
 	}
-	if !bytes.Equal(l.onsetTopic(f.Measure, f.Score), r.TopicDigest) {
+	return bytes.Equal(l.onsetTopic(f.Measure, f.Score), r.TopicDigest) && r.overlaps(f, at)
+}
+
+// overlaps reports whether an onset overlaps the time that an alert's check saw. An alert that was resolved by a time
+// stands for no onset that lasts.
+func (r record) overlaps(f *pb.ChangeFinding, at time.Time) bool {
+	if f.Since.AsTime().After(r.CheckedAt.AsTime()) {
 		return false
 	}
 	if f.Until != nil {

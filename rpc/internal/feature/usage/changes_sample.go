@@ -44,8 +44,11 @@ func (s traceSample) hasSession(row *traceRow) bool {
 	return isDrawn((hash^hash>>32)*goldenRatio, s.sessionsPer)
 }
 
+// rate is the number of traces that each one of the sample stands for.
+func (s traceSample) rate() uint64 { return max(1, s.slotsPer) * max(1, s.sessionsPer) }
+
 func (s traceSample) warnings() []string {
-	rate := s.slotsPer * s.sessionsPer
+	rate := s.rate()
 	if rate <= 1 {
 		return nil
 	}

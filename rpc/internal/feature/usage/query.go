@@ -279,6 +279,9 @@ func (a *aggregation) add(period, dayBucket int64, key []byte, t *totals) error 
 	return nil
 }
 
+// tooManyGroups is the reason of a groupsError.
+const tooManyGroups = "USAGE_GROUPS"
+
 // groupsError refuses a query with too many groups.
 func (q *Query) groupsError() error {
 	message := fmt.Sprintf("the query has more than %d groups, or %d MiB of group names; "+
@@ -286,7 +289,7 @@ func (q *Query) groupsError() error {
 	if q.groupsBy("session") {
 		message += "; the list of session summaries can order any number of sessions by cost, tokens or calls"
 	}
-	return &graph.Error{Kind: graph.Exhausted, Reason: "USAGE_GROUPS", Message: message}
+	return &graph.Error{Kind: graph.Exhausted, Reason: tooManyGroups, Message: message}
 }
 
 // resolve applies the filters to the key of a row, and finds its series.

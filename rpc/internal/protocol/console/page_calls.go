@@ -127,7 +127,7 @@ func listOrder(v *visit) string {
 	return v.Param("order_by")
 }
 
-// groupOrder returns the order of groups: periods by time, and others by their failures or their size.
+// groupOrder returns the order of groups: periods by time, and others by their failures, their cost or their size.
 func groupOrder(v *visit, by string, ofTools bool) string {
 	byFailures := by == "error" || v.Param("order_by") == "failures"
 	switch {
@@ -139,6 +139,8 @@ func groupOrder(v *visit, by string, ofTools bool) string {
 		return "tool_calls"
 	case byFailures:
 		return "failures"
+	case v.Param("order_by") == "cost":
+		return "cost"
 	}
 	return "calls"
 }
@@ -180,7 +182,8 @@ func (c *console) groupCalls(v *visit, view *callsView, req *pb.UsageRequest) er
 			g.Durations = row.ToolLatency
 		}
 		hasFailures := row.ToolFailures > 0 || !ofTools && row.OtherFailures > 0
-		if g.Count > 0 || hasFailures {
+		hasCost := !ofTools && row.GetCost() > 0 // of embeddings, for example
+		if g.Count > 0 || hasFailures || hasCost {
 			g.figures = all.of(row, groupFilter(v, req, by, g.Name)...)
 			view.Groups = append(view.Groups, g)
 			most = max(most, g.Count)

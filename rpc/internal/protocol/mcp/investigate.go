@@ -37,6 +37,7 @@ var investigationReads = []read{{
 		"versions, releases, tools or document sources behind it. Read onsets first: each is a present fault of the last " +
 		"seven days, with its cause and start, even if the verdict is steady. ended_onsets are those that are over, each with " +
 		"its end in until. It also reports if recording has stopped. " +
+		"For an onset of spending, call usage with its since as after, group_by user and order_by cost. " +
 		"Read untested before you blame a cause: a score's judge may have changed, or a new version may have too few scores. " +
 		"The environment experiment is left out unless you select it.",
 }, {

@@ -145,6 +145,7 @@ type Alert struct {
 	CheckedAt *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=checked_at,json=checkedAt,proto3" json:"checked_at,omitempty"`
 	EndedAt   *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
 	// The measure's mean for a trace, before `since` and from then until the check. Both are 0 for a silence.
+	// For spending, they are costs of 24 hours.
 	BaselineMean float64 `protobuf:"fixed64,7,opt,name=baseline_mean,json=baselineMean,proto3" json:"baseline_mean,omitempty"`
 	Mean         float64 `protobuf:"fixed64,8,opt,name=mean,proto3" json:"mean,omitempty"`
 	// The webhook has not yet accepted a message of this alert.
