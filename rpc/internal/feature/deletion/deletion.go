@@ -28,9 +28,10 @@ type Cleaner struct {
 }
 
 // Around calls remove, which deletes a session, and then deletes the history of its key if no other session has that
-// key. The history cannot go first, because remove may be refused.
+// key. The history cannot go first, because remove may be refused. The caller has waited for recent writes, when it kept
+// the session's subjects.
 func (c *Cleaner) Around(ctx context.Context, id string, expires bool, remove func() error) error {
-	before, err := c.Engine.OpenCurrentSnapshot(ctx)
+	before, err := c.Engine.OpenSnapshot(ctx)
 	if err != nil {
 		return err
 	}
