@@ -75,6 +75,7 @@ func TestEveryIDFlagOfAReadTakesTheApplicationsID(t *testing.T) {
 	// These take only the application's name, or an id for which it has none.
 	exempt := []string{
 		"score list --call-id", "search --agent", "audit list --credential", "events --after", "dataset export --format", "why --only-source",
+		"erase finish --erase", "erase finish --keep", // they take the ids that the erasure lists
 	}
 	arguments := map[string]string{
 		"context": "call-2", "trace": "call-1", "search": "walnut", "recall": "walnut --min-relevance 0", "score sources": "helpful",

@@ -75,7 +75,9 @@ func readSubjects(w *world) {
 		}
 		found := map[string]int{}
 		for _, r := range decode(reply).list("records") {
-			found[r.text("id")]++
+			if r.text("action") != "review" { // users say the same words, so the sessions of others may be listed
+				found[r.text("id")]++
+			}
 		}
 		for _, s := range sessions {
 			if named := cmp.Or(s.text("metadata.user_id"), s.text("metadata.user")); slices.Contains(Users, named) {

@@ -38,7 +38,11 @@ func judge(m method, bodies [][]byte, hurried bool, a answer) error {
 	if large && code == codes.ResourceExhausted {
 		return nil
 	}
-	if len(bodies) == 1 && code != codes.InvalidArgument && proto.Unmarshal(bodies[0], newMessage(m.input)) != nil {
+	// The tenant of a stream is checked before its first message is read.
+	isStream := m.desc.IsStreamingServer() || m.desc.IsStreamingClient()
+	isUnread := isStream && receive.Detail[errdetails.ResourceInfo](status.Convert(a.err)).GetResourceType() == "tenant"
+	isUndecodable := len(bodies) == 1 && proto.Unmarshal(bodies[0], newMessage(m.input)) != nil
+	if isUndecodable && !isUnread && code != codes.InvalidArgument {
 		return errors.New("bytes that do not decode are not refused as INVALID_ARGUMENT")
 	}
 	for _, key := range []string{"memory-graph-revision", "memory-graph-lineage"} {

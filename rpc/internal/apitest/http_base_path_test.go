@@ -84,8 +84,8 @@ func TestConsoleBelowABasePath(t *testing.T) {
 		}
 		for _, route := range routes {
 			page := regexp.MustCompile("/ui/" + regexp.MustCompile(`\{\w+\}`).ReplaceAllString(string(route[1]), "[^/]+") + "$")
-			isReceipt := string(route[1]) == "erasures/{id}/receipt" // a file without links, from a job that this server lacks
-			if !isReceipt && !slices.ContainsFunc(visited, page.MatchString) {
+			isErasure := strings.HasPrefix(string(route[1]), "erasures/{id}") // from a job that this server lacks
+			if !isErasure && !slices.ContainsFunc(visited, page.MatchString) {
 				t.Errorf("the crawl did not reach %s", route[1])
 			}
 		}
