@@ -184,3 +184,36 @@ func TestAChangedJudgeFailsOnlyTheCheckThatRequiresEvidence(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEndedOnsetFailsNoCheckAndLinksToItsOwnTime(t *testing.T) {
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
+	end := time.Date(2025, 3, 15, 0, 0, 0, 0, time.UTC)
+	var calls []string
+	for age := 1; age <= 240; age++ { // in hours
+		outcome := `"output": "a"`
+		if age > 48 && age <= 60 || age == 2 {
+			outcome = `"error": "429"`
+		}
+		at := end.Add(-time.Duration(age) * time.Hour).Format(time.RFC3339)
+		calls = append(calls, fmt.Sprintf(`{"session_key": "s%d", "input": "q", "start_time": %q, "end_time": %[2]q, %s}`, age, at, outcome))
+	}
+	postRows(t, "http://"+s.api+"/v1/calls:batch", "calls", calls)
+
+	report := s.must(t, "changes", "--check-onsets", "--before", end.Format(time.RFC3339))
+	if !strings.Contains(report, "Ended: More failures") || strings.Contains(report, "Onset: ") {
+		t.Fatalf("want only an ended onset:\n%s", report)
+	}
+	arguments := strings.Fields(submatchOf(t, report, "memory-graph (traces .*)"))
+	if got := strings.Count(s.must(t, append(arguments, "-o", "json")...), `"trace_id"`); got != 12 {
+		t.Errorf("%s lists %d traces, want 12", arguments, got)
+	}
+
+	_, page := get(t, s.api, "/ui/health?before=2025-03-15&time_zone=Asia/Tokyo")
+	if !strings.Contains(page, "From about 2025-03-12 21:00 JST to 2025-03-13 08:00 JST") {
+		t.Fatalf("want the start and the end in the page's zone:\n%s", page)
+	}
+	link := html.UnescapeString(submatchOf(t, page, `href="([^"]*)">Open the traces of that time`))
+	if _, list := get(t, s.api, "/ui/"+link); strings.Count(list, `class="row"`) != 12 {
+		t.Errorf("want 12 traces at %s:\n%s", link, list)
+	}
+}

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -221,6 +222,11 @@ func TestTwoOverlappingFaultsGiveFourMessagesAcrossAFailover(t *testing.T) {
 		s.until("the next message arrives", func() bool { return len(s.accepted()) > i })
 		s.awaitSent(step.status)
 	}
+	s.until("a follower learns that the last check succeeded", func() bool {
+		follower := slices.DeleteFunc(s.cluster.Others(s.leader()), func(n *cluster.Node) bool { return !n.Running() })[0]
+		out, err := s.cluster.Command(s.t.Context(), follower, "alerts", "list", "--tenant", "acme", "-o", "json")
+		return err == nil && !strings.Contains(string(out), "last check")
+	})
 	// The alert of another tenant shows that a later check has run.
 	s.do("tenant create later")
 	s.tenant = "later"
