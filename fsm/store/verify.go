@@ -19,6 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/background"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 )
 
@@ -47,7 +48,8 @@ func (s *Store) Scrub(onBlock func(bytes int) error) error {
 
 // scrubTable verifies a table, and ignores the result if a compaction has replaced the table meanwhile.
 func (e *pebbleEngine) scrubTable(name string, onBlock func(int) error) error {
-	found := verifyFile(e.fs, e.fs.PathJoin(e.dir, name), onBlock)
+	var found error
+	background.Run(func() { found = verifyFile(e.fs, e.fs.PathJoin(e.dir, name), onBlock) })
 	if !errors.Is(found, ErrDamaged) {
 		return found
 	}

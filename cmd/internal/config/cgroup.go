@@ -2,6 +2,7 @@ package config
 
 import (
 	"io/fs"
+	"os"
 	"path"
 	"slices"
 	"strconv"
@@ -13,7 +14,7 @@ import (
 func cgroupMemoryLimit(root fs.FS) int64 {
 	limit := physicalMemory(root)
 	found := false
-	for _, file := range cgroupLimitFiles(root) {
+	for _, file := range cgroupFiles(root, "memory", "memory.limit_in_bytes", "memory.max", "memory.high") {
 		// No limit is "max" in v2, and a huge number in v1.
 		n, err := strconv.ParseInt(strings.TrimSpace(readSystemFile(root, file)), 10, 64)
 		if err == nil && n > 0 && n < limit {
@@ -24,6 +25,18 @@ func cgroupMemoryLimit(root fs.FS) int64 {
 		return 0
 	}
 	return limit
+}
+
+// HasCPUQuota reports whether this process's cgroup or an ancestor limits its CPU time.
+func HasCPUQuota() bool { return hasCPUQuota(os.DirFS("/")) }
+
+func hasCPUQuota(root fs.FS) bool {
+	return slices.ContainsFunc(cgroupFiles(root, "cpu", "cpu.cfs_quota_us", "cpu.max"), func(file string) bool {
+		// No limit is "max PERIOD" in v2, and -1 in v1.
+		quota, _, _ := strings.Cut(strings.TrimSpace(readSystemFile(root, file)), " ")
+		n, err := strconv.ParseInt(quota, 10, 64)
+		return err == nil && n > 0
+	})
 }
 
 // physicalMemory returns the machine's memory, or a size that no machine has if that is unknown.
@@ -38,16 +51,16 @@ func physicalMemory(root fs.FS) int64 {
 	return 1 << 60
 }
 
-// cgroupLimitFiles returns the files that may hold a memory limit of this process. The formats of the two files that it
+// cgroupFiles returns the files that may hold a controller's limit for this process. The formats of the two files that it
 // reads are in cgroups(7) and proc_pid_mountinfo(5).
-func cgroupLimitFiles(root fs.FS) (files []string) {
+func cgroupFiles(root fs.FS, controller, v1Name string, v2Names ...string) (files []string) {
 	var v1, v2 string
 	for line := range strings.Lines(readSystemFile(root, "/proc/self/cgroup")) {
 		switch f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3); {
 		case len(f) < 3:
 		case f[1] == "":
 			v2 = f[2]
-		case slices.Contains(strings.Split(f[1], ","), "memory"):
+		case slices.Contains(strings.Split(f[1], ","), controller):
 			v1 = f[2]
 		}
 	}
@@ -56,10 +69,11 @@ func cgroupLimitFiles(root fs.FS) (files []string) {
 		switch mount, system := strings.Fields(before), strings.Fields(after); {
 		case len(mount) < 5 || len(system) < 3:
 		case system[0] == "cgroup2":
-			files = append(files, inAncestors(mount[3], mount[4], v2, "memory.max")...)
-			files = append(files, inAncestors(mount[3], mount[4], v2, "memory.high")...)
-		case system[0] == "cgroup" && slices.Contains(strings.Split(system[2], ","), "memory"):
-			files = append(files, inAncestors(mount[3], mount[4], v1, "memory.limit_in_bytes")...)
+			for _, name := range v2Names {
+				files = append(files, inAncestors(mount[3], mount[4], v2, name)...)
+			}
+		case system[0] == "cgroup" && slices.Contains(strings.Split(system[2], ","), controller):
+			files = append(files, inAncestors(mount[3], mount[4], v1, v1Name)...)
 		}
 	}
 	return files

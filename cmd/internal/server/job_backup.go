@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -186,6 +187,9 @@ func (v backupVerifier) verify(ctx context.Context, in io.Reader) (text string, 
 		}
 		return cmd.Process.Kill()
 	}
+	// The kernel kills the child when this thread ends, as it would after running background work.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
 	runErr := cmd.Run()
 	readErr := from.failed.Load()
 	var report verification.Report

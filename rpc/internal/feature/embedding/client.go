@@ -119,7 +119,7 @@ var errBadReply = errors.New("embedding endpoint: invalid reply")
 // embed returns the vectors of some texts, in their order.
 func (c *Client) embed(ctx context.Context, via *outbound.Client, texts ...string) ([][]byte, error) {
 	if c.local != nil {
-		return c.local.embed(ctx, texts)
+		return c.local.embed(ctx, texts, forQuery)
 	}
 	var reply struct {
 		Data []struct {
@@ -191,6 +191,9 @@ const (
 // embedBatch is embed for the job. It isolates the texts that the endpoint refuses, whose vectors are nil. An error means
 // that the endpoint accepts no text.
 func (c *Client) embedBatch(ctx context.Context, texts []string) ([][]byte, error) {
+	if c.local != nil { // it refuses no text
+		return c.local.embed(ctx, texts, c.local.forStoredText)
+	}
 	vectors, err := c.embed(ctx, c.batches, texts...)
 	if !mayBeCausedByText(err) {
 		return vectors, err

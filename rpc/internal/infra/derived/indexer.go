@@ -104,8 +104,9 @@ func New(s *store.Store, logger hclog.Logger, consumers ...Consumer) *Indexer {
 
 // Run follows the store until ctx is done. changed returns a channel that is closed at the next apply or install.
 func (x *Indexer) Run(ctx context.Context, changed func() <-chan struct{}) {
+	steps := newStepper()
 	jobs.Loop{
-		Step: func(context.Context) (bool, error) { return x.Step() },
+		Step: func(context.Context) (bool, error) { return steps.step(x) },
 		Wake: x.wake, Changed: changed, Debounce: delay, Backoff: retryDelay,
 		Reschedule: func(planned time.Duration, _ error) time.Duration {
 			if x.anySuspended() {
@@ -149,7 +150,9 @@ func (x *Indexer) CatchUp() error {
 }
 
 // Step does a bounded amount of work in one atomic batch, and reports whether more is due.
-func (x *Indexer) Step() (more bool, err error) {
+func (x *Indexer) Step() (more bool, err error) { return x.step(x.StepBytes) }
+
+func (x *Indexer) step(maxBytes int) (more bool, err error) {
 	x.stepping.Lock()
 	defer x.stepping.Unlock()
 	defer x.store.LockDerived()()
@@ -168,7 +171,7 @@ func (x *Indexer) Step() (more bool, err error) {
 	batch.CacheReads = true
 	more = !batch.Journaled()
 	if !more {
-		if more, err = x.advance(nodes, batch); err != nil {
+		if more, err = x.advance(nodes, batch, maxBytes); err != nil {
 			return false, err
 		}
 	}
@@ -184,11 +187,11 @@ func (x *Indexer) Step() (more bool, err error) {
 }
 
 // advance deletes obsolete rows, and passes the journal and then the new nodes to the consumers.
-func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch) (more bool, err error) {
-	if more, err = x.reconcile(batch); err != nil {
+func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch, maxBytes int) (more bool, err error) {
+	if more, err = x.reconcile(batch, maxBytes); err != nil {
 		return false, err
 	}
-	journal, err := batch.TakeChanges(x.StepBytes)
+	journal, err := batch.TakeChanges(maxBytes)
 	if err != nil {
 		return false, err
 	}
@@ -210,7 +213,7 @@ func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch) (mor
 			from, upTo = set.Cursor, set.Cursor
 		} else if upTo == 0 || from != set.Cursor {
 			from = set.Cursor
-			if created, upTo, err = x.createdFor(c, nodes, set.Cursor, more); err != nil {
+			if created, upTo, err = c.created(nodes, set.Cursor, maxBytes, more); err != nil {
 				return false, err
 			}
 		}
@@ -249,15 +252,15 @@ func (x *Indexer) priorityBehind(consumers []Consumer, nodes *store.Snapshot, ba
 	})
 }
 
-// createdFor returns a consumer's next new nodes. busy is true if other consumers have work left.
-func (x *Indexer) createdFor(c Consumer, nodes *store.Snapshot, after graph.Position, busy bool) ([]Change, graph.Position, error) {
+// created returns a consumer's next new nodes. busy is true if other consumers have work left.
+func (c Consumer) created(nodes *store.Snapshot, after graph.Position, maxBytes int, busy bool) ([]Change, graph.Position, error) {
 	switch {
 	case !c.Optional:
-		return nodes.Created(after, x.StepBytes)
+		return nodes.Created(after, maxBytes)
 	case busy:
 		return nil, after, nil
 	default:
-		return nodes.Created(after, x.StepBytes/optionalStepDivisor)
+		return nodes.Created(after, maxBytes/optionalStepDivisor)
 	}
 }
 
@@ -276,7 +279,7 @@ func (x *Indexer) logBuildEnd(name string) {
 }
 
 // reconcile deletes some rows of the sets that no consumer maintains, and starts the sets that are missing.
-func (x *Indexer) reconcile(batch *store.DerivedBatch) (more bool, err error) {
+func (x *Indexer) reconcile(batch *store.DerivedBatch, maxBytes int) (more bool, err error) {
 	active := slices.DeleteFunc(slices.Clone(x.consumers), func(c Consumer) bool {
 		if time.Now().After(x.suspended[c.Name]) {
 			delete(x.suspended, c.Name)
@@ -287,7 +290,7 @@ func (x *Indexer) reconcile(batch *store.DerivedBatch) (more bool, err error) {
 	for _, set := range batch.Sets {
 		if !slices.ContainsFunc(active, func(c Consumer) bool { return c.owns(set) }) {
 			set.Version = 0
-			done, err := batch.Clear(&set, x.StepBytes)
+			done, err := batch.Clear(&set, maxBytes)
 			if err != nil {
 				return false, err
 			}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/background"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
@@ -398,7 +399,9 @@ func (a *Archiver) exportEncrypted(ctx context.Context, r *run, s Session, state
 	release := sync.OnceFunc(func() { <-a.exports })
 	defer release()
 	return vault.Seal(ctx, a.config.Spool, a.config.Keys, func(w io.Writer) (archive.Claims, error) {
-		extent, err := a.config.Graph.Export(ctx, r.id, revision, w)
+		var extent Extent
+		var err error
+		background.Run(func() { extent, err = a.config.Graph.Export(ctx, r.id, revision, w) })
 		release()
 		r.extent = extent
 		if err == nil && !a.config.Keep {

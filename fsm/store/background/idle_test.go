@@ -1,0 +1,41 @@
+package background
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestOnlyTheProcessorsOfTheCPUSetCount(t *testing.T) {
+	const stat = "cpu  300 0 0 110 5 0 0 9 70 0\ncpu0 100 0 0 100 5 0 0 0 70 0\ncpu1 200 0 0 10 0 0 0 9 0 0\nintr 5 1 2\n"
+	for cpu, want := range []cpuTimes{{idle: 105, total: 205}, {idle: 10, total: 219}, {}} {
+		if got := parseCPUTimes(stat, func(n int) bool { return n == cpu }); got != want {
+			t.Errorf("processor %d: got %+v, want %+v", cpu, got, want)
+		}
+	}
+}
+
+func TestABusyMachineHasNoTimeToSpare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var now cpuTimes
+		m := idleMeter{read: func() cpuTimes { return now }}
+		for _, step := range []struct {
+			name  string
+			times cpuTimes
+			want  bool
+		}{
+			{"the first measurement", cpuTimes{idle: 9000, total: 10_000}, false},
+			{"5 % idle", cpuTimes{idle: 9005, total: 10_100}, true},
+			{"4 % idle", cpuTimes{idle: 9009, total: 10_200}, false},
+			{"idle again", cpuTimes{idle: 9100, total: 10_300}, true},
+			{"unreadable", cpuTimes{}, false},
+			{"readable again", cpuTimes{idle: 9200, total: 10_500}, false},
+		} {
+			now = step.times
+			if got := m.isEnough(); got != step.want {
+				t.Errorf("%s: got %t", step.name, got)
+			}
+			<-time.After(idlePeriod)
+		}
+	})
+}
