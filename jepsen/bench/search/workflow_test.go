@@ -75,24 +75,41 @@ func BenchmarkWorkflow(b *testing.B) {
 	}
 }
 
-// BenchmarkCheck reports the server's CPU for one ListChanges, with all calls in the compared periods, and how much its
-// resident memory has grown after any of them. That includes the block cache.
+// BenchmarkCheck reports the server's CPU for one ListChanges, with all calls in the compared periods. added-MB is the
+// growth of its resident memory, with garbage and the store's cache. needed-MB is that growth with little of either.
 func BenchmarkCheck(b *testing.B) {
-	const resident = "process_resident_memory_bytes"
 	dataDir := b.TempDir()
 	s := start(b, dataDir, "--search=off", "--request-timeout=1h")
 	s.addTwoWeeks(b, *workflowCalls)
-	must(0, s.Stop(b.Context()))(b) // or the check would reuse the memory of the load
-	s = start(b, dataDir, "--search=off", "--request-timeout=1h")
-	cpuBefore := s.awaitIdle(b)
-	memoryBefore, growth := s.metric(b, resident), 0.0
+	// restart returns the CPU time and the memory of a server that cannot reuse the memory of earlier work.
+	restart := func(args ...string) (cpuSeconds, megabytes float64) {
+		must(0, s.Stop(b.Context()))(b)
+		s = start(b, dataDir, append(args, "--search=off", "--request-timeout=1h")...)
+		return s.awaitIdle(b), s.residentMB(b)
+	}
+
+	cpuBefore, memoryBefore := restart()
+	peak := 0.0
 	for b.Loop() {
-		reply := must(graphgrpc.NewUsageServiceClient(s.conn).ListChanges(b.Context(), &pb.PeriodRequest{}))(b)
-		if len(reply.Onsets) == 0 {
-			b.Fatalf("got %v, want an onset", reply)
-		}
-		growth = max(growth, s.metric(b, resident)-memoryBefore)
+		s.check(b)
+		peak = max(peak, s.residentMB(b))
 	}
 	b.ReportMetric((s.cpuSeconds(b)-cpuBefore)/float64(b.N), "cpu-s/op")
-	b.ReportMetric(growth/1e6, "added-MB")
+	b.ReportMetric(peak-memoryBefore, "added-MB")
+
+	b.Setenv("GOGC", "20")
+	_, memoryBefore = restart("--memory=256MiB")
+	s.check(b)
+	b.ReportMetric(s.residentMB(b)-memoryBefore, "needed-MB")
+}
+
+func (s *server) check(b *testing.B) {
+	reply := must(graphgrpc.NewUsageServiceClient(s.conn).ListChanges(b.Context(), &pb.PeriodRequest{}))(b)
+	if len(reply.Onsets) == 0 {
+		b.Fatalf("got %v, want an onset", reply)
+	}
+}
+
+func (s *server) residentMB(b *testing.B) float64 {
+	return s.metric(b, "process_resident_memory_bytes") / 1e6
 }
