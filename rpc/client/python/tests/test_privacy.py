@@ -106,11 +106,12 @@ def test_an_export_does_not_silently_lack_archived_sessions(call: Call, own: str
 
 def test_an_erasure_is_awaited(call: Call, own: str, key: str) -> None:
     record(own, key)
-    record(own, key + "x")
+    other = key[::-1]  # a question that began like hers would be listed as a quote
+    record(own, other)
     erasure = typed(types.Erasure, call(own, "erase", user=key))
     assert (erasure["state"], erasure["sessions"]) == ("done", 1) and json.loads(erasure["receipt"])["receipt"]
     assert call(own, "get_erasure", erasure["erasure_id"]) == erasure
-    assert [len(questions(call(own, "export", user=user))) for user in (key, key + "x")] == [0, 1]
+    assert [len(questions(call(own, "export", user=user))) for user in (key, other)] == [0, 1]
     with pytest.raises(memory_graph.NotFound):
         call(own, "erase", user=key + "-nobody")
 

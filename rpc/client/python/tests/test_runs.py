@@ -2,8 +2,6 @@
 
 import asyncio
 import contextvars
-import os
-import subprocess
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
@@ -359,10 +357,6 @@ def test_compactions_and_embeddings_count(obedient, graph, key):
     assert job["usage"]["embedding_calls"] == 2
 
 
-def erase(url, user):
-    subprocess.run([os.environ["MEMORY_GRAPH_BINARY"], "erase", "--user", user, "--address", url], check=True)
-
-
 def test_an_erasure_takes_the_history_of_the_user_of_a_run(agent, url, graph, key):
     ada, bob, clerk = f"ada-{key}", f"bob-{key}", agent("clerk")
     names = ("deleted", "streamed", "block", "long" * 70, "bob", "shared")
@@ -382,7 +376,7 @@ def test_an_erasure_takes_the_history_of_the_user_of_a_run(agent, url, graph, ke
     asyncio.run(converse())
     for session in (deleted, streamed):
         graph.delete_session(summary(graph, session.session_id)["id"])
-    erase(url, ada)
+    graph.erase(user=ada)
     for session in (deleted, streamed, block, long):
         assert graph.list_memories(session._namespace)["memories"] == []
     for session, question in ((of_bob, "I am Bob."), (shared, bob)):
@@ -408,5 +402,5 @@ def test_a_thread_without_a_user_takes_that_of_the_block(llm, url, graph, key):
     for _ in stream():
         app.invoke({"messages": "Hi"}, configs["outside"])
     assert memory_graph.flush(120)
-    erase(url, ada)
+    graph.erase(user=ada)
     assert [name for name in names if saver.get(configs[name])] == ["stated", "outside"]

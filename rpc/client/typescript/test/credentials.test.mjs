@@ -54,7 +54,7 @@ const calls = {
   "Gemini's error": () => google.models.generateContent({ model: "m", contents: "Rain?" }),
   "an interaction's error": () => google.interactions.create({ model: "m", input: "Rain?" }),
   "a failure of fetch": () => {
-    const url = `${model.url.replace("//", "//ordinary-value:dummy-password@")}/chat/completions?key=${key}`;
+    const url = `${model.url.replace("//", "//user:dummy-password@")}/chat/completions?team=ordinary-value&key=${key}`;
     return wrapFetch(fetch, graph)(url, { method: "POST", body: JSON.stringify({ model: "m", messages }) });
   },
 };
