@@ -1,6 +1,6 @@
 package story
 
-// This file adds memories that are deleted, and the histories that repeat them afterwards.
+// This file adds memories that are deleted, the histories that repeat them afterwards, and private chats.
 
 import (
 	"fmt"
@@ -8,7 +8,8 @@ import (
 )
 
 // A forgottenFact was said by a user, stored as a memory and deleted. replaced is a second fact, whose memory a put changed.
-type forgottenFact struct{ user, text, source, replaced string }
+// private is a third, which the user said in a private chat.
+type forgottenFact struct{ user, text, source, replaced, private string }
 
 // forget adds a fact for each user, and resends the earlier ones as history in new conversations.
 func (w *world) forget(users []string) {
@@ -33,11 +34,16 @@ func (w *world) forget(users []string) {
 		w.post("/v1/memories", object{"key": key, "text": replaced, "source_ids": []string{say(user, "replaced-"+user, replaced)}})
 		w.post("/v1/memories", object{"key": key, "text": "Corrected."})
 		w.post("/v1/memories/batch", object{"deletes": []object{{"key": key}}})
-		w.forgotten = append(w.forgotten, forgottenFact{user, text, source, replaced})
+		private, chat := w.sharedText("forgotten", user), w.sharedName("private-"+user)
+		w.post("/v1/calls", object{
+			"session_key": chat, "call_id": chat, "session_metadata": object{"user_id": user, "memory": "off"},
+			"input": private, "output": "Done.",
+		})
+		w.forgotten = append(w.forgotten, forgottenFact{user, text, source, replaced, private})
 	}
 }
 
-// readForgotten checks that Recall has no forgotten fact, and that only an erasure removes a tombstone.
+// readForgotten checks that Recall has no forgotten or private fact, and that only an erasure removes a tombstone.
 func readForgotten(w *world) {
 	tombstones := w.call("POST", "/v1/nodes:query", encode(object{"node_type": "NODE_TYPE_FORGOTTEN"}))
 	for _, f := range w.forgotten {
@@ -46,5 +52,8 @@ func readForgotten(w *world) {
 		w.count(nil, "recall-turn:forgotten", f.text, strings.Count(block, f.text), false)
 		profile := w.post("/v1/recall", object{"q": f.replaced, "user": f.user, "profile": true, "recent_messages": true}).text("text")
 		w.count(nil, "recall-turn:replaced", f.replaced, strings.Count(profile, f.replaced), false)
+		for _, recall := range []object{{"q": f.private, "user": f.user}, {"q": f.private}} {
+			w.count(nil, "recall-turn:private", f.private, strings.Count(w.post("/v1/recall", recall).text("text"), f.private), false)
+		}
 	}
 }
