@@ -15,7 +15,11 @@ func transcriptOf(t *testing.T, nodes ...*pb.Node) (string, Totals) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer spool.Close()
+	defer func() {
+		if err := spool.Close(); err != nil {
+			t.Error(err)
+		}
+	}()
 	var out strings.Builder
 	w := New(&out, spool, "title")
 	if err := w.Add(nodes); err != nil {

@@ -132,7 +132,7 @@ func (tr *traffic) startSenders(t *testing.T, p *proxied, via route) {
 		}
 		key := via.security.APIKey
 		log := must(os.Create(filepath.Join(p.dir, sender+".log")))(t)
-		defer log.Close()
+		defer func() { check(t, log.Close()) }()
 		cmd := exec.CommandContext(t.Context(), *python, "soak/app.py", sender, url)
 		cmd.Env = []string{
 			"PYTHONPATH=../../../rpc/client/python/src", "PYTHONPYCACHEPREFIX=" + filepath.Join(*soakDir, "pycache"),
@@ -159,7 +159,7 @@ func (tr *traffic) startSenders(t *testing.T, p *proxied, via route) {
 }
 
 func (tr *traffic) feed(ctx context.Context, sender int, input io.WriteCloser) error {
-	defer input.Close()
+	defer func() { _ = input.Close() }() // a sender that has ended reports its own failure
 	for n := 0; ; n++ {
 		due := time.After(time.Duration(tr.pace.Load()))
 		s := tr.newSession(sender, n)

@@ -161,7 +161,7 @@ func (d *Depot) write(ctx context.Context, name string, write func(io.Writer) er
 		in.CloseWithError(err)
 	})
 	defer writing.Wait()
-	defer out.Close() // a panic of put must not leave the writer blocked
+	defer out.CloseWithError(io.ErrClosedPipe) // a panic of put must not leave the writer blocked
 	defer context.AfterFunc(ctx, func() { out.CloseWithError(context.Cause(ctx)) })()
 	err := d.files.put(ctx, name, out, -1)
 	out.CloseWithError(cmp.Or(err, io.ErrClosedPipe))
