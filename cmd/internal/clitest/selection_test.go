@@ -208,7 +208,7 @@ func TestCommandsDropNoFilterOrHintSilently(t *testing.T) {
 	for line, want := range map[string]string{
 		"calls --metadata plan=x --metadata plan=pro":   `--metadata "plan=x" is ignored`,
 		"usage --call-metadata a=1 --call-metadata a=2": `--call-metadata "a=1" is ignored`,
-		"erase --user nobody":                           "use --deleted",
+		"erase --user nobody":                           "--deleted purges",
 	} {
 		wantAll(t, execute(t, "", append(strings.Fields(line), "--address", s.api)...).err, want)
 	}

@@ -259,8 +259,11 @@ func TestTheConsoleFinishesAnErasure(t *testing.T) {
 	if want := []string{q.title.ResponseId, q.classified.ResponseId}; !slices.Equal(slices.Sorted(slices.Values(ticked)), slices.Sorted(slices.Values(want))) {
 		t.Errorf("ticked: %v, want %v", ticked, want)
 	}
+	w.page("erasures/"+id, `href="context/`+q.title.ResponseId)
+	w.page("context/"+q.title.ResponseId, "Coimbra")
 	w.submit("erasures/"+id, "listed", q.title.ResponseId, "erase", q.summary.ResponseId).want(200, "Finishes")
 	q.work(id, q.worker.Graph, func(e *pb.Erasure) bool { return e.State == "done" })
+	w.page("erasures/"+id, "<h1>Erasures")
 	q.wantInGraph("Write a title for: My landlord in Coimbra", 1)
 	q.wantInGraph("Coimbra", 1)
 }

@@ -126,7 +126,8 @@ To erase a list, start each erasure with --wait=false, so that they share one pu
 			e, err := c.Erasures.Erase(ctx, req)
 			hasOwnAdvice := slices.Contains([]string{"SUBJECT_MASKED", "ONLY_SHARED"}, cli.ReasonOf(status.Convert(err)))
 			if status.Code(err) == codes.NotFound && !hasOwnAdvice && !req.DeletedBefore {
-				return fmt.Errorf("%w; use --deleted to purge previously deleted data from the disks", err)
+				return fmt.Errorf("%w; `erase list` shows whether an earlier erasure is incomplete, "+
+					"and --deleted purges previously deleted data from the disks", err)
 			}
 			if err != nil {
 				return err

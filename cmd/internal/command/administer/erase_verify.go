@@ -54,6 +54,10 @@ exists in the graph, and that the erasure is not incomplete.`,
 				return err
 			}
 			ctx = inTenantOf(ctx, r)
+			if r.Finishes != "" && subject+user != "" {
+				return fmt.Errorf("%s is a valid receipt of `erase finish`, which names no subject: "+
+					"verify it alone, and the subject with the receipt of erasure %s", args[0], r.Finishes)
+			}
 			if subject != "" && !isSubject(r, subject) {
 				return fmt.Errorf("%s is a valid receipt, but not for %s", args[0], subject)
 			}

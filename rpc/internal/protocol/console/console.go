@@ -214,8 +214,8 @@ func (c *console) managementRoutes() routeTable {
 		"POST settings/pricing":          submit(c.savePricing, c.settingsPage),
 		"GET erasures":                   c.erasuresPage,
 		"POST erasures":                  c.erase,
-		"GET erasures/{id}":              c.undecidedPage,
-		"POST erasures/{id}":             c.finishErasure,
+		"GET erasures/{id}":              c.unlessDecided(c.undecidedPage),
+		"POST erasures/{id}":             c.unlessDecided(c.finishErasure),
 		"GET erasures/{id}/receipt":      c.downloadReceipt,
 	}
 }

@@ -135,6 +135,20 @@ func (c *console) undecidedPage(v *visit) error {
 	return v.show("erasure_list", "Finish an erasure", list)
 }
 
+// unlessDecided leads to the erasures if the one in the path is done, as after a reload or a second click.
+func (c *console) unlessDecided(page func(*visit) error) func(*visit) error {
+	return func(v *visit) error {
+		e, err := c.erasures().Show(v.ctx, &pb.ShowErasureRequest{ErasureId: v.r.PathValue("id")})
+		if err != nil {
+			return err
+		}
+		if e.State == "done" {
+			return v.redirect(v.Base + "erasures")
+		}
+		return page(v)
+	}
+}
+
 // finishErasure erases the ticked records of a list, and keeps the others that the page showed.
 func (c *console) finishErasure(v *visit) error {
 	decision := &pb.ErasureDecision{ErasureId: v.r.PathValue("id"), Erase: v.r.PostForm["erase"]}
