@@ -107,7 +107,7 @@ func (x *Indexer) Run(ctx context.Context, changed func() <-chan struct{}) {
 	steps := newStepper()
 	jobs.Loop{
 		Step: func(context.Context) (bool, error) { return steps.step(x) },
-		Wake: x.wake, Changed: changed, Debounce: delay, Backoff: retryDelay,
+		Wake: x.wake, Changed: changed, Debounce: steps.delay, Backoff: retryDelay,
 		Reschedule: func(planned time.Duration, _ error) time.Duration {
 			if x.anySuspended() {
 				return min(planned, rebuildDelay)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -66,4 +67,12 @@ func TestStepsRunInTheBackgroundWhileTheyKeepUp(t *testing.T) {
 	reader := x.waiters[0]
 	want("a reader waits", 3, "N")
 	(<-reader.ready).release()
+	steps.lastReader = time.Now().Add(time.Hour) // however long the test takes
+	want("after a reader", 3, "N")
+	soon := steps.delay()
+	steps.lastReader = time.Now().Add(-readerMemory)
+	want("long after a reader", 3, "bbb")
+	if late := steps.delay(); soon != readerDelay || late != delay {
+		t.Errorf("changes accumulate for %v after a reader, and later for %v", soon, late)
+	}
 }
