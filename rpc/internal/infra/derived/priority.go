@@ -32,9 +32,9 @@ func newStepper() *stepper { return &stepper{available: background.Available, ru
 
 func (s *stepper) expectsReaders() bool { return time.Since(s.lastReader) < readerMemory }
 
-// delay returns how long changes accumulate before the next step.
+// delay returns how long changes accumulate before the next step. Frequent steps cost more CPU, so they need idle time.
 func (s *stepper) delay() time.Duration {
-	if s.expectsReaders() {
+	if s.expectsReaders() && s.available() {
 		return readerDelay
 	}
 	return delay

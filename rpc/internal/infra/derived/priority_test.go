@@ -70,6 +70,11 @@ func TestStepsRunInTheBackgroundWhileTheyKeepUp(t *testing.T) {
 	steps.lastReader = time.Now().Add(time.Hour) // however long the test takes
 	want("after a reader", 3, "N")
 	soon := steps.delay()
+	isIdle = false
+	if got := steps.delay(); got != delay {
+		t.Errorf("on a busy machine, changes accumulate for %v", got)
+	}
+	isIdle = true
 	steps.lastReader = time.Now().Add(-readerMemory)
 	want("long after a reader", 3, "bbb")
 	if late := steps.delay(); soon != readerDelay || late != delay {
