@@ -19,32 +19,41 @@ import (
 const extraProcessors = 2
 
 var (
-	enabled atomic.Bool
-	idle    = idleMeter{read: readCPUTimes}
+	// cores is GOMAXPROCS at the time of Enable, and 0 before.
+	cores atomic.Int32
+	idle  = idleMeter{read: readCPUTimes, onChange: setProcessors}
 )
 
-// Enable turns the low priority on, and reports whether it is on. It adds processors to the Go runtime, because a thread
-// that the kernel has preempted keeps its own. It therefore does nothing if the environment sets GOMAXPROCS.
+// Enable turns the low priority on, and reports whether it is on. The package then controls GOMAXPROCS, so Enable does
+// nothing if the environment sets that.
 func Enable() bool {
 	if !canLowerPriority || os.Getenv("GOMAXPROCS") != "" {
 		return false
 	}
-	if !enabled.Swap(true) {
-		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + extraProcessors)
-	}
+	cores.CompareAndSwap(0, int32(runtime.GOMAXPROCS(0))) // #nosec G115 -- the runtime keeps it in an int32
 	return true
+}
+
+// setProcessors adds processors while there is idle time, because a thread that the kernel has preempted keeps its own.
+// On a busy machine they would only take CPU time from the index steps that readers wait for.
+func setProcessors(isIdle bool) {
+	n := Cores()
+	if isIdle {
+		n += extraProcessors
+	}
+	runtime.GOMAXPROCS(n)
 }
 
 // Cores returns the number of processors for requests. Limits use it in place of GOMAXPROCS.
 func Cores() int {
-	if enabled.Load() {
-		return runtime.GOMAXPROCS(0) - extraProcessors
+	if n := cores.Load(); n > 0 {
+		return int(n)
 	}
 	return runtime.GOMAXPROCS(0)
 }
 
 // Available reports whether work would now get the low priority. On a busy machine it would starve there, and does not.
-func Available() bool { return enabled.Load() && idle.isEnough() }
+func Available() bool { return cores.Load() > 0 && idle.isEnough() }
 
 // Run calls f, at the low priority if that is available. A panic of f continues in the caller. Keep f short, because it
 // keeps that priority when the machine becomes busy.

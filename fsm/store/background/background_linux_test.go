@@ -18,7 +18,7 @@ func enable(t *testing.T, gomaxprocs string) bool {
 	before := runtime.GOMAXPROCS(0)
 	idle = idleMeter{measured: time.Now().Add(time.Hour), enough: true}
 	t.Cleanup(func() {
-		enabled.Store(false)
+		cores.Store(0)
 		runtime.GOMAXPROCS(before)
 	})
 	return Enable()
@@ -65,8 +65,12 @@ func TestABackgroundThreadRunsNoOtherGoroutine(t *testing.T) {
 
 func TestCoresExcludeTheAddedProcessors(t *testing.T) {
 	before := runtime.GOMAXPROCS(0)
-	if !enable(t, "") || !Enable() || Cores() != before || runtime.GOMAXPROCS(0) != before+extraProcessors {
-		t.Errorf("%d processors became %d, with %d cores", before, runtime.GOMAXPROCS(0), Cores())
+	enable(t, "")
+	for _, want := range []int{before + extraProcessors, before} {
+		setProcessors(want > before)
+		if !Enable() || Cores() != before || runtime.GOMAXPROCS(0) != want {
+			t.Errorf("%d processors became %d, with %d cores; want %d", before, runtime.GOMAXPROCS(0), Cores(), want)
+		}
 	}
 }
 

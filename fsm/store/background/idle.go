@@ -20,6 +20,8 @@ type cpuTimes struct{ idle, total int64 }
 // An idleMeter measures the idle time when it is asked, at most once in an idlePeriod.
 type idleMeter struct {
 	read func() cpuTimes
+	// onChange receives each new result of isEnough, whose first is false.
+	onChange func(isEnough bool)
 
 	mu       sync.Mutex
 	measured time.Time
@@ -34,7 +36,12 @@ func (m *idleMeter) isEnough() bool {
 	if time.Since(m.measured) >= idlePeriod {
 		now := m.read()
 		spare, total := now.idle-m.last.idle, now.total-m.last.total
-		m.enough = m.last.total > 0 && total > 0 && 100*spare >= minIdlePercent*total
+		isKnown := m.last.total > 0 && total > 0
+		enough := isKnown && 100*spare >= minIdlePercent*total
+		if enough != m.enough {
+			m.enough = enough
+			m.onChange(enough)
+		}
 		m.measured = time.Now()
 		m.last = now
 	}

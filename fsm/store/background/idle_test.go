@@ -18,7 +18,8 @@ func TestOnlyTheProcessorsOfTheCPUSetCount(t *testing.T) {
 func TestABusyMachineHasNoTimeToSpare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var now cpuTimes
-		m := idleMeter{read: func() cpuTimes { return now }}
+		var reported bool
+		m := idleMeter{read: func() cpuTimes { return now }, onChange: func(isEnough bool) { reported = isEnough }}
 		for _, step := range []struct {
 			name  string
 			times cpuTimes
@@ -32,8 +33,8 @@ func TestABusyMachineHasNoTimeToSpare(t *testing.T) {
 			{"readable again", cpuTimes{idle: 9200, total: 10_500}, false},
 		} {
 			now = step.times
-			if got := m.isEnough(); got != step.want {
-				t.Errorf("%s: got %t", step.name, got)
+			if got := m.isEnough(); got != step.want || reported != step.want {
+				t.Errorf("%s: got %t, and %t was reported", step.name, got, reported)
 			}
 			<-time.After(idlePeriod)
 		}
