@@ -86,6 +86,7 @@ func TestTheSampleHasOnlyItsTwoFaultsAtAnyTimeOfDay(t *testing.T) {
 	s := startDev(t, on(t.TempDir(), "--in-memory", "--sample")...)
 	const week = 7 * 24 * time.Hour
 	const want = "[{rise helpful [{support} {help/shipping-2019.md}]}]"
+	const wantOnsets = "[helpful[{help/shipping-2019.md}] helpful[{support}]]"
 	now := time.Now().UTC()
 	for hour := range 24 {
 		later := now.Add(time.Duration(hour) * time.Hour)
@@ -93,17 +94,30 @@ func TestTheSampleHasOnlyItsTwoFaultsAtAnyTimeOfDay(t *testing.T) {
 		for _, end := range []time.Time{now, later} {
 			period := []string{"--after", later.Add(-week).Format(time.RFC3339), "--before", end.Format(time.RFC3339)}
 			var reply struct {
-				Onsets, Findings []struct {
+				Findings []struct {
 					Kind, Score string
 					Causes      []struct{ Name string }
+				}
+				Onsets []struct {
+					Score       string
+					Causes      []struct{ Name string }
+					NewVersions []struct{ Name string } `json:"new_versions"`
 				}
 			}
 			out := s.must(t, append([]string{"changes", "-o", "json"}, period...)...)
 			if err := json.Unmarshal([]byte(out), &reply); err != nil {
 				t.Fatal(err)
 			}
-			if got := fmt.Sprint(slices.Concat(reply.Onsets, reply.Findings)); got != want {
+			if got := fmt.Sprint(reply.Findings); got != want {
 				t.Errorf("%v: got %s, want %s", period, got, want)
+			}
+			var onsets []string
+			for _, o := range reply.Onsets {
+				onsets = append(onsets, fmt.Sprint(o.Score, slices.Concat(o.Causes, o.NewVersions)))
+			}
+			isWeek := end.Equal(later) // a shorter period may lack onsets
+			if got := fmt.Sprint(onsets); got != wantOnsets && (isWeek || len(onsets) > 0) {
+				t.Errorf("%v: got the onsets %s, want %s", period, got, wantOnsets)
 			}
 		}
 	}
