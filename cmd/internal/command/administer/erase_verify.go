@@ -22,6 +22,19 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 )
 
+// checkSubject returns why a receipt is not that of a subject or a user. Either may be empty.
+func checkSubject(r receipt.Receipt, subject, user string) error {
+	switch {
+	case r.Finishes != "" && subject+user != "":
+		return fmt.Errorf("of `erase finish`, which names no subject: verify it alone, and the subject with the receipt of erasure %s", r.Finishes)
+	case subject != "" && !isSubject(r, subject):
+		return fmt.Errorf("not for %s", subject)
+	case user != "" && !isSubject(r, "user_id="+user) && !isSubject(r, "user="+user):
+		return fmt.Errorf("not for the user %s", user)
+	}
+	return nil
+}
+
 func newEraseVerifyCommand(p *cli.Program) *cobra.Command {
 	var subject, user string
 	return p.Client(cli.Verb{
@@ -54,15 +67,8 @@ exists in the graph, and that the erasure is not incomplete.`,
 				return err
 			}
 			ctx = inTenantOf(ctx, r)
-			if r.Finishes != "" && subject+user != "" {
-				return fmt.Errorf("%s is a valid receipt of `erase finish`, which names no subject: "+
-					"verify it alone, and the subject with the receipt of erasure %s", args[0], r.Finishes)
-			}
-			if subject != "" && !isSubject(r, subject) {
-				return fmt.Errorf("%s is a valid receipt, but not for %s", args[0], subject)
-			}
-			if user != "" && !isSubject(r, "user_id="+user) && !isSubject(r, "user="+user) {
-				return fmt.Errorf("%s is a valid receipt, but not for the user %s", args[0], user)
+			if err := checkSubject(r, subject, user); err != nil {
+				return fmt.Errorf("%s is a valid receipt, but %w", args[0], err)
 			}
 			remains := &pb.ExportRequest{User: user, SelfContained: true}
 			if key, value, ok := strings.Cut(subject, "="); ok {
