@@ -84,7 +84,7 @@ func TestAwaitedWorkKeepsTheNormalPriority(t *testing.T) {
 		}{
 			{"during a stall", func() { options.EventListener.WriteStallBegin(pebble.WriteStallBeginInfo{}) }, false},
 			{"just after it", options.EventListener.WriteStallEnd, false},
-			{"long after it", func() { <-time.After(afterStall) }, true},
+			{"long after it", func() { f.e.priority.flushes.Add(flushesAfterStall - 1) }, true},
 		} {
 			step.do()
 			f.flushUnawaited()

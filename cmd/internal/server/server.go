@@ -67,7 +67,7 @@ type Endpoints struct {
 func Run(ctx context.Context, cfg config.Config, opts Options) error {
 	process.RestrictUmask()
 	if !config.HasCPUQuota() { // no priority prevents throttling, and the runtime must keep following the quota
-		background.Enable()
+		background.Enable(time.Now)
 	}
 	stopTuning := tuneGC(cfg.Memory(), opts.Logger)
 	defer stopTuning()

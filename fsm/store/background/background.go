@@ -11,6 +11,7 @@ import (
 	"os"
 	"runtime"
 	"sync/atomic"
+	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 )
@@ -25,11 +26,14 @@ var (
 )
 
 // Enable turns the low priority on, and reports whether it is on. The package then controls GOMAXPROCS, so Enable does
-// nothing if the environment sets that.
-func Enable() bool {
+// nothing if the environment sets that. clock paces the measurements of idle time.
+func Enable(clock func() time.Time) bool {
 	if !canLowerPriority || os.Getenv("GOMAXPROCS") != "" {
 		return false
 	}
+	idle.mu.Lock()
+	defer idle.mu.Unlock()
+	idle.clock = clock
 	cores.CompareAndSwap(0, int32(runtime.GOMAXPROCS(0))) // #nosec G115 -- the runtime keeps it in an int32
 	return true
 }

@@ -21,7 +21,7 @@ func enable(t *testing.T, gomaxprocs string) bool {
 		cores.Store(0)
 		runtime.GOMAXPROCS(before)
 	})
-	return Enable()
+	return Enable(time.Now)
 }
 
 func nice(t *testing.T, thread int) int {
@@ -68,7 +68,7 @@ func TestCoresExcludeTheAddedProcessors(t *testing.T) {
 	enable(t, "")
 	for _, want := range []int{before + extraProcessors, before} {
 		setProcessors(want > before)
-		if !Enable() || Cores() != before || runtime.GOMAXPROCS(0) != want {
+		if !Enable(time.Now) || Cores() != before || runtime.GOMAXPROCS(0) != want {
 			t.Errorf("%d processors became %d, with %d cores; want %d", before, runtime.GOMAXPROCS(0), Cores(), want)
 		}
 	}

@@ -19,7 +19,8 @@ type cpuTimes struct{ idle, total int64 }
 
 // An idleMeter measures the idle time when it is asked, at most once in an idlePeriod.
 type idleMeter struct {
-	read func() cpuTimes
+	clock func() time.Time
+	read  func() cpuTimes
 	// onChange receives each new result of isEnough, whose first is false.
 	onChange func(isEnough bool)
 
@@ -33,7 +34,7 @@ type idleMeter struct {
 func (m *idleMeter) isEnough() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if time.Since(m.measured) >= idlePeriod {
+	if m.clock().Sub(m.measured) >= idlePeriod {
 		now := m.read()
 		spare, total := now.idle-m.last.idle, now.total-m.last.total
 		isKnown := m.last.total > 0 && total > 0
@@ -42,7 +43,7 @@ func (m *idleMeter) isEnough() bool {
 			m.enough = enough
 			m.onChange(enough)
 		}
-		m.measured = time.Now()
+		m.measured = m.clock()
 		m.last = now
 	}
 	return m.enough

@@ -19,7 +19,7 @@ func TestABusyMachineHasNoTimeToSpare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var now cpuTimes
 		var reported bool
-		m := idleMeter{read: func() cpuTimes { return now }, onChange: func(isEnough bool) { reported = isEnough }}
+		m := idleMeter{clock: time.Now, read: func() cpuTimes { return now }, onChange: func(isEnough bool) { reported = isEnough }}
 		for _, step := range []struct {
 			name  string
 			times cpuTimes
