@@ -11,7 +11,7 @@ import (
 // flushesAfterStall is for how many flushes all work keeps the normal priority after writes had to wait.
 const flushesAfterStall = 4
 
-// workPriority moves flushes and compactions into the background, unless somebody waits for them.
+// workPriority moves flushes and compactions into the background, unless a caller or a write waits for them.
 type workPriority struct {
 	// enter lowers the priority of the calling goroutine until it ends.
 	enter func()

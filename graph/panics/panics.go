@@ -39,7 +39,7 @@ func From(recovered any) *Error {
 	return &Error{Stack: string(debug.Stack()), what: what}
 }
 
-// Catch returns the error of f, or an [*Error] if f panics. Whoever does not return that error passes it to [Log].
+// Catch returns the error of f, or an [*Error] if f panics. A caller that does not return it passes it to [Log].
 func Catch(f func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
