@@ -47,6 +47,7 @@ func TestALineSeesWhatItWrote(t *testing.T) {
 			if err != nil || got.GetId() != s.Id || time.Since(start) != time.Second {
 				t.Errorf("%v, %v after %v", got, err, time.Since(start))
 			}
+			synctest.Wait() // the first node that caught up has answered; the timer may still have to reach the other
 		}
 		_, md := f.nodes["10.0.0.1:1"].told()
 		if level, at := md.Get("memory-graph-consistency"), md.Get("memory-graph-min-revision"); len(level) != 1 || level[0] != "local" || len(at) != 1 {
