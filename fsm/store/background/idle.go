@@ -9,7 +9,7 @@ import (
 
 const (
 	// minIdlePercent is the idle time below which work at the low priority would starve.
-	minIdlePercent = 5
+	minIdlePercent = 10
 	// idlePeriod is longer than a flush, which may take all idle time while it runs.
 	idlePeriod = 3 * time.Second
 )

@@ -26,8 +26,8 @@ func TestABusyMachineHasNoTimeToSpare(t *testing.T) {
 			want  bool
 		}{
 			{"the first measurement", cpuTimes{idle: 9000, total: 10_000}, false},
-			{"5 % idle", cpuTimes{idle: 9005, total: 10_100}, true},
-			{"4 % idle", cpuTimes{idle: 9009, total: 10_200}, false},
+			{"10 % idle", cpuTimes{idle: 9010, total: 10_100}, true},
+			{"9 % idle", cpuTimes{idle: 9019, total: 10_200}, false},
 			{"idle again", cpuTimes{idle: 9100, total: 10_300}, true},
 			{"unreadable", cpuTimes{}, false},
 			{"readable again", cpuTimes{idle: 9200, total: 10_500}, false},
