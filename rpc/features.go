@@ -258,14 +258,16 @@ func (s *Server) newIngestWarnings() func(reason, message string) {
 
 // derivedConsumers returns the derived data that this node maintains. It deletes any other.
 func (s *Server) derivedConsumers() []derived.Consumer {
-	consumers := []derived.Consumer{memory.Consumer(), usage.Consumer(s.cfg.UsageMetadataKeys), checkpoint.Consumer(), quarantine.Consumer()}
+	consumers := []derived.Consumer{memory.Consumer(), checkpoint.Consumer(), quarantine.Consumer()}
 	if s.embedding != nil {
 		consumers = append(consumers, s.embedding.Consumer())
 	}
 	if !s.cfg.SearchOff {
 		consumers = append(consumers, search.Consumer(s.indexStepBytes()))
 	}
-	return append(consumers, ownership.Consumer(), erase.EventIndex())
+	usageIndex := usage.Consumer(s.cfg.UsageMetadataKeys)
+	usageIndex.Deferrable = s.pluginsAreIdle // otherwise a search reads its rows, in omittedSessions
+	return append(consumers, usageIndex, ownership.Consumer(), erase.EventIndex())
 }
 
 func (s *Server) indexStepBytes() int {
@@ -328,8 +330,10 @@ func (s *Server) keepSubjects(ctx context.Context, id string) error {
 // omittedSessions implements [selection.Omissions] for searches and queries. A value that a plugin replaced is stored like
 // the second value of a key, which must not fail an empty stream or add a warning to every recall. So it requires a plugin.
 func (s *Server) omittedSessions(ctx context.Context, st *txn.Snapshot, rows *derived.Tx, selected *selection.Selection) ([]string, error) {
-	if s.engine.Plugins == nil || s.engine.Plugins.Idle() {
+	if s.pluginsAreIdle() {
 		return nil, nil
 	}
 	return usage.OmittedSessions(ctx, st, rows, selected, usage.PluginChanges)
 }
+
+func (s *Server) pluginsAreIdle() bool { return s.engine.Plugins == nil || s.engine.Plugins.Idle() }

@@ -36,6 +36,9 @@ type Consumer struct {
 	// Priority is true for a cheap consumer whose readers should not wait for expensive ones. The consumers that follow it do
 	// not start a build until it has caught up.
 	Priority bool
+	// Deferrable is set for an expensive consumer. While it returns true, the extra steps for the readers of other consumers
+	// pass it no new nodes.
+	Deferrable func() bool
 	// Apply updates the rows of one tenant. The changes are in order of position, each position once. Rows that hold anything
 	// of a node's content must be a function of the current nodes: erasure relies on that.
 	Apply func(tx *Tx, changes []Change) error
@@ -109,6 +112,9 @@ func (x *Indexer) Run(ctx context.Context, changed func() <-chan struct{}) {
 		Step: func(context.Context) (bool, error) { return steps.step(x) },
 		Wake: x.wake, Changed: changed, Debounce: steps.delay, Backoff: retryDelay,
 		Reschedule: func(planned time.Duration, _ error) time.Duration {
+			if steps.hasDeferred {
+				return min(planned, delay)
+			}
 			if x.anySuspended() {
 				return min(planned, rebuildDelay)
 			}
@@ -150,9 +156,16 @@ func (x *Indexer) CatchUp() error {
 }
 
 // Step does a bounded amount of work in one atomic batch, and reports whether more is due.
-func (x *Indexer) Step() (more bool, err error) { return x.step(x.StepBytes) }
+func (x *Indexer) Step() (more bool, err error) { return x.step(stepScope{maxBytes: x.StepBytes}) }
 
-func (x *Indexer) step(maxBytes int) (more bool, err error) {
+// stepScope limits the work of a step.
+type stepScope struct {
+	maxBytes int
+	// defers is true if deferrable consumers get only the journal.
+	defers bool
+}
+
+func (x *Indexer) step(scope stepScope) (more bool, err error) {
 	x.stepping.Lock()
 	defer x.stepping.Unlock()
 	defer x.store.LockDerived()()
@@ -171,7 +184,7 @@ func (x *Indexer) step(maxBytes int) (more bool, err error) {
 	batch.CacheReads = true
 	more = !batch.Journaled()
 	if !more {
-		if more, err = x.advance(nodes, batch, maxBytes); err != nil {
+		if more, err = x.advance(nodes, batch, scope); err != nil {
 			return false, err
 		}
 	}
@@ -187,7 +200,8 @@ func (x *Indexer) step(maxBytes int) (more bool, err error) {
 }
 
 // advance deletes obsolete rows, and passes the journal and then the new nodes to the consumers.
-func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch, maxBytes int) (more bool, err error) {
+func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch, scope stepScope) (more bool, err error) {
+	maxBytes := scope.maxBytes
 	if more, err = x.reconcile(batch, maxBytes); err != nil {
 		return false, err
 	}
@@ -209,6 +223,13 @@ func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch, maxB
 		if set.Cursor == 0 && x.priorityBehind(x.consumers[:i], nodes, batch) {
 			continue
 		}
+		known := slices.DeleteFunc(slices.Clone(journal), func(c Change) bool { return c.Position > set.Cursor })
+		if scope.defers && c.isDeferrable() {
+			if err := x.apply(c, nodes, batch, known); err != nil {
+				return false, err
+			}
+			continue
+		}
 		if !drained { // a new node may have entries left in the journal, which would then be applied to its latest version
 			from, upTo = set.Cursor, set.Cursor
 		} else if upTo == 0 || from != set.Cursor {
@@ -221,12 +242,8 @@ func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch, maxB
 		if from == 0 && behind {
 			x.logBuildStart(c.Name)
 		}
-		known := slices.DeleteFunc(slices.Clone(journal), func(c Change) bool { return c.Position > set.Cursor })
-		for _, changes := range [][]Change{known, created} {
-			if err := c.applyByTenant(nodes, batch, changes); err != nil {
-				x.suspended[c.Name] = time.Now().Add(rebuildDelay)
-				return false, fmt.Errorf("%s, which will be rebuilt: %w", c.Name, err)
-			}
+		if err := x.apply(c, nodes, batch, known, created); err != nil {
+			return false, err
 		}
 		set.Cursor = upTo
 		if !behind {
@@ -239,6 +256,17 @@ func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch, maxB
 		more = more || behind || refreshing
 	}
 	return more || !drained, nil
+}
+
+// apply passes lists of changes to a consumer, and suspends it if it fails.
+func (x *Indexer) apply(c Consumer, nodes *store.Snapshot, batch *store.DerivedBatch, lists ...[]Change) error {
+	for _, changes := range lists {
+		if err := c.applyByTenant(nodes, batch, changes); err != nil {
+			x.suspended[c.Name] = time.Now().Add(rebuildDelay)
+			return fmt.Errorf("%s, which will be rebuilt: %w", c.Name, err)
+		}
+	}
+	return nil
 }
 
 // priorityBehind reports whether one of the consumers has priority and nodes left to index. A failed one delays no other.
@@ -313,6 +341,8 @@ func (x *Indexer) reconcile(batch *store.DerivedBatch, maxBytes int) (more bool,
 	batch.Sets = kept
 	return more, nil
 }
+
+func (c Consumer) isDeferrable() bool { return c.Deferrable != nil && c.Deferrable() }
 
 func (c Consumer) owns(set store.DerivedSet) bool {
 	return set.FirstKind == c.FirstKind && set.LastKind == c.LastKind && set.Version == c.Version
