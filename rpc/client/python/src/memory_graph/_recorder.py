@@ -9,8 +9,9 @@ import time
 import weakref
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 
-from . import _uvicorn
+from . import _sigterm, _uvicorn
 from ._batch import MAX_CALLS, Batcher
 from ._client import Client
 from ._continuation import Continuations, Conversation
@@ -29,7 +30,7 @@ POLL_SECONDS = 0.05
 LOG_INTERVAL_SECONDS = 10.0
 _MAX_LOGGED_SESSIONS = 10
 # A call is worth recording without these, if the server refuses them because they exceed a limit.
-_OPTIONAL = ("output", "documents", "agent", "infer_handoffs", "handoffs", "host")
+_OPTIONAL = ("output", "documents", "agent", "infer_handoffs", "handoffs", "host", "tool_executions")
 
 
 # What to call at exit for each model call that has not ended, so that it is recorded as far as it got.
@@ -87,6 +88,8 @@ class Recorder:
                 self._running = True
             if not self._exit_hooked:
                 self._exit_hooked = _hook_worker_exit()
+        with suppress(RuntimeError):  # no thread can start at exit
+            _sigterm.before_termination(_at_exit)
 
     def _submit(self, entry: Entry) -> None:
         with self._changed:
