@@ -181,6 +181,9 @@ class Capture:
         if host not in _DEFAULT_HOSTS:
             fields = fields | {"host": host}
         self._trail = run.trail() if run and kind == "chat" else None
+        if kind == "chat" and (step := _run.current_step()):
+            self._trail = self._trail or step.trail
+            fields = fields | {"tool_executions": step.failures} if step.failures else fields
         self.exchange = Exchange(fields, request, model, kind, time.time())
         # It gets the first id in the response, before the application can continue from that id.
         self.on_id: Callable[[str], None] | None = None

@@ -7,7 +7,11 @@ from . import _streams
 from ._recorder import log
 
 # A module that the application's import of a framework loads, and the module that observes that framework.
-_waiting = {"langchain_core.runnables.config": "._langchain", "agents.run_context": "._agents"}
+_waiting = {
+    "langchain_core.runnables.config": "._langchain",
+    "agents.run_context": "._agents",
+    "pydantic_ai.agent": "._pydantic_ai",
+}
 _wrapped = False
 
 

@@ -3,6 +3,7 @@
 _langchain.py and _agents.py observe the frameworks. This module imports neither them nor a framework.
 """
 
+from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any
@@ -38,6 +39,17 @@ class Run:
 
 
 agents_run: ContextVar[Run | None] = ContextVar("memory_graph_agents_run", default=None)
+
+
+@dataclass
+class Step:
+    """A step of Pydantic AI. Unlike a Run, it gives no session to calls and no source to memories."""
+
+    trail: Trail
+    failures: list[Fields]  # the failed tool runs whose results the step sends to the model
+
+
+current_step: Callable[[], Step | None] = lambda: None  # noqa: E731  # _pydantic_ai.py replaces it
 
 
 def _thread_id(config: Any) -> str | None:

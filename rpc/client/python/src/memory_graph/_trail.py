@@ -77,12 +77,10 @@ class Trail:
                 self._calls.popitem(last=False)
         receipt.done.set()
 
-    def tool_ran(self, tool_call_id: str, start: float | None, text: str, failed: bool) -> None:
-        """Report a tool's run, which ends now, as a second report of the call that asked for it."""
-        if self.last is None:
-            return
-        text = text[:_MAX_TEXT_CHARS].encode(errors="replace").decode()
-        execution = {"tool_call_id": tool_call_id, "failed": failed, "error" if failed else "result": text}
+    def tool_ran(self, tool_call_id: str, start: float | None, text: str | None, failed: bool) -> Fields:
+        """Report a tool's run, which ends now, as a second report of the call that asked for it. Return the run."""
+        text = text and text[:_MAX_TEXT_CHARS].encode(errors="replace").decode()
+        execution: Fields = {"tool_call_id": tool_call_id, "failed": failed, "error" if failed else "result": text}
         times = {"start_time": start, "end_time": max(time.time(), start)} if start else {}
         execution |= {name: datetime.fromtimestamp(value, UTC) for name, value in times.items()}
 
@@ -90,7 +88,9 @@ class Trail:
             call = self._calls.pop(tool_call_id, None)
             return call and call | {"tool_executions": [execution]}
 
-        self.last.recorder._amend(f"the run of tool call {tool_call_id}", len(text), build, self.last.done.is_set)
+        if last := self.last:
+            last.recorder._amend(f"the run of tool call {tool_call_id}", len(text or ""), build, last.done.is_set)
+        return execution
 
     def sources(self) -> list[str]:
         """Return the nodes of the latest call. It waits briefly if that call is still in the queue."""
