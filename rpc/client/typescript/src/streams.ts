@@ -98,8 +98,10 @@ function bindIterable(value: ProviderStream, lease: Lease): void {
   if (value.ended === true || signal?.aborted) return end(lease);
   signal?.addEventListener("abort", () => end(lease), { once: true });
   if (value.ended === false) value.on?.("end", () => end(lease));
-  const name = "tee" in value && "iterator" in value ? "iterator" : Symbol.asyncIterator; // `tee` bypasses the symbol
-  intercept(value, name, (call) => (lease.ended ? call() : bindIterator(lease.run(call) as object, lease)));
+  // `tee` may bypass the symbol, and a chat stream of openai 7 bypasses `iterator`.
+  for (const name of "tee" in value ? ["iterator", Symbol.asyncIterator] : [Symbol.asyncIterator]) {
+    intercept(value, name, (call) => (lease.ended ? call() : bindIterator(lease.run(call) as object, lease)));
+  }
 }
 
 function bindIterator(iterator: object, lease: Lease): object {

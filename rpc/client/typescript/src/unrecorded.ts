@@ -5,10 +5,11 @@ export const unrecorded = Object.entries({
   batches: /(\/batches|:batchGenerateContent|:asyncBatchEmbedContent|\/batchPredictionJobs)$/,
   "predict requests": /:predict\w*$/,
   "legacy completions": /\/(completions|complete)$/,
+  decisions: /\/decisions$/,
   "Bedrock calls": /\/(invoke(-with-response-stream)?|model\/.+\/converse(-stream)?)$/,
   "calls through Vercel's AI Gateway": /\/(language|embedding|image|video|speech|transcription|reranking)-model$/,
   "image, audio and video calls": /\/(images\/\w+|audio\/(speech|transcriptions|translations)|videos(\/.+)?)$/,
-  "the runs of hosted agents": /\/(threads\/([^/]+\/)?runs|sessions\/[^/]+\/events)$/,
+  "the runs of hosted agents": /\/(threads\/([^/]+\/)?runs|agents\/sessions|sessions\/[^/]+\/events)$/,
 });
 
 type Methods = Partial<Record<"buildRequest" | "buildURL", (this: { fetch: object }, ...args: unknown[]) => unknown>>;

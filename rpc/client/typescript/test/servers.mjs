@@ -50,7 +50,7 @@ const apis = {
     const call = { type: "function_call", call_id: "call_" + id, name: "look", arguments: '{"at":"sky"}' };
     const usage = { input_tokens: 9, output_tokens: 4, total_tokens: 13 };
     const whole = { id, object: "response", model: "m", status: "completed", output: [item, call], usage };
-    const delta = (delta) => ({ type: "response.output_text.delta", output_index: 0, content_index: 0, delta });
+    const delta = (delta) => ({ type: "response.output_text.delta", item_id: item.id, output_index: 0, content_index: 0, delta });
     return {
       whole,
       events: [

@@ -247,6 +247,16 @@ test("a call that wrap does not record is logged", async () => {
   assert.deepEqual(logged.slice(3), ["image, audio and video calls", "the runs of hosted agents", "Bedrock calls"]);
 });
 
+test("decisions and the sessions of hosted agents are logged", async () => {
+  const logged = [];
+  const recorder = new Recorder(graph, { warn: (line) => logged.push(/does not record (.+), so usage/.exec(line)[1]) });
+  const client = wrap(newOpenAI().withOptions({ fetch: async () => globalThis.Response.json({}) }), recorder);
+  // The methods are new in openai 7.
+  await (client.decisions?.create({}) ?? client.post("/decisions"));
+  await (client.beta.agents?.sessions.create({}) ?? client.post("/agents/sessions"));
+  assert.deepEqual(logged, ["decisions", "the runs of hosted agents"]);
+});
+
 test("wrapFetch logs the calls of Vercel's AI SDK that it does not record", async () => {
   const bedrock = "https://bedrock-runtime.us-east-1.amazonaws.com/model/us.amazon.nova-pro-v1%3A0";
   const gateway = "https://ai-gateway.vercel.sh/v3/ai";
