@@ -4,6 +4,7 @@ import { redact, redactErrors } from "./credentials.js";
 import { isObject, type Json, object, objects, parse, randomHex, wellFormed } from "./json.js";
 import { type Queue, unfinished } from "./queue.js";
 import type { Call } from "./session.js";
+import type { ToolRuns } from "./tools.js";
 import { withVariables } from "./variables.js";
 
 export type Kind = "chat" | "compaction" | "embedding";
@@ -18,6 +19,7 @@ export interface ModelRequest {
   /** The model that the URL names. */
   model?: string;
   fields: Call;
+  toolRuns?: ToolRuns;
   /** It gets the first id in the response, before the application can continue from that id. */
   onId?: (id: string) => void;
 }
@@ -78,7 +80,13 @@ export class Capture {
     if (failure !== undefined) this.#error = describe(failure);
     const label = `begun at ${this.#start.toISOString()}`;
     if (this.#bytes > maxResponseBytes) this.queue.drop(label, `the response is larger than ${maxResponseBytes >> 20} MiB`);
-    else this.queue.submit({ label, bytes: this.request.body.length + this.#bytes, build: () => this.#call() });
+    else this.#submit(label);
+  }
+
+  #submit(label: string): void {
+    const { body, toolRuns } = this.request;
+    const build = (): Call => ({ ...this.#call(), tool_executions: toolRuns?.take() });
+    this.queue.submit({ label, bytes: body.length + this.#bytes, build, onRecorded: toolRuns?.recorded.bind(toolRuns, this.queue) });
   }
 
   #call(): Call {

@@ -24,7 +24,12 @@ interface Entry {
   build(): Call;
   /** The result of `build`, which would give other ids if it ran again. */
   call?: Call;
+  /** It adds to an earlier call, and so does not count as one. */
+  isAmendment?: boolean;
+  onRecorded?(call: Call, reply: Schemas["RecordCallResponse"]): void;
 }
+
+type Built = Entry & { call: Call };
 
 /** How long one call is retried while the server is unavailable. */
 const retryTimeoutMs = 600_000;
@@ -133,7 +138,7 @@ export class Queue {
     this.#batchLimit = maxBatchCalls;
     let alone = false; // the first entry failed in a batch, and #deliver retries, corrects or drops it
     for (let entry = this.#entries[0]; entry; entry = this.#entries[0]) {
-      const batch: Required<Entry>[] = alone ? [] : this.#nextBatch();
+      const batch: Built[] = alone ? [] : this.#nextBatch();
       let done = 1;
       try {
         if (batch.length > 1) done = await this.#deliverBatch(batch);
@@ -151,7 +156,7 @@ export class Queue {
   }
 
   /** Builds and returns the first entries, as far as they can be sent together. */
-  #nextBatch(): Required<Entry>[] {
+  #nextBatch(): Built[] {
     const batch = [];
     let bytes = 0;
     for (const entry of this.#entries.slice(0, this.#batchLimit)) {
@@ -168,7 +173,7 @@ export class Queue {
   }
 
   /** Returns how many entries are recorded. The server stops at the first call that it refuses. */
-  async #deliverBatch(batch: Required<Entry>[]): Promise<number> {
+  async #deliverBatch(batch: Built[]): Promise<number> {
     let done = 0;
     this.#attempt = new AbortController();
     const { signal } = this.#attempt;
@@ -193,7 +198,8 @@ export class Queue {
   }
 
   #acknowledge(entry: Entry, reply: Schemas["RecordCallResponse"], prepared?: Prepared): void {
-    this.recorded++;
+    if (!entry.isAmendment) this.recorded++;
+    entry.onRecorded?.(entry.call!, reply);
     prepared?.remember(reply.continuation_token);
     for (const { field, reason } of reply.refused ?? []) {
       this.warnRarely("refused", `dropped ${field} of a call (${entry.label}): ${reason}`);

@@ -9,8 +9,14 @@ interface AsyncHooks {
   AsyncLocalStorage?: new <T>() => Storage<T>;
 }
 
+interface Channel {
+  subscribe(listener: (message: Record<string, unknown>) => void): void;
+  bindStore?<T>(storage: Storage<T>, transform: (message: Record<string, unknown>) => T): void;
+}
+
 interface Builtins {
   "node:async_hooks": AsyncHooks;
+  "node:diagnostics_channel": { channel?(name: string): Channel };
   "node:module": { createRequire(path: string): { cache?: Record<string, { exports?: { default?: unknown } }> } };
   "node:stream": { finished(stream: object, listener: () => void): void };
   "node:worker_threads": { isMainThread: boolean; Worker: new (source: string, options: object) => { terminate(): Promise<number> } };

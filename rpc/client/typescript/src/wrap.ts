@@ -10,6 +10,7 @@ import { active, Queue, type RecorderOptions } from "./queue.js";
 import { nodeProcess } from "./runtime.js";
 import { currentFields, type Labels, toFields } from "./session.js";
 import { observeLive, observeWebSockets, unrecorded } from "./unrecorded.js";
+import { beginToolRuns, watchVercel } from "./vercel.js";
 
 export interface WrapOptions extends Labels {
   sessionKey?: string | number;
@@ -105,6 +106,7 @@ function settingsOf({ fields, memoryOptions, memoryTimeoutMs }: Target): string 
  */
 export function wrapFetch(inner: typeof fetch, to?: string | string[] | Client | Recorder, options: WrapOptions = {}): typeof fetch {
   if (typeof inner !== "function") throw new TypeError("wrapFetch takes a fetch function as its first argument");
+  watchVercel();
   return recordingAnyRequest(inner, targetOf(to, options));
 }
 
@@ -273,7 +275,8 @@ function begin(target: Target, url: RequestInfo | URL, init?: RequestInit): Mode
   const { embedding, compaction, model } = match.groups ?? {};
   const kind: Kind = embedding ? "embedding" : compaction ? "compaction" : "chat";
   const credentials = credentialsOf(addressOf(url), init.headers);
-  return { kind, path, body: init.body, credentials, model, fields: { ...fields, host: hostOf(path) } };
+  const toolRuns = kind === "chat" ? beginToolRuns() : undefined;
+  return { kind, path, body: init.body, credentials, model, toolRuns, fields: { ...fields, host: hostOf(path) } };
 }
 
 const defaultHosts = ["api.openai.com", "api.anthropic.com", "generativelanguage.googleapis.com"];
