@@ -22,6 +22,7 @@ export async function startServer(binary, env, flags = ["--in-memory"]) {
 
 export async function listen(handler) {
   const server = createServer(handler).listen(0, "127.0.0.1");
+  server.keepAliveTimeout = 0; // on a busy machine, closing an idle connection would reset a client that reuses it
   await once(server, "listening");
   return { url: `http://127.0.0.1:${server.address().port}`, close: () => server.close().closeAllConnections() };
 }
