@@ -103,6 +103,18 @@ func (s *Selection) Arguments() (words []string) {
 	return words
 }
 
+// Amend is Fill for a request that has a stored selection. It replaces only the filters whose flags were given.
+func (s *Selection) Amend(ctx context.Context, c *Call, request proto.Message) error {
+	s.excludesExperiments = false
+	alsoReplaced := []filter{{field: "session_key", flag: "session"}, {field: "exclude_environment", flag: "environment"}}
+	for _, row := range slices.Concat(filters, alsoReplaced) {
+		if field := row.fieldOf(request); field != nil && s.values(row.flag) != nil {
+			request.ProtoReflect().Clear(field)
+		}
+	}
+	return s.Fill(ctx, c, request)
+}
+
 // Fill sets the fields of a request. It fails if the session is unknown.
 func (s *Selection) Fill(ctx context.Context, c *Call, request proto.Message) error {
 	for _, row := range filters {

@@ -31,12 +31,19 @@ func TestPolicySetAnnouncesWhatItDeletes(t *testing.T) {
 	if r := set("everyone --days 730 --default"); r.err != "" {
 		t.Errorf("a new policy that deletes nothing warns: %s", r.err)
 	}
-	preview := set("everyone --default --delete --dry-run")
+	if r := set("everyone --per-call"); !strings.Contains(r.out, "730") || strings.Count(r.err, "changed") != 1 {
+		t.Errorf("--per-call changed more: %+v", r)
+	}
+	wantAll(t, set("everyone --delete --dry-run").err, "would delete 0 sessions")
+	preview := set("everyone --days 365 --delete --dry-run")
 	wantAll(t, preview.err, "--days would change from 730 to 365", "would delete 103 sessions, 0 of them archived")
-	done := set("everyone --default --delete")
+	done := set("everyone --days 365 --delete")
 	wantAll(t, done.err, "--days changed from 730 to 365", "--delete changed from false to true", "deletes 103 sessions", "jobs pause retention")
 	if preview.out != done.out {
 		t.Errorf("the dry run printed %q, want %q", preview.out, done.out)
+	}
+	if r := set("everyone --days 400"); strings.Count(r.err, "changed") != 1 {
+		t.Errorf("--days changed more: %+v", r)
 	}
 	wantAll(t, set("longer --days 730 --default --delete").err, "everyone: --default changed from true to false", "deletes 0 sessions")
 }

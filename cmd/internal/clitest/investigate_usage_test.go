@@ -70,6 +70,8 @@ func TestUsageAndPrices(t *testing.T) {
 	run("", exitOK, "gpt-4o 2.5 10 1.25 USD list", "price", "list", "--defaults")
 	run("", exitOK, "m 2 10 USD own m 4 20 2026-03-01 USD own", "price", "set", "m", "4", "20", "--from", "2026-03-01")
 	run("", exitOK, "cost 0.0060 USD", "session", "totals", "4711")
+	run("", exitOK, "m 2 10 0.5 USD own m 4 20 2026-03-01", "price", "set", "m", "2", "10", "--cached-input", "0.5")
+	run("", exitOK, "m 3 9 0.5 USD own m 4 20 2026-03-01", "price", "set", "m", "3", "9")
 	run("", exitFailed, "must be one of", "price", "set", "m", "4", "20", "--above", "5")
 	liteLLM := `{"m": {"input_cost_per_token": 1e-6, "output_cost_per_token": 5e-6}}`
 	run(liteLLM, exitOK, "m 1 5 USD own Prices", "price", "load", "-")

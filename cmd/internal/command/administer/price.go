@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/pricefile"
@@ -66,9 +67,9 @@ func newPriceSetCommand(p *cli.Program) *cobra.Command {
 	tier := &pb.PriceTier{}
 	return p.Client(cli.Verb{
 		Use: "set MODEL INPUT_PRICE OUTPUT_PRICE", Short: "Set what a million tokens of a model cost", Args: cobra.ExactArgs(3), Kind: cli.Plain,
-		Long: `set replaces the prices of a model, with its tiers. They are per million tokens, and apply to past calls too. With
---from, --above or --service-tier it sets one tier and keeps the others. MODEL also covers its dated releases and its
-names at providers: gpt-4o covers azure/gpt-4o-2024-08-06, but not gpt-4o-mini.`,
+		Long: `set changes the prices that you give, and keeps the model's other prices and tiers; price remove drops them all. Prices
+are per million tokens, and apply to past calls too. With --from, --above or --service-tier it sets one tier. MODEL also
+covers its dated releases and its names at providers: gpt-4o covers azure/gpt-4o-2024-08-06, but not gpt-4o-mini.`,
 		Example: `  memory-graph price set my-model 2 8 --cached-input 0.5
   memory-graph price set my-model 4 12 --above 200000`,
 		Flags: func(cmd *cobra.Command) {
@@ -110,20 +111,24 @@ names at providers: gpt-4o covers azure/gpt-4o-2024-08-06, but not gpt-4o-mini.`
 	})
 }
 
-// priceWith returns the current price of a model with one tier replaced. A tier without conditions replaces all of it.
+// priceWith returns the current price of a model with the amounts of a tier. One without conditions has the standard amounts.
 func priceWith(ctx context.Context, c *cli.Call, model string, tier *pb.PriceTier) (*pb.ModelPrice, error) {
 	hasSameConditions := func(t *pb.PriceTier) bool {
 		return t.FromDate == tier.FromDate && t.AboveInputTokens == tier.AboveInputTokens && strings.EqualFold(t.ServiceTier, tier.ServiceTier)
-	}
-	if hasSameConditions(&pb.PriceTier{}) {
-		return pricefile.Price(model, []*pb.PriceTier{tier}), nil
 	}
 	table, err := c.Usage().ListPrices(ctx, &pb.ListPricesRequest{})
 	price := &pb.ModelPrice{Model: model}
 	if i := slices.IndexFunc(table.GetPrices(), func(p *pb.ModelPrice) bool { return p.Model == model }); i >= 0 {
 		price = table.Prices[i]
 	}
-	price.Tiers = append(slices.DeleteFunc(price.Tiers, hasSameConditions), tier)
+	switch i := slices.IndexFunc(price.Tiers, hasSameConditions); {
+	case hasSameConditions(&pb.PriceTier{}):
+		proto.Merge(price, pricefile.Price(model, []*pb.PriceTier{tier}))
+	case i >= 0:
+		proto.Merge(price.Tiers[i], tier)
+	default:
+		price.Tiers = append(price.Tiers, tier)
+	}
 	return price, err
 }
 

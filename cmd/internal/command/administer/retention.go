@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -121,6 +122,7 @@ func yes(b bool) string {
 func newPolicySetCommand(p *cli.Program) *cobra.Command {
 	policy := &pb.RetentionPolicy{}
 	dryRun := false
+	var f *pflag.FlagSet
 	return p.Client(cli.Verb{
 		Use: "set NAME", Short: "Create or update a retention policy", Args: cobra.ExactArgs(1), Kind: cli.Plain,
 		Long: `set defines the retention period of the sessions that name this policy in their metadata, as retention_policy.
@@ -128,12 +130,12 @@ The period starts at a session's last write. For the level gdpr it is a maximum,
 creation. With --per-call, a session key gets a new session for each day of its calls, so old calls are archived
 and expire while the key stays in use.
 
-set replaces the whole policy: an omitted flag returns to its default. It warns of each changed value, and of the
-tenant's sessions that are now due for deletion. Check both first with --dry-run.`,
+An existing policy keeps the values whose flags you omit; --delete=false ends its deletions. set warns of each
+changed value, and of the tenant's sessions that are now due for deletion. Check both first with --dry-run.`,
 		Example: `  memory-graph archive policy set support --days 90 --delete --dry-run
   memory-graph archive policy set support --days 90 --delete`,
 		Flags: func(cmd *cobra.Command) {
-			f := cmd.Flags()
+			f = cmd.Flags()
 			f.Int32Var(&policy.Days, "days", 0, "retention period in days, 1 to 36525 (default by level: standard 365, hipaa 2555, gdpr 2555, pci 1095)")
 			f.StringVar(&policy.Level, "level", "standard", "standard, hipaa, gdpr or pci")
 			f.BoolVar(&policy.AutoDelete, "delete", false, "delete expired sessions from the graph and the vault")
@@ -143,10 +145,23 @@ tenant's sessions that are now due for deletion. Check both first with --dry-run
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			policy.Name = args[0]
-			if dryRun {
-				return previewPolicy(ctx, c, policy)
+			list, err := c.Archives.ListPolicies(ctx, &pb.ListRetentionPoliciesRequest{})
+			if err != nil {
+				return err
 			}
-			return setPolicy(ctx, c, policy)
+			for _, old := range list.Policies {
+				if old.Name == policy.Name {
+					cli.Keep(f, "days", &policy.Days, old.Days)
+					cli.Keep(f, "level", &policy.Level, old.Level)
+					cli.Keep(f, "delete", &policy.AutoDelete, old.AutoDelete)
+					cli.Keep(f, "default", &policy.IsDefault, old.IsDefault)
+					cli.Keep(f, "per-call", &policy.PerCall, old.PerCall)
+				}
+			}
+			if dryRun {
+				return previewPolicy(ctx, c, policy, list.Policies)
+			}
+			return setPolicy(ctx, c, policy, list.Policies)
 		},
 	})
 }

@@ -19,16 +19,12 @@ import (
 const stopDeletionAdvice = "to stop the deletion, correct the policy now, or run `memory-graph cluster jobs pause retention` as an operator"
 
 // setPolicy stores a policy and warns of its effects. A failure to determine them does not fail the command.
-func setPolicy(ctx context.Context, c *cli.Call, policy *pb.RetentionPolicy) error {
-	before, listErr := c.Archives.ListPolicies(ctx, &pb.ListRetentionPoliciesRequest{})
+func setPolicy(ctx context.Context, c *cli.Call, policy *pb.RetentionPolicy, before []*pb.RetentionPolicy) error {
 	set, err := c.Archives.SetPolicy(ctx, policy)
 	if err != nil {
 		return err
 	}
-	if listErr != nil {
-		c.PrintWarnings([]string{"cannot compare the policy with its previous values: " + status.Convert(listErr).Message()})
-	}
-	changes := policyChanges(before.GetPolicies(), set, "changed")
+	changes := policyChanges(before, set, "changed")
 	c.PrintWarnings(changes)
 
 	sweep, err := forecastSweep(ctx, c, nil)
@@ -45,16 +41,12 @@ func setPolicy(ctx context.Context, c *cli.Call, policy *pb.RetentionPolicy) err
 }
 
 // previewPolicy prints what setPolicy would, and only reads.
-func previewPolicy(ctx context.Context, c *cli.Call, policy *pb.RetentionPolicy) error {
-	before, err := c.Archives.ListPolicies(ctx, &pb.ListRetentionPoliciesRequest{})
-	if err != nil {
-		return err
-	}
+func previewPolicy(ctx context.Context, c *cli.Call, policy *pb.RetentionPolicy, before []*pb.RetentionPolicy) error {
 	sweep, err := forecastSweep(ctx, c, policy)
 	if err != nil {
 		return err
 	}
-	c.PrintWarnings(policyChanges(before.Policies, sweep.proposed, "would change"))
+	c.PrintWarnings(policyChanges(before, sweep.proposed, "would change"))
 	c.PrintWarnings([]string{sweep.describe("would delete"), "this is a dry run: the policy was not stored"})
 	return showPolicy(c, sweep.proposed)
 }

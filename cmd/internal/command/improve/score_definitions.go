@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
@@ -16,15 +17,16 @@ import (
 func newScoreDefineCommand(p *cli.Program) *cobra.Command {
 	req := &pb.ScoreDefinition{}
 	var labels, good []string
+	var f *pflag.FlagSet
 	return p.Client(cli.Verb{
-		Use: "define NAME", Short: "Create or replace the definition of a score", Kind: cli.Write, Args: cobra.ExactArgs(1),
+		Use: "define NAME", Short: "Create or change the definition of a score", Kind: cli.Write, Args: cobra.ExactArgs(1),
 		Long: `Say what the values of a score mean. Verdicts and the review form read the definition, and the daily totals keep its
-labels when a session expires. The command replaces the whole definition.
-Scores outside it are still accepted.`,
+labels when a session expires. Scores outside it are still accepted.
+An existing definition keeps the values whose flags you omit; score undefine drops them all.`,
 		Example: `  memory-graph score define hallucination --direction lower --min 0 --max 1 --threshold 0.5
   memory-graph score define tone --good-label polite --label curt --label rude`,
 		Flags: func(cmd *cobra.Command) {
-			f := cmd.Flags()
+			f = cmd.Flags()
 			f.StringVar(&req.Direction, "direction", "", "which numbers are better: higher or lower")
 			f.StringVar(&req.DataType, "data-type", "", "numeric, boolean, categorical or text; by default categorical if it has labels")
 			f.Func("min", "the lowest `number` of the range", optionalNumber(&req.Min))
@@ -36,6 +38,17 @@ Scores outside it are still accepted.`,
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			req.Name = args[0]
+			list, err := scores(c).ListDefinitions(ctx, &pb.ListScoreDefinitionsRequest{})
+			if err != nil {
+				return err
+			}
+			for _, old := range list.Definitions {
+				if old.Name == req.Name {
+					keepDefinition(f, req, old)
+					cli.Keep(f, "label", &labels, labelNames(old, false))
+					cli.Keep(f, "good-label", &good, labelNames(old, true))
+				}
+			}
 			all := slices.Concat(labels, good)
 			for i, label := range all {
 				if !slices.Contains(all[:i], label) {
@@ -47,6 +60,26 @@ Scores outside it are still accepted.`,
 			})
 		},
 	})
+}
+
+// keepDefinition gives a definition the stored values whose flags were omitted, apart from its labels.
+func keepDefinition(f *pflag.FlagSet, d, old *pb.ScoreDefinition) {
+	cli.Keep(f, "direction", &d.Direction, old.Direction)
+	cli.Keep(f, "data-type", &d.DataType, old.DataType)
+	cli.Keep(f, "min", &d.Min, old.Min)
+	cli.Keep(f, "max", &d.Max, old.Max)
+	cli.Keep(f, "threshold", &d.Threshold, old.Threshold)
+	cli.Keep(f, "description", &d.Description, old.Description)
+	d.Archived = old.Archived
+}
+
+func labelNames(d *pb.ScoreDefinition, onlyGood bool) (names []string) {
+	for _, l := range d.Labels {
+		if l.Good || !onlyGood {
+			names = append(names, l.Label)
+		}
+	}
+	return names
 }
 
 func newScoreDefinitionsCommand(p *cli.Program) *cobra.Command {

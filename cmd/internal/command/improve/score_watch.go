@@ -1,10 +1,12 @@
 package improve
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
@@ -18,16 +20,17 @@ func newScoreWatchCommand(p *cli.Program) *cobra.Command {
 	rule := &pb.ScoreRule{Selection: &pb.ListTracesRequest{}}
 	var selection *cli.Selection
 	var settle, maxWait time.Duration
+	var f *pflag.FlagSet
 	return p.Client(cli.Verb{
 		Use: "watch JUDGE", Short: "Let the server score new traces with a judge", Kind: cli.Write, Args: cobra.ExactArgs(1),
 		Long: `Store a rule by which the leader scores the selected traces that begin from now on, as score run would. It needs the
-role admin, and a server with --evaluation-url. A rule with the same name is replaced, and keeps its backlog.
-List the rules with score rules, and remove one with score unwatch.`,
+role admin, and a server with --evaluation-url. An existing rule keeps its backlog, and the values and filters whose
+flags you omit. List the rules with score rules, and remove one with score unwatch.`,
 		Example: `  memory-graph score watch relevance --model gpt-4o-mini --sample 0.1 --environment production
   memory-graph score watch relevance --model gpt-4o-mini --environment staging --rule staging`,
 		Flags: func(cmd *cobra.Command) {
-			f := cmd.Flags()
-			f.StringVar(&rule.Model, "model", "", "model of the judge: one of the server's --evaluation-models (required)")
+			f = cmd.Flags()
+			f.StringVar(&rule.Model, "model", "", "model of the judge: one of the server's --evaluation-models (required for a new rule)")
 			f.StringVar(&rule.Name, "rule", "", "name of the rule (default: the judge's)")
 			selection = p.AddSelectionFlags(f, rule.Selection, "after", "before", "arrived-after", "arrived-before", "trace")
 			selection.ExcludeExperiments()
@@ -40,23 +43,43 @@ List the rules with score rules, and remove one with score unwatch.`,
 			if isShare := rule.Sample > 0 && rule.Sample <= 1; !isShare {
 				return cli.Usagef("--sample is a share above 0 and at most 1, such as 0.1")
 			}
-			if rule.Model == "" {
-				return cli.Usagef("name one of the server's evaluation models with --model")
-			}
-			if err := selection.Fill(ctx, c, rule.Selection); err != nil {
-				return err
-			}
 			rule.Judge = args[0]
 			rule.SettleMs = new(settle.Milliseconds())
 			rule.MaxWaitMs = new(maxWait.Milliseconds())
+			if err := completeRule(ctx, c, f, selection, rule); err != nil {
+				return err
+			}
+			if rule.Model == "" {
+				return cli.Usagef("name one of the server's evaluation models with --model")
+			}
 			return cli.ShowReply(ctx, c, scores(c).SetRule, rule, func(stored *pb.ScoreRule) string {
 				if proto.Equal(stored.CreatedAt, stored.UpdatedAt) {
 					return render.ScoreRule(stored)
 				}
-				return "replaced the rule of this name; --rule adds another\n" + render.ScoreRule(stored)
+				return "changed the rule of this name; --rule adds another\n" + render.ScoreRule(stored)
 			})
 		},
 	})
+}
+
+// completeRule fills the selection of a rule. If the rule exists, it keeps the values and filters whose flags were omitted.
+func completeRule(ctx context.Context, c *cli.Call, f *pflag.FlagSet, selection *cli.Selection, rule *pb.ScoreRule) error {
+	list, err := scores(c).ListRules(ctx, &pb.ListScoreRulesRequest{})
+	if err != nil {
+		return err
+	}
+	for _, old := range list.Rules {
+		if old.Name == cmp.Or(rule.Name, rule.Judge) {
+			cli.Keep(f, "model", &rule.Model, old.Model)
+			cli.Keep(f, "sample", &rule.Sample, old.Sample)
+			cli.Keep(f, "settle", &rule.SettleMs, old.SettleMs)
+			cli.Keep(f, "max-wait", &rule.MaxWaitMs, old.MaxWaitMs)
+			old.Selection.Model = cmp.Or(rule.Selection.Model, old.Selection.Model)
+			rule.Selection = old.Selection
+			return selection.Amend(ctx, c, rule.Selection)
+		}
+	}
+	return selection.Fill(ctx, c, rule.Selection)
 }
 
 func newScoreRulesCommand(p *cli.Program) *cobra.Command {
