@@ -1,6 +1,7 @@
 package quarantine
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -114,25 +115,29 @@ func (s *Service) Create(ctx context.Context, req *pb.CreateQuarantineRequest) (
 	return s.Get(ctx, &pb.GetQuarantineRequest{Id: txn.FirstNode(*t.Replayed).GetId(), Limit: req.Limit})
 }
 
-// store commits a new quarantine with its lists.
+// store commits a new quarantine with its lists. If the source has one already, it returns that, so that one Delete lifts it.
 func (s *Service) store(ctx context.Context, t *txn.Txn, n *pb.Node, req *pb.CreateQuarantineRequest) (reply *pb.Quarantine, err error) {
 	n.SessionId = uuid.Nil.String() // plugins see each text as a prompt, which must name a session
 	if err := cmp.Or(t.Screen(n, false)); err != nil {
 		return nil, err
 	}
 	n.SessionId = ""
+	var existing *pb.Node
 	result, err := t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
 		others, unchanged, err := load(st.Graph, "")
 		if err != nil {
 			return nil, err
 		}
-		if len(others) >= maxQuarantines {
-			return nil, &graph.Error{Kind: graph.Precondition, Message: fmt.Sprintf(
-				"the tenant has %d source quarantines, which is the limit: lift one first", len(others))}
-		}
 		w, err := firstWalk(st, n, req)
 		if err != nil {
 			return nil, err
+		}
+		if existing = withSameSource(others, n); existing != nil {
+			return &txn.Plan{}, nil
+		}
+		if len(others) >= maxQuarantines {
+			return nil, &graph.Error{Kind: graph.Precondition, Message: fmt.Sprintf(
+				"the tenant has %d source quarantines, which is the limit: lift one first", len(others))}
 		}
 		w.scanned = true
 		reply, err = w.page(ctx, st, req.Limit, "")
@@ -143,8 +148,23 @@ func (s *Service) store(ctx context.Context, t *txn.Txn, n *pb.Node, req *pb.Cre
 	if err != nil || t.Replayed != nil {
 		return nil, err
 	}
+	if existing != nil {
+		return s.Get(ctx, &pb.GetQuarantineRequest{Id: existing.Id, Limit: req.Limit})
+	}
 	reply.CreatedAt, reply.WrittenBy = txn.FirstNode(result).GetCreatedAt(), txn.FirstNode(result).GetWrittenBy()
 	return reply, nil
+}
+
+// withSameSource returns the quarantine that has the source of n, or nil. It compares digests, because names may be masked.
+func withSameSource(all []*pb.Node, n *pb.Node) *pb.Node {
+	q := n.Recording.GetQuarantine()
+	for _, other := range all {
+		o := other.Recording.GetQuarantine()
+		if bytes.Equal(o.DocumentDigest, q.DocumentDigest) && (len(q.DocumentDigest) > 0 || o.NodeId == q.NodeId) {
+			return other
+		}
+	}
+	return nil
 }
 
 // firstWalk completes a new quarantine with the source that a request names, and follows it.
