@@ -45,6 +45,7 @@ var unrecovered = map[string][]string{
 	"it only calls the standard library": {
 		"cmd/internal/server/memory.go", "cmd/internal/server/tls.go", "cmd/internal/backups/depot/depot.go:write",
 		"rpc/internal/protocol/gateway/reply_stream.go:startLocked", "rpc/internal/protocol/mcp/stdio.go",
+		"rpc/internal/protocol/console/form_once.go:finish",
 	},
 	"its work recovers further down": {
 		"cmd/internal/server/jobs.go:start", "rpc/memory.go:startLocalModel", "rpc/plugin/host.go:retire", "rpc/plugin/module/pool.go:Init",

@@ -41,10 +41,14 @@ func TestConsoleStartsAndStopsAJudge(t *testing.T) {
 	replayServer(s.api).must(t, `{"session_key": "new", "environment": "shop", "input": "Who delivers?", "output": "UPS."}`, "record")
 	eventually(t, "the page shows the score", func() bool { return strings.Contains(page.open("scores").text, "1 scored") })
 	// The only trace of this environment is scored, and still stands for the future ones.
-	form.press("only_environment=shop").want(200, "1,000 model calls", "replaces its settings", "1,000 tokens, 1.00 USD")
+	form.press("only_environment=shop").want(200, "1,000 model calls", "keeps its other settings", "1,000 tokens, 1.00 USD")
 	replayServer(s.api).must(t, `{"session_key": "o", "input": "q", "output": "a"}`, "record", "--tenant", "other")
 	page.press("").want(200, "has 999,000 tokens left")
 	other.press("").want(200, "has 1,000,000 tokens left")
+	s.command("score", "watch", "relevance", "--sample", "0.5", "--environment", "shop", "--tag", "old")
+	s.command("score", "watch", "relevance", "--tag", "vip")
+	page.open("scores").want(200, "judge, on 50% of traces", "shop", "vip").without(`"old"`)
+	page.press("model=judge&percent=20").press("start=1").want(200, "judge, on 20% of traces", "shop", "vip")
 	page.request("POST", "scores", stop).want(200).without("Running judges")
 	s.wantCalls(1)
 }

@@ -104,7 +104,8 @@ func TestConsoleRunsADatasetWithoutAPrompt(t *testing.T) {
 	form.press("dataset=capitals").want(200, ticked).press("dataset=open").without(ticked)
 	form.press("judge=correctness").press("").want(200, ticked)
 	form.press("baseline_model=small").want(200, "Choose another model")
-	form.press("").press("start=1").finish().want(200, "Lyon").without("Paris")
+	results := form.press("").press("start=1").finish().want(200, "Lyon").without("Paris")
+	page.open(regexp.MustCompile(`href="(nodes/.*?)">JSON`).FindStringSubmatch(results.text)[1]).want(200).without(`href="why/`)
 	form.press("baseline_model=large").press("start=1").finish().want(200, "Lyon", "Paris", "not scored").without("Same").without("promote")
 }
 
@@ -112,11 +113,15 @@ func TestConsoleShowsCommandsThatDoTheSame(t *testing.T) {
 	s, page := startModelChange(t)
 	s.command("prompt", "create", "tone", "--text", "Is {{answer}} kind?", "--config-json", `{"model":"m"}`)
 	s.command("prompt", "create", "support", "--text", "You work for {{company}}.")
+	s.command("prompt", "create", "toned", "--text", "Be {{tone}}.")
+	s.command("prompt", "create", "toned", "--text", "Be {{tone}} in {{language}}.")
 	replayServer(s.api).must(t, replayedCalls, "record")
+	page.open("run?name=toned&version=2").want(200, `name="variable.tone"`, `name="variable.language"`)
 	for i, c := range []struct{ path, fields string }{
 		{"run?name=help&version=2", "dataset=open&judge=relevance&other_judges=tone&repetitions=2"},
 		{"run?name=help&version=2", "dataset=open&other_judges=tone&judge_model=large&baseline_model=m"},
 		{"run?dataset=open", "baseline_model=large&judge_model=m"},
+		{"run?name=toned&version=2", "dataset=open&variable.tone=curt&variable.language=French"},
 		{"try?name=support&version=1", "model=large&variable.company=Initech"},
 		{"cause?call=bad", "model=large&bad_if=Paris&repeat=5"},
 		{"cause?call=bad", "model=large&judge=correctness&judge_model=m&expected=Lyon&repeat=5"},

@@ -120,7 +120,17 @@ def finish_an_erasure(tour: Tour) -> None:
         tour.report("the title call is still shown")
 
 
+def type_two_digits(tour: Tour) -> None:
+    tour.page.goto("/ui/review?criteria=a:1-10%0Ab:1-10%0Ac:1-5")
+    tour.page.keyboard.type("1014")
+    for name, value in (("a", "10"), ("b", "1"), ("c", "4")):
+        expect(tour.page.locator(f"[name='score.{name}']:checked")).to_have_value(value)
+    with tour.answering("beforeunload", accept=True):
+        tour.page.goto("/ui/senders")
+
+
 def use_the_forms(tour: Tour) -> None:
+    type_two_digits(tour)
     edit_test_cases(tour)
     change_settings(tour)
     score_and_erase(tour)

@@ -113,6 +113,9 @@ def read_a_hostile_reply(tour: Tour, payload: str) -> None:
     page.goto("ui/try?call=ticket-4169-1")
     tour.click("Messages")
     page.get_by_label("Content").first.fill(f"Policy: {payload}")
+    tour.click("Prompt")
+    tour.click("Messages")
+    expect(page.get_by_label("Content").first).to_have_value(f"Policy: {payload}")
     tour.press("Send")
     for tag in re.findall("<.+?>", payload):
         expect(page.locator("#replayed")).to_contain_text(tag)

@@ -46,7 +46,7 @@ func TestConsoleAddsCorrectsPinsAndDeletesAMemory(t *testing.T) {
 	w.submit("memories", "text", "kept", "metadata", "user").want(400, "key=value", "kept</textarea>")
 	w.submit("memories", "text", "\xff").want(400, "UTF-8")
 	old, version := w.submit("memories", "text", "Lives in\r\nBerlin", "path", "users/a%2Fb", "key", "home", "metadata", "user = "+dave+"\r\n\r\n").want(200).shownMemory()
-	w.submit("memories", "text", "other", "path", "users/a%2Fb", "key", "home").want(409, "the memory exists")
+	w.submit("memories", "text", "other", "path", "users/a%2Fb", "key", "home").want(409, "has a memory with this key")
 	own := &pb.ListMemoriesRequest{Namespace: []string{"users", "a/b"}, Metadata: map[string]string{"user": dave}}
 	r.wantMemories(own, "Lives in\nBerlin")
 	r.record(obj{"input": "Where to eat?", "output": "Try Kreuzberg.", "memory_ids": []string{old}})

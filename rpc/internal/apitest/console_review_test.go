@@ -5,7 +5,6 @@ package apitest
 import (
 	"html"
 	"net/url"
-	"strings"
 	"testing"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -14,12 +13,7 @@ import (
 // saveReview sends the form of a review page with some fields set.
 func (w *webClient) saveReview(page webReply, fields ...string) webReply {
 	w.t.Helper()
-	var hidden []string
-	for _, field := range page.matches(`type="hidden" name="((?:trace|response|next|criteria|saved)" value="[^"]*)`) {
-		name, value, _ := strings.Cut(field, `" value="`)
-		hidden = append(hidden, name, html.UnescapeString(value))
-	}
-	return w.submit(strings.TrimPrefix(page.Request.URL.RequestURI(), "/ui/"), append(hidden, fields...)...)
+	return w.send(page.form(`id="review"`, fields...))
 }
 
 func TestConsoleReviewsAFilterByTheTeamsCriteria(t *testing.T) {

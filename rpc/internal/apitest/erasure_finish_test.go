@@ -263,7 +263,8 @@ func TestTheConsoleFinishesAnErasure(t *testing.T) {
 	w.page("context/"+q.title.ResponseId, "Coimbra")
 	w.submit("erasures/"+id, "listed", q.title.ResponseId, "erase", q.summary.ResponseId).want(200, "Finishes")
 	q.work(id, q.worker.Graph, func(e *pb.Erasure) bool { return e.State == "done" })
-	w.page("erasures/"+id, "<h1>Erasures")
+	w.page("erasures/"+id, "<h1>Erasures", id+"/kept")
+	w.page("erasures/"+id+"/kept", `href="context/`+q.title.ResponseId)
 	q.wantInGraph("Write a title for: My landlord in Coimbra", 1)
 	q.wantInGraph("Coimbra", 1)
 }

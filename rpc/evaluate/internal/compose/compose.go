@@ -171,7 +171,7 @@ func (c *compiler) value(name string) string {
 		return given
 	}
 	if c.Recorded[name] == nil {
-		c.err = cmp.Or(c.err, fmt.Errorf("the prompt's variable %q has no value; give one with --var", name))
+		c.err = cmp.Or(c.err, fmt.Errorf("the prompt's variable %q has no value; give one with --var, or in the console under Variables", name))
 	}
 	return recorded
 }

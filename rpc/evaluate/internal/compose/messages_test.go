@@ -20,7 +20,7 @@ func TestAPromptReplacesItsPartOfAConversation(t *testing.T) {
 		"Serve {{company}}.": "system=Serve Acme. user=Acme, why?",
 		"Q: {{ q }}":         "system=Work for Acme. user=Q: why?",
 		"{{tone}} {{list}}":  `system={{q}} {"b":1,"a":2} user=Acme, why?`,
-		"{{other}}":          `the prompt's variable "other" has no value; give one with --var`,
+		"{{other}}":          `the prompt's variable "other" has no value; give one with --var, or in the console under Variables`,
 		`[{"role": "developer", "content": "Short."}]`: "developer=Short. user=Acme, why?",
 		`[{"type": "placeholder", "name": "q"}]`:       `the prompt's placeholder "q" needs a list of messages`,
 

@@ -160,6 +160,8 @@ func (p *Put) validate() error {
 	switch err := graph.CheckMemory(p.Memory); {
 	case err != nil:
 		return err
+	case p.Json == "" && strings.TrimSpace(p.Text) == "":
+		return graph.Invalidf("text", "has only white space")
 	case len(p.sent) > maxMetadataEntries || size > maxMetadataBytes:
 		return graph.Invalidf("metadata", "has %d entries of %d bytes, at most %d of %d", len(p.sent), size, maxMetadataEntries, maxMetadataBytes)
 	case reserved:

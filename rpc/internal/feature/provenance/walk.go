@@ -100,9 +100,12 @@ type walker struct {
 	bytes   int
 }
 
+// CanWalk reports whether the nodes of a type have a provenance.
+func CanWalk(t pb.NodeType) bool { return !graph.Hidden(t) || HasContent(t) }
+
 // Walk returns the provenance of start, which is a node of v.
 func (q Query) Walk(v graph.View, start *pb.Node) (*pb.ProvenanceResponse, error) {
-	if graph.Hidden(start.Type) && !HasContent(start.Type) {
+	if !CanWalk(start.Type) {
 		return nil, graph.Invalidf("node_id", "%s is %v, which has no provenance", start.Id, start.Type)
 	}
 	w := &walker{Query: q, reader: newReader(v), reply: &pb.ProvenanceResponse{Direction: q.direction}, reached: map[string]bool{}}

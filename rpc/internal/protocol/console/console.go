@@ -2,8 +2,8 @@
 // traces, and operate the cluster.
 //
 // It is a client of the public API. Every read and write is a call with the credential of the signed-in user, so a page
-// can do nothing that the API would refuse. It loads nothing from other hosts. Its only state between requests is the work
-// of the pages that call a model (work.go).
+// can do nothing that the API would refuse. It loads nothing from other hosts. Between requests it keeps only the work
+// of the pages that call a model (work.go), and the results of the latest forms (form_once.go).
 //
 // This file lists the routes. The files page_*.go have the pages and their forms. The others have parts of pages, such
 // as the filter bar, and the code that pages share.
@@ -73,11 +73,12 @@ func (c *Config) origin(r *http.Request) string {
 type console struct {
 	cfg Config
 	*site
-	rendering  chan struct{}
-	largeForms chan struct{}
-	transfers  chan struct{}
-	signIn     *signIn
-	work       workList
+	rendering   chan struct{}
+	largeForms  chan struct{}
+	transfers   chan struct{}
+	signIn      *signIn
+	work        workList
+	submissions submissionList
 
 	graph      graphgrpc.MemoryGraphServiceClient
 	usage      graphgrpc.UsageServiceClient
@@ -94,6 +95,7 @@ func New(cfg Config) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
+	cfg.Conn = keyedConn{cfg.Conn}
 	c := &console{
 		cfg: cfg, site: site, rendering: make(chan struct{}, maxRendering), signIn: newSignIn(cfg),
 		graph: graphgrpc.NewMemoryGraphServiceClient(cfg.Conn), usage: graphgrpc.NewUsageServiceClient(cfg.Conn),
@@ -101,6 +103,7 @@ func New(cfg Config) (http.Handler, error) {
 		provenance: graphgrpc.NewProvenanceServiceClient(cfg.Conn), traces: graphgrpc.NewTraceServiceClient(cfg.Conn),
 		memories:   graphgrpc.NewMemoryServiceClient(cfg.Conn),
 		largeForms: make(chan struct{}, maxLargeForms), transfers: make(chan struct{}, maxTransfers),
+		submissions: submissionList{byID: map[string]*submission{}},
 	}
 	routes := http.NewCrossOriginProtection().Handler(c.routes())
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -160,7 +163,7 @@ func (c *console) pageRoutes() routeTable {
 		"GET usage":                  c.usagePage,
 		"GET senders":                c.sendersPage,
 		"GET prompts":                c.promptsPage,
-		"POST prompts":               submit(c.revisePrompt, c.promptsPage),
+		"POST prompts":               submit(c.createPrompt, c.promptsPage),
 		"GET prompt":                 c.promptPage,
 		"POST prompt":                submit(c.editPrompt, c.promptPage),
 		"GET cluster":                c.clusterPage,
@@ -215,7 +218,8 @@ func (c *console) managementRoutes() routeTable {
 		"GET erasures":                   c.erasuresPage,
 		"POST erasures":                  c.erase,
 		"GET erasures/{id}":              c.unlessDecided(c.undecidedPage),
-		"POST erasures/{id}":             c.unlessDecided(c.finishErasure),
+		"POST erasures/{id}":             c.unlessDecided(submit(c.finishErasure, c.undecidedPage)),
+		"GET erasures/{id}/kept":         c.keptPage,
 		"GET erasures/{id}/receipt":      c.downloadReceipt,
 	}
 }

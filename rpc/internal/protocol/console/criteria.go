@@ -51,7 +51,11 @@ type choice struct {
 	Value      any
 }
 
-var wholeRange = regexp.MustCompile(`^(-?\d{1,6}) ?- ?(\d{1,6})$`)
+var (
+	wholeRange = regexp.MustCompile(`^(-?\d{1,6}) ?- ?(\d{1,6})$`)
+	// scaleInName matches a line that has a scale, but no colon before it.
+	scaleInName = regexp.MustCompile(`\s.*(\d\D{1,4}\d|[/,]|\bnumber$)`)
+)
 
 // parseCriteria reads lines of the form NAME or NAME: SCALE.
 func parseCriteria(text string, defined scoreDefinitions) (all []criterion, err error) {
@@ -64,6 +68,8 @@ func parseCriteria(text string, defined scoreDefinitions) (all []criterion, err 
 			scale = definedScale
 		} else if at := strings.LastIndex(name, ":"); at >= 0 {
 			name, scale = strings.TrimSpace(name[:at]), strings.TrimSpace(name[at+1:])
+		} else if scaleInName.MatchString(name) {
+			return nil, badRequest("The criterion %.60q needs a colon between its name and its scale, as in accuracy: 1-5.", name)
 		}
 		next := criterion{Name: name, Scale: scale, Choices: choicesOf(scale)}
 		hasScale := scale == "number" || len(next.Choices) >= 2 && len(next.Choices) <= maxChoices
@@ -136,12 +142,26 @@ func (c criterion) Hint() string {
 }
 
 // Field returns the name of the criterion's field in the form.
-func (c criterion) Field() string { return "score." + c.Name }
+func (c criterion) Field() string {
+	if c.Name == correctionName {
+		return correctionName
+	}
+	return "score." + c.Name
+}
+
+// Accepts reports whether a value is empty or on the scale. A score from before a change of the scale may not be.
+func (c criterion) Accepts(text string) bool {
+	_, err := c.parse(text)
+	return err == nil
+}
 
 // parse returns the value that the form sent, or nil for "".
 func (c criterion) parse(text string) (*structpb.Value, error) {
-	if text == "" {
+	if strings.TrimSpace(text) == "" {
 		return nil, nil
+	}
+	if c.Name == correctionName {
+		return structpb.NewStringValue(text), nil
 	}
 	for _, choice := range c.Choices {
 		if fmt.Sprint(choice.Value) == text {

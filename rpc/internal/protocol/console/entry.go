@@ -46,6 +46,8 @@ type entry struct {
 	Media           []media
 	// Clipped is true if the node's own page shows more. Long is true if the text starts folded.
 	Clipped, Long bool
+	// LacksWhy is true for a node without provenance, such as a run's result.
+	LacksWhy bool
 
 	Model, Status, Error string
 	Usage                *pb.TokenUsage

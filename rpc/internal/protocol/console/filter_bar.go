@@ -95,6 +95,8 @@ type filterBar struct {
 	Kept url.Values
 	// Active has the name and value of each filter, and as its ID the URL of the page without it.
 	Active []reference
+	// Covers is empty unless the page is a report.
+	Covers string
 }
 
 // FilterBar returns the filter bar of a page. One that pageFilters lacks takes the filters of traces.
@@ -110,11 +112,9 @@ func (v *visit) FilterBar(page string) *filterBar {
 	return bar
 }
 
-// Between shows the dates that a report covers, in place of its number of days.
+// Between shows the dates that a report covers. They are not the values of From and To, where they would override a typed time.
 func (b *filterBar) Between(from, to string) *filterBar {
-	b.Visible[0].Value = from
-	b.Visible[1].Value = to
-	b.Kept.Del("days")
+	b.Covers = from + " to " + to
 	return b
 }
 

@@ -15,6 +15,11 @@ type action func(*visit) (next string, err error)
 // what the user typed, which the fields of form.tmpl get from [visit.Typed]. The API enforces the role, and
 // newHandler refuses forms from other origins.
 func submit(do action, page func(*visit) error) func(*visit) error {
+	return submitRepeatable(once(do), page)
+}
+
+// submitRepeatable is submit for an action that detects a repeated form itself.
+func submitRepeatable(do action, page func(*visit) error) func(*visit) error {
 	return func(v *visit) error {
 		for _, values := range v.r.PostForm {
 			if !utf8.ValidString(strings.Join(values, " ")) {
@@ -73,6 +78,11 @@ func (v *visit) readNumber(name string, to **float64) error {
 
 // asField returns what [visit.field] reads if a textarea shows the text and the user leaves it unchanged.
 var asField = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\x00", "\uFFFD").Replace
+
+// changed reports whether a field differs from what the page showed, which the form has in a hidden field (form.tmpl).
+func (v *visit) changed(name string) bool {
+	return v.Submitted(name) && v.field(name) != v.field("shown."+name)
+}
 
 // Submitted reports whether the page is shown again after a form with this field was refused.
 func (v *visit) Submitted(name string) bool { return v.r.PostForm.Has(name) }

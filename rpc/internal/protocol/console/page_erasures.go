@@ -9,6 +9,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -67,34 +68,51 @@ func (c *console) erasuresPage(v *visit) error {
 // erase shows a dry run, and starts the erasure once the user has confirmed that dry run by typing the id. Both steps are
 // POSTs, which keeps the id out of the browser's history and of access logs.
 func (c *console) erase(v *visit) error {
-	v.Section = "settings"
-	subject := v.field("subject")
-	req := &pb.EraseRequest{IncludeShared: v.Submitted("shared"), DeletedBefore: v.Submitted("deleted")}
+	if v.Submitted("confirmation") {
+		return submit(c.confirmErasure, c.dryRunPage)(v)
+	}
+	return c.dryRunPage(v)
+}
+
+// previewErasure returns the request of the form, and its dry run.
+func (c *console) previewErasure(v *visit) (req *pb.EraseRequest, plan erasurePlan, err error) {
+	req = &pb.EraseRequest{IncludeShared: v.Submitted("shared"), DeletedBefore: v.Submitted("deleted")}
 	if v.field("kind") == "session" {
-		req.SessionId = subject
+		req.SessionId, err = c.oneSession(v, v.field("subject"))
 	} else {
-		req.User = subject
+		req.User = v.field("subject")
+	}
+	if err != nil {
+		return nil, plan, err
 	}
 	preview, err := c.erasures().Preview(v.ctx, &pb.PreviewErasureRequest{Erasure: req})
 	if err != nil {
+		return nil, plan, err
+	}
+	return req, newErasurePlan(preview), nil
+}
+
+func (c *console) dryRunPage(v *visit) error {
+	v.Section = "settings"
+	_, plan, err := c.previewErasure(v)
+	if err != nil {
 		return v.refuse(err, c.erasuresPage)
 	}
-	plan := newErasurePlan(preview)
-	showPlan := func(v *visit) error { return v.show("erasure_plan", "Dry run of an erasure", plan) }
+	return v.show("erasure_plan", "Dry run of an erasure", plan)
+}
+
+func (c *console) confirmErasure(v *visit) (string, error) {
+	req, plan, err := c.previewErasure(v)
 	switch {
-	case !v.Submitted("confirmation"):
-		return showPlan(v)
-	case v.field("confirmation") != subject:
+	case err != nil:
+	case v.field("confirmation") != v.field("subject"):
 		err = badRequest("The id that you typed differs. Nothing was erased.")
 	case v.field("plan") != plan.Digest:
 		err = &pageError{http.StatusConflict, "The records have changed since the dry run. Nothing was erased. Check them and confirm again."}
 	default:
 		_, err = c.erasures().Erase(v.ctx, req)
 	}
-	if err != nil {
-		return v.refuse(err, showPlan)
-	}
-	return v.redirect(v.Base + "erasures")
+	return "erasures", err
 }
 
 // maxUndecidedRows bounds the boxes of one form. The other records of a list get the default decision.
@@ -150,29 +168,57 @@ func (c *console) unlessDecided(page func(*visit) error) func(*visit) error {
 }
 
 // finishErasure erases the ticked records of a list, and keeps the others that the page showed.
-func (c *console) finishErasure(v *visit) error {
+func (c *console) finishErasure(v *visit) (string, error) {
 	decision := &pb.ErasureDecision{ErasureId: v.r.PathValue("id"), Erase: v.r.PostForm["erase"]}
 	for _, id := range v.r.PostForm["listed"] {
 		if !slices.Contains(decision.Erase, id) {
 			decision.Keep = append(decision.Keep, id)
 		}
 	}
-	if _, err := c.erasures().Erase(v.ctx, &pb.EraseRequest{Finish: decision}); err != nil {
-		return v.refuse(err, c.undecidedPage)
-	}
-	return v.redirect(v.Base + "erasures")
+	_, err := c.erasures().Erase(v.ctx, &pb.EraseRequest{Finish: decision})
+	return "erasures", err
 }
 
-func (c *console) downloadReceipt(v *visit) error {
-	e, err := c.erasures().Show(v.ctx, &pb.ShowErasureRequest{ErasureId: v.r.PathValue("id")})
+// keptPage lists the records that an erasure has left, as its receipt names them.
+func (c *console) keptPage(v *visit) error {
+	v.Section = "settings"
+	e, err := c.readReceipt(v)
 	if err != nil {
 		return err
 	}
+	r, _, err := receipt.Open(e.Receipt)
+	if err != nil {
+		return err
+	}
+	records := slices.Concat(r.ToReview, r.NearMisses)
+	for _, id := range r.Kept {
+		records = append(records, receipt.KeptRecord{ID: id, Kind: "record", Reason: "an admin chose to keep it"})
+	}
+	if total := r.ToReviewCount + r.NearMissCount + r.KeptCount; total > int64(len(records)) {
+		v.noteCut("The receipt names only %s of the %s records.", count(len(records)), count(total))
+	}
+	return v.show("erasure_kept", "Records that an erasure kept", records)
+}
+
+// readReceipt returns the erasure of the path, if it has a receipt.
+func (c *console) readReceipt(v *visit) (*pb.Erasure, error) {
+	e, err := c.erasures().Show(v.ctx, &pb.ShowErasureRequest{ErasureId: v.r.PathValue("id")})
+	if err != nil {
+		return nil, err
+	}
 	if len(e.Receipt) == 0 && e.FinishedAt != nil {
-		return &pageError{http.StatusGone, "The cluster no longer has the receipt of this erasure, only its list."}
+		return nil, &pageError{http.StatusGone, "The cluster no longer has the receipt of this erasure, only its list."}
 	}
 	if len(e.Receipt) == 0 {
-		return &pageError{http.StatusConflict, "This erasure is not complete and has no receipt yet."}
+		return nil, &pageError{http.StatusConflict, "This erasure is not complete and has no receipt yet."}
+	}
+	return e, nil
+}
+
+func (c *console) downloadReceipt(v *visit) error {
+	e, err := c.readReceipt(v)
+	if err != nil {
+		return err
 	}
 	return v.sendFile("receipt-"+e.ErasureId+".json", len(e.Receipt), bytes.NewReader(e.Receipt))
 }

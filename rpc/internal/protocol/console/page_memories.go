@@ -1,12 +1,14 @@
 package console
 
 import (
+	"cmp"
 	"html/template"
 	"net/url"
 	"slices"
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
 const memoriesPerPage = 30
@@ -27,6 +29,23 @@ func (v *visit) NamespaceLink(elements []string) string {
 	return strings.TrimSuffix(namespaceLink(elements)+"&"+v.selected.Encode(), "&")
 }
 
+// onlyUser returns the user that all the newest memories under a namespace have, or "".
+func (c *console) onlyUser(v *visit, namespace []string) string {
+	if len(namespace) == 0 || !v.Can("writer") {
+		return ""
+	}
+	req := &pb.ListMemoriesRequest{Namespace: namespace, NewestFirst: true, Limit: memoriesPerPage}
+	list, _ := c.memories.List(v.ctx, req) // it is only a suggestion
+	var users []string
+	for _, m := range list.GetMemories() {
+		users = append(users, cmp.Or(m.Metadata["user_id"], m.Metadata["user"]))
+	}
+	if users = slices.Compact(users); len(users) != 1 || mask.In(users[0]) {
+		return ""
+	}
+	return users[0]
+}
+
 func (c *console) memoriesPage(v *visit) error {
 	v.Section = "memories"
 	prefix := v.query["namespace"]
@@ -34,8 +53,8 @@ func (c *console) memoriesPage(v *visit) error {
 		*pb.ListMemoriesResponse
 		Rows  []memoryRow
 		Marks map[string]*quarantineMark
-		// Here is the namespace as the form takes it.
-		Here string
+		// Here and User are what the form suggests for a new memory.
+		Here, User string
 		// Path is the namespace and those above it. Below are the namespaces one level down.
 		Path  [][]string
 		Below *pb.ListNamespacesResponse
@@ -67,6 +86,10 @@ func (c *console) memoriesPage(v *visit) error {
 		view.Path = append(view.Path, prefix[:i+1])
 	}
 	view.Here = namespacePath(prefix)
+	view.User = cmp.Or(selected.User, c.onlyUser(v, prefix))
+	if len(prefix) == 0 && view.User != "" { // a key is unique in its namespace, not for each user
+		view.Here = namespacePath([]string{"users", view.User})
+	}
 	f := newFormatter()
 	for _, m := range view.GetMemories() {
 		text, clipped := clip(m.GetText()+m.GetJson(), previewBytes/8)

@@ -126,6 +126,9 @@ func (c *console) addMemory(v *visit) (string, error) {
 		put.Pinned = new(true)
 	}
 	m, err := c.memories.Put(v.ctx, put)
+	if put.Key != "" && hasStatus(err, http.StatusConflict) {
+		err = &pageError{http.StatusConflict, "The namespace has a memory with this key. Correct that one, or give each user a namespace."}
+	}
 	return link("memories", m.GetId()), err
 }
 
@@ -143,14 +146,14 @@ func (c *console) shownMemory(v *visit) (*pb.Memory, *pb.MemoryRef, error) {
 }
 
 // correctMemory supersedes a memory. The old one is the source of the new, so that an erasure of its sessions covers both.
+// The server decides which metadata the new one inherits.
 func (c *console) correctMemory(v *visit) (string, error) {
 	old, ref, err := c.shownMemory(v)
 	if err != nil {
 		return "", err
 	}
 	put := &pb.PutMemoryRequest{
-		Namespace: old.Namespace, Text: v.field("text"), Metadata: old.Metadata, Supersedes: old.Id, SourceIds: []string{old.Id},
-		TtlSeconds: old.TtlSeconds,
+		Namespace: old.Namespace, Text: v.field("text"), Supersedes: old.Id, SourceIds: []string{old.Id}, TtlSeconds: old.TtlSeconds,
 	}
 	if old.Key != old.Id {
 		put.Key = old.Key
@@ -165,7 +168,7 @@ func (c *console) correctMemory(v *visit) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return link("memories", reply.Memories[0].GetId()), nil
+	return link("memories", cmp.Or(reply.Memories...).GetId()), nil
 }
 
 func (c *console) pinMemory(v *visit) (string, error) {

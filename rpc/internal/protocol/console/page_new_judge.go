@@ -3,7 +3,6 @@ package console
 // This file lists the judges that forms offer, and serves New judge.
 
 import (
-	"net/http"
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -60,13 +59,9 @@ func (c *console) newJudgePage(v *visit) error {
 // createJudge leads to the page Judge, for the traces that the address selects.
 func (c *console) createJudge(v *visit) (string, error) {
 	name := v.trimmed("name")
-	_, err := c.prompts().GetPrompt(v.ctx, &pb.PromptRequest{Name: name, Label: new("latest")})
-	if err == nil {
-		return "", badRequest("A prompt named %.64q exists. Edit it under Prompts, or choose another name.", name)
-	}
-	if !hasStatus(err, http.StatusNotFound) {
+	if err := c.checkNewPrompt(v, name); err != nil {
 		return "", err
 	}
-	_, err = c.prompts().CreatePrompt(v.ctx, &pb.Prompt{Name: name, Text: v.field("text"), Tags: []string{judgeTag}})
+	_, err := c.prompts().CreatePrompt(v.ctx, &pb.Prompt{Name: name, Text: v.field("text"), Tags: []string{judgeTag}})
 	return figures{filters: v.query}.To("judge", "judge", name), err
 }

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
 )
 
 // nodePage shows one node whole, and as the API returns it.
@@ -22,6 +23,7 @@ func (c *console) nodePage(v *visit) error {
 	}
 	b := c.newBuilder(v, wholeLimits)
 	e := b.entry(n)
+	e.LacksWhy = !provenance.CanWalk(n.Type)
 	if n.GetPrompt() != nil || n.GetResponse() != nil {
 		b.relate(e)
 	}

@@ -172,11 +172,34 @@ func (c *console) revisePrompt(v *visit) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	name := v.Param("name")
+	if v.field("name") != name {
+		name = cmp.Or(v.trimmed("name"), name)
+	}
 	p, err := c.prompts().CreatePrompt(v.ctx, &pb.Prompt{
-		Name: cmp.Or(v.field("name"), v.Param("name")), Type: v.field("type"), Text: text,
+		Name: name, Type: v.field("type"), Text: text,
 		ConfigJson: withModel(v.trimmed("config"), v.field("model"), c.models()), CommitMessage: v.field("message"),
 	})
 	return promptLink(p), err
+}
+
+// checkNewPrompt refuses the name of a prompt that exists, of which a form for a new one would create a version.
+func (c *console) checkNewPrompt(v *visit, name string) error {
+	_, err := c.prompts().GetPrompt(v.ctx, &pb.PromptRequest{Name: name, Label: new("latest")})
+	if err == nil {
+		return badRequest("A prompt named %.64q exists. Edit it under Prompts, or choose another name.", name)
+	}
+	if hasStatus(err, http.StatusNotFound) {
+		return nil
+	}
+	return err
+}
+
+func (c *console) createPrompt(v *visit) (string, error) {
+	if err := c.checkNewPrompt(v, v.trimmed("name")); err != nil {
+		return "", err
+	}
+	return c.revisePrompt(v)
 }
 
 // editPrompt handles both forms of a prompt's page. They share its address, so that its links work after a refusal.

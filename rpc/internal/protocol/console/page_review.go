@@ -140,8 +140,8 @@ func (r *reviewView) findOwnScores(v *visit) {
 	}
 }
 
-// reviewScores returns a score for each field of the form. That of an empty field has no value.
-func reviewScores(v *visit) (scores []*pb.Score, err error) {
+// reviewScores returns the scores that the user has changed. One that the user has cleared has no value.
+func (c *console) reviewScores(v *visit) (scores []*pb.Score, err error) {
 	defined, err := v.definitions()
 	if err != nil {
 		return nil, err
@@ -150,30 +150,37 @@ func reviewScores(v *visit) (scores []*pb.Score, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, c := range criteria {
-		value, err := c.parse(v.field(c.Field()))
-		if err != nil {
-			return nil, err
-		}
-		scores = append(scores, &pb.Score{Name: c.Name, Value: value})
-	}
-	correction := &pb.Score{Name: correctionName, DataType: correctionName}
-	if text := v.field("correction"); strings.TrimSpace(text) != "" {
-		correction.Value = structpb.NewStringValue(text)
-	}
-	scores = append(scores, correction)
 	metadata, err := structpb.NewValue(map[string]any{criteriaKey: v.field("criteria")})
-	for _, s := range scores {
-		s.Id = reviewID(v, cmp.Or(v.field("response"), v.field("trace")), s.Name)
-		s.Source = "annotation"
-		s.Comment = v.field("comment")
-		s.Metadata = metadata
-		s.ResponseId = v.field("response")
+	if err != nil {
+		return nil, err
+	}
+	for _, criterion := range append(criteria, criterion{Name: correctionName}) {
+		s := &pb.Score{
+			Id: reviewID(v, cmp.Or(v.field("response"), v.field("trace")), criterion.Name), Name: criterion.Name,
+			Source: "annotation", Comment: v.field("comment"), Metadata: metadata, ResponseId: v.field("response"),
+		}
 		if s.ResponseId == "" {
 			s.TraceId = v.field("trace")
 		}
+		if s.Name == correctionName {
+			s.DataType = correctionName
+		}
+		switch field := criterion.Field(); {
+		case v.changed(field):
+			s.Value, err = criterion.parse(v.field(field))
+		case v.changed("comment") && v.field(field) != "":
+			var earlier *pb.Score
+			earlier, err = graphgrpc.NewScoreServiceClient(c.cfg.Conn).Get(v.ctx, &pb.ScoreRequest{Id: s.Id})
+			s.Value = earlier.GetValue()
+		default:
+			continue
+		}
+		if err != nil && !hasStatus(err, http.StatusNotFound) {
+			return nil, err
+		}
+		scores = append(scores, s)
 	}
-	return scores, err
+	return scores, nil
 }
 
 // saveReview stores the scores first, so that a correction becomes the expected output of the trace's dataset item.
@@ -182,11 +189,15 @@ func (c *console) saveReview(v *visit) (string, error) {
 	if err != nil {
 		return "", badRequest("The form's field next is not a query string.")
 	}
+	collects := v.Submitted("collect") || v.field("dataset") != ""
+	if collects && v.trimmed("dataset") == "" {
+		return "", errNoDataset
+	}
 	if err := c.saveScores(v); err != nil {
 		return "", err
 	}
 	switch {
-	case v.Submitted("collect") || v.field("dataset") != "":
+	case collects:
 		return "", c.addTraces(v, []string{v.field("trace")})
 	case v.Submitted("stay") || len(next) == 0:
 		next = maps.Clone(v.query)
@@ -195,9 +206,9 @@ func (c *console) saveReview(v *visit) (string, error) {
 	return v.Step(next), nil
 }
 
-// saveScores stores the scores of the form, and deletes those that the user has cleared.
+// saveScores stores the scores that the user has changed, and deletes the cleared ones.
 func (c *console) saveScores(v *visit) error {
-	scores, err := reviewScores(v)
+	scores, err := c.reviewScores(v)
 	if err != nil {
 		return err
 	}
@@ -213,11 +224,11 @@ func (c *console) saveScores(v *visit) error {
 				return badRequest("The score %.60q was not saved: %s", given[i].Name, result.Error)
 			}
 		}
-	} else if v.field("comment") != "" {
+	} else if v.changed("comment") && v.field("comment") != "" {
 		return badRequest("A comment belongs to a score. Choose one, or write a correction.")
 	}
 	for _, s := range scores {
-		if s.Value == nil && slices.Contains(v.r.PostForm["saved"], s.Name) {
+		if s.Value == nil {
 			if _, err := client.Delete(v.ctx, &pb.ScoreRequest{Id: s.Id}); err != nil && !hasStatus(err, http.StatusNotFound) {
 				return err
 			}

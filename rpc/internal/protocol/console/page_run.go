@@ -10,8 +10,11 @@ import (
 	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/prompt"
 )
 
 const (
@@ -52,7 +55,9 @@ type runForm struct {
 	Versions   []int32
 	Production int32
 	Baseline   string
-	judges     []string
+	// Variables are those of the version and its baseline. A typed value applies to all items.
+	Variables []string
+	judges    []string
 }
 
 // HasJudge reports whether a judge is selected.
@@ -168,13 +173,13 @@ func (c *console) planRun(v *visit) (*plan, error) {
 	p.nodeIDs = []string{version.GetId()}
 	p.subject = []any{version.GetId(), version.GetCreatedAt()}
 	p.conclude = func(state *workState) string { return c.concludeRun(v, state) }
-	p.Form = form
+	p.Form = &form
 	for _, dataset := range form.Datasets {
 		if dataset.Name == v.field("dataset") {
 			p.nodeIDs = append(p.nodeIDs, dataset.Id)
 		}
 	}
-	p.tasks, p.invalid = c.planRuns(v, p, form)
+	p.tasks, p.invalid = c.planRuns(v, p, &form)
 	tasks := p.tasks
 	p.commandFor = func(reports taskReports) string { return runCommands(v, tasks, reports) }
 	if !v.Submitted("dataset") {
@@ -184,7 +189,8 @@ func (c *console) planRun(v *visit) (*plan, error) {
 }
 
 // planRuns returns the run of the baseline, if there is one, and that of the candidate.
-func (c *console) planRuns(v *visit, p *plan, f runForm) ([]Task, error) {
+func (c *console) planRuns(v *visit, p *plan, f *runForm) ([]Task, error) {
+	variables := c.typedVariables(v, f, f.Prompt)
 	repetitions, err := strconv.ParseInt(v.Typed("repetitions", "1"), 10, 32)
 	if err != nil || repetitions < 1 || repetitions > maxRepetitions {
 		return nil, badRequest("Repetitions must be 1 to %d.", maxRepetitions)
@@ -194,7 +200,7 @@ func (c *console) planRuns(v *visit, p *plan, f runForm) ([]Task, error) {
 	}
 	run := evaluate.DatasetOptions{
 		Dataset: cmp.Or(f.Dataset, "DATASET"), Run: v.trimmed("run"), Repetitions: int32(repetitions),
-		Judges: f.judges, JudgeModel: v.field("judge_model"),
+		Judges: f.judges, JudgeModel: v.field("judge_model"), Variables: variables,
 	}
 	candidate := p.newRun(run, f.Prompt, p.Model)
 	if f.Baseline == baselineNone {
@@ -214,11 +220,28 @@ func (c *console) planRuns(v *visit, p *plan, f runForm) ([]Task, error) {
 	if run.Run != "" {
 		run.Run += "-baseline"
 	}
+	run.Variables = c.typedVariables(v, f, version)
 	return []Task{p.newRun(run, version, model), candidate}, nil
 }
 
+// typedVariables adds the variables of a version, which may be nil, to the form, and returns the values that they have there.
+func (c *console) typedVariables(v *visit, f *runForm, version *pb.Prompt) map[string]string {
+	resolved := cmp.Or(proto.CloneOf(version), &pb.Prompt{})
+	_ = prompt.Resolve(resolved, c.includedPrompts(v)) // the estimate reports a failure
+	typed := map[string]string{}
+	for _, name := range resolved.Variables[:min(len(resolved.Variables), maxTriedVariables)] {
+		if !slices.Contains(f.Variables, name) {
+			f.Variables = append(f.Variables, name)
+		}
+		if value := v.field("variable." + name); value != "" {
+			typed[name] = value
+		}
+	}
+	return typed
+}
+
 // readBaseline returns nil for the items' own messages.
-func (c *console) readBaseline(v *visit, f runForm) (*pb.Prompt, error) {
+func (c *console) readBaseline(v *visit, f *runForm) (*pb.Prompt, error) {
 	if f.Baseline == baselineItems {
 		return nil, nil
 	}
@@ -283,6 +306,7 @@ func runWords(r evaluate.DatasetOptions, model string) []string {
 	if r.Prompt != nil {
 		words = append(words, "--prompt", r.Prompt.Name, "--prompt-version", fmt.Sprint(r.Prompt.GetVersion()))
 	}
+	words = append(words, variableWords(r.Variables)...)
 	if r.Repetitions > 1 {
 		words = append(words, "--repetitions", fmt.Sprint(r.Repetitions))
 	}

@@ -109,7 +109,8 @@ func (p *judgesPanel) Stopped() (reasons []string) {
 	return reasons
 }
 
-func typedRule(v *visit) (*pb.ScoreRule, error) {
+// typedRule returns the rule of the form. If that exists, it keeps what the form has no value for.
+func (c *console) typedRule(v *visit) (*pb.ScoreRule, error) {
 	percent, err := strconv.ParseFloat(strings.Trim(v.field("percent"), " %"), 64)
 	sample := percent / 100
 	if inRange := sample > 0 && sample <= 1; err != nil || !inRange {
@@ -118,16 +119,26 @@ func typedRule(v *visit) (*pb.ScoreRule, error) {
 	if v.trimmed("judge") == "" {
 		return nil, badRequest("Name a judge: relevance, faithfulness, or one of your prompts.")
 	}
-	selected := &pb.ListTracesRequest{ExcludeEnvironment: stored.ExperimentEnvironment}
-	if environment := v.trimmed("only_environment"); environment != "" {
-		selected = &pb.ListTracesRequest{Environment: &environment}
+	rule := &pb.ScoreRule{
+		Judge: v.trimmed("judge"), Model: v.field("model"), Sample: sample,
+		Selection: &pb.ListTracesRequest{ExcludeEnvironment: stored.ExperimentEnvironment},
 	}
-	return &pb.ScoreRule{Judge: v.trimmed("judge"), Model: v.field("model"), Sample: sample, Selection: selected}, nil
+	list, err := graphgrpc.NewScoreServiceClient(c.cfg.Conn).ListRules(v.ctx, &pb.ListScoreRulesRequest{})
+	for _, running := range list.GetRules() {
+		if running.Name == rule.Judge {
+			rule.Selection, rule.SettleMs, rule.MaxWaitMs = running.Selection, running.SettleMs, running.MaxWaitMs
+		}
+	}
+	if environment := v.trimmed("only_environment"); environment != "" {
+		rule.Selection.Environment = &environment
+		rule.Selection.ExcludeEnvironment = ""
+	}
+	return rule, err
 }
 
 // estimateRule extrapolates from a dry run on the newest selected traces.
 func (c *console) estimateRule(v *visit) (*ruleEstimate, error) {
-	rule, err := typedRule(v)
+	rule, err := c.typedRule(v)
 	if err != nil {
 		return nil, err
 	}
@@ -203,7 +214,7 @@ func (c *console) ruleForm(v *visit) error {
 }
 
 func (c *console) startRule(v *visit) (string, error) {
-	rule, err := typedRule(v)
+	rule, err := c.typedRule(v)
 	if err != nil {
 		return "", err
 	}

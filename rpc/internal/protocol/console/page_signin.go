@@ -19,6 +19,8 @@ import (
 const (
 	signInPath     = Path + "signin"
 	signInLifetime = 12 * time.Hour
+	// retryKeyField has the key with which a form is sent again.
+	retryKeyField = "sign_in_key"
 )
 
 // signIn authenticates the console's users: by key (this file) or by single sign-on (page_oidc.go). It keeps the
@@ -41,7 +43,15 @@ func withCredential(ctx context.Context, credential string) context.Context {
 // the stored one, it sends the user to the sign-in page.
 func (s *signIn) require(page func(*visit) error) func(*visit) error {
 	return func(v *visit) (err error) {
-		if credential := s.unseal(v.r, credentialCookie); credential != "" {
+		credential := s.unseal(v.r, credentialCookie)
+		if key := v.trimmed(retryKeyField); key != "" {
+			if err := s.storeCredential(v, key); err != nil {
+				return s.showUnsentForm(v, problem(err))
+			}
+			credential = key
+		}
+		v.r.PostForm.Del(retryKeyField)
+		if credential != "" {
 			v.ctx, v.HasCookie = withCredential(v.ctx, credential), true
 		}
 		if tenant := v.r.PathValue("tenant"); tenant != "" {
@@ -55,6 +65,9 @@ func (s *signIn) require(page func(*visit) error) func(*visit) error {
 		}
 		if !hasStatus(err, http.StatusUnauthorized) {
 			return err
+		}
+		if v.Submitted(tokenField) {
+			return s.showUnsentForm(v, "Your credential has expired or was revoked")
 		}
 		query := url.Values{}
 		if v.r.Method == http.MethodGet && v.r.URL.RequestURI() != Path {
@@ -95,10 +108,23 @@ func (s *signIn) page(v *visit) error {
 }
 
 func (s *signIn) showPage(v *visit, next, problem string) error {
-	return v.show("signin", "Sign in", struct {
-		Next, Problem string
-		OIDC          bool
-	}{localTarget(next), problem, s.cfg.OIDC.ClientID != ""})
+	return v.show("signin", "Sign in", &signInView{Next: localTarget(next), Problem: problem, OIDC: s.cfg.OIDC.ClientID != ""})
+}
+
+type signInView struct {
+	Next, Problem string
+	OIDC          bool
+	// Unsent has the fields of a form that was refused for lack of a credential.
+	Unsent url.Values
+}
+
+// showUnsentForm shows a sign-in page that sends the form of the request again, so that nothing typed is lost.
+func (s *signIn) showUnsentForm(v *visit, problem string) error {
+	v.r.PostForm.Del(retryKeyField)
+	v.Who = nil
+	v.code = http.StatusUnauthorized
+	problem += ". Sign in to send what you typed."
+	return v.show("signin", "Sign in", &signInView{Next: Path, Problem: problem, OIDC: s.cfg.OIDC.ClientID != "", Unsent: v.r.PostForm})
 }
 
 func (s *signIn) submitKey(v *visit) error {

@@ -163,6 +163,8 @@ func (c *console) actOnTraces(v *visit) (string, error) {
 	return v.AsTraces(page), nil
 }
 
+var errNoDataset = badRequest("Name a dataset, new or existing.")
+
 func (c *console) addTraces(v *visit, ids []string) error {
 	traces, err := c.traceFilter(v)
 	if err != nil {
@@ -173,7 +175,7 @@ func (c *console) addTraces(v *visit, ids []string) error {
 	}
 	name := strings.TrimSpace(v.field("dataset"))
 	if name == "" {
-		return badRequest("Name a dataset, new or existing.")
+		return errNoDataset
 	}
 	d, err := c.datasets().PutDataset(v.ctx, &pb.Dataset{Name: name})
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/prompt"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 const (
@@ -143,10 +145,14 @@ func (f *tryForm) command(v *visit, model string, variables map[string]string) s
 	if model != "" {
 		words = append(words, "--model", model)
 	}
+	return v.Command(append(words, variableWords(variables)...)...)
+}
+
+func variableWords(variables map[string]string) (words []string) {
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
 		words = append(words, "--var", name+"="+variables[name])
 	}
-	return v.Command(words...)
+	return words
 }
 
 func (m editedMessage) isSystem() bool { return m.Role == "system" || m.Role == "developer" }
@@ -255,7 +261,22 @@ func (f *tryForm) fillVariables(v *visit, task *evaluate.Edit) (err error) {
 	return err
 }
 
+// switchTab exchanges the fields of the form for those that were typed on the other tab, which the form carries as JSON.
+func (v *visit) switchTab() {
+	left := v.r.PostForm
+	var entered url.Values
+	_ = json.Unmarshal([]byte(left.Get("other_tab")), &entered) // it is empty at the first switch
+	for _, name := range []string{"other_tab", "switch", tokenField} {
+		left.Del(name)
+	}
+	v.r.PostForm = url.Values{"other_tab": {message.JSONText(left)}}
+	maps.Copy(v.r.PostForm, entered)
+}
+
 func (c *console) submitTry(v *visit) error {
+	if v.Submitted("switch") {
+		v.switchTab()
+	}
 	if v.Submitted("save") {
 		return submit(c.saveTried, c.planPage(c.planTry))(v)
 	}

@@ -117,7 +117,9 @@ func (c *console) newUsageView(v *visit) (*usageView, error) {
 	}
 	view := &usageView{v: v, selected: selected, Days: v.Param("days"), last: v.dateOf(time.Now())}
 	unbounded := selected.After == nil && selected.Before == nil
-	if unbounded && selected.SessionId+selected.SessionKey != "" {
+	if !unbounded {
+		view.Days = "" // times replace the period
+	} else if selected.SessionId+selected.SessionKey != "" {
 		view.Days = cmp.Or(view.Days, "all")
 	}
 	if unbounded && view.Days != "all" {

@@ -5,7 +5,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -51,7 +50,6 @@ type plan struct {
 	Models   []string
 	Model    string
 	Warnings []string
-	Token    string
 	Estimate *estimate
 	Work     *workState
 	// Others is the tenant's other running work.
@@ -84,7 +82,7 @@ func (c *console) models() []string {
 
 // newPlan selects the form's model, or else the first preferred one that is allowed.
 func (c *console) newPlan(v *visit, template, title string, preferred ...string) *plan {
-	p := &plan{template: template, title: title, Token: rand.Text(), Models: c.models()}
+	p := &plan{template: template, title: title, Models: c.models()}
 	p.Model = p.chooseModel(v.field("model"), cmp.Or(p.Models...), preferred...)
 	return p
 }
@@ -219,7 +217,7 @@ func (c *console) planForm(makePlan planner) func(*visit) error {
 	return func(v *visit) error {
 		switch {
 		case v.Submitted("start"):
-			return submit(start, page)(v)
+			return submitRepeatable(start, page)(v)
 		case v.Submitted("stop"):
 			return submit(c.stopWork, page)(v)
 		}
@@ -307,7 +305,7 @@ func (c *console) newWork(v *visit, p *plan) *work {
 		tenant: v.Who.GetTenant(), page: v.FormPage(), Title: p.title, form: v.r.PostForm,
 		subject: digestOf(p.subject), tasks: p.digest(), done: make(chan struct{}), progress: "Waiting for the model",
 	}
-	w.id = digestOf(w.tenant, w.tasks, v.field("token"))
+	w.id = digestOf(w.tenant, w.tasks, v.field(tokenField))
 	w.Link = w.page + "&" + url.Values{"work": {w.id}, "node": {c.cfg.NodeID}}.Encode()
 	w.stopped, w.stop = context.WithCancel(context.Background())
 	return w

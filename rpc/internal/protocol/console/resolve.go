@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/uuid"
+
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
@@ -40,6 +42,22 @@ func (c *console) selectSession(v *visit, req *pb.UsageRequest) error {
 	}
 	*field = ref
 	return nil
+}
+
+// oneSession returns the id of the session that a text refers to. A whole id need not exist.
+func (c *console) oneSession(v *visit, ref string) (string, error) {
+	matches, err := c.resolve(v, "session", ref)
+	switch {
+	case err != nil:
+		return "", err
+	case len(matches) == 0 && uuid.Validate(ref) == nil:
+		return ref, nil
+	case len(matches) == 0:
+		return "", badRequest("No session has the id or key %.40q.", ref)
+	case len(matches) > 1:
+		return "", badRequest("%.40q names several sessions, such as %s and %s. Use an id.", ref, matches[0].Id, matches[1].Id)
+	}
+	return matches[0].Id, nil
 }
 
 // resolving lets the path of a page name its record by anything that Resolve takes. An id costs no further call. A key with

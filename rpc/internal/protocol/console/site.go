@@ -54,5 +54,5 @@ func (s *site) renderPage(v *visit) ([]byte, error) {
 			return nil, err
 		}
 	}
-	return body.Bytes(), nil
+	return withTokens(body.Bytes()), nil
 }

@@ -43,6 +43,7 @@ type visit struct {
 	selected    url.Values
 	definitions definitionReader
 	ownJudges   func() []string
+	submissions *submissionList
 
 	// origin is the URL of the server, as the browser reaches it.
 	origin   string
@@ -113,7 +114,7 @@ func (c *console) serve(page func(*visit) error) http.HandlerFunc {
 		v := &visit{
 			w: w, r: r, query: r.URL.Query(), zone: zoneOf(r), Base: Path, Assets: c.assetVersion, Theme: cookieValue(r, themeCookie),
 			ctx: metadata.AppendToOutgoingContext(ctx, "user-agent", "memory-graph-console"), BasePath: c.cfg.BasePath,
-			origin: c.cfg.origin(r), OffersFiles: c.cfg.Commands.hasFiles(),
+			origin: c.cfg.origin(r), OffersFiles: c.cfg.Commands.hasFiles(), submissions: &c.submissions,
 		}
 		v.definitions = newDefinitionReader(v, c.cfg)
 		v.ownJudges = sync.OnceValue(func() []string { return c.readOwnJudges(v) })

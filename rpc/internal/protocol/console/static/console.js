@@ -179,12 +179,21 @@ function handleReviewKey(event) {
   }
   if (modified || !/^\d$/.test(event.key) || target.matches(textFields)) return;
   const criteria = [...form.querySelectorAll("fieldset")];
-  const criterion = target.closest("fieldset") ?? criteria[0];
-  const [choice] = inputs(`[data-key="${event.key}"]`, criterion);
-  if (!choice) return inputs("[type=number]", criterion)[0]?.focus();
+  const focused = target.closest("fieldset") ?? criteria[0];
+  const after = (/** @type {HTMLFieldSetElement} */ criterion) => criteria[criteria.indexOf(criterion) + 1] ?? criterion;
+  // A digit that may begin a longer value keeps the focus. The next digit completes that value, or else scores the next criterion.
+  const begun = focused.dataset.begun ?? "";
+  const completes = inputs(`[data-key="${begun + event.key}"]`, focused).length > 0;
+  const criterion = begun && !completes ? after(focused) : focused;
+  const digits = completes ? begun + event.key : event.key;
+  const choices = inputs(`[data-key^="${digits}"]`, criterion);
+  if (choices.length === 0) return inputs("[type=number]", criterion)[0]?.focus();
   event.preventDefault();
-  choice.checked = true;
-  (criteria[criteria.indexOf(criterion) + 1] ?? criterion).focus();
+  for (const choice of choices) choice.checked ||= choice.dataset.key === digits;
+  const isWhole = choices.every((choice) => choice.dataset.key === digits);
+  (isWhole ? after(criterion) : criterion).focus();
+  criterion.dataset.begun = isWhole ? "" : digits;
+  criterion.onblur = () => (criterion.dataset.begun = "");
 }
 
 /** Asks before the reviewer leaves scores or texts that are not saved. */
@@ -343,11 +352,28 @@ document.addEventListener("keydown", (event) => {
   keys[event.key]();
 });
 
+/** Try's tabs send the form, so that what was typed on one is still there on return. @param {MouseEvent} event */
+function switchTab(event) {
+  const form = document.getElementById("try");
+  const tab = event.target;
+  if (!(form instanceof HTMLFormElement) || !(tab instanceof HTMLAnchorElement) || opensElsewhere(event)) return;
+  event.preventDefault();
+  if (tab.ariaCurrent) return;
+  const button = Object.assign(document.createElement("button"), { name: "switch", formAction: tab.href, hidden: true });
+  form.appendChild(button).click();
+}
+
+/** Makes a reload fetch the page, instead of sending again the form whose result it shows, such as a new key. */
+function forgetSentForm() {
+  if (document.querySelector(".alert.good[role=status]")) history.replaceState(null, "", location.href);
+}
+
 function openTarget() {
   for (const fold of document.querySelectorAll("details:target, details:has(:target)")) fold.setAttribute("open", "");
 }
 
 document.addEventListener("keydown", handleReviewKey);
+document.getElementById("try-tabs")?.addEventListener("click", switchTab);
 addEventListener("hashchange", openTarget);
 addEventListener("load", openTarget);
 reportZone();
@@ -357,6 +383,7 @@ offerSelection();
 guardReview();
 offerMessageButtons();
 limitUploads();
+forgetSentForm();
 offerKnownValues();
 offerSpans();
 offerHighlights();
