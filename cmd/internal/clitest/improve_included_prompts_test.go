@@ -51,6 +51,8 @@ func TestIncludedPromptsReachTheModel(t *testing.T) {
 	execute(t, "", judged...) // it fails, because the model gives no verdict
 	s.wantLastRequest(". Agree.")
 
+	s.command("prompt", "label", "helpdesk", "2", "production", "--remove")
+	s.command("prompt", "label", "relevance", "1", "production", "--remove")
 	s.command("prompt", "delete", "policy", "--all")
 	calls := len(s.model.Requests())
 	const missing = `includes "policy" with the label production, which does not exist`

@@ -49,12 +49,9 @@ func TestInstructionsHaveTheTextOfAnIncludedPrompt(t *testing.T) {
 	h := start(t)
 	h.say("I wear size 38")
 	h.model.Answer(http.StatusOK, extracttest.Facts())
-	h.publish("shop", "@@@langfusePrompt:name=sizes|label=production@@@")
-	req := &pb.ExtractMemoriesRequest{InstructionsPrompt: "shop"}
-	_, err := h.try(t.Context(), req)
-	h.WantRefusal(err, graph.Precondition, reasonInstructions)
 	h.publish("sizes", "Remember sizes.")
-	txntest.Must(h.try(t.Context(), req))(t)
+	h.publish("shop", "@@@langfusePrompt:name=sizes|label=production@@@")
+	txntest.Must(h.try(t.Context(), &pb.ExtractMemoriesRequest{InstructionsPrompt: "shop"}))(t)
 	if body := h.model.Requests()[0].Body; !strings.Contains(body, "Remember sizes.") {
 		t.Errorf("the model got %s", body)
 	}

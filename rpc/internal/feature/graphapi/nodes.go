@@ -12,6 +12,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/prompt"
 )
 
 // CreateNode creates a node of any type but a session.
@@ -64,7 +65,7 @@ func (s *Service) DeleteNode(ctx context.Context, req *pb.DeleteNodeRequest) (*e
 	case stored.MemoryType: // its deletion leaves a tombstone
 		return &emptypb.Empty{}, s.Memories.DeleteNode(ctx, withCascade(ctx, req), req.NodeId)
 	case stored.AgentType, stored.TemplateType:
-		if err := s.checkNoHeldEdge(ctx, w, req.NodeId); err != nil {
+		if err := s.checkNotNeeded(ctx, w, req.NodeId); err != nil {
 			return nil, err
 		}
 	}
@@ -75,8 +76,8 @@ func (s *Service) DeleteNode(ctx context.Context, req *pb.DeleteNodeRequest) (*e
 	return &emptypb.Empty{}, err
 }
 
-// checkNoHeldEdge is [stored.CheckNoHeldEdge] in the current state. A retry keeps its stored result.
-func (s *Service) checkNoHeldEdge(ctx context.Context, w *txn.Write, id string) error {
+// checkNotNeeded refuses to delete a node with a held edge, or an included prompt. A retry keeps its stored result.
+func (s *Service) checkNotNeeded(ctx context.Context, w *txn.Write, id string) error {
 	st, err := s.Engine.OpenCurrentSnapshot(ctx)
 	if err != nil {
 		return err
@@ -85,7 +86,7 @@ func (s *Service) checkNoHeldEdge(ctx context.Context, w *txn.Write, id string) 
 	if _, retried, err := w.LookupResult(ctx); err != nil || retried {
 		return err
 	}
-	return stored.CheckNoHeldEdge(st.Graph, id)
+	return cmp.Or(stored.CheckNoHeldEdge(st.Graph, id), prompt.CheckDeleteNode(st.Graph, id))
 }
 
 // appliedType returns the type of a record in this node's state, or 0.

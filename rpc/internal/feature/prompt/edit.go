@@ -19,6 +19,9 @@ type edit struct {
 	txn        *txn.Txn
 	credential string
 	plan       *txn.Plan
+	// created is the version that the plan adds, if any, and deleted has the ids of those that it deletes.
+	created *pb.Node
+	deleted []string
 }
 
 func (e *edit) add(w *logpb.RecordWrite) {
@@ -64,6 +67,7 @@ func (e *edit) addVersion(n *pb.Node) error {
 		return graph.Invalidf("text", "a plugin's change made the prompt invalid: %v", err)
 	}
 	e.add(txn.Create(n))
+	e.created = n
 	return nil
 }
 
@@ -127,14 +131,19 @@ func (e *edit) move(label string, to int32) {
 	}
 }
 
+func (e *edit) delete(version *pb.Node) error {
+	e.add(txn.Delete(version.Id))
+	e.deleted = append(e.deleted, version.Id)
+	return stored.CheckNoHeldEdge(e.view, version.Id)
+}
+
 // deleteVersion keeps the head, so that the number is not used again.
 func (e *edit) deleteVersion(number int32) error {
 	switch n, err := e.version(number); {
 	case err == nil:
-		if err := stored.CheckNoHeldEdge(e.view, n.Id); err != nil {
+		if err := e.delete(n); err != nil {
 			return err
 		}
-		e.add(txn.Delete(n.Id))
 	case !errors.Is(err, graph.NotFound) || !slices.Contains(e.Versions, number): // DeleteNode leaves a version listed
 		return err
 	}
@@ -159,10 +168,9 @@ func (e *edit) deleteAll() error {
 			return err
 		}
 		if n.GetRecording().GetPromptVersion() != nil {
-			if err := stored.CheckNoHeldEdge(e.view, n.Id); err != nil {
+			if err := e.delete(n.Node); err != nil {
 				return err
 			}
-			e.add(txn.Delete(n.Id))
 		}
 	}
 	if len(e.plan.Steps) == 0 {

@@ -23,7 +23,7 @@ const (
 
 const reasonUnresolved = "PROMPT_UNRESOLVED"
 
-// ReferencePattern matches a reference to another prompt. rpc/evaluate/internal/compose and both SDKs have a copy.
+// ReferencePattern matches a reference to another prompt. rpc/evaluate/internal/compose has a copy.
 var ReferencePattern = regexp.MustCompile(`@@@langfusePrompt:name=([^|\n]{1,256})\|(version|label)=([\w.-]{1,64})@@@`)
 
 // A Source returns the version that a request selects, as it is stored, or nil if there is none.

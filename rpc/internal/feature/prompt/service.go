@@ -122,7 +122,7 @@ func (s *Service) write(ctx context.Context, req namedRequest, change func(*edit
 	if t.Replayed != nil {
 		return replyOf(*t.Replayed), nil
 	}
-	unlock, err := t.Lock("prompt " + req.GetName())
+	unlock, err := t.Lock("prompts") // checkIncludes reads the other prompts
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,10 @@ func (s *Service) write(ctx context.Context, req namedRequest, change func(*edit
 		}
 		h.UpdatedAt = timestamppb.New(st.Now)
 		e := &edit{head: h, txn: t, credential: txn.CallOf(ctx).CredentialID(), plan: h.newPlan()}
-		return e.plan, change(e)
+		if err := change(e); err != nil {
+			return nil, err
+		}
+		return e.plan, e.checkIncludes()
 	})
 	return replyOf(result), err
 }
