@@ -28,11 +28,8 @@ import (
 // maxDatasetFileBytes bounds a file of `dataset import`, which is read before anything is stored.
 const maxDatasetFileBytes = 256 << 20
 
-// The names of two columns, in descending precedence.
-var (
-	inputColumns    = []string{"input", "inputs", "question", "prompt", "query", "user_input"}
-	expectedColumns = []string{"expected_output", "expected", "expected_answer", "ground_truth", "reference", "ideal", "answer", "output", "outputs"}
-)
+// inputColumns are in descending precedence.
+var inputColumns = []string{"input", "inputs", "question", "prompt", "query", "user_input"}
 
 var (
 	// caseColumns say what an item asks. A file without any of them is a table of variables.
@@ -42,6 +39,10 @@ var (
 	})
 )
 
+func isItemColumn(name string) bool {
+	return slices.Contains(itemColumns, name) || isNamedReference(name)
+}
+
 func containsAny(names, wanted []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(wanted, name) })
 }
@@ -50,7 +51,7 @@ func containsAny(names, wanted []string) bool {
 func asVariables(cells map[string]json.RawMessage, header []string) string {
 	variables := maps.Clone(cells)
 	for _, name := range header {
-		if variables[name] == nil && !slices.Contains(itemColumns, name) {
+		if variables[name] == nil && !isItemColumn(name) {
 			variables[name] = json.RawMessage(`""`)
 		}
 	}
@@ -88,8 +89,9 @@ func textOf(value json.RawMessage) (text string) {
 	return text
 }
 
-// item converts a row. If the row has no id, one is derived from its content and its dataset.
-func (r itemRow) item(dataset string, hasCaseColumn bool) (*pb.DatasetItem, error) {
+// item converts a row. expected is the file's column of expected outputs, or "". If the row has no id, one is derived from
+// its content and its dataset.
+func (r itemRow) item(dataset, expected string, hasCaseColumn bool) (*pb.DatasetItem, error) {
 	id := textOf(r.take("id"))
 	item := &pb.DatasetItem{
 		Dataset:          dataset,
@@ -97,7 +99,11 @@ func (r itemRow) item(dataset string, hasCaseColumn bool) (*pb.DatasetItem, erro
 		SourceTraceId:    textOf(r.take("source_trace_id")),
 		SourceSpanId:     textOf(r.take("source_span_id")),
 	}
-	values := &pb.DatasetItemJson{ExpectedOutput: string(r.take(expectedColumns...)), Variables: string(r.takeJSON("variables"))}
+	values := &pb.DatasetItemJson{Variables: string(r.takeJSON("variables"))}
+	if expected != "" {
+		values.ExpectedOutput = string(r.take(expected))
+	}
+	hasExpectedCell := values.ExpectedOutput != "" || slices.Contains(r.Header, expected)
 	metadata := r.takeJSON("metadata")
 	chat := chatLine{Tools: r.takeJSON("tools")}
 	if messages := r.takeJSON("messages"); messages != nil && json.Unmarshal(messages, &chat.Messages) != nil {
@@ -105,7 +111,7 @@ func (r itemRow) item(dataset string, hasCaseColumn bool) (*pb.DatasetItem, erro
 	}
 	last := len(chat.Messages) - 1
 	if last >= 0 && r.Values["input"] == nil {
-		if values.ExpectedOutput == "" && last > 0 && roleOf(chat.Messages[last]) == "assistant" {
+		if !hasExpectedCell && last > 0 && roleOf(chat.Messages[last]) == "assistant" {
 			values.ExpectedOutput = string(chat.Messages[last])
 			chat.Messages = chat.Messages[:last]
 		}
@@ -177,6 +183,7 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 	var repeats repeatedIDs
 	size := 0
 	hasCaseColumn := false
+	expected := expectedColumnOf(ctx, file)
 	err = importer.ReadRows(ctx, file.Source, options, func(row importer.Row) error {
 		if len(items) == file.MaxRows {
 			return fmt.Errorf("there are more than %d rows: split the file", file.MaxRows)
@@ -190,7 +197,7 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 		}
 		read.question = textOf(itemRow(row).take(questionColumn))
 		hasCaseColumn = hasCaseColumn || containsAny(row.Header, caseColumns) || containsAny(slices.Collect(maps.Keys(row.Values)), caseColumns)
-		item, err := itemRow(row).item(dataset, hasCaseColumn)
+		item, err := itemRow(row).item(dataset, expected, hasCaseColumn)
 		if err != nil {
 			return err
 		}
@@ -224,6 +231,9 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 	case withoutInput >= 0:
 		fmt.Fprintf(c.Stderr, "note: there is no input column, so these columns become a prompt's variables, and metadata: %.40q; "+
 			"if one is the input, name it with --column NAME=input\n", slices.Sorted(maps.Keys(others)))
+	case len(others) > 0 && slices.Contains(answerColumns, expected):
+		fmt.Fprintf(c.Stderr, "note: %q is the expected output, and these columns become metadata: %.40q; "+
+			"--column NAME=expected_output names another\n", expected, slices.Sorted(maps.Keys(others)))
 	case len(others) > 0:
 		fmt.Fprintf(c.Stderr, "note: these columns become metadata: %.40q\n", slices.Sorted(maps.Keys(others)))
 	}

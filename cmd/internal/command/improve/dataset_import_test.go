@@ -25,3 +25,31 @@ func TestARowThatOverwritesAnotherGetsAWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestAFileHasOneColumnOfExpectedOutputs(t *testing.T) {
+	const chat = `"[{""role"":""user"",""content"":""q""},{""role"":""assistant"",""content"":""app""}]"`
+	for content, want := range map[string]string{
+		"question,answer,ground_truth\nq,app,truth\nr,app,\n":            `"truth"|`,
+		"question,answer,ground_truth\nq,app,\n":                         "",
+		"question,answer,Reference Answer (v2)\nq,app,\nr,app,truth\n":   `|"truth"`,
+		"question,reference,goldenOutput,output\nq,T-1,truth,app\n":      `"truth"`,
+		"question,refined_answer,answer\nq,app,truth\n":                  `"truth"`,
+		"text,target,correct-response\nq,French,truth\n":                 `"truth"`,
+		"messages,expected\n" + chat + ",\n":                             "",
+		`{"input":"q","answer":"app"}` + "\n" + `{"input":"r","gold":1}`: "|1",
+	} {
+		open := func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(content)), nil }
+		file := ItemFile{Source: importer.Source{Name: "cases", Open: open}, MaxBytes: 1000, MaxRows: 10}
+		if !strings.HasPrefix(content, "{") {
+			file.Source.Name += ".csv"
+		}
+		items, err := readItems(t.Context(), cli.InProcess(nil, io.Discard, io.Discard), "d", file)
+		var got []string
+		for _, item := range items {
+			got = append(got, item.Json.ExpectedOutput)
+		}
+		if err != nil || strings.Join(got, "|") != want {
+			t.Errorf("%q: got %q (%v), want %q", content, got, err, want)
+		}
+	}
+}

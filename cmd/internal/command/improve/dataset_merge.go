@@ -66,6 +66,8 @@ type itemState struct {
 	sources            [3]string
 	archived           bool
 	collected          bool
+	// isMarked is set if the input is incomplete or inferred. A put with an input removes that mark.
+	isMarked bool
 }
 
 func stateOf(item *pb.DatasetItem) *itemState {
@@ -77,6 +79,7 @@ func stateOf(item *pb.DatasetItem) *itemState {
 		sources:   [3]string{item.SourceResponseId, item.SourceTraceId, item.SourceSpanId},
 		archived:  item.GetArchived(),
 		collected: hasSource(item),
+		isMarked:  item.Incomplete || item.Inferred,
 	}
 }
 
@@ -142,7 +145,7 @@ func (m *merge) noteSurprises(row fileItem, old *itemState) {
 }
 
 func isMetadataColumn(name string) bool {
-	return name == "metadata" || !slices.Contains(itemColumns, name)
+	return name == "metadata" || !isItemColumn(name)
 }
 
 // reduce removes the values that are stored already from a row, and reports whether it still changes its item.
@@ -153,13 +156,16 @@ func (m *merge) reduce(row fileItem) (changes bool) {
 	}
 	now := stateOf(row.DatasetItem)
 	hasNewSource := now.sources != old.sources && now.sources != [3]string{}
+	// The server renews the variables that repeat an earlier input only if it gets the input.
+	mayRenew := row.Json.Variables != "" && now.variables != old.variables && !old.isMarked
+	needsInput := hasNewSource || mayRenew // with an input, the server does not copy the source
 	for _, field := range []struct {
 		value     *string
 		isSame    bool
 		hasColumn bool
 	}{
-		{&row.Json.Input, now.input == old.input && !hasNewSource, false}, // with an input, the server does not copy the source
-		{&row.Json.ExpectedOutput, now.expected == old.expected, containsAny(row.header, expectedColumns)},
+		{&row.Json.Input, now.input == old.input && !needsInput, false},
+		{&row.Json.ExpectedOutput, now.expected == old.expected, slices.ContainsFunc(row.header, isExpectedColumn)},
 		{&row.Json.Variables, now.variables == old.variables || row.keepsVariables, slices.Contains(row.header, "variables")},
 		{&row.Json.Metadata, now.metadata == old.metadata, slices.ContainsFunc(row.header, isMetadataColumn)},
 	} {

@@ -97,7 +97,8 @@ func memberColumns(keys map[string]json.RawMessage) []string {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(keys)), func(name string) bool {
 		plain := strings.ToLower(withoutSeparators.Replace(name))
 		hasMeaning := slices.ContainsFunc(itemColumns, func(column string) bool { return withoutSeparators.Replace(column) == plain })
-		return hasMeaning || !plainHeader.MatchString(name) || tablefile.UnsafeInCell.MatchString(name)
+		isPlain := plainHeader.MatchString(name) && !tablefile.UnsafeInCell.MatchString(name)
+		return hasMeaning || isNamedReference(name) || !isPlain
 	})
 	return names[:min(len(names), maxMemberColumns)]
 }
