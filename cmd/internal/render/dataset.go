@@ -88,13 +88,16 @@ func StoredItem(item *pb.DatasetItem) string {
 // CollectedItems reports what a selection of calls added to a dataset.
 func CollectedItems(r *pb.AddDatasetItemsResponse, skipsDuplicates bool) string {
 	text := fmt.Sprintf("%d added, %d already in the dataset, %d skipped", r.Added, r.Existing, r.Skipped)
+	if r.Updated > 0 {
+		text += fmt.Sprintf("\nexpected outputs updated: %d", r.Updated)
+	}
 	switch {
 	case r.Duplicates == 0:
 		return text
 	case skipsDuplicates:
 		return fmt.Sprintf("%s\nduplicates left out: %d", text, r.Duplicates)
 	}
-	return fmt.Sprintf("%s\nnew distinct cases: %d, duplicates: %d (--skip-duplicates leaves them out)", text, r.Added-r.Duplicates, r.Duplicates)
+	return fmt.Sprintf("%s\nnew distinct cases: %d, duplicates: %d", text, r.Added-r.Duplicates, r.Duplicates)
 }
 
 // DatasetItems lists items.

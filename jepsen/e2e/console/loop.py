@@ -46,7 +46,7 @@ def collect_bad_answers(tour: Tour) -> None:
     tour.open("Health")
     tour.click("support version 2")
     tour.page.get_by_label("Dataset").fill("bad-answers")
-    tour.page.get_by_label("Skip duplicates").check()
+    expect(tour.page.get_by_label("Skip duplicates")).to_be_checked()
     tour.press("Add to dataset")
     expect(tour.page.get_by_role("status")).to_contain_text(re.compile("Added [1-9]"))
 

@@ -102,6 +102,23 @@ func TestAnItemHasTheVariablesOfItsCall(t *testing.T) {
 	}
 }
 
+func TestCollectingOverHTTPSkipsDuplicatesByDefault(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	w := r.web(nil)
+	for _, id := range []string{"a", "b"} {
+		r.record(obj{"session_key": id, "call_id": id, "input": "Why?", "output": "So."})
+	}
+	for name, c := range map[string][2]string{
+		"calls": {`{"calls": {}}`, `"added": 1,`},
+		"kept":  {`{"traces": {}, "skipDuplicates": false}`, `"added": 2,`},
+		"ids":   {`{"ids": ["a", "b"]}`, `"added": 2,`},
+	} {
+		w.call("POST /v1/datasets", `{"name": "`+name+`"}`).want(200)
+		w.call("POST /v1/datasets/"+name+"/items", c[0]).want(200, c[1])
+	}
+}
+
 func TestAPromptVersionShowsItsExperiments(t *testing.T) {
 	t.Parallel()
 	r := start(t)

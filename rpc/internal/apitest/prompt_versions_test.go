@@ -45,11 +45,18 @@ func TestLangfusePromptsIncludeOthers(t *testing.T) {
 	w.call("GET"+prompts+"/c", "").want(200, `"content":"say \"hi\""`)
 	w.call("GET"+prompts+"/c?resolve=false", "").want(200, reference)
 	w.call("GET"+prompts+"?limit=1", "").want(200, `"lastConfig":{"z":1,"a":2}`, `"totalItems":2`)
+	w.call("GET /v1/prompts/c", "").want(200, `say \"hi\"`).without(reference)
+	w.call("GET /v1/prompt?name=c&resolve=false", "").want(200, reference)
+	included := w.call("GET /v1/prompt?name=a/b&version=1", "").matches(`"id": *"([^"]+)"`)[0]
+	w.call("DELETE /v1/nodes/"+included, "").want(400, "would break version 1 of")
+	w.call("DELETE"+prompts+"/a/b", "").want(400, "would break version 1 of")
+
+	w.call("POST /v1/prompts/c/labels", `{"version": 1, "remove_labels": ["production"]}`).want(200)
 	w.call("POST"+prompts, `{"name": "a/b", "prompt": "`+reference+`"}`).want(201)
-	w.call("GET"+prompts+"/c", "").want(400, "includes itself")
+	w.call("GET"+prompts+"/c?version=1", "").want(400, "includes itself")
 	w.call("DELETE"+prompts+"/a/b?label=", "").want(400)
 	w.call("DELETE"+prompts+"/a/b", "").want(204)
-	w.call("GET"+prompts+"/c", "").want(404, "a/b")
+	w.call("GET"+prompts+"/c?version=1", "").want(404, "a/b")
 }
 
 func TestTenantsHaveTheirOwnPrompts(t *testing.T) {

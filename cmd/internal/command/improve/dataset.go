@@ -125,6 +125,7 @@ output is its answer unless you give another, and the item is erased with the ca
 			f.StringVar(&req.SourceResponseId, "call", "", "response id or call id that the item is taken from")
 			f.StringVar(&req.Json.Input, "input", "", "the input; - reads standard input")
 			f.StringVar(&req.Json.ExpectedOutput, "expected", "", "the expected output; - reads standard input")
+			f.StringVar(&req.Json.Variables, "variables", "", "the values of a prompt's variables, as a JSON object; null clears them")
 			f.BoolVar(&isJSON, "json", false, "the input and the expected output are JSON")
 			f.StringArrayVar(&metadata, "metadata", nil, "key=value, by which an erasure can find the item; may be repeated")
 			cmd.MarkFlagsOneRequired("call", "input", "id")
@@ -159,7 +160,7 @@ func newDatasetCollectCommand(p *cli.Program) *cobra.Command {
 		Use: "collect DATASET", Short: "Add all calls that match a filter to a dataset", Kind: cli.Upload, Args: cobra.ExactArgs(1),
 		Long: `Add the calls that "memory-graph calls" lists with the same filter, at most 10,000, and create the dataset if it is
 new. Each call is added once, and those of experiments only with --environment. The expected output is the call's
-correction, if it has one.`,
+correction, if it has one. Collect a call again to give its item a newer correction.`,
 		Example: "  memory-graph dataset collect support --score 'helpful<0.5' --after 7d",
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
@@ -167,7 +168,7 @@ correction, if it has one.`,
 			selection.ExcludeExperiments()
 			f.Int32Var(&req.Calls.Limit, "limit", 0, "only this many of the newest calls, up to 1000; 0 means all")
 			f.BoolVar(&req.ExpectAnswers, "expect-answers", false, "without a correction, expect the call's own answer")
-			f.BoolVar(&req.SkipDuplicates, "skip-duplicates", false, "leave out calls with the same messages, tools and variables as another item")
+			f.BoolVar(&req.SkipDuplicates, "skip-duplicates", true, "leave out calls with the same messages, tools and variables as another item")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			if err := selection.Fill(ctx, c, req.Calls); err != nil {

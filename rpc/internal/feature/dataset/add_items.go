@@ -116,11 +116,12 @@ func (p *planner) addCall(req *pb.AddDatasetItemsRequest, id string, seen map[st
 	response := p.selectedCall(req, id)
 	itemID := copiedItemID(reply.DatasetId, response.GetId())
 	old := p.node(stored.ItemNodeID(itemID), stored.ItemType).Node
-	isDuplicate := false
-	if p.err == nil && !seen[itemID] && itemOf(old).ExpectedOutput == "" {
+	var isDuplicate, isUpdated bool
+	if p.err == nil && !seen[itemID] && p.awaitsExpectedOutput(old, response) {
 		expected := p.expectedOutput(response, req.ExpectAnswers)
 		item := p.putItem(&pb.DatasetItem{Dataset: req.Dataset, Id: itemID, SourceResponseId: response.Id, ExpectedOutput: expected})
 		isDuplicate = p.err == nil && !item.Archived && cases.add(item)
+		isUpdated = item.ExpectedOutput != itemOf(old).ExpectedOutput
 	}
 	var refusal *graph.Error
 	switch {
@@ -136,6 +137,9 @@ func (p *planner) addCall(req *pb.AddDatasetItemsRequest, id string, seen map[st
 		p.err = nil
 	case old != nil || seen[itemID]:
 		reply.Existing++
+		if isUpdated {
+			reply.Updated++
+		}
 		seen[itemID] = true
 	case isDuplicate && req.SkipDuplicates:
 		reply.Duplicates++
@@ -147,6 +151,28 @@ func (p *planner) addCall(req *pb.AddDatasetItemsRequest, id string, seen map[st
 		reply.Added++
 		seen[itemID] = true
 	}
+}
+
+// awaitsExpectedOutput reports whether the item of a call, which may be nil, has no expected output, or one that is older
+// than the call's correction.
+func (r *reader) awaitsExpectedOutput(item, response *pb.Node) bool {
+	expected := itemOf(item).ExpectedOutput
+	if expected == "" {
+		return true
+	}
+	correction := r.correction(response)
+	if correction == nil {
+		return false
+	}
+	for version := range r.history(item) {
+		if version.ExpectedOutput != expected {
+			return false
+		}
+		if !cmp.Or(version.UpdatedAt, item.CreatedAt).AsTime().After(correction.UpdatedAt.AsTime()) {
+			return true
+		}
+	}
+	return false
 }
 
 // selectedCall returns the response with an id or a call id, or the response that stands for a trace or a turn. That is

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -17,6 +18,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
+
+// maxVersionsRead bounds the earlier versions of an item that a write reads.
+const maxVersionsRead = 20
 
 func itemOf(n *pb.Node) *pb.StoredDatasetItem {
 	return cmp.Or(n.GetRecording().GetDatasetItem(), &pb.StoredDatasetItem{})
@@ -51,6 +55,22 @@ func (r *reader) asOf(n *pb.Node, at *timestamppb.Timestamp) *pb.Node {
 		}
 	}
 	return nil
+}
+
+// history yields a stored item, and then its newest earlier versions.
+func (r *reader) history(n *pb.Node) iter.Seq[*pb.StoredDatasetItem] {
+	return func(yield func(*pb.StoredDatasetItem) bool) {
+		if !yield(itemOf(n)) {
+			return
+		}
+		count := 0
+		for version := range r.lookup(versions.of(n.Id)) {
+			count++
+			if !yield(itemOf(version)) || count == maxVersionsRead {
+				return
+			}
+		}
+	}
 }
 
 func (r *reader) showItem(n *pb.Node, asJSON bool) *pb.DatasetItem {
@@ -131,6 +151,9 @@ func (p *planner) putItem(req *pb.DatasetItem) *pb.StoredDatasetItem {
 	p.setJSON(n, "input", &it.Input, values.Input)
 	p.setJSON(n, "expected_output", &it.ExpectedOutput, values.ExpectedOutput)
 	p.setJSON(n, "metadata", &it.Metadata, values.Metadata)
+	if old != nil && values.Input != "" {
+		values.Variables = cmp.Or(p.renewedVariables(old, it, values.Variables), values.Variables)
+	}
 	p.setVariables(n, values.Variables)
 	p.setSubjects(n, values.Metadata, it.Metadata)
 	lists := [][]byte{allItems.of(dataset), allItems.of("")}

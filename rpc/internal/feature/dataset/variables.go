@@ -51,6 +51,11 @@ func AddTemplate(ctx context.Context, st *txn.Snapshot, page *pb.GetContextRespo
 // variablesOf returns the variables of a call as a JSON object, or "" if none is known.
 func (r *reader) variablesOf(response *pb.Node, input []json.RawMessage) string {
 	template, stated := r.templateOf(response)
+	return r.matchTemplate(template, stated, input)
+}
+
+// matchTemplate is variablesOf for a template, which may be nil, and the values that were stated with it.
+func (r *reader) matchTemplate(template *pb.Node, stated map[string]string, input []json.RawMessage) string {
 	m := &matcher{stated: stated, values: map[string]any{}}
 	for name, value := range stated {
 		m.values[name] = value

@@ -198,6 +198,9 @@ func (c *console) addTraces(v *visit, ids []string) error {
 	if reply.Existing > 0 {
 		text += fmt.Sprintf(" Already there: %s.", count(reply.Existing))
 	}
+	if reply.Updated > 0 {
+		text += fmt.Sprintf(" Expected outputs updated: %s.", count(reply.Updated))
+	}
 	if reply.Duplicates > 0 && skips {
 		text += fmt.Sprintf(" Duplicates left out: %s.", count(reply.Duplicates))
 	} else if reply.Duplicates > 0 {

@@ -45,6 +45,7 @@ func (x *exchange) receiveFrom(b *body, req proto.Message) error {
 	if err := x.decode(data, scanner, req, times); err != nil || x.isOTLP() {
 		return err
 	}
+	x.setQueryDefaults(req)
 	if err := setQuery(req, x.r.URL.RawQuery, times); err != nil {
 		return err
 	}
@@ -128,6 +129,7 @@ func (x *exchange) decodeMessage(data []byte, req proto.Message, times timeTexts
 	if hasEmptyUser(data, m) {
 		return errEmptyUser()
 	}
+	setBodyDefaults(data, req)
 	return nil
 }
 

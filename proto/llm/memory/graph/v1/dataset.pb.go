@@ -336,7 +336,8 @@ type DatasetItem struct {
 	UpdatedAt *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
 	// The copied context lacks something that the model saw.
 	Incomplete bool `protobuf:"varint,14,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
-	// The values of the prompt's variables, as an object. A copy of a call gets those of the call.
+	// The values of the prompt's variables, as an object. A copy of a call gets those of the call. A put that changes the
+	// input renews the values that repeat it. If it cannot, it is refused unless it changes the variables too.
 	Variables *structpb.Value `protobuf:"bytes,100,opt,name=variables,proto3" json:"variables,omitempty"`
 	// Set by the server: the copied context was inferred from an imported conversation.
 	Inferred bool `protobuf:"varint,101,opt,name=inferred,proto3" json:"inferred,omitempty"`
@@ -577,7 +578,7 @@ type AddDatasetItemsRequest struct {
 	Traces *ListTracesRequest `protobuf:"bytes,4,opt,name=traces,proto3" json:"traces,omitempty"`
 	// Without a correction, expect the call's own answer. By default such an item has no expected output.
 	ExpectAnswers bool `protobuf:"varint,5,opt,name=expect_answers,json=expectAnswers,proto3" json:"expect_answers,omitempty"`
-	// Do not add the calls that the reply counts as duplicates.
+	// Do not add the calls that the reply counts as duplicates. In JSON over HTTP, it is true by default with calls or traces.
 	SkipDuplicates bool `protobuf:"varint,270,opt,name=skip_duplicates,json=skipDuplicates,proto3" json:"skip_duplicates,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -659,13 +660,15 @@ type AddDatasetItemsResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	DatasetId string                 `protobuf:"bytes,1,opt,name=dataset_id,json=datasetId,proto3" json:"dataset_id,omitempty"`
 	Added     int32                  `protobuf:"varint,2,opt,name=added,proto3" json:"added,omitempty"`
-	// The calls that were in the dataset already. Their items only gain an expected output that they lacked.
+	// The calls that were in the dataset already. Their items only gain an expected output that they lacked, or a newer correction.
 	Existing int32 `protobuf:"varint,3,opt,name=existing,proto3" json:"existing,omitempty"`
 	// The calls that could not be copied, and the reasons of the first 20.
 	Skipped  int32    `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	Warnings []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The new calls with the messages, tools and variables of another item. They count as added too, unless skip_duplicates is set.
-	Duplicates    int32 `protobuf:"varint,270,opt,name=duplicates,proto3" json:"duplicates,omitempty"`
+	Duplicates int32 `protobuf:"varint,270,opt,name=duplicates,proto3" json:"duplicates,omitempty"`
+	// The existing items whose expected output changed.
+	Updated       int32 `protobuf:"varint,6,opt,name=updated,proto3" json:"updated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -738,6 +741,13 @@ func (x *AddDatasetItemsResponse) GetWarnings() []string {
 func (x *AddDatasetItemsResponse) GetDuplicates() int32 {
 	if x != nil {
 		return x.Duplicates
+	}
+	return 0
+}
+
+func (x *AddDatasetItemsResponse) GetUpdated() int32 {
+	if x != nil {
+		return x.Updated
 	}
 	return 0
 }
@@ -2165,8 +2175,8 @@ func (x *DatasetVerdict) GetEditedItems() int32 {
 type EvidenceGap struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// unpaired (the baseline lacks most or all of the scores), worst_baseline (no item can get worse), few_items (no drop can
-	// be significant), unscored (many repetitions lack the score), out_of_range, or edited_items (the runs tested different
-	// versions of items). Later releases may add others.
+	// be significant), unscored (many repetitions lack the score), out_of_range, edited_items (the runs tested different
+	// versions of items), or different_judges (the score's judge had another model or prompt in each run). Later releases may add others.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Empty if it concerns all scores.
 	Score         string `protobuf:"bytes,2,opt,name=score,proto3" json:"score,omitempty"`
@@ -2584,7 +2594,7 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\x05calls\x18\x03 \x01(\v2%.llm.memory.graph.v1.ListCallsRequestR\x05calls\x12>\n" +
 	"\x06traces\x18\x04 \x01(\v2&.llm.memory.graph.v1.ListTracesRequestR\x06traces\x12%\n" +
 	"\x0eexpect_answers\x18\x05 \x01(\bR\rexpectAnswers\x12(\n" +
-	"\x0fskip_duplicates\x18\x8e\x02 \x01(\bR\x0eskipDuplicates\"\xc1\x01\n" +
+	"\x0fskip_duplicates\x18\x8e\x02 \x01(\bR\x0eskipDuplicates\"\xdb\x01\n" +
 	"\x17AddDatasetItemsResponse\x12\x1d\n" +
 	"\n" +
 	"dataset_id\x18\x01 \x01(\tR\tdatasetId\x12\x14\n" +
@@ -2594,7 +2604,8 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12\x1f\n" +
 	"\n" +
 	"duplicates\x18\x8e\x02 \x01(\x05R\n" +
-	"duplicates\"=\n" +
+	"duplicates\x12\x18\n" +
+	"\aupdated\x18\x06 \x01(\x05R\aupdated\"=\n" +
 	"\x12DatasetItemRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\aas_json\x18\x02 \x01(\bR\x06asJson\"\x8a\x03\n" +

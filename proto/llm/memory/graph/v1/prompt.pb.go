@@ -212,7 +212,8 @@ type PromptRequest struct {
 	// The id of a template node. Only GetPrompt accepts it.
 	Id string `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
 	// Replace each reference to another prompt by that prompt's text, as a model needs it. If an included prompt is missing, the
-	// call fails with FAILED_PRECONDITION. Only GetPrompt accepts it.
+	// call fails with FAILED_PRECONDITION. Only GetPrompt accepts it. Over HTTP it is true by default, so send `resolve=false`
+	// to edit or copy a prompt.
 	Resolve       bool `protobuf:"varint,100,opt,name=resolve,proto3" json:"resolve,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

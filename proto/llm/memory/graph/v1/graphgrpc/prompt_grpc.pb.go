@@ -33,7 +33,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// PromptService manages prompts. Each version is a template node that never changes.
+// PromptService manages prompts. Each version is a template node that never changes. A write fails with FAILED_PRECONDITION
+// if it would keep a version with a label other than `latest` from including another prompt.
 type PromptServiceClient interface {
 	// CreatePrompt adds the next version of a prompt, and moves the given labels to it.
 	CreatePrompt(ctx context.Context, in *v1.Prompt, opts ...grpc.CallOption) (*v1.Prompt, error)
@@ -121,7 +122,8 @@ func (c *promptServiceClient) DeletePrompt(ctx context.Context, in *v1.PromptReq
 // All implementations must embed UnimplementedPromptServiceServer
 // for forward compatibility.
 //
-// PromptService manages prompts. Each version is a template node that never changes.
+// PromptService manages prompts. Each version is a template node that never changes. A write fails with FAILED_PRECONDITION
+// if it would keep a version with a label other than `latest` from including another prompt.
 type PromptServiceServer interface {
 	// CreatePrompt adds the next version of a prompt, and moves the given labels to it.
 	CreatePrompt(context.Context, *v1.Prompt) (*v1.Prompt, error)
