@@ -109,13 +109,17 @@ def test_a_prompt_follows_the_prompts_that_it_includes(
         graph.label_prompt(policy, 1, "production")
         refreshed(app, key)
         assert app.get_prompt(key).variables == ["who"]
+        with pytest.raises(memory_graph.FailedPrecondition, match="would break version 1"):
+            graph.delete_prompt(policy)
+        assert app.get_prompt(key, version=1).variables == ["who"]
+        graph.label_prompt(key, 1, remove_labels=["production"])
         graph.delete_prompt(policy)
-        assert app.get_prompt(key, cache_ttl=0).variables == ["who"]
+        assert app.get_prompt(key, version=1, cache_ttl=0).variables == ["who"]
     assert policy in caplog.text
     caplog.clear()
     with pytest.raises(memory_graph.FailedPrecondition, match=policy):
-        graph.get_prompt(key)
-    assert graph.get_prompt(key, fallback="Help.").is_fallback
+        graph.get_prompt(key, version=1)
+    assert graph.get_prompt(key, version=1, fallback="Help.").is_fallback
     assert policy in caplog.text
 
 

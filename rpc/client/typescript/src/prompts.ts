@@ -21,7 +21,6 @@ export interface PromptOptions {
 
 const maxCached = 1000;
 const fetchMs = 2000; // if a cached version or a fallback can be served instead
-const reference = /@@@langfusePrompt:name=[^|\n]{1,256}\|(version|label)=[\w.-]{1,64}@@@/u;
 
 /** One version of a prompt. `session({ prompt }, ...)` links calls to it. */
 export class Prompt {
@@ -99,12 +98,6 @@ function substitute(prompt: Prompt, part: unknown, values: Map<string, unknown>)
   return text;
 }
 
-interface Query {
-  name: string;
-  version?: number;
-  label?: string;
-}
-
 interface Entry {
   reply?: Schemas["Prompt"];
   /** When the last fetch ended. Without it, the next reader waits for a fetch. */
@@ -123,13 +116,13 @@ export class PromptCache {
   }
 
   async get(name: string, { version, label, cacheTtlMs = 60_000, fallback, consistency }: PromptOptions): Promise<Prompt> {
-    const query = { name, version, label: label ?? (version === undefined ? "production" : undefined) };
+    const query = { name, version, label: label ?? (version === undefined ? "production" : undefined), resolve: true };
     const entry = this.#entry(JSON.stringify([query, consistency]));
     const headers = consistency && { "memory-graph-consistency": consistency };
     const canServe = () => entry.reply !== undefined || fallback !== undefined;
     const load = async (waits: boolean) => {
       try {
-        entry.reply = await this.#fetch(query, headers, canServe() ? fetchMs : undefined);
+        entry.reply = await this.client.get("/v1/prompt", { query, headers, timeoutMs: canServe() ? fetchMs : undefined });
       } catch (error) {
         const status = error instanceof MemoryGraphError ? error.status : "";
         if (status === "NOT_FOUND") entry.reply = undefined;
@@ -147,15 +140,6 @@ export class PromptCache {
     }
     if (entry.reply) return new Prompt(entry.reply);
     return new Prompt(typeof fallback === "string" ? { name, text: fallback } : { name, type: "chat", text: JSON.stringify(fallback) });
-  }
-
-  /** Fetches a prompt. If it includes others, a second request gets its whole text in the time left. */
-  async #fetch(query: Query, headers?: Record<string, string>, limitMs?: number): Promise<Schemas["Prompt"]> {
-    const start = performance.now();
-    const reply = await this.client.get("/v1/prompt", { query, headers, timeoutMs: limitMs });
-    if (!reference.test(reply.text ?? "")) return reply;
-    const timeoutMs = limitMs && Math.max(start + limitMs - performance.now(), 1);
-    return this.client.get("/v1/prompt", { query: { ...query, resolve: true }, headers, timeoutMs });
   }
 
   /** Returns the entry of a key, and evicts the least recently used one if there are too many. */

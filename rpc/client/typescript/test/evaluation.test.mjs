@@ -72,24 +72,13 @@ test("a prompt follows the prompts that it includes", async (t) => {
   assert.equal(await content(), 'Help. Say "no" to Ada.');
   await app.createPrompt({ name: "policy", text: "Agree.", labels });
   assert.equal(await content(), "Help. Agree.");
+  assert.equal(await content({ version: 1 }), "Help. Agree.");
+  await graph.post("/v1/prompt/labels", { body: { name: "help", version: 1, remove_labels: labels } });
   await graph.delete("/v1/prompts/{name}", { path: { name: "policy" } });
-  assert.equal(await content({ cacheTtlMs: 0 }), "Help. Agree.");
-  await assert.rejects(graph.getPrompt("help"), { status: "FAILED_PRECONDITION" });
-  assert.ok((await graph.getPrompt("help", { fallback: "Help." })).isFallback);
+  assert.equal(await content({ version: 1, cacheTtlMs: 0 }), "Help. Agree.");
+  await assert.rejects(graph.getPrompt("help", { version: 1 }), { status: "FAILED_PRECONDITION" });
+  assert.ok((await graph.getPrompt("help", { version: 1, fallback: "Help." })).isFallback);
   assert.deepEqual(warn.mock.calls.map((call) => call.arguments[0].includes('includes "policy"')), [true, true]);
-});
-
-test("only a reference leads to resolve", async () => {
-  const resolves = [];
-  const watching = (to, init) => {
-    resolves.push(String(to).includes("resolve="));
-    return fetch(to, init);
-  };
-  const app = new Client(url, { apiKey, fetch: watching });
-  await graph.createPrompt({ name: "inner", text: "Agree.", labels });
-  await graph.createPrompt({ name: "outer", text: include("inner"), labels });
-  assert.deepEqual([(await app.getPrompt("inner")).content, (await app.getPrompt("outer")).content], ["Agree.", "Agree."]);
-  assert.deepEqual(resolves, [false, false, true]);
 });
 
 test("an experiment keeps every result", async (t) => {

@@ -230,10 +230,7 @@ class Client(_Base, BlockingCalls):
 
         def fetch() -> None:
             with lookup.fetching():
-                reply = self._send(lookup.request, PromptVersion)
-                if request := lookup.request_to_resolve(reply):
-                    reply = self._send(request, PromptVersion)
-                lookup.store(reply)
+                lookup.store(self._send(lookup.request, PromptVersion))
 
         def refresh() -> None:
             with suppress(RuntimeError):  # the client was closed meanwhile
@@ -401,10 +398,7 @@ class AsyncClient(_Base, AwaitingCalls):
 
         async def fetch() -> None:
             with lookup.fetching():
-                reply = await self._send(lookup.request, PromptVersion)
-                if request := lookup.request_to_resolve(reply):
-                    reply = await self._send(request, PromptVersion)
-                lookup.store(reply)
+                lookup.store(await self._send(lookup.request, PromptVersion))
 
         if lookup.waits:
             await fetch()

@@ -16,8 +16,8 @@ class EvaluationCalls:
 
     _prompts: Cache
 
-    def _changing_prompt(self, name: str, request: Request) -> Request:
-        return replace(request, on_reply=lambda: self._prompts.invalidate(name))
+    def _changing_prompt(self, request: Request) -> Request:
+        return replace(request, on_reply=self._prompts.invalidate)
 
     @returns(types.PromptVersion)
     def create_prompt(
@@ -27,19 +27,19 @@ class EvaluationCalls:
         fields |= {"text": content} if isinstance(content, str) else {"type": "chat", "text": encode(content).decode()}
         if config is not None:
             fields["config_json"] = encode(config).decode()
-        return self._changing_prompt(name, _post("/v1/prompts", name=name, labels=_list(labels), **fields))
+        return self._changing_prompt(_post("/v1/prompts", name=name, labels=_list(labels), **fields))
 
     @returns(types.PromptVersion)
     def label_prompt(self, /, name: str, version: int, labels: str | Sequence[str] = (), **fields: Any) -> Request:
         """Move labels to a version. `fields` are `remove_labels` and `expected_version`."""
         request = _post("/v1/prompt/labels", name=name, version=version, labels=_list(labels), **fields)
-        return self._changing_prompt(name, request)
+        return self._changing_prompt(request)
 
     @returns(types.Json)
     def delete_prompt(self, name: str, *, version: int | None = None, idempotency_key: str | None = None) -> Request:
         """Delete one version of a prompt, or all."""
         request = Request("DELETE", "/v1/prompt", None, {"name": name, "version": version}, idempotency_key)
-        return self._changing_prompt(name, request)
+        return self._changing_prompt(request)
 
     @returns(types.Score)
     def score(self, /, name: str, value: types.ScoreValue, **fields: Any) -> Request:

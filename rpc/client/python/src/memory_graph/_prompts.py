@@ -19,7 +19,6 @@ Consistency = Literal["linearizable", "bounded", "local"]
 MAX_CACHED = 1000
 FETCH_SECONDS = 2.0  # if a cached version or a fallback can be served instead
 _VARIABLE = re.compile(r"\{\{ *([^{}\s]{1,64}) *\}\}")
-_REFERENCE = re.compile(r"@@@langfusePrompt:name=[^|\n]{1,256}\|(version|label)=[\w.-]{1,64}@@@", re.ASCII)
 _log = logging.getLogger("memory_graph")
 
 
@@ -101,7 +100,6 @@ class _Entry:
     # When the last fetch ended. None makes the next reader wait for a fetch.
     checked: float | None = None
     refreshing_until: float = 0.0
-    includes_others: bool = False
 
 
 class Cache:
@@ -117,11 +115,10 @@ class Cache:
             self._entries.pop(min(self._entries.copy().items(), key=lambda item: item[1].checked or 0)[0], None)
         return self._entries.setdefault(key, _Entry())
 
-    def invalidate(self, name: str) -> None:
-        """Replace the entries that may have this prompt's text, so that an earlier fetch cannot store its reply."""
+    def invalidate(self) -> None:
+        """Replace all entries, as any may include a changed prompt, so that an earlier fetch cannot store its reply."""
         for key, entry in self._entries.copy().items():
-            if key.name == name or entry.includes_others:
-                self._entries[key] = _Entry(entry.prompt)
+            self._entries[key] = _Entry(entry.prompt)
 
 
 class Lookup:
@@ -132,9 +129,8 @@ class Lookup:
         entry = cache.entry(query)
         now = time.monotonic()
         self._entry, self._name, self._prompt = entry, name, entry.prompt
-        self._start = now
         self._fallback = None if fallback is None else Prompt(name, 0, fallback)
-        params = {"name": name, "version": query.version, "label": query.label}
+        params = {"name": name, "version": query.version, "label": query.label, "resolve": True}
         self.request = Request("GET", "/v1/prompt", params=params, consistency=query.consistency)
         can_serve = bool(self._prompt or self._fallback)
         if can_serve:
@@ -143,15 +139,6 @@ class Lookup:
         self.refreshes = not self.waits and now >= max((entry.checked or 0) + ttl, entry.refreshing_until)
         if self.refreshes:
             entry.refreshing_until = now + FETCH_SECONDS
-
-    def request_to_resolve(self, reply: types.PromptVersion) -> Request | None:
-        """If a prompt includes others, return the request for its whole text, in the time left."""
-        if not _REFERENCE.search(reply["text"]):
-            return None
-        self._entry.includes_others = True
-        params = {**(self.request.params or {}), "resolve": True}
-        seconds = max(self._start + self.request.max_timeout - time.monotonic(), 0.01)
-        return replace(self.request, params=params, max_timeout=seconds)
 
     def store(self, reply: types.PromptVersion) -> None:
         content = json.loads(reply["text"]) if reply["type"] == "chat" else reply["text"]
