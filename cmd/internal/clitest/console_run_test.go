@@ -85,10 +85,11 @@ func TestConsoleRunsEachVersionOnItsOwnModel(t *testing.T) {
 	form.press("baseline=items").want(200, "The baseline names no model")
 
 	s.command("dataset", "run", "capitals", "self", "--model", "small", "--judge", "correctness", "--model-url", s.model.URL)
-	report := s.command("dataset", "compare", "capitals", "help-v1-large", "self", "--check", "-o", "markdown")
-	if !strings.Contains(report, `The judge "correctness" had another model or prompt`) {
-		t.Errorf("no warning of different judges:\n%s", report)
+	r := execute(t, "", "dataset", "compare", "capitals", "help-v1-large", "self", "--check", "-o", "markdown", "--address", s.api)
+	if r.code != exitFailed {
+		t.Errorf("different judges pass the check: %+v", r)
 	}
+	wantAllIn(t, r.out, `the judge "correctness" had another model or prompt`, "--judge-model", "The runs had different judges.")
 
 	s.command("prompt", "create", "support", "--text", "You work for {{company}}.")
 	s.command("prompt", "create", "support", "--text", "Help.", "--config-json", `{"model":"large-mini"}`)
@@ -188,7 +189,8 @@ func TestEditedItemsFailOnlyTheGateThatRequiresEvidence(t *testing.T) {
 	}
 	run("before", "Rome")
 	run("after", "Paris")
-	gate("--check", 0, true)
+	gate("--max-worse=0", 0, true)
+	gate("--check", exitFailed, true)
 	gate("--require-evidence", exitFailed, true)
 	report := s.command("dataset", "compare", "fees", "before", "after", "-o", "json")
 	idOf := func(side string) string { return submatchOf(t, report, `"`+side+`":\s*\{\s*"id":\s*"(.*?)"`) }

@@ -33,13 +33,15 @@ func TestDatasetCompareChecksThresholds(t *testing.T) {
 		"v1 broken --check -o markdown":           {exitFailed, "| `ticket-4001` | crashed | `a\\|b <img> @all` |"},
 		"v1 broken --max-worse 1 --max-crashed 1": {exitFailed, "failed: 12 missing"},
 		lenient:                    {exitFailed, "failed: 1 worse"},
-		lenient + " --significant": {exitOK, "0 (1 of 2 scored)"},
+		lenient + " --significant": {exitFailed, "at least 6 items"},
 
-		"v1 v1 --significant --require-evidence":      {exitOK, "+0 (-0.188 to +0.188)"},
-		"v1 v2 --max-drop 1":                          {exitOK, "warning: too little evidence"},
-		"v1 v2 --max-worse 14 --require-evidence":     {exitFailed, "could have exceeded"},
-		lenient + " --significant -o markdown":        {exitOK, "check passed, with too little evidence"},
-		lenient + " --significant --require-evidence": {exitFailed, "at least 6 items"},
+		"v1 v1 --significant --require-evidence":  {exitOK, "+0 (-0.188 to +0.188)"},
+		"v1 v2 --max-drop 1":                      {exitOK, "warning: too little evidence"},
+		"v1 v2 --max-worse 14 --require-evidence": {exitFailed, "could have exceeded"},
+		"v1 v2 --check --max-drop 1":              {exitFailed, "--require-evidence=false accepts"},
+
+		lenient + " --significant --require-evidence=false -o markdown": {exitOK, "check passed, with too little evidence"},
+		lenient + " --significant --require-evidence=false":             {exitOK, "0 (1 of 2 scored)"},
 	} {
 		r := execute(t, "", strings.Fields("dataset compare support-basics "+args+" --address "+s.api)...)
 		if r.code != want.code || !strings.Contains(r.out+r.err, want.text) {
@@ -47,8 +49,9 @@ func TestDatasetCompareChecksThresholds(t *testing.T) {
 		}
 	}
 	for _, want := range []string{"280 added, 0 already", "0 added, 280 already"} {
-		if got := s.must(t, "dataset", "collect", "all", "--template", "support"); !strings.HasPrefix(got, want) {
+		if got := s.must(t, "dataset", "collect", "all", "--template", "support", "--skip-duplicates=false"); !strings.HasPrefix(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
+	wantAllIn(t, s.must(t, "dataset", "collect", "distinct", "--template", "support"), "duplicates left out: ")
 }

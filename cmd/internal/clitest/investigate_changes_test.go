@@ -30,11 +30,12 @@ func TestChangesCheckFailsOnAFinding(t *testing.T) {
 		code  int
 		text  string
 	}{
-		{1, "--check", exitOK, "has 0 before and 25 now"},
+		{1, "--check", exitFailed, "has 0 before and 25 now"},
+		{1, "--check --require-evidence=false", exitOK, "too little data"},
 		{1, "--require-evidence", exitFailed, "too little data"},
 		{2, "--require-evidence", exitOK, "no clear rise"},
-		{2, "--check --low-score typo>0.5", exitOK, "neither period has a score with that name"},
-		{2, "--require-evidence --low-score typo>0.5", exitFailed, "neither period has a score with that name"},
+		{2, "--check --require-evidence=false --low-score typo>0.5", exitOK, "neither period has a score with that name"},
+		{2, "--check --low-score typo>0.5", exitFailed, "neither period has a score with that name"},
 		{3, "", exitOK, "Higher latency\n  11s on average in 25 traces"},
 		{3, "--check -o json", exitFailed, `"changes": []`},
 		{3, "--check -o markdown", exitFailed, "\n- `release '<img> @all accounts for 100%`\n"},
@@ -58,8 +59,10 @@ func TestStoppedRecordingFailsOnlyTheCheckThatRequiresEvidence(t *testing.T) {
 		t.Fatal(err)
 	}
 	reply.Body.Close()
-	for flag, code := range map[string]int{"--check": exitOK, "--require-evidence": exitFailed} {
-		r := execute(t, "", "changes", "--before", "2025-03-15T00:00:00Z", flag, "--address", s.api)
+	for flag, code := range map[string]int{
+		"--check": exitFailed, "--require-evidence": exitFailed, "--check --require-evidence=false": exitOK, "--check-onsets": exitOK, "": exitOK,
+	} {
+		r := execute(t, "", strings.Fields("changes --before 2025-03-15T00:00:00Z --address "+s.api+" "+flag)...)
 		if r.code != code || !strings.HasPrefix(r.out, "recording has stopped; before that, no clear rise") {
 			t.Errorf("%s: got %d, want %d:\n%s%s", flag, r.code, code, r.out, r.err)
 		}
@@ -176,7 +179,7 @@ func TestAChangedJudgeFailsOnlyTheCheckThatRequiresEvidence(t *testing.T) {
 	postRows(t, "http://"+s.api+"/v1/calls:batch", "calls", calls)
 	postRows(t, "http://"+s.api+"/v1/scores/batch", "scores", scores)
 	const command = "memory-graph score run --replace --score polite --after 2025-03-01T00:00:00Z --model m polite"
-	for flags, code := range map[string]int{"--check": exitOK, "--check -o markdown": exitOK, "--require-evidence": exitFailed} {
+	for flags, code := range map[string]int{"--check": exitFailed, "--check -o markdown": exitFailed, "--check --require-evidence=false": exitOK} {
 		args := "changes --after 2025-03-02T00:00:00Z --before 2025-03-03T00:00:00Z " + flags + " --address " + s.api
 		r := execute(t, "", strings.Fields(args)...)
 		if r.code != code || !strings.Contains(r.out, "A judge changed\n") || !strings.Contains(r.out, command) {

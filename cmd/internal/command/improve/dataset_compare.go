@@ -29,12 +29,12 @@ func newDatasetCompareCommand(p *cli.Program) *cobra.Command {
 		Use: "compare DATASET BASELINE CANDIDATE", Short: "Compare two runs, and fail on a regression", Args: cobra.ExactArgs(3),
 		Long: `Count the items that got better or worse, crashed or are missing, and test whether the difference exceeds chance.
 With --check or a threshold, the exit code is 1 if any item got worse, crashed or is missing. --max-drop and
---significant check the means in place of single worse items. A check that could not have found a regression warns, and
-fails with --require-evidence. Repetitions are averaged per item. Directions and good labels come from "score define",
-unless a flag gives them.`,
+--significant check the means in place of single worse items. --check and --significant also fail if they could not
+have found a regression; a threshold alone only warns. Repetitions are averaged per item. Directions and good labels
+come from "score define", unless a flag gives them.`,
 		Example: `  memory-graph dataset compare support v1 v2
   memory-graph dataset compare support main pr-12 --check --max-drop 0.02 -o markdown
-  memory-graph dataset compare support main pr-12 --significant --require-evidence`,
+  memory-graph dataset compare support main pr-12 --significant`,
 		Formats: []render.Format{render.FormatCSV, render.FormatMarkdown},
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
@@ -48,6 +48,9 @@ unless a flag gives them.`,
 			req.Dataset = args[0]
 			req.Baseline = args[1]
 			req.Candidate = args[2]
+			if !check.given("require-evidence") {
+				check.requiresEvidence = check.requested || check.significant
+			}
 			reply, err := allPages(ctx, datasets(c).CompareRuns, req)
 			if err != nil {
 				return err
@@ -85,8 +88,9 @@ type runCheck struct {
 
 func (k *runCheck) addFlags(f *pflag.FlagSet) {
 	k.given = f.Changed
-	f.BoolVar(&k.requested, "check", false, "exit with 1 on a regression, a crash or a missing item")
-	f.BoolVar(&k.requiresEvidence, "require-evidence", false, "also exit with 1 if the check could not have found a regression")
+	f.BoolVar(&k.requested, "check", false, "exit with 1 on a regression, a crash, a missing item or too little evidence")
+	f.BoolVar(&k.requiresEvidence, "require-evidence", false,
+		"exit with 1 if the check could not have found a regression (default true with --check or --significant)")
 	f.UintVar(&k.maxWorse, "max-worse", 0, "allow this many worse items")
 	f.UintVar(&k.maxCrashed, "max-crashed", 0, "allow this many crashed items")
 	f.UintVar(&k.maxMissing, "max-missing", 0, "allow this many missing items")
@@ -125,7 +129,7 @@ func (k *runCheck) result(reply *pb.CompareDatasetRunsResponse, hasEvidence bool
 	}
 	failures := k.failures(reply)
 	if k.requiresEvidence && !hasEvidence {
-		failures = append(failures, "too little evidence")
+		failures = append(failures, "too little evidence, which --require-evidence=false accepts")
 	}
 	switch {
 	case len(failures) > 0:
@@ -147,7 +151,7 @@ func (k *runCheck) missingEvidence(v *pb.DatasetVerdict) (all []string) {
 		}
 	}
 	if k.requiresEvidence && len(v.MissingEvidence) == 0 && !slices.ContainsFunc(v.Scores, hasInterval) {
-		all = append(all, prefix+"no score has an interval, which needs numbers or good labels")
+		all = append(all, prefix+"no score has an interval, which needs numbers or good labels for at least two items")
 	}
 	if len(all) == 0 && k.isOn() {
 		for _, gap := range k.unreachableThresholds(v) {

@@ -3,7 +3,6 @@ package dataset
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -69,9 +68,9 @@ func (s *Service) CompareRuns(ctx context.Context, req *pb.CompareDatasetRunsReq
 		}
 		if isFirst {
 			r.ok(c.checkNames(reply.Baseline.Summary, reply.Candidate.Summary))
+			c.compareJudges(reply.Baseline, reply.Candidate)
 			reply.Verdict = c.verdict()
 			r.addEditedItems(reply, pairs)
-			r.warnings = append(r.warnings, c.judgeWarnings(reply.Baseline, reply.Candidate)...)
 		}
 		r.fits(reply)
 		keys := slices.Collect(maps.Keys(byKey))
@@ -87,20 +86,14 @@ func (s *Service) CompareRuns(ctx context.Context, req *pb.CompareDatasetRunsReq
 	})
 }
 
-// judgeWarnings returns a warning for each compared score whose judge differs between the runs. `dataset run` stores a
-// digest of each judge in the run's metadata.
-func (c *comparison) judgeWarnings(baseline, candidate *pb.DatasetRun) (warnings []string) {
-	const format = "The judge %q had another model or prompt in each run, so its scores are not comparable. " +
-		"Repeat a run under a new name with the other's judge and --judge-model."
-	for _, name := range slices.Sorted(maps.Keys(c.scores)) {
+// compareJudges marks each score whose judge differs between the runs. `dataset run` stores a digest of each judge in
+// the run's metadata.
+func (c *comparison) compareJudges(baseline, candidate *pb.DatasetRun) {
+	for name, s := range c.scores {
 		before := baseline.Metadata.GetStructValue().GetFields()["judge "+name].GetStringValue()
 		after := candidate.Metadata.GetStructValue().GetFields()["judge "+name].GetStringValue()
-		differs := before != "" && after != "" && before != after
-		if differs && c.scores[name].paired > 0 {
-			warnings = append(warnings, fmt.Sprintf(format, name))
-		}
+		s.judgesDiffer = before != "" && after != "" && before != after
 	}
-	return warnings
 }
 
 // scoreDefinition returns an empty definition if a score has none.

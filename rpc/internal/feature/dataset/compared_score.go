@@ -26,6 +26,7 @@ type comparedScore struct {
 	baselineCoverage, candidateCoverage coverage
 	// rangeWarning is set if a result has a number that the definition does not allow.
 	rangeWarning string
+	judgesDiffer bool
 }
 
 func (s *comparedScore) number(v *structpb.Value) (float64, bool) {
@@ -131,6 +132,10 @@ func (s *comparedScore) gap(result *pb.ScoreComparison, level float64) *pb.Evide
 	case s.rangeWarning != "":
 		gap.Kind = "out_of_range"
 		gap.Message = s.rangeWarning
+	case s.judgesDiffer && s.paired > 0:
+		gap.Kind = "different_judges"
+		gap.Message = fmt.Sprintf("the judge %q had another model or prompt in each run, so its scores are not comparable; "+
+			"repeat a run under a new name with the other's judge and --judge-model", s.Name)
 	case s.candidateCoverage.isLow():
 		return s.candidateCoverage.gap("candidate", s.Name)
 	case s.baselineCoverage.isLow():

@@ -246,13 +246,18 @@ func outcomeOf(v *pb.DatasetVerdict) (outcome, summary string) {
 			improved = append(improved, strconv.Quote(s.Name))
 		}
 	}
+	hasGap := func(kind string) bool {
+		return slices.ContainsFunc(v.MissingEvidence, func(gap *pb.EvidenceGap) bool { return gap.Kind == kind })
+	}
 	switch {
 	case worsened != nil:
 		return "worse", "The candidate is worse in " + strings.Join(worsened, ", ") + ", by more than chance."
 	case v.Crashed+v.Missing > 0:
 		return "incomplete", "Results of the candidate crashed or are missing, so its means do not cover all items."
-	case slices.ContainsFunc(v.MissingEvidence, func(gap *pb.EvidenceGap) bool { return gap.Kind == "out_of_range" }):
+	case hasGap("out_of_range"):
 		return "inconclusive", "A score has a value outside its defined range."
+	case hasGap("different_judges"):
+		return "inconclusive", "The runs had different judges."
 	case improved != nil:
 		return "better", "The candidate is better in " + strings.Join(improved, ", ") + ", by more than chance."
 	case len(v.Scores) == 0:
