@@ -145,6 +145,7 @@ def review_and_collect(tour: Tour) -> None:
     tour.click("All sources")
     tour.click("Read the low-scored answers")
     page.get_by_label("Dataset").fill("low")
+    page.get_by_label("Skip duplicates").uncheck()
     tour.press("Add to dataset")
     expect(page.get_by_role("status")).to_contain_text(f"Added {low} items")
 
