@@ -89,7 +89,7 @@ func TestConsoleRunsEachVersionOnItsOwnModel(t *testing.T) {
 	if r.code != exitFailed {
 		t.Errorf("different judges pass the check: %+v", r)
 	}
-	wantAllIn(t, r.out, `the judge "correctness" had another model or prompt`, "--judge-model", "The runs had different judges.")
+	wantAllIn(t, r.out, `the judge "correctness" had another model or prompt`, "--judge-model", ": inconclusive")
 
 	s.command("prompt", "create", "support", "--text", "You work for {{company}}.")
 	s.command("prompt", "create", "support", "--text", "Help.", "--config-json", `{"model":"large-mini"}`)
