@@ -37,7 +37,7 @@ func TestAnImportedAnswerSawOnlyItsBranch(t *testing.T) {
 			id, id[:len(id)-1], len(id)%2 == 1))
 	}
 	run := startWithImport(t, `{"conversationId": "c", "messages": [`+strings.Join(messages, ",")+`]}`)
-	run("dataset collect d --expect-answers")
+	run("dataset collect d --expect-answers --skip-duplicates=false")
 	texts := strings.NewReplacer(`{"content":"`, "", `","role":"user"}`, "", `","role":"assistant"}`, "").Replace(run("dataset export d --format chat"))
 	for _, want := range []string{"[q,q1]", "[q,q2]", "[q,q1,q1q,q1q1]", "[q,q2,q2q,q2q1]"} {
 		if !strings.Contains(texts, want) {
