@@ -4,6 +4,8 @@ package subject
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"maps"
 	"slices"
@@ -219,7 +221,7 @@ func (l *Lookup) find(metadata Resolved, filterKey, want string) (found bool, ma
 	for _, key := range Keys(filterKey) {
 		resolved, has := metadata[key]
 		switch value, digest, _ := Split(resolved); {
-		case has && value == want, digest != "" && digest == l.Digest(key, want):
+		case has && value == want, l.IsOriginal(key, resolved, want):
 			return true, nil
 		case digest == "" && mask.Fits(value, want):
 			masked = append(masked, key)
@@ -257,12 +259,44 @@ func Alias(resolved string) (alias string, masked bool) {
 	return separator + digest, masked
 }
 
-// Aliases returns the alias of the masked forms of an entry, and those of the unknown values that may be such a form.
-func (d Digester) Aliases(key, value string) (known string, unknown []string) {
+// pseudonymMark separates the masked value of a pseudonym from its pseudonymBytes, which are in hexadecimal.
+const (
+	pseudonymMark  = " #"
+	pseudonymBytes = 8
+)
+
+// Pseudonym returns a value by which a filter selects the original of a resolved value, whose digest must be known. It
+// reveals neither the original nor its digest.
+func Pseudonym(resolved string) string {
+	value, digest, _ := Split(resolved)
+	sum := sha256.Sum256([]byte(digest))
+	return value + pseudonymMark + hex.EncodeToString(sum[:pseudonymBytes])
+}
+
+// maskOf returns the masked value of a pseudonym, or false if the text cannot be one.
+func maskOf(pseudonym string) (string, bool) {
+	return strings.CutSuffix(pseudonym[:max(0, len(pseudonym)-2*pseudonymBytes)], pseudonymMark)
+}
+
+// IsOriginal reports whether the value of a filter is the original of a resolved value, or its [Pseudonym].
+func (d Digester) IsOriginal(key, resolved, want string) bool {
+	_, digest, _ := Split(resolved)
+	_, mayBePseudonym := maskOf(want)
+	isItsPseudonym := mayBePseudonym && want == Pseudonym(resolved)
+	return digest != "" && (isItsPseudonym || digest == d.Digest(key, want))
+}
+
+// Aliases returns the values under which an index lists the records that may have an entry: its own, the alias of its
+// masked forms, and the mask of a pseudonym. unknown has the aliases of the unknown values that may be a masked form.
+func (d Digester) Aliases(key, value string) (known, unknown []string) {
+	known = []string{value, separator + d.Digest(key, value)}
+	if masked, ok := maskOf(value); ok {
+		known = append(known, masked)
+	}
 	for _, hint := range mask.Hints(value) {
 		unknown = append(unknown, separator+hint)
 	}
-	return separator + d.Digest(key, value), unknown
+	return known, unknown
 }
 
 // Listed returns the values under which an index lists a resolved value: itself as it is stored, and its alias.
@@ -278,7 +312,7 @@ func Listed(resolved string) []string {
 // accepts, or warns about, for an entry.
 func (d Digester) Sought(key, value string) []string {
 	known, unknown := d.Aliases(key, value)
-	return append(unknown, value, known)
+	return append(unknown, known...)
 }
 
 // HasSeveral reports whether a session was sent more than one value under a key. digests is their stored form. A

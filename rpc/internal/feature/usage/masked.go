@@ -38,7 +38,9 @@ func metadataTerms(key, resolved string) []term {
 func (r *Reader) metadataClause(filterKey, value string) (c clause) {
 	for _, key := range subject.Keys(filterKey) {
 		known, unknown := digesterOf(r.Rows).Aliases(key, value)
-		c = append(c, posting{term: metadataTerm(key, value)}, posting{term: metadataTerm(key, known)})
+		for _, alias := range known {
+			c = append(c, posting{term: metadataTerm(key, alias)})
+		}
 		for _, alias := range unknown {
 			// These sessions never match. They are read only until one has caused a warning.
 			c = append(c, posting{term: metadataTerm(key, alias), done: func() bool { return r.lookup.IsUndecided(key) }})
@@ -70,8 +72,8 @@ func (a *aggregation) groupValue(key, resolved string, filters map[string]string
 // sessionUser returns the first entry that names a session's user. It is unmasked if it is the selected user.
 func (r *Reader) sessionUser(metadata subject.Resolved, selected string) (key, resolved string) {
 	for _, key := range subject.UserKeys() {
-		value, digest, _ := subject.Split(metadata[key])
-		if selected != "" && digest != "" && digest == digesterOf(r.Rows).Digest(key, selected) {
+		value, _, _ := subject.Split(metadata[key])
+		if selected != "" && digesterOf(r.Rows).IsOriginal(key, metadata[key], selected) {
 			return key, selected
 		}
 		if value != "" {
@@ -97,7 +99,8 @@ func (a *aggregation) userOf(metadata subject.Resolved) string {
 	return group
 }
 
-// numberGroups replaces the digests in the values of groups. Values that mask alike get a number, which holds for one reply.
+// numberGroups replaces the digests in the values of groups. Values that mask alike get a number, which holds for one reply,
+// and a filter.
 func (a *aggregation) numberGroups() {
 	for i, dimension := range a.groupBy {
 		if dimension != "user" && !strings.HasPrefix(dimension, metadataPrefix) {
@@ -117,6 +120,10 @@ func (a *aggregation) numberGroups() {
 			value, digest, _ := subject.Split(s.values[i])
 			if at, _ := slices.BinarySearch(digests[value], digest); digest != "" && len(digests[value]) > 1 {
 				value += " #" + strconv.Itoa(at+1)
+				if s.filters == nil {
+					s.filters = map[string]string{}
+				}
+				s.filters[dimension] = subject.Pseudonym(s.values[i])
 			}
 			s.values[i] = value
 		}

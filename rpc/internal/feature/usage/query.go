@@ -28,6 +28,8 @@ type series struct {
 	// values has one value for each dimension. The value of the period is empty.
 	values  []string
 	periods map[int64]*tally
+	// filters are the group_filters of its rows.
+	filters map[string]string
 }
 
 // A target is where the rows of a cell are added. It has no series if the filters exclude the cell, and one for each
@@ -388,6 +390,7 @@ func (a *aggregation) reply() (*pb.UsageResponse, error) {
 				a.total.add(group)
 			}
 			row := group.row(currency)
+			row.GroupFilters = s.filters
 			if row.Cost != nil && row.LostTokens == 0 && a.groupsBy("cache_cause") {
 				row.LostCost = new(0.0)
 			}
