@@ -51,13 +51,13 @@ func (r *rig) onsetsOf(period time.Duration) string {
 func TestOnsetsSayWhatIsWorseAndSinceWhen(t *testing.T) {
 	t.Parallel()
 	const since = "Since about 2025-03-08 12:20 UTC: "
-	fails := func(call, _ obj) { call["error"] = "overloaded" }
+	fails := func(call, _ obj) { call["error"] = fmt.Sprint("status 503 for ", call["call_id"]) }
 	for name, c := range map[string]struct {
 		edit func(call, score obj)
 		want string
 	}{
 		"failures": {fails, "More failures. " + since + "12 of 12 traces (100%), against 0 of 188 traces (0%) before. " +
-			"Most began at the model gpt-4o. The commonest error is: overloaded"},
+			"Most began at the model gpt-4o. The commonest error is: status 503 for *"},
 		"the failures of one user": {func(call, score obj) {
 			fails(call, score)
 			call["session_metadata"] = obj{"user": "angry@example.com"}

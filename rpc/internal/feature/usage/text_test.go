@@ -31,6 +31,19 @@ func TestErrorsThatDifferInIDsAndNumbersAreOneGroup(t *testing.T) {
 	}
 }
 
+func TestATypicalErrorKeepsWhatMostErrorsShare(t *testing.T) {
+	for want, messages := range map[string][]string{
+		"billing API returned 503 for *": {"billing API returned 500 for o1", "billing API returned 503 for o2", "billing API returned 503 for o3"},
+		"timed out after * s":            {"timed out after 1 s", "timed out after 2 s"},
+		"no card *":                      {"no card 4242"},
+		"":                               nil,
+	} {
+		if got := typicalError(messages); got != want {
+			t.Errorf("%q: got %q, want %q", messages, got, want)
+		}
+	}
+}
+
 func TestScoreConditions(t *testing.T) {
 	ratings := map[string]scoring.Ratings{
 		"a b": {{Number: 1.0 / 3}}, "x<y": {{Number: math.NaN(), Label: "1"}}, "two": {{Number: 0.1}, {Number: 0.7}},
