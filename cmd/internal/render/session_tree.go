@@ -86,7 +86,7 @@ func (s *SessionTree) add(part *pb.ExportResponse) {
 	for _, n := range part.GetNodes() {
 		switch n.GetType() {
 		case pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE, pb.NodeType_NODE_TYPE_TOOL_INVOCATION:
-			if !n.GetRecording().GetCall().GetAside() {
+			if !IsAside(n.GetRecording().GetCall()) {
 				s.nodes = append(s.nodes, n)
 			}
 		}
@@ -100,6 +100,11 @@ func (s *SessionTree) add(part *pb.ExportResponse) {
 			s.edges[e.GetFromNodeId()] = append(s.edges[e.GetFromNodeId()], e)
 		}
 	}
+}
+
+// IsAside reports whether a call, which may be nil, was made about a conversation: by a replay, a judge or extraction.
+func IsAside(call *pb.ModelCall) bool {
+	return call.GetAside() || call.GetService() == "memory-extraction"
 }
 
 func (s *SessionTree) fetchRelated(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient) error {

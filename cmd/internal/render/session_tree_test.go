@@ -32,3 +32,14 @@ func TestSessionTreeShowsAResentTurnOnce(t *testing.T) {
 		t.Errorf("the document has %d prompts, want both: %v", d.Totals.Prompts, err)
 	}
 }
+
+func TestSessionTreeLeavesOutCallsAboutTheConversation(t *testing.T) {
+	s := &SessionTree{}
+	for id, call := range map[string]*pb.ModelCall{"answer": {Service: "shop"}, "judge": {Aside: true}, "facts": {Service: "memory-extraction"}} {
+		n := &pb.Node{Id: id, Type: pb.NodeType_NODE_TYPE_RESPONSE, Recording: &pb.Recording{Call: call}}
+		s.add(&pb.ExportResponse{Nodes: []*pb.Node{n}})
+	}
+	if len(s.nodes) != 1 || s.nodes[0].Id != "answer" {
+		t.Errorf("got %v, want only the answer", s.nodes)
+	}
+}

@@ -16,13 +16,13 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// The service of extraction's calls, and the environments of experiments in our SDKs and in Langfuse's.
+// The environments of experiments in our SDKs and in Langfuse's.
 const (
-	extractionService     = "memory-extraction"
 	experimentEnvironment = "experiment"
 	langfuseEnvironment   = "sdk-experiment"
 )
@@ -146,7 +146,7 @@ func (w *Writer) storeResponse(n *pb.Node) entry {
 	e.span = spanID{call.GetTraceId(), call.GetSpanId()}
 	environment := call.GetLabels().GetEnvironment()
 	isExperiment := environment == experimentEnvironment || environment == langfuseEnvironment
-	e.isAside = call.GetAside() || call.GetService() == extractionService || isExperiment
+	e.isAside = render.IsAside(call) || isExperiment
 	return e
 }
 

@@ -65,7 +65,7 @@ func TestTheCallsOfJudgesAreLeftOut(t *testing.T) {
 		session(), prompt("p1", "question"), response("p1", "answer", &pb.ModelCall{SpanId: "cycle"}),
 		response("p1", "omitted replay", &pb.ModelCall{Labels: &pb.Labels{Environment: experimentEnvironment}}),
 		prompt("p2", "omitted rubric"), response("p2", "omitted verdict", &pb.ModelCall{SpanId: "llm"}),
-		response("", "omitted facts", &pb.ModelCall{Service: extractionService}),
+		response("", "omitted facts", &pb.ModelCall{Service: "memory-extraction"}),
 		spanNode("llm", "judge", "llm"), spanNode("judge", "", "evaluator"), spanNode("cycle", "cycle", "llm"),
 		session(), response("", "omitted aside", &pb.ModelCall{Aside: true}))
 	if strings.Contains(got, "omitted") || !strings.Contains(got, "> question\n") || !strings.Contains(got, "> answer\n") {

@@ -2,9 +2,12 @@ package apitest
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract/extracttest"
 )
 
@@ -66,7 +69,7 @@ func TestConsoleKeepsAPeriodWhenNewerTracesArrive(t *testing.T) {
 	w.submit(action, "review", "").want(200, "1 of 51")
 }
 
-func TestConsoleLeavesExtractionOutOfAConversation(t *testing.T) {
+func TestExtractionIsNoPartOfAConversation(t *testing.T) {
 	t.Parallel()
 	w := start(t, extractingWith(extracttest.New(t))).browser()
 	id := w.record(obj{"session_metadata": obj{"user": "ada"}, "output": "ok", "input": []any{
@@ -76,5 +79,21 @@ func TestConsoleLeavesExtractionOutOfAConversation(t *testing.T) {
 	after := w.page("sessions/"+id, "Be a coach.").without("Said I row daily")
 	if got := strings.Count(after.text, "<b>System prompt</b>"); got != 1 {
 		t.Errorf("the page has %d system prompts, want 1", got)
+	}
+	w.page("sessions/"+id+"/graph", "I row daily").without(stored.ExtractionService)
+	calls := must[*pb.ListCallsResponse](t)(w.usage().ListCalls(w.ctx(), &pb.ListCallsRequest{Agent: new(stored.ExtractionService)})).Calls
+	for req, want := range map[*pb.SearchRequest]bool{
+		{Q: "row"}:                  false,
+		{Q: "row", OrderBy: "time"}: false,
+		{Q: "row", Agent: stored.ExtractionService}:        true,
+		{Q: "row", Service: new(stored.ExtractionService)}: true,
+		{Q: calls[0].CallId}:                               true,
+		{Q: calls[0].ResponseId}:                           true,
+	} {
+		hits := w.searchAll(req)
+		got := slices.ContainsFunc(hits, func(h *pb.SearchHit) bool { return h.Node.Id == calls[0].ResponseId })
+		if got != want || len(hits) == 0 {
+			t.Errorf("%v has %d hits; the extraction is one: %t, want %t", req, len(hits), got, want)
+		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -136,7 +137,7 @@ func (g *sessionGraph) showNeighbours(s *shownNode) {
 	}
 }
 
-func isDrawn(n *node) bool { return n != nil && !n.call.GetAside() }
+func isDrawn(n *node) bool { return n != nil && !stored.IsAside(n.call) }
 
 // placeOf returns the place of a node that is not one of the page's own.
 func (g *sessionGraph) placeOf(n *node) string {
@@ -295,7 +296,7 @@ func (g *sessionGraph) assumedResults(n *node) []tie {
 	}
 	results := map[string][]tie{}
 	passed := 0
-	for earlier := range g.nodes(graph.Walk{Session: n.session, From: n.place()}, isTurnType) {
+	for earlier := range g.drawnTurns(graph.Walk{Session: n.session, From: n.place()}) {
 		passed++
 		hasEnded := earlier.Status == "success" || earlier.Status == "failed"
 		switch {

@@ -5,6 +5,7 @@ package provenance
 import (
 	"cmp"
 	"context"
+	"iter"
 
 	"google.golang.org/protobuf/proto"
 
@@ -23,6 +24,17 @@ const (
 )
 
 func isTurnType(t pb.NodeType) bool { return t == promptType || t == responseType || t == toolType }
+
+// drawnTurns yields the prompts, responses and tool invocations of a walk that belong to the conversation.
+func (r *reader) drawnTurns(w graph.Walk) iter.Seq[*node] {
+	return func(yield func(*node) bool) {
+		for n := range r.nodes(w, isTurnType) {
+			if isDrawn(n) && !yield(n) {
+				return
+			}
+		}
+	}
+}
 
 // GetSessionGraph returns a page of a session's graph.
 func (s *Service) GetSessionGraph(ctx context.Context, req *pb.GetSessionGraphRequest) (*pb.SessionGraph, error) {
@@ -93,7 +105,7 @@ func cursorBefore(at graph.Place) *graph.Place {
 func (p turnPage) read(from *graph.Place) (members []*node, next *graph.Place) {
 	prompts := 0
 	bytes := 0
-	for n := range p.nodes(graph.Walk{Session: p.session.at, OldestFirst: true, From: from}, isTurnType) {
+	for n := range p.drawnTurns(graph.Walk{Session: p.session.at, OldestFirst: true, From: from}) {
 		if n.Type == promptType {
 			prompts++
 		}
@@ -114,7 +126,7 @@ func (p turnPage) previous(from *graph.Place) (cursor *graph.Place) {
 	end := &graph.Place{Time: from.Time, Position: from.Position + 1}
 	prompts := 0
 	count := 0
-	for n := range p.nodes(graph.Walk{Session: p.session.at, From: end}, isTurnType) {
+	for n := range p.drawnTurns(graph.Walk{Session: p.session.at, From: end}) {
 		cursor = cursorBefore(*n.place())
 		count++
 		if n.Type == promptType {
@@ -137,7 +149,7 @@ func (p turnPage) cursorOfCall(id string) (*graph.Place, error) {
 		return nil, nil
 	}
 	passed := 0
-	for n := range p.nodes(graph.Walk{Session: p.session.at, From: first.place()}, isTurnType) {
+	for n := range p.drawnTurns(graph.Walk{Session: p.session.at, From: first.place()}) {
 		passed++
 		isOfOtherCall := n.Id != first.parentID && (n.Type != toolType || first.Type != toolType)
 		if isOfOtherCall || passed > maxCallLookBack {

@@ -217,12 +217,12 @@ func constantSignal(name string, matches map[graph.Position]float64) Signal {
 }
 
 // idSignal returns the signal that makes hits of the node, or of the model calls and tool calls, whose id is the query.
-func idSignal(view graph.View, rows *derived.Reader, query string) (signals []Signal, warnings []string, err error) {
+func idSignal(view graph.View, tx *derived.Tx, query string) (signals []Signal, warnings []string, err error) {
 	id := strings.TrimSpace(query)
 	if len(id) < minCallID || len(id) > graph.MaxNameBytes || strings.Contains(id, " ") {
 		return nil, nil, nil
 	}
-	x, err := openIndex(rows.Tx)
+	x, err := openIndex(tx)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -167,6 +167,9 @@ func newFilter(x *index, view graph.View, req *pb.SearchRequest, q *query) (*fil
 	if err := f.restrictCalls(view, req, selected.Labels); err != nil {
 		return nil, err
 	}
+	if err := f.hideExtraction(view, req); err != nil {
+		return nil, err
+	}
 	return f, f.restrictAgent(view, req.Agent)
 }
 
@@ -258,16 +261,42 @@ func (f *filter) positionsWith(labels []term) (map[graph.Position]bool, error) {
 	return found, nil
 }
 
+// hideExtraction leaves out the replies of the extraction model, which no user saw, unless the request selects their
+// agent or service, or its query is an id.
+func (f *filter) hideExtraction(view graph.View, req *pb.SearchRequest) error {
+	isSelected := req.Agent != "" || req.GetService() == stored.ExtractionService
+	if isSelected || !f.types[responseType] {
+		return nil
+	}
+	agents, err := agentsNamed(view, stored.ExtractionService)
+	if err != nil || len(agents) == 0 {
+		return err
+	}
+	named, _, err := idSignal(view, f.tx, req.Q)
+	if len(named) == 0 {
+		f.test(func(d document) bool { return d.nodeType != responseType || !agents[d.actor] })
+	}
+	return err
+}
+
+func agentsNamed(view graph.View, name string) (map[graph.Position]bool, error) {
+	agents := map[graph.Position]bool{}
+	for e, err := range view.Walk(graph.Walk{Type: agentType, Attribute: &graph.Attribute{Key: "name", Value: name}}) {
+		if err != nil {
+			return nil, err
+		}
+		agents[e.Position] = true
+	}
+	return agents, nil
+}
+
 func (f *filter) restrictAgent(view graph.View, nameOrID string) error {
 	if nameOrID == "" {
 		return nil
 	}
-	agents := map[graph.Position]bool{}
-	for e, err := range view.Walk(graph.Walk{Type: agentType, Attribute: &graph.Attribute{Key: "name", Value: nameOrID}}) {
-		if err != nil {
-			return err
-		}
-		agents[e.Position] = true
+	agents, err := agentsNamed(view, nameOrID)
+	if err != nil {
+		return err
 	}
 	rec, ok, err := view.NodeByID(nameOrID)
 	if ok && rec.Session == 0 {

@@ -95,7 +95,7 @@ func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.Sear
 	var warnings []string
 	options.Signals, warnings, err = traceSignal(run.State.Graph, req.Q)
 	if err == nil && options.Signals == nil {
-		options.Signals, warnings, err = idSignal(run.State.Graph, run.Rows, req.Q)
+		options.Signals, warnings, err = idSignal(run.State.Graph, run.Rows.Tx, req.Q)
 	}
 	if err != nil {
 		return nil, err
