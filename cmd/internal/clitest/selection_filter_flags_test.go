@@ -103,8 +103,8 @@ func TestFilterFlagsAgreeWithTheConsole(t *testing.T) {
 		}
 	}
 	for _, tt := range []struct{ command, page, want string }{
-		{"usage", "usage?days=all&experiments=1", "123"},
-		{"usage --exclude-environment experiment", "usage?days=all", "13"},
+		{"usage", "usage?days=all", "123"},
+		{"calls", "calls?experiments=1", "123"},
 		{"calls --exclude-environment experiment --exclude-asides", "calls?exclude_asides=1", "13"},
 		{"session list --exclude-environment experiment", "sessions?", "13"},
 		{"traces --exclude-environment experiment", "traces?limit=1&offset=1&without_content=1", "13"},

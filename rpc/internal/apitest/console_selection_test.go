@@ -95,7 +95,7 @@ func TestConsoleListsShareOneSelection(t *testing.T) {
 	open("sessions?metadata=ticket").wantNuts("walnut almond")
 	open("sessions?metadata=team+%3D+blue").wantNuts("pecan")
 	open("usage?session=ticket").wantNuts("walnut almond")
-	open("scores?after=2w&tag=a&tag=b").want(200, `name="after" value="2w"`, `type="hidden" name="tag" value="b"`, `href="scores?after=2w&amp;tag=a"`)
+	open("scores?after=2w&tag=a&tag=b").want(200, `name="after" value="2w"`, `type="hidden" name="tag" value="b"`, `href="scores?after=2w&amp;tag=a&amp;time_zone=America%2FSao_Paulo"`)
 	w.call("GET /ui/calls?session=ticket&session_key=other", "").want(400, "two sessions")
 }
 

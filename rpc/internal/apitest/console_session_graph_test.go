@@ -28,6 +28,30 @@ func TestTheGraphOfASessionHasPages(t *testing.T) {
 	w.call("GET /ui/"+address+"?page=x", "").want(400)
 }
 
+func TestTheGraphOfASessionLinksToAFailureOnAnotherPage(t *testing.T) {
+	t.Parallel()
+	w := start(t).browser()
+	for i := range 15 {
+		w.record(obj{"session_key": "k", "input": fmt.Sprint("question ", i), "output": "ok"})
+	}
+	const link = `href="([^"]*)">\d failures? in the whole session`
+	w.record(obj{"session_key": "k", "input": "walnut", "error": "overloaded"})
+	w.page(w.page("sessions/k/graph").without("walnut").matches(link)[0], "failed marked origin")
+	w.record(obj{"session_key": "k", "input": "almond", "error": "overloaded"})
+	w.page(w.page("sessions/k/graph").matches(link)[0], "2 traces").wantNuts("walnut almond")
+}
+
+func TestTheGraphOfASessionNamesAHandOff(t *testing.T) {
+	t.Parallel()
+	w := start(t).browser()
+	call := w.record(obj{"session_key": "k", "input": "refund", "output": "", "agent": "triage"})
+	agent := must[*pb.Node](t)(w.CreateNode(w.ctx(), &pb.CreateNodeRequest{Node: &pb.Node{
+		Type: pb.NodeType_NODE_TYPE_AGENT, NodeData: &pb.Node_Agent{Agent: &pb.AgentNode{Name: "billing", Role: "r"}},
+	}}))
+	w.call("POST /v1/edges", message.JSONText(obj{"from_node_id": call.ResponseId, "to_node_id": agent.Id, "type": "EDGE_TYPE_TRANSFERS_TO"})).want(200)
+	w.page("sessions/k/graph", "Hands off to billing").without("No text")
+}
+
 func TestTheGraphOfASessionHasTheMemoriesOfARecallBlock(t *testing.T) {
 	t.Parallel()
 	r := start(t)

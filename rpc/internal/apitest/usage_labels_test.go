@@ -30,7 +30,7 @@ func TestConsoleShowsLabelsEmbeddingsAndListPrices(t *testing.T) {
 	must[*pb.ImportResponse](t)(r.importChunks(append(chunks, &pb.ImportRequest{Nodes: []*pb.Node{embedding}})...))
 
 	w := r.browser()
-	w.page("usage?days=all&environment=staging", "0.0045 USD", "uses the list prices of", "By release", "&lt;b&gt;", "1 embedding", "environment=staging&amp;from=")
+	w.page("usage?days=all&environment=staging", "0.0045 USD", "uses the list prices of", "By release", "&lt;b&gt;", "1 embedding", "environment=staging&amp;experiments=1&amp;release=v7")
 	w.page("usage?days=all&tag=other", "No calls in this range")
 	w.page("sessions?environment=staging&release=v7&tag=pilot", call.SessionId, "0.0045 USD")
 	w.page("sessions?without=tag", "No session matches")

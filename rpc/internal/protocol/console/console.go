@@ -95,7 +95,7 @@ func New(cfg Config) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.Conn = keyedConn{cfg.Conn}
+	cfg.Conn = collectingConn{keyedConn{cfg.Conn}}
 	c := &console{
 		cfg: cfg, site: site, rendering: make(chan struct{}, maxRendering), signIn: newSignIn(cfg),
 		graph: graphgrpc.NewMemoryGraphServiceClient(cfg.Conn), usage: graphgrpc.NewUsageServiceClient(cfg.Conn),

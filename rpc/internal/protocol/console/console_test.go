@@ -50,6 +50,26 @@ func TestNumbers(t *testing.T) {
 	}
 }
 
+func TestARecentTimeHasItsHourInANewYear(t *testing.T) {
+	now := time.Date(2027, 1, 4, 12, 0, 0, 0, time.UTC)
+	for days, want := range map[int]string{1: "Jan 3, 12:00", 5: "Dec 30, 12:00", 365: "Jan 4, 2026"} {
+		at := now.AddDate(0, 0, -days)
+		if got := at.Format(shortLayout(at, now)); got != want {
+			t.Errorf("%d days ago: got %s, want %s", days, got, want)
+		}
+	}
+}
+
+func TestAPageHasALimitedNumberOfWarnings(t *testing.T) {
+	v := &visit{}
+	for i := range 2 * maxPageWarnings {
+		v.warnings.add("", "again", count(i))
+	}
+	if got := v.Warnings(); len(got) != maxPageWarnings+1 || got[maxPageWarnings] != "Further warnings are not shown." {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestSnippetsCountCodePoints(t *testing.T) {
 	got := splitSnippet("🙂é tide", []*pb.TextRange{{Start: 3, End: 7}, {Start: 7, End: 99}})
 	if diff := cmp.Diff([]run{{"🙂é ", false}, {"tide", true}, {"", false}}, got); diff != "" {
@@ -69,7 +89,7 @@ func TestChartStacksModelsByWeek(t *testing.T) {
 		}}},
 	}
 	got := u.chart("week", []*pb.UsageRow{row("2026-03-02", "a", 4), row("2026-03-02", "", 2), row("2026-03-16", "a", 7)})
-	if len(got.Columns) != 3 || got.Ticks[0] != "8" || got.Columns[0].Link != "calls?after=2026-03-04&before=2026-03-09" {
+	if len(got.Columns) != 3 || got.Ticks[0] != "8" || got.Columns[0].Link != "calls?after=2026-03-04&before=2026-03-09&experiments=1" {
 		t.Fatalf("got %+v", got)
 	}
 	if diff := cmp.Diff([]block{{0, 0.5, 0.5}, {1, 0.25, 0.25}}, got.Columns[0].Blocks); diff != "" {

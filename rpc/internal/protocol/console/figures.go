@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/scoring"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -45,7 +46,11 @@ func (f figures) of(row *pb.UsageRow, filters ...string) figures {
 		query[name] = nonEmpty(values)
 	}
 	for pair := range slices.Chunk(filters, 2) {
-		switch name, value := pair[0], pair[1]; {
+		name, value := pair[0], pair[1]
+		if value != strings.TrimSpace(value) && slices.Contains(nameParameters, name) {
+			query.Set("exact", "1")
+		}
+		switch {
 		case value == "":
 			query.Add("without", name)
 		case !slices.Contains(repeatedFilters, name):

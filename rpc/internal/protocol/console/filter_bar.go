@@ -3,7 +3,9 @@ package console
 import (
 	"cmp"
 	"maps"
+	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -70,17 +72,20 @@ const (
 	callFields      = " requested_model agent tool template template_version finish_reason call_metadata service environment" + selectionFields + " experiments"
 )
 
+var traceFilters = [2]string{"from to user model score lacks_score", "name outcome source min_duration_ms" + callFields}
+
 // pageFilters has the fields of each page: those that are always visible, and those that are folded.
 var pageFilters = map[string][2]string{
-	"traces":     {"from to user model score lacks_score", "name outcome source min_duration_ms" + callFields},
+	"traces":     traceFilters,
+	"graph":      traceFilters,
 	"calls":      {"from to user model score group_by", "failed lacks_score" + callFields},
 	"tool-calls": {"from to user contains group_by", "failed model score lacks_score" + callFields},
 	"sessions":   {"from to user model score failed", "lacks_score requested_model agent tool template service environment" + selectionFields + " experiments"},
 	"scores":     {"from to user name source low review_score", "service environment" + selectionFields + " experiments"},
 	"search":     {"from to user type status order", "model agent service environment" + selectionFields},
 	"health":     {"from to user service environment", "low_score" + selectionFields + " experiments"},
-	"usage":      {"from to user service environment", selectionFields + " experiments"},
-	"cache":      {"from to user model service environment", selectionFields + " experiments"},
+	"usage":      {"from to user service environment", selectionFields},
+	"cache":      {"from to user model service environment", selectionFields},
 	"memories":   {"q user metadata superseded pinned"},
 }
 
@@ -105,10 +110,27 @@ func (v *visit) FilterBar(page string) *filterBar {
 	bar.Kept.Del("page")
 	bar.Kept.Del("since")
 	bar.addActive(v)
-	names := cmp.Or(pageFilters[page], pageFilters["traces"])
+	names := cmp.Or(pageFilters[page], traceFilters)
 	bar.Visible = bar.fields(v, names[0])
 	bar.Folded = bar.fields(v, names[1])
 	bar.Kept.Del("q") // the page Search has its own field
+	if v.omitsExperiments {
+		v.noteCut("Experiments are left out. To include them, tick With experiments under More filters.")
+	}
+	return bar
+}
+
+// filtersToCorrect returns the filter bar of a page that has refused its filters, and otherwise nil.
+func (v *visit) filtersToCorrect() *filterBar {
+	page := path.Base(v.r.URL.Path)
+	_, hasBar := pageFilters[page]
+	isRefused := v.code == http.StatusBadRequest && v.r.Method == http.MethodGet
+	if !isRefused || !hasBar || v.Section == "" {
+		return nil
+	}
+	v.omitsExperiments = false
+	bar := v.FilterBar(page)
+	bar.Active = nil // the page has not read them all, so it cannot tell which it ignores
 	return bar
 }
 
@@ -147,7 +169,8 @@ const maxActiveFilters = 24
 
 func (b *filterBar) addActive(v *visit) {
 	for _, name := range slices.Sorted(maps.Keys(b.Kept)) {
-		if slices.Contains(viewParameters, name) {
+		isOwnZone := name == "time_zone" && v.Zone() == zoneOf(v.r).String()
+		if slices.Contains(viewParameters, name) || isOwnZone {
 			continue
 		}
 		if name == "trace_id" && b.addSelectedTraces(v) {

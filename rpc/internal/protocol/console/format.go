@@ -28,10 +28,13 @@ func templateFuncs() template.FuncMap {
 		"duration": func(d time.Duration) string { return millis(float64(d.Milliseconds())) },
 		"list":     func(values ...any) []any { return values },
 		"words":    func(name string) string { return strings.ReplaceAll(name, "_", " ") },
-		"failures": func(u *pb.UsageRow) int64 {
-			return u.GetFailedCalls() + u.GetToolFailures() + u.GetEmbeddingFailures() + u.GetRerankFailures() + u.GetOtherFailures()
-		},
+		"failures": failures,
 	}
+}
+
+// failures counts the failed steps of all kinds.
+func failures(u *pb.UsageRow) int64 {
+	return u.GetFailedCalls() + u.GetToolFailures() + u.GetEmbeddingFailures() + u.GetRerankFailures() + u.GetOtherFailures()
 }
 
 // count formats an integer of any type with thousands separators.

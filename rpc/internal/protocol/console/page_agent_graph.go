@@ -179,5 +179,5 @@ func agentGraphPage(c *console, v *visit) error {
 		filters.Set("after", after.AsTime().Format(time.RFC3339Nano))
 	}
 	graph := newAgentGraph(list.Graph, figures{filters: filters}.ofAllTime().filters)
-	return v.show("graph", "Agent graph", map[string]any{"Graph": graph, "Warnings": list.Warnings})
+	return v.show("graph", "Agent graph", map[string]any{"Graph": graph})
 }

@@ -25,7 +25,8 @@ type callsView struct {
 	Groups    []callGroup
 	Truncated bool
 	NextPage  string
-	Warnings  []string
+	// Order is that of the groups, and empty for periods.
+	Order string
 }
 
 type callGroup struct {
@@ -63,7 +64,6 @@ func (c *console) callsPage(v *visit) error {
 		}, filters))
 		view.Calls = reply.GetCalls()
 		view.NextPage = reply.GetNextPageToken()
-		view.Warnings = reply.GetWarnings()
 		v.readLocally()
 		for _, call := range view.Calls {
 			if call.Kind == "chat" && call.Error == "" {
@@ -81,7 +81,6 @@ func (c *console) toolCallsPage(v *visit) error {
 		}, filters))
 		view.Tools = reply.GetToolInvocations()
 		view.NextPage = reply.GetNextPageToken()
-		view.Warnings = reply.GetWarnings()
 		return err
 	})
 }
@@ -167,7 +166,7 @@ func (c *console) groupCalls(v *visit, view *callsView, req *pb.UsageRequest) er
 	}
 	reply, err := c.usage.Usage(v.ctx, req)
 	view.Truncated = reply.GetTruncated()
-	view.Warnings = reply.GetWarnings()
+	view.Order = req.OrderBy
 	all := figures{filters: maps.Clone(v.query), definitions: v.definitions}
 	for _, name := range []string{"group_by", "order_by", "page", "kind"} {
 		all.filters.Del(name)
@@ -184,7 +183,7 @@ func (c *console) groupCalls(v *visit, view *callsView, req *pb.UsageRequest) er
 		hasFailures := row.ToolFailures > 0 || !ofTools && row.OtherFailures > 0
 		hasCost := !ofTools && row.GetCost() > 0 // of embeddings, for example
 		if g.Count > 0 || hasFailures || hasCost {
-			g.figures = all.of(row, groupFilter(v, req, by, g.Name)...)
+			g.figures = all.of(row, groupFilter(v, req, by, row)...)
 			view.Groups = append(view.Groups, g)
 			most = max(most, g.Count)
 		}
@@ -204,7 +203,8 @@ var periodEnds = map[string]func(start time.Time) time.Time{
 }
 
 // groupFilter returns the parameters that narrow a request to one of its groups.
-func groupFilter(v *visit, req *pb.UsageRequest, by, value string) (parameters []string) {
+func groupFilter(v *visit, req *pb.UsageRequest, by string, row *pb.UsageRow) (parameters []string) {
+	value := cmp.Or(row.GroupFilters[by], row.Group[by])
 	if field, key, ok := strings.Cut(by, "."); ok {
 		return []string{field, key + "=" + value}
 	}

@@ -133,7 +133,6 @@ type runsView struct {
 	Pairs         []*pb.DatasetRunPair
 	Verdict       *pb.DatasetVerdict
 	lowerIsBetter []string
-	Warnings      []string
 	// Tested is the prompt version of the candidate, or nil.
 	Tested *pb.Prompt
 }
@@ -244,7 +243,6 @@ func (c *console) resultsPage(v *visit) error {
 		if err != nil {
 			return err
 		}
-		v.Cuts = append(v.Cuts, reply.Warnings...)
 		view := runsView{Runs: []*pb.DatasetRun{reply.Run}, Next: reply.NextPageToken}
 		b := c.newBuilder(v, wholeLimits)
 		for _, result := range reply.Items {
@@ -263,7 +261,7 @@ func (c *console) resultsPage(v *visit) error {
 	view := runsView{
 		Runs: []*pb.DatasetRun{reply.Baseline, reply.Candidate}, Next: reply.NextPageToken,
 		Pairs: reply.Pairs, Verdict: reply.Verdict, lowerIsBetter: lower,
-		Warnings: reply.Warnings, Tested: c.testedVersion(v, reply.Pairs),
+		Tested: c.testedVersion(v, reply.Pairs),
 	}
 	b := c.newBuilder(v, wholeLimits)
 	for _, pair := range reply.Pairs {
@@ -272,7 +270,7 @@ func (c *console) resultsPage(v *visit) error {
 	ranOn := reply.Candidate.Metadata.GetStructValue().GetFields()["model"].GetStringValue()
 	named := configuredModel(view.Tested)
 	if ranOn != "" && named != "" && allowedModel([]string{ranOn}, named) == "" {
-		view.Warnings = append(view.Warnings, fmt.Sprintf("Version %d names the model %.80q, but ran on %.80q.", view.Tested.Version, named, ranOn))
+		v.warnings.add(fmt.Sprintf("Version %d names the model %.80q, but ran on %.80q.", view.Tested.Version, named, ranOn))
 	}
 	return v.show("dataset_results", "Compare runs", view)
 }

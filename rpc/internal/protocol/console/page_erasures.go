@@ -120,9 +120,8 @@ const maxUndecidedRows = 1000
 
 // An undecidedList is the list of an incomplete erasure, with the default decisions.
 type undecidedList struct {
-	ID       string
-	Records  []*pb.ErasureRecord
-	Warnings []string
+	ID      string
+	Records []*pb.ErasureRecord
 	// HasMore is true if Records is only the beginning of the list.
 	HasMore bool
 }
@@ -137,7 +136,6 @@ func (c *console) undecidedPage(v *visit) error {
 			return err
 		}
 		list.Records = append(list.Records, slices.DeleteFunc(preview.Records, func(r *pb.ErasureRecord) bool { return !r.Listed })...)
-		list.Warnings = preview.Warnings
 		list.HasMore = len(list.Records) > maxUndecidedRows
 		req.PageToken = preview.NextPageToken
 	}

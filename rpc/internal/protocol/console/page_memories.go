@@ -5,7 +5,6 @@ import (
 	"html/template"
 	"net/url"
 	"slices"
-	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
@@ -26,7 +25,7 @@ func namespaceLink(elements []string) string {
 
 // NamespaceLink is [namespaceLink] with the page's selection.
 func (v *visit) NamespaceLink(elements []string) string {
-	return strings.TrimSuffix(namespaceLink(elements)+"&"+v.selected.Encode(), "&")
+	return v.WithSelection(namespaceLink(elements))
 }
 
 // onlyUser returns the user that all the newest memories under a namespace have, or "".
@@ -72,6 +71,7 @@ func (c *console) memoriesPage(v *visit) error {
 	if err != nil {
 		return err
 	}
+	v.warnings.add(view.VectorProblem)
 	v.readLocally()
 	view.Marks, err = quarantineMarks(c, v, view.GetMemories()...)
 	if err != nil {

@@ -77,7 +77,7 @@ func (c *console) judges(v *visit) *judgesPanel {
 	if !v.Can("admin") {
 		return nil
 	}
-	reply, err := graphgrpc.NewScoreServiceClient(c.cfg.Conn).ListRules(v.ctx, &pb.ListScoreRulesRequest{})
+	reply, err := graphgrpc.NewScoreServiceClient(c.cfg.Conn).ListRules(v.quietCtx(), &pb.ListScoreRulesRequest{})
 	panel := &judgesPanel{Warnings: reply.GetWarnings(), Models: c.models()}
 	if err != nil {
 		panel.Warnings = []string{"The judges are not shown: " + problem(err)}

@@ -148,11 +148,10 @@ func (c *console) scoresPage(v *visit) error {
 		Sources                *pb.ScoreSourcesResponse
 		NextPageToken, Problem string
 		Answers                string // the URL of the traces that scored low
-		Warnings               []string
 		Judges                 *judgesPanel
 		Agreement              *agreementPanel
 		Names                  []scoreName
-	}{Judges: c.judges(v), NextPageToken: list.NextPageToken, Warnings: list.Warnings}
+	}{Judges: c.judges(v), NextPageToken: list.NextPageToken}
 	for _, s := range list.Scores {
 		view.Rows = append(view.Rows, newScoreRow(v, s))
 	}
@@ -185,7 +184,10 @@ func (c *console) addQuestions(v *visit, rows []scoreRow) {
 			traceIDs = append(traceIDs, s.ListedTraceId)
 		}
 	}
-	questions := c.titles(v, sessionIDs...)
+	questions := map[string]string{}
+	for id, label := range c.labels(v, sessionIDs...) {
+		questions[id] = label.Title
+	}
 	if len(traceIDs) > 0 {
 		list, err := c.traces.ListTraces(v.ctx, &pb.ListTracesRequest{TraceIds: traceIDs, Limit: scoresPerPage})
 		if err != nil {

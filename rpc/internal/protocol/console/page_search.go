@@ -41,6 +41,8 @@ type hit struct {
 	Runs    []run
 	Signals []signal
 	Ticked  bool
+	// User is that of a memory. Other hits have the user of their session.
+	User string
 }
 
 // splitSnippet cuts a snippet at its highlights, which count code points.
@@ -77,7 +79,7 @@ func newHit(v *visit, h *pb.SearchHit) hit {
 	}
 	slices.SortFunc(signals, func(a, b signal) int { return cmp.Or(cmp.Compare(b.Share, a.Share), strings.Compare(a.Name, b.Name)) })
 	return hit{
-		SearchHit: h, Entry: e, Runs: splitSnippet(h.GetSnippet(), h.GetHighlights()), Signals: signals,
+		SearchHit: h, Entry: e, User: userIn(stored.Memory(n).GetMetadata()), Runs: splitSnippet(h.GetSnippet(), h.GetHighlights()), Signals: signals,
 		Ticked: slices.Contains(v.r.PostForm["trace_id"], h.TraceId),
 	}
 }
@@ -88,14 +90,14 @@ func (h hit) SessionID() string {
 }
 
 // Link returns where the hit is shown: in its conversation, if it is a part of one.
-func (h hit) Link() string {
+func (h hit) Link(v *visit) string {
 	if h.GetNode().GetSession() != nil {
-		return link("sessions", h.GetNode().GetId())
+		return strings.TrimSuffix(figures{filters: v.selected}.To(link("sessions", h.GetNode().GetId())), "?")
 	}
 	if timeOf(h.GetNode()) == nil {
 		return link("nodes", h.GetNode().GetId())
 	}
-	return linkInSession(h.GetNode().GetSessionId(), h.GetNode().GetId())
+	return v.WithSelection(linkInSession(h.GetNode().GetSessionId(), h.GetNode().GetId()))
 }
 
 func (c *console) searchRequest(v *visit) (*pb.SearchRequest, error) {
@@ -134,7 +136,7 @@ func (c *console) searchPage(v *visit) error {
 	var view struct {
 		*pb.SearchResponse
 		Results []hit
-		Titles  map[string]string
+		Labels  map[string]sessionLabel
 		Problem string
 		// Trace is the query if that is the id of a trace.
 		Trace string
@@ -162,7 +164,7 @@ func (c *console) searchPage(v *visit) error {
 		view.Datasets = datasets.GetDatasets()
 	}
 	view.Trace = c.traceNamed(v, v.Param("q"))
-	view.Titles = c.titles(v, sessions...)
+	view.Labels = c.labels(v, sessions...)
 	return v.show("search", "Search", view)
 }
 

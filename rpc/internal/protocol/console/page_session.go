@@ -54,6 +54,9 @@ type sessionView struct {
 
 func (c *console) sessionPage(v *visit) error {
 	v.Section = "sessions"
+	if _, err := c.selection(v); err != nil { // the navigation keeps it
+		return err
+	}
 	summary, err := c.usage.GetSessionSummary(v.ctx, &pb.GetSessionSummaryRequest{SessionId: v.r.PathValue("id"), ConversationOnly: true})
 	if err != nil || v.unchanged(sessionVersion(summary)) {
 		return err

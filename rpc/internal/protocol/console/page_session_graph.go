@@ -18,8 +18,8 @@ type graphCard struct {
 	Number int
 	// Edges are those that start at the card.
 	Edges []*graphEdge
-	// Invoked has the names of the tools that a response calls.
-	Invoked []string
+	// Invoked has the names of the tools that a response calls, and HandsOffTo those of the agents that it hands off to.
+	Invoked, HandsOffTo []string
 	// IsQuarantined and IsOrigin mark the card. The origin is the node that the address names.
 	IsQuarantined, IsOrigin bool
 	// parent is the prompt of a response or the response of a tool call, and previous is the prompt above a prompt or beside a
@@ -136,6 +136,9 @@ func graphCards(reply *pb.SessionGraph) (cards []*graphCard, edges []*graphEdge)
 		if e.Relation == "INVOKES" && !slices.Contains(edge.From.Invoked, edge.To.Name) {
 			edge.From.Invoked = append(edge.From.Invoked, edge.To.Name)
 		}
+		if e.Relation == "TRANSFERS_TO" {
+			edge.From.HandsOffTo = append(edge.From.HandsOffTo, edge.To.Name)
+		}
 		edge.From.Edges = append(edge.From.Edges, edge)
 		edges = append(edges, edge)
 	}
@@ -152,6 +155,8 @@ type sessionGraphView struct {
 	Shared []*graphCard
 	// FirstID is the node at which a later page begins.
 	FirstID string
+	// FailureLink is empty unless the session has failures and several pages.
+	FailureLink string
 }
 
 // A failureGroup counts the failures of one tool or agent. Number is that of the first card.
@@ -177,8 +182,29 @@ func (g *sessionGraphView) Failures() (groups []*failureGroup) {
 	return groups
 }
 
+// failureLink leads to the card of a session's only failure, or else to the list of its failed traces.
+func (c *console) failureLink(v *visit, s *pb.SessionSummary) (string, error) {
+	calls, callsErr := c.usage.ListCalls(v.ctx, &pb.ListCallsRequest{SessionId: s.Id, Failed: new(true), ExcludeAsides: true, Limit: 1})
+	tools, toolsErr := c.usage.ListToolInvocations(v.ctx, &pb.ListToolInvocationsRequest{SessionId: s.Id, Failed: new(true), Limit: 1})
+	var node string
+	for _, call := range calls.GetCalls() {
+		node = call.ResponseId
+	}
+	for _, tool := range tools.GetToolInvocations() {
+		node = tool.Id
+	}
+	target := v.SessionFigures(s).To("traces", "failed", "1")
+	if node != "" && failures(s.Usage) == 1 {
+		target = v.AsSessions(link("sessions", s.Id)+"/graph", node)
+	}
+	return target, cmp.Or(callsErr, toolsErr)
+}
+
 func (c *console) sessionGraphPage(v *visit) error {
 	v.Section = "sessions"
+	if _, err := c.selection(v); err != nil { // the navigation keeps it
+		return err
+	}
 	id := v.r.PathValue("id")
 	req := &pb.GetSessionGraphRequest{SessionId: id, PageToken: v.Param("page"), NodeId: v.Param("at")}
 	reply, err := c.provenance.GetSessionGraph(v.ctx, req)
@@ -186,7 +212,7 @@ func (c *console) sessionGraphPage(v *visit) error {
 		return err
 	}
 	v.readLocally()
-	session, err := c.usage.GetSessionSummary(v.ctx, &pb.GetSessionSummaryRequest{SessionId: id})
+	session, err := c.usage.GetSessionSummary(v.ctx, &pb.GetSessionSummaryRequest{SessionId: id, ConversationOnly: true})
 	if err != nil {
 		return err
 	}
@@ -202,6 +228,12 @@ func (c *console) sessionGraphPage(v *visit) error {
 	view := &sessionGraphView{SessionGraph: reply, Session: session, IsFlow: v.Param("edges") != "all"}
 	if reply.PreviousPageToken != "" && len(cards) > 0 {
 		view.FirstID = cards[0].Id
+	}
+	if reply.PreviousPageToken+reply.NextPageToken != "" && failures(session.Usage) > 0 {
+		view.FailureLink, err = c.failureLink(v, session)
+		if err != nil {
+			return err
+		}
 	}
 	if view.IsFlow {
 		c.addFigures(v, session.Id, cards)

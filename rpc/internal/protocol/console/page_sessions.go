@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
 const sessionsPerPage = 50
@@ -79,7 +80,7 @@ func (c *console) sessionsPage(v *visit) error {
 	var rows []sessionRow
 	for _, s := range reply.GetSessions() {
 		question := c.firstQuestion(v, s)
-		rows = append(rows, sessionRow{SessionSummary: s, Title: sessionTitle(s, question), Question: question})
+		rows = append(rows, sessionRow{SessionSummary: s, Title: sessionTitle(s, question), Question: question, User: userIn(s.Metadata)})
 	}
 	return v.show("sessions", "Sessions", struct {
 		*pb.ListSessionSummariesResponse
@@ -97,7 +98,15 @@ func (v *visit) listUnchanged(version hash.Hash64) bool {
 
 type sessionRow struct {
 	*pb.SessionSummary
-	Title, Question string
+	Title, Question, User string
+}
+
+// userIn returns the user that the metadata of a session or a memory names, or "".
+func userIn(metadata map[string]string) (user string) {
+	for _, key := range subject.UserKeys() {
+		user = cmp.Or(user, metadata[key])
+	}
+	return user
 }
 
 func sessionTitle(s *pb.SessionSummary, question string) string {
@@ -109,7 +118,7 @@ func sessionTitle(s *pb.SessionSummary, question string) string {
 func (c *console) firstQuestion(v *visit, s *pb.SessionSummary) string {
 	// A root span starts before the first prompt. Without any bound, a very long session would scan all older traces.
 	after := timestamppb.New(s.StartedAt.AsTime().Add(-time.Hour))
-	list, err := c.traces.ListTraces(v.ctx, &pb.ListTracesRequest{SessionId: s.Id, After: after, OldestFirst: true, Limit: 1})
+	list, err := c.traces.ListTraces(v.quietCtx(), &pb.ListTracesRequest{SessionId: s.Id, After: after, OldestFirst: true, Limit: 1})
 	if err != nil || len(list.Traces) == 0 || list.Traces[0].Question == s.FirstPrompt {
 		return s.FirstPrompt
 	}
@@ -130,26 +139,29 @@ func sessionVersion(s *pb.SessionSummary) string {
 	return fmt.Sprintf("%d-%s-%d-%d-%d-%g", s.GetUpdatedAt().AsTime().UnixNano(), s.GetState(), s.GetTurns(), u.GetCalls(), u.GetToolCalls(), u.GetCost())
 }
 
-// titles returns the titles of sessions by id. A session that cannot be read has none.
-func (c *console) titles(v *visit, ids ...string) map[string]string {
-	titles := map[string]string{}
+// A sessionLabel is what other pages say about a session.
+type sessionLabel struct{ Title, User string }
+
+// labels returns the labels of sessions by id. That of a session that cannot be read is empty.
+func (c *console) labels(v *visit, ids ...string) map[string]sessionLabel {
+	labels := map[string]sessionLabel{}
 	for _, id := range ids {
-		if _, known := titles[id]; known || id == "" {
+		if _, known := labels[id]; known || id == "" {
 			continue
 		}
-		titles[id] = ""
+		labels[id] = sessionLabel{}
 		if s, err := c.usage.GetSessionSummary(v.ctx, &pb.GetSessionSummaryRequest{SessionId: id}); err == nil {
-			titles[id] = sessionTitle(s, c.firstQuestion(v, s))
+			labels[id] = sessionLabel{sessionTitle(s, c.firstQuestion(v, s)), userIn(s.Metadata)}
 		}
 	}
-	return titles
+	return labels
 }
 
 // A crumb is the session that a page belongs to, as the template "crumbs" shows it.
 type crumb struct{ SessionID, Title, NodeID string }
 
 func (c *console) crumb(v *visit, sessionID, nodeID string) crumb {
-	return crumb{sessionID, c.titles(v, sessionID)[sessionID], nodeID}
+	return crumb{sessionID, c.labels(v, sessionID)[sessionID].Title, nodeID}
 }
 
 func (c *console) restore(v *visit) (string, error) {

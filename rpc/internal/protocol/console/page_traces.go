@@ -183,7 +183,7 @@ func (c *console) addTraces(v *visit, ids []string) error {
 	}
 	skips := v.field("skip_duplicates") != ""
 	expects := v.field("expect_answers") != ""
-	reply, err := c.datasets().AddItems(v.ctx, &pb.AddDatasetItemsRequest{
+	reply, err := c.datasets().AddItems(v.quietCtx(), &pb.AddDatasetItemsRequest{
 		Dataset: d.Name, Traces: traces, SkipDuplicates: skips, ExpectAnswers: expects,
 	})
 	if err != nil {

@@ -127,7 +127,7 @@ func (c *console) planTry(v *visit) (*plan, error) {
 		p.warn(`Try ignores the config's "model", and calls %.80q. Save as version stores that model.`, p.Model)
 	}
 	for _, variable := range form.Variables {
-		if value, isGiven := task.Variables[variable.Name]; call != nil && isGiven && value == "" {
+		if value, isGiven := task.Variables[variable.Name]; isGiven && value == "" {
 			p.warn("The variable %.80q has no value, so Try sends an empty text for it. Type one under Variables.", variable.Name)
 		}
 	}

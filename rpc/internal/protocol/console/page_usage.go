@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -43,11 +42,16 @@ func metricNamed(name string) metric {
 
 // A breakdown is usage by one dimension.
 type breakdown struct {
-	By        string
-	Rows      []breakdownRow
-	Truncated bool
+	// Metric names what the shares of the rows measure.
+	By, Metric string
+	Rows       []breakdownRow
+	Truncated  bool
 	// HidesFailures is set for the models if the requested ones differ, because only those compare like with like.
 	HidesFailures bool
+}
+
+func (b *breakdown) hasNames() bool {
+	return slices.ContainsFunc(b.Rows, func(r breakdownRow) bool { return r.Name != "" })
 }
 
 // hasSameCalls reports whether two breakdowns have the same names and counts.
@@ -65,7 +69,6 @@ type breakdownRow struct {
 type usageView struct {
 	Total    *pb.UsageRow
 	Unpriced []string
-	Warnings []string
 	Days     string
 	// PricesDate is that of the list prices, if they priced a call.
 	Currency, PricesDate string
@@ -95,19 +98,14 @@ func (u *usageView) Figures() figures { return u.between(u.first, u.last.AddDate
 
 // between returns the filters for the part of a period that lies in the page's range.
 func (u *usageView) between(start, end time.Time) figures {
-	filters := maps.Clone(u.v.selected)
+	filters := figures{filters: u.v.selected}.of(nil, "experiments", "1").filters // the lists omit them by default
 	filters.Del("from")
 	filters.Del("to")
 	return figures{filters: filters, definitions: u.v.definitions}.of(nil, u.v.within(u.selected, u.v.startOf(start), u.v.startOf(end))...)
 }
 
 // FailuresLink returns the list of the page's sessions that have a failure.
-func (u *usageView) FailuresLink() string { return u.sessionsLink("failed", "1") }
-
-// sessionsLink returns the list of the sessions that were active in the range.
-func (u *usageView) sessionsLink(by, name string) string {
-	return figures{filters: u.v.selected}.To("sessions", "from", u.From(), "to", u.To(), by, name)
-}
+func (u *usageView) FailuresLink() string { return u.Figures().To("sessions", "failed", "1") }
 
 // newUsageView returns a view of the selection. Without times, it covers the last `days`, or all days of a selected session.
 func (c *console) newUsageView(v *visit) (*usageView, error) {
@@ -128,7 +126,10 @@ func (c *console) newUsageView(v *visit) (*usageView, error) {
 			return nil, err
 		}
 		view.Days = strconv.Itoa(days)
-		view.first = view.last.AddDate(0, 0, 1-min(max(days, 1), maxUsageDays))
+		start, end := lastDays(min(max(days, 1), maxUsageDays))
+		selected.After = timestamppb.New(start)
+		selected.Before = timestamppb.New(end)
+		view.first = v.dateOf(start)
 	} else if err := c.findDates(v, view); err != nil {
 		return nil, err
 	}
@@ -187,7 +188,6 @@ func (c *console) usagePage(v *visit) error {
 	view.Unpriced = overTime.GetUnpricedModels()
 	view.Currency = overTime.GetCurrency()
 	view.PricesDate = overTime.GetDefaultPricesDate()
-	view.Warnings = overTime.GetWarnings()
 	if overTime.GetTruncated() {
 		v.noteCut("The chart is incomplete. Filter, or shorten the time range.")
 	}
@@ -197,7 +197,7 @@ func (c *console) usagePage(v *visit) error {
 	for _, by := range append([]string{"model", "requested_model", "agent", "prompt", "tool"}, labelDimensions...) {
 		m := view.Metric
 		if by == "tool" {
-			m = metric{orderBy: "tool_calls", of: func(u *pb.UsageRow) float64 { return float64(u.GetToolCalls()) }}
+			m = metric{Name: "calls", orderBy: "tool_calls", of: func(u *pb.UsageRow) float64 { return float64(u.GetToolCalls()) }}
 		}
 		dimensions := []string{by}
 		if by == "prompt" {
@@ -207,15 +207,8 @@ func (c *console) usagePage(v *visit) error {
 		if err != nil {
 			return err
 		}
-		b := breakdown{By: by, Truncated: reply.GetTruncated()}
-		for _, row := range reply.GetRows() {
-			if by != "tool" && view.Calls(row) == 0 { // it has only tool invocations
-				continue
-			}
-			b.Rows = append(b.Rows, view.breakdownRow(row, dimensions, ratio(m.of(row), m.of(reply.Rows[0]))))
-		}
-		hasOnlyUnnamedRow := len(b.Rows) == 1 && b.Rows[0].Name == ""
-		if hasOnlyUnnamedRow && (by == "prompt" || slices.Contains(labelDimensions, by)) {
+		b := view.breakdown(by, m, dimensions, reply)
+		if !b.hasNames() && (by == "prompt" || slices.Contains(labelDimensions, by)) {
 			continue // no call states it
 		}
 		if by == "requested_model" {
@@ -228,18 +221,47 @@ func (c *console) usagePage(v *visit) error {
 		}
 		if by == "service" {
 			b.By = "application"
-			view.Warnings = slices.Compact(slices.Sorted(slices.Values(slices.Concat(view.Warnings, reply.Warnings))))
 		}
 		view.Breakdowns = append(view.Breakdowns, b)
 	}
 	view.Chart = view.chart(period, overTime.GetRows())
+	c.addUsers(view)
 	return v.show("usage", "Usage", view)
 }
 
+// addUsers ranks the users by cost, or by the page's metric if no call has a cost. A tenant may have more users than
+// Usage can group, which does not fail the page.
+func (c *console) addUsers(view *usageView) {
+	m := view.Metric
+	if view.Total.GetCost() > 0 {
+		m = metricNamed("cost")
+	}
+	req := &pb.UsageRequest{GroupBy: []string{"user"}, OrderBy: m.orderBy, Limit: rowsPerBreakdown}
+	reply, err := c.usage.Usage(view.v.ctx, selection.Copy(req, view.selected))
+	if err != nil {
+		view.v.warnings.add("The users are not shown: " + problem(err))
+	}
+	if b := view.breakdown("user", m, req.GroupBy, reply); b.hasNames() {
+		view.Breakdowns = slices.Insert(view.Breakdowns, 0, b)
+	}
+}
+
+func (u *usageView) breakdown(by string, m metric, dimensions []string, reply *pb.UsageResponse) breakdown {
+	b := breakdown{By: by, Metric: m.Name, Truncated: reply.GetTruncated()}
+	for _, row := range reply.GetRows() {
+		if by == "tool" || u.Calls(row) > 0 { // another row has only tool invocations
+			b.Rows = append(b.Rows, u.breakdownRow(row, dimensions, ratio(m.of(row), m.of(reply.Rows[0]))))
+		}
+	}
+	return b
+}
+
 func (u *usageView) breakdownRow(row *pb.UsageRow, dimensions []string, share float64) breakdownRow {
-	r := breakdownRow{figures: u.Figures(), Link: u.sessionsLink(dimensions[0], row.Group[dimensions[0]]), Share: share}
+	r := breakdownRow{figures: u.Figures(), Share: share}
+	r.Link = r.To("sessions", groupFilter(u.v, u.selected, dimensions[0], row)...)
 	for _, by := range dimensions {
-		r.figures, r.Name = r.of(row, by, row.Group[by]), row.Group[by]
+		r.figures = r.of(row, groupFilter(u.v, u.selected, by, row)...)
+		r.Name = row.Group[by]
 	}
 	if name := row.Group["template"]; name != "" { // sessions have no filter by version
 		r.Name, r.Link = name+" "+r.Name, r.To("calls")

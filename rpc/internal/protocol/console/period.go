@@ -28,12 +28,18 @@ var (
 	// placeParameters say where the user is in a list or a review.
 	placeParameters = []string{"page", "seen", "of", "done", "trace", "previous", "span", "only", "start", "all"}
 	// neutralParameters neither filter nor sort.
-	neutralParameters = slices.Concat(placeParameters, judgeParameters, []string{"time_zone", "experiments", "infer_agents", "criteria", "format", "anyway"})
+	neutralParameters = slices.Concat(placeParameters, judgeParameters, []string{"time_zone", "exact", "experiments", "infer_agents", "criteria", "format", "anyway"})
 	// groupsWithoutRollups read each call or session, as a group by a metadata key may.
 	groupsWithoutRollups = []string{"session", "minute"}
 	// sectionsWithDays have pages that take the parameter `days`.
 	sectionsWithDays = []string{"traces", "graph", "review", "sessions", "calls", "health", "usage", "cache"}
 )
+
+// lastDays returns the period of a report: so many times 24 hours, up to the end of this minute.
+func lastDays(days int) (start, end time.Time) {
+	end = time.Now().Truncate(time.Minute).Add(time.Minute)
+	return end.Add(-time.Duration(days) * 24 * time.Hour), end
+}
 
 // A listPeriod is the data of the template "list-period".
 type listPeriod struct {
@@ -116,7 +122,7 @@ func applyPeriod(c *console, v *visit, req *pb.UsageRequest) error {
 // there is no trace, or if the default period would leave out none.
 func firstDate(c *console, v *visit, days int, excludedEnvironment string) (time.Time, error) {
 	req := &pb.ListTracesRequest{Limit: 1, WithoutContent: true, Before: timestamppb.Now(), ExcludeEnvironment: excludedEnvironment}
-	latest, err := c.traces.ListTraces(v.ctx, req)
+	latest, err := c.traces.ListTraces(v.quietCtx(), req)
 	if err != nil || len(latest.Traces) == 0 {
 		return time.Time{}, err
 	}
@@ -125,7 +131,7 @@ func firstDate(c *console, v *visit, days int, excludedEnvironment string) (time
 		return first, nil
 	}
 	req.Before = timestamppb.New(v.startOf(first))
-	older, err := c.traces.ListTraces(v.ctx, req)
+	older, err := c.traces.ListTraces(v.quietCtx(), req)
 	if err != nil || len(older.Traces) == 0 {
 		return time.Time{}, err
 	}

@@ -23,14 +23,21 @@ var (
 	sessionParameters = []string{"session", "session_id", "session_key"}
 	timeParameters    = []string{"after", "before", "from", "to"}
 	// selectionParameters mean the same on all selectionPages, and the links between those keep them.
-	selectionParameters = slices.Concat([]string{"user", "metadata", "time_zone", "experiments"}, sessionParameters, labelDimensions, timeParameters)
+	selectionParameters = slices.Concat([]string{"user", "metadata", "time_zone", "exact", "experiments"}, sessionParameters, labelDimensions, timeParameters)
 	selectionPages      = []string{
 		"health", "changes", "traces", "graph", "review", "sessions", "calls", "tool-calls", "search", "memories", "usage", "cache", "scores", "judge",
 	}
+	// sectionsWithExperiments include them by default. Usage and the cache do because experiments are billed.
+	sectionsWithExperiments = []string{"usage", "cache", "search", "memories"}
+	// nameParameters hold a name or an id, which a user may paste with spaces around it.
+	nameParameters = slices.Concat(sessionParameters, labelDimensions, []string{
+		"user", "model", "requested_model", "agent", "tool", "template", "template_version", "finish_reason", "name", "source",
+	})
 )
 
 // selection translates the selectionParameters into the fields that list requests share.
 func (c *console) selection(v *visit) (*pb.UsageRequest, error) {
+	v.trimNames()
 	req := &pb.UsageRequest{
 		User: v.Param("user"), SessionId: v.Param("session_id"), SessionKey: v.Param("session_key"), TimeZone: v.Zone(),
 		Service: v.filter("service"), Environment: v.filter("environment"), Release: v.filter("release"), Tags: v.filterList("tag"),
@@ -44,7 +51,9 @@ func (c *console) selection(v *visit) (*pb.UsageRequest, error) {
 	if err := cmp.Or(metadataErr, timeErr, c.selectSession(v, req)); err != nil {
 		return nil, err
 	}
-	if req.Environment == nil && req.SessionId+req.SessionKey+v.Param("trace_id")+v.Param("experiments") == "" {
+	asksForExperiments := req.Environment != nil || req.SessionId+req.SessionKey+v.Param("trace_id")+v.Param("experiments") != ""
+	v.omitsExperiments = !asksForExperiments && !slices.Contains(sectionsWithExperiments, v.Section)
+	if v.omitsExperiments {
 		req.ExcludeEnvironment = stored.ExperimentEnvironment
 	}
 	v.selected = url.Values{}
@@ -56,6 +65,18 @@ func (c *console) selection(v *visit) (*pb.UsageRequest, error) {
 		}
 	}
 	return req, nil
+}
+
+// trimNames removes the spaces around names, unless the parameter `exact` says that they are a part of them.
+func (v *visit) trimNames() {
+	if v.Param("exact") != "" {
+		return
+	}
+	for _, name := range nameParameters {
+		for i, value := range v.query[name] {
+			v.query[name][i] = strings.TrimSpace(value)
+		}
+	}
 }
 
 // pageFields are the fields of list requests that the pages set themselves.
@@ -157,6 +178,16 @@ func (v *visit) timeRange() (after, before *timestamppb.Timestamp, err error) {
 	if end := v.startOf(to.AddDate(0, 0, 1)); !to.IsZero() && (before == nil || end.Before(before.AsTime())) {
 		before = timestamppb.New(end)
 	}
+	if after != nil && before != nil && !after.AsTime().Before(before.AsTime()) {
+		start, end := "After", "Before"
+		if after.AsTime().Equal(v.startOf(from)) {
+			start = "From"
+		}
+		if before.AsTime().Equal(v.startOf(to.AddDate(0, 0, 1))) {
+			end = "To"
+		}
+		return nil, nil, badRequest("%s is later than %s. Change one of them.", start, end)
+	}
 	return after, before, cmp.Or(fromErr, toErr)
 }
 
@@ -206,6 +237,22 @@ func (v *visit) To(page string, pairs ...string) string {
 		query.Set(pair[0], pair[1])
 	}
 	return strings.TrimSuffix(page+"?"+query.Encode(), "?")
+}
+
+// WithSelection adds this page's selection to a URL that has a query.
+func (v *visit) WithSelection(link string) string {
+	return strings.TrimSuffix(link+"&"+v.selected.Encode(), "&")
+}
+
+// AsSessions returns the URL of the list of sessions, or of a view of one of them, with this page's filters. The view
+// opens at a node, unless that is "".
+func (v *visit) AsSessions(page, node string) string {
+	query := maps.Clone(v.query)
+	for _, name := range slices.Concat(placeParameters, []string{"edges", "open"}) {
+		query.Del(name)
+	}
+	query.Set("at", node)
+	return strings.TrimSuffix(figures{filters: query}.To(page), "?")
 }
 
 // AsTraces returns the URL of the list of traces, of their review or of one of them, with this page's filters.

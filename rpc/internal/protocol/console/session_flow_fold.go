@@ -3,6 +3,7 @@ package console
 // This file folds the repeated calls of a tool in a session's flow.
 
 import (
+	"cmp"
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -99,7 +100,8 @@ func (d folder) foldParallelCalls(tools []*graphCard) (kept []*graphCard) {
 	return kept
 }
 
-// merge folds a run of tool calls and the answers between them, and reports whether it did. The figures are their sums.
+// merge folds a run of tool calls and the answers between them, and reports whether it did. The figures are those
+// of the whole run.
 func (d folder) merge(tools, answers []*graphCard) bool {
 	if len(tools) < minFoldedCalls {
 		return false
@@ -113,11 +115,12 @@ func (d folder) merge(tools, answers []*graphCard) bool {
 	}
 	first.Folded = len(tools)
 	first.usage = &pb.UsageRow{}
+	first.Millis = elapsedMillis(tools)
 	for _, c := range slices.Concat(tools[1:], answers) {
 		d.into[c] = first
-		first.Millis += c.Millis
 	}
 	for _, c := range answers {
+		first.Millis += c.Millis
 		if c.usage == nil || c.usage.Cost == nil {
 			first.usage.UnpricedCalls++
 			continue
@@ -126,6 +129,18 @@ func (d folder) merge(tools, answers []*graphCard) bool {
 		first.usage.Currency = c.usage.Currency
 	}
 	return true
+}
+
+// elapsedMillis returns the time in which at least one of some tool calls ran. Only the calls of one answer can overlap.
+func elapsedMillis(tools []*graphCard) (sum float64) {
+	startOf := func(c *graphCard) float64 { return float64(c.Timestamp.AsTime().UnixMilli()) }
+	ends := map[*graphCard]float64{}
+	for _, c := range slices.SortedFunc(slices.Values(tools), func(a, b *graphCard) int { return cmp.Compare(startOf(a), startOf(b)) }) {
+		counted := max(startOf(c), ends[c.parent])
+		ends[c.parent] = max(counted, startOf(c)+c.Millis)
+		sum += ends[c.parent] - counted
+	}
+	return sum
 }
 
 // redirect moves the edges of hidden cards to their folds, each once.

@@ -5,8 +5,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -92,6 +94,25 @@ func TestTheFlowOfASession(t *testing.T) {
 		want := slices.Sorted(strings.SplitSeq(c.want, ", "))
 		if diff := cmp.Diff(want, flowOf(c.edges, c.opened)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
+		}
+	}
+}
+
+func TestAFoldCountsOverlappingCallsOnce(t *testing.T) {
+	t.Parallel()
+	first, second := &graphCard{}, &graphCard{}
+	call := func(answer *graphCard, start int64) *graphCard {
+		at := timestamppb.New(time.UnixMilli(start))
+		return &graphCard{card: card{ProvenanceNode: &pb.ProvenanceNode{Timestamp: at}}, parent: answer, Millis: 500}
+	}
+	for want, tools := range map[float64][]*graphCard{
+		500:  {call(first, 0), call(first, 0), call(first, 0)},
+		520:  {call(first, 20), call(first, 0), call(first, 10)},
+		1500: {call(first, 0), call(first, 500), call(first, 2000)},
+		1000: {call(first, 0), call(first, 0), call(second, 0)},
+	} {
+		if isMerged := (folder{into: map[*graphCard]*graphCard{}}).merge(tools, nil); !isMerged || tools[0].Millis != want {
+			t.Errorf("got %v ms, want %v", tools[0].Millis, want)
 		}
 	}
 }

@@ -25,7 +25,7 @@ type trendMark struct {
 func (h *healthView) marks(c *console) (marks []trendMark) {
 	moves, err := h.labelMoves(c)
 	if err != nil {
-		h.Warnings = append(h.Warnings, "The charts lack the moves of prompt labels: "+problem(err))
+		h.v.warnings.add("The charts lack the moves of prompt labels: " + problem(err))
 	}
 	for i, p := range h.Points {
 		var events []string

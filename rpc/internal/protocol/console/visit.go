@@ -44,6 +44,9 @@ type visit struct {
 	definitions definitionReader
 	ownJudges   func() []string
 	submissions *submissionList
+	warnings    warningList
+	// omitsExperiments is true if the selection leaves them out by default.
+	omitsExperiments bool
 
 	// origin is the URL of the server, as the browser reaches it.
 	origin   string
@@ -116,6 +119,7 @@ func (c *console) serve(page func(*visit) error) http.HandlerFunc {
 			ctx: metadata.AppendToOutgoingContext(ctx, "user-agent", "memory-graph-console"), BasePath: c.cfg.BasePath,
 			origin: c.cfg.origin(r), OffersFiles: c.cfg.Commands.hasFiles(), submissions: &c.submissions,
 		}
+		v.ctx = context.WithValue(v.ctx, warningsKey{}, &v.warnings)
 		v.definitions = newDefinitionReader(v, c.cfg)
 		v.ownJudges = sync.OnceValue(func() []string { return c.readOwnJudges(v) })
 		body, err := c.render(v, func(v *visit) error {
@@ -145,6 +149,9 @@ func (c *console) render(v *visit, page func(*visit) error) ([]byte, error) {
 	err := badRequest("The address is not valid UTF-8.")
 	if query, _ := url.QueryUnescape(v.r.URL.RawQuery); utf8.ValidString(v.r.URL.Path + query) {
 		err = v.overrideZone()
+	}
+	if err == nil && v.lacksZone() {
+		return nil, v.redirect(v.withParams("time_zone", v.Zone()))
 	}
 	if err == nil {
 		err = page(v)
@@ -190,7 +197,8 @@ func (v *visit) showError(err error) {
 	v.Data = struct {
 		Message, Advice string
 		OffersDays      bool
-	}{message, advice, offersDays}
+		Filters         *filterBar
+	}{message, advice, offersDays, v.filtersToCorrect()}
 }
 
 func (v *visit) redirect(location string) error {
@@ -302,12 +310,17 @@ func (v *visit) Zone() string { return v.zone.String() }
 // A moment is a time as the template "time" shows it.
 type moment struct{ Short, Full, ISO string }
 
-// When returns a time with its date, and with its year unless that is the current one.
+// When returns a time with its date, and with its hour if it is recent, or else with its year.
 func (v *visit) When(t *timestamppb.Timestamp) moment {
-	if t.AsTime().In(v.zone).Year() == time.Now().In(v.zone).Year() {
-		return v.moment(t, "Jan 2, 15:04")
+	return v.moment(t, shortLayout(t.AsTime().In(v.zone), time.Now().In(v.zone)))
+}
+
+func shortLayout(t, now time.Time) string {
+	const halfYear = 182 * 24 * time.Hour
+	if t.Year() == now.Year() || now.Sub(t).Abs() < halfYear {
+		return "Jan 2, 15:04"
 	}
-	return v.moment(t, "Jan 2, 2006")
+	return "Jan 2, 2006"
 }
 
 // Exactly returns a time to the second.
@@ -327,6 +340,14 @@ func zoneOf(r *http.Request) *time.Location {
 		return zone
 	}
 	return time.UTC
+}
+
+// lacksZone reports whether the address has times that only this browser's cookie puts into a zone. Such an address
+// would select something else if it were shared.
+func (v *visit) lacksZone() bool {
+	hasTimes := hasValue(v.query, timeParameters...) || hasValue(v.query, "since")
+	takesBrowsersZone := v.Param("time_zone") == "" && cookieValue(v.r, zoneCookie) != ""
+	return v.r.Method == http.MethodGet && hasTimes && takesBrowsersZone
 }
 
 // overrideZone replaces the browser's time zone by the parameter time_zone, if that is set.

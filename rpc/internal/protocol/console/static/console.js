@@ -23,6 +23,15 @@ function reportZone() {
   if (stored() && zone !== root.dataset.zone && document.querySelector("time, .chart")) location.reload();
 }
 
+/** Scrolls only the navigation: scrollIntoView would also move the page, and the point at which Tab starts. */
+function showCurrentEntry() {
+  const nav = document.querySelector(".side nav");
+  const entry = nav?.querySelector("[aria-current]")?.getBoundingClientRect();
+  if (!nav || !entry) return;
+  const { right, bottom } = nav.getBoundingClientRect();
+  nav.scrollBy(entry.right > right ? entry.right - right + entry.width : 0, entry.bottom > bottom ? entry.bottom - bottom + entry.height : 0);
+}
+
 function offerThemes() {
   const button = document.getElementById("theme");
   if (!button) return;
@@ -75,6 +84,7 @@ async function refresh(main) {
   if (!current || !fresh || isBeingEdited(current)) return;
   main.dataset.version = page.getElementById("main")?.dataset.version;
   replace(current, fresh);
+  document.getElementById("warnings")?.replaceChildren(...page.querySelectorAll("#warnings > *"));
   offerSelection();
 }
 
@@ -378,6 +388,7 @@ addEventListener("hashchange", openTarget);
 addEventListener("load", openTarget);
 reportZone();
 offerThemes();
+showCurrentEntry();
 followUpdates();
 offerSelection();
 guardReview();
