@@ -288,6 +288,7 @@ func (a *applier) newChange(c *logpb.Command) *graph.Change {
 	a.change.Tx = a.batch.Tx(a.tenant)
 	a.change.Instant = a.batch.System().Instant
 	a.change.Revision = a.revision
+	a.change.EmitsOptIn = a.batch.System().FeatureLevel >= graph.OptInEventsLevel
 	if a.isErasing(a.tenant) {
 		a.change.Emit = emitNothing
 	}
@@ -350,8 +351,13 @@ func (a *applier) appendEvent(e *logpb.StoredEvent, session graph.Position) uint
 	digest := a.hmacSum(text)
 	link := append(append(a.chainBuf[:0], sys.Chain[:]...), digest...)
 	sys.Chain = sha256.Sum256(link)
-	text = protowire.AppendBytes(protowire.AppendTag(text, digestField, protowire.BytesType), digest)
-	text = protowire.AppendBytes(protowire.AppendTag(text, chainField, protowire.BytesType), sys.Chain[:])
+	if e.Ids == nil {
+		text = protowire.AppendBytes(protowire.AppendTag(text, digestField, protowire.BytesType), digest)
+		text = protowire.AppendBytes(protowire.AppendTag(text, chainField, protowire.BytesType), sys.Chain[:])
+	} else {
+		e.Digest, e.Chain = digest, sys.Chain[:]
+		text = graph.Append(text[:len(eventDomain)], e)
+	}
 	a.hashBuf = text[:0]
 	key := store.EventKey{Revision: a.revision, Ordinal: a.ordinal}
 	a.batch.PutEvent(key, graph.Tenant(e.Tenant), session, e.Type, text[len(eventDomain):])
@@ -362,8 +368,8 @@ func (a *applier) appendEvent(e *logpb.StoredEvent, session graph.Position) uint
 // eventDomain is the domain separation prefix of event digests.
 const eventDomain = "event"
 
-// Field numbers of the digest and the chain hash in logpb.StoredEvent. They are the highest, so appending these fields
-// keeps the encoding canonical.
+// Field numbers of the digest and the chain hash in logpb.StoredEvent. Only that of ids is higher, so appending these
+// fields to an event without ids keeps the encoding canonical.
 const (
 	digestField = 13
 	chainField  = 14

@@ -21,6 +21,8 @@ type Change struct {
 	NewID func() string
 	// Emit appends an event to the feed and returns its ordinal within the revision. session is 0 for none.
 	Emit func(e *logpb.StoredEvent, session Position) uint32
+	// EmitsOptIn is true from OptInEventsLevel on.
+	EmitsOptIn bool
 	// Forget redacts the detail of a record's creation event.
 	Forget func(created Revision, ordinal uint32)
 	// SubjectDigests has SessionRecord.SubjectDigests for the sessions that the command creates, by session id.
@@ -32,6 +34,8 @@ type Change struct {
 	cachedSessionID string
 	// restoring is the session being restored. lastChecked is the session that checkImportSession last accepted.
 	restoring, lastChecked Position
+	// deletionReason is the reason in the events of the memories and scores that the command deletes.
+	deletionReason string
 }
 
 // loadNode returns the decoded node with an id, or a NotFound refusal.

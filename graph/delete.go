@@ -224,6 +224,7 @@ func (c *Change) remove(seen View, rec NodeRecord, edges []EdgeRecord) error {
 	c.Forget(rec.Created, rec.Ordinal)
 	c.Tx.RemoveNode(rec)
 	c.emitNode(pb.EventType_EVENT_TYPE_NODE_DELETED, rec, n)
+	c.emitOptIn(rec.Session, n, nil)
 	return nil
 }
 

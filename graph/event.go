@@ -36,6 +36,8 @@ func EventPayload(e *logpb.StoredEvent) string {
 		o.text("session_id", e.SessionId)
 		o.text("timestamp", formatTime(e.Instant))
 		o.detail(e.NodeType, e.Detail)
+		o.optional("reason", e.Reason)
+		o.ids(e.Ids)
 	}
 	return string(append(o.json, '}'))
 }
@@ -103,6 +105,13 @@ func (o *object) text(key, value string) {
 	o.json = append(o.json, '"')
 }
 
+// optional adds a string member unless it is empty.
+func (o *object) optional(key, value string) {
+	if value != "" {
+		o.text(key, value)
+	}
+}
+
 // plain reports whether s needs no escaping in JSON, including HTML-safe escaping.
 func plain(s string) bool {
 	for i := range len(s) {
@@ -153,5 +162,23 @@ func (o *object) detail(t pb.NodeType, d *logpb.EventDetail) {
 		o.text("tool_name", d.ToolName)
 		o.text("status", d.Status)
 		o.number("duration_ms", d.DurationMs)
+	}
+}
+
+func (o *object) ids(ids *logpb.EventIDs) {
+	if ids == nil {
+		return
+	}
+	o.optional("supersedes", ids.Supersedes)
+	o.optional("score_id", ids.ScoreId)
+	o.optional("response_id", ids.ResponseId)
+	o.optional("trace_id", ids.TraceId)
+	o.optional("span_id", ids.SpanId)
+	o.optional("run_id", ids.RunId)
+	if ids.Label != "" {
+		o.text("prompt_name", ids.PromptName)
+		o.text("label", ids.Label)
+		o.number("from_version", int64(ids.FromVersion))
+		o.number("to_version", int64(ids.ToVersion))
 	}
 }

@@ -54,6 +54,7 @@ func (c *Change) putNode(n *pb.Node, session Position) nodeRef {
 	rec := NodeRecord{Created: c.Revision, Modified: c.Revision, Position: c.Tx.NextPosition(), Session: session}
 	n.Revision = 0
 	rec.Ordinal = c.emitNode(pb.EventType_EVENT_TYPE_NODE_CREATED, rec, n)
+	c.emitOptIn(session, nil, n)
 	c.Tx.PutNode(rec, n)
 	n.Revision = uint64(c.Revision)
 	return nodeRef{rec, headOf(n)}

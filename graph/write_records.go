@@ -31,6 +31,9 @@ func (c *Change) WriteRecords(w *logpb.WriteRecords) (*pb.Node, error) {
 	if err := c.checkConditions(w); err != nil {
 		return nil, err
 	}
+	if w.Erases {
+		c.deletionReason = ReasonErased
+	}
 	r := &recordWriter{Change: c}
 	for _, write := range w.Writes {
 		r.keepsUpdatedAt = write.GetKeepsUpdatedAt()
@@ -273,6 +276,7 @@ func (r *recordWriter) replace(n *pb.Node) error {
 	}
 	r.stamp(n)
 	r.emitNode(pb.EventType_EVENT_TYPE_NODE_UPDATED, rec, n)
+	r.emitOptIn(rec.Session, old, n)
 	r.Tx.ReplaceNode(rec, r.Revision, n)
 	if err := r.removeChunks(rec.Session, old.Recording, n.Recording); err != nil {
 		return err

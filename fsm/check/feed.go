@@ -75,6 +75,7 @@ func (r *rules) matchesDigest(e *logpb.StoredEvent) bool {
 	bare := &logpb.StoredEvent{
 		Type: e.Type, Tenant: e.Tenant, Instant: e.Instant, NodeId: e.NodeId, NodeType: e.NodeType, SessionId: e.SessionId,
 		EdgeId: e.EdgeId, EdgeType: e.EdgeType, FromNodeId: e.FromNodeId, ToNodeId: e.ToNodeId, Reason: e.Reason, Detail: e.Detail,
+		Ids: e.Ids,
 	}
 	return bytes.Equal(e.Digest, fsm.EventDigest(r.sys.Key, graph.Encode(bare)))
 }

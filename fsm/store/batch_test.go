@@ -177,11 +177,11 @@ func TestEvents(t *testing.T) {
 		if first != (EventKey{1, 0}) || !ok || err != nil {
 			t.Errorf("first event %v, %v, %v", first, ok, err)
 		}
-		last, ok, err := sn.LastEvent(1)
+		last, ok, err := sn.LastEvent(1, skipNoType)
 		if last != (EventKey{300, 0}) || !ok || err != nil {
 			t.Errorf("last event %v, %v, %v", last, ok, err)
 		}
-		if _, ok, err := sn.LastEvent(9); ok || err != nil {
+		if _, ok, err := sn.LastEvent(9, skipNoType); ok || err != nil {
 			t.Errorf("last event of a tenant without any: %v, %v", ok, err)
 		}
 		if sys := s.System(); sys.Events != 4 || sys.EventRows != 4 || sys.LastEvent != (EventKey{300, 0}) {
@@ -457,3 +457,5 @@ func TestEventKeysAreOrdered(t *testing.T) {
 		t.Error("keys of the feed are out of order")
 	}
 }
+
+func skipNoType(pb.EventType) bool { return false }

@@ -315,7 +315,7 @@ func TestAClosedStore(t *testing.T) {
 		late := s.Snapshot()
 		defer late.Close()
 		_, _, byID := late.View(1).NodeByID("x")
-		_, _, events := late.LastEvent(1)
+		_, _, events := late.LastEvent(1, skipNoType)
 		_, staged := s.Stage(bytes.NewReader(stream))
 		_, checkpoint := s.OpenCheckpoint()
 		_, written := s.WriteCheckpoint(io.Discard)

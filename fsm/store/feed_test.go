@@ -157,7 +157,7 @@ func TestTrimWithinARow(t *testing.T) {
 		if first != (EventKey{1, 2}) || err != nil {
 			t.Errorf("first event %v, %v", first, err)
 		}
-		last, _, err := sn.LastEvent(1)
+		last, _, err := sn.LastEvent(1, skipNoType)
 		if last != (EventKey{2, 1}) || err != nil {
 			t.Errorf("last event %v, %v", last, err)
 		}

@@ -3,6 +3,7 @@ package store
 import (
 	"fmt"
 	"iter"
+	"slices"
 	"sync"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -315,13 +316,8 @@ func archiveRow(t graph.Tenant, c cursor) (ArchiveRow, error) {
 }
 
 // FirstEvent is the oldest retained event of a tenant.
-func (sn *Snapshot) FirstEvent(t graph.Tenant) (EventKey, bool, error) { return sn.endEvent(t, false) }
-
-// LastEvent is the newest event of a tenant.
-func (sn *Snapshot) LastEvent(t graph.Tenant) (EventKey, bool, error) { return sn.endEvent(t, true) }
-
-func (sn *Snapshot) endEvent(t graph.Tenant, newest bool) (EventKey, bool, error) {
-	c, err := sn.reader().open(prefixRange(tenantFeedPrefix(t)), newest)
+func (sn *Snapshot) FirstEvent(t graph.Tenant) (EventKey, bool, error) {
+	c, err := sn.reader().open(prefixRange(tenantFeedPrefix(t)), false)
 	if err != nil {
 		return EventKey{}, false, err
 	}
@@ -329,16 +325,32 @@ func (sn *Snapshot) endEvent(t graph.Tenant, newest bool) (EventKey, bool, error
 	if !c.first() {
 		return EventKey{}, false, c.err()
 	}
-	first := parseEventKey(c.key())
-	if !newest {
-		return first, true, nil
-	}
-	value, err := c.value()
+	return parseEventKey(c.key()), true, nil
+}
+
+// LastEvent is the newest event of a tenant, apart from those whose type is skipped.
+func (sn *Snapshot) LastEvent(t graph.Tenant, skip func(pb.EventType) bool) (EventKey, bool, error) {
+	c, err := sn.reader().open(prefixRange(tenantFeedPrefix(t)), true)
 	if err != nil {
-		return EventKey{}, false, withKey(c.key(), err)
+		return EventKey{}, false, err
 	}
-	events, err := decodeEventIndex(first, value, nil)
-	return events[len(events)-1].Key, err == nil, withKey(c.key(), err)
+	defer c.close()
+	var events []EventRow
+	for ok := c.first(); ok; ok = c.next() {
+		value, err := c.value()
+		if err == nil {
+			events, err = decodeEventIndex(parseEventKey(c.key()), value, events[:0])
+		}
+		if err != nil {
+			return EventKey{}, false, withKey(c.key(), err)
+		}
+		for _, e := range slices.Backward(events) {
+			if !skip(e.Type) {
+				return e.Key, true, nil
+			}
+		}
+	}
+	return EventKey{}, false, c.err()
 }
 
 func corruptRow(key []byte, what string) error {

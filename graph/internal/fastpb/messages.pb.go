@@ -261,6 +261,8 @@ func appendAny(b []byte, m any) ([]byte, bool) {
 		return appendStoredEvent(b, m), true
 	case *v11.EventDetail:
 		return appendEventDetail(b, m), true
+	case *v11.EventIDs:
+		return appendEventIDs(b, m), true
 	case *v11.Outcome:
 		return appendOutcome(b, m), true
 	case *v11.ImportCounts:
@@ -3151,6 +3153,9 @@ func appendWriteRecords(b []byte, m *v11.WriteRecords) []byte {
 	for _, v := range m.ResultIds {
 		b = putString(putVarint(b, 50), v)
 	}
+	if v := m.Erases; v {
+		b = putBool(putVarint(b, 56), v)
+	}
 	return b
 }
 
@@ -4273,6 +4278,9 @@ func appendStoredEvent(b []byte, m *v11.StoredEvent) []byte {
 	if v := m.Chain; len(v) > 0 {
 		b = putBytes(putVarint(b, 114), v)
 	}
+	if v := m.Ids; v != nil {
+		b = putMessage(putVarint(b, 122), v, appendEventIDs)
+	}
 	return b
 }
 
@@ -4311,6 +4319,43 @@ func appendEventDetail(b []byte, m *v11.EventDetail) []byte {
 		b = putString(putVarint(b, 10), k)
 		b = putString(putVarint(b, 18), v)
 		b = setLength(b, start)
+	}
+	return b
+}
+
+func appendEventIDs(b []byte, m *v11.EventIDs) []byte {
+	if m == nil {
+		return b
+	}
+	if v := m.Supersedes; len(v) > 0 {
+		b = putString(putVarint(b, 10), v)
+	}
+	if v := m.ScoreId; len(v) > 0 {
+		b = putString(putVarint(b, 18), v)
+	}
+	if v := m.ResponseId; len(v) > 0 {
+		b = putString(putVarint(b, 26), v)
+	}
+	if v := m.TraceId; len(v) > 0 {
+		b = putString(putVarint(b, 34), v)
+	}
+	if v := m.SpanId; len(v) > 0 {
+		b = putString(putVarint(b, 42), v)
+	}
+	if v := m.RunId; len(v) > 0 {
+		b = putString(putVarint(b, 50), v)
+	}
+	if v := m.PromptName; len(v) > 0 {
+		b = putString(putVarint(b, 58), v)
+	}
+	if v := m.Label; len(v) > 0 {
+		b = putString(putVarint(b, 66), v)
+	}
+	if v := m.FromVersion; v != 0 {
+		b = putVarint(putVarint(b, 72), v)
+	}
+	if v := m.ToVersion; v != 0 {
+		b = putVarint(putVarint(b, 80), v)
 	}
 	return b
 }
@@ -5389,6 +5434,9 @@ func sizeWriteRecords(s *sizer, m *v11.WriteRecords) (n int) {
 	for _, v := range m.ResultIds {
 		n += 1 + s.ofString(v)
 	}
+	if v := m.Erases; v {
+		n += 1 + s.ofBool(v)
+	}
 	return n
 }
 
@@ -5407,6 +5455,8 @@ func decodeWriteRecords(d *decoder, outerEnd int, m *v11.WriteRecords) *v11.Writ
 			m.Nodes = append(m.Nodes, decodeNodeCondition(d, d.enter(), new(v11.NodeCondition)))
 		case 50:
 			m.ResultIds = append(m.ResultIds, d.readString())
+		case 56:
+			m.Erases = d.readBool()
 		default:
 			d.fail()
 		}

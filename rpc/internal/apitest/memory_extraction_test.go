@@ -108,6 +108,9 @@ func TestForgettingEverythingKeepsMaskedUsersApart(t *testing.T) {
 		t.Errorf("forgot %d memories, with the warnings %q", len(reply.ForgottenIds), reply.Warnings)
 	}
 	r.wantMemories(&pb.ListMemoriesRequest{Namespace: []string{"shared"}}, "Said I row")
+	if got := strings.Count(fmt.Sprint(r.optInEvents()), "MEMORY_FORGOTTEN"); got != 100 {
+		t.Errorf("%d events of forgetting", got)
+	}
 }
 
 func TestErasureReachesExtractionAlsoWhileTheModelAnswers(t *testing.T) {

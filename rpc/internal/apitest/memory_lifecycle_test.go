@@ -164,8 +164,10 @@ func TestOriginalCallsDoNotSeeMemories(t *testing.T) {
 	seen := func() (nodes, edges, events int) {
 		snap := r.log.Machine.Store().Snapshot()
 		defer snap.Close()
-		for range snap.Events(1, store.EventKey{}, 0) {
-			events++
+		for e := range snap.Events(1, store.EventKey{}, 0) {
+			if !graph.IsOptIn(e.Type) {
+				events++
+			}
 		}
 		return len(must[*pb.QueryResponse](t)(r.Query(r.ctx(), &pb.QueryRequest{})).Nodes),
 			len(must[*pb.GetEdgesResponse](t)(r.GetEdges(r.ctx(), &pb.GetEdgesRequest{NodeId: source, Direction: pb.EdgeDirection_EDGE_DIRECTION_BOTH.Enum()})).Edges), events

@@ -1,7 +1,8 @@
 package erase
 
 // This file maintains the event index. It cuts a tenant's feed into blocks of revisions, and lists the blocks of each
-// session. Like the headers of the feed, its rows hold only numbers, and last as long as the events.
+// session. Like the headers of the feed, its rows hold only numbers, and last as long as the events. A record
+// outside sessions is listed like a session, under its recordNumber.
 
 import (
 	"encoding/binary"
@@ -78,8 +79,7 @@ func addBlock(tx *derived.Tx, after graph.Revision) (last graph.Revision, more b
 	last = after
 	sessions := map[uint64]bool{}
 	events := 0
-	noBodies := func(graph.Position) bool { return false }
-	for event, err := range tx.Snapshot().EventsFunc(tx.Tenant, store.EventKey{Revision: after, Ordinal: math.MaxUint32}, noBodies) {
+	for event, err := range tx.Snapshot().EventsFunc(tx.Tenant, store.EventKey{Revision: after, Ordinal: math.MaxUint32}, isNoSession) {
 		if err != nil {
 			return 0, false, err
 		}
@@ -90,6 +90,13 @@ func addBlock(tx *derived.Tx, after graph.Revision) (last graph.Revision, more b
 		events++
 		last = event.Key.Revision
 		sessions[uint64(event.Session)] = true
+		e, err := recordEvent(event)
+		if err != nil {
+			return 0, false, err
+		}
+		if e != nil {
+			sessions[uint64(recordNumber(e.NodeId))] = true
+		}
 	}
 	delete(sessions, 0)
 	for session := range sessions {

@@ -111,6 +111,25 @@ func TestTheEventIndexFindsWhatAScanFindsInAFewBlocks(t *testing.T) {
 }
 
 //test:norace
+func TestTheEventIndexFindsTheEventsOfAnErasedMemory(t *testing.T) {
+	f := &feed{Graph: txntest.New(t, EventIndex()), t: t}
+	id := txn.NewID()
+	put := func() *pb.Node {
+		return &pb.Node{Id: id, Type: pb.NodeType_NODE_TYPE_MEMORY, Recording: &pb.Recording{Memory: &pb.Memory{Id: id, Key: "k", Text: "x"}}}
+	}
+	var want []*logpb.EventPlace
+	for _, write := range []*logpb.RecordWrite{txn.Create(put()), txn.Replace(put()), txn.Delete(id)} {
+		f.addOthers(blockEvents / 2)
+		f.propose(txn.WriteRecords(&logpb.WriteRecords{Writes: []*logpb.RecordWrite{write}, Erases: write.GetDelete() != ""}))
+		want = append(want, &logpb.EventPlace{Revision: uint64(f.Machine.Store().System().LastEvent.Revision)})
+	}
+	got := txntest.Must(erasedRecordEvents(f.Machine.Store(), graph.DefaultTenant, graph.Revision(want[2].Revision)))(t)
+	if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
+		t.Errorf("events (-want +got):\n%s", diff)
+	}
+}
+
+//test:norace
 func TestTheEventIndexIsTrimmedWithTheFeed(t *testing.T) {
 	f := newFeed(t, 3200)
 	trimmed := uint64(f.Machine.Store().System().LastEvent.Revision)

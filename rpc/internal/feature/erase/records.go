@@ -74,7 +74,7 @@ func (a remover) deleteOwned(ctx context.Context, of *logpb.Erasure, s *ownershi
 		} else {
 			s.Deleted = append(s.Deleted, f.ID)
 			if removal.Add(n, false) {
-				err = a.propose(ctx, st.Tenant, txn.WriteRecords(&removal.WriteRecords))
+				err = a.proposeRemoval(ctx, st, removal)
 				removal = &memory.Removal{}
 			}
 		}
@@ -85,6 +85,11 @@ func (a remover) deleteOwned(ctx context.Context, of *logpb.Erasure, s *ownershi
 	if len(removal.Writes) == 0 {
 		return nil
 	}
+	return a.proposeRemoval(ctx, st, removal)
+}
+
+func (a remover) proposeRemoval(ctx context.Context, st *txn.Snapshot, removal *memory.Removal) error {
+	removal.Erases = st.System().FeatureLevel >= graph.OptInEventsLevel
 	return a.propose(ctx, st.Tenant, txn.WriteRecords(&removal.WriteRecords))
 }
 

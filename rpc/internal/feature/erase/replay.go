@@ -300,7 +300,9 @@ func (a remover) eraseTraces(ctx context.Context, t graph.Tenant, of ...*logpb.E
 	// The entry for position 0 selects no session. It keeps the map from being empty, which would select all sessions.
 	sessions := map[graph.Position]bool{0: false}
 	since := graph.Revision(math.MaxUint64)
+	began := fsm.Revision(a.machine.Store().System()) // a backup may end before the erasure began
 	for _, e := range of {
+		began = min(began, graph.Revision(e.BeganAt))
 		if err := cmp.Or(a.eraseRecords(ctx, e), a.eraseSystemPrompts(ctx, e), a.erasePending(ctx, t, e)); err != nil {
 			return err
 		}
@@ -313,6 +315,9 @@ func (a remover) eraseTraces(ctx context.Context, t graph.Tenant, of ...*logpb.E
 		if len(e.Sessions) > 0 {
 			since = min(since, graph.Revision(erasure.DraftOf(e).FirstRevision)) // 0 if it is unknown
 		}
+	}
+	if err := a.eraseRecordEvents(ctx, t, began); err != nil {
+		return err
 	}
 	revisions, err := revisionsOf(a.machine.Store(), t, sessions, since)
 	if err != nil {

@@ -35,7 +35,8 @@ const (
 	maxChunkRows   = 1 << 14 // those that are not of the wanted types included
 )
 
-// HeaderLastEvent is the reply header with the id of the tenant's newest event.
+// HeaderLastEvent is the reply header with the id of the tenant's newest event, apart from the opt-in events that the
+// request does not name. So a stream without a filter delivers that event.
 const HeaderLastEvent = "memory-graph-last-event"
 
 // Service implements the event streams of MemoryGraphService.
@@ -100,7 +101,7 @@ type follower struct {
 	tenant  graph.Tenant
 	// session restricts the stream to the events of one session; 0 means all.
 	session graph.Position
-	types   []pb.EventType // empty for all
+	types   []pb.EventType // empty for all that are not opt-in
 	// after is the cursor: everything up to it has been sent.
 	after store.EventKey
 	// ends is true if the stream ends with the deletion of the session, and over once that event has been sent.
@@ -153,7 +154,7 @@ func (f *follower) start(ctx context.Context, stream grpc.ServerStream, session,
 	if err := f.checkRetained(st.Snapshot); err != nil {
 		return err
 	}
-	return sendHeaders(stream, st.Snapshot, f.tenant)
+	return f.sendHeaders(stream, st.Snapshot)
 }
 
 // restrict restricts the follower to a session and returns the key of the session's first event. A follower that
@@ -199,9 +200,9 @@ func deletes(e *logpb.StoredEvent) bool {
 }
 
 // sendHeaders sends the headers of an event stream at once. A caller that has received them misses no later event.
-func sendHeaders(stream grpc.ServerStream, snap *store.Snapshot, t graph.Tenant) error {
+func (f *follower) sendHeaders(stream grpc.ServerStream, snap *store.Snapshot) error {
 	last := ""
-	key, ok, err := snap.LastEvent(t)
+	key, ok, err := snap.LastEvent(f.tenant, func(t pb.EventType) bool { return graph.IsOptIn(t) && !f.wants(t) })
 	if err != nil {
 		return err
 	}
@@ -283,7 +284,15 @@ func (f *follower) skipUnrelated() bool {
 // shows reports whether an event type was requested or may end the stream.
 func (f *follower) shows(t pb.EventType) bool {
 	mayEnd := f.ends && t == pb.EventType_EVENT_TYPE_SESSION_CLOSED
-	return len(f.types) == 0 || slices.Contains(f.types, t) || mayEnd
+	return f.wants(t) || mayEnd
+}
+
+// wants reports whether an event type was requested.
+func (f *follower) wants(t pb.EventType) bool {
+	if len(f.types) == 0 {
+		return !graph.IsOptIn(t)
+	}
+	return slices.Contains(f.types, t)
 }
 
 // chunk reads the next events from the current state and advances the cursor. more is true if others remain.
@@ -322,12 +331,11 @@ func (f *follower) chunk() (events []*pb.Event, more bool, err error) {
 		if !f.shows(row.Type) {
 			continue
 		}
-		wanted := len(f.types) == 0 || slices.Contains(f.types, row.Type)
 		stored, err := decoder.Event(row.Key, f.tenant, row.Body)
 		if err != nil {
 			return nil, false, err
 		}
-		if wanted {
+		if f.wants(row.Type) {
 			size += len(row.Body)
 			events = append(events, EventOf(lineage, row.Key, stored))
 		}

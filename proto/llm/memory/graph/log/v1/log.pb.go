@@ -3486,14 +3486,17 @@ type StoredEvent struct {
 	EdgeType   v1.EdgeType `protobuf:"varint,8,opt,name=edge_type,json=edgeType,proto3,enum=llm.memory.graph.v1.EdgeType" json:"edge_type,omitempty"`
 	FromNodeId string      `protobuf:"bytes,9,opt,name=from_node_id,json=fromNodeId,proto3" json:"from_node_id,omitempty"`
 	ToNodeId   string      `protobuf:"bytes,10,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	// closed or deleted, for SESSION_CLOSED; the id of the archive, for SESSION_ARCHIVED and SESSION_RESTORED.
+	// closed or deleted, for SESSION_CLOSED; the id of the archive, for SESSION_ARCHIVED and SESSION_RESTORED; erased,
+	// for a memory or a score outside sessions that an erasure deleted.
 	Reason string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
 	// What deletion of the record takes away.
 	Detail *EventDetail `protobuf:"bytes,12,opt,name=detail,proto3" json:"detail,omitempty"`
 	// Keyed digest of the event as it was made.
 	Digest []byte `protobuf:"bytes,13,opt,name=digest,proto3" json:"digest,omitempty"`
 	// H(chain of the event before, digest).
-	Chain         []byte `protobuf:"bytes,14,opt,name=chain,proto3" json:"chain,omitempty"`
+	Chain []byte `protobuf:"bytes,14,opt,name=chain,proto3" json:"chain,omitempty"`
+	// Of a correction, a score or a label. Needs feature level 8.
+	Ids           *EventIDs `protobuf:"bytes,15,opt,name=ids,proto3" json:"ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3626,6 +3629,131 @@ func (x *StoredEvent) GetChain() []byte {
 	return nil
 }
 
+func (x *StoredEvent) GetIds() *EventIDs {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+// EventIDs identifies what an event is about, beyond its node and session. Only an erasure removes it.
+type EventIDs struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Supersedes string                 `protobuf:"bytes,1,opt,name=supersedes,proto3" json:"supersedes,omitempty"`
+	ScoreId    string                 `protobuf:"bytes,2,opt,name=score_id,json=scoreId,proto3" json:"score_id,omitempty"`
+	ResponseId string                 `protobuf:"bytes,3,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
+	TraceId    string                 `protobuf:"bytes,4,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
+	SpanId     string                 `protobuf:"bytes,5,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`
+	RunId      string                 `protobuf:"bytes,6,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
+	PromptName string                 `protobuf:"bytes,7,opt,name=prompt_name,json=promptName,proto3" json:"prompt_name,omitempty"`
+	Label      string                 `protobuf:"bytes,8,opt,name=label,proto3" json:"label,omitempty"`
+	// 0 stands for none.
+	FromVersion   int32 `protobuf:"varint,9,opt,name=from_version,json=fromVersion,proto3" json:"from_version,omitempty"`
+	ToVersion     int32 `protobuf:"varint,10,opt,name=to_version,json=toVersion,proto3" json:"to_version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EventIDs) Reset() {
+	*x = EventIDs{}
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EventIDs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EventIDs) ProtoMessage() {}
+
+func (x *EventIDs) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EventIDs.ProtoReflect.Descriptor instead.
+func (*EventIDs) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *EventIDs) GetSupersedes() string {
+	if x != nil {
+		return x.Supersedes
+	}
+	return ""
+}
+
+func (x *EventIDs) GetScoreId() string {
+	if x != nil {
+		return x.ScoreId
+	}
+	return ""
+}
+
+func (x *EventIDs) GetResponseId() string {
+	if x != nil {
+		return x.ResponseId
+	}
+	return ""
+}
+
+func (x *EventIDs) GetTraceId() string {
+	if x != nil {
+		return x.TraceId
+	}
+	return ""
+}
+
+func (x *EventIDs) GetSpanId() string {
+	if x != nil {
+		return x.SpanId
+	}
+	return ""
+}
+
+func (x *EventIDs) GetRunId() string {
+	if x != nil {
+		return x.RunId
+	}
+	return ""
+}
+
+func (x *EventIDs) GetPromptName() string {
+	if x != nil {
+		return x.PromptName
+	}
+	return ""
+}
+
+func (x *EventIDs) GetLabel() string {
+	if x != nil {
+		return x.Label
+	}
+	return ""
+}
+
+func (x *EventIDs) GetFromVersion() int32 {
+	if x != nil {
+		return x.FromVersion
+	}
+	return 0
+}
+
+func (x *EventIDs) GetToVersion() int32 {
+	if x != nil {
+		return x.ToVersion
+	}
+	return 0
+}
+
 // EventDetail is the part of an event that goes with its record.
 type EventDetail struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3644,7 +3772,7 @@ type EventDetail struct {
 
 func (x *EventDetail) Reset() {
 	*x = EventDetail{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[40]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3656,7 +3784,7 @@ func (x *EventDetail) String() string {
 func (*EventDetail) ProtoMessage() {}
 
 func (x *EventDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[40]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3669,7 +3797,7 @@ func (x *EventDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventDetail.ProtoReflect.Descriptor instead.
 func (*EventDetail) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *EventDetail) GetContentLength() int64 {
@@ -3763,7 +3891,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[41]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3775,7 +3903,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[41]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3788,7 +3916,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Outcome) GetFingerprint() []byte {
@@ -3888,7 +4016,7 @@ type ImportCounts struct {
 
 func (x *ImportCounts) Reset() {
 	*x = ImportCounts{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[42]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3900,7 +4028,7 @@ func (x *ImportCounts) String() string {
 func (*ImportCounts) ProtoMessage() {}
 
 func (x *ImportCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[42]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3913,7 +4041,7 @@ func (x *ImportCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportCounts.ProtoReflect.Descriptor instead.
 func (*ImportCounts) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ImportCounts) GetNodesCreated() int64 {
@@ -4216,7 +4344,7 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\"@\n" +
 	"\rErasureMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
-	"\x06purged\x18\x02 \x01(\x03R\x06purged\"\x80\x04\n" +
+	"\x06purged\x18\x02 \x01(\x03R\x06purged\"\xb5\x04\n" +
 	"\vStoredEvent\x122\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x1e.llm.memory.graph.v1.EventTypeR\x04type\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\rR\x06tenant\x12\x18\n" +
@@ -4235,7 +4363,25 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\v \x01(\tR\x06reason\x12<\n" +
 	"\x06detail\x18\f \x01(\v2$.llm.memory.graph.log.v1.EventDetailR\x06detail\x12\x16\n" +
 	"\x06digest\x18\r \x01(\fR\x06digest\x12\x14\n" +
-	"\x05chain\x18\x0e \x01(\fR\x05chain\"\xab\x03\n" +
+	"\x05chain\x18\x0e \x01(\fR\x05chain\x123\n" +
+	"\x03ids\x18\x0f \x01(\v2!.llm.memory.graph.log.v1.EventIDsR\x03ids\"\xaa\x02\n" +
+	"\bEventIDs\x12\x1e\n" +
+	"\n" +
+	"supersedes\x18\x01 \x01(\tR\n" +
+	"supersedes\x12\x19\n" +
+	"\bscore_id\x18\x02 \x01(\tR\ascoreId\x12\x1f\n" +
+	"\vresponse_id\x18\x03 \x01(\tR\n" +
+	"responseId\x12\x19\n" +
+	"\btrace_id\x18\x04 \x01(\tR\atraceId\x12\x17\n" +
+	"\aspan_id\x18\x05 \x01(\tR\x06spanId\x12\x15\n" +
+	"\x06run_id\x18\x06 \x01(\tR\x05runId\x12\x1f\n" +
+	"\vprompt_name\x18\a \x01(\tR\n" +
+	"promptName\x12\x14\n" +
+	"\x05label\x18\b \x01(\tR\x05label\x12!\n" +
+	"\ffrom_version\x18\t \x01(\x05R\vfromVersion\x12\x1d\n" +
+	"\n" +
+	"to_version\x18\n" +
+	" \x01(\x05R\ttoVersion\"\xab\x03\n" +
 	"\vEventDetail\x12%\n" +
 	"\x0econtent_length\x18\x01 \x01(\x03R\rcontentLength\x12\x14\n" +
 	"\x05model\x18\x02 \x01(\tR\x05model\x12\x1b\n" +
@@ -4307,7 +4453,7 @@ func file_llm_memory_graph_log_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_log_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_llm_memory_graph_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_llm_memory_graph_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_llm_memory_graph_log_v1_log_proto_goTypes = []any{
 	(JobMode)(0),              // 0: llm.memory.graph.log.v1.JobMode
 	(ArchiveStep)(0),          // 1: llm.memory.graph.log.v1.ArchiveStep
@@ -4352,30 +4498,31 @@ var file_llm_memory_graph_log_v1_log_proto_goTypes = []any{
 	(*ErasedSession)(nil),     // 40: llm.memory.graph.log.v1.ErasedSession
 	(*ErasureMember)(nil),     // 41: llm.memory.graph.log.v1.ErasureMember
 	(*StoredEvent)(nil),       // 42: llm.memory.graph.log.v1.StoredEvent
-	(*EventDetail)(nil),       // 43: llm.memory.graph.log.v1.EventDetail
-	(*Outcome)(nil),           // 44: llm.memory.graph.log.v1.Outcome
-	(*ImportCounts)(nil),      // 45: llm.memory.graph.log.v1.ImportCounts
-	nil,                       // 46: llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
-	nil,                       // 47: llm.memory.graph.log.v1.Import.SubjectDigestsEntry
-	nil,                       // 48: llm.memory.graph.log.v1.EventDetail.MetadataEntry
-	(*CreateTenant)(nil),      // 49: llm.memory.graph.log.v1.CreateTenant
-	(*UpdateTenant)(nil),      // 50: llm.memory.graph.log.v1.UpdateTenant
-	(*CreateAPIKey)(nil),      // 51: llm.memory.graph.log.v1.CreateAPIKey
-	(*RevokeAPIKey)(nil),      // 52: llm.memory.graph.log.v1.RevokeAPIKey
-	(*AppendAudit)(nil),       // 53: llm.memory.graph.log.v1.AppendAudit
-	(*SetReadAuditing)(nil),   // 54: llm.memory.graph.log.v1.SetReadAuditing
-	(*WriteRecords)(nil),      // 55: llm.memory.graph.log.v1.WriteRecords
-	(*UpdatePrices)(nil),      // 56: llm.memory.graph.log.v1.UpdatePrices
-	(*TenantAliases)(nil),     // 57: llm.memory.graph.log.v1.TenantAliases
-	(*SetVectors)(nil),        // 58: llm.memory.graph.log.v1.SetVectors
-	(*v1.Session)(nil),        // 59: llm.memory.graph.v1.Session
-	(*v1.Node)(nil),           // 60: llm.memory.graph.v1.Node
-	(*v1.Edge)(nil),           // 61: llm.memory.graph.v1.Edge
-	(*v1.ArchivedFacts)(nil),  // 62: llm.memory.graph.v1.ArchivedFacts
-	(v1.EventType)(0),         // 63: llm.memory.graph.v1.EventType
-	(v1.NodeType)(0),          // 64: llm.memory.graph.v1.NodeType
-	(v1.EdgeType)(0),          // 65: llm.memory.graph.v1.EdgeType
-	(*v1.TokenUsage)(nil),     // 66: llm.memory.graph.v1.TokenUsage
+	(*EventIDs)(nil),          // 43: llm.memory.graph.log.v1.EventIDs
+	(*EventDetail)(nil),       // 44: llm.memory.graph.log.v1.EventDetail
+	(*Outcome)(nil),           // 45: llm.memory.graph.log.v1.Outcome
+	(*ImportCounts)(nil),      // 46: llm.memory.graph.log.v1.ImportCounts
+	nil,                       // 47: llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
+	nil,                       // 48: llm.memory.graph.log.v1.Import.SubjectDigestsEntry
+	nil,                       // 49: llm.memory.graph.log.v1.EventDetail.MetadataEntry
+	(*CreateTenant)(nil),      // 50: llm.memory.graph.log.v1.CreateTenant
+	(*UpdateTenant)(nil),      // 51: llm.memory.graph.log.v1.UpdateTenant
+	(*CreateAPIKey)(nil),      // 52: llm.memory.graph.log.v1.CreateAPIKey
+	(*RevokeAPIKey)(nil),      // 53: llm.memory.graph.log.v1.RevokeAPIKey
+	(*AppendAudit)(nil),       // 54: llm.memory.graph.log.v1.AppendAudit
+	(*SetReadAuditing)(nil),   // 55: llm.memory.graph.log.v1.SetReadAuditing
+	(*WriteRecords)(nil),      // 56: llm.memory.graph.log.v1.WriteRecords
+	(*UpdatePrices)(nil),      // 57: llm.memory.graph.log.v1.UpdatePrices
+	(*TenantAliases)(nil),     // 58: llm.memory.graph.log.v1.TenantAliases
+	(*SetVectors)(nil),        // 59: llm.memory.graph.log.v1.SetVectors
+	(*v1.Session)(nil),        // 60: llm.memory.graph.v1.Session
+	(*v1.Node)(nil),           // 61: llm.memory.graph.v1.Node
+	(*v1.Edge)(nil),           // 62: llm.memory.graph.v1.Edge
+	(*v1.ArchivedFacts)(nil),  // 63: llm.memory.graph.v1.ArchivedFacts
+	(v1.EventType)(0),         // 64: llm.memory.graph.v1.EventType
+	(v1.NodeType)(0),          // 65: llm.memory.graph.v1.NodeType
+	(v1.EdgeType)(0),          // 66: llm.memory.graph.v1.EdgeType
+	(*v1.TokenUsage)(nil),     // 67: llm.memory.graph.v1.TokenUsage
 }
 var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	4,  // 0: llm.memory.graph.log.v1.Entry.commands:type_name -> llm.memory.graph.log.v1.Stamped
@@ -4404,37 +4551,37 @@ var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	36, // 23: llm.memory.graph.log.v1.Command.erase_traces:type_name -> llm.memory.graph.log.v1.EraseTraces
 	8,  // 24: llm.memory.graph.log.v1.Command.annotate_session:type_name -> llm.memory.graph.log.v1.AnnotateSession
 	9,  // 25: llm.memory.graph.log.v1.Command.refuse_missing:type_name -> llm.memory.graph.log.v1.RefuseMissing
-	49, // 26: llm.memory.graph.log.v1.Command.create_tenant:type_name -> llm.memory.graph.log.v1.CreateTenant
-	50, // 27: llm.memory.graph.log.v1.Command.update_tenant:type_name -> llm.memory.graph.log.v1.UpdateTenant
+	50, // 26: llm.memory.graph.log.v1.Command.create_tenant:type_name -> llm.memory.graph.log.v1.CreateTenant
+	51, // 27: llm.memory.graph.log.v1.Command.update_tenant:type_name -> llm.memory.graph.log.v1.UpdateTenant
 	39, // 28: llm.memory.graph.log.v1.Command.delete_tenant:type_name -> llm.memory.graph.log.v1.DeleteTenant
-	51, // 29: llm.memory.graph.log.v1.Command.create_api_key:type_name -> llm.memory.graph.log.v1.CreateAPIKey
-	52, // 30: llm.memory.graph.log.v1.Command.revoke_api_key:type_name -> llm.memory.graph.log.v1.RevokeAPIKey
-	53, // 31: llm.memory.graph.log.v1.Command.append_audit:type_name -> llm.memory.graph.log.v1.AppendAudit
-	54, // 32: llm.memory.graph.log.v1.Command.set_read_auditing:type_name -> llm.memory.graph.log.v1.SetReadAuditing
-	55, // 33: llm.memory.graph.log.v1.Command.write_records:type_name -> llm.memory.graph.log.v1.WriteRecords
-	56, // 34: llm.memory.graph.log.v1.Command.update_prices:type_name -> llm.memory.graph.log.v1.UpdatePrices
-	57, // 35: llm.memory.graph.log.v1.Command.set_aliases:type_name -> llm.memory.graph.log.v1.TenantAliases
-	58, // 36: llm.memory.graph.log.v1.Command.set_vectors:type_name -> llm.memory.graph.log.v1.SetVectors
-	59, // 37: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
-	46, // 38: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
+	52, // 29: llm.memory.graph.log.v1.Command.create_api_key:type_name -> llm.memory.graph.log.v1.CreateAPIKey
+	53, // 30: llm.memory.graph.log.v1.Command.revoke_api_key:type_name -> llm.memory.graph.log.v1.RevokeAPIKey
+	54, // 31: llm.memory.graph.log.v1.Command.append_audit:type_name -> llm.memory.graph.log.v1.AppendAudit
+	55, // 32: llm.memory.graph.log.v1.Command.set_read_auditing:type_name -> llm.memory.graph.log.v1.SetReadAuditing
+	56, // 33: llm.memory.graph.log.v1.Command.write_records:type_name -> llm.memory.graph.log.v1.WriteRecords
+	57, // 34: llm.memory.graph.log.v1.Command.update_prices:type_name -> llm.memory.graph.log.v1.UpdatePrices
+	58, // 35: llm.memory.graph.log.v1.Command.set_aliases:type_name -> llm.memory.graph.log.v1.TenantAliases
+	59, // 36: llm.memory.graph.log.v1.Command.set_vectors:type_name -> llm.memory.graph.log.v1.SetVectors
+	60, // 37: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
+	47, // 38: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
 	34, // 39: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	55, // 40: llm.memory.graph.log.v1.DeleteSession.totals:type_name -> llm.memory.graph.log.v1.WriteRecords
-	60, // 41: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
-	60, // 42: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
-	61, // 43: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
-	60, // 44: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
-	60, // 45: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
-	61, // 46: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
-	47, // 47: llm.memory.graph.log.v1.Import.subject_digests:type_name -> llm.memory.graph.log.v1.Import.SubjectDigestsEntry
+	56, // 40: llm.memory.graph.log.v1.DeleteSession.totals:type_name -> llm.memory.graph.log.v1.WriteRecords
+	61, // 41: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
+	61, // 42: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
+	62, // 43: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
+	61, // 44: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
+	61, // 45: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
+	62, // 46: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
+	48, // 47: llm.memory.graph.log.v1.Import.subject_digests:type_name -> llm.memory.graph.log.v1.Import.SubjectDigestsEntry
 	24, // 48: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
 	26, // 49: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
 	0,  // 50: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
 	28, // 51: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
 	34, // 52: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	55, // 53: llm.memory.graph.log.v1.SetArchive.totals:type_name -> llm.memory.graph.log.v1.WriteRecords
-	62, // 54: llm.memory.graph.log.v1.SetArchive.facts:type_name -> llm.memory.graph.v1.ArchivedFacts
+	56, // 53: llm.memory.graph.log.v1.SetArchive.totals:type_name -> llm.memory.graph.log.v1.WriteRecords
+	63, // 54: llm.memory.graph.log.v1.SetArchive.facts:type_name -> llm.memory.graph.v1.ArchivedFacts
 	1,  // 55: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
-	59, // 56: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
+	60, // 56: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
 	30, // 57: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
 	29, // 58: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
 	34, // 59: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
@@ -4444,18 +4591,19 @@ var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	40, // 63: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
 	41, // 64: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
 	38, // 65: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	63, // 66: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
-	64, // 67: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
-	65, // 68: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
-	43, // 69: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
-	66, // 70: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	48, // 71: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
-	45, // 72: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
-	73, // [73:73] is the sub-list for method output_type
-	73, // [73:73] is the sub-list for method input_type
-	73, // [73:73] is the sub-list for extension type_name
-	73, // [73:73] is the sub-list for extension extendee
-	0,  // [0:73] is the sub-list for field type_name
+	64, // 66: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
+	65, // 67: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
+	66, // 68: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
+	44, // 69: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
+	43, // 70: llm.memory.graph.log.v1.StoredEvent.ids:type_name -> llm.memory.graph.log.v1.EventIDs
+	67, // 71: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	49, // 72: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
+	46, // 73: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
+	74, // [74:74] is the sub-list for method output_type
+	74, // [74:74] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	74, // [74:74] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_log_v1_log_proto_init() }
@@ -4514,7 +4662,7 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_log_v1_log_proto_rawDesc), len(file_llm_memory_graph_log_v1_log_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   46,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

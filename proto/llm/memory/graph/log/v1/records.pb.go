@@ -34,7 +34,9 @@ type WriteRecords struct {
 	ResultId string           `protobuf:"bytes,4,opt,name=result_id,json=resultId,proto3" json:"result_id,omitempty"`
 	Nodes    []*NodeCondition `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// Further nodes that the command returns.
-	ResultIds     []string `protobuf:"bytes,6,rep,name=result_ids,json=resultIds,proto3" json:"result_ids,omitempty"`
+	ResultIds []string `protobuf:"bytes,6,rep,name=result_ids,json=resultIds,proto3" json:"result_ids,omitempty"`
+	// The deletions belong to an erasure, and their events say so. Needs feature level 8.
+	Erases        bool `protobuf:"varint,7,opt,name=erases,proto3" json:"erases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -109,6 +111,13 @@ func (x *WriteRecords) GetResultIds() []string {
 		return x.ResultIds
 	}
 	return nil
+}
+
+func (x *WriteRecords) GetErases() bool {
+	if x != nil {
+		return x.Erases
+	}
+	return false
 }
 
 // NodeCondition holds if a node exists and, if there is a digest, is unchanged.
@@ -574,7 +583,7 @@ var File_llm_memory_graph_log_v1_records_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_records_proto_rawDesc = "" +
 	"\n" +
-	"%llm/memory/graph/log/v1/records.proto\x12\x17llm.memory.graph.log.v1\x1a&llm/memory/graph/v1/memory_graph.proto\"\xc8\x02\n" +
+	"%llm/memory/graph/log/v1/records.proto\x12\x17llm.memory.graph.log.v1\x1a&llm/memory/graph/v1/memory_graph.proto\"\xe0\x02\n" +
 	"\fWriteRecords\x129\n" +
 	"\x04keys\x18\x01 \x03(\v2%.llm.memory.graph.log.v1.KeyConditionR\x04keys\x12E\n" +
 	"\bsessions\x18\x02 \x03(\v2).llm.memory.graph.log.v1.SessionConditionR\bsessions\x12<\n" +
@@ -582,7 +591,8 @@ const file_llm_memory_graph_log_v1_records_proto_rawDesc = "" +
 	"\tresult_id\x18\x04 \x01(\tR\bresultId\x12<\n" +
 	"\x05nodes\x18\x05 \x03(\v2&.llm.memory.graph.log.v1.NodeConditionR\x05nodes\x12\x1d\n" +
 	"\n" +
-	"result_ids\x18\x06 \x03(\tR\tresultIds\"S\n" +
+	"result_ids\x18\x06 \x03(\tR\tresultIds\x12\x16\n" +
+	"\x06erases\x18\a \x01(\bR\x06erases\"S\n" +
 	"\rNodeCondition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x1a\n" +
