@@ -42,6 +42,14 @@ func fits(allowed []pb.NodeType, t pb.NodeType) bool {
 	return len(allowed) == 0 || slices.Contains(allowed, t)
 }
 
+// MayHaveEdge reports whether a node of type n can be the source of an edge of type t or, if incoming is set, its target.
+func MayHaveEdge(n pb.NodeType, t pb.EdgeType, incoming bool) bool {
+	if incoming {
+		return fits(edgeEnds[t].to, n)
+	}
+	return fits(edgeEnds[t].from, n)
+}
+
 // CreateEdge links two nodes on a caller's behalf.
 func (c *Change) CreateEdge(e *pb.Edge) (*pb.Edge, error) {
 	if err := validateEdge("edge", e); err != nil {

@@ -27,6 +27,8 @@ var relationPhrases = map[string][2]string{
 	"derived_from":      {"derived from", "source of"},
 	"supersedes":        {"supersedes", "superseded by"},
 	"resent_from":       {"resent from", "resent as"},
+	"follows":           {"follows", "followed by"},
+	"belongs_to":        {"belongs to", "contains"},
 	"member":            {"contains", "contains"},
 }
 
@@ -84,6 +86,7 @@ func provenanceText(n *pb.ProvenanceNode) string {
 // A provenanceBranch is a line of the tree.
 type provenanceBranch struct {
 	node *pb.ProvenanceNode
+	// edge is nil for the start, and for a node whose path from the start is not in the reply.
 	edge *pb.ProvenanceEdge
 	// repeated marks a node that has its children in another place.
 	repeated bool
@@ -99,9 +102,8 @@ func IsHistory(n *pb.ProvenanceNode) bool { return n.GetProminence() == "history
 
 type provenanceDrawer struct {
 	treeDrawer
-	downstream bool
-	branches   map[string][]*provenanceBranch
-	inferred   bool
+	branches map[string][]*provenanceBranch
+	inferred bool
 }
 
 // ProvenanceTree draws a provenance graph as a tree. Each node is expanded once, at its least depth. Likely sources
@@ -110,53 +112,84 @@ func ProvenanceTree(p *pb.ProvenanceResponse, o TreeOptions) string {
 	if len(p.GetNodes()) == 0 {
 		return ""
 	}
-	d := &provenanceDrawer{treeDrawer: treeDrawer{TreeOptions: o}, downstream: p.GetDirection() == "downstream"}
+	d := &provenanceDrawer{treeDrawer: treeDrawer{TreeOptions: o}}
 	d.arrange(p)
 	start := p.Nodes[0]
 	d.drawBranch(&provenanceBranch{node: start}, "", "", start.GetSessionId())
 	if len(p.Nodes) == 1 && !p.GetTruncated() {
-		d.lines = append(d.lines, "└─ nothing "+oneLine(p.GetDirection()))
+		d.lines = append(d.lines, "└─ nothing "+strings.Replace(oneLine(p.GetDirection()), "both", "in either direction", 1))
 	}
 	if d.inferred {
 		d.lines = append(d.lines, "? inferred from the order of events, not recorded")
 	}
-	if p.GetTruncated() {
-		d.lines = append(d.lines, "truncated at the nodes marked [more]: raise --depth or --limit, or start at one of them")
+	const advice = ": raise --depth or --limit, or start at one of them"
+	if slices.ContainsFunc(p.Nodes, (*pb.ProvenanceNode).GetTruncated) {
+		d.lines = append(d.lines, "truncated at the nodes marked [more]"+advice)
+	}
+	if hidden := p.GetTruncatedAt(); len(hidden) > 0 {
+		d.lines = append(d.lines, "truncated at nodes that are not shown, such as "+Sanitize(hidden[0])+advice)
 	}
 	return strings.Join(d.lines, "\n")
 }
 
 // arrange assigns the edges to their parents. Of two edges between the same nodes, the one that is not "saw" is drawn.
+// A node to which no edge leads stands below the start.
 func (d *provenanceDrawer) arrange(p *pb.ProvenanceResponse) {
-	nodes, placed := map[string]*pb.ProvenanceNode{}, map[string]bool{p.Nodes[0].GetId(): true}
-	for _, n := range p.Nodes {
-		nodes[n.GetId()] = n
-	}
+	start := p.Nodes[0].GetId()
+	placed := map[string]bool{start: true}
+	children := branchesByParent(p)
 	d.branches = map[string][]*provenanceBranch{}
-	drawn := map[[2]string]*provenanceBranch{}
+	for _, n := range p.Nodes {
+		parent := n.GetId()
+		if !placed[parent] {
+			d.branches[start] = append(d.branches[start], &provenanceBranch{node: n})
+			placed[parent] = true
+		}
+		drawn := map[string]*provenanceBranch{}
+		for _, b := range children[parent] {
+			child := b.node.GetId()
+			if first := drawn[child]; first != nil && first.edge.GetRelation() == "saw" {
+				first.edge = b.edge
+				continue
+			}
+			// The order of the conversation already shows which response answers a prompt or calls a tool.
+			if r := b.edge.GetRelation(); placed[child] && (r == "responds_to" || r == "invoked_by") {
+				continue
+			}
+			b.repeated = placed[child]
+			d.branches[parent] = append(d.branches[parent], b)
+			drawn[child] = b
+			placed[child] = true
+		}
+	}
+}
+
+// branchesByParent groups the edges by the node from which the walk followed them.
+func branchesByParent(p *pb.ProvenanceResponse) map[string][]*provenanceBranch {
+	places := map[string]int{}
+	for i, n := range p.Nodes {
+		places[n.GetId()] = i
+	}
+	branches := map[string][]*provenanceBranch{}
 	for _, e := range p.GetEdges() {
 		parent, child := e.GetFromNodeId(), e.GetToNodeId()
-		if d.downstream {
+		leadsBack := p.GetDirection() == "both" && places[child] < places[parent]
+		if p.GetDirection() == "downstream" || leadsBack {
 			parent, child = child, parent
 		}
-		if b := drawn[[2]string{parent, child}]; b != nil && b.edge.GetRelation() == "saw" {
-			b.edge = e
-			continue
-		}
-		// The order of the conversation already shows which response answers a prompt or calls a tool.
-		if r := e.GetRelation(); placed[child] && (r == "responds_to" || r == "invoked_by") {
-			continue
-		}
-		b := &provenanceBranch{node: nodes[child], edge: e, repeated: placed[child]}
-		d.branches[parent], drawn[[2]string{parent, child}], placed[child] = append(d.branches[parent], b), b, true
+		branches[parent] = append(branches[parent], &provenanceBranch{node: p.Nodes[places[child]], edge: e})
 	}
+	return branches
 }
 
 // drawBranch draws a node and its children. session is that of its parent.
 func (d *provenanceDrawer) drawBranch(b *provenanceBranch, branch, below, session string) {
 	n, head := b.node, branch
+	if b.edge == nil && n.GetDepth() > 0 {
+		head += fmt.Sprintf("at depth %d: ", n.GetDepth())
+	}
 	if b.edge != nil {
-		head += relationPhrase(b.edge, d.downstream)
+		head += relationPhrase(b.edge, b.edge.GetFromNodeId() == n.GetId())
 		if b.edge.GetInferred() {
 			head += "?"
 			d.inferred = true

@@ -66,6 +66,8 @@ func tenantAndCallCases() []Case {
 		datasetCase,
 		{Name: "provenance_leads_upstream_and_downstream", Section: "provenance", Run: provenance,
 			Calls: []string{graphgrpc.ProvenanceService_Provenance_FullMethodName}},
+		{Name: "one_walk_answers_each_question_about_a_team", Section: "provenance", Run: teamQuestions,
+			Calls: []string{graphgrpc.ProvenanceService_Provenance_FullMethodName}},
 		{Name: "a_session_has_a_graph", Section: "provenance", Run: sessionGraph,
 			Calls: []string{graphgrpc.ProvenanceService_GetSessionGraph_FullMethodName}},
 		{Name: "a_search_sees_a_write_and_not_a_deleted_record", Section: "search", Run: searchedPrompt,

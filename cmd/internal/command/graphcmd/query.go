@@ -87,7 +87,7 @@ func (q *queryFlags) complete(ctx context.Context, c *cli.Call) (err error) {
 		}
 		req.NodeType = &t
 	}
-	if req.Filters, err = parseFilters(q.filters); err != nil {
+	if req.Filters, err = cli.ParseFilters(q.filters); err != nil {
 		return err
 	}
 	if err := checkSatisfiable(req, q.selection); err != nil {

@@ -16,7 +16,8 @@ import (
 const maxWhyNodes = 2000
 
 func newWhyCommand(p *cli.Program) *cobra.Command {
-	req, downstream := &pb.ProvenanceRequest{}, false
+	req := &pb.ProvenanceRequest{}
+	var walk walkFlags
 	var tree render.TreeOptions
 	var test causeTest
 	return p.Client(cli.Verb{
@@ -28,16 +29,20 @@ key, or the name of an agent or a template. A relation that was not recorded, bu
 a question mark in the tree and a dashed line in a diagram. The tree leads with documents, memories and failed tools, and
 folds earlier messages.
 
+With --edge-type, follow exactly the stored edges of those types, also through agents. --type and --filter select the
+nodes to show, as in query; the walk still passes through the others.
+
 With --test, replay the call unchanged and without each document, memory and tool result, and name the sources that
 cause a bad answer. This calls a model many times; --dry-run shows the cost.`,
 		Example: `  memory-graph why chatcmpl-9
   memory-graph why 0196fd1e-8c33-7e55-a1b2-6f7a8b9c0d1e --downstream --ids
+  memory-graph why billing --downstream --edge-type handled-by,invokes --type tool --filter status=failed
   memory-graph why chatcmpl-9 -o dot | dot -Tsvg > why.svg
   memory-graph why chatcmpl-9 --test --bad-if '90 days' --model-url https://api.openai.com/v1`,
 		Formats: []render.Format{render.FormatDOT, render.FormatMermaid},
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			f.BoolVar(&downstream, "downstream", false, "show what later saw the node or was made from it")
+			walk.add(cmd)
 			f.Int32Var(&req.Depth, "depth", 0, "maximum number of relations to follow from the node, at most 100 (default 10)")
 			f.Int32Var(&req.Limit, "limit", 0, "maximum number of nodes to show, at most 2000 (default 200)")
 			f.BoolVar(&req.RecordedOnly, "recorded-only", false, "leave out inferred relations")
@@ -49,8 +54,8 @@ cause a bad answer. This calls a model many times; --dry-run shows the cost.`,
 			if test.enabled {
 				return test.run(ctx, c, args[0])
 			}
-			if downstream {
-				req.Direction = "downstream"
+			if err := walk.fill(req); err != nil {
+				return err
 			}
 			reply, err := cli.ReadReference(ctx, c, args[0], cli.NodeTarget, func(id string) (*pb.ProvenanceResponse, error) {
 				req.NodeId = id

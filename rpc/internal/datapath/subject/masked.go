@@ -4,6 +4,7 @@ package subject
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -228,6 +229,24 @@ func (l *Lookup) find(metadata Resolved, filterKey, want string) (found bool, ma
 		}
 	}
 	return false, masked
+}
+
+// MatchMasked lets a query's filters on metadata find masked values by their originals. Only sessions and memories keep
+// digests. The result returns the first error in reading one.
+func (l *Lookup) MatchMasked(q *graph.Query, v graph.View) (failure func() error) {
+	var first error
+	q.MatchEntries(func(n *pb.Node, value string, wanted graph.Attribute) bool {
+		if !mask.In(value) {
+			return false
+		}
+		metadata, err := l.Resolve(v, n)
+		if metadata == nil {
+			metadata = Resolved{wanted.Key: Unknown(value)}
+		}
+		first = cmp.Or(first, err)
+		return l.Has(metadata, map[string]string{wanted.Key: wanted.Value})
+	})
+	return func() error { return first }
 }
 
 // Undecided notes that the original of a masked value under a key is needed, but unknown.

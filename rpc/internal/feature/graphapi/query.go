@@ -22,7 +22,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
 // queryTokens returns the codec of a query's tokens, which bind neither offset nor skip_total.
@@ -40,25 +39,15 @@ type parsedQuery struct {
 	limit, offset int
 	// afterQuery runs the after-hooks with the number of nodes returned. It is nil if there are no plugins.
 	afterQuery func(nodes int)
-	// lookup has the warnings about masked values, and lookupErr is the first error in reading a digest.
+	// lookup has the warnings about masked values, and lookupErr returns the first error in reading a digest.
 	lookup    *subject.Lookup
-	lookupErr error
+	lookupErr func() error
 }
 
-// matchMasked lets the filters on metadata find masked values by their originals. Only sessions and memories keep digests.
+// matchMasked lets the filters on metadata find masked values by their originals.
 func (q *parsedQuery) matchMasked(scope *selection.Scope) {
 	q.lookup = scope.Masked
-	q.MatchEntries(func(n *pb.Node, value string, wanted graph.Attribute) bool {
-		if !mask.In(value) {
-			return false
-		}
-		metadata, err := q.lookup.Resolve(scope, n)
-		if metadata == nil {
-			metadata = subject.Resolved{wanted.Key: subject.Unknown(value)}
-		}
-		q.lookupErr = cmp.Or(q.lookupErr, err)
-		return q.lookup.Has(metadata, map[string]string{wanted.Key: wanted.Value})
-	})
+	q.lookupErr = q.lookup.MatchMasked(q.Query, scope)
 }
 
 // warningIndexWait bounds the wait of a query that needs the index only for its warnings.
@@ -192,7 +181,7 @@ func (s *Service) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryRes
 		From: from, Offset: q.offset, Limit: q.limit, SkipTotal: req.GetSkipTotal(), MaxBytes: txn.MaxPageBytes,
 		Grown: txn.CallOf(ctx).ReserveReply, Expired: nearDeadline(ctx),
 	})
-	if err := cmp.Or(err, q.lookupErr); err != nil {
+	if err := cmp.Or(err, q.lookupErr()); err != nil {
 		return nil, err
 	}
 	warnings, err := s.queryWarnings(ctx, q, req, read)
@@ -272,7 +261,7 @@ func (s *Service) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingS
 		}
 		return true, nil
 	}, nil)
-	if err := cmp.Or(err, q.lookupErr); err != nil {
+	if err := cmp.Or(err, q.lookupErr()); err != nil {
 		return err
 	}
 	done()

@@ -2,6 +2,7 @@ package provenance
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -37,13 +38,38 @@ var edgeRelations = []edgeRelation{
 	{EdgeType: references, name: "references", properties: true},
 }
 
-func edgeSources(r *reader, n *node) iter.Seq[link]    { return edgeLinks(r, n, false) }
-func edgeDependents(r *reader, n *node) iter.Seq[link] { return edgeLinks(r, n, true) }
+// namedOnlyRelations are followed only if a request names their types.
+var namedOnlyRelations = []edgeRelation{
+	{EdgeType: follows, name: "follows"},
+	{EdgeType: pb.EdgeType_EDGE_TYPE_BELONGS_TO, name: "belongs_to"},
+}
 
-func edgeLinks(r *reader, n *node, downstream bool) iter.Seq[link] {
+// relationsOf returns the relation of each type once.
+func relationsOf(types []pb.EdgeType) ([]edgeRelation, error) {
+	all := slices.Concat(edgeRelations, namedOnlyRelations)
+	for _, t := range types {
+		if !slices.ContainsFunc(all, func(r edgeRelation) bool { return r.EdgeType == t }) {
+			return nil, graph.Invalidf("edge_types", "%d is no edge type", t)
+		}
+	}
+	return slices.DeleteFunc(all, func(r edgeRelation) bool { return !slices.Contains(types, r.EdgeType) }), nil
+}
+
+// storedEdges returns the relation that follows the edges of some kinds.
+func storedEdges(kinds []edgeRelation) relation {
+	return relation{
+		upstream:   func(r *reader, n *node) iter.Seq[link] { return edgeLinks(r, n, kinds, false) },
+		downstream: func(r *reader, n *node) iter.Seq[link] { return edgeLinks(r, n, kinds, true) },
+	}
+}
+
+func edgeLinks(r *reader, n *node, kinds []edgeRelation, downstream bool) iter.Seq[link] {
 	return func(yield func(link) bool) {
-		for _, kind := range edgeRelations {
+		for _, kind := range kinds {
 			isIncoming := downstream != kind.reversed
+			if !graph.MayHaveEdge(n.Type, kind.EdgeType, isIncoming) {
+				continue
+			}
 			for e := range r.edges(graph.EdgeWalk{Node: n.at, Type: kind.EdgeType, Incoming: isIncoming}) {
 				l := link{node: r.otherEnd(e, isIncoming), relation: kind.name}
 				if kind.properties {

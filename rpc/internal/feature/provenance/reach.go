@@ -121,7 +121,7 @@ func (w *reacher) add(found Reached, n *node) {
 
 // drain expands nodes depth first, which stays within a session while its nodes are cached.
 func (w *reacher) drain(stack []string, inferred bool) {
-	follow := []neighbours{memoryDependents, edgeDependents, retrievers, quotingFacts, recordedReaders}
+	follow := []neighbours{memoryDependents, storedEdges(edgeRelations).downstream, retrievers, quotingFacts, recordedReaders}
 	if inferred {
 		follow = append(follow, w.inferredRelations()...)
 	}

@@ -58,6 +58,8 @@ type node struct {
 	sourceIDs        []string
 	supersedes       string
 	quote            string
+	// isSelected is the result of [reader.selects].
+	isSelected bool
 }
 
 func (n *node) place() *graph.Place { return &graph.Place{Time: n.time, Position: n.at} }
@@ -76,6 +78,8 @@ type reader struct {
 	unbounded bool
 	// unwanted, if not nil, reports the nodes that need not be yielded now or later.
 	unwanted func(*node) bool
+	// selects, if not nil, tests each node while all of it is at hand.
+	selects func(*pb.Node) bool
 	// ids and positions hold nil for a node that is absent.
 	ids       map[string]*node
 	positions map[graph.Position]*node
@@ -140,6 +144,7 @@ func (r *reader) decode(rec graph.NodeRecord, found bool, err error) *node {
 		n.source = cmp.Or(d.Source, d.Id)
 		n.documentID = d.Id
 	}
+	n.isSelected = r.selects != nil && r.selects(full)
 	r.ids[n.Id], r.positions[n.at] = n, n
 	return n
 }

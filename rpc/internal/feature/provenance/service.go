@@ -1,6 +1,7 @@
 package provenance
 
 import (
+	"cmp"
 	"context"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -42,5 +43,15 @@ func (s *Service) Provenance(ctx context.Context, req *pb.ProvenanceRequest) (*p
 	if start == nil {
 		return nil, stored.NotFound("node", "Node", req.GetNodeId())
 	}
-	return query.Walk(view, start)
+	if query.filter == nil {
+		return query.Walk(view, start)
+	}
+	lookup := st.NewLookup()
+	lookupErr := lookup.MatchMasked(query.filter, view)
+	reply, err := query.Walk(view, start)
+	if err := cmp.Or(err, lookupErr()); err != nil {
+		return nil, err
+	}
+	reply.Warnings = append(reply.Warnings, lookup.Warnings()...)
+	return reply, nil
 }

@@ -96,6 +96,9 @@ func TestProvenanceRefusesBadRequests(t *testing.T) {
 		{"node_id", &pb.ProvenanceRequest{}},
 		{"node_id", &pb.ProvenanceRequest{NodeId: r.NodesOf(pb.NodeType_NODE_TYPE_CONTEXT_ENTRY)[0].Id}},
 		{"direction", &pb.ProvenanceRequest{NodeId: id, Direction: "sideways"}},
+		{"edge_types", &pb.ProvenanceRequest{NodeId: id, EdgeTypes: []pb.EdgeType{0}}},
+		{"node_types", &pb.ProvenanceRequest{NodeId: id, NodeTypes: []pb.NodeType{99}}},
+		{"filters[colour]", &pb.ProvenanceRequest{NodeId: id, Filters: map[string]string{"colour": "red"}}},
 		{"depth", &pb.ProvenanceRequest{NodeId: id, Depth: 101}},
 		{"limit", &pb.ProvenanceRequest{NodeId: id, Limit: -1}},
 	} {

@@ -9,6 +9,7 @@ package provenance
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"iter"
 	"slices"
 
@@ -18,20 +19,6 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-)
-
-// The directions of a walk.
-const (
-	Upstream   = "upstream"
-	Downstream = "downstream"
-)
-
-// Bounds of a walk.
-const (
-	defaultDepth, maxDepth = 10, 100
-	defaultLimit, maxLimit = 200, 2000
-	// maxReplyBytes keeps the reply within the 4 MiB of a unary call.
-	maxReplyBytes = 3 << 20
 )
 
 // A link leads from the node that is being expanded to a neighbour.
@@ -44,6 +31,8 @@ type link struct {
 	order int
 	// inherited marks a link that every later call of the conversation has too.
 	inherited bool
+	// isDownstream is set if the neighbour depends on the node.
+	isDownstream bool
 }
 
 // A neighbours function yields the links of a node, the most relevant first.
@@ -53,7 +42,7 @@ type relation struct{ upstream, downstream neighbours }
 
 // relations are followed in this order, which decides what a truncated reply keeps.
 var relations = []relation{
-	{edgeSources, edgeDependents},
+	storedEdges(edgeRelations),
 	{recalledInContext, nil}, // memoryDependents has its inverse
 	{memorySources, memoryDependents},
 	{deletedSources, nil}, // no walk starts at a deleted node
@@ -64,110 +53,117 @@ var relations = []relation{
 	{inferredContext, inferredReaders},
 }
 
-// A Query is a valid request.
-type Query struct {
-	direction    string
-	depth, limit int
-	recordedOnly bool
-}
-
-// NewQuery checks a request and fills in its defaults.
-func NewQuery(req *pb.ProvenanceRequest) (Query, error) {
-	q := Query{
-		direction: cmp.Or(req.GetDirection(), Upstream), recordedOnly: req.GetRecordedOnly(),
-		depth: cmp.Or(int(req.GetDepth()), defaultDepth), limit: cmp.Or(int(req.GetLimit()), defaultLimit),
-	}
-	switch n := len(req.GetNodeId()); {
-	case n == 0 || n > graph.MaxNameBytes:
-		return q, graph.Invalidf("node_id", "is %d bytes, must be 1 to %d", n, graph.MaxNameBytes)
-	case q.direction != Upstream && q.direction != Downstream:
-		return q, graph.Invalidf("direction", "must be %s or %s", Upstream, Downstream)
-	case q.depth < 0 || q.depth > maxDepth:
-		return q, graph.Invalidf("depth", "is %d, must be 1 to %d", q.depth, maxDepth)
-	case q.limit < 0 || q.limit > maxLimit:
-		return q, graph.Invalidf("limit", "is %d, must be 1 to %d", q.limit, maxLimit)
-	}
-	return q, nil
-}
-
 type walker struct {
 	Query
 	*reader
 	reply *pb.ProvenanceResponse
-	// queue holds the nodes of the reply, in the same order.
+	// queue holds the visited nodes. The reply has those that are returned, in the same order.
 	queue   []*node
 	reached map[string]bool
-	bytes   int
+	// listed holds the edges that were followed, so that a walk in both directions lists each once.
+	listed map[linkKey]bool
+	bytes  int
+	// hub is the first node that had more than maxLinks links.
+	hub *node
 }
 
 // CanWalk reports whether the nodes of a type have a provenance.
 func CanWalk(t pb.NodeType) bool { return !graph.Hidden(t) || HasContent(t) }
+
+type linkKey struct{ from, to, relation string }
 
 // Walk returns the provenance of start, which is a node of v.
 func (q Query) Walk(v graph.View, start *pb.Node) (*pb.ProvenanceResponse, error) {
 	if !CanWalk(start.Type) {
 		return nil, graph.Invalidf("node_id", "%s is %v, which has no provenance", start.Id, start.Type)
 	}
-	w := &walker{Query: q, reader: newReader(v), reply: &pb.ProvenanceResponse{Direction: q.direction}, reached: map[string]bool{}}
+	w := &walker{
+		Query: q, reader: newReader(v), reply: &pb.ProvenanceResponse{Direction: q.direction},
+		reached: map[string]bool{}, listed: map[linkKey]bool{},
+	}
+	if q.isSelective() {
+		w.reader.selects = q.matches
+	}
 	if n := w.byID(start.Id); n != nil {
 		w.add(n, 0)
 	}
 	for i := 0; i < len(w.queue); i++ {
 		n := w.queue[i]
 		// An agent serves unrelated conversations, so a path through it would join them all.
-		isAgentOnPath := n.Type == agentType && i > 0
+		isAgentOnPath := n.Type == agentType && i > 0 && len(q.onlyEdges) == 0
 		if isPlaceholder := n.at == 0; isPlaceholder || isAgentOnPath {
 			continue
 		}
-		n.Truncated = !w.expand(n)
-		w.reply.Truncated = w.reply.Truncated || n.Truncated
+		if !w.expand(n) {
+			w.markTruncated(n)
+		}
 	}
 	if w.err != nil && !errors.Is(w.err, errBudget) {
 		return nil, w.err
 	}
-	if q.direction == Upstream {
+	w.explainBounds()
+	if q.direction == Upstream && q.isPlain() {
 		setProminence(w.reply)
 	}
 	return w.reply, nil
 }
 
+// returns reports whether a visited node is in the reply.
+func (w *walker) returns(n *node) bool { return !w.isSelective() || n.isSelected || n == w.queue[0] }
+
 func (w *walker) add(n *node, depth int32) {
 	n.Depth = depth
 	w.reached[n.Id] = true
 	w.queue = append(w.queue, n)
-	w.reply.Nodes = append(w.reply.Nodes, n.ProvenanceNode)
-	w.bytes += proto.Size(n.ProvenanceNode)
+	if w.returns(n) {
+		w.reply.Nodes = append(w.reply.Nodes, n.ProvenanceNode)
+		w.bytes += proto.Size(n.ProvenanceNode)
+	}
 	if n.Archived {
 		w.reply.Warnings = recorded.AddRestoreHint(w.reply.Warnings, n.SessionId)
 	}
 }
 
-// links yields the links of a node in the direction of the walk.
+func (w *walker) markTruncated(n *node) {
+	n.Truncated = true
+	w.reply.Truncated = true
+	if !w.returns(n) && len(w.reply.TruncatedAt) < maxTruncatedAt {
+		w.reply.TruncatedAt = append(w.reply.TruncatedAt, n.Id)
+	}
+}
+
+// explainBounds warns of the bounds that a request cannot raise.
+func (w *walker) explainBounds() {
+	if w.hub != nil {
+		w.reply.Warnings = append(w.reply.Warnings,
+			fmt.Sprintf("node %s has over %d relations, and only its oldest were followed: start at a node behind it", w.hub.Id, maxLinks))
+	}
+	if w.err != nil {
+		w.reply.Warnings = append(w.reply.Warnings,
+			fmt.Sprintf("the walk ended after about %d row reads: continue at a truncated node", maxSteps/rowSteps))
+	}
+}
+
+// links yields the links of a node in the directions of the walk.
 func (w *walker) links(n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
-		var all []neighbours
-		if n.Type == sessionType && n.Depth == 0 {
-			all = append(all, members)
-		}
-		for _, r := range relations {
-			if w.direction == Upstream {
-				all = append(all, r.upstream)
-			} else if r.downstream != nil {
-				all = append(all, r.downstream)
-			}
-		}
-		for _, next := range all {
-			for l := range next(w.reader, n) {
-				if w.direction != Upstream && l.node != nil && stored.IsAside(l.node.call) {
-					continue
-				}
+		for _, s := range w.stepsFrom(n) {
+			skipsAsides := s.isDownstream && len(w.onlyEdges) == 0
+			for l := range s.next(w.reader, n) {
 				// After an error a node that could not be read looks deleted.
 				if w.err != nil {
 					return
 				}
-				leadsToOther := l.node != nil && l.node != n
+				if l.node == nil || l.node == n {
+					continue
+				}
 				isExcluded := l.inferred && w.recordedOnly
-				if leadsToOther && !isExcluded && !yield(l) {
+				isAside := skipsAsides && stored.IsAside(l.node.call)
+				l.isDownstream = s.isDownstream
+				if isExcluded || isAside {
+					continue
+				}
+				if !yield(l) {
 					return
 				}
 			}
@@ -175,32 +171,40 @@ func (w *walker) links(n *node) iter.Seq[link] {
 	}
 }
 
-// expand adds the neighbours of a node to the reply, and reports whether that is all of them.
+// expand visits the neighbours of a node, and reports whether that is all of them.
 func (w *walker) expand(n *node) (complete bool) {
 	var context, others []link
-	listed := map[[2]string]bool{}
+	followed := 0
 	complete = true
 	for l := range w.links(n) {
 		// Each call of a conversation saw all the messages before it, and each call of a trace has all the documents
 		// before it: listing every such pair would be quadratic.
-		key := [2]string{l.node.Id, l.relation}
+		key := l.key(n)
 		known := w.reached[l.node.Id]
 		repeatsPerCall := l.relation == saw || l.relation == retrieved || l.inherited
 		isRedundant := known && repeatsPerCall && n.Depth > 0
-		if isRedundant || listed[key] {
+		if isRedundant || w.listed[key] {
 			continue
 		}
-		canAddNode := int(n.Depth) != w.depth && len(w.queue) != w.limit
+		if followed == maxLinks {
+			w.hub = cmp.Or(w.hub, n)
+		}
+		canAddNode := int(n.Depth) != w.depth && len(w.reply.Nodes) != w.limit
 		nodeFits := known || canAddNode
-		if w.bytes > maxReplyBytes || !nodeFits {
+		linkFits := w.bytes <= maxReplyBytes && followed < maxLinks
+		if !nodeFits || !linkFits {
 			complete = false
 			break
 		}
-		listed[key] = true
+		followed++
+		w.listed[key] = true
 		if !known {
 			w.add(l.node, n.Depth+1)
 		}
-		w.bytes += proto.Size(w.edge(n, l))
+		if !w.returns(n) || !w.returns(l.node) {
+			continue
+		}
+		w.bytes += proto.Size(l.edge(n))
 		if l.relation == saw {
 			context = append(context, l)
 		} else {
@@ -209,15 +213,20 @@ func (w *walker) expand(n *node) (complete bool) {
 	}
 	slices.SortStableFunc(context, func(a, b link) int { return cmp.Compare(a.order, b.order) })
 	for _, l := range slices.Concat(context, others) {
-		w.reply.Edges = append(w.reply.Edges, w.edge(n, l))
+		w.reply.Edges = append(w.reply.Edges, l.edge(n))
 	}
 	return complete && w.err == nil
 }
 
-func (w *walker) edge(n *node, l link) *pb.ProvenanceEdge {
-	e := &pb.ProvenanceEdge{FromNodeId: n.Id, ToNodeId: l.node.Id, Relation: l.relation, Inferred: l.inferred, Properties: l.properties}
-	if w.direction == Downstream {
-		e.FromNodeId, e.ToNodeId = e.ToNodeId, e.FromNodeId
+// key returns the identity of the edge that a link of n stands for.
+func (l link) key(n *node) linkKey {
+	if l.isDownstream {
+		return linkKey{from: l.node.Id, to: n.Id, relation: l.relation}
 	}
-	return e
+	return linkKey{from: n.Id, to: l.node.Id, relation: l.relation}
+}
+
+func (l link) edge(n *node) *pb.ProvenanceEdge {
+	key := l.key(n)
+	return &pb.ProvenanceEdge{FromNodeId: key.from, ToNodeId: key.to, Relation: l.relation, Inferred: l.inferred, Properties: l.properties}
 }

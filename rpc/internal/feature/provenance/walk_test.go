@@ -1,7 +1,9 @@
 package provenance
 
 import (
+	"fmt"
 	"iter"
+	"strings"
 	"testing"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -35,5 +37,35 @@ func TestAWalkOverItsBudgetIsTruncatedAndMarksNothingAsDeleted(t *testing.T) {
 	reply, err := q.Walk(endlessView{node: n}, n)
 	if err != nil || !reply.Truncated || len(reply.Nodes) != 1 {
 		t.Errorf("got %v, %v; want only the start, truncated", reply, err)
+	}
+}
+
+// hubView is a graph in which node 1 has endlessly many edges to agents.
+type hubView struct{ endlessView }
+
+func (hubView) NodeAt(at graph.Position) (graph.NodeRecord, bool, error) {
+	return graph.NodeRecord{Position: at, Wire: graph.Encode(&pb.Node{Id: fmt.Sprint(at), Type: agentType})}, true, nil
+}
+
+func (hubView) Edges(w graph.EdgeWalk) iter.Seq2[graph.EdgeRecord, error] {
+	return func(yield func(graph.EdgeRecord, error) bool) {
+		for to, more := graph.Position(2), w.Node == 1; more; to++ {
+			more = yield(graph.EdgeRecord{From: 1, To: to}, nil)
+		}
+	}
+}
+
+func TestAWalkSaysThatItHasStoppedAtAHub(t *testing.T) {
+	n := &pb.Node{Id: "hub", Type: responseType}
+	q, err := NewQuery(&pb.ProvenanceRequest{NodeId: n.Id, EdgeTypes: []pb.EdgeType{handledBy}, NodeTypes: []pb.NodeType{toolType}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	reply, err := q.Walk(hubView{endlessView{node: n}}, n)
+	if err != nil || len(reply.Warnings) != 1 {
+		t.Fatalf("got %v, %v; want one warning", reply, err)
+	}
+	if !reply.Nodes[0].Truncated || !strings.Contains(reply.Warnings[0], "hub has over 10000 relations") {
+		t.Errorf("got %v", reply)
 	}
 }

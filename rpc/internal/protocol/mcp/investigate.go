@@ -63,6 +63,12 @@ var investigationReads = []read{{
 	request: &pb.SearchRequest{Limit: 10}, reply: &pb.SearchResponse{},
 	description: "Find recorded prompts, answers and tool calls by their words. Pass the id of a response to context.",
 }, {
+	name: "walk", method: graphgrpc.ProvenanceService_Provenance_FullMethodName,
+	request: &pb.ProvenanceRequest{Limit: maxWhyNodes}, reply: &pb.ProvenanceResponse{},
+	description: "Walk the graph from a node: upstream to its sources, downstream to what came of it, or both. For the failed tools " +
+		"of an agent, start at its id, downstream, with the edge_types HANDLED_BY and INVOKES, and the filter status=failed. " +
+		"If truncated is true, raise depth or limit.",
+}, {
 	name: "usage", method: graphgrpc.UsageService_Usage_FullMethodName,
 	request: &pb.UsageRequest{Limit: 100}, reply: &pb.UsageResponse{},
 	description: "Total the calls, tokens, cost, latency, failures and scores by group. Compare the failures of models by " +

@@ -40,6 +40,9 @@ func (s *sessionScope) narrow(ctx context.Context, req proto.Message) error {
 	if list, _ := req.(*pb.ListTracesRequest); list.GetWithGraph() {
 		return errors.New("with_graph could show the steps of other sessions in a shared trace: use usage, grouped by agent and tool")
 	}
+	if _, isWalk := req.(*pb.ProvenanceRequest); isWalk {
+		return errors.New("a walk could reach other sessions than those of this connection: use context, or connect without metadata")
+	}
 	field := fieldOf(req, "metadata", "session_metadata")
 	if field == nil {
 		return errors.New("this connection is bound to some sessions, but experiments belong to the whole tenant: connect without metadata")

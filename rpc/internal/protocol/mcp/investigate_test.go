@@ -134,6 +134,9 @@ func TestInvestigationStaysWithinTheSessionsOfItsConnection(t *testing.T) {
 	}
 	ada.refused("changes", obj{"metadata": obj{"user": "bob"}}, "bound to another value")
 	ada.refused("traces", obj{"with_graph": true}, "other sessions")
+	ada.refused("walk", obj{"node_id": "ada-shared"}, "other sessions")
+	prompts := obj{"node_id": "ada-shared", "direction": "both", "edge_types": []string{"EDGE_TYPE_RESPONDS_TO"}, "node_types": []string{"NODE_TYPE_PROMPT"}}
+	connectHTTP(t, address+"/mcp"+investigate, nil).call("walk", prompts, "NODE_TYPE_PROMPT")
 	ada.refused("runs", nil, "whole tenant")
 	ada.refused("compare", obj{"baseline": "a", "candidate": "b"}, "whole tenant")
 }

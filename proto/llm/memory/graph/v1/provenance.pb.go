@@ -27,16 +27,23 @@ const (
 type ProvenanceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id of a node, the call_id that a response was recorded with, or the id of a trace, which stands for its last response.
-	// A session stands for its members.
+	// Without edge_types, a session stands for its members.
 	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// `upstream` (the default) or `downstream`.
+	// `upstream` (the default), `downstream`, or `both`, in which each step may take either direction.
 	Direction string `protobuf:"bytes,2,opt,name=direction,proto3" json:"direction,omitempty"`
 	// The most relations between the start and a node. 0 means 10; at most 100.
 	Depth int32 `protobuf:"varint,3,opt,name=depth,proto3" json:"depth,omitempty"`
 	// The most nodes in the reply, the start included. 0 means 200; at most 2000.
 	Limit int32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Leave out the relations that are inferred.
-	RecordedOnly  bool `protobuf:"varint,5,opt,name=recorded_only,json=recordedOnly,proto3" json:"recorded_only,omitempty"`
+	RecordedOnly bool `protobuf:"varint,5,opt,name=recorded_only,json=recordedOnly,proto3" json:"recorded_only,omitempty"`
+	// Follow exactly the stored edges of these types, also through agents, and infer nothing. Upstream is along an edge, except
+	// for INVOKES and TRANSFERS_TO, whose target depends on their source.
+	EdgeTypes []EdgeType `protobuf:"varint,6,rep,packed,name=edge_types,json=edgeTypes,proto3,enum=llm.memory.graph.v1.EdgeType" json:"edge_types,omitempty"`
+	// Return only the start and the nodes of these types. The walk still passes through the others.
+	NodeTypes []NodeType `protobuf:"varint,7,rep,packed,name=node_types,json=nodeTypes,proto3,enum=llm.memory.graph.v1.NodeType" json:"node_types,omitempty"`
+	// Return only the start and the nodes that match, as in Query, such as status=failed. The walk still passes through the others.
+	Filters       map[string]string `protobuf:"bytes,8,rep,name=filters,proto3" json:"filters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -106,18 +113,42 @@ func (x *ProvenanceRequest) GetRecordedOnly() bool {
 	return false
 }
 
+func (x *ProvenanceRequest) GetEdgeTypes() []EdgeType {
+	if x != nil {
+		return x.EdgeTypes
+	}
+	return nil
+}
+
+func (x *ProvenanceRequest) GetNodeTypes() []NodeType {
+	if x != nil {
+		return x.NodeTypes
+	}
+	return nil
+}
+
+func (x *ProvenanceRequest) GetFilters() map[string]string {
+	if x != nil {
+		return x.Filters
+	}
+	return nil
+}
+
 type ProvenanceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The start, then the others by depth. Each node appears once.
 	Nodes []*ProvenanceNode `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// Relations between those nodes, grouped by the node from which the walk followed them, in the order of `nodes`. The first
 	// edge that leads to a node is on a shortest path to it. Except at the start, a `saw` edge is listed only if it is that one.
+	// With node_types or filters, a node may have no edge.
 	Edges []*ProvenanceEdge `protobuf:"bytes,2,rep,name=edges,proto3" json:"edges,omitempty"`
 	// A bound ended the walk. The nodes at which it did are marked.
 	Truncated bool `protobuf:"varint,3,opt,name=truncated,proto3" json:"truncated,omitempty"`
-	// `upstream` or `downstream`.
+	// `upstream`, `downstream` or `both`.
 	Direction string `protobuf:"bytes,4,opt,name=direction,proto3" json:"direction,omitempty"`
-	// Which sessions are archived, and how to restore them.
+	// The ids of the first 100 further nodes at which a bound ended the walk: those that node_types or filters leave out.
+	TruncatedAt []string `protobuf:"bytes,5,rep,name=truncated_at,json=truncatedAt,proto3" json:"truncated_at,omitempty"`
+	// Which sessions are archived, and how to restore them. Which bound, other than depth and limit, ended the walk.
 	Warnings      []string `protobuf:"bytes,190,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -179,6 +210,13 @@ func (x *ProvenanceResponse) GetDirection() string {
 		return x.Direction
 	}
 	return ""
+}
+
+func (x *ProvenanceResponse) GetTruncatedAt() []string {
+	if x != nil {
+		return x.TruncatedAt
+	}
+	return nil
 }
 
 func (x *ProvenanceResponse) GetWarnings() []string {
@@ -386,14 +424,14 @@ func (x *ProvenanceNode) GetProminence() string {
 	return ""
 }
 
-// ProvenanceEdge says that one node depends on another. It points upstream in both directions of the walk.
+// ProvenanceEdge says that one node depends on another. It points upstream, whatever the direction of the walk.
 type ProvenanceEdge struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node that saw, used or was made from the other.
 	FromNodeId string `protobuf:"bytes,1,opt,name=from_node_id,json=fromNodeId,proto3" json:"from_node_id,omitempty"`
 	ToNodeId   string `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
 	// saw, responds_to, invoked_by, handled_by, instantiates, inherits, references, retrieved, received_handoff,
-	// continues_handoff or member. Later releases may add others.
+	// continues_handoff or member; with edge_types also follows and belongs_to. Later releases may add others.
 	Relation string `protobuf:"bytes,3,opt,name=relation,proto3" json:"relation,omitempty"`
 	// The relation follows from the order of events, and was not recorded.
 	Inferred bool `protobuf:"varint,4,opt,name=inferred,proto3" json:"inferred,omitempty"`
@@ -772,18 +810,27 @@ var File_llm_memory_graph_v1_provenance_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_provenance_proto_rawDesc = "" +
 	"\n" +
-	"$llm/memory/graph/v1/provenance.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\x9b\x01\n" +
+	"$llm/memory/graph/v1/provenance.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xa2\x03\n" +
 	"\x11ProvenanceRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
 	"\tdirection\x18\x02 \x01(\tR\tdirection\x12\x14\n" +
 	"\x05depth\x18\x03 \x01(\x05R\x05depth\x12\x14\n" +
 	"\x05limit\x18\x04 \x01(\x05R\x05limit\x12#\n" +
-	"\rrecorded_only\x18\x05 \x01(\bR\frecordedOnly\"\xe3\x01\n" +
+	"\rrecorded_only\x18\x05 \x01(\bR\frecordedOnly\x12<\n" +
+	"\n" +
+	"edge_types\x18\x06 \x03(\x0e2\x1d.llm.memory.graph.v1.EdgeTypeR\tedgeTypes\x12<\n" +
+	"\n" +
+	"node_types\x18\a \x03(\x0e2\x1d.llm.memory.graph.v1.NodeTypeR\tnodeTypes\x12M\n" +
+	"\afilters\x18\b \x03(\v23.llm.memory.graph.v1.ProvenanceRequest.FiltersEntryR\afilters\x1a:\n" +
+	"\fFiltersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x86\x02\n" +
 	"\x12ProvenanceResponse\x129\n" +
 	"\x05nodes\x18\x01 \x03(\v2#.llm.memory.graph.v1.ProvenanceNodeR\x05nodes\x129\n" +
 	"\x05edges\x18\x02 \x03(\v2#.llm.memory.graph.v1.ProvenanceEdgeR\x05edges\x12\x1c\n" +
 	"\ttruncated\x18\x03 \x01(\bR\ttruncated\x12\x1c\n" +
-	"\tdirection\x18\x04 \x01(\tR\tdirection\x12\x1b\n" +
+	"\tdirection\x18\x04 \x01(\tR\tdirection\x12!\n" +
+	"\ftruncated_at\x18\x05 \x03(\tR\vtruncatedAt\x12\x1b\n" +
 	"\bwarnings\x18\xbe\x01 \x03(\tR\bwarnings\"\x8e\x04\n" +
 	"\x0eProvenanceNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x121\n" +
@@ -863,7 +910,7 @@ func file_llm_memory_graph_v1_provenance_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_provenance_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_provenance_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_llm_memory_graph_v1_provenance_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_llm_memory_graph_v1_provenance_proto_goTypes = []any{
 	(*ProvenanceRequest)(nil),      // 0: llm.memory.graph.v1.ProvenanceRequest
 	(*ProvenanceResponse)(nil),     // 1: llm.memory.graph.v1.ProvenanceResponse
@@ -873,28 +920,33 @@ var file_llm_memory_graph_v1_provenance_proto_goTypes = []any{
 	(*SessionGraph)(nil),           // 5: llm.memory.graph.v1.SessionGraph
 	(*SessionGraphNode)(nil),       // 6: llm.memory.graph.v1.SessionGraphNode
 	(*SessionGraphEdge)(nil),       // 7: llm.memory.graph.v1.SessionGraphEdge
-	nil,                            // 8: llm.memory.graph.v1.ProvenanceEdge.PropertiesEntry
-	(NodeType)(0),                  // 9: llm.memory.graph.v1.NodeType
-	(*timestamppb.Timestamp)(nil),  // 10: google.protobuf.Timestamp
+	nil,                            // 8: llm.memory.graph.v1.ProvenanceRequest.FiltersEntry
+	nil,                            // 9: llm.memory.graph.v1.ProvenanceEdge.PropertiesEntry
+	(EdgeType)(0),                  // 10: llm.memory.graph.v1.EdgeType
+	(NodeType)(0),                  // 11: llm.memory.graph.v1.NodeType
+	(*timestamppb.Timestamp)(nil),  // 12: google.protobuf.Timestamp
 }
 var file_llm_memory_graph_v1_provenance_proto_depIdxs = []int32{
-	2,  // 0: llm.memory.graph.v1.ProvenanceResponse.nodes:type_name -> llm.memory.graph.v1.ProvenanceNode
-	3,  // 1: llm.memory.graph.v1.ProvenanceResponse.edges:type_name -> llm.memory.graph.v1.ProvenanceEdge
-	9,  // 2: llm.memory.graph.v1.ProvenanceNode.type:type_name -> llm.memory.graph.v1.NodeType
-	10, // 3: llm.memory.graph.v1.ProvenanceNode.timestamp:type_name -> google.protobuf.Timestamp
-	8,  // 4: llm.memory.graph.v1.ProvenanceEdge.properties:type_name -> llm.memory.graph.v1.ProvenanceEdge.PropertiesEntry
-	6,  // 5: llm.memory.graph.v1.SessionGraph.nodes:type_name -> llm.memory.graph.v1.SessionGraphNode
-	7,  // 6: llm.memory.graph.v1.SessionGraph.edges:type_name -> llm.memory.graph.v1.SessionGraphEdge
-	2,  // 7: llm.memory.graph.v1.SessionGraphNode.node:type_name -> llm.memory.graph.v1.ProvenanceNode
-	0,  // 8: llm.memory.graph.v1.ProvenanceService.Provenance:input_type -> llm.memory.graph.v1.ProvenanceRequest
-	4,  // 9: llm.memory.graph.v1.ProvenanceService.GetSessionGraph:input_type -> llm.memory.graph.v1.GetSessionGraphRequest
-	1,  // 10: llm.memory.graph.v1.ProvenanceService.Provenance:output_type -> llm.memory.graph.v1.ProvenanceResponse
-	5,  // 11: llm.memory.graph.v1.ProvenanceService.GetSessionGraph:output_type -> llm.memory.graph.v1.SessionGraph
-	10, // [10:12] is the sub-list for method output_type
-	8,  // [8:10] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	10, // 0: llm.memory.graph.v1.ProvenanceRequest.edge_types:type_name -> llm.memory.graph.v1.EdgeType
+	11, // 1: llm.memory.graph.v1.ProvenanceRequest.node_types:type_name -> llm.memory.graph.v1.NodeType
+	8,  // 2: llm.memory.graph.v1.ProvenanceRequest.filters:type_name -> llm.memory.graph.v1.ProvenanceRequest.FiltersEntry
+	2,  // 3: llm.memory.graph.v1.ProvenanceResponse.nodes:type_name -> llm.memory.graph.v1.ProvenanceNode
+	3,  // 4: llm.memory.graph.v1.ProvenanceResponse.edges:type_name -> llm.memory.graph.v1.ProvenanceEdge
+	11, // 5: llm.memory.graph.v1.ProvenanceNode.type:type_name -> llm.memory.graph.v1.NodeType
+	12, // 6: llm.memory.graph.v1.ProvenanceNode.timestamp:type_name -> google.protobuf.Timestamp
+	9,  // 7: llm.memory.graph.v1.ProvenanceEdge.properties:type_name -> llm.memory.graph.v1.ProvenanceEdge.PropertiesEntry
+	6,  // 8: llm.memory.graph.v1.SessionGraph.nodes:type_name -> llm.memory.graph.v1.SessionGraphNode
+	7,  // 9: llm.memory.graph.v1.SessionGraph.edges:type_name -> llm.memory.graph.v1.SessionGraphEdge
+	2,  // 10: llm.memory.graph.v1.SessionGraphNode.node:type_name -> llm.memory.graph.v1.ProvenanceNode
+	0,  // 11: llm.memory.graph.v1.ProvenanceService.Provenance:input_type -> llm.memory.graph.v1.ProvenanceRequest
+	4,  // 12: llm.memory.graph.v1.ProvenanceService.GetSessionGraph:input_type -> llm.memory.graph.v1.GetSessionGraphRequest
+	1,  // 13: llm.memory.graph.v1.ProvenanceService.Provenance:output_type -> llm.memory.graph.v1.ProvenanceResponse
+	5,  // 14: llm.memory.graph.v1.ProvenanceService.GetSessionGraph:output_type -> llm.memory.graph.v1.SessionGraph
+	13, // [13:15] is the sub-list for method output_type
+	11, // [11:13] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_provenance_proto_init() }
@@ -909,7 +961,7 @@ func file_llm_memory_graph_v1_provenance_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_provenance_proto_rawDesc), len(file_llm_memory_graph_v1_provenance_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -230,9 +230,22 @@ class Calls:
 
     @returns(types.Provenance)
     def provenance(
-        self, /, node_id: str, *, direction: Literal["upstream", "downstream"] = "upstream", **fields: Any
+        self,
+        /,
+        node_id: str,
+        *,
+        direction: Literal["upstream", "downstream", "both"] = "upstream",
+        edge_types: Sequence[str] | None = None,
+        node_types: Sequence[str] | None = None,
+        filters: dict[str, str] | None = None,
+        **fields: Any,
     ) -> Request:
-        """Return what is behind a node or a call, or what came of it."""
+        """Return what is behind a node or a call, or what came of it.
+
+        `edge_types`, such as ["EDGE_TYPE_INVOKES"], are the only edges to follow. `node_types` and `filters` select
+        the nodes to return.
+        """
+        fields |= {"edge_types": edge_types, "node_types": node_types, "filters": filters}
         path = f"/v1/nodes/{segment('node_id', node_id)}/provenance"
         return Request("GET", path, params={"direction": direction, **fields})
 

@@ -226,6 +226,7 @@ class Provenance(TypedDict):
     nodes: list[Json]
     edges: list[Json]
     truncated: bool
+    truncated_at: list[str]
     direction: str
 
 
