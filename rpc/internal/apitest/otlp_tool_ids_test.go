@@ -399,3 +399,80 @@ func TestAToolRunWithAnInventedIDFindsItsMaskedCall(t *testing.T) {
 	r.ingest(spans(all...))
 	r.wantToolRuns("masked", 1, want)
 }
+
+// withRoot puts some spans below a root, and returns that.
+func withRoot(trace byte, all []*tracepb.Span) *tracepb.Span {
+	root := testSpan(trace, 99, 0, obj{"gen_ai.conversation.id": fmt.Sprint(trace)})
+	for _, s := range all {
+		s.ParentSpanId = root.SpanId
+	}
+	return root
+}
+
+func TestAToolRunWithoutACallCountsOnceTheRootHasArrived(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	for i, order := range permutations(3) {
+		trace := byte(i + 1)
+		all, _ := agentTurn(trace, [][]toolRun{{{"track", "bad", "c1", "c1", "c1"}}})
+		all = all[1:] // the application ran the tool by itself
+		dropAttribute(all, "gen_ai.input.messages")
+		all = append(all, withRoot(trace, all))
+		for _, position := range order {
+			r.wantToolRuns(fmt.Sprint(order, " before ", position), trace, nil)
+			r.ingest(spans(all[position]))
+		}
+		r.wantToolRuns(fmt.Sprint(order), trace, []string{"track failed timeout 0202020202020202 0"})
+	}
+	r.expireAfterAnHour()
+	if total := must[*pb.UsageResponse](t)(r.usage().Usage(r.ctx(), &pb.UsageRequest{})).Total; total.ToolCalls != 6 || total.ToolFailures != 6 {
+		t.Errorf("got %v, want 6 failed tool calls", total)
+	}
+}
+
+func TestALateCallTakesOverItsToolRun(t *testing.T) {
+	t.Parallel()
+	steps := [][]toolRun{{{"track", "a", "c1", "c1", "c1"}}, {{"track", "a!", "c2", "c2", "c2"}}}
+	// The spans are a call, its run, a second call, its run, and the answer. The root precedes them.
+	orders := [][]int{{4, 3, 2, 1, 0}, {0, 1, 3, 2, 4}, {0, 3, 2, 1, 4}, {0, 3, 1, 2, 4}, {2, 1, 3, 0, 4}, {0, 3, 4, 1, 2}, {0, 1, 3}}
+	r := start(t)
+	trace := byte(0)
+	for _, dropped := range []string{"", "gen_ai.input.messages"} {
+		for _, order := range orders {
+			trace++
+			all, want := agentTurn(trace, steps)
+			dropAttribute(all, dropped)
+			r.ingest(spans(withRoot(trace, all)))
+			for _, i := range order {
+				r.ingest(spans(all[i]))
+			}
+			if len(order) < len(all) {
+				r.ingest(spans(all...))
+			}
+			if dropped != "" { // without a history, a failure has the span's error
+				want[0] = strings.Replace(want[0], "result 3", "timeout", 1)
+			}
+			r.wantToolRuns(fmt.Sprint(order, dropped), trace, want)
+		}
+	}
+	r.expireAfterAnHour()
+	if got := len(r.nodesOf(stored.ToolType)); got != 2*int(trace) {
+		t.Errorf("got %d invocations after an hour, want %d", got, 2*int(trace))
+	}
+	r.checkState()
+}
+
+func TestARootDoesNotCrossTheRunsOfOneID(t *testing.T) {
+	t.Parallel()
+	steps := [][]toolRun{{{"track", "a", "c1", "c1", "c1"}}, {{"track", "a!", "c1", "c1", "c1"}}}
+	r := start(t)
+	for i, order := range [][]int{{4, 2, 1, 3, 0}, {2, 1, 3, 0, 4}, {4, 1, 3, 2, 0}, {1, 3, 4, 2, 0}, {4, 3, 1, 2, 0}, {1, 2, 4, 0, 3}} {
+		trace := byte(i + 1)
+		all, want := agentTurn(trace, steps)
+		r.ingest(spans(withRoot(trace, all)))
+		for _, position := range order {
+			r.ingest(spans(all[position]))
+		}
+		r.wantToolRuns(fmt.Sprint(order), trace, want)
+	}
+}

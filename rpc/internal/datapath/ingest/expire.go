@@ -76,6 +76,7 @@ func (p Pipeline) storeExpired(ctx context.Context, t *txn.Txn, expired []*pendi
 		}
 		if e := waited.Execution; e != nil {
 			hasUnendedCall = hasUnendedCall || !e.Requested.IsZero()
+			e.Provisional = mayBeProvisional(e)
 			e.Create = e.Name != ""
 			e.Requested = time.Time{}
 			batch.Executions = append(batch.Executions, e)

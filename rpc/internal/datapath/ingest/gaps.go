@@ -26,10 +26,9 @@ func (t *trace) treeOf(links map[string]*Link) tree {
 	if !t.keeps || all.users > 1 {
 		return all
 	}
-	g := guess{session: all.only}
+	g := guess{session: all.only, hasRoot: all.hasRoot}
 	for id, l := range links {
 		if l.Parent == "" {
-			g.hasRoot = true
 			g.rootHasUser = g.rootHasUser || l.NamedUser() != ""
 		}
 		if l.NamedUser() != "" && g.user == "" {

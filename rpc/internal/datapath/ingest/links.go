@@ -52,6 +52,11 @@ func (t *trace) loadLinks(kept recorded.Trace, read AnswerReader) error {
 	if err := t.findAnswers(kept, read); err != nil {
 		return err
 	}
+	if len(t.waiting) > 0 { // the root ends their wait, even across a gap
+		if err := t.addKept(kept.Below(""), 1, nil); err != nil {
+			return err
+		}
+	}
 	if !t.hasBareExecution() {
 		return nil
 	}

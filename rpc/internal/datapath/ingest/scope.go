@@ -120,6 +120,13 @@ type tree struct {
 	root Scope
 	// guess applies below a span that is missing.
 	guess guess
+	// hasRoot is true if a span without a parent has arrived.
+	hasRoot bool
+}
+
+// isBelowRoot reports whether a span has a parent, and the root of its trace has arrived.
+func (t tree) isBelowRoot(id string) bool {
+	return t.hasRoot && t.links[id] != nil && t.links[id].Parent != ""
 }
 
 func newTree(links map[string]*Link) tree {
@@ -127,6 +134,7 @@ func newTree(links map[string]*Link) tree {
 	users := map[string]bool{}
 	t := tree{links: links}
 	for _, l := range links {
+		t.hasRoot = t.hasRoot || l.Parent == ""
 		if l.Parent == "" && strings.HasPrefix(l.Span, rootID("")) {
 			t.root = l.Scope
 		}

@@ -183,6 +183,11 @@ func (t *trace) prepare(e *request.Execution, now tree) *request.Execution {
 	return e
 }
 
+// mayBeProvisional reports whether a waiting execution can be stored before its call arrives.
+func mayBeProvisional(e *request.Execution) bool {
+	return e.SpanID != "" && e.Name != "" && e.Requested.IsZero()
+}
+
 // unstored returns the request's parts that must wait and are not stored yet: its fragments, and the links that mustWait
 // accepts.
 func (t *trace) unstored(mustWait func(*Link) bool) (p parts) {

@@ -44,6 +44,7 @@ type Draft struct {
 
 	// Caches of reads.
 	indexReads  map[indexRead][]graph.Position
+	arguments   map[string]*Arguments
 	users       map[string]subject.Users
 	digests     *keyed.Digester
 	spanTexts   *stored.SpanReader
@@ -63,6 +64,7 @@ func NewDraft(t *Txn, snap *Snapshot) *Draft {
 		keys:        map[string]graph.Position{},
 		sessions:    map[string]*Session{},
 		indexReads:  map[indexRead][]graph.Position{},
+		arguments:   map[string]*Arguments{},
 	}
 }
 

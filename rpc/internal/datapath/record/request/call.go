@@ -105,6 +105,8 @@ type Call struct {
 	// Host is who served the call ([message.Host]), and HourWrites the share of its cache writes that lasts one hour.
 	Host       string
 	HourWrites int64
+	// WebSearches is nil if the call does not state them. See [message.BilledSearches].
+	WebSearches *int64
 
 	RequestedModel string
 	// Omitted is as in [message.Request].
@@ -151,6 +153,9 @@ type Execution struct {
 	Echo bool `json:",omitempty"`
 	// Create adds an invocation to the trace's latest response if no tool call matches, as when content is not captured.
 	Create bool
+	// Provisional marks a run that waits for its call, although the root of its trace has arrived. It is stored as with Create,
+	// but keeps waiting, and leaves that invocation if its call arrives after all.
+	Provisional bool `json:"-"`
 	// Streamed marks a run that may begin, and even end, before its call does. Create then takes the first response after
 	// Requested, when that call was sent, or the response nearest to Start if Requested is zero.
 	Streamed  bool      `json:",omitempty"`

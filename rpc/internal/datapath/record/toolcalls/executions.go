@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/erased"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
@@ -40,7 +38,8 @@ func ResponsesOf(d *txn.Draft, id string) iter.Seq[*pb.Node] {
 	}
 }
 
-// Execution plans an execution that came without a call, and returns its invocation, or nil if it matches none.
+// Execution plans an execution that came without a call, and returns its invocation. It returns nil if the execution must
+// wait for its call, which a provisional one may do in an invocation.
 func (w Writer) Execution(e *request.Execution) (*pb.Node, error) {
 	v := request.Validator{Now: w.draft.Snap.Now}
 	v.Execution("", e)
@@ -61,25 +60,40 @@ func (w Writer) Execution(e *request.Execution) (*pb.Node, error) {
 			}
 		}
 	}
-	tool := w.Execute(e, ofTrace)
-	if tool == nil {
-		tool = w.Execute(e, func(yield func(*pb.Node) bool) {
-			// An inferred response may yet be retracted, so the execution waits for the call itself as long as it can.
-			for n := range RecentResponses(w.draft, routing.ByKey(w.draft, keys)) {
-				if (e.Create || !n.GetRecording().GetInferred()) && !yield(n) {
-					return
-				}
-			}
-		})
+	if e.Provisional {
+		return w.placeProvisional(e, ofTrace, keys), nil
 	}
+	tool := w.match(e, ofTrace, keys)
 	if tool == nil && e.Create {
 		tool = w.addInvocation(e, ofTrace)
-	} else if tool == nil {
+	}
+	return tool, nil
+}
+
+// match completes the invocation of the tool call that an execution belongs to, and returns it, or nil.
+func (w Writer) match(e *request.Execution, ofTrace iter.Seq[*pb.Node], sessionKeys [][]byte) *pb.Node {
+	tool := w.Execute(e, ofTrace)
+	if tool == nil {
+		// An inferred response may yet be retracted, so the execution waits for the call itself as long as it can.
+		tool = w.executeInSession(e, sessionKeys, e.Create)
+	}
+	if tool == nil && !e.Create {
 		if open := invocationOfInventedID(w.draft, e, ofTrace); open != nil {
 			tool = w.completeStored(open, e)
 		}
 	}
-	return tool, nil
+	return tool
+}
+
+// executeInSession is Execute for the latest responses of the session with some keys.
+func (w Writer) executeInSession(e *request.Execution, sessionKeys [][]byte, withInferred bool) *pb.Node {
+	return w.Execute(e, func(yield func(*pb.Node) bool) {
+		for n := range RecentResponses(w.draft, routing.ByKey(w.draft, sessionKeys)) {
+			if (withInferred || !n.GetRecording().GetInferred()) && !yield(n) {
+				return
+			}
+		}
+	})
 }
 
 // responsesOfTrace yields the responses of a trace, latest first. The index has them in the order of their arrival.
@@ -113,14 +127,17 @@ func responsesOfTrace(d *txn.Draft, traceID string) iter.Seq[*pb.Node] {
 // addInvocation plans an invocation for an execution that matches no tool call, unless the response before it has an
 // open one of that tool. It returns nil if none of the responses can have asked for it.
 func (w Writer) addInvocation(e *request.Execution, responses iter.Seq[*pb.Node]) *pb.Node {
-	key := executionDigest(w.draft, e)
-	if n := w.draft.Newest(key); n != nil {
+	if n := w.draft.Newest(executionDigest(w.draft, e)); n != nil {
 		return n
 	}
 	if n := w.otherReportOf(e); n != nil {
 		return w.addReport(n, e)
 	}
-	parent := callerOf(w.draft, e, responses)
+	return w.joinCaller(e, callerOf(w.draft, e, responses))
+}
+
+// joinCaller completes an open invocation of a response, which may be nil, or else plans a new one.
+func (w Writer) joinCaller(e *request.Execution, parent *pb.Node) *pb.Node {
 	if w.draft.Session(parent.GetSessionId()) == nil {
 		return nil
 	}
@@ -128,7 +145,7 @@ func (w Writer) addInvocation(e *request.Execution, responses iter.Seq[*pb.Node]
 		return w.completeStored(open, e)
 	}
 	n := newTool(w.draft, parent, message.ToolCall{ID: e.ToolCallID, Name: e.Name, Arguments: e.Arguments})
-	stored.AddKey(n, key)
+	stored.AddKey(n, executionDigest(w.draft, e))
 	stored.AddKey(n, w.runKey(e))
 	return w.complete(n, e)
 }
@@ -210,11 +227,6 @@ func executionDigest(d *txn.Draft, e *request.Execution) []byte {
 		return recorded.ExecutionKey(e.TraceID, e.SpanID)
 	}
 	return d.Digests().Sum("execution", e.ToolCallID, e.Name, e.Arguments, e.Error, message.JSONText(e.Result), stored.Timestamp(e.Start).AsTime().String())
-}
-
-// exactArguments is CanonicalArguments with every digit of large integers, which RecordCall stores as strings.
-func exactArguments(text string) string {
-	return keyed.CanonicalArguments(string(textfile.QuoteLargeIntegers([]byte(text))))
 }
 
 // maxRecentResponses bounds the responses of a session, or of a call's input, that are searched for an execution.

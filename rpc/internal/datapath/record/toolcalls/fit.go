@@ -4,7 +4,6 @@ package toolcalls
 // calls, and some senders invent one id for the messages and another for the run.
 
 import (
-	"encoding/json"
 	"iter"
 	"slices"
 	"strings"
@@ -59,7 +58,7 @@ func (c candidate) outranks(other candidate) bool {
 
 // isPossible checks the times. An id outweighs them, since they may come from two clocks, unless the name, the
 // arguments or a rival also say that it is reused. A span then waits for its own call.
-func (c candidate) isPossible(e *request.Execution) bool {
+func (c candidate) isPossible(d *txn.Draft, e *request.Execution) bool {
 	mayWait := e.SpanID != "" && e.Name != request.UnnamedMCPTool
 	switch {
 	case c.fit < fitsID:
@@ -76,20 +75,20 @@ func (c candidate) isPossible(e *request.Execution) bool {
 		return false
 	}
 	timesDisagree := c.tooLate || ranAtOtherTime
-	return !timesDisagree || !contradicts(c.tool, e)
+	return !timesDisagree || !contradicts(d, c.tool, e)
 }
 
 // bestCandidate searches responses, which come latest first. Its tool is nil if no invocation fits.
 func bestCandidate(d *txn.Draft, e *request.Execution, responses iter.Seq[*pb.Node]) (best candidate) {
 	digest := executionDigest(d, e)
-	arguments := exactArguments(e.Arguments)
+	arguments := d.Arguments(e.Arguments).Text
 	for response := range responses {
 		for _, id := range response.GetRecording().GetToolInvocationIds() {
 			tool := d.Node(id)
 			if tool.GetToolInvocation() == nil {
 				continue
 			}
-			c := candidate{tool: tool, fit: fitOf(tool, e, digest, arguments), called: d.TimeOf(response)}
+			c := candidate{tool: tool, fit: fitOf(d, tool, e, digest, arguments), called: d.TimeOf(response)}
 			earliest := c.called
 			if c.fit >= fitsArguments { // it may run while the reply is still being streamed
 				earliest = startOf(d, response)
@@ -99,7 +98,7 @@ func bestCandidate(d *txn.Draft, e *request.Execution, responses iter.Seq[*pb.No
 				ranInTime := hasRun(tool) && graph.Time(tool) >= earliest.UnixNano() // so the clocks agree
 				c.hasRival = ranInTime || awaitsEarlierCall(d, response, e.ToolCallID)
 			}
-			if c.isPossible(e) && c.outranks(best) {
+			if c.outranks(best) && c.isPossible(d, e) {
 				best = c
 			}
 		}
@@ -131,19 +130,19 @@ func awaitsEarlierCall(d *txn.Draft, response *pb.Node, toolCallID string) bool 
 	return false
 }
 
-func fitOf(tool *pb.Node, e *request.Execution, digest []byte, arguments string) int {
+func fitOf(d *txn.Draft, tool *pb.Node, e *request.Execution, digest []byte, arguments string) int {
 	id := tool.GetRecording().GetToolCallId()
 	switch {
 	case hasExecution(tool, digest):
 		return fitsRepeated
 	case e.ToolCallID != "" && e.ToolCallID == id:
-		return fitWithID(tool, e, arguments)
+		return fitWithID(d, tool, e, arguments)
 	case tool.GetToolInvocation().ToolName != e.Name:
 		return fitsNot
 	case e.ToolCallID != "" && id != "":
-		return fitWithOtherID(tool, e, arguments)
+		return fitWithOtherID(d, tool, e, arguments)
 	}
-	switch same := hasArguments(tool, arguments); {
+	switch same := hasArguments(d, tool, arguments); {
 	case !hasRun(tool) && same:
 		return fitsArguments
 	case !hasRun(tool):
@@ -157,11 +156,11 @@ func fitOf(tool *pb.Node, e *request.Execution, digest []byte, arguments string)
 }
 
 // fitWithID is fitOf for an invocation with the id of the execution.
-func fitWithID(tool *pb.Node, e *request.Execution, arguments string) int {
+func fitWithID(d *txn.Draft, tool *pb.Node, e *request.Execution, arguments string) int {
 	name := tool.GetToolInvocation().ToolName
 	isSameTool := strings.Contains(name, e.Name) || strings.Contains(e.Name, name) // one may have a prefix, or be empty
 	switch {
-	case isSameTool && hasArguments(tool, arguments):
+	case isSameTool && hasArguments(d, tool, arguments):
 		return fitsIDAndArguments
 	case isSameTool:
 		return fitsIDAndName
@@ -171,14 +170,14 @@ func fitWithID(tool *pb.Node, e *request.Execution, arguments string) int {
 
 // fitWithOtherID is fitOf for an invocation of the execution's tool under another id. Two ids name two tool calls, unless
 // only the invocation's is a position, which its sender wrote because the model gave no id.
-func fitWithOtherID(tool *pb.Node, e *request.Execution, arguments string) int {
+func fitWithOtherID(d *txn.Draft, tool *pb.Node, e *request.Execution, arguments string) int {
 	isInvented := message.IsPositionalID(tool.Recording.ToolCallId, e.Name) && !message.IsPositionalID(e.ToolCallID, e.Name)
 	switch {
 	case !isInvented || hasRun(tool):
 		return fitsNot
-	case hasArguments(tool, arguments):
+	case hasArguments(d, tool, arguments):
 		return fitsArguments
-	case !contradicts(tool, e):
+	case !contradicts(d, tool, e):
 		return fitsName
 	}
 	return fitsNot
@@ -192,10 +191,10 @@ func invocationOfInventedID(d *txn.Draft, e *request.Execution, responses iter.S
 		return nil
 	}
 	caller := callerOf(d, e, responses)
-	arguments := exactArguments(e.Arguments)
+	arguments := d.Arguments(e.Arguments).Text
 	var equal []*pb.Node
 	for _, id := range caller.GetRecording().GetToolInvocationIds() {
-		if tool := d.Node(id); tool != nil && tool.GetToolInvocation().GetToolName() == e.Name && hasArguments(tool, arguments) {
+		if tool := d.Node(id); tool != nil && tool.GetToolInvocation().GetToolName() == e.Name && hasArguments(d, tool, arguments) {
 			equal = append(equal, tool)
 		}
 	}
@@ -233,14 +232,18 @@ func follows(d *txn.Draft, response, other *pb.Node) bool {
 // openInvocation returns an invocation of the execution's tool that a response has asked for and that has no run, or nil.
 // It prefers one with the same arguments, and ignores ids.
 func openInvocation(d *txn.Draft, response *pb.Node, e *request.Execution) (first *pb.Node) {
-	arguments := exactArguments(e.Arguments)
+	mayWait := e.Provisional && !e.Create
+	if mayWait && !e.End.IsZero() && startOf(d, response).After(e.End) {
+		return nil
+	}
+	arguments := d.Arguments(e.Arguments).Text
 	for _, id := range response.GetRecording().GetToolInvocationIds() {
 		tool := d.Node(id)
 		isOpen := !hasRun(tool) && tool.GetRecording().GetOutcome() == ""
 		if !isOpen || tool.GetToolInvocation().GetToolName() != e.Name {
 			continue
 		}
-		if hasArguments(tool, arguments) {
+		if hasArguments(d, tool, arguments) {
 			return tool
 		}
 		if first == nil {
@@ -252,25 +255,21 @@ func openInvocation(d *txn.Draft, response *pb.Node, e *request.Execution) (firs
 
 func hasRun(tool *pb.Node) bool { return tool.GetRecording().GetExecutionDigest() != nil }
 
-// hasArguments compares the parameters of an invocation with a result of exactArguments.
-func hasArguments(tool *pb.Node, arguments string) bool {
-	parameters := exactArguments(tool.GetToolInvocation().Parameters)
-	return parameters == arguments || `{"input":`+parameters+"}" == arguments // LangSmith wraps them
+// hasArguments compares the parameters of an invocation with the text of [txn.Arguments].
+func hasArguments(d *txn.Draft, tool *pb.Node, arguments string) bool {
+	parameters := d.Arguments(tool.GetToolInvocation().Parameters).Text
+	wrapped, isWrapped := strings.CutPrefix(arguments, `{"input":`) // by LangSmith
+	return parameters == arguments || isWrapped && parameters == strings.TrimSuffix(wrapped, "}")
 }
 
 // contradicts reports whether an invocation and an execution have different values for one argument. Senders add, omit and
 // wrap arguments, and plugins mask them, so no other difference counts.
-func contradicts(tool *pb.Node, e *request.Execution) bool {
+func contradicts(d *txn.Draft, tool *pb.Node, e *request.Execution) bool {
 	if slices.Contains(tool.Recording.Changed, stored.ParametersField) {
 		return false
 	}
-	var asked, used map[string]json.RawMessage
-	askedErr := json.Unmarshal([]byte(exactArguments(tool.GetToolInvocation().Parameters)), &asked)
-	usedErr := json.Unmarshal([]byte(exactArguments(e.Arguments)), &used)
-	if askedErr != nil || usedErr != nil {
-		return false
-	}
-	for name, value := range used {
+	asked := d.Arguments(tool.GetToolInvocation().Parameters).Members()
+	for name, value := range d.Arguments(e.Arguments).Members() {
 		if asked[name] != nil && !slices.Equal(asked[name], value) {
 			return true
 		}

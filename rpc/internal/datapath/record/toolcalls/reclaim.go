@@ -73,7 +73,7 @@ func runOf(tool *pb.Node, s *pb.StoredSpan) *request.Execution {
 // ownerOf returns the invocation of a response that a run of an earlier one belongs to, or else that earlier one.
 func (w Writer) ownerOf(e *request.Execution, tool, response *pb.Node) *pb.Node {
 	best := bestCandidate(w.draft, e, slices.Values([]*pb.Node{response}))
-	isSameCall := best.fit >= fitsIDAndName && !contradicts(best.tool, e)
+	isSameCall := best.fit >= fitsIDAndName && !contradicts(w.draft, best.tool, e)
 	if !isSameCall || e.Start.Before(best.called) {
 		return tool
 	}
@@ -83,19 +83,35 @@ func (w Writer) ownerOf(e *request.Execution, tool, response *pb.Node) *pb.Node 
 // divide resets an invocation to the result in the history, and then completes the owner of each of its runs. It
 // leaves the invocation alone unless the kept spans of the trace have all its runs and its failure.
 func (w Writer) divide(tool, response *pb.Node, isError bool) {
-	caller := w.draft.Node(tool.GetToolInvocation().ResponseId)
-	spans := w.toolSpans(stored.Call(response).TraceId, startOf(w.draft, caller))
-	spans = slices.DeleteFunc(spans, func(s *pb.StoredSpan) bool { return !ranIn(tool, s) })
+	spans := w.spansOf(tool, stored.Call(response).TraceId)
 	hasAllRuns := tool.Recording.SpanId != "" && len(spans) == len(tool.Recording.Keys)
 	hasFailure := isError || slices.ContainsFunc(spans, (*pb.StoredSpan).GetFailed)
 	losesFailure := tool.GetToolInvocation().Status == statusFailed && !hasFailure
-	n := w.draft.Edit(tool)
-	if n == nil || !hasAllRuns || losesFailure {
+	if w.draft.Edit(tool) == nil || !hasAllRuns || losesFailure {
 		return
 	}
+	n := w.withoutRuns(tool)
+	setOutcome(n, nil, isError)
+	w.draft.Put(n, "")
+	for _, s := range spans {
+		e := runOf(tool, s)
+		w.completeStored(w.ownerOf(e, w.draft.Node(tool.Id), response), e)
+	}
+}
+
+// spansOf returns the kept spans of a trace that are runs of an invocation.
+func (w Writer) spansOf(tool *pb.Node, traceID string) []*pb.StoredSpan {
+	caller := w.draft.Node(tool.GetToolInvocation().ResponseId)
+	spans := w.toolSpans(traceID, startOf(w.draft, caller))
+	return slices.DeleteFunc(spans, func(s *pb.StoredSpan) bool { return !ranIn(tool, s) })
+}
+
+// withoutRuns returns a pending copy of an invocation, which is under no legal hold. The copy keeps the result.
+func (w Writer) withoutRuns(tool *pb.Node) *pb.Node {
+	n := w.draft.Edit(tool)
 	t := n.GetToolInvocation()
 	t.Status = statusPending
-	t.Timestamp = caller.GetResponse().GetTimestamp()
+	t.Timestamp = w.draft.Node(t.ResponseId).GetResponse().GetTimestamp()
 	t.DurationMs = 0
 	t.RetryCount = 0
 	delete(t.Metadata, stored.ExecutionErrorMetadata)
@@ -104,10 +120,5 @@ func (w Writer) divide(tool, response *pb.Node, isError bool) {
 	n.Recording.TraceId = ""
 	n.Recording.SpanId = ""
 	n.Recording.Outcome = ""
-	setOutcome(n, nil, isError)
-	w.draft.Put(n, "")
-	for _, s := range spans {
-		e := runOf(tool, s)
-		w.completeStored(w.ownerOf(e, w.draft.Node(tool.Id), response), e)
-	}
+	return n
 }

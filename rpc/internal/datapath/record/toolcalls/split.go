@@ -36,7 +36,7 @@ func (p Parallel) Original(d *txn.Draft, tool *pb.Node) *pb.Node {
 	}
 	a := original.GetToolInvocation()
 	b := tool.GetToolInvocation()
-	if a.GetToolName() != b.GetToolName() || exactArguments(a.GetParameters()) != exactArguments(b.GetParameters()) {
+	if a.GetToolName() != b.GetToolName() || d.Arguments(a.GetParameters()).Text != d.Arguments(b.GetParameters()).Text {
 		return nil
 	}
 	return original
