@@ -211,7 +211,7 @@ func TestConsoleFormsKeepWhatSettingsDoNotShow(t *testing.T) {
 	u.submit("settings/score?score=tone", "remove", "").want(200, "No score is defined")
 
 	u.submit("settings/price", "model", "a", "input", "1,5").want(400, "must be a number", `value="1,5"`)
-	u.submit("settings/price", "model", "a", "input", "1.5", "output", "0", "keep_defaults", "on").want(200, "have the list prices")
+	u.submit("settings/price", "model", "a", "input", "1.5", "output", "0").want(200, "have the list prices")
 	u.submit("settings/price", "model", "A").want(409, "already has a price")
 	u.api("prices", `{"prices":[{"model":"b","tiers":[{"service_tier":"flex","input":1,"output":1}]}]}`).want(200)
 	u.submit("settings/price?model=b", "input", "0.0000001", "output", "2").want(200, "0.0000001", "1 tier")

@@ -56,9 +56,9 @@ func TestTraceAndDocuments(t *testing.T) {
 		{"search zebra --type document --environment staging --release 7 --tag a,b", "document (a.pdf)"},
 		{"search zebra --tag a", "no matches"},
 		{"price remove gpt-4o", "only your own prices can be removed"},
-		{"price set m 1 1", "do not apply"},
+		{"price set m 1 1", "apply to every model"},
+		{"price defaults off", "do not apply"},
 		{"usage", "memory-graph price defaults on"},
-		{"price remove m", "apply until you set a price"},
 		{"price defaults on", "apply to every model"},
 		{"price currency EUR", "first run: memory-graph price defaults off"},
 	} {

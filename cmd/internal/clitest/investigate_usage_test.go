@@ -63,20 +63,22 @@ func TestUsageAndPrices(t *testing.T) {
 
 	run(usageCall("d", "azure/gpt-4o-2024-08-06", "bob", "2026-03-02T00:00:00Z"), exitOK, "", "record")
 	listed := []string{"usage", "--model", "azure/gpt-4o-2024-08-06"}
-	run("", exitOK, "unpriced", listed...)
+	run("", exitOK, "azure/gpt-4o 1 0", listed...)
+	run("", exitOK, "azure/gpt-4o-2024-08-06,1,0", append(listed, "-o", "csv")...)
 	run("", exitOK, "apply to every model", "price", "defaults", "on")
 	run("", exitOK, "COST USD", listed...)
 	run("", exitOK, "0.0035 0 0 0 0 The cost uses the list prices of 20", listed...)
-	run("", exitOK, "gpt-4o 2.5 10 1.25 USD list", "price", "list", "--defaults")
+	run("", exitOK, "gpt-4o 2.5 10 1.25 USD list 0.01", "price", "list", "--defaults")
 	run("", exitOK, "m 2 10 USD own m 4 20 2026-03-01 USD own", "price", "set", "m", "4", "20", "--from", "2026-03-01")
 	run("", exitOK, "cost 0.0060 USD", "session", "totals", "4711")
 	run("", exitOK, "m 2 10 0.5 USD own m 4 20 2026-03-01", "price", "set", "m", "2", "10", "--cached-input", "0.5")
 	run("", exitOK, "m 3 9 0.5 USD own m 4 20 2026-03-01", "price", "set", "m", "3", "9")
 	run("", exitFailed, "must be one of", "price", "set", "m", "4", "20", "--above", "5")
-	liteLLM := `{"m": {"input_cost_per_token": 1e-6, "output_cost_per_token": 5e-6}}`
-	run(liteLLM, exitOK, "m 1 5 USD own Prices", "price", "load", "-")
+	run("", exitOK, "m 4 20 USD own 0.5", "price", "set", "m", "4", "20", "--per-web-search", "0.5")
+	liteLLM := `{"m": {"input_cost_per_token": 1e-6, "output_cost_per_token": 5e-6, "search_context_cost_per_query": {"search_context_size_medium": 0.02}}}`
+	run(liteLLM, exitOK, "m 1 5 USD own 0.02 Prices", "price", "load", "-")
 	run("", exitFailed, "list prices are in USD", "price", "currency", "EUR")
-	run("", exitOK, "do not apply", "price", "defaults", "auto")
+	run("", exitOK, "apply to every model", "price", "defaults", "auto")
 	run("", exitOK, "m 1 5 EUR", "price", "currency", "eur")
 	run(liteLLM, exitFailed, "the price table is in EUR", "price", "load", "-")
 	run("", exitOK, "no sessions match", "session", "list", "--tag", "pilot")

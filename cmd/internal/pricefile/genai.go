@@ -30,31 +30,42 @@ func (f *File) readGenAI(providers []any) error {
 	for _, provider := range providers {
 		id, models := text(object(provider)["id"]), array(object(provider)["models"])
 		tiers := make([][]*pb.PriceTier, len(models))
+		searches := make([]*float64, len(models))
 		for i, model := range models {
 			name := text(object(model)["id"])
 			if id == "" || name == "" {
 				return fmt.Errorf("model %d of the provider %.80q: it and its provider need an id", i+1, id)
 			}
 			sheets, err := f.genAISheets(id+"/"+name, object(model))
-			if err != nil {
+			perSearch, otherErr := genAISearchPrice(object(model)["prices"])
+			if err := cmp.Or(err, otherErr); err != nil {
 				return fmt.Errorf("model %.80q: %w", id+"/"+name, err)
 			}
+			searches[i] = perSearch
 			tiers[i] = f.tiers(id+"/"+name, sheets)
 			if rank(provider) < 0 {
-				f.add(id+"/"+name, tiers[i])
+				f.add(id+"/"+name, tiers[i], searches[i])
 				continue
 			}
 			for _, name := range spelledNames(object(model)["match"]) {
-				f.add(name, tiers[i])
+				f.add(name, tiers[i], searches[i])
 			}
 		}
 		for i, model := range models { // last, because an id need not match its own rule
 			if rank(provider) >= 0 {
-				f.add(text(object(model)["id"]), tiers[i])
+				f.add(text(object(model)["id"]), tiers[i], searches[i])
 			}
 		}
 	}
 	return nil
+}
+
+// genAISearchPrice returns the price of a web search, or nil. Of prices that changed, it takes the latest.
+func genAISearchPrice(prices any) (*float64, error) {
+	if dated := array(prices); len(dated) > 0 {
+		prices = object(dated[len(dated)-1])["prices"]
+	}
+	return number("web_searches_kcount", object(prices)["web_searches_kcount"], 1e-3)
 }
 
 // spelledNames returns the names in a rule, without its regular expressions and conjunctions.

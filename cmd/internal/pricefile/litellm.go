@@ -30,6 +30,7 @@ var (
 // readLiteLLM reads model_prices_and_context_window.json, which maps names to prices per token.
 func (f *File) readLiteLLM(entries map[string]any) error {
 	names, tiers := slices.Sorted(maps.Keys(entries)), map[string][]*pb.PriceTier{}
+	searches := map[string]*float64{}
 	for _, name := range names {
 		entry := object(entries[name])
 		if alias := object(entries[text(entry["alias_of"])]); alias != nil {
@@ -40,18 +41,20 @@ func (f *File) readLiteLLM(entries map[string]any) error {
 			continue
 		}
 		sheets, err := liteLLMSheets(entry)
-		if err != nil {
+		perSearch, otherErr := number("search_context_cost_per_query", object(entry["search_context_cost_per_query"])["search_context_size_medium"], 1)
+		if err := cmp.Or(err, otherErr); err != nil {
 			return fmt.Errorf("model %.80q: %w", name, err)
 		}
+		searches[name] = perSearch
 		if entry["off_peak_pricing"] != nil {
 			f.warn(name, timeOfDayWarning)
 		}
 		tiers[name] = f.tiers(name, sheets)
-		f.add(name, tiers[name])
+		f.add(name, tiers[name], searches[name])
 	}
 	for _, name := range names {
 		if maker, bare, _ := strings.Cut(name, "/"); slices.Contains(liteLLMMakers, maker) {
-			f.add(bare, tiers[name])
+			f.add(bare, tiers[name], searches[name])
 		}
 	}
 	return nil

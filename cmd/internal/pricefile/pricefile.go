@@ -102,12 +102,14 @@ func Price(model string, tiers []*pb.PriceTier) *pb.ModelPrice {
 	}
 }
 
-// add sets the price of a name, unless it has one.
-func (f *File) add(name string, tiers []*pb.PriceTier) {
+// add sets the price of a name, unless it has one. perWebSearch may be nil.
+func (f *File) add(name string, tiers []*pb.PriceTier, perWebSearch *float64) {
 	name = strings.ToLower(strings.TrimSpace(name))
 	if name != "" && len(tiers) > 0 && !f.named[name] {
 		f.named[name] = true
-		f.Request.Prices = append(f.Request.Prices, Price(name, tiers))
+		price := Price(name, tiers)
+		price.PerWebSearch = perWebSearch
+		f.Request.Prices = append(f.Request.Prices, price)
 	}
 }
 

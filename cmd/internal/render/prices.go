@@ -28,7 +28,7 @@ func PriceRows(table *pb.PriceTable) (heading []string, rows [][]string) {
 				if t.Input != nil {
 					rows = append(rows, []string{
 						p.Model, decimal(t.Input), decimal(t.Output), decimal(t.CachedInput), decimal(t.CacheCreation), decimal(t.PerCall),
-						t.FromDate, above, t.ServiceTier, currency, source, decimal(t.CacheCreationHour),
+						t.FromDate, above, t.ServiceTier, currency, source, decimal(t.CacheCreationHour), decimal(p.PerWebSearch),
 					})
 				}
 			}
@@ -37,8 +37,11 @@ func PriceRows(table *pb.PriceTable) (heading []string, rows [][]string) {
 	add(table.GetPrices(), table.GetCurrency(), "own")
 	add(table.GetDefaultPrices(), "USD", "list")
 	heading = strings.Fields("model input output cached_input cache_creation per_call from_date above_input_tokens service_tier currency source")
-	if slices.ContainsFunc(rows, func(row []string) bool { return row[len(heading)] != decimal(nil) }) {
-		return append(heading, "cache_creation_hour"), rows
+	for _, optional := range [][]string{{"cache_creation_hour", "per_web_search"}, {"cache_creation_hour"}} {
+		if slices.ContainsFunc(rows, func(row []string) bool { return row[len(heading)+len(optional)-1] != decimal(nil) }) {
+			heading = append(heading, optional...)
+			break
+		}
 	}
 	for i := range rows {
 		rows[i] = rows[i][:len(heading)]
@@ -72,8 +75,6 @@ func UpdatedPrices(table *pb.PriceTable, updated []*pb.ModelPrice) string {
 func priceSettings(table *pb.PriceTable) string {
 	date, currency := Sanitize(table.GetDefaultPricesDate()), Sanitize(table.GetCurrency())
 	switch {
-	case table.GetDefaultsApply() && table.GetDefaults() == "auto":
-		return "The list prices of " + date + ", in USD, apply until you set a price; keep them with: memory-graph price defaults on\n"
 	case table.GetDefaultsApply():
 		return "The list prices of " + date + ", in USD, apply to every model that you have not priced; see: memory-graph price list --defaults\n"
 	case currency == "":

@@ -1494,6 +1494,9 @@ func appendModelCall(b []byte, m *v1.ModelCall) []byte {
 	if v := m.ServiceIndexed; v {
 		b = putBool(putVarint(b, 4960), v)
 	}
+	if v := m.WebSearches; v != 0 {
+		b = putVarint(putVarint(b, 6720), v)
+	}
 	return b
 }
 
@@ -1890,6 +1893,9 @@ func appendStoredSpan(b []byte, m *v1.StoredSpan) []byte {
 	}
 	if v := m.TimedOut; v {
 		b = putBool(putVarint(b, 5056), v)
+	}
+	if v := m.TraceEvent; v {
+		b = putBool(putVarint(b, 6720), v)
 	}
 	return b
 }
@@ -4121,6 +4127,10 @@ func appendModelPrice(b []byte, m *v1.ModelPrice) []byte {
 	if m.CacheCreationHour != nil {
 		v := *m.CacheCreationHour
 		b = putDouble(putVarint(b, 801), v)
+	}
+	if m.PerWebSearch != nil {
+		v := *m.PerWebSearch
+		b = putDouble(putVarint(b, 809), v)
 	}
 	return b
 }
@@ -6701,6 +6711,9 @@ func sizeModelCall(s *sizer, m *v1.ModelCall) (n int) {
 	if v := m.ServiceIndexed; v {
 		n += 2 + s.ofBool(v)
 	}
+	if v := m.WebSearches; v != 0 {
+		n += 2 + s.ofVarint(uint64(v))
+	}
 	return n
 }
 
@@ -6792,6 +6805,8 @@ func decodeModelCall(d *decoder, outerEnd int, m *v1.ModelCall) *v1.ModelCall {
 			m.Aside = d.readBool()
 		case 4960:
 			m.ServiceIndexed = d.readBool()
+		case 6720:
+			m.WebSearches = int64(d.readVarint())
 		default:
 			d.fail()
 		}
@@ -7463,6 +7478,9 @@ func sizeStoredSpan(s *sizer, m *v1.StoredSpan) (n int) {
 	if v := m.TimedOut; v {
 		n += 2 + s.ofBool(v)
 	}
+	if v := m.TraceEvent; v {
+		n += 2 + s.ofBool(v)
+	}
 	return n
 }
 
@@ -7548,6 +7566,8 @@ func decodeStoredSpan(d *decoder, outerEnd int, m *v1.StoredSpan) *v1.StoredSpan
 			m.SentStatus = d.readString()
 		case 5056:
 			m.TimedOut = d.readBool()
+		case 6720:
+			m.TraceEvent = d.readBool()
 		default:
 			d.fail()
 		}
@@ -11233,6 +11253,10 @@ func sizeModelPrice(s *sizer, m *v1.ModelPrice) (n int) {
 		v := *m.CacheCreationHour
 		n += 2 + s.ofDouble(v)
 	}
+	if m.PerWebSearch != nil {
+		v := *m.PerWebSearch
+		n += 2 + s.ofDouble(v)
+	}
 	return n
 }
 
@@ -11261,6 +11285,9 @@ func decodeModelPrice(d *decoder, outerEnd int, m *v1.ModelPrice) *v1.ModelPrice
 		case 801:
 			v := d.readDouble()
 			m.CacheCreationHour = &v
+		case 809:
+			v := d.readDouble()
+			m.PerWebSearch = &v
 		default:
 			d.fail()
 		}

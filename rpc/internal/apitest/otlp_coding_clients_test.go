@@ -164,9 +164,9 @@ func TestCodexCallsArePricedAtTheirProvider(t *testing.T) {
 		w.ingest(logsOf(codexCall(6, "9", "1")))
 		w.wantSenders("/ 6 2")
 		w.call("POST /v1/prices", `{"prices": [{"model": "my-gateway/gpt-5", "input": 0, "output": 1000000}]}`).want(200)
-		w.call("GET /v1/usage", "").want(200, `"calls":"2"`, `"cost":1,`)
+		w.call("GET /v1/usage", "").want(200, `"calls":"2"`, `"cost":1.00002125,`) // the other call has its list price
 		w.call("GET /v1/traces", "").want(200, `"question":"q1"`)
-		w.wantSenders("/ 6 2 without_price=1")
+		w.wantSenders("/ 6 2")
 	}
 }
 

@@ -1,6 +1,7 @@
 package administer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
@@ -22,7 +24,6 @@ const maxPriceFileBytes = 64 << 20
 
 func newPriceCommand(p *cli.Program) *cobra.Command {
 	return p.Group("price", "Edit the prices from which cost is computed", `  memory-graph price set my-model 2 8 --cached-input 0.5
-  memory-graph price defaults on
   memory-graph price list`,
 		newPriceListCommand(p), newPriceSetCommand(p), newPriceLoadCommand(p), newPriceRemoveCommand(p),
 		newPriceDefaultsCommand(p), newPriceCurrencyCommand(p))
@@ -63,7 +64,7 @@ func newPriceListCommand(p *cli.Program) *cobra.Command {
 }
 
 func newPriceSetCommand(p *cli.Program) *cobra.Command {
-	var cached, creation, creationHour, perCall *string
+	var cached, creation, creationHour, perCall, perSearch *string
 	tier := &pb.PriceTier{}
 	return p.Client(cli.Verb{
 		Use: "set MODEL INPUT_PRICE OUTPUT_PRICE", Short: "Set what a million tokens of a model cost", Args: cobra.ExactArgs(3), Kind: cli.Plain,
@@ -78,6 +79,7 @@ covers its dated releases and its names at providers: gpt-4o covers azure/gpt-4o
 			f.Var(cli.OptionalText{Value: &creation}, "cache-creation", "price of input that was written to that cache (default: INPUT_PRICE)")
 			f.Var(cli.OptionalText{Value: &creationHour}, "cache-creation-hour", "price of a cache write that lasts one hour, or 12 hours at OpenAI (default: --cache-creation)")
 			f.Var(cli.OptionalText{Value: &perCall}, "per-call", "price of each call, in addition to its tokens")
+			f.Var(cli.OptionalText{Value: &perSearch}, "per-web-search", "price of each web search that the provider runs, in every tier (default: its list price)")
 			f.StringVar(&tier.FromDate, "from", "", "only for calls from this date on, in UTC, such as 2026-03-01")
 			f.Int32Var(&tier.AboveInputTokens, "above", 0, "only for calls with more input tokens than this, such as 200000")
 			f.StringVar(&tier.ServiceTier, "service-tier", "", "only for calls in this service tier, such as flex")
@@ -99,6 +101,7 @@ covers its dated releases and its names at providers: gpt-4o covers azure/gpt-4o
 			tier.CachedInput = parse("--cached-input", cached)
 			tier.CacheCreation = parse("--cache-creation", creation)
 			tier.CacheCreationHour = parse("--cache-creation-hour", creationHour)
+			searchPrice := parse("--per-web-search", perSearch)
 			if err != nil {
 				return err
 			}
@@ -106,6 +109,7 @@ covers its dated releases and its names at providers: gpt-4o covers azure/gpt-4o
 			if err != nil {
 				return err
 			}
+			price.PerWebSearch = cmp.Or(searchPrice, price.PerWebSearch)
 			return updatePrices(ctx, c, &pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{price}})
 		},
 	})
@@ -154,6 +158,14 @@ func newPriceLoadCommand(p *cli.Program) *cobra.Command {
 			for _, warning := range file.Warnings() {
 				fmt.Fprintf(c.Stderr, "warning: %s\n", render.Sanitize(warning))
 			}
+			err = updatePrices(ctx, c, file.Request)
+			if cli.ReasonOf(status.Convert(err)) != "FEATURE_LEVEL" {
+				return err
+			}
+			c.PrintWarnings([]string{"the prices of web searches are left out; load the file again after: memory-graph cluster finalize"})
+			for _, price := range file.Request.Prices {
+				price.PerWebSearch = nil
+			}
 			return updatePrices(ctx, c, file.Request)
 		},
 	})
@@ -177,8 +189,8 @@ func readPriceFile(p *cli.Program, name string) (*pricefile.File, error) {
 func newPriceDefaultsCommand(p *cli.Program) *cobra.Command {
 	return p.Client(cli.Verb{
 		Use: "defaults on|off|auto", Short: "Choose when the built-in list prices apply", Args: cobra.ExactArgs(1), Kind: cli.Plain,
-		Long:    "With auto, the default, the list prices apply while you have no prices of your own. With on, they apply to the models\nthat you have not priced.",
-		Example: "  memory-graph price defaults on",
+		Long:    "The list prices apply to the models that you have not priced. With auto, the default, they apply while the currency is\nUSD. With on, another currency is refused.",
+		Example: "  memory-graph price defaults off",
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			return updatePrices(ctx, c, &pb.UpdatePricesRequest{Defaults: args[0]})
 		},

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -18,12 +19,16 @@ func newUsageCommand(p *cli.Program) *cobra.Command {
 	req := &pb.UsageRequest{}
 	var selection *cli.Selection
 	var by []string
+	var byFlag *pflag.Flag
 	return p.Client(cli.Verb{
 		Use: "usage", Short: "Show calls, tokens, cost, latency and failures by model, agent, tool or time", Args: cobra.NoArgs,
 		Formats: []render.Format{render.FormatCSV},
 		Long: `usage sums the model calls and tool invocations in the graph, by their own timestamps. Deleted and erased
 sessions do not count. Cost comes from your prices (memory-graph price), else from what the application stated,
-else from the built-in list prices.`,
+else from the built-in list prices.
+
+Without --by, the table groups by requested_model, which the successes and the failures of a model share. CSV, JSON
+and YAML group by model, the name in the reply.`,
 		Example: `  memory-graph usage --by model,day --after 30d
   memory-graph usage --by error --failed --sort failures --after yesterday
   memory-graph usage --by tool --sort tool_failures
@@ -33,6 +38,7 @@ else from the built-in list prices.`,
 			f.StringSliceVar(&by, "by", []string{"model"},
 				"group by model, requested_model, agent, tool, template, template_version, session, user, service, environment, release, tag, "+
 					"finish_reason, error, cache_cause, metadata.KEY, call_metadata.KEY, and one of minute, hour, day, week and month")
+			byFlag = f.Lookup("by")
 			selection = p.AddSelectionFlags(f, req)
 			f.Lookup("tool").Usage = "only invocations of this tool"
 			addSortFlag(f, &req.OrderBy, "calls, total_tokens, cost, failures, failed_calls, tool_calls, tool_failures, lost_tokens or lost_cost")
@@ -43,6 +49,9 @@ else from the built-in list prices.`,
 				return err
 			}
 			req.GroupBy = dimensions(by)
+			if !byFlag.Changed && c.Out.Format == render.FormatTable {
+				req.GroupBy = []string{"requested_model"}
+			}
 			return showUsage(ctx, c, req)
 		},
 	})

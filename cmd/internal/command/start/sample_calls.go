@@ -65,8 +65,7 @@ func recordSample(ctx context.Context, conn grpc.ClientConnInterface, now time.T
 	if err := yaml.Unmarshal(sampleCalls, &sample); err != nil {
 		return err
 	}
-	// Prices of a tenant's own would turn off the list prices, which the user's first real calls need.
-	prices := &pb.UpdatePricesRequest{Defaults: "on"}
+	prices := &pb.UpdatePricesRequest{}
 	for model, price := range sample.Prices {
 		prices.Prices = append(prices.Prices, &pb.ModelPrice{Model: model, Input: &price[0], Output: &price[1], CachedInput: &price[2]})
 	}

@@ -100,7 +100,11 @@ func readStream(events []any) (r reply) {
 	}
 	r.complete = r.complete || finished
 	r.failure = cmp.Or(r.failure, whole.Error)
-	r.body = object{"id": whole.ID, "model": whole.Model, "service_tier": whole.ServiceTier, "choices": choices, "usage": usageOf(events)}
+	usage := usageOf(events)
+	if whole.WebSearches != nil { // Gemini lists them outside its usage
+		usage["web_search_requests"] = *whole.WebSearches
+	}
+	r.body = object{"id": whole.ID, "model": whole.Model, "service_tier": whole.ServiceTier, "choices": choices, "usage": usage}
 	return r
 }
 

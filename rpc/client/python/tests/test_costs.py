@@ -25,7 +25,7 @@ ADVISOR = {"type": "advisor_message", "model": "claude-fable-5", **COUNTS}
 
 @pytest.fixture(scope="module")
 def graph() -> Iterator[Client]:
-    """A server of its own, because other tests set prices that turn off the list prices."""
+    """A server of its own, because other tests set prices."""
     with servers.memory_graph(*servers.DEV) as address, Client(address, timeout=120) as client:
         yield client
 

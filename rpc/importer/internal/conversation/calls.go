@@ -115,6 +115,9 @@ func usageValue(u records.Usage) *structpb.Struct {
 	if u.HourWrites > 0 {
 		counts.Fields["ephemeral_1h_input_tokens"] = structpb.NewNumberValue(float64(u.HourWrites))
 	}
+	if u.WebSearches != nil {
+		counts.Fields["web_search_requests"] = structpb.NewNumberValue(float64(*u.WebSearches))
+	}
 	if u.NoLongWrites {
 		counts.Fields["ttl_12h_tokens"] = structpb.NewNumberValue(0)
 	}

@@ -18,11 +18,12 @@ type Usage struct {
 	// Total is the file's own; the record has the sum if that is larger.
 	Prompt, Completion, Total        int64
 	Cached, CacheCreation, Reasoning int64
-	// HourWrites, NoLongWrites, Tier and Steps are those of [message.Counts].
+	// HourWrites, NoLongWrites, Tier, Steps and WebSearches are those of [message.Counts].
 	HourWrites   int64
 	NoLongWrites bool
 	Tier         string
 	Steps        *message.Steps
+	WebSearches  *int64
 	// Details has the file's other counts, for custom metadata.
 	Details jsonvalue.Fields
 }
@@ -50,7 +51,7 @@ func ReadUsage(f jsonvalue.Fields) Usage {
 	}
 	counts := make(map[string]any, len(f))
 	for key, raw := range f {
-		if raw[0] == '{' || key == "cacheDetails" || key == "iterations" {
+		if raw[0] == '{' || slices.Contains([]string{"cacheDetails", "iterations", "grounding_tool_count"}, key) {
 			counts[key] = raw
 		} else if n := f.Whole(key); n <= message.MaxTokens {
 			counts[key] = n
@@ -71,6 +72,7 @@ func ReadUsage(f jsonvalue.Fields) Usage {
 	u.NoLongWrites = parsed.NoLongWrites
 	u.Tier = parsed.Tier
 	u.Steps = parsed.Steps
+	u.WebSearches = parsed.WebSearches
 	u.Total = cmp.Or(f.Whole("total_tokens"), f.Whole("totalTokens"), f.Whole("total"), f.Whole("totalTokenCount"),
 		f.Whole("total_token_count"))
 	u.Details = f.Without(append(BaseCounts(), "input", "output", "total", "promptTokenCount", "prompt_token_count",
@@ -88,6 +90,7 @@ func usageKeys() []string {
 func UsageIn(f jsonvalue.Fields) Usage {
 	for _, key := range usageKeys() {
 		if u := ReadUsage(f.EmbeddedObject(key)); u.Stated() {
+			u.WebSearches = cmp.Or(u.WebSearches, message.WebSearchesIn(map[string]any{"tool_usage": f["tool_usage"], "candidates": f["candidates"]}))
 			return u
 		}
 	}
@@ -118,6 +121,7 @@ func (u Usage) Or(other Usage) Usage {
 	}
 	if u.Prompt == other.Prompt && u.Completion == other.Completion {
 		u.Steps = cmp.Or(u.Steps, other.Steps)
+		u.WebSearches = cmp.Or(u.WebSearches, other.WebSearches)
 		if other.Tier == message.FastTier {
 			u.Tier = other.Tier
 		}

@@ -354,6 +354,7 @@ func (w *callWriter) absorb(n, redundant *pb.Node) {
 	to.Host = message.Host(to.Host, from.Host)
 	to.Service = cmp.Or(to.Service, from.Service)
 	to.Cost = cmp.Or(to.Cost, from.Cost)
+	to.WebSearches = max(to.WebSearches, from.WebSearches)
 	to.RequestedModel = cmp.Or(to.RequestedModel, from.RequestedModel)
 	if to.ToolsEntryId == "" {
 		to.ToolsEntryId = from.ToolsEntryId
@@ -397,6 +398,9 @@ func (w *callWriter) describeCall(modelCall *pb.ModelCall, c *request.Prepared) 
 	modelCall.ServiceTier = cmp.Or(modelCall.ServiceTier, c.ServiceTier)
 	modelCall.Host = message.Host(modelCall.Host, c.Host)
 	modelCall.HourCacheTokens = max(modelCall.HourCacheTokens, c.HourWrites)
+	if w.draft.HasLevel(txn.Level8) {
+		modelCall.WebSearches = max(modelCall.WebSearches, message.BilledSearches(c.Model, c.WebSearches, c.Reply))
+	}
 }
 
 // labelCall adds the labels, the managed prompt and the requested model of a report, and reports whether plugins must

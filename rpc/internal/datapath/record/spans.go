@@ -123,6 +123,7 @@ func newSpan(d *txn.Draft, session *txn.Session, notes *request.Notes, s *reques
 		n.Recording.Span = withoutTexts(s.StoredSpan)
 	}
 	n.Recording.Span.Service = new(s.Sender.Service)
+	n.Recording.Span.TraceEvent = s.SpanId == stored.LangfuseRootPrefix+s.TraceId && d.HasLevel(txn.Level8)
 	if erased.IsLateRoot(d, s) {
 		n.Recording.Span = cleared(n.Recording.Span)
 		return n
@@ -145,6 +146,7 @@ func withoutTexts(s *pb.StoredSpan) *pb.StoredSpan {
 		TraceId: s.TraceId, SpanId: s.SpanId, ParentSpanId: s.ParentSpanId, ScopeSpanId: s.ScopeSpanId, Kind: s.Kind,
 		StartTime: s.StartTime, EndTime: s.EndTime, Failed: s.Failed, TokenUsage: s.TokenUsage, NoContent: s.NoContent,
 		StatedUsage: s.StatedUsage, Service: s.Service, Outcome: s.Outcome, SentStatus: s.SentStatus, TimedOut: s.TimedOut,
+		TraceEvent: s.TraceEvent,
 	}
 }
 

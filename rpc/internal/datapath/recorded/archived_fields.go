@@ -114,7 +114,7 @@ func KeptCall(c *pb.ModelCall) *pb.ModelCall {
 		Context: c.Context, Partial: c.Partial, ToolsEntryId: c.ToolsEntryId, AgentId: c.AgentId, MemoryIds: c.MemoryIds,
 		Documents: c.Documents, Labels: c.Labels, PromptName: c.PromptName, PromptVersion: c.PromptVersion,
 		StartTime: c.StartTime, TimeToFirstTokenMs: c.TimeToFirstTokenMs, ArrivedAt: c.ArrivedAt, Aside: c.Aside,
-		Cost: c.Cost, ServiceTier: c.ServiceTier, Host: c.Host, HourCacheTokens: c.HourCacheTokens,
+		Cost: c.Cost, ServiceTier: c.ServiceTier, Host: c.Host, HourCacheTokens: c.HourCacheTokens, WebSearches: c.WebSearches,
 	}
 	if c.ServiceIndexed {
 		kept.ServiceIndexed = true
@@ -135,7 +135,7 @@ func keptSpan(s *pb.StoredSpan) *pb.StoredSpan {
 		TraceId: s.TraceId, SpanId: s.SpanId, ParentSpanId: s.ParentSpanId, Name: s.Name, Kind: s.Kind,
 		StartTime: s.StartTime, EndTime: s.EndTime, Failed: s.Failed, Error: keptError(s.Error), Documents: s.Documents,
 		Labels: s.Labels, Agent: s.Agent, Model: s.Model, TokenUsage: s.TokenUsage, Host: s.Host, Service: s.Service,
-		Outcome: s.Outcome, SentStatus: s.SentStatus, TimedOut: s.TimedOut,
+		Outcome: s.Outcome, SentStatus: s.SentStatus, TimedOut: s.TimedOut, TraceEvent: s.TraceEvent,
 		Attributes:     only(s.Attributes, keptAttributes...),
 		JsonAttributes: slices.DeleteFunc(slices.Clone(s.JsonAttributes), func(key string) bool { return !slices.Contains(keptAttributes, key) }),
 	}

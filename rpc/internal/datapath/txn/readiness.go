@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
@@ -47,7 +48,18 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 
 // levelOf returns the lowest feature level that serves data and can store a node. Each field that a level above
 // [fsm.ServingLevel] adds to a node needs a case here.
-func levelOf(*pb.Node) uint32 { return fsm.ServingLevel }
+func levelOf(n *pb.Node) uint32 {
+	if stored.Call(n).GetWebSearches() != 0 || stored.Span(n).GetTraceEvent() {
+		return Level8
+	}
+	return fsm.ServingLevel
+}
+
+// Level8 is the feature level that adds the web searches of a call, their price, and the mark of a trace's event.
+const Level8 = 8
+
+// HasLevel reports whether the snapshot of a draft has a feature level.
+func (d *Draft) HasLevel(level uint32) bool { return d.Snap.System().FeatureLevel >= level }
 
 // Digester returns the digester of the call's tenant, for work that precedes a snapshot.
 func (e *Engine) Digester(ctx context.Context) (subject.Digester, error) {

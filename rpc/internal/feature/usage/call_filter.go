@@ -3,6 +3,7 @@ package usage
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -84,7 +85,7 @@ func (s *callFilter) matches(ctx context.Context, e *entry) (ok bool, err error)
 	if ok && err == nil && len(s.selected.Metadata) > 0 {
 		var of resolvedSession
 		of, err = s.sessionOf(e)
-		ok = s.hasMetadata(of.metadata, s.selected.Metadata)
+		ok = s.hasMetadata(s.billedMetadata(&e.cell, of.metadata), s.selected.Metadata)
 	}
 	if ok && err == nil && len(s.scores) > 0 {
 		if e.kind == otherFailure && e.call == 0 { // it is not a call, so it cannot be an unscored call
@@ -98,6 +99,19 @@ func (s *callFilter) matches(ctx context.Context, e *entry) (ok bool, err error)
 		ok = s.hasMetadata(metadata, s.req.CallMetadata)
 	}
 	return ok && err == nil, err
+}
+
+// billedMetadata returns the metadata of a session as it applies to the steps of a cell. Judges, replays and experiments do
+// not run on behalf of the session's user, so their steps have none, unless the query selects their environment.
+func (s *callFilter) billedMetadata(c *cell, metadata subject.Resolved) subject.Resolved {
+	if !stored.IsExperiment(c.environment) || stored.IsExperiment(s.req.GetEnvironment()) {
+		return metadata
+	}
+	rest := maps.Clone(metadata)
+	for _, key := range subject.UserKeys() {
+		delete(rest, key)
+	}
+	return rest
 }
 
 func (s *callFilter) sessionOf(e *entry) (resolvedSession, error) {

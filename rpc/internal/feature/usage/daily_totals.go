@@ -29,7 +29,7 @@ var counterNames = [numCounters]string{
 	cacheCreationTokens: "cache_creation", reasoningTokens: "reasoning", firstTokenSum: "first_token_ms",
 	statedMicros: "stated_micros", statedRemainder: "stated_remainder", lostTokens: "lost", rewrittenTokens: "rewritten",
 	numericScores: "numeric_scores", scoreUnits: "score_units", hourCacheTokens: "hour_cache", hourRewrittenTokens: "hour_rewritten",
-	outOfRange: "out_of_range", abandonments: "abandoned", pauses: "paused",
+	outOfRange: "out_of_range", abandonments: "abandoned", pauses: "paused", webSearches: "web_searches",
 }
 
 var kindNames = []string{

@@ -170,7 +170,8 @@ func (f *fact) setChatCall(n *pb.Node) {
 	if call == nil {
 		return
 	}
-	f.countOutOfRange(call.GetTimeToFirstTokenMs())
+	f.countOutOfRange(call.GetTimeToFirstTokenMs(), call.WebSearches)
+	f.counters[webSearches] = amount(call.WebSearches)
 	if ms := call.GetTimeToFirstTokenMs(); call.TimeToFirstTokenMs != nil && ms >= 0 && ms <= maxAmount {
 		f.counters[firstTokenSum], f.firstTokens = ms, histogram{{binOf(ms), 1}}
 	}

@@ -301,6 +301,7 @@ func (a *aggregation) resolve(key []byte) (target, error) {
 	if a.session == nil {
 		metadata = map[string]string{a.rollupKey: string(d.rest)}
 	}
+	metadata = a.billedMetadata(&c, metadata)
 	if a.unmarked.isDeferred && c.lacksService() {
 		return target{cell: c, isDeferred: true}, d.err
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -30,6 +31,7 @@ type Graph interface {
 	OpenDerived(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
 	TimeRead() func()
 	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
+	RequireLevel(ctx context.Context, level uint32, action string) error
 }
 
 // Service implements UsageService.
@@ -170,6 +172,11 @@ func (u *Service) UpdatePrices(ctx context.Context, req *pb.UpdatePricesRequest)
 	update, err := prices.Update(req)
 	if err != nil {
 		return nil, err
+	}
+	if slices.ContainsFunc(update.Prices, func(p *pb.ModelPrice) bool { return p.PerWebSearch != nil }) {
+		if err := u.Graph.RequireLevel(ctx, txn.Level8, "a price for web searches"); err != nil {
+			return nil, err
+		}
 	}
 	command := &logpb.Command{Operation: &logpb.Command_UpdatePrices{UpdatePrices: update}}
 	if _, err := u.Graph.ProposeInternal(ctx, txn.TenantOf(ctx), command); err != nil {

@@ -52,7 +52,7 @@ func (l line) cost(t *totals) (sum float64, priced int64) {
 		return l.rate.Cost(prices.Counts{
 			WithTokens: c[count] - c[withoutTokens], Succeeded: c[count] - c[failures],
 			Uncached: c[uncachedTokens], Cached: c[cachedTokens], CacheCreation: c[cacheCreationTokens],
-			HourCache: c[hourCacheTokens], Output: c[completionTokens],
+			HourCache: c[hourCacheTokens], Output: c[completionTokens], WebSearches: c[webSearches],
 		})
 	case l.stated:
 		return t.stated(), c[count]
@@ -109,12 +109,17 @@ func (t *tally) rangeWarnings() []string {
 // maxTierWarnings bounds the models and tiers that a reply warns of.
 const maxTierWarnings = 10
 
-// tierWarnings names the service tiers without a price.
+// tierWarnings names the service tiers and the web searches without a price.
 func (t *tally) tierWarnings() (warnings []string) {
 	for l, sum := range *t {
 		if _, priced := l.cost(sum); l.unpricedTier != "" && priced > 0 {
 			warnings = append(warnings, fmt.Sprintf("the service tier %q of %q has no price, so its calls cost the standard price; "+
 				"set one with `memory-graph price set --service-tier`", l.unpricedTier, l.model))
+		}
+		usesRate := l.rate != nil && !l.stated
+		if usesRate && l.rate.PerWebSearch == nil && sum.counters[webSearches] > 0 {
+			warnings = append(warnings, fmt.Sprintf("the web searches of %q have no price, so the cost leaves them out; "+
+				"set one with `memory-graph price set --per-web-search`", l.model))
 		}
 	}
 	slices.Sort(warnings)

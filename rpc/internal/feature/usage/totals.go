@@ -35,6 +35,7 @@ const (
 	// These count the steps that were recorded from feature level 6 on, and the traces of those steps.
 	abandonments
 	pauses
+	webSearches // of the calls that were recorded from feature level 8 on
 	numCounters
 )
 

@@ -175,7 +175,9 @@ func (s *step) countSpan(v *store.NodeVersion, sign int64) {
 	var labels cell
 	labels.setSpanLabels(span)
 	value := w.putCommon(partSpans, &labels)
-	w.putEntry(partSpanEnd, ^end, noValue)
+	if !span.TraceEvent {
+		w.putEntry(partSpanEnd, ^end, noValue)
+	}
 	if span.Kind == "llm" || span.Kind == "tool" {
 		w.count(kindTracePart, w.trace.part(partSpanKinds), []byte(span.Kind))
 	}
@@ -288,6 +290,7 @@ func (t *traceRow) add(p part, key, value *decoder) {
 		t.latest = max(t.latest, ^key.ordered())
 	case partSpans:
 		t.earliest = key.ordered()
+		t.latest = max(t.latest, t.earliest) // if no span has an end
 	case partSpanEnd:
 		t.isTimed = true
 		t.latest = ^key.ordered()

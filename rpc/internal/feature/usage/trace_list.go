@@ -187,7 +187,7 @@ func (l *traceListing) movedWarnings() (warnings []string, err error) {
 		read++
 		row, err := decodeTraceRow(value)
 		hasNewRoot := err == nil && row.Position > l.newestBefore && !facts.IsArchived(row.Position)
-		moved := hasNewRoot && row.latest >= l.cursor.Time
+		moved := hasNewRoot && max(row.Time, row.latest) >= l.cursor.Time
 		if moved {
 			moved, err = l.matches(&row)
 		}

@@ -71,6 +71,8 @@ type Response struct {
 	HourWrites   int64
 	NoLongWrites bool
 	Steps        *Steps
+	// WebSearches is nil if the body does not state them.
+	WebSearches *int64
 	// Cost is that of [StatedCost].
 	Cost *float64
 	// Referenced is the member that names input which the provider keeps.
@@ -133,6 +135,7 @@ func (r *Response) addUsage(o object) error {
 	r.HourWrites = counts.HourWrites
 	r.NoLongWrites = counts.NoLongWrites
 	r.Steps = counts.Steps
+	r.WebSearches = cmp.Or(counts.WebSearches, WebSearchesIn(o))
 	r.ServiceTier = ServiceTier(o.text("service_tier"), o.object("serviceTier").text("type"), counts.Tier)
 	return problem.under(".%s", key).orNil()
 }

@@ -17,6 +17,8 @@ type HostedRun struct {
 	// Result is nil if the message has only the call.
 	Result *string
 	Failed bool
+	// IsWebSearch says that it searches the web, and does not only read a page.
+	IsWebSearch bool
 }
 
 // other returns the members of a part of kind Other, or nil.
@@ -67,6 +69,7 @@ func hostedRun(o object) (run HostedRun, ok bool) {
 	case strings.HasSuffix(kind, "_tool_use"), strings.HasSuffix(kind, "_call"):
 		run.Name = cmp.Or(o.text("name"), strings.TrimSuffix(kind, "_call"))
 		run.Arguments = JSONText(o.value("server_tool_call", "input", "arguments", "args", "action", "actions", "operation", "code", "queries"))
+		run.IsWebSearch = isWebSearch(o, run)
 		if kind == "image_generation_call" && result != nil { // the part has the image
 			result = "[image]"
 		}

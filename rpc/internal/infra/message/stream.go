@@ -52,6 +52,7 @@ func Assemble(events []any) (r Response, ok bool) {
 	s.HourWrites = counts.HourWrites
 	s.NoLongWrites = counts.NoLongWrites
 	s.Steps = counts.Steps
+	s.WebSearches = cmp.Or(counts.WebSearches, s.WebSearches)
 	s.ServiceTier = ServiceTier(s.ServiceTier, counts.Tier)
 	return s.Response, ok
 }
@@ -108,6 +109,7 @@ func (s *stream) choice(index any) *streamedChoice {
 }
 
 func (s *stream) add(o object) {
+	s.WebSearches = cmp.Or(WebSearchesIn(o), s.WebSearches)
 	for _, from := range []object{o, o.object("message", "response", "metadata")} {
 		s.ID = cmp.Or(s.ID, from.text("id", "responseId"))
 		s.Model = cmp.Or(s.Model, from.text("model", "modelVersion"))

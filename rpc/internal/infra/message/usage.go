@@ -45,6 +45,8 @@ type Counts struct {
 	NoLongWrites bool
 	// Steps is nil if the object lists none. Usage never includes them, because identities are computed from it.
 	Steps *Steps
+	// WebSearches is nil if the object does not count them.
+	WebSearches *int64
 }
 
 // CountThinking counts as reasoning the part of the total that no other count explains. Gemini bills its thinking as
@@ -211,6 +213,11 @@ func readUsage(o object, included bool) (Counts, *Error) {
 	for _, written := range o.objects("cacheDetails") { // Bedrock
 		t.add("ephemeral_"+written.text("ttl"), written["inputTokens"])
 	}
+	for _, tool := range o.objects("grounding_tool_count") { // Gemini's Interactions API
+		if tool.text("type") == "google_search" {
+			t.add(searchCounts[0], tool["count"])
+		}
+	}
 	t.addMembers(o, "", 0)
 	if t.err != nil {
 		return Counts{}, t.err
@@ -263,6 +270,8 @@ func (t *tally) add(path string, v any) {
 		t.NoLongWrites = t.HourWrites == 0 && strings.Contains(name, "_12h")
 	}
 	switch {
+	case countsSearches(name):
+		t.WebSearches = new(max(n, *cmp.Or(t.WebSearches, &n)))
 	case strings.Contains(name, "ephemeral_"), strings.HasSuffix(name, "creation_1h"), strings.HasSuffix(name, "creation_5m"):
 		t.byLifetime = detail{input: min(t.byLifetime.input+n, MaxTokens), beside: t.subtracted}
 	case !known:

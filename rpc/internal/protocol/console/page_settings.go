@@ -150,11 +150,11 @@ func (c *console) savePrice(v *visit) (string, error) {
 	p := cmp.Or(earlier, &pb.ModelPrice{Model: model})
 	err = cmp.Or(v.readNumber("input", &p.Input), v.readNumber("output", &p.Output), v.readNumber("cached_input", &p.CachedInput),
 		v.readNumber("cache_creation", &p.CacheCreation), v.readNumber("cache_creation_hour", &p.CacheCreationHour),
-		v.readNumber("per_call", &p.PerCall))
+		v.readNumber("per_call", &p.PerCall), v.readNumber("per_web_search", &p.PerWebSearch))
 	if err != nil {
 		return "", err
 	}
-	return c.updatePrices(v, &pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{p}, Defaults: v.field("keep_defaults")})
+	return c.updatePrices(v, &pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{p}})
 }
 
 func (c *console) savePricing(v *visit) (string, error) {

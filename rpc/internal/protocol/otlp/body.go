@@ -154,6 +154,8 @@ type reply struct {
 	usage, providerUsage object
 	// referenced is the member that names input which the provider keeps.
 	tier, referenced string
+	// webSearches is that of [message.WebSearchesIn].
+	webSearches *int64
 }
 
 // textReplyKeys hold a raw reply or else the output itself.
@@ -209,6 +211,7 @@ func readReply(v any, a object) reply {
 	r.instructions = o.value("instructions")
 	r.tier = o.text("service_tier")
 	r.referenced = message.Referenced(o)
+	r.webSearches = message.WebSearchesIn(o)
 	return r
 }
 

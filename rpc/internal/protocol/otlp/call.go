@@ -61,6 +61,7 @@ func (s *span) call() *request.Call {
 		c.HourWrites = billing.LongWrites(c.Usage)
 	}
 	c.Steps = s.steps
+	c.WebSearches = cmp.Or(s.webSearches, reply.webSearches, c.WebSearches)
 	describeRequest(s, c, asked)
 	s.correctLiteLLM(c)
 	s.applyAliases(c)

@@ -314,7 +314,7 @@ func (e *evidence) addStream(list []any, at position) bool {
 		return false
 	}
 	whole, ok := message.Assemble(list)
-	r := reply{id: whole.ID, model: whole.Model, tier: whole.ServiceTier}
+	r := reply{id: whole.ID, model: whole.Model, tier: whole.ServiceTier, webSearches: whole.WebSearches}
 	if u := whole.Usage; u != nil {
 		r.usage = object{
 			"prompt_tokens": u.Prompt, "completion_tokens": u.Completion, "reasoning_tokens": u.Reasoning,

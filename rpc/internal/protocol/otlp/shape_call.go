@@ -97,6 +97,8 @@ func (s *span) addFoundFacts(c *request.Call) {
 		c.HourWrites = s.hourWrites
 		c.Steps = s.steps
 	}
+	counts, _ := message.ReadUsage(e.usage, false) // usage reports an error
+	c.WebSearches = cmp.Or(counts.WebSearches, e.reply.webSearches)
 	c.ServiceTier = cmp.Or(c.ServiceTier, s.serviceTier(e.reply, e.request))
 }
 

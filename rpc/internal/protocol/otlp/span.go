@@ -37,8 +37,9 @@ type span struct {
 	// firstChunk is the time of the first event of a stream, and tier the service tier that the token counts name.
 	firstChunk time.Time
 	tier       string
-	// hourWrites, noLongWrites and steps are those of [message.Counts], and speed is the one that a usage object names.
+	// hourWrites, noLongWrites, steps and webSearches are those of [message.Counts], and speed is the one that a usage object names.
 	hourWrites   int64
+	webSearches  *int64
 	noLongWrites bool
 	steps        *message.Steps
 	speed        string

@@ -74,6 +74,7 @@ func (s *span) usage(r reply) *message.Usage {
 		s.hourWrites = max(s.hourWrites, c.HourWrites)
 		s.noLongWrites = s.noLongWrites || c.NoLongWrites
 		s.steps = cmp.Or(s.steps, c.Steps)
+		s.webSearches = cmp.Or(s.webSearches, c.WebSearches)
 	}
 	return u
 }
@@ -95,10 +96,10 @@ func (s *span) readUsage(o object, included bool) message.Counts {
 	return c
 }
 
-// withSteps returns the first usage in LangChain's metadata that has steps or a speed, which its own counts lack.
+// withSteps returns the first usage in LangChain's metadata that has steps, a speed or searches, which its own counts lack.
 func withSteps(metadata ...object) object {
 	for _, o := range metadata {
-		if usage := o.object("usage"); usage.value("iterations", "speed") != nil {
+		if usage := o.object("usage"); usage.value("iterations", "speed", "server_tool_use") != nil {
 			return usage
 		}
 	}

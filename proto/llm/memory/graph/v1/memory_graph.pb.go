@@ -5433,7 +5433,10 @@ type StoredSpan struct {
 	// The status that the sender gave it, if the outcome differs: ok, error or unset. `error` then has the sender's message.
 	SentStatus string `protobuf:"bytes,631,opt,name=sent_status,json=sentStatus,proto3" json:"sent_status,omitempty"`
 	// It failed with a timeout, so the steps that were cancelled below it failed too.
-	TimedOut      bool `protobuf:"varint,632,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
+	TimedOut bool `protobuf:"varint,632,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
+	// It stands for a trace of Langfuse's ingestion API, which may be sent late, so its start does not extend the trace's
+	// duration. Set on the spans that are recorded from feature level 8 on.
+	TraceEvent    bool `protobuf:"varint,840,opt,name=trace_event,json=traceEvent,proto3" json:"trace_event,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5681,6 +5684,13 @@ func (x *StoredSpan) GetSentStatus() string {
 func (x *StoredSpan) GetTimedOut() bool {
 	if x != nil {
 		return x.TimedOut
+	}
+	return false
+}
+
+func (x *StoredSpan) GetTraceEvent() bool {
+	if x != nil {
+		return x.TraceEvent
 	}
 	return false
 }
@@ -7660,8 +7670,10 @@ type ModelCall struct {
 	Aside bool `protobuf:"varint,385,opt,name=aside,proto3" json:"aside,omitempty"`
 	// The usage index has the service and the requested model. Set on the calls that are recorded from feature level 6 on.
 	ServiceIndexed bool `protobuf:"varint,620,opt,name=service_indexed,json=serviceIndexed,proto3" json:"service_indexed,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The web searches that the provider bills. Stored from feature level 8 on.
+	WebSearches   int64 `protobuf:"varint,840,opt,name=web_searches,json=webSearches,proto3" json:"web_searches,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ModelCall) Reset() {
@@ -7951,6 +7963,13 @@ func (x *ModelCall) GetServiceIndexed() bool {
 		return x.ServiceIndexed
 	}
 	return false
+}
+
+func (x *ModelCall) GetWebSearches() int64 {
+	if x != nil {
+		return x.WebSearches
+	}
+	return 0
 }
 
 // What one instrumentation reported of a call. The server compares it with the reports of other instrumentations.
@@ -9703,7 +9722,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x03end\x18\x04 \x01(\rR\x03end\x12\x1d\n" +
 	"\n" +
 	"text_bytes\x18\x05 \x01(\rR\ttextBytes\x12\x19\n" +
-	"\bin_block\x18\x06 \x01(\bR\ainBlock\"\xa7\v\n" +
+	"\bin_block\x18\x06 \x01(\bR\ainBlock\"\xc9\v\n" +
 	"\n" +
 	"StoredSpan\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x17\n" +
@@ -9746,7 +9765,9 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\aoutcome\x18\xf6\x04 \x01(\tR\aoutcome\x12 \n" +
 	"\vsent_status\x18\xf7\x04 \x01(\tR\n" +
 	"sentStatus\x12\x1c\n" +
-	"\ttimed_out\x18\xf8\x04 \x01(\bR\btimedOut\x1a=\n" +
+	"\ttimed_out\x18\xf8\x04 \x01(\bR\btimedOut\x12 \n" +
+	"\vtrace_event\x18\xc8\x06 \x01(\bR\n" +
+	"traceEvent\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a=\n" +
@@ -9952,7 +9973,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"Attachment\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x1b\n" +
-	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\xb0\v\n" +
+	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\xd4\v\n" +
 	"\tModelCall\x12\x17\n" +
 	"\acall_id\x18\x01 \x01(\tR\x06callId\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x19\n" +
@@ -9997,7 +10018,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x0frequested_model\x18\xfe\x02 \x01(\tR\x0erequestedModel\x12\x19\n" +
 	"\aomitted\x18\xff\x02 \x03(\tR\aomitted\x12\x15\n" +
 	"\x05aside\x18\x81\x03 \x01(\bR\x05aside\x12(\n" +
-	"\x0fservice_indexed\x18\xec\x04 \x01(\bR\x0eserviceIndexedB\x19\n" +
+	"\x0fservice_indexed\x18\xec\x04 \x01(\bR\x0eserviceIndexed\x12\"\n" +
+	"\fweb_searches\x18\xc8\x06 \x01(\x03R\vwebSearchesB\x19\n" +
 	"\x17_time_to_first_token_msB\a\n" +
 	"\x05_cost\"\x97\x02\n" +
 	"\n" +

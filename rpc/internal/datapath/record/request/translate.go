@@ -175,6 +175,7 @@ func (c *Call) describe(asked message.Billing, output message.Response, stated m
 		stated.Steps = output.Steps
 	}
 	c.Steps = stated.Steps
+	c.WebSearches = cmp.Or(stated.WebSearches, output.WebSearches)
 	c.UsageProblem = output.UsageProblem
 	if stated.Usage != nil {
 		c.UsageProblem = stated.Problem()

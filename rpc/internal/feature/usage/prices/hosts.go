@@ -3,6 +3,7 @@ package prices
 // This file decides which prices apply at the host that served a call.
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -72,7 +73,20 @@ func (r *Resolver) ratesOf(m hostedModel) hostedRates {
 		listed = nil
 		name = message.Provider(m.host) + "/" + m.model
 	}
-	return hostedRates{name, appendRates(appendRates(nil, r.own.findAt(m), false), listed, true)}
+	own := r.own.findAt(m)
+	rates := appendRates(appendRates(nil, own, false), listed, true)
+	for _, rate := range rates {
+		rate.PerWebSearch = cmp.Or(searchPrice(own), searchPrice(listed))
+	}
+	return hostedRates{name, rates}
+}
+
+// searchPrice returns the price of a web search in a price, which may be nil.
+func searchPrice(p *pb.ModelPrice) *float64 {
+	if p == nil {
+		return nil
+	}
+	return p.PerWebSearch
 }
 
 // findAt returns the price of HOST/MODEL, else that of the model at any host, or nil.

@@ -49,7 +49,7 @@ func parsePriceList(text string) (*List, error) {
 		if !ok || row[0] == '#' {
 			continue
 		}
-		t, err := parseAmounts(strings.Fields(amounts))
+		t, perWebSearch, err := parseAmounts(strings.Fields(amounts))
 		if err == nil && row[0] == ' ' {
 			err = parseConditions(t, strings.Fields(head))
 		}
@@ -63,6 +63,7 @@ func parsePriceList(text string) (*List, error) {
 		}
 		prices = append(prices, &pb.ModelPrice{
 			Model: head, Input: t.Input, Output: t.Output, CachedInput: t.CachedInput, CacheCreation: t.CacheCreation, PerCall: t.PerCall,
+			PerWebSearch: perWebSearch,
 		})
 	}
 	for _, p := range prices {
@@ -91,18 +92,18 @@ func addHourPrices(p *pb.ModelPrice) {
 	}
 }
 
-func parseAmounts(words []string) (*pb.PriceTier, error) {
-	t := &pb.PriceTier{}
-	for i, field := range []**float64{&t.Input, &t.Output, &t.CachedInput, &t.CacheCreation, &t.PerCall} {
+func parseAmounts(words []string) (t *pb.PriceTier, perWebSearch *float64, _ error) {
+	t = &pb.PriceTier{}
+	for i, field := range []**float64{&t.Input, &t.Output, &t.CachedInput, &t.CacheCreation, &t.PerCall, &perWebSearch} {
 		if i < len(words) && words[i] != "-" {
 			amount, err := strconv.ParseFloat(words[i], 64)
 			if err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 			*field = &amount
 		}
 	}
-	return t, nil
+	return t, perWebSearch, nil
 }
 
 func parseConditions(t *pb.PriceTier, words []string) error {

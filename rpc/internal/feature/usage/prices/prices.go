@@ -60,8 +60,7 @@ func Currency(row *logpb.Prices) string {
 
 // DefaultsApply reports whether the list prices apply to a tenant.
 func DefaultsApply(row *logpb.Prices) bool {
-	isUnconfigured := row.GetDefaults() == "" && len(row.GetPrices()) == 0
-	return Currency(row) == USD && (row.GetDefaults() == DefaultsOn || isUnconfigured)
+	return Currency(row) == USD && row.GetDefaults() != DefaultsOff
 }
 
 // baseTier returns the prices of a model that have no condition.
@@ -80,6 +79,8 @@ type Rate struct {
 	// Listed says that it is a list price. Rank is its position among the rates of its model.
 	Listed bool
 	Rank   int
+	// PerWebSearch is nil if the model's searches have no price.
+	PerWebSearch *float64
 }
 
 func (r *Rate) covers(c Call) bool {
@@ -102,7 +103,7 @@ type Counts struct {
 	WithTokens, Succeeded int64
 	// The input tokens are Uncached, Cached or CacheCreation. HourCache is the part of CacheCreation that lasts one hour.
 	Uncached, Cached, CacheCreation, HourCache int64
-	Output                                     int64
+	Output, WebSearches                        int64
 }
 
 // Cost returns what some calls cost, and how many of them that covers: those with token counts or, if only calls have a
@@ -115,7 +116,11 @@ func (r *Rate) Cost(c Counts) (sum float64, priced int64) {
 	tokens := float64(c.Uncached)*r.GetInput() + float64(c.Cached)**cmp.Or(r.CachedInput, r.Input) +
 		float64(c.CacheCreation)**cmp.Or(r.CacheCreation, r.Input) + float64(c.Output)*r.GetOutput()
 	tokens += float64(c.HourCache) * r.hourSurcharge()
-	return tokens/1e6 + float64(priced)*r.GetPerCall(), priced
+	sum = tokens/1e6 + float64(priced)*r.GetPerCall()
+	if r.PerWebSearch != nil {
+		sum += float64(c.WebSearches) * *r.PerWebSearch
+	}
+	return sum, priced
 }
 
 // LostCost returns how much less some input tokens would have cost if they had been read from the prompt cache.

@@ -162,12 +162,23 @@ def with_history(sheets: Sheets, listed: Sheets, today: str) -> Sheets:
     return past | {start: sheets[period(sheets, start)]} | {date: sheets[date] for date in sheets if date > start}
 
 
-def rows(name: str, sheets: Sheets) -> str:
+def search_price(entry: dict[str, Any], model: Any, today: str) -> float | None:
+    """Prefers genai-prices: LiteLLM has the price of OpenAI's preview tool for some models."""
+    prices = model.get_prices(datetime.datetime.fromisoformat(today)) if model else None
+    per_thousand = getattr(prices, "web_searches_kcount", None)
+    if per_thousand is not None:
+        return float(per_thousand) / 1000
+    price: float | None = entry.get("search_context_cost_per_query", {}).get("search_context_size_medium")
+    return price
+
+
+def rows(name: str, sheets: Sheets, per_search: float | None) -> str:
     text = ""
     for date, sheet in sorted(sheets.items()):
         for (service, size), amounts in sorted(sheet.items()):
             conditions = " ".join(filter(None, [date, service, f">{size}" if size else ""]))
-            numbers = " ".join("-" if a is None else f"{a:g}" for a in amounts).rstrip(" -")
+            row = amounts if conditions else (*amounts, per_search)
+            numbers = " ".join("-" if a is None else f"{a:g}" for a in row).rstrip(" -")
             text += f"{'  ' + conditions if conditions else name} = {numbers}\n"
     return text
 
@@ -180,7 +191,7 @@ def main() -> None:
 {metadata.version("litellm")} (BerriAI) and
 # genai-prices {metadata.version("genai-prices")} (Pydantic), both under the MIT license.
 #
-# model = input output cached_input cache_creation per_call; the first four per million tokens, - if absent.
+# model = input output cached_input cache_creation per_call per_web_search; the first four per million tokens, - if absent.
 # An indented row is a tier of the model above it, with its first day, service tier and >input size.
 date {today}
 """
@@ -202,7 +213,7 @@ date {today}
             sheets = with_history(sheets, known, today)
             if sheets and any(sheets[""]["", 0]) and sheets != table.get(re.sub(RELEASE, "", name)):
                 table[name] = sheets
-                text += rows(name, sheets)
+                text += rows(name, sheets, search_price(entry, model, today))
     LIST.write_text(text)
 
 

@@ -53,6 +53,9 @@ func Update(req *pb.UpdatePricesRequest) (*logpb.UpdatePrices, error) {
 		if err != nil {
 			return nil, err
 		}
+		if err := checkAmount(field+"per_web_search", p.PerWebSearch); err != nil {
+			return nil, err
+		}
 		hasBasePrice := cmp.Or(p.Input, p.Output, p.CachedInput, p.CacheCreation, p.CacheCreationHour, p.PerCall) != nil
 		if len(tiers) == 0 || hasBasePrice {
 			if err := checkAmounts(field, baseTier(p)); err != nil {
@@ -61,7 +64,7 @@ func Update(req *pb.UpdatePricesRequest) (*logpb.UpdatePrices, error) {
 		}
 		u.Prices = append(u.Prices, &pb.ModelPrice{
 			Model: name, Input: p.Input, Output: p.Output, CachedInput: p.CachedInput, CacheCreation: p.CacheCreation,
-			CacheCreationHour: p.CacheCreationHour, PerCall: p.PerCall, Tiers: tiers,
+			CacheCreationHour: p.CacheCreationHour, PerCall: p.PerCall, PerWebSearch: p.PerWebSearch, Tiers: tiers,
 		})
 	}
 	for i, model := range req.GetRemove() {
@@ -142,12 +145,19 @@ func checkAmounts(prefix string, t *pb.PriceTier) error {
 		{"input", t.Input, true}, {"output", t.Output, true}, {"cached_input", t.CachedInput, false},
 		{"cache_creation", t.CacheCreation, false}, {"cache_creation_hour", t.CacheCreationHour, false}, {"per_call", t.PerCall, false},
 	} {
-		switch {
-		case f.value == nil && f.required:
+		if f.value == nil && f.required {
 			return graph.Invalidf(prefix+f.name, "is required; 0 means free")
-		case f.value != nil && !(*f.value >= 0 && *f.value <= maxPrice): // also NaN
-			return graph.Invalidf(prefix+f.name, "is %v, must be 0 to %.0f", *f.value, maxPrice)
 		}
+		if err := checkAmount(prefix+f.name, f.value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func checkAmount(field string, value *float64) error {
+	if value != nil && !(*value >= 0 && *value <= maxPrice) { // also NaN
+		return graph.Invalidf(field, "is %v, must be 0 to %.0f", *value, maxPrice)
 	}
 	return nil
 }
