@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -411,6 +412,9 @@ func (f *fakeServer) since(id string) ([]*pb.Event, <-chan struct{}, string) {
 }
 
 func (f *fakeServer) StreamEvents(req *pb.StreamEventsRequest, stream grpc.ServerStreamingServer[pb.Event]) error {
+	if slices.ContainsFunc(req.EventTypes, graph.IsOptIn) { // like the previous release
+		return status.Error(codes.InvalidArgument, "event_types: not an event type")
+	}
 	_, _, last := f.since("")
 	header := metadata.Pairs(cli.KeyRevision, "9")
 	if !f.silent {

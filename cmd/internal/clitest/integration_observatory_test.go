@@ -78,6 +78,9 @@ func TestAWebhookHearsWhatEventsPrints(t *testing.T) {
 	s = startDevWith(t, env, flags...)
 	w.hears(t, s.api, s)
 	s.must(t, "session", "create", "--metadata", "odd=<\u202e&\">")
+	s.must(t, "memory", "put", "Prefers green tea")
+	s.must(t, "prompt", "create", "greeting", "--text", "Hi", "--label", "production")
+	wantAll(t, s.must(t, "events"), "MEMORY_PUT", "greeting production: version 0 -> 1")
 	w.hears(t, s.api, s)
 	_, page := get(t, s.metrics, "/metrics")
 	for _, want := range []string{`memory_graph_observatory_requests_total{status="200"} `, "memory_graph_observatory_refused_events_total 0"} {

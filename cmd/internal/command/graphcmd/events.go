@@ -34,7 +34,7 @@ server becomes unavailable, the command reconnects without missing or repeating 
 an event that is still retained, or at a time: RFC 3339, "2026-03-01 09:00:00Z", a date, or a duration ago such
 as 7d.`,
 		Example: `  memory-graph events --session 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
-  memory-graph events --follow --type node-created -o json`,
+  memory-graph events --follow --type memory-put --type score-put -o json`,
 		Flags: func(cmd *cobra.Command) {
 			cmd.Flags().BoolVar(&f.follow, "follow", false, "print new events as they occur")
 			cmd.Flags().BoolVar(&f.fromBeginning, "from-beginning", false, "with --follow, start from the oldest retained event")
@@ -49,10 +49,11 @@ as 7d.`,
 			if err != nil {
 				return err
 			}
+			read := pastEvents
 			if f.follow {
-				return follow(ctx, c, req)
+				read = follow
 			}
-			return pastEvents(ctx, c, req)
+			return withAllEventTypes(c, func() error { return read(ctx, c, req) })
 		},
 	})
 }
@@ -196,6 +197,13 @@ type eventPayload struct {
 	To        string `json:"to"`
 	SessionID string `json:"session_id"`
 	Reason    string `json:"reason"`
+
+	Supersedes  string `json:"supersedes"`
+	ScoreID     string `json:"score_id"`
+	PromptName  string `json:"prompt_name"`
+	Label       string `json:"label"`
+	FromVersion int    `json:"from_version"`
+	ToVersion   int    `json:"to_version"`
 }
 
 func payloadOf(e *pb.Event) eventPayload {
@@ -212,6 +220,12 @@ func printEvent(c *cli.Call, e *pb.Event) error {
 		switch {
 		case p.EdgeID != "":
 			about = fmt.Sprintf("%s %s -> %s", p.EdgeType, p.From, p.To)
+		case p.Label != "":
+			about = fmt.Sprintf("%s %s: version %d -> %d", p.PromptName, p.Label, p.FromVersion, p.ToVersion)
+		case p.ScoreID != "":
+			about = "score " + p.ScoreID
+		case p.Supersedes != "":
+			about = p.NodeType + " " + p.NodeID + " supersedes " + p.Supersedes
 		case p.NodeID != "":
 			about = p.NodeType + " " + p.NodeID
 		default:
