@@ -42,6 +42,7 @@ const (
 	KeyRevision    = "memory-graph-revision"
 	KeyCascade     = "memory-graph-cascade"
 	KeyLastEvent   = "memory-graph-last-event"
+	KeyPastOnly    = "memory-graph-past-only"
 	KeyLineage     = "memory-graph-lineage"
 	KeyTenant      = "memory-graph-tenant"
 )

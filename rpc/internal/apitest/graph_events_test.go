@@ -3,6 +3,7 @@ package apitest
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"strings"
 	"testing"
@@ -192,5 +193,21 @@ func TestAStreamEndsWhenItsCallerGoes(t *testing.T) {
 	cancel()
 	if _, err := stream.Recv(); status.Code(err) != codes.Canceled {
 		t.Errorf("ended with %v", err)
+	}
+}
+
+func TestAStreamOfPastEventsEnds(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	s := r.session()
+	r.session()
+	req := &pb.StreamEventsRequest{SessionId: &s.Id, FromBeginning: true}
+	stream := must[grpc.ServerStreamingClient[pb.Event]](t)(r.StreamEvents(r.ctx("memory-graph-past-only", "true"), req))
+	if header := must[metadata.MD](t)(stream.Header()); len(header.Get("memory-graph-past-only")) == 0 {
+		t.Errorf("the header %v does not confirm the request", header)
+	}
+	first := take(t, stream, 1)[0]
+	if e, err := stream.Recv(); !errors.Is(err, io.EOF) || !strings.Contains(first.Payload, s.Id) {
+		t.Errorf("got %v, then %v and %v, want the session's only event and the end", first, e, err)
 	}
 }

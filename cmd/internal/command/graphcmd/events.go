@@ -6,12 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -91,16 +95,38 @@ func (f *eventFlags) request(ctx context.Context, c *cli.Call) (*eventQuery, err
 	return req, req.selectSessions(ctx, c, f.session)
 }
 
-// pastEvents prints events up to the one that was the newest at the call. The stream itself never ends, and a filter
-// could hide that event, so it requests all events and filters them here.
+// openPast opens a stream that reaches the newest event, or ends. A filter could hide that event, so the server filters
+// only if it confirms that it ends the stream. It cannot select a deleted session, or several.
+func openPast(ctx context.Context, c *cli.Call, req *eventQuery) (grpc.ServerStreamingClient[pb.Event], metadata.MD, error) {
+	all := &pb.StreamEventsRequest{AfterEventId: req.GetAfterEventId(), FromBeginning: req.GetFromBeginning()}
+	if len(req.sessions) == 1 && req.sessionErr == nil {
+		one := proto.CloneOf(all)
+		one.SessionId = &slices.Collect(maps.Keys(req.sessions))[0]
+		filtered, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctx, cli.KeyPastOnly, "true"))
+		context.AfterFunc(ctx, cancel) // the stream outlives this function
+		stream, header, err := openEvents(filtered, c, one)
+		if err != nil || len(header.Get(cli.KeyPastOnly)) > 0 {
+			return stream, header, err
+		}
+		cancel()
+	}
+	return openEvents(ctx, c, all)
+}
+
+func openEvents(ctx context.Context, c *cli.Call, req *pb.StreamEventsRequest) (grpc.ServerStreamingClient[pb.Event], metadata.MD, error) {
+	stream, err := c.Graph.StreamEvents(ctx, req)
+	if err != nil {
+		return nil, nil, err
+	}
+	header, err := readHeader(c, stream)
+	return stream, header, err
+}
+
+// pastEvents prints events up to the one that was the newest at the call.
 func pastEvents(ctx context.Context, c *cli.Call, req *eventQuery) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := c.Graph.StreamEvents(ctx, &pb.StreamEventsRequest{AfterEventId: req.GetAfterEventId(), FromBeginning: req.GetFromBeginning()})
-	if err != nil {
-		return err
-	}
-	header, err := readHeader(c, stream)
+	stream, header, err := openPast(ctx, c, req)
 	if err != nil {
 		return err
 	}
@@ -157,11 +183,8 @@ func wanted(e *pb.Event, req *eventQuery) bool {
 // follow prints events as they happen, across restarts of the servers, until it is interrupted or time is up.
 func follow(ctx context.Context, c *cli.Call, req *eventQuery) error {
 	req.warnIfUnknown(c)
-	stream, err := c.Graph.StreamEvents(ctx, req.StreamEventsRequest)
+	stream, _, err := openEvents(ctx, c, req.StreamEventsRequest)
 	if err != nil {
-		return err
-	}
-	if _, err := readHeader(c, stream); err != nil {
 		return err
 	}
 	for {

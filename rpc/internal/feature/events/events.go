@@ -39,6 +39,9 @@ const (
 // request does not name. So a stream without a filter delivers that event.
 const HeaderLastEvent = "memory-graph-last-event"
 
+// headerPastOnly, in a request, ends the stream after the events that exist. The reply's header repeats it.
+const headerPastOnly = "memory-graph-past-only"
+
 // Service implements the event streams of MemoryGraphService.
 type Service struct {
 	Engine *txn.Engine
@@ -54,6 +57,12 @@ func (s *Service) StreamEvents(req *pb.StreamEventsRequest, stream grpc.ServerSt
 	}
 	f := &follower{service: s, tenant: txn.TenantOf(ctx), types: req.GetEventTypes()}
 	f.send = stream.Send
+	f.pastOnly = len(metadata.ValueFromIncomingContext(ctx, headerPastOnly)) > 0
+	if f.pastOnly {
+		if err := stream.SetHeader(metadata.Pairs(headerPastOnly, "true")); err != nil {
+			return err
+		}
+	}
 	session := ""
 	if req.SessionId != nil {
 		id, err := graph.CheckSessionID("session_id", req.GetSessionId())
@@ -106,6 +115,8 @@ type follower struct {
 	after store.EventKey
 	// ends is true if the stream ends with the deletion of the session, and over once that event has been sent.
 	ends, over bool
+	// pastOnly is true if the stream ends when no event remains.
+	pastOnly bool
 	// send passes an event on.
 	send func(*pb.Event) error
 }
@@ -253,7 +264,7 @@ func (f *follower) follow(ctx context.Context) error {
 				return err
 			}
 		}
-		if f.over {
+		if f.over || f.pastOnly && !more {
 			return nil
 		}
 		if more && ctx.Err() == nil {
