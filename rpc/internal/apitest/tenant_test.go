@@ -111,7 +111,10 @@ func TestQuotasNameThemselvesAndSpareOtherTenants(t *testing.T) {
 	_, err := acme.AddPrompt(r.ctx(), &pb.AddPromptRequest{SessionId: s.Id, Content: p.Content})
 	wantRefusal(t, err, codes.ResourceExhausted, "QUOTA_STORED_BYTES", "quota stored_bytes")
 	r.prompt(r.session().Id, p.Content)
-	own := must[*pb.TenantUsage](t)(acme.tenants().Usage(r.ctx(), &pb.TenantUsageRequest{}))
+	if u := must[*pb.TenantUsage](t)(r.tenants().Usage(r.ctx(), &pb.TenantUsageRequest{SkipScan: true})); u.StoredBytes != 0 || u.Nodes != 2 {
+		t.Errorf("usage without a scan: %v", u)
+	}
+	own := must[*pb.TenantUsage](t)(acme.tenants().Usage(r.ctx(), &pb.TenantUsageRequest{SkipScan: true}))
 	scanned := must[*pb.TenantUsage](t)(r.tenants().Usage(r.ctx(), &pb.TenantUsageRequest{}))
 	for _, u := range []*pb.TenantUsage{own, scanned} {
 		if u.StoredBytes < 6000 || u.StoredBytes > 7000 || u.Nodes != 2 || u.Sessions != 1 {

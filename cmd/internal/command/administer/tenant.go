@@ -142,21 +142,27 @@ func newTenantUsageCommand(p *cli.Program) *cobra.Command {
 	return p.Client(cli.Verb{
 		Use: "usage [NAME]", Short: "Show what a tenant uses of its quotas", Args: cobra.MaximumNArgs(1), Kind: cli.Read,
 		Long: `usage shows what a tenant stores, and its load on the node that answers. Without NAME it shows the tenant of
-the credential, or that of --tenant.`,
+the credential, or that of --tenant. The stored bytes of the tenant default take a read of all its records, so
+only -o json and -o yaml have them.`,
 		Example: "  memory-graph tenant usage acme",
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			u, err := c.Tenants.Usage(ctx, &pb.TenantUsageRequest{Name: strings.Join(args, "")})
+			req := &pb.TenantUsageRequest{Name: strings.Join(args, ""), SkipScan: c.Out.Format == render.FormatTable}
+			u, err := c.Tenants.Usage(ctx, req)
 			if err != nil {
 				return err
 			}
 			t, q := u.GetTenant(), u.GetTenant().GetQuotas()
 			of := func(used, limit int64) string { return cli.FormatUint(uint64(used)) + " of " + quotaText(limit) }
+			storedBytes := of(u.GetStoredBytes(), q.GetStoredBytes())
+			if graph.Tenant(t.GetId()) == graph.DefaultTenant {
+				storedBytes = "not counted; -o json reads all records to count them"
+			}
 			return c.Out.Show(u, func() string {
 				return render.Fields("tenant", t.GetName(), "state", t.GetState(), "erasure", t.GetErasureId(),
 					"sessions", cli.FormatUint(uint64(u.GetSessions())),
 					"nodes", cli.FormatUint(uint64(u.GetNodes())),
 					"edges", cli.FormatUint(uint64(u.GetEdges())),
-					"stored bytes", of(u.GetStoredBytes(), q.GetStoredBytes()),
+					"stored bytes", storedBytes,
 					"requests/s on this node", of(u.GetRequestsPerSecond(), q.GetRequestsPerSecond()),
 					"streams on this node", of(u.GetStreams(), q.GetStreams()))
 			})

@@ -123,7 +123,9 @@ func (s *Service) Usage(ctx context.Context, req *pb.TenantUsageRequest) (*pb.Te
 	}
 	usage := &pb.TenantUsage{Tenant: s.tenantMessage(t.Row), Nodes: counts.Nodes, Edges: counts.Edges, Sessions: counts.Sessions}
 	usage.RequestsPerSecond, usage.Streams = t.Current(time.Now())
-	usage.StoredBytes, err = view.StoredBytes()
+	if !req.GetSkipScan() || graph.Tenant(t.Row.Id) != graph.DefaultTenant {
+		usage.StoredBytes, err = view.StoredBytes()
+	}
 	return usage, err
 }
 

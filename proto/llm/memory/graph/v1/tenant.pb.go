@@ -426,7 +426,9 @@ func (x *DeleteTenantRequest) GetName() string {
 type TenantUsageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty for the tenant of the call. Only an operator may name another one.
-	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Leave stored_bytes 0 for `default`. That tenant has no counter, so the figure takes a read of all its records.
+	SkipScan      bool `protobuf:"varint,2,opt,name=skip_scan,json=skipScan,proto3" json:"skip_scan,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -466,6 +468,13 @@ func (x *TenantUsageRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *TenantUsageRequest) GetSkipScan() bool {
+	if x != nil {
+		return x.SkipScan
+	}
+	return false
 }
 
 type TenantUsage struct {
@@ -598,9 +607,10 @@ const file_llm_memory_graph_v1_tenant_proto_rawDesc = "" +
 	"\n" +
 	"_suspended\")\n" +
 	"\x13DeleteTenantRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"(\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"E\n" +
 	"\x12TenantUsageRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xf7\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
+	"\tskip_scan\x18\x02 \x01(\bR\bskipScan\"\xf7\x01\n" +
 	"\vTenantUsage\x123\n" +
 	"\x06tenant\x18\x01 \x01(\v2\x1b.llm.memory.graph.v1.TenantR\x06tenant\x12!\n" +
 	"\fstored_bytes\x18\x02 \x01(\x03R\vstoredBytes\x12\x14\n" +
