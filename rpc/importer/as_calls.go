@@ -141,7 +141,6 @@ func (r *recorder) splitAnswers(queue []Graph) (fresh, known []records.Event, er
 		erased := 0
 		for _, e := range g.events {
 			if removed.covers(stored.TimeOrZero(e.Time)) {
-				known = append(known, e)
 				erased++
 			} else {
 				fresh = append(fresh, e)

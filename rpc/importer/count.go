@@ -10,25 +10,44 @@ func (s Summary) Records() int64 {
 	return s.Sessions + s.Prompts + s.Responses + s.ToolInvocations + s.Templates + s.Agents + s.Memories + s.Scores + s.Edges
 }
 
-func (s *Summary) count(n *pb.Node) {
+// add adds the records of a graph, or subtracts them. Shared and keyed records count only if seen lacks them.
+func (s *Summary) add(g Graph, by int64, seen *records.IDSet) {
+	for _, n := range g.Shared {
+		if seen.Add(n.Id) {
+			s.count(n, by)
+		}
+	}
+	for _, n := range g.Nodes {
+		if !g.Keyed || seen.Add(n.Id) {
+			s.count(n, by)
+		}
+	}
+	for _, e := range g.Edges {
+		if !g.Keyed || seen.Add(e.Id) {
+			s.Edges += by
+		}
+	}
+}
+
+func (s *Summary) count(n *pb.Node, by int64) {
 	switch n.Type {
 	case pb.NodeType_NODE_TYPE_SESSION:
-		s.Sessions++
+		s.Sessions += by
 	case pb.NodeType_NODE_TYPE_PROMPT:
-		s.Prompts++
+		s.Prompts += by
 	case pb.NodeType_NODE_TYPE_RESPONSE:
-		s.Responses++
+		s.Responses += by
 	case pb.NodeType_NODE_TYPE_TOOL_INVOCATION:
-		s.ToolInvocations++
+		s.ToolInvocations += by
 		if n.GetToolInvocation().GetStatus() == records.StatusFailed {
-			s.FailedToolInvocations++
+			s.FailedToolInvocations += by
 		}
 	case pb.NodeType_NODE_TYPE_AGENT:
-		s.Agents++
+		s.Agents += by
 	case pb.NodeType_NODE_TYPE_TEMPLATE:
-		s.Templates++
+		s.Templates += by
 	case pb.NodeType_NODE_TYPE_MEMORY:
-		s.Memories++
+		s.Memories += by
 	default: // hidden, as in every count
 	}
 }

@@ -105,8 +105,8 @@ func (o Options) problem(p Problem) {
 
 // Summary counts the records that were read, and their outcomes.
 type Summary struct {
-	// Sessions to Skipped count records read, the same on each import of the same files. An agent or template that
-	// several conversations share counts once.
+	// Sessions to Skipped count records read, the same on each import of the same files, less the messages and calls that
+	// an erasure keeps out. An agent or template that several conversations share counts once.
 	Sessions        int64 `json:"sessions"`
 	Prompts         int64 `json:"prompts"`
 	Responses       int64 `json:"responses"`
@@ -135,6 +135,8 @@ type Summary struct {
 	FilesAlreadyImported int64 `json:"files_already_imported,omitempty"`
 	// SkippedMemories are those of Memories that the server did not store. They count in Skipped too.
 	SkippedMemories int64 `json:"memories_skipped,omitempty"`
+	// SkippedErased are those of Skipped that Options.IncludeErased would store.
+	SkippedErased int64 `json:"skipped_erased,omitempty"`
 }
 
 // Stopped is the error of an import under Options.Strict.
@@ -170,6 +172,7 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	run.sender.withoutPlugins = o.WithoutPlugins
 	run.merger = &merger{sender: run.sender, problem: run.problem, note: run.note, sessions: run.sessions, chatNoteOf: map[[2]string]*chatNote{}}
 	run.merger.follows = o.follows
+	run.merger.uncount = func(g Graph) { run.summary.add(g, -1, &run.uncounted) }
 	if o.Graph != nil && !o.DryRun {
 		run.merger.stored = &records.StoredGraph{Ctx: ctx, Graph: o.Graph, Transfer: client}
 	}
@@ -220,9 +223,9 @@ type importRun struct {
 	undated  undatedFiles
 	merger   *merger
 	recorder *recorder
-	// counted are the agents, templates and records of keyed sessions, which count once.
-	counted records.IDSet
-	stop    context.CancelCauseFunc
+	// counted are the agents, templates and records of keyed sessions, which count once. uncounted were left out later.
+	counted, uncounted records.IDSet
+	stop               context.CancelCauseFunc
 
 	// othersCreated counts memories and scores.
 	othersCreated int64
@@ -235,6 +238,9 @@ func (r *importRun) problem(p Problem) {
 	r.problems.Lock()
 	defer r.problems.Unlock()
 	r.summary.Skipped++
+	if isAboutErased(p.Reason) {
+		r.summary.SkippedErased++
+	}
 	r.options.problem(p)
 	if r.options.Strict {
 		r.stop(&Stopped{p})
@@ -379,21 +385,7 @@ func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) 
 // graph counts the records of one session and passes them on. Agents, templates and the records of a session that
 // several files describe count once.
 func (r *importRun) graph(g Graph, source string) error {
-	for _, n := range g.Shared {
-		if r.counted.Add(n.Id) {
-			r.summary.count(n)
-		}
-	}
-	for _, n := range g.Nodes {
-		if !g.Keyed || r.counted.Add(n.Id) {
-			r.summary.count(n)
-		}
-	}
-	for _, e := range g.Edges {
-		if !g.Keyed || r.counted.Add(e.Id) {
-			r.summary.Edges++
-		}
-	}
+	r.summary.add(g, 1, &r.counted)
 	if r.options.DryRun {
 		r.sessions(g)
 		return nil

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -308,4 +309,21 @@ func TestADKTextsAreByteIdentical(t *testing.T) {
 		}
 	}
 	sameTexts(t, path, []texts{want})
+}
+
+func TestAnEmptyAnswerOfAnEndedCallIsAResponse(t *testing.T) {
+	const messages = `"model":"m","messages":[{"role":"user","content":"Why?"}]`
+	for text, want := range map[string]int64{
+		`{"model":"m","prompt":"Why?","response":"","usage":{"prompt_tokens":9,"completion_tokens":4000}}`: 1,
+		`{` + messages + `,"completion":null,"latency_ms":900}`:                                            1,
+		"prompt,response,completion_tokens\nWhy?,,4000\nHow?,So.,4\n":                                      2,
+		`{` + messages + `,"response":null}`:                                                               0,
+		"prompt,response\nWhy?,\nHow?,So.\n":                                                               1,
+	} {
+		open := func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(text)), nil }
+		s, err := Import(t.Context(), nil, []Source{{Name: "log", Open: open}}, Options{DryRun: true})
+		if err != nil || s.Responses != want || s.Skipped > 0 {
+			t.Errorf("%s: got %+v, %v, want %d responses", text, s, err, want)
+		}
+	}
 }

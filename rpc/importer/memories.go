@@ -28,6 +28,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/mcp"
 )
@@ -277,12 +278,12 @@ func (w *memoryWriter) create(batch []pendingMemory) error {
 	if len(batch) == 0 {
 		return nil
 	}
-	client := graphgrpc.NewMemoryServiceClient(w.conn)
+	memories := graphgrpc.NewMemoryServiceClient(w.conn)
 	req := &pb.BatchMemoriesRequest{Imported: true}
 	for _, m := range batch {
 		req.Puts = append(req.Puts, m.put)
 	}
-	_, err := client.Batch(w.ctx, req)
+	_, err := memories.Batch(w.ctx, req)
 	exists := status.Code(err) == codes.Aborted
 	switch m := batch[0]; {
 	case err == nil:
@@ -298,16 +299,51 @@ func (w *memoryWriter) create(batch []pendingMemory) error {
 		w.skipped++
 		w.problem(m.where, "%s", w.explain(err))
 	default:
-		stored, err := client.Get(w.ctx, &pb.MemoryRef{Namespace: m.put.Namespace, Key: m.put.Key})
+		difference, err := w.compareWithStored(memories, m.put)
 		if err != nil {
 			return err
 		}
-		if stored.Text == m.put.Text && jsonvalue.Compact([]byte(stored.Json)) == jsonvalue.Compact([]byte(m.put.Json)) {
+		if difference == "" {
 			w.unchanged++
 		} else {
 			w.skipped++
-			w.problem(m.where, "the memory %q is stored with another or a masked value, which stays", records.CutLong(m.put.Key))
+			w.problem(m.where, "the memory %q is stored %s", records.CutLong(m.put.Key), difference)
 		}
 	}
 	return nil
+}
+
+// compareWithStored says how the memory that has the key of a put differs from it, or returns "".
+func (w *memoryWriter) compareWithStored(memories graphgrpc.MemoryServiceClient, put *pb.PutMemoryRequest) (string, error) {
+	stored, err := memories.Get(w.ctx, &pb.MemoryRef{Namespace: put.Namespace, Key: put.Key})
+	if err != nil {
+		return "", err
+	}
+	userIn := func(metadata map[string]string) string { return cmp.Or(metadata["user_id"], metadata["user"]) }
+	user := userIn(put.Metadata)
+	isSameUser := userIn(stored.Metadata) == user
+	if !isSameUser && user != "" && mask.In(userIn(stored.Metadata)) { // only the server knows whom a mask stands for
+		isSameUser, err = w.belongsTo(memories, stored, user)
+	}
+	switch {
+	case err != nil:
+		return "", err
+	case !isSameUser:
+		return "for another user, and stays; to give each user a namespace, pass -n 'users/{user_id}'", nil
+	case stored.Text != put.Text || jsonvalue.Compact([]byte(stored.Json)) != jsonvalue.Compact([]byte(put.Json)):
+		return "with another or a masked value, which stays", nil
+	}
+	return "", nil
+}
+
+func (w *memoryWriter) belongsTo(memories graphgrpc.MemoryServiceClient, stored *pb.Memory, user string) (bool, error) {
+	req := &pb.ListMemoriesRequest{Namespace: stored.Namespace, User: user, IncludeQuarantined: true}
+	for {
+		page, err := memories.List(w.ctx, req)
+		isListed := slices.ContainsFunc(page.GetMemories(), func(m *pb.Memory) bool { return m.Id == stored.Id })
+		if isListed || page.GetNextPageToken() == "" {
+			return isListed, err
+		}
+		req.PageToken = page.NextPageToken
+	}
 }

@@ -29,6 +29,8 @@ type merger struct {
 	note    func(Note)
 	// sessions receives each graph with the ids under which it is stored.
 	sessions func(Graph)
+	// uncount receives the records that a removal keeps out.
+	uncount func(Graph)
 
 	// follows is that of Options.
 	follows bool

@@ -71,6 +71,18 @@ func (p *placement) omitRemoved(r removal) (count int) {
 	return count
 }
 
+// omitted returns the records that are left out, and the session if it has no others.
+func (p *placement) omitted() Graph {
+	g := Graph{Keyed: p.Keyed}
+	isOmitted := func(id string) bool { return p.actions[id] == actionOmit }
+	g.Nodes = slices.DeleteFunc(slices.Clone(p.Nodes), func(n *pb.Node) bool { return !isOmitted(n.Id) })
+	if len(g.Nodes) == len(p.Nodes)-1 {
+		return Graph{Keyed: p.Keyed, Nodes: p.Nodes, Edges: p.Edges}
+	}
+	g.Edges = slices.DeleteFunc(slices.Clone(p.Edges), func(e *pb.Edge) bool { return !isOmitted(e.FromNodeId) && !isOmitted(e.ToNodeId) })
+	return g
+}
+
 // successor returns the session that takes the nodes from first on. It inherits the metadata of the one before it, so
 // that filters, retention and erasure cover both.
 func successor(previous *records.StoredSession, metadata map[string]string, first *pb.Node) *pb.Node {
@@ -209,6 +221,7 @@ func (m *merger) place(g *sourcedGraph, c *chain, actions map[string]action, rem
 	}
 	if erased > 0 {
 		m.problem(g.problem("%s, and %s %s not dated after that", removed, plural.Count(erased, "message"), plural.Choose(erased, "is", "are")))
+		m.uncount(p.omitted())
 		p.keepIdentifiers()
 		needsSuccessor = needsSuccessor || c.sessions == nil
 	}

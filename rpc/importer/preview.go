@@ -102,7 +102,7 @@ func (p *preview) close(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		summary.count(n.Node)
+		summary.count(n.Node, 1)
 		isCountedTool := n.GetToolInvocation() != nil && !n.GetRecording().GetInferred()
 		if id := n.GetRecording().GetToolCallId(); isCountedTool && len(id) >= records.MinUniqueIDBytes {
 			toolCalls[n.SessionId+id]++

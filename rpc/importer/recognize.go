@@ -163,6 +163,8 @@ func (r *reader) members(it *input.Item, depth int) error {
 		isChatGPT := it.Fields.Present("mapping") && it.Fields.Present("create_time")
 		if string(it.Fields["chat_messages"]) == "[]" || isChatGPT && !bytes.Contains(it.Raw, []byte(`"author"`)) {
 			r.out.Note(it.Where, "is a conversation without messages") // exports keep those that were opened or deleted
+		} else if it.Fields["memory"] != nil && !it.Fields.Filled("memory") {
+			r.problem(it.Where, "has an empty memory")
 		} else if slices.ContainsFunc(conversation.ListKeys, func(key string) bool { return string(it.Fields[key]) == "[]" }) {
 			r.problem(it.Where, "is no conversation: its list holds no messages")
 		} else if at := slices.IndexFunc(conversation.ListKeys, func(key string) bool { return jsonvalue.FirstFields(it.Fields[key]) != nil }); at >= 0 {

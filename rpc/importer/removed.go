@@ -4,12 +4,15 @@ package importer
 
 import (
 	"context"
+	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/metadata"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -33,6 +36,37 @@ func (m *merger) removalOf(result *pb.ImportConversationResult) removal {
 		return removal{deleted, "its session was deleted"}
 	}
 	return removal{erased, "it or its user was erased"}
+}
+
+// isAboutErased recognizes a problem that IncludeErased avoids. The server's warnings about calls and spans have no code.
+func isAboutErased(reason string) bool {
+	return strings.Contains(reason, " was erased") || strings.Contains(reason, "this memory was deleted at ")
+}
+
+// withoutErased returns the events that no warning of the server refuses as erased.
+func withoutErased(events []records.Event, warnings []*pb.ImportWarning) (kept []records.Event) {
+	calls, spans := map[int32]bool{}, map[string]bool{}
+	for _, w := range warnings {
+		switch {
+		case !w.Refused || !isAboutErased(w.Message):
+		case w.Call != nil:
+			calls[*w.Call] = true
+		default:
+			spans[spanPrefix.FindString(w.Message)] = true
+		}
+	}
+	call := int32(-1)
+	for _, e := range events {
+		isErased := spans[fmt.Sprintf("span %x: ", e.Span.GetSpanId())]
+		if e.Call != nil || e.Answer != nil {
+			call++
+			isErased = calls[call]
+		}
+		if !isErased {
+			kept = append(kept, e)
+		}
+	}
+	return kept
 }
 
 // covers reports whether a message with a date, which is zero if it has none, must be left out.

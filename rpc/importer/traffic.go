@@ -3,6 +3,7 @@ package importer
 // This file sends spans and calls to the server, which records them as it records those of an application.
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -179,17 +180,26 @@ func (r *recorder) batch(events []records.Event, source string, isNew bool) erro
 		return err
 	}
 	req := &pb.ImportRequest{Traffic: traffic, WithoutPlugins: r.run.options.WithoutPlugins}
-	reply, err := r.preview.add(r.ctx, req, events, source)
-	if err != nil || !isNew {
-		return err
-	}
-	if !r.run.options.DryRun {
+	var reply *pb.ImportResponse
+	if isNew && !r.run.options.DryRun {
 		reply, err = sendOne(r.ctx, r.client, req)
 		if err != nil {
 			return err
 		}
 		r.created += reply.NodesCreated + reply.EdgesCreated
 	}
+	if kept := withoutErased(events, reply.GetTraffic().GetWarnings()); len(kept) < len(events) {
+		events = kept
+		req.Traffic, _, err = encodeEvents(kept)
+		if err != nil {
+			return err
+		}
+	}
+	previewed, err := r.preview.add(r.ctx, req, events, source)
+	if err != nil || !isNew {
+		return err
+	}
+	reply = cmp.Or(reply, previewed)
 	for _, id := range reply.Traffic.SessionIds {
 		r.session(id)
 	}

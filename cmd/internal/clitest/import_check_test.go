@@ -32,7 +32,12 @@ func TestImportMemories(t *testing.T) {
 	const mem0 = `{"results":[{"id":"m1","memory":"Lives in Porto","metadata":null,"user_id":"bob","role":"user"},
 {"id":"m2","memory":"Lives in Ghent","user_id":"eve"},{"id":"m3","memory":"Is brief","agent_id":"desk"},
 {"id":"m4","memory":"Keeps bees","user_id":"[mail]"}]}`
+	const oneKey = "user_id,key,text\nada@example.com,diet,Is vegetarian\nbob@example.com,diet,Is vegetarian\n"
 	for _, c := range []struct{ input, args, want string }{
+		{oneKey, "import - -n plain", `line 3: the memory "diet" is stored for another user`},
+		{`[{"id":"e","memory":"","role":"user"},{"id":"f","memory":"Sails","role":"user"}]`, "import - -n empty", "1 record created"},
+		{"id,memory,role\ng,,user\nh,Rows,user\n", "import - -n empty", "line 2: has an empty memory"},
+		{"prompt,gpt\na,b\nc,d\ne,f\n", "import -", "--column NAME=response\nskipped: 2 more"},
 		{file, "import - -n app", "5 records created, 0 already"},
 		{file, "import - -n app", "0 records created, 5 already"},
 		{`{"namespace":"app/users/ada","key":"drink","text":"Coffee"}`, "import -", `"drink" is stored with another`},
@@ -56,6 +61,8 @@ func TestImportMemories(t *testing.T) {
 		{file, "import - -n users/{user_id}", "line 1: is a record of a knowledge graph"},
 		{"", "plugin enable pii_redactor", "pii_redactor"},
 		{`{"memory":"Rows","user_id":"ada@example.com"}`, "import - -n users/{user_id}", "would mask the value that fills in the namespace"},
+		{oneKey, "import - -n masked", "1 record created, 0 already existed, 1 memory not stored"},
+		{oneKey, "import - -n masked", "0 records created, 1 already existed, 1 memory not stored"},
 	} {
 		r := execute(t, c.input, append(strings.Fields(c.args), "--address", s.api)...)
 		if !strings.Contains(r.out+r.err, c.want) {

@@ -30,9 +30,14 @@ func (f *forgetful) importOptions(o importer.Options) importer.Options {
 // importText imports a text, and returns how much it skipped.
 func (f *forgetful) importText(text string, o importer.Options) int64 {
 	f.t.Helper()
+	return f.importSummary(text, o).Skipped
+}
+
+func (f *forgetful) importSummary(text string, o importer.Options) importer.Summary {
+	f.t.Helper()
 	source := importer.Source{Name: "file", Open: func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(text)), nil }}
 	client := graphgrpc.NewGraphTransferServiceClient(f.conn)
-	return must[importer.Summary](f.t)(importer.Import(f.t.Context(), client, []importer.Source{source}, f.importOptions(o))).Skipped
+	return must[importer.Summary](f.t)(importer.Import(f.t.Context(), client, []importer.Source{source}, f.importOptions(o)))
 }
 
 // passDays moves the clock past the marks that refuse late calls.
@@ -77,8 +82,10 @@ func TestAnImportDoesNotUndoAnErasureFortyDaysLater(t *testing.T) {
 			f.passDays(40)
 
 			for name, file := range map[string]string{"the old file": old, "an undated file": filesOfAda("walnuts", "")[kind]} {
-				if f.importText(file, o) == 0 {
-					t.Errorf("%s: nothing counts as skipped", name)
+				s := f.importSummary(file, o)
+				imported := s.Records() - s.SkippedMemories + s.Created + s.Unchanged
+				if s.Skipped == 0 || s.SkippedErased != s.Skipped || imported != 0 {
+					t.Errorf("%s: got %+v, want everything skipped as erased", name, s)
 				}
 				f.wantStored(name, "walnut", false)
 			}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
@@ -124,7 +125,9 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 		return fmt.Errorf("%s: contains no .json, .jsonl, .ndjson, .traj, .csv, .tsv, .yaml, .zip or .eval file", strings.Join(paths, ", "))
 	}
 	var first string
-	var problems, warnings, items int
+	var problems, warnings int
+	var items atomic.Int64 // the sender reports problems from its own goroutine
+	var namesColumn bool
 	notes := map[string]int{} // by label
 	listed := 0
 	ofFile := map[string]int{}
@@ -134,10 +137,15 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 	}
 	progress, finish := progress(c, sources)
 	options.Progress = progress
+	var previous importer.Problem
 	options.Problem = func(p importer.Problem) {
 		problems++
 		ofFile[p.Source]++
-		if c.Verbose || listed < MaxProblems && ofFile[p.Source] <= most {
+		// Before anything was read, equal problems have one cause, such as the header of a table.
+		isRepeat := items.Load() == 0 && p.Source == previous.Source && p.Reason == previous.Reason
+		previous = p
+		fits := listed < MaxProblems && ofFile[p.Source] <= most
+		if c.Verbose || fits && !isRepeat {
 			listed++
 			printProblem(c, p)
 		}
@@ -145,6 +153,7 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 	options.Note = func(n importer.Note) {
 		label := labelOf(n)
 		notes[label]++
+		namesColumn = namesColumn || strings.Contains(n.Reason, "--column NAME=")
 		if notes[label] <= MaxProblems || c.Verbose {
 			printNote(c, n)
 		}
@@ -155,7 +164,7 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 			printImportWarning(c, p)
 		}
 	}
-	options.Item = func(string, importer.Format) { items++ }
+	options.Item = func(string, importer.Format) { items.Add(1) }
 	options.Session = func(id string) { first = cmp.Or(first, id) }
 	summary, err := importer.Import(ctx, c.Transfer, sources, options)
 	finish()
@@ -175,11 +184,14 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 	if err != nil {
 		return errors.Join(err, shown)
 	}
-	hasNoRecords := summary.Records() == 0 && summary.FilesAlreadyImported == 0
-	if hasNoRecords && (items == 0 || summary.Skipped > 0) {
+	hasNoRecords := summary.Records()+summary.FilesAlreadyImported+summary.SkippedErased == 0
+	if hasNoRecords && namesColumn {
+		return fmt.Errorf("%s: nothing found; name its columns with --column", strings.Join(paths, ", "))
+	}
+	if hasNoRecords && (items.Load() == 0 || summary.Skipped > 0) {
 		return fmt.Errorf("%s: nothing found; formats are %v", strings.Join(paths, ", "), importer.Formats())
 	}
-	if items > 0 && summary.EmptyItems >= int64(items) {
+	if items.Load() > 0 && summary.EmptyItems >= items.Load() {
 		return fmt.Errorf("%s: nothing usable found: no prompt or answer has text", strings.Join(paths, ", "))
 	}
 	return shown
@@ -246,6 +258,9 @@ func importText(s importer.Summary, first string, dryRun, whole bool) string {
 	}
 	if !whole {
 		return text + ", as far as the server confirmed; run the import again to complete it"
+	}
+	if s.SkippedErased > 0 {
+		text += "\nwhat was erased or deleted is not stored again; for a user who has returned, pass --include-erased"
 	}
 	if first != "" {
 		text += "\nview a session: memory-graph session show " + first

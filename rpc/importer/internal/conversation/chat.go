@@ -266,6 +266,8 @@ func readCall(s *records.Builder, c *Conversation, name string) modelCall {
 	for _, m := range call.input {
 		m.host = cmp.Or(m.host, d.host)
 	}
+	hasEnded := d.Usage.Stated() || d.latencyMs > 0 || d.finish != ""
+	answeredNothing := hasEnded && c.hasBlankAnswerMember() // a model can spend its whole limit on reasoning
 	last := len(call.input) - 1
 	if last >= 0 && call.output == nil && call.input[last].Role == message.Assistant {
 		// The item describes its last answer, or sums up all; either way the tokens count once.
@@ -279,7 +281,7 @@ func readCall(s *records.Builder, c *Conversation, name string) modelCall {
 			call.input[last].fill(Details{latencyMs: d.latencyMs})
 		}
 		noteLikelyColumns(s, call.input[last], c.rest)
-	} else if call.output != nil || d.failure != "" {
+	} else if call.output != nil || d.failure != "" || answeredNothing {
 		call.output = withDetails(call.output, d, name)
 		call.start = cmp.Or(call.start, call.output[0].Time)
 		noteLikelyColumns(s, call.output[0], c.rest)

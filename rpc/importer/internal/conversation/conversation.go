@@ -239,10 +239,13 @@ func (c *Conversation) isRequest() bool {
 // hasBlankAnswer recognizes a prompt beside a member for its answer that is null or empty.
 func (c *Conversation) hasBlankAnswer() bool {
 	unanswered := c.prompt != "" && c.answers == nil
-	return unanswered && !slices.Contains([]string{"message", "user", "request"}, c.key) &&
-		slices.ContainsFunc(AnswerKeys, func(key string) bool {
-			return c.rest[key] != nil && !c.rest.Filled(key) && !slices.Contains([]string{"result", "res", "stream", "events"}, key)
-		})
+	return unanswered && !slices.Contains([]string{"message", "user", "request"}, c.key) && c.hasBlankAnswerMember()
+}
+
+func (c *Conversation) hasBlankAnswerMember() bool {
+	return slices.ContainsFunc(AnswerKeys, func(key string) bool {
+		return c.rest[key] != nil && !c.rest.Filled(key) && !slices.Contains([]string{"result", "res", "stream", "events"}, key)
+	})
 }
 
 // groupID returns what joins a call with other rows of its file: its conversation or, for half a call, its request id,

@@ -276,5 +276,5 @@ func StructureIn(text string) (json.RawMessage, bool) {
 
 // isMemory reports whether an object is a memory of mem0, which may keep the role of the message that it was made of.
 func isMemory(f jsonvalue.Fields) bool {
-	return f.FirstText("memory") != "" && contentKey(f) == "" && !f.Present("tool_calls")
+	return f["memory"] != nil && contentKey(f) == "" && !f.Present("tool_calls")
 }

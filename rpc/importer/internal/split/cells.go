@@ -20,12 +20,12 @@ func InColumns(column string, names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return jsonvalue.PlainKey(name) == column })
 }
 
-// A columnKind says whether a column holds users' text, and whether that is an answer.
-type columnKind struct{ text, content, answer, count, duration bool }
+// A columnKind says whether a column holds users' text, and whether an empty cell of it stays as null.
+type columnKind struct{ text, content, nullable, count, duration, role bool }
 
 func kindOfColumn(name string) columnKind {
 	content := InColumns(name, conversation.ContentKeys) && !InColumns(name, []string{"parts", "message"})
-	return columnKind{content: content, answer: InColumns(name, conversation.AnswerKeys),
+	return columnKind{content: content, nullable: InColumns(name, conversation.AnswerKeys), role: name == "role",
 		count:    jsonvalue.IsTokenCount(name) && strings.Contains(jsonvalue.PlainKey(name), "token"),
 		duration: strings.HasSuffix(conversation.UsualKeys[jsonvalue.PlainKey(name)], "_ms"),
 		text: !InColumns(name, []string{"parts"}) &&
@@ -75,6 +75,7 @@ func (s *rowSplitter) readCells(record []string, where string) {
 		for _, name := range s.table.Columns {
 			s.kinds = append(s.kinds, kindOfColumn(s.Source.Columns.Name(name)))
 		}
+		s.keepEmptyMemories()
 	}
 	for i, cell := range record {
 		if !s.kinds[i].text && conversation.IsNullWord(cell) {
@@ -94,6 +95,16 @@ func (s *rowSplitter) readCells(record []string, where string) {
 				record[i] = string(raw)
 			}
 		}
+	}
+}
+
+// keepEmptyMemories keeps the row of an empty memory from being read as a message, because it has a role.
+func (s *rowSplitter) keepEmptyMemories() {
+	at := slices.IndexFunc(s.table.Columns, func(name string) bool { return s.Source.Columns.Name(name) == "memory" })
+	hasRole := slices.ContainsFunc(s.kinds, func(k columnKind) bool { return k.role })
+	hasContent := slices.ContainsFunc(s.kinds, func(k columnKind) bool { return k.content })
+	if at >= 0 && hasRole && !hasContent {
+		s.kinds[at].nullable = true
 	}
 }
 

@@ -181,7 +181,7 @@ func (s *rowSplitter) next() (json.RawMessage, string, error) {
 		}
 		if cell != "" {
 			row[name] = cell
-		} else if !s.table.Verbatim && s.kinds[i].answer {
+		} else if !s.table.Verbatim && s.kinds[i].nullable {
 			row[name] = nil
 		}
 	}
