@@ -19,6 +19,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/names"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
@@ -267,7 +268,7 @@ func (s *Server) derivedConsumers() []derived.Consumer {
 	}
 	usageIndex := usage.Consumer(s.cfg.UsageMetadataKeys)
 	usageIndex.Deferrable = s.pluginsAreIdle // otherwise a search reads its rows, in omittedSessions
-	return append(consumers, usageIndex, ownership.Consumer(), erase.EventIndex())
+	return append(consumers, usageIndex, ownership.Consumer(), erase.EventIndex(), names.Consumer())
 }
 
 func (s *Server) indexStepBytes() int {

@@ -72,12 +72,22 @@ func TestASourceQuarantineReachesAFactThatQuotesAnArchivedDocument(t *testing.T)
 
 func TestASourceQuarantineFindsImportedDocuments(t *testing.T) {
 	t.Parallel()
-	source, r := start(t), startOtherCluster(t, fsm.FeatureLevel)
+	source := start(t)
 	source.poison("bad.md")
-	r.importFrom(source)
-	r.quarantineSource("bad.md")
-	must[int](t)(0, r.server.RefreshQuarantines(t.Context()))
-	r.wantMemories(&pb.ListMemoriesRequest{})
+	for _, indexed := range []string{"never", "before the import", "after the import"} {
+		r := startOtherCluster(t, fsm.FeatureLevel)
+		if indexed == "before the import" {
+			r.session()
+			r.buildNames()
+		}
+		r.importFrom(source)
+		if indexed == "after the import" {
+			r.buildNames()
+		}
+		r.quarantineSource("bad.md")
+		must[int](t)(0, r.server.RefreshQuarantines(t.Context()))
+		r.wantMemories(&pb.ListMemoriesRequest{})
+	}
 }
 
 func TestASourceQuarantineKeepsWhatItReachedJustBeforeADeletion(t *testing.T) {

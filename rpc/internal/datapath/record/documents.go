@@ -27,10 +27,11 @@ func storeDocuments(d *txn.Draft, session *txn.Session, notes *request.Notes, al
 			n.Recording.Text = doc.Text
 			n.Recording.Keys = [][]byte{digest, recorded.DocumentKey(session.ID, digest)}
 			n.Recording.Document = &pb.StoredDocument{Id: doc.Id, Source: doc.Source, RetrievedAt: stored.Timestamp(retrieved)}
-			for _, field := range [][2]string{{"source", doc.Source}, {"id", doc.Id}, {"text", doc.Text}} {
-				if field[1] != "" {
-					stored.AddKey(n, d.Digests().Sum("document "+field[0], field[1]))
-				}
+			for _, key := range recorded.DocumentNameKeys(d.Digests(), doc.Source, doc.Id) {
+				stored.AddKey(n, key)
+			}
+			if doc.Text != "" {
+				stored.AddKey(n, d.Digests().Sum("document text", doc.Text))
 			}
 			if !screening.For(d, notes).Node(n, nil, "documents["+strconv.Itoa(i)+"]") {
 				continue

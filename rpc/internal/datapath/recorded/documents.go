@@ -39,8 +39,18 @@ func DocumentKey(sessionID string, digest []byte) []byte {
 
 // DocumentKeys returns the lookup keys of the documents that were sent with a name as their source or their id.
 func DocumentKeys(snap *txn.Snapshot, name string) [][]byte {
-	d := keyed.New(keyed.SecretOf(snap.Digester()))
-	return [][]byte{d.Sum("document source", name), d.Sum("document id", name)}
+	return DocumentNameKeys(keyed.New(keyed.SecretOf(snap.Digester())), name, name)
+}
+
+// DocumentNameKeys returns the lookup keys of a document's source and id. An empty name has none.
+func DocumentNameKeys(d *keyed.Digester, source, id string) (keys [][]byte) {
+	if source != "" {
+		keys = append(keys, d.Sum("document source", source))
+	}
+	if id != "" {
+		keys = append(keys, d.Sum("document id", id))
+	}
+	return keys
 }
 
 // RetrievedAt returns when a document was first retrieved in its session.

@@ -3,11 +3,14 @@ package provenance
 import (
 	"cmp"
 	"iter"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/names"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // An InputKey identifies a document, a memory or a prompt version across sessions.
@@ -99,7 +102,7 @@ func (in *InputReader) TraceSources(traceID string) (sources []string, err error
 	return sources, cmp.Or(err, r.err)
 }
 
-// maxComparedDocuments bounds the documents of a session that MayHaveSource reads.
+// maxComparedDocuments bounds the documents that MayHaveSource and SessionsWithSource read.
 const maxComparedDocuments = 1000
 
 // MayHaveSource reports whether a session may have a document with the given source, as TraceSources names it. It
@@ -118,6 +121,30 @@ func MayHaveSource(v graph.View, session graph.Position, source string) (bool, e
 		}
 	}
 	return false, nil
+}
+
+// SessionsWithSource returns at least the sessions for which MayHaveSource finds a document. It returns nil if the
+// documents are too many, or cannot be looked up: the index is incomplete, or the source may be a shortened name.
+func SessionsWithSource(st *txn.Snapshot, source string) (map[graph.Position]bool, error) {
+	index, err := names.Open(st)
+	if err != nil || !index.IsComplete() || strings.HasSuffix(source, ellipsis) {
+		return nil, err
+	}
+	groups := []iter.Seq2[stored.Node, error]{index.UnkeyedDocuments(source)}
+	for _, key := range append(recorded.DocumentKeys(st, source), recorded.ArchivedDocumentKey(source)) {
+		groups = append(groups, stored.Lookup(recorded.WithFacts(st.Graph), key))
+	}
+	sessions, read := map[graph.Position]bool{}, 0
+	for _, documents := range groups {
+		for n, err := range documents {
+			read++
+			if err != nil || read > maxComparedDocuments {
+				return nil, err
+			}
+			sessions[n.Record.Session] = true
+		}
+	}
+	return sessions, nil
 }
 
 // promptVersion returns the prompt that a call names, or else the template of its message, or nil.

@@ -14,6 +14,8 @@ import (
 // maxTextRunes bounds each text of a reply.
 const maxTextRunes = 240
 
+const ellipsis = "…"
+
 // shorten cuts a text after maxTextRunes characters, and marks the cut with an ellipsis. It copies a shortened text, so
 // that the original can be freed.
 func shorten(text string) string {
@@ -21,7 +23,7 @@ func shorten(text string) string {
 	for i := range text {
 		runes++
 		if runes > maxTextRunes {
-			return strings.Clone(text[:i]) + "…"
+			return strings.Clone(text[:i]) + ellipsis
 		}
 	}
 	return text

@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/names"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -127,13 +128,13 @@ func extend(st *txn.Snapshot, rows *derived.Reader, walks []*walk) error {
 	if err != nil {
 		return err
 	}
-	var names []string
+	var sources []string
 	for _, w := range walks {
 		if !w.scanned && w.DocumentName != "" {
-			names = append(names, w.DocumentName)
+			sources = append(sources, w.DocumentName)
 		}
 	}
-	named, err := documentsNamed(st.Graph, names...)
+	named, err := documentsNamed(st, sources...)
 	if err != nil {
 		return err
 	}
@@ -155,26 +156,29 @@ func extend(st *txn.Snapshot, rows *derived.Reader, walks []*walk) error {
 	return nil
 }
 
-// documentsNamed returns the documents that have each name as their source or id. An imported document has the lookup
-// keys of another cluster, so only this scan finds it.
-func documentsNamed(v graph.View, names ...string) (map[string][]provenance.Reached, error) {
-	if len(names) == 0 {
+// documentsNamed returns, for each source, the documents with that source or id that the keys of a walk may not find.
+func documentsNamed(st *txn.Snapshot, sources ...string) (map[string][]provenance.Reached, error) {
+	if len(sources) == 0 {
 		return nil, nil
 	}
+	index, err := names.Open(st)
+	if err != nil {
+		return nil, err
+	}
 	found := map[string][]provenance.Reached{}
-	for document, err := range stored.Walk(v, graph.Walk{Type: stored.DocumentType}) {
+	for document, err := range index.UnkeyedDocuments(sources...) {
 		if err != nil {
 			return nil, err
 		}
 		d := document.Recording.GetDocument()
-		for _, name := range names {
+		for _, name := range sources {
 			if d.GetSource() == name || d.GetId() == name {
 				found[name] = append(found[name], provenance.Reached{ID: document.Id})
 			}
 		}
 	}
-	for _, name := range names {
-		for document, err := range stored.Lookup(recorded.WithFacts(v), recorded.ArchivedDocumentKey(name)) {
+	for _, name := range sources {
+		for document, err := range stored.Lookup(recorded.WithFacts(st.Graph), recorded.ArchivedDocumentKey(name)) {
 			if err != nil {
 				return nil, err
 			}

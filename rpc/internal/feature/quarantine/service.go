@@ -172,7 +172,7 @@ func firstWalk(st *txn.Snapshot, n *pb.Node, req *pb.CreateQuarantineRequest) (*
 	q := n.Recording.GetQuarantine()
 	if req.Source != "" {
 		q.DocumentDigest = slices.Concat(recorded.DocumentKeys(st, req.Source)...)
-		named, err := documentsNamed(st.Graph, req.Source)
+		named, err := documentsNamed(st, req.Source)
 		if err != nil {
 			return nil, err
 		}

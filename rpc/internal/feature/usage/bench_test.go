@@ -105,7 +105,9 @@ func BenchmarkUsage(b *testing.B) {
 			for b.Loop() {
 				rows, err := indexer.Read(b.Context(), Name, graph.DefaultTenant)
 				succeed(b, err)
-				succeed(b, query(&Reader{View: rows.Snapshot.View(rows.Tenant), Rows: rows.Tx, MetadataKeys: keys}))
+				r := readerOf(b, rows)
+				r.MetadataKeys = keys
+				succeed(b, query(r))
 				rows.Close()
 			}
 			b.ReportMetric(float64(b.Elapsed().Microseconds())/1000/float64(b.N), "ms/op")

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/names"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
@@ -212,7 +213,7 @@ func (l *stepListing) countSpansOf(trace traceKey) error {
 
 // countSessionKeys returns the number of different keys among the sessions that start in a span. With an error it
 // returns the number so far. A masked key counts once for each session, unless it is a token, because different keys
-// may have the same mask. It reads the sessions' nodes, because the index has only digests of metadata.
+// may have the same mask.
 func (r *Reader) countSessionKeys(ctx context.Context, started span) (int, error) {
 	var sessions []graph.Position
 	err := r.Rows.Scan(derived.Range{Kind: kindTerm, Prefix: []byte(anySession)}, func(key, _ []byte) (bool, error) {
@@ -229,17 +230,19 @@ func (r *Reader) countSessionKeys(ctx context.Context, started span) (int, error
 		return 0, err
 	}
 	slices.Sort(sessions)
-	nodes := r.live.NodeReader()
-	defer nodes.Close()
+	index, err := names.Open(r.state)
+	if err != nil {
+		return 0, err
+	}
 	seen := map[[graph.LookupKeyBytes]byte]bool{}
 	for _, at := range sessions {
-		n, err := stored.Decode(nodes.NodeAt(at))
+		session, err := index.Session(at)
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return len(seen), err
 		}
-		key := n.GetSession().GetMetadata()[stored.SessionKeyMetadata]
+		key := session.GetMetadata()[stored.SessionKeyMetadata]
 		if mask.In(key) && !mask.IsToken(key) {
-			key = n.Id
+			key = session.Id
 		}
 		if key != "" {
 			seen[[graph.LookupKeyBytes]byte(stored.PlainKey(key))] = true

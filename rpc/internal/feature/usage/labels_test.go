@@ -274,7 +274,8 @@ func TestLabelsKindsAndTiersAgreeWithSumsOverTheCalls(t *testing.T) {
 		}
 		rows, err := indexer.Read(t.Context(), Name, graph.DefaultTenant)
 		succeed(t, err)
-		r := &Reader{View: rows.Snapshot.View(rows.Tenant), Rows: rows.Tx, Prices: &logpb.Prices{Prices: update.Prices, Defaults: prices.DefaultsOn}}
+		r := readerOf(t, rows)
+		r.Prices = &logpb.Prices{Prices: update.Prices, Defaults: prices.DefaultsOn}
 		h.compareUsage(r, req)
 		h.compareSessions(r, req)
 		rows.Close()

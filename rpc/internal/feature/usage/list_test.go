@@ -20,6 +20,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -322,12 +323,17 @@ func commitTo(t testing.TB, s *store.Store, write func(graph.Tx)) {
 	succeed(t, batch.Commit())
 }
 
+func readerOf(t testing.TB, rows *derived.Reader) *Reader {
+	st := txn.NewSnapshot(t.Context(), rows.Snapshot, rows.Tenant)
+	return &Reader{View: rows.Snapshot.View(rows.Tenant), Rows: rows.Tx, state: st}
+}
+
 func readIndexed(t testing.TB, indexer *derived.Indexer, read func(*Reader)) {
 	succeed(t, indexer.CatchUp())
 	rows, err := indexer.Read(t.Context(), Name, graph.DefaultTenant)
 	succeed(t, err)
 	defer rows.Close()
-	read(&Reader{View: rows.Snapshot.View(rows.Tenant), Rows: rows.Tx})
+	read(readerOf(t, rows))
 }
 
 func TestListsAndScoresAgreeWithAModel(t *testing.T) {

@@ -62,8 +62,6 @@ type aggregation struct {
 	maskedUserKey string
 	maySplitUser  bool
 	unmarked      unmarkedRows
-	// defersIDs is set if the series have stand-ins for the ids of sessions.
-	defersIDs bool
 }
 
 // A level is a table of buckets. Below the finest level are the facts.
@@ -211,6 +209,11 @@ func (a *aggregation) readFacts(ctx context.Context, s span) error {
 func (a *aggregation) readEntries(ctx context.Context, within span) error {
 	if err := a.findScope(ctx); err != nil {
 		return err
+	}
+	if !a.scoped && a.scoredCalls == nil {
+		if err := a.findScoredCalls(ctx); err != nil {
+			return err
+		}
 	}
 	needsSession := len(a.metadataKeys) > 0 || a.groupsBy("session")
 	var key []byte
@@ -400,9 +403,6 @@ func (a *aggregation) reply() (*pb.UsageResponse, error) {
 	}
 	slices.SortFunc(results, a.compare)
 	shown := min(len(results), cmp.Or(int(a.req.Limit), defaultRows))
-	if err := a.resolveSessionIDs(results, shown); err != nil {
-		return nil, err
-	}
 	reply := &pb.UsageResponse{Total: a.total.row(currency), Currency: currency}
 	size := proto.Size(reply)
 	for _, r := range results[:shown] {

@@ -11,11 +11,46 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
+// maxScoredCalls bounds the memory of findScoredCalls.
+const maxScoredCalls = 1 << 20
+
+// findScoredCalls lists the calls of the query's span that have each score. If all entries are read, that is cheaper
+// than a lookup for each.
+func (s *callFilter) findScoredCalls(ctx context.Context) error {
+	s.scoredCalls = map[string]map[graph.Position]bool{}
+	room := maxScoredCalls
+	for _, f := range s.scores {
+		calls := map[graph.Position]bool{}
+		rows := derived.Range{Kind: kindScoreTime, From: scoreTimeKey(f.name, TimeOfCall, s.span.from), To: scoreTimeKey(f.name, TimeOfCall, s.span.to)}
+		err := s.scanEntries(ctx, rows, func(e *entry) (bool, error) {
+			calls[e.call] = true
+			room--
+			return room > 0, nil
+		})
+		if err != nil || room <= 0 {
+			return err
+		}
+		s.scoredCalls[f.name] = calls
+	}
+	return nil
+}
+
+// mayBeScored returns false if findScoredCalls has shown that the call of an entry lacks a score. A tool invocation
+// or a failed step may belong to a call outside the span.
+func (s *callFilter) mayBeScored(e *entry, name string) bool {
+	calls, known := s.scoredCalls[name]
+	isCallInSpan := e.class() == callClass || s.span == allTime
+	return !known || !isCallInSpan || calls[cmp.Or(e.call, e.node)]
+}
+
 // matchesScores applies the conditions on scores to the call of an entry.
 func (s *callFilter) matchesScores(ctx context.Context, e *entry) (bool, error) {
 	call := factKey(e.session, cmp.Or(e.call, e.node))
 	for _, f := range s.scores {
-		ok, err := s.hasScores(ctx, call, []scoreFilter{f})
+		ok, err := f.selectsUnscored(), error(nil)
+		if s.mayBeScored(e, f.name) {
+			ok, err = s.hasScores(ctx, call, []scoreFilter{f})
+		}
 		mayInherit := s.req.WithSessionScores && !f.selectsUnscored() && !e.isAside
 		if err == nil && !ok && mayInherit {
 			ok, err = s.inheritsScore(ctx, e.session, call, f)

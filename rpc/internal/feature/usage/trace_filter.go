@@ -164,14 +164,27 @@ func (l *traceListing) hasSource(row *traceRow) (bool, error) {
 	return false, nil
 }
 
-func (l *traceListing) mayHaveSource(session graph.Position) (bool, error) {
-	if found, known := l.sourceSessions[session]; known {
+// sessionsBeforeLookup is more than a usual page of a common source needs.
+const sessionsBeforeLookup = 200
+
+// mayHaveSource reads the documents of one session after another, which soon fills a page if the source is common.
+// After sessionsBeforeLookup sessions, it tries once to look up all that have the source.
+func (l *traceListing) mayHaveSource(session graph.Position) (found bool, err error) {
+	if found, known := l.sourceSessions[session]; known || l.hasAllSourceSessions {
 		return found, nil
+	}
+	l.comparedSessions++
+	if l.comparedSessions == sessionsBeforeLookup {
+		all, err := provenance.SessionsWithSource(l.state, l.req.Source)
+		if err != nil || all != nil {
+			l.sourceSessions, l.hasAllSourceSessions = all, true
+			return all[session], err
+		}
 	}
 	if l.sourceSessions == nil || len(l.sourceSessions) == maxCachedSessions {
 		l.sourceSessions = map[graph.Position]bool{}
 	}
-	found, err := provenance.MayHaveSource(l.View, session, l.req.Source)
+	found, err = provenance.MayHaveSource(l.View, session, l.req.Source)
 	l.sourceSessions[session] = found
 	return found, err
 }

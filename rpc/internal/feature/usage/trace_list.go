@@ -116,8 +116,10 @@ type traceListing struct {
 	// probe, unless it is nil, applies those filters instead.
 	probe    *traceProbe
 	unscored unscoredFilter
-	// sourceSessions caches mayHaveSource.
-	sourceSessions map[graph.Position]bool
+	// sourceSessions caches mayHaveSource, which has been asked about comparedSessions.
+	sourceSessions       map[graph.Position]bool
+	comparedSessions     int
+	hasAllSourceSessions bool
 	// lowest, unless it is nil, is the lowest rank that can still be on the page.
 	lowest *graph.Place
 	// neighbors, unless it is nil, takes the matches instead of a page.
