@@ -184,17 +184,24 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 	if err != nil {
 		return errors.Join(err, shown)
 	}
-	hasNoRecords := summary.Records()+summary.FilesAlreadyImported+summary.SkippedErased == 0
-	if hasNoRecords && namesColumn {
-		return fmt.Errorf("%s: nothing found; name its columns with --column", strings.Join(paths, ", "))
-	}
-	if hasNoRecords && (items.Load() == 0 || summary.Skipped > 0) {
-		return fmt.Errorf("%s: nothing found; formats are %v", strings.Join(paths, ", "), importer.Formats())
-	}
-	if items.Load() > 0 && summary.EmptyItems >= items.Load() {
-		return fmt.Errorf("%s: nothing usable found: no prompt or answer has text", strings.Join(paths, ", "))
+	if err := checkFound(summary, items.Load(), namesColumn); err != nil {
+		return fmt.Errorf("%s: %w", strings.Join(paths, ", "), err)
 	}
 	return shown
+}
+
+// checkFound fails if an import has read nothing usable. namesColumn says that a note has advised --column.
+func checkFound(s importer.Summary, items int64, namesColumn bool) error {
+	hasNoRecords := s.Records()+s.FilesAlreadyImported+s.SkippedErased == 0
+	switch {
+	case hasNoRecords && namesColumn:
+		return errors.New("nothing found; name its columns with --column")
+	case hasNoRecords && (items == 0 || s.Skipped > 0):
+		return fmt.Errorf("nothing found; formats are %v", importer.Formats())
+	case items > 0 && s.EmptyItems >= items:
+		return errors.New("nothing usable found: no prompt or answer has text")
+	}
+	return nil
 }
 
 func printImportWarning(c *cli.Call, p importer.Problem) {
