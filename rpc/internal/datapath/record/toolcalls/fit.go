@@ -147,9 +147,9 @@ func fitOf(d *txn.Draft, tool *pb.Node, e *request.Execution, digest []byte, arg
 		return fitsArguments
 	case !hasRun(tool):
 		return fitsName
-	case same && isRetry(tool, e):
+	case same && isOtherAttempt(tool, e):
 		return fitsRetry
-	case e.Arguments == "" && isRetry(tool, e):
+	case e.Arguments == "" && isOtherAttempt(tool, e):
 		return fitsBareRetry
 	}
 	return fitsNot
