@@ -106,7 +106,8 @@ func (s *callFilter) matches(ctx context.Context, e *entry) (ok bool, err error)
 // billedMetadata returns the metadata of a session as it applies to the steps of a cell. Judges, replays and experiments do
 // not run on behalf of the session's user, so their steps have none, unless the query selects their environment.
 func (s *callFilter) billedMetadata(c *cell, metadata subject.Resolved) subject.Resolved {
-	if !stored.IsExperiment(c.environment) || stored.IsExperiment(s.req.GetEnvironment()) {
+	keepsUsers := s.followsTraces || stored.IsExperiment(s.req.GetEnvironment())
+	if keepsUsers || !stored.IsExperiment(c.environment) {
 		return metadata
 	}
 	rest := maps.Clone(metadata)

@@ -70,6 +70,8 @@ type Query struct {
 	callKeys, usedCallKeys []string
 	scores                 []scoreFilter
 	orderBy                func(*pb.UsageRow) float64
+	// followsTraces is set if the result stands beside traces, so that a user selects the same steps in both.
+	followsTraces bool
 }
 
 // orderings are the values of order_by. A row without cost comes after one that costs 0.
