@@ -30,7 +30,8 @@ func (g *team) link(from string, t graphpb.EdgeType, to string) {
 
 // answer stores an agent's answer with one tool invocation.
 func (g *team) answer(prompt string, agent int, status string) (response, tool string) {
-	response = must(g.graph.AddResponse(g.ctx, &graphpb.AddResponseRequest{PromptId: prompt, Content: "answer"}))(g.t).GetId()
+	req := &graphpb.AddResponseRequest{PromptId: prompt, Content: "answer", TokenUsage: &graphpb.TokenUsage{}}
+	response = must(g.graph.AddResponse(g.ctx, req))(g.t).GetId()
 	g.link(response, graphpb.EdgeType_EDGE_TYPE_HANDLED_BY, g.agents[agent])
 	invocation := &graphpb.ToolInvocationNode{ResponseId: response, ToolName: "find", Status: status}
 	return response, must(g.graph.AddToolInvocation(g.ctx, &graphpb.AddToolInvocationRequest{ToolInvocation: invocation}))(g.t).GetId()

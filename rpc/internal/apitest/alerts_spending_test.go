@@ -94,6 +94,7 @@ func (a *alertRig) wantHealthToLeadTo(user string) {
 
 func TestExperimentsAndExtractionCountAsSpending(t *testing.T) {
 	t.Parallel()
+	billed := map[string]string{"an experiment": "Not stated", "extraction": "tester"}
 	for name, edit := range map[string]obj{"an experiment": {"environment": "experiment"}, "extraction": {"service": stored.ExtractionService}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -102,7 +103,7 @@ func TestExperimentsAndExtractionCountAsSpending(t *testing.T) {
 			edit["session_metadata"] = obj{"user": "tester"}
 			a.spend(1, edit)
 			a.wantTold("firing Higher spending, with the application ")
-			a.wantHealthToLeadTo("tester")
+			a.wantHealthToLeadTo(billed[name])
 		})
 	}
 }

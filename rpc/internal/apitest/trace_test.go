@@ -127,14 +127,14 @@ func TestATraceKeepsItsAISpansWholeAndOthersBare(t *testing.T) {
 		attributes := s.Attributes.AsMap()
 		lines = append(lines, fmt.Sprintf("%.2s<%.2s %s %s>%s %v %v %d", s.SpanId, s.ParentSpanId, s.Kind, s.Input, s.Output, attributes["big"], attributes["n"], len(s.NodeIds)))
 	}
-	want := []string{"01<  > <nil> <nil> 0", "02<01 chain in>out 9007199254740993 7 0", "03<02 llm > <nil> <nil> 2", "04<02 tool >found <nil> <nil> 0", "05<01  > <nil> <nil> 0"}
+	want := []string{"01<  > <nil> <nil> 0", "02<01 chain in>out 9007199254740993 7 0", "03<02 llm > <nil> <nil> 2", "04<02 tool >found <nil> <nil> 1", "05<01  > <nil> <nil> 0"}
 	if diff := gocmp.Diff(want, lines); diff != "" {
 		t.Error(diff)
 	}
 	if all := strings.Join(r.lines(), ""); strings.Contains(all, "secret") || strings.Count(all, "my question") != 1 {
 		t.Errorf("the export has %s", all)
 	}
-	r.wantCounts(1, 1, 1, 0)
+	r.wantCounts(1, 1, 1, 1)
 	var paged []*pb.Span
 	for req := (&pb.GetTraceRequest{TraceId: traceID(1), PageSize: 2}); len(paged) == 0 || req.PageToken != ""; {
 		page := must[*pb.Trace](t)(r.tryTrace(req))
