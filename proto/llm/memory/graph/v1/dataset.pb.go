@@ -665,10 +665,10 @@ type AddDatasetItemsResponse struct {
 	// The calls that could not be copied, and the reasons of the first 20.
 	Skipped  int32    `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	Warnings []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// The new calls with the messages, tools and variables of another item. They count as added too, unless skip_duplicates is set.
-	Duplicates int32 `protobuf:"varint,270,opt,name=duplicates,proto3" json:"duplicates,omitempty"`
 	// The existing items whose expected output changed.
-	Updated       int32 `protobuf:"varint,6,opt,name=updated,proto3" json:"updated,omitempty"`
+	Updated int32 `protobuf:"varint,6,opt,name=updated,proto3" json:"updated,omitempty"`
+	// The new calls with the messages, tools and variables of another item. They count as added too, unless skip_duplicates is set.
+	Duplicates    int32 `protobuf:"varint,270,opt,name=duplicates,proto3" json:"duplicates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -738,16 +738,16 @@ func (x *AddDatasetItemsResponse) GetWarnings() []string {
 	return nil
 }
 
-func (x *AddDatasetItemsResponse) GetDuplicates() int32 {
+func (x *AddDatasetItemsResponse) GetUpdated() int32 {
 	if x != nil {
-		return x.Duplicates
+		return x.Updated
 	}
 	return 0
 }
 
-func (x *AddDatasetItemsResponse) GetUpdated() int32 {
+func (x *AddDatasetItemsResponse) GetDuplicates() int32 {
 	if x != nil {
-		return x.Updated
+		return x.Duplicates
 	}
 	return 0
 }
@@ -2601,11 +2601,11 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\x05added\x18\x02 \x01(\x05R\x05added\x12\x1a\n" +
 	"\bexisting\x18\x03 \x01(\x05R\bexisting\x12\x18\n" +
 	"\askipped\x18\x04 \x01(\x05R\askipped\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12\x1f\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12\x18\n" +
+	"\aupdated\x18\x06 \x01(\x05R\aupdated\x12\x1f\n" +
 	"\n" +
 	"duplicates\x18\x8e\x02 \x01(\x05R\n" +
-	"duplicates\x12\x18\n" +
-	"\aupdated\x18\x06 \x01(\x05R\aupdated\"=\n" +
+	"duplicates\"=\n" +
 	"\x12DatasetItemRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\aas_json\x18\x02 \x01(\bR\x06asJson\"\x8a\x03\n" +
