@@ -13,6 +13,7 @@ import subprocess
 import sys
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from typing import Any
 
 MODEL = "stand-in"
 SMALL_MODEL = "stand-in-mini"
@@ -26,8 +27,10 @@ def answer(model: str, system: str) -> str:
     return policy.strip() or "I do not know."
 
 
-def judge(instructions: str, case: dict[str, str]) -> str:
+def judge(instructions: str, case: dict[str, Any]) -> str:
     """Compare texts. The only instruction that has an effect is: Score 0 if it says "TEXT"."""
+    if "conversation" in case:
+        case = {"answer": case["conversation"][-1].get("assistant", "")}
     forbidden = [text for text in re.findall(r'Score 0 if it says "(.+?)"', instructions) if text in case["answer"]]
     if forbidden:
         passed = False

@@ -34,3 +34,6 @@ func number(value any) float64 {
 	}
 	return math.NaN()
 }
+
+// NoModel is the model in the metadata of a check's score.
+const NoModel = "no model"

@@ -14,12 +14,14 @@ import (
 	"encoding/base32"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/scoring"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/compose"
@@ -51,7 +53,33 @@ type (
 	ReplayReport = replay.Comparison
 	TestReport   = replay.Report
 	Reach        = replay.Reach
+
+	Conditions = judge.Conditions
 )
+
+// A Kind says what a judge reads, and whether it needs a model.
+type Kind int
+
+// The kinds of judges.
+const (
+	OfAnswers Kind = iota
+	OfSessions
+	Check
+)
+
+// KindOf returns the kind of a judge whose prompt has some variables.
+func KindOf(variables []string) Kind {
+	switch {
+	case slices.Contains(variables, judge.CheckVariable):
+		return Check
+	case slices.Contains(variables, judge.ConversationVariable):
+		return OfSessions
+	}
+	return OfAnswers
+}
+
+// ErrNoEndpoint means that a judge needs a model, and the options name no endpoint.
+var ErrNoEndpoint = errors.New("no model endpoint")
 
 // ErrEndpoint means that the endpoint is unreachable, refuses the key or the model, or keeps failing.
 var ErrEndpoint = spend.ErrEndpoint
@@ -84,6 +112,13 @@ func (r runner) loadJudge(ctx context.Context, name, model, fallback string) (mo
 	j, err := judge.Load(ctx, r.conn, name)
 	if err != nil {
 		return modelJudge{}, err
+	}
+	if j.IsCheck() {
+		return modelJudge{Judge: j, model: scoring.NoModel}, nil
+	}
+	hasEndpoint := r.options.Endpoint != nil || r.options.Account != nil
+	if !hasEndpoint && !r.options.DryRun {
+		return modelJudge{}, ErrNoEndpoint
 	}
 	model = cmp.Or(model, compose.Model(j.Prompt), fallback)
 	if model == "" {

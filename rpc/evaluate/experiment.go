@@ -106,6 +106,9 @@ func (e *experiment) load(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if err := j.RequireAnswers(); err != nil {
+			return spend.Usagef("%w", err)
+		}
 		e.judges = append(e.judges, j)
 	}
 	e.Run = cmp.Or(e.Run, prefix+e.model)
@@ -123,6 +126,9 @@ func (e *experiment) readRun(ctx context.Context) (map[string]any, error) {
 	settings := map[string]any{"task": e.taskDigest(e.Variables)}
 	for _, j := range e.judges {
 		settings["judge "+j.Name] = digest(j.model, j.Prompt.Text)
+		if j.IsCheck() {
+			settings["judge "+j.Name] = digest(j.Prompt.ConfigJson)
+		}
 	}
 	e.stored = map[resultKey]*pb.DatasetRunItem{}
 	metadata := map[string]any{}

@@ -93,6 +93,12 @@ func (e *experiment) score(ctx context.Context, t *task, j modelJudge, result *p
 	}
 	judged := t.judged
 	judged.Answer = result.Output.GetStringValue()
+	if j.IsCheck() && e.options.DryRun {
+		return nil
+	}
+	if j.IsCheck() {
+		return e.storeVerdict(ctx, j, result, j.Test(judged.Answer))
+	}
 	call, err := j.Call(j.model, cmp.Or(t.item.SourceResponseId, t.item.SourceTraceId), judged)
 	if err != nil {
 		e.skip(t.item, err)
@@ -114,6 +120,10 @@ func (e *experiment) score(ctx context.Context, t *task, j modelJudge, result *p
 		e.fail(t.item, fmt.Errorf("judge %s: %w", j.Name, err))
 		return nil
 	}
+	return e.storeVerdict(ctx, j, result, verdict)
+}
+
+func (e *experiment) storeVerdict(ctx context.Context, j modelJudge, result *pb.DatasetRunItem, verdict judge.Verdict) error {
 	if verdict.Bad {
 		e.report.Bad = append(e.report.Bad, BadResult{ItemID: result.ItemId, Repetition: result.Repetition, Judge: j.Name, Reason: verdict.Reason})
 	}

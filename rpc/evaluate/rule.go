@@ -16,6 +16,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/scoring"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/judge"
@@ -57,26 +58,26 @@ type Watcher struct {
 	budgetDay time.Time
 }
 
-// CheckRule returns an error if a rule's judge or selection cannot be used.
-func CheckRule(ctx context.Context, conn grpc.ClientConnInterface, rule *pb.ScoreRule) error {
-	_, err := judge.Load(ctx, conn, rule.Judge)
+// CheckRule returns the kind of a rule's judge, or an error if the judge or the selection cannot be used.
+func CheckRule(ctx context.Context, conn grpc.ClientConnInterface, rule *pb.ScoreRule) (Kind, error) {
+	j, err := judge.Load(ctx, conn, rule.Judge)
 	if _, isStatus := status.FromError(err); !isStatus {
-		return &graph.Error{Kind: graph.Invalid, Field: "judge", Message: err.Error()}
+		return 0, &graph.Error{Kind: graph.Invalid, Field: "judge", Message: err.Error()}
 	}
 	if err != nil {
-		return err
+		return 0, err
 	}
 	req := &pb.ListTracesRequest{Limit: 1, WithoutContent: true, After: timestamppb.Now()}
 	proto.Merge(req, rule.Selection)
 	_, err = graphgrpc.NewTraceServiceClient(conn).ListTraces(ctx, req)
-	return err
+	return KindOf(j.Variables()), err
 }
 
 // NewWatcher returns a watcher that continues a rule from a checkpoint.
 func NewWatcher(conn grpc.ClientConnInterface, host RuleHost, rule *pb.ScoreRule, from *pb.ScoreRuleCheckpoint) *Watcher {
 	o := TrafficOptions{
 		Judge: rule.Judge, Selection: rule.Selection, Sample: rule.Sample, ReviewSources: HumanSources(),
-		Settle: durationOr(rule.SettleMs, FollowSettle), MaxWait: durationOr(rule.MaxWaitMs, DefaultMaxWait),
+		Settle: durationOr(rule.SettleMs, 0), DefaultSettle: rule.SettleMs == nil, MaxWait: durationOr(rule.MaxWaitMs, DefaultMaxWait),
 	}
 	writer := &scoreWriter{ScoreServiceClient: graphgrpc.NewScoreServiceClient(conn)}
 	s := &scorer{
@@ -129,30 +130,40 @@ func (w *Watcher) pauseAfter(failure error) time.Duration {
 }
 
 func (w *Watcher) work(ctx context.Context) (more bool, err error) {
+	if w.judge.Judge == nil && w.stale {
+		_, _ = w.load(ctx) // the judge decides what is listed. If it is broken, the traces still count as the backlog
+	}
 	if err := w.refresh(ctx); err != nil {
 		return false, err
 	}
 	w.resetInterruptionsDaily()
 	due := w.dueCandidates()
-	if err := cmp.Or(w.writer.flush(ctx), w.host.CheckModel(w.rule.Model)); err != nil || len(due) == 0 {
+	if err := cmp.Or(w.writer.flush(ctx), w.checkModel()); err != nil || len(due) == 0 {
 		return false, err
 	}
-	if err := cmp.Or(w.save(ctx), w.load(ctx)); err != nil {
+	if err := w.save(ctx); err != nil {
+		return false, err
+	}
+	if listsAgain, err := w.load(ctx); listsAgain || err != nil {
+		return listsAgain, err
+	}
+	if err := w.prepare(ctx, w.judge); err != nil {
 		return false, err
 	}
 	began := time.Now()
-	for _, c := range due {
+	for batch := range slices.Chunk(due, w.batchSize()) {
 		if time.Since(began) > stepDuration {
 			return true, nil
 		}
 		calls := w.caller.Totals().Calls
-		failure, err := w.visitOne(ctx, c)
+		err := w.visitBatch(ctx, batch, func(c *candidate, failure error) {
+			c.notBefore = time.Now().Add(revisitInterval)
+			w.progress.endVisit(c, failure, w.report.SkipReasons)
+		})
 		w.progress.spent = w.caller.Totals()
 		if err != nil {
 			return false, err
 		}
-		c.notBefore = time.Now().Add(revisitInterval)
-		w.progress.endVisit(c, failure, w.report.SkipReasons)
 		if w.progress.spent.Calls == calls {
 			continue
 		}
@@ -193,7 +204,8 @@ func (w *Watcher) refresh(ctx context.Context) error {
 	if since := began.Add(-overlap); since.After(w.since) {
 		w.since = since
 	}
-	if earlier == nil {
+	isPaid := w.rule.Model != ""
+	if earlier == nil && isPaid {
 		w.finishScored(ctx)
 	}
 	return nil
@@ -249,14 +261,31 @@ func (w *Watcher) dueCandidates() (due []*candidate) {
 	return due
 }
 
-// load reads the current version of the judge.
-func (w *Watcher) load(ctx context.Context) (err error) {
-	w.report = newTrafficReport(w.Judge)
-	w.judge, err = w.loadJudge(ctx, w.Judge, w.rule.Model, "")
-	if err != nil {
-		return err
+// checkModel refuses the rule's model if the server does not allow it. The rule of a check has none.
+func (w *Watcher) checkModel() error {
+	if w.rule.Model == "" {
+		return nil
 	}
-	return w.prepare(ctx, w.judge)
+	return w.host.CheckModel(w.rule.Model)
+}
+
+// load reads the current version of the judge. If that has changed between traces and sessions, it discards the candidates.
+func (w *Watcher) load(ctx context.Context) (listsAgain bool, err error) {
+	j, err := w.loadJudge(ctx, w.Judge, cmp.Or(w.rule.Model, scoring.NoModel), "")
+	if err != nil {
+		return false, err
+	}
+	if w.rule.Model == "" && !j.IsCheck() { // only an admin may decide to spend
+		return false, errors.New("the judge is no longer a check; give the rule a model with `score watch`")
+	}
+	listsAgain = j.ReadsSessions() != w.report.OfSessions
+	w.setJudge(j)
+	if listsAgain {
+		w.candidates = nil
+		w.since = w.progress.current.Cursor.AsTime()
+		w.stale = true
+	}
+	return listsAgain, nil
 }
 
 func (w *Watcher) save(ctx context.Context) error {

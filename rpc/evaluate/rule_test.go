@@ -21,7 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/chat"
 )
 
-// A ruleServer is the server and the model of one rule. It has no pages, prompts or prices, and filters only by arrival and id.
+// A ruleServer is the server and the model of one rule. It has no pages, prompts or prices, has one session, and filters only by arrival and id.
 type ruleServer struct {
 	grpc.ClientConnInterface
 	t          *testing.T
@@ -90,10 +90,10 @@ func (s *ruleServer) Invoke(_ context.Context, _ string, req, reply any, _ ...gr
 		if req.TraceId == "unreadable" {
 			return status.Error(codes.ResourceExhausted, "too large")
 		}
-		reply.(*pb.ListScoresResponse).Scores = s.scores[req.TraceId]
+		reply.(*pb.ListScoresResponse).Scores = s.scores[req.TraceId+req.SessionId]
 	case *pb.Score:
 		if s.putErr == nil {
-			s.scores[req.TraceId] = append(s.scores[req.TraceId], req)
+			s.scores[req.TraceId+req.SessionId] = append(s.scores[req.TraceId+req.SessionId], req)
 		}
 		return s.putErr
 	}
@@ -104,6 +104,7 @@ func (s *ruleServer) record(id string, age time.Duration) {
 	s.changed = true
 	s.traces = append(s.traces, &pb.TraceSummary{
 		TraceId: id, Question: id, Answer: "a", StartTime: timestamppb.New(time.Now().Add(-age)), ArrivedAt: timestamppb.Now(),
+		SessionId: "session", Turns: []*pb.TraceTurn{{Question: id, Answer: "a"}},
 	})
 }
 
@@ -236,5 +237,40 @@ func TestPausedAndAbandonedTracesAreNotJudged(t *testing.T) {
 		}
 		s.run(10 * time.Minute)
 		s.want(1, 0, map[string]int64{"scored": 1, "without_answer": 2})
+	})
+}
+
+func TestRuleScoresASessionEachTimeItIsIdle(t *testing.T) {
+	withRule(t, func(_ *testing.T, s *ruleServer) {
+		s.rule.Judge = "resolved"
+		s.failOver()
+		say := func(id string, pause time.Duration) {
+			s.record(id, 0)
+			s.run(pause)
+		}
+		say("first", 9*time.Minute)
+		say("second", 5*time.Minute)
+		s.failOver()
+		s.run(4 * time.Minute)
+		s.want(0, 1, nil)
+		s.run(2 * time.Minute)
+		s.want(1, 0, map[string]int64{"scored": 1})
+		s.failOver()
+		s.run(time.Hour)
+		say("third", 11*time.Minute)
+		s.want(2, 0, map[string]int64{"scored": 2})
+	})
+}
+
+func TestRuleOfACheckNeverBeginsToSpend(t *testing.T) {
+	withRule(t, func(t *testing.T, s *ruleServer) {
+		s.rule.Model = "" // as if relevance had been a check
+		s.failOver()
+		s.record("first", 0)
+		s.run(time.Minute)
+		s.want(0, 1, nil)
+		if got := s.checkpoint.Status; !got.Failing || !strings.Contains(got.LastError, "no longer a check") {
+			t.Errorf("got the status %v", got)
+		}
 	})
 }

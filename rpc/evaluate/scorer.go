@@ -24,7 +24,7 @@ import (
 // judgeSource marks the scores that a judge may replace.
 const judgeSource = "judge"
 
-// A scorer judges single traces.
+// A scorer judges single traces or sessions.
 type scorer struct {
 	runner
 	TrafficOptions
@@ -33,9 +33,11 @@ type scorer struct {
 	judge            modelJudge
 	reviewDefinition *pb.ScoreDefinition
 	report           TrafficReport
+	// batch is empty unless a check is running.
+	batch checkBatch
 }
 
-// traceScores are the scores of a trace that concern a judge.
+// traceScores are the scores of a trace or a session that concern a judge.
 type traceScores struct {
 	own     *pb.Score
 	reviews []*pb.Score
@@ -53,7 +55,19 @@ func (t traceScores) cover(responseID string) bool {
 
 func (s *scorer) scoreID(traceID string) string { return "judge-" + digest(s.Judge, traceID) }
 
-// score judges a trace if that is needed. With the outcome failed, the error concerns only this trace.
+// setJudge begins a report, and applies the judge's default of Settle.
+func (s *scorer) setJudge(j modelJudge) {
+	s.judge = j
+	s.report = newTrafficReport(j)
+	if s.DefaultSettle {
+		s.Settle = FollowSettle
+	}
+	if s.DefaultSettle && j.ReadsSessions() {
+		s.Settle = idleSession
+	}
+}
+
+// score judges a trace or a session if that is needed. With the outcome failed, the error concerns only this one.
 func (s *scorer) score(ctx context.Context, c *candidate) (Outcome, error) {
 	if arrivedWithin(c.arrived, s.Settle) {
 		return Running, nil
@@ -63,9 +77,10 @@ func (s *scorer) score(ctx context.Context, c *candidate) (Outcome, error) {
 		return "", err
 	}
 	s.noteOutdated(c, found.own)
-	replaces := s.Replace && c.outdatedBy != ""
-	if found.cover(c.responseID) && !s.IgnoreScores && !replaces {
-		s.compare(found)
+	if s.report.OfSessions {
+		return s.scoreSession(ctx, c, found)
+	}
+	if s.keeps(c, found, c.responseID) {
 		return AlreadyScored, nil
 	}
 	trace, err := s.readTrace(ctx, c.id)
@@ -77,25 +92,39 @@ func (s *scorer) score(ctx context.Context, c *candidate) (Outcome, error) {
 	case trace.Outcome == "paused" || trace.Outcome == "abandoned":
 		return Unanswered, nil
 	}
-	seen, err := s.readContext(ctx, trace.ResponseId)
-	if err != nil {
-		return "", err
-	}
-	if isRunning, err := s.isRunning(ctx, trace, seen.Output); isRunning || err != nil {
+	if isRunning, err := s.isRunning(ctx, trace); isRunning || err != nil {
 		return Running, err
 	}
 	if trace.Answer == "" {
 		return Unanswered, nil
 	}
+	if s.judge.IsCheck() {
+		return s.test(c, trace, found)
+	}
+	seen, err := s.readContext(ctx, trace.ResponseId)
+	if err != nil {
+		return "", err
+	}
 	judged := judge.RecordedCase(seen)
 	judged.Question = trace.Question
 	judged.Expected = found.correction
 	judged.Answer = trace.Answer
-	return s.ask(ctx, trace, found, judged)
+	return s.ask(ctx, c, trace, found, judged)
 }
 
-func (s *scorer) ask(ctx context.Context, trace *pb.TraceSummary, found traceScores, c judge.Case) (Outcome, error) {
-	call, err := s.judge.Call(s.judge.model, cmp.Or(trace.ResponseId, trace.TraceId), c)
+// keeps reports whether the stored scores stay as they are, and then adds them to the agreement.
+func (s *scorer) keeps(c *candidate, found traceScores, responseID string) bool {
+	replaces := s.Replace && c.outdatedBy != ""
+	if !found.cover(responseID) || s.IgnoreScores || replaces {
+		return false
+	}
+	s.compare(found)
+	return true
+}
+
+// ask lets the model score a candidate. trace is the candidate, or the last trace of its session.
+func (s *scorer) ask(ctx context.Context, c *candidate, trace *pb.TraceSummary, found traceScores, judged judge.Case) (Outcome, error) {
+	call, err := s.judge.Call(s.judge.model, cmp.Or(trace.ResponseId, trace.TraceId), judged)
 	if err != nil {
 		s.report.addSkipReason(err.Error())
 		return Skipped, nil
@@ -107,7 +136,7 @@ func (s *scorer) ask(ctx context.Context, trace *pb.TraceSummary, found traceSco
 	if err != nil {
 		return "", err
 	}
-	if err := s.judge.CheckRead(c, result); err != nil {
+	if err := s.judge.CheckRead(judged, result); err != nil {
 		s.report.addSkipReason(err.Error())
 		return Skipped, nil
 	}
@@ -115,32 +144,54 @@ func (s *scorer) ask(ctx context.Context, trace *pb.TraceSummary, found traceSco
 	if err != nil {
 		return Failed, err
 	}
-	fields := map[string]any{"model": s.judge.model, "prompt_version": s.judge.Prompt.Version, "response_id": trace.ResponseId}
-	if s.judge.HasIncludes {
-		fields["prompt_digest"] = digest(s.judge.Prompt.Text)
-	}
-	metadata, err := structpb.NewValue(fields)
+	score, err := s.newScore(c, trace.ResponseId, verdict, judged.Conversation)
 	if err != nil {
 		return "", err
 	}
 	ctx, cancel := storeContext(ctx)
 	defer cancel()
-	// The target is the trace, because a score of the call would change which answer the trace shows.
-	found.own, err = s.scores.Put(ctx, &pb.Score{
-		Id: s.scoreID(trace.TraceId), Name: s.Judge, Value: verdict.Value, Comment: verdict.Reason, Source: judgeSource,
-		TraceId: trace.TraceId, Metadata: metadata, KeepsRetention: true,
-	})
+	_, err = s.scores.Put(ctx, score)
 	if status.Code(err) == codes.Unavailable && s.Follow {
 		return Failed, err // which bounds the payments while the server can only read
 	}
 	if err != nil {
 		return "", err
 	}
+	found.own = score
+	s.noteStored(found, verdict)
+	return Scored, nil
+}
+
+// newScore returns the score of a trace, or of the session that has a conversation.
+func (s *scorer) newScore(c *candidate, responseID string, verdict judge.Verdict, conversation *judge.Conversation) (*pb.Score, error) {
+	score := &pb.Score{
+		Id: s.scoreID(c.id), Name: s.Judge, Value: verdict.Value, Comment: verdict.Reason, Source: judgeSource, KeepsRetention: true,
+	}
+	fields := map[string]any{"model": s.judge.model, "prompt_version": s.judge.Prompt.Version, "response_id": responseID}
+	if s.judge.HasIncludes {
+		fields["prompt_digest"] = digest(s.judge.Prompt.Text)
+	}
+	if conversation == nil {
+		score.TraceId = c.id // a score of the call would change which answer the trace shows
+	} else {
+		score.SessionId = c.id
+		fields["turns"] = conversation.Turns
+	}
+	if note := conversation.Shortening(); note != "" {
+		score.Comment = note + " " + score.Comment
+		fields["shortened"] = true
+	}
+	var err error
+	score.Metadata, err = structpb.NewValue(fields)
+	return score, err
+}
+
+// noteStored adds the judge's new score to the report.
+func (s *scorer) noteStored(found traceScores, verdict judge.Verdict) {
 	if verdict.Bad {
 		s.report.Bad++
 	}
 	s.compare(found)
-	return Scored, nil
 }
 
 // isCurrent reports whether a judge's score is that of the trace's present answer.
@@ -175,14 +226,24 @@ func (s *scorer) includedOtherText(fields map[string]*structpb.Value) bool {
 	return s.judge.HasIncludes && !isUnknown && stored != digest(s.judge.Prompt.Text)
 }
 
-func (s *scorer) readScores(ctx context.Context, traceID string) (found traceScores, err error) {
-	for page, err := range client.Pages(ctx, s.scores.List, &pb.ListScoresRequest{TraceId: traceID}) {
+func (s *scorer) readScores(ctx context.Context, id string) (found traceScores, err error) {
+	if s.batch.lacksScores(id, s.Judge, s.ReviewScore) {
+		return found, nil
+	}
+	req := &pb.ListScoresRequest{TraceId: id}
+	if s.report.OfSessions {
+		req = &pb.ListScoresRequest{SessionId: id, Limit: pageSize}
+	}
+	for page, err := range client.Pages(ctx, s.scores.List, req) {
 		if err != nil {
 			return found, err
 		}
 		for _, score := range page.Scores {
+			if s.report.OfSessions && score.ListedTraceId != "" {
+				continue
+			}
 			human := slices.ContainsFunc(s.ReviewSources, func(source string) bool { return strings.EqualFold(source, score.Source) })
-			hasOwnID := score.Id == s.scoreID(traceID)
+			hasOwnID := score.Id == s.scoreID(id)
 			if hasOwnID {
 				found.overruled = score.Source != judgeSource
 			}
@@ -203,6 +264,9 @@ func (s *scorer) readScores(ctx context.Context, traceID string) (found traceSco
 
 // readTrace returns nil if the trace is gone.
 func (s *scorer) readTrace(ctx context.Context, id string) (*pb.TraceSummary, error) {
+	if trace := s.batch.traces[id]; trace != nil {
+		return trace, nil
+	}
 	req := &pb.ListTracesRequest{TraceIds: []string{id}, WholeTexts: true}
 	reply, err := s.traces.ListTraces(ctx, req)
 	return cmp.Or(reply.GetTraces()...), err
@@ -230,7 +294,7 @@ func arrivedWithin(arrived time.Time, period time.Duration) bool {
 }
 
 // isRunning reports whether more steps are likely: the last is recent, the root span is missing, or a tool has yet to return.
-func (s *scorer) isRunning(ctx context.Context, trace *pb.TraceSummary, output *structpb.Struct) (bool, error) {
+func (s *scorer) isRunning(ctx context.Context, trace *pb.TraceSummary) (bool, error) {
 	switch arrived := trace.ArrivedAt.AsTime(); {
 	case arrivedWithin(arrived, s.Settle):
 		return true, nil
@@ -238,8 +302,11 @@ func (s *scorer) isRunning(ctx context.Context, trace *pb.TraceSummary, output *
 		return false, nil
 	case trace.Incomplete:
 		return true, nil
+	case trace.RootSpanId == "" && trace.GetUsage().GetToolCalls() == 0:
+		return false, nil
 	case trace.RootSpanId == "":
-		return output.GetFields()["tool_calls"] != nil, nil
+		seen, err := s.readContext(ctx, trace.ResponseId)
+		return seen.GetOutput().GetFields()["tool_calls"] != nil, err
 	}
 	root, err := s.traces.GetTrace(ctx, &pb.GetTraceRequest{TraceId: trace.TraceId, SpanId: trace.RootSpanId, WithoutContent: true})
 	return cmp.Or(root.GetSpans()...).GetParentSpanId() != "", err
@@ -258,5 +325,5 @@ func (s *scorer) compare(found traceScores) {
 		c.known = true
 		c.agrees = slices.ContainsFunc(found.reviews, func(review *pb.Score) bool { return proto.Equal(review.Value, found.own.Value) })
 	}
-	s.report.Agreement.add(found.own.TraceId, c)
+	s.report.Agreement.add(cmp.Or(found.own.TraceId, found.own.SessionId), c)
 }

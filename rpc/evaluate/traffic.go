@@ -35,9 +35,10 @@ const (
 	maxAttempts = 3
 )
 
-// The defaults of TrafficOptions. FollowSettle is that of Settle for new traces.
+// The defaults of TrafficOptions. FollowSettle is that of Settle for new traces, and idleSession for sessions.
 const (
 	FollowSettle   = 10 * time.Second
+	idleSession    = 10 * time.Minute
 	DefaultMaxWait = 10 * time.Minute
 )
 
@@ -57,12 +58,14 @@ type TrafficOptions struct {
 	Replace bool
 	// A trace is judged Settle after its last step, or MaxWait after it if it looks unfinished.
 	Settle, MaxWait time.Duration
+	// DefaultSettle replaces Settle by the time that suits the judge for new traffic.
+	DefaultSettle bool
 	// Human reviews are the scores with the name ReviewScore and one of ReviewSources.
 	ReviewScore   string
 	ReviewSources []string
 }
 
-// A candidate is a selected trace.
+// A candidate is a selected trace or, for a judge of conversations, the session of some. That has their latest times.
 type candidate struct {
 	id, responseID string
 	began, arrived time.Time
@@ -115,9 +118,10 @@ func ScoreTraces(ctx context.Context, conn grpc.ClientConnInterface, options Opt
 
 func (r runner) newScorer(ctx context.Context, j modelJudge, o TrafficOptions) (s *scorer, err error) {
 	s = &scorer{
-		runner: r, TrafficOptions: o, judge: j, reviewDefinition: j.Definition, report: newTrafficReport(o.Judge),
+		runner: r, TrafficOptions: o, reviewDefinition: j.Definition,
 		traces: graphgrpc.NewTraceServiceClient(r.conn), scores: graphgrpc.NewScoreServiceClient(r.conn),
 	}
+	s.setJudge(j)
 	if o.ReviewScore != o.Judge {
 		s.reviewDefinition, err = judge.Definition(ctx, r.conn, o.ReviewScore)
 	}
@@ -208,10 +212,12 @@ func (f *follower) list(ctx context.Context) error {
 	req := proto.CloneOf(f.Selection)
 	req.Limit = pageSize
 	req.WithoutContent = true
+	req.WithSessionScores = req.WithSessionScores || f.report.OfSessions
 	if !f.since.IsZero() {
 		req.ArrivedAfter = timestamppb.New(f.since)
 	}
 	listed := []*candidate{}
+	latest := map[string]*pb.TraceSummary{}
 	for page, err := range client.Pages(ctx, f.traces.ListTraces, req) {
 		if err != nil {
 			return err
@@ -222,15 +228,34 @@ func (f *follower) list(ctx context.Context) error {
 			}
 		}
 		for _, t := range page.Traces {
-			if inSample(t.TraceId, f.Sample) {
-				c := cmp.Or(known[t.TraceId], &candidate{id: t.TraceId})
-				c.update(t)
-				listed = append(listed, c)
+			id := t.TraceId
+			if f.report.OfSessions {
+				id = t.SessionId
 			}
+			if !inSample(id, f.Sample) {
+				continue
+			}
+			if latest[id] == nil {
+				listed = append(listed, cmp.Or(known[id], &candidate{id: id}))
+			}
+			latest[id] = latestOf(latest[id], t)
 		}
+	}
+	for _, c := range listed {
+		c.update(latest[c.id])
 	}
 	f.candidates = listed
 	return nil
+}
+
+// latestOf keeps what a candidate needs of the traces of a listing, which has the latest start first. known may be nil.
+func latestOf(known, t *pb.TraceSummary) *pb.TraceSummary {
+	first := cmp.Or(known, t)
+	arrived := first.ArrivedAt
+	if t.ArrivedAt.AsTime().After(arrived.AsTime()) {
+		arrived = t.ArrivedAt
+	}
+	return &pb.TraceSummary{StartTime: first.StartTime, ResponseId: first.ResponseId, ArrivedAt: arrived}
 }
 
 func (c *candidate) update(t *pb.TraceSummary) {
@@ -247,47 +272,53 @@ func (c *candidate) update(t *pb.TraceSummary) {
 
 func (f *follower) visit(ctx context.Context) error {
 	slices.SortStableFunc(f.candidates, func(a, b *candidate) int { return cmp.Compare(a.interruptions, b.interruptions) })
-	for i, c := range f.candidates {
-		if c.done {
-			continue
-		}
+	due := slices.DeleteFunc(slices.Clone(f.candidates), func(c *candidate) bool { return c.done })
+	visited := len(f.candidates) - len(due)
+	for batch := range slices.Chunk(due, f.batchSize()) {
 		if f.Follow && f.caller.HasWorked() {
 			f.caller.ExpectOutages()
 		}
 		calls := f.caller.Totals().Calls
-		failure, err := f.visitOne(ctx, c)
+		err := f.visitBatch(ctx, batch, func(c *candidate, failure error) {
+			if failure != nil {
+				f.warn(f.report.Unit()+" "+c.id, failure)
+			}
+		})
 		if err != nil {
 			return err
 		}
-		if failure != nil {
-			f.warn("trace "+c.id, failure)
-		}
-		if !f.options.DryRun && f.caller.Totals().Calls > calls {
-			f.caller.Progress("trace %d of %d", i+1, len(f.candidates))
+		visited += len(batch)
+		isSlow := f.caller.Totals().Calls > calls || len(batch) == checkBatchSize
+		if isSlow && !f.options.DryRun {
+			f.caller.Progress("%s %d of %d", f.report.Unit(), visited, len(f.candidates))
 		}
 	}
 	return nil
 }
 
-// visitOne judges a candidate if that is needed, and updates it. failure concerns only this trace, and err may concern all.
-func (f *follower) visitOne(ctx context.Context, c *candidate) (failure, err error) {
-	result, err := f.score(ctx, c)
-	if concernsOneRecord(err) {
-		result = Failed
+// visitBatch judges the candidates that need it, and updates them. A failure concerns only its candidate, and the error may
+// concern all.
+func (f *follower) visitBatch(ctx context.Context, batch []*candidate, onVisit func(c *candidate, failure error)) (stop error) {
+	for i, a := range f.scoreBatch(ctx, batch) {
+		c := batch[i]
+		if a.endsBatch() {
+			c.interruptions++
+			stop = a.err
+			continue
+		}
+		if a.err != nil {
+			a.outcome = Failed
+			c.failures++
+		}
+		if errors.Is(a.err, judge.ErrInvalid) || concernsOneRecord(a.err) {
+			c.failures = maxAttempts
+		}
+		retry := a.outcome == Failed && c.failures < maxAttempts
+		c.done = a.outcome != Running && !retry
+		f.report.count(c, a.outcome)
+		onVisit(c, a.err)
 	}
-	if result == Failed {
-		c.failures++
-	} else if err != nil {
-		c.interruptions++
-		return nil, err
-	}
-	if errors.Is(err, judge.ErrInvalid) || concernsOneRecord(err) {
-		c.failures = maxAttempts
-	}
-	retry := result == Failed && c.failures < maxAttempts
-	c.done = result != Running && !retry
-	f.report.count(c, result)
-	return err, nil
+	return stop
 }
 
 // advance moves the start of the next listing to before the earliest unfinished candidate, or else the latest one.

@@ -24,8 +24,10 @@ const (
 
 // A TrafficReport is the result of [ScoreTraces].
 type TrafficReport struct {
-	Judge  string          `json:"judge"`
-	Traces map[Outcome]int `json:"traces"`
+	Judge string `json:"judge"`
+	// OfSessions is true if the judge reads conversations. The counts and ids are then those of sessions.
+	OfSessions bool            `json:"of_sessions,omitempty"`
+	Traces     map[Outcome]int `json:"traces"`
 	// Bad counts the new scores that are bad by their definition.
 	Bad         int          `json:"bad"`
 	SkipReasons []string     `json:"skip_reasons,omitempty"`
@@ -36,8 +38,16 @@ type TrafficReport struct {
 	Replaced int            `json:"replaced_scores,omitempty"`
 }
 
-func newTrafficReport(judgeName string) TrafficReport {
-	return TrafficReport{Judge: judgeName, Traces: map[Outcome]int{Scored: 0}, Outdated: map[string]int{}}
+// Unit returns "trace" or "session".
+func (r *TrafficReport) Unit() string {
+	if r.OfSessions {
+		return "session"
+	}
+	return "trace"
+}
+
+func newTrafficReport(j modelJudge) TrafficReport {
+	return TrafficReport{Judge: j.Name, OfSessions: j.ReadsSessions(), Traces: map[Outcome]int{Scored: 0}, Outdated: map[string]int{}}
 }
 
 // setOutdated replaces the origin of a trace's outdated score, which is "" if it has none.

@@ -28,8 +28,15 @@ const (
 	progressInterval = 2 * time.Second
 )
 
+var errNoEndpoint = Usagef("name an OpenAI-compatible endpoint with --model-url or %s, such as https://api.openai.com/v1 or "+
+	"http://127.0.0.1:11434/v1 for Ollama, and put its key in %s. The server's own endpoint (--evaluation-url) serves only the console "+
+	"and the rules of score watch", modelURLVariable, modelKeyVariable)
+
 // ModelFlags are the flags of every command that calls a model.
 type ModelFlags struct {
+	// MayCallNone lets the command start without an endpoint. It returns [evaluate.ErrNoEndpoint] if it needs one.
+	MayCallNone bool
+
 	model, url, keyFile string
 	dryRun              bool
 	timeout             time.Duration
@@ -75,6 +82,9 @@ func (f *ModelFlags) Run(c *Call, run func(evaluate.Options) error) error {
 		defer o.Endpoint.Close()
 	}
 	err = run(o)
+	if errors.Is(err, evaluate.ErrNoEndpoint) {
+		return errNoEndpoint
+	}
 	if _, isUsage := errors.AsType[evaluate.UsageError](err); isUsage {
 		return UsageError{err}
 	}
@@ -102,7 +112,7 @@ func (c *Call) progressPrinter() func(string, evaluate.Totals) {
 	}
 }
 
-// open returns nil for a dry run that names no endpoint.
+// open returns nil if no endpoint is named, and the command may need none.
 func (f *ModelFlags) open(c *Call) (*evaluate.Endpoint, error) {
 	address := cmp.Or(f.url, c.Getenv(modelURLVariable))
 	switch {
@@ -112,10 +122,10 @@ func (f *ModelFlags) open(c *Call) (*evaluate.Endpoint, error) {
 		return nil, Usagef("--max-calls must not be negative")
 	case f.maxCost < 0 || math.IsNaN(f.maxCost):
 		return nil, Usagef("--max-cost must be a number, and not negative")
-	case address == "" && f.dryRun:
+	case address == "" && (f.dryRun || f.MayCallNone):
 		return nil, nil
 	case address == "":
-		return nil, Usagef("name an OpenAI-compatible endpoint with --model-url or %s, such as https://api.openai.com/v1", modelURLVariable)
+		return nil, errNoEndpoint
 	}
 	key, err := f.readKey(c.Program)
 	if err != nil {

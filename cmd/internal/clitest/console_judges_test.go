@@ -223,3 +223,20 @@ func TestConsoleLeavesJudgesOutOfAConversation(t *testing.T) {
 	calls := submatchOf(t, session.text, `Model calls</dt><dd><a [^>]*href="([^"]*)"[^>]*>1<`)
 	page.open(html.UnescapeString(calls)).want(200, "Here.").without(">judge<").without("ignored")
 }
+
+func TestACheckNeedsNoEndpoint(t *testing.T) {
+	s := startDevWith(t, nil, on(t.TempDir(), "--in-memory")...)
+	server := replayServer(s.api)
+	server.must(t, `{"session_key": "k", "input": "q", "output": "Sure!"}`, "record")
+	form := newTryPage(t, s.api).open("judge").want(200, "no evaluation endpoint").openLink("check")
+	create := func(schema string) tryPage {
+		return form.request("POST", "new-judge", url.Values{"name": {"valid-json"}, "json_schema": {schema}, "check": {"1"}})
+	}
+	create(`{"$ref": "other.json"}`).want(400, "nothing is fetched")
+	create("{}").want(200, "Check 1 trace", "costs nothing").without("--model").press("start=1")
+	eventually(t, "the check has failed the answer", func() bool { return strings.Contains(server.must(t, "", "score", "list", "-o", "json"), "is not JSON") })
+	form.open("scores").press("judge=valid-json").want(200, "costs nothing").press("start=1").want(200, "no model, on 100% of traces")
+	if got := server.must(t, "", "score", "run", "valid-json"); !strings.Contains(got, "already scored") {
+		t.Errorf("score run prints:\n%s", got)
+	}
+}

@@ -254,4 +254,15 @@ func TestDatasetRunPaysOnlyForMissingResults(t *testing.T) {
 	e.expect(second, exitFailed, 0, "cut off")
 	e.expect("dataset compare d r p-v1-m --check", exitFailed, 0, "1 crashed")
 	e.expect("dataset run d --model m", exitFailed, 1, "item object: cannot send")
+
+	const checked = "dataset run d r --prompt p --repetitions 2 --judge short"
+	e.must(`prompt create short --text {{check}} --config-json {"check":{"max_length":3}}`, "")
+	e.expect(checked, exitOK, 0, "short: mean 0.00 over 4 results", "at most 3")
+	e.must(`prompt create short --text {{check}} --config-json {"check":{"max_length":30}}`, "")
+	e.expect(checked, exitFailed, 0, "choose another name")
+	e.expect("dataset run d --prompt p --judge resolved", exitUsage, 0, "scores whole sessions")
+	t.Setenv("MEMORY_GRAPH_MODEL_URL", "")
+	for _, line := range []string{"score run relevance", checked, "replay call"} {
+		e.expect(line, exitUsage, 0, "--model-url", "serves only the console")
+	}
 }

@@ -120,6 +120,7 @@ func (s replayServer) testOutcomes(t *testing.T) {
 	withoutNew := func(r spendtest.Request) bool { return !strings.Contains(r.Body, "UPS") }
 	isJudge := func(r spendtest.Request) bool { return r.Model == "judge" }
 	const test, judged = "why bad --test --bad-if FedEx", "why bad --test --judge same-claim --judge-model judge"
+	s.must(t, "", "prompt", "create", "no-fedex", "--text", "{{check}}", "--config-json", `{"check": {"not_matches": "FedEx"}}`)
 	for _, c := range []struct {
 		line        string
 		script      replayScript
@@ -144,6 +145,8 @@ func (s replayServer) testOutcomes(t *testing.T) {
 			"responses 2, memories 0, sessions 2|FedEx again.|unused.md: its text was not found"},
 		{judged, answerCarrier, exitOK, 28, "0 of 10 without this document"},
 		{judged, replyWhen(isJudge, reply{Text: "yes"}), exitFailed, 12, "invalid reply|no source was tested"},
+		{"why bad --test --judge no-fedex", answerCarrier, exitOK, 26, "0 of 10 without this document"},
+		{"why bad --test --judge resolved", nil, exitUsage, 0, "scores whole sessions"},
 		{judged + " --dry-run", nil, exitOK, 0, "dry run: 60 model calls"},
 		{"why tool --test --bad-if FedEx", answerCarrier, exitOK, 20, "tool result lookup|0 of 10 without this tool result"},
 		{"why echo --test --bad-if FedEx", answerCarrier, exitOK, 20, "test the first bad call|stays bad"},

@@ -22,7 +22,7 @@ var listCommands = map[protoreflect.Name]struct{ command, exceptions string }{
 	"UsageRequest":                {"usage", "group_by=by"},
 	"ListCallsRequest":            {"calls", ""},
 	"ListToolInvocationsRequest":  {"tool-calls", ""},
-	"ListTracesRequest":           {"traces", "trace_ids=trace edges=edge offset with_total with_graph neighbors_of without_content whole_texts"},
+	"ListTracesRequest":           {"traces", "trace_ids=trace edges=edge offset with_total with_graph with_turns neighbors_of without_content whole_texts"},
 	"ListSessionSummariesRequest": {"session list", "has_failure=failed has_failed_step=failed conversation_only"},
 	"ListScoresRequest":           {"score list", "response_id=response span_id=span run_id=run"},
 	"ScoreSourcesRequest":         {"score sources", "labels=label name"},

@@ -43,6 +43,9 @@ func DatasetReport(r *evaluate.DatasetReport) string {
 // TrafficReport shows the result of `score run`.
 func TrafficReport(r *evaluate.TrafficReport) string {
 	fields := []string{"judge", r.Judge}
+	if r.OfSessions {
+		fields = append(fields, "counts", "sessions")
+	}
 	if !r.Spending.DryRun {
 		fields = append(fields, "scored", fmt.Sprintf("%d, of which %d bad", r.Traces[evaluate.Scored], r.Bad))
 	}
@@ -55,7 +58,7 @@ func TrafficReport(r *evaluate.TrafficReport) string {
 	fields = append(fields, "skipped because", strings.Join(r.SkipReasons, "; "))
 	fields = append(fields, "replaced", countIfAny(r.Replaced), "outdated", outdatedText(r))
 	if r.Agreement != nil {
-		fields = append(fields, agreementFields(r.Agreement)...)
+		fields = append(fields, agreementFields(r.Agreement, r.Unit())...)
 	}
 	return Fields(fields...) + r.Spending.String()
 }
@@ -71,10 +74,10 @@ func outdatedText(r *evaluate.TrafficReport) string {
 	return strings.Join(examples(lines), "\n") + "\nthese verdicts count until --replace scores them again"
 }
 
-func agreementFields(a *evaluate.Agreement) (fields []string) {
+func agreementFields(a *evaluate.Agreement, unit string) (fields []string) {
 	if a.Reviewed > 0 {
 		fields = append(fields, "agreement", fmt.Sprintf("%d of %s with a human review (%d%%)", a.Agreed,
-			plural.Count(a.Reviewed, "trace"), 100*a.Agreed/a.Reviewed))
+			plural.Count(a.Reviewed, unit), 100*a.Agreed/a.Reviewed))
 	}
 	if a.ReviewedBad > 0 {
 		fields = append(fields, "found", fmt.Sprintf("%d of the %d that reviewers rated bad", a.FoundBad, a.ReviewedBad))

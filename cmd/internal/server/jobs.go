@@ -146,7 +146,7 @@ func (j *leaderJobs) missingSettings() map[string]string {
 		jobs.Archival:  unless(j.config.Archive.URL != "", "no vault on this node; set --vault-url"),
 		"backups":      unless(j.config.Backups.To != "", "no backup repository; set --backup-to"),
 		"embedding":    unless(j.embedding.IsOn(), "no embedding endpoint on this node; set --embedding-url or --local-embeddings"),
-		"evaluation":   unless(j.evaluation.URL != "", "no evaluation endpoint on this node; set --evaluation-url"),
+		"evaluation":   unless(j.evaluation.URL != "", "no evaluation endpoint on this node, so only checks run; set --evaluation-url"),
 		"extraction":   unless(len(j.extraction.Rules) > 0, "no extraction rule on this node; set --extraction-rules"),
 		registryJob:    unless(j.registry != nil, "no registry on this node; set --registry-url"),
 		observatoryJob: unless(j.observatory != nil, "no observatory on this node; set --observatory-url"),

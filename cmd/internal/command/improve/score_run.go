@@ -15,13 +15,14 @@ import (
 func newScoreRunCommand(p *cli.Program) *cobra.Command {
 	req := &pb.ListTracesRequest{}
 	o := evaluate.TrafficOptions{Selection: req}
-	var flags cli.ModelFlags
+	flags := cli.ModelFlags{MayCallNone: true}
 	var selection *cli.Selection
 	var given func(flag string) bool
 	return p.Client(cli.Verb{
-		Use: "run JUDGE", Short: "Let a model score the traces that lack a judge's score", Kind: cli.Upload, Args: cobra.ExactArgs(1),
+		Use: "run JUDGE", Short: "Score the traces or sessions that lack a judge's score", Kind: cli.Upload, Args: cobra.ExactArgs(1),
 		Long: `Score the answers of the selected traces, newest first, and report the agreement with human reviews. JUDGE is
-faithfulness, relevance, correctness, or the name of your own prompt. The accuracy of the built-in judges is unmeasured.
+faithfulness, relevance, correctness, resolved, or the name of your own prompt. The accuracy of the built-in judges is
+unmeasured. resolved, and any prompt with {{conversation}}, scores the sessions of those traces. A check needs no model.
 An invalid reply stores nothing. Repeat the command to continue; it does not pay for stored scores again.`,
 		Example: `  memory-graph score run faithfulness --model gpt-4o-mini --after 7d --dry-run
   memory-graph score run relevance --model gpt-4o-mini --after 1h --sample 0.1 --follow --max-cost 5`,
@@ -35,7 +36,7 @@ An invalid reply stores nothing. Repeat the command to continue; it does not pay
 			f.Float64Var(&o.Sample, "sample", 1, "share of the traces to score, such as 0.1; every run picks the same ones")
 			f.BoolVar(&o.Replace, "replace", false, "score again where the judge's own score is of another version or model; other scores stay")
 			f.BoolVar(&o.Follow, "follow", false, "keep scoring new traces until interrupted")
-			f.DurationVar(&o.Settle, "settle", 0, "time without a new step before a trace is scored (default 10s with --follow)")
+			f.DurationVar(&o.Settle, "settle", 0, "time without a new step before a trace is scored (default with --follow: 10s, or 10m for a session)")
 			f.DurationVar(&o.MaxWait, "max-wait", evaluate.DefaultMaxWait, "the same for a trace that lacks its root span, or ends in a tool call")
 			f.StringVar(&o.ReviewScore, "review-score", "", "name of the human reviews to compare with (default: the judge's)")
 			f.StringArrayVar(&o.ReviewSources, "review-source", evaluate.HumanSources(),
@@ -48,9 +49,7 @@ An invalid reply stores nothing. Repeat the command to continue; it does not pay
 			if o.Settle < 0 || o.MaxWait < 0 {
 				return cli.Usagef("--settle and --max-wait must not be negative")
 			}
-			if o.Follow && !given("settle") {
-				o.Settle = evaluate.FollowSettle
-			}
+			o.DefaultSettle = o.Follow && !given("settle")
 			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}

@@ -24,19 +24,19 @@ func newScoreWatchCommand(p *cli.Program) *cobra.Command {
 	return p.Client(cli.Verb{
 		Use: "watch JUDGE", Short: "Let the server score new traces with a judge", Kind: cli.Write, Args: cobra.ExactArgs(1),
 		Long: `Store a rule by which the leader scores the selected traces that begin from now on, as score run would. It needs the
-role admin, and a server with --evaluation-url. An existing rule keeps its backlog, and the values and filters whose
-flags you omit. List the rules with score rules, and remove one with score unwatch.`,
+role admin and, except for a check, a server with --evaluation-url. An existing rule keeps its backlog, and the values and
+filters whose flags you omit. List the rules with score rules, and remove one with score unwatch.`,
 		Example: `  memory-graph score watch relevance --model gpt-4o-mini --sample 0.1 --environment production
   memory-graph score watch relevance --model gpt-4o-mini --environment staging --rule staging`,
 		Flags: func(cmd *cobra.Command) {
 			f = cmd.Flags()
-			f.StringVar(&rule.Model, "model", "", "model of the judge: one of the server's --evaluation-models (required for a new rule)")
+			f.StringVar(&rule.Model, "model", "", "model of the judge: one of the server's --evaluation-models (required for a new rule, except a check's)")
 			f.StringVar(&rule.Name, "rule", "", "name of the rule (default: the judge's)")
 			selection = p.AddSelectionFlags(f, rule.Selection, "after", "before", "arrived-after", "arrived-before", "trace")
 			selection.ExcludeExperiments()
 			f.Var(cli.OptionalText{Value: &rule.Selection.Model}, "trace-model", "only traces that have a call of this model")
 			f.Float64Var(&rule.Sample, "sample", 1, "share of the traces to score, such as 0.1; score run picks the same ones")
-			f.DurationVar(&settle, "settle", evaluate.FollowSettle, "time without a new step before a trace is scored")
+			f.DurationVar(&settle, "settle", evaluate.FollowSettle, "time without a new step before a trace is scored; a session waits 10m unless you set it")
 			f.DurationVar(&maxWait, "max-wait", evaluate.DefaultMaxWait, "the same for a trace that lacks its root span, or ends in a tool call")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
@@ -44,13 +44,12 @@ flags you omit. List the rules with score rules, and remove one with score unwat
 				return cli.Usagef("--sample is a share above 0 and at most 1, such as 0.1")
 			}
 			rule.Judge = args[0]
-			rule.SettleMs = new(settle.Milliseconds())
+			if f.Changed("settle") {
+				rule.SettleMs = new(settle.Milliseconds())
+			}
 			rule.MaxWaitMs = new(maxWait.Milliseconds())
 			if err := completeRule(ctx, c, f, selection, rule); err != nil {
 				return err
-			}
-			if rule.Model == "" {
-				return cli.Usagef("name one of the server's evaluation models with --model")
 			}
 			return cli.ShowReply(ctx, c, scores(c).SetRule, rule, func(stored *pb.ScoreRule) string {
 				if proto.Equal(stored.CreatedAt, stored.UpdatedAt) {

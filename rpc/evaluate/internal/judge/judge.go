@@ -1,7 +1,7 @@
 // Package judge writes the request with which a model scores an answer, and checks the reply. It calls no model.
 //
 // A judge is a managed prompt and the score definition of the same name. The judged texts never enter the instructions: they are
-// the fields of one JSON object in the last message.
+// the fields of one JSON object in the last message. A check is a judge whose config has conditions instead.
 package judge
 
 import (
@@ -29,6 +29,9 @@ var builtIn = map[string]string{
 		"Score 1 if it does. Score 0 if it is evasive or about something else.",
 	"correctness": "Decide whether {{answer}} agrees with {{expected}}, which is the right answer. Wording does not matter. " +
 		"Score 1 if it does. Score 0 if it contradicts the right answer, or omits one of its facts or conditions.",
+	"resolved": "Decide whether the user got what they came for by the end of {{conversation}}. " +
+		"Score 1 if each request that they still had was answered or carried out. " +
+		"Score 0 if one was refused, ignored, answered wrongly by their own account, or left open.",
 	SameClaim: "Decide whether {{answer}} makes the same main claim as {{expected}}, whether or not that is true. " +
 		"Wording does not matter. Score 1 if it does. Score 0 if it makes another claim, or none.",
 }
@@ -46,6 +49,8 @@ type Judge struct {
 	instructions string
 	// needs has the fields of a Case that the prompt names.
 	needs map[string]bool
+	// check is nil for a judge that needs a model.
+	check *check
 }
 
 // Load reads a judge: the version of its prompt with the label production, or else the latest, or else the built-in text.
@@ -79,7 +84,7 @@ func loadPrompt(ctx context.Context, prompts graphgrpc.PromptServiceClient, name
 		}
 	}
 	if builtIn[name] == "" {
-		return nil, fmt.Errorf("judge %q is unknown: use faithfulness, relevance or correctness, or create a prompt of that name", name)
+		return nil, fmt.Errorf("judge %q is unknown: use faithfulness, relevance, correctness or resolved, or create a prompt of that name", name)
 	}
 	return &pb.Prompt{Name: name, Text: builtIn[name], CommitMessage: "Built-in judge"}, nil
 }
@@ -108,13 +113,19 @@ func newJudge(prompt *pb.Prompt, definition *pb.ScoreDefinition) (*Judge, error)
 	if lowest >= highest {
 		return nil, fmt.Errorf("judge %q: the score's definition needs a maximum above its minimum", j.Name)
 	}
+	if err := j.compile(); err != nil {
+		return nil, err
+	}
 	sameRange := lowest == 0 && highest == 1 && !hasLabels(j.Definition)
 	sameScale := sameRange && cmp.Or(j.Definition.Direction, "higher") == assumed.Direction
 	if j.isBuiltIn() && !sameScale {
 		return nil, fmt.Errorf("the built-in judge %q scores 0 or 1, and %s is better, but the score is defined otherwise: "+
 			"create a prompt of that name for your definition", j.Name, assumed.Direction)
 	}
-	return j, j.compile()
+	if j.IsCheck() && !sameScale {
+		return nil, fmt.Errorf("the check %q scores 0 or 1, and %s is better, but the score is defined otherwise", j.Name, assumed.Direction)
+	}
+	return j, nil
 }
 
 func (j *Judge) isBuiltIn() bool { return j.Prompt.Text == builtIn[j.Name] }

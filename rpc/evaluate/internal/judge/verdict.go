@@ -59,7 +59,9 @@ func (j *Judge) scale() (words, schema string) {
 	return fmt.Sprintf("a number from %g to %g", lowest, highest), `{"type":"number"}`
 }
 
-func (j *Judge) isBinary() bool { return j.isBuiltIn() || j.Definition.DataType == "boolean" }
+func (j *Judge) isBinary() bool {
+	return j.isBuiltIn() || j.IsCheck() || j.Definition.DataType == "boolean"
+}
 
 // Verdict reads the result of a call. The error is its failure, or ErrInvalid.
 func (j *Judge) Verdict(result spend.Result) (Verdict, error) {

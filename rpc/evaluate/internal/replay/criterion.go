@@ -51,6 +51,24 @@ func (c patternCriterion) decide(_ context.Context, text string, cutOff bool) (s
 
 func (patternCriterion) plan(context.Context, int) error { return nil }
 
+type checkCriterion struct{ judge *judge.Judge }
+
+func (c checkCriterion) decide(_ context.Context, text string, cutOff bool) (sample, error) {
+	if cutOff {
+		return sample{Verdict: undecided, Text: text, Reason: cutOffReason}, nil
+	}
+	return judgedSample(text, c.judge.Test(text)), nil
+}
+
+func (checkCriterion) plan(context.Context, int) error { return nil }
+
+func judgedSample(text string, v judge.Verdict) sample {
+	if v.Bad {
+		return sample{Verdict: bad, Text: text, Reason: v.Reason}
+	}
+	return sample{Verdict: notBad, Text: text, Reason: v.Reason}
+}
+
 type judgeCriterion struct {
 	judge        *judge.Judge
 	caller       *spend.Caller
@@ -65,6 +83,15 @@ func (r *Replayer) newJudgeCriterion(ctx context.Context, o TestOptions, model s
 	j, err := judge.Load(ctx, r.conn, o.Judge)
 	if err != nil {
 		return nil, err
+	}
+	if err := j.RequireAnswers(); err != nil {
+		return nil, spend.Usagef("%w", err)
+	}
+	if j.IsCheck() {
+		if !j.Test(judge.Text(r.call.Output)).Bad {
+			r.warn("the recorded answer passes the check %s", j.Name)
+		}
+		return checkCriterion{judge: j}, nil
 	}
 	original := judge.NewCase(r.call.Messages)
 	original.Answer = judge.Text(r.call.Output)
@@ -104,12 +131,8 @@ func (c *judgeCriterion) decide(ctx context.Context, text string, cutOff bool) (
 	if invalid != nil {
 		return sample{Verdict: undecided, Text: text, Reason: "judge: " + invalid.Error()}, nil
 	}
-	s := sample{Verdict: notBad, Text: text, Reason: v.Reason}
-	if v.Bad {
-		s.Verdict = bad
-	}
-	c.judged[text] = s
-	return s, nil
+	c.judged[text] = judgedSample(text, v)
+	return c.judged[text], nil
 }
 
 func (c *judgeCriterion) plan(ctx context.Context, answers int) error {

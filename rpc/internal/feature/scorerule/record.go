@@ -26,7 +26,7 @@ const (
 	maxWait           = 24 * time.Hour
 	// unusableFields are the fields of a ListTracesRequest that do not select new traces.
 	unusableFields = "after before arrived_after arrived_before trace_ids neighbors_of limit offset page_token order_by oldest_first " +
-		"with_total with_graph whole_texts without_content"
+		"with_total with_graph with_turns whole_texts without_content"
 )
 
 func nodeID(name string) string { return stored.DerivedID("score rule", name) }
@@ -41,7 +41,7 @@ func newNode(req *pb.ScoreRule) (*pb.Node, error) {
 		Name: cmp.Or(req.Name, req.Judge), Judge: req.Judge, Model: req.Model, Sample: cmp.Or(req.Sample, 1),
 		SettleMs: req.SettleMs, MaxWaitMs: req.MaxWaitMs,
 	}
-	err := cmp.Or(checkName("judge", rule.Judge), checkName("name", rule.Name), checkName("model", rule.Model),
+	err := cmp.Or(checkName("judge", rule.Judge), checkName("name", rule.Name),
 		checkWait("settle_ms", rule.GetSettleMs()), checkWait("max_wait_ms", rule.GetMaxWaitMs()))
 	if err != nil {
 		return nil, err

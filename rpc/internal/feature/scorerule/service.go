@@ -9,6 +9,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -28,6 +29,8 @@ const (
 	// JobName is the name of the leader's job.
 	JobName  = "evaluation"
 	maxRules = 20
+	// newJudgesLevel keeps a rule with a check or a judge of sessions from a leader that could not run it.
+	newJudgesLevel = 8
 )
 
 // Service implements the calls of ScoreService that concern rules.
@@ -51,10 +54,14 @@ func (s *Service) SetRule(ctx context.Context, req *pb.ScoreRule) (*pb.ScoreRule
 	if t.Replayed != nil {
 		return present(ruleOf(cmp.Or(t.Replayed.Nodes...)))
 	}
-	if err := cmp.Or(screen(t, n, req.Selection), s.Endpoint.CheckModel(req.Model)); err != nil {
+	if err := screen(t, n, req.Selection); err != nil {
 		return nil, err
 	}
-	if err := evaluate.CheckRule(ctx, s.Connect(txn.TenantOf(ctx)), req); err != nil {
+	kind, err := evaluate.CheckRule(ctx, s.Connect(txn.TenantOf(ctx)), req)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.admit(t, kind, ruleOf(n)); err != nil {
 		return nil, err
 	}
 	result, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) { return planRule(txn.NewDraft(t, snap), proto.CloneOf(n)) })
@@ -62,6 +69,23 @@ func (s *Service) SetRule(ctx context.Context, req *pb.ScoreRule) (*pb.ScoreRule
 		return nil, err
 	}
 	return present(ruleOf(cmp.Or(result.Nodes...)))
+}
+
+// admit refuses a rule that this cluster cannot run. It removes the model from the rule of a check.
+func (s *Service) admit(t *txn.Txn, kind evaluate.Kind, rule *pb.StoredScoreRule) error {
+	if kind != evaluate.OfAnswers {
+		if err := t.RequireLevel(newJudgesLevel, "a rule with a check or a judge of conversations"); err != nil {
+			return err
+		}
+	}
+	if kind == evaluate.Check {
+		rule.Model = ""
+		return nil
+	}
+	if models := s.Endpoint.Models(); rule.Model == "" && len(models) > 0 {
+		return graph.Invalidf("model", "is required, unless the judge is a check; use one of: %s", strings.Join(models, ", "))
+	}
+	return s.Endpoint.CheckModel(rule.Model)
 }
 
 func planRule(d *txn.Draft, n *pb.Node) (*txn.Plan, error) {

@@ -29,7 +29,7 @@ func (c *comparison) rescoreAdvice(name, model string) string {
 		start = start.Add(time.Second - 1).Truncate(time.Second)
 	}
 	words := []string{"memory-graph", "score", "run", "--replace", "--score", scoring.Quote(name), "--after", timeArgument(start)}
-	if model != "" {
+	if model != "" && model != scoring.NoModel {
 		words = append(words, "--model", model)
 	}
 	filters, ok := c.selectionFlags()

@@ -124,6 +124,8 @@ type traceListing struct {
 	lowest *graph.Place
 	// neighbors, unless it is nil, takes the matches instead of a page.
 	neighbors *neighbors
+	// hasTurns is true once a trace of this page has turns.
+	hasTurns bool
 }
 
 // takeTotal returns a pointer that holds the number of matches once find has run, or nil if no total is wanted. If the
@@ -299,7 +301,22 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 		t.Question = l.shorten(question)
 		t.Answer = l.shorten(answer)
 	}
-	return t, cmp.Or(d.err, exchange.Err, l.addTraceUsage(t, row.trace))
+	if l.req.WithTurns {
+		t.Turns, err = l.turnsOf(trace, at, root, t.SessionId)
+	}
+	return t, cmp.Or(err, d.err, exchange.Err, l.addTraceUsage(t, row.trace))
+}
+
+// turnsOf reads only one session, because the others of a trace may be other users'. Only the first turns come with their resent
+// history, because that of a later trace repeats them.
+func (l *traceListing) turnsOf(trace recorded.Trace, session graph.Position, root *pb.Node, sessionID string) ([]*pb.TraceTurn, error) {
+	if root.GetSessionId() != sessionID || stored.InExperiment(root) {
+		root = nil
+	}
+	exchange := trace.Exchange(session)
+	turns := exchange.Turns(root, l.cursor == nil && !l.hasTurns)
+	l.hasTurns = l.hasTurns || len(turns) > 0
+	return turns, exchange.Err
 }
 
 func (l *traceListing) shorten(text string) string {

@@ -44,7 +44,7 @@ func (c *console) agreementOf(v *visit, name string, selected *pb.UsageRequest) 
 	req := selection.Copy(&pb.ListScoresRequest{Name: name, Source: "judge", Limit: 1}, selected)
 	newest, listErr := graphgrpc.NewScoreServiceClient(c.cfg.Conn).List(v.ctx, req)
 	model := cmp.Or(newest.GetScores()...).GetMetadata().GetStructValue().GetFields()["model"].GetStringValue()
-	isJudge := model != "" || slices.Contains(v.Judges(), name)
+	isJudge := model != "" || slices.Contains(v.Judges(v.TrafficJudges(c.models())...), name)
 	if !isJudge {
 		return nil
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
 )
 
 const maxJudgedTraces = 500
@@ -35,7 +36,7 @@ func (c *console) planJudge(v *visit) (*plan, error) {
 		return nil, err
 	}
 	form := judgeForm{
-		Judge: cmp.Or(v.field("judge"), v.Param("judge"), builtInJudges[0]), TraceIDs: ids,
+		Judge: cmp.Or(v.field("judge"), v.Param("judge"), cmp.Or(v.TrafficJudges(c.models())...), builtInJudges[0]), TraceIDs: ids,
 		ReviewScore: v.Param("reviewed"), Replace: v.Submitted("replace"),
 	}
 	prompts, err := c.prompts().ListPrompts(v.ctx, &pb.ListPromptsRequest{Name: form.Judge, Limit: 1})
@@ -47,9 +48,15 @@ func (c *console) planJudge(v *visit) (*plan, error) {
 	prompt, _ := c.prompts().GetPrompt(v.ctx, &pb.PromptRequest{Name: form.Judge, Version: &version}) // a built-in judge needs none
 	p := c.newPlan(v, "judge", "Judge traces", cmp.Or(configuredModel(prompt), v.Param("judge_model")))
 	p.auditMethod = "ConsoleJudge"
+	p.IsFree = evaluate.KindOf(prompt.GetVariables()) == evaluate.Check
+	model := cmp.Or(p.Model, "MODEL")
+	if p.IsFree {
+		model = ""
+		p.Warnings = nil // they concern the model
+	}
 	p.nodeIDs = nonEmpty([]string{prompt.GetId()})
 	p.Form = form
-	p.Command = v.Command(form.command(cmp.Or(p.Model, "MODEL"), selected)...)
+	p.Command = v.Command(form.command(model, selected)...)
 	score := scoreOptions(form.Judge, form.ReviewScore, ids)
 	score.Replace = form.Replace
 	p.tasks = []Task{{Score: score, Model: p.Model}}
@@ -107,7 +114,10 @@ func (c *console) hideErrorsOfDeletedTraces(v *visit, ids []string, state *workS
 }
 
 func (f judgeForm) command(model string, selected *pb.ListTracesRequest) []string {
-	words := []string{"score", "run", f.Judge, "--model", model}
+	words := []string{"score", "run", f.Judge}
+	if model != "" {
+		words = append(words, "--model", model)
+	}
 	if f.Replace {
 		words = append(words, "--replace")
 	}

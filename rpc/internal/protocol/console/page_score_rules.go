@@ -65,6 +65,8 @@ func (r ruleRow) Spent() string {
 type ruleEstimate struct {
 	// Digest identifies the estimated rule.
 	Digest string
+	// IsFree is true for a check, and OfSessions for a judge of conversations.
+	IsFree, OfSessions bool
 	// Examined counts the traces behind PerThousand and PerDay. Recent counts those of the last 24 hours.
 	Examined, Recent    int64
 	PerThousand, PerDay spending
@@ -85,7 +87,7 @@ func (c *console) judges(v *visit) *judgesPanel {
 	for _, rule := range reply.GetRules() {
 		panel.Rules = append(panel.Rules, ruleRow{rule})
 	}
-	if v.Submitted("judge") && len(panel.Models) > 0 {
+	if v.Submitted("judge") && len(v.TrafficJudges(panel.Models)) > 0 {
 		panel.Estimate, err = c.estimateRule(v)
 		panel.Problem = problem(err)
 		panel.Replaces = slices.ContainsFunc(panel.Rules, func(r ruleRow) bool { return r.Name == v.trimmed("judge") })
@@ -146,7 +148,7 @@ func (c *console) estimateRule(v *visit) (*ruleEstimate, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &ruleEstimate{Digest: digestOf(rule), Examined: int64(len(ids)), Recent: recent}
+	e := &ruleEstimate{Digest: digestOf(rule), Examined: int64(len(ids)), Recent: recent, IsFree: slices.Contains(v.Checks(), rule.Judge)}
 	if len(ids) == 0 {
 		return e, nil
 	}
@@ -158,6 +160,7 @@ func (c *console) estimateRule(v *visit) (*ruleEstimate, error) {
 		return nil, badRequest("%s", dryRun.Problem)
 	}
 	report := dryRun.Reports[0]
+	e.OfSessions = report.Score.OfSessions
 	perTrace := rule.Sample / float64(len(ids))
 	e.PerThousand = dryRun.Reports.Spending().times(1000 * perTrace)
 	e.PerDay = dryRun.Reports.Spending().times(float64(recent) * perTrace)

@@ -47,8 +47,10 @@ type plan struct {
 	// CommandNote says what the page does and the command cannot.
 	CommandNote string
 	// Models is empty if the server has no evaluation endpoint.
-	Models   []string
-	Model    string
+	Models []string
+	Model  string
+	// IsFree is true if the tasks call no model.
+	IsFree   bool
 	Warnings []string
 	Estimate *estimate
 	Work     *workState
@@ -72,6 +74,8 @@ func digestOf(values ...any) string {
 	sum := sha256.Sum256(text)
 	return hex.EncodeToString(sum[:16])
 }
+
+func (p *plan) lacksEndpoint() bool { return len(p.Models) == 0 && !p.IsFree }
 
 func (p *plan) digest() string { return digestOf(p.tasks, p.subject) }
 
@@ -110,7 +114,7 @@ func (c *console) planPage(makePlan planner) func(*visit) error {
 }
 
 func (c *console) showPlan(v *visit, p *plan) error {
-	if !v.Can("writer") || len(p.Models) == 0 {
+	if !v.Can("writer") || p.lacksEndpoint() {
 		return p.show(v, "no_model")
 	}
 	p.Others = selectWork(c.work.of(v.Who.GetTenant()), func(w *work) bool { return w.isRunning() && w.id != v.Param("work") })
@@ -286,9 +290,9 @@ func (p *plan) checkStart(v *visit) error {
 		}
 	}
 	switch {
-	case len(p.Models) == 0:
+	case p.lacksEndpoint():
 		return badRequest("This server has no evaluation endpoint.")
-	case !slices.Contains(p.Models, p.Model):
+	case !p.IsFree && !slices.Contains(p.Models, p.Model):
 		return badRequest("The model %.64q is not allowed on this server.", p.Model)
 	case p.invalid != nil:
 		return p.invalid
@@ -304,6 +308,9 @@ func (c *console) newWork(v *visit, p *plan) *work {
 	w := &work{
 		tenant: v.Who.GetTenant(), page: v.FormPage(), Title: p.title, form: v.r.PostForm,
 		subject: digestOf(p.subject), tasks: p.digest(), done: make(chan struct{}), progress: "Waiting for the model",
+	}
+	if p.IsFree {
+		w.progress = "Checking"
 	}
 	w.id = digestOf(w.tenant, w.tasks, v.field(tokenField))
 	w.Link = w.page + "&" + url.Values{"work": {w.id}, "node": {c.cfg.NodeID}}.Encode()

@@ -82,7 +82,7 @@ func (v *visit) trimNames() {
 // pageFields are the fields of list requests that the pages set themselves.
 var pageFields = []string{
 	"limit", "offset", "page_token", "order_by", "oldest_first", "exclude_environment",
-	"with_total", "with_graph", "without_content", "whole_texts", "neighbors_of",
+	"with_total", "with_graph", "with_turns", "without_content", "whole_texts", "neighbors_of",
 }
 
 // readFilters sets each string, bool and int64 of a request from the parameter with its name, except for

@@ -42,7 +42,7 @@ type visit struct {
 	// selected has the parameters of the selection, on a page that takes one.
 	selected    url.Values
 	definitions definitionReader
-	ownJudges   func() []string
+	ownJudges   func() []*pb.Prompt
 	submissions *submissionList
 	warnings    warningList
 	// omitsExperiments is true if the selection leaves them out by default.
@@ -121,7 +121,7 @@ func (c *console) serve(page func(*visit) error) http.HandlerFunc {
 		}
 		v.ctx = context.WithValue(v.ctx, warningsKey{}, &v.warnings)
 		v.definitions = newDefinitionReader(v, c.cfg)
-		v.ownJudges = sync.OnceValue(func() []string { return c.readOwnJudges(v) })
+		v.ownJudges = sync.OnceValue(func() []*pb.Prompt { return c.readOwnJudges(v) })
 		body, err := c.render(v, func(v *visit) error {
 			if formErr != nil {
 				return formErr

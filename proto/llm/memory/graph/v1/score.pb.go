@@ -1413,13 +1413,14 @@ type ScoreRule struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// A built-in judge, or the name of a prompt.
 	Judge string `protobuf:"bytes,2,opt,name=judge,proto3" json:"judge,omitempty"`
-	// One of the server's evaluation models.
+	// One of the server's evaluation models. A check has none.
 	Model string `protobuf:"bytes,3,opt,name=model,proto3" json:"model,omitempty"`
 	// The share of the selected traces to judge, at most 1. 0 means all.
 	Sample float64 `protobuf:"fixed64,4,opt,name=sample,proto3" json:"sample,omitempty"`
 	// Filters only: no times, trace ids, order or paging. At most 16 KiB as JSON.
 	Selection *ListTracesRequest `protobuf:"bytes,5,opt,name=selection,proto3" json:"selection,omitempty"`
-	// The time without a new step before a trace is judged: 10 seconds by default, and at most a day.
+	// The time without a new step before a trace is judged: 10 seconds by default, and at most a day. For a judge of
+	// conversations, the same for a session, and 10 minutes by default.
 	SettleMs *int64 `protobuf:"varint,6,opt,name=settle_ms,json=settleMs,proto3,oneof" json:"settle_ms,omitempty"`
 	// The same for a trace that lacks its root span or ends in a tool call: 10 minutes by default.
 	MaxWaitMs *int64 `protobuf:"varint,7,opt,name=max_wait_ms,json=maxWaitMs,proto3,oneof" json:"max_wait_ms,omitempty"`

@@ -104,8 +104,10 @@ type ListTracesRequest struct {
 	Outcome string `protobuf:"bytes,630,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// As in UsageRequest. The call that matches `model` and the filters beside it must match this too.
 	RequestedModel *string `protobuf:"bytes,650,opt,name=requested_model,json=requestedModel,proto3,oneof" json:"requested_model,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Also return the turns of each trace. With session_id and oldest_first, they are the session's conversation.
+	WithTurns     bool `protobuf:"varint,810,opt,name=with_turns,json=withTurns,proto3" json:"with_turns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListTracesRequest) Reset() {
@@ -444,6 +446,13 @@ func (x *ListTracesRequest) GetRequestedModel() string {
 		return *x.RequestedModel
 	}
 	return ""
+}
+
+func (x *ListTracesRequest) GetWithTurns() bool {
+	if x != nil {
+		return x.WithTurns
+	}
+	return false
 }
 
 type ListTracesResponse struct {
@@ -806,7 +815,11 @@ type TraceSummary struct {
 	// The applications of its steps, sorted; at most 100.
 	Services []string `protobuf:"bytes,620,rep,name=services,proto3" json:"services,omitempty"`
 	// `failed` if a step failed. Otherwise `abandoned` or `paused` if the trace ended that way, or else `succeeded`.
-	Outcome       string `protobuf:"bytes,630,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	Outcome string `protobuf:"bytes,630,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// Only if with_turns was set: what the user and the application said in this trace and session, oldest first, with whole texts.
+	// Empty for a call that a tool, a nested agent or an experiment made. The first trace of a listing that has turns also has those
+	// that are known only from its resent history. Only the last 1,000 turns or 16 MiB of a trace are returned.
+	Turns         []*TraceTurn `protobuf:"bytes,810,rep,name=turns,proto3" json:"turns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1016,6 +1029,66 @@ func (x *TraceSummary) GetOutcome() string {
 	return ""
 }
 
+func (x *TraceSummary) GetTurns() []*TraceTurn {
+	if x != nil {
+		return x.Turns
+	}
+	return nil
+}
+
+type TraceTurn struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Question string                 `protobuf:"bytes,1,opt,name=question,proto3" json:"question,omitempty"`
+	// Empty if there was none.
+	Answer        string `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TraceTurn) Reset() {
+	*x = TraceTurn{}
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TraceTurn) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TraceTurn) ProtoMessage() {}
+
+func (x *TraceTurn) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TraceTurn.ProtoReflect.Descriptor instead.
+func (*TraceTurn) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *TraceTurn) GetQuestion() string {
+	if x != nil {
+		return x.Question
+	}
+	return ""
+}
+
+func (x *TraceTurn) GetAnswer() string {
+	if x != nil {
+		return x.Answer
+	}
+	return ""
+}
+
 type GetTraceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As it was sent; hex digits in either case.
@@ -1033,7 +1106,7 @@ type GetTraceRequest struct {
 
 func (x *GetTraceRequest) Reset() {
 	*x = GetTraceRequest{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1045,7 +1118,7 @@ func (x *GetTraceRequest) String() string {
 func (*GetTraceRequest) ProtoMessage() {}
 
 func (x *GetTraceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1058,7 +1131,7 @@ func (x *GetTraceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTraceRequest.ProtoReflect.Descriptor instead.
 func (*GetTraceRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{5}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetTraceRequest) GetTraceId() string {
@@ -1122,7 +1195,7 @@ type Trace struct {
 
 func (x *Trace) Reset() {
 	*x = Trace{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1134,7 +1207,7 @@ func (x *Trace) String() string {
 func (*Trace) ProtoMessage() {}
 
 func (x *Trace) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1147,7 +1220,7 @@ func (x *Trace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trace.ProtoReflect.Descriptor instead.
 func (*Trace) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{6}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Trace) GetTraceId() string {
@@ -1269,7 +1342,7 @@ type Span struct {
 
 func (x *Span) Reset() {
 	*x = Span{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1281,7 +1354,7 @@ func (x *Span) String() string {
 func (*Span) ProtoMessage() {}
 
 func (x *Span) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1294,7 +1367,7 @@ func (x *Span) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Span.ProtoReflect.Descriptor instead.
 func (*Span) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{7}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Span) GetSpanId() string {
@@ -1520,7 +1593,7 @@ type ListSpansRequest struct {
 
 func (x *ListSpansRequest) Reset() {
 	*x = ListSpansRequest{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1532,7 +1605,7 @@ func (x *ListSpansRequest) String() string {
 func (*ListSpansRequest) ProtoMessage() {}
 
 func (x *ListSpansRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1545,7 +1618,7 @@ func (x *ListSpansRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSpansRequest.ProtoReflect.Descriptor instead.
 func (*ListSpansRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{8}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListSpansRequest) GetSessionId() string {
@@ -1716,7 +1789,7 @@ type ListSpansResponse struct {
 
 func (x *ListSpansResponse) Reset() {
 	*x = ListSpansResponse{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1728,7 +1801,7 @@ func (x *ListSpansResponse) String() string {
 func (*ListSpansResponse) ProtoMessage() {}
 
 func (x *ListSpansResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1741,7 +1814,7 @@ func (x *ListSpansResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSpansResponse.ProtoReflect.Descriptor instead.
 func (*ListSpansResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{9}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListSpansResponse) GetSpans() []*Span {
@@ -1790,7 +1863,7 @@ type PutMediaRequest struct {
 
 func (x *PutMediaRequest) Reset() {
 	*x = PutMediaRequest{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1802,7 +1875,7 @@ func (x *PutMediaRequest) String() string {
 func (*PutMediaRequest) ProtoMessage() {}
 
 func (x *PutMediaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1815,7 +1888,7 @@ func (x *PutMediaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutMediaRequest.ProtoReflect.Descriptor instead.
 func (*PutMediaRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{10}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PutMediaRequest) GetSha256() []byte {
@@ -1868,7 +1941,7 @@ type GetAliasesRequest struct {
 
 func (x *GetAliasesRequest) Reset() {
 	*x = GetAliasesRequest{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1880,7 +1953,7 @@ func (x *GetAliasesRequest) String() string {
 func (*GetAliasesRequest) ProtoMessage() {}
 
 func (x *GetAliasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1893,7 +1966,7 @@ func (x *GetAliasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAliasesRequest.ProtoReflect.Descriptor instead.
 func (*GetAliasesRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{11}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{12}
 }
 
 // Aliases are names of span attributes. A name matches the last words of a key, whatever their case and separators, also
@@ -1918,7 +1991,7 @@ type Aliases struct {
 
 func (x *Aliases) Reset() {
 	*x = Aliases{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[12]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1930,7 +2003,7 @@ func (x *Aliases) String() string {
 func (*Aliases) ProtoMessage() {}
 
 func (x *Aliases) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[12]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1943,7 +2016,7 @@ func (x *Aliases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Aliases.ProtoReflect.Descriptor instead.
 func (*Aliases) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{12}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Aliases) GetUser() []string {
@@ -1999,7 +2072,7 @@ type AliasNames struct {
 
 func (x *AliasNames) Reset() {
 	*x = AliasNames{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[13]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2011,7 +2084,7 @@ func (x *AliasNames) String() string {
 func (*AliasNames) ProtoMessage() {}
 
 func (x *AliasNames) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[13]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2024,7 +2097,7 @@ func (x *AliasNames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AliasNames.ProtoReflect.Descriptor instead.
 func (*AliasNames) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{13}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AliasNames) GetNames() []string {
@@ -2044,7 +2117,7 @@ type GetMediaRequest struct {
 
 func (x *GetMediaRequest) Reset() {
 	*x = GetMediaRequest{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[14]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2056,7 +2129,7 @@ func (x *GetMediaRequest) String() string {
 func (*GetMediaRequest) ProtoMessage() {}
 
 func (x *GetMediaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[14]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2069,7 +2142,7 @@ func (x *GetMediaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaRequest.ProtoReflect.Descriptor instead.
 func (*GetMediaRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{14}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetMediaRequest) GetMediaId() string {
@@ -2102,7 +2175,7 @@ type Media struct {
 
 func (x *Media) Reset() {
 	*x = Media{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2187,7 @@ func (x *Media) String() string {
 func (*Media) ProtoMessage() {}
 
 func (x *Media) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2200,7 @@ func (x *Media) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Media.ProtoReflect.Descriptor instead.
 func (*Media) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{15}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Media) GetMediaId() string {
@@ -2169,7 +2242,7 @@ var File_llm_memory_graph_v1_trace_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/trace.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\xa5\x0f\n" +
+	"\x1fllm/memory/graph/v1/trace.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\xc5\x0f\n" +
 	"\x11ListTracesRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x1f\n" +
@@ -2224,7 +2297,9 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x13with_session_scores\x18\xed\x04 \x01(\bR\x11withSessionScores\x12\"\n" +
 	"\finfer_agents\x18\xee\x04 \x01(\bR\vinferAgents\x12\x19\n" +
 	"\aoutcome\x18\xf6\x04 \x01(\tR\aoutcome\x12-\n" +
-	"\x0frequested_model\x18\x8a\x05 \x01(\tH\fR\x0erequestedModel\x88\x01\x01\x1a;\n" +
+	"\x0frequested_model\x18\x8a\x05 \x01(\tH\fR\x0erequestedModel\x88\x01\x01\x12\x1e\n" +
+	"\n" +
+	"with_turns\x18\xaa\x06 \x01(\bR\twithTurns\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -2275,7 +2350,7 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x04cost\x18\n" +
 	" \x01(\x01H\x00R\x04cost\x88\x01\x01\x12,\n" +
 	"\x12has_unpriced_calls\x18\v \x01(\bR\x10hasUnpricedCallsB\a\n" +
-	"\x05_cost\"\xae\x06\n" +
+	"\x05_cost\"\xe5\x06\n" +
 	"\fTraceSummary\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -2311,7 +2386,11 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAt\x12*\n" +
 	"\x10duration_unknown\x18\xac\x02 \x01(\bR\x0fdurationUnknown\x12\x1b\n" +
 	"\bservices\x18\xec\x04 \x03(\tR\bservices\x12\x19\n" +
-	"\aoutcome\x18\xf6\x04 \x01(\tR\aoutcome\"\xaa\x01\n" +
+	"\aoutcome\x18\xf6\x04 \x01(\tR\aoutcome\x125\n" +
+	"\x05turns\x18\xaa\x06 \x03(\v2\x1e.llm.memory.graph.v1.TraceTurnR\x05turns\"?\n" +
+	"\tTraceTurn\x12\x1a\n" +
+	"\bquestion\x18\x01 \x01(\tR\bquestion\x12\x16\n" +
+	"\x06answer\x18\x02 \x01(\tR\x06answer\"\xaa\x01\n" +
 	"\x0fGetTraceRequest\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
@@ -2466,86 +2545,88 @@ func file_llm_memory_graph_v1_trace_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_trace_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_trace_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_llm_memory_graph_v1_trace_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_llm_memory_graph_v1_trace_proto_goTypes = []any{
 	(*ListTracesRequest)(nil),     // 0: llm.memory.graph.v1.ListTracesRequest
 	(*ListTracesResponse)(nil),    // 1: llm.memory.graph.v1.ListTracesResponse
 	(*AgentGraph)(nil),            // 2: llm.memory.graph.v1.AgentGraph
 	(*AgentEdge)(nil),             // 3: llm.memory.graph.v1.AgentEdge
 	(*TraceSummary)(nil),          // 4: llm.memory.graph.v1.TraceSummary
-	(*GetTraceRequest)(nil),       // 5: llm.memory.graph.v1.GetTraceRequest
-	(*Trace)(nil),                 // 6: llm.memory.graph.v1.Trace
-	(*Span)(nil),                  // 7: llm.memory.graph.v1.Span
-	(*ListSpansRequest)(nil),      // 8: llm.memory.graph.v1.ListSpansRequest
-	(*ListSpansResponse)(nil),     // 9: llm.memory.graph.v1.ListSpansResponse
-	(*PutMediaRequest)(nil),       // 10: llm.memory.graph.v1.PutMediaRequest
-	(*GetAliasesRequest)(nil),     // 11: llm.memory.graph.v1.GetAliasesRequest
-	(*Aliases)(nil),               // 12: llm.memory.graph.v1.Aliases
-	(*AliasNames)(nil),            // 13: llm.memory.graph.v1.AliasNames
-	(*GetMediaRequest)(nil),       // 14: llm.memory.graph.v1.GetMediaRequest
-	(*Media)(nil),                 // 15: llm.memory.graph.v1.Media
-	nil,                           // 16: llm.memory.graph.v1.ListTracesRequest.MetadataEntry
-	nil,                           // 17: llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
-	nil,                           // 18: llm.memory.graph.v1.ListSpansRequest.MetadataEntry
-	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
-	(*UsageRow)(nil),              // 20: llm.memory.graph.v1.UsageRow
-	(*structpb.Struct)(nil),       // 21: google.protobuf.Struct
-	(ContentForm)(0),              // 22: llm.memory.graph.v1.ContentForm
-	(*Labels)(nil),                // 23: llm.memory.graph.v1.Labels
-	(*TokenUsage)(nil),            // 24: llm.memory.graph.v1.TokenUsage
+	(*TraceTurn)(nil),             // 5: llm.memory.graph.v1.TraceTurn
+	(*GetTraceRequest)(nil),       // 6: llm.memory.graph.v1.GetTraceRequest
+	(*Trace)(nil),                 // 7: llm.memory.graph.v1.Trace
+	(*Span)(nil),                  // 8: llm.memory.graph.v1.Span
+	(*ListSpansRequest)(nil),      // 9: llm.memory.graph.v1.ListSpansRequest
+	(*ListSpansResponse)(nil),     // 10: llm.memory.graph.v1.ListSpansResponse
+	(*PutMediaRequest)(nil),       // 11: llm.memory.graph.v1.PutMediaRequest
+	(*GetAliasesRequest)(nil),     // 12: llm.memory.graph.v1.GetAliasesRequest
+	(*Aliases)(nil),               // 13: llm.memory.graph.v1.Aliases
+	(*AliasNames)(nil),            // 14: llm.memory.graph.v1.AliasNames
+	(*GetMediaRequest)(nil),       // 15: llm.memory.graph.v1.GetMediaRequest
+	(*Media)(nil),                 // 16: llm.memory.graph.v1.Media
+	nil,                           // 17: llm.memory.graph.v1.ListTracesRequest.MetadataEntry
+	nil,                           // 18: llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
+	nil,                           // 19: llm.memory.graph.v1.ListSpansRequest.MetadataEntry
+	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
+	(*UsageRow)(nil),              // 21: llm.memory.graph.v1.UsageRow
+	(*structpb.Struct)(nil),       // 22: google.protobuf.Struct
+	(ContentForm)(0),              // 23: llm.memory.graph.v1.ContentForm
+	(*Labels)(nil),                // 24: llm.memory.graph.v1.Labels
+	(*TokenUsage)(nil),            // 25: llm.memory.graph.v1.TokenUsage
 }
 var file_llm_memory_graph_v1_trace_proto_depIdxs = []int32{
-	19, // 0: llm.memory.graph.v1.ListTracesRequest.after:type_name -> google.protobuf.Timestamp
-	19, // 1: llm.memory.graph.v1.ListTracesRequest.before:type_name -> google.protobuf.Timestamp
-	16, // 2: llm.memory.graph.v1.ListTracesRequest.metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.MetadataEntry
-	17, // 3: llm.memory.graph.v1.ListTracesRequest.call_metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
-	19, // 4: llm.memory.graph.v1.ListTracesRequest.arrived_after:type_name -> google.protobuf.Timestamp
-	19, // 5: llm.memory.graph.v1.ListTracesRequest.arrived_before:type_name -> google.protobuf.Timestamp
+	20, // 0: llm.memory.graph.v1.ListTracesRequest.after:type_name -> google.protobuf.Timestamp
+	20, // 1: llm.memory.graph.v1.ListTracesRequest.before:type_name -> google.protobuf.Timestamp
+	17, // 2: llm.memory.graph.v1.ListTracesRequest.metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.MetadataEntry
+	18, // 3: llm.memory.graph.v1.ListTracesRequest.call_metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
+	20, // 4: llm.memory.graph.v1.ListTracesRequest.arrived_after:type_name -> google.protobuf.Timestamp
+	20, // 5: llm.memory.graph.v1.ListTracesRequest.arrived_before:type_name -> google.protobuf.Timestamp
 	4,  // 6: llm.memory.graph.v1.ListTracesResponse.traces:type_name -> llm.memory.graph.v1.TraceSummary
 	2,  // 7: llm.memory.graph.v1.ListTracesResponse.graph:type_name -> llm.memory.graph.v1.AgentGraph
 	3,  // 8: llm.memory.graph.v1.AgentGraph.edges:type_name -> llm.memory.graph.v1.AgentEdge
-	19, // 9: llm.memory.graph.v1.AgentGraph.after:type_name -> google.protobuf.Timestamp
-	19, // 10: llm.memory.graph.v1.TraceSummary.start_time:type_name -> google.protobuf.Timestamp
-	20, // 11: llm.memory.graph.v1.TraceSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
-	19, // 12: llm.memory.graph.v1.TraceSummary.arrived_at:type_name -> google.protobuf.Timestamp
-	7,  // 13: llm.memory.graph.v1.Trace.spans:type_name -> llm.memory.graph.v1.Span
-	19, // 14: llm.memory.graph.v1.Span.start_time:type_name -> google.protobuf.Timestamp
-	19, // 15: llm.memory.graph.v1.Span.end_time:type_name -> google.protobuf.Timestamp
-	21, // 16: llm.memory.graph.v1.Span.attributes:type_name -> google.protobuf.Struct
-	22, // 17: llm.memory.graph.v1.Span.input_form:type_name -> llm.memory.graph.v1.ContentForm
-	22, // 18: llm.memory.graph.v1.Span.output_form:type_name -> llm.memory.graph.v1.ContentForm
-	23, // 19: llm.memory.graph.v1.Span.labels:type_name -> llm.memory.graph.v1.Labels
-	24, // 20: llm.memory.graph.v1.Span.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	19, // 21: llm.memory.graph.v1.Span.arrived_at:type_name -> google.protobuf.Timestamp
-	19, // 22: llm.memory.graph.v1.ListSpansRequest.after:type_name -> google.protobuf.Timestamp
-	19, // 23: llm.memory.graph.v1.ListSpansRequest.before:type_name -> google.protobuf.Timestamp
-	18, // 24: llm.memory.graph.v1.ListSpansRequest.metadata:type_name -> llm.memory.graph.v1.ListSpansRequest.MetadataEntry
-	19, // 25: llm.memory.graph.v1.ListSpansRequest.arrived_after:type_name -> google.protobuf.Timestamp
-	19, // 26: llm.memory.graph.v1.ListSpansRequest.arrived_before:type_name -> google.protobuf.Timestamp
-	7,  // 27: llm.memory.graph.v1.ListSpansResponse.spans:type_name -> llm.memory.graph.v1.Span
-	13, // 28: llm.memory.graph.v1.Aliases.model:type_name -> llm.memory.graph.v1.AliasNames
-	13, // 29: llm.memory.graph.v1.Aliases.cost:type_name -> llm.memory.graph.v1.AliasNames
-	13, // 30: llm.memory.graph.v1.Aliases.not_a_call:type_name -> llm.memory.graph.v1.AliasNames
-	19, // 31: llm.memory.graph.v1.Media.created_at:type_name -> google.protobuf.Timestamp
-	0,  // 32: llm.memory.graph.v1.TraceService.ListTraces:input_type -> llm.memory.graph.v1.ListTracesRequest
-	5,  // 33: llm.memory.graph.v1.TraceService.GetTrace:input_type -> llm.memory.graph.v1.GetTraceRequest
-	8,  // 34: llm.memory.graph.v1.TraceService.ListSpans:input_type -> llm.memory.graph.v1.ListSpansRequest
-	10, // 35: llm.memory.graph.v1.TraceService.PutMedia:input_type -> llm.memory.graph.v1.PutMediaRequest
-	14, // 36: llm.memory.graph.v1.TraceService.GetMedia:input_type -> llm.memory.graph.v1.GetMediaRequest
-	11, // 37: llm.memory.graph.v1.TraceService.GetAliases:input_type -> llm.memory.graph.v1.GetAliasesRequest
-	12, // 38: llm.memory.graph.v1.TraceService.SetAliases:input_type -> llm.memory.graph.v1.Aliases
-	1,  // 39: llm.memory.graph.v1.TraceService.ListTraces:output_type -> llm.memory.graph.v1.ListTracesResponse
-	6,  // 40: llm.memory.graph.v1.TraceService.GetTrace:output_type -> llm.memory.graph.v1.Trace
-	9,  // 41: llm.memory.graph.v1.TraceService.ListSpans:output_type -> llm.memory.graph.v1.ListSpansResponse
-	15, // 42: llm.memory.graph.v1.TraceService.PutMedia:output_type -> llm.memory.graph.v1.Media
-	15, // 43: llm.memory.graph.v1.TraceService.GetMedia:output_type -> llm.memory.graph.v1.Media
-	12, // 44: llm.memory.graph.v1.TraceService.GetAliases:output_type -> llm.memory.graph.v1.Aliases
-	12, // 45: llm.memory.graph.v1.TraceService.SetAliases:output_type -> llm.memory.graph.v1.Aliases
-	39, // [39:46] is the sub-list for method output_type
-	32, // [32:39] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	20, // 9: llm.memory.graph.v1.AgentGraph.after:type_name -> google.protobuf.Timestamp
+	20, // 10: llm.memory.graph.v1.TraceSummary.start_time:type_name -> google.protobuf.Timestamp
+	21, // 11: llm.memory.graph.v1.TraceSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
+	20, // 12: llm.memory.graph.v1.TraceSummary.arrived_at:type_name -> google.protobuf.Timestamp
+	5,  // 13: llm.memory.graph.v1.TraceSummary.turns:type_name -> llm.memory.graph.v1.TraceTurn
+	8,  // 14: llm.memory.graph.v1.Trace.spans:type_name -> llm.memory.graph.v1.Span
+	20, // 15: llm.memory.graph.v1.Span.start_time:type_name -> google.protobuf.Timestamp
+	20, // 16: llm.memory.graph.v1.Span.end_time:type_name -> google.protobuf.Timestamp
+	22, // 17: llm.memory.graph.v1.Span.attributes:type_name -> google.protobuf.Struct
+	23, // 18: llm.memory.graph.v1.Span.input_form:type_name -> llm.memory.graph.v1.ContentForm
+	23, // 19: llm.memory.graph.v1.Span.output_form:type_name -> llm.memory.graph.v1.ContentForm
+	24, // 20: llm.memory.graph.v1.Span.labels:type_name -> llm.memory.graph.v1.Labels
+	25, // 21: llm.memory.graph.v1.Span.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	20, // 22: llm.memory.graph.v1.Span.arrived_at:type_name -> google.protobuf.Timestamp
+	20, // 23: llm.memory.graph.v1.ListSpansRequest.after:type_name -> google.protobuf.Timestamp
+	20, // 24: llm.memory.graph.v1.ListSpansRequest.before:type_name -> google.protobuf.Timestamp
+	19, // 25: llm.memory.graph.v1.ListSpansRequest.metadata:type_name -> llm.memory.graph.v1.ListSpansRequest.MetadataEntry
+	20, // 26: llm.memory.graph.v1.ListSpansRequest.arrived_after:type_name -> google.protobuf.Timestamp
+	20, // 27: llm.memory.graph.v1.ListSpansRequest.arrived_before:type_name -> google.protobuf.Timestamp
+	8,  // 28: llm.memory.graph.v1.ListSpansResponse.spans:type_name -> llm.memory.graph.v1.Span
+	14, // 29: llm.memory.graph.v1.Aliases.model:type_name -> llm.memory.graph.v1.AliasNames
+	14, // 30: llm.memory.graph.v1.Aliases.cost:type_name -> llm.memory.graph.v1.AliasNames
+	14, // 31: llm.memory.graph.v1.Aliases.not_a_call:type_name -> llm.memory.graph.v1.AliasNames
+	20, // 32: llm.memory.graph.v1.Media.created_at:type_name -> google.protobuf.Timestamp
+	0,  // 33: llm.memory.graph.v1.TraceService.ListTraces:input_type -> llm.memory.graph.v1.ListTracesRequest
+	6,  // 34: llm.memory.graph.v1.TraceService.GetTrace:input_type -> llm.memory.graph.v1.GetTraceRequest
+	9,  // 35: llm.memory.graph.v1.TraceService.ListSpans:input_type -> llm.memory.graph.v1.ListSpansRequest
+	11, // 36: llm.memory.graph.v1.TraceService.PutMedia:input_type -> llm.memory.graph.v1.PutMediaRequest
+	15, // 37: llm.memory.graph.v1.TraceService.GetMedia:input_type -> llm.memory.graph.v1.GetMediaRequest
+	12, // 38: llm.memory.graph.v1.TraceService.GetAliases:input_type -> llm.memory.graph.v1.GetAliasesRequest
+	13, // 39: llm.memory.graph.v1.TraceService.SetAliases:input_type -> llm.memory.graph.v1.Aliases
+	1,  // 40: llm.memory.graph.v1.TraceService.ListTraces:output_type -> llm.memory.graph.v1.ListTracesResponse
+	7,  // 41: llm.memory.graph.v1.TraceService.GetTrace:output_type -> llm.memory.graph.v1.Trace
+	10, // 42: llm.memory.graph.v1.TraceService.ListSpans:output_type -> llm.memory.graph.v1.ListSpansResponse
+	16, // 43: llm.memory.graph.v1.TraceService.PutMedia:output_type -> llm.memory.graph.v1.Media
+	16, // 44: llm.memory.graph.v1.TraceService.GetMedia:output_type -> llm.memory.graph.v1.Media
+	13, // 45: llm.memory.graph.v1.TraceService.GetAliases:output_type -> llm.memory.graph.v1.Aliases
+	13, // 46: llm.memory.graph.v1.TraceService.SetAliases:output_type -> llm.memory.graph.v1.Aliases
+	40, // [40:47] is the sub-list for method output_type
+	33, // [33:40] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_trace_proto_init() }
@@ -2558,16 +2639,16 @@ func file_llm_memory_graph_v1_trace_proto_init() {
 	file_llm_memory_graph_v1_trace_proto_msgTypes[0].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_trace_proto_msgTypes[1].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_trace_proto_msgTypes[3].OneofWrappers = []any{}
-	file_llm_memory_graph_v1_trace_proto_msgTypes[7].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_trace_proto_msgTypes[8].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_trace_proto_msgTypes[9].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_trace_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_trace_proto_rawDesc), len(file_llm_memory_graph_v1_trace_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,125 @@
+package evaluate
+
+// This file runs a check over traces. It calls no model, so reading and storing are all of its cost, and it does both in batches.
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/judge"
+)
+
+const (
+	checkBatchSize = 200
+	// maxUsageScores is the number of score names at which a trace's usage may omit some.
+	maxUsageScores = 100
+)
+
+// A checkBatch has the traces that were read ahead, and the results that are not stored yet.
+type checkBatch struct {
+	traces  map[string]*pb.TraceSummary
+	results []checkResult
+}
+
+type checkResult struct {
+	candidate *candidate
+	verdict   judge.Verdict
+	// found has the new score as its own.
+	found traceScores
+}
+
+// lacksScores reports whether a trace's usage shows that it has no score of either name.
+func (b checkBatch) lacksScores(traceID, name, other string) bool {
+	trace := b.traces[traceID]
+	scores := trace.GetUsage().GetScores()
+	isComplete := trace.GetResponseId() != "" && len(scores) < maxUsageScores
+	return isComplete && scores[name] == nil && scores[other] == nil
+}
+
+func (s *scorer) batchSize() int {
+	if s.judge.IsCheck() {
+		return checkBatchSize
+	}
+	return 1
+}
+
+// An attempt is the result of [scorer.score].
+type attempt struct {
+	outcome Outcome
+	err     error
+}
+
+// endsBatch reports whether the error may concern all candidates.
+func (a attempt) endsBatch() bool {
+	return a.err != nil && a.outcome != Failed && !concernsOneRecord(a.err)
+}
+
+// scoreBatch returns an attempt for each candidate, up to the first that ends the batch.
+func (s *scorer) scoreBatch(ctx context.Context, batch []*candidate) (attempts []attempt) {
+	defer func() { s.batch = checkBatch{} }()
+	if s.judge.IsCheck() {
+		s.readAhead(ctx, batch)
+	}
+	for _, c := range batch {
+		outcome, err := s.score(ctx, c)
+		attempts = append(attempts, attempt{outcome, err})
+		if attempts[len(attempts)-1].endsBatch() {
+			break
+		}
+	}
+	if len(s.batch.results) == 0 {
+		return attempts
+	}
+	req := &pb.BatchScoresRequest{}
+	for _, r := range s.batch.results {
+		req.Scores = append(req.Scores, r.found.own)
+	}
+	reply, err := s.scores.Batch(ctx, req)
+	for i, r := range s.batch.results {
+		a := &attempts[slices.Index(batch, r.candidate)]
+		switch {
+		case err != nil:
+			*a = attempt{err: err}
+		case reply.Results[i].Error != "":
+			*a = attempt{Failed, status.Error(codes.FailedPrecondition, reply.Results[i].Error)}
+		default:
+			s.noteStored(r.found, r.verdict)
+		}
+	}
+	return attempts
+}
+
+// readAhead reads the traces of a batch. After an error, [scorer.score] reads the others one by one, and reports it.
+func (s *scorer) readAhead(ctx context.Context, batch []*candidate) {
+	s.batch.traces = map[string]*pb.TraceSummary{}
+	req := &pb.ListTracesRequest{WholeTexts: true, Limit: pageSize}
+	for _, c := range batch {
+		req.TraceIds = append(req.TraceIds, c.id)
+	}
+	for page := range client.Pages(ctx, s.traces.ListTraces, req, grpc.MaxCallRecvMsgSize(maxReplyBytes)) {
+		for _, trace := range page.GetTraces() {
+			trace.Question = ""
+			s.batch.traces[trace.TraceId] = trace
+		}
+	}
+}
+
+// test adds the verdict of a check to the batch.
+func (s *scorer) test(c *candidate, trace *pb.TraceSummary, found traceScores) (_ Outcome, err error) {
+	if s.options.DryRun {
+		return Planned, nil
+	}
+	verdict := s.judge.Test(trace.Answer)
+	found.own, err = s.newScore(c, trace.ResponseId, verdict, nil)
+	if err != nil {
+		return "", err
+	}
+	s.batch.results = append(s.batch.results, checkResult{candidate: c, verdict: verdict, found: found})
+	return Scored, nil
+}

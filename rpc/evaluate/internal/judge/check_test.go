@@ -1,0 +1,106 @@
+package judge
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+func newCheck(conditions string, definition *pb.ScoreDefinition) (*Judge, error) {
+	return newJudge(&pb.Prompt{Name: "c", Text: "{{check}}", ConfigJson: `{"check": ` + conditions + `}`}, definition)
+}
+
+func TestACheckPassesOnlyWhatMeetsAllConditions(t *testing.T) {
+	const order = `{"json_schema": {"$id": "https://example.com/order", "required": ["id"], "$defs": {"a/b": {"anyOf": [{"type": "integer"}]}},
+		"properties": {"id": {"$ref": "#/$defs/a~1b/anyOf/0"}, "$ref": {"type": "string"}}}}`
+	for _, c := range []struct{ conditions, answer, reason string }{
+		{`{"max_length": 3}`, "日本語", ""},
+		{`{"max_length": 3}`, "four", "has 4 characters, at most 3"},
+		{`{"matches": "(?i)order \\d+"}`, "Your Order 12.", ""},
+		{`{"matches": "^a$"}`, "a\nb", "does not match ^a$"},
+		{`{"not_matches": "sk-\\w+"}`, "No key.", ""},
+		{`{"not_matches": "sk-\\w+", "max_length": 99}`, "It is sk-secret.", `matches sk-\w+`},
+		{`{"json_schema": {}}`, " [1]\n", ""},
+		{`{"json_schema": {}}`, "```json\n{}\n```", "is not JSON"},
+		{`{"json_schema": {}}`, "{} {}", "is not JSON"},
+		{order, `{"id": 7}`, ""},
+		{order, `{"id": 7.5}`, "does not satisfy the schema"},
+		{order, `{"id": "` + strings.Repeat("é", 5000) + `"}`, "does not satisfy the schema"},
+		{order, `{}`, "required"},
+	} {
+		j, err := newCheck(c.conditions, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		v := j.Test(c.answer)
+		isBad := c.reason != ""
+		if v.Bad != isBad || (v.Value.GetNumberValue() == 0) != isBad || v.Value == nil {
+			t.Errorf("%s on %.40q: got %v", c.conditions, c.answer, v)
+		}
+		if !strings.Contains(v.Reason, c.reason) || strings.Contains(v.Reason, "secret") || len(v.Reason) > 1000 {
+			t.Errorf("%s on %.40q: the reason is %q, want %q", c.conditions, c.answer, v.Reason, c.reason)
+		}
+	}
+}
+
+func TestACheckThatCannotRunIsRefused(t *testing.T) {
+	doubling := `"d0": {}`
+	for i := range 40 {
+		doubling += fmt.Sprintf(`, "d%d": {"allOf": [{"$ref": "#/$defs/d%[2]d"}, {"$ref": "#/$defs/d%[2]d"}]}`, i+1, i)
+	}
+	for conditions, want := range map[string]string{
+		`{}`:                              "at least one",
+		`{"max_length": 5, "match": "a"}`: "unknown field",
+		`{"max_length": 0}`:               "positive",
+		`{"matches": "("}`:                "matches: error parsing",
+		`{"not_matches": "(?=a)"}`:        "not_matches: error parsing",
+		`{"json_schema": null}`:           "not a JSON object",
+		`{"json_schema": {"type": 5}}`:    "json_schema",
+		`{"json_schema": {"$ref": "https://schemas.invalid/a.json"}}`:             "nothing is fetched",
+		`{"json_schema": {"$ref": "other.json#/a"}}`:                              "nothing is fetched",
+		`{"json_schema": {"items": {"$ref": "#"}}}`:                               "recursive",
+		`{"json_schema": {"$defs": {` + doubling + `}}}`:                          "more than 5000",
+		`{"json_schema": {"$schema": "http://json-schema.org/draft-04/schema#"}}`: "$schema must be",
+	} {
+		if _, err := newCheck(conditions, nil); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%.80s: got %v, want %q", conditions, err, want)
+		}
+	}
+	if _, err := newCheck(`{"max_length": 5}`, &pb.ScoreDefinition{Direction: "lower"}); err == nil {
+		t.Error("a check accepts a definition by which its passes are bad")
+	}
+	for _, text := range []string{"Is it short?", "{{check}} {{answer}}"} {
+		if _, err := newJudge(&pb.Prompt{Text: text, ConfigJson: `{"check": {"max_length": 5}}`}, nil); err == nil {
+			t.Errorf("a check accepts the text %q", text)
+		}
+	}
+	if j, err := newJudge(&pb.Prompt{Text: "Rate.", ConfigJson: `{"check": {"owner": "qa"}}`}, nil); err != nil || j.IsCheck() {
+		t.Errorf("an application's own member of the config makes a check: %v", err)
+	}
+}
+
+func TestALongConversationKeepsItsBeginningAndItsEnd(t *testing.T) {
+	j := mustJudge(t, "resolved", builtIn["resolved"], nil)
+	for _, c := range []struct {
+		turns, bytes int
+		note         string
+	}{{50, 900, ""}, {1, 30_000, "longest messages"}, {3, 90_000, "2 of its 3 turns"}, {5000, 10, "of its 5000 turns"}} {
+		var conversation Conversation
+		for i := range c.turns {
+			filler := strings.Repeat("é", c.bytes/2)
+			conversation.Add(fmt.Sprintf("<%d>%s", i, filler), fmt.Sprintf("%s</%d>", filler, i))
+		}
+		data := j.data(Case{Conversation: &conversation})
+		hasEnds := strings.HasPrefix(data, `{"conversation":[{"user":"<0>`) && strings.HasSuffix(data, fmt.Sprintf(`</%d>"}]}`, c.turns-1))
+		if !hasEnds || len(data) > maxConversationBytes+100 || strings.Contains(data, `\ufffd`) {
+			t.Errorf("%v: got %d bytes: %.60s", c, len(data), data)
+		}
+		note := conversation.Shortening()
+		isMarked := strings.Contains(data, "omitted_turns") == strings.Contains(c.note, "turns")
+		if !strings.Contains(note, c.note) || (note == "") != (c.note == "") || !isMarked {
+			t.Errorf("%v: the note is %q", c, note)
+		}
+	}
+}

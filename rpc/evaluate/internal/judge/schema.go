@@ -1,0 +1,96 @@
+package judge
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/google/jsonschema-go/jsonschema"
+)
+
+// maxSchemaObjects bounds a schema whose references are replaced by their targets. A validation cannot be interrupted, and
+// references can make its time exponential.
+const maxSchemaObjects = 5000
+
+// drafts are the values of $schema that the library validates.
+var drafts = []string{
+	"", "https://json-schema.org/draft/2020-12/schema", "http://json-schema.org/draft-07/schema#", "https://json-schema.org/draft-07/schema#",
+}
+
+// compileSchema returns nil for no schema. It has no loader, so nothing is fetched.
+func compileSchema(text json.RawMessage) (*jsonschema.Resolved, error) {
+	if len(text) == 0 {
+		return nil, nil
+	}
+	var root map[string]any
+	if json.Unmarshal(text, &root) != nil || root == nil {
+		return nil, fmt.Errorf("%.80q is not a JSON object", text)
+	}
+	var schema jsonschema.Schema
+	if err := json.Unmarshal(text, &schema); err != nil {
+		return nil, err
+	}
+	if !slices.Contains(drafts, schema.Schema) {
+		return nil, fmt.Errorf("$schema must be absent, %s or %s", drafts[1], drafts[2])
+	}
+	delete(root, "$id")
+	if err := (&expansion{root: root}).visit(root); err != nil {
+		return nil, err
+	}
+	return schema.Resolve(nil)
+}
+
+// An expansion counts the objects of a schema, and follows each reference.
+type expansion struct {
+	root    any
+	objects int
+}
+
+func (e *expansion) visit(value any) error {
+	children, _ := value.([]any)
+	object, isObject := value.(map[string]any)
+	if isObject {
+		e.objects++
+	}
+	if e.objects > maxSchemaObjects {
+		return fmt.Errorf("it is recursive, or has more than %d objects once its references are replaced", maxSchemaObjects)
+	}
+	for name, member := range object {
+		text, isText := member.(string)
+		if isText && slices.Contains([]string{"$ref", "$dynamicRef", "$id"}, name) {
+			member = e.target(text)
+			if member == nil {
+				return fmt.Errorf("%s %.80q must point into this schema, as #/$defs/NAME does; nothing is fetched", name, text)
+			}
+		}
+		children = append(children, member)
+	}
+	for _, child := range children {
+		if err := e.visit(child); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// target returns the value at a JSON Pointer in a URI fragment (RFC 6901), or nil.
+func (e *expansion) target(reference string) any {
+	pointer, err := url.PathUnescape(reference)
+	tokens := strings.Split(pointer, "/")
+	if err != nil || tokens[0] != "#" {
+		return nil
+	}
+	value := e.root
+	for _, token := range tokens[1:] {
+		list, _ := value.([]any)
+		object, _ := value.(map[string]any)
+		value = object[strings.ReplaceAll(strings.ReplaceAll(token, "~1", "/"), "~0", "~")]
+		if i, err := strconv.ParseUint(token, 10, 32); err == nil && i < uint64(len(list)) {
+			value = list[i]
+		}
+	}
+	return value
+}

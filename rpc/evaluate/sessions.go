@@ -1,0 +1,66 @@
+package evaluate
+
+// This file scores a session by its whole conversation.
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/judge"
+)
+
+// A session is what a judge of conversations needs to know of one.
+type session struct {
+	judge.Conversation
+	// last is the last trace that has a turn, or nil.
+	last                 *pb.TraceSummary
+	isArchived, isActive bool
+}
+
+// readSession reads all turns, whichever traces were selected. isActive is set if a step arrived within Settle.
+func (s *scorer) readSession(ctx context.Context, id string) (read session, _ error) {
+	req := &pb.ListTracesRequest{SessionId: id, OldestFirst: true, WithTurns: true, WithoutContent: true, Limit: pageSize}
+	for page, err := range client.Pages(ctx, s.traces.ListTraces, req, grpc.MaxCallRecvMsgSize(maxReplyBytes)) {
+		if err != nil {
+			return read, err
+		}
+		for _, trace := range page.Traces {
+			read.isArchived = read.isArchived || trace.Archived
+			for _, turn := range trace.Turns {
+				read.Add(turn.Question, turn.Answer)
+				read.last = trace
+				read.isActive = read.isActive || arrivedWithin(trace.ArrivedAt.AsTime(), s.Settle)
+			}
+		}
+	}
+	return read, nil
+}
+
+// scoreSession is the part of [scorer.score] for a judge of conversations. A score stands until the session has another number
+// of turns or another last answer.
+func (s *scorer) scoreSession(ctx context.Context, c *candidate, found traceScores) (Outcome, error) {
+	read, err := s.readSession(ctx, c.id)
+	switch {
+	case err != nil:
+		return "", err
+	case read.isArchived:
+		return Gone, nil
+	case read.last == nil:
+		return Unanswered, nil
+	case read.isActive:
+		return Running, nil
+	}
+	if judged := found.own.GetMetadata().GetStructValue().GetFields()["turns"]; int(judged.GetNumberValue()) != read.Turns {
+		found.own = nil
+	}
+	if s.keeps(c, found, read.last.ResponseId) {
+		return AlreadyScored, nil
+	}
+	if isRunning, err := s.isRunning(ctx, read.last); isRunning || err != nil {
+		return Running, err
+	}
+	return s.ask(ctx, c, read.last, found, judge.Case{Conversation: &read.Conversation})
+}
