@@ -1,5 +1,3 @@
-//test:norace-file
-
 package apitest
 
 import (
@@ -66,6 +64,7 @@ func (r *rig) readConversations() string {
 	return strings.Join(model.read, "; ")
 }
 
+//test:norace
 func TestAConversationHasOnlyWhatTheUserAndTheApplicationSaid(t *testing.T) {
 	t.Parallel()
 	call := func(r *rig, more obj, messages ...any) {
@@ -111,6 +110,7 @@ func TestAConversationHasOnlyWhatTheUserAndTheApplicationSaid(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestASessionIsScoredAgainWhenItContinues(t *testing.T) {
 	t.Parallel()
 	r := start(t).redact()
@@ -139,6 +139,7 @@ func TestASessionIsScoredAgainWhenItContinues(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestACheckLeavesOtherScoresAndReplacesItsOwnOnRequest(t *testing.T) {
 	t.Parallel()
 	r := start(t)
@@ -172,6 +173,7 @@ func TestACheckLeavesOtherScoresAndReplacesItsOwnOnRequest(t *testing.T) {
 	want("map[already_scored:1 scored:3 still_running:1]", 3)
 }
 
+//test:norace
 func TestARuleWithANewKindOfJudgeNeedsLevel8(t *testing.T) {
 	t.Parallel()
 	r := startOtherCluster(t, fsm.ServingLevel, withScoreRules(t))
@@ -183,6 +185,7 @@ func TestARuleWithANewKindOfJudgeNeedsLevel8(t *testing.T) {
 	w.call("POST /v1/score-rules", `{"judge": "relevance", "model": "m"}`).want(200)
 }
 
+//test:norace
 func TestAReleaseThatBreaksTheJSONRaisesAnAlertWithoutAModel(t *testing.T) {
 	t.Parallel()
 	a := startAlerts(t)
