@@ -147,12 +147,17 @@ func fitOf(d *txn.Draft, tool *pb.Node, e *request.Execution, digest []byte, arg
 		return fitsArguments
 	case !hasRun(tool):
 		return fitsName
-	case same && isOtherAttempt(tool, e):
+	case same && isOtherAttempt(tool, e), same && isSpanOfRun(tool, e):
 		return fitsRetry
 	case e.Arguments == "" && isOtherAttempt(tool, e):
 		return fitsBareRetry
 	}
 	return fitsNot
+}
+
+// isSpanOfRun reports whether an execution is the span of a run that RecordCall has reported for an invocation.
+func isSpanOfRun(tool *pb.Node, e *request.Execution) bool {
+	return e.SpanID != "" && tool.Recording.SpanId == "" && overlaps(tool, e)
 }
 
 // fitWithID is fitOf for an invocation with the id of the execution.
