@@ -103,12 +103,17 @@ func TestAnErasureListsTheSessionOfAHistoryThatBeganWithoutAUser(t *testing.T) {
 	}
 }
 
-func TestTheErasureOfOneSessionLeavesItsHistory(t *testing.T) {
+func TestTheErasureOfTheLastSessionOfAKeyTakesItsHistory(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
-	f.putHistory("chat", "", 1, 1)
-	f.eraseNow(&pb.EraseRequest{SessionId: f.runOf(erasedUser, "chat").SessionId})
-	f.wantExport("", 1)
+	f.putHistory("chat", erasedUser, 1, 1)
+	f.putHistory("other", erasedUser, 2, 1)
+	first := f.runOf(erasedUser, "chat").SessionId
+	last := must[*pb.Session](t)(f.CreateSession(f.ctx(), &pb.CreateSessionRequest{Metadata: map[string]string{"session_key": "chat"}}))
+	f.eraseNow(&pb.EraseRequest{SessionId: first})
+	f.wantExport("", 1, 2)
+	f.eraseNow(&pb.EraseRequest{SessionId: last.Id})
+	f.wantExport("", 2)
 }
 
 func TestAnErasureListsWhatItLeavesInTheUsersTraces(t *testing.T) {

@@ -88,9 +88,6 @@ func historyMark(key string) []byte {
 // searchHistories adds the histories of the subject. If one may also be another user's, it lists the items that name no
 // user for review.
 func (f historyFinder) searchHistories() {
-	if f.IsIn == nil { // a history may span more than the requested session
-		return
-	}
 	histories := f.subjectsHistories()
 	if len(histories) == 0 {
 		return
@@ -133,6 +130,11 @@ func (f historyFinder) subjectsHistories() map[string]history {
 			histories[key] = history{ofSubject: true}
 		case !h.ofSubject && !ofSessions[key].ofSubject:
 			delete(histories, key)
+		case f.IsIn == nil && f.keepsSessionWith(key): // the history spans more than the requested session
+			delete(histories, key)
+		case f.IsIn == nil:
+			histories[key] = history{ofSubject: true}
+			marks = append(marks, mark)
 		case h.ofOthers || ofSessions[key].ofOthers || slices.ContainsFunc(f.sessionsWithKey(key), f.isOthers):
 			histories[key] = history{ofSubject: true, ofOthers: true}
 		default:
@@ -141,6 +143,11 @@ func (f historyFinder) subjectsHistories() map[string]history {
 	}
 	f.CallMarks = append(marks, f.CallMarks...)
 	return histories
+}
+
+// keepsSessionWith reports whether the erasure leaves a session that has the key with a digest.
+func (f historyFinder) keepsSessionWith(key string) bool {
+	return slices.ContainsFunc(f.sessionsWithKey(key), func(id string) bool { return !f.erases(id) })
 }
 
 // historiesOfSessions returns what the subject's sessions show about the histories with their keys.
