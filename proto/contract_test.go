@@ -201,6 +201,7 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".SenderFinding":                   "part of ListSendersResponse",
 	apiPackage + ".SenderExample":                   "part of ListSendersResponse",
 	apiPackage + ".TraceSummary":                    "one trace in a list",
+	apiPackage + ".TraceTurn":                       "a question and its answer in a trace",
 	apiPackage + ".PutMediaRequest":                 "request of TraceService.PutMedia",
 	apiPackage + ".GetMediaRequest":                 "request of TraceService.GetMedia",
 	apiPackage + ".GetAliasesRequest":               "request of TraceService.GetAliases",

@@ -15,7 +15,7 @@ func TestSpendingLeadsToItsUserAndFailsNoCheck(t *testing.T) {
 			"model": "gpt-4o", "input": "q", "output": "a", "usage": {"prompt_tokens": %[4]d}, "start_time": %[5]q, "end_time": %[5]q}`,
 			user, hoursAgo, environment, tokens, end.Add(-time.Duration(hoursAgo)*time.Hour).Format(time.RFC3339))
 	}
-	calls := []string{call(2, "runaway", "experiment", 4_000_000)}
+	calls := []string{call(2, "runaway", "production", 4_000_000)}
 	for hoursAgo := 1; hoursAgo < 240; hoursAgo++ {
 		calls = append(calls, call(hoursAgo, fmt.Sprint("user", hoursAgo%30), "production", 10_000))
 	}

@@ -74,7 +74,7 @@ func TestUsageAndPrices(t *testing.T) {
 	run("", exitOK, "m 2 10 0.5 USD own m 4 20 2026-03-01", "price", "set", "m", "2", "10", "--cached-input", "0.5")
 	run("", exitOK, "m 3 9 0.5 USD own m 4 20 2026-03-01", "price", "set", "m", "3", "9")
 	run("", exitFailed, "must be one of", "price", "set", "m", "4", "20", "--above", "5")
-	run("", exitOK, "m 4 20 USD own 0.5", "price", "set", "m", "4", "20", "--per-web-search", "0.5")
+	run("", exitOK, "m 4 20 0.5 USD own 0.5", "price", "set", "m", "4", "20", "--per-web-search", "0.5")
 	liteLLM := `{"m": {"input_cost_per_token": 1e-6, "output_cost_per_token": 5e-6, "search_context_cost_per_query": {"search_context_size_medium": 0.02}}}`
 	run(liteLLM, exitOK, "m 1 5 USD own 0.02 Prices", "price", "load", "-")
 	run("", exitFailed, "list prices are in USD", "price", "currency", "EUR")

@@ -100,7 +100,10 @@ func TestAListedFailureDoesNotHideANewOne(t *testing.T) {
 	story := Story{Subject: Users[0], Steps: []Step{{Conversations: []Conversation{scored}}, {Event: "archival"}, {Event: "archive-restore"}}}
 	failures := play(t, serverBinary(t), story, &lossyRestore{})
 	unlisted, _ := compareKnown(knownFailures(t), failures)
-	want := []string{"archive-restore all score-rules.scores missing", "archive-restore live scores missing"}
+	want := []string{
+		"archive-restore all score-rules.checks missing", "archive-restore all score-rules.scores missing",
+		"archive-restore all score-rules.sessions missing", "archive-restore live scores missing",
+	}
 	if !slices.Equal(unlisted, want) {
 		t.Errorf("unlisted failures are %q, want %q; all: %v", unlisted, want, failures)
 	}
