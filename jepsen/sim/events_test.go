@@ -57,7 +57,7 @@ func (c *distantCluster) forget(node int, id string) {
 	n.Recording.Memory.Version = 0
 	records := &logpb.WriteRecords{Writes: []*logpb.RecordWrite{{Operation: &logpb.RecordWrite_Replace{Replace: n}}}}
 	command, err := fsm.EncodeCommand(&logpb.Command{
-		Tenant: uint32(graph.DefaultTenant), RequestId: []byte(id[:fsm.RequestIDBytes]), Fingerprint: make([]byte, fsm.RequestIDBytes),
+		Tenant: uint32(graph.DefaultTenant), RequestId: []byte(id[len(id)-fsm.RequestIDBytes:]), Fingerprint: make([]byte, fsm.RequestIDBytes),
 		Operation: &logpb.Command_WriteRecords{WriteRecords: records},
 	})
 	c.check(err)
