@@ -58,10 +58,9 @@ func isRetry(tool *pb.Node, e *request.Execution) bool {
 	return a == laterAttempt || a == earlierAttempt && e.HasFailed()
 }
 
-// isOtherAttempt is isRetry, and also true if e is a pause that the invocation's execution has resumed.
-func isOtherAttempt(tool *pb.Node, e *request.Execution) bool {
-	isResumed := e.Outcome() == stored.Paused && attemptOf(tool, e) == earlierAttempt
-	return isResumed || isRetry(tool, e)
+// isResumed reports whether e is a pause that the invocation's execution has resumed.
+func isResumed(tool *pb.Node, e *request.Execution) bool {
+	return e.Outcome() == stored.Paused && attemptOf(tool, e) == earlierAttempt
 }
 
 // complete updates an invocation from an execution, and plans it. It returns the invocation, or nil if a plugin refuses.

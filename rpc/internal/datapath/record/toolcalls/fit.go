@@ -147,12 +147,19 @@ func fitOf(d *txn.Draft, tool *pb.Node, e *request.Execution, digest []byte, arg
 		return fitsArguments
 	case !hasRun(tool):
 		return fitsName
-	case same && isOtherAttempt(tool, e), same && isSpanOfRun(tool, e):
+	case same && isOtherRun(tool, e):
 		return fitsRetry
-	case e.Arguments == "" && isOtherAttempt(tool, e):
+	case e.Arguments == "" && isRetry(tool, e):
+		return fitsBareRetry
+	case isResumed(tool, e) && !contradicts(d, tool, e):
 		return fitsBareRetry
 	}
 	return fitsNot
+}
+
+// isOtherRun reports whether an execution may be a further attempt, or a further report, of an invocation that has run.
+func isOtherRun(tool *pb.Node, e *request.Execution) bool {
+	return isRetry(tool, e) || isResumed(tool, e) || isSpanOfRun(tool, e)
 }
 
 // isSpanOfRun reports whether an execution is the span of a run that RecordCall has reported for an invocation.
