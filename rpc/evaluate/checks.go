@@ -102,8 +102,11 @@ func (s *scorer) readAhead(ctx context.Context, batch []*candidate) {
 	for _, c := range batch {
 		req.TraceIds = append(req.TraceIds, c.id)
 	}
-	for page := range client.Pages(ctx, s.traces.ListTraces, req, grpc.MaxCallRecvMsgSize(maxReplyBytes)) {
-		for _, trace := range page.GetTraces() {
+	for page, err := range client.Pages(ctx, s.traces.ListTraces, req, grpc.MaxCallRecvMsgSize(maxReplyBytes)) {
+		if err != nil {
+			return
+		}
+		for _, trace := range page.Traces {
 			trace.Question = ""
 			s.batch.traces[trace.TraceId] = trace
 		}

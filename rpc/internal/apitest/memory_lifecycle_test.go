@@ -164,7 +164,10 @@ func TestOriginalCallsDoNotSeeMemories(t *testing.T) {
 	seen := func() (nodes, edges, events int) {
 		snap := r.log.Machine.Store().Snapshot()
 		defer snap.Close()
-		for e := range snap.Events(1, store.EventKey{}, 0) {
+		for e, err := range snap.Events(1, store.EventKey{}, 0) {
+			if err != nil {
+				t.Fatal(err)
+			}
 			if !graph.IsOptIn(e.Type) {
 				events++
 			}

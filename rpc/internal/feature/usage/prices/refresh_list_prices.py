@@ -191,7 +191,8 @@ def main() -> None:
 {metadata.version("litellm")} (BerriAI) and
 # genai-prices {metadata.version("genai-prices")} (Pydantic), both under the MIT license.
 #
-# model = input output cached_input cache_creation per_call per_web_search; the first four per million tokens, - if absent.
+# model = input output cached_input cache_creation per_call per_web_search
+# The first four are per million tokens, and - is an absent one.
 # An indented row is a tier of the model above it, with its first day, service tier and >input size.
 date {today}
 """
