@@ -128,7 +128,9 @@ func (c *console) typedRule(v *visit) (*pb.ScoreRule, error) {
 	list, err := graphgrpc.NewScoreServiceClient(c.cfg.Conn).ListRules(v.ctx, &pb.ListScoreRulesRequest{})
 	for _, running := range list.GetRules() {
 		if running.Name == rule.Judge {
-			rule.Selection, rule.SettleMs, rule.MaxWaitMs = running.Selection, running.SettleMs, running.MaxWaitMs
+			rule.Selection = running.Selection
+			rule.SettleMs = running.SettleMs
+			rule.MaxWaitMs = running.MaxWaitMs
 		}
 	}
 	if environment := v.trimmed("only_environment"); environment != "" {
