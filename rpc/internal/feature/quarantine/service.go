@@ -132,7 +132,8 @@ func (s *Service) store(ctx context.Context, t *txn.Txn, n *pb.Node, req *pb.Cre
 		if err != nil {
 			return nil, err
 		}
-		if existing = withSameSource(others, n); existing != nil {
+		existing = withSameSource(others, n)
+		if existing != nil {
 			return &txn.Plan{}, nil
 		}
 		if len(others) >= maxQuarantines {

@@ -39,7 +39,8 @@ func (c *console) onlyUser(v *visit, namespace []string) string {
 	for _, m := range list.GetMemories() {
 		users = append(users, cmp.Or(m.Metadata["user_id"], m.Metadata["user"]))
 	}
-	if users = slices.Compact(users); len(users) != 1 || mask.In(users[0]) {
+	users = slices.Compact(users)
+	if len(users) != 1 || mask.In(users[0]) {
 		return ""
 	}
 	return users[0]
