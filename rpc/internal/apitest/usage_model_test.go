@@ -15,7 +15,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// usageModel answers the queries of UsageService as docs/reference/rules/reading.md defines them, by looking at every node.
+// usageModel answers the queries of UsageService as docs/reference/rules/usage.md defines them, by looking at every node.
 type usageModel struct {
 	sessions []*pb.Session // newest position first
 	nodes    []*pb.Node

@@ -1,6 +1,6 @@
 package recorded
 
-// This file has the one rule for a trace's question and answer. docs/reference/rules/reading.md describes it.
+// This file has the one rule for a trace's question and answer. docs/reference/rules/traces.md describes it.
 
 import (
 	"cmp"

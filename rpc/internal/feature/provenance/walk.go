@@ -1,5 +1,5 @@
 // Package provenance finds a node's sources (upstream) and what was derived from it (downstream); see
-// docs/reference/rules/reading.md.
+// docs/reference/rules/provenance.md.
 //
 // The walk is a breadth-first search over relations. Each relation is a pair of functions that must be each other's
 // inverse. A relation that is a stored edge is one row of edgeRelations; any other is one row of relations. A new node

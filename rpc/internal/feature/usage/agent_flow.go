@@ -1,6 +1,6 @@
 package usage
 
-// This file finds how work passed between the agents and tools of one trace. docs/reference/rules/reading.md states the rules.
+// This file finds how work passed between the agents and tools of one trace. docs/reference/rules/traces.md states the rules.
 
 import (
 	"cmp"

@@ -1,6 +1,6 @@
 package request
 
-// This file has the one rule for the outcome of a step. docs/reference/rules/reading.md describes it.
+// This file has the one rule for the outcome of a step. docs/reference/rules/traces.md describes it.
 
 import (
 	"cmp"
