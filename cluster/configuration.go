@@ -134,7 +134,7 @@ func (n *Node) changeConfiguration(ctx context.Context, what string, begin func(
 		timeout = max(time.Millisecond, min(timeout, time.Until(deadline)))
 	}
 	future := begin(timeout)
-	if err := await(ctx, future); err != nil {
+	if err := n.waitContext(ctx, future); err != nil {
 		if ctx.Err() != nil {
 			return 0, &Error{Kind: Interrupted, Err: fmt.Errorf("%s: %w", what, err)}
 		}
@@ -150,18 +150,6 @@ func changeError(err error) error {
 		return applyError(err)
 	default:
 		return err
-	}
-}
-
-// await waits for a Raft future or for ctx. Its goroutine ends when Raft shuts down, at the latest.
-func await(ctx context.Context, future raft.Future) error {
-	done := make(chan error, 1)
-	go func() { done <- future.Error() }()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 

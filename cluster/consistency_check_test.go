@@ -223,7 +223,7 @@ func TestANodeInQuarantineThatIsElectedGivesWay(t *testing.T) {
 		leader, at := c.leader()
 		bad := (at + 1) % 3
 		c.nodes[bad].enterQuarantine(errors.New("for the test"))
-		if err := await(timeout(t), leader.leadership.beginTransfer(c.nodes[bad].nodeID())); err != nil {
+		if err := leader.waitContext(timeout(t), leader.leadership.beginTransfer(c.nodes[bad].nodeID())); err != nil {
 			t.Fatal(err)
 		}
 		c.leader(bad)

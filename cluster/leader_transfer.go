@@ -78,7 +78,7 @@ func (l *leadership) transfer(ctx context.Context, nodeID string) error {
 		return err
 	}
 	term := l.raft.CurrentTerm()
-	if err := await(ctx, l.beginTransfer(target)); err != nil {
+	if err := l.waitContext(ctx, l.beginTransfer(target)); err != nil {
 		if l.peers != nil && isMember(l.members(), target) {
 			l.failedTransfers.Store(target, failedTransfer{term: term, last: l.raft.LastIndex(), at: time.Now()})
 		}

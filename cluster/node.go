@@ -250,6 +250,7 @@ func (n *Node) beginRaftShutdown() raft.Future {
 
 // shutdownRaft stops Raft. Raft waits for its outstanding RPCs, so their streams are closed first.
 func (n *Node) shutdownRaft() error {
+	defer close(n.raftStopped)
 	down := n.beginRaftShutdown()
 	if n.peers == nil {
 		return down.Error()

@@ -53,7 +53,7 @@ func (n *Node) Pad(ctx context.Context, index uint64) error {
 		errs := make([]error, min(padsInFlight, padAppends*n.config.AppendEntries))
 		var proposing panics.Group
 		for i := range errs {
-			proposing.Go(func() { errs[i] = n.raft.Apply(data, enqueueTimeout).Error() })
+			proposing.Go(func() { errs[i] = n.wait(n.raft.Apply(data, enqueueTimeout)) })
 		}
 		proposing.Wait()
 		if err := errors.Join(errs...); err != nil {

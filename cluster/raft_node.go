@@ -34,6 +34,8 @@ type raftNode struct {
 	// raftStarted is closed once raft is set. Code that Raft may call during raft.NewRaft must check it.
 	raft        *raft.Raft
 	raftStarted chan struct{}
+	// raftStopped is closed once Raft's goroutines have ended.
+	raftStopped chan struct{}
 
 	knownLeader *leaderTracker
 	leaderReady *leaderReady
@@ -44,7 +46,8 @@ type raftNode struct {
 func newRaftNode(config Config) *raftNode {
 	return &raftNode{
 		config: config, logger: config.Logger.Named("cluster"),
-		raftStarted: make(chan struct{}), knownLeader: newLeaderTracker(), leaderReady: newLeaderReady(),
+		raftStarted: make(chan struct{}), raftStopped: make(chan struct{}),
+		knownLeader: newLeaderTracker(), leaderReady: newLeaderReady(),
 	}
 }
 
@@ -139,7 +142,7 @@ func (n *raftNode) commitDirect(commands []*logpb.Stamped) ([]fsm.Result, error)
 		return nil, err
 	}
 	future := n.raft.Apply(data, enqueueTimeout)
-	if err := future.Error(); err != nil {
+	if err := n.wait(future); err != nil {
 		return nil, err
 	}
 	results, err := resultsOf(future.Response())
@@ -156,7 +159,7 @@ func (n *raftNode) commitCheckpoint() (index uint64, err error) {
 		return 0, err
 	}
 	future := n.raft.Apply(data, enqueueTimeout)
-	if err := future.Error(); err != nil {
+	if err := n.wait(future); err != nil {
 		return 0, err
 	}
 	_, err = resultsOf(future.Response())

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -264,6 +265,46 @@ func TestNothingIsAppliedWhileRaftEnds(t *testing.T) {
 	if err, _ := answers[0].(error); err == nil || n.machine.Applied() != applied {
 		t.Errorf("got %v, %d entries applied, want %d", answers[0], n.machine.Applied(), applied)
 	}
+}
+
+// TestEntriesThatRaftDropsAtShutdownGetAnAnswer: Raft never answers the committed entries that still wait for the state
+// machine, so a loop that had proposed one would keep Close from returning.
+func TestEntriesThatRaftDropsAtShutdownGetAnAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		config := testConfig(t)
+		var isHeld atomic.Bool
+		released := make(chan struct{})
+		config.Events.Applied = func(int, int, time.Duration) {
+			if isHeld.Load() {
+				<-released
+			}
+		}
+		n := start(t, config)
+		ready(t, n)
+		isHeld.Store(true)
+		var refused atomic.Int32
+		const entries = 40
+		for range entries {
+			n.life.background.Go(func() {
+				if _, err := n.commitDirect(nil); err != nil {
+					refused.Add(1)
+				}
+			})
+			synctest.Wait()
+		}
+		closed := make(chan error)
+		go func() { closed <- n.Close() }()
+		for n.raft.State() != raft.Shutdown {
+			time.Sleep(time.Millisecond)
+		}
+		close(released)
+		if err := <-closed; err != nil {
+			t.Fatal(err)
+		}
+		if got := refused.Load(); got < entries-1 {
+			t.Errorf("%d of %d entries got an error, want all but the first", got, entries)
+		}
+	})
 }
 
 // TestANodeEndsWhoseLogLacksWhatRaftTakesForWritten: after a failed append, Raft would carry on with the configuration
