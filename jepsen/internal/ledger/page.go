@@ -34,7 +34,6 @@ func (l Ledger) Page() string {
 	p.latestPass()
 	p.failures()
 	p.bugs()
-	p.allVersions()
 	p.matrix()
 	p.gaps()
 	p.soak()
@@ -58,11 +57,11 @@ func (p *page) printf(format string, args ...any) { fmt.Fprintf(&p.text, format,
 // latestPass states the result of the latest full pass.
 func (p *page) latestPass() {
 	p.printf("\n## Latest pass\n\n")
-	if p.all.Totals.Cells == 0 {
+	pass := totalsOf(p.pass)
+	if pass.Cells == 0 {
 		p.printf("No cell has run yet.\n")
 		return
 	}
-	pass := summary{}.with(p.pass).Totals
 	p.printf("The latest fully tested version%s: %s.\n", p.passRelease(),
 		pass.verdict("**no anomaly in "+number(pass.Operations)+" operations**"))
 	if p.newest() != p.server {
@@ -71,21 +70,6 @@ func (p *page) latestPass() {
 	p.totalsTable(pass)
 	p.printf("\nThe last row covers only cells that ran alone, and only seconds with a connected majority and no election due.\n" +
 		"The latest fully tested version can be older than this checkout. The [matrix](#fault-matrix) has a row for each fault.\n")
-}
-
-func (p *page) allVersions() {
-	all := p.all.Totals
-	if all.Cells == 0 {
-		return
-	}
-	p.printf("\n## All versions\n\nIn all recorded runs: %s.\n",
-		all.verdict("no unexplained anomaly in "+number(all.Operations)+" operations"))
-	p.totalsTable(all)
-	p.printf(`
-These totals add earlier versions of the server and of the harness, so they are weaker evidence about the current code.
-Most runs that found one of the [bugs](#bugs-found) were not recorded. Early cells had fewer workloads, and counted
-writes that were already in flight when a fault began.
-`)
 }
 
 func (p *page) totalsTable(t totals) {

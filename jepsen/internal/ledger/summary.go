@@ -18,10 +18,9 @@ const summaryFile = "sums.json"
 // after each cell, seed or bug, so a run that was summed up too early would be counted twice.
 const idleAfter = time.Hour
 
-// A summary is everything that the page needs from runs other than the latest full pass: totals, and the most recent
-// result of each kind. It does not grow with the number of runs.
+// A summary is everything that the page needs from runs other than the latest full pass: the totals of the simulation,
+// and the most recent result of each other kind. It does not grow with the number of runs.
 type summary struct {
-	Totals     totals                        `json:"totals"`
 	Simulation simulationTotals              `json:"simulation"`
 	Soak       latest[soakResult]            `json:"soak,omitzero"`
 	Gaps       map[string]latest[gapsResult] `json:"gaps,omitempty"`   // by fault
@@ -50,21 +49,31 @@ func keepLatest[T any](in map[string]latest[T], key string, result latest[T]) {
 
 // totals add up cells. Operations, Faults and Meanwhile come only from the cells that count.
 type totals struct {
-	Cells      int `json:"cells"`
-	Counted    int `json:"counted"`
-	Operations int `json:"operations"`
-	Faults     int `json:"faults"`
-	Meanwhile  int `json:"meanwhile"`
-	Windows    int `json:"windows"`
-	Written    int `json:"written"`
+	Cells      int
+	Counted    int
+	Operations int
+	Faults     int
+	Meanwhile  int
+	Windows    int
+	Written    int
 	// Milliseconds is an integer so that the sum does not depend on the order of addition.
-	Milliseconds int64 `json:"milliseconds"`
+	Milliseconds int64
 	// Anomalies and Unknown are failures without an explanation. Settled are those with one, and Bugs those of the
 	// settled ones that the product caused.
-	Anomalies int `json:"anomalies"`
-	Unknown   int `json:"unknown"`
-	Settled   int `json:"settled"`
-	Bugs      int `json:"bugs"`
+	Anomalies int
+	Unknown   int
+	Settled   int
+	Bugs      int
+}
+
+func totalsOf(runs []Run) totals {
+	var t totals
+	for _, r := range runs {
+		for _, c := range r.Cells {
+			t.add(r, c)
+		}
+	}
+	return t
 }
 
 // summed reports whether a cell belongs in totals. A single run with only some workloads measures one figure.
@@ -128,9 +137,6 @@ func (s summary) with(runs []Run) summary {
 	s.Gaps = cloneOrMake(s.Gaps)
 	s.Seeded = cloneOrMake(s.Seeded)
 	for _, r := range runs {
-		for _, c := range r.Cells {
-			s.Totals.add(r, c)
-		}
 		if sim := r.Simulated; sim != nil {
 			s.Simulation.Seeds += int(sim.Seeds)
 			s.Simulation.Seconds += int(math.Round(sim.Hours * 3600))

@@ -93,15 +93,17 @@ func TestTimingComesOnlyFromCellsThatRanAlone(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			test.run.Cells = []Cell{full("cut")}
-			got := summary{}.with([]Run{test.run})
-			if got.Totals.Windows != test.seconds {
-				t.Errorf("%d seconds count for availability, want %d", got.Totals.Windows, test.seconds)
+			runs := []Run{test.run}
+			got := totalsOf(runs)
+			if got.Windows != test.seconds {
+				t.Errorf("%d seconds count for availability, want %d", got.Windows, test.seconds)
 			}
-			if pauses := got.Gaps["cut"].Result.Rounds; pauses != test.pauses {
+			pauses := summary{}.with(runs).Gaps["cut"].Result.Rounds
+			if pauses != test.pauses {
 				t.Errorf("%d write pauses count, want %d", pauses, test.pauses)
 			}
-			if got.Totals.Counted != 1 {
-				t.Errorf("%d cells count for correctness, want 1", got.Totals.Counted)
+			if got.Counted != 1 {
+				t.Errorf("%d cells count for correctness, want 1", got.Counted)
 			}
 		})
 	}
@@ -114,7 +116,7 @@ func TestANewFullPassReplacesTheLastOne(t *testing.T) {
 		runs = append(runs, Run{Server: server, Form: "matrix", Began: began.AddDate(0, 0, i), Cells: []Cell{full("cut"), full("late")}})
 	}
 	dir := resultsWith(t)
-	for i, r := range runs {
+	for _, r := range runs {
 		if err := Write(dir, r); err != nil {
 			t.Fatal(err)
 		}
@@ -122,8 +124,8 @@ func TestANewFullPassReplacesTheLastOne(t *testing.T) {
 			t.Fatal(err)
 		}
 		l := mustRead(t, dir)
-		if len(l.Runs) != 1 || l.Runs[0].Server != r.Server || l.earlier.Totals.Counted != 2*i {
-			t.Errorf("after the pass of %s: %d runs have a file, and the sums have %d cells", r.Server, len(l.Runs), l.earlier.Totals.Counted)
+		if len(l.Runs) != 1 || l.Runs[0].Server != r.Server {
+			t.Errorf("after the pass of %s: %d runs have a file, want only that pass", r.Server, len(l.Runs))
 		}
 	}
 }
