@@ -26,7 +26,7 @@ var unrecovered = map[string][]string{
 	"a node must stop if it cannot trust its store, its log or its part in consensus": {
 		"fsm/store", "cluster/raftlog", "cluster/internal/transport", "cluster/peer", "cluster/gossip",
 		"cluster/propose.go", "cluster/forward.go", "cluster/forward_server.go", "cluster/read_index.go",
-		"cluster/configuration.go", "cluster/snapshot_store.go", "cluster/clock_skew.go", "cluster/leader_loops.go",
+		"cluster/raft_future.go", "cluster/snapshot_store.go", "cluster/clock_skew.go", "cluster/leader_loops.go",
 		"cluster/leader_takeover.go", "cluster/peers.go:startPeerLoops", "cluster/node.go:watchLeadership",
 	},
 	"it starts or stops the node": {
