@@ -65,7 +65,7 @@ func (b *block) add(c candidate, most int) (whole bool) {
 	}
 	chars := b.size(c.RecalledItem)
 	if chars > most {
-		c = c.shortenedTo(c.snippet)
+		c = c.shortenedTo(c.snippet())
 		chars = b.size(c.RecalledItem)
 	}
 	if chars > b.left && len(b.ids) == 0 { // shorten the best item rather than omit it
@@ -120,7 +120,7 @@ func (b *block) addInOrder(items []candidate) {
 			most = max(most, b.left/2)
 		}
 		if len(c.Text) > utf8.UTFMax*most { // saves formatting a long text
-			c = c.shortenedTo(c.snippet)
+			c = c.shortenedTo(c.snippet())
 		}
 		b.add(c, min(most, b.left))
 	}

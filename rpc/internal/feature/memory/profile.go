@@ -45,7 +45,7 @@ func (r *Recaller) addProfile(b *block, ranked []candidate, found foundTurns, sc
 		}
 		if !isRanked[n.Id] {
 			m := search.RankedMemory{Node: n.Node, HasVector: r.Question.HasVector(n.Record.Position)}
-			memories = append(memories, candidate{r.memoryItem(m), clip(textOf(n.Node), snippetChars)})
+			memories = append(memories, candidate{r.memoryItem(m), beginningOf(textOf(n.Node))})
 		}
 	}
 	memories = slices.DeleteFunc(memories, func(c candidate) bool { return c.Pinned })
@@ -85,7 +85,7 @@ func (b *block) turnsBeside(memories []candidate, found foundTurns) (turns []can
 	trial.addLeaving(memories, reserved, len(recent))
 	trial.addTurns(found.matching, recent)
 	for _, item := range trial.turns {
-		turns = append(turns, candidate{RecalledItem: item})
+		turns = append(turns, candidate{item, beginningOf(item.Text)})
 	}
 	return turns
 }

@@ -210,6 +210,7 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 	text := PlainQuery(query.Q)
 	run.Screened = withoutOperators(run.Screened)
 	run.ForRecall = true
+	run.State.Graph = run.State.Graph.Memoized() // each check of a turn reads the same neighbors
 	if req.Profile {
 		defer run.KeepDeadline()()
 	}

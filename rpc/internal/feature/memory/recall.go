@@ -90,6 +90,8 @@ type Recaller struct {
 	filterErr error
 	// unrelated has the ids of the memories whose cues and vectors show that they are unrelated to the question.
 	unrelated map[string]bool
+	// snippets has the snippets of the turns that the search has found.
+	snippets map[*pb.SearchHit]func() string
 	// archiveWarning is empty unless the scope has archived turns. withFacts shows them, without texts.
 	archiveWarning string
 	withFacts      graph.View
@@ -98,7 +100,13 @@ type Recaller struct {
 // A candidate is an item with the passage that replaces its text if that is too long.
 type candidate struct {
 	*pb.RecalledItem
-	snippet string
+	// snippet is a function, because most texts fit.
+	snippet func() string
+}
+
+// beginningOf returns the snippet of a text that no word of the question has selected.
+func beginningOf(text string) func() string {
+	return func() string { return clip(text, snippetChars) }
 }
 
 // Recall answers a valid request.
@@ -128,7 +136,8 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	var memories []candidate
 	for _, m := range ranked {
 		if req.Profile || isRelevant(m, req) {
-			memories = append(memories, candidate{r.memoryItem(m), m.Question.Snippet(textOf(m.Node))})
+			snippet := func() string { return m.Question.Snippet(textOf(m.Node)) }
+			memories = append(memories, candidate{r.memoryItem(m), snippet})
 		}
 	}
 	var turns foundTurns
@@ -204,7 +213,7 @@ func (r *Recaller) addPinned(b *block, relevant []candidate, scope *search.Memor
 		case b.ids[n.Id]: // it was added as a relevant memory
 		case b.full():
 			return false, nil
-		case !b.add(candidate{r.memoryItem(r.Question.Score(n)), clip(textOf(n.Node), snippetChars)}, b.left):
+		case !b.add(candidate{r.memoryItem(r.Question.Score(n)), beginningOf(textOf(n.Node))}, b.left):
 			complete = false
 		}
 	}
@@ -221,7 +230,7 @@ func (r *Recaller) fill(b *block, scope *search.Memories, accept func(*pb.Node) 
 			continue
 		}
 		if item := r.memoryItem(r.Question.Score(n)); b.size(item) <= b.left {
-			b.add(candidate{RecalledItem: item}, b.left)
+			b.add(candidate{item, beginningOf(item.Text)}, b.left)
 		}
 	}
 	return nil

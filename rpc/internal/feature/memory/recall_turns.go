@@ -97,7 +97,8 @@ func (r *Recaller) matchingTurns(req *pb.RecallRequest, scope search.Turns, filt
 	if err != nil || skipsWords {
 		return byTime, err
 	}
-	hits, err := r.Search(filters, search.Options{Accept: scope.Accepts})
+	r.snippets = map[*pb.SearchHit]func() string{}
+	hits, err := r.Search(filters, search.Options{Accept: scope.Accepts, LazySnippets: r.snippets})
 	if len(hits) > 0 {
 		err = r.Question.Weigh(r.Run)
 	}
@@ -215,7 +216,10 @@ func (r *Recaller) turn(hit *pb.SearchHit, at graph.Position) (c candidate, err 
 	n := hit.Node
 	c = candidate{&pb.RecalledItem{
 		Id: n.Id, Kind: "assistant", Text: textOf(n), SessionId: n.SessionId, Timestamp: graph.Timestamp(graph.Time(n)),
-	}, hit.Snippet}
+	}, r.snippets[hit]}
+	if c.snippet == nil {
+		c.snippet = hit.GetSnippet
+	}
 	if n.GetPrompt() != nil {
 		c.Kind = "user"
 		if c.Text, err = r.ownText(n, at); err != nil {
@@ -223,7 +227,7 @@ func (r *Recaller) turn(hit *pb.SearchHit, at graph.Position) (c candidate, err 
 		}
 		c.Text = r.rule.withoutQuarantined(c.Text, n.SessionId)
 		if c.Text != textOf(n) {
-			c.snippet = clip(c.Text, snippetChars)
+			c.snippet = beginningOf(c.Text)
 		}
 	}
 	c.Relevance = r.Question.Coverage(stored.Speaker(n), c.Text)

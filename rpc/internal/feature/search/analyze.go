@@ -2,7 +2,6 @@ package search
 
 import (
 	"strings"
-	"sync"
 	"unicode"
 	"unicode/utf8"
 
@@ -52,19 +51,9 @@ const (
 
 // An analyzer splits text into tokens. It is not safe for concurrent use.
 type analyzer struct {
-	// cache maps the hash of a word as written to its term. Stemming costs ten times as much as all the rest.
-	cache  [1 << 16]cachedWord
 	parts  []token
 	folded []byte
 }
-
-type cachedWord struct {
-	written uint64
-	// term has the traits in its lowest byte.
-	term term
-}
-
-var analyzers = sync.Pool{New: func() any { return new(analyzer) }}
 
 type class uint8
 
@@ -280,14 +269,15 @@ func (a *analyzer) characters(text string, start int, emit func(token)) int {
 }
 
 func (a *analyzer) token(text string, start, end int) token {
-	written := hashOf(text[start:end])
-	w := &a.cache[uint16(written)]
-	if w.written != written {
+	key := knownWords.keyOf(text[start:end])
+	known, found := knownWords.get(key)
+	if !found {
 		t, of := a.termOf(text[start:end])
-		*w = cachedWord{written, t | term(of)}
+		known = t | term(of)
+		knownWords.put(key, known)
 	}
-	of := traits(w.term)
-	return token{term: w.term & termMask, start: start, end: end, stop: of&stopTrait != 0, traits: of}
+	of := traits(known)
+	return token{term: known & termMask, start: start, end: end, stop: of&stopTrait != 0, traits: of}
 }
 
 func isASCII(s string) bool {

@@ -93,8 +93,7 @@ type clue struct {
 
 // NewQuestion analyzes a text without operators.
 func NewQuestion(ctx context.Context, text string, now time.Time) *Question {
-	a := analyzers.Get().(*analyzer)
-	defer analyzers.Put(a)
+	a := new(analyzer)
 	q := &Question{ctx: ctx, asked: text, query: a.parse(blankThaiFunctionWords(text))}
 	q.words = a.contentWords(q.query)
 	q.times = timesIn(q.text, now)
@@ -234,8 +233,7 @@ func termsOf(texts ...string) map[term]bool {
 // own language, because a question may be too short to show that language. A capitalized function word stays, because
 // it may be a name.
 func eachTerm(text string, emit func(token)) {
-	a := analyzers.Get().(*analyzer)
-	defer analyzers.Put(a)
+	a := new(analyzer)
 	var d detector
 	a.tokens(text, func(t token) { d.add(text, t) })
 	own := d.languages(1)
@@ -249,8 +247,7 @@ func eachTerm(text string, emit func(token)) {
 // Best returns the part of a memory with the greatest weight of clues, or "" if no part has a clue. Clues that occur in
 // the memory's key do not count.
 func (q *Question) Best(m *pb.Memory, parts iter.Seq[string]) (best string) {
-	a := analyzers.Get().(*analyzer)
-	defer analyzers.Put(a)
+	a := new(analyzer)
 	inKey := termsOf(givenKey(m))
 	wanted := map[term]bool{}
 	bestWeight := 0.0

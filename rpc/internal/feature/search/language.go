@@ -289,13 +289,12 @@ func (a *analyzer) stems(terms []term, word string, of traits, set languageSet) 
 // stem returns the term of a word's stem in a language, or 0 if a guessed stem is too short. No English word has the
 // same term.
 func (a *analyzer) stem(word string, language int, guess bool) term {
-	tag, key := uint64(2+language), hashOf(word)+uint64(2+language)
+	tag, key := uint64(2+language), knownWords.keyOf(word)+uint64(2+language)
 	if guess {
 		tag, key = 1, key+uint64(len(languages))
 	}
-	cached := &a.cache[uint16(key)]
-	if cached.written == key {
-		return cached.term
+	if known, found := knownWords.get(key); found {
+		return known
 	}
 	lower := strings.ToLower(norm.NFKC.String(word))
 	stem := foldUnicode(languages[language].stem(lower))
@@ -303,9 +302,10 @@ func (a *analyzer) stem(word string, language int, guess bool) term {
 	if length < minStem {
 		stem = foldUnicode(lower)
 	}
-	*cached = cachedWord{key, wordTerm(stem, tag)}
+	t := wordTerm(stem, tag)
 	if guess && length < minGuessedStem {
-		cached.term = 0
+		t = 0
 	}
-	return cached.term
+	knownWords.put(key, t)
+	return t
 }

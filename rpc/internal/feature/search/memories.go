@@ -151,13 +151,7 @@ func (s *Memories) with(terms ...term) (*Memories, error) {
 
 // members returns the postings of a segment's list whose documents are in the set.
 func (s *Memories) members(segment int, l list) []posting {
-	rest := s.docs[segment]
-	return slices.DeleteFunc(l.decode(nil), func(p posting) bool {
-		for len(rest) > 0 && rest[0].doc < p.doc {
-			rest = rest[1:]
-		}
-		return len(rest) == 0 || rest[0].doc != p.doc
-	})
+	return l.only(s.docs[segment]).decode(nil)
 }
 
 // without returns the members that are not in a subset.

@@ -138,8 +138,7 @@ func (q *Question) Snippet(text string) string {
 	if len(text) <= snippetRunes {
 		return text
 	}
-	a := analyzers.Get().(*analyzer)
-	defer analyzers.Put(a)
+	a := new(analyzer)
 	s := &searcher{analyzer: a, query: q.query}
 	for _, c := range q.clues[:min(len(q.clues), maxTerms)] {
 		s.terms = append(s.terms, c.postings)

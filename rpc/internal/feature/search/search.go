@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -35,12 +36,16 @@ type Options struct {
 	// Fits, if not nil, is called with each result before it joins the reply. If it returns false the page ends early.
 	// It must accept the first result.
 	Fits func(proto.Message) (bool, error)
+	// LazySnippets, if not nil, receives a function that returns the snippet of each hit, which then has none itself.
+	LazySnippets map[*pb.SearchHit]func() string
 	// Bounded ends a page that has read and rejected too many nodes.
 	Bounded bool
 	// warnOfArchives makes an empty answer mention archived sessions. A recall uses [Turns.ArchiveWarning].
 	warnOfArchives bool
 	// index, if not nil, is an open index that the search uses instead of opening one.
 	index *index
+	// view, if not nil, is a view of the rows' snapshot that the search copies instead of opening one.
+	view *store.View
 }
 
 // A search first retrieves firstRound matches. While it needs more, each round retrieves eight times as many, up to
@@ -80,8 +85,7 @@ type searcher struct {
 
 // Search answers a validated request. next is the cursor of the next page, or nil if there is none.
 func Search(ctx context.Context, rows *derived.Reader, req *pb.SearchRequest, o Options) (reply *pb.SearchResponse, next *Cursor, err error) {
-	a := analyzers.Get().(*analyzer)
-	defer analyzers.Put(a)
+	a := new(analyzer)
 	s := &searcher{ctx: ctx, request: req, options: o, analyzer: a, query: a.parse(req.Q)}
 	reply, next, err = s.run(rows)
 	if err != nil {
@@ -99,6 +103,9 @@ func (s *searcher) run(rows *derived.Reader) (reply *pb.SearchResponse, next *Cu
 	req := s.request
 	o := s.options
 	view := rows.Snapshot.View(rows.Tenant)
+	if o.view != nil {
+		*view = *o.view
+	}
 	view.Watch(s.ctx.Err)
 	s.view = view
 	x := o.index
@@ -252,7 +259,7 @@ func (p *page) add(c *candidate) error {
 		return nil
 	}
 	hit := &pb.SearchHit{Node: n, Score: c.score, Signals: c.signals}
-	p.snippet(hit, fields)
+	p.setSnippet(hit, fields)
 	hit.TraceId, err = traceOf(p.view, c.position, n)
 	if err != nil {
 		return err

@@ -199,6 +199,7 @@ func (r *Run) Search(req *pb.SearchRequest, options Options) (*pb.SearchResponse
 	}
 	var err error
 	if r.ForRecall {
+		options.view = r.State.Graph
 		options.index, err = r.sharedIndex()
 	} else {
 		options.index, err = r.openIndex(r.Rows.Tx)

@@ -3,6 +3,7 @@ package search
 import (
 	"slices"
 	"strings"
+	"sync"
 	"unicode"
 	"unicode/utf8"
 
@@ -68,6 +69,18 @@ func (s *searcher) highlightsOf(text string) (all []highlight) {
 	}
 	slices.SortStableFunc(all, func(a, b highlight) int { return a.start - b.start })
 	return all
+}
+
+// setSnippet sets the snippet of a hit, or leaves that to [Options.LazySnippets].
+func (s *searcher) setSnippet(hit *pb.SearchHit, fields []field) {
+	if s.options.LazySnippets == nil {
+		s.snippet(hit, fields)
+		return
+	}
+	s.options.LazySnippets[hit] = sync.OnceValue(func() string {
+		s.snippet(hit, fields)
+		return hit.Snippet
+	})
 }
 
 // snippet sets the passage of a hit that has the greatest weight of distinct words, or else the start of its first text.

@@ -102,7 +102,17 @@ func (s *searcher) confirms(c *candidate, fields []field) bool {
 		lacksPrefix := func(w word) bool { return slices.Contains(s.prefixes, w.prefix) && !hasWord(w) }
 		return !slices.ContainsFunc(s.query.words, lacksPrefix)
 	}
-	return slices.ContainsFunc(s.query.words, hasWord)
+	return s.isListedByWholeWord(c.ref) || slices.ContainsFunc(s.query.words, hasWord)
+}
+
+// isListedByWholeWord reports whether the index shows that a document has a word of the query that is no prefix. That
+// saves the analysis of its text.
+func (s *searcher) isListedByWholeWord(r ref) bool {
+	document := []posting{{doc: int32(r.doc)}}
+	return slices.ContainsFunc(s.query.words, func(w word) bool {
+		either := s.byWord[w.term]
+		return w.prefix == nil && either != nil && either[0].lists[r.segment].only(document).docs > 0
+	})
 }
 
 // atBound reports whether the page has reached its limit of rejected nodes.

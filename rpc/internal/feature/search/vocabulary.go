@@ -70,8 +70,7 @@ func TermsOf(text string) Terms { return termsOf(text) }
 
 // Overlap returns a function that computes which share of a statement's words a text has. General words do not count.
 func Overlap(statement string) func(Terms) float64 {
-	a := analyzers.Get().(*analyzer)
-	defer analyzers.Put(a)
+	a := new(analyzer)
 	words := slices.DeleteFunc(a.contentWords(a.parse(statement)), func(w contentWord) bool { return w.evidence != strong })
 	return func(text Terms) float64 {
 		shared := 0
@@ -87,8 +86,7 @@ func Overlap(statement string) func(Terms) float64 {
 // SharesWord reports whether a text has a meaningful word of a statement. General words and small numbers count only if the
 // statement has no other, as in "Is 34".
 func SharesWord(statement string, text Terms) bool {
-	a := analyzers.Get().(*analyzer)
-	defer analyzers.Put(a)
+	a := new(analyzer)
 	words := a.contentWords(a.parse(statement))
 	hasStrong := slices.ContainsFunc(words, func(w contentWord) bool { return w.evidence == strong })
 	return slices.ContainsFunc(words, func(w contentWord) bool { return (w.evidence == strong || !hasStrong) && w.in(text) })
