@@ -473,13 +473,13 @@ func TestTheLargestCommandIsForwarded(t *testing.T) {
 	})
 }
 
-// TestChoresAreTheLeaders checks that only the leader proposes garbage collection, although followers are ready too.
-func TestChoresAreTheLeaders(t *testing.T) {
+// TestGCIsTheLeaders checks that only the leader proposes garbage collection, although followers are ready too.
+func TestGCIsTheLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var chores [3]atomic.Int64
 		c := newTrio(t, 3, func(i int, config *Config) {
 			config.Retention = fsm.Retention{Count: 5}
-			config.Events.Chore = func(err error) {
+			config.Events.GC = func(err error) {
 				if err != nil {
 					t.Errorf("chore: %v", err)
 				}

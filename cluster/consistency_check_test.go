@@ -178,7 +178,7 @@ func TestANodeWhoseStateDiffersIsPutIntoQuarantine(t *testing.T) {
 				t.Fatal(err, r.Err)
 			}
 			select {
-			case <-bad.Fit().Done():
+			case <-bad.Serving().Done():
 			case <-timeout(t).Done():
 				t.Fatal("nobody noticed")
 			}

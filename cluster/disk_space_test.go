@@ -281,9 +281,9 @@ func TestWhatWaitsIsRefusedWhenTheDiskIsFull(t *testing.T) {
 	})
 }
 
-// TestChoresMayUseHalfOfTheReserve checks that garbage collection runs below the reserve, because it eventually frees
+// TestGCMayUseHalfOfTheReserve checks that garbage collection runs below the reserve, because it eventually frees
 // space.
-func TestChoresMayUseHalfOfTheReserve(t *testing.T) {
+func TestGCMayUseHalfOfTheReserve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, d := fullConfig(t, 500*mib)
 		c.Retention = fsm.Retention{Count: 5}
@@ -300,7 +300,7 @@ func TestChoresMayUseHalfOfTheReserve(t *testing.T) {
 		}
 		d.free.Store(40 * mib)
 		time.Sleep(2 * reserve.Interval)
-		if n.health.space.RefusalOfChores() == nil {
+		if n.health.space.RefusalOfGC() == nil {
 			t.Error("chores go on below half of the reserve")
 		}
 		stop(t, n)

@@ -24,8 +24,8 @@ type Events struct {
 	Snapshot func(index uint64, took time.Duration)
 	// Installed: a snapshot from the leader replaced the store.
 	Installed func(index uint64, took time.Duration)
-	// Chore: a garbage collection command was applied, or failed.
-	Chore func(err error)
+	// GC: a garbage collection command was applied, or failed.
+	GC func(err error)
 	// SlowDisk: a write has been running this long and has not returned.
 	SlowDisk func(operation string, running time.Duration)
 	// Disk: the disk has become too full for writes, or has free space again.
@@ -95,9 +95,9 @@ func (e Events) installed(index uint64, took time.Duration) {
 	}
 }
 
-func (e Events) chore(err error) {
-	if e.Chore != nil {
-		e.Chore(err)
+func (e Events) gc(err error) {
+	if e.GC != nil {
+		e.GC(err)
 	}
 }
 

@@ -149,7 +149,7 @@ func TestALeaderWhoseDiskHangsStepsAside(t *testing.T) {
 				for _, resume := range resumes {
 					resume()
 				}
-				c.until("the former leader to serve", func() bool { return nodes[0].Unfit() == nil })
+				c.until("the former leader to serve", func() bool { return nodes[0].Fenced() == nil })
 				propose(t, nodes[0], repeatable(t, 0))
 				c.agree()
 				wantSessions(t, nodes[0], 2)
@@ -222,7 +222,7 @@ func TestAFollowerWhoseDiskHangsStepsAsideEachTime(t *testing.T) {
 					wantError(t, "the follower's readiness", follower.Ready(), DiskHung, true)
 					wantNobodyAside(t, nodes[:2], time.Second)
 					resume()
-					c.until("the follower to serve", func() bool { return follower.Unfit() == nil })
+					c.until("the follower to serve", func() bool { return follower.Fenced() == nil })
 					wantSessions(t, follower, i+1)
 				}
 			})

@@ -42,9 +42,9 @@ func (t *leaderContact) observe(hasLeader bool) {
 	}
 }
 
-// InTouch returns the leader contact context, which is cancelled once this node has known no leader for ten seconds.
-// When a leader is known again, InTouch returns a new context. On a node without peers it is never cancelled.
-func (n *Node) InTouch() context.Context {
+// HasLeaderContact returns the leader contact context, which is cancelled once this node has known no leader for ten seconds.
+// When a leader is known again, HasLeaderContact returns a new context. On a node without peers it is never cancelled.
+func (n *Node) HasLeaderContact() context.Context {
 	n.health.contact.mu.Lock()
 	defer n.health.contact.mu.Unlock()
 	return n.health.contact.ctx

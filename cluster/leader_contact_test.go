@@ -16,18 +16,18 @@ func TestANodeThatIsCutOffIsOutOfTouch(t *testing.T) {
 		former := c.nodes[at]
 		time.Sleep(leaderContactTimeout - time.Second)
 		for i, n := range c.nodes {
-			if n.InTouch().Err() != nil {
+			if n.HasLeaderContact().Err() != nil {
 				t.Errorf("node %d is out of touch too soon", i+1)
 			}
 		}
 		time.Sleep(5 * time.Second)
 		for i, n := range c.nodes {
-			if out := n.InTouch().Err() != nil; out != (n == former) {
+			if out := n.HasLeaderContact().Err() != nil; out != (n == former) {
 				t.Errorf("node %d is out of touch: %v", i+1, out)
 			}
 		}
 		c.network.cutOff(addressOf(at), false)
-		c.until("the one that was cut off to be in touch again", func() bool { return former.InTouch().Err() == nil })
+		c.until("the one that was cut off to be in touch again", func() bool { return former.HasLeaderContact().Err() == nil })
 	})
 }
 

@@ -47,7 +47,7 @@ func (m *maintenance) tickLoop(task, message string, step func(context.Context) 
 func (m *maintenance) runGC(ctx context.Context) {
 	var clean uint64 // nothing was due at this applied index
 	// Garbage collection eventually frees space, so it may use part of the reserve while commands are refused.
-	allowed := func() bool { return m.reads.ready() == nil && m.health.space.RefusalOfChores() == nil }
+	allowed := func() bool { return m.reads.ready() == nil && m.health.space.RefusalOfGC() == nil }
 	loop := m.tickLoop("chores", "garbage collection failed", func(ctx context.Context) (bool, error) {
 		at := m.machine.Applied()
 		if !m.leaderReady.isReady() || !allowed() || at == clean {
@@ -63,23 +63,23 @@ func (m *maintenance) runGC(ctx context.Context) {
 	loop.Run(ctx)
 }
 
-// NextChore returns the garbage collection command that is due under a retention, or nil. It measures the age of events
+// NextGC returns the garbage collection command that is due under a retention, or nil. It measures the age of events
 // against the earlier of the commit timestamp and the clock, because commit timestamps stay ahead after a wrong clock
 // has been corrected.
-func (n *Node) NextChore(r fsm.Retention) ([]byte, error) { return n.maintenance.nextChore(r) }
+func (n *Node) NextGC(r fsm.Retention) ([]byte, error) { return n.maintenance.nextGC(r) }
 
-// nextChore implements [Node.NextChore].
-func (m *maintenance) nextChore(r fsm.Retention) ([]byte, error) {
+// nextGC implements [Node.NextGC].
+func (m *maintenance) nextGC(r fsm.Retention) ([]byte, error) {
 	ahead := time.Unix(0, m.machine.Store().System().Instant).Sub(m.config.Clock())
 	if r.Age > 0 && ahead > 0 {
 		r.Age += min(ahead, math.MaxInt64-r.Age)
 	}
-	return m.machine.Chore(r)
+	return m.machine.GC(r)
 }
 
 // proposeGC proposes one garbage collection command, and reports whether one was due.
 func (m *maintenance) proposeGC(ctx context.Context) (due bool, err error) {
-	command, err := m.nextChore(m.config.Retention)
+	command, err := m.nextGC(m.config.Retention)
 	if err != nil || command == nil {
 		return false, err
 	}
@@ -92,7 +92,7 @@ func (m *maintenance) proposeGC(ctx context.Context) (due bool, err error) {
 	if err == nil {
 		err = result.Err
 	}
-	m.config.Events.chore(err)
+	m.config.Events.gc(err)
 	return true, err
 }
 

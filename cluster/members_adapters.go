@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
 
-// memberNode adapts the node for membership.Former, the bootstrapper.
+// memberNode adapts the node for membership.Bootstrapper.
 type memberNode struct{ runner *memberRunner }
 
 // Cluster returns the cluster that the node belongs to.
@@ -308,7 +308,7 @@ func (s *memberServer) Pledge(_ context.Context, request *peerpb.PledgeRequest) 
 	if err != nil {
 		return nil, err
 	}
-	return &peerpb.PledgeReply{Refusal: textOf(w.former.Pledge(membership.Pledge{From: membership.NodeID(request.From),
+	return &peerpb.PledgeReply{Refusal: textOf(w.bootstrapper.Pledge(membership.Pledge{From: membership.NodeID(request.From),
 		Expect: int(request.Expect)}))}, nil
 }
 
@@ -320,7 +320,7 @@ func (s *memberServer) TakeIn(_ context.Context, request *peerpb.TakeInRequest) 
 	}
 	welcome := membership.Welcome{From: membership.NodeID(request.From),
 		Cluster: membership.Cluster{ID: request.ClusterId, Lineage: request.Lineage}}
-	return &peerpb.TakeInReply{Refusal: textOf(w.former.Welcome(welcome))}, nil
+	return &peerpb.TakeInReply{Refusal: textOf(w.bootstrapper.Welcome(welcome))}, nil
 }
 
 // SetRole assigns a role to this node.

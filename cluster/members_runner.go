@@ -73,11 +73,11 @@ type Members struct {
 
 // memberRunner is the state of a started Members.
 type memberRunner struct {
-	config MembersConfig
-	node   *Node
-	gossip Gossip
-	former *membership.Former
-	keeper *membership.Keeper
+	config       MembersConfig
+	node         *Node
+	gossip       Gossip
+	bootstrapper *membership.Bootstrapper
+	keeper       *membership.Keeper
 	// removed lists the nodes that must not be added again.
 	removed *removals
 	size    *intendedSize
@@ -159,7 +159,7 @@ func (m *Members) Start(n *Node, g Gossip) error {
 	self := membership.NodeID(n.Identity().NodeID)
 	logger := n.config.Logger.Named("members")
 	w.size = openIntendedSize(n)
-	w.former = membership.NewFormer(membership.FormerConfig{
+	w.bootstrapper = membership.NewBootstrapper(membership.BootstrapperConfig{
 		Self: self, Settings: m.config.Settings, Expect: m.config.Expect, Node: memberNode{w}, Gossip: memberGossip{w},
 		Peers:  memberPeers{w},
 		Logger: logger, Clock: time.Now, Joins: w.stopExpecting,
@@ -183,7 +183,7 @@ func (m *Members) Start(n *Node, g Gossip) error {
 	w.loops.Go(func() { n.supervise(ctx, "gossip", w.runGossipRejoin) })
 	w.loops.Go(func() {
 		n.supervise(ctx, "membership", func(ctx context.Context) {
-			if w.former.Run(ctx) == nil {
+			if w.bootstrapper.Run(ctx) == nil {
 				w.publish()
 				_ = w.keeper.Run(ctx) // it returns only the error of ctx
 			}
@@ -215,7 +215,7 @@ func (m *Members) Outside() string {
 	case w == nil:
 		return ""
 	case w.node.Identity().Waits():
-		why := "this node belongs to no cluster yet: " + w.former.Waits()
+		why := "this node belongs to no cluster yet: " + w.bootstrapper.Waits()
 		if err := w.gossip.Unjoined(); err != nil {
 			why += "; gossip: " + err.Error()
 		}

@@ -63,7 +63,7 @@ func (n *Node) ProposeInTerm(ctx context.Context, term uint64, command []byte) (
 	if ctx.Err() != nil {
 		return fsm.Result{}, interrupted(ctx, true)
 	}
-	if err := n.Unfit(); err != nil {
+	if err := n.Fenced(); err != nil {
 		return fsm.Result{}, err
 	}
 	if err := n.health.writeRefusal(); err != nil {

@@ -157,7 +157,7 @@ func (r *reclaimer) compactionDue() (total uint64, due bool, err error) {
 	sweeping := false
 	if r.schedule.worthwhile(garbage, total) {
 		snap := st.Snapshot()
-		_, sweeping, err = snap.DoomedTenant()
+		_, sweeping, err = snap.TenantWithTombstone()
 		snap.Close()
 	}
 	if err != nil || !r.schedule.tick(garbage, total, sweeping) {

@@ -31,17 +31,17 @@ func (s *servingState) current() context.Context {
 	return s.ctx
 }
 
-// Fit returns the serving context, which is cancelled when the node is quarantined or removed, suspends a corrupt
-// store, or steps aside because its disk hangs. Once the node serves again, Fit returns a new context.
-func (n *Node) Fit() context.Context { return n.health.servingContext() }
+// Serving returns the serving context, which is cancelled when the node is quarantined or removed, suspends a corrupt
+// store, or steps aside because its disk hangs. Once the node serves again, Serving returns a new context.
+func (n *Node) Serving() context.Context { return n.health.servingContext() }
 
-// servingContext implements [Node.Fit].
+// servingContext implements [Node.Serving].
 func (h *health) servingContext() context.Context { return h.serving.current() }
 
-// Unfit returns why this node is not serving, as an [*Error] of the kind Quarantined, Removed or DiskHung, or nil if it is.
-func (n *Node) Unfit() error { return n.health.notServing() }
+// Fenced returns why this node is not serving, as an [*Error] of the kind Quarantined, Removed or DiskHung, or nil if it is.
+func (n *Node) Fenced() error { return n.health.notServing() }
 
-// notServing implements [Node.Unfit].
+// notServing implements [Node.Fenced].
 func (h *health) notServing() error {
 	serving := h.servingContext()
 	if serving.Err() == nil {

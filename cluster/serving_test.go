@@ -14,7 +14,7 @@ func TestANodeThatWasRemovedAnswersNobody(t *testing.T) {
 	if err := n.WaitReady(timeout(t)); err != nil {
 		t.Fatal(err)
 	}
-	fit := n.Fit()
+	fit := n.Serving()
 	if !n.health.setRemoved(errGone) || n.health.setRemoved(errGone) {
 		t.Error("it is not news once")
 	}
@@ -37,7 +37,7 @@ func TestANodeThatWasRemovedAnswersNobody(t *testing.T) {
 		t.Error("that it is a member is not news once")
 	}
 	propose(t, n, createSession(t, sessionID(2)))
-	if err := n.Barrier(timeout(t), 0); err != nil || n.Unfit() != nil {
-		t.Errorf("got %v, %v", err, n.Unfit())
+	if err := n.Barrier(timeout(t), 0); err != nil || n.Fenced() != nil {
+		t.Errorf("got %v, %v", err, n.Fenced())
 	}
 }

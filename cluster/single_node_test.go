@@ -97,11 +97,11 @@ func TestInstantsOnlyGrow(t *testing.T) {
 	}
 }
 
-func TestChoresTrimEvents(t *testing.T) {
+func TestGCTrimsEvents(t *testing.T) {
 	c := testConfig(t)
 	c.Retention = fsm.Retention{Count: 10}
 	var done atomic.Int64
-	c.Events.Chore = func(err error) {
+	c.Events.GC = func(err error) {
 		if err != nil {
 			t.Errorf("chore: %v", err)
 		}
@@ -491,7 +491,7 @@ func TestEventsMayAllBeNil(t *testing.T) {
 	e.applied(1, 1, 1)
 	e.snapshot(1, 1)
 	e.installed(1, 1)
-	e.chore(nil)
+	e.gc(nil)
 	e.slowDisk("", 1)
 	e.refused()
 }

@@ -236,7 +236,7 @@ func TestMemberServesUntilItHasACopy(t *testing.T) {
 	for _, peer := range c.nodes {
 		peer.repair.sending.Store(true) // refuses to send a copy
 	}
-	serving := n.Fit()
+	serving := n.Serving()
 	markCorrupt(n)
 	if err := n.repair.refill(timeout(t)); err == nil || n.Health().Store == nil {
 		t.Errorf("without a copy: got %v and %+v, want a failed refill and a failed check", err, n.Health())
@@ -355,7 +355,7 @@ func TestOnlyCopyIsKept(t *testing.T) {
 	current := filepath.Join(dir.Store(), "CURRENT")
 	flip(t, current, 40)
 	n := c.open(0)
-	wantError(t, "serving", n.Unfit(), Quarantined, true)
+	wantError(t, "serving", n.Fenced(), Quarantined, true)
 	if err := n.repair.refill(timeout(t)); !errors.Is(err, errNoSource) {
 		t.Errorf("refill: got %v, want %v", err, errNoSource)
 	}

@@ -78,7 +78,7 @@ func (a *applier) applyCommand(c *logpb.Command, stamp int64) Result {
 	if full, ok := a.checkKeyLimit(c); ok {
 		return full
 	}
-	a.batch.Mark()
+	a.batch.Savepoint()
 	first := a.ordinal
 	result, err := a.dispatchForTenant(c)
 	if err == nil {

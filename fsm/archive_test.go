@@ -397,7 +397,7 @@ func TestLargeRecordsGoBitByBit(t *testing.T) {
 	s.clean("after the deletion")
 	sweeps := 0
 	for ; ; sweeps++ {
-		chore, err := s.m.Chore(fsm.Retention{})
+		chore, err := s.m.GC(fsm.Retention{})
 		if err != nil {
 			t.Fatal(err)
 		}

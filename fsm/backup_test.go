@@ -307,9 +307,9 @@ func TestARestoreEndsAtAnyRevision(t *testing.T) {
 		}
 		clean(t, m.Store())
 		snap := m.Store().Snapshot()
-		_, doomed, err := snap.DoomedTenant()
+		_, hasTombstone, err := snap.TenantWithTombstone()
 		snap.Close()
-		swept = swept || doomed && err == nil
+		swept = swept || hasTombstone && err == nil
 	}
 	if !swept {
 		t.Error("no restore ended in the middle of a deletion")

@@ -77,7 +77,7 @@ func TestAStateIsCleanInTheMiddleOfSweeps(t *testing.T) {
 	w.clean("after deletions")
 	swept := 0
 	for ; swept < 10_000; swept++ {
-		if c, err := w.m.Chore(retainAll()); err != nil || c == nil {
+		if c, err := w.m.GC(retainAll()); err != nil || c == nil {
 			break
 		}
 		w.must(sweep(uint32(300 + swept%7*111)))
@@ -175,8 +175,8 @@ func TestEveryBrokenRuleIsFound(t *testing.T) {
 	system := func(change func(s *store.System)) func(*store.Batch, *store.Tx) {
 		return func(b *store.Batch, _ *store.Tx) { change(b.System()) }
 	}
-	doomed := func(d graph.Doomed) func(*store.Batch, *store.Tx) {
-		return func(_ *store.Batch, x *store.Tx) { x.Doom(d) }
+	tombstone := func(d graph.Tombstone) func(*store.Batch, *store.Tx) {
+		return func(_ *store.Batch, x *store.Tx) { x.PutTombstone(d) }
 	}
 	for name, c := range map[string]struct {
 		damage func(b *store.Batch, x *store.Tx)
@@ -240,15 +240,15 @@ func TestEveryBrokenRuleIsFound(t *testing.T) {
 		"a tool call too many": {func(_ *store.Batch, x *store.Tx) { x.SetInvocations(7, 0) }, []string{
 			"uses: tenant 1, invocations of response 7 has next invocation order 0, but a tool invocation has 0"}},
 
-		"doomed nothing":    {doomed(graph.Doomed{Position: 3}), []string{"doomed: tenant 1, node at position 3 has a tombstone but does not exist"}},
-		"doomed as another": {doomed(graph.Doomed{Position: 13, Session: true}), []string{"doomed: tenant 1, node at position 13 is NODE_TYPE_AGENT, but has a tombstone"}},
-		"a session half swept": {doomed(graph.Doomed{Position: 1, Session: true, Phase: 1}), []string{
-			"doomed: tenant 1, node at position 1 is swept up to {0 0} in phase 1, but NODE_TYPE_TOOL_INVOCATION at position 10"}},
-		"a session swept further": {doomed(graph.Doomed{Position: 1, Session: true, Reached: graph.Place{Time: epoch * 2, Position: 99}}), []string{
-			"doomed: tenant 1, node at position 1 is swept up to"}},
-		"a node half swept": {doomed(graph.Doomed{Position: 13, Phase: 2}), []string{"doomed: tenant 1, node at position 13 is swept up to edge 0 in phase 2, but the edge at position 15"}},
-		"a node swept further": {doomed(graph.Doomed{Position: 13, Phase: 1, Reached: graph.Place{Position: 15}}), []string{
-			"doomed: tenant 1, node at position 13 is swept up to edge 15 in phase 1, but the edge at position 15"}},
+		"tombstone nothing":    {tombstone(graph.Tombstone{Position: 3}), []string{"tombstone: tenant 1, node at position 3 has a tombstone but does not exist"}},
+		"tombstone as another": {tombstone(graph.Tombstone{Position: 13, Session: true}), []string{"tombstone: tenant 1, node at position 13 is NODE_TYPE_AGENT, but has a tombstone"}},
+		"a session half swept": {tombstone(graph.Tombstone{Position: 1, Session: true, Phase: 1}), []string{
+			"tombstone: tenant 1, node at position 1 is swept up to {0 0} in phase 1, but NODE_TYPE_TOOL_INVOCATION at position 10"}},
+		"a session swept further": {tombstone(graph.Tombstone{Position: 1, Session: true, Reached: graph.Place{Time: epoch * 2, Position: 99}}), []string{
+			"tombstone: tenant 1, node at position 1 is swept up to"}},
+		"a node half swept": {tombstone(graph.Tombstone{Position: 13, Phase: 2}), []string{"tombstone: tenant 1, node at position 13 is swept up to edge 0 in phase 2, but the edge at position 15"}},
+		"a node swept further": {tombstone(graph.Tombstone{Position: 13, Phase: 1, Reached: graph.Place{Position: 15}}), []string{
+			"tombstone: tenant 1, node at position 13 is swept up to edge 15 in phase 1, but the edge at position 15"}},
 
 		"an event that says something else": {reEvent(store.EventKey{Revision: 3, Ordinal: 1}, func(e *logpb.StoredEvent) { e.EdgeId = "e" }), []string{"event: feed, event 3/1 does not match its digest"}},
 		"an event with a digest of its own": {reEvent(store.EventKey{Revision: 3, Ordinal: 1}, func(e *logpb.StoredEvent) { e.Digest = make([]byte, 32) }), []string{

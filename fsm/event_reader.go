@@ -20,7 +20,7 @@ type Teller struct {
 
 // NewTeller returns a redacting event reader that is valid while the snapshot is open.
 func NewTeller(snap *store.Snapshot) (Teller, error) {
-	_, sweeping, err := snap.DoomedTenant()
+	_, sweeping, err := snap.TenantWithTombstone()
 	return Teller{snap, sweeping}, err
 }
 

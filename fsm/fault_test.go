@@ -121,8 +121,8 @@ func (b brokenTx) CountSessionEdges(at graph.Position) (int64, error) {
 	return failing(b.f, func() (int64, error) { return b.tx.CountSessionEdges(at) })
 }
 
-func (b brokenTx) NextDoomed() (graph.Doomed, bool, error) {
-	return finding(b.f, func() (graph.Doomed, bool, error) { return b.tx.NextDoomed() })
+func (b brokenTx) NextTombstone() (graph.Tombstone, bool, error) {
+	return finding(b.f, func() (graph.Tombstone, bool, error) { return b.tx.NextTombstone() })
 }
 
 func (b brokenTx) Archive(at graph.Position) (*logpb.ArchiveState, error) {
@@ -143,8 +143,8 @@ func (b brokenTx) RemoveEdge(r graph.EdgeRecord)              { b.tx.RemoveEdge(
 func (b brokenTx) PutSession(r graph.SessionRecord)           { b.tx.PutSession(r) }
 func (b brokenTx) RemoveSession(at graph.Position)            { b.tx.RemoveSession(at) }
 func (b brokenTx) SetInvocations(at graph.Position, n uint32) { b.tx.SetInvocations(at, n) }
-func (b brokenTx) Doom(d graph.Doomed)                        { b.tx.Doom(d) }
-func (b brokenTx) Spared(d graph.Doomed)                      { b.tx.Spared(d) }
+func (b brokenTx) PutTombstone(d graph.Tombstone)             { b.tx.PutTombstone(d) }
+func (b brokenTx) ClearTombstone(d graph.Tombstone)           { b.tx.ClearTombstone(d) }
 func (b brokenTx) ReplaceNode(r graph.NodeRecord, m graph.Revision, n *pb.Node) {
 	b.tx.ReplaceNode(r, m, n)
 }
@@ -190,9 +190,9 @@ func TestAStorageErrorIsNeverARefusal(t *testing.T) {
 			_, err := c.CreateSession(&pb.Session{Id: uuidOf("s9")})
 			return err
 		},
-		"close session":                         func(c *graph.Change) error { _, err := c.CloseSession(uuidOf("s1")); return err },
-		"delete session":                        func(c *graph.Change) error { return c.DeleteSession(deleteSession("s1").GetDeleteSession()) },
-		"delete a session with a doomed member": func(c *graph.Change) error { return c.DeleteSession(deleteSession("s4").GetDeleteSession()) },
+		"close session":                          func(c *graph.Change) error { _, err := c.CloseSession(uuidOf("s1")); return err },
+		"delete session":                         func(c *graph.Change) error { return c.DeleteSession(deleteSession("s1").GetDeleteSession()) },
+		"delete a session with a deleted member": func(c *graph.Change) error { return c.DeleteSession(deleteSession("s4").GetDeleteSession()) },
 		"create nodes": func(c *graph.Change) error {
 			_, err := c.CreateNodes([]*pb.Node{aPrompt("n1", "s1"), aResponse("n2", "n1"), aTool("n3", "n2"), anAgent("n4"), proto.CloneOf(child)})
 			return err
@@ -243,11 +243,11 @@ func TestAStorageErrorIsNeverARefusal(t *testing.T) {
 			if err := c.Sweep(20_000); err != nil {
 				return err
 			}
-			for c.Tx.(brokenTx).tx.Doom(graph.Doomed{Position: 1, Session: true}); ; {
+			for c.Tx.(brokenTx).tx.PutTombstone(graph.Tombstone{Position: 1, Session: true}); ; {
 				if err := c.Sweep(30); err != nil {
 					return err
 				}
-				if _, ok, err := c.Tx.NextDoomed(); !ok || err != nil {
+				if _, ok, err := c.Tx.NextTombstone(); !ok || err != nil {
 					return err
 				}
 			}

@@ -22,12 +22,12 @@ type Retention struct {
 // maxTrimEvents is the maximum number of events that one command trims.
 const maxTrimEvents = 1000
 
-// Chore returns the next garbage collection command for the leader to propose, or nil if none is due. The command
+// GC returns the next garbage collection command for the leader to propose, or nil if none is due. The command
 // either sweeps the rows under a tombstone or trims events that are past their retention.
-func (m *Machine) Chore(r Retention) ([]byte, error) {
+func (m *Machine) GC(r Retention) ([]byte, error) {
 	snap := m.store.Snapshot()
 	defer snap.Close()
-	tenant, ok, err := snap.DoomedTenant()
+	tenant, ok, err := snap.TenantWithTombstone()
 	if err != nil {
 		return nil, err
 	}

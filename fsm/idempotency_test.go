@@ -116,7 +116,7 @@ func TestRecall(t *testing.T) {
 	if _, _, err := w.m.Recall(tenant, id[:16], nil, 0); !errors.Is(err, store.ErrClosed) {
 		t.Errorf("got %v", err)
 	}
-	if _, err := w.m.Chore(fsm.Retention{}); !errors.Is(err, store.ErrClosed) {
+	if _, err := w.m.GC(fsm.Retention{}); !errors.Is(err, store.ErrClosed) {
 		t.Errorf("got %v", err)
 	}
 }

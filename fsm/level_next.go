@@ -31,7 +31,7 @@ func isProbe(c *logpb.Command) bool {
 	return n > 0 && number == probeField
 }
 
-// probe returns the probe command for Chore if one is due, or nil. None is due before the cluster reaches probeLevel.
+// probe returns the probe command for GC if one is due, or nil. None is due before the cluster reaches probeLevel.
 func probe(s store.System) *logpb.Command {
 	if s.FeatureLevel < probeLevel || s.Commands%probeEvery != 0 {
 		return nil

@@ -224,18 +224,18 @@ func (m *model) deleteNode(n modelNode, cascade bool) error {
 	case promptType:
 		m.closeChain(n)
 	}
-	doomed := []modelNode{n}
-	for i := 0; cascade && i < len(doomed); i++ {
-		for _, e := range m.joined(doomed[i].id) {
+	deleted := []modelNode{n}
+	for i := 0; cascade && i < len(deleted); i++ {
+		for _, e := range m.joined(deleted[i].id) {
 			switch {
-			case e.automatic && e.typ == respondsTo && e.to == doomed[i].id:
-				doomed = append(doomed, m.nodes[e.from])
-			case e.automatic && e.typ == invokes && e.from == doomed[i].id:
-				doomed = append(doomed, m.nodes[e.to])
+			case e.automatic && e.typ == respondsTo && e.to == deleted[i].id:
+				deleted = append(deleted, m.nodes[e.from])
+			case e.automatic && e.typ == invokes && e.from == deleted[i].id:
+				deleted = append(deleted, m.nodes[e.to])
 			}
 		}
 	}
-	for _, n := range doomed {
+	for _, n := range deleted {
 		m.remove(n)
 	}
 	m.touch(n.session)

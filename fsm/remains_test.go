@@ -86,7 +86,7 @@ func (w *world) gone(id string) (gone bool) {
 func (w *world) sweepAll() {
 	w.t.Helper()
 	for range 10_000 {
-		b, err := w.m.Chore(fsm.Retention{})
+		b, err := w.m.GC(fsm.Retention{})
 		if err != nil {
 			w.t.Fatalf("%v", err)
 		}

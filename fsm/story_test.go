@@ -508,7 +508,7 @@ func (s *story) chore(a args) string {
 	if a.has("age") && err != nil {
 		s.t.Fatalf("%v", err)
 	}
-	b, err := s.m.Chore(fsm.Retention{Count: uint64(a.number("count", 0)), Age: age})
+	b, err := s.m.GC(fsm.Retention{Count: uint64(a.number("count", 0)), Age: age})
 	if err != nil {
 		s.t.Fatalf("%v", err)
 	}

@@ -142,12 +142,12 @@ func (c *Change) SetArchive(a *logpb.ArchiveState) error {
 	case a.Step == removed && prev.Step == restoring:
 		state.Tail = 0
 		c.Tx.PutSession(state)
-		c.Tx.Doom(Doomed{Position: s.rec.Position, Session: true, Archived: true}) // sweep the partially restored records
+		c.Tx.PutTombstone(Tombstone{Position: s.rec.Position, Session: true, Archived: true}) // sweep the partially restored records
 	case a.Step == removed:
 		err = c.evictSession(s, state, next)
 	case a.Step == restoring:
 		if err = c.checkSwept(s); err == nil {
-			c.Tx.Doom(Doomed{Position: s.rec.Position, Session: true, Archived: true, Restoring: true})
+			c.Tx.PutTombstone(Tombstone{Position: s.rec.Position, Session: true, Archived: true, Restoring: true})
 		}
 	case a.Step == restored:
 		err = c.finishRestore(s, next)
@@ -200,7 +200,7 @@ func (c *Change) evictSession(s nodeRef, state SessionRecord, a *logpb.ArchiveSt
 	c.emitArchive(pb.EventType_EVENT_TYPE_SESSION_ARCHIVED, s, a)
 	state.State, state.Tail = SessionArchived, 0
 	c.Tx.PutSession(state)
-	return c.removeSession(Doomed{Position: s.rec.Position, Session: true, Archived: true})
+	return c.removeSession(Tombstone{Position: s.rec.Position, Session: true, Archived: true})
 }
 
 func (c *Change) emitArchive(t pb.EventType, s nodeRef, a *logpb.ArchiveState) {
@@ -244,7 +244,7 @@ func (c *Change) finishRestore(s nodeRef, a *logpb.ArchiveState) error {
 	if a.LeftOut, err = missingEdges(all, a.LeftOut); err != nil {
 		return err
 	}
-	c.Tx.Spared(Doomed{Position: at, Session: true})
+	c.Tx.ClearTombstone(Tombstone{Position: at, Session: true})
 	c.Tx.PutSession(state)
 	c.emitArchive(pb.EventType_EVENT_TYPE_SESSION_RESTORED, s, a)
 	return c.dropFacts(s.id)
@@ -275,8 +275,8 @@ func (c *Change) dropArchive(s nodeRef, state SessionRecord) error {
 	if state.State != SessionArchived {
 		return nil
 	}
-	c.Tx.Spared(Doomed{Position: s.rec.Position, Session: true})
-	return c.removeSession(Doomed{Position: s.rec.Position, Session: true})
+	c.Tx.ClearTombstone(Tombstone{Position: s.rec.Position, Session: true})
+	return c.removeSession(Tombstone{Position: s.rec.Position, Session: true})
 }
 
 // orphanArchive marks the archive of a deleted session as DELETING, so that the archiver deletes it from the vault.

@@ -70,14 +70,14 @@ func (c *Change) DeleteNode(id string, cascade bool) error {
 			return err
 		}
 	}
-	doomed := []NodeRecord{rec}
+	deleted := []NodeRecord{rec}
 	if cascade {
-		if doomed, err = c.below(rec, n); err != nil {
+		if deleted, err = c.below(rec, n); err != nil {
 			return err
 		}
 	}
 	left := MaxRowsPerApply
-	for _, d := range doomed {
+	for _, d := range deleted {
 		d, _, err := c.Tx.NodeAt(d.Position) // one at a time: together they may be large
 		if err != nil {
 			return err
@@ -155,7 +155,7 @@ func (c *Change) removeOrTombstone(rec NodeRecord, left *int) error {
 		return err
 	}
 	if !whole {
-		c.Tx.Doom(Doomed{Position: rec.Position})
+		c.Tx.PutTombstone(Tombstone{Position: rec.Position})
 		return nil
 	}
 	*left -= rowsOf(rec)

@@ -113,7 +113,7 @@ func (c *Change) dropFacts(sessionID string) error {
 		if left > 0 {
 			c.Tx.RemoveNode(rec)
 		} else {
-			c.Tx.Doom(Doomed{Position: rec.Position})
+			c.Tx.PutTombstone(Tombstone{Position: rec.Position})
 		}
 		left -= rowsOf(rec) + len(f.Terms)
 		return true

@@ -136,11 +136,11 @@ func (c *Change) DeleteSession(d *logpb.DeleteSession) error {
 			return err
 		}
 	}
-	return c.removeSession(Doomed{Position: s.rec.Position, Session: true})
+	return c.removeSession(Tombstone{Position: s.rec.Position, Session: true})
 }
 
 // removeSession removes the members of a session, and the session node too unless it is archived.
-func (c *Change) removeSession(d Doomed) error {
+func (c *Change) removeSession(d Tombstone) error {
 	at, all := d.Position, c.Tx.Unhidden()
 	seen, err := c.Tx.CountNodes(at, 0)
 	if err != nil {
@@ -156,13 +156,13 @@ func (c *Change) removeSession(d Doomed) error {
 	}
 	// If a member still has a tombstone, its sweep must finish before the session is removed.
 	if seen != nodes || nodes*rowsPerNode+edges*rowsPerEdge > MaxRowsPerApply {
-		c.Tx.Doom(d)
+		c.Tx.PutTombstone(d)
 		return nil
 	}
 	whole := &sweep{c: c, view: all, limit: MaxRowsPerApply, at: d}
 	done, err := whole.session()
 	if err == nil && !done { // large records used up the row budget
-		c.Tx.Doom(whole.at)
+		c.Tx.PutTombstone(whole.at)
 	}
 	return err
 }

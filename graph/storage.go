@@ -115,9 +115,9 @@ type EdgeWalk struct {
 	From Position
 }
 
-// Doomed is a tombstone: a deletion that took effect atomically and whose rows sweeps are still removing
+// A Tombstone is a deletion that took effect atomically and whose rows sweeps are still removing
 // (docs/internals/decisions.md, D6).
-type Doomed struct {
+type Tombstone struct {
 	Position Position // of the session's or the node's row
 	Session  bool     // also covers all members of the session
 	// Archived: the session node stays visible, and the sweep emits no events. Restoring: the members are being
@@ -191,12 +191,12 @@ type Tx interface {
 	SetInvocations(response Position, next uint32)
 	// CountSessionEdges is how many edges touch members of a session.
 	CountSessionEdges(session Position) (int64, error)
-	// Doom writes a tombstone, which hides a node, or a session and its members, from all later reads; for an existing
-	// tombstone it updates the sweep progress. Spared clears the tombstone.
-	Doom(d Doomed)
-	Spared(d Doomed)
-	// NextDoomed returns the oldest tombstone, skipping those of sessions that are being restored.
-	NextDoomed() (Doomed, bool, error)
+	// PutTombstone writes a tombstone, which hides a node, or a session and its members, from all later reads; for an existing
+	// tombstone it updates the sweep progress. ClearTombstone clears the tombstone.
+	PutTombstone(d Tombstone)
+	ClearTombstone(d Tombstone)
+	// NextTombstone returns the oldest tombstone, skipping those of sessions that are being restored.
+	NextTombstone() (Tombstone, bool, error)
 	// Unhidden returns a view of the same state that ignores all tombstones.
 	Unhidden() View
 	// Revealed returns the same transaction with a session's tombstone ignored, so that a restore sees its own writes.

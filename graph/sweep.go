@@ -6,7 +6,7 @@ import (
 
 // Sweep removes up to limit rows under the oldest tombstone.
 func (c *Change) Sweep(limit int) error {
-	d, ok, err := c.Tx.NextDoomed()
+	d, ok, err := c.Tx.NextTombstone()
 	if err != nil || !ok {
 		return err
 	}
@@ -20,9 +20,9 @@ func (c *Change) Sweep(limit int) error {
 	case err != nil:
 		return err
 	case done:
-		c.Tx.Spared(d)
+		c.Tx.ClearTombstone(d)
 	default:
-		c.Tx.Doom(s.at)
+		c.Tx.PutTombstone(s.at)
 	}
 	return nil
 }
@@ -33,7 +33,7 @@ type sweep struct {
 	c     *Change
 	view  View // includes records under tombstones
 	limit int  // remaining row budget
-	at    Doomed
+	at    Tombstone
 }
 
 // sessionPhases is the order in which a session's members are removed. The session node is removed last.

@@ -81,7 +81,7 @@ func TellsDetail(t pb.NodeType) bool {
 
 // SweptPhases returns the member types that a session's sweep has completely removed, and the type in progress, which
 // is 0 if only the session node is left.
-func SweptPhases(d Doomed) (gone []pb.NodeType, now pb.NodeType) {
+func SweptPhases(d Tombstone) (gone []pb.NodeType, now pb.NodeType) {
 	n := min(int(d.Phase), len(sessionPhases))
 	if n < len(sessionPhases) {
 		now = sessionPhases[n]

@@ -46,7 +46,7 @@ func (s *Server) connectVault() {
 		return
 	}
 	s.archiver = archival.New(archival.Config{
-		Graph: s.archives.Graph(), Vault: c.Vault, Lasting: c.NeverExpires, Keys: c.Keys, Spool: c.Spool,
+		Graph: s.archives.Graph(), Vault: c.Vault, NeverExpires: c.NeverExpires, Keys: c.Keys, Spool: c.Spool,
 		Keep: c.Keep, RetentionDays: c.RetentionDays, KeepOld: keepOldArchives,
 		Idle: c.Idle, Interval: c.Interval, MayDelete: c.MayDelete,
 		Logger: c.Logger.Named(jobs.Archival), OnResult: s.jobResults(jobs.Archival),

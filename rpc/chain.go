@@ -257,11 +257,11 @@ func (s *Server) checkAvailability(ctx context.Context, c *call, next chain) err
 	if !c.holdsSnapshot() { // those that do are finite, and their clients cannot resume on another node
 		defer context.AfterFunc(s.stop, func() { cancel(txn.ErrStopping) })()
 	}
-	if s.cfg.Fit != nil && needsState(c.fullMethod) {
-		defer context.AfterFunc(s.cfg.Fit(), func() { cancel(cmp.Or(s.fenced(c.fullMethod), txn.ErrStopping)) })()
+	if s.cfg.Serving != nil && needsState(c.fullMethod) {
+		defer context.AfterFunc(s.cfg.Serving(), func() { cancel(cmp.Or(s.fenced(c.fullMethod), txn.ErrStopping)) })()
 	}
-	if s.cfg.InTouch != nil && isSubscription(c.fullMethod) && c.Consistency != txn.Local {
-		contact := s.cfg.InTouch()
+	if s.cfg.HasLeaderContact != nil && isSubscription(c.fullMethod) && c.Consistency != txn.Local {
+		contact := s.cfg.HasLeaderContact()
 		defer context.AfterFunc(contact, func() { cancel(cmp.Or(s.fenced(c.fullMethod), errNoLeaderContact)) })()
 		if contact.Err() != nil {
 			return cmp.Or(s.fenced(c.fullMethod), errNoLeaderContact) // a removed node has no leader either
@@ -275,10 +275,10 @@ func (s *Server) checkAvailability(ctx context.Context, c *call, next chain) err
 
 // fenced returns an error if the method needs the state of this node and the node is quarantined or removed.
 func (s *Server) fenced(fullMethod string) error {
-	if s.cfg.Fit == nil || s.cfg.Fit().Err() == nil || !needsState(fullMethod) {
+	if s.cfg.Serving == nil || s.cfg.Serving().Err() == nil || !needsState(fullMethod) {
 		return nil
 	}
-	return s.cfg.Unfit()
+	return s.cfg.Fenced()
 }
 
 // awaitServingLevel holds or refuses a call for data while the cluster is below fsm.ServingLevel.

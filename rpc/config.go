@@ -95,15 +95,15 @@ type Config struct {
 	Members func() (telemetry.Members, error)
 	// Events holds the node's event counters, for metrics; it may be nil.
 	Events *telemetry.NodeEvents
-	// Fit reports fencing: it returns a context that is cancelled when the node is quarantined or removed and its state
-	// must not be read. Unfit then returns the reason, preferably a *LogError. If the node recovers, Fit returns a new
+	// Serving reports fencing: it returns a context that is cancelled when the node is quarantined or removed and its state
+	// must not be read. Fenced then returns the reason, preferably a *LogError. If the node recovers, Serving returns a new
 	// context. Both may be nil.
-	Fit   func() context.Context
-	Unfit func() error
-	// InTouch reports leader contact: it returns a context that is cancelled when this node has had no leader for about
+	Serving func() context.Context
+	Fenced  func() error
+	// HasLeaderContact reports leader contact: it returns a context that is cancelled when this node has had no leader for about
 	// LeaderTimeout. Calls then wait only briefly for one, and subscriptions end. When contact is back, it returns a
 	// new context. It is nil for a single node.
-	InTouch func() context.Context
+	HasLeaderContact func() context.Context
 	// Limit returns why a serving node is degraded, such as a full disk, or nil. The metrics port and NO_LEADER errors
 	// show it. The field may be nil.
 	Limit func() error

@@ -59,7 +59,7 @@ func (s *Server) newEngine() *txn.Engine {
 	e := &txn.Engine{
 		Log: s.log, Cluster: s.log, Machine: s.machine, Tenants: s.tenants, Plugins: cfg.Plugins,
 		Metrics: s.metrics, Logger: s.logger, Clock: cfg.Clock, Stop: s.stop, RequestTimeout: cfg.RequestTimeout,
-		LeaderTimeout: cfg.LeaderTimeout, InTouch: cfg.InTouch, Limit: cfg.Limit, AwaitErasureReplay: cfg.AwaitErasureReplay,
+		LeaderTimeout: cfg.LeaderTimeout, HasLeaderContact: cfg.HasLeaderContact, Limit: cfg.Limit, AwaitErasureReplay: cfg.AwaitErasureReplay,
 	}
 	s.retention = &retention.Service{Engine: e, EncryptedAtRest: cfg.EncryptedAtRest}
 	e.CheckSession = s.retention.CheckSession

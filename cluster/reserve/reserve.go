@@ -188,9 +188,9 @@ func (g *Guard) Refusal() error {
 	return nil
 }
 
-// RefusalOfChores is Refusal for cleanup writes, which need some space in order to free more. They may use half of the
+// RefusalOfGC is Refusal for cleanup writes, which need some space in order to free more. They may use half of the
 // reserve, unless a write has already hit a full disk.
-func (g *Guard) RefusalOfChores() error {
+func (g *Guard) RefusalOfGC() error {
 	if g == nil {
 		return nil
 	}
@@ -211,7 +211,7 @@ func (g *Guard) Admit() error {
 	if s := g.State(); s.Free < s.Reserve+nearBytes {
 		g.Look()
 	}
-	return g.RefusalOfChores()
+	return g.RefusalOfGC()
 }
 
 // IsMet reports whether a write has hit a full disk and free space has not recovered since.

@@ -56,7 +56,7 @@ func TestWritesAreRefusedBelowTheReserveUntilHalfAsMuchAgainIsFree(t *testing.T)
 	} {
 		d.set(step.free)
 		g.Look()
-		if refused, chores := g.Refusal() != nil, g.RefusalOfChores() != nil; refused != step.refused || chores != step.chores {
+		if refused, chores := g.Refusal() != nil, g.RefusalOfGC() != nil; refused != step.refused || chores != step.chores {
 			t.Errorf("%d MiB free: refused %t, chores %t; want %t, %t", step.free/mib, refused, chores, step.refused, step.chores)
 		}
 	}

@@ -34,8 +34,8 @@ const (
 	FaultSession store.Fault = "session"
 	// FaultUses: a template's usage count or a response's invocation counter is lower than its edges imply.
 	FaultUses store.Fault = "uses"
-	// FaultDoomed: a tombstone for a missing record, or one whose sweep has skipped rows.
-	FaultDoomed store.Fault = "doomed"
+	// FaultTombstone: a tombstone for a missing record, or one whose sweep has skipped rows.
+	FaultTombstone store.Fault = "tombstone"
 	// FaultEvent: an event that does not match its digest, or holds detail of a missing record. FaultChain: an event
 	// that breaks the hash chain.
 	FaultEvent store.Fault = "event"
@@ -161,7 +161,7 @@ func (r *rules) visit(row store.Row) {
 		r.indexed(row)
 	case store.OutcomeRow:
 		r.outcome(row)
-	case store.DoomedRow:
+	case store.TombstoneRow:
 		r.tombstone(row)
 	case store.NodeRow:
 		r.node(row)

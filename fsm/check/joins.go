@@ -234,8 +234,8 @@ func (r *rules) archive(row store.ArchiveRow) {
 }
 
 // tombstone checks a tombstone: its record must exist, and the rows that it records as swept must be gone.
-func (r *rules) tombstone(row store.DoomedRow) {
-	t, d := row.Tenant, row.Doomed
+func (r *rules) tombstone(row store.TombstoneRow) {
+	t, d := row.Tenant, row.Tombstone
 	r.tombstones[tombstoneKey{t, d.Position, d.Session}] = true
 	if r.laterPass {
 		return
@@ -251,10 +251,10 @@ func (r *rules) tombstone(row store.DoomedRow) {
 	case err != nil:
 		return
 	case !ok:
-		r.fault(FaultDoomed, key, "has a tombstone but does not exist")
+		r.fault(FaultTombstone, key, "has a tombstone but does not exist")
 		return
 	case d.Session != (n.Type == pb.NodeType_NODE_TYPE_SESSION):
-		r.fault(FaultDoomed, key, "is %v, but has a tombstone of the wrong kind", n.Type)
+		r.fault(FaultTombstone, key, "is %v, but has a tombstone of the wrong kind", n.Type)
 		return
 	case d.Session:
 		err = r.sweptSession(key, v, d)
@@ -267,7 +267,7 @@ func (r *rules) tombstone(row store.DoomedRow) {
 }
 
 // sweptSession checks the progress of a session's sweep, which removes members type by type, oldest first.
-func (r *rules) sweptSession(key []byte, v graph.View, d graph.Doomed) error {
+func (r *rules) sweptSession(key []byte, v graph.View, d graph.Tombstone) error {
 	swept, current := graph.SweptPhases(d)
 	for _, typ := range swept {
 		if err := r.reportUnswept(key, v, graph.Walk{Session: d.Position, Type: typ}, d); err != nil {
@@ -281,7 +281,7 @@ func (r *rules) sweptSession(key []byte, v graph.View, d graph.Doomed) error {
 }
 
 // reportUnswept reports the first member that the sweep should have removed.
-func (r *rules) reportUnswept(key []byte, v graph.View, w graph.Walk, d graph.Doomed) error {
+func (r *rules) reportUnswept(key []byte, v graph.View, w graph.Walk, d graph.Tombstone) error {
 	for e, err := range v.Walk(w) {
 		if err != nil {
 			return err
@@ -292,14 +292,14 @@ func (r *rules) reportUnswept(key []byte, v graph.View, w graph.Walk, d graph.Do
 		if w.OldestFirst && isPastSweep {
 			return nil
 		}
-		r.fault(FaultDoomed, key, "is swept up to %v in phase %d, but %v at position %d still exists", reached, d.Phase, e.Type, e.Position)
+		r.fault(FaultTombstone, key, "is swept up to %v in phase %d, but %v at position %d still exists", reached, d.Phase, e.Type, e.Position)
 		return nil
 	}
 	return nil
 }
 
 // sweptNode checks the progress of a node's sweep, which removes outgoing edges before incoming ones.
-func (r *rules) sweptNode(key []byte, v graph.View, d graph.Doomed) error {
+func (r *rules) sweptNode(key []byte, v graph.View, d graph.Tombstone) error {
 	for phase, incoming := range []bool{false, true} {
 		if uint8(phase) > d.Phase || uint8(phase) == d.Phase && d.Reached.Position == 0 {
 			return nil
@@ -309,7 +309,7 @@ func (r *rules) sweptNode(key []byte, v graph.View, d graph.Doomed) error {
 				return err
 			}
 			if uint8(phase) < d.Phase || e.Position <= d.Reached.Position {
-				r.fault(FaultDoomed, key, "is swept up to edge %d in phase %d, but the edge at position %d still exists", d.Reached.Position, d.Phase, e.Position)
+				r.fault(FaultTombstone, key, "is swept up to edge %d in phase %d, but the edge at position %d still exists", d.Reached.Position, d.Phase, e.Position)
 			}
 			break
 		}

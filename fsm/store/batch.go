@@ -71,8 +71,8 @@ func (s *Store) Begin() *Batch {
 // System returns the batch's copy of the system row. The caller may modify it, and Commit stores it.
 func (b *Batch) System() *System { return &b.system }
 
-// Mark sets the savepoint that Revert rolls back to. The start of the batch is the initial savepoint.
-func (b *Batch) Mark() {
+// Savepoint sets the state that Revert rolls back to. The start of the batch is the initial savepoint.
+func (b *Batch) Savepoint() {
 	b.flushEvents()
 	b.rows.mark()
 	b.savedSystem = b.system

@@ -68,7 +68,7 @@ func TestRevertTakesTheSystemBack(t *testing.T) {
 	eachEngine(t, func(t *testing.T, s *Store) {
 		commit(t, s, func(b *Batch) {
 			b.System().Applied = 4
-			b.Mark()
+			b.Savepoint()
 			b.System().Commands = 9
 			b.PutEvent(EventKey{4, 0}, 1, 0, 1, []byte("x"))
 			b.PutOutcome(1, [16]byte{1}, 100, []byte("y"))
@@ -206,7 +206,7 @@ func TestTrimEvents(t *testing.T) {
 		trim := func(below graph.Revision, limit, want int) {
 			t.Helper()
 			commit(t, s, func(b *Batch) {
-				b.Mark()
+				b.Savepoint()
 				if n, err := b.TrimEvents(below, limit); n != want || err != nil {
 					t.Errorf("first try removed %d, %v; want %d", n, err, want)
 				}
@@ -268,7 +268,7 @@ func TestOutcomes(t *testing.T) {
 		expire := func(now int64, limit, want int) {
 			t.Helper()
 			commit(t, s, func(b *Batch) {
-				b.Mark()
+				b.Savepoint()
 				if n, err := b.ExpireOutcomes(now, limit); n != want || err != nil {
 					t.Errorf("first try removed %d, %v; want %d", n, err, want)
 				}
@@ -300,22 +300,22 @@ func TestOutcomes(t *testing.T) {
 	})
 }
 
-func TestDoomedTenant(t *testing.T) {
+func TestTenantWithTombstone(t *testing.T) {
 	eachEngine(t, func(t *testing.T, s *Store) {
 		look := func() (graph.Tenant, bool) {
 			sn := s.Snapshot()
 			defer sn.Close()
-			tenant, ok, err := sn.DoomedTenant()
+			tenant, ok, err := sn.TenantWithTombstone()
 			if err != nil {
 				t.Error(err)
 			}
 			return tenant, ok
 		}
 		if tenant, ok := look(); ok {
-			t.Errorf("doomed in tenant %d of an empty store", tenant)
+			t.Errorf("tombstone in tenant %d of an empty store", tenant)
 		}
-		commit(t, s, func(b *Batch) { b.Tx(300).Doom(graph.Doomed{Position: 4}) })
-		commit(t, s, func(b *Batch) { b.Tx(7).Doom(graph.Doomed{Position: 9}) })
+		commit(t, s, func(b *Batch) { b.Tx(300).PutTombstone(graph.Tombstone{Position: 4}) })
+		commit(t, s, func(b *Batch) { b.Tx(7).PutTombstone(graph.Tombstone{Position: 9}) })
 		if tenant, ok := look(); tenant != 7 || !ok {
 			t.Errorf("tenant %d, %v; want 7", tenant, ok)
 		}
@@ -334,7 +334,7 @@ func script(t testing.TB, s *Store, group int) {
 			b = s.Begin()
 			b.System().Applied++
 		}
-		b.Mark()
+		b.Savepoint()
 		command(b, i, graph.Revision(b.System().Applied+1))
 		if i%7 == 3 {
 			b.Revert()
@@ -405,7 +405,7 @@ func TestDigestCoversWhatReplicasMustAgreeOn(t *testing.T) {
 		"session state": func(b *Batch) { b.Tx(1).PutSession(graph.SessionRecord{Position: 1, State: graph.SessionClosed}) },
 		"tenant":        func(b *Batch) { b.Tx(2).PutSession(graph.SessionRecord{Position: 1, State: graph.SessionActive}) },
 		"invocations":   func(b *Batch) { b.Tx(1).SetInvocations(1, 1) },
-		"doomed":        func(b *Batch) { b.Tx(1).Doom(graph.Doomed{Position: 1}) },
+		"tombstone":     func(b *Batch) { b.Tx(1).PutTombstone(graph.Tombstone{Position: 1}) },
 		"outcome":       func(b *Batch) { b.PutOutcome(1, [16]byte{}, 1, nil) },
 		"node":          func(b *Batch) { b.Tx(1).PutNode(graph.NodeRecord{Position: 2}, testPrompt(2, "x")) },
 		"edge":          func(b *Batch) { b.Tx(1).PutEdge(graph.EdgeRecord{Position: 2}, &pb.Edge{Id: "e", Type: 1}) },

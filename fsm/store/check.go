@@ -130,15 +130,15 @@ type check struct {
 	read  uint64
 	// last is the newest event so far in this pass.
 	last EventKey
-	// doomed holds the tombstones seen so far in this pass.
-	doomed map[doomedMark]bool
+	// tombstones holds those seen so far in this pass.
+	tombstones map[tombstoneMark]bool
 	// metered holds the tenants that have a row, and so a counter of stored bytes.
 	metered map[graph.Tenant]bool
 	// derived holds the digest of the derived rows of each kind.
 	derived [256][4]uint64
 }
 
-type doomedMark struct {
+type tombstoneMark struct {
 	tenant   graph.Tenant
 	position graph.Position
 	session  bool
@@ -148,7 +148,7 @@ type doomedMark struct {
 var errStopped = errors.New("check was stopped")
 
 func (c *check) pass() error {
-	c.last, c.doomed = EventKey{}, map[doomedMark]bool{}
+	c.last, c.tombstones = EventKey{}, map[tombstoneMark]bool{}
 	if !c.later {
 		c.done = Checked{Whole: true}
 	}

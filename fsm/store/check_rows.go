@@ -52,10 +52,10 @@ type (
 		Session graph.Position
 		State   *logpb.ArchiveState
 	}
-	// DoomedRow is a tombstone whose sweep has not finished.
-	DoomedRow struct {
-		Tenant graph.Tenant
-		Doomed graph.Doomed
+	// TombstoneRow is a tombstone whose sweep has not finished.
+	TombstoneRow struct {
+		Tenant    graph.Tenant
+		Tombstone graph.Tombstone
 	}
 	// TellingRow is an event of the global feed. Events are visited in order.
 	TellingRow FeedRow
@@ -89,20 +89,20 @@ type (
 	}
 )
 
-func (NodeRow) row()     {}
-func (EdgeRow) row()     {}
-func (AdjacentRow) row() {}
-func (MemberRow) row()   {}
-func (SessionRow) row()  {}
-func (ArchiveRow) row()  {}
-func (DoomedRow) row()   {}
-func (TellingRow) row()  {}
-func (IndexedRow) row()  {}
-func (OutcomeRow) row()  {}
-func (PluginRow) row()   {}
-func (JobRow) row()      {}
-func (PolicyRow) row()   {}
-func (ErasureRow) row()  {}
+func (NodeRow) row()      {}
+func (EdgeRow) row()      {}
+func (AdjacentRow) row()  {}
+func (MemberRow) row()    {}
+func (SessionRow) row()   {}
+func (ArchiveRow) row()   {}
+func (TombstoneRow) row() {}
+func (TellingRow) row()   {}
+func (IndexedRow) row()   {}
+func (OutcomeRow) row()   {}
+func (PluginRow) row()    {}
+func (JobRow) row()       {}
+func (PolicyRow) row()    {}
+func (ErasureRow) row()   {}
 
 // Key lengths, in bytes.
 const (
@@ -127,8 +127,8 @@ func (c *check) row(key, value []byte) {
 		c.outcome(key, value)
 	case spaceExpiry:
 		c.index(key, value)
-	case spaceDoomed:
-		c.doom(key, value)
+	case spaceTombstone:
+		c.tombstone(key, value)
 	case spaceTenant:
 		c.ofTenant(key, value)
 	case spaceDerived:
@@ -397,26 +397,26 @@ func (c *check) invocations(t graph.Tenant, at graph.Position, key, value []byte
 	}
 }
 
-func (c *check) doom(key, value []byte) {
-	if len(key) != doomedBytes {
+func (c *check) tombstone(key, value []byte) {
+	if len(key) != tombstoneBytes {
 		c.fault(FaultKey, key, "is not a valid key")
 		return
 	}
-	d, err := decodeDoomed(value)
+	d, err := decodeTombstone(value)
 	if err != nil {
 		c.fault(FaultValue, key, "%v", err)
 		return
 	}
-	if !bytes.Equal(encodeDoomed(d), value) {
+	if !bytes.Equal(encodeTombstone(d), value) {
 		c.fault(FaultForm, key, "is not canonically encoded")
 	}
 	t := graph.Tenant(binary.BigEndian.Uint32(key[1:]))
-	mark := doomedMark{t, d.Position, d.Session}
-	if c.doomed[mark] {
+	mark := tombstoneMark{t, d.Position, d.Session}
+	if c.tombstones[mark] {
 		c.fault(FaultStray, key, "is a second tombstone for position %d", d.Position)
 	}
-	c.doomed[mark] = true
-	c.show(DoomedRow{t, d})
+	c.tombstones[mark] = true
+	c.show(TombstoneRow{t, d})
 }
 
 func (c *check) event(key, value []byte) {

@@ -39,8 +39,8 @@ func spaceName(space byte) string {
 		return "outcome"
 	case spaceExpiry:
 		return "outcome expiry"
-	case spaceDoomed:
-		return "doomed"
+	case spaceTombstone:
+		return "tombstone"
 	case spaceTenant:
 		return "tenant"
 	case spaceDerived:

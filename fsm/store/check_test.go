@@ -48,7 +48,7 @@ func checkable(t testing.TB, s *Store) {
 		edge("e7", 9, prompt, graph.NodeRecord{Position: two, Session: two})
 		edge("e8", 5, response, agent)
 		x.SetInvocations(response.Position, 3)
-		x.Doom(graph.Doomed{Position: two, Session: true})
+		x.PutTombstone(graph.Tombstone{Position: two, Session: true})
 		for i := range uint32(3) {
 			b.PutEvent(EventKey{9, i}, 1, one, pb.EventType_EVENT_TYPE_NODE_CREATED, []byte("event"))
 		}
@@ -205,10 +205,10 @@ func TestEveryDamagedRowIsFound(t *testing.T) {
 		"invocations do not parse": {InvocationsKey(1, 4), []byte{1}, []string{digest, "value: invocations"}},
 		"too many invocations":     {InvocationsKey(1, 4), encodeNumber(1 << 32), []string{digest, "form: invocations"}},
 
-		"doomed does not parse": {doomedKey(1, 1), []byte{1}, []string{digest, "value: doomed"}},
-		"doomed twice":          {doomedKey(1, 2), encodeDoomed(graph.Doomed{Position: 2, Session: true}), []string{digest, "stray: doomed: tenant 1, doomed 2 is a second tombstone for position 2"}},
-		"doomed in other words": {doomedKey(1, 1), []byte{1, 1, 0x82, 0, 0, 0, 0}, []string{digest, "form: doomed"}},
-		"bad doomed key":        {append(doomedKey(1, 1), 1), []byte{1}, []string{digest, "key: doomed"}},
+		"tombstone does not parse": {tombstoneKey(1, 1), []byte{1}, []string{digest, "value: tombstone"}},
+		"tombstone twice":          {tombstoneKey(1, 2), encodeTombstone(graph.Tombstone{Position: 2, Session: true}), []string{digest, "stray: tombstone: tenant 1, tombstone 2 is a second tombstone for position 2"}},
+		"tombstone in other words": {tombstoneKey(1, 1), []byte{1, 1, 0x82, 0, 0, 0, 0}, []string{digest, "form: tombstone"}},
+		"bad tombstone key":        {append(tombstoneKey(1, 1), 1), []byte{1}, []string{digest, "key: tombstone"}},
 
 		"event does not parse":      {feedKey(EventKey{9, 1}), []byte{1}, []string{"stray: tenant feed: tenant 1, feed, event 9/1 exists", "value: feed: feed, event 9/1"}},
 		"event in other words":      {feedKey(EventKey{9, 1}), []byte{1, 0x81, 0, 1, 'e'}, []string{"form: feed"}},

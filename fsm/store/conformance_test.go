@@ -58,7 +58,7 @@ func (s subject) Begin() storagetest.Batch {
 	b := s.s.Begin()
 	if b.System().Position >= s.packsFrom {
 		b.System().FeatureLevel = packLevel
-		b.Mark()
+		b.Savepoint()
 	}
 	return subjectBatch{s.t, b}
 }
@@ -94,7 +94,7 @@ type subjectBatch struct {
 }
 
 func (b subjectBatch) Tx(t graph.Tenant) graph.Tx { return b.b.Tx(t) }
-func (b subjectBatch) Mark()                      { b.b.Mark() }
+func (b subjectBatch) Savepoint()                 { b.b.Savepoint() }
 func (b subjectBatch) Revert()                    { b.b.Revert() }
 
 func (b subjectBatch) Commit() {

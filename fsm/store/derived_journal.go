@@ -278,8 +278,8 @@ func (sn *Snapshot) HasNodesAfter(t graph.Tenant, at graph.Position) (found bool
 }
 
 // Tombstones returns the tombstones of a tenant, and a view that ignores them.
-func (sn *Snapshot) Tombstones(t graph.Tenant) (list []graph.Doomed, unhidden graph.View, err error) {
-	err = eachTombstone(sn.reader(), t, func(_ []byte, d graph.Doomed) bool {
+func (sn *Snapshot) Tombstones(t graph.Tenant) (list []graph.Tombstone, unhidden graph.View, err error) {
+	err = eachTombstone(sn.reader(), t, func(_ []byte, d graph.Tombstone) bool {
 		list = append(list, d)
 		return true
 	})

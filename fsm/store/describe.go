@@ -60,8 +60,8 @@ func (d *describer) key() string {
 	case spaceExpiry:
 		at := int64(d.be64() ^ 1<<63)
 		text = fmt.Sprintf("outcome expiry %d, tenant %d, outcome %x", at, d.be32(), d.take(16))
-	case spaceDoomed:
-		text = fmt.Sprintf("tenant %d, doomed %d", d.be32(), d.be64())
+	case spaceTombstone:
+		text = fmt.Sprintf("tenant %d, tombstone %d", d.be32(), d.be64())
 	case spaceTenant:
 		text = fmt.Sprintf("tenant %d, ", d.be32()) + d.row()
 	case spaceDerived:

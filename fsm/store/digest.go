@@ -16,7 +16,7 @@ func covered(key []byte) bool {
 	switch {
 	case key[0] == spaceSystem:
 		return len(key) > 1 && key[1] > kindSystem && key[1] <= maxSystemKind
-	case key[0] == spaceOutcome, key[0] == spaceDoomed:
+	case key[0] == spaceOutcome, key[0] == spaceTombstone:
 		return true
 	case key[0] == spaceTenant && len(key) >= tenantPrefixBytes:
 		switch key[tenantPrefixBytes-1] {

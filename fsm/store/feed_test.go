@@ -90,12 +90,12 @@ func TestWhatSharesNoRow(t *testing.T) {
 		}, []string{"1/0: 2", "1/2: 1"}},
 		"of another command": {func(b *Batch) {
 			b.PutEvent(EventKey{1, 0}, 1, 1, ofNode, nil)
-			b.Mark()
+			b.Savepoint()
 			b.PutEvent(EventKey{1, 1}, 1, 1, ofEdge, nil)
 		}, []string{"1/0: 1", "1/1: 1"}},
 		"of a command that was refused": {func(b *Batch) {
 			b.PutEvent(EventKey{1, 0}, 1, 1, ofNode, nil)
-			b.Mark()
+			b.Savepoint()
 			b.PutEvent(EventKey{1, 1}, 1, 1, ofNode, nil)
 			b.PutEvent(EventKey{1, 2}, 1, 1, ofEdge, nil)
 			b.Revert()
@@ -141,7 +141,7 @@ func TestTrimWithinARow(t *testing.T) {
 			b.PutEvent(EventKey{2, 1}, 1, 7, ofEdge, []byte("e"))
 		})
 		commit(t, s, func(b *Batch) {
-			b.Mark()
+			b.Savepoint()
 			if n, err := b.TrimEvents(3, 4); n != 4 || err != nil {
 				t.Errorf("first try removed %d, %v", n, err)
 			}

@@ -17,7 +17,7 @@ const (
 	spaceTenantFeed = 0x03 // tenant, revision, ordinal
 	spaceOutcome    = 0x04 // tenant, request id
 	spaceExpiry     = 0x05 // expiry, tenant, request id
-	spaceDoomed     = 0x06 // tenant, sequence
+	spaceTombstone  = 0x06 // tenant, sequence
 	spaceTenant     = 0x10 // tenant, kind, …
 )
 
@@ -54,7 +54,7 @@ const (
 const (
 	tenantPrefixBytes = 6 // keyspace, tenant, kind
 	placeBytes        = 16
-	doomedBytes       = 13
+	tombstoneBytes    = 13
 
 	outcomePrefixBytes = 5 // keyspace, tenant
 )
@@ -279,11 +279,11 @@ func expiryKey(expires int64, t graph.Tenant, id [16]byte) []byte {
 	return append(be32(b, uint32(t)), id[:]...)
 }
 
-func doomedPrefix(t graph.Tenant) []byte {
-	return be32(append(make([]byte, 0, doomedBytes), spaceDoomed), uint32(t))
+func tombstonePrefix(t graph.Tenant) []byte {
+	return be32(append(make([]byte, 0, tombstoneBytes), spaceTombstone), uint32(t))
 }
 
-func doomedKey(t graph.Tenant, sequence uint64) []byte { return be64(doomedPrefix(t), sequence) }
+func tombstoneKey(t graph.Tenant, sequence uint64) []byte { return be64(tombstonePrefix(t), sequence) }
 
 // prefixRange is all keys that begin with prefix.
 func prefixRange(prefix []byte) keyRange {

@@ -100,7 +100,7 @@ func (l *Load) put(r *logpb.StateRecord) error {
 		if d.Phase > math.MaxUint8 {
 			return fmt.Errorf("deletion %d of tenant %d: phase %d: %w", d.Sequence, d.Tenant, d.Phase, ErrDamaged)
 		}
-		return l.covered(doomedKey(graph.Tenant(d.Tenant), d.Sequence), encodeDoomed(graph.Doomed{
+		return l.covered(tombstoneKey(graph.Tenant(d.Tenant), d.Sequence), encodeTombstone(graph.Tombstone{
 			Session: d.Session, Archived: d.Archived, Restoring: d.Restoring, Position: graph.Position(d.Position), Phase: byte(d.Phase),
 			Reached: graph.Place{Time: d.ReachedTime, Position: graph.Position(d.ReachedPosition)},
 		}))

@@ -311,7 +311,7 @@ func TestFaultsOfTheDiskAreTold(t *testing.T) {
 		work(t, s, n)
 	}
 	deleting := s.Begin() // so that the next tombstone write has to read a table
-	deleting.Tx(1).Doom(graph.Doomed{Position: 1})
+	deleting.Tx(1).PutTombstone(graph.Tombstone{Position: 1})
 	if err := deleting.Commit(); err != nil {
 		t.Fatal(err)
 	}
@@ -336,7 +336,7 @@ func TestFaultsOfTheDiskAreTold(t *testing.T) {
 		break
 	}
 	mustPanic(t, "injected", func() { b.Tx(1).PutSession(graph.SessionRecord{Position: 1, State: graph.SessionClosed}) })
-	mustPanic(t, "injected", func() { b.Tx(1).Doom(graph.Doomed{Position: 1}) })
+	mustPanic(t, "injected", func() { b.Tx(1).PutTombstone(graph.Tombstone{Position: 1}) })
 	mustPanic(t, "injected", func() { b.SetEvent(EventKey{1, 1}, nil) })
 	if _, err := b.ExpireOutcomes(1<<40, 5); !errors.Is(err, errorfs.ErrInjected) {
 		t.Errorf("expiry: %v", err)

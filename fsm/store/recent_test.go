@@ -40,7 +40,7 @@ func TestQuiet(t *testing.T) {
 	quiet(EventKey{7, 1}, 5, true, 8)
 
 	b := s.Begin()
-	b.Mark()
+	b.Savepoint()
 	b.PutEvent(EventKey{9, 0}, 1, 5, 1, []byte("refused"))
 	b.Revert()
 	b.System().Applied = 9

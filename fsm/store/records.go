@@ -58,7 +58,7 @@ func (sn *Snapshot) Records(fn func(*logpb.StateRecord) error) error {
 	if err := w.each(keyRange{[]byte{spaceOutcome}, []byte{spaceOutcome + 1}}, w.outcome); err != nil {
 		return err
 	}
-	if err := w.each(keyRange{[]byte{spaceDoomed}, []byte{spaceDoomed + 1}}, w.deletion); err != nil {
+	if err := w.each(keyRange{[]byte{spaceTombstone}, []byte{spaceTombstone + 1}}, w.deletion); err != nil {
 		return err
 	}
 	return eachTenant(w.rows, func(t graph.Tenant) error {
@@ -235,8 +235,8 @@ func (w *recordWalk) outcome(key, value []byte) error {
 }
 
 func (w *recordWalk) deletion(key, value []byte) error {
-	d, err := decodeDoomed(value)
-	if err == nil && len(key) != doomedBytes {
+	d, err := decodeTombstone(value)
+	if err == nil && len(key) != tombstoneBytes {
 		err = errNoKey
 	}
 	if err != nil {

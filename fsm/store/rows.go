@@ -253,22 +253,22 @@ func decodeNumber(b []byte) (uint64, error) {
 
 // Flags of a tombstone.
 const (
-	doomedSession   = 1
-	doomedArchived  = 2
-	doomedRestoring = 4
+	tombstoneSession   = 1
+	tombstoneArchived  = 2
+	tombstoneRestoring = 4
 )
 
-// encodeDoomed: format, flags, position, phase, time and position reached.
-func encodeDoomed(d graph.Doomed) []byte {
+// encodeTombstone: format, flags, position, phase, time and position reached.
+func encodeTombstone(d graph.Tombstone) []byte {
 	b := append(make([]byte, 0, 34), rowFormat, 0)
 	if d.Session {
-		b[1] |= doomedSession
+		b[1] |= tombstoneSession
 	}
 	if d.Archived {
-		b[1] |= doomedArchived
+		b[1] |= tombstoneArchived
 	}
 	if d.Restoring {
-		b[1] |= doomedRestoring
+		b[1] |= tombstoneRestoring
 	}
 	b = binary.AppendUvarint(b, uint64(d.Position))
 	b = append(b, d.Phase)
@@ -276,17 +276,17 @@ func encodeDoomed(d graph.Doomed) []byte {
 	return binary.AppendUvarint(b, uint64(d.Reached.Position))
 }
 
-func decodeDoomed(b []byte) (graph.Doomed, error) {
+func decodeTombstone(b []byte) (graph.Tombstone, error) {
 	p := parser{b: b}
 	p.format(rowFormat)
-	var d graph.Doomed
+	var d graph.Tombstone
 	if s := p.take(1); s != nil {
-		if s[0]&^(doomedSession|doomedArchived|doomedRestoring) != 0 {
+		if s[0]&^(tombstoneSession|tombstoneArchived|tombstoneRestoring) != 0 {
 			p.fail("unknown flags")
 		}
-		d.Session = s[0]&doomedSession != 0
-		d.Archived = s[0]&doomedArchived != 0
-		d.Restoring = s[0]&doomedRestoring != 0
+		d.Session = s[0]&tombstoneSession != 0
+		d.Archived = s[0]&tombstoneArchived != 0
+		d.Restoring = s[0]&tombstoneRestoring != 0
 	}
 	d.Position = p.position()
 	if phase := p.take(1); phase != nil {

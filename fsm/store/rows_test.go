@@ -62,7 +62,7 @@ func goldenStore(t testing.TB, s *Store) {
 		x.PutEdge(graph.EdgeRecord{Created: 300, Modified: 300, Position: 3, From: 2, To: 4, FromSession: 1, ToSession: 4,
 			Automatic: true}, &pb.Edge{Id: "edge", Type: 9, FromNodeId: "a", ToNodeId: "b"})
 		x.SetInvocations(2, 6)
-		x.Doom(graph.Doomed{Position: 4, Session: true, Phase: 2, Reached: graph.Place{Time: -7, Position: 8}})
+		x.PutTombstone(graph.Tombstone{Position: 4, Session: true, Phase: 2, Reached: graph.Place{Time: -7, Position: 8}})
 		b.PutEvent(EventKey{300, 1}, 1, 1, pb.EventType_EVENT_TYPE_SESSION_CREATED, []byte("event"))
 		b.PutEvent(EventKey{300, 2}, 1, 4, pb.EventType_EVENT_TYPE_EDGE_CREATED, []byte("of an edge"))
 		b.PutOutcome(1, [16]byte{1, 15: 2}, 1_700_000_000_000_000_002, []byte("outcome"))
@@ -199,7 +199,7 @@ func TestDamagedRowsAreNamed(t *testing.T) {
 		{"feed, event 300/1", []byte{1, 2, 0}, events, ErrDamaged, "belongs to tenant 2"},
 		{"feed, event 300/1", []byte{9}, events, ErrVersion, "feed, event 300/1"},
 		{"feed, event 300/1", []byte{1}, wholeFeed, ErrDamaged, "feed, event 300/1"},
-		{"tenant 1, doomed 1", []byte{1, 7}, nodeAt, ErrDamaged, "tenant 1, doomed 1"},
+		{"tenant 1, tombstone 1", []byte{1, 7}, nodeAt, ErrDamaged, "tenant 1, tombstone 1"},
 		{"tenant 1, count of NODE_TYPE_PROMPT", []byte{1}, func(sn *Snapshot) error {
 			_, err := sn.View(1).CountNodes(0, 0)
 			return err
@@ -271,7 +271,7 @@ func TestWritesOverDamagePanic(t *testing.T) {
 		"tenant 1, state of session 1": func(b *Batch) { b.Tx(1).RemoveSession(1) },
 		"tenant 1, outcome":            func(b *Batch) { b.PutOutcome(1, [16]byte{1, 15: 2}, 1, nil) },
 		"feed, event 300/1":            func(b *Batch) { b.SetEvent(EventKey{300, 1}, nil) },
-		"tenant 1, doomed 1":           func(b *Batch) { b.Tx(1).Spared(graph.Doomed{Position: 1}) },
+		"tenant 1, tombstone 1":        func(b *Batch) { b.Tx(1).ClearTombstone(graph.Tombstone{Position: 1}) },
 	} {
 		s := closing(t, OpenMemory())
 		goldenStore(t, s)
@@ -383,8 +383,8 @@ func FuzzRows(f *testing.F) {
 		again("state", err, func() []byte { return encodeState(state) }, func(b []byte) (any, error) { return decodeState(b, 1) }, state)
 		n, err := decodeNumber(b)
 		again("number", err, func() []byte { return encodeNumber(n) }, func(b []byte) (any, error) { return decodeNumber(b) }, n)
-		d, err := decodeDoomed(b)
-		again("doomed", err, func() []byte { return encodeDoomed(d) }, func(b []byte) (any, error) { return decodeDoomed(b) }, d)
+		d, err := decodeTombstone(b)
+		again("tombstone", err, func() []byte { return encodeTombstone(d) }, func(b []byte) (any, error) { return decodeTombstone(b) }, d)
 		index, err := decodeEventIndex(EventKey{1, 2}, b, nil)
 		again("event index", err, func() []byte { return encodeEventIndex(index...) }, func(b []byte) (any, error) {
 			return decodeEventIndex(EventKey{1, 2}, b, nil)

@@ -197,7 +197,7 @@ func (c *salvageCopy) settings() error {
 		{pricesPrefix, "prices may be lost: set them again"},
 		{aliasesPrefix, "attribute aliases may be lost: set them again"},
 		{[]byte{spaceOutcome}, "idempotency records may be lost: a retry may be stored twice, and data erased in the last 24 hours is accepted if it is sent again"},
-		{[]byte{spaceDoomed}, "tombstones may be lost: repeat the deletions that had not finished"},
+		{[]byte{spaceTombstone}, "tombstones may be lost: repeat the deletions that had not finished"},
 	} {
 		if c.gaps.overlap(kind.prefix) {
 			c.losses.Warn("%s", kind.warning)

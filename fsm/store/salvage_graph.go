@@ -214,8 +214,8 @@ func (g *graphCopy) edge(at graph.Position, value []byte) error {
 }
 
 func (g *graphCopy) tombstones() error {
-	return g.each(doomedPrefix(g.tenant), func(key, value []byte) error {
-		d, err := decodeDoomed(value)
+	return g.each(tombstonePrefix(g.tenant), func(key, value []byte) error {
+		d, err := decodeTombstone(value)
 		if err != nil {
 			return err
 		}
@@ -251,8 +251,8 @@ func (g *graphCopy) session(at graph.Position, id string) error {
 		return err
 	}
 	if g.Erased[at] && archive.GetHold() == nil {
-		if g.gaps.overlap(doomedPrefix(g.tenant)) && !isEvicted(archive) {
-			g.tx().Doom(graph.Doomed{Position: at, Session: true})
+		if g.gaps.overlap(tombstonePrefix(g.tenant)) && !isEvicted(archive) {
+			g.tx().PutTombstone(graph.Tombstone{Position: at, Session: true})
 		}
 		return nil
 	}

@@ -252,10 +252,10 @@ func (sn *Snapshot) Outcomes(t graph.Tenant, behind [16]byte) iter.Seq2[OutcomeR
 	}
 }
 
-// DoomedTenant returns the lowest tenant that has a tombstone to sweep.
-func (sn *Snapshot) DoomedTenant() (t graph.Tenant, found bool, err error) {
-	err = scan(sn.reader(), prefixRange([]byte{spaceDoomed}), func(key, value []byte) (bool, error) {
-		d, err := decodeDoomed(value)
+// TenantWithTombstone returns the lowest tenant that has a tombstone to sweep.
+func (sn *Snapshot) TenantWithTombstone() (t graph.Tenant, found bool, err error) {
+	err = scan(sn.reader(), prefixRange([]byte{spaceTombstone}), func(key, value []byte) (bool, error) {
+		d, err := decodeTombstone(value)
 		if err != nil || d.Restoring {
 			return true, err
 		}

@@ -18,7 +18,7 @@ type tombstones struct {
 // loadTombstones reads the tombstones of a tenant. It costs one seek if there are none.
 func loadTombstones(rows reader, t graph.Tenant) (*tombstones, error) {
 	h := &tombstones{}
-	err := eachTombstone(rows, t, func(_ []byte, d graph.Doomed) bool {
+	err := eachTombstone(rows, t, func(_ []byte, d graph.Tombstone) bool {
 		if d.Session {
 			h.sessions = addToSet(h.sessions, d.Position)
 			if d.Archived {
@@ -41,9 +41,9 @@ func addToSet(set map[graph.Position]bool, at graph.Position) map[graph.Position
 }
 
 // eachTombstone calls fn with the tombstones of a tenant in commit order.
-func eachTombstone(rows reader, t graph.Tenant, fn func(key []byte, d graph.Doomed) bool) error {
-	err := scan(rows, prefixRange(doomedPrefix(t)), func(key, value []byte) (bool, error) {
-		d, err := decodeDoomed(value)
+func eachTombstone(rows reader, t graph.Tenant, fn func(key []byte, d graph.Tombstone) bool) error {
+	err := scan(rows, prefixRange(tombstonePrefix(t)), func(key, value []byte) (bool, error) {
+		d, err := decodeTombstone(value)
 		return err == nil && fn(key, d), err
 	})
 	if err != nil {

@@ -273,19 +273,19 @@ func (x *Tx) SetInvocations(response graph.Position, next uint32) {
 	x.batch.rows.set(positionKey(x.tenant, kindInvocations, response), encodeNumber(uint64(next)))
 }
 
-// Doom writes a tombstone, which hides a node, or a session and its members, from all later reads. If the tombstone
-// exists, Doom updates its sweep progress.
-func (x *Tx) Doom(d graph.Doomed) {
+// PutTombstone writes a tombstone, which hides a node, or a session and its members, from all later reads. If the tombstone
+// exists, PutTombstone updates its sweep progress.
+func (x *Tx) PutTombstone(d graph.Tombstone) {
 	key, last := x.findTombstone(d)
 	if key == nil {
-		key = doomedKey(x.tenant, last+1)
+		key = tombstoneKey(x.tenant, last+1)
 	}
-	x.batch.rows.set(key, encodeDoomed(d))
+	x.batch.rows.set(key, encodeTombstone(d))
 	delete(x.batch.deleted, x.tenant)
 }
 
-// Spared clears a tombstone.
-func (x *Tx) Spared(d graph.Doomed) {
+// ClearTombstone clears a tombstone.
+func (x *Tx) ClearTombstone(d graph.Tombstone) {
 	if key, _ := x.findTombstone(d); key != nil {
 		x.batch.rows.remove(key)
 		delete(x.batch.deleted, x.tenant)
@@ -293,9 +293,9 @@ func (x *Tx) Spared(d graph.Doomed) {
 }
 
 // findTombstone returns the key of a tombstone, or nil, and the highest tombstone sequence number in use.
-func (x *Tx) findTombstone(d graph.Doomed) (key []byte, last uint64) {
-	err := eachTombstone(x.rows, x.tenant, func(k []byte, other graph.Doomed) bool {
-		p := parser{b: k[doomedBytes-8:]}
+func (x *Tx) findTombstone(d graph.Tombstone) (key []byte, last uint64) {
+	err := eachTombstone(x.rows, x.tenant, func(k []byte, other graph.Tombstone) bool {
+		p := parser{b: k[tombstoneBytes-8:]}
 		last = p.be64()
 		if other.Position == d.Position && other.Session == d.Session {
 			key = append([]byte(nil), k...)
@@ -308,9 +308,9 @@ func (x *Tx) findTombstone(d graph.Doomed) (key []byte, last uint64) {
 	return key, last
 }
 
-// NextDoomed returns the oldest tombstone, skipping those of sessions that are being restored.
-func (x *Tx) NextDoomed() (next graph.Doomed, ok bool, err error) {
-	err = eachTombstone(x.rows, x.tenant, func(_ []byte, d graph.Doomed) bool {
+// NextTombstone returns the oldest tombstone, skipping those of sessions that are being restored.
+func (x *Tx) NextTombstone() (next graph.Tombstone, ok bool, err error) {
+	err = eachTombstone(x.rows, x.tenant, func(_ []byte, d graph.Tombstone) bool {
 		if !d.Restoring {
 			next, ok = d, true
 		}

@@ -46,7 +46,7 @@ func (s *Store) DiskUsage(t graph.Tenant) (all []SpaceUsage, err error) {
 // spacePrefixes returns the key prefixes that DiskUsage reports, in order.
 func spacePrefixes(t graph.Tenant) [][]byte {
 	var all [][]byte
-	for _, space := range []byte{spaceSystem, spaceFeed, spaceTenantFeed, spaceOutcome, spaceExpiry, spaceDoomed} {
+	for _, space := range []byte{spaceSystem, spaceFeed, spaceTenantFeed, spaceOutcome, spaceExpiry, spaceTombstone} {
 		all = append(all, []byte{space})
 	}
 	for kind := byte(kindNode); kind <= kindInvocations; kind++ {

@@ -43,7 +43,7 @@ func TestDiskUsageKnowsEveryKeyspace(t *testing.T) {
 			t.Errorf("space %q", u.Space)
 		}
 		seen[u.Space] = u.Bytes
-		if u.Graph != (u.Space != "system" && u.Space != "feed" && u.Space != "tenant feed" && u.Space != "outcome" && u.Space != "outcome expiry" && u.Space != "doomed") {
+		if u.Graph != (u.Space != "system" && u.Space != "feed" && u.Space != "tenant feed" && u.Space != "outcome" && u.Space != "outcome expiry" && u.Space != "tombstone") {
 			t.Errorf("%s: graph %v", u.Space, u.Graph)
 		}
 	}

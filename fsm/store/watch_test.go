@@ -24,8 +24,8 @@ func hiddenRows(t *testing.T, s *Store, prompts int) (hub graph.Position) {
 			x.PutEdge(graph.EdgeRecord{Created: 1, Modified: 1, Position: x.NextPosition(), From: at, To: hub, FromSession: session},
 				&pb.Edge{Id: fmt.Sprint("e", at), Type: 1})
 		}
-		x.Doom(graph.Doomed{Position: session, Session: true})
-		x.Doom(graph.Doomed{Position: hub})
+		x.PutTombstone(graph.Tombstone{Position: session, Session: true})
+		x.PutTombstone(graph.Tombstone{Position: hub})
 	})
 	return hub
 }

@@ -233,7 +233,7 @@ func (a *localAdmin) Jobs(ctx context.Context) (*pb.ClusterJobsResponse, error) 
 		return nil, err
 	}
 	gc := &pb.ClusterJob{Name: "chores", NodeId: a.node.Identity().NodeID, Detail: "no garbage to collect"}
-	due, err := a.node.NextChore(a.retention)
+	due, err := a.node.NextGC(a.retention)
 	if err != nil {
 		return nil, err
 	}

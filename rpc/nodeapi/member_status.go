@@ -314,7 +314,7 @@ func (a *localAdmin) fillLocalStatus(m *pb.ClusterMember) {
 	if a.members == nil {
 		m.Address = "" // the Raft address of a single node is a placeholder that is never dialled
 	}
-	switch why, notReady := a.node.Unfit(), a.node.Ready(); {
+	switch why, notReady := a.node.Fenced(), a.node.Ready(); {
 	case errors.Is(why, cluster.Quarantined):
 		m.Problem = quarantinedPrefix + errors.Unwrap(why).Error()
 	case why != nil:

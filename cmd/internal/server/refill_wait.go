@@ -34,8 +34,8 @@ func (w refillWaiter) WaitReady(ctx context.Context) error {
 	}
 }
 
-func (w refillWaiter) Unfit() error {
-	if err := w.Node.Unfit(); !w.isTemporary(err) {
+func (w refillWaiter) Fenced() error {
+	if err := w.Node.Fenced(); !w.isTemporary(err) {
 		return err
 	}
 	return nil

@@ -204,7 +204,7 @@ func serveUntilStopped(ctx context.Context, node *cluster.Node, at Endpoints, op
 	}
 	waiter := refillWaiter{node}
 	err := awaitReady(ctx, waiter, opts.Logger, func() string { return notReadyReason(node) })
-	if err == nil && waiter.Unfit() == nil {
+	if err == nil && waiter.Fenced() == nil {
 		err = opts.OnReady(ctx, at)
 	}
 	if err != nil && ctx.Err() == nil {
@@ -222,10 +222,10 @@ func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, job
 		api.Disk = diskMetrics(node)
 		api.Limit = node.Limit
 	}
-	api.InTouch = node.InTouch
+	api.HasLeaderContact = node.HasLeaderContact
 	api.WaitLogApplied = node.WaitLogApplied
-	api.Fit = node.Fit
-	api.Unfit = func() error { return nodeapi.LogError(node.Unfit()) }
+	api.Serving = node.Serving
+	api.Fenced = func() error { return nodeapi.LogError(node.Fenced()) }
 	api.NodeID = node.Identity().NodeID
 	api.History = node
 	api.Plugins = plugins.host
@@ -284,8 +284,8 @@ type readinessWaiter interface {
 	WaitReady(context.Context) error
 	// Limit returns why the node refuses writes, such as low disk space, or nil.
 	Limit() error
-	// Unfit returns an error if the node is quarantined or removed.
-	Unfit() error
+	// Fenced returns an error if the node is quarantined or removed.
+	Fenced() error
 }
 
 // awaitReady waits until the node serves reads and writes: there is a leader and the log is applied. It has no timeout,
@@ -297,7 +297,7 @@ func awaitReady(ctx context.Context, node readinessWaiter, logger hclog.Logger, 
 		err := node.WaitReady(wait)
 		late := wait.Err() != nil && ctx.Err() == nil
 		cancel()
-		if err == nil || node.Unfit() != nil {
+		if err == nil || node.Fenced() != nil {
 			return nil
 		}
 		if !late {

@@ -98,11 +98,11 @@ type slowNode struct {
 	err   error
 	limit error
 	from  time.Time
-	// quarantine is what Unfit returns once the node is ready.
+	// quarantine is what Fenced returns once the node is ready.
 	quarantine error
 }
 
-func (n *slowNode) Unfit() error {
+func (n *slowNode) Fenced() error {
 	if time.Since(n.from) < n.after {
 		return nil
 	}

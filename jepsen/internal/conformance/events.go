@@ -113,7 +113,7 @@ func payloads(t *testing.T, e *Env) {
 	edge := e.edge(t, handledBy, prompt, agent).GetId()
 	e.update(t, promptNode(prompt, "", "1234567"))
 	must(e.Graph.DeleteEdge(ctx, &graphpb.DeleteEdgeRequest{EdgeId: edge}))(t)
-	toDelete := e.agent(t, "doomed").GetId()
+	toDelete := e.agent(t, "to delete").GetId()
 	e.deleteNode(t, toDelete)
 	belongs := e.onlyEdge(t, prompt, outgoing, belongsTo).GetId()
 	e.closeSession(t, session)

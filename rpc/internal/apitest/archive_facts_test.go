@@ -154,7 +154,7 @@ func TestFactsThatExceedOneCommandAreStoredAndRemovedInSteps(t *testing.T) {
 	a.sweep()
 	a.wantUsageTotal("archived", total)
 	a.restoreNow(id)
-	if chore := must[[]byte](t)(a.log.Machine.Chore(fsm.Retention{})); chore == nil {
+	if chore := must[[]byte](t)(a.log.Machine.GC(fsm.Retention{})); chore == nil {
 		t.Error("no block has a tombstone")
 	}
 	a.wantUsageTotal("restored", total)

@@ -81,9 +81,9 @@ type overtakenArchiver struct {
 	happens func()
 }
 
-func (s overtakenArchiver) Know(ctx context.Context) error {
+func (s overtakenArchiver) VerifyIdentity(ctx context.Context) error {
 	s.happens()
-	return s.Archiver.Know(ctx)
+	return s.Archiver.VerifyIdentity(ctx)
 }
 
 // The archive that the erasure is about to delete is deleted, and a new session with the same id is archived.

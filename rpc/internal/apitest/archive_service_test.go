@@ -186,7 +186,7 @@ func TestAVaultThatLiesRemovesNothing(t *testing.T) {
 // sweep garbage-collects tombstoned rows, as the leader does.
 func (a *archiveRig) sweep() {
 	for {
-		chore, err := a.log.Machine.Chore(fsm.Retention{})
+		chore, err := a.log.Machine.GC(fsm.Retention{})
 		if err != nil {
 			a.t.Fatal(err)
 		}

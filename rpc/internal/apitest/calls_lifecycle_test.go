@@ -114,7 +114,7 @@ func TestDeletingARecordedSessionLeavesNothing(t *testing.T) {
 		t.Fatalf("the key of a deleted session leads to %s; %v", again.SessionId, err)
 	}
 	for sweeps, chore := 0, []byte{}; chore != nil; sweeps++ {
-		if chore = must[[]byte](t)(f.log.Machine.Chore(fsm.Retention{})); chore != nil {
+		if chore = must[[]byte](t)(f.log.Machine.GC(fsm.Retention{})); chore != nil {
 			f.log.Apply(chore)
 		}
 		if sweeps%5 == 0 || chore == nil {

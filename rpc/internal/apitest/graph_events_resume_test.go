@@ -100,7 +100,7 @@ func TestAStreamResumesWhileItsSessionIsSwept(t *testing.T) {
 		}
 		snap := r.log.Machine.Store().Snapshot()
 		defer snap.Close()
-		_, more, err := snap.DoomedTenant()
+		_, more, err := snap.TenantWithTombstone()
 		return err == nil && more
 	}
 	if !sweep() {

@@ -218,7 +218,7 @@ func (w *searchWorld) compare(q modelQuery) {
 		}
 	}
 	tolerance := cmpopts.EquateApprox(1e-9, 0)
-	if chore := must[[]byte](w.t)(w.log.Machine.Chore(fsm.Retention{})); chore != nil { // statistics include nodes until they are swept
+	if chore := must[[]byte](w.t)(w.log.Machine.GC(fsm.Retention{})); chore != nil { // statistics include nodes until they are swept
 		tolerance = cmpopts.EquateApprox(0, math.MaxFloat64)
 	}
 	if diff := cmp.Diff(want, got, tolerance); diff != "" {

@@ -25,7 +25,7 @@ func TestAFencedNodeServesNoState(t *testing.T) {
 	fit, end := context.WithCancel(context.Background())
 	why := &rpc.LogError{Kind: rpc.Quarantined, NotProposed: true, Err: errors.New("its state is wrong")}
 	r := start(t, func(c *rpc.Config) {
-		c.Fit, c.Unfit = func() context.Context { return fit }, func() error { return why }
+		c.Serving, c.Fenced = func() context.Context { return fit }, func() error { return why }
 	})
 	session := r.session()
 	events, err := r.StreamEvents(r.ctx(), &pb.StreamEventsRequest{})
@@ -75,7 +75,7 @@ func TestANodeWithoutLeaderContactEndsSubscriptions(t *testing.T) {
 		lost, lose := context.WithCancel(context.Background())
 		var touch atomic.Pointer[context.Context]
 		touch.Store(&lost)
-		r := start(t, func(c *rpc.Config) { c.InTouch = func() context.Context { return *touch.Load() } })
+		r := start(t, func(c *rpc.Config) { c.HasLeaderContact = func() context.Context { return *touch.Load() } })
 		session := r.session()
 		open := func(more ...string) grpc.ServerStreamingClient[pb.Event] {
 			t.Helper()
@@ -189,8 +189,8 @@ func TestAStreamOnARemovedNodeNamesTheRemoval(t *testing.T) {
 	ended, end := context.WithCancel(context.Background())
 	defer end()
 	r := start(t, func(c *rpc.Config) {
-		c.Fit, c.InTouch = func() context.Context { return ended }, func() context.Context { return ended }
-		c.Unfit = func() error { return &rpc.LogError{Kind: rpc.Removed, NotProposed: true, Err: errors.New("removed")} }
+		c.Serving, c.HasLeaderContact = func() context.Context { return ended }, func() context.Context { return ended }
+		c.Fenced = func() error { return &rpc.LogError{Kind: rpc.Removed, NotProposed: true, Err: errors.New("removed")} }
 	})
 	end()
 	events, err := r.StreamEvents(r.ctx(), &pb.StreamEventsRequest{})

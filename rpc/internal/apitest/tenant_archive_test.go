@@ -109,7 +109,7 @@ func TestBackgroundWorkReachesEveryTenant(t *testing.T) {
 	a := startArchiveRig(t)
 	id := a.session().Id
 	acme := a.twin("acme")
-	if _, err := a.server.Archives.Graph().Look(t.Context(), id); err == nil || !strings.Contains(err.Error(), "names no tenant") {
+	if _, err := a.server.Archives.Graph().State(t.Context(), id); err == nil || !strings.Contains(err.Error(), "names no tenant") {
 		t.Errorf("work without a tenant: %v", err)
 	}
 	runUntil := func(run func(context.Context), done func() bool) {

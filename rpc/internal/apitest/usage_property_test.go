@@ -360,7 +360,7 @@ func (h *usageHistory) removeEverything(archive bool) {
 			h.t.Fatal(err)
 		}
 		if s.Id == large {
-			if must[[]byte](h.t)(h.log.Machine.Chore(fsm.Retention{})) == nil {
+			if must[[]byte](h.t)(h.log.Machine.GC(fsm.Retention{})) == nil {
 				h.t.Error("the large session left no tombstone")
 			}
 			check()

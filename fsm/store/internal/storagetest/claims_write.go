@@ -141,14 +141,14 @@ func tenantsAreApart(w *world) {
 		positions = append(positions, p.Position)
 	}
 	w.tenant = 2
-	w.tx().Doom(graph.Doomed{Position: w.mustNode("same").Position, Session: true})
+	w.tx().PutTombstone(graph.Tombstone{Position: w.mustNode("same").Position, Session: true})
 	w.commit()
 	for i, tenant := range []graph.Tenant{1, 2, 3} {
 		w.tenant = tenant
 		v := w.view()
 		rec, ok := must[graph.NodeRecord](w.t)(v.NodeByID("p"))
 		if tenant == 2 {
-			equal(w.t, "doomed in this tenant", ok, false)
+			equal(w.t, "tombstone in this tenant", ok, false)
 			equal(w.t, "counts", counts(w.t, v), "0 nodes, 0 prompts, 0 edges, 0 active")
 			continue
 		}
@@ -205,7 +205,7 @@ func removingLeavesNothing(w *world) {
 		w.edge(belongsTo, "e1", p, w.mustNode("s")), w.edge(respondsTo, "e2", r, p), w.edge(references, "e3", a, m),
 	}
 	w.tx().SetInvocations(r.Position, 1)
-	w.tx().Doom(graph.Doomed{Position: a.Position})
+	w.tx().PutTombstone(graph.Tombstone{Position: a.Position})
 	w.commit()
 	equal(w.t, "rows are there", len(w.s.Rows()) > 30, true)
 	tx := w.tx()
@@ -217,7 +217,7 @@ func removingLeavesNothing(w *world) {
 		tx.RemoveNode(n)
 	}
 	tx.RemoveSession(s)
-	tx.Spared(graph.Doomed{Position: a.Position})
+	tx.ClearTombstone(graph.Tombstone{Position: a.Position})
 	w.commit()
 	equal(w.t, "rows", w.s.Rows(), []string{})
 	equal(w.t, "counts", counts(w.t, w.view()), "0 nodes, 0 prompts, 0 edges, 0 active")
@@ -226,22 +226,22 @@ func removingLeavesNothing(w *world) {
 func revertLeavesNoTrace(w *world) {
 	s := family(w)
 	w.edge(follows, "e", w.mustNode("p2"), w.mustNode("p1"))
-	w.tx().Doom(graph.Doomed{Position: w.mustNode("a1").Position})
+	w.tx().PutTombstone(graph.Tombstone{Position: w.mustNode("a1").Position})
 	w.commit()
 	rows := w.s.Rows()
 	tx := w.tx()
-	w.batch.Mark()
+	w.batch.Savepoint()
 	before := tx.NextPosition()
 	w.batch.Revert()
-	w.batch.Mark()
+	w.batch.Savepoint()
 	w.node(prompt, "new", s, 99)
 	tx.ReplaceNode(w.mustNode("t1"), 50, makeNode(tool, "t1", 1))
 	e, _ := must[graph.EdgeRecord](w.t)(tx.EdgeByID("e"))
 	tx.RemoveEdge(e)
 	tx.RemoveNode(w.mustNode("r1"))
 	tx.PutSession(graph.SessionRecord{Position: s, State: graph.SessionClosed})
-	tx.Doom(graph.Doomed{Position: s, Session: true})
-	tx.Spared(graph.Doomed{Position: 1})
+	tx.PutTombstone(graph.Tombstone{Position: s, Session: true})
+	tx.ClearTombstone(graph.Tombstone{Position: 1})
 	tx.SetInvocations(1, 2)
 	w.batch.Revert()
 	check := func(v graph.View) {
@@ -258,11 +258,11 @@ func revertLeavesNoTrace(w *world) {
 
 func revertToTheLastMark(w *world) {
 	w.node(agent, "kept", 0, 1)
-	w.batch.Mark()
+	w.batch.Savepoint()
 	w.node(agent, "dropped", 0, 2)
 	w.batch.Revert()
 	w.node(agent, "kept too", 0, 3)
-	w.batch.Mark()
+	w.batch.Savepoint()
 	w.tx().ReplaceNode(w.mustNode("kept too"), 4, makeNode(agent, "kept too", 9))
 	w.batch.Revert()
 	w.both(func(v graph.View) {
@@ -280,7 +280,7 @@ func viewsDoNotChange(w *world) {
 	w.node(prompt, "q", s, 3)
 	equal(w.t, "before the commit", ids(w.t, w.s.View(1), graph.Walk{}), "p s")
 	late := w.view()
-	w.tx().Doom(graph.Doomed{Position: s, Session: true})
+	w.tx().PutTombstone(graph.Tombstone{Position: s, Session: true})
 	w.commit()
 	equal(w.t, "the early view", ids(w.t, early, graph.Walk{}), "p s")
 	equal(w.t, "its counts", counts(w.t, early, s), "2 nodes, 1 prompts, session 2 and 1, 0 edges, 1 active")
@@ -297,7 +297,7 @@ func writingWhileWalking(w *world) {
 	}
 	for _, oldest := range []bool{false, true} {
 		tx := w.tx()
-		w.batch.Mark()
+		w.batch.Savepoint()
 		seen := 0
 		for e, err := range tx.Walk(graph.Walk{Session: s, OldestFirst: oldest}) {
 			if err != nil {

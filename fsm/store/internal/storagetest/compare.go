@@ -113,7 +113,7 @@ func (p *player) compareAll() {
 		}
 	}
 	for _, m := range p.models {
-		if len(m.nodes)+len(m.edges)+len(m.sessions)+len(m.doomed) > 0 {
+		if len(m.nodes)+len(m.edges)+len(m.sessions)+len(m.tombstones) > 0 {
 			return
 		}
 	}

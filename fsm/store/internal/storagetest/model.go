@@ -17,7 +17,7 @@ type model struct {
 	edges       map[graph.Position]modelEdge
 	sessions    map[graph.Position]graph.SessionRecord
 	invocations map[graph.Position]uint32
-	doomed      []graph.Doomed
+	tombstones  []graph.Tombstone
 }
 
 type modelNode struct {
@@ -39,21 +39,21 @@ func newModel() *model {
 
 func (m *model) clone() *model {
 	return &model{
-		maps.Clone(m.nodes), maps.Clone(m.edges), maps.Clone(m.sessions), maps.Clone(m.invocations), slices.Clone(m.doomed),
+		maps.Clone(m.nodes), maps.Clone(m.edges), maps.Clone(m.sessions), maps.Clone(m.invocations), slices.Clone(m.tombstones),
 	}
 }
 
-func (m *model) isDoomed(at graph.Position, session bool) bool {
-	return at != 0 && slices.ContainsFunc(m.doomed, func(d graph.Doomed) bool { return d.Position == at && d.Session == session })
+func (m *model) hasTombstone(at graph.Position, session bool) bool {
+	return at != 0 && slices.ContainsFunc(m.tombstones, func(d graph.Tombstone) bool { return d.Position == at && d.Session == session })
 }
 
 func (m *model) nodeHidden(r graph.NodeRecord) bool {
-	return m.isDoomed(r.Position, false) || m.isDoomed(r.Session, true)
+	return m.hasTombstone(r.Position, false) || m.hasTombstone(r.Session, true)
 }
 
 func (m *model) edgeHidden(r graph.EdgeRecord) bool {
-	nodeHidden := m.isDoomed(r.From, false) || m.isDoomed(r.To, false)
-	return nodeHidden || m.isDoomed(r.FromSession, true) || m.isDoomed(r.ToSession, true)
+	nodeHidden := m.hasTombstone(r.From, false) || m.hasTombstone(r.To, false)
+	return nodeHidden || m.hasTombstone(r.FromSession, true) || m.hasTombstone(r.ToSession, true)
 }
 
 // seen returns a copy of the model without the records under tombstones.
@@ -62,9 +62,9 @@ func (m *model) seen() *model {
 	maps.DeleteFunc(out.nodes, func(_ graph.Position, n modelNode) bool { return m.nodeHidden(n.rec) })
 	maps.DeleteFunc(out.edges, func(_ graph.Position, e modelEdge) bool { return m.edgeHidden(e.rec) })
 	maps.DeleteFunc(out.sessions, func(at graph.Position, _ graph.SessionRecord) bool {
-		return m.isDoomed(at, true) || m.isDoomed(at, false)
+		return m.hasTombstone(at, true) || m.hasTombstone(at, false)
 	})
-	out.doomed = nil
+	out.tombstones = nil
 	return out
 }
 

@@ -69,7 +69,7 @@ func (p *player) commit() {
 func (p *player) turn() {
 	moves := []func(){
 		p.addSession, p.addNode, p.addNode, p.addNode, p.addNode, p.addEdge, p.addEdge, p.addEdge, p.replaceNode, p.replaceNode,
-		p.removeNode, p.removeEdge, p.writeSession, p.setInvocations, p.doom, p.sweep, p.sweep, p.markPoint, p.revert,
+		p.removeNode, p.removeEdge, p.writeSession, p.setInvocations, p.tombstone, p.sweep, p.sweep, p.markPoint, p.revert,
 		p.commitAndCompare, p.ask, p.ask,
 	}
 	moves[p.draw("move", len(moves))]()
@@ -231,25 +231,25 @@ func (p *player) setInvocations() {
 	p.model().invocations[at] = next
 }
 
-func (p *player) doom() {
+func (p *player) tombstone() {
 	m := p.model()
-	d := graph.Doomed{Position: p.pick("node", keys(m.nodes))}
+	d := graph.Tombstone{Position: p.pick("node", keys(m.nodes))}
 	if p.draw("whole session", 2) == 1 {
-		d = graph.Doomed{Position: p.pick("session", keys(m.sessions)), Session: true}
+		d = graph.Tombstone{Position: p.pick("session", keys(m.sessions)), Session: true}
 	}
-	if d.Position == 0 || m.isDoomed(d.Position, d.Session) {
+	if d.Position == 0 || m.hasTombstone(d.Position, d.Session) {
 		return
 	}
-	p.tx().Doom(d)
-	m.doomed = append(m.doomed, d)
+	p.tx().PutTombstone(d)
+	m.tombstones = append(m.tombstones, d)
 }
 
 // sweep removes one node under the oldest tombstone, or clears the tombstone if none is left.
 func (p *player) sweep() {
 	m := p.model()
-	d, ok := must[graph.Doomed](p.t)(p.tx().NextDoomed())
-	if ok != (len(m.doomed) > 0) || ok && d != m.doomed[0] {
-		p.t.Fatalf("next to sweep: %+v, %v; want the first of %+v", d, ok, m.doomed)
+	d, ok := must[graph.Tombstone](p.t)(p.tx().NextTombstone())
+	if ok != (len(m.tombstones) > 0) || ok && d != m.tombstones[0] {
+		p.t.Fatalf("next to sweep: %+v, %v; want the first of %+v", d, ok, m.tombstones)
 	}
 	if !ok {
 		return
@@ -260,13 +260,13 @@ func (p *player) sweep() {
 			return
 		}
 	}
-	p.tx().Spared(d)
-	m.doomed = m.doomed[1:]
+	p.tx().ClearTombstone(d)
+	m.tombstones = m.tombstones[1:]
 }
 
 func (p *player) markPoint() {
 	p.tx()
-	p.batch.Mark()
+	p.batch.Savepoint()
 	p.keep()
 }
 

@@ -21,8 +21,8 @@ type Storage interface {
 type Batch interface {
 	// Tx reads and changes one tenant. Every Tx of a batch sees the others' changes.
 	Tx(t graph.Tenant) graph.Tx
-	// Mark sets the savepoint that Revert rolls back to.
-	Mark()
+	// Savepoint sets the state that Revert rolls back to.
+	Savepoint()
 	Revert()
 	Commit()
 }
@@ -56,11 +56,11 @@ func Run(t *testing.T, open func(t *testing.T) Storage) {
 		{"revert goes back to the last mark only", revertToTheLastMark},
 		{"a view does not change", viewsDoNotChange},
 		{"writes are seen by open walks without harm", writingWhileWalking},
-		{"a doomed session is hidden with its members", doomedSession},
+		{"a deleted session is hidden with its members", tombstoneOfSession},
 		{"of an archived session only the members are hidden", archivedSession},
-		{"a doomed node is hidden with its edges", doomedNode},
+		{"a deleted node is hidden with its edges", tombstoneOfNode},
 		{"hidden edges are subtracted once", hiddenEdgesOnce},
-		{"deletions are swept in the order of their commits", doomedInOrder},
+		{"deletions are swept in the order of their commits", tombstonesInOrder},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.check(&world{t: t, s: open(t)}) })
 	}

@@ -48,7 +48,7 @@ type Engine struct {
 
 	RequestTimeout     time.Duration
 	LeaderTimeout      time.Duration
-	InTouch            func() context.Context
+	HasLeaderContact   func() context.Context
 	Limit              func() error
 	AwaitErasureReplay bool
 

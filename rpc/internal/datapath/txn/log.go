@@ -75,7 +75,7 @@ func (e *Engine) RetryUntilLeader(ctx context.Context, op func(context.Context) 
 	defer admission.Yield(ctx)()
 	notProposed := true
 	noLeaderSince := time.Now()
-	if e.InTouch != nil && e.InTouch().Err() != nil {
+	if e.HasLeaderContact != nil && e.HasLeaderContact().Err() != nil {
 		noLeaderSince = noLeaderSince.Add(shortLeaderWait - e.LeaderTimeout) // the node has already waited that long
 	}
 	isSlow := false

@@ -24,7 +24,7 @@ func (g Graph) evicts(ctx context.Context, next *logpb.ArchiveState) (bool, erro
 	if now, err := g.LocalState(ctx, next.SessionId); err == nil && now != nil && now.Changed == next.Changed {
 		return now.Step == logpb.ArchiveStep_ARCHIVE_STEP_ARCHIVED, nil // apply refuses the step after any other state
 	}
-	s, err := g.Look(ctx, next.SessionId)
+	s, err := g.State(ctx, next.SessionId)
 	return s.Archive.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_ARCHIVED, err
 }
 

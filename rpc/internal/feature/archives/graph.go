@@ -95,8 +95,8 @@ func (g Graph) propose(ctx context.Context, c *logpb.Command) (fsm.Result, error
 	return g.engine.ProposeInternal(ctx, txn.TenantOf(ctx), c)
 }
 
-// Look gets the current status of a session.
-func (g Graph) Look(ctx context.Context, id string) (archival.Session, error) {
+// State gets the archival state of a session.
+func (g Graph) State(ctx context.Context, id string) (archival.Session, error) {
 	st, err := g.beginRead(ctx)
 	if err != nil {
 		return archival.Session{}, err
@@ -171,8 +171,8 @@ func (g Graph) Export(ctx context.Context, id string, revision uint64, w io.Writ
 // feedConsumerTimeout is how long an archival waits for the leader's jobs to catch up.
 const feedConsumerTimeout = 10 * time.Second
 
-// Told waits for the feed consumers (the leader's jobs) to receive all events up to a revision.
-func (g Graph) Told(ctx context.Context, revision uint64) error {
+// AwaitConsumers waits for the feed consumers (the leader's jobs) to receive all events up to a revision.
+func (g Graph) AwaitConsumers(ctx context.Context, revision uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, feedConsumerTimeout)
 	defer cancel()
 	for {
@@ -381,10 +381,10 @@ func (g Graph) CopiesFrom() uint64 {
 	return base + fsm.RevisionLeap/2
 }
 
-// Away returns up to limit archived and evicted sessions, newest first. It considers those evicted within the duration
+// Evicted returns up to limit archived and evicted sessions, newest first. It considers those evicted within the duration
 // window and since the last restore from backup; a duration of 0 removes both limits. They identify the vault, which
 // all tenants share, so a tenant without any gets those of another tenant, without their session ids.
-func (g Graph) Away(ctx context.Context, window time.Duration, limit int) (states []*logpb.ArchiveState, err error) {
+func (g Graph) Evicted(ctx context.Context, window time.Duration, limit int) (states []*logpb.ArchiveState, err error) {
 	st, err := g.beginRead(ctx)
 	if err != nil {
 		return nil, err
@@ -415,7 +415,7 @@ func (g Graph) Away(ctx context.Context, window time.Duration, limit int) (state
 	return states, err
 }
 
-// newestEvicted is Away for one tenant.
+// newestEvicted is Evicted for one tenant.
 func newestEvicted(st *txn.Snapshot, t graph.Tenant, window time.Duration, limit int) (states []*logpb.ArchiveState, err error) {
 	seen := 0
 	for row, err := range st.NewestArchives(t) {

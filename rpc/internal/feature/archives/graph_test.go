@@ -188,11 +188,11 @@ func TestAnotherVaultIsRefused(t *testing.T) {
 // quiet is a graph with no recent archival.
 type quiet struct{ archival.Graph }
 
-func (q quiet) Away(ctx context.Context, lately time.Duration, most int) ([]*logpb.ArchiveState, error) {
+func (q quiet) Evicted(ctx context.Context, lately time.Duration, most int) ([]*logpb.ArchiveState, error) {
 	if lately != 0 {
 		return nil, nil
 	}
-	return q.Graph.Away(ctx, lately, most)
+	return q.Graph.Evicted(ctx, lately, most)
 }
 
 // A directory vault keeps all archives, however old. Only a restored graph may use a different vault, and only until it
@@ -204,7 +204,7 @@ func TestAnEmptyVaultIsRefusedWithoutRecentArchives(t *testing.T) {
 	a.archiveNow(id)
 	folder := vaulttest.Empty(t)
 	restored := errors.New("the archives may be those of another cluster")
-	a.config.Graph, a.config.Lasting, a.vault.Vault = quiet{a.config.Graph}, true, folder
+	a.config.Graph, a.config.NeverExpires, a.vault.Vault = quiet{a.config.Graph}, true, folder
 	for _, kept := range []error{nil, restored} {
 		a.config.MayDelete = func() error { return kept }
 		a.SetArchiver(archival.New(a.config))

@@ -88,7 +88,7 @@ func (a *rig) archives() (n int) {
 // sweep garbage-collects tombstoned rows, as the leader does.
 func (a *rig) sweep() {
 	for {
-		chore, err := a.Machine.Chore(fsm.Retention{})
+		chore, err := a.Machine.GC(fsm.Retention{})
 		if err != nil {
 			a.T.Fatal(err)
 		}

@@ -41,10 +41,10 @@ type Archiver interface {
 	DeleteSeen(ctx context.Context, state *logpb.ArchiveState, p *logpb.RetentionPolicy) error
 	// Govern applies the session's retention policy and legal hold to its archive in the vault, if it has one.
 	Govern(ctx context.Context, sessionID string) error
-	// Know checks that the configured vault is the one that holds the graph's archives.
-	Know(ctx context.Context) error
-	// MayLand reports whether an upload may still be in flight for a deleted session.
-	MayLand(orphan *logpb.ArchiveState) bool
+	// VerifyIdentity checks that the configured vault is the one that holds the graph's archives.
+	VerifyIdentity(ctx context.Context) error
+	// MayBeUploading reports whether an upload may still be in flight for a deleted session.
+	MayBeUploading(orphan *logpb.ArchiveState) bool
 	// Tidy garbage-collects the archives of deleted sessions.
 	Tidy(ctx context.Context) error
 	// Sought searches the vault for all archives of the given sessions, including those that the graph does not know,

@@ -185,7 +185,7 @@ func TestASlowRestoreLeavesTheNextOneAlone(t *testing.T) {
 	c := a.config
 	c.Graph = &interleaver{c.Graph, func() {
 		for _, step := range []logpb.ArchiveStep{logpb.ArchiveStep_ARCHIVE_STEP_REMOVED, logpb.ArchiveStep_ARCHIVE_STEP_RESTORING} {
-			state := txntest.Must(a.config.Graph.Look(t.Context(), id))(t).Archive
+			state := txntest.Must(a.config.Graph.State(t.Context(), id))(t).Archive
 			state.Step = step
 			if err := a.config.Graph.Step(t.Context(), &logpb.SetArchive{State: state}); err != nil {
 				t.Fatal(err)

@@ -63,7 +63,7 @@ func (e Graph) Delete(ctx context.Context, of *logpb.Erasure, s *logpb.ErasedSes
 		return noVault
 	}
 	if isOnlyInVault(a) {
-		if err := archiver.Know(ctx); err != nil {
+		if err := archiver.VerifyIdentity(ctx); err != nil {
 			return err
 		}
 		return archiver.DeleteSeen(ctx, a, nil)
@@ -108,7 +108,7 @@ func (e Graph) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
 		case a == nil:
 		case noVault != nil:
 			return false, noVault
-		case archiver.MayLand(a):
+		case archiver.MayBeUploading(a):
 			return false, nil
 		default:
 			orphans = append(orphans, archival.Archived{Gone: graph.Position(s.Position), State: a})
@@ -146,7 +146,7 @@ func (e Graph) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
 // erasure do not count, because a long sweep of large sessions leaves no moment without one.
 func awaitsSweep(snap *store.Snapshot, of *logpb.Erasure) (bool, error) {
 	if of.AllDeleted {
-		_, sweeping, err := snap.DoomedTenant()
+		_, sweeping, err := snap.TenantWithTombstone()
 		return sweeping, err
 	}
 	tombstones, view, err := snap.Tombstones(graph.Tenant(of.OfTenant))

@@ -282,7 +282,7 @@ func (a remover) sessionState(t graph.Tenant, s *logpb.ErasedSession) (graph.Ses
 func (a remover) sweep(ctx context.Context) error {
 	for {
 		snap := a.machine.Store().Snapshot()
-		t, pending, err := snap.DoomedTenant()
+		t, pending, err := snap.TenantWithTombstone()
 		snap.Close()
 		if err != nil || !pending {
 			return err

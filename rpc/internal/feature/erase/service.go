@@ -65,8 +65,8 @@ type Service struct {
 // An Archiver reads and deletes archives. Its methods are those of archives.Archiver.
 type Archiver interface {
 	DeleteSeen(ctx context.Context, state *logpb.ArchiveState, p *logpb.RetentionPolicy) error
-	Know(ctx context.Context) error
-	MayLand(orphan *logpb.ArchiveState) bool
+	VerifyIdentity(ctx context.Context) error
+	MayBeUploading(orphan *logpb.ArchiveState) bool
 	Tidy(ctx context.Context) error
 	Sought(ctx context.Context, sessionIDs map[string]bool) error
 	TidyStates(context.Context, []archival.Archived) error

@@ -140,7 +140,7 @@ func (r *usersRig) erase(user string) {
 	working.Go(func() { worker.Run(ctx) })
 	for poll := time.Tick(time.Millisecond); e.FinishedAt == nil; <-poll {
 		txntest.Must(0, ctx.Err())(r.T)
-		if chore := txntest.Must(r.Engine.Machine.Chore(fsm.Retention{}))(r.T); chore != nil {
+		if chore := txntest.Must(r.Engine.Machine.GC(fsm.Retention{}))(r.T); chore != nil {
 			txntest.Must(r.Engine.Log.Propose(ctx, chore))(r.T)
 		}
 		e = txntest.Must(service.Show(ctx, &pb.ShowErasureRequest{ErasureId: e.ErasureId}))(r.T)

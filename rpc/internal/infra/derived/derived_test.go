@@ -80,9 +80,9 @@ func write(t *testing.T, s *store.Store, r *rand.Rand, level uint32) {
 		case op == 1:
 			tx.PutSession(graph.SessionRecord{Position: at, State: graph.SessionState(1 + r.IntN(3)), Updated: r.Int64()})
 		case op == 2:
-			tx.Doom(graph.Doomed{Position: at, Session: true})
+			tx.PutTombstone(graph.Tombstone{Position: at, Session: true})
 		default:
-			tx.Spared(graph.Doomed{Position: at, Session: true})
+			tx.ClearTombstone(graph.Tombstone{Position: at, Session: true})
 			tx.RemoveNode(rec)
 			tx.RemoveSession(at)
 		}

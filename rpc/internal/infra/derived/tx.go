@@ -17,7 +17,7 @@ type Tx struct {
 	// View is the graph after the changes, with tombstones ignored.
 	View graph.View
 	// Tombstones hide nodes that View and the derived rows still have.
-	Tombstones []graph.Doomed
+	Tombstones []graph.Tombstone
 	// RequestRefresh makes the indexer run the consumer's Refresh in the background. Only the Tx of a Reader has it.
 	RequestRefresh func()
 

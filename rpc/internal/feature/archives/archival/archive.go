@@ -47,8 +47,8 @@ const maxProblemBytes = 400
 type Config struct {
 	Graph Graph
 	Vault vault.Vault
-	// Lasting means that the vault never expires archives on its own, as with a directory.
-	Lasting bool
+	// NeverExpires means that the vault never expires archives on its own, as with a directory.
+	NeverExpires bool
 	// Keys wrap the key of each archive.
 	Keys archive.Keys
 	// Spool is the directory for archives in transit, which are encrypted there. Empty means the system's temporary
@@ -133,13 +133,13 @@ const (
 	probeTimeout = 10 * time.Second
 )
 
-// Know checks that the configured vault is the one that holds the graph's archives. Call it before deleting: a deletion
+// VerifyIdentity checks that the configured vault is the one that holds the graph's archives. Call it before deleting: a deletion
 // from the wrong vault would succeed and leave the real archive in place.
-func (a *Archiver) Know(ctx context.Context) error { return a.checkVault(ctx, true) }
+func (a *Archiver) VerifyIdentity(ctx context.Context) error { return a.checkVault(ctx, true) }
 
 // mustHaveOldArchives reports whether the vault expires nothing, and this graph may delete from it.
 func (a *Archiver) mustHaveOldArchives() bool {
-	return a.config.Lasting && a.config.MayDelete() == nil
+	return a.config.NeverExpires && a.config.MayDelete() == nil
 }
 
 // checkVault refuses a vault that has none of a sample of the archives of evicted sessions. That happens when a
@@ -153,10 +153,10 @@ func (a *Archiver) checkVault(ctx context.Context, forDelete bool) error {
 	if days := time.Duration(a.config.RetentionDays) * 24 * time.Hour; days > 0 {
 		within = min(within, days)
 	}
-	evicted, err := a.config.Graph.Away(ctx, within, vaultProbes)
+	evicted, err := a.config.Graph.Evicted(ctx, within, vaultProbes)
 	if err == nil && len(evicted) == 0 {
 		if forDelete || a.mustHaveOldArchives() {
-			evicted, err = a.config.Graph.Away(ctx, 0, vaultProbes)
+			evicted, err = a.config.Graph.Evicted(ctx, 0, vaultProbes)
 		}
 	}
 	if err != nil || len(evicted) == 0 {
@@ -353,16 +353,16 @@ func (a *Archiver) whilePlanned(ctx context.Context, plan *logpb.ArchiveState, d
 func (a *Archiver) checkPlan(ctx context.Context, plan *logpb.ArchiveState) error {
 	ctx, cancel := context.WithTimeout(ctx, planPollInterval)
 	defer cancel()
-	s, err := a.config.Graph.Look(ctx, plan.SessionId)
+	s, err := a.config.Graph.State(ctx, plan.SessionId)
 	if err == nil && s.Archive.GetChanged() != plan.Changed {
 		err = errConcurrentArchival
 	}
 	return err
 }
 
-// MayLand reports whether an upload may still be in flight for a deleted session: the archive was planned but not
+// MayBeUploading reports whether an upload may still be in flight for a deleted session: the archive was planned but not
 // recorded as stored when the session was deleted, and the grace period has not passed.
-func (a *Archiver) MayLand(orphan *logpb.ArchiveState) bool {
+func (a *Archiver) MayBeUploading(orphan *logpb.ArchiveState) bool {
 	return len(orphan.Digest) == 0 && a.config.Now().Sub(time.Unix(0, orphan.Changed)).Abs() < uploadGracePeriod // commit timestamps may be far ahead of this clock
 }
 
@@ -372,7 +372,7 @@ func (a *Archiver) MayLand(orphan *logpb.ArchiveState) bool {
 func (a *Archiver) undoUpload(ctx context.Context, id string, state *logpb.ArchiveState) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
-	s, err := a.config.Graph.Look(ctx, id)
+	s, err := a.config.Graph.State(ctx, id)
 	if err != nil && !errors.Is(err, graph.NotFound) {
 		return err
 	}
@@ -405,7 +405,7 @@ func (a *Archiver) exportEncrypted(ctx context.Context, r *run, s Session, state
 		release()
 		r.extent = extent
 		if err == nil && !a.config.Keep {
-			err = a.config.Graph.Told(ctx, extent.Newest)
+			err = a.config.Graph.AwaitConsumers(ctx, extent.Newest)
 		}
 		return archive.Claims{
 			ArchiveID: state.ArchiveId, SessionID: r.id, Revision: revision, ArchivedAt: a.config.Now().UTC(),

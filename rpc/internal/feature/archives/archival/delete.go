@@ -16,7 +16,7 @@ import (
 
 // Delete deletes the archives of a session. If the session was evicted, this deletes it permanently.
 func (a *Archiver) Delete(ctx context.Context, sessionID string) error {
-	s, err := a.config.Graph.Look(ctx, sessionID)
+	s, err := a.config.Graph.State(ctx, sessionID)
 	if err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func (a *Archiver) deleteOld(ctx context.Context, state *logpb.ArchiveState) err
 	if len(due) == 0 {
 		return nil
 	}
-	s, err := a.config.Graph.Look(ctx, state.SessionId)
+	s, err := a.config.Graph.State(ctx, state.SessionId)
 	if err != nil || s.Archive.GetHold() != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func (a *Archiver) deleteOld(ctx context.Context, state *logpb.ArchiveState) err
 // getAndPrune gets a session that is about to be archived. If failed attempts have filled its list of older archives,
 // it first deletes those that are due, as Tidy would later.
 func (a *Archiver) getAndPrune(ctx context.Context, id string) (Session, error) {
-	s, err := a.config.Graph.Look(ctx, id)
+	s, err := a.config.Graph.State(ctx, id)
 	inGraph := slices.Contains([]logpb.ArchiveStep{planned, stored, verified, archived, restored}, s.Archive.GetStep())
 	if err != nil || !inGraph || len(s.Archive.Older) < graph.MaxOldArchives {
 		return s, err
@@ -168,7 +168,7 @@ func (a *Archiver) getAndPrune(ctx context.Context, id string) (Session, error) 
 	if err := a.deleteOld(ctx, s.Archive); err != nil {
 		return s, err
 	}
-	return a.config.Graph.Look(ctx, id)
+	return a.config.Graph.State(ctx, id)
 }
 
 // Tidy garbage-collects the vault. It deletes the archives of deleted sessions, finishes interrupted deletions and
@@ -203,7 +203,7 @@ func (a *Archiver) checkGCAllowed(ctx context.Context) error {
 	if err := a.config.MayDelete(); err != nil {
 		return err
 	}
-	return a.Know(ctx)
+	return a.VerifyIdentity(ctx)
 }
 
 // maxProblems limits the failures that Tidy reports.
@@ -237,7 +237,7 @@ func (a *Archiver) forEachArchive(ctx context.Context, do func(Archived) error) 
 
 func (a *Archiver) collectGarbage(ctx context.Context, l Archived) error {
 	switch {
-	case l.Gone != 0 && a.MayLand(l.State): // keep the state, or a late upload would be untracked
+	case l.Gone != 0 && a.MayBeUploading(l.State): // keep the state, or a late upload would be untracked
 		return nil
 	case l.Gone != 0:
 		if err := a.deleteAll(ctx, l.State); err != nil {

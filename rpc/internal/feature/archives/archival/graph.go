@@ -13,16 +13,16 @@ import (
 // [graph.NotFound].
 type Graph interface {
 	Tenants
-	// Look gets the current status of a session.
-	Look(ctx context.Context, sessionID string) (Session, error)
-	// LocalState returns the archival state of a session, or nil, as this node has it. It is cheaper than Look, and may
+	// State gets the archival state of a session.
+	State(ctx context.Context, sessionID string) (Session, error)
+	// LocalState returns the archival state of a session, or nil, as this node has it. It is cheaper than State, and may
 	// be out of date.
 	LocalState(ctx context.Context, sessionID string) (*logpb.ArchiveState, error)
 	// Export writes a session and all its members as JSON Lines. An unchanged session yields the same bytes.
 	Export(ctx context.Context, sessionID string, revision uint64, w io.Writer) (Extent, error)
-	// Told waits briefly for the feed consumers (the leader's jobs) to receive all events up to a revision, because
+	// AwaitConsumers waits briefly for the feed consumers (the leader's jobs) to receive all events up to a revision, because
 	// eviction redacts the events of the evicted records. The error names a job that is behind.
-	Told(ctx context.Context, revision uint64) error
+	AwaitConsumers(ctx context.Context, revision uint64) error
 	// Step advances the archival of a session by one step, as a compare-and-set on the previous step.
 	Step(context.Context, *logpb.SetArchive) error
 	// Restore writes records back to a session at RESTORING and returns the number of edges skipped. Duplicates are
@@ -35,9 +35,9 @@ type Graph interface {
 	Idle(ctx context.Context, after graph.Place, since time.Duration) (sessionIDs []string, next graph.Place, err error)
 	// Archives lists archival states after a position; next is 0 after the last page.
 	Archives(ctx context.Context, after graph.Position) (some []Archived, next graph.Position, err error)
-	// Away returns up to most archived and evicted sessions, newest session first. It considers those evicted within
+	// Evicted returns up to most archived and evicted sessions, newest session first. It considers those evicted within
 	// the duration lately and since the last restore from backup; a duration of 0 removes both limits.
-	Away(ctx context.Context, lately time.Duration, most int) ([]*logpb.ArchiveState, error)
+	Evicted(ctx context.Context, lately time.Duration, most int) ([]*logpb.ArchiveState, error)
 	// Forget removes the archival state of a deleted session whose archives have been deleted from the vault.
 	Forget(ctx context.Context, gone graph.Position, state *logpb.ArchiveState) error
 	// AddFacts stores the facts of an evicted session. It calls read only if the session lacks them.

@@ -60,7 +60,7 @@ func (a *Archiver) applyPolicy(ctx context.Context, vaultID string, p vault.Poli
 // Govern applies a session's legal hold or retention policy to its archives in the vault. It does nothing for a session
 // without an archive.
 func (a *Archiver) Govern(ctx context.Context, sessionID string) error {
-	s, err := a.config.Graph.Look(ctx, sessionID)
+	s, err := a.config.Graph.State(ctx, sessionID)
 	if err != nil || s.Archive == nil {
 		return err
 	}

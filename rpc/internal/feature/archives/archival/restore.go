@@ -29,7 +29,7 @@ const (
 // Restore restores a session to the graph and returns the number of edges skipped because their other endpoint is now
 // deleted or archived. The archive is kept. For a session that is already restored, it retries the skipped edges.
 func (a *Archiver) Restore(ctx context.Context, sessionID string) (leftOut int64, err error) {
-	s, err := a.config.Graph.Look(ctx, sessionID)
+	s, err := a.config.Graph.State(ctx, sessionID)
 	if err != nil {
 		return 0, err
 	}
@@ -85,7 +85,7 @@ func (a *Archiver) loadArchives(ctx context.Context, state *logpb.ArchiveState, 
 
 // Verify reads back the archive of a session and checks that it is intact and matches the recorded digest.
 func (a *Archiver) Verify(ctx context.Context, sessionID string) error {
-	s, err := a.config.Graph.Look(ctx, sessionID)
+	s, err := a.config.Graph.State(ctx, sessionID)
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (a *Archiver) abortRestore(ctx context.Context, id string, why error) error
 	if isRefusal && refusal.Reason == graph.ReasonArchiveStep { // another caller has finished or aborted it
 		return why
 	}
-	s, err := a.config.Graph.Look(ctx, id)
+	s, err := a.config.Graph.State(ctx, id)
 	if err == nil && s.Archive.GetStep() == restoring {
 		_, err = a.commitStep(ctx, s.Archive, removed)
 	}
@@ -156,7 +156,7 @@ func (a *Archiver) CheckLost(ctx context.Context, err error) error {
 	case isUnreadable(err), errors.Is(err, archive.ErrKey), errors.Is(err, errors.ErrUnsupported): // the last is cold storage
 		return nil
 	case errors.Is(err, vault.ErrNotFound):
-		return a.Know(ctx) // an unmounted directory has no archive either
+		return a.VerifyIdentity(ctx) // an unmounted directory has no archive either
 	}
 	return err
 }

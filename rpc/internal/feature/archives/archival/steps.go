@@ -49,7 +49,7 @@ func (a *Archiver) commitStepUnder(ctx context.Context, p *logpb.RetentionPolicy
 	if err == nil && isResult(now) && now.Changed > state.Changed {
 		return now, nil
 	}
-	s, err := a.config.Graph.Look(ctx, state.SessionId)
+	s, err := a.config.Graph.State(ctx, state.SessionId)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func (a *Archiver) recordError(ctx context.Context, id string, problem error) {
 	a.config.Logger.Warn("could not archive or restore a session", "session", id, "error", problem)
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	s, err := a.config.Graph.Look(ctx, id)
+	s, err := a.config.Graph.State(ctx, id)
 	if err != nil || s.Archive.GetArchiveId() == "" {
 		return
 	}

@@ -22,7 +22,7 @@ const maxListedSessions = 500
 // Sought lists the vault and deletes every archive whose id belongs to one of the given deleted sessions. This finds
 // archives that no state refers to because the uploader crashed before committing STORED.
 func (a *Archiver) Sought(ctx context.Context, sessionIDs map[string]bool) error {
-	if err := a.Know(ctx); err != nil {
+	if err := a.VerifyIdentity(ctx); err != nil {
 		return err
 	}
 	_, err := a.deleteStrays(ctx, a.listOf(ctx, sessionIDs), func(sessionID, _ string) bool { return sessionIDs[sessionID] })
@@ -77,7 +77,7 @@ func (a *Archiver) deleteStrays(ctx context.Context, listed iter.Seq2[string, er
 // deleteStray deletes an archive, unless the session with the id in it refers to it.
 func (a *Archiver) deleteStray(ctx context.Context, vaultID string) error {
 	sessionID, _ := sessionOfArchive(ctx, vaultID)
-	s, err := a.config.Graph.Look(ctx, sessionID)
+	s, err := a.config.Graph.State(ctx, sessionID)
 	if err != nil && !errors.Is(err, graph.NotFound) {
 		return err
 	}

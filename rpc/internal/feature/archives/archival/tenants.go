@@ -38,7 +38,7 @@ func (a *Archiver) DeleteTenantArchives(ctx context.Context) error {
 	if tenantctx.Prefix(ctx) == "" {
 		return errors.New("the archives of the default tenant cannot be deleted as a whole")
 	}
-	if err := a.Know(ctx); err != nil {
+	if err := a.VerifyIdentity(ctx); err != nil {
 		return err
 	}
 	_, err := a.deleteStrays(ctx, a.config.Vault.List(ctx), func(_, _ string) bool { return true })

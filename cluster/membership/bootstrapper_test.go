@@ -33,13 +33,13 @@ type town struct {
 	worked map[string]bool
 }
 
-// A house is a simulated node: its disk and, while it runs, its Former.
+// A house is a simulated node: its disk and, while it runs, its Bootstrapper.
 type house struct {
 	unjoined error // returned by Unjoined
 	town     *town
 	index    int
 	disk     disk
-	run      *Former
+	run      *Bootstrapper
 	joins    bool
 }
 
@@ -79,7 +79,7 @@ func (h *house) start() {
 		h.town.founded++
 		h.disk.cluster = fmt.Sprintf("cluster-%d-of-%s", h.town.founded, h.disk.id)
 	}
-	h.run = NewFormer(FormerConfig{
+	h.run = NewBootstrapper(BootstrapperConfig{
 		Self: h.disk.id, Expect: h.town.expect, Node: h, Gossip: h, Peers: h, Logger: hclog.NewNullLogger(),
 		Clock: func() time.Time { return h.town.now }, Joins: func() { h.joins = true },
 	})
@@ -541,7 +541,7 @@ func TestNodesThatExpectDifferentNumbersWait(t *testing.T) {
 	for _, h := range town.houses {
 		h.start()
 	}
-	f := NewFormer(FormerConfig{
+	f := NewBootstrapper(BootstrapperConfig{
 		Self: "n0", Expect: 2, Node: town.houses[0], Gossip: town.houses[0], Peers: town.houses[0],
 		Logger: hclog.NewNullLogger(), Clock: func() time.Time { return town.now },
 	})
@@ -605,9 +605,9 @@ func TestNodeThatOnlyJoinsFoundsNothing(t *testing.T) {
 	}
 }
 
-// TestFormerRunEndsWithItsContextAndWithItsWork checks that Run returns on cancellation, and once the node has a
+// TestBootstrapperRunEndsWithItsContextAndWithItsWork checks that Run returns on cancellation, and once the node has a
 // cluster.
-func TestFormerRunEndsWithItsContextAndWithItsWork(t *testing.T) {
+func TestBootstrapperRunEndsWithItsContextAndWithItsWork(t *testing.T) {
 	town := newTown(1, 2)
 	town.houses[0].start()
 	ctx, cancel := context.WithCancel(t.Context())

@@ -31,8 +31,8 @@ type Self interface {
 	Adopt(c Cluster) error
 }
 
-// FormerConfig configures a [Former]. All fields except Expect and Joins are required.
-type FormerConfig struct {
+// BootstrapperConfig configures a [Bootstrapper]. All fields except Expect and Joins are required.
+type BootstrapperConfig struct {
 	Self     NodeID
 	Settings Settings
 	// Expect is the number of nodes required to bootstrap, or 0 if this node may only join an existing cluster.
@@ -47,14 +47,14 @@ type FormerConfig struct {
 	Joins func()
 }
 
-// A Former is the bootstrapper: it brings a node that has no cluster into one. Each node first promises itself to one
+// A Bootstrapper brings a node that has no cluster into one. Each node first promises itself to one
 // coordinator, so two coordinators that see different sets of nodes cannot bootstrap two clusters from them.
 //
 // The live node with the smallest id coordinates. It collects a promise ([Pledge]) from the next nodes in id order,
 // bootstraps once it has them all, and then sends each a [Welcome]. Promises are held in memory and expire, so a crash
 // needs no rollback. The coordinator alone makes the cluster durable, in one step.
-type Former struct {
-	config FormerConfig
+type Bootstrapper struct {
+	config BootstrapperConfig
 
 	// founding is held while this node bootstraps or joins a cluster.
 	founding sync.Mutex
@@ -71,22 +71,22 @@ type Former struct {
 	told string
 }
 
-// NewFormer returns a Former. A node cannot answer Pledge or Welcome requests until it has one.
-func NewFormer(config FormerConfig) *Former {
+// NewBootstrapper returns a Bootstrapper. A node cannot answer Pledge or Welcome requests until it has one.
+func NewBootstrapper(config BootstrapperConfig) *Bootstrapper {
 	config.Settings = config.Settings.withDefaults()
-	return &Former{config: config, joins: config.Expect == 0}
+	return &Bootstrapper{config: config, joins: config.Expect == 0}
 }
 
 // Run blocks until this node belongs to a cluster, or returns ctx's error if ctx is done first.
-func (f *Former) Run(ctx context.Context) error {
-	tick := time.NewTicker(f.config.Settings.Interval)
+func (b *Bootstrapper) Run(ctx context.Context) error {
+	tick := time.NewTicker(b.config.Settings.Interval)
 	defer tick.Stop()
 	for {
-		changed := f.config.Gossip.Changed()
-		if done, err := f.Round(ctx); done {
+		changed := b.config.Gossip.Changed()
+		if done, err := b.Round(ctx); done {
 			return nil
 		} else if err != nil && ctx.Err() == nil {
-			f.tell("no cluster yet", err.Error())
+			b.tell("no cluster yet", err.Error())
 		}
 		select {
 		case <-ctx.Done():
@@ -98,41 +98,41 @@ func (f *Former) Run(ctx context.Context) error {
 }
 
 // Waits returns the latest reason why this node had no cluster, or "" before the first round.
-func (f *Former) Waits() string {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.told
+func (b *Bootstrapper) Waits() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.told
 }
 
 // Round makes one attempt and reports whether this node belongs to a cluster. If not, the error gives the reason.
-func (f *Former) Round(ctx context.Context) (done bool, err error) {
-	if f.config.Node.Cluster().ID != "" {
+func (b *Bootstrapper) Round(ctx context.Context) (done bool, err error) {
+	if b.config.Node.Cluster().ID != "" {
 		return true, nil
 	}
-	live := f.config.Gossip.Servers()
-	if other, found := f.cluster(live); found {
-		return false, f.join(other)
+	live := b.config.Gossip.Servers()
+	if other, found := b.cluster(live); found {
+		return false, b.join(other)
 	}
-	if f.joining() {
-		return false, f.lonely()
+	if b.joining() {
+		return false, b.lonely()
 	}
-	if err := f.checkSilentAddresses(); err != nil && len(live) >= f.config.Expect {
+	if err := b.checkSilentAddresses(); err != nil && len(live) >= b.config.Expect {
 		return false, err
 	}
-	voters, err := f.candidates(live)
+	voters, err := b.candidates(live)
 	if err == nil {
-		err = f.unheard()
+		err = b.unheard()
 	}
 	if err != nil {
 		return false, err
 	}
-	return f.form(ctx, voters)
+	return b.form(ctx, voters)
 }
 
 // lonely returns the error for a join-only node that sees no cluster member. If the node was configured to bootstrap,
 // it has seen a cluster since it started, and only an operator can know whether that cluster is permanently gone.
-func (f *Former) lonely() error {
-	if f.config.Expect == 0 {
+func (b *Bootstrapper) lonely() error {
+	if b.config.Expect == 0 {
 		return errors.New("waiting for a member of a cluster to appear")
 	}
 	return errors.New("waiting for a member of a cluster to appear: this node has seen one since it started, so it will not bootstrap a new cluster. " +
@@ -140,9 +140,9 @@ func (f *Former) lonely() error {
 }
 
 // cluster returns another live server that has a cluster or data.
-func (f *Former) cluster(live []Server) (Server, bool) {
+func (b *Bootstrapper) cluster(live []Server) (Server, bool) {
 	for _, s := range sorted(live) {
-		if s.ID != f.config.Self && (s.ClusterID != "" || s.Founded) {
+		if s.ID != b.config.Self && (s.ClusterID != "" || s.Founded) {
 			return s, true
 		}
 	}
@@ -150,58 +150,58 @@ func (f *Former) cluster(live []Server) (Server, bool) {
 }
 
 // join gives up bootstrapping for the rest of the process's life. The existing cluster's leader will add this node.
-func (f *Former) join(other Server) error {
-	f.mu.Lock()
-	first := !f.joins
-	f.joins = true
-	f.mu.Unlock()
-	if first && f.config.Joins != nil {
-		f.config.Joins()
+func (b *Bootstrapper) join(other Server) error {
+	b.mu.Lock()
+	first := !b.joins
+	b.joins = true
+	b.mu.Unlock()
+	if first && b.config.Joins != nil {
+		b.config.Joins()
 	}
 	return fmt.Errorf("waiting to be added to cluster %s, which %s belongs to", other.ClusterID, other.ID)
 }
 
-func (f *Former) joining() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.joins
+func (b *Bootstrapper) joining() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.joins
 }
 
 // candidates returns the initial voters, starting with this node, or an error if this node cannot coordinate now.
-func (f *Former) candidates(live []Server) ([]Server, error) {
+func (b *Bootstrapper) candidates(live []Server) ([]Server, error) {
 	var mine []Server
 	for _, s := range sorted(live) {
 		switch {
 		case s.Role != RoleVoter || s.Expect == 0:
-		case s.Expect != f.config.Expect:
-			return nil, fmt.Errorf("%s expects %d nodes, this one %d: start all with the same number", s.ID, s.Expect, f.config.Expect)
+		case s.Expect != b.config.Expect:
+			return nil, fmt.Errorf("%s expects %d nodes, this one %d: start all with the same number", s.ID, s.Expect, b.config.Expect)
 		default:
 			mine = append(mine, s)
 		}
 	}
-	if len(mine) < f.config.Expect {
-		return nil, fmt.Errorf("waiting for %d nodes to bootstrap a cluster, %d found", f.config.Expect, len(mine))
+	if len(mine) < b.config.Expect {
+		return nil, fmt.Errorf("waiting for %d nodes to bootstrap a cluster, %d found", b.config.Expect, len(mine))
 	}
-	if mine[0].ID != f.config.Self {
+	if mine[0].ID != b.config.Self {
 		return nil, fmt.Errorf("waiting for %s to bootstrap the cluster", mine[0].ID)
 	}
-	return mine[:f.config.Expect], nil
+	return mine[:b.config.Expect], nil
 }
 
 // checkSilentAddresses blocks a multi-node bootstrap, without a time limit, while enough addresses are silent to be a
 // cluster of the expected size. That cluster may be down, and would return beside the new one.
-func (f *Former) checkSilentAddresses() error {
+func (b *Bootstrapper) checkSilentAddresses() error {
 	var round interface{ Silent() []string }
-	if f.config.Expect < 2 || !errors.As(f.config.Gossip.Unjoined(), &round) {
+	if b.config.Expect < 2 || !errors.As(b.config.Gossip.Unjoined(), &round) {
 		return nil
 	}
 	silent := round.Silent()
-	if len(silent) < f.config.Expect {
+	if len(silent) < b.config.Expect {
 		return nil
 	}
 	return fmt.Errorf("waiting for %s in --join, which do not answer and may be an existing cluster of %d nodes. Start those nodes; "+
 		"or, to bootstrap a new, empty cluster, restart this node without those addresses in --join",
-		strings.Join(silent, ", "), f.config.Expect)
+		strings.Join(silent, ", "), b.config.Expect)
 }
 
 // missesFor is how long a multi-node bootstrap waits for a seed that refuses connections or does not resolve.
@@ -213,21 +213,21 @@ const missesFor = 5 * time.Minute
 // If the remaining seeds refuse connections or do not resolve, a multi-node bootstrap proceeds after missesFor, because
 // a name may include an unused address. A seed that times out or has a different secret may well have a cluster, so it
 // blocks indefinitely.
-func (f *Former) unheard() error {
-	err := f.config.Gossip.Unjoined()
+func (b *Bootstrapper) unheard() error {
+	err := b.config.Gossip.Unjoined()
 	if err == nil {
 		return nil
 	}
-	now := f.config.Clock()
-	f.mu.Lock()
-	if f.missing.IsZero() {
-		f.missing = now
+	now := b.config.Clock()
+	b.mu.Lock()
+	if b.missing.IsZero() {
+		b.missing = now
 	}
-	over := f.missing.Add(missesFor)
-	f.mu.Unlock()
+	over := b.missing.Add(missesFor)
+	b.mu.Unlock()
 	limit := ""
 	var nobody interface{ Refused() bool }
-	if f.config.Expect > 1 && errors.As(err, &nobody) {
+	if b.config.Expect > 1 && errors.As(err, &nobody) {
 		if !now.Before(over) {
 			return nil
 		}
@@ -238,141 +238,141 @@ func (f *Former) unheard() error {
 }
 
 // form collects the voters' promises and bootstraps the cluster if all agree.
-func (f *Former) form(ctx context.Context, voters []Server) (done bool, err error) {
-	begun := f.config.Clock()
-	if err := f.pledge(f.config.Self, begun); err != nil {
+func (b *Bootstrapper) form(ctx context.Context, voters []Server) (done bool, err error) {
+	begun := b.config.Clock()
+	if err := b.pledge(b.config.Self, begun); err != nil {
 		return false, err
 	}
-	defer f.release(f.config.Self)
+	defer b.release(b.config.Self)
 	others := voters[1:]
-	for id, a := range askAll(ctx, f.config.Peers, f.config.Settings.AskTimeout, f.config.Self, others) {
+	for id, a := range askAll(ctx, b.config.Peers, b.config.Settings.AskTimeout, b.config.Self, others) {
 		switch {
 		case a.err != nil:
 			return false, fmt.Errorf("waiting for %s to answer: %w", id, a.err)
 		case a.report.Configured || a.report.Cluster.ID != "":
-			return false, f.join(Server{ID: id, ClusterID: a.report.Cluster.ID})
+			return false, b.join(Server{ID: id, ClusterID: a.report.Cluster.ID})
 		}
 	}
 	for _, s := range others {
-		ask, cancel := context.WithTimeout(ctx, f.config.Settings.AskTimeout)
-		err := f.config.Peers.Pledge(ask, s, Pledge{From: f.config.Self, Expect: f.config.Expect})
+		ask, cancel := context.WithTimeout(ctx, b.config.Settings.AskTimeout)
+		err := b.config.Peers.Pledge(ask, s, Pledge{From: b.config.Self, Expect: b.config.Expect})
 		cancel()
 		if err != nil {
 			return false, fmt.Errorf("waiting for the bootstrap promise of %s: %w", s.ID, err)
 		}
 	}
-	if err := f.found(ctx, voters, begun); err != nil {
+	if err := b.found(ctx, voters, begun); err != nil {
 		return false, err
 	}
-	f.welcome(ctx, others)
+	b.welcome(ctx, others)
 	return true, nil
 }
 
 // found bootstraps the cluster, unless this node has joined one in the meantime.
-func (f *Former) found(ctx context.Context, voters []Server, begun time.Time) error {
-	f.founding.Lock()
-	defer f.founding.Unlock()
-	if f.config.Node.Cluster().ID != "" {
+func (b *Bootstrapper) found(ctx context.Context, voters []Server, begun time.Time) error {
+	b.founding.Lock()
+	defer b.founding.Unlock()
+	if b.config.Node.Cluster().ID != "" {
 		return nil
 	}
-	if f.config.Clock().Sub(begun) > f.config.Settings.PledgeFor/2 {
+	if b.config.Clock().Sub(begun) > b.config.Settings.PledgeFor/2 {
 		return errors.New("bootstrap promises have expired: asking again")
 	}
-	if err := f.config.Node.Found(ctx, voters); err != nil {
+	if err := b.config.Node.Found(ctx, voters); err != nil {
 		return fmt.Errorf("bootstrap a cluster: %w", err)
 	}
-	f.config.Logger.Info("bootstrapped a cluster", "cluster", f.config.Node.Cluster().ID, "voters", len(voters))
+	b.config.Logger.Info("bootstrapped a cluster", "cluster", b.config.Node.Cluster().ID, "voters", len(voters))
 	return nil
 }
 
 // welcome notifies the other voters of the new cluster. It is best effort: [Keeper.Round] retries.
-func (f *Former) welcome(ctx context.Context, others []Server) {
-	cluster := f.config.Node.Cluster()
+func (b *Bootstrapper) welcome(ctx context.Context, others []Server) {
+	cluster := b.config.Node.Cluster()
 	for _, s := range others {
-		ask, cancel := context.WithTimeout(ctx, f.config.Settings.AskTimeout)
-		if err := f.config.Peers.Welcome(ask, s, Welcome{From: f.config.Self, Cluster: cluster}); err != nil {
-			f.config.Logger.Info("could not yet notify a voter of the new cluster", "node", s.ID, "error", err)
+		ask, cancel := context.WithTimeout(ctx, b.config.Settings.AskTimeout)
+		if err := b.config.Peers.Welcome(ask, s, Welcome{From: b.config.Self, Cluster: cluster}); err != nil {
+			b.config.Logger.Info("could not yet notify a voter of the new cluster", "node", s.ID, "error", err)
 		}
 		cancel()
 	}
 }
 
 // pledge promises this node to a coordinator, unless another holds an unexpired promise.
-func (f *Former) pledge(to NodeID, now time.Time) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.pledged != "" && f.pledged != to && now.Before(f.until) {
-		return fmt.Errorf("promised to %s: %w", f.pledged, ErrPledged)
+func (b *Bootstrapper) pledge(to NodeID, now time.Time) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.pledged != "" && b.pledged != to && now.Before(b.until) {
+		return fmt.Errorf("promised to %s: %w", b.pledged, ErrPledged)
 	}
-	f.pledged, f.until = to, now.Add(f.config.Settings.PledgeFor)
+	b.pledged, b.until = to, now.Add(b.config.Settings.PledgeFor)
 	return nil
 }
 
-func (f *Former) release(to NodeID) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.pledged == to {
-		f.pledged = ""
+func (b *Bootstrapper) release(to NodeID) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.pledged == to {
+		b.pledged = ""
 	}
 }
 
 // Pledge handles a coordinator's request for a bootstrap promise. An error wraps [ErrTaken], [ErrPledged] or
 // [ErrNotYours].
-func (f *Former) Pledge(p Pledge) error {
+func (b *Bootstrapper) Pledge(p Pledge) error {
 	switch {
-	case f.config.Node.Cluster().ID != "":
+	case b.config.Node.Cluster().ID != "":
 		return ErrTaken
-	case f.config.Expect == 0 || f.joining():
+	case b.config.Expect == 0 || b.joining():
 		return fmt.Errorf("it is joining an existing cluster: %w", ErrNotYours)
-	case p.Expect != f.config.Expect:
-		return fmt.Errorf("it expects %d nodes, not %d: %w", f.config.Expect, p.Expect, ErrNotYours)
-	case p.From >= f.config.Self:
+	case p.Expect != b.config.Expect:
+		return fmt.Errorf("it expects %d nodes, not %d: %w", b.config.Expect, p.Expect, ErrNotYours)
+	case p.From >= b.config.Self:
 		return fmt.Errorf("its id is smaller than %s: %w", p.From, ErrNotYours)
 	}
-	for _, s := range f.config.Gossip.Servers() {
-		if s.ID < p.From && s.Expect == f.config.Expect && s.Role == RoleVoter {
+	for _, s := range b.config.Gossip.Servers() {
+		if s.ID < p.From && s.Expect == b.config.Expect && s.Role == RoleVoter {
 			return fmt.Errorf("%s has a smaller id: %w", s.ID, ErrNotYours)
 		}
 	}
 	// The coordinator may have fewer addresses in --join than this node.
 	var untried interface{ Untried() bool }
-	if errors.As(f.config.Gossip.Unjoined(), &untried) {
+	if errors.As(b.config.Gossip.Unjoined(), &untried) {
 		return fmt.Errorf("it has not tried its --join addresses yet: %w", ErrNotYours)
 	}
-	if err := f.checkSilentAddresses(); err != nil {
+	if err := b.checkSilentAddresses(); err != nil {
 		return fmt.Errorf("it reports %q: %w", err, ErrNotYours)
 	}
-	return f.pledge(p.From, f.config.Clock())
+	return b.pledge(p.From, b.config.Clock())
 }
 
 // Welcome assigns this node to a cluster. It is idempotent. The error wraps [ErrTaken] if the node has another cluster
 // or data, and [ErrPledged] if it is promised to another coordinator.
-func (f *Former) Welcome(w Welcome) error {
-	f.founding.Lock()
-	defer f.founding.Unlock()
-	switch have := f.config.Node.Cluster(); {
+func (b *Bootstrapper) Welcome(w Welcome) error {
+	b.founding.Lock()
+	defer b.founding.Unlock()
+	switch have := b.config.Node.Cluster(); {
 	case have.ID == w.Cluster.ID && have.ID != "":
 		return nil
 	case have.ID != "":
 		return fmt.Errorf("it belongs to cluster %s: %w", have.ID, ErrTaken)
 	}
-	if err := f.pledge(w.From, f.config.Clock()); err != nil {
+	if err := b.pledge(w.From, b.config.Clock()); err != nil {
 		return err
 	}
-	if err := f.config.Node.Adopt(w.Cluster); err != nil {
+	if err := b.config.Node.Adopt(w.Cluster); err != nil {
 		return fmt.Errorf("adopt cluster %s: %w", w.Cluster.ID, err)
 	}
-	f.config.Logger.Info("joined a cluster", "cluster", w.Cluster.ID, "by", w.From)
+	b.config.Logger.Info("joined a cluster", "cluster", w.Cluster.ID, "by", w.From)
 	return nil
 }
 
 // tell logs text unless it repeats the previous one.
-func (f *Former) tell(message, text string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.told == text {
+func (b *Bootstrapper) tell(message, text string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.told == text {
 		return
 	}
-	f.told = text
-	f.config.Logger.Info(message, "why", text)
+	b.told = text
+	b.config.Logger.Info(message, "why", text)
 }

@@ -5,7 +5,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-func doomedSession(w *world) {
+func tombstoneOfSession(w *world) {
 	s := family(w)
 	w.edge(belongsTo, "e1", w.mustNode("p1"), w.mustNode("s1"))
 	w.edge(references, "e2", w.mustNode("q1"), w.mustNode("p1"))
@@ -15,7 +15,7 @@ func doomedSession(w *world) {
 	a := w.mustNode("a1")
 	p := w.mustNode("p1")
 	before := ids(w.t, w.tx(), graph.Walk{})
-	w.tx().Doom(graph.Doomed{Position: s, Session: true})
+	w.tx().PutTombstone(graph.Tombstone{Position: s, Session: true})
 	w.both(func(v graph.View) {
 		for _, id := range []string{"s1", "p1", "r1", "t1"} {
 			_, ok := must[graph.NodeRecord](w.t)(v.NodeByID(id))
@@ -46,7 +46,7 @@ func doomedSession(w *world) {
 	taken, err = tx.NodeIDTaken("nobody")
 	equal(w.t, "others are free", !taken && err == nil, true)
 	equal(w.t, "unhidden", ids(w.t, tx.Unhidden(), graph.Walk{}), before)
-	tx.Spared(graph.Doomed{Position: s, Session: true})
+	tx.ClearTombstone(graph.Tombstone{Position: s, Session: true})
 	equal(w.t, "spared", ids(w.t, w.view(), graph.Walk{}), before)
 }
 
@@ -58,7 +58,7 @@ func archivedSession(w *world) {
 	before := ids(w.t, w.tx(), graph.Walk{})
 	w.tx().PutSession(graph.SessionRecord{Position: s, State: graph.SessionArchived, Updated: 1})
 	w.tx().PutArchive(s, &logpb.ArchiveState{SessionId: "s1", ArchiveId: "a"})
-	w.tx().Doom(graph.Doomed{Position: s, Session: true, Archived: true, Restoring: true})
+	w.tx().PutTombstone(graph.Tombstone{Position: s, Session: true, Archived: true, Restoring: true})
 	w.both(func(v graph.View) {
 		equal(w.t, "walk", ids(w.t, v, graph.Walk{}), "m1 q1 s1 s2 a1")
 		equal(w.t, "of the session", ids(w.t, v, graph.Walk{Session: s}), "s1")
@@ -74,25 +74,25 @@ func archivedSession(w *world) {
 	})
 	tx := w.tx()
 	equal(w.t, "revealed", ids(w.t, tx.Revealed(s), graph.Walk{}), before)
-	_, ok := must[graph.Doomed](w.t)(tx.NextDoomed())
+	_, ok := must[graph.Tombstone](w.t)(tx.NextTombstone())
 	equal(w.t, "swept while it comes back", ok, false)
-	tx.Doom(graph.Doomed{Position: s, Session: true, Archived: true})
-	_, ok = must[graph.Doomed](w.t)(tx.NextDoomed())
+	tx.PutTombstone(graph.Tombstone{Position: s, Session: true, Archived: true})
+	_, ok = must[graph.Tombstone](w.t)(tx.NextTombstone())
 	equal(w.t, "swept when that is given up", ok, true)
 	tx.RemoveArchive(s)
 	a, err := tx.Archive(s)
 	equal(w.t, "removed archive", err == nil && a == nil, true)
 }
 
-func doomedNode(w *world) {
+func tombstoneOfNode(w *world) {
 	s := family(w)
 	p, r := w.mustNode("p1"), w.mustNode("r1")
 	w.edge(respondsTo, "e1", r, p)
 	w.edge(follows, "e2", w.mustNode("p2"), p)
 	w.edge(references, "e3", r, w.mustNode("m1"))
 	e4 := w.edge(references, "e4", p, p)
-	w.tx().Doom(graph.Doomed{Position: p.Position})
-	w.tx().Doom(graph.Doomed{Position: p.Position})
+	w.tx().PutTombstone(graph.Tombstone{Position: p.Position})
+	w.tx().PutTombstone(graph.Tombstone{Position: p.Position})
 	w.both(func(v graph.View) {
 		equal(w.t, "walk", ids(w.t, v, graph.Walk{}), "m1 r1 p2 q1 t1 s1 s2 a1")
 		equal(w.t, "of the session", ids(w.t, v, graph.Walk{Session: s}), "r1 p2 t1 s1")
@@ -109,9 +109,9 @@ func doomedNode(w *world) {
 	}
 	tx.RemoveNode(p)
 	equal(w.t, "counts", counts(w.t, tx, s), "8 nodes, 2 prompts, session 4 and 1, 1 edges, 2 active")
-	tx.Spared(graph.Doomed{Position: p.Position})
+	tx.ClearTombstone(graph.Tombstone{Position: p.Position})
 	equal(w.t, "counts", counts(w.t, tx, s), "8 nodes, 2 prompts, session 4 and 1, 1 edges, 2 active")
-	_, ok := must[graph.Doomed](w.t)(tx.NextDoomed())
+	_, ok := must[graph.Tombstone](w.t)(tx.NextTombstone())
 	equal(w.t, "more to sweep", ok, false)
 }
 
@@ -139,38 +139,38 @@ func hiddenEdgesOnce(w *world) {
 		})
 	}
 	check("nothing hidden", 8)
-	w.tx().Doom(graph.Doomed{Position: sessions[0], Session: true})
+	w.tx().PutTombstone(graph.Tombstone{Position: sessions[0], Session: true})
 	check("a session", 6)
-	w.tx().Doom(graph.Doomed{Position: sessions[2], Session: true})
+	w.tx().PutTombstone(graph.Tombstone{Position: sessions[2], Session: true})
 	check("two sessions", 4)
-	w.tx().Doom(graph.Doomed{Position: members[2].Position})
+	w.tx().PutTombstone(graph.Tombstone{Position: members[2].Position})
 	check("and a node of the third", 3)
-	w.tx().Doom(graph.Doomed{Position: members[6].Position})
+	w.tx().PutTombstone(graph.Tombstone{Position: members[6].Position})
 	check("and an agent", 2)
-	w.tx().Doom(graph.Doomed{Position: members[0].Position})
+	w.tx().PutTombstone(graph.Tombstone{Position: members[0].Position})
 	check("and a node that is hidden already", 2)
-	w.tx().Doom(graph.Doomed{Position: sessions[1], Session: true})
+	w.tx().PutTombstone(graph.Tombstone{Position: sessions[1], Session: true})
 	check("and the third session", 1)
 }
 
-func doomedInOrder(w *world) {
-	_, ok := must[graph.Doomed](w.t)(w.tx().NextDoomed())
+func tombstonesInOrder(w *world) {
+	_, ok := must[graph.Tombstone](w.t)(w.tx().NextTombstone())
 	equal(w.t, "nothing to sweep", ok, false)
 	late, early := w.session("late", 1), w.node(agent, "early", 0, 2)
-	want := []graph.Doomed{{Position: early.Position}, {Position: late, Session: true}, {Position: late}}
+	want := []graph.Tombstone{{Position: early.Position}, {Position: late, Session: true}, {Position: late}}
 	for _, d := range want {
-		w.tx().Doom(d)
+		w.tx().PutTombstone(d)
 		w.commit()
 	}
 	want[0].Phase, want[0].Reached = 3, graph.Place{Time: -4, Position: 5}
-	w.tx().Doom(want[0]) // updates the sweep progress
+	w.tx().PutTombstone(want[0]) // updates the sweep progress
 	w.commit()
 	for _, d := range want {
-		got, ok := must[graph.Doomed](w.t)(w.tx().NextDoomed())
+		got, ok := must[graph.Tombstone](w.t)(w.tx().NextTombstone())
 		equal(w.t, "there is one", ok, true)
 		equal(w.t, "next", got, d)
-		w.tx().Spared(graph.Doomed{Position: d.Position, Session: d.Session})
+		w.tx().ClearTombstone(graph.Tombstone{Position: d.Position, Session: d.Session})
 	}
-	_, ok = must[graph.Doomed](w.t)(w.tx().NextDoomed())
+	_, ok = must[graph.Tombstone](w.t)(w.tx().NextTombstone())
 	equal(w.t, "nothing left", ok, false)
 }
