@@ -4,6 +4,7 @@ package apitest
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -63,4 +64,25 @@ func TestProvenanceFollowsDocuments(t *testing.T) {
 	}
 	document := r.contextOf(first.ResponseId).Documents[0].NodeId
 	r.wantProvenance(&pb.ProvenanceRequest{NodeId: document, Direction: "downstream", Limit: 2}, true, "retrieved one")
+}
+
+func TestAHandOffIsNotContinuedByAnotherUser(t *testing.T) {
+	t.Parallel()
+	for user, wantLink := range map[string]bool{"ada": true, "": true, "bob": false} {
+		r := start(t)
+		r.record(obj{"session_key": "earlier", "input": "hello", "output": "hi", "agent": "billing"})
+		triage := r.record(obj{"session_key": "a", "metadata": obj{"user_id": "ada"}, "input": "refund", "output": "one moment", "agent": "triage"})
+		agents := must[*pb.QueryResponse](t)(r.Query(r.ctx(), &pb.QueryRequest{
+			NodeType: pb.NodeType_NODE_TYPE_AGENT.Enum(), Filters: map[string]string{"name": "billing"},
+		}))
+		must[*pb.Edge](t)(r.CreateEdge(r.ctx(), &pb.CreateEdgeRequest{Edge: &pb.Edge{
+			FromNodeId: triage.ResponseId, ToNodeId: agents.Nodes[0].Id, Type: pb.EdgeType_EDGE_TYPE_TRANSFERS_TO,
+		}}))
+		r.record(obj{"session_key": "b", "metadata": obj{"user_id": user}, "input": "invoice", "output": "paid", "agent": "billing"})
+		edges := r.provenance(&pb.ProvenanceRequest{NodeId: triage.ResponseId, Direction: "downstream"}).Edges
+		got := slices.ContainsFunc(edges, func(e *pb.ProvenanceEdge) bool { return e.Relation == "continues_handoff" })
+		if got != wantLink {
+			t.Errorf("the turn of %q continues the hand-off of ada: %v, want %v", user, got, wantLink)
+		}
+	}
 }

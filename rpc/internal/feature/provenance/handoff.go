@@ -7,6 +7,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
 // A TRANSFERS_TO edge names the agent that takes over, but not the turn (prompt or response) with which the agent
@@ -62,10 +64,17 @@ func (r *reader) successor(handoff graph.EdgeRecord) *node {
 	}
 	fromTrace, nextTrace := from.call.GetTraceId(), next.call.GetTraceId()
 	inOtherTrace := fromTrace != "" && nextTrace != "" && fromTrace != nextTrace
-	if inOtherTrace || r.nearestOf(agent, next, false) != nil {
+	if inOtherTrace || r.usersOf(from).Differ(r.usersOf(next)) || r.nearestOf(agent, next, false) != nil {
 		return nil
 	}
 	return next
+}
+
+// usersOf returns the users that the session of a node shows. They are only compared, so their digests need no key.
+func (r *reader) usersOf(n *node) subject.Users {
+	session, err := stored.Decode(r.view.NodeAt(n.session))
+	r.spend(rowSteps, err)
+	return subject.Digester{}.Users(session.GetSession().GetMetadata(), nil)
 }
 
 func handoffSuccessors(r *reader, n *node) iter.Seq[link] {
