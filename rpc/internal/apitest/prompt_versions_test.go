@@ -48,7 +48,7 @@ func TestLangfusePromptsIncludeOthers(t *testing.T) {
 	w.call("GET /v1/prompts/c", "").want(200, `say \"hi\"`).without(reference)
 	w.call("GET /v1/prompt?name=c&resolve=false", "").want(200, reference)
 	included := w.call("GET /v1/prompt?name=a/b&version=1", "").matches(`"id": *"([^"]+)"`)[0]
-	w.call("DELETE /v1/nodes/"+included, "").want(400, "would break version 1 of")
+	w.call("DELETE /v1/nodes/"+included, "").want(400, "is a version of the prompt")
 	w.call("DELETE"+prompts+"/a/b", "").want(400, "would break version 1 of")
 
 	w.call("POST /v1/prompts/c/labels", `{"version": 1, "remove_labels": ["production"]}`).want(200)
@@ -67,6 +67,7 @@ func TestTenantsHaveTheirOwnPrompts(t *testing.T) {
 	for _, line := range []string{"GET /v1/prompt?id=" + id, "GET /v1/prompts/p/versions", "DELETE /v1/prompts/p"} {
 		w.call(line, "", other...).want(404)
 	}
+	w.call("DELETE /v1/nodes/"+id, "").want(400, "prompt delete")
 	w.call("POST /v1/prompts", `{"name": "p", "text": "own"}`, other...).want(200, `"version": 1,`)
 	w.call("GET /v1/prompts/p?label=latest", "").want(200, "private")
 }

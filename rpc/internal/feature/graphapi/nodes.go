@@ -12,7 +12,6 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/prompt"
 )
 
 // CreateNode creates a node of any type but a session.
@@ -76,7 +75,7 @@ func (s *Service) DeleteNode(ctx context.Context, req *pb.DeleteNodeRequest) (*e
 	return &emptypb.Empty{}, err
 }
 
-// checkNotNeeded refuses to delete a node with a held edge, or an included prompt. A retry keeps its stored result.
+// checkNotNeeded refuses to delete a node with a held edge, or a version of a prompt. A retry keeps its stored result.
 func (s *Service) checkNotNeeded(ctx context.Context, w *txn.Write, id string) error {
 	st, err := s.Engine.OpenCurrentSnapshot(ctx)
 	if err != nil {
@@ -86,7 +85,16 @@ func (s *Service) checkNotNeeded(ctx context.Context, w *txn.Write, id string) e
 	if _, retried, err := w.LookupResult(ctx); err != nil || retried {
 		return err
 	}
-	return cmp.Or(stored.CheckNoHeldEdge(st.Graph, id), prompt.CheckDeleteNode(st.Graph, id))
+	return cmp.Or(stored.CheckNoHeldEdge(st.Graph, id), checkNotPromptVersion(st.Graph, id))
+}
+
+// checkNotPromptVersion leaves the versions of a prompt to its own service, which moves their labels and audits the deletion.
+func checkNotPromptVersion(v graph.View, id string) error {
+	n, err := stored.Decode(v.NodeByID(id))
+	if err != nil || n.GetRecording().GetPromptVersion() == nil {
+		return err
+	}
+	return graph.Invalidf("node_id", "is a version of the prompt %q: delete it with DeletePrompt or prompt delete", n.GetTemplate().GetName())
 }
 
 // appliedType returns the type of a record in this node's state, or 0.

@@ -13,19 +13,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// CheckDeleteNode refuses to delete a node that a labelled version includes.
-func CheckDeleteNode(v graph.View, id string) error {
-	n, err := stored.Decode(v.NodeByID(id))
-	if err != nil || n.GetRecording().GetPromptVersion() == nil {
-		return err
-	}
-	h, err := readHead(v, n.GetTemplate().GetName())
-	if err != nil {
-		return err
-	}
-	return (&edit{head: h, deleted: []string{id}}).checkIncludes()
-}
-
 // checkIncludes checks the labels of this prompt, and those of the others if they may include it.
 func (e *edit) checkIncludes() error {
 	if err := e.checkLabelled(e.PromptHead); err != nil {

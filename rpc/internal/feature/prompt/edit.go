@@ -144,7 +144,7 @@ func (e *edit) deleteVersion(number int32) error {
 		if err := e.delete(n); err != nil {
 			return err
 		}
-	case !errors.Is(err, graph.NotFound) || !slices.Contains(e.Versions, number): // DeleteNode leaves a version listed
+	case !errors.Is(err, graph.NotFound) || !slices.Contains(e.Versions, number): // an earlier release's DeleteNode left it listed
 		return err
 	}
 	for _, l := range slices.Clone(e.Labels) {
