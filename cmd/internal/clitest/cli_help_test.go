@@ -9,35 +9,45 @@ import (
 
 func TestHelpSections(t *testing.T) {
 	const tls = "--tls --tls-ca --tls-cert --tls-key --tls-server-name"
+	const more = `More commands, which "memory-graph help all" describes`
 	entry := regexp.MustCompile(`(?m)^ +(?:-\w, )?(\S+)`)
 	for _, c := range []struct{ command, section, want string }{
-		{"", "Start", "dev record import mcp"},
-		{"", "Investigate", "session calls tool-calls traces trace context why replay search usage cache changes alerts senders"},
-		{"", "Improve", "memory recall quarantine score dataset prompt"},
-		{"", "Graph", "node edge template query events"},
-		{"", "Administer", "export erase archive audit key tenant price alias plugin"},
-		{"", "Cluster", "server cluster"},
-		{"", "Operate", "backup health stats doctor check tls secrets encryption"},
-		{"", "Other", "bench completion help npm-repair registry registry-server vault-server version"},
-		{"edge", "Available Commands", "create delete list"},
-		{"context", "Flags", "--diff --help --output"},
-		{"context", "Connection Flags", "--address --api-key-file --consistency --min-revision --tenant --timeout " + tls + " --verbose"},
-		{"node delete", "Flags", "--cascade --help --output"},
-		{"bench", "Connection Flags", "--address --api-key-file " + tls},
-		{"server", "Connection Flags", ""},
-		{"tls client", "Connection Flags", ""},
+		{"--help", "Start", "dev record import mcp"},
+		{"--help", "Investigate", "session calls tool-calls traces trace context why replay search usage cache changes alerts senders"},
+		{"--help", "Improve", "memory recall quarantine score dataset prompt"},
+		{"help all", "Graph", "node edge template query events"},
+		{"help all", "Administer", "export erase archive audit key tenant price alias plugin"},
+		{"--help", "Cluster", "server cluster"},
+		{"help all", "Operate", "backup health stats doctor check tls secrets encryption"},
+		{"help all", "Other", "bench completion help npm-repair registry registry-server vault-server version"},
+		{"help all", "Start", "dev record import mcp"},
+		{"help all", more, ""},
+		{"--help", "Graph", ""},
+		{"--help", more, "Graph Administer Operate Other"},
+		{"help", more, "Graph Administer Operate Other"},
+		{"edge --help", "Available Commands", "create delete list"},
+		{"context --help", "Flags", "--diff --help --output"},
+		{"context --help", "Connection Flags", "--address --api-key-file --consistency --min-revision --tenant --timeout " + tls + " --verbose"},
+		{"node delete --help", "Flags", "--cascade --help --output"},
+		{"bench --help", "Connection Flags", "--address --api-key-file " + tls},
+		{"server --help", "Connection Flags", ""},
+		{"tls client --help", "Connection Flags", ""},
 	} {
-		help := execute(t, "", strings.Fields(c.command+" --help")...).out
-		_, section, _ := strings.Cut(help, "\n"+c.section+":\n")
+		help := execute(t, "", strings.Fields(c.command)...)
+		if help.code != exitOK || help.err != "" {
+			t.Errorf("%s: exit code %d, %s", c.command, help.code, help.err)
+		}
+		_, section, _ := strings.Cut(help.out, "\n"+c.section+":\n")
 		section, _, _ = strings.Cut(section, "\n\n")
 		var names []string
 		for _, m := range entry.FindAllStringSubmatch(section, -1) {
 			names = append(names, m[1])
 		}
 		if got := strings.Join(names, " "); got != c.want {
-			t.Errorf("%s --help, %s: got %q, want %q", c.command, c.section, got, c.want)
+			t.Errorf("%s, %s: got %q, want %q", c.command, c.section, got, c.want)
 		}
 	}
+	wantAll(t, execute(t, "", "--help").out, "\n  Graph           node, edge, template, query, events\n")
 }
 
 func TestServerHelpIsGroupedAndFits(t *testing.T) {

@@ -16,6 +16,14 @@ import (
 type Group struct {
 	Title    string
 	Commands []*cobra.Command
+	// Brief means that only `help all` describes the commands. Other help names them on one line.
+	Brief bool
+}
+
+// asksForAll reports whether the command line is `help all`.
+func asksForAll(cmd *cobra.Command) bool {
+	help, _, err := cmd.Root().Find([]string{"help"})
+	return err == nil && slices.Equal(help.Flags().Args(), []string{"all"})
 }
 
 // usageText returns the part of the help that follows the description. Unlike cobra's, it keeps the order of the
@@ -36,9 +44,15 @@ func usageText(cmd *cobra.Command, groups []Group, width int) string {
 		add("Aliases", "  "+cmd.NameAndAliases())
 	}
 	add("Examples", cmd.Example)
+	var more strings.Builder
 	for _, group := range Subcommands(cmd, groups) {
-		add(group.Title, wrapList(commandList(group.Commands), commandEntry, width))
+		if group.Brief && !asksForAll(cmd) {
+			fmt.Fprintf(&more, "  %-*s %s\n", group.Commands[0].NamePadding(), group.Title, commandNames(group.Commands))
+		} else {
+			add(group.Title, wrapList(commandList(group.Commands), commandEntry, width))
+		}
 	}
+	add(`More commands, which "memory-graph help all" describes`, wrapList(more.String(), commandEntry, width))
 	own, connection := SplitFlags(cmd)
 	addFlags := func(title string, flags *pflag.FlagSet) { add(title, wrapList(flags.FlagUsages(), flagEntry, width)) }
 	if config.HasSettings(cmd) {
@@ -59,24 +73,36 @@ func usageText(cmd *cobra.Command, groups []Group, width int) string {
 // Subcommands returns the sections of cmd's subcommands. Only the root has several.
 func Subcommands(cmd *cobra.Command, groups []Group) []Group {
 	if cmd.HasParent() {
-		return []Group{{"Available Commands", cmd.Commands()}}
+		return []Group{{Title: "Available Commands", Commands: cmd.Commands()}}
 	}
 	rest := slices.Clone(cmd.Commands())
 	for _, group := range groups {
 		rest = slices.DeleteFunc(rest, func(c *cobra.Command) bool { return slices.Contains(group.Commands, c) })
 	}
-	return slices.Concat(groups, []Group{{"Other", rest}})
+	return slices.Concat(groups, []Group{{Title: "Other", Commands: rest, Brief: true}})
 }
 
 func commandList(commands []*cobra.Command) string {
 	var b strings.Builder
 	for _, c := range commands {
-		if c.IsAvailableCommand() || c.Name() == "help" {
+		if isListed(c) {
 			fmt.Fprintf(&b, "  %-*s %s\n", c.NamePadding(), c.Name(), c.Short)
 		}
 	}
 	return b.String()
 }
+
+func commandNames(commands []*cobra.Command) string {
+	var names []string
+	for _, c := range commands {
+		if isListed(c) {
+			names = append(names, c.Name())
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+func isListed(c *cobra.Command) bool { return c.IsAvailableCommand() || c.Name() == "help" }
 
 // SplitFlags separates the flags of cmd itself from those of its connection.
 func SplitFlags(cmd *cobra.Command) (own, connection *pflag.FlagSet) {

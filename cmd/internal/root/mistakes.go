@@ -66,6 +66,9 @@ func isFileFlag(f *pflag.Flag) bool {
 
 // noteUnknownTopic reports a request for the help of a mistyped command, which cobra answers with the help of its parent.
 func noteUnknownTopic(w io.Writer, cmd *cobra.Command) {
+	if asksForAll(cmd) {
+		return
+	}
 	words := cmd.Flags().Args()
 	if cmd.Name() == "help" {
 		cmd, words, _ = cmd.Root().Find(words) // an unknown command remains in words

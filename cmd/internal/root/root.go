@@ -40,13 +40,13 @@ const (
 // Groups returns the top-level commands by task.
 func Groups(p *cli.Program) []Group {
 	return []Group{
-		{"Start", start.Commands(p)},
-		{"Cluster", operate.ClusterCommands(p)},
-		{"Investigate", investigate.Commands(p)},
-		{"Improve", improve.Commands(p)},
-		{"Graph", graphcmd.Commands(p)},
-		{"Administer", administer.Commands(p)},
-		{"Operate", operate.Commands(p)},
+		{Title: "Start", Commands: start.Commands(p)},
+		{Title: "Cluster", Commands: operate.ClusterCommands(p)},
+		{Title: "Investigate", Commands: investigate.Commands(p)},
+		{Title: "Improve", Commands: improve.Commands(p)},
+		{Title: "Graph", Commands: graphcmd.Commands(p), Brief: true},
+		{Title: "Administer", Commands: administer.Commands(p), Brief: true},
+		{Title: "Operate", Commands: operate.Commands(p), Brief: true},
 	}
 }
 

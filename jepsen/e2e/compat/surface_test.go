@@ -83,7 +83,11 @@ var (
 // observeCommand lists a command, its aliases, its flags with shorthand, type and default, and all its subcommands.
 func observeCommand(t *testing.T, p program, path ...string) []string {
 	name := strings.Join(append([]string{"memory-graph"}, path...), " ")
-	_, help, _ := strings.Cut(p.run(t, slices.Concat(path, []string{"--help"})...), "\nUsage:\n")
+	args := slices.Concat(path, []string{"--help"})
+	if len(path) == 0 {
+		args = []string{"help", "all"}
+	}
+	_, help, _ := strings.Cut(p.run(t, args...), "\nUsage:\n")
 	if !strings.HasPrefix(help, "  "+name) {
 		t.Fatalf("the help of %q has no usage line for it:\n%s", name, help)
 	}
