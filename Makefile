@@ -54,7 +54,7 @@ FUZZARGS :=
 	check check-long lint check-python check-gen check-modules check-wasm check-tools check-install \
 	crash crash-archives conformance faults metamorphic sim sim-replay story story-short datasets test-hostile test-seeded \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
-	bench bench-node bench-targets bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-onsets bench-check bench-go
+	bench bench-node bench-targets bench-postgres bench-cluster bench-plugins bench-archives bench-security bench-onsets bench-check bench-go
 
 MAIN_TARGETS := run tutorial build install test test-one test-e2e lint check bench gen cluster clean
 # Prints the description of each target whose name matches a pattern. The sed of older macOS does not know \t.
@@ -241,9 +241,6 @@ bench-targets: build ## measure the latency, throughput and memory of the design
 
 bench-postgres: build ## run only the comparison with PostgreSQL
 	$(FIGURES) -only postgres $(ARGS)
-
-bench-large: build ## measure a graph of 10 million nodes (about half an hour, 20 GB; ARGS='-nodes 200000' for fewer)
-	$(FIGURES) -only large $(ARGS)
 
 # The etcd module has replace directives, which rule out `go install`.
 ETCD_VERSION := v3.7.4

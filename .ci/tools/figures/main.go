@@ -6,7 +6,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -30,12 +29,12 @@ func main() {
 	flag.StringVar(&b.etcd, "etcd", "etcd", "the etcd to compare with: a path, or a name on PATH")
 	flag.StringVar(&b.root, "root", ".", "the directory of the repository")
 	flag.StringVar(&b.dataDir, "data-dir", "", "folder in which servers get theirs; none: that for temporary files")
-	flag.StringVar(&only, "only", "figures,postgres", "which tables: figures, postgres, large, cluster, plugins, targets")
+	flag.StringVar(&only, "only", "figures,postgres", "which tables: figures, postgres, cluster, plugins, targets")
 	flag.StringVar(&b.row, "row", "", "measure only the rows whose name matches this regular expression")
 	flag.DurationVar(&b.duration, "duration", 8*time.Second, "how long each run is measured")
 	flag.DurationVar(&b.callsDuration, "calls-duration", 80*time.Second, "how long a run of RecordCall is measured, so that it includes compactions")
 	flag.Float64Var(&b.callRate, "call-rate", 0, "calls recorded a second while recalls are measured; 0: search for the rate of 70 % CPU")
-	flag.Int64Var(&b.nodes, "nodes", 0, "prompts of the large graph (10 million unless told), and of the one that a new follower fetches (1 million)")
+	flag.Int64Var(&b.nodes, "nodes", 1_000_000, "prompts of the graph that a new follower fetches")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -43,9 +42,6 @@ func main() {
 		log.Fatal(err)
 	}
 }
-
-// Nodes of the graphs that are filled for a row.
-const manyNodes, someNodes = 10_000_000, 1_000_000
 
 // A bench is where things are and how long to measure.
 type bench struct {
@@ -91,16 +87,14 @@ func (b *bench) run(ctx context.Context, tables []string) error {
 			rows = figures()
 		case "postgres":
 			rows = comparisons()
-		case "large":
-			rows = large(cmp.Or(b.nodes, manyNodes))
 		case "cluster":
-			rows = clusterRows(cmp.Or(b.nodes, someNodes))
+			rows = clusterRows(b.nodes)
 		case "plugins":
 			rows = pluginRows()
 		case "targets":
 			rows = targetRows()
 		default:
-			return fmt.Errorf("table %q is unknown: use figures, postgres, large, cluster, plugins or targets", name)
+			return fmt.Errorf("table %q is unknown: use figures, postgres, cluster, plugins or targets", name)
 		}
 		var lines []line
 		for _, r := range rows {

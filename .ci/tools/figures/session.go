@@ -53,7 +53,6 @@ type result struct {
 	ClientCores  float64   `json:"client_cpu_cores"`
 	Exported     float64   `json:"exported_nodes_per_second"`
 	Imported     float64   `json:"imported_nodes_per_second"`
-	Large        *growth   `json:"growth"`
 	// writesFellBehind is set if the writes beside this run did not reach their rate.
 	writesFellBehind bool
 }
@@ -79,7 +78,7 @@ func (s *session) benchArgs(args []string) []string {
 	if args[0] == "calls" {
 		duration = s.bench.callsDuration
 	}
-	endsByItself := slices.Contains([]string{"grow", "transfer", "fill"}, args[0])
+	endsByItself := slices.Contains([]string{"transfer", "fill"}, args[0])
 	args = append([]string{"bench"}, args...)
 	if endsByItself || slices.Contains(args, "--duration") {
 		return args

@@ -118,7 +118,6 @@ func BenchmarkScale(b *testing.B) {
 		b.ReportMetric(float64(*nodes)/building.Seconds(), "built-nodes/s")
 		b.ReportMetric(100*(compacted(s)-without)/float64(*nodes*nodeBytes), "index-%-of-text")
 	})
-	b.Run("console", s.benchmarkConsole)
 	must(0, s.Kill())(b)
 	b.Run("fts5", func(b *testing.B) { reportPercentiles(b, "fts5", measureFTS5(b, sessions)) })
 }

@@ -3,7 +3,7 @@
 CONSOLE_TOOLS := $(BIN)/console
 CONSOLE_CHECK  = $(CONSOLE_TOOLS)/bin/python -B jepsen/e2e/console/check.py --binary $(BIN)/memory-graph
 
-.PHONY: test-console screenshot bench-console bench-workflow test-sso
+.PHONY: test-console screenshot test-sso
 test-console: build $(CONSOLE_TOOLS)/installed ## drive the console in a browser: the review workflow, links, sign-in, pages, live updates, tenants, hostile text, WCAG AA (needs Python 3, npm, chromium, nginx and Graphviz)
 	$(CONSOLE_TOOLS)/bin/mypy --strict --cache-dir $(CONSOLE_TOOLS)/mypy jepsen/e2e/console
 	$(CONSOLE_TOOLS)/node_modules/.bin/tsc --noEmit --allowJs --strict --target es2023 rpc/internal/protocol/console/static/console.js
@@ -23,12 +23,6 @@ $(GLEWLWYD_DIR)/usr/bin/glewlwyd:
 
 screenshot: build $(CONSOLE_TOOLS)/installed ## remake the pictures in docs/images (best with the font Inter installed)
 	$(CONSOLE_CHECK) --screenshot docs/images
-
-bench-console: build ## measure how long each page of the console takes (NODES=1000000)
-	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 2h -run '^$$' -bench Scale/console -benchtime 1x ./jepsen/bench/search -args -nodes $(NODES)
-
-bench-workflow: build ## measure the console's pages for health, traces and review (CALLS=100000)
-	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 1h -run '^$$' -bench Workflow -benchtime 1x ./jepsen/bench/search -args -calls $(or $(CALLS),100000)
 
 $(CONSOLE_TOOLS)/installed: jepsen/e2e/console/requirements.txt jepsen/e2e/console/console.mk
 	python3 -m venv $(CONSOLE_TOOLS)

@@ -34,10 +34,6 @@ CALLS := 50000
 bench-sizing: build ## measure disk, memory and CPU per million recorded calls on three nodes (CALLS=50000)
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -run '^$$' -bench Sizing -benchtime 1x -timeout 4h $(OPERATIONS) -calls $(CALLS)
 
-.PHONY: bench-growth
-bench-growth: build ## measure a call, three reads and an erasure at 2,000 and 20,000 traced calls (ARGS='--calls 20000' for ten times that)
-	python3 -B jepsen/e2e/operations/growth/growth.py --binary $(BIN)/memory-graph --port 26000 --data "$(MEMORY_GRAPH_DATA)" $(ARGS)
-
 .PHONY: bench-year
 bench-year: build ## measure a call, each page of the console and the slowest reads at a million traced calls (about an hour, 10 GB; ARGS='--calls 100000' for fewer)
 	python3 -B jepsen/e2e/operations/growth/year.py --binary $(BIN)/memory-graph --port 26000 --data "$(MEMORY_GRAPH_DATA)" \

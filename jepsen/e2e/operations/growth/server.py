@@ -25,7 +25,7 @@ def request(port: int, path: str, body: bytes | None = None, content_type: str =
 
 
 class Server:
-    def __init__(self, binary: str, port: int, directory: str, flags: list[str], cores: int = 1) -> None:
+    def __init__(self, binary: str, port: int, directory: str) -> None:
         for needed in port, port + 1:
             socket.create_server((HOST, needed)).close()  # fails if another program listens there
         self.port = port
@@ -33,11 +33,11 @@ class Server:
         command = [
             binary, "server", "--data-dir", f"{directory}/data", "--grpc-host", HOST, "--grpc-port", str(port),
             "--metrics-host", HOST, "--metrics-port", str(port + 1),
-            "--disk-reserve", "1MiB", *flags,  # by default the first calls would pay for the ballast file
+            "--disk-reserve", "1MiB",  # by default the first calls would pay for the ballast file
         ]  # fmt: skip
         log = Path(directory, "server.log")
         with log.open("w") as out:
-            self.process = subprocess.Popen(command, env={"GOMAXPROCS": str(cores)}, stdout=out, stderr=out)
+            self.process = subprocess.Popen(command, env={}, stdout=out, stderr=out)
         deadline = time.monotonic() + 120
         while self.process.poll() is None and time.monotonic() < deadline:
             with suppress(OSError, RuntimeError):

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Fill a server with a year of the traffic of growth.py, and print what a call, a page and a read cost at its end.
+"""Fill a server with a year of the traces of traffic.py, and print what a call, a page and a read cost at its end.
 
     year.py --binary bin/memory-graph --port 26000 --data DIR --dir bin/bench/year [--calls N]
 
@@ -15,7 +15,6 @@ The server uses all cores, and listens on 127.0.0.1, on PORT and PORT + 1. Linux
 
 import argparse
 import json
-import os
 import random
 import sys
 import time
@@ -26,7 +25,9 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlencode
 
-from growth import (
+from reads import print_reads
+from server import Server
+from traffic import (
     CALLS_PER_SESSION,
     SECOND,
     SESSIONS_PER_BATCH,
@@ -38,8 +39,6 @@ from growth import (
     wait_until_idle,
     written_bytes,
 )
-from reads import print_reads
-from server import Server
 
 YEAR = 365 * 86400 * SECOND
 EXPORTERS = 3
@@ -143,7 +142,7 @@ def main() -> None:
         plan = Year(a.calls // CALLS_PER_SESSION, (int(time.time()) - 60) * SECOND)
         progress.write_text(json.dumps(asdict(plan)))
     year = Year(**json.loads(progress.read_text()))
-    server = Server(a.binary, a.port, str(a.dir), flags=[], cores=os.cpu_count() or 1)
+    server = Server(a.binary, a.port, str(a.dir))
     try:
         fill(server, corpus, year, year.sessions * UNMEASURED_PARTS // PARTS, progress)
         if a.fill_only:

@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-var workflowCalls = flag.Int("calls", 100_000, "number of calls in BenchmarkWorkflow and BenchmarkCheck")
+var checkedCalls = flag.Int("calls", 100_000, "number of calls in BenchmarkCheck")
 
 // addTwoWeeks records calls that end now, each a trace with a document. One in five is scored. In the second week a model
 // fails and a source scores low, so that there are changes to explain. On the last day the other model fails, which is an onset.
@@ -54,33 +54,12 @@ func (s *server) addTwoWeeks(b *testing.B, n int) {
 	}
 }
 
-// BenchmarkWorkflow reports how long the console takes for health, traces and review, with all calls in the compared periods.
-func BenchmarkWorkflow(b *testing.B) {
-	s := start(b, b.TempDir(), "--search=off", "--request-timeout=1h")
-	s.addTwoWeeks(b, *workflowCalls)
-	for _, page := range [][2]string{
-		{"health", ""}, {"health-90-days", "health?days=90"}, {"changes", "changes"}, {"traces", "traces"},
-		{"traces-failed", "traces?failed=1"}, {"traces-low", "traces?score=helpful%3C0.5"}, {"traces-model", "traces?model=gpt-4o"},
-		{"traces-source", "traces?after=7d&score=helpful%3C0.5&source=page-0"}, {"review", "review"}, {"review-low", "review?score=helpful%3C0.5"},
-		{"trace", "traces/7"}, {"graph", "graph"}, {"traces-unscored", "traces?lacks_score=helpful"},
-		{"traces-by-duration", "traces?order_by=duration"}, {"traces-by-cost", "traces?order_by=cost"},
-	} {
-		b.Run(page[0], func(b *testing.B) {
-			var seconds []float64
-			for range pageRequests {
-				seconds = append(seconds, s.timePage(b, page[1]))
-			}
-			reportPercentiles(b, "page", seconds)
-		})
-	}
-}
-
 // BenchmarkCheck reports the server's CPU for one ListChanges, with all calls in the compared periods. added-MB is the
 // growth of its resident memory, with garbage and the store's cache. needed-MB is that growth with little of either.
 func BenchmarkCheck(b *testing.B) {
 	dataDir := b.TempDir()
 	s := start(b, dataDir, "--search=off", "--request-timeout=1h")
-	s.addTwoWeeks(b, *workflowCalls)
+	s.addTwoWeeks(b, *checkedCalls)
 	// restart returns the CPU time and the memory of a server that cannot reuse the memory of earlier work.
 	restart := func(args ...string) (cpuSeconds, megabytes float64) {
 		must(0, s.Stop(b.Context()))(b)

@@ -1,30 +1,13 @@
-#!/usr/bin/env python3
-"""Fill a new server with 90 days of a RAG agent's traces, and print what a call and a read cost at N and 10 N calls.
-
-    growth.py --binary bin/memory-graph --port 26000 --data DIR [--calls N]
-
-DIR holds the published data sets; the text comes from arena-hard-v0.1. The server runs on one core, listens on
-127.0.0.1, on PORT and PORT + 1, and keeps its data in a temporary directory. Linux only.
+"""The traces of a RAG agent, with texts from arena-hard-v0.1.
 
 A session has a user, a team and two turns. A turn is one OpenInference trace: an agent span, an embedding, a retrieval
 of four documents, a model call, a tool run and a second model call. Every second turn gets a score. The traces are
-seeded and arrive in order of time, so the first N calls are the first nine days.
-
-cpu_ms_per_call         server CPU for the calls since the previous measurement, with indexing and compactions
-written_bytes_per_call  what the server passed to write system calls meanwhile: log, flushes and compactions
-store_bytes_per_call    the store's files after `cluster compact`
-NAME_cpu_ms             server CPU for one read, the median of three, each after a write
-erasure_written_bytes   written from the request to the receipt, for a user with three sessions at either size
-
-The last line of the output has all figures as JSON. A run whose totals are wrong prints no figure.
+seeded.
 """
 
-import argparse
 import json
 import random
-import statistics
 import sys
-import tempfile
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -37,21 +20,13 @@ from spans import attribute, digest, export_request, flattened, span, text
 MODELS = ["gpt-4o", "gpt-4o-mini", "gpt-4.1"]
 PROMPT_TOKENS, COMPLETION_TOKENS = 1000, 50
 SECOND = 10**9
-DAYS, TURNS, TEAMS, USERS = 90, 2, 10, 500
+TURNS, TEAMS, USERS = 2, 10, 500
 CALLS_PER_SESSION = 2 * TURNS
 SESSIONS_PER_BATCH = 42  # 504 spans; an exporter's full batch has 512
-ERASED_SESSIONS = 3
 SYSTEM = {"role": "system", "content": "Answer from the documents. Look up the account before you promise anything."}
-READS = {  # the path, and the member of the reply that must not be empty
-    "sessions_by_cost": ("/v1/session-summaries?order_by=cost&limit=50", "sessions"),
-    "usage_by_metadata": ("/v1/usage?group_by=call_metadata.team", "rows"),
-    "score_sources": ("/v1/score-sources?name=helpful", "sources"),
-    "usage_by_model": ("/v1/usage?group_by=model", "rows"),
-}
 
 Attributes = dict[str, str | bytes | int]
 Object = dict[str, object]
-Figures = dict[str, float]
 
 
 class Corpus:
@@ -140,20 +115,6 @@ class Session:
         return [attribute(k, v) for k, v in ({"openinference.span.kind": kind} | self.scope | values).items()]
 
 
-def batches(corpus: Corpus, numbers: range, total: int, erased_user: str) -> Iterator[Batch]:
-    """Yield some of total sessions. The erased user's are spread evenly among them."""
-    period = DAYS * 86400 * SECOND
-    first_day = int(time.time()) // 86400 * 86400 * SECOND - period
-    users = {numbers[len(numbers) * i // ERASED_SESSIONS]: erased_user for i in range(ERASED_SESSIONS)}
-    for i in range(0, len(numbers), SESSIONS_PER_BATCH):
-        batch = Batch()
-        for n in numbers[i : i + SESSIONS_PER_BATCH]:
-            session = Session(corpus, n, users.get(n), first_day + period * n // total)
-            for turn in range(TURNS):
-                session.add_turn(batch, turn)
-        yield batch
-
-
 def written_bytes(server: Server) -> int:
     counters = dict(line.split(": ") for line in Path(f"/proc/{server.process.pid}/io").read_text().splitlines())
     return int(counters["wchar"])
@@ -174,94 +135,3 @@ def send_batch(server: Server, batch: Batch) -> None:
     for result in server.json("/v1/scores/batch", {"scores": batch.scores})["results"]:
         if result.get("error"):
             sys.exit(f"a score was refused: {result['error']}")
-
-
-def measure_ingestion(server: Server, traffic: Iterator[Batch], calls: int) -> Figures:
-    recorded, cpu, written = server.recorded_calls(), server.cpu(), written_bytes(server)
-    for batch in traffic:
-        send_batch(server, batch)
-    if (recorded := server.recorded_calls() - recorded) != calls:
-        sys.exit(f"{calls} calls were sent, but usage counts {recorded}")
-    wait_until_idle(server)
-    return {
-        "cpu_ms_per_call": (server.cpu() - cpu) / calls,
-        "written_bytes_per_call": (written_bytes(server) - written) / calls,
-    }
-
-
-def measure_read(server: Server, path: str, member: str) -> float:
-    costs: list[float] = []
-    for _ in range(3):
-        server.json("/v1/sessions", {})  # a live server is never read twice at one revision
-        cpu = server.cpu()
-        if not server.json(path).get(member):
-            sys.exit(f"{path} returned no {member}")
-        costs.append(server.cpu() - cpu)
-    return statistics.median(costs)
-
-
-def measure_store(server: Server, store: Path) -> int:
-    server.send("/v1/cluster/compact", b"{}")
-    wait_until_idle(server)
-    size = sum(file.stat().st_size for file in store.rglob("*") if file.is_file() and file.suffix != ".log")
-    return size or sys.exit(f"{store} has no files")
-
-
-def measure_erasure(server: Server, user: str) -> Figures:
-    sessions = f"/v1/session-summaries?metadata[user_id]={user}"
-    if len(server.json(sessions).get("sessions", [])) != ERASED_SESSIONS:
-        sys.exit(f"{user} does not have {ERASED_SESSIONS} sessions")
-    cpu, written, deadline = server.cpu(), written_bytes(server), time.monotonic() + 1800
-    erasure = server.json("/v1/erasures", {"metadata_key": "user_id", "metadata_value": user})
-    while not erasure.get("receipt") and time.monotonic() < deadline:
-        time.sleep(0.5)
-        erasure = server.json(f"/v1/erasures/{erasure['erasure_id']}")
-    figures = {"erasure_cpu_ms": server.cpu() - cpu, "erasure_written_bytes": written_bytes(server) - written}
-    if not erasure.get("receipt") or server.json(sessions).get("sessions"):
-        sys.exit(f"{user} was not erased: {erasure}")
-    return figures
-
-
-def measure(server: Server, store: Path, corpus: Corpus, sessions: int) -> Iterator[Figures]:
-    """Yield the figures at a number of sessions, and at ten times as many."""
-    for numbers in range(sessions), range(sessions, 10 * sessions):
-        calls, user = numbers.stop * CALLS_PER_SESSION, f"erased-{numbers.stop}"
-        traffic = batches(corpus, numbers, 10 * sessions, user)
-        figures = {"calls": calls} | measure_ingestion(server, traffic, len(numbers) * CALLS_PER_SESSION)
-        figures |= {f"{name}_cpu_ms": measure_read(server, *read) for name, read in READS.items()}
-        figures["store_bytes_per_call"] = measure_store(server, store) / calls
-        figures |= measure_erasure(server, user)
-        yield {name: round(value, 2) for name, value in figures.items()}
-
-
-def parser() -> argparse.ArgumentParser:
-    p = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    p.add_argument("--binary", required=True)
-    p.add_argument("--port", required=True, type=int)
-    p.add_argument("--calls", type=int, default=2000, metavar="N", help="default: 2000; at least 100")
-    p.add_argument("--data", type=Path, required=True, metavar="DIR")
-    p.add_argument("flags", nargs="*", help="after --: further flags of the server")
-    return p
-
-
-def main() -> None:
-    a = parser().parse_args()
-    if a.calls < 100:
-        parser().error("--calls must be at least 100")
-    corpus = Corpus(a.data)
-    with tempfile.TemporaryDirectory(prefix="growth-") as directory:
-        server = Server(a.binary, a.port, directory, flags=a.flags)
-        try:
-            small, large = measure(server, Path(directory, "data", "store"), corpus, a.calls // CALLS_PER_SESSION)
-        finally:
-            server.stop()
-    ratio = {name: round(large[name] / small[name], 2) for name in small}
-    print(f"{'':26}{'N':>16}{'10 N':>16}{'ratio':>8}")
-    for name in small:
-        digits = 2 if "cpu_ms" in name else 0
-        print(f"{name:26}{small[name]:16,.{digits}f}{large[name]:16,.{digits}f}{ratio[name]:8.2f}")
-    print(json.dumps({"small": small, "large": large, "ratio": ratio}))
-
-
-if __name__ == "__main__":
-    main()
