@@ -1,6 +1,9 @@
 package textfile
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestDecode(t *testing.T) {
 	for given, want := range map[string]string{
@@ -10,16 +13,14 @@ func TestDecode(t *testing.T) {
 		"a" + BOM:                       "a" + BOM,
 		"\xff\xfea\x00\xe9\x00\n\x00":   "aé\n",
 		"\xfe\xff\x00a\xd8\x3d\xde\x00": "a😀",
-		"a\x00b\x00":                    "ab",
-		"\x00a\x00b":                    "ab",
 	} {
 		if got, err := Decode([]byte(given)); string(got) != want || err != nil {
 			t.Errorf("%q: got %q, %v, want %q", given, got, err, want)
 		}
 	}
-	for _, given := range []string{"\xff\xfea\x00b", "\xff\xfe\x00\x00a\x00\x00\x00"} {
-		if got, err := Decode([]byte(given)); err == nil {
-			t.Errorf("%q: got %q, want an error", given, got)
+	for _, given := range []string{"\xff\xfea\x00b", "\xff\xfe\x00\x00a\x00\x00\x00", "a\x00b\x00", "\x00a\x00b"} {
+		if got, err := Decode([]byte(given)); err == nil || !strings.Contains(err.Error(), "save it as UTF-8") {
+			t.Errorf("%q: got %q, %v, want advice", given, got, err)
 		}
 	}
 }

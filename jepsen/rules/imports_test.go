@@ -80,7 +80,7 @@ const (
 // server through jepsen's harness. groups_test.go has the order within rpc/internal.
 var layers = map[string]layer{
 	"proto": {modules: []string{protobuf, grpcModule}},
-	"graph": {dirs: []string{"proto"}, modules: []string{protobuf}},
+	"graph": {dirs: []string{"proto"}, modules: []string{protobuf, xtext}},
 	"fsm": {
 		dirs:     []string{"graph", "proto"},
 		modules:  []string{protobuf, compress, pebble, btree, "golang.org/x/sys"},
@@ -171,6 +171,7 @@ var bans = []ban{
 		imports: impure,
 		except:  []string{"graph/samples", "fsm/store"},
 	},
+	{reason: "Unicode's tables differ between releases", dirs: []string{"graph"}, imports: []string{xtext}, except: []string{textfile}},
 	{reason: "a history is only read and written as a file", dirs: []string{"jepsen/internal/history"}, imports: impure[1:]},
 	{reason: "it works only on local data", dirs: []string{"fsm/store", "rpc/format"}, imports: network},
 	{reason: "only the store knows its engine", dirs: []string{"fsm"}, imports: []string{pebble}, except: []string{"fsm/store"}},

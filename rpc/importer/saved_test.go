@@ -3,6 +3,7 @@ package importer
 import (
 	"archive/zip"
 	"bytes"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"os"
@@ -17,6 +18,8 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/encoding/unicode/utf32"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
 )
 
@@ -73,8 +76,7 @@ func TestFilesAsTheyAreSaved(t *testing.T) {
 		{"record separators", "x", "\x1e" + a + "\n\x1e" + b + "\n"},
 		{"CR", "x", a + "\r" + b + "\r"},
 		{"zstd", "x", string(packer.EncodeAll([]byte(a+"\n"+b), nil))},
-		{"UTF-16 without a mark", "x", encoded(t, unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM), a+"\n"+b)},
-		{"UTF-32", "x", encoded(t, utf32.UTF32(utf32.LittleEndian, utf32.UseBOM), a+"\n"+b)},
+		{"UTF-16", "x", encoded(t, unicode.UTF16(unicode.BigEndian, unicode.UseBOM), a+"\n"+b)},
 		{"table with CR", "x", "act,prompt\rA,NaN é\rB,\"b\"\r"},
 		{"table with titles", "x", "Prompts;;\nTitle;March;\n;;\nact;prompt;\nA;NaN é;\n;;\nact;prompt;\nB;b\n"},
 		{"table with bars", "x", "act|prompt\nA|NaN é\nB|b\n"},
@@ -82,6 +84,27 @@ func TestFilesAsTheyAreSaved(t *testing.T) {
 	} {
 		if got := promptsIn(t, textSource(tt.file, tt.text)); got != "NaN é | b" {
 			t.Errorf("%s: got %s", tt.name, got)
+		}
+	}
+}
+
+func TestAnEncodingIsNotGuessed(t *testing.T) {
+	const table = "act,prompt\nA,café\n"
+	for label, e := range map[string]encoding.Encoding{
+		"utf-16le": unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM),
+		"utf-16be": unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM),
+		"":         utf32.UTF32(utf32.LittleEndian, utf32.UseBOM),
+	} {
+		s := textSource("x.csv", encoded(t, e, table))
+		if _, err := input.Inspect(s.input()); !errors.Is(err, textfile.ErrNUL) {
+			t.Errorf("%v: got %v, want %v", e, err, textfile.ErrNUL)
+		}
+		if label == "" {
+			continue
+		}
+		fake, client := serve(t)
+		if _, err := Import(t.Context(), client, []Source{s}, Options{Encoding: label}); err != nil || len(fake.nodes) != 1 {
+			t.Errorf("%s: %d nodes, %v", label, len(fake.nodes), err)
 		}
 	}
 }

@@ -48,7 +48,7 @@ func (k *ClientKey) Load(cmd *cobra.Command, getenv func(string) string) (err er
 	if flags.Changed(APIKeyFileFlag) {
 		k.Key, err = k.ReadFile()
 	} else {
-		k.Key, err = checkCredential(APIKeyVariable, strings.TrimPrefix(getenv(APIKeyVariable), textfile.BOM))
+		k.Key, err = checkCredential(APIKeyVariable, textfile.TrimBOM(getenv(APIKeyVariable)))
 	}
 	if err != nil {
 		return UsageError{err}

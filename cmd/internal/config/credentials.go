@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -55,7 +54,7 @@ func (c *Credentials) hasSource(clientCA bool) bool {
 
 // staticKeys returns the keys of API_KEYS and of the file, and the process's own.
 func (c *Credentials) staticKeys() ([]string, error) {
-	keys := setting.SplitKeys(strings.TrimPrefix(c.keysFromEnv, textfile.BOM) + "\n" + c.ownKey)
+	keys := setting.SplitKeys(textfile.TrimBOM(c.keysFromEnv) + "\n" + c.ownKey)
 	if c.keysFile == "" {
 		return keys, nil
 	}

@@ -43,7 +43,7 @@ func (s *HTTPServer) AddFlags(cmd *cobra.Command) {
 
 // readKeys reads the API keys from the file, else from the variable. Without a key the server must listen on loopback.
 func (s *HTTPServer) readKeys(getenv func(string) string) (inbound.Keys, error) {
-	text, from := strings.TrimPrefix(getenv(s.KeyVariable), textfile.BOM), s.KeyVariable
+	text, from := textfile.TrimBOM(getenv(s.KeyVariable)), s.KeyVariable
 	if s.keyFile != "" {
 		from = "--api-key-file"
 		var err error

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
@@ -70,7 +69,7 @@ func ReadSecrets(path string) (ClusterSecrets, error) {
 // readKey returns the content of file or, if no file is named, fromEnv. flag names the file in errors.
 func readKey(flag, file, fromEnv string) (string, error) {
 	if file == "" {
-		return strings.TrimPrefix(fromEnv, textfile.BOM), nil // KEY=$(cat file) keeps the mark
+		return textfile.TrimBOM(fromEnv), nil
 	}
 	text, err := setting.ReadText(file, setting.MaxSecretsBytes)
 	if err != nil {

@@ -7,18 +7,22 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 
 	"github.com/klauspost/compress/zstd"
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/encoding/unicode/utf32"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 )
 
 // maxZstdWindow bounds the memory of a zstd decoder. It is the default limit of the zstd command.
 const maxZstdWindow = 128 << 20
+
+// wideText matches a text whose first characters are each padded with NUL. Other runs of NUL are no error, because a
+// crash leaves them in a log.
+var wideText = regexp.MustCompile(`^\x00{0,3}([^\x00]\x00{1,3}){2}`)
 
 // A readerFunc is a function that reads.
 type readerFunc func([]byte) (int, error)
@@ -62,18 +66,15 @@ func (s File) Text(progress func(int)) (*bufio.Reader, io.Closer, error) {
 	if err != nil {
 		return nil, nil, errors.Join(err, f.Close())
 	}
-	r := bufio.NewReaderSize(readerFunc(func(p []byte) (int, error) {
+	r := bufio.NewReaderSize(textfile.NewReader(readerFunc(func(p []byte) (int, error) {
 		if s.Interrupted != nil && s.Interrupted() != nil {
 			return 0, s.Interrupted()
 		}
 		return plain.Read(p)
-	}), ReadBufferBytes)
-	begin, _ := r.Peek(8) // an error comes again with the first read
-	if e := detectEncoding(begin, s.Encoding); e != nil {
-		r = bufio.NewReaderSize(e.NewDecoder().Reader(r), ReadBufferBytes)
-	}
-	if mark, _ := r.Peek(len(jsonsyntax.ByteOrderMark)); string(mark) == jsonsyntax.ByteOrderMark {
-		_, _ = r.Discard(len(mark)) // cannot fail within the buffer
+	}), s.Encoding), ReadBufferBytes)
+	begin, _ := r.Peek(12) // an error comes again with the first read
+	if wideText.Match(begin) {
+		return nil, nil, errors.Join(fmt.Errorf("%w, or use --encoding utf-16le or utf-16be", textfile.ErrNUL), plain.Close(), f.Close())
 	}
 	return r, closerFunc(func() error { return errors.Join(plain.Close(), f.Close()) }), nil
 }
@@ -102,34 +103,6 @@ func NewZstdReader(r io.Reader) io.ReadCloser {
 		return io.NopCloser(readerFunc(func([]byte) (int, error) { return 0, fmt.Errorf("zstd: %w", err) }))
 	}
 	return z.IOReadCloser()
-}
-
-// detectEncoding returns the encoding of a text, nil for UTF-8. A byte order mark takes precedence over the encoding that
-// the user named. Without one, UTF-16 and UTF-32 show in the NUL bytes of the first characters, which are ASCII.
-func detectEncoding(begin []byte, named encoding.Encoding) encoding.Encoding {
-	zeros := make([]byte, len(begin))
-	for i, b := range begin {
-		zeros[i] = 'x'
-		if b == 0 {
-			zeros[i] = '0'
-		}
-	}
-	is := func(mark, pattern string) bool {
-		return bytes.HasPrefix(begin, []byte(mark)) || bytes.HasPrefix(zeros, []byte(pattern))
-	}
-	switch {
-	case bytes.HasPrefix(begin, []byte(jsonsyntax.ByteOrderMark)):
-		return nil
-	case is("\xff\xfe\x00\x00", "x000x000"):
-		return utf32.UTF32(utf32.LittleEndian, utf32.IgnoreBOM)
-	case is("\x00\x00\xfe\xff", "000x000x"):
-		return utf32.UTF32(utf32.BigEndian, utf32.IgnoreBOM)
-	case is("\xff\xfe", "x0x0"):
-		return unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)
-	case is("\xfe\xff", "0x0x"):
-		return unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)
-	}
-	return named
 }
 
 // CopyTo writes the text of the source.

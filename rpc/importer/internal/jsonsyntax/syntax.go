@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 )
 
 // Limits of an item, and the characters that may surround it.
@@ -17,10 +19,9 @@ const (
 	MaxItemValues  = 4_000_000
 	MaxListObjects = 100_000
 
-	ByteOrderMark = "\ufeff"
 	// Separators may stand between records: white space, the NUL runs that a crash leaves in a log, the record separator
 	// of RFC 7464, the end-of-file mark of DOS, and the byte order marks of concatenated files.
-	Separators = " \t\r\n\x00\x1e\x1a" + ByteOrderMark
+	Separators = " \t\r\n\x00\x1e\x1a" + textfile.BOM
 )
 
 // A Framer finds the end of one JSON value by its brackets and quotes. It does not validate the value.

@@ -15,9 +15,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/csv"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
 )
 
 // maxTitleRows is how many rows may precede the header of a table.
@@ -61,7 +61,7 @@ func FindHeader(begin []byte, stated *input.Columns) (best TableHeader) {
 			seen := map[string]bool{"": true}
 			h.spaced = in.Skipped > 0 && in.Skipped >= len(record)/2
 			for _, name := range record {
-				name = strings.Trim(strings.TrimSpace(name), jsonsyntax.ByteOrderMark)
+				name = strings.Trim(strings.TrimSpace(name), textfile.BOM)
 				h.Columns = append(h.Columns, name)
 				name = plain.Replace(strings.ToLower(name))
 				if !seen[name] {
@@ -117,7 +117,7 @@ func (t *Table) Next(problem func(where, format string, args ...any)) (record []
 		return slices.ContainsFunc(fields, func(f string) bool { return !blank(f) })
 	}
 	same := func(field, name string) bool {
-		return strings.Trim(strings.TrimSpace(field), jsonsyntax.ByteOrderMark) == name
+		return strings.Trim(strings.TrimSpace(field), textfile.BOM) == name
 	}
 	for {
 		record, line, err := t.in.Next()

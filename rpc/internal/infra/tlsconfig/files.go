@@ -51,11 +51,8 @@ func readPEM(what, path string) ([]byte, error) {
 		return nil, fmt.Errorf("%s %s: has more than %d bytes", what, path, maxFileBytes)
 	}
 	text, err = textfile.Decode(text)
-	if err != nil {
-		return nil, fmt.Errorf("%s %s: %w", what, path, err)
-	}
-	if !bytes.Contains(text, []byte(pemBegin)) {
-		return nil, fmt.Errorf("%s %s: not a PEM file; convert DER or PKCS #12 with openssl", what, path)
+	if err != nil || !bytes.Contains(text, []byte(pemBegin)) {
+		return nil, fmt.Errorf("%s %s: not a PEM file; convert DER or PKCS #12 with openssl, or save it as UTF-8", what, path)
 	}
 	// Package pem needs LF, and one marker per line. Concatenating files that lack a final newline puts two on a line.
 	repair := strings.NewReplacer("\r\n", "\n", "\r", "\n", "-----"+pemBegin, "-----\n"+pemBegin)
