@@ -241,7 +241,7 @@ func TestClusterCommandsReportRefusals(t *testing.T) {
 func TestClusterSecret(t *testing.T) {
 	a, b := execute(t, "", "cluster", "secret"), execute(t, "", "cluster", "secret")
 	secrets, err := config.ParseSecrets(a.out)
-	if err != nil || secrets.Configured != 1 || a.out == b.out || a.code != exitOK {
+	if err != nil || len(secrets) != 1 || a.out == b.out || a.code != exitOK {
 		t.Errorf("%v, %+v", err, a)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/membership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 )
 
@@ -54,7 +55,7 @@ type Peers struct {
 	certificates peer.Files
 	// Secrets come from the file or the variable. The first one signs and all are accepted. secretsError is the error
 	// from reading them.
-	Secrets        ClusterSecrets
+	Secrets        []secret.Secret
 	secretsFromEnv bool
 	secretsError   error
 }
@@ -126,7 +127,7 @@ func (c *Peers) Credentials(nodeID string) (*peer.Credentials, error) {
 	if c.HasCertificates() {
 		return peer.FromFiles(c.certificates)
 	}
-	return peer.FromSecrets(nodeID, c.Secrets.Accepted)
+	return peer.FromSecrets(nodeID, c.Secrets)
 }
 
 // checkCertificates requires either none of the three TLS files, or all three and valid.
@@ -243,7 +244,7 @@ func (c *Peers) checkSecrets() error {
 	if c.secretsError != nil {
 		return c.secretsError
 	}
-	if c.Secrets.Configured > 0 {
+	if len(c.Secrets) > 0 {
 		return nil
 	}
 	return fmt.Errorf("a node with peers needs the cluster secret: "+

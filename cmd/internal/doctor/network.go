@@ -84,7 +84,7 @@ func (d *doctor) listens(ctx context.Context, address string) bool {
 	defer conn.Close()
 	peers := &d.Config.Peers
 	if _, gossipAddress := server.PeerListenAddresses(peers); peers.Enabled() && address == gossipAddress {
-		return !errors.Is(gossip.Probe(ctx, conn, peers.Secrets.Accepted), gossip.ErrNotGossip)
+		return !errors.Is(gossip.Probe(ctx, conn, peers.Secrets), gossip.ErrNotGossip)
 	}
 	return true
 }
@@ -192,7 +192,7 @@ func (d *doctor) seed(ctx context.Context, address string) Finding {
 	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", address)
 	if err == nil {
 		defer conn.Close()
-		err = gossip.Probe(ctx, conn, peers.Secrets.Accepted)
+		err = gossip.Probe(ctx, conn, peers.Secrets)
 	}
 	switch {
 	case errors.Is(err, gossip.ErrNotGossip):

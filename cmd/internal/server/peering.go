@@ -196,7 +196,7 @@ func (p *peering) start(node *cluster.Node) error {
 		return portError(err, "gossip")
 	}
 	p.gossip, err = gossip.Open(ctx, gossip.Config{
-		NodeID: node.Identity().NodeID, Metadata: metadata, Secrets: p.config.Secrets.Accepted, Packets: packets, Streams: streams,
+		NodeID: node.Identity().NodeID, Metadata: metadata, Secrets: p.config.Secrets, Packets: packets, Streams: streams,
 		Advertise: p.config.GossipAddr, Seeds: p.config.Join, Logger: p.logger,
 	})
 	if err != nil {
@@ -206,7 +206,6 @@ func (p *peering) start(node *cluster.Node) error {
 		return err
 	}
 	p.admin.SetMembers(p.members)
-	p.warnOfRawUTF16()
 	p.watching.Go(func() { jobs.Supervise(ctx, p.logger, nil, p.watchSecrets) })
 	return nil
 }
@@ -255,17 +254,10 @@ func (p *peering) watchSecrets(ctx context.Context) {
 			lastErr = ""
 			p.counts.Secrets(nil)
 			// Operators wait for this exact message when they rotate the secret (docs/DEPLOYMENT_RUNBOOK.md).
-			p.logger.Info("secrets of the cluster were read again", "accepted", p.config.Secrets.Configured)
+			p.logger.Info("secrets of the cluster were read again", "accepted", len(p.config.Secrets))
 		case signalled:
 			p.logger.Info("cluster secrets unchanged")
 		}
-	}
-}
-
-func (p *peering) warnOfRawUTF16() {
-	if p.config.Secrets.RawUTF16 {
-		p.logger.Warn("the cluster secret file is UTF-16 and is used byte for byte: this node can only reach nodes that " +
-			"have an identical file; if the others have it in UTF-8, save it as UTF-8")
 	}
 }
 
@@ -275,18 +267,17 @@ func (p *peering) reloadSecrets() (changed bool, err error) {
 		return false, nil
 	}
 	secrets, err := config.ReadSecrets(p.config.SecretFile)
-	if err != nil || slices.EqualFunc(secrets.Accepted, p.config.Secrets.Accepted, secret.Secret.Equal) {
+	if err != nil || slices.EqualFunc(secrets, p.config.Secrets, secret.Secret.Equal) {
 		return false, err
 	}
-	err = p.gossip.SetSecrets(secrets.Accepted)
+	err = p.gossip.SetSecrets(secrets)
 	if !p.config.HasCertificates() { // the port reloads the operator's certificates itself
-		err = errors.Join(err, p.port.SetSecrets(secrets.Accepted))
+		err = errors.Join(err, p.port.SetSecrets(secrets))
 	}
 	if err != nil {
 		return false, err
 	}
 	p.config.Secrets = secrets
-	p.warnOfRawUTF16()
 	return true, nil
 }
 
