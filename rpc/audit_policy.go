@@ -12,6 +12,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // An auditMode says how the calls of a method are recorded. Refusals are recorded in every mode.
@@ -99,4 +100,4 @@ func concernedTenant(c *call, messages []any) string {
 }
 
 // limitText cuts a text to what a stored name may hold.
-func limitText(s string) string { return strings.ToValidUTF8(s[:min(len(s), graph.MaxNameBytes)], "") }
+func limitText(s string) string { return truncate.Bytes(s, graph.MaxNameBytes) }

@@ -26,6 +26,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/gateway"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
@@ -155,7 +156,7 @@ func pluginStatus(e *plugin.Error, meta map[string]string) error {
 	var details []protoadapt.MessageV1
 	if e.Field != "" {
 		details = append(details, &errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{
-			{Field: txn.ClipField(e.Field), Description: txn.Clip(e.Error(), maxMessageBytes), Reason: a.reason},
+			{Field: txn.ClipField(e.Field), Description: truncate.BytesMarked(e.Error(), maxMessageBytes), Reason: a.reason},
 		}})
 	}
 	return newStatus(a, e.Error(), a.reason, meta, details...)
@@ -326,7 +327,7 @@ func graphStatus(r *graph.Error, minRetry time.Duration, meta map[string]string)
 	var details []protoadapt.MessageV1
 	if r.Kind == graph.Invalid && r.Field != "" {
 		details = append(details, &errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{
-			{Field: txn.ClipField(r.Field), Description: txn.Clip(r.Message, maxMessageBytes), Reason: reason},
+			{Field: txn.ClipField(r.Field), Description: truncate.BytesMarked(r.Message, maxMessageBytes), Reason: reason},
 		}})
 	}
 	if r.ResourceName != "" {
@@ -344,7 +345,7 @@ func newStatus(a statusRow, message, reason string, meta map[string]string, deta
 	if a.retry > 0 {
 		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(a.retry)})
 	}
-	st := status.New(a.code, txn.Clip(message, maxMessageBytes))
+	st := status.New(a.code, truncate.BytesMarked(message, maxMessageBytes))
 	if with, err := st.WithDetails(details...); err == nil {
 		st = with
 	}

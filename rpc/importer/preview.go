@@ -22,6 +22,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/traffic"
 )
@@ -214,7 +215,7 @@ func (f *traceFindings) checkCall(view graph.View, response *pb.Node) error {
 	}
 	switch {
 	case fault != "":
-		fault = fmt.Sprintf("has no input or no output, and its attribute %q was not understood", records.CutText(fault, 100))
+		fault = fmt.Sprintf("has no input or no output, and its attribute %q was not understood", truncate.Bytes(fault, 100))
 	case serializedMessage.MatchString(prompt.GetPrompt().GetContent()):
 		fault = "has an input in an unknown form, which is stored as text"
 	case serializedMessage.MatchString(response.GetResponse().GetContent()):

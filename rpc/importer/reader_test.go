@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 func TestReaderReports(t *testing.T) {
@@ -40,7 +41,7 @@ func TestReaderReports(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			got := story(t, textSource(tt.file, tt.text), tt.format)
 			if !strings.Contains(got, "! "+tt.file) || !strings.Contains(got, tt.want) {
-				t.Errorf("got\n%s\nwant a problem with %q", records.CutText(got, 2000), tt.want)
+				t.Errorf("got\n%s\nwant a problem with %q", truncate.Bytes(got, 2000), tt.want)
 			}
 		})
 	}

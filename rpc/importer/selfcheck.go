@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 const (
@@ -137,7 +138,7 @@ func (v *inventory) addText(path []byte, text string) {
 	if text == "" || v.texts[digest] != nil || len(v.texts) >= maxChecked {
 		return
 	}
-	text = records.CutText(text, sampleBytes)
+	text = truncate.Bytes(text, sampleBytes)
 	t := &sourceText{path: v.path(path), weight: len(text)}
 	v.texts[digest] = t
 	isProse := strings.Count(text, " ") >= 2 || strings.ContainsFunc(text, isUnspaced)

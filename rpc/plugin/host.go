@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
@@ -148,7 +149,7 @@ func (h *Host) Install(s Source) error {
 		if errors.Is(err, ErrVersion) {
 			kind = ErrorType(err)
 		}
-		h.events.Load().Failed(strings.ToValidUTF8(m.Name[:min(len(m.Name), sdk.MaxNameBytes)], ""), kind)
+		h.events.Load().Failed(truncate.Bytes(m.Name, sdk.MaxNameBytes), kind)
 		return fmt.Errorf("install plugin %.80q: %w", m.Name, err)
 	}
 	h.changing.Lock()

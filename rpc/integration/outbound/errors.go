@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // Errors that callers can test for.
@@ -78,9 +80,7 @@ func (c *Client) statusError(r Request, res *http.Response, body io.Reader) erro
 	if to := res.Header.Get("Location"); res.StatusCode/100 == 3 && to != "" {
 		message = "it redirects to " + c.config.Key.redact(to) + ", and redirects are not followed: set the URL to the target"
 	}
-	if len(message) > maxStatusText {
-		message = strings.ToValidUTF8(message[:maxStatusText], "")
-	}
+	message = truncate.Bytes(message, maxStatusText)
 	return &StatusError{res.StatusCode, message, retryAfter(res.Header), code}
 }
 

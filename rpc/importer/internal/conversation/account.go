@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // This file reports text that looks like a message and is in no record.
@@ -130,7 +131,7 @@ func (a *audit) check(path, text string) {
 	}
 	a.found++
 	if a.found <= maxUnaccounted {
-		a.Problem(strings.TrimPrefix(a.where+", "+records.CutText(path, 200), ", "),
+		a.Problem(strings.TrimPrefix(a.where+", "+truncate.Bytes(path, 200), ", "),
 			"looks like a message and is in no prompt, response or tool result: %q", records.CutLong(text))
 	}
 }

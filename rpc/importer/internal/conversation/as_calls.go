@@ -22,6 +22,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // A callChain translates one chat.
@@ -185,9 +186,9 @@ func (c *callChain) answer(t *records.Turn) *pb.ImportAnswer {
 	described := t.Response.Metadata
 	call := &pb.RecordCallRequest{
 		SessionKey: c.key, PreviousCallId: c.ids[previous], SessionMetadata: c.sessionMetadata(previous == nil),
-		FinishReason: records.CutText(t.Spec.FinishReason, graph.MaxNameBytes),
+		FinishReason: truncate.Bytes(t.Spec.FinishReason, graph.MaxNameBytes),
 		Usage:        withCost(usageValue(t.Spec.Usage), t.Spec.Cost), ServiceTier: t.Spec.Usage.SpecialTier(),
-		Host: records.CutText(t.Spec.Provider, graph.MaxNameBytes),
+		Host: truncate.Bytes(t.Spec.Provider, graph.MaxNameBytes),
 	}
 	if described.FinishReason == "error" {
 		call.Error = cmp.Or(described.Custom["error"], "error")
@@ -288,7 +289,7 @@ func (c *callChain) label(call *pb.RecordCallRequest, t *records.Turn) {
 		}
 		return found
 	}
-	name := func(text string) string { return records.CutText(strings.TrimSpace(text), graph.MaxNameBytes) }
+	name := func(text string) string { return truncate.Bytes(strings.TrimSpace(text), graph.MaxNameBytes) }
 	call.Environment = name(value("environment"))
 	call.Release = name(value("release"))
 	call.Service = name(value("service"))

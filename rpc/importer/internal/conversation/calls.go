@@ -21,6 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // isLoggedCall reports whether a conversation is one request to a model with its result. It is not if it is a row of a
@@ -61,9 +62,9 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 	sent := requestBody(c, call)
 	req := &pb.RecordCallRequest{
 		CallId: recorded.DerivedCallPrefix + id, PreviousCallId: call.previous, Input: jsonValue(sent), Output: jsonValue(body),
-		Model:        records.CutText(cmp.Or(answer.Model, call.settings.Model), graph.MaxNameBytes),
-		Agent:        records.CutText(answer.agent, graph.MaxNameBytes),
-		FinishReason: records.CutText(answer.finish, graph.MaxNameBytes), Error: answer.failure,
+		Model:        truncate.Bytes(cmp.Or(answer.Model, call.settings.Model), graph.MaxNameBytes),
+		Agent:        truncate.Bytes(answer.agent, graph.MaxNameBytes),
+		FinishReason: truncate.Bytes(answer.finish, graph.MaxNameBytes), Error: answer.failure,
 		SessionMetadata: callMetadata(append([]records.Pair{records.Entry(records.FormatKey, s.FormatName)}, session...)),
 		Metadata:        callMetadata(metadata),
 		Host:            answer.host, ServiceTier: answer.billedUsage().SpecialTier(),

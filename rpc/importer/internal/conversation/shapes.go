@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/python"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // UsualKeys maps other spellings and names of a member, as jsonvalue.PlainKey gives them, to the name that the readers use.
@@ -194,13 +195,13 @@ const failurePrefixBytes = 400
 
 // StatesFailure reports whether the output of a tool says that the tool failed.
 func StatesFailure(output string) bool {
-	output = output[len(resultHeader.FindString(records.CutText(output, records.MaxValueBytes))):]
+	output = output[len(resultHeader.FindString(truncate.Bytes(output, records.MaxValueBytes))):]
 	f := jsonvalue.FieldsIn(output)
 	code := cmp.Or(f.Object("metadata").Number("exit_code"), f.Number("exit_code"), f.Number("exitCode"),
 		f.Number("returncode"))
 	exitFailed := code != nil && *code != 0
 	return exitFailed || f.Value("isError") == "true" ||
-		failureText.MatchString(records.CutText(output, failurePrefixBytes))
+		failureText.MatchString(truncate.Bytes(output, failurePrefixBytes))
 }
 
 // withImpliedRoles corrects the roles that only the whole conversation reveals. Without an assistant, a speaker "system"

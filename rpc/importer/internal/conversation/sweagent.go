@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // addTrajectory writes the history of a SWE-agent run. In its text variants a tool call is the action of an assistant
@@ -28,7 +29,7 @@ func (t *Transcript) addTrajectory(history []*Message, steps []json.RawMessage) 
 		}
 		isAction := p.Role == message.Assistant && len(p.ToolCalls) == 0 && strings.TrimSpace(m.action) != ""
 		if isAction {
-			p.ToolCalls = []message.ToolCall{{Name: records.CutText(strings.Fields(m.action)[0], graph.MaxNameBytes),
+			p.ToolCalls = []message.ToolCall{{Name: truncate.Bytes(strings.Fields(m.action)[0], graph.MaxNameBytes),
 				Arguments: m.action}}
 		}
 		t.Add(m)

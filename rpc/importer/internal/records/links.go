@@ -8,6 +8,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // Values in templates and their edges.
@@ -132,7 +133,7 @@ func (s *Session) Agent(spec AgentSpec) *AgentRef {
 	if spec.Role == "" && len(spec.Metadata) == 0 {
 		a.Id = DeriveID(sharedMapping, "agent", spec.Name)
 	} else {
-		a.Role = CutText(spec.Role, graph.MaxNameBytes)
+		a.Role = truncate.Bytes(spec.Role, graph.MaxNameBytes)
 		a.Metadata = make(map[string]string)
 		AddMetadata(a.Metadata, spec.Metadata)
 		a.Id = DeriveID(s.Mapping, "agent", string(graph.Encode(a)))
@@ -188,7 +189,7 @@ func (s *Session) follows(later, earlier *PromptRef) {
 func present(pairs ...string) map[string]string {
 	var m map[string]string
 	for i := 0; i+1 < len(pairs); i += 2 {
-		if value := CutText(pairs[i+1], MaxValueBytes); value != "" {
+		if value := truncate.Bytes(pairs[i+1], MaxValueBytes); value != "" {
 			if m == nil {
 				m = make(map[string]string)
 			}

@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // Limits of imported metadata.
@@ -102,7 +102,7 @@ func FitMetadata(m map[string]string, pairs []Pair, maxEntries, maxBytes int) {
 	for _, p := range pairs {
 		p.Key = strings.ToValidUTF8(p.Key, "\ufffd")
 		p.Value = message.MaskCredentials(strings.ToValidUTF8(p.Value, "\ufffd"), message.InData.Below(p.Key))
-		value := CutText(p.Value, MaxValueBytes)
+		value := truncate.Bytes(p.Value, MaxValueBytes)
 		_, taken := m[p.Key]
 		grown := size + len(p.Key) + len(value)
 		invalidKey := p.Key == "" || len(p.Key) > graph.MaxMetadataKeyBytes
@@ -121,22 +121,8 @@ func FitMetadata(m map[string]string, pairs []Pair, maxEntries, maxBytes int) {
 	}
 }
 
-// CutText returns the longest prefix of s of at most limit bytes that ends between characters.
-func CutText(s string, limit int) string {
-	if len(s) <= limit {
-		return s
-	}
-	for limit > 0 && !utf8.RuneStart(s[limit]) {
-		limit--
-	}
-	return s[:limit]
-}
-
 // CutLong shortens a text for a report.
 func CutLong(s string) string {
 	const limit = 40
-	if len(s) > limit {
-		return CutText(s, limit) + "…"
-	}
-	return s
+	return truncate.BytesMarked(s, limit)
 }

@@ -12,6 +12,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // Placeholders for a text that the graph requires and the file lacks.
@@ -317,10 +318,11 @@ const (
 
 // bounded truncates a text to a limit, and reports the truncation. The record is kept, so references to it stay valid.
 func (s *Session) bounded(where, text string, limit int) string {
-	if len(text) > limit {
-		s.Problem(s.Position(where), "a text has %d bytes; only the first %d are kept", len(text), limit)
+	if len(text) <= limit {
+		return text
 	}
-	return CutText(text, limit)
+	s.Problem(s.Position(where), "a text has %d bytes; only the first %d are kept", len(text), limit)
+	return truncate.Bytes(text, limit)
 }
 
 // recording returns the recording of a node: the fields that hold a default although the file does not state them. It is

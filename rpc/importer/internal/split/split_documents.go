@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // A documentSplitter reads JSON documents, and a top-level array element by element. After a syntax error it cannot know
@@ -126,7 +126,7 @@ func (s *documentSplitter) value(kind string) (json.RawMessage, string, error) {
 		return nil, "", errIncomplete
 	}
 	s.at = start
-	return nil, "", fmt.Errorf("%q is not a JSON value", records.CutText(string(text), 40))
+	return nil, "", fmt.Errorf("%q is not a JSON value", truncate.Bytes(string(text), 40))
 }
 
 // frame consumes the next value and returns as much of it as fits the limit.

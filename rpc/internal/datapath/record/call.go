@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // call plans a call: it finds the earlier reports, chooses the session, and stores what is new. It returns an error, and
@@ -61,7 +62,7 @@ func (p *planner) call(reported *request.Call, result *Result) error {
 	result.ContinuationToken = request.ContinuationToken(c, response)
 	result.warnIfInOtherSession(d, c, response)
 	if c.UsageProblem != "" {
-		result.Warn(tally.Tokens, recorded.Clip(c.UsageProblem, recorded.MaxErrorBytes/8))
+		result.Warn(tally.Tokens, truncate.Bytes(c.UsageProblem, recorded.MaxErrorBytes/8))
 	}
 	if c.RawStream {
 		result.Warn(recorded.UnreadableReason, "the output is a string of raw stream events, so it was stored as text and its tokens "+

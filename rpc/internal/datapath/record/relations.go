@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // relate plans the edges from a response to its agent and to recalled memories, and from its prompt to a template.
@@ -119,7 +120,7 @@ func (w *callWriter) instantiate(prompt *pb.Node, call *pb.ModelCall, t *request
 		w.notes.Warn(recorded.CutReason, fmt.Sprintf("the template's values were left out: they exceed %d bytes", maxBindingsBytes))
 	} else if len(t.Variables) > 0 && !masksInput(w.draft, prompt, call) {
 		if w.plugins.Text(prompt, "variable_bindings", "template.variables", &values) {
-			properties["variable_bindings"] = recorded.Clip(values, maxBindingsBytes)
+			properties["variable_bindings"] = truncate.Bytes(values, maxBindingsBytes)
 		}
 	}
 	w.draft.Link(prompt.Id, id, pb.EdgeType_EDGE_TYPE_INSTANTIATES, properties)
@@ -152,7 +153,7 @@ func newTemplate(t *request.Template) *pb.Node {
 		data.Metadata = map[string]string{stored.VersionMetadata: t.Version}
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Variables)) {
-		data.Variables = append(data.Variables, &pb.VariableSpec{Name: recorded.Clip(name, len(name))})
+		data.Variables = append(data.Variables, &pb.VariableSpec{Name: truncate.Bytes(name, len(name))})
 		if graph.CheckNode("", n) != nil {
 			data.Variables = data.Variables[:len(data.Variables)-1]
 		}

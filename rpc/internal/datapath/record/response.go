@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 func (w *callWriter) newResponse(promptID string) *pb.Node {
@@ -265,13 +266,13 @@ func (w *callWriter) putResponse(n *pb.Node, c *request.Prepared, withOutput boo
 		if outcome == stored.Failed {
 			key = stored.ErrorMetadata
 		}
-		recorded.AddCustom(n, map[string]string{key: recorded.Clip(c.Error, recorded.MaxErrorBytes)})
+		recorded.AddCustom(n, map[string]string{key: truncate.Bytes(c.Error, recorded.MaxErrorBytes)})
 	}
 	if c.AddsSteps() && c.Choice == 0 {
 		recorded.AddCustom(n, recorded.TopLevelMetadata(request.TokenUsage(c.Usage)))
 	}
 	if c.UsageProblem != "" && c.Choice == 0 {
-		recorded.AddCustom(n, map[string]string{recorded.UsageWarningMetadata: recorded.Clip(c.UsageProblem, recorded.MaxErrorBytes/8)})
+		recorded.AddCustom(n, map[string]string{recorded.UsageWarningMetadata: truncate.Bytes(c.UsageProblem, recorded.MaxErrorBytes/8)})
 	}
 	var l *recorded.Layout
 	field := "output"
@@ -309,7 +310,7 @@ func describeResponse(n *pb.Node, c *request.Prepared, outcome string) {
 	}
 	reason = setCallOutcome(n, outcome, reason)
 	if reason != "" && recorded.MarkStated(n, recorded.FinishField) {
-		metadata.FinishReason = recorded.Clip(reason, graph.MaxNameBytes)
+		metadata.FinishReason = truncate.Bytes(reason, graph.MaxNameBytes)
 	}
 	if slices.Contains(n.Recording.Unstated, recorded.LatencyField) {
 		r.Timestamp = cmp.Or(stored.Timestamp(c.End, c.Start), r.Timestamp)
@@ -419,7 +420,7 @@ func (w *callWriter) labelCall(modelCall *pb.ModelCall, c *request.Prepared) boo
 	isPinned := modelCall.ServiceIndexed && message.WithoutDate(c.RequestedModel) != c.RequestedModel
 	needsRequestedModel := isAlias || isPinned
 	if needsRequestedModel && modelCall.RequestedModel == "" {
-		modelCall.RequestedModel = recorded.Clip(c.RequestedModel, graph.MaxNameBytes)
+		modelCall.RequestedModel = truncate.Bytes(c.RequestedModel, graph.MaxNameBytes)
 		return true
 	}
 	return named || !proto.Equal(before, modelCall.Labels)

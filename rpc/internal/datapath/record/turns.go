@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // storeTurn plans the node of a new turn and returns its id, or "" if a plugin refuses it. answered is the index of the
@@ -157,7 +158,7 @@ func describePrompt(n *pb.Node, c *request.Prepared) {
 	names := message.ToolNames(c.Tools)
 	metadata.ToolsAvailable = nil
 	for _, name := range names[:min(len(names), graph.MaxToolsAvailable)] {
-		metadata.ToolsAvailable = append(metadata.ToolsAvailable, recorded.Clip(name, graph.MaxNameBytes))
+		metadata.ToolsAvailable = append(metadata.ToolsAvailable, truncate.Bytes(name, graph.MaxNameBytes))
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 const (
@@ -40,7 +41,7 @@ func only(entries map[string]string, keys ...string) map[string]string {
 	kept := map[string]string{}
 	for _, key := range keys {
 		if value, ok := entries[key]; ok {
-			kept[key] = Clip(value, MaxDocumentNameBytes)
+			kept[key] = truncate.Bytes(value, MaxDocumentNameBytes)
 		}
 	}
 	return kept

@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // OrderedSettings is [Context.Settings] as JSON text in the order sent.
@@ -71,7 +72,7 @@ func listWarning(reason, what string, names []string) []*pb.Warning {
 	if len(names) == 0 {
 		return nil
 	}
-	return []*pb.Warning{{Reason: reason, Message: what + ": " + Clip(strings.Join(names, ", "), maxListBytes)}}
+	return []*pb.Warning{{Reason: reason, Message: what + ": " + truncate.Bytes(strings.Join(names, ", "), maxListBytes)}}
 }
 
 func missingWarning(names []string) []*pb.Warning {

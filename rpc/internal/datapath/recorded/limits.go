@@ -1,9 +1,5 @@
 package recorded
 
-import (
-	"strings"
-)
-
 // Limits of one call. Sizes are bytes.
 const (
 	MaxMessages        = 10_000
@@ -17,6 +13,3 @@ const (
 	MaxMetadataBytes   = 8 << 10
 	MaxErrorBytes      = 4096
 )
-
-// Clip returns at most the first bytes of a text, as valid UTF-8.
-func Clip(s string, bytes int) string { return strings.ToValidUTF8(s[:min(len(s), bytes)], "") }

@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // Metadata entries that have a meaning.
@@ -75,7 +76,7 @@ const maxCueBytes = 200
 // Cues returns the part of a memory's cues that is matched, or "". The memory may be nil.
 func Cues(m *pb.Memory) string {
 	cues := m.GetMetadata()[CuesMetadata]
-	return strings.TrimSpace(strings.ToValidUTF8(cues[:min(len(cues), maxCueBytes)], ""))
+	return strings.TrimSpace(truncate.Bytes(cues, maxCueBytes))
 }
 
 // WithoutCues returns a copy of metadata without the entries that say when a memory matters.

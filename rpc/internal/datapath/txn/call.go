@@ -3,7 +3,6 @@ package txn
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenantctx"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // Consistency is the consistency level of a read.
@@ -96,7 +96,7 @@ func (c *Call) ReserveReply(bytes int) error {
 // CredentialID returns the id of the caller's credential as it is stored.
 func (c *Call) CredentialID() string {
 	id := c.Identity.CredentialID
-	return strings.ToValidUTF8(id[:min(len(id), graph.MaxNameBytes)], "")
+	return truncate.Bytes(id, graph.MaxNameBytes)
 }
 
 // Caller returns the caller as the quotas of its tenant see it.

@@ -1,9 +1,8 @@
 package txn
 
 import (
-	"strings"
-
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // AtMost refuses a repeated field with too many entries.
@@ -18,12 +17,4 @@ func AtMost(field string, n, most int) error {
 const maxFieldBytes = 512
 
 // ClipField shortens a name or a value for an error.
-func ClipField(s string) string { return Clip(s, maxFieldBytes) }
-
-// Clip cuts a text after a number of bytes, and marks the cut.
-func Clip(s string, most int) string {
-	if len(s) <= most {
-		return s
-	}
-	return strings.ToValidUTF8(s[:most], "") + "…"
-}
+func ClipField(s string) string { return truncate.BytesMarked(s, maxFieldBytes) }

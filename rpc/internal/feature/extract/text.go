@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // tag matches an opening or, with a slash in the name, a closing tag, also with its brackets escaped for JSON or HTML.
@@ -81,7 +82,7 @@ func cutAt(text string, limit int) int {
 			return i + len(separator)
 		}
 	}
-	return len(strings.ToValidUTF8(text[:limit], ""))
+	return len(truncate.Bytes(text, limit))
 }
 
 var plainQuotes = strings.NewReplacer("‘", "'", "’", "'", "“", `"`, "”", `"`)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // minLineChars is the size of the shortest item.
@@ -195,5 +196,5 @@ func clip(text string, chars int) string {
 	if utf8.RuneCountInString(text) <= chars {
 		return text
 	}
-	return string([]rune(text)[:max(chars-1, 0)]) + "…"
+	return truncate.RunesMarked(text, max(chars-1, 0))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // An InputKey identifies a document, a memory or a prompt version across sessions.
@@ -127,7 +128,7 @@ func MayHaveSource(v graph.View, session graph.Position, source string) (bool, e
 // documents are too many, or cannot be looked up: the index is incomplete, or the source may be a shortened name.
 func SessionsWithSource(st *txn.Snapshot, source string) (map[graph.Position]bool, error) {
 	index, err := names.Open(st)
-	if err != nil || !index.IsComplete() || strings.HasSuffix(source, ellipsis) {
+	if err != nil || !index.IsComplete() || strings.HasSuffix(source, truncate.Ellipsis) {
 		return nil, err
 	}
 	groups := []iter.Seq2[stored.Node, error]{index.UnkeyedDocuments(source)}

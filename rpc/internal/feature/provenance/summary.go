@@ -9,25 +9,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // maxTextRunes bounds each text of a reply.
 const maxTextRunes = 240
 
-const ellipsis = "…"
-
-// shorten cuts a text after maxTextRunes characters, and marks the cut with an ellipsis. It copies a shortened text, so
-// that the original can be freed.
-func shorten(text string) string {
-	runes := 0
-	for i := range text {
-		runes++
-		if runes > maxTextRunes {
-			return strings.Clone(text[:i]) + ellipsis
-		}
-	}
-	return text
-}
+func shorten(text string) string { return truncate.RunesMarked(text, maxTextRunes) }
 
 // Summarize returns what a reply shows of a node.
 func Summarize(n *pb.Node) *pb.ProvenanceNode {

@@ -25,6 +25,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // Graph is what the service needs of a [txn.Engine].
@@ -142,7 +143,7 @@ func find(v graph.View, traceID, spanID string) (*pb.Node, error) {
 		// This loop only tests whether the trace has any span. If so, the error names the span instead of the trace,
 		// with the span id cut to a bounded length and to valid UTF-8.
 		for _, err := range t.Spans("") {
-			missing = cmp.Or(err, stored.NotFound("span", "Span", id+"/"+strings.ToValidUTF8(spanID[:min(len(spanID), graph.MaxNameBytes)], "")))
+			missing = cmp.Or(err, stored.NotFound("span", "Span", id+"/"+truncate.Bytes(spanID, graph.MaxNameBytes)))
 			break
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 const (
@@ -37,8 +38,8 @@ func (a *agentNames) of(e *entry) (_ string, err error) {
 		}
 		metadata = n.GetResponse().GetMetadata().GetCustom()
 	}
-	node := firstRunes(metadata[nodeMetadata], maxStepNameRunes)
-	speaker := firstRunes(metadata[stored.NameMetadata], maxStepNameRunes)
+	node := truncate.Runes(metadata[nodeMetadata], maxStepNameRunes)
+	speaker := truncate.Runes(metadata[stored.NameMetadata], maxStepNameRunes)
 	isPrebuilt := node == "agent" || node == "model"
 	switch {
 	case !isPrebuilt:
@@ -68,7 +69,7 @@ func (a *agentNames) graphOf(call graph.Position, node string) (string, error) {
 			return "", err
 		}
 		if below == node {
-			return firstRunes(s.Name, maxStepNameRunes), nil
+			return truncate.Runes(s.Name, maxStepNameRunes), nil
 		}
 		below = s.Name
 		id = s.ParentSpanId

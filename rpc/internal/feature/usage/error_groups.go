@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 const (
@@ -33,7 +35,7 @@ func errorGroup(message string) string { return errorGroupKeeping(message, nil) 
 func typicalError(messages []string) (typical string) {
 	counts := map[string]int{}
 	for _, message := range messages {
-		words := errorWord.FindAllString(firstRunes(message, maxErrorRunes), -1)
+		words := errorWord.FindAllString(truncate.Runes(message, maxErrorRunes), -1)
 		for _, word := range slices.Compact(slices.Sorted(slices.Values(words))) {
 			counts[word]++
 		}
@@ -52,7 +54,7 @@ func typicalError(messages []string) (typical string) {
 
 // errorGroupKeeping is errorGroup, but keeps the words that have a count.
 func errorGroupKeeping(message string, kept map[string]int) string {
-	group := errorWord.ReplaceAllStringFunc(firstRunes(message, maxErrorRunes), func(word string) string {
+	group := errorWord.ReplaceAllStringFunc(truncate.Runes(message, maxErrorRunes), func(word string) string {
 		if kept[word] == 0 && (identifier.MatchString(word) || looksRandom(word)) {
 			return "*"
 		}

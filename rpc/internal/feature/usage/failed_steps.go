@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/changes"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // maxStepNameRunes bounds the name of a span in a cell.
@@ -24,7 +25,7 @@ func (f *fact) setOtherFailure(s *pb.StoredSpan) {
 	}
 	f.start = min(f.time, s.StartTime.AsTime().UnixNano())
 	f.kind = otherFailure
-	f.label = firstRunes(s.Name, maxStepNameRunes)
+	f.label = truncate.Runes(s.Name, maxStepNameRunes)
 	f.totals = single(true, 0, false)
 	f.setSpanLabels(s)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 var callKindNames = [numCallKinds]string{chatCall: "chat", embeddingCall: "embedding", rerankCall: "rerank"}
@@ -83,7 +84,7 @@ func (l *listing) describeCall(ctx context.Context, e *entry, n *pb.Node) (*pb.C
 		Agent: agent, Template: template.name, TemplateVersion: template.version,
 		Environment: e.environment, Release: e.release, CallMetadata: n.GetResponse().GetMetadata().GetCustom(),
 		Scores: row.Scores, CacheCause: e.cacheCause, LostTokens: row.LostTokens, LostCost: row.LostCost,
-		Output: firstRunes(n.GetResponse().GetContent(), excerptRunes), Archived: stored.IsArchived(n),
+		Output: truncate.Runes(n.GetResponse().GetContent(), excerptRunes), Archived: stored.IsArchived(n),
 		ListedTraceId: stored.TraceOrTurnID(n), ArrivedAt: graph.Timestamp(e.arrived), Service: e.service,
 		RequestedModel: e.requested(), Outcome: stored.Outcome(n),
 	}
@@ -97,7 +98,7 @@ func (l *listing) describeCall(ctx context.Context, e *entry, n *pb.Node) (*pb.C
 		s.TimeToFirstTokenMs = new(c[firstTokenSum])
 	}
 	if s.Failed {
-		s.Error = firstRunes(errorOf(n), maxErrorRunes)
+		s.Error = truncate.Runes(errorOf(n), maxErrorRunes)
 		delete(s.CallMetadata, stored.ErrorMetadata)
 	}
 	return s, cmp.Or(err, otherErr)

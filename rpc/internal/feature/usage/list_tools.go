@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 const (
@@ -106,10 +107,7 @@ func excerpt(text, substring string) string {
 		_, size := utf8.DecodeRuneInString(text)
 		text = text[size:]
 	}
-	part := firstRunes(text, excerptRunes)
-	if len(part) < len(text) {
-		part += "…"
-	}
+	part := truncate.RunesMarked(text, excerptRunes)
 	if skip > 0 {
 		part = "…" + part
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // Limits of a session summary.
@@ -187,7 +188,7 @@ func (r *Reader) addBeginning(s *pb.SessionSummary, at graph.Position) error {
 			return err
 		}
 		if !stored.IsSynthetic(n.GetPrompt().GetMetadata().GetCustom()) {
-			s.FirstPrompt = firstRunes(n.GetPrompt().GetContent(), firstPromptRunes)
+			s.FirstPrompt = truncate.Runes(n.GetPrompt().GetContent(), firstPromptRunes)
 			break
 		}
 		skipped++
@@ -196,19 +197,6 @@ func (r *Reader) addBeginning(s *pb.SessionSummary, at graph.Position) error {
 		}
 	}
 	return nil
-}
-
-// firstRunes returns the first n characters of a text. It copies them, so that a page does not keep long texts in
-// memory.
-func firstRunes(text string, n int) string {
-	var runes []rune
-	for _, r := range text {
-		runes = append(runes, r)
-		if len(runes) == n {
-			break
-		}
-	}
-	return string(runes)
 }
 
 // addLastActivity sets LastActivityAt, ignoring asides. The environments of the summary must be set already.

@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 const (
@@ -166,9 +167,9 @@ func (s *step) countSpan(v *store.NodeVersion, sign int64) {
 	end := max(start, span.EndTime.AsTime().UnixNano())
 	w := stepWriter{to: s, sign: sign, traceStep: traceStep{
 		Place: graph.Place{Time: start, Position: v.Position}, trace: traceKeyOf(span.TraceId), session: v.Session,
-		isSpan: true, name: firstRunes(span.Name, maxTraceTextRunes), arrived: arrivalOf(n),
+		isSpan: true, name: truncate.Runes(span.Name, maxTraceTextRunes), arrived: arrivalOf(n),
 	}}
-	attribute := func(key string) string { return firstRunes(span.Attributes[key], maxTraceTextRunes) }
+	attribute := func(key string) string { return truncate.Runes(span.Attributes[key], maxTraceTextRunes) }
 	if span.SpanId != stored.LangfuseRootPrefix+span.TraceId {
 		w.observationType = stored.ObservationType(attribute("langfuse.observation.type"), span.Kind)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // maxTraceIDs bounds the field trace_ids.
@@ -296,7 +297,7 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 	}
 	if !l.req.WithoutContent {
 		failure, _ := d.node(row.failure)
-		t.Error = firstRunes(errorOf(failure), excerptRunes)
+		t.Error = truncate.Runes(errorOf(failure), excerptRunes)
 		question, answer := exchange.Texts(asked, root)
 		t.Question = l.shorten(question)
 		t.Answer = l.shorten(answer)
@@ -321,9 +322,9 @@ func (l *traceListing) turnsOf(trace recorded.Trace, session graph.Position, roo
 
 func (l *traceListing) shorten(text string) string {
 	if l.req.WholeTexts {
-		return recorded.Clip(text, graph.MaxContentBytes)
+		return truncate.Bytes(text, graph.MaxContentBytes)
 	}
-	return firstRunes(text, excerptRunes)
+	return truncate.Runes(text, excerptRunes)
 }
 
 // userOf returns the user that the spans of a trace name, or else the user of its session. A selected user is shown

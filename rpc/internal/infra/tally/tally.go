@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // The outcomes that are counted, beside the reasons of warnings.
@@ -85,17 +86,14 @@ func (t *Tally) AddCall(s Sender, outcome, nodeID string) {
 }
 
 func (t *Tally) row(rows Rows, s Sender) *peerpb.SenderCounts {
-	s = Sender{shorten(s.Service), shorten(cmp.Or(s.Instrumentation, t.Instrumentation))}
+	s.Service = truncate.Bytes(s.Service, graph.MaxNameBytes)
+	s.Instrumentation = truncate.Bytes(cmp.Or(s.Instrumentation, t.Instrumentation), graph.MaxNameBytes)
 	if rows[s] == nil && len(rows) >= MaxSenders {
 		s = Sender{Service: OtherService}
 	}
 	row := rows.row(s)
 	row.LastSeen = t.now
 	return row
-}
-
-func shorten(name string) string {
-	return strings.ToValidUTF8(name[:min(len(name), graph.MaxNameBytes)], "")
 }
 
 // End adds the counts to the table. err is the error of the whole request.

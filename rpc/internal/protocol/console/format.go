@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // absent stands for a value that is not known.
@@ -139,7 +140,7 @@ func clip(text string, limit int) (string, bool) {
 	if len(text) <= limit {
 		return text, false
 	}
-	return strings.ToValidUTF8(text[:limit], ""), true
+	return truncate.Bytes(text, limit), true
 }
 
 // link returns the relative URL of a page about an id.

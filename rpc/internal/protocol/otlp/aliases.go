@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // A target is what an attribute identifies.
@@ -189,11 +190,11 @@ func (s *span) identify() ingest.Scope {
 	search.addAll("", s.attributes, 0)
 	search.addAll("", s.droppedHeaders, 0)
 	search.addAll(requestPath+".", s.request, 1)
-	s.keyOwner = clip(search.best[keyOwnerTarget].value, graph.MaxNameBytes)
+	s.keyOwner = truncate.Bytes(search.best[keyOwnerTarget].value, graph.MaxNameBytes)
 	session := search.best[sessionTarget]
 	user := search.best[userTarget]
 	sc := ingest.Scope{
-		Session: session.value, SessionRank: session.rank, User: clip(user.value, graph.MaxNameBytes), UserRank: user.rank,
+		Session: session.value, SessionRank: session.rank, User: truncate.Bytes(user.value, graph.MaxNameBytes), UserRank: user.rank,
 		Agent: search.best[agentTarget].value,
 	}
 	if s.partial {
@@ -216,7 +217,7 @@ const (
 func (s *span) resourceUser() string {
 	search := aliasSearch{aliases: s.aliases, builtIn: aliasTable}
 	search.addAll("", s.resource, 0)
-	return clip(search.best[userTarget].value, graph.MaxNameBytes)
+	return truncate.Bytes(search.best[userTarget].value, graph.MaxNameBytes)
 }
 
 func (a *aliasSearch) addAll(prefix string, members object, depth int) {

@@ -20,6 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/python"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // Limits of one attribute value, structured or JSON text.
@@ -103,7 +104,9 @@ func (o object) value(keys ...string) any {
 func (o object) text(keys ...string) string { return message.JSONText(o.value(keys...)) }
 
 // name is text, cut to the length of a name.
-func (o object) name(keys ...string) string { return clip(o.text(keys...), graph.MaxNameBytes) }
+func (o object) name(keys ...string) string {
+	return truncate.Bytes(o.text(keys...), graph.MaxNameBytes)
+}
 
 // decoded returns a value that may be structured or JSON text. Other text is returned as it is.
 func (o object) decoded(keys ...string) any { return decoded(o.value(keys...)) }
@@ -194,8 +197,6 @@ func checkShape(text string) error {
 	}
 	return nil
 }
-
-func clip(s string, bytes int) string { return strings.ToValidUTF8(s[:min(len(s), bytes)], "") }
 
 // timeOf returns the zero time for 0, which means unknown.
 func timeOf(nanos uint64) time.Time {

@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // call returns the report of a model span. Each field comes from the first convention that has it.
@@ -85,7 +86,7 @@ func (s *span) call() *request.Call {
 func (s *span) callID(r reply) string {
 	id := cmp.Or(s.text(responseID), r.id)
 	if len(id) > graph.MaxNameBytes && s.isLiteLLM() { // it encrypts the ids of the Responses API, and their beginnings differ
-		return clip(id, graph.MaxNameBytes)
+		return truncate.Bytes(id, graph.MaxNameBytes)
 	}
 	return s.short("the response id", id)
 }
@@ -97,7 +98,7 @@ var modelMembers = []string{"model", "model_name", "modelId", "model_id"}
 // finishReasons returns the finish reason of each choice.
 func (s *span) finishReasons() (reasons []string) {
 	for _, v := range asList(s.attributes.decoded("gen_ai.response.finish_reasons")) {
-		reasons = append(reasons, clip(message.JSONText(v), graph.MaxNameBytes))
+		reasons = append(reasons, truncate.Bytes(message.JSONText(v), graph.MaxNameBytes))
 	}
 	return reasons
 }

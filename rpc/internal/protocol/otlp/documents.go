@@ -9,6 +9,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // The members of a document that hold its id and its source.
@@ -82,9 +83,9 @@ func (s *span) document(item any) *pb.Document {
 	d.Score = s.score(firstValue(outer.value("score"), o.value("score"), metadata.value("score", "relevance_score")))
 	if max(len(d.Id), len(d.Source)) > recorded.MaxDocumentNameBytes || len(d.Text) > recorded.MaxPartBytes {
 		s.warn(cutByServer, "a document has an id, a source or a text that is too long")
-		d.Id = clip(d.Id, recorded.MaxDocumentNameBytes)
-		d.Source = clip(d.Source, recorded.MaxDocumentNameBytes)
-		d.Text = clip(d.Text, recorded.MaxPartBytes)
+		d.Id = truncate.Bytes(d.Id, recorded.MaxDocumentNameBytes)
+		d.Source = truncate.Bytes(d.Source, recorded.MaxDocumentNameBytes)
+		d.Text = truncate.Bytes(d.Text, recorded.MaxPartBytes)
 	}
 	return d
 }

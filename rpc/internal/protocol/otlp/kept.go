@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // Limits of a kept span. They leave space in its node for its documents and for what plugins add.
@@ -235,7 +236,7 @@ func shorten(text string, bytes int) string {
 	}
 	v := decoded(text)
 	if _, isText := v.(string); isText {
-		return clip(text, bytes)
+		return truncate.Bytes(text, bytes)
 	}
 	for share := bytes; share > 0; share /= 2 { // escapes take more than they are counted for
 		left := share
@@ -252,7 +253,7 @@ func beginning(v any, left *int) any {
 	*left -= framing
 	switch v := v.(type) {
 	case string:
-		text := clip(v, max(0, *left-*left/8))
+		text := truncate.Bytes(v, max(0, *left-*left/8))
 		*left -= len(text) + len(text)/8
 		return text
 	case []any:

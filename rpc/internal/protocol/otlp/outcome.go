@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // ending describes how a span ended, from its status, its attributes and its last exception.
@@ -67,7 +68,7 @@ func (s *span) setOutcome(l *ingest.Link, run *request.Execution) {
 		s.decide(e)
 	}
 	l.Failed = s.outcome == stored.Failed
-	l.Error = clip(s.errorText(), maxErrorBytes)
+	l.Error = truncate.Bytes(s.errorText(), maxErrorBytes)
 	l.SentStatus = s.sentStatus
 	l.TimedOut = s.timedOut
 	if stored.IsInterruption(s.outcome) {

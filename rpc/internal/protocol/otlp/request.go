@@ -22,6 +22,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/dataset"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
 
@@ -79,7 +80,7 @@ func (r *Request) HasRejected() bool { return r.Rejected > 0 }
 // Reject counts items as rejected. With 0 it only warns.
 func (r *Request) Reject(items int, spanID string, err error) {
 	r.Rejected += int64(items)
-	w := &pb.Warning{Reason: refused, Message: clip(err.Error(), 300)}
+	w := &pb.Warning{Reason: refused, Message: truncate.Bytes(err.Error(), 300)}
 	if items == 0 {
 		r.Warn(spanID, w, true)
 		return
@@ -367,7 +368,7 @@ func (r *Request) addEvent(s *span, body any, repeats map[string]int) {
 	case s.id == "":
 		r.Reject(1, "", fmt.Errorf("%s needs a trace id and a span id to be joined with its call", s.name))
 	default:
-		f.Instrumentation = clip(r.counter.sender.Instrumentation, graph.MaxNameBytes)
+		f.Instrumentation = truncate.Bytes(r.counter.sender.Instrumentation, graph.MaxNameBytes)
 		r.batch.AddFragment(s.traceID, f)
 	}
 }

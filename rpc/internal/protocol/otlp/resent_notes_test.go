@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // editTexts replaces each attribute that is a text.
@@ -44,7 +45,7 @@ var spanNotes = map[string]func(s *tracepb.Span, input []message.Message){
 		dropFlattened(s, func(index int) bool { return index >= min(6, len(input)-1) })
 	},
 	"cut-off values": func(s *tracepb.Span, _ []message.Message) {
-		editTexts(s, func(_, text string) string { return clip(text, 120) })
+		editTexts(s, func(_, text string) string { return truncate.Bytes(text, 120) })
 	},
 	"credentials": func(s *tracepb.Span, _ []message.Message) {
 		editTexts(s, func(key, text string) string {

@@ -15,6 +15,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // The attributes under which a span keeps its events, its links, and a status message that is not its error.
@@ -55,7 +56,7 @@ func (s *span) residue(raw *tracepb.Span, c *request.Call, documents []*pb.Docum
 	if links != nil {
 		a[linksKey] = links
 	}
-	if s.status != "" && s.status != clip(s.errorText(), maxErrorBytes) {
+	if s.status != "" && s.status != truncate.Bytes(s.errorText(), maxErrorBytes) {
 		a[statusKey] = s.status
 	}
 	if c == nil && documents == nil || ingest.HasReason(s.warnings, unreadable) {

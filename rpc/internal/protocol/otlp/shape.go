@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // Limits of the search in one span.
@@ -72,7 +73,7 @@ type position struct {
 }
 
 func (p position) below(name string, parent object) position {
-	p.path += clip(name, graph.MaxNameBytes) + "."
+	p.path += truncate.Bytes(name, graph.MaxNameBytes) + "."
 	p.words = wordsOf(name)
 	p.parent = parent
 	p.depth++

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // readContent sets the input and the output of a call, and the other fields that can be found only by the shape of
@@ -135,7 +136,7 @@ func (s *span) useFoundOutput(c *request.Call) {
 	case hasOnlyInput && e.answerText != "" && !s.partial:
 		c.Output = []message.Message{message.NewText(message.Assistant, e.answerText)}
 	}
-	if len(c.Output) == 1 && e.answer == nil && (printedObject.MatchString(strings.ReplaceAll(clip(c.Output[0].Text(), maxPrintedBytes), `\n`, ""))) {
+	if len(c.Output) == 1 && e.answer == nil && (printedObject.MatchString(strings.ReplaceAll(truncate.Bytes(c.Output[0].Text(), maxPrintedBytes), `\n`, ""))) {
 		s.warn(unreadable, "the output is a printed object, and is kept as text; send it as a JSON message")
 	}
 	if len(c.Output) == 1 && isOpaque(c.Output[0]) {

@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // A span holds the state of one OTLP span during its translation.
@@ -186,13 +187,13 @@ func (s *span) ownAgent() string {
 	if name == "" && s.attributes.value("langfuse.observation.type", "mlflow.spanType") != nil {
 		name = s.name
 	}
-	return clip(name, graph.MaxNameBytes)
+	return truncate.Bytes(name, graph.MaxNameBytes)
 }
 
 // link returns the link of a span of a kind.
 func (s *span) link(k kind) *ingest.Link {
 	l := &ingest.Link{
-		Span: s.id, Parent: s.parentID, Name: clip(s.name, maxErrorBytes), Kind: s.keptKind(k), Start: s.start, End: s.end,
+		Span: s.id, Parent: s.parentID, Name: truncate.Bytes(s.name, maxErrorBytes), Kind: s.keptKind(k), Start: s.start, End: s.end,
 	}
 	if k != modelSpan { // the request of a call may name its user
 		l.Scope = s.scope()

@@ -10,6 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // execution returns the run of a tool span, or nil if it is a hand-off or stands for several runs.
@@ -23,7 +24,7 @@ func (s *span) execution() *request.Execution {
 	if e.Name == "" && strings.HasPrefix(s.name, "handoff to ") || e.Name == "(merged tools)" {
 		return nil
 	}
-	e.Name = cmp.Or(e.Name, clip(strings.TrimPrefix(s.name, "execute_tool "), graph.MaxNameBytes))
+	e.Name = cmp.Or(e.Name, truncate.Bytes(strings.TrimPrefix(s.name, "execute_tool "), graph.MaxNameBytes))
 	e.ToolCallID = cmp.Or(e.ToolCallID, a.object("metadata").name("lc_tool_call_id"))
 	arguments := s.value(toolArguments)
 	result := s.value(toolResult)

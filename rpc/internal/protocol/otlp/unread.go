@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // bookkeeping has the endings of members that describe a message, and that a model does not read.
@@ -39,7 +40,7 @@ func (s *span) checkUnread(c *request.Call, rest object) {
 	key := unreadMember(c, messages)
 	s.unaligned = s.unaligned || key != ""
 	if key != "" && !c.Incomplete {
-		s.doubt("a message in " + clip(key, 100) + " has a member that was not read")
+		s.doubt("a message in " + truncate.Bytes(key, 100) + " has a member that was not read")
 		c.Incomplete = true
 	}
 }

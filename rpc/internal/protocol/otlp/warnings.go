@@ -9,6 +9,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // The reasons of warnings. They are the values of a metric's label, and docs/reference/rules/recording.md lists them.
@@ -46,7 +47,7 @@ const maxWarnings = 16
 
 // warn adds a warning. Its message goes to the exporter and to the log, so it names attributes but quotes no content.
 func (s *span) warn(reason, format string, args ...any) {
-	message := clip(fmt.Sprintf(format, args...), 300)
+	message := truncate.Bytes(fmt.Sprintf(format, args...), 300)
 	if len(s.warnings) < maxWarnings && !slices.ContainsFunc(s.warnings, func(w *pb.Warning) bool { return w.Message == message }) {
 		s.warnings = append(s.warnings, &pb.Warning{Reason: reason, Message: message})
 	}
@@ -84,5 +85,5 @@ func (s *span) short(what, text string) string {
 	if len(text) > graph.MaxNameBytes {
 		s.warn(cutByServer, "%s was cut to %d bytes", what, graph.MaxNameBytes)
 	}
-	return clip(text, graph.MaxNameBytes)
+	return truncate.Bytes(text, graph.MaxNameBytes)
 }

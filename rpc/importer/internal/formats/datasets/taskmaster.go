@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // Taskmaster reads dialogs with the annotations of Taskmaster-4:
@@ -63,10 +64,10 @@ func (Taskmaster) Read(it *input.Item, out *records.Builder) error {
 
 // longEntry splits a text into metadata entries that are short enough not to be truncated: key, key.2, key.3, ….
 func longEntry(key, text string) []records.Pair {
-	pairs := []records.Pair{records.Entry(key, records.CutText(text, records.MaxValueBytes))}
+	pairs := []records.Pair{records.Entry(key, truncate.Bytes(text, records.MaxValueBytes))}
 	for text = text[len(pairs[0].Value):]; text != "" && utf8.ValidString(text); text = text[len(pairs[len(pairs)-1].Value):] {
 		pairs = append(pairs, records.Entry(fmt.Sprintf("%s.%d", key, len(pairs)+1),
-			records.CutText(text, records.MaxValueBytes)))
+			truncate.Bytes(text, records.MaxValueBytes)))
 	}
 	return pairs
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // WhoAndWhen reads the data set Who&When: logs of agents that discuss a question, with the mistake labelled. The name of
@@ -130,7 +131,7 @@ func roleIn(text string) string {
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		if line != "" && !strings.HasPrefix(line, "#") {
-			return records.CutText(line, graph.MaxNameBytes)
+			return truncate.Bytes(line, graph.MaxNameBytes)
 		}
 	}
 	return ""

@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jinja"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // PromptSource reads promptsource's files: YAML with dataset, subset and, under templates, Jinja texts of the form
@@ -50,7 +51,7 @@ func (PromptSource) Read(it *input.Item, out *records.Builder) error {
 			return nil
 		}
 		if err != nil {
-			out.Problem("", "%s; nothing after it can be read", records.CutText(err.Error(), 200))
+			out.Problem("", "%s; nothing after it can be read", truncate.Bytes(err.Error(), 200))
 			return nil
 		}
 		if len(document.Content) == 0 {

@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
@@ -46,7 +47,7 @@ func (OTLP) Read(it *input.Item, out *records.Builder) error {
 		traces := &tracecollector.ExportTraceServiceRequest{}
 		logs := &logscollector.ExportLogsServiceRequest{}
 		if err := cmp.Or(otlp.DecodeJSON(currentOTLP(f), traces), otlp.DecodeJSON(f.Pick("resourceLogs").Encode(), logs)); err != nil {
-			out.Problem(where, "is not an OTLP export request: %s", records.CutText(err.Error(), 200))
+			out.Problem(where, "is not an OTLP export request: %s", truncate.Bytes(err.Error(), 200))
 			continue
 		}
 		for _, resource := range traces.ResourceSpans {

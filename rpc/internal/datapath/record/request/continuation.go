@@ -22,6 +22,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // A shortened replaces the part of a call's input that repeats an earlier call.
@@ -113,7 +114,7 @@ func Expand(d *txn.Draft, c *Call) *Call {
 	s := *c.Shortened
 	whole := *c
 	id, _, _ := strings.Cut(s.token, ".")
-	earlier := d.Node(recorded.Clip(id, graph.MaxIDBytes))
+	earlier := d.Node(truncate.Bytes(id, graph.MaxIDBytes))
 	before := stored.Call(earlier)
 	if before == nil || before.Partial {
 		return nil

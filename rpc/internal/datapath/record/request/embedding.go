@@ -10,6 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // EmbeddingSpan validates an embedding call, and returns the span that stores it.
@@ -32,7 +33,7 @@ func EmbeddingSpan(c *Call) (*Span, error) {
 	sender := tally.Sender{Service: c.Service}
 	kept := &pb.StoredSpan{
 		TraceId: c.TraceID, SpanId: c.SpanID, Name: "embeddings", Kind: "embedding", Model: c.Model, TokenUsage: tokens,
-		StartTime: stored.Timestamp(c.Start), EndTime: stored.Timestamp(c.End), Failed: c.Error != "", Error: recorded.Clip(c.Error, recorded.MaxErrorBytes),
+		StartTime: stored.Timestamp(c.Start), EndTime: stored.Timestamp(c.End), Failed: c.Error != "", Error: truncate.Bytes(c.Error, recorded.MaxErrorBytes),
 		Agent: c.Agent, Host: c.Host, Labels: c.Labels.Or(recorded.Labels{}).Stored(),
 	}
 	if outcome := c.Outcome(); kept.Failed && stored.IsInterruption(outcome) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // HandoffTarget returns the agent to which a tool call transfers control, or "". Frameworks offer the model one tool
@@ -22,7 +23,7 @@ func HandoffTarget(name, arguments string) string {
 	}
 	var named string
 	if target == "agent" && json.Unmarshal(members["agent_name"], &named) == nil {
-		return recorded.Clip(named, graph.MaxNameBytes)
+		return truncate.Bytes(named, graph.MaxNameBytes)
 	}
 	if len(members) > 0 {
 		return ""

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // An Ending is a sender's report of how a step ended.
@@ -104,7 +104,7 @@ func (e Ending) signal() string {
 
 // headline returns the first line of the message, without the stack trace that LangChain appends to it.
 func (e Ending) headline() string {
-	line, _, _ := strings.Cut(recorded.Clip(e.Message, maxHeadlineBytes), "\n")
+	line, _, _ := strings.Cut(truncate.Bytes(e.Message, maxHeadlineBytes), "\n")
 	line, _, _ = strings.Cut(line, "Traceback (most recent call last)")
 	return strings.TrimSpace(line)
 }

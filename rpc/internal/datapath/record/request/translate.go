@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // maxJSONDepth bounds the nesting of the JSON values in a request.
@@ -162,8 +163,8 @@ func (c *Call) describe(asked message.Billing, output message.Response, stated m
 	c.Incomplete = cmp.Or(message.Referenced(c.Parameters), output.Referenced) != "" ||
 		slices.ContainsFunc(c.Input, message.Message.HasPlaceholder)
 	name, version := message.StoredPrompt(c.Parameters)
-	c.PromptName = recorded.Clip(name, graph.MaxNameBytes)
-	c.PromptVersion = recorded.Clip(version, graph.MaxNameBytes)
+	c.PromptName = truncate.Bytes(name, graph.MaxNameBytes)
+	c.PromptVersion = truncate.Bytes(version, graph.MaxNameBytes)
 	c.ServiceTier = message.ServiceTier(c.ServiceTier, output.ServiceTier, stated.Tier, asked.Tier)
 	c.HourWrites = cmp.Or(stated.HourWrites, output.HourWrites)
 	if c.HourWrites == 0 && !stated.NoLongWrites && !output.NoLongWrites {

@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // An attempt is the relation of an execution to the execution that decided the outcome of an invocation.
@@ -94,7 +95,7 @@ func (w Writer) complete(n *pb.Node, e *request.Execution) *pb.Node {
 		if t.Metadata == nil {
 			t.Metadata = map[string]string{}
 		}
-		cause := recorded.Clip(cmp.Or(e.Error, stored.UnstatedError), recorded.MaxErrorBytes)
+		cause := truncate.Bytes(cmp.Or(e.Error, stored.UnstatedError), recorded.MaxErrorBytes)
 		recorded.AddMissing(t.Metadata, map[string]string{stored.ExecutionErrorMetadata: cause})
 	}
 	if a == laterAttempt {
@@ -142,7 +143,7 @@ func (w Writer) interrupt(n *pb.Node, e *request.Execution, outcome string) *pb.
 		if t.Metadata == nil {
 			t.Metadata = map[string]string{}
 		}
-		recorded.AddMissing(t.Metadata, map[string]string{stored.SentErrorMetadata: recorded.Clip(e.Error, recorded.MaxErrorBytes)})
+		recorded.AddMissing(t.Metadata, map[string]string{stored.SentErrorMetadata: truncate.Bytes(e.Error, recorded.MaxErrorBytes)})
 	}
 	stored.AddKey(n, executionDigest(w.draft, e))
 	if !w.plugins.Node(n, nil, "tool_executions") {

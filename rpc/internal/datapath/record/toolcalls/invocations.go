@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // A Writer plans the invocations of one call or execution.
@@ -132,8 +133,8 @@ func (w Writer) StoreHosted(response *pb.Node, m message.Message, field string) 
 		if run.Name == "" || len(r.ToolInvocationIds) >= recorded.MaxToolCalls {
 			continue
 		}
-		run.ID = recorded.Clip(run.ID, graph.MaxNameBytes)
-		run.Name = recorded.Clip(run.Name, graph.MaxNameBytes)
+		run.ID = truncate.Bytes(run.ID, graph.MaxNameBytes)
+		run.Name = truncate.Bytes(run.Name, graph.MaxNameBytes)
 		n := newTool(w.draft, response, run.ToolCall)
 		n.GetToolInvocation().Metadata = map[string]string{recorded.HostedMetadata: "true"}
 		if run.Result != nil {

@@ -6,13 +6,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // errConcurrentArchival means that another caller has advanced the session's archival.
@@ -73,10 +73,7 @@ func (a *Archiver) recordError(ctx context.Context, id string, problem error) {
 		return
 	}
 	next := proto.CloneOf(s.Archive)
-	next.Problem = problem.Error()
-	if len(next.Problem) > maxProblemBytes {
-		next.Problem = strings.ToValidUTF8(next.Problem[:maxProblemBytes], "")
-	}
+	next.Problem = truncate.Bytes(problem.Error(), maxProblemBytes)
 	if err := a.config.Graph.Step(ctx, &logpb.SetArchive{State: next}); err != nil {
 		a.config.Logger.Debug("could not record an archival error", "session", id, "error", err)
 	}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -17,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // The steps of a [logpb.Erasure].
@@ -286,10 +286,7 @@ func (w *Worker) advance(ctx context.Context, e *logpb.Erasure) (stuck bool) {
 	}
 	if err != nil {
 		w.blocked = fmt.Errorf("erasure %s: %w", e.Name, err)
-		problem = err.Error()
-		if len(problem) > maxProblemBytes {
-			problem = strings.ToValidUTF8(problem[:maxProblemBytes], "")
-		}
+		problem = truncate.Bytes(err.Error(), maxProblemBytes)
 	}
 	if problem == e.Problem || e.Step == done {
 		return problem != ""
