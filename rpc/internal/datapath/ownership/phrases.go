@@ -3,9 +3,10 @@ package ownership
 // This file cuts a text into phrases, by which a part of it is recognized in any other text.
 
 import (
-	"strconv"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 const (
@@ -56,16 +57,14 @@ func appendPhrases(hashes []uint64, text []byte) []uint64 {
 
 // decodeEscaped decodes the first character of a text, which may be escaped.
 func decodeEscaped(text []byte) (r rune, size int) {
-	const unicodeEscape = len(`\u0000`)
 	switch {
 	case text[0] != '\\' || len(text) == 1:
 		return utf8.DecodeRune(text)
 	case text[1] == 'n' || text[1] == 'r' || text[1] == 't':
 		return ' ', 2
-	case text[1] == 'u' && len(text) >= unicodeEscape:
-		if code, err := strconv.ParseUint(string(text[2:unicodeEscape]), 16, 16); err == nil {
-			return rune(code), unicodeEscape
-		}
+	}
+	if unit, ok := rawjson.CodeUnit(text); ok {
+		return unit, rawjson.CodeUnitBytes
 	}
 	return ' ', 1
 }

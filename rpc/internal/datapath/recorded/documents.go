@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"iter"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -16,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // Limits of documents.
@@ -210,10 +210,11 @@ func Unescaped(text string) iter.Seq2[rune, ByteRange] {
 			i += size
 			wasEscaped := escaped
 			escaped = r == '\\'
-			if wasEscaped && r == 'u' && i+4 <= len(text) {
-				if unit, err := strconv.ParseUint(text[i:i+4], 16, 16); err == nil {
-					r = rune(unit)
-					i += 4
+			if wasEscaped && r == 'u' {
+				backslash := i - len(`\u`)
+				if unit, ok := rawjson.CodeUnit(text[backslash:]); ok {
+					r = unit
+					i = backslash + rawjson.CodeUnitBytes
 				}
 			}
 			switch {

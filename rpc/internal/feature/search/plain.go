@@ -7,8 +7,9 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // maxNesting is how many levels of strings within strings are resolved.
@@ -77,7 +78,7 @@ func unescapeStrings(text string, depth int) string {
 			}
 			i = end
 		case b == '\\':
-			if r, size := unicodeEscape(text[i:]); size > 1 {
+			if r, size := rawjson.UnicodeEscape(text[i:]); size > 0 {
 				out.WriteString(text[copied:i])
 				out.WriteRune(r)
 				copied, i = i+size, i+size-1
@@ -126,7 +127,7 @@ func unescape(literal string) string {
 			out, rest = append(out, rest...), ""
 		} else if i := strings.IndexByte(`ntrbf"'/\`, rest[1]); i >= 0 {
 			out, rest = append(out, "\n\t\r\b\f\"'/\\"[i]), rest[2:]
-		} else if r, size := unicodeEscape(rest); size > 1 {
+		} else if r, size := rawjson.UnicodeEscape(rest); size > 0 {
 			out, rest = utf8.AppendRune(out, r), rest[size:]
 		} else if r, multibyte, tail, err := strconv.UnquoteChar(rest, 0); err == nil && multibyte {
 			out, rest = utf8.AppendRune(out, r), tail
@@ -156,26 +157,4 @@ func fromLatin1(b []byte) string {
 		b = b[size:]
 	}
 	return out.String()
-}
-
-// unicodeEscape decodes \uXXXX or a surrogate pair at the start of a text. If the text begins with neither, it returns
-// the backslash and the size 1.
-func unicodeEscape(text string) (r rune, size int) {
-	const length = len(`\u0000`)
-	unit := func(s string) rune {
-		if len(s) >= length && s[:2] == `\u` {
-			if n, err := strconv.ParseUint(s[2:length], 16, 16); err == nil {
-				return rune(n)
-			}
-		}
-		return -1
-	}
-	r = unit(text)
-	if r < 0 {
-		return '\\', 1
-	}
-	if pair := utf16.DecodeRune(r, unit(text[length:])); pair != utf8.RuneError {
-		return pair, 2 * length
-	}
-	return r, length
 }

@@ -12,7 +12,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 const (
@@ -331,26 +332,18 @@ func (r *Reader) escape() ([]byte, rune, error) {
 	}
 	n := 2
 	if b[1] == 'u' {
-		n = 6
+		n = rawjson.CodeUnitBytes
 	}
 	if b, err = r.in.Peek(n); err != nil {
 		return nil, 0, cut(err)
 	}
 	raw := bytes.Clone(b)
-	if n == 6 {
-		c, err := strconv.ParseUint(string(raw[2:]), 16, 16)
-		if err != nil {
-			return nil, 0, syntax("%q in a string", raw)
-		}
-		r.skip(n)
-		return raw, rune(c), nil
-	}
-	at := bytes.IndexByte([]byte(`"\/bfnrt`), raw[1])
-	if at < 0 {
+	c, size := rawjson.Unescape(raw)
+	if size == 0 {
 		return nil, 0, syntax("%q in a string", raw)
 	}
 	r.skip(n)
-	return raw, rune("\"\\/\b\f\n\r\t"[at]), nil
+	return raw, c, nil
 }
 
 // Text returns the next value, an ASCII string, as a stream. The Reader must not be used until the stream has ended.

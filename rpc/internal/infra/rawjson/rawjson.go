@@ -6,12 +6,9 @@ package rawjson
 
 import (
 	"bytes"
-	"encoding/hex"
 	"encoding/json"
 	"iter"
 	"strings"
-	"unicode/utf16"
-	"unicode/utf8"
 )
 
 // Members yields the members of an object in their order. It yields nothing for any other value.
@@ -66,46 +63,18 @@ func String(raw []byte) (s string, ok bool) {
 	var b strings.Builder
 	b.Grow(len(text))
 	for {
-		plain, escaped, found := bytes.Cut(text, []byte{'\\'})
+		plain, _, found := bytes.Cut(text, []byte{'\\'})
 		b.Write(plain)
 		if !found {
 			return b.String(), true
 		}
-		r, size := unescape(escaped)
+		r, size := Unescape(text[len(plain):])
 		if size == 0 {
 			return "", false
 		}
 		b.WriteRune(r)
-		text = escaped[size:]
+		text = text[len(plain)+size:]
 	}
-}
-
-// unescape decodes what follows a backslash. size is 0 if it is invalid. A lone surrogate becomes U+FFFD.
-func unescape(text []byte) (r rune, size int) {
-	if len(text) > 0 {
-		if at := strings.IndexByte(`"\/bfnrt`, text[0]); at >= 0 {
-			return rune("\"\\/\b\f\n\r\t"[at]), 1
-		}
-	}
-	r, ok := codeUnit(text)
-	if !ok {
-		return 0, 0
-	}
-	if utf16.IsSurrogate(r) && len(text) > 5 && text[5] == '\\' {
-		if low, ok := codeUnit(text[6:]); ok && utf16.DecodeRune(r, low) != utf8.RuneError {
-			return utf16.DecodeRune(r, low), 11
-		}
-	}
-	return r, 5
-}
-
-func codeUnit(text []byte) (r rune, ok bool) {
-	var unit [2]byte
-	if len(text) < 5 || text[0] != 'u' {
-		return 0, false
-	}
-	_, err := hex.Decode(unit[:], text[1:5])
-	return rune(unit[0])<<8 | rune(unit[1]), err == nil
 }
 
 // Value decodes a scalar to nil, a bool, a string or a json.Number. An object or an array stays a json.RawMessage.
