@@ -68,7 +68,9 @@ func resolve() (s3.Access, source) {
 		Region:   cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 	}
 	if id, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"); id != "" || secret != "" {
-		// With only one of the two, requests are unsigned, as in the first release.
+		if id == "" || secret == "" {
+			return a, failing("the environment", errors.New("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither"))
+		}
 		return a, static("the environment", id, secret, os.Getenv("AWS_SESSION_TOKEN"))
 	}
 	p, err := loadProfile(cmp.Or(os.Getenv("AWS_PROFILE"), defaultProfile))

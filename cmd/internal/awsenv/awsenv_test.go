@@ -148,16 +148,16 @@ func TestSourcesAndTheirPrecedence(t *testing.T) {
 }
 
 func TestWithoutASourceRequestsAreUnsigned(t *testing.T) {
-	for _, settings := range []string{"AWS_EC2_METADATA_DISABLED=true", "AWS_ACCESS_KEY_ID=env", "AWS_SECRET_ACCESS_KEY=canary"} {
-		isolate(t, settings)
-		if got, err := put(t); got != "" || err != nil {
-			t.Errorf("%s: got %q, %v", settings, got, err)
-		}
+	isolate(t, "AWS_EC2_METADATA_DISABLED=true")
+	if got, err := put(t); got != "" || err != nil {
+		t.Errorf("got %q, %v", got, err)
 	}
 }
 
 func TestAFailingSourceIsNamedAndNotSkipped(t *testing.T) {
 	for _, c := range []struct{ settings, want string }{
+		{"AWS_ACCESS_KEY_ID=env", "set both"},
+		{"AWS_SECRET_ACCESS_KEY=canary", "set both"},
 		{"AWS_PROFILE=typo", `profile "typo"`},
 		{"AWS_PROFILE=cycle", "cycle"},
 		{"AWS_PROFILE=mfa", "mfa_serial"},
