@@ -44,6 +44,7 @@ const (
 	yaml       = "go.yaml.in/yaml/v3"
 	compress   = "github.com/klauspost/compress"
 	minioS3    = "github.com/minio/minio-go/v7"
+	awsSDK     = "github.com/aws/aws-sdk-go-v2"
 	gofakes3   = "github.com/johannesboyne/gofakes3"
 	tink       = "github.com/tink-crypto/tink-go/v2"
 	term       = "golang.org/x/term"
@@ -117,7 +118,8 @@ var layers = map[string]layer{
 		dirs: []string{"rpc", "cluster", "fsm", "graph", "proto", "deploy"},
 		modules: []string{
 			protobuf, grpcModule, googleRPC, prometheus, hclog, otel, otelProto, logr, xnet, raft, hdr,
-			cobra, pflag, goPretty, progress, term, udiff, yaml, parquet, excelize, minioS3, "gopkg.in/ini.v1",
+			cobra, pflag, goPretty, progress, term, udiff, yaml, parquet, excelize, minioS3,
+			awsSDK, awsSDK + "/config", awsSDK + "/credentials", "github.com/aws/smithy-go",
 		},
 		testDirs:    []string{"jepsen"},
 		testModules: []string{promCommon, uuid, gofakes3},

@@ -1,5 +1,5 @@
 // Package awsenv resolves the S3 endpoint, region and credentials from the standard AWS environment variables and shared
-// configuration files.
+// configuration files, through the AWS SDK.
 //
 // It selects one credential source and never falls back from a source that is configured but fails, which would change
 // the caller's identity. It sends no request until a bucket needs credentials.
@@ -7,7 +7,7 @@ package awsenv
 
 import (
 	"cmp"
-	"crypto/tls"
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -18,6 +18,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/endpointcreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
+	"github.com/aws/smithy-go/logging"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/s3"
@@ -25,13 +32,12 @@ import (
 
 // Access returns the S3 settings of this process. An invalid credential source fails each request with its cause.
 func Access() s3.Access {
-	a, src := resolve()
 	roots, err := caBundle(os.Getenv("AWS_CA_BUNDLE"))
+	a, src := resolve(roots)
 	if err != nil {
-		src = failing("AWS_CA_BUNDLE", err)
+		src = failing(fmt.Errorf("AWS_CA_BUNDLE: %w", err))
 	}
-	a.RootCAs = roots
-	a.Provider = credentials.New(&cache{source: src, roots: roots, now: time.Now})
+	a.Provider = credentials.New(&cache{source: src, now: time.Now})
 	return a
 }
 
@@ -56,59 +62,112 @@ func caBundle(file string) (*x509.CertPool, error) {
 
 // A source is one way to obtain credentials.
 type source struct {
-	name  string
-	fetch func(*credentials.CredContext) (credentials.Value, error)
+	fetch func(context.Context) (credentials.Value, error)
 	// optional marks a source that was assumed, not configured. Until it first succeeds, requests are unsigned.
 	optional bool
 }
 
-func resolve() (s3.Access, source) {
+func resolve(roots *x509.CertPool) (s3.Access, source) {
 	a := s3.Access{
 		Endpoint: cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL")),
 		Region:   cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
+		RootCAs:  roots,
 	}
-	if id, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"); id != "" || secret != "" {
-		if id == "" || secret == "" {
-			return a, failing("the environment", errors.New("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither"))
-		}
-		return a, static("the environment", id, secret, os.Getenv("AWS_SESSION_TOKEN"))
-	}
-	p, err := loadProfile(cmp.Or(os.Getenv("AWS_PROFILE"), defaultProfile))
-	if err != nil {
-		return a, failing("the shared configuration", err)
-	}
-	a.Endpoint = cmp.Or(a.Endpoint, p.keys["endpoint_url"])
-	a.Region = cmp.Or(a.Region, p.keys["region"])
+	id, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
 	switch {
-	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
-		return a, webIdentity(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), os.Getenv("AWS_ROLE_ARN"), a.Region)
-	case p.hasCredentials():
-		return a, p.source(a.Region, 0)
-	case os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "", os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "":
-		return a, source{name: "the container role", fetch: new(credentials.IAM).RetrieveWithCredContext}
+	case id != "" && secret != "":
+		return a, static(id, secret, os.Getenv("AWS_SESSION_TOKEN"))
+	case id != "" || secret != "": // the SDK would skip them, and use another identity
+		return a, failing(errors.New("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither"))
 	}
-	if endpoint, optional := metadataEndpoint(a.Endpoint); endpoint != "" {
-		return a, instanceRole(endpoint, optional)
+	cfg, err := load(context.Background(), roots)
+	if err != nil {
+		return a, failing(err)
 	}
-	return a, static("no source", "", "", "")
+	a.Endpoint = cmp.Or(a.Endpoint, aws.ToString(cfg.BaseEndpoint))
+	a.Region = cfg.Region
+	if usesInstanceRole(cfg) && !allowsInstanceRole(a.Endpoint) {
+		return a, static("", "", "")
+	}
+	return a, source{
+		fetch:    func(ctx context.Context) (credentials.Value, error) { return fetch(ctx, roots, a.Endpoint) },
+		optional: usesInstanceRole(cfg) && os.Getenv(metadataVariable) == "",
+	}
 }
 
-// metadataEndpoint returns the URL of the EC2 instance metadata service, or "" if it must not be used. The default address
-// is used only for a bucket at AWS, since no other service accepts an instance role's credentials.
-func metadataEndpoint(s3Endpoint string) (endpoint string, optional bool) {
+// fetch loads the configuration anew, because the SDK would keep a profile's keys forever, and others until they expire.
+func fetch(ctx context.Context, roots *x509.CertPool, s3Endpoint string) (credentials.Value, error) {
+	cfg, err := load(ctx, roots)
+	if err != nil {
+		return credentials.Value{}, err
+	}
+	if usesInstanceRole(cfg) && !allowsInstanceRole(s3Endpoint) {
+		return credentials.Value{}, errors.New("the profile no longer has credentials")
+	}
+	c, err := cfg.Credentials.Retrieve(ctx)
+	if err != nil {
+		return credentials.Value{}, fmt.Errorf("%s: %w", sourceName(cfg), err)
+	}
+	return credentials.Value{
+		AccessKeyID: c.AccessKeyID, SecretAccessKey: c.SecretAccessKey, SessionToken: c.SessionToken,
+		Expiration: c.Expires, SignerType: credentials.SignatureV4,
+	}, nil
+}
+
+// sourceName names the source that the SDK has chosen, which its errors do not.
+func sourceName(cfg aws.Config) string {
+	switch {
+	case usesInstanceRole(cfg):
+		return "the instance role"
+	case aws.IsCredentialsProvider(cfg.Credentials, (*endpointcreds.Provider)(nil)):
+		return "the container role"
+	case aws.IsCredentialsProvider(cfg.Credentials, (*stscreds.WebIdentityRoleProvider)(nil)):
+		return "the web identity"
+	}
+	return "the profile"
+}
+
+// requestTimeout bounds one request for credentials.
+const requestTimeout = 15 * time.Second
+
+// load reads the environment and the shared files. Its client uses a proxy only for https, so that it discloses no token.
+// Package outbound is unsuitable, because it blocks metadata addresses.
+func load(ctx context.Context, roots *x509.CertPool) (aws.Config, error) {
+	client := awshttp.NewBuildableClient().WithTimeout(requestTimeout).WithTransportOptions(func(t *http.Transport) {
+		t.DisableKeepAlives = true
+		if roots != nil {
+			t.TLSClientConfig.RootCAs = roots.Clone() // the SDK adds to it
+		}
+		t.Proxy = func(r *http.Request) (*url.URL, error) {
+			if r.URL.Scheme != "https" {
+				return nil, nil
+			}
+			return http.ProxyFromEnvironment(r)
+		}
+	})
+	return config.LoadDefaultConfig(ctx,
+		config.WithHTTPClient(client),
+		config.WithEndpointCredentialOptions(func(o *endpointcreds.Options) { o.HTTPClient = client }),
+		config.WithDefaultRegion("us-east-1"),
+		config.WithDefaultsMode(aws.DefaultsModeLegacy), // the mode auto would ask the metadata service at once
+		config.WithLogger(logging.Nop{}),
+	)
+}
+
+// usesInstanceRole reports whether the SDK has found no source but its last resort.
+func usesInstanceRole(cfg aws.Config) bool {
+	return aws.IsCredentialsProvider(cfg.Credentials, (*ec2rolecreds.Provider)(nil))
+}
+
+const metadataVariable = "AWS_EC2_METADATA_SERVICE_ENDPOINT"
+
+// allowsInstanceRole reports whether the EC2 instance metadata service may be used. Its default address is used only for a
+// bucket at AWS, since no other service accepts an instance role's credentials.
+func allowsInstanceRole(s3Endpoint string) bool {
 	if strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true") {
-		return "", false
+		return false
 	}
-	if endpoint := os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"); endpoint != "" {
-		return strings.TrimRight(endpoint, "/"), false
-	}
-	if s3Endpoint != "" && !atAWS(s3Endpoint) {
-		return "", false
-	}
-	if strings.EqualFold(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"), "IPv6") {
-		return "http://[fd00:ec2::254]", true
-	}
-	return credentials.DefaultIAMRoleEndpoint, true
+	return os.Getenv(metadataVariable) != "" || s3Endpoint == "" || atAWS(s3Endpoint)
 }
 
 func atAWS(endpoint string) bool {
@@ -116,64 +175,12 @@ func atAWS(endpoint string) bool {
 	return err == nil && strings.HasSuffix(strings.TrimSuffix(strings.ToLower(u.Hostname()), ".cn"), ".amazonaws.com")
 }
 
-func instanceRole(endpoint string, optional bool) source {
-	role := &credentials.IAM{Endpoint: endpoint, Client: newClient(metadataTimeout, nil)}
-	return source{name: "the instance role", fetch: role.RetrieveWithCredContext, optional: optional}
-}
-
-// webIdentity exchanges the token in a file for a role. It reads the file for each exchange, since Kubernetes rotates it.
-func webIdentity(tokenFile, roleARN, region string) source {
-	if roleARN == "" && atAWS(stsEndpoint(region)) {
-		return failing("the web identity", errors.New("AWS_WEB_IDENTITY_TOKEN_FILE requires AWS_ROLE_ARN"))
-	}
-	role := &credentials.IAM{Endpoint: stsEndpoint(region)}
-	role.EKSIdentity.TokenFile = tokenFile
-	role.EKSIdentity.RoleARN = roleARN
-	return source{name: "the web identity", fetch: role.RetrieveWithCredContext}
-}
-
-func stsEndpoint(region string) string {
-	if endpoint := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_STS"), os.Getenv("AWS_ENDPOINT_URL")); endpoint != "" {
-		return endpoint
-	}
-	switch {
-	case region == "":
-		return credentials.DefaultSTSRoleEndpoint
-	case strings.HasPrefix(region, "cn-"):
-		return "https://sts." + region + ".amazonaws.com.cn"
-	}
-	return "https://sts." + region + ".amazonaws.com"
-}
-
 // static returns fixed keys. With empty keys, requests are unsigned.
-func static(name, id, secret, token string) source {
-	return source{name: name, fetch: credentials.NewStaticV4(id, secret, token).GetWithContext}
+func static(id, secret, token string) source {
+	keys := credentials.NewStaticV4(id, secret, token)
+	return source{fetch: func(context.Context) (credentials.Value, error) { return keys.GetWithContext(nil) }}
 }
 
-func failing(name string, err error) source {
-	return source{name: name, fetch: func(*credentials.CredContext) (credentials.Value, error) { return credentials.Value{}, err }}
-}
-
-// Timeouts of one request for credentials.
-const (
-	metadataTimeout = 2 * time.Second
-	requestTimeout  = 15 * time.Second
-)
-
-// newClient returns a client for credential endpoints. Package outbound is unsuitable, because it blocks metadata
-// addresses. The client follows no redirect and uses a proxy only for https, so that it discloses no token.
-func newClient(timeout time.Duration, roots *x509.CertPool) *http.Client {
-	transport := &http.Transport{
-		DisableKeepAlives: true, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots},
-		Proxy: func(r *http.Request) (*url.URL, error) {
-			if r.URL.Scheme != "https" {
-				return nil, nil
-			}
-			return http.ProxyFromEnvironment(r)
-		},
-	}
-	return &http.Client{
-		Timeout: timeout, Transport: transport,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
+func failing(err error) source {
+	return source{fetch: func(context.Context) (credentials.Value, error) { return credentials.Value{}, err }}
 }

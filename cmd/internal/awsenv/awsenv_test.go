@@ -1,6 +1,7 @@
 package awsenv
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -40,6 +41,7 @@ func fakeAWS(w http.ResponseWriter, r *http.Request) {
 	case path == "/container" && authorization == "file-token":
 		asJSON("container")
 	case path == "/latest/api/token":
+		w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "300")
 		_, _ = io.WriteString(w, "imds")
 	case path == roles && imdsV2:
 		_, _ = io.WriteString(w, "role")
@@ -56,7 +58,7 @@ func fakeAWS(w http.ResponseWriter, r *http.Request) {
 
 var files = map[string]string{
 	"token":       "file-token",
-	"invalid":     "[default\naws_secret_access_key canary",
+	"half":        "[default]\naws_secret_access_key = canary\n",
 	"credentials": "[named]\naws_access_key_id = named\naws_secret_access_key = canary\n",
 	"default":     "[default]\naws_access_key_id = default\naws_secret_access_key = canary\n",
 	"config": `[default]
@@ -155,16 +157,18 @@ func TestWithoutASourceRequestsAreUnsigned(t *testing.T) {
 }
 
 func TestAFailingSourceIsNamedAndNotSkipped(t *testing.T) {
+	empty := httptest.NewServer(http.NotFoundHandler())
+	defer empty.Close()
 	for _, c := range []struct{ settings, want string }{
 		{"AWS_ACCESS_KEY_ID=env", "set both"},
 		{"AWS_SECRET_ACCESS_KEY=canary", "set both"},
-		{"AWS_PROFILE=typo", `profile "typo"`},
+		{"AWS_PROFILE=typo", "profile, typo"},
 		{"AWS_PROFILE=cycle", "cycle"},
-		{"AWS_PROFILE=mfa", "mfa_serial"},
-		{"AWS_SHARED_CREDENTIALS_FILE=DIR/invalid", "not a valid INI file"},
+		{"AWS_PROFILE=mfa", "MFA"},
+		{"AWS_SHARED_CREDENTIALS_FILE=DIR/half", "partial credentials"},
 		{web + "AWS_WEB_IDENTITY_TOKEN_FILE=DIR/missing", "web identity"},
-		{"AWS_CONTAINER_CREDENTIALS_FULL_URI=URL/container", "container role: 403"},
-		{"AWS_EC2_METADATA_SERVICE_ENDPOINT=URL/other", "instance role: 403"},
+		{"AWS_CONTAINER_CREDENTIALS_FULL_URI=URL/container", "container role"},
+		{"AWS_EC2_METADATA_SERVICE_ENDPOINT=" + empty.URL, "instance role"},
 	} {
 		isolate(t, c.settings)
 		if _, err := put(t); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "canary") {
@@ -173,15 +177,27 @@ func TestAFailingSourceIsNamedAndNotSkipped(t *testing.T) {
 	}
 }
 
-// The function under test only chooses an address; it sends nothing.
+func TestAProfileIsReadAgain(t *testing.T) {
+	isolate(t, "AWS_PROFILE=named")
+	_, src := resolve(nil)
+	rotated := strings.Replace(files["credentials"], "= named", "= rotated", 1)
+	if err := os.WriteFile(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), []byte(rotated), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if v, err := src.fetch(t.Context()); err != nil || v.AccessKeyID != "rotated" || !v.Expiration.IsZero() {
+		t.Errorf("got key %q until %v, %v", v.AccessKeyID, v.Expiration, err)
+	}
+}
+
+// The function under test only decides; it sends nothing.
 func TestTheDefaultMetadataAddressIsOnlyForBucketsAtAWS(t *testing.T) {
 	isolate(t, "AWS_EC2_METADATA_SERVICE_ENDPOINT=")
 	for endpoint, want := range map[string]bool{
 		"": true, "https://s3.eu-west-1.amazonaws.com": true, "https://s3.cn-north-1.amazonaws.com.cn": true,
 		"http://127.0.0.1:9000": false, "https://s3.amazonaws.com.example": false,
 	} {
-		if got, _ := metadataEndpoint(endpoint); (got != "") != want {
-			t.Errorf("S3 endpoint %q: got metadata endpoint %q", endpoint, got)
+		if got := allowsInstanceRole(endpoint); got != want {
+			t.Errorf("S3 endpoint %q: got %t", endpoint, got)
 		}
 	}
 }
@@ -193,7 +209,7 @@ func TestCredentialsAreRefreshedBeforeTheyExpire(t *testing.T) {
 	issued := 0
 	provider := credentials.New(&cache{now: func() time.Time { return now }, source: source{
 		optional: true,
-		fetch: func(*credentials.CredContext) (credentials.Value, error) {
+		fetch: func(context.Context) (credentials.Value, error) {
 			if failure != nil {
 				return credentials.Value{}, failure
 			}

@@ -1,7 +1,7 @@
 package awsenv
 
 import (
-	"crypto/x509"
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -19,7 +19,6 @@ const (
 // cache is a [credentials.Provider] that refreshes credentials after four fifths of their lifetime. If a refresh fails, it
 // serves the old ones until they expire. The [credentials.Credentials] around it serializes all calls.
 type cache struct {
-	roots     *x509.CertPool
 	source    source
 	now       func() time.Time
 	value     credentials.Value
@@ -31,11 +30,11 @@ func (c *cache) IsExpired() bool { return !c.now().Before(c.refreshAt) }
 func (c *cache) Retrieve() (credentials.Value, error) { return c.RetrieveWithCredContext(nil) }
 
 func (c *cache) RetrieveWithCredContext(caller *credentials.CredContext) (credentials.Value, error) {
-	cc := &credentials.CredContext{Client: newClient(requestTimeout, c.roots)}
-	if caller != nil {
-		cc.Context = caller.Context
+	ctx := context.Background()
+	if caller != nil && caller.Context != nil {
+		ctx = caller.Context
 	}
-	v, err := c.source.fetch(cc)
+	v, err := c.source.fetch(ctx)
 	lacksKey := v.AccessKeyID == "" || v.SecretAccessKey == ""
 	if err == nil && !v.SignerType.IsAnonymous() && lacksKey {
 		err = errors.New("it returned no access key")
@@ -54,7 +53,7 @@ func (c *cache) RetrieveWithCredContext(caller *credentials.CredContext) (creden
 		c.value = credentials.Value{SignerType: credentials.SignatureAnonymous}
 		c.refreshAt = now.Add(retryInterval)
 	default:
-		return credentials.Value{}, fmt.Errorf("get AWS credentials from %s: %w", c.source.name, err)
+		return credentials.Value{}, fmt.Errorf("get AWS credentials: %w", err)
 	}
 	return c.value, nil
 }
