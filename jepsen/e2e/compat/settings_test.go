@@ -208,7 +208,7 @@ func observeS3(t *testing.T, p program) (observed []string) {
 }
 
 func TestSettingsGuardReportsIgnoredVariables(t *testing.T) {
-	ignored := []string{"GRPC_MAX_CALLS", "DB_PATH", "AWS_SECRET_ACCESS_KEY", "VAULT_API_KEY", "MEMORY_GRAPH_CONFIG"}
+	ignored := []string{"GRPC_MAX_CALLS", "DB_PATH", "AWS_SESSION_TOKEN", "VAULT_API_KEY", "MEMORY_GRAPH_CONFIG"}
 	p := altered(t, "unset "+strings.Join(ignored, " ")+`; exec "$real" "$@"`)
 	got := strings.Join(missing(baseline(t, "settings"), observeSettings(t, p)), "\n")
 	for _, name := range ignored {
