@@ -346,12 +346,14 @@ func (x *Exchange) Texts(asked stored.Node, root *pb.Node) (question, answer str
 
 func (x *Exchange) questionText(asked stored.Node) string {
 	input := x.outerText().Input
-	prompt := x.promptOf(asked)
 	text := mainText(input, questionMembers)
+	if text != "" && !isStructured(input) {
+		return text
+	}
+	prompt := x.promptOf(asked)
 	// An argument may also be an id or an option.
-	isConfirmed := len(strings.Fields(text)) > 1 && quotes(prompt, text)
-	if isConfirmed || !isStructured(input) {
-		return cmp.Or(text, prompt)
+	if len(strings.Fields(text)) > 1 && quotes(prompt, text) {
+		return text
 	}
 	return cmp.Or(prompt, text)
 }

@@ -96,6 +96,11 @@ func (l *traceListing) reply() (reply *pb.ListTracesResponse, err error) {
 	if err := l.find(); err != nil {
 		return nil, err
 	}
+	mark, err := stored.First(stored.Lookup(l.View, recorded.AnyIncompleteKey()))
+	if err != nil {
+		return nil, err
+	}
+	l.hasIncomplete = mark != nil
 	reply.Traces, reply.NextPageToken, err = tracePage(&l.traceSearch, kindTraceTime, l.describe)
 	if err != nil {
 		return nil, err
@@ -127,6 +132,8 @@ type traceListing struct {
 	neighbors *neighbors
 	// hasTurns is true once a trace of this page has turns.
 	hasTurns bool
+	// hasIncomplete is false if no trace of the tenant is incomplete, which saves a lookup for each.
+	hasIncomplete bool
 }
 
 // takeTotal returns a pointer that holds the number of matches once find has run, or nil if no total is wanted. If the
@@ -284,7 +291,9 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 		PromptId: asked.GetResponse().GetPromptId(), ResponseId: exchange.Answer.GetId(), RootSpanId: stored.Span(root).GetSpanId(),
 		Archived: stored.IsArchived(root) || stored.IsArchived(exchange.Answer.Node), ArrivedAt: graph.Timestamp(row.arrived),
 	}
-	t.Incomplete, err = trace.Incomplete()
+	if l.hasIncomplete {
+		t.Incomplete, err = trace.Incomplete()
+	}
 	if err != nil {
 		return nil, err
 	}
