@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
@@ -49,6 +50,42 @@ func (s *scorer) batchSize() int {
 	return 1
 }
 
+// checkAll checks each page of the selection as it arrives. Unlike a listing before the visits, it reads each trace only once.
+func (f *follower) checkAll(ctx context.Context) error {
+	req := proto.CloneOf(f.Selection)
+	req.Limit = checkBatchSize // the next page waits until these scores are indexed
+	req.WholeTexts = true
+	req.WithoutContent = false
+	seen := map[string]bool{} // a trace that is still arriving may be on two pages
+	for page, err := range client.Pages(ctx, f.traces.ListTraces, req, grpc.MaxCallRecvMsgSize(maxReplyBytes)) {
+		if err != nil {
+			return err
+		}
+		for _, text := range page.Warnings {
+			f.caller.Warn(Warning{Text: text})
+		}
+		var batch []*candidate
+		f.batch.traces = map[string]*pb.TraceSummary{}
+		for _, t := range page.Traces {
+			if seen[t.TraceId] {
+				continue
+			}
+			c := &candidate{id: t.TraceId}
+			c.update(t)
+			batch = append(batch, c)
+			f.batch.traces[c.id] = t
+			seen[c.id] = true
+		}
+		if err := f.visitBatch(ctx, batch, f.warnOfFailure); err != nil {
+			return err
+		}
+		if page.NextPageToken != "" && !f.options.DryRun {
+			f.caller.Progress("trace %d", len(seen))
+		}
+	}
+	return nil
+}
+
 // An attempt is the result of [scorer.score].
 type attempt struct {
 	outcome Outcome
@@ -63,7 +100,7 @@ func (a attempt) endsBatch() bool {
 // scoreBatch returns an attempt for each candidate, up to the first that ends the batch.
 func (s *scorer) scoreBatch(ctx context.Context, batch []*candidate) (attempts []attempt) {
 	defer func() { s.batch = checkBatch{} }()
-	if s.judge.IsCheck() {
+	if s.judge.IsCheck() && s.batch.traces == nil {
 		s.readAhead(ctx, batch)
 	}
 	for _, c := range batch {

@@ -78,6 +78,12 @@ func KindOf(variables []string) Kind {
 	return OfAnswers
 }
 
+// ReadsSessions reports whether a name is that of a usable judge of conversations.
+func ReadsSessions(ctx context.Context, conn grpc.ClientConnInterface, name string) bool {
+	j, err := judge.Load(ctx, conn, name)
+	return err == nil && j.ReadsSessions()
+}
+
 // ErrNoEndpoint means that a judge needs a model, and the options name no endpoint.
 var ErrNoEndpoint = errors.New("no model endpoint")
 

@@ -317,7 +317,7 @@ func (s *scorer) compare(found traceScores) {
 	if found.own == nil || len(found.reviews) == 0 {
 		return
 	}
-	s.report.Agreement = cmp.Or(s.report.Agreement, &Agreement{counted: map[string]bool{}})
+	s.report.Agreement = cmp.Or(s.report.Agreement, &Agreement{Unit: s.report.Unit(), counted: map[string]bool{}})
 	judgeBad, judgeKnown := scoring.IsBad(s.judge.Definition, found.own)
 	humanBad, humanKnown := scoring.IsBad(s.reviewDefinition, found.reviews...)
 	c := comparison{known: judgeKnown && humanKnown, agrees: judgeBad == humanBad, humanBad: humanBad}

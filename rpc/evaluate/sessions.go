@@ -39,6 +39,23 @@ func (s *scorer) readSession(ctx context.Context, id string) (read session, _ er
 	return read, nil
 }
 
+// withoutStale removes the judge's score if the session has had another number of turns since.
+func (read session) withoutStale(found traceScores) traceScores {
+	if judged := found.own.GetMetadata().GetStructValue().GetFields()["turns"]; int(judged.GetNumberValue()) != read.Turns {
+		found.own = nil
+	}
+	return found
+}
+
+// isCovered is [traceScores.cover] for the present state of a trace or a session. An archived session keeps its score.
+func (s *scorer) isCovered(ctx context.Context, c *candidate, found traceScores) (bool, error) {
+	if !s.report.OfSessions {
+		return found.cover(c.responseID), nil
+	}
+	read, err := s.readSession(ctx, c.id)
+	return read.isArchived || read.withoutStale(found).cover(read.last.GetResponseId()), err
+}
+
 // scoreSession is the part of [scorer.score] for a judge of conversations. A score stands until the session has another number
 // of turns or another last answer.
 func (s *scorer) scoreSession(ctx context.Context, c *candidate, found traceScores) (Outcome, error) {
@@ -53,9 +70,7 @@ func (s *scorer) scoreSession(ctx context.Context, c *candidate, found traceScor
 	case read.isActive:
 		return Running, nil
 	}
-	if judged := found.own.GetMetadata().GetStructValue().GetFields()["turns"]; int(judged.GetNumberValue()) != read.Turns {
-		found.own = nil
-	}
+	found = read.withoutStale(found)
 	if s.keeps(c, found, read.last.ResponseId) {
 		return AlreadyScored, nil
 	}

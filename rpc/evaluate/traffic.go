@@ -148,7 +148,11 @@ func CompareScores(ctx context.Context, conn grpc.ClientConnInterface, model str
 			return nil, err
 		}
 		s.noteOutdated(trace, found.own)
-		if found.cover(trace.responseID) {
+		isCovered, err := s.isCovered(ctx, trace, found)
+		if err != nil {
+			return nil, err
+		}
+		if isCovered {
 			s.compare(found)
 		}
 	}
@@ -162,6 +166,9 @@ func hasEnded(ctx context.Context) bool {
 }
 
 func (f *follower) run(ctx context.Context) error {
+	if f.judge.IsCheck() && f.Sample == 1 && !f.Follow {
+		return f.checkAll(ctx)
+	}
 	var previous error
 	for {
 		began := time.Now()
@@ -279,12 +286,7 @@ func (f *follower) visit(ctx context.Context) error {
 			f.caller.ExpectOutages()
 		}
 		calls := f.caller.Totals().Calls
-		err := f.visitBatch(ctx, batch, func(c *candidate, failure error) {
-			if failure != nil {
-				f.warn(f.report.Unit()+" "+c.id, failure)
-			}
-		})
-		if err != nil {
+		if err := f.visitBatch(ctx, batch, f.warnOfFailure); err != nil {
 			return err
 		}
 		visited += len(batch)
@@ -294,6 +296,12 @@ func (f *follower) visit(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+func (f *follower) warnOfFailure(c *candidate, failure error) {
+	if failure != nil {
+		f.warn(f.report.Unit()+" "+c.id, failure)
+	}
 }
 
 // visitBatch judges the candidates that need it, and updates them. A failure concerns only its candidate, and the error may

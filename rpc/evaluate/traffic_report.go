@@ -93,6 +93,8 @@ type Agreement struct {
 	FoundBad      int      `json:"found_bad"`
 	NotComparable int      `json:"not_comparable,omitempty"`
 	Disagreements []string `json:"disagreements,omitempty"`
+	// Unit is that of the report.
+	Unit string `json:"-"`
 
 	counted map[string]bool
 }

@@ -240,3 +240,17 @@ func TestACheckNeedsNoEndpoint(t *testing.T) {
 		t.Errorf("score run prints:\n%s", got)
 	}
 }
+
+func TestConsoleComparesAJudgeOfConversationsWithReviewsOfSessions(t *testing.T) {
+	s := startReviewed(t)
+	s.putScore(`{"name": "resolved", "value": 1, "source": "user", "call_id": "annotation"}`) // not of the session
+	writer := s.signIn("default", "writer")
+	writer.open("scores?name=resolved").want(200, "No session has both").without("Judge the reviewed")
+	s.putScore(`{"name": "resolved", "value": 0, "source": "user", "session_key": "user"}`)
+	form := writer.open("scores?name=resolved").openLink("Judge the reviewed traces").want(200, "Estimate: 1 model call")
+	form.press("start=1").finish().want(200, "1 scored", "on 0 of 1 session")
+	page := writer.open("scores?name=resolved").want(200, "on 0 of 1 session", "0 of the 1 session")
+	page.openLink("Read disagreement 1").want(200, "Go away.")
+	replayServer(s.api).must(t, `{"session_key": "user", "input": "Please?", "output": "All right."}`, "record")
+	writer.open("scores?name=resolved").want(200, "No session has both")
+}

@@ -58,7 +58,7 @@ func TrafficReport(r *evaluate.TrafficReport) string {
 	fields = append(fields, "skipped because", strings.Join(r.SkipReasons, "; "))
 	fields = append(fields, "replaced", countIfAny(r.Replaced), "outdated", outdatedText(r))
 	if r.Agreement != nil {
-		fields = append(fields, agreementFields(r.Agreement, r.Unit())...)
+		fields = append(fields, agreementFields(r.Agreement)...)
 	}
 	return Fields(fields...) + r.Spending.String()
 }
@@ -74,10 +74,10 @@ func outdatedText(r *evaluate.TrafficReport) string {
 	return strings.Join(examples(lines), "\n") + "\nthese verdicts count until --replace scores them again"
 }
 
-func agreementFields(a *evaluate.Agreement, unit string) (fields []string) {
+func agreementFields(a *evaluate.Agreement) (fields []string) {
 	if a.Reviewed > 0 {
 		fields = append(fields, "agreement", fmt.Sprintf("%d of %s with a human review (%d%%)", a.Agreed,
-			plural.Count(a.Reviewed, unit), 100*a.Agreed/a.Reviewed))
+			plural.Count(a.Reviewed, a.Unit), 100*a.Agreed/a.Reviewed))
 	}
 	if a.ReviewedBad > 0 {
 		fields = append(fields, "found", fmt.Sprintf("%d of the %d that reviewers rated bad", a.FoundBad, a.ReviewedBad))

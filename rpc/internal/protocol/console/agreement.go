@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -14,8 +15,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 )
 
-// disagreementLinks returns the disagreements in lists whose addresses are short enough for a proxy.
+// disagreementLinks returns the disagreements in lists whose addresses are short enough for a proxy. Each session has its own link.
 func disagreementLinks(a *evaluate.Agreement) (links []reference) {
+	if a.Unit == "session" {
+		for i, id := range a.Disagreements {
+			links = append(links, reference{ID: "sessions/" + url.PathEscape(id), Label: "disagreement " + strconv.Itoa(i+1)})
+		}
+		return links
+	}
 	for ids := range slices.Chunk(a.Disagreements, tracesPerPage) {
 		links = append(links, reference{ID: "traces?" + url.Values{"trace_id": ids}.Encode(), Label: plural(len(ids), "disagreement")})
 	}
@@ -27,7 +34,7 @@ type agreementPanel struct {
 	Outdated  map[string]int
 	// Model gave the judge's newest score.
 	Judge, Model, ReviewScore string
-	HasReviews                bool
+	HasReviews, OfSessions    bool
 	Problem                   string
 }
 
@@ -49,7 +56,8 @@ func (c *console) agreementOf(v *visit, name string, selected *pb.UsageRequest) 
 		return nil
 	}
 	panel := &agreementPanel{Judge: name, Model: model, ReviewScore: cmp.Or(v.Param("review_score"), name)}
-	ids, err := c.reviewedTraces(v, panel.ReviewScore)
+	panel.OfSessions = evaluate.ReadsSessions(v.ctx, c.cfg.Conn, name)
+	ids, err := c.reviewedTraces(v, panel.ReviewScore, panel.OfSessions)
 	panel.HasReviews = len(ids) > 0
 	if panel.HasReviews {
 		var report *evaluate.TrafficReport
@@ -63,8 +71,26 @@ func (c *console) agreementOf(v *visit, name string, selected *pb.UsageRequest) 
 	return panel
 }
 
-// reviewedTraces returns the traces of the newest reviews with a name, within the page's selection.
-func (c *console) reviewedTraces(v *visit, name string) (ids []string, err error) {
+// reviewedTraces returns the traces of the newest reviews with a name. For reviews of sessions, each session has its last trace.
+func (c *console) reviewedTraces(v *visit, name string, ofSessions bool) (traceIDs []string, err error) {
+	ids, err := c.reviewedIDs(v, name, ofSessions)
+	if !ofSessions || err != nil {
+		return ids, err
+	}
+	for _, id := range ids {
+		list, err := c.traces.ListTraces(v.ctx, &pb.ListTracesRequest{SessionId: id, Limit: 1, WithoutContent: true})
+		if err != nil {
+			return nil, err
+		}
+		for _, trace := range list.Traces {
+			traceIDs = append(traceIDs, trace.TraceId)
+		}
+	}
+	return traceIDs, nil
+}
+
+// reviewedIDs returns the traces or the sessions of the newest reviews with a name, within the page's selection.
+func (c *console) reviewedIDs(v *visit, name string, ofSessions bool) (ids []string, err error) {
 	selected, err := c.selection(v)
 	if err != nil {
 		return nil, err
@@ -78,14 +104,16 @@ func (c *console) reviewedTraces(v *visit, name string) (ids []string, err error
 		}
 		for _, s := range page.Scores {
 			isReview := slices.Contains(evaluate.HumanSources(), strings.ToLower(s.Source))
-			hasTrace := s.ListedTraceId != "" && s.ExpiresAt == nil
-			if isReview && hasTrace && !slices.Contains(ids, s.ListedTraceId) {
-				ids = append(ids, s.ListedTraceId)
+			id := cmp.Or(s.ListedTraceId, s.SessionId)
+			isOfKind := ofSessions == (s.ListedTraceId == "")
+			hasTarget := isOfKind && id != "" && s.ExpiresAt == nil
+			if isReview && hasTarget && !slices.Contains(ids, id) {
+				ids = append(ids, id)
 			}
 		}
 		isFull := len(ids) > maxJudgedTraces
 		if isFull || source != "" && page.NextPageToken != "" {
-			v.noteCut("Only the newest reviews are compared, of at most %d traces. The command score run compares all.", maxJudgedTraces)
+			v.noteCut("Only the newest reviews are compared, of at most %d traces or sessions. The command score run compares all.", maxJudgedTraces)
 		}
 		if isFull || source+page.NextPageToken == "" {
 			break

@@ -31,14 +31,12 @@ type judgeForm struct {
 
 func (c *console) planJudge(v *visit) (*plan, error) {
 	v.Section = "traces"
-	selected, ids, err := c.tracesToJudge(v)
+	judge := cmp.Or(v.field("judge"), v.Param("judge"), cmp.Or(v.TrafficJudges(c.models())...), builtInJudges[0])
+	selected, ids, err := c.tracesToJudge(v, judge)
 	if err != nil {
 		return nil, err
 	}
-	form := judgeForm{
-		Judge: cmp.Or(v.field("judge"), v.Param("judge"), cmp.Or(v.TrafficJudges(c.models())...), builtInJudges[0]), TraceIDs: ids,
-		ReviewScore: v.Param("reviewed"), Replace: v.Submitted("replace"),
-	}
+	form := judgeForm{Judge: judge, TraceIDs: ids, ReviewScore: v.Param("reviewed"), Replace: v.Submitted("replace")}
 	prompts, err := c.prompts().ListPrompts(v.ctx, &pb.ListPromptsRequest{Name: form.Judge, Limit: 1})
 	if err != nil {
 		return nil, err
@@ -71,11 +69,11 @@ func (c *console) planJudge(v *visit) (*plan, error) {
 }
 
 // tracesToJudge returns the address's filter and its traces. The form keeps their ids, so new traffic does not outdate its estimate.
-func (c *console) tracesToJudge(v *visit) (selected *pb.ListTracesRequest, ids []string, err error) {
+func (c *console) tracesToJudge(v *visit, judge string) (selected *pb.ListTracesRequest, ids []string, err error) {
 	ids = v.r.PostForm["trace_id"]
 	if name := v.Param("reviewed"); name != "" {
 		if len(ids) == 0 {
-			ids, err = c.reviewedTraces(v, name)
+			ids, err = c.reviewedTraces(v, name, evaluate.ReadsSessions(v.ctx, c.cfg.Conn, judge))
 		}
 		if len(ids) == 0 && err == nil {
 			err = badRequest("No trace has a review named %.64q.", name)
