@@ -29,7 +29,7 @@ func withAllEventTypes(c *cli.Call, read func() error) error {
 
 type allEventTypes struct {
 	graphgrpc.MemoryGraphServiceClient
-	// accepted is true once a server has accepted a stream.
+	// accepted is true if a server has accepted the latest stream.
 	accepted bool
 }
 
@@ -45,6 +45,6 @@ func (a *allEventTypes) StreamEvents(ctx context.Context, req *pb.StreamEventsRe
 		return nil, err
 	}
 	header, _ := stream.Header() // the first read returns the error
-	a.accepted = a.accepted || len(header.Get(cli.KeyLastEvent)) > 0
+	a.accepted = len(header.Get(cli.KeyLastEvent)) > 0
 	return stream, nil
 }

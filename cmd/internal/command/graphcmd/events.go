@@ -99,12 +99,15 @@ func (f *eventFlags) request(ctx context.Context, c *cli.Call) (*eventQuery, err
 // only if it confirms that it ends the stream. It cannot select a deleted session, or several.
 func openPast(ctx context.Context, c *cli.Call, req *eventQuery) (grpc.ServerStreamingClient[pb.Event], metadata.MD, error) {
 	all := &pb.StreamEventsRequest{AfterEventId: req.GetAfterEventId(), FromBeginning: req.GetFromBeginning()}
-	if len(req.sessions) == 1 && req.sessionErr == nil {
-		one := proto.CloneOf(all)
-		one.SessionId = &slices.Collect(maps.Keys(req.sessions))[0]
+	narrow := proto.CloneOf(all)
+	narrow.EventTypes = req.GetEventTypes()
+	if len(req.sessions) == 1 {
+		narrow.SessionId = &slices.Collect(maps.Keys(req.sessions))[0]
+	}
+	if req.sessionErr == nil && !proto.Equal(narrow, all) {
 		filtered, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctx, cli.KeyPastOnly, "true"))
 		context.AfterFunc(ctx, cancel) // the stream outlives this function
-		stream, header, err := openEvents(filtered, c, one)
+		stream, header, err := openEvents(filtered, c, narrow)
 		if err != nil || len(header.Get(cli.KeyPastOnly)) > 0 {
 			return stream, header, err
 		}
