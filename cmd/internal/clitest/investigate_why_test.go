@@ -40,6 +40,11 @@ func TestWhy(t *testing.T) {
 	for _, c := range []struct{ args, want string }{
 		{"c1 --downstream", "response\n├─ seen by response (gpt-4o)  No.\n└─ called tool weather  {} → sunny\n"},
 		{"c2 --downstream", "└─ nothing downstream"},
+		{"ask --downstream --edge-type instantiates,responds-to,invokes --type tool", "tool weather"},
+		{"helper --direction both --filter status=failed", "agent helper\n└─ nothing"},
+		{"c2 --direction both --edge-type handled-by", "No.\n└─ handled by agent helper\n"},
+		{"c2 --downstream --direction both", "contradicts"},
+		{"c2 --edge-type likes", "likes"},
 		{"c2 --limit 2", "] [more]\ntruncated at"},
 		{"c2 -o json", `"relation": "handled_by"`},
 		{"c2 -o svg", "use table, json, yaml, dot or mermaid"},

@@ -82,9 +82,17 @@ func newTeam(t *testing.T, e *Env) *team {
 	return g
 }
 
-// teamQuestions asks the questions of the gRPC guide.
+// teamQuestions asks each node of the target, so that a follower also answers if the calls go to any node.
 func teamQuestions(t *testing.T, e *Env) {
 	g := newTeam(t, e)
+	for i := range e.target.Addresses {
+		g.askQuestions(connect(t, e.target, e.target.Addresses[i:i+1], e.target.MetricsAddresses[i:i+1], e.calls))
+	}
+}
+
+// askQuestions asks the questions of the gRPC guide.
+func (g *team) askQuestions(e *Env) {
+	t := g.t
 	ask := func(what string, want map[string]bool, minDepth int32, req *graphpb.ProvenanceRequest) {
 		var got []string
 		for _, n := range must(graphgrpc.NewProvenanceServiceClient(e.Conn).Provenance(g.ctx, req))(t).GetNodes() {

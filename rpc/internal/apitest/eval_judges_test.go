@@ -7,6 +7,7 @@ import (
 	"math"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -190,17 +191,30 @@ func TestAReleaseThatBreaksTheJSONRaisesAnAlertWithoutAModel(t *testing.T) {
 	t.Parallel()
 	a := startAlerts(t)
 	must[*pb.Prompt](t)(graphgrpc.NewPromptServiceClient(a.conn).CreatePrompt(a.ctx(), validJSON))
+	a.now.Store(time.Now().Add(-7 * alertDay).UnixNano()) // a rule scores only later traces, of the last seven days
+	w := a.browser()
+	w.call("POST /v1/score-rules", `{"judge": "valid-json"}`).want(200)
+	a.now.Store(time.Now().Add(-time.Hour).UnixNano())
+	a.log.Set(func() { a.log.Stamp = a.now.Load() }) // the time of arrival
 	var calls []obj
 	for age := 260; age > 0; age-- {
-		at := a.clock().Add(-time.Duration(age) * time.Hour)
+		at := a.clock().Add(-time.Duration((age+1)/2) * time.Hour)
 		call := obj{"session_key": fmt.Sprint(age), "input": "q", "output": `{"id": 1, "note": "n"}`, "release": "1.4", "start_time": at, "end_time": at}
 		if age <= 20 {
 			call["release"], call["output"] = "1.5", `{"id": 1, "note": "n"`
 		}
 		calls = append(calls, call)
 	}
-	a.browser().call("POST /v1/calls:batch", message.JSONText(obj{"calls": calls})).want(200)
-	a.scoreTraces(evaluate.Options{}, allTraces("valid-json"))
+	w.call("POST /v1/calls:batch", message.JSONText(obj{"calls": calls})).want(200)
+	ctx, stop := context.WithCancel(t.Context())
+	var job sync.WaitGroup
+	defer job.Wait()
+	defer stop()
+	job.Go(func() { a.server.RunScoreRules(ctx) })
+	a.await(func() bool {
+		list := must[*pb.ListScoreRulesResponse](t)(graphgrpc.NewScoreServiceClient(a.conn).ListRules(a.ctx(), &pb.ListScoreRulesRequest{}))
+		return list.Rules[0].GetStatus().GetTraces()["scored"] == 260
+	})
 	a.wantTold("against 0 of 240 traces (0%) before. It began with the release 1.5.")
 }
 

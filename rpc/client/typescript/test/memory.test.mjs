@@ -81,6 +81,9 @@ async function assertRecorded(questions) {
     assert.equal(response.response.content, "No rain.");
     const why = await graph.get("/v1/nodes/{node_id}/provenance", { path: { node_id: response.id } });
     assert.ok(why.nodes.some(({ id }) => id === fact));
+    const query = { direction: "both", edge_types: ["EDGE_TYPE_RESPONDS_TO", "EDGE_TYPE_INVOKES"], node_types: ["NODE_TYPE_PROMPT"] };
+    const walk = await graph.get("/v1/nodes/{node_id}/provenance", { path: { node_id: response.id }, query });
+    assert.deepEqual(walk.nodes.map(({ id }) => id), [response.id, response.response.prompt_id]);
   }
 }
 
