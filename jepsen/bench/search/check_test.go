@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-var checkedCalls = flag.Int("calls", 100_000, "number of calls in BenchmarkCheck")
+var checkedCalls = flag.Int("calls", 100_000, "number of calls in BenchmarkCheck and BenchmarkWalk")
 
 // addTwoWeeks records calls that end now, each a trace with a document. One in five is scored. In the second week a model
 // fails and a source scores low, so that there are changes to explain. On the last day the other model fails, which is an onset.
