@@ -37,7 +37,9 @@ def test_a_call_is_recorded_read_found_and_counted(graph: Client, key: str) -> N
     assert typed(types.UsageRow, totals["rows"][0])["total_tokens"] == 5
     assert call["prompt_id"] in [node["id"] for node in typed(types.Provenance, graph.provenance(call_id))["nodes"]]
     edge_types = ["EDGE_TYPE_RESPONDS_TO", "EDGE_TYPE_BELONGS_TO"]
-    walk = graph.provenance(call["prompt_id"], direction="both", edge_types=edge_types, node_types=["NODE_TYPE_RESPONSE"])
+    walk = graph.provenance(
+        call["prompt_id"], direction="both", edge_types=edge_types, node_types=["NODE_TYPE_RESPONSE"]
+    )
     assert [node["id"] for node in walk["nodes"]] == [call["prompt_id"], call["response_id"]]
     assert len(graph.provenance(call_id, filters={"status": "failed"})["nodes"]) == 1
     page = typed(types.SessionPage, graph.list_sessions(session_key=key))
