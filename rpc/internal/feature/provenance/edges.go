@@ -71,7 +71,7 @@ func edgeLinks(r *reader, n *node, kinds []edgeRelation, downstream bool) iter.S
 				continue
 			}
 			for e := range r.edges(graph.EdgeWalk{Node: n.at, Type: kind.EdgeType, Incoming: isIncoming}) {
-				l := link{node: r.otherEnd(e, isIncoming), relation: kind.name}
+				l := link{node: r.linkedNode(e, isIncoming), relation: kind.name}
 				if kind.properties {
 					l.properties = r.properties(e)
 				}

@@ -80,6 +80,8 @@ type reader struct {
 	unwanted func(*node) bool
 	// selects, if not nil, tests each node while all of it is at hand.
 	selects func(*pb.Node) bool
+	// skipsNew is set while the walk can add no node, and so only needs to know that a stored edge leads to one.
+	skipsNew bool
 	// ids and positions hold nil for a node that is absent.
 	ids       map[string]*node
 	positions map[graph.Position]*node
@@ -187,6 +189,18 @@ func (r *reader) otherEnd(e graph.EdgeRecord, incoming bool) *node {
 		return r.byPosition(e.From)
 	}
 	return r.byPosition(e.To)
+}
+
+// linkedNode is otherEnd, but with skipsNew it returns an empty node for one that has not been read.
+func (r *reader) linkedNode(e graph.EdgeRecord, incoming bool) *node {
+	at := e.To
+	if incoming {
+		at = e.From
+	}
+	if _, isRead := r.positions[at]; r.skipsNew && !isRead {
+		return &node{ProvenanceNode: &pb.ProvenanceNode{}}
+	}
+	return r.byPosition(at)
 }
 
 // The directions of a stored edge.

@@ -144,11 +144,16 @@ func (w *walker) explainBounds() {
 	}
 }
 
+func (w *walker) canAddBehind(n *node) bool {
+	return int(n.Depth) != w.depth && len(w.reply.Nodes) != w.limit
+}
+
 // links yields the links of a node in the directions of the walk.
 func (w *walker) links(n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
 		for _, s := range w.stepsFrom(n) {
 			skipsAsides := s.isDownstream && len(w.onlyEdges) == 0
+			w.skipsNew = !skipsAsides && !w.canAddBehind(n)
 			for l := range s.next(w.reader, n) {
 				// After an error a node that could not be read looks deleted.
 				if w.err != nil {
@@ -189,8 +194,7 @@ func (w *walker) expand(n *node) (complete bool) {
 		if followed == maxLinks {
 			w.hub = cmp.Or(w.hub, n)
 		}
-		canAddNode := int(n.Depth) != w.depth && len(w.reply.Nodes) != w.limit
-		nodeFits := known || canAddNode
+		nodeFits := known || w.canAddBehind(n)
 		linkFits := w.bytes <= maxReplyBytes && followed < maxLinks
 		if !nodeFits || !linkFits {
 			complete = false
