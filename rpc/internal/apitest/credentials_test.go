@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -202,5 +203,47 @@ func TestAHeaderThatEndsInKeyNamesTheUserAndIsNotStored(t *testing.T) {
 	export := strings.Join(r.lines(), "\n")
 	if strings.Contains(export, "secret-") || !strings.Contains(export, "kept-1") || !strings.Contains(export, "kept-2") {
 		t.Errorf("want the ordinary values and no key in %s", export)
+	}
+}
+
+func TestNoWayInStoresAKeyThatAnErrorQuotes(t *testing.T) {
+	t.Parallel()
+	const failure = "Incorrect API key provided: secret-of-the-call-01."
+	r := start(t)
+	failed := func(trace byte, attributes obj) {
+		s := testSpan(trace, 1, 0, attributes)
+		s.Status = &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR, Message: failure}
+		event := testSpan(trace, 1, 0, obj{"exception.message": failure, "exception.stacktrace": failure})
+		s.Events = []*tracepb.Span_Event{{Name: "exception", Attributes: event.Attributes}}
+		if _, _, err := r.tryExport(spans(s)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	body := obj{"error": obj{"message": failure}}
+	failed(1, obj{"openinference.span.kind": "LLM", "input.value": "q", "output.value": message.JSONText(body)})
+	failed(2, obj{"openinference.span.kind": "CHAIN", "output.value": message.JSONText(body)})
+	failed(3, obj{"gen_ai.operation.name": "execute_tool", "gen_ai.tool.name": "find"})
+	failed(4, obj{"openinference.span.kind": "LLM", "input.value": "other", "output.value": "Error: " + failure})
+	r.record(obj{"input": "q", "output": body})
+	generation := obj{"id": "g", "traceId": "t", "input": "q", "level": "ERROR", "statusMessage": failure}
+	r.web(nil).tryEvents(langfuseEvent("generation-create", 1, generation)).want(207, `"errors":[]`)
+	for i, asCalls := range []bool{false, true} {
+		question := obj{"role": "user", "content": strings.Repeat("q", i+2)}
+		for _, row := range []obj{
+			{"request": obj{"model": "m", "messages": []obj{question}}, "response": body},
+			{"request": obj{"model": "n", "messages": []obj{question}}, "error": failure},
+			{"error": failure, "messages": []obj{question, {"role": "assistant", "content": "a", "error": failure}}},
+		} {
+			chatRig{r}.importChats(message.JSONText(row), importer.Options{AsCalls: asCalls})
+		}
+	}
+	lines := r.lines()
+	for _, line := range lines {
+		if strings.Contains(line, "secret-") {
+			t.Errorf("the key is in %s", line)
+		}
+	}
+	if n := r.logged("secret-"); n > 0 || !strings.Contains(strings.Join(lines, ""), "provided: [credential].") {
+		t.Errorf("the key is %d times in the log, or the error is lost", n)
 	}
 }

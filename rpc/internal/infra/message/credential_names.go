@@ -27,7 +27,7 @@ const (
 	inMetadata
 	// inCopiedHeaders is such a copy, or the headers of a reply. Only the headers with the name of a credential are masked.
 	inCopiedHeaders
-	// inError is an error in an application's own data. The URLs that it quotes have credentials.
+	// inError is an error in an application's own data. It may quote credentials.
 	inError
 )
 

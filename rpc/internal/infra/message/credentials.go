@@ -39,8 +39,10 @@ func WithoutURLCredentials(url string) string {
 	return urlCredential.ReplaceAllString(functionKey.ReplaceAllString(url, "$1"), "$1$3")
 }
 
-// MaskError returns the text of an error with the credentials masked in each URL that it quotes.
-func MaskError(text string) string {
+// MaskError returns the text of an error with the keys that it quotes masked, and the credentials in its URLs.
+func MaskError(text string) string { return maskKeys(maskQuotedURLs(text)) }
+
+func maskQuotedURLs(text string) string {
 	if !strings.ContainsAny(text, "?@") {
 		return text
 	}

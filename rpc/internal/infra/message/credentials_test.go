@@ -133,6 +133,37 @@ func TestCredentialsUnderOrdinaryNames(t *testing.T) {
 	}
 }
 
+func TestAnErrorLosesTheKeysThatItQuotes(t *testing.T) {
+	const random, hex = "Zq8xT2mB7kLp0VwR5nYc3HdG9sJf4AeU", "0a1b2c3d4e5f60718293a4b5c6d7e8f9"
+	for text, key := range map[string]string{
+		`Incorrect API key provided: KEY. You can find yours at https://h.test/keys`: "dummy-key-01",
+		`Illegal header value b'Bearer KEY\n'`:                                       "dummy-key-01",
+		`Received API Key = KEY, model=gpt-4o-mini`:                                  "dummy_key_of_a_proxy",
+		`{"headers": "{\"x-api-key\": \"KEY\"}", "max_tokens": 123456789}`:           "dummy-key-01",
+		`{'Authorization': 'Basic KEY'}`:                                             "ZHVtbXk6a2V5MDE=",
+		`The subscription key you sent KEY is invalid`:                               hex,
+		`{"message": "rejected\nKEY"}`:                                               "sk-" + hex,
+		`KEY is suspended`:                                                           "anyprefix_" + random,
+		`cannot decode "KEY".`:                                                       "eyJhbGciOiJub25lIn0." + random + "." + random,
+		`Consumer 'KEY' has been suspended`:                                          random,
+	} {
+		if got, want := MaskError(strings.ReplaceAll(text, "KEY", key)), strings.ReplaceAll(text, "KEY", MaskedCredential); got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+	for _, text := range []string{
+		`Incorrect API key provided: sk-proj-ab12************wxyz. Invalid API key for gpt-4o-mini-2024-07-18`,
+		`Missing API key: OPENAI_API_KEY. Invalid password: required`,
+		`Rate limit in organization org-` + random[:24] + ` on tokens per min; request req_` + hex + `, chatcmpl-` + random[:29],
+		`meta-llama/Meta-Llama-3-70B-Instruct-Turbo-Free raised OpenAIChatCompletionsModelV2ResponseError`,
+		`KeyError: 'order_12345678'; Key (id)=(550e8400-e29b-41d4-a716-446655440000) exists; trace ` + hex,
+	} {
+		if got := MaskError(text); got != text {
+			t.Errorf("got  %s\nwant %s", got, text)
+		}
+	}
+}
+
 func TestAnErrorLosesTheCredentialsOfTheURLsThatItQuotes(t *testing.T) {
 	for _, text := range []string{
 		`Client error '429 Too Many Requests' for url 'https://h.test/m:generate?key=SECRET' and more`,

@@ -6,6 +6,7 @@ package otlp
 // are the users' text, which plugins mask.
 
 import (
+	"cmp"
 	"maps"
 	"regexp"
 	"slices"
@@ -93,6 +94,25 @@ func (s *span) warnOfCredentials(keys ...string) {
 	slices.Sort(keys)
 	for _, key := range keys {
 		s.warn(credential, "a credential in %.100s was not stored; keep it out of the span", key)
+	}
+}
+
+// maskErrorInOutput masks the credentials in an output that repeats the span's error.
+func (s *span) maskErrorInOutput() {
+	if !s.failed {
+		return
+	}
+	failure := cmp.Or(s.status, s.attributes.text("langfuse.observation.status_message"))
+	for _, key := range slices.Concat(outputKeys, keysOf[rawReply]) {
+		text, isText := s.attributes[key].(string)
+		if !isText {
+			continue
+		}
+		if masked := message.MaskError(text); failure != "" && strings.Contains(masked, failure) {
+			s.attributes[key] = masked
+		} else if asObject(decoded(text))["error"] != nil {
+			s.attributes[key] = message.MaskCredentials(text, message.InData)
+		}
 	}
 }
 

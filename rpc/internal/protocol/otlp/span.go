@@ -101,6 +101,7 @@ func newSpan(raw *tracepb.Span, resource object) *span {
 		succeeded: raw.GetStatus().GetCode() == tracepb.Status_STATUS_CODE_OK,
 	}
 	s.failed = raw.GetStatus().GetCode() == tracepb.Status_STATUS_CODE_ERROR || s.attributes["langfuse.observation.level"] == "ERROR" || s.hasErrorType()
+	s.maskErrorInOutput()
 	for _, e := range raw.GetEvents() {
 		switch name := e.GetName(); {
 		case name == detailsEvent, name == "gen_ai.content.prompt", name == "gen_ai.content.completion":
