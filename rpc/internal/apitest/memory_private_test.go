@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
@@ -84,6 +85,25 @@ func TestAPrivateMarkReachesEveryDayOfAChat(t *testing.T) {
 		}
 		r.wantPrivate(5, 0)
 	}
+}
+
+func TestAPrivateMarkReachesEverySessionOfALongChat(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	must[*pb.RetentionPolicy](t)(r.setPerCallPolicy())
+	const days = 410
+	var calls []obj
+	for day := range days {
+		calls = append(calls, obj{"session_key": "k", "input": fmt.Sprint("zebra ", day), "output": "a", "start_time": noonOf(-day)})
+	}
+	r.web(nil).call("POST /v1/calls:batch", message.JSONText(obj{"calls": calls})).want(200)
+	if n := len(r.nodesOf(stored.SessionType)); n != days {
+		t.Fatalf("got %d sessions, want %d", n, days)
+	}
+	r.wantMentions("", "zebra", true)
+	r.recordAt(noonOf(0), obj{"input": "q", "output": "a", "session_metadata": obj{"memory": "off"}})
+	r.wantMentions("", "zebra", false)
+	r.checkState()
 }
 
 func TestAPrivateMarkSurvivesArchivalAndExport(t *testing.T) {

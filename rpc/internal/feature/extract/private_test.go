@@ -10,23 +10,29 @@ import (
 
 func privateChat() obj { return obj{"user": "ada", stored.MemoryMetadata: stored.MemoryOff} }
 
-func TestAPrivateChatIsReadOnlyForRequestsToForget(t *testing.T) {
+func TestAPrivateChatReachesNoModel(t *testing.T) {
 	h := startWithForget(t)
-	id := h.learnPregnancy("first", nil)
-	h.chat("private", privateChat(), "I row", askToForget)
-	reply := h.learn("private", forgetting(id), testFact{Text: "Rows", Quote: "I row"})
-	if len(reply.ForgottenIds) != 1 || len(reply.Rejected) > 0 || !hasWarning(reply, "private") {
+	h.chat("chat", privateChat(), "I row", askToForget)
+	txntest.Must(h.sweep(h.job()))(t)
+	if reply := h.extract(); !hasWarning(reply, "private") {
 		t.Errorf("got %v", reply)
 	}
-	h.want(3) // the pin costs a recheck
+	h.want(0)
 }
 
-func TestAPrivateChatReachesNoModelIfForgettingIsOff(t *testing.T) {
-	h := start(t)
-	h.chat("chat", privateChat(), "I row")
-	txntest.Must(h.sweep(h.job()))(t)
-	h.extract()
-	h.want(0)
+func TestARequestToForgetIsNotSentAgainOnceItsChatIsPrivate(t *testing.T) {
+	h := startWithForget(t)
+	id := h.learnPregnancy("first", nil)
+	before := h.Now
+	h.chat("second", nil, askToForget)
+	h.learn("second", forgetting(id))
+	h.chat("second", privateChat(), "Hello")
+	h.record(obj{"session_key": "older", "input": "I row", "output": "Noted.", "start_time": before})
+	reply := h.learn("older", nil)
+	requests := h.model.Requests()
+	if last := requests[len(requests)-1].Body; strings.Contains(last, askToForget) || !hasWarning(reply, "private") {
+		t.Errorf("the model got %s, and the reply is %v", last, reply)
+	}
 }
 
 func TestARequestToForgetDoesNotReadAPrivateChat(t *testing.T) {

@@ -18,7 +18,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// maxMarkedSessions bounds the other sessions of a chat that get a late mark.
+// maxMarkedSessions bounds the other sessions of a chat whose metadata gets a late mark, because each is a condition of the
+// plan. The rest get tombstones.
 const maxMarkedSessions = 400
 
 // isPrivate reports whether a session, which may be nil, is private.
@@ -31,7 +32,7 @@ func InheritPrivateMark(d *txn.Draft, session, from *txn.Session) {
 	if from == nil || isPrivate(d, session) {
 		return
 	}
-	if isPrivate(d, from) || hasTombstone(d, from) {
+	if isPrivate(d, from) || from.Position != 0 && hasTombstone(d, from.ID) {
 		markChat(d, session, &request.Notes{})
 	}
 }
@@ -39,55 +40,56 @@ func InheritPrivateMark(d *txn.Draft, session, from *txn.Session) {
 // markChat marks a session and the other sessions of its chat.
 func markChat(d *txn.Draft, session *txn.Session, notes *request.Notes) {
 	markSession(d, session, notes)
-	for _, id := range sessionsOfChat(d, session.ID) {
-		markSession(d, d.Session(id), notes)
+	for i, id := range sessionsOfChat(d, session.ID) {
+		if i < maxMarkedSessions {
+			markSession(d, d.Session(id), notes)
+		} else if !stored.IsPrivate(d.Node(id).GetSession()) {
+			addTombstone(d, id)
+		}
 	}
 }
 
 // sessionsOfChat returns the sessions that a session continues, and those that have its session key.
 func sessionsOfChat(d *txn.Draft, id string) (ids []string) {
-	add := func(other string) bool {
-		if other != id && !slices.Contains(ids, other) {
+	seen := map[string]bool{id: true}
+	add := func(other string) {
+		if !seen[other] {
+			seen[other] = true
 			ids = append(ids, other)
 		}
-		return len(ids) < maxMarkedSessions
 	}
 	for _, key := range d.Node(id).GetRecording().GetSessionKeys() {
 		for n, err := range stored.Lookup(d.View, key) {
-			if !d.OK(err) || !add(n.Id) {
+			if !d.OK(err) {
 				return ids
 			}
+			add(n.Id)
 		}
 	}
-	earlier := id
-	for range maxMarkedSessions {
-		earlier = recorded.ContinuedSession(d.Node(earlier))
-		if d.Node(earlier) == nil || !add(earlier) {
-			break
-		}
+	followed := map[string]bool{} // metadata may form a cycle
+	for n := d.Node(id); n.GetSession() != nil && !followed[n.Id]; n = d.Node(recorded.ContinuedSession(n)) {
+		followed[n.Id] = true
+		add(n.Id)
 	}
 	return ids
 }
 
-func hasTombstone(d *txn.Draft, s *txn.Session) bool {
-	if s.Position == 0 {
-		return false
-	}
-	for range d.Planned("", stored.PrivateKey(s.ID)) {
+func hasTombstone(d *txn.Draft, id string) bool {
+	for range d.Planned("", stored.PrivateKey(id)) {
 		return true
 	}
-	isStored, err := stored.IsPrivateChat(d.View, s.ID, nil)
+	isStored, err := stored.IsPrivateChat(d.View, id, nil)
 	return d.OK(err) && isStored
 }
 
 // addTombstone marks a session by a record outside it, which is erased with the session.
-func addTombstone(d *txn.Draft, s *txn.Session) {
-	if hasTombstone(d, s) {
+func addTombstone(d *txn.Draft, id string) {
+	if hasTombstone(d, id) {
 		return
 	}
 	d.Put(&pb.Node{Id: txn.NewID(), Type: stored.ForgottenType, Recording: &pb.Recording{
-		Kind:   &pb.Recording_Forgotten{Forgotten: &pb.Forgotten{Keys: [][]byte{stored.PrivateKey(s.ID)}}},
-		Origin: &pb.Origin{SessionIds: []string{s.ID}},
+		Kind:   &pb.Recording_Forgotten{Forgotten: &pb.Forgotten{Keys: [][]byte{stored.PrivateKey(id)}}},
+		Origin: &pb.Origin{SessionIds: []string{id}},
 	}}, "")
 }
 
@@ -98,7 +100,7 @@ func markSession(d *txn.Draft, s *txn.Session, notes *request.Notes) {
 	}
 	isArchived := s.Position != 0 && !s.Guarded
 	if s.Held || isArchived {
-		addTombstone(d, s)
+		addTombstone(d, s.ID)
 		return
 	}
 	n := d.Edit(d.Node(s.ID))
