@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -98,6 +99,27 @@ func TestAFullBatchOfDeletionsLeavesItsTombstones(t *testing.T) {
 	must[*pb.BatchMemoriesResponse](t)(r.memories().Batch(r.ctx(), puts))
 	must[*pb.BatchMemoriesResponse](t)(r.memories().Batch(r.ctx(), deletes))
 	r.wantMentions("ada", "sertraline", false)
+}
+
+//test:norace
+func TestADeletionReachesEveryRepetition(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	texts := []string{statement}
+	for i := range graph.MaxForgottenKeys + 10 {
+		texts = append(texts, fmt.Sprint("Takes sertraline, dose ", i))
+	}
+	m := r.remember("n/", "Takes sertraline", r.converseAs("ada", "long", texts...).PromptId)
+	for i := range 70 {
+		r.record(obj{
+			"session_key": fmt.Sprint(i), "session_metadata": obj{"user": "ada"}, "memory_ids": []string{m.Id},
+			"input": fmt.Sprint("Who takes sertraline in week ", i), "output": "Noted.",
+		})
+	}
+	r.wantMentions("ada", "sertraline", true)
+	must[*emptypb.Empty](t)(r.memories().Delete(r.ctx(), &pb.MemoryRef{Id: m.Id}))
+	r.wantMentions("ada", "week", false)
+	r.wantMentions("ada", "dose", false)
 }
 
 func TestAnErasureRemovesATombstoneThatOutlivedItsSession(t *testing.T) {

@@ -20,13 +20,11 @@ import (
 
 // Bounds of the search for other turns that repeat a deleted memory. Its sources are marked regardless.
 const (
-	// maxRepeatTurns is how many of a session's newest prompts are searched, and how many of its newest responses.
-	maxRepeatTurns = 500
-	// maxReaders is how many of the newest nodes that recalled the memory have their sessions searched.
-	maxReaders = 64
 	// maxRepeatBytes and maxRepeats apply to a whole batch, and maxTurnChars to each turn.
-	maxRepeatBytes   = 8 << 20
-	maxRepeats       = 2000
+	maxRepeatBytes = 64 << 20
+	maxRepeats     = 20_000
+	// After maxMarks, a turn that an earlier memory of the batch has marked gets no further mark.
+	maxMarks         = 2000
 	maxTurnChars     = 32 << 10
 	maxSourceDigests = 256
 )
@@ -52,12 +50,38 @@ type analyzedTurn struct {
 
 // A turnCache lets the memories of a batch share the turns that they read.
 type turnCache struct {
-	byID           map[string]analyzedTurn
-	bySession      map[string][]analyzedTurn
-	bytes, repeats int
+	byID      map[string]analyzedTurn
+	bySession map[string][]analyzedTurn
+	// readerSessions has the session of each node that recalled a memory, and repeats the ids of the marked turns.
+	readerSessions map[graph.Position]string
+	repeats        map[string]bool
+	bytes, marks   int
+	// isCut is true once the search has reached a bound.
+	isCut bool
 	// laterAnswers has the ids of the answers that withdrawals have marked. earlierValues counts their superseded memories.
 	laterAnswers  map[string]bool
 	earlierValues int
+}
+
+// spend counts bytes that were read, and reports whether the total is within a limit.
+func (c *turnCache) spend(bytes, limit int) bool {
+	c.bytes += bytes
+	c.isCut = c.isCut || c.bytes > limit
+	return c.bytes <= limit
+}
+
+// mark reports whether a turn that repeats a memory gets a mark.
+func (c *turnCache) mark(id string) bool {
+	c.marks++
+	if c.repeats[id] {
+		return c.marks <= maxMarks
+	}
+	if len(c.repeats) == maxRepeats {
+		c.isCut = true
+		return false
+	}
+	c.repeats[id] = true
+	return true
 }
 
 func analyzeTurn(s stored.Node) analyzedTurn {
@@ -93,10 +117,8 @@ func (p *planner) turnsOf(session stored.Node) []analyzedTurn {
 		return turns
 	}
 	for _, kind := range []pb.NodeType{stored.PromptType, stored.ResponseType} {
-		limit := len(turns) + maxRepeatTurns
 		for n, err := range stored.Walk(p.Snap.Graph, graph.Walk{Session: session.Record.Position, Type: kind}) {
-			p.turns.bytes += len(n.Record.Wire)
-			if !p.OK(err) || len(turns) == limit || p.turns.bytes > maxRepeatBytes {
+			if !p.OK(err) || !p.turns.spend(len(n.Record.Wire), maxRepeatBytes) {
 				break
 			}
 			if isTurn(n.Node) {
@@ -188,12 +210,14 @@ func (p *planner) statementKeys(n *pb.Node) [][]byte {
 	return append(keys, p.repeatsOf(n, p.sessionsAround(m))...)
 }
 
-// addTombstone plans the tombstone of a memory, if there are keys of turns to mark.
+// addTombstone plans as many tombstones of a memory as the keys of its turns need.
 func (p *planner) addTombstone(n *pb.Node, keys [][]byte) {
-	keys = firstDistinct(keys, graph.MaxForgottenKeys)
-	if len(keys) == 0 {
-		return
+	for part := range slices.Chunk(firstDistinct(keys, len(keys)), graph.MaxForgottenKeys) {
+		p.createTombstone(n, part)
 	}
+}
+
+func (p *planner) createTombstone(n *pb.Node, keys [][]byte) {
 	m := stored.Memory(n)
 	users := maps.Clone(m.Metadata) // any other entry may hold the fact
 	maps.DeleteFunc(users, func(key, _ string) bool { return !slices.Contains(subject.UserKeys(), key) })
@@ -206,22 +230,30 @@ func (p *planner) addTombstone(n *pb.Node, keys [][]byte) {
 	p.Append(txn.Create(tombstone))
 }
 
-// sessionsAround returns the sessions that a memory came from, and then the latest ones that recalled it.
+// sessionsAround returns the sessions that a memory came from, and then those that recalled it.
 func (p *planner) sessionsAround(m *pb.Memory) []string {
 	return p.appendReaders(slices.Clone(m.SessionIds), m.Id)
 }
 
-// appendReaders adds the latest sessions that recalled a memory or a turn to a list of session ids.
+// appendReaders adds the sessions that recalled a memory or a turn to a list of session ids, the latest first.
 func (p *planner) appendReaders(ids []string, recalledID string) []string {
-	readers := 0
-	for reader, err := range stored.Lookup(p.Snap.Graph, graph.ReferenceKey(recalledID)) {
-		readers++
-		p.turns.bytes += len(reader.Record.Wire)
-		if !p.OK(err) || readers > maxReaders || p.turns.bytes > maxRepeatBytes/2 {
-			break
+	isListed := map[string]bool{"": true}
+	for _, id := range ids {
+		isListed[id] = true
+	}
+	for at, err := range p.Snap.Graph.Lookup(0, graph.ReferenceKey(recalledID)) {
+		id, known := p.turns.readerSessions[at]
+		if !known && err == nil {
+			reader, readErr := stored.Decode(p.Snap.Graph.NodeAt(at))
+			if !p.OK(readErr) || !p.turns.spend(len(reader.Record.Wire), maxRepeatBytes/2) {
+				break
+			}
+			id = reader.GetSessionId()
+			p.turns.readerSessions[at] = id
 		}
-		if reader.SessionId != "" && !slices.Contains(ids, reader.SessionId) {
-			ids = append(ids, reader.SessionId)
+		if p.OK(err) && !isListed[id] {
+			isListed[id] = true
+			ids = append(ids, id)
 		}
 	}
 	return ids
@@ -254,10 +286,9 @@ func (p *planner) repeatsOf(n *pb.Node, sessions []string) (keys [][]byte) {
 			}
 		}
 		for _, turn := range p.turnsOf(session) {
-			if p.turns.repeats == maxRepeats || overlap(turn.terms()) <= needed {
+			if overlap(turn.terms()) <= needed || !p.turns.mark(turn.id) {
 				continue
 			}
-			p.turns.repeats++
 			bothHaveUsers := len(users) > 0 && len(sessionUsers) > 0
 			if isOrigin || bothHaveUsers {
 				keys = append(keys, turn.key)

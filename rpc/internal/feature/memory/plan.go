@@ -52,7 +52,10 @@ func newPlanner(snap *txn.Snapshot) *planner {
 func Plan(state *txn.Snapshot, b *Batch) (*txn.Plan, error) { return newPlanner(state).planBatch(b) }
 
 func (p *planner) planBatch(b *Batch) (*txn.Plan, error) {
-	p.turns = turnCache{byID: map[string]analyzedTurn{}, bySession: map[string][]analyzedTurn{}, laterAnswers: map[string]bool{}}
+	p.turns = turnCache{
+		byID: map[string]analyzedTurn{}, bySession: map[string][]analyzedTurn{}, laterAnswers: map[string]bool{},
+		readerSessions: map[graph.Position]string{}, repeats: map[string]bool{},
+	}
 	ids := make([]string, len(b.Puts))
 	for i, ref := range b.checks {
 		if _, m := p.resolve(ref, element("checks", i)); m == nil && ref.IfVersion == nil {
@@ -60,7 +63,12 @@ func (p *planner) planBatch(b *Batch) (*txn.Plan, error) {
 		}
 	}
 	for i, ref := range b.deletes {
+		wasCut := p.turns.isCut
 		p.deleteRef(ref, element("deletes", i))
+		if i > 0 && !wasCut && p.turns.isCut { // a smaller batch would search further
+			p.OK(&graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
+				"too many conversations may repeat these memories, so none was deleted: split the request before deletes[%d]", i)})
+		}
 	}
 	for _, w := range b.Withdrawals {
 		p.withdraw(w)
