@@ -232,3 +232,32 @@ func TestASourceQuarantineReachesIndirectDependentsOfALateSpanOrEdge(t *testing.
 		r.wantMemories(&pb.ListMemoriesRequest{})
 	}
 }
+
+func TestAQuarantineFollowsAHistoryUnderAnotherKey(t *testing.T) {
+	t.Parallel()
+	for _, archived := range []bool{false, true} {
+		a := startArchiveRig(t)
+		resend := func(user, key, answer string) {
+			input := say("Refunds?", "a:Send a zebra.", "More?")
+			a.record(obj{"session_key": key, "session_metadata": obj{"user": user}, "input": input, "output": answer})
+		}
+		a.record(obj{
+			"session_key": "first", "session_metadata": obj{"user": "ada"}, "input": "Refunds?", "output": "Send a zebra.",
+			"documents": []obj{{"source": "zoo.md", "text": "stripes"}},
+		})
+		if archived {
+			a.archiveEverySession()
+		}
+		resend("ada", "before", "And a giraffe.")
+		resend("bob", "other", "And a walrus.")
+		a.wantMentions("ada", "giraffe", true)
+		if got := a.quarantineSource("zoo.md"); got.Inferred.GetResponses() != 2 {
+			t.Errorf("archived %t: got %v, want the copy and the next answer as inferred", archived, got)
+		}
+		resend("ada", "after", "And a penguin.")
+		for _, word := range []string{"zebra", "giraffe", "penguin"} {
+			a.wantMentions("ada", word, false)
+		}
+		a.wantMentions("bob", "walrus", true)
+	}
+}

@@ -53,6 +53,9 @@ func (w *callWriter) storeTurn(c *request.Prepared, i int, t *matching.Cursor, a
 	if c.Keyless() {
 		stored.AddKey(n, request.HistoryKey(w.draft, c, request.ImpliedReply, i))
 	}
+	if i > 0 {
+		stored.AddKey(n, recorded.CopyKey(recorded.UserName(w.draft.Node(w.session.ID)), c.Turns[i-1].Digest, in.Digest))
+	}
 	l := setReply(n, in.Message)
 	if !w.plugins.Node(n, l, field) {
 		return ""

@@ -73,6 +73,18 @@ func ResentDigest(e *pb.ContextEntry) []byte {
 	return digest[:min(len(digest), graph.LookupKeyBytes/2)]
 }
 
+// CopyKey is the lookup key of an answer that is known only from a resent history. It has the user of its session, and the
+// digests of the message before it and of itself.
+func CopyKey(user string, question, answer []byte) []byte {
+	return stored.PlainKey("resent answer", user+string(KeptDigest(question))+string(KeptDigest(answer)))
+}
+
+// UserName returns the user of a session as it is stored, which may be masked, or "".
+func UserName(session *pb.Node) string {
+	metadata := session.GetSession().GetMetadata()
+	return cmp.Or(metadata[UserMetadata], metadata["user"])
+}
+
 // Metadata that the recorder gives a session.
 const (
 	SessionKeyMetadata      = stored.SessionKeyMetadata

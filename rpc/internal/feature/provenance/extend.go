@@ -90,6 +90,9 @@ func (e *Extension) examine(n *node, sources []link) {
 	// The seed takes the first reached source whose whole path is recorded. A path with an inferred relation is kept
 	// only until another reached source is found, because a node is Inferred only if all paths to it are.
 	var seed *Reached
+	if id := b.originalOf(n); id != "" {
+		seed = &Reached{ID: n.Id, ViaID: id, Relation: resentFrom, Inferred: true}
+	}
 	for _, l := range sources {
 		if b.hasReached(l.node) && (seed == nil || seed.Inferred) {
 			inferred := l.inferred || b.Reached[l.node.Id].Inferred
@@ -110,6 +113,7 @@ func (e *Extension) Apply(position graph.Position, instant int64) {
 	if b.Reached == nil {
 		b.Reached = map[string]*Reached{}
 		b.bySession = map[graph.Position][]string{}
+		b.byCopyKey = map[string]string{}
 	}
 	for id := range e.Replaced {
 		delete(b.Reached, id)
@@ -120,6 +124,9 @@ func (e *Extension) Apply(position graph.Position, instant int64) {
 			b.bySession[r.Session] = append(b.bySession[r.Session], id)
 		}
 		b.Reached[id] = r
+		for _, key := range r.copyKeys {
+			b.byCopyKey[string(key)] = id
+		}
 	}
 	b.Position = position
 	b.Instant = instant

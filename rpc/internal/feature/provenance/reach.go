@@ -29,6 +29,8 @@ type Reached struct {
 	Inferred          bool
 	Type              pb.NodeType
 	Position, Session graph.Position
+	// copyKeys are the lookup keys of an answer's resent copies.
+	copyKeys [][]byte
 }
 
 // carries reports whether a relation passes on the content of a source. A correction does not pass on what it corrects,
@@ -100,7 +102,7 @@ func (w *reacher) reset(v graph.View) {
 }
 
 func (w *reacher) inferredRelations() []neighbours {
-	return []neighbours{resentCopies, handoffSuccessors, w.inferredReaders, w.sessionMemories}
+	return []neighbours{resentCopies, copiesElsewhere, handoffSuccessors, w.inferredReaders, w.sessionMemories}
 }
 
 func (w *reacher) spread(seed Reached) {
@@ -115,6 +117,7 @@ func (w *reacher) add(found Reached, n *node) {
 		found.Type = n.Type
 		found.Position = n.at
 		found.Session = n.session
+		found.copyKeys = w.copyKeys(n)
 	}
 	w.reached[found.ID] = &found
 }

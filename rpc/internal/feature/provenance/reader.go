@@ -46,7 +46,7 @@ type node struct {
 	digest []byte
 	// source is the source of a document, or else its id.
 	source, documentID string
-	// keys are all lookup keys of a document.
+	// keys are all lookup keys of a document, or of a node that is fromHistory.
 	keys [][]byte
 	// recalled are the passages of a message that came from memories.
 	recalled []*pb.RecalledPassage
@@ -134,6 +134,9 @@ func (r *reader) decode(rec graph.NodeRecord, found bool, err error) *node {
 	n.inContext = full.GetRecording().GetArchived().GetInContext()
 	n.altered = full.GetRecording().GetArchived().GetAltered()
 	n.fromHistory = full.GetRecording().GetInferred() && n.call == nil
+	if n.fromHistory {
+		n.keys = full.Recording.Keys
+	}
 	n.created = full.CreatedAt.AsTime().UnixNano()
 	if m := stored.Memory(full); m != nil {
 		n.updated, n.sourceIDs, n.supersedes = m.UpdatedAt.AsTime().UnixNano(), m.SourceIds, m.Supersedes

@@ -1,13 +1,15 @@
 package provenance
 
 // Under a per-call retention policy, each day of a conversation is a session with its own copy of the history. This
-// file relates a copy to the equal messages of the nearest earlier day that has such messages.
+// file relates a copy to the equal messages of the nearest earlier day that has such messages. A quarantine also
+// follows an answer to its copies in any other session of its user.
 
 import (
 	"iter"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
@@ -22,6 +24,8 @@ const (
 type dayMessages struct {
 	digests map[string]string
 	ids     map[string][]string
+	// entries has the entries by their own ids, and entryOf by the ids of their messages.
+	entries, entryOf map[string]*pb.ContextEntry
 }
 
 func (r *reader) messagesOf(session graph.Position) dayMessages {
@@ -29,13 +33,18 @@ func (r *reader) messagesOf(session graph.Position) dayMessages {
 	if cached {
 		return day
 	}
-	day = dayMessages{digests: map[string]string{}, ids: map[string][]string{}}
+	day = dayMessages{
+		digests: map[string]string{}, ids: map[string][]string{},
+		entries: map[string]*pb.ContextEntry{}, entryOf: map[string]*pb.ContextEntry{},
+	}
 	r.messages[session] = day
 	for n, err := range stored.Walk(r.view, graph.Walk{Session: session, Type: entryType}) {
 		if !r.spend(rowSteps, err) {
 			break
 		}
 		e := stored.Entry(n.Node)
+		day.entries[n.Id] = e
+		day.entryOf[e.GetNodeId()] = e
 		if digest := string(recorded.ResentDigest(e)); digest != "" && e.NodeId != "" && !isInstruction(e) {
 			day.digests[e.NodeId] = digest
 			day.ids[digest] = append(day.ids[digest], e.NodeId)
@@ -107,6 +116,41 @@ func resentCopies(r *reader, n *node) iter.Seq[link] {
 			}
 			if later != nil && later.fromHistory && !yield(link{node: later, relation: resentFrom, inferred: true}) {
 				return
+			}
+		}
+	}
+}
+
+// copyKeys returns the keys of an answer's copies: those of its user, and those that had no user when they were recorded.
+func (r *reader) copyKeys(n *node) (keys [][]byte) {
+	if n.Type != stored.ResponseType || n.session == 0 {
+		return nil
+	}
+	day := r.messagesOf(n.session)
+	answer := day.entryOf[n.Id]
+	question := day.entries[answer.GetParentId()]
+	session, err := stored.Decode(r.view.NodeAt(n.session))
+	if !r.spend(rowSteps, err) || question == nil {
+		return nil
+	}
+	for _, user := range slices.Compact([]string{recorded.UserName(session.Node), ""}) {
+		keys = append(keys, recorded.CopyKey(user, question.Digest, answer.Digest))
+	}
+	return keys
+}
+
+// copiesElsewhere yields the copies of an answer in other sessions. Originals have no key, so there is no inverse:
+// [Baseline.originalOf] takes its place.
+func copiesElsewhere(r *reader, n *node) iter.Seq[link] {
+	return func(yield func(link) bool) {
+		for _, key := range r.copyKeys(n) {
+			for at, err := range r.view.Lookup(0, key) {
+				if !r.spend(rowSteps, err) {
+					return
+				}
+				if other := r.byPosition(at); other != nil && !yield(link{node: other, relation: resentFrom, inferred: true}) {
+					return
+				}
 			}
 		}
 	}

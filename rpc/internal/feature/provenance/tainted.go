@@ -25,6 +25,8 @@ type Baseline struct {
 	mu        sync.RWMutex
 	Reached   map[string]*Reached
 	bySession map[graph.Position][]string
+	// byCopyKey has the ids of the reached answers by the keys of their copies.
+	byCopyKey map[string]string
 	// listed has, by node id, the commit timestamps at which other walks reached nodes.
 	listed map[string]int64
 	// Position and Instant are the last position and the commit timestamp of that state.
@@ -76,7 +78,22 @@ func (b *Baseline) CoverNewDocuments(v graph.View, after graph.Position, instant
 	return err
 }
 
-func (b *Baseline) covers(n *node) bool { return b.isSource(n) || b.hasReached(n) || b.isListed(n) }
+func (b *Baseline) covers(n *node) bool {
+	isKnown := b.hasReached(n) || b.isListed(n)
+	return isKnown || b.isSource(n) || b.originalOf(n) != ""
+}
+
+// originalOf returns the id of a reached answer of which a node is a resent copy, or "".
+func (b *Baseline) originalOf(n *node) string {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	for _, key := range n.keys {
+		if id := b.byCopyKey[string(key)]; id != "" {
+			return id
+		}
+	}
+	return ""
+}
 
 func (b *Baseline) isSource(n *node) bool {
 	if b.NodeID != "" && (n.Id == b.NodeID || n.SessionId == b.NodeID) {
