@@ -179,14 +179,14 @@ func TestOTLPPendingPartsExpire(t *testing.T) {
 	if err := r.server.Expire(t.Context()); err != nil || r.pendingNodes() > 0 {
 		t.Errorf("%d pending nodes are left; %v", r.pendingNodes(), err)
 	}
-	r.wantCounts(1, 1, 1, 1) // the application ran the tool by itself
+	r.wantCounts(2, 2, 2, 1) // the application ran the tool by itself, and abandoned half a call
 }
 
 func TestOTLPAnInputWithoutAChoiceJoinsItsCallAtExpiry(t *testing.T) {
 	t.Parallel()
 	r := start(t)
 	r.ingest(messageLogs(1, 2, "s:rules", "q", "a:never sent")[:2]...)
-	r.ingest(spans(chatSpan(1, 2, 1), keySpan(1, 1, 0, "k")), messageLogs(2, 2, "no span", "a:r")[0])
+	r.ingest(spans(chatSpan(1, 2, 1), keySpan(1, 1, 0, "k")), messageLogs(2, 2, "s:no question", "a:r")[0])
 	r.log.Set(func() { r.log.Stamp += int64(pending.TTL) })
 	var warnings []string
 	err := r.server.Pipeline.Expire(t.Context(), r.server.Engine, func(message string) { warnings = append(warnings, message) })

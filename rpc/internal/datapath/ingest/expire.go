@@ -104,10 +104,30 @@ func (p Pipeline) storeExpired(ctx context.Context, t *txn.Txn, expired []*pendi
 	if hasUnendedCall {
 		warn(UnendedCallWarning)
 	}
-	if slices.ContainsFunc(results.Calls, func(r record.Result) bool { return r.NodeID == "" }) {
-		warn("input messages in log records were dropped: after an hour they had neither a gen_ai.choice nor a model span")
+	if err := p.storeAbandoned(ctx, t, batch.Calls, results.Calls, warn); err != nil {
+		return err
 	}
 	return p.Adopt(ctx, t, tracesWithLinks(expired)...)
+}
+
+// storeAbandoned stores the inputs that found no call to amend as calls of their own. Their sender has probably stopped.
+func (p Pipeline) storeAbandoned(ctx context.Context, t *txn.Txn, inputs []*request.Call, amended []record.Result, warn func(string)) error {
+	var batch record.Batch
+	for i, input := range inputs {
+		if isUnplaced(amended[i]) && len(input.Input) > 0 {
+			c := *input
+			c.Amendment = false
+			c.SpanOutcome = stored.Abandoned
+			batch.Calls = append(batch.Calls, &c)
+		} else if amended[i].NodeID == "" {
+			warn("input messages in log records were dropped: after an hour they were incomplete or refused, and had no call")
+		}
+	}
+	if len(batch.Calls) == 0 {
+		return nil
+	}
+	_, err := p.Store(ctx, t, &Batch{Items: batch})
+	return err
 }
 
 // unansweredInputs returns an amendment with the waiting input for each given span whose log records have no choice.

@@ -83,7 +83,7 @@ func KeptNode(n *pb.Node) *pb.Node {
 		}
 	case stored.SpanType:
 		kept.Recording.Span = keptSpan(r.Span)
-		if r.Span.Kind != "embedding" && r.Span.Kind != "reranker" { // only calls are shown with their node id
+		if r.Span.Kind != "embedding" && r.Span.Kind != "reranker" && r.Name == "" { // only calls and runs are shown with their node id
 			kept.Id = ""
 		}
 	case stored.ScoreType:

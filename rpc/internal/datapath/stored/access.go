@@ -50,6 +50,15 @@ func InExperiment(n *pb.Node) bool {
 	return IsExperiment(cmp.Or(Call(n).GetLabels(), Span(n).GetLabels()).GetEnvironment())
 }
 
+// LoneTool returns the tool's name if a node is a span that counts as its run, because no invocation does. Otherwise it
+// returns "".
+func LoneTool(n *pb.Node) string {
+	if Span(n) == nil {
+		return ""
+	}
+	return n.Recording.Name
+}
+
 // IsAside reports whether a call, which may be nil, was made about recorded data: by a replay, a judge or extraction.
 func IsAside(c *pb.ModelCall) bool { return c.GetAside() || c.GetService() == ExtractionService }
 

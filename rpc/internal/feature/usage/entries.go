@@ -73,7 +73,8 @@ func (s *step) indexEntry(e *entry, encoded []byte, add bool) {
 	}
 	withSession := append(sessionKey(e.session), encoded...)
 	put(kindTime, timeKey(e.class(), e.time), withSession)
-	if e.kind != chatCall {
+	isLoneTool := e.tool != "" && e.call == e.node
+	if e.kind != chatCall || isLoneTool {
 		put(kindSpanTime, spanTimeKey(e.session, e.time), []byte{1})
 	}
 	switch e.class() {

@@ -232,6 +232,19 @@ func (f *fact) setSpanCall(s *pb.StoredSpan) {
 	f.setTokens(u)
 }
 
+// setLoneTool sets the fact of a span that counts as a tool's run. Like an invocation, it counts at its start.
+func (f *fact) setLoneTool(n *pb.Node) {
+	s := stored.Span(n)
+	if at := cmp.Or(s.StartTime, s.EndTime); at != nil && graph.CheckTime("", at) == nil {
+		f.time = at.AsTime().UnixNano()
+		f.start = f.time
+	}
+	ms, _ := stored.Milliseconds(stored.TimeOrZero(s.StartTime), stored.TimeOrZero(s.EndTime))
+	f.tool = stored.LoneTool(n)
+	f.totals = single(s.Failed, ms, false)
+	f.setSpanLabels(s)
+}
+
 func (f *fact) setTokens(u *pb.TokenUsage) {
 	f.countOutOfRange(u.GetPromptTokens(), u.GetCompletionTokens(), u.GetTotalTokens(),
 		u.GetCachedTokens(), u.GetCacheCreationTokens(), u.GetReasoningTokens())
@@ -370,12 +383,14 @@ func (d *deriver) callFact(session, at graph.Position, n *pb.Node) *fact {
 	case isSpanCall(stored.Span(n)):
 		f.setSpanCall(stored.Span(n))
 		f.setStart(stored.Span(n).StartTime)
+	case stored.LoneTool(n) != "" && !n.Recording.Inferred:
+		f.setLoneTool(n)
 	case isOtherFailure(stored.Span(n)) && !n.Recording.Inferred:
 		f.setOtherFailure(stored.Span(n))
 	default:
 		return nil
 	}
-	if !f.isAside {
+	if !f.isAside && stored.LoneTool(n) == "" { // a trace has that span as a step already
 		f.trace = traceKeyOf(d.traceID(at, n))
 	}
 	f.arrived = arrivalOf(n)

@@ -38,6 +38,9 @@ func (u *Service) ListToolInvocations(ctx context.Context, req *pb.ListToolInvoc
 
 // toolTexts returns the parameters, the result and the error. For a search it reads long ones in full.
 func (l *listing) toolTexts(n *pb.Node) ([]string, error) {
+	if s := stored.Span(n); s != nil {
+		return []string{s.Input, s.Output, s.Error}, nil
+	}
 	t := n.GetToolInvocation()
 	for _, field := range graph.TextFields() {
 		if text := graph.TextField(n, field); text != nil && l.contains != "" {
@@ -122,6 +125,12 @@ func (l *listing) describeTool(_ context.Context, e *entry, n *pb.Node) (*pb.Too
 		return nil, err
 	}
 	t := n.GetToolInvocation()
+	if s := stored.Span(n); s != nil {
+		t = &pb.ToolInvocationNode{Status: "success"}
+		if s.Failed {
+			t.Status = "failed"
+		}
+	}
 	return &pb.ToolInvocationSummary{
 		Id: n.GetId(), ResponseId: t.GetResponseId(), SessionId: n.GetSessionId(), Archived: stored.IsArchived(n),
 		TraceId: cmp.Or(stored.TraceID(n), stored.TraceID(call)), ToolName: e.tool, Status: t.GetStatus(),

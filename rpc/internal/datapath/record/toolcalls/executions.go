@@ -61,12 +61,15 @@ func (w Writer) Execution(e *request.Execution) (*pb.Node, error) {
 		}
 	}
 	if e.Provisional {
-		return w.placeProvisional(e, ofTrace, keys), nil
+		tool := w.placeProvisional(e, ofTrace, keys)
+		w.markLoneSpan(e, tool)
+		return tool, nil
 	}
 	tool := w.match(e, ofTrace, keys)
 	if tool == nil && e.Create {
 		tool = w.addInvocation(e, ofTrace)
 	}
+	w.markLoneSpan(e, tool)
 	return tool, nil
 }
 

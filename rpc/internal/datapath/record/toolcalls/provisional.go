@@ -9,6 +9,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -125,5 +127,29 @@ func (w Writer) release(holder *pb.Node, e *request.Execution) {
 		if s.SpanId != e.SpanID {
 			w.completeStored(w.draft.Node(n.Id), runOf(holder, s))
 		}
+	}
+}
+
+// markLoneSpan makes the span of a run count as long as its trace has no response, and no invocation has the run. A run
+// with the id of a tool call first waits for that call, which may be in another trace. tool may be nil.
+func (w Writer) markLoneSpan(e *request.Execution, tool *pb.Node) {
+	d := w.draft
+	span := d.Newest(recorded.SpanKey(e.TraceID, e.SpanID))
+	if span == nil || !e.Provisional && stored.Span(span).ParentSpanId != "" { // its trace has no root yet
+		return
+	}
+	isUnplaced := tool == nil && d.Newest(executionDigest(d, e)) == nil
+	hasWaited := e.Create || e.ToolCallID == ""
+	name := ""
+	if isUnplaced && hasWaited && d.Newest(recorded.TraceKey(e.TraceID)) == nil {
+		name = e.Name
+	}
+	if stored.LoneTool(span) == name || !d.HasLevel(txn.Level8) {
+		return
+	}
+	if d.Session(span.SessionId) != nil && d.Edit(span) != nil {
+		n := d.Edit(span)
+		n.Recording.Name = name
+		d.Put(n, "")
 	}
 }
