@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // stepsMetadata is the custom metadata that a response shares with the asides of its steps. It passes to a response that
@@ -41,7 +42,7 @@ func (w *callWriter) storeOtherModels(response *pb.Node, c *request.Prepared) {
 	asides.report = &dedup.Report{}
 	for i, step := range c.Steps.Others {
 		aside := &request.Call{
-			Aside: true, CallID: stepCallID(n.Id, i), Model: recorded.Clip(step.Model, graph.MaxNameBytes), Usage: &step.Usage,
+			Aside: true, CallID: stepCallID(n.Id, i), Model: truncate.Bytes(step.Model, graph.MaxNameBytes), Usage: &step.Usage,
 			HourWrites: step.HourWrites, Host: c.Host, Service: c.Service, Agent: c.Agent, Labels: c.Labels,
 			End: stored.FirstTime(c.End, c.Start), Metadata: link,
 		}
