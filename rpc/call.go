@@ -25,6 +25,7 @@ const (
 	keyMinRevision  = "memory-graph-min-revision"
 	keyCascade      = "memory-graph-cascade"
 	keyRefuseErased = "memory-graph-refuse-erased"
+	keyFollows      = "memory-graph-follows"
 	keyFailover     = "memory-graph-failover"
 	keyTenant       = "memory-graph-tenant"
 )
@@ -254,6 +255,9 @@ func (c *call) readCascade(md metadata.MD) (err error) {
 func (c *call) readRefuseErased(md metadata.MD) (err error) {
 	c.RefuseErased, err = boolValue(md, keyRefuseErased)
 	c.IncludeErased = !c.RefuseErased && len(md.Get(keyRefuseErased)) > 0
+	if err == nil {
+		c.Follows, err = boolValue(md, keyFollows)
+	}
 	return err
 }
 

@@ -134,6 +134,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	s.sessionIndex = totals.OpenSessions
 	s.connectExtractor()
 	s.erasures.CallsWithValue = totals.CallsWithValue
+	s.erasures.ExperimentCalls = totals.ExperimentCalls
 	s.scoreRules = s.newScoreRules()
 	graphgrpc.RegisterScoreServiceServer(services, scoreService{&score.Service{Graph: e, Sessions: s.sessionIndex, Index: totals}, s.scoreRules})
 	graphgrpc.RegisterQuarantineServiceServer(services, s.memories.Quarantines)

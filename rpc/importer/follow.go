@@ -13,6 +13,7 @@ import (
 	"unicode"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -40,6 +41,7 @@ func Follow(ctx context.Context, client graphgrpc.GraphTransferServiceClient, pa
 			return fmt.Errorf("import: %w", err)
 		}
 	}
+	ctx = metadata.AppendToOutgoingContext(ctx, "memory-graph-follows", "true")
 	f := newFollower(client, paths, o)
 	for {
 		began := time.Now()

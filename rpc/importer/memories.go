@@ -249,13 +249,17 @@ func (w *memoryWriter) flush() error {
 		}
 	}
 	merged, err := (&mcp.Client{Conn: w.conn, Namespace: w.namespace}).Merge(w.ctx, bytes.Join(knowledge, nil))
-	changed := int64(merged.ChangedEntities + merged.NewRelations)
+	changed := int64(merged.ChangedEntities + merged.NewRelations + merged.Skipped)
 	w.created += int64(merged.NewEntities + merged.NewRelations)
 	w.extended += int64(merged.ChangedEntities - merged.NewEntities)
 	if err != nil {
 		return records.ServerError{Err: err}
 	}
 	w.unchanged += int64(len(knowledge)) - changed
+	w.skipped += int64(merged.Skipped)
+	for range merged.Skipped {
+		w.problem("", "an entity or a relation was erased or deleted")
+	}
 	puts := slices.DeleteFunc(batch, func(m pendingMemory) bool { return m.put == nil })
 	if err := w.create(puts); err != nil {
 		return records.ServerError{Err: err}

@@ -40,7 +40,7 @@ func (m *merger) removalOf(result *pb.ImportConversationResult) removal {
 
 // isAboutErased recognizes a problem that IncludeErased avoids. The server's warnings about calls and spans have no code.
 func isAboutErased(reason string) bool {
-	return strings.Contains(reason, " was erased") || strings.Contains(reason, "this memory was deleted at ")
+	return strings.Contains(reason, " was erased") || strings.Contains(reason, " was deleted at ")
 }
 
 // withoutErased returns the events that no warning of the server refuses as erased.

@@ -110,6 +110,30 @@ func TestAChatIsRecognizedByItsIDsAndItsTextOrTime(t *testing.T) {
 	}
 }
 
+func TestAnExpiredChatWithoutAnIDCountsOnceAfterItHasGrown(t *testing.T) {
+	t.Parallel()
+	chat := func(user string, turns int) string {
+		var messages []string
+		for i := range 2 * turns {
+			role := []string{"user", "assistant"}[i%2]
+			messages = append(messages, fmt.Sprintf(`{"role":%q,"content":"text %d","timestamp":"2020-03-01T09:00:0%[2]dZ"}`, role, i))
+		}
+		return fmt.Sprintf(`{"user_id":%q,"messages":[%s]}`, user, strings.Join(messages, ","))
+	}
+	for _, archived := range []bool{false, true} {
+		a := startArchiveRigAt(t, fsm.FeatureLevel)
+		a.importSystemChats(chat("ada", 1))
+		if archived {
+			a.archiveEverySession()
+		}
+		a.expireEverySession()
+		a.importSystemChats(chat("ada", 2))
+		a.wantCountedCalls("grown", 2)
+		a.importSystemChats(chat("bob", 3))
+		a.wantCountedCalls("of another user", 5)
+	}
+}
+
 func TestDailyTotalsKeepOnlyDefinedAndSharedLabels(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("long ", 7)

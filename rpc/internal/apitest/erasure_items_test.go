@@ -6,8 +6,10 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/types/known/emptypb"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 func TestAnImportedItemIsRefusedIfItOrItsSourceWasErased(t *testing.T) {
@@ -55,6 +57,40 @@ func TestAnImportedItemIsRefusedIfItOrItsSourceWasErased(t *testing.T) {
 	} {
 		if got := fmt.Sprint(put(c.header, c.item)); !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+func TestAnErasureListsTheCallsOfAnExperimentWithoutResults(t *testing.T) {
+	t.Parallel()
+	for _, archived := range []bool{false, true} {
+		f := startForgetful(t)
+		call := func(environment, trace string) string {
+			return f.record(obj{"environment": environment, "trace_id": trace, "input": "about " + trace, "output": "a"}).ResponseId
+		}
+		call("experiment", "older")
+		must[*pb.Dataset](t)(f.datasets().PutDataset(f.ctx(), &pb.Dataset{Name: "d"}))
+		for _, user := range []string{"ada", "bob"} {
+			metadata := must[*structpb.Value](t)(structpb.NewValue(obj{"user_id": user}))
+			must[*pb.DatasetItem](t)(f.datasets().PutItem(f.ctx(), &pb.DatasetItem{Dataset: "d", Id: "of-" + user[:1], Metadata: metadata}))
+		}
+		call("production", "live")
+		call("experiment", "reported")
+		call("experiment", "reported-evaluators")
+		must[*pb.DatasetRunResponse](t)(f.datasets().PutRun(f.ctx(), &pb.PutDatasetRunRequest{
+			Run: &pb.DatasetRun{Dataset: "d", Name: "r"}, Items: []*pb.DatasetRunItem{{ItemId: "of-b", TraceId: "reported"}},
+		}))
+		interrupted := call("experiment", "interrupted")
+		if archived {
+			f.archiveNow(f.nodeByID(interrupted).SessionId)
+		}
+
+		first := f.eraseNow(&pb.EraseRequest{User: "ada"})
+		wantListed(t, first, nil, interrupted)
+		f.wantState(first.Erasure, "incomplete", 1)
+		f.eraseNow(&pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: first.Erasure, EraseAll: true}})
+		if sessions := f.nodesOf(stored.SessionType); len(sessions) != 4 {
+			t.Errorf("archived %t: got %d sessions, want all but the interrupted one", archived, len(sessions))
 		}
 	}
 }

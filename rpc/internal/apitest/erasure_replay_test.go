@@ -95,6 +95,7 @@ func TestARestoreOfABackupWithoutTheSubjectRefusesLateWrites(t *testing.T) {
 	f.record(obj{"session_metadata": asUser(otherUser), "input": numbered(1), "output": "a"})
 	file := f.backUp()
 	f.runOf(erasedUser, "own")
+	f.record(obj{"session_key": "newer", "session_metadata": asUser(erasedUser), "input": "q", "output": "a"})
 	issued := f.eraseNow(&pb.EraseRequest{User: erasedUser})
 
 	restored, _ := restoreWith(t, file, []receipt.Receipt{issued})
@@ -103,6 +104,8 @@ func TestARestoreOfABackupWithoutTheSubjectRefusesLateWrites(t *testing.T) {
 	restored.work(issued.Erasure, restored.server.Erasures.Graph(), isDone)
 	_, err := restored.tryRecord(obj{"call_id": "own", "input": numbered(2), "output": "a"})
 	wantRefusal(t, err, codes.FailedPrecondition, "SESSION_ERASED", "the call with this id")
+	_, err = restored.tryRecord(obj{"session_key": "newer", "input": numbered(3), "output": "a", "start_time": "2020-03-01T09:00:00Z"})
+	wantRefusal(t, err, codes.FailedPrecondition, "SESSION_ERASED", "the session with this key")
 	if _, _, err := restored.tryExport(spans(sharedJob(false)[1:]...)); err != nil {
 		t.Fatal(err)
 	}

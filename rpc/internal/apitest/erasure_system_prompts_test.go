@@ -208,3 +208,25 @@ func TestAUserInCallMetadataOrAResourceIsANearMiss(t *testing.T) {
 		}
 	}
 }
+
+func TestAnErasureListsTheSystemPromptsOfDeletedChats(t *testing.T) {
+	t.Parallel()
+	const own, ofOther, anonymous, unmarked, inUse, expired = 1, 2, 3, 4, 5, 6
+	f := startForgetful(t)
+	f.importSystemChats(chatWithSystem(erasedUser, expired))
+	f.archiveEverySession()
+	f.expireEverySession()
+	for _, id := range f.importSystemChats(chatWithSystem(erasedUser, own), chatWithSystem(otherUser, ofOther), chatWithSystem("", anonymous)) {
+		f.deleteSessionNow(id)
+	}
+	f.overwriteLevel(7)
+	f.deleteSessionNow(f.importSystemChats(chatWithSystem(otherUser, unmarked))[0])
+	f.overwriteLevel(8)
+	f.importSystemChats(chatWithSystem(otherUser, inUse))
+
+	first := f.eraseNow(&pb.EraseRequest{User: erasedUser, DeletedBefore: true})
+	wantListed(t, first, nil, systemID(own), systemID(expired), systemID(anonymous), systemID(unmarked))
+	f.wantState(first.Erasure, "incomplete", 1)
+	f.eraseNow(&pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: first.Erasure, EraseAll: true}})
+	f.wantExport("", ofOther, inUse)
+}

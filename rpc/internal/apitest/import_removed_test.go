@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/mcp"
 )
 
 func (f *forgetful) importOptions(o importer.Options) importer.Options {
@@ -217,5 +218,97 @@ func TestFollowingStoresOnlyTheTurnsAfterADeletion(t *testing.T) {
 		}
 		f.importText(file, o)
 		f.wantStored("imported without following", "walnut", true)
+	}
+}
+
+func TestFollowingLeavesOutDeletedSpansAndLoggedCalls(t *testing.T) {
+	t.Parallel()
+	lines := map[string]string{
+		"spans": `{"resourceSpans":[{"scopeSpans":[{"spans":[{"traceId":"%032[2]x","spanId":"%016[2]x","name":%[1]q,"attributes":[` +
+			`{"key":"openinference.span.kind","value":{"stringValue":"CHAIN"}},{"key":"input.value","value":{"stringValue":%[1]q}}],` +
+			`"startTimeUnixNano":"1600000000000000000","endTimeUnixNano":"1600000001000000000"}]}]}]}`,
+		"logged calls": `{"request":{"model":"m%[2]d","messages":[{"role":"user","content":%[1]q}]},"response":"ok"}`,
+	}
+	for kind, line := range lines {
+		for _, expires := range []bool{false, true} {
+			f := startForgetful(t)
+			path := filepath.Join(t.TempDir(), "file.jsonl")
+			file := fmt.Sprintf(line+"\n", "walnut", 1)
+			f.followOnce(path, file, importer.Options{})
+			when := fmt.Sprintf("%s, expires %t", kind, expires)
+			f.wantStored(when, "walnut", true)
+			if expires {
+				f.archiveEverySession()
+				f.expireEverySession()
+			} else {
+				f.deleteSessionNow(f.nodesOf(stored.SessionType)[0].Id)
+			}
+			file += fmt.Sprintf(line+"\n", "pear", 2)
+			f.followOnce(path, file, importer.Options{})
+			f.wantStored(when, "walnut", false)
+			f.wantStored(when, "pear", true)
+			f.importText(file, importer.Options{})
+			f.wantStored(when+", without following", "walnut", true)
+		}
+	}
+}
+
+func TestAnImportDoesNotUndoRemovalsFromAKnowledgeGraph(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	const file = `{"type":"entity","name":"walnut","entityType":"tree","observations":["a"]}
+{"type":"entity","name":"pear","entityType":"tree","observations":["b"]}
+{"type":"entity","name":"plum","entityType":"tree","observations":["c"]}
+{"type":"relation","from":"plum","to":"quince","relationType":"shades"}`
+	entity := func(name string) obj {
+		return obj{"entities": []any{obj{"name": name, "entityType": "tree", "observations": []string{}}}}
+	}
+	f.callTool("ada", "create_entities", entity("walnut"))
+	f.callTool("", "create_entities", entity("pear"))
+	relation := obj{"relations": []any{obj{"from": "plum", "to": "quince", "relationType": "shades"}}}
+	f.callTool("", "create_relations", relation)
+	f.eraseNow(&pb.EraseRequest{User: "ada"})
+	f.callTool("", "delete_entities", obj{"entityNames": []string{"pear"}})
+	f.callTool("", "delete_relations", relation)
+	f.passDays(40)
+
+	for _, include := range []bool{false, true} {
+		got := must[mcp.Merged](t)((&mcp.Client{Conn: f.conn}).Merge(importer.WithErased(t.Context(), include), []byte(file)))
+		if want := map[bool]int{false: 3}[include]; got.Skipped != want {
+			t.Errorf("include %t: got %+v, want %d skipped", include, got, want)
+		}
+		f.wantStored("a new entity", "plum", true)
+		for _, text := range []string{"walnut", "pear", "quince"} {
+			f.wantStored(fmt.Sprint("include ", include), text, include)
+		}
+	}
+
+	f.importText(file, importer.Options{})
+	must[*emptypb.Empty](t)(f.memories().Delete(f.ctx(), &pb.MemoryRef{Namespace: []string{"facts", "mcp", "entities"}, Key: "pear"}))
+	if s := f.importSummary(file, importer.Options{}); s.SkippedErased != 1 || s.Unchanged != 3 {
+		t.Errorf("got %+v, want one record skipped and three unchanged", s)
+	}
+}
+
+func TestAnImportDoesNotBringAHistoryBack(t *testing.T) {
+	t.Parallel()
+	namespace := []string{"openai-agents", "chat"}
+	for name, remove := range map[string]func(f *forgetful, sessionID string){
+		"erased":           func(f *forgetful, _ string) { f.eraseNow(&pb.EraseRequest{User: "ada"}) },
+		"with its session": (*forgetful).deleteSessionNow,
+		"cleared": func(f *forgetful, _ string) {
+			must[*emptypb.Empty](t)(f.memories().Delete(f.ctx(), &pb.MemoryRef{Namespace: namespace, Key: "000000000001"}))
+		},
+	} {
+		f := startForgetful(t)
+		session := f.record(obj{"session_key": "chat", "session_metadata": asUser("ada"), "input": "q", "output": "a"}).SessionId
+		f.putHistory("chat", "", 1, 1)
+		remove(f, session)
+		f.passDays(40)
+		put := &pb.PutMemoryRequest{Namespace: namespace, Key: "000000000001", Text: "walnut"}
+		for _, imported := range []bool{true, false} {
+			_, err := f.memories().Batch(f.ctx(), &pb.BatchMemoriesRequest{Puts: []*pb.PutMemoryRequest{put}, Imported: imported})
+			f.wantStored(fmt.Sprintf("%s, imported %t: %v", name, imported, err), "walnut", !imported)
+		}
 	}
 }

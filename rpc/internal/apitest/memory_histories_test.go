@@ -53,8 +53,8 @@ func TestAHistoryIsDeletedWithTheLastSessionOfItsKey(t *testing.T) {
 			f.hold(last, "")
 			f.deleteSessionNow(last)
 			f.wantItems("after the last session", 1)
-			if marks := f.nodesOf(stored.MarksType); len(marks) > 0 {
-				t.Errorf("a history left marks: %v", marks)
+			if marks := f.nodesOf(stored.MarksType); len(marks) != 1 || len(marks[0].Recording.GetRemovalMarks().Keys) != 1 {
+				t.Errorf("got the marks %v, want one for the whole history", marks)
 			}
 		}
 	}

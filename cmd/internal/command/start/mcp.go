@@ -22,6 +22,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
 
 const (
@@ -67,7 +68,8 @@ server, tools that get no user, metadata or namespace read only what has no user
 }
 
 func newMCPImportCommand(p *cli.Program) *cobra.Command {
-	return mcpClient(p, &cobra.Command{
+	var includeErased bool
+	cmd := mcpClient(p, &cobra.Command{
 		Use: "import FILE", Short: "Import the file of @modelcontextprotocol/server-memory", Args: cobra.ExactArgs(1),
 		Long: `Merge a JSONL file of @modelcontextprotocol/server-memory into the knowledge graph. Entities that exist gain the
 observations that they lack. Nothing is written unless the whole file is valid. FILE - reads standard input.`,
@@ -77,13 +79,15 @@ observations that they lack. Nothing is written unless the whole file is valid. 
 		if err != nil {
 			return err
 		}
-		summary, err := b.Import(ctx, data)
+		summary, err := b.Import(importer.WithErased(ctx, includeErased), data)
 		if err != nil {
 			return fmt.Errorf("%s: %w", args[0], err)
 		}
 		_, err = fmt.Fprintln(p.Stdout, summary)
 		return err
 	})
+	cmd.Flags().BoolVar(&includeErased, "include-erased", false, "also store the entities and relations that were erased or deleted")
+	return cmd
 }
 
 func newMCPHookCommand(p *cli.Program) *cobra.Command {

@@ -5,11 +5,13 @@
 package lasting
 
 import (
+	"context"
 	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -24,13 +26,17 @@ const level = 8
 // marksPerNode keeps a node at about 5 kB, because each lookup that finds a mark decodes its node.
 const marksPerNode = 250
 
-// A Cause is why something was removed. The marks of one cause are invisible to the other.
+// A Cause is why a mark was left. The marks of one cause are invisible to the other.
 type Cause string
 
 // The causes. They are part of the stored digests.
 const (
 	Erased  Cause = "erased"
 	Deleted Cause = "deleted"
+	// Followed marks a session that an importer fills while it follows a file.
+	Followed Cause = "followed"
+	// Expired marks a session that is about to expire in a restored cluster.
+	Expired Cause = "expired"
 )
 
 // key returns the lookup key of a mark. Only its first bytes count, because a receipt has no more.
@@ -88,4 +94,37 @@ func (c Cause) Writes(st *txn.Snapshot, marks [][]byte, at time.Time) (writes []
 		writes = append(writes, txn.Create(&pb.Node{Id: txn.NewID(), Type: stored.MarksType, Recording: &pb.Recording{Kind: kind}}))
 	}
 	return writes, d.Err
+}
+
+// A Proposer commits the server's own commands, as [txn.Engine] does.
+type Proposer interface {
+	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
+}
+
+// Store commits marks with a time, as Writes plans them.
+func (c Cause) Store(ctx context.Context, e Proposer, st *txn.Snapshot, marks [][]byte, at time.Time) error {
+	writes, err := c.Writes(st, marks, at)
+	for i := 0; i < len(writes) && err == nil; i++ {
+		_, err = e.ProposeInternal(ctx, st.Tenant, txn.WriteRecords(&logpb.WriteRecords{Writes: writes[i : i+1]}))
+	}
+	return err
+}
+
+// MarkSessions gives each of some sessions a mark without a meaningful time, unless it has one.
+func (c Cause) MarkSessions(ctx context.Context, e *txn.Engine, ids []string) error {
+	st, err := e.OpenSnapshot(ctx)
+	if err != nil {
+		return err
+	}
+	defer st.Close()
+	var marks [][]byte
+	for _, id := range ids {
+		marks = append(marks, recorded.NodeMark(id))
+	}
+	return c.Store(ctx, e, st, marks, time.Unix(0, 0))
+}
+
+// HasSession reports whether MarkSessions has marked a session.
+func (c Cause) HasSession(d *txn.Draft, id string) bool {
+	return !c.At(d, recorded.NodeMark(id)).IsZero()
 }

@@ -18,19 +18,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// The first elements of the namespaces of histories.
-const (
-	historyRoot = "openai-agents"
-	hashedKeys  = "sha256"
-)
+// hashedKeys is the second element of the namespace of a history whose session key is no valid element.
+const hashedKeys = "sha256"
 
 // maxPlainKeyBytes is the length of the longest session key that is an element of its history's namespace.
 const maxPlainKeyBytes = 256
-
-// IsHistoryItem reports whether a memory belongs to a history.
-func IsHistoryItem(m *pb.Memory) bool {
-	return len(m.GetNamespace()) >= 2 && m.Namespace[0] == historyRoot
-}
 
 // A HistoryKey identifies the history of a session, also after the session's deletion.
 type HistoryKey struct {
@@ -46,11 +38,11 @@ func HistoryKeyOf(st *txn.Snapshot, session *pb.Node) (HistoryKey, error) {
 	switch key := session.GetSession().GetMetadata()[stored.SessionKeyMetadata]; {
 	case k.digest == "":
 	case k.digest != st.Digester().Digest(stored.SessionKeyMetadata, key): // it is masked
-		k.Prefix = []string{historyRoot}
+		k.Prefix = []string{recorded.HistoryRoot}
 	case len(key) > maxPlainKeyBytes || strings.Contains(key, "\x00"):
-		k.Prefix = []string{historyRoot, hashedKeys, fmt.Sprintf("%x", sha256.Sum256([]byte(key)))}
+		k.Prefix = []string{recorded.HistoryRoot, hashedKeys, fmt.Sprintf("%x", sha256.Sum256([]byte(key)))}
 	default:
-		k.Prefix = []string{historyRoot, key}
+		k.Prefix = []string{recorded.HistoryRoot, key}
 	}
 	return k, f.err
 }
@@ -185,7 +177,7 @@ func (f historyFinder) historyItems() iter.Seq2[string, *pb.Node] {
 // openai-agents/KEY or, for a key that is no valid element, openai-agents/sha256/HASH.
 func (f historyFinder) keyOfItem(n *pb.Node) string {
 	switch namespace := stored.Memory(n).GetNamespace(); {
-	case !IsHistoryItem(stored.Memory(n)):
+	case !recorded.IsHistoryItem(stored.Memory(n)):
 		return ""
 	case namespace[1] == hashedKeys:
 		return f.keyOf(n)

@@ -90,6 +90,20 @@ func (f *finder) decide(n stored.Node) {
 	}
 }
 
+// memoryMarks returns the marks by which a file is recognized to have an erased memory, although it names no user. A
+// generated key is the memory's id, which has a mark already.
+func (f *finder) memoryMarks() (marks [][]byte) {
+	for _, found := range f.All {
+		if found.Type != stored.MemoryType || found.Action != Erase {
+			continue
+		}
+		if m := stored.Memory(f.node(found.ID).Node); m != nil && m.Key != found.ID {
+			marks = append(marks, recorded.MemoryMark(f.st.Digester(), m))
+		}
+	}
+	return marks
+}
+
 // originals returns the digests of the masked entries in a record's own metadata.
 func (f *finder) originals(n *pb.Node) (digests []string) {
 	for _, resolved := range f.st.Digester().ResolveMemory(n) {

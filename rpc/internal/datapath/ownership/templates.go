@@ -25,11 +25,15 @@ type templateFinder struct {
 	view *facts.View
 }
 
+func newTemplateFinder(st *txn.Snapshot) templateFinder {
+	return templateFinder{finder: newFinder(st, Subject{}), view: recorded.WithFacts(st.Graph)}
+}
+
 // Templates decides about the templates that the erased sessions of some findings use, and those with known ids. The
 // action is Erase for an unedited imported system prompt that nothing else uses, and Keep for a near miss. Managed
 // prompts, and templates that another user has, get no finding.
 func Templates(st *txn.Snapshot, found *Findings, known []string) (all []Finding, _ error) {
-	f := templateFinder{finder: newFinder(st, Subject{}), view: recorded.WithFacts(st.Graph)}
+	f := newTemplateFinder(st)
 	f.Findings = *found
 	ids := slices.Concat(known, f.archivedTemplates, f.usedTemplates())
 	slices.Sort(ids)

@@ -32,6 +32,23 @@ func NodeMark(id string) []byte {
 // RecordMark returns the mark of the id of a record outside sessions.
 func RecordMark(id string) []byte { return stored.PlainKey("memory", id)[:MarkBytes] }
 
+// HistoryRoot is the first element of the namespaces in which the OpenAI Agents SDK keeps its histories.
+const HistoryRoot = "openai-agents"
+
+// IsHistoryItem reports whether a memory belongs to a history.
+func IsHistoryItem(m *pb.Memory) bool {
+	return len(m.GetNamespace()) >= 2 && m.Namespace[0] == HistoryRoot
+}
+
+// MemoryMark returns the mark of the namespace and the key of a memory. The items of a history share one.
+func MemoryMark(d subject.Digester, m *pb.Memory) []byte {
+	key := m.Key
+	if IsHistoryItem(m) {
+		key = ""
+	}
+	return d.Sum("removed memory", append([]string{key}, m.Namespace...)...)[:MarkBytes]
+}
+
 // IDMarks returns the marks that an id has as that of a record, a response, a call or a trace.
 func IDMarks(id string) [][]byte {
 	return [][]byte{RecordMark(id), NodeMark(id), CallMark(id), TraceMark(id), TraceMark(strings.ToLower(id))}

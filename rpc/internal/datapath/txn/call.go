@@ -50,6 +50,8 @@ type Call struct {
 	// RefuseErased says that a write comes from a file, and must not bring back what an erasure removed. IncludeErased is
 	// the opposite, for a method that imports: the caller has set the same header to false.
 	RefuseErased, IncludeErased bool
+	// Follows says that an import follows its files, and must not bring back the calls and spans of a deleted session.
+	Follows bool
 	// Failover is true if the caller has another node to try, and so does not wait for an index build.
 	Failover bool
 	// Cursor is the position of a StreamQuery, and nil for other calls.

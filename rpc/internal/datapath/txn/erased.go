@@ -54,6 +54,9 @@ func (t *Txn) RefusesRemoved() bool {
 	return t.imports && !t.IncludesErased() || CallOf(t.ctx).RefuseErased
 }
 
+// RefusesDeleted reports whether the marks of deleted sessions apply to the calls and spans of the transaction.
+func (t *Txn) RefusesDeleted() bool { return t.RefusesRemoved() && CallOf(t.ctx).Follows }
+
 // IncludesErased reports whether the transaction is an import to which no mark applies.
 func (t *Txn) IncludesErased() bool { return t.imports && CallOf(t.ctx).IncludeErased }
 

@@ -63,6 +63,7 @@ func TestOnlyARestoredGraphDeletesTheUnknownArchivesOfItsSessions(t *testing.T) 
 			t.Errorf("while paused: %d expired, %v, %d archives", n, err, a.archives())
 		}
 		paused = nil
+		retention = &archival.Retention{Sessions: a.Service.Graph(), Archiver: archival.New(a.config), Logger: a.config.Logger} // a new leader's
 		if n, _, err := retention.Sweep(t.Context()); n != 1 || err != nil {
 			t.Errorf("%d expired, %v", n, err)
 		}

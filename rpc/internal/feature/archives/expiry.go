@@ -10,6 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/retention"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/archival"
@@ -152,13 +153,28 @@ func isDue(st *txn.Snapshot, at graph.Position, policies []*logpb.RetentionPolic
 
 // WithPage returns a context in which the expiries of some due sessions share their reads of the usage index.
 func (g Graph) WithPage(ctx context.Context, due []archival.Due) context.Context {
-	var ids []string
-	for _, d := range due {
-		if d.Goes() {
-			ids = append(ids, d.SessionID)
+	return usage.WithFoldPage(ctx, archival.Going(due))
+}
+
+// MarkExpiring remembers that sessions are about to expire. Below feature level 8 it does nothing.
+func (g Graph) MarkExpiring(ctx context.Context, sessionIDs []string) error {
+	return lasting.Expired.MarkSessions(ctx, g.engine, sessionIDs)
+}
+
+// Expired returns those of some sessions that MarkExpiring has marked, and that are gone.
+func (g Graph) Expired(ctx context.Context, sessionIDs []string) (expired []string, _ error) {
+	st, err := g.beginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	d := st.Draft()
+	for _, id := range sessionIDs {
+		if lasting.Expired.HasSession(d, id) && d.Node(id) == nil {
+			expired = append(expired, id)
 		}
 	}
-	return usage.WithFoldPage(ctx, ids)
+	return expired, d.Err
 }
 
 // Expire deletes a session that has been kept for long enough, unless its policy has changed, or a write has restarted

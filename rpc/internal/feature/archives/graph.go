@@ -235,26 +235,26 @@ func (g Graph) Step(ctx context.Context, s *logpb.SetArchive) error {
 	}
 	command := &logpb.Command{Operation: &logpb.Command_SetArchive{SetArchive: s}}
 	evicts, err := g.evicts(ctx, s.GetState())
-	switch {
+	propose := func() error {
+		_, err := g.propose(ctx, command)
+		return err
+	}
+	switch step := s.State.GetStep(); {
 	case err != nil:
 		return err
 	case evicts:
 		return g.storeFacts(ctx, s.State, nil)
-	case s.GetPolicy() != nil && s.State.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETING:
-		return g.proposeExpiry(ctx, s.State.SessionId, command, &s.Totals)
-	case s.State.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETED:
-		return g.finishDeletion(ctx, s.State.SessionId, command)
+	case s.GetPolicy() != nil && step == logpb.ArchiveStep_ARCHIVE_STEP_DELETING:
+		return g.aroundDeletion(ctx, s.State.SessionId, func() error { return g.proposeExpiry(ctx, s.State.SessionId, command, &s.Totals) })
+	case step == logpb.ArchiveStep_ARCHIVE_STEP_DELETING, step == logpb.ArchiveStep_ARCHIVE_STEP_DELETED:
+		return g.aroundDeletion(ctx, s.State.SessionId, propose)
 	}
-	_, err = g.propose(ctx, command)
-	return err
+	return propose()
 }
 
-// finishDeletion proposes the last step of an archive's deletion, which deletes an evicted session.
-func (g Graph) finishDeletion(ctx context.Context, sessionID string, command *logpb.Command) error {
-	remove := func() error {
-		_, err := g.propose(ctx, command)
-		return err
-	}
+// aroundDeletion wraps a step of an archive's deletion. The first deletes the facts of an evicted session, and the last the
+// session itself.
+func (g Graph) aroundDeletion(ctx context.Context, sessionID string, remove func() error) error {
 	erasures, err := txn.ErasuresIn(g.engine.Machine.Store())
 	if err != nil {
 		return err

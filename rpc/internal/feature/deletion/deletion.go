@@ -11,6 +11,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
@@ -36,11 +39,14 @@ func (c *Cleaner) Around(ctx context.Context, id string, expires bool, remove fu
 		return err
 	}
 	session, err := stored.Decode(before.Graph.NodeByID(id))
+	var marks [][]byte
+	if err == nil {
+		marks, err = transfer.DeletionMarks(before, session)
+	}
 	if err != nil {
 		before.Close()
 		return err
 	}
-	marks := transfer.DeletionMarks(before.Digester(), session.Node)
 	history, err := c.Memories.HistoryOf(ctx, before, session.Node, expires)
 	before.Close()
 	if err != nil {
@@ -57,17 +63,33 @@ func (c *Cleaner) Around(ctx context.Context, id string, expires bool, remove fu
 		return cmp.Or(removeErr, err)
 	}
 	defer after.Close()
-	if _, stays, err := after.Graph.NodeByID(id); err != nil || stays {
+	stays, isDoomed, err := stateOf(after, id)
+	if err != nil || !isDoomed {
 		return cmp.Or(removeErr, err)
 	}
-	if err := transfer.MarkDeleted(ctx, c.Engine, after, marks); err != nil {
+	if err := lasting.Deleted.Store(ctx, c.Engine, after, marks, c.Engine.Clock()); err != nil {
 		c.Logger.Warn("`import --follow` may store a deleted session again", "session", id, "error", err)
 	}
-	if history == nil {
+	if history == nil || stays {
 		return removeErr
 	}
 	if err := history.DeleteIfOrphaned(ctx, after); err != nil {
 		return fmt.Errorf("session %s is deleted, but not the Agents SDK's history of its key: %w", id, err)
 	}
 	return removeErr
+}
+
+// stateOf reports whether a session still exists, and whether it is gone or only waits for the deletion of its archive. The
+// latter has lost its facts, so its marks cannot wait.
+func stateOf(st *txn.Snapshot, id string) (stays, isDoomed bool, _ error) {
+	rec, stays, err := st.Graph.NodeByID(id)
+	if err != nil || !stays {
+		return false, true, err
+	}
+	state, _, err := st.Graph.Session(rec.Position)
+	if err != nil || state.State != graph.SessionArchived {
+		return true, false, err
+	}
+	archive, err := st.Graph.Archive(rec.Position)
+	return true, archive.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETING, err
 }

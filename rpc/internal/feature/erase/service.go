@@ -57,6 +57,8 @@ type Service struct {
 	ForgetSession func(ctx context.Context, id string) (bool, error)
 	// CallsWithValue, if not nil, yields at least the responses that have a value in their metadata.
 	CallsWithValue func(ctx context.Context, st *txn.Snapshot, value string) iter.Seq2[stored.Node, error]
+	// ExperimentCalls, if not nil, yields at least the responses of experiments.
+	ExperimentCalls func(context.Context, *txn.Snapshot) iter.Seq2[stored.Node, error]
 
 	// replaying serializes replays.
 	replaying sync.Mutex
@@ -209,13 +211,28 @@ func (a *Service) plan(ctx context.Context, req *pb.EraseRequest, isDryRun bool)
 		if a.CallsWithValue != nil && value != "" {
 			p.callsWithValue = func(value string) iter.Seq2[stored.Node, error] { return a.CallsWithValue(ctx, st, value) }
 		}
-		if err := p.addSubject(st, s, key, value); err != nil || !isDryRun {
-			return p, err
-		}
-		return p, a.previewQuotes(ctx, st, p)
+		err = p.addSubject(st, s, key, value)
+	} else {
+		p.Subject = receipt.Subject(p.Salt, "session "+id)
+		err = p.addOwned(st, s)
 	}
-	p.Subject = receipt.Subject(p.Salt, "session "+id)
-	return p, p.addOwned(st, s)
+	if err == nil {
+		err = a.addCallsWithoutResult(ctx, st, p)
+	}
+	if err == nil && isDryRun && id == "" {
+		err = a.previewQuotes(ctx, st, p)
+	}
+	return p, err
+}
+
+// addCallsWithoutResult lists the calls of experiments that may have run on an erased item.
+func (a *Service) addCallsWithoutResult(ctx context.Context, st *txn.Snapshot, p *erasurePlan) error {
+	if a.ExperimentCalls == nil {
+		return nil
+	}
+	misses, err := ownership.CallsWithoutResult(p.findings, func() iter.Seq2[stored.Node, error] { return a.ExperimentCalls(ctx, st) })
+	p.addNearMisses(misses)
+	return err
 }
 
 // checkTarget requires either a session or a subject. It returns the session id in lower case, if there is one.

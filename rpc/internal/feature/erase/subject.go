@@ -193,6 +193,10 @@ func (p *erasurePlan) findNearMisses(st *txn.Snapshot, s ownership.Subject, key,
 			p.addNearMisses(misses)
 		}
 	}
+	if err == nil {
+		misses, err = ownership.UnusedSystemPrompts(st, key, value)
+		p.addNearMisses(misses)
+	}
 	return err
 }
 

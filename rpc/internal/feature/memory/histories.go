@@ -8,6 +8,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -23,6 +24,8 @@ type History struct {
 	key     ownership.HistoryKey
 	// revision is that of the state in which the items were found. Later items belong to a new conversation.
 	revision graph.Revision
+	// marks keep an import from bringing the items back. A history that expires leaves none.
+	marks [][]byte
 }
 
 // HistoryOf returns the history that may have to go with a session, or nil.
@@ -45,6 +48,9 @@ func (m *Service) HistoryOf(ctx context.Context, current *txn.Snapshot, session 
 	var written time.Time
 	err = h.eachItem(ctx, func(st *txn.Snapshot, item stored.Node) bool {
 		h.revision = st.Revision
+		if !expires {
+			h.marks = append(h.marks, marksOf(st, stored.Memory(item.Node))...)
+		}
 		if at := stored.Memory(item.Node).UpdatedAt.AsTime(); at.After(written) {
 			written = at
 		}
@@ -86,6 +92,9 @@ func (h *History) DeleteIfOrphaned(ctx context.Context, current *txn.Snapshot) e
 		return !isChanged
 	})
 	if err != nil || isChanged {
+		return err
+	}
+	if err := lasting.Deleted.Store(ctx, h.service.Graph, current, h.marks, h.service.Clock()); err != nil {
 		return err
 	}
 	for {

@@ -9,24 +9,27 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/erased"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// marksOf returns the marks of a memory's key and of its value, each within its namespace.
-func marksOf(m *pb.Memory) [][]byte {
+// marksOf returns the marks of a memory's key and of its value, each within its namespace. An item has only the mark of
+// its history.
+func marksOf(st *txn.Snapshot, m *pb.Memory) [][]byte {
+	if recorded.IsHistoryItem(m) {
+		return [][]byte{recorded.MemoryMark(st.Digester(), m)}
+	}
 	return [][]byte{graph.MemoryKey(m.Namespace, m.Key, false), graph.MemoryValueKey(m)}
 }
 
 // noteRemoved notes the marks of a memory that the plan deletes or withdraws, which may be nil.
 func (p *planner) noteRemoved(m *pb.Memory) {
-	if m == nil || stored.Expired(m, p.Snap.Now) || ownership.IsHistoryItem(m) {
+	if m == nil || stored.Expired(m, p.Snap.Now) {
 		return
 	}
-	p.removed = append(p.removed, marksOf(m)...)
+	p.removed = append(p.removed, marksOf(p.Snap, m)...)
 }
 
 // markRemoved plans the marks that noteRemoved has noted.
@@ -59,8 +62,8 @@ func checkRemoved(t *txn.Txn, puts []*Put) error {
 func (p *Put) checkRemoved(d *txn.Draft) error {
 	date := stored.TimeOrZero(p.SaidAt)
 	// The key of a memory that was put without one is its id.
-	err := cmp.Or(erased.CheckEntries(d, p.sent, date), erased.CheckRecord(d, p.Key, date))
-	if at := lasting.Deleted.At(d, marksOf(p.Memory)...); err == nil && date.Before(at) {
+	err := cmp.Or(erased.CheckEntries(d, p.sent, date), erased.CheckRecord(d, p.Key, date), erased.CheckMemory(d, p.Memory, date))
+	if at := lasting.Deleted.At(d, marksOf(d.Snap, p.Memory)...); err == nil && date.Before(at) {
 		err = &graph.Error{Kind: graph.Precondition, Reason: recorded.ReasonMemoryDeleted,
 			Message: "this memory was deleted at " + at.UTC().Format(time.RFC3339) + ", and the record is not dated after that"}
 	}

@@ -4,35 +4,45 @@ package transfer
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"time"
 
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // DeletionMarks returns the marks that the deletion of a session leaves. Only one that was made of a file has any.
-func DeletionMarks(d subject.Digester, session *pb.Node) [][]byte {
+func DeletionMarks(st *txn.Snapshot, session stored.Node) (marks [][]byte, _ error) {
 	metadata := session.GetSession().GetMetadata()
-	if metadata[recorded.ImportFormatMetadata] == "" {
-		return nil
+	d := st.Draft()
+	switch {
+	case metadata[recorded.ImportFormatMetadata] != "":
+		first := cmp.Or(metadata[recorded.ImportOriginMetadata], session.Id)
+		marks = slices.Concat(recorded.ConversationMarks(st.Digester(), metadata), recorded.KeyMarks(session.Node))
+		marks = append(marks, recorded.NodeMark(first))
+	case session.GetSession() == nil || !lasting.Followed.HasSession(d, session.Id): // imported spans look like live ones
+		return nil, d.Err
 	}
-	first := cmp.Or(metadata[recorded.ImportOriginMetadata], session.Id)
-	return slices.Concat(recorded.ConversationMarks(d, metadata), recorded.KeyMarks(session), [][]byte{recorded.NodeMark(first)})
-}
-
-// MarkDeleted stores the marks of a session that has just been deleted.
-func MarkDeleted(ctx context.Context, e *txn.Engine, st *txn.Snapshot, marks [][]byte) error {
-	writes, err := lasting.Deleted.Writes(st, marks, e.Clock())
-	if err == nil && len(writes) > 0 {
-		_, err = e.ProposeInternal(ctx, st.Tenant, txn.WriteRecords(&logpb.WriteRecords{Writes: writes}))
+	for _, t := range []pb.NodeType{stored.ResponseType, stored.ToolType, stored.SpanType} {
+		for n, err := range stored.Walk(recorded.WithFacts(st.Graph), graph.Walk{Session: session.Record.Position, Type: t}) {
+			if err != nil {
+				return nil, err
+			}
+			if id := stored.TraceID(n.Node); id != "" {
+				marks = append(marks, recorded.TraceMark(id))
+			}
+			if id := stored.Call(n.Node).GetCallId(); id != "" {
+				marks = append(marks, recorded.CallMark(id))
+			}
+		}
 	}
-	return err
+	ofTemplates, err := ownership.TemplateMarks(st, session)
+	return append(marks, ofTemplates...), err
 }
 
 // deletedAt returns when a session of a conversation was last deleted, or the zero time.

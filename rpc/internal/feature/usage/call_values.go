@@ -1,6 +1,7 @@
 package usage
 
-// This file finds the calls that have a value under any key of their metadata, for the near misses of an erasure.
+// This file finds the calls that have a value under any key of their metadata, and those of experiments, for the near
+// misses of an erasure.
 
 import (
 	"cmp"
@@ -22,14 +23,26 @@ const maxLagBytes = 16 << 20
 // CallsWithValue yields the responses that have a value in their metadata, and possibly others. It does not wait for
 // the index. If the index is not ready, it yields all responses that are not archived.
 func (u *Service) CallsWithValue(ctx context.Context, st *txn.Snapshot, value string) iter.Seq2[stored.Node, error] {
+	return u.indexedCalls(st, func(r *Reader, visit func(graph.Position) bool) error { return r.eachWithValue(ctx, value, visit) })
+}
+
+// ExperimentCalls is CallsWithValue for the responses in the environment of experiments.
+func (u *Service) ExperimentCalls(ctx context.Context, st *txn.Snapshot) iter.Seq2[stored.Node, error] {
+	return u.indexedCalls(st, func(r *Reader, visit func(graph.Position) bool) error {
+		return r.eachByTime(ctx, []class{callClass}, allTime, func(e *entry) (bool, error) {
+			return !stored.IsExperiment(e.environment) || visit(e.node), nil
+		})
+	})
+}
+
+func (u *Service) indexedCalls(st *txn.Snapshot, each func(*Reader, func(graph.Position) bool) error) iter.Seq2[stored.Node, error] {
 	rows, err := Consumer(u.MetadataKeys).RowsAt(st.Snapshot, st.Tenant, maxLagBytes)
 	if rows == nil && err == nil {
 		return stored.Walk(st.Graph, graph.Walk{Type: stored.ResponseType})
 	}
 	return stored.At(recorded.WithFacts(st.Graph), func(yield func(graph.Position, error) bool) {
 		if err == nil {
-			r := &Reader{Rows: rows}
-			err = r.eachWithValue(ctx, value, func(at graph.Position) bool { return yield(at, nil) })
+			err = each(&Reader{Rows: rows}, func(at graph.Position) bool { return yield(at, nil) })
 		}
 		if err != nil {
 			yield(0, err)

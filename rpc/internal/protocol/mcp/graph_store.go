@@ -145,6 +145,8 @@ type transaction struct {
 	// values has the new JSON of the keys in written, which is in the order of their first write.
 	values  map[string]string
 	written []string
+	// imported is set if the values come from a file.
+	imported bool
 
 	// metadata is the caller's. readAdditions reads the additions to an entity, and additions has those that were read.
 	metadata      map[string]string
@@ -253,7 +255,7 @@ func (c *Client) read(ctx context.Context, kind string, keys []string, into map[
 }
 
 func (c *Client) commit(ctx context.Context, kind string, keys []string, t *transaction) error {
-	batch := &pb.BatchMemoriesRequest{}
+	batch := &pb.BatchMemoriesRequest{Imported: t.imported}
 	for _, key := range t.written {
 		batch.Puts = append(batch.Puts, c.put(c.ref(kind, key), t.stored[key], t.values[key]))
 	}

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
 const importBatch = 250
@@ -61,6 +63,9 @@ func (c *Client) Import(ctx context.Context, data []byte) (summary string, err e
 	m, err := c.Merge(ctx, data)
 	summary = fmt.Sprintf("entities: %d read, %d created or extended; relations: %d read, %d created",
 		m.Entities, m.ChangedEntities, m.Relations, m.NewRelations)
+	if m.Skipped > 0 {
+		summary += fmt.Sprintf("; %d skipped, because they were erased or deleted (--include-erased stores them)", m.Skipped)
+	}
 	switch {
 	case err == nil:
 		return summary, nil
@@ -78,7 +83,11 @@ func CheckRecord(data []byte) error {
 
 // Merged counts the records that Merge read, and those that changed the knowledge graph. NewEntities are among
 // ChangedEntities.
-type Merged struct{ Entities, ChangedEntities, NewEntities, Relations, NewRelations int }
+type Merged struct {
+	Entities, ChangedEntities, NewEntities, Relations, NewRelations int
+	// Skipped counts the records that were left out, because they were erased or deleted.
+	Skipped int
+}
 
 // Merge is Import with counts. They are valid beside an error, too.
 func (c *Client) Merge(ctx context.Context, data []byte) (m Merged, err error) {
@@ -87,9 +96,10 @@ func (c *Client) Merge(ctx context.Context, data []byte) (m Merged, err error) {
 		return m, err
 	}
 	m.Entities, m.Relations = len(es), len(rs)
-	err = inBatches(ctx, es, func(ctx context.Context, part []entity) error {
+	err = inBatches(ctx, es, &m.Skipped, func(ctx context.Context, part []entity) error {
 		var changed, created int
 		err := c.update(ctx, entities, keysOf(part, nameOf), func(t *transaction) error {
+			t.imported = true
 			created = 0
 			for _, e := range part {
 				if !t.exists(nameOf(e)) {
@@ -109,9 +119,10 @@ func (c *Client) Merge(ctx context.Context, data []byte) (m Merged, err error) {
 		return err
 	})
 	if err == nil {
-		err = inBatches(ctx, rs, func(ctx context.Context, part []relation) error {
+		err = inBatches(ctx, rs, &m.Skipped, func(ctx context.Context, part []relation) error {
 			keys, created := keysOf(part, relation.key), 0
 			err := c.update(ctx, relations, keys, func(t *transaction) error {
+				t.imported = true
 				for _, r := range part {
 					if _, err := t.addRelation(r); err != nil {
 						return err
@@ -129,18 +140,23 @@ func (c *Client) Merge(ctx context.Context, data []byte) (m Merged, err error) {
 	return m, err
 }
 
-// inBatches writes items in order, and halves a batch that is too large.
-func inBatches[T any](ctx context.Context, items []T, write func(context.Context, []T) error) error {
+// inBatches writes items in order, and halves a batch that is too large. It leaves out and counts the items that were
+// erased or deleted.
+func inBatches[T any](ctx context.Context, items []T, skipped *int, write func(context.Context, []T) error) error {
 	for size := importBatch; len(items) > 0; {
 		size = min(size, len(items))
 		limited, cancel := context.WithTimeout(ctx, callTimeout)
 		err := write(limited, items[:size])
 		cancel()
+		isRemoved := reasonOf(err) == recorded.ReasonErased || reasonOf(err) == recorded.ReasonMemoryDeleted
 		switch {
 		case err == nil:
 			items, size = items[size:], min(2*size, importBatch)
-		case size > 1 && errors.Is(err, errBatchTooLarge):
+		case size > 1 && (isRemoved || errors.Is(err, errBatchTooLarge)):
 			size /= 2
+		case isRemoved:
+			items = items[1:]
+			*skipped++
 		default:
 			return err
 		}

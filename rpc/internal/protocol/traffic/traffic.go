@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -59,7 +60,10 @@ func Import(ctx context.Context, e *txn.Engine, o otlp.Options, req *pb.ImportRe
 	}
 	done.NodesCreated += t.Totals.Nodes
 	done.EdgesCreated += t.Totals.Edges
-	return t.View(r.listSessions)
+	if err := t.View(r.listSessions); err != nil || !txn.CallOf(ctx).Follows {
+		return err
+	}
+	return lasting.Followed.MarkSessions(ctx, e, done.Traffic.SessionIds)
 }
 
 type recorder struct {

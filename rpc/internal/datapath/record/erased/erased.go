@@ -37,6 +37,9 @@ func timeOf(d *txn.Draft, key []byte) time.Time {
 		return time.Time{}
 	}
 	at, err := d.Snap.ErasedAt(key)
+	if err == nil && at.IsZero() && len(key) > recorded.MarkBytes { // a receipt has only the mark of a session key
+		at, err = d.Snap.ErasedAt(key[:recorded.MarkBytes])
+	}
 	if d.OK(err) && d.Txn.RefusesRemoved() {
 		if kept := lasting.Erased.At(d, key); kept.After(at) {
 			return kept
@@ -75,7 +78,7 @@ func CheckTrace(d *txn.Draft, traceID string, date time.Time) error {
 	if traceID == "" {
 		return nil
 	}
-	return check(d, recorded.TraceMark(traceID), date, "trace_id", "a session of this trace")
+	return cmp.Or(check(d, recorded.TraceMark(traceID), date, "trace_id", "a session of this trace"), CheckDeleted(d, traceID, "", date))
 }
 
 // CheckSubject refuses a call that is dated before the erasure of a subject in its session metadata.
@@ -107,6 +110,9 @@ func CheckCall(d *txn.Draft, c *request.Prepared) (earlierSessionID string, _ er
 		}
 	}
 	date := stored.FirstTime(c.Start, c.End)
+	if err := CheckDeleted(d, c.TraceID, c.CallID, date); err != nil {
+		return "", err
+	}
 	byKey := CheckKey(d, c.SessionKeys, date)
 	bySubject := CheckSubject(d, c, date)
 	if byKey != nil || bySubject != nil {
@@ -181,7 +187,7 @@ func CheckScore(d *txn.Draft, n *pb.Node, sessionKeys [][]byte) error {
 		const what = "the session with this key"
 		return cmp.Or(check(d, sessionKeys[0], undated, "session_key", what), check(d, sessionKeys[1], undated, "session_key", what))
 	case s.CallId != "":
-		return check(d, recorded.CallMark(s.CallId), undated, "call_id", "the call with this id")
+		return cmp.Or(check(d, recorded.CallMark(s.CallId), undated, "call_id", "the call with this id"), CheckDeleted(d, "", s.CallId, undated))
 	case s.ResponseId != "":
 		const what = "this response"
 		return cmp.Or(

@@ -8,6 +8,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -22,7 +23,7 @@ func CheckImported(d *txn.Draft, n *pb.Node) error {
 	if s := n.GetSession(); s != nil {
 		err = cmp.Or(CheckEntries(d, s.Metadata, date), check(d, recorded.NodeMark(cmp.Or(n.Id, s.Id)), date, "", "this session"))
 	} else if o := graph.OriginOf(n); o != nil {
-		err = cmp.Or(CheckEntries(d, o.Metadata, date), CheckRecord(d, n.Id, date))
+		err = cmp.Or(CheckEntries(d, o.Metadata, date), CheckRecord(d, n.Id, date), CheckMemory(d, stored.Memory(n), date))
 	}
 	if err == nil || d.Node(n.Id) != nil {
 		return nil
@@ -33,6 +34,29 @@ func CheckImported(d *txn.Draft, n *pb.Node) error {
 // CheckRecord refuses a standalone record that is dated before the erasure of its id.
 func CheckRecord(d *txn.Draft, id string, date time.Time) error {
 	return check(d, recorded.RecordMark(id), date, "", "this record")
+}
+
+// CheckMemory refuses a memory, which may be nil, that is dated before the erasure of its key. One that names a user is
+// judged by that user instead, because users may share keys.
+func CheckMemory(d *txn.Draft, m *pb.Memory, date time.Time) error {
+	if m == nil || m.Metadata[subject.UserKeyIn(m.Metadata)] != "" {
+		return nil
+	}
+	return check(d, recorded.MemoryMark(d.Snap.Digester(), m), date, "", "this memory")
+}
+
+// CheckDeleted refuses the report of a followed file that is dated before the deletion of a session with its trace or its
+// call id. Either may be empty.
+func CheckDeleted(d *txn.Draft, traceID, callID string, date time.Time) error {
+	if !d.Txn.RefusesDeleted() {
+		return nil
+	}
+	at := lasting.Deleted.At(d, recorded.TraceMark(traceID), recorded.CallMark(callID))
+	if !date.Before(at) {
+		return nil
+	}
+	message := "its session was deleted at " + at.UTC().Format(time.RFC3339)
+	return &graph.Error{Kind: graph.Precondition, Reason: recorded.ReasonErased, Message: message}
 }
 
 // CheckEntries refuses a record that is dated before the erasure of a subject in its metadata.

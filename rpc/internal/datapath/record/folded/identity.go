@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
@@ -89,11 +90,18 @@ func (i *identity) addChatAnswer(n *pb.Node) {
 	if r.GetTimestamp() != nil && !r.Timestamp.AsTime().Equal(n.CreatedAt.AsTime()) {
 		at = strconv.FormatInt(r.Timestamp.AsTime().UnixNano(), 10)
 	}
-	for _, mark := range recorded.ConversationMarks(i.draft.Snap.Digester(), session.GetMetadata()) {
+	metadata := session.GetMetadata()
+	marks := recorded.ConversationMarks(i.draft.Snap.Digester(), metadata)
+	user := metadata[subject.UserKeyIn(metadata)]
+	hasOwnTime := at != "" && !r.Timestamp.AsTime().Equal(session.GetCreatedAt().AsTime())
+	if marks == nil && at != "" && metadata[recorded.ImportFormatMetadata] != "" { // the user and the time stand in for an id
+		marks = [][]byte{recorded.ConversationMark(i.draft.Snap.Digester(), "", user)}
+		hasOwnTime = hasOwnTime && user != "" && !mask.In(user)
+	}
+	for _, mark := range marks {
 		if !stored.IsArchived(n) {
 			i.keepAndSeek("chat texts", string(mark), at, i.draft.Node(r.GetPromptId()).GetPrompt().GetContent(), r.GetContent())
 		}
-		hasOwnTime := at != "" && !r.Timestamp.AsTime().Equal(session.CreatedAt.AsTime())
 		if hasOwnTime {
 			i.keepAndSeek("chat time", string(mark), at, strconv.FormatInt(r.TokenUsage.GetTotalTokens(), 10))
 		}

@@ -45,7 +45,7 @@ func (w Writer) Execution(e *request.Execution) (*pb.Node, error) {
 	v.Execution("", e)
 	keys := w.draft.Digests().SessionKeys(e.SessionKey)
 	date := stored.FirstTime(e.Start, e.End)
-	if err := cmp.Or(v.Err, erased.CheckKey(w.draft, keys, date)); err != nil {
+	if err := cmp.Or(v.Err, erased.CheckKey(w.draft, keys, date), erased.CheckDeleted(w.draft, e.TraceID, "", date)); err != nil {
 		return nil, err
 	}
 	c := &request.Prepared{Call: &request.Call{SessionKey: e.SessionKey, TraceID: e.TraceID}, SessionKeys: keys}

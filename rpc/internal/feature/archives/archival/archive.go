@@ -87,8 +87,6 @@ type Archiver struct {
 	pages sync.Map
 	// policies caches a [named] for each policy id.
 	policies sync.Map
-	// unsearched has, for each tenant, the set of expired sessions whose unknown archives are still to be deleted.
-	unsearched sync.Map
 	// vaultChecked is set once checkVault has found one of the graph's archives in the vault.
 	vaultChecked atomic.Bool
 }

@@ -45,6 +45,10 @@ type Graph interface {
 	// CopiesFrom returns 0 if the graph was not restored from a backup. Otherwise it returns a revision above those of
 	// the graph and of its source, and below those of any graph that is restored from its own backups.
 	CopiesFrom() uint64
+	// MarkExpiring remembers for good that sessions are about to expire. Expired returns those of some sessions that
+	// have this mark and are gone.
+	MarkExpiring(ctx context.Context, sessionIDs []string) error
+	Expired(ctx context.Context, sessionIDs []string) ([]string, error)
 }
 
 // A Session is the status of a session.

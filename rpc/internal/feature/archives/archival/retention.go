@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -43,6 +44,16 @@ type Due struct {
 // Goes reports whether the session is deleted automatically: its policy says so, and it is under no legal hold.
 func (d *Due) Goes() bool { return d.Policy.AutoDelete && d.Archive.GetHold() == nil }
 
+// Going returns the ids of the sessions that go.
+func Going(due []Due) (ids []string) {
+	for _, d := range due {
+		if d.Goes() {
+			ids = append(ids, d.SessionID)
+		}
+	}
+	return ids
+}
+
 // Retention deletes sessions whose retention period has ended.
 type Retention struct {
 	Sessions Sessions
@@ -54,6 +65,9 @@ type Retention struct {
 	Swept func(deleted int, took time.Duration, err error)
 	// OnResult is the same as in [Config].
 	OnResult func(error)
+
+	// caughtUp has the tenants in which no session of an earlier sweep has an unknown archive left.
+	caughtUp sync.Map
 }
 
 var (
@@ -105,7 +119,7 @@ func (r *Retention) sweep(ctx context.Context, onFailure func(error)) (deleted, 
 	if err == nil && len(s.deleted) > 0 {
 		err = r.Archiver.Tidy(ctx) // a session that was not evicted may have an archive too
 	}
-	return len(s.deleted), s.failed, cmp.Or(err, r.Archiver.deleteUnknownOfExpired(ctx, slices.Concat(s.deleted, s.unfinished)))
+	return len(s.deleted), s.failed, cmp.Or(err, r.deleteUnknownOfExpired(ctx, slices.Concat(s.deleted, s.unfinished)))
 }
 
 // An expirer is the state of one sweep of retention.
@@ -140,6 +154,9 @@ func (s *expirer) expireAll(ctx context.Context) error {
 
 // expirePage commits the expiries one by one, because each changes the daily totals. Only the vault's requests overlap.
 func (s *expirer) expirePage(ctx context.Context, due []Due) error {
+	if err := s.Archiver.markExpiring(ctx, due); err != nil { // a full disk must not stop the expiry
+		s.Logger.Warn("archives that were made after the restored backup may outlive their expired sessions", "error", err)
+	}
 	ctx = s.Sessions.WithPage(ctx, due)
 	for _, d := range due {
 		switch {

@@ -88,31 +88,58 @@ func (a *Archiver) deleteStray(ctx context.Context, vaultID string) error {
 	return a.deleteIfAllowed(ctx, sessionID, vaultID)
 }
 
-// maxUnsearched bounds the expired sessions of a tenant whose unknown archives wait for the vault, or for
-// Config.MayDelete. They are held in memory.
-const maxUnsearched = 1 << 20
+// markExpiring marks the sessions of a page before they expire, so that a later leader finds their unknown archives too.
+func (a *Archiver) markExpiring(ctx context.Context, due []Due) error {
+	if a == nil || a.config.Graph.CopiesFrom() == 0 {
+		return nil
+	}
+	return a.config.Graph.MarkExpiring(ctx, Going(due))
+}
 
-// deleteUnknownOfExpired is deleteUnknown for the sessions of a sweep, and for those of earlier sweeps for which it failed.
-func (a *Archiver) deleteUnknownOfExpired(ctx context.Context, expired []string) error {
+// deleteUnknownOfExpired is deleteUnknown for the sessions of a sweep. At a tenant's first sweep, and after a failure, it
+// lists the whole vault for those of earlier sweeps.
+func (r *Retention) deleteUnknownOfExpired(ctx context.Context, expired []string) error {
+	a := r.Archiver
+	_, isCaughtUp := r.caughtUp.LoadAndDelete(tenantctx.Prefix(ctx))
 	if a.config.Graph.CopiesFrom() == 0 {
 		return nil
 	}
-	ids := map[string]bool{}
-	if earlier, ok := a.unsearched.LoadAndDelete(tenantctx.Prefix(ctx)); ok {
-		ids = earlier.(map[string]bool)
+	if err := a.checkGCAllowed(ctx); err != nil {
+		if len(expired) == 0 { // a pause alone is no failure
+			return nil
+		}
+		return err
 	}
+	if !isCaughtUp {
+		earlier, err := a.expiredInVault(ctx)
+		if err != nil {
+			return err
+		}
+		expired = append(expired, earlier...)
+	}
+	ids := map[string]bool{}
 	for _, id := range expired {
 		ids[id] = true
 	}
-	if len(ids) == 0 {
-		return nil
+	if len(ids) > 0 {
+		if _, err := a.deleteUnknown(ctx, ids); err != nil {
+			return err
+		}
 	}
-	err := a.checkGCAllowed(ctx)
-	if err == nil {
-		_, err = a.deleteUnknown(ctx, ids)
+	r.caughtUp.Store(tenantctx.Prefix(ctx), true)
+	return nil
+}
+
+// expiredInVault returns the ids of the expired sessions that have an archive.
+func (a *Archiver) expiredInVault(ctx context.Context) ([]string, error) {
+	var ids []string
+	for id, err := range a.config.Vault.List(ctx) {
+		if err != nil && !errors.Is(err, vault.ErrUnsupported) {
+			return nil, err
+		}
+		if sessionID, own := sessionOfArchive(ctx, id); own {
+			ids = append(ids, sessionID)
+		}
 	}
-	if err != nil && len(ids) <= maxUnsearched {
-		a.unsearched.Store(tenantctx.Prefix(ctx), ids)
-	}
-	return err
+	return a.config.Graph.Expired(ctx, ids)
 }

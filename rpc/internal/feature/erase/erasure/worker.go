@@ -268,10 +268,14 @@ func (w *Worker) Replay(ctx context.Context) error {
 			w.Logger.Warn("ignoring an unreadable erasure receipt in the backup repository; its sessions may be present again", "error", err)
 			continue
 		}
-		if !bytes.Equal(signed.PublicKey, receipt.PublicKey(now.Secret)) || r.Began() >= now.Before {
-			continue // from another cluster, or from a trial restore of the same backup
+		switch {
+		case !bytes.Equal(signed.PublicKey, receipt.PublicKey(now.Secret)): // from another cluster
+		case r.Began() < now.Before:
+			before = append(before, r)
+		case r.Lineage != now.Lineage:
+			w.Logger.Warn("an erasure is from another restored copy of this cluster, which may have been a test; "+
+				"it is applied only if the restore got it with --receipts", "erasure", r.Erasure)
 		}
-		before = append(before, r)
 	}
 	return w.Graph.Again(ctx, before)
 }
