@@ -42,7 +42,7 @@ type session struct {
 	private bool
 }
 
-// isPrivate reports whether the session is a private chat, which no model may read.
+// isPrivate reports whether the session is a private chat, which is read only for requests to forget.
 func (s *session) isPrivate() bool { return s.private }
 
 func readSession(st *txn.Snapshot, id string) (*session, error) {

@@ -59,15 +59,6 @@ func (a *attempt) addLaterRequests(st *txn.Snapshot) error {
 		if !withheld.Allows(prompt.Id) {
 			continue
 		}
-		chat, err := stored.Decode(st.Graph.NodeByID(prompt.SessionId))
-		isPrivate, privateErr := stored.IsPrivateChat(st.Graph, prompt.SessionId, chat.GetSession())
-		if err := cmp.Or(err, privateErr); err != nil {
-			return err
-		}
-		if isPrivate {
-			a.warn("the request to forget in message " + prompt.Id + " is not applied to older messages: its chat has become private")
-			continue
-		}
 		text, err := ownWords(st.Graph, prompt)
 		if err != nil {
 			return err

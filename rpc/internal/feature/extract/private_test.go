@@ -10,29 +10,23 @@ import (
 
 func privateChat() obj { return obj{"user": "ada", stored.MemoryMetadata: stored.MemoryOff} }
 
-func TestAPrivateChatReachesNoModel(t *testing.T) {
-	h := startWithForget(t)
-	h.chat("chat", privateChat(), "I row", askToForget)
-	txntest.Must(h.sweep(h.job()))(t)
-	if reply := h.extract(); !hasWarning(reply, "private") {
-		t.Errorf("got %v", reply)
-	}
-	h.want(0)
-}
-
-func TestARequestToForgetIsNotSentAgainOnceItsChatIsPrivate(t *testing.T) {
+func TestAPrivateChatIsReadOnlyForRequestsToForget(t *testing.T) {
 	h := startWithForget(t)
 	id := h.learnPregnancy("first", nil)
-	before := h.Now
-	h.chat("second", nil, askToForget)
-	h.learn("second", forgetting(id))
-	h.chat("second", privateChat(), "Hello")
-	h.record(obj{"session_key": "older", "input": "I row", "output": "Noted.", "start_time": before})
-	reply := h.learn("older", nil)
-	requests := h.model.Requests()
-	if last := requests[len(requests)-1].Body; strings.Contains(last, askToForget) || !hasWarning(reply, "private") {
-		t.Errorf("the model got %s, and the reply is %v", last, reply)
+	h.chat("private", privateChat(), "I row", askToForget)
+	reply := h.learn("private", forgetting(id), testFact{Text: "Rows", Quote: "I row"})
+	if len(reply.ForgottenIds) != 1 || len(reply.Rejected) > 0 || !hasWarning(reply, "private") {
+		t.Errorf("got %v", reply)
 	}
+	h.want(3) // the pin costs a recheck
+}
+
+func TestAPrivateChatReachesNoModelIfForgettingIsOff(t *testing.T) {
+	h := start(t)
+	h.chat("chat", privateChat(), "I row")
+	txntest.Must(h.sweep(h.job()))(t)
+	h.extract()
+	h.want(0)
 }
 
 func TestARequestToForgetDoesNotReadAPrivateChat(t *testing.T) {

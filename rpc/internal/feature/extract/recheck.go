@@ -77,7 +77,7 @@ func (a *attempt) findDoubts() (contradicts bool, pins []string, err error) {
 				continue
 			}
 			old := stored.Memory(nodes.Node(string(f.Supersedes)))
-			if old.GetPinned() && f.mayReplace(old) && normalize(old.Text) != normalize(f.Text) {
+			if old.GetPinned() && f.mayReplace(old) && !a.session.isPrivate() && normalize(old.Text) != normalize(f.Text) {
 				pins = appendNew(pins, old.Id)
 			}
 		}

@@ -188,10 +188,10 @@ func (a *attempt) read(st *txn.Snapshot, s *session) (err error) {
 		}
 	}
 	a.session = s
-	if s.isPrivate() {
-		if !a.byJob {
-			a.warn("the session is private, so no model reads it")
-		}
+	if s.isPrivate() && !a.byJob {
+		a.warn("the session is private, so it yields no facts")
+	}
+	if s.isPrivate() && !a.config.Forget {
 		return nil
 	}
 	a.batch, err = a.nextBatch(a.t, st, s)
@@ -322,6 +322,9 @@ func (a *attempt) settle(st *txn.Snapshot, plan *txn.Plan, done, failed bool) er
 func (a *attempt) commit() error {
 	var proposals []proposal
 	for _, f := range a.facts {
+		if a.session.isPrivate() {
+			break
+		}
 		p, err := a.propose(a.t, a.session, f, a.batch, a.shown)
 		if err != nil {
 			return err
