@@ -3,7 +3,9 @@ package judge
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/url"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -40,7 +42,47 @@ func compileSchema(text json.RawMessage) (*jsonschema.Resolved, error) {
 	if err := (&expansion{root: root}).visit(root); err != nil {
 		return nil, err
 	}
+	if err := checkSpelling(&schema); err != nil {
+		return nil, err
+	}
 	return schema.Resolve(nil)
+}
+
+var jsonTypes = []string{"array", "boolean", "integer", "null", "number", "object", "string"}
+
+// checkSpelling refuses an unknown keyword, which every answer would pass, and an unknown type, which none would.
+func checkSpelling(s *jsonschema.Schema) error {
+	for _, keyword := range slices.Sorted(maps.Keys(s.Extra)) {
+		if !strings.HasPrefix(keyword, "x-") {
+			return fmt.Errorf("the keyword %.80q is unknown and would test nothing: correct it, or begin it with x-", keyword)
+		}
+	}
+	for _, name := range append([]string{s.Type}, s.Types...) {
+		if name != "" && !slices.Contains(jsonTypes, name) {
+			return fmt.Errorf("the type %.80q is unknown: use %s", name, strings.Join(jsonTypes, ", "))
+		}
+	}
+	for _, sub := range subschemas(s) {
+		if err := checkSpelling(sub); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// subschemas returns the schemas directly within a schema, which the library does not list.
+func subschemas(s *jsonschema.Schema) (all []*jsonschema.Schema) {
+	for _, field := range reflect.ValueOf(*s).Fields() {
+		switch value := field.Interface().(type) {
+		case *jsonschema.Schema:
+			all = append(all, value)
+		case []*jsonschema.Schema:
+			all = append(all, value...)
+		case map[string]*jsonschema.Schema:
+			all = slices.AppendSeq(all, maps.Values(value))
+		}
+	}
+	return slices.DeleteFunc(all, func(sub *jsonschema.Schema) bool { return sub == nil })
 }
 
 // An expansion counts the objects of a schema, and follows each reference.
