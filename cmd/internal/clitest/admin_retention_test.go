@@ -46,6 +46,11 @@ func TestPolicySetAnnouncesWhatItDeletes(t *testing.T) {
 		t.Errorf("--days changed more: %+v", r)
 	}
 	wantAll(t, set("longer --days 730 --default --delete").err, "everyone: --default changed from true to false", "deletes 0 sessions")
+	for args, want := range map[string]string{"longer --days 0": "must be 1 to", "longer --level gdpr --delete=false": "always deletes"} {
+		if r := execute(t, "", strings.Fields("archive policy set "+args+" --address "+s.api)...); r.code == exitOK || !strings.Contains(r.err, want) {
+			t.Errorf("%s: %+v, want the error %q", args, r, want)
+		}
+	}
 }
 
 func TestRestoreNamesDeletingPoliciesAndPausesRetention(t *testing.T) {

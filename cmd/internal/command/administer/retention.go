@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -157,6 +158,13 @@ changed value, and of the tenant's sessions that are now due for deletion. Check
 					cli.Keep(f, "default", &policy.IsDefault, old.IsDefault)
 					cli.Keep(f, "per-call", &policy.PerCall, old.PerCall)
 				}
+			}
+			// The server would replace both values, and so delete what the user meant to keep.
+			if f.Changed("days") && policy.Days == 0 {
+				return cli.Usagef("--days is 0, must be 1 to 36525; --delete=false keeps sessions for ever")
+			}
+			if f.Changed("delete") && !policy.AutoDelete && strings.EqualFold(policy.Level, "gdpr") {
+				return cli.Usagef("a policy of the level gdpr always deletes: add --level standard to end its deletions")
 			}
 			if dryRun {
 				return previewPolicy(ctx, c, policy, list.Policies)
