@@ -13,7 +13,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/administer"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/graphcmd"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -55,8 +54,8 @@ func TestStatusListsMatchTheGraph(t *testing.T) {
 		node  *pb.Node
 		known []string
 	}{
-		{&pb.Node{NodeData: &pb.Node_Agent{Agent: &pb.AgentNode{Name: "a", Status: "?"}}}, graphcmd.AgentStatuses},
-		{&pb.Node{NodeData: &pb.Node_ToolInvocation{ToolInvocation: &pb.ToolInvocationNode{ResponseId: "r", ToolName: "t", Status: "?"}}}, graphcmd.ToolStatuses},
+		{&pb.Node{NodeData: &pb.Node_Agent{Agent: &pb.AgentNode{Name: "a", Status: "?"}}}, cli.AgentStatuses},
+		{&pb.Node{NodeData: &pb.Node_ToolInvocation{ToolInvocation: &pb.ToolInvocationNode{ResponseId: "r", ToolName: "t", Status: "?"}}}, cli.ToolStatuses},
 	} {
 		if err := graph.CheckNode("node", tt.node); err == nil || !strings.HasSuffix(err.Error(), " "+strings.Join(tt.known, ", ")) {
 			t.Errorf("got %v, want the statuses %v", err, tt.known)

@@ -117,7 +117,11 @@ func ProvenanceTree(p *pb.ProvenanceResponse, o TreeOptions) string {
 	start := p.Nodes[0]
 	d.drawBranch(&provenanceBranch{node: start}, "", "", start.GetSessionId())
 	if len(p.Nodes) == 1 && !p.GetTruncated() {
-		d.lines = append(d.lines, "└─ nothing "+strings.Replace(oneLine(p.GetDirection()), "both", "in either direction", 1))
+		nothing := "nothing "
+		if o.Selective {
+			nothing = "no match "
+		}
+		d.lines = append(d.lines, "└─ "+nothing+strings.Replace(oneLine(p.GetDirection()), "both", "in either direction", 1))
 	}
 	if d.inferred {
 		d.lines = append(d.lines, "? inferred from the order of events, not recorded")

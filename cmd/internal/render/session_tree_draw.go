@@ -16,6 +16,8 @@ type TreeOptions struct {
 	// Full shows complete texts instead of one line each.
 	Full bool
 	IDs  bool
+	// Selective is true if a walk shows only the nodes that match.
+	Selective bool
 	// Width is the line width in columns.
 	Width int
 }

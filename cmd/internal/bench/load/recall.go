@@ -111,7 +111,7 @@ func (r *recaller) took(data []byte) error {
 		return err
 	}
 	if !slices.ContainsFunc(reply.Items, func(item *pb.RecalledItem) bool { return item.Kind == "memory" }) {
-		return fmt.Errorf("a recall of %q for %s returned no memory; warnings: %q", r.asked.Q, r.asked.User, reply.Warnings)
+		return fmt.Errorf("a recall of %q for %s returned no memory (--preload 0 needs those of an earlier run); warnings: %q", r.asked.Q, r.asked.User, reply.Warnings)
 	}
 	return nil
 }

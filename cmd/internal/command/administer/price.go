@@ -69,8 +69,9 @@ func newPriceSetCommand(p *cli.Program) *cobra.Command {
 	return p.Client(cli.Verb{
 		Use: "set MODEL INPUT_PRICE OUTPUT_PRICE", Short: "Set what a million tokens of a model cost", Args: cobra.ExactArgs(3), Kind: cli.Plain,
 		Long: `set changes the prices that you give, and keeps the model's other prices and tiers; price remove drops them all. Prices
-are per million tokens, and apply to past calls too. With --from, --above or --service-tier it sets one tier. MODEL also
-covers its dated releases and its names at providers: gpt-4o covers azure/gpt-4o-2024-08-06, but not gpt-4o-mini.`,
+are per million tokens, and apply to past calls too. With --from, --above or --service-tier it sets one tier, which has only its
+own amounts, so repeat --per-call and the cache's prices there. MODEL also covers
+its dated releases and its names at providers: gpt-4o covers azure/gpt-4o-2024-08-06, but not gpt-4o-mini.`,
 		Example: `  memory-graph price set my-model 2 8 --cached-input 0.5
   memory-graph price set my-model 4 12 --above 200000`,
 		Flags: func(cmd *cobra.Command) {

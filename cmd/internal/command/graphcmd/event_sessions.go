@@ -39,7 +39,7 @@ func (q *eventQuery) selectSessions(ctx context.Context, c *cli.Call, ref string
 
 // addSessionsOfKey selects the sessions that have the key. If id is not nil, it tests only that session.
 func (q *eventQuery) addSessionsOfKey(ctx context.Context, c *cli.Call, id *string) error {
-	req := &pb.QueryRequest{SessionId: id, SessionKey: q.sessionKey, NodeType: sessionNode.Enum(), Limit: render.PageSize, SkipTotal: true}
+	req := &pb.QueryRequest{SessionId: id, SessionKey: q.sessionKey, NodeType: pb.NodeType_NODE_TYPE_SESSION.Enum(), Limit: render.PageSize, SkipTotal: true}
 	for page, err := range client.Pages(ctx, c.Graph.Query, req) {
 		if err != nil && status.Code(err) != codes.NotFound { // a deleted session has no key
 			return fmt.Errorf("find the sessions with the key %q: %w", q.sessionKey, err)

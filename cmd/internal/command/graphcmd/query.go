@@ -90,7 +90,11 @@ func (q *queryFlags) complete(ctx context.Context, c *cli.Call) (err error) {
 	if req.Filters, err = cli.ParseFilters(q.filters); err != nil {
 		return err
 	}
-	if err := checkSatisfiable(req, q.selection); err != nil {
+	var types []pb.NodeType
+	if req.NodeType != nil {
+		types = append(types, req.GetNodeType())
+	}
+	if err := cli.CheckSatisfiable(types, req.Filters, q.selection.Session != "" || q.selection.User != ""); err != nil {
 		return err
 	}
 	return q.selection.Fill(ctx, c, req)

@@ -71,7 +71,7 @@ func newTemplateCreateCommand(p *cli.Program) *cobra.Command {
 }
 
 func newTemplateListCommand(p *cli.Program) *cobra.Command {
-	req := &pb.QueryRequest{NodeType: templateNode.Enum()}
+	req := &pb.QueryRequest{NodeType: pb.NodeType_NODE_TYPE_TEMPLATE.Enum()}
 	return p.Client(cli.Verb{
 		Use: "list", Short: "List templates, newest first", Args: cobra.NoArgs,
 		Example: "  memory-graph template list --limit 20",

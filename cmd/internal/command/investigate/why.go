@@ -52,6 +52,9 @@ cause a bad answer. This calls a model many times; --dry-run shows the cost.`,
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			if test.enabled {
+				if walk.selects() || len(walk.edgeTypes) > 0 {
+					return cli.Usagef("--test replays every source of the call, so it takes no --edge-type, --type or --filter")
+				}
 				return test.run(ctx, c, args[0])
 			}
 			if err := walk.fill(req); err != nil {
@@ -72,6 +75,7 @@ cause a bad answer. This calls a model many times; --dry-run shows the cost.`,
 				return c.Out.Text(render.ProvenanceMermaid(reply))
 			}
 			tree.Width = c.Out.Width
+			tree.Selective = walk.selects()
 			return c.Out.Show(reply, func() string { return render.ProvenanceTree(reply, tree) })
 		},
 	})

@@ -45,6 +45,11 @@ func (w *walkFlags) fill(req *pb.ProvenanceRequest) (err error) {
 		}
 		req.NodeTypes = append(req.NodeTypes, t)
 	}
-	req.Filters, err = cli.ParseFilters(w.filters)
-	return err
+	if req.Filters, err = cli.ParseFilters(w.filters); err != nil {
+		return err
+	}
+	return cli.CheckSatisfiable(req.NodeTypes, req.Filters, false)
 }
+
+// selects reports whether the flags leave out some of the nodes that the walk visits.
+func (w *walkFlags) selects() bool { return len(w.nodeTypes)+len(w.filters) > 0 }

@@ -96,7 +96,7 @@ func addBenchFlags(cmd *cobra.Command, f *bench.WorkloadOptions) {
 	flags.IntVar(&f.Size, "size", load.DefaultSize, "content size of each prompt, in bytes")
 	flags.IntVar(&f.Batch, "batch", 0, "nodes per call for batch workloads, or traces per export (default: set by the workload)")
 	flags.IntVar(&f.Sessions, "sessions", 0, "number of sessions to use (default: set by the workload)")
-	flags.IntVar(&f.Preload, "preload", load.DefaultPreload, "prompts to load before measuring, for read workloads")
+	flags.IntVar(&f.Preload, "preload", load.DefaultPreload, "prompts to load before measuring, for read workloads; for recall and profile, 0 loads no memories")
 	flags.StringVar(&f.CPUProfile, "cpu-profile", "", "write a CPU profile of this client to this file")
 	_ = cmd.MarkFlagFilename("cpu-profile")
 	_ = cmd.MarkFlagDirname("data-dir")

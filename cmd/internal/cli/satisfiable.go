@@ -1,4 +1,4 @@
-package graphcmd
+package cli
 
 import (
 	"maps"
@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -35,30 +34,30 @@ var (
 	AgentStatuses = []string{"idle", "active", "busy", "paused", "terminated", "inactive"}
 )
 
-// checkSatisfiable refuses a query that no node can match, whatever the graph holds. The API answers such a query with an
+// CheckSatisfiable refuses conditions that no node can match, whatever the graph holds. The API answers them with an
 // empty page, which a person would read as "there are none". Unknown keys and malformed numbers are left to the server.
-func checkSatisfiable(req *pb.QueryRequest, selection *cli.Selection) error {
-	possible := []pb.NodeType{sessionNode, promptNode, responseNode, toolNode, agentNode, templateNode}
-	if req.NodeType != nil {
-		possible = []pb.NodeType{req.GetNodeType()}
+// Without types, all are possible. inSessions is true if only nodes of some sessions are selected.
+func CheckSatisfiable(possible []pb.NodeType, filters map[string]string, inSessions bool) error {
+	if len(possible) == 0 {
+		possible = []pb.NodeType{sessionNode, promptNode, responseNode, toolNode, agentNode, templateNode}
 	}
 	narrow := func(condition string, types []pb.NodeType) error {
 		both := slices.DeleteFunc(slices.Clone(possible), func(t pb.NodeType) bool { return !slices.Contains(types, t) })
 		if len(both) == 0 {
-			return cli.Usagef("no node can match: %s applies to the type %s, but the other conditions select %s",
+			return Usagef("no node can match: %s applies to the type %s, but the other conditions select %s",
 				condition, typeNames(types), typeNames(possible))
 		}
 		possible = both
 		return nil
 	}
 	// The types after template, such as message and span, are left to the server.
-	if (selection.Session != "" || selection.User != "") && req.GetNodeType() <= templateNode {
+	if inSessions && slices.Max(possible) <= templateNode {
 		if err := narrow("--session or --user", []pb.NodeType{sessionNode, promptNode, responseNode, toolNode}); err != nil {
 			return err
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(req.Filters)) {
-		types, err := typesMatching(key, req.Filters[key])
+	for _, key := range slices.Sorted(maps.Keys(filters)) {
+		types, err := typesMatching(key, filters[key])
 		if err == nil && types != nil {
 			err = narrow("--filter "+key, types)
 		}
@@ -67,8 +66,8 @@ func checkSatisfiable(req *pb.QueryRequest, selection *cli.Selection) error {
 		}
 	}
 	for _, key := range []string{"latency_ms", "duration_ms", "total_tokens"} {
-		if emptyRange(req.Filters, key) {
-			return cli.Usagef("no node can match: no whole number of 0 or more satisfies the filters on %s", key)
+		if emptyRange(filters, key) {
+			return Usagef("no node can match: no whole number of 0 or more satisfies the filters on %s", key)
 		}
 	}
 	return nil
@@ -78,13 +77,13 @@ func checkSatisfiable(req *pb.QueryRequest, selection *cli.Selection) error {
 func typesMatching(key, value string) ([]pb.NodeType, error) {
 	if prefix, name, ok := strings.Cut(key, "."); ok {
 		if name == "" {
-			return nil, cli.Usagef("--filter %s: the key after the dot is missing", key)
+			return nil, Usagef("--filter %s: the key after the dot is missing", key)
 		}
 		return filterTypes[prefix+"."], nil
 	}
 	switch types := filterTypes[strings.TrimRight(key, "<>")]; {
 	case types != nil && value == "" && key != "content":
-		return nil, cli.Usagef("--filter %s: the value is empty, which matches no node", key)
+		return nil, Usagef("--filter %s: the value is empty, which matches no node", key)
 	case key != "status":
 		return types, nil
 	case slices.Contains(ToolStatuses, strings.ToLower(value)):
@@ -92,7 +91,7 @@ func typesMatching(key, value string) ([]pb.NodeType, error) {
 	case slices.Contains(AgentStatuses, strings.ToLower(value)):
 		return []pb.NodeType{agentNode}, nil
 	}
-	return nil, cli.Usagef("--filter status=%q is unknown; tool calls have %s; agents have %s",
+	return nil, Usagef("--filter status=%q is unknown; tool calls have %s; agents have %s",
 		value, strings.Join(ToolStatuses, ", "), strings.Join(AgentStatuses, ", "))
 }
 
