@@ -37,7 +37,8 @@ func (s Step) String() string {
 
 // isBilled is false for an attempt that was declined before any output, which is billed only for some kinds of refusal.
 func (s Step) isBilled() bool {
-	return s.Model != "" && (s.Kind == "advisor_message" || isMessageStep(s.Kind) && s.Usage.Completion > 0)
+	isBilledAttempt := isMessageStep(s.Kind) && s.Usage.Completion > 0
+	return s.Model != "" && (s.Kind == "advisor_message" || isBilledAttempt)
 }
 
 // maxOtherSteps bounds [Steps.Others].
