@@ -41,10 +41,10 @@ def provider(sdk: Any, graph: Client, body: dict[str, Any], events: list[dict[st
     return wrap(sdk(api_key="none", base_url="http://127.0.0.1:1", http_client=http), graph)
 
 
-def cost(graph: Client, user: str, calls: int = 1) -> float:
+def cost(graph: Client, user: str) -> float:
     memory_graph.flush()
     reply = graph.usage(user=user)
-    assert (reply["total"]["calls"], reply.get("warnings") or []) == (calls, [])
+    assert (reply["total"]["calls"], reply.get("warnings") or []) == (1, [])
     return reply["total"]["cost"]
 
 
@@ -54,7 +54,7 @@ def cost(graph: Client, user: str, calls: int = 1) -> float:
     [
         ({"iterations": [COMPACTION, MESSAGE]}, 0.975),
         ({"iterations": [COMPACTION, MESSAGE], "speed": "fast"}, 1.95),
-        ({"iterations": [MESSAGE | {"output_tokens": 0}, ADVISOR, MESSAGE]}, 0.475),
+        ({"iterations": [MESSAGE | {"output_tokens": 0}, ADVISOR, MESSAGE]}, 0.225),
         ({"speed": "standard"}, 0.125),
     ],
 )
@@ -72,8 +72,7 @@ def test_anthropic(members: dict[str, Any], want: float, stream: bool, graph: Cl
     create = provider(anthropic.Anthropic, graph, body, events).beta.messages.create
     with session(key, metadata={"user_id": key}):
         list(create(model="claude-opus-5", max_tokens=9, messages=[{"role": "user", "content": key}], stream=stream))
-    advisors = members.get("iterations", []).count(ADVISOR)  # each is a call of another model
-    assert cost(graph, key, calls=1 + advisors) == want
+    assert cost(graph, key) == want
 
 
 @pytest.mark.parametrize("stream", [False, True])
