@@ -3,6 +3,8 @@ package apitest
 import (
 	"testing"
 
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
@@ -27,16 +29,42 @@ func (r *rig) wantRunsOfFind(want int) {
 	}
 }
 
+func runOfFind(attributes obj) obj {
+	attributes["gen_ai.operation.name"] = "execute_tool"
+	attributes["gen_ai.tool.name"] = "find"
+	return attributes
+}
+
+func TestAToolSpanWhoseCallIsInAnotherTraceAndSessionCountsOnce(t *testing.T) {
+	t.Parallel()
+	for name, run := range map[string][]*tracepb.Span{
+		"as the root":           {testSpan(2, 1, 0, runOfFind(obj{}))},
+		"below a request":       {testSpan(2, 2, 1, runOfFind(obj{})), testSpan(2, 1, 0, obj{"http.request.method": "POST"})},
+		"with the id of a call": {testSpan(2, 2, 1, runOfFind(obj{"gen_ai.tool.call.id": "c1"})), chainSpan(2, 1, 0, "job")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := start(t)
+			request := obj{"role": "assistant", "tool_calls": []obj{{"id": "c1", "function": obj{"name": "find", "arguments": "{}"}}}}
+			r.record(obj{"session_key": "client", "input": "Find it.", "output": []obj{request}})
+			r.ingest(spans(run...))
+			r.expireAfterAnHour()
+			if got := r.usageBy("tool").Total.GetToolCalls(); got != 1 {
+				t.Errorf("usage has %d runs, want 1", got)
+			}
+		})
+	}
+}
+
 func TestAToolSpanWithoutAModelCallCountsOnce(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)
-	a.ingest(spans(toolSpan(1, 1, 0, "alone")))
+	a.ingest(spans(testSpan(1, 1, 0, runOfFind(obj{"gen_ai.conversation.id": "alone"}))))
 	a.ingest(spans(toolSpan(2, 3, 1, "below"), chainSpan(2, 1, 0, "job")))
 	a.wantRunsOfFind(2)
 	a.browser().call("GET /ui/tool-calls", "").want(200, "find")
 	a.ingest(spans(testSpan(2, 2, 1, obj{"gen_ai.operation.name": "chat", "gen_ai.request.model": "m"})))
 	a.wantRunsOfFind(2)
-	withID := obj{"gen_ai.operation.name": "execute_tool", "gen_ai.tool.name": "find", "gen_ai.tool.call.id": "c1"}
+	withID := runOfFind(obj{"gen_ai.tool.call.id": "c1", "gen_ai.conversation.id": "late"})
 	a.ingest(spans(testSpan(3, 1, 0, withID)))
 	a.wantRunsOfFind(2)
 	a.expireAfterAnHour()

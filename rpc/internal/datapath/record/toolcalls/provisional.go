@@ -130,8 +130,8 @@ func (w Writer) release(holder *pb.Node, e *request.Execution) {
 	}
 }
 
-// markLoneSpan makes the span of a run count as long as its trace has no response, and no invocation has the run. A run
-// with the id of a tool call first waits for that call, which may be in another trace. tool may be nil.
+// markLoneSpan makes the span of a run count as long as its trace has no response, and no invocation has the run.
+// tool may be nil.
 func (w Writer) markLoneSpan(e *request.Execution, tool *pb.Node) {
 	d := w.draft
 	span := d.Newest(recorded.SpanKey(e.TraceID, e.SpanID))
@@ -139,9 +139,8 @@ func (w Writer) markLoneSpan(e *request.Execution, tool *pb.Node) {
 		return
 	}
 	isUnplaced := tool == nil && d.Newest(executionDigest(d, e)) == nil
-	hasWaited := e.Create || e.ToolCallID == ""
 	name := ""
-	if isUnplaced && hasWaited && d.Newest(recorded.TraceKey(e.TraceID)) == nil {
+	if isUnplaced && w.showsNoCaller(e, span) && d.Newest(recorded.TraceKey(e.TraceID)) == nil {
 		name = e.Name
 	}
 	if stored.LoneTool(span) == name || !d.HasLevel(txn.Level8) {
@@ -152,4 +151,15 @@ func (w Writer) markLoneSpan(e *request.Execution, tool *pb.Node) {
 		n.Recording.Name = name
 		d.Put(n, "")
 	}
+}
+
+// showsNoCaller reports whether the model call that asked for a run would have been found, had there been one. A call
+// that cannot be found, as that of a tool server's client, already counts the run.
+func (w Writer) showsNoCaller(e *request.Execution, span *pb.Node) bool {
+	if e.ToolCallID != "" { // a model did ask, and its call may arrive in the session for as long as the run waits
+		return e.SessionKey != "" && e.Create
+	}
+	parent := w.draft.Newest(recorded.SpanKey(e.TraceID, stored.Span(span).ParentSpanId))
+	isInWorkflow := stored.Span(parent).GetKind() != ""
+	return e.SessionKey != "" || isInWorkflow
 }
