@@ -79,17 +79,27 @@ func usageSenders() map[string]func(*rig, obj) string {
 
 func TestBilledUsageCountsOnceOrIsReported(t *testing.T) {
 	t.Parallel()
-	advisor := obj{"type": "advisor_message", "model": "claude-fable-5", "input_tokens": 777, "output_tokens": 55}
+	advisor := obj{"type": "advisor_message", "model": "claude-fable-5", "input_tokens": 20_000, "output_tokens": 1000} // 0.25 USD
+	declined := func(output int) obj {
+		attempt := obj{"type": "message", "model": "claude-fable-5", "input_tokens": 20_000, "output_tokens": output}
+		return topLevelUsage(obj{"iterations": []obj{attempt, topLevelUsage(obj{"type": "fallback_message", "model": "claude-opus-5"})}})
+	}
 	for sender, send := range usageSenders() {
 		for name, c := range map[string]struct {
 			usage  obj
 			cost   float64
 			warned bool
 		}{
-			"compaction": {compactedUsage(), 0.975, false},
-			"fast mode":  {topLevelUsage(obj{"service_tier": "standard", "speed": "fast"}), 0.25, false},
-			"advisor":    {topLevelUsage(obj{"iterations": []obj{topLevelUsage(obj{"type": "message"}), advisor}}), 0.125, true},
+			"compaction":                {compactedUsage(), 0.975, false},
+			"fast mode":                 {topLevelUsage(obj{"service_tier": "standard", "speed": "fast"}), 0.25, false},
+			"advisor":                   {topLevelUsage(obj{"iterations": []obj{topLevelUsage(obj{"type": "message"}), advisor}}), 0.375, false},
+			"an attempt with output":    {declined(1000), 0.375, false},
+			"an attempt without output": {declined(0), 0.125, true},
 		} {
+			if sender == "a chat" && c.cost == 0.375 { // its answers are no calls
+				c.cost = 0.125
+				c.warned = true
+			}
 			t.Run(sender+" with "+name, func(t *testing.T) {
 				r := start(t)
 				if got := send(r, c.usage); strings.Contains(got, "iterations") != c.warned {
@@ -131,6 +141,30 @@ func TestAReportWithoutStepsMergesWithOneThatHasThem(t *testing.T) {
 	first.wantCost(0.975)
 	second.ingest(inner, outer)
 	second.wantCost(0.975)
+}
+
+func TestAnAdvisorCountsOnceUnderItsModel(t *testing.T) {
+	t.Parallel()
+	steps := []obj{topLevelUsage(obj{"type": "message"}), topLevelUsage(obj{"type": "advisor_message", "model": "claude-fable-5"})}
+	usage := topLevelUsage(obj{"iterations": steps})
+	attributes := obj{"gen_ai.operation.name": "chat", "gen_ai.request.model": "claude-opus-5", "gen_ai.usage.raw": usage}
+	r := start(t)
+	r.ingest(spans(testSpan(1, 2, 1, attributes)), spans(testSpan(1, 1, 0, attributes)))
+	r.wantCost(0.375)
+	if got := r.usageBy("model"); len(got.Rows) != 2 || got.Total.Calls != 1 {
+		t.Errorf("got %v, want a row for each model, and one call", got)
+	}
+	r.checkState()
+	judge := start(t)
+	aside := &pb.RecordAsideRequest{Agent: "judge", Model: "claude-opus-5", Usage: callRequest(t, obj{"usage": usage}).Usage}
+	must[*pb.RecordAsideResponse](t)(judge.calls().RecordAside(judge.ctx(), aside))
+	judge.wantCost(0.375)
+	for want, more := range map[float64]obj{1: {"cost": 1}, 0.25: {"input_tokens": 40_000, "output_tokens": 2000}} { // of a gateway
+		r := start(t)
+		more["iterations"] = steps
+		usageSenders()["a call"](r, topLevelUsage(more))
+		r.wantCost(want)
+	}
 }
 
 func TestARequestStatesTheSpeedAndTheCacheLifetimeThatASpanLacks(t *testing.T) {

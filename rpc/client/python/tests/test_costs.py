@@ -54,7 +54,7 @@ def cost(graph: Client, user: str) -> float:
     [
         ({"iterations": [COMPACTION, MESSAGE]}, 0.975),
         ({"iterations": [COMPACTION, MESSAGE], "speed": "fast"}, 1.95),
-        ({"iterations": [MESSAGE | {"output_tokens": 0}, ADVISOR, MESSAGE]}, 0.225),
+        ({"iterations": [MESSAGE | {"output_tokens": 0}, ADVISOR, MESSAGE]}, 0.475),
         ({"speed": "standard"}, 0.125),
     ],
 )

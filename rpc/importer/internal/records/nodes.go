@@ -172,6 +172,9 @@ func (s *Session) Response(to *PromptRef, spec ResponseSpec) *ResponseRef {
 		s.Problem(s.Position(spec.Where), "is left out with the prompt that it answers")
 		return &ResponseRef{}
 	}
+	if len(s.Graph.Events) == 0 && !s.Graph.Chat.AsCalls { // only a call has steps of other models
+		spec.Usage.Steps = spec.Usage.Steps.WithoutOthers()
+	}
 	if problem := spec.Usage.Steps.Problem(); problem != "" {
 		s.NoteOnce("usage steps", s.Position(spec.Where), "%s; such responses have the metadata usage_warning", problem)
 	}

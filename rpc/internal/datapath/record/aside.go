@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
@@ -47,17 +48,27 @@ func planClientAside(d *txn.Draft, c *request.Prepared, result *Result) error {
 		tools:   toolcalls.NewWriter(d, &result.Notes),
 	}
 	first := len(d.Steps)
-	response := d.Node(w.respond(c, nil))
+	response := w.putAside(c)
 	if d.Err != nil {
 		return d.Err
 	}
-	response.Recording.Call.Aside = true
-	response.Recording.Call.Labels = c.Labels.Stored() // even if a plugin has refused its texts
+	w.storeOtherModels(response, c)
 	for _, step := range d.Steps[first:] {
 		step.KeepsUpdatedAt = true
 	}
 	result.describe(response, report)
 	return nil
+}
+
+// putAside plans the response of an aside without messages, and returns it unless the draft has failed.
+func (w *callWriter) putAside(c *request.Prepared) *pb.Node {
+	response := w.draft.Node(w.respond(c, nil))
+	if w.draft.Err != nil {
+		return nil
+	}
+	response.Recording.Call.Aside = true
+	response.Recording.Call.Labels = c.Labels.Stored() // even if a plugin has refused its texts
+	return response
 }
 
 // sessionOfAside returns the session of the record with an id if that session is writable, and otherwise the day's

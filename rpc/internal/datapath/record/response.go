@@ -376,6 +376,9 @@ func (w *callWriter) absorb(n, redundant *pb.Node) {
 		n.GetResponse().TokenUsage = proto.CloneOf(redundant.GetResponse().TokenUsage)
 		noteReplaced(n, redundant)
 	}
+	if stepsID(n) != "" && stepsID(redundant) != "" {
+		w.deleteSteps(redundant)
+	}
 	recorded.AddCustom(n, redundant.GetResponse().Metadata.Custom)
 	toolcalls.CarryExecutions(w.draft, n, redundant)
 	w.draft.Delete(redundant.Id)

@@ -56,5 +56,6 @@ func (w *callWriter) write(c *request.Prepared, replies []message.Message, execu
 		w.tools.Execute(e, toolcalls.ResponsesOf(d, id))
 	}
 	dedup.DiscountIfArchived(d, w.notes, d.Node(id))
+	w.storeOtherModels(d.Node(id), c)
 	return d.Node(id), nil
 }

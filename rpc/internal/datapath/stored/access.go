@@ -62,6 +62,9 @@ func LoneTool(n *pb.Node) string {
 // IsAside reports whether a call, which may be nil, was made about recorded data: by a replay, a judge or extraction.
 func IsAside(c *pb.ModelCall) bool { return c.GetAside() || c.GetService() == ExtractionService }
 
+// StepMetadata is the custom metadata of an aside that is a billed step within a call. It has the step's type.
+const StepMetadata = "usage_step"
+
 // The metadata that extraction gives a memory.
 const (
 	QuoteMetadata       = "quote"

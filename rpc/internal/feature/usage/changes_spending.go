@@ -56,7 +56,7 @@ func (c *comparison) costsByName(dimension string, from, to time.Time) (map[stri
 	}
 	costs := map[string]float64{}
 	for _, row := range usage.GetRows() {
-		if row.Calls+row.EmbeddingCalls+row.RerankCalls > 0 {
+		if row.Calls+row.EmbeddingCalls+row.RerankCalls > 0 || row.Cost != nil { // an advisor has a cost, but no call
 			costs[row.Group[dimension]] = row.GetCost()
 		}
 	}

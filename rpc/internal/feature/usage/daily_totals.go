@@ -30,6 +30,7 @@ var counterNames = [numCounters]string{
 	statedMicros: "stated_micros", statedRemainder: "stated_remainder", lostTokens: "lost", rewrittenTokens: "rewritten",
 	numericScores: "numeric_scores", scoreUnits: "score_units", hourCacheTokens: "hour_cache", hourRewrittenTokens: "hour_rewritten",
 	outOfRange: "out_of_range", abandonments: "abandoned", pauses: "paused", webSearches: "web_searches",
+	billedSteps: "billed_steps",
 }
 
 var kindNames = []string{

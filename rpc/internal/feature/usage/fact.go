@@ -170,6 +170,9 @@ func (f *fact) setChatCall(n *pb.Node) {
 	if call == nil {
 		return
 	}
+	if call.Aside && metadata.GetCustom()[stored.StepMetadata] != "" {
+		f.counters[billedSteps] = 1
+	}
 	f.countOutOfRange(call.GetTimeToFirstTokenMs(), call.WebSearches)
 	f.counters[webSearches] = amount(call.WebSearches)
 	if ms := call.GetTimeToFirstTokenMs(); call.TimeToFirstTokenMs != nil && ms >= 0 && ms <= maxAmount {

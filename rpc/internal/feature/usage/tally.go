@@ -174,7 +174,9 @@ func (t *tally) row(currency string) *pb.UsageRow {
 	e := &kinds[embeddingCall].counters
 	r := &kinds[rerankCall].counters
 	row := &pb.UsageRow{
-		Calls: c[count], FailedCalls: c[failures], AbandonedCalls: c[abandonments], CallsWithoutTokens: c[withoutTokens],
+		Calls: c[count] - c[billedSteps],
+
+		FailedCalls: c[failures], AbandonedCalls: c[abandonments], CallsWithoutTokens: c[withoutTokens],
 		PromptTokens: c[promptTokens], CompletionTokens: c[completionTokens], TotalTokens: c[totalTokens],
 		CachedTokens: c[cachedTokens], CacheCreationTokens: c[cacheCreationTokens], ReasoningTokens: c[reasoningTokens],
 		Latency: latency(chat.durations, c[durationSum]), TimeToFirstToken: latency(chat.firstTokens, c[firstTokenSum]),

@@ -36,6 +36,8 @@ const (
 	abandonments
 	pauses
 	webSearches // of the calls that were recorded from feature level 8 on
+	// billedSteps is the part of count that are no calls, but billed steps of other models within a call.
+	billedSteps
 	numCounters
 )
 

@@ -18,8 +18,42 @@ type Steps struct {
 	List []any
 	// Billed is the top-level counts, with the steps of the call's own model that they leave out.
 	Billed Usage
-	// leftOut describes the steps that Billed does not cover, because they have another price or cannot be read.
+	// Others are the billed steps of other models, which have their own prices.
+	Others []Step
+	// leftOut describes the remaining steps, which may not be billed or cannot be read.
 	leftOut []string
+}
+
+// A Step is a request to an advisor, or an attempt that a model declined.
+type Step struct {
+	Kind, Model string
+	Usage       Usage
+	HourWrites  int64
+}
+
+func (s Step) String() string {
+	return fmt.Sprintf("%.80q (%d input and %d output tokens)", strings.TrimSpace(s.Kind+" "+s.Model), s.Usage.Prompt, s.Usage.Completion)
+}
+
+// isBilled is false for an attempt that was declined before any output, which is billed only for some kinds of refusal.
+func (s Step) isBilled() bool {
+	isBilledAttempt := isMessageStep(s.Kind) && s.Usage.Completion > 0
+	return s.Model != "" && (s.Kind == "advisor_message" || isBilledAttempt)
+}
+
+// maxOtherSteps bounds [Steps.Others].
+const maxOtherSteps = 32
+
+// WithoutOthers returns the steps for a record that has only one model. s may be nil.
+func (s *Steps) WithoutOthers() *Steps {
+	if s == nil {
+		return nil
+	}
+	own := &Steps{List: s.List, Billed: s.Billed, leftOut: slices.Clone(s.leftOut)}
+	for _, step := range s.Others {
+		own.leftOut = append(own.leftOut, step.String())
+	}
+	return own
 }
 
 // maxNamedSteps bounds the steps that a warning names.
@@ -69,8 +103,7 @@ func (t *tally) addSteps(list []any) {
 		case isOwn:
 			compactions.add(*c.Usage)
 		case *c.Usage != Usage{}:
-			name := strings.TrimSpace(kind + " " + step.text("model"))
-			t.Steps.leftOut = append(t.Steps.leftOut, fmt.Sprintf("%.80q (%d input and %d output tokens)", name, c.Usage.Prompt, c.Usage.Completion))
+			t.Steps.addOther(Step{Kind: kind, Model: step.text("model"), Usage: *c.Usage, HourWrites: c.HourWrites})
 		}
 		if isOwn {
 			hourWrites = min(hourWrites+c.HourWrites, MaxTokens)
@@ -79,6 +112,17 @@ func (t *tally) addSteps(list []any) {
 	compactions.add(cmp.Or(messages, *t.Usage))
 	t.Steps.Billed = t.Usage.highest(compactions) // a gateway such as LiteLLM has already summed the steps
 	t.HourWrites = max(t.HourWrites, hourWrites)
+	if t.Usage.Prompt > compactions.Prompt && t.Usage.Completion > compactions.Completion { // its sums have the other models too
+		t.Steps.Others = nil
+	}
+}
+
+func (s *Steps) addOther(step Step) {
+	if step.isBilled() && len(s.Others) < maxOtherSteps {
+		s.Others = append(s.Others, step)
+	} else {
+		s.leftOut = append(s.leftOut, step.String())
+	}
 }
 
 func isMessageStep(kind string) bool { return kind == "message" || kind == "fallback_message" }

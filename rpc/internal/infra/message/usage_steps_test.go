@@ -40,7 +40,7 @@ func TestStepsOfTheAnsweringModelAreBilledAndOthersReported(t *testing.T) {
 		if err != nil || got.Steps.Billed != c.billed || got.HourWrites != c.hourWrites {
 			t.Errorf("%s: got %+v, %d one-hour writes and %v, want %+v and %d", name, got.Steps, got.HourWrites, err, c.billed, c.hourWrites)
 		}
-		if problem := got.Problem(); !strings.Contains(problem, c.leftOut) || c.leftOut == "" && problem != "" {
+		if problem := got.Steps.WithoutOthers().Problem(); !strings.Contains(problem, c.leftOut) || c.leftOut == "" && problem != "" {
 			t.Errorf("%s: got the problem %q, want %q", name, problem, c.leftOut)
 		}
 		if c.counts == topLevel && *got.Usage != own {
