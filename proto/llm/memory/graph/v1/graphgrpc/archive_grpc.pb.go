@@ -40,7 +40,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // ArchiveService moves sessions into the vault that the node which answers is configured for, and back. FAILED_PRECONDITION, reason `NO_VAULT`, where there is
-// none. It needs the role operator once credentials exist.
+// none. It needs the role admin once credentials exist.
 type ArchiveServiceClient interface {
 	// Archive archives a session now: it is exported, encrypted, stored, read back and compared, and only then leaves the graph. What is archived already stays as
 	// it is. FAILED_PRECONDITION, reason `SESSION_CHANGED`, when somebody has written to it meanwhile: it then stays in the graph.
@@ -234,7 +234,7 @@ func (c *archiveServiceClient) ListDue(ctx context.Context, in *v1.ListDueSessio
 // for forward compatibility.
 //
 // ArchiveService moves sessions into the vault that the node which answers is configured for, and back. FAILED_PRECONDITION, reason `NO_VAULT`, where there is
-// none. It needs the role operator once credentials exist.
+// none. It needs the role admin once credentials exist.
 type ArchiveServiceServer interface {
 	// Archive archives a session now: it is exported, encrypted, stored, read back and compared, and only then leaves the graph. What is archived already stays as
 	// it is. FAILED_PRECONDITION, reason `SESSION_CHANGED`, when somebody has written to it meanwhile: it then stays in the graph.

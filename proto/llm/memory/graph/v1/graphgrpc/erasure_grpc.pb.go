@@ -32,7 +32,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // ErasureService has sessions leave the graph, its indexes, the event feed, what is remembered of requests, the archives and the disks of all members, and signs a
-// receipt. It needs the role operator once credentials exist.
+// receipt. It needs the role admin once credentials exist.
 type ErasureServiceClient interface {
 	// Erase begins to erase a session, or all sessions of a subject, and answers at once. FAILED_PRECONDITION, reason `LEGAL_HOLD`, when one of them is under a legal hold;
 	// NOT_FOUND when there is none.
@@ -110,7 +110,7 @@ func (c *erasureServiceClient) Key(ctx context.Context, in *v1.ErasureKeyRequest
 // for forward compatibility.
 //
 // ErasureService has sessions leave the graph, its indexes, the event feed, what is remembered of requests, the archives and the disks of all members, and signs a
-// receipt. It needs the role operator once credentials exist.
+// receipt. It needs the role admin once credentials exist.
 type ErasureServiceServer interface {
 	// Erase begins to erase a session, or all sessions of a subject, and answers at once. FAILED_PRECONDITION, reason `LEGAL_HOLD`, when one of them is under a legal hold;
 	// NOT_FOUND when there is none.
