@@ -258,7 +258,7 @@ func (w *memoryWriter) flush() error {
 	w.unchanged += int64(len(knowledge)) - changed
 	w.skipped += int64(merged.Skipped)
 	for range merged.Skipped {
-		w.problem("", "an entity or a relation was erased or deleted")
+		w.problem("", "an entity, an observation or a relation was erased or deleted")
 	}
 	puts := slices.DeleteFunc(batch, func(m pendingMemory) bool { return m.put == nil })
 	if err := w.create(puts); err != nil {

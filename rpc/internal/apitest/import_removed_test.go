@@ -290,6 +290,48 @@ func TestAnImportDoesNotUndoRemovalsFromAKnowledgeGraph(t *testing.T) {
 	}
 }
 
+func TestAnImportDoesNotBringAnObservationBack(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	merge := func(include bool, observations string, want mcp.Merged) {
+		t.Helper()
+		file := `{"type":"entity","name":"Ada","entityType":"person","observations":[` + observations + `]}`
+		want.Entities = 1
+		if got := must[mcp.Merged](t)((&mcp.Client{Conn: f.conn}).Merge(importer.WithErased(t.Context(), include), []byte(file))); got != want {
+			t.Errorf("%s: got %+v, want %+v", observations, got, want)
+		}
+	}
+	want := func(observations string) {
+		t.Helper()
+		if got := f.callTool("", "read_graph", obj{}); !strings.Contains(got, `"name":"Ada","observations":[`+observations+`]`) {
+			t.Errorf("got %s, want the observations %s", got, observations)
+		}
+	}
+	add := func(user, text string) {
+		f.callTool(user, "add_observations", obj{"observations": []any{obj{"entityName": "Ada", "contents": []string{text}}}})
+	}
+	merge(false, `"kept","deleted"`, mcp.Merged{ChangedEntities: 1, NewEntities: 1})
+	f.callTool("", "delete_observations", obj{"deletions": []any{obj{"entityName": "Ada", "observations": []string{"deleted"}}}})
+	add("bob", "added")
+	additions := must[*pb.ListMemoriesResponse](t)(f.memories().List(f.ctx(), &pb.ListMemoriesRequest{Namespace: []string{"mcp", "additions"}}))
+	f.callTool("bob", "forget", obj{"id": additions.Memories[0].Id})
+	f.passDays(40)
+
+	merge(false, `"kept","deleted","added"`, mcp.Merged{Skipped: 1})
+	want(`"kept"`)
+	merge(false, `"first","kept","deleted","added","last"`, mcp.Merged{ChangedEntities: 1})
+	want(`"kept","first","last"`)
+	add("", "deleted") // a live write is not refused, and does not hinder an import
+	merge(false, `"deleted","newer"`, mcp.Merged{ChangedEntities: 1})
+	merge(true, `"added"`, mcp.Merged{ChangedEntities: 1})
+	want(`"kept","first","last","deleted","newer","added"`)
+
+	const other = `{"type":"entity","name":"Eve","entityType":"person","observations":["deleted"]}`
+	if got := must[mcp.Merged](t)((&mcp.Client{Conn: f.conn}).Merge(t.Context(), []byte(other))); got.NewEntities != 1 {
+		t.Errorf("the same text in another entity: got %+v", got)
+	}
+}
+
 func TestAnImportDoesNotBringAHistoryBack(t *testing.T) {
 	t.Parallel()
 	namespace := []string{"openai-agents", "chat"}

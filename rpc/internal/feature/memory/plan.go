@@ -225,6 +225,7 @@ func (p *planner) put(put *Put) *pb.Memory {
 	p.claim(string(graph.MemoryKey(m.Namespace, m.Key, false)), put.Path)
 	current, old := p.resolve(&pb.MemoryRef{Namespace: m.Namespace, Key: m.Key, IfVersion: put.ifVersion}, put.Path)
 	p.addSources(n, current.Node, put.Path)
+	p.noteRemovedObservations(old, m)
 	inPlace := old != nil && old.Id != m.Supersedes
 	if inPlace {
 		m.Id = old.Id

@@ -30,6 +30,16 @@ func (p *planner) noteRemoved(m *pb.Memory) {
 		return
 	}
 	p.removed = append(p.removed, marksOf(p.Snap, m)...)
+	if kind, _ := recorded.GraphKind(m.Namespace); kind == recorded.Additions { // the mark of an entity's key covers its own
+		p.noteRemovedObservations(m, nil)
+	}
+}
+
+// noteRemovedObservations notes the marks of the observations that the next version of a memory lacks. Either may be nil.
+func (p *planner) noteRemovedObservations(old, next *pb.Memory) {
+	marks := recorded.ObservationMarks(p.Snap.Digester(), old, next)
+	p.spend(0, len(marks))
+	p.removed = append(p.removed, marks...)
 }
 
 // markRemoved plans the marks that noteRemoved has noted.
@@ -67,6 +77,9 @@ func (p *Put) checkRemoved(d *txn.Draft) error {
 		err = &graph.Error{Kind: graph.Precondition, Reason: recorded.ReasonMemoryDeleted,
 			Message: "this memory was deleted at " + at.UTC().Format(time.RFC3339) + ", and the record is not dated after that"}
 	}
+	if err == nil {
+		err = p.checkRemovedObservations(d, date)
+	}
 	if err == nil || p.ifVersion == nil || *p.ifVersion != 0 {
 		return err
 	}
@@ -75,4 +88,21 @@ func (p *Put) checkRemoved(d *txn.Draft) error {
 		return nil
 	}
 	return err
+}
+
+// checkRemovedObservations refuses a put that gives an entity of a knowledge graph an observation that was deleted from it.
+func (p *Put) checkRemovedObservations(d *txn.Draft, date time.Time) error {
+	if kind, _ := recorded.GraphKind(p.Namespace); kind == "" {
+		return nil
+	}
+	current, err := find(d.Snap.Graph, &pb.MemoryRef{Namespace: p.Namespace, Key: p.Key})
+	if err != nil {
+		return err
+	}
+	at := lasting.Deleted.At(d, recorded.ObservationMarks(d.Snap.Digester(), p.Memory, stored.Memory(current.Node))...)
+	if !date.Before(at) {
+		return nil
+	}
+	return &graph.Error{Kind: graph.Precondition, Reason: recorded.ReasonObservationDeleted,
+		Message: "an observation of this entity was deleted at " + at.UTC().Format(time.RFC3339)}
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
 const (
@@ -20,34 +21,20 @@ const (
 	matchChars = 199
 )
 
-// graphKind returns entities, relations or additions for a namespace of a knowledge graph, and the namespace of the agent
-// that owns the graph. For any other namespace it returns "".
-func graphKind(namespace []string) (kind string, owner []string) {
-	n := len(namespace)
-	isGraphChild := n >= 2 && namespace[n-2] == "mcp"
-	switch {
-	case isGraphChild && (namespace[n-1] == entities || namespace[n-1] == relations):
-		return namespace[n-1], namespace[:n-2]
-	case n >= 3 && namespace[n-3] == "mcp" && namespace[n-2] == additions:
-		return additions, namespace[:n-3]
-	}
-	return "", nil
-}
-
 // kindOf returns what the tools call a memory in a namespace.
 func kindOf(namespace []string) string {
-	kind, _ := graphKind(namespace)
+	kind, _ := recorded.GraphKind(namespace)
 	return map[string]string{"": "memory", entities: "entity", relations: "relation", additions: "observations"}[kind]
 }
 
 func observationDigest(text string) string {
-	return nameDigest(fmt.Sprintf("%.*s", matchChars, text))[:12]
+	return recorded.NameDigest(fmt.Sprintf("%.*s", matchChars, text))[:12]
 }
 
 // identify sets the id and the kind of a recalled memory.
 func (r *recalledItem) identify(item *pb.RecalledItem) {
 	r.Kind = kindOf(item.Namespace)
-	switch kind, _ := graphKind(item.Namespace); {
+	switch kind, _ := recorded.GraphKind(item.Namespace); {
 	case kind != entities && kind != additions:
 	case item.Match != "":
 		r.ID = item.Id + partSeparator + observationDigest(item.Match)
@@ -90,7 +77,7 @@ func (c *Client) forget(ctx context.Context, in forgetInput) (out outcome, err e
 	if err != nil {
 		return out, err
 	}
-	kind, owner := graphKind(m.Namespace)
+	kind, owner := recorded.GraphKind(m.Namespace)
 	if _, ok := entityOf(m); ok && kind == entities && m.SupersededBy == "" {
 		_, err = (&Client{Conn: c.Conn, Namespace: owner, Metadata: c.Metadata}).deleteEntities(ctx, entityNames{[]string{m.Key}})
 		err = cmp.Or(err, c.deleteAll(ctx, []*pb.MemoryRef{{Id: id}})) // a connection without a scope may name a user's entity
@@ -124,7 +111,7 @@ func (c *Client) forgetObservation(ctx context.Context, id, digest string) error
 		return err
 	}
 	e, ok := entityOf(m)
-	kind, _ := graphKind(m.Namespace)
+	kind, _ := recorded.GraphKind(m.Namespace)
 	var found []string
 	for _, o := range e.Observations {
 		if observationDigest(o) == digest {

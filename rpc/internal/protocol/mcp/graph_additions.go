@@ -8,11 +8,10 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
-	"encoding/hex"
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
 // An added is one addition.
@@ -22,11 +21,6 @@ type added struct {
 	name         string
 	observations []string
 	changed      bool
-}
-
-func nameDigest(name string) string {
-	sum := sha256.Sum256([]byte(name))
-	return hex.EncodeToString(sum[:16])
 }
 
 // listAdditions returns the additions in and below a namespace, oldest first.
@@ -41,7 +35,7 @@ func (c *Client) listAdditions(ctx context.Context, namespace []string) (all []*
 }
 
 func (c *Client) additionsTo(ctx context.Context, name string) ([]*added, error) {
-	return c.listAdditions(ctx, c.namespaceOf(additions, nameDigest(name)))
+	return c.listAdditions(ctx, c.namespaceOf(additions, recorded.NameDigest(name)))
 }
 
 // entityDigest returns the digest of the name of the entity that a stored addition belongs to.
@@ -85,7 +79,7 @@ func hasEntry(metadata map[string]string, key, value string) bool {
 func (c *Client) writeAdditions(batch *pb.BatchMemoriesRequest, names []string, t *transaction) {
 	for _, name := range names {
 		for _, a := range t.additions[name] {
-			ref := &pb.MemoryRef{Namespace: c.namespaceOf(additions, nameDigest(name)), Key: cmp.Or(a.stored.GetKey(), rand.Text())}
+			ref := &pb.MemoryRef{Namespace: c.namespaceOf(additions, recorded.NameDigest(name)), Key: cmp.Or(a.stored.GetKey(), rand.Text())}
 			switch {
 			case !a.changed:
 			case len(a.observations) == 0:
@@ -116,7 +110,7 @@ func (c *Client) scanEntities(ctx context.Context, visit func(entity) bool) erro
 	}
 	err = c.scan(ctx, entities, func(m *pb.Memory) bool {
 		if e, ok := entityOf(m); ok {
-			emit(e, nameDigest(e.Name))
+			emit(e, recorded.NameDigest(e.Name))
 		}
 		return more
 	})

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
@@ -24,11 +25,11 @@ import (
 // every search for "name" or "type" would match.
 const (
 	// entities have their name as key, and the value {"TYPE": ["OBSERVATION", …]}.
-	entities = "entities"
+	entities = recorded.Entities
 	// relations have a digest as key, and the value ["FROM", "TYPE", "TO"].
-	relations = "relations"
+	relations = recorded.Relations
 	// additions are the observations that callers added to the entities of others; see graph_additions.go.
-	additions = "additions"
+	additions = recorded.Additions
 )
 
 // Limits of MemoryService.

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
 // addGraphTools adds the tools of @modelcontextprotocol/server-memory, with its names, arguments and results.
@@ -230,7 +231,7 @@ func (c *Client) deleteEntities(ctx context.Context, in entityNames) (outcome, e
 	if err != nil {
 		return outcome{}, err
 	}
-	digests := setOf(keysOf(in.EntityNames, nameDigest))
+	digests := setOf(keysOf(in.EntityNames, recorded.NameDigest))
 	refs = nil
 	for _, a := range all {
 		if digests[a.entityDigest()] {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
@@ -85,7 +86,7 @@ func CheckRecord(data []byte) error {
 // ChangedEntities.
 type Merged struct {
 	Entities, ChangedEntities, NewEntities, Relations, NewRelations int
-	// Skipped counts the records that were left out, because they were erased or deleted.
+	// Skipped counts the records that were left out, because they or all that they add were erased or deleted.
 	Skipped int
 }
 
@@ -96,25 +97,10 @@ func (c *Client) Merge(ctx context.Context, data []byte) (m Merged, err error) {
 		return m, err
 	}
 	m.Entities, m.Relations = len(es), len(rs)
-	err = inBatches(ctx, es, &m.Skipped, func(ctx context.Context, part []entity) error {
-		var changed, created int
-		err := c.update(ctx, entities, keysOf(part, nameOf), func(t *transaction) error {
-			t.imported = true
-			created = 0
-			for _, e := range part {
-				if !t.exists(nameOf(e)) {
-					created++
-				}
-				if err := t.merge(e); err != nil {
-					return err
-				}
-			}
-			changed = len(t.written)
-			return nil
-		})
-		if err == nil {
-			m.ChangedEntities += changed
-			m.NewEntities += created
+	err = inBatches(ctx, es, &m.Skipped, func(limited context.Context, part []entity) error {
+		err := c.mergeEntities(limited, part, &m)
+		if len(part) == 1 && reasonOf(err) == recorded.ReasonObservationDeleted {
+			return c.mergeUndeleted(ctx, part[0], &m)
 		}
 		return err
 	})
@@ -140,6 +126,48 @@ func (c *Client) Merge(ctx context.Context, data []byte) (m Merged, err error) {
 	return m, err
 }
 
+// mergeEntities merges some entities, all or none, and counts them.
+func (c *Client) mergeEntities(ctx context.Context, part []entity, m *Merged) error {
+	var changed, created int
+	err := c.update(ctx, entities, keysOf(part, nameOf), func(t *transaction) error {
+		t.imported = true
+		created = 0
+		for _, e := range part {
+			if !t.exists(nameOf(e)) {
+				created++
+			}
+			if err := t.merge(e); err != nil {
+				return err
+			}
+		}
+		changed = len(t.written)
+		return nil
+	})
+	if err == nil {
+		m.ChangedEntities += changed
+		m.NewEntities += created
+	}
+	return err
+}
+
+// mergeUndeleted merges an entity without its deleted observations. It counts as skipped if it has no new ones.
+func (c *Client) mergeUndeleted(ctx context.Context, e entity, m *Merged) error {
+	var parts Merged
+	err := inBatches(ctx, e.Observations, &parts.Skipped, func(ctx context.Context, some []string) error {
+		return c.mergeEntities(ctx, []entity{{e.Name, e.EntityType, some}}, &parts)
+	})
+	m.NewEntities += parts.NewEntities
+	if parts.ChangedEntities > 0 {
+		m.ChangedEntities++
+	} else if err == nil {
+		m.Skipped++
+	}
+	return err
+}
+
+// removalReasons are the refusals of what was erased or deleted.
+var removalReasons = []string{recorded.ReasonErased, recorded.ReasonMemoryDeleted, recorded.ReasonObservationDeleted}
+
 // inBatches writes items in order, and halves a batch that is too large. It leaves out and counts the items that were
 // erased or deleted.
 func inBatches[T any](ctx context.Context, items []T, skipped *int, write func(context.Context, []T) error) error {
@@ -148,7 +176,7 @@ func inBatches[T any](ctx context.Context, items []T, skipped *int, write func(c
 		limited, cancel := context.WithTimeout(ctx, callTimeout)
 		err := write(limited, items[:size])
 		cancel()
-		isRemoved := reasonOf(err) == recorded.ReasonErased || reasonOf(err) == recorded.ReasonMemoryDeleted
+		isRemoved := slices.Contains(removalReasons, reasonOf(err))
 		switch {
 		case err == nil:
 			items, size = items[size:], min(2*size, importBatch)
