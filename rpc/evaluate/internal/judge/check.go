@@ -21,7 +21,7 @@ import (
 // to a model.
 const CheckVariable = "check"
 
-// maxQuotedCharacters bounds what a check's reason quotes of an answer.
+// maxQuotedCharacters bounds what a check's reason quotes of its conditions.
 const maxQuotedCharacters = 300
 
 // Conditions are the member "check" of a prompt's config. An answer must meet all of them.
@@ -88,7 +88,8 @@ func (c Conditions) compile() (*check, error) {
 	return &check{Conditions: c, required: required, forbidden: forbidden, schema: schema}, nil
 }
 
-// fault returns the first condition that an answer fails, or "".
+// fault returns the first condition that an answer fails, or "". It quotes nothing of the answer, because a score's
+// comment outlives the masking of that text.
 func (c *check) fault(answer string) string {
 	if length := utf8.RuneCountInString(answer); c.MaxLength != nil && length > *c.MaxLength {
 		return fmt.Sprintf("The answer has %d characters, at most %d are allowed.", length, *c.MaxLength)
@@ -96,7 +97,7 @@ func (c *check) fault(answer string) string {
 	if !c.required.MatchString(answer) {
 		return fmt.Sprintf("The answer does not match %.*s", maxQuotedCharacters, c.Matches)
 	}
-	if c.NotMatches != "" && c.forbidden.MatchString(answer) { // the match is not quoted, because it may be a secret
+	if c.NotMatches != "" && c.forbidden.MatchString(answer) {
 		return fmt.Sprintf("The answer matches %.*s", maxQuotedCharacters, c.NotMatches)
 	}
 	if c.schema == nil {
@@ -104,10 +105,13 @@ func (c *check) fault(answer string) string {
 	}
 	var value any
 	if err := json.Unmarshal([]byte(answer), &value); err != nil {
-		return fmt.Sprintf("The answer is not JSON: %.*s", maxQuotedCharacters, err)
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+			return fmt.Sprintf("The answer is not JSON: it has a syntax error near byte %d.", syntax.Offset)
+		}
+		return "The answer is not JSON: a number is out of range."
 	}
 	if err := c.schema.Validate(value); err != nil {
-		return fmt.Sprintf("The answer does not satisfy the schema: %.*s", maxQuotedCharacters, err)
+		return fmt.Sprintf("The answer does not satisfy the schema: %.*s", maxQuotedCharacters, violation(err))
 	}
 	return ""
 }

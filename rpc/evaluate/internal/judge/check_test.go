@@ -27,9 +27,16 @@ func TestACheckPassesOnlyWhatMeetsAllConditions(t *testing.T) {
 		{`{"json_schema": {}}`, "{} {}", "is not JSON"},
 		{`{"json_schema": {"x-owner": "qa", "title": "T", "additionalProperties": false, "default": {"typo": 1}}}`, "{}", ""},
 		{order, `{"id": 7}`, ""},
-		{order, `{"id": 7.5}`, "does not satisfy the schema"},
+		{order, `{"id": 7.5}`, `does not satisfy the schema: "type" fails at /properties/id -> /$defs/a~1b/anyOf/0`},
 		{order, `{"id": "` + strings.Repeat("é", 5000) + `"}`, "does not satisfy the schema"},
-		{order, `{}`, "required"},
+		{order, `{"secret": 1}`, `"required" fails at the top level: missing properties: ["id"]`},
+		{order, `{"id": {"secret": "validating /secret: "}}`, `"type" fails at /properties/id`},
+		{`{"json_schema": {"items": {"properties": {"a": {"enum": [1]}}}}}`, `[{"a": "secret"}]`, `"enum" fails at /items/properties/a`},
+		{`{"json_schema": {"additionalProperties": false}}`, `{"secret": 1}`, `"additionalProperties" fails at the top level`},
+		{`{"json_schema": {"propertyNames": {"maxLength": 1}}}`, `{"secret": 1}`, `"maxLength" fails at /propertyNames`},
+		{`{"json_schema": {"anyOf": [{"const": 1}, {"pattern": "x"}]}}`, `"secret"`, `"anyOf" fails at the top level`},
+		{`{"json_schema": {}}`, `[1, secret]`, "is not JSON: it has a syntax error near byte "},
+		{`{"json_schema": {}}`, `1e999`, "is not JSON: a number is out of range."},
 	} {
 		j, err := newCheck(c.conditions, nil)
 		if err != nil {

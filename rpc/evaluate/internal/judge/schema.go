@@ -1,11 +1,14 @@
 package judge
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/url"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -46,6 +49,31 @@ func compileSchema(text json.RawMessage) (*jsonschema.Resolved, error) {
 		return nil, err
 	}
 	return schema.Resolve(nil)
+}
+
+var leadingWord = regexp.MustCompile(`^[A-Za-z]*`)
+
+// violation returns the keyword that a validation failed and its place in the schema, without any text of the instance.
+// The library's errors have no fields: each schema wraps its cause in "validating PLACE: ", and the last cause begins with
+// the keyword.
+func violation(err error) string {
+	var places []string // several if the way leads through references
+	for cause := errors.Unwrap(err); cause != nil; err, cause = cause, errors.Unwrap(cause) {
+		place := strings.TrimPrefix(strings.TrimSuffix(err.Error(), ": "+cause.Error()), "validating ")
+		if strings.HasPrefix(place, "/") { // the root has a name instead
+			places = slices.DeleteFunc(places, func(outer string) bool { return strings.HasPrefix(place, outer+"/") })
+			places = append(places, place)
+		}
+	}
+	where := " fails at " + cmp.Or(strings.Join(places, " -> "), "the top level")
+	switch keyword := leadingWord.FindString(err.Error()); keyword {
+	case "unexpected":
+		return `"additionalProperties"` + where
+	case "required": // the missing names are the schema's
+		return `"required"` + where + strings.TrimPrefix(err.Error(), keyword)
+	default:
+		return strconv.Quote(keyword) + where
+	}
 }
 
 var jsonTypes = []string{"array", "boolean", "integer", "null", "number", "object", "string"}
