@@ -23,8 +23,12 @@ func TestAMistakeGetsItsRemedy(t *testing.T) {
 		{"template get", "usage: memory-graph template get ID", exitUsage},
 		{"template get a b", "usage: memory-graph template get ID", exitUsage},
 		{"template list a", "usage: memory-graph template list", exitUsage},
-		{"help sesion", "did you mean session?", exitOK},
-		{"cluster staus --help", "did you mean status?", exitOK},
+		{"help sesion", "did you mean session?", exitUsage},
+		{"help nosuch", `unknown command "nosuch"`, exitUsage},
+		{"help session nosuch", `unknown command "nosuch"`, exitUsage},
+		{"help session list", "", exitOK},
+		{"help all", "", exitOK},
+		{"cluster staus --help", "did you mean status?", exitUsage},
 	} {
 		if r := execute(t, "", strings.Fields(c.line)...); r.code != c.code || !strings.Contains(r.err, c.want) {
 			t.Errorf("%s: got %d and %q, want %d and %q", c.line, r.code, r.err, c.code, c.want)

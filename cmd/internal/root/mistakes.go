@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"strings"
 
@@ -64,21 +63,22 @@ func isFileFlag(f *pflag.Flag) bool {
 	return isFile
 }
 
-// noteUnknownTopic reports a request for the help of a mistyped command, which cobra answers with the help of its parent.
-func noteUnknownTopic(w io.Writer, cmd *cobra.Command) {
+// checkHelpTopic refuses a request for the help of a mistyped command, which cobra answers with the help of its parent.
+func checkHelpTopic(cmd *cobra.Command) error {
 	if asksForAll(cmd) {
-		return
+		return nil
 	}
 	words := cmd.Flags().Args()
 	if cmd.Name() == "help" {
 		cmd, words, _ = cmd.Root().Find(words) // an unknown command remains in words
 	}
 	if !cmd.HasSubCommands() || len(words) == 0 {
-		return
+		return nil
 	}
 	if err := cmd.ValidateArgs(words); err != nil {
-		fmt.Fprintf(w, "memory-graph: %s%s\n", err, suggestCommand(cmd, words[0]))
+		return fmt.Errorf("%w%s", err, suggestCommand(cmd, words[0]))
 	}
+	return nil
 }
 
 // suggestCommand proposes the subcommands that resemble word, and those of that name one level further down.

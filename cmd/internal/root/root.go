@@ -116,7 +116,10 @@ func Run(ctx context.Context, p *cli.Program, args []string) int {
 	root.SetArgs(append([]string{}, args...)) // cobra takes nil for the arguments of the process
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
-		noteUnknownTopic(p.Stderr, cmd)
+		if err := checkHelpTopic(cmd); err != nil {
+			fmt.Fprintf(p.Stderr, "memory-graph: %s\n", err)
+			return exitUsage
+		}
 		return exitOK
 	}
 	if _, wrong := errors.AsType[cli.UsageError](err); wrong || !p.Started {
