@@ -80,7 +80,10 @@ func TestAWebhookHearsWhatEventsPrints(t *testing.T) {
 	s.must(t, "session", "create", "--metadata", "odd=<\u202e&\">")
 	s.must(t, "memory", "put", "Prefers green tea")
 	s.must(t, "prompt", "create", "greeting", "--text", "Hi", "--label", "production")
-	wantAll(t, s.must(t, "events"), "MEMORY_PUT", "greeting production: version 0 -> 1")
+	s.must(t, "prompt", "create", "greeting", "--text", "Hello", "--label", "production")
+	s.must(t, "prompt", "label", "greeting", "2", "production", "--remove")
+	wantAll(t, s.must(t, "events"), "MEMORY_PUT", "greeting production: set on version 1",
+		"greeting production: moved from version 1 to 2", "greeting production: removed from version 2")
 	w.hears(t, s.api, s)
 	_, page := get(t, s.metrics, "/metrics")
 	for _, want := range []string{`memory_graph_observatory_requests_total{status="200"} `, "memory_graph_observatory_refused_events_total 0"} {

@@ -238,6 +238,17 @@ func payloadOf(e *pb.Event) eventPayload {
 	return p
 }
 
+// labelChange says what happened to a label. In the payload, 0 stands for no version.
+func (p eventPayload) labelChange() string {
+	switch {
+	case p.FromVersion == 0:
+		return fmt.Sprintf("set on version %d", p.ToVersion)
+	case p.ToVersion == 0:
+		return fmt.Sprintf("removed from version %d", p.FromVersion)
+	}
+	return fmt.Sprintf("moved from version %d to %d", p.FromVersion, p.ToVersion)
+}
+
 // printEvent prints one event.
 func printEvent(c *cli.Call, e *pb.Event) error {
 	return c.Out.Item(func() ([]byte, error) { return render.EventJSON(e) }, func() string {
@@ -247,7 +258,7 @@ func printEvent(c *cli.Call, e *pb.Event) error {
 		case p.EdgeID != "":
 			about = fmt.Sprintf("%s %s -> %s", p.EdgeType, p.From, p.To)
 		case p.Label != "":
-			about = fmt.Sprintf("%s %s: version %d -> %d", p.PromptName, p.Label, p.FromVersion, p.ToVersion)
+			about = fmt.Sprintf("%s %s: %s", p.PromptName, p.Label, p.labelChange())
 		case p.ScoreID != "":
 			about = "score " + p.ScoreID
 		case p.Supersedes != "":
