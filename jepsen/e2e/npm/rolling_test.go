@@ -90,6 +90,10 @@ func (r *rolling) next(t *testing.T, more int) {
 	}
 }
 
+// promptsPerBackoff take at least two seconds, because rolling.js pauses after each. For up to that long, grpc-js does not
+// dial an address that has refused it.
+const promptsPerBackoff = 200
+
 // rolls restarts every node of a cluster in turn while the published client, which has all addresses, writes. It repeats nothing
 // by itself, so at most the call in flight on the node that ends may fail; what was acknowledged is there.
 func rolls(t *testing.T, program, dir string) {
@@ -119,8 +123,11 @@ func rolls(t *testing.T, program, dir string) {
 		defer close(read)
 		r.read(out)
 	}()
-	for _, node := range c.Nodes {
+	for i, node := range c.Nodes {
 		r.next(t, 20)
+		if i > 0 {
+			r.next(t, promptsPerBackoff)
+		}
 		if err := node.Stop(ctx); err != nil {
 			t.Fatal(err)
 		}

@@ -15,7 +15,7 @@ async function main() {
     } catch (err) {
       console.log('failed ' + err.code + ' ' + String(err.details || err.message).replace(/\s+/g, ' '));
     }
-    await new Promise((resolve) => setTimeout(resolve, 2));
+    await new Promise((resolve) => setTimeout(resolve, 10));
   }
   client.close();
 }
