@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -70,6 +71,9 @@ func CheckRule(ctx context.Context, conn grpc.ClientConnInterface, rule *pb.Scor
 	req := &pb.ListTracesRequest{Limit: 1, WithoutContent: true, After: timestamppb.Now()}
 	proto.Merge(req, rule.Selection)
 	_, err = graphgrpc.NewTraceServiceClient(conn).ListTraces(ctx, req)
+	if status.Code(err) == codes.InvalidArgument { // it names a field of the list, which a rule lacks
+		return 0, graph.Invalidf("selection", "%s", status.Convert(err).Message())
+	}
 	return KindOf(j.Variables()), err
 }
 
