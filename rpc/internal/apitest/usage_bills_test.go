@@ -1,8 +1,12 @@
 package apitest
 
 import (
+	"fmt"
 	"maps"
 	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -75,4 +79,26 @@ func TestALateTraceEventDoesNotAddToTheDuration(t *testing.T) {
 	w.sendEvents(langfuseEvent("trace-create", 9, obj{"id": "t", "output": "a", "timestamp": langfuseTime(9)}))
 	wantDuration(2000)
 	r.checkState()
+}
+
+func TestUsageByUserCountsEachSessionOnceWhateverNamesItsUser(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	begin := time.Date(2024, 3, 1, 9, 0, 0, 0, time.UTC)
+	for i, metadata := range []obj{{"user_id": "ada"}, {"user": "ada"}, {"user_id": "bob", "user": "cy"}, {"team": "red"}} {
+		for _, after := range []time.Duration{10 * time.Minute, 40 * time.Minute, 3 * time.Hour, 48 * time.Hour} {
+			at := begin.Add(after)
+			r.record(obj{"session_key": fmt.Sprint(i), "session_metadata": metadata, "input": at.String(), "output": "a", "end_time": at})
+		}
+	}
+	for after, calls := range map[time.Duration]int64{-24 * time.Hour: 4, 20 * time.Minute: 3} {
+		req := &pb.UsageRequest{GroupBy: []string{"user"}, After: timestamppb.New(begin.Add(after))}
+		got := map[string]int64{}
+		for _, row := range must[*pb.UsageResponse](t)(r.usage().Usage(r.ctx(), req)).Rows {
+			got[row.Group["user"]] = row.Calls
+		}
+		if want := map[string]int64{"ada": 2 * calls, "bob": calls, "": calls}; !maps.Equal(got, want) {
+			t.Errorf("after %v: got %v, want %v", after, got, want)
+		}
+	}
 }

@@ -62,6 +62,7 @@ type aggregation struct {
 	maskedUserKey string
 	maySplitUser  bool
 	unmarked      unmarkedRows
+	users         userRows
 }
 
 // A level is a table of buckets. Below the finest level are the facts.
@@ -133,13 +134,19 @@ func (a *aggregation) readRows(ctx context.Context) (scans bool, err error) {
 		scans, err = a.readCallDays(ctx)
 	case a.needsEntries():
 		scans, err = true, a.readEntries(ctx, a.span)
+	case a.groupsAllUsers():
+		scans, err = a.readUsers(ctx)
 	case scans:
 		err = a.readSessions(ctx)
 	default:
-		prefix := appendRollup(nil, a.projection(), a.rollupKey)
-		err = a.read(ctx, []level{{kindDay, prefix, day}, {kindHour, prefix, hour}}, a.span)
+		err = a.readRollups(ctx)
 	}
 	return scans, err
+}
+
+func (a *aggregation) readRollups(ctx context.Context) error {
+	prefix := appendRollup(nil, a.projection(), a.rollupKey)
+	return a.read(ctx, []level{{kindDay, prefix, day}, {kindHour, prefix, hour}}, a.span)
 }
 
 // read adds the buckets of the first level that lie within s and within one period. It reads the others from the next level.
@@ -303,6 +310,10 @@ func (a *aggregation) resolve(key []byte) (target, error) {
 	c, metadata := d.cell(), a.metadata
 	if a.session == nil {
 		metadata = map[string]string{a.rollupKey: string(d.rest)}
+	}
+	if a.users.isReadingRollups && len(d.rest) == 0 {
+		a.users.lacksSome = true
+		return target{}, d.err
 	}
 	metadata = a.billedMetadata(&c, metadata)
 	if a.unmarked.isDeferred && c.lacksService() {

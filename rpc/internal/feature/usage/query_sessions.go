@@ -44,6 +44,9 @@ func (a *aggregation) readSessions(ctx context.Context) error {
 }
 
 func (a *aggregation) readSession(ctx context.Context, at graph.Position, session *pb.Session) (err error) {
+	if a.users.lacksSome && session.GetMetadata()[userKey] != "" { // the rollups have counted it
+		return nil
+	}
 	a.position = at
 	a.session = session
 	a.metadata, err = resolveSession(a.Rows, a.View, session)

@@ -29,12 +29,13 @@ func TestUsageByUserCostsTheSameWithMoreSessions(t *testing.T) {
 		write := txntest.Must(g.Begin(t.Context(), nil))(t)
 		txntest.Must(write.Run(func(*txn.Snapshot) (*txn.Plan, error) { return plan, nil }))(t)
 		var reply *pb.UsageResponse
-		req := &pb.UsageRequest{GroupBy: []string{"metadata.user_id"}}
+		req := &pb.UsageRequest{GroupBy: []string{"user"}}
 		query := func() { reply = txntest.Must((&usage.Service{Graph: g}).Usage(t.Context(), req))(t) }
 		costs = append(costs, testing.AllocsPerRun(3, query))
 		if len(reply.Rows) != users || reply.Rows[0].Calls != sessions/users || reply.Scanned {
 			t.Errorf("%d sessions: got %v", sessions, reply)
 		}
+		req.GroupBy = []string{"metadata.user_id"}
 		req.Metadata = map[string]string{"user_id": "1"}
 		query()
 		if len(reply.Rows) != 1 || reply.Total.Calls != sessions/users {
