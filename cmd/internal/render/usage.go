@@ -103,13 +103,16 @@ func UsageCSV(groupBy []string, reply *pb.UsageResponse) (heading []string, rows
 // allCalls counts chat, embedding and reranking calls.
 func allCalls(r *pb.UsageRow) int64 { return r.GetCalls() + r.GetEmbeddingCalls() + r.GetRerankCalls() }
 
+// isBilled reports whether a row has a model call, or a step such as an advisor's, which has tokens but is no call.
+func isBilled(r *pb.UsageRow) bool { return allCalls(r) > 0 || r.GetTotalTokens() > 0 }
+
 // withCurrency appends a currency, if there is one.
 func withCurrency(text, currency string) string { return strings.TrimSpace(text + " " + currency) }
 
 // costText never shows unpriced calls as free. A plus sign marks a cost that leaves some out.
 func costText(r *pb.UsageRow) string {
 	switch {
-	case allCalls(r) == 0:
+	case !isBilled(r):
 		return "-"
 	case r.Cost == nil:
 		return "unpriced"
@@ -173,7 +176,7 @@ func UsageTable(groupBy []string, reply *pb.UsageResponse) string {
 	if hasOtherCalls {
 		heading = append(heading, "embeddings", "embedded tokens", "rerankings")
 	}
-	if allCalls(total) == 0 {
+	if !isBilled(total) {
 		heading = []string{"tool calls", "tool failures", "p50 ms", "p95 ms"}
 		figures = func(r *pb.UsageRow) []string {
 			return append([]string{integer(r.GetToolCalls()), integer(r.GetToolFailures())}, percentileTexts(r.GetToolLatency())...)

@@ -167,6 +167,45 @@ func TestAnAdvisorCountsOnceUnderItsModel(t *testing.T) {
 	}
 }
 
+// recordAdvised records a call of ada that costs 0.125 USD, and whose advisor costs 0.25.
+func (r *rig) recordAdvised() {
+	steps := []obj{topLevelUsage(obj{"type": "message"}), topLevelUsage(obj{"type": "advisor_message", "model": "claude-fable-5"})}
+	r.record(obj{"session_metadata": asUser("ada"), "input": opusRequest(), "output": opusReply(topLevelUsage(obj{"iterations": steps}))})
+}
+
+func TestAnAdvisorFollowsItsCall(t *testing.T) {
+	t.Parallel()
+	wantOneCall := func(when string, r *rig) {
+		t.Helper()
+		r.wantCost(0.375)
+		if got := r.usageBy("model"); len(got.Rows) != 2 || got.Total.Calls != 1 {
+			t.Errorf("%s: got %v, want a row for each model, and one call", when, got)
+		}
+	}
+	f := startForgetful(t)
+	f.recordAdvised()
+	export, _ := f.exportAs(&pb.ExportRequest{})
+	f.eraseNow(&pb.EraseRequest{User: "ada"})
+	if got := f.usageBy("model"); len(got.Rows) > 0 {
+		t.Errorf("after the erasure: got %v", got)
+	}
+
+	copied := startArchiveRig(t)
+	must[*pb.ImportResponse](t)(copied.importChunks(export...))
+	wantOneCall("imported", copied.rig)
+	copied.archiveEverySession()
+	wantOneCall("archived", copied.rig)
+	copied.expireEverySession()
+	wantOneCall("expired", copied.rig)
+}
+
+func TestTheConsoleShowsTheCostOfAnAdvisor(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	r.recordAdvised()
+	r.browser().page("usage?days=all", "data-item>claude-fable-5<", "0.2500")
+}
+
 func TestARequestStatesTheSpeedAndTheCacheLifetimeThatASpanLacks(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

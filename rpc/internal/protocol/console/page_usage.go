@@ -88,9 +88,9 @@ func (u *usageView) From() string { return u.first.Format(time.DateOnly) }
 // To returns the last day, likewise.
 func (u *usageView) To() string { return u.last.Format(time.DateOnly) }
 
-// Calls counts the chat, embedding and reranking calls of a row.
-func (*usageView) Calls(r *pb.UsageRow) int64 {
-	return r.GetCalls() + r.GetEmbeddingCalls() + r.GetRerankCalls()
+// IsBilled reports whether a row has a model call, or a step such as an advisor's, which has tokens but is no call.
+func (*usageView) IsBilled(r *pb.UsageRow) bool {
+	return r.GetCalls()+r.GetEmbeddingCalls()+r.GetRerankCalls() > 0 || r.GetTotalTokens() > 0
 }
 
 // Figures returns the total.
@@ -249,7 +249,7 @@ func (c *console) addUsers(view *usageView) {
 func (u *usageView) breakdown(by string, m metric, dimensions []string, reply *pb.UsageResponse) breakdown {
 	b := breakdown{By: by, Metric: m.Name, Truncated: reply.GetTruncated()}
 	for _, row := range reply.GetRows() {
-		if by == "tool" || u.Calls(row) > 0 { // another row has only tool invocations
+		if by == "tool" || u.IsBilled(row) { // another row has only tool invocations
 			b.Rows = append(b.Rows, u.breakdownRow(row, dimensions, ratio(m.of(row), m.of(reply.Rows[0]))))
 		}
 	}
