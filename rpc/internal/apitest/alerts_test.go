@@ -296,6 +296,18 @@ func TestASilenceStaysOpenUntilItsApplicationResumes(t *testing.T) {
 	a.wantTold("resolved Resolved: Recording has resumed for application shop, environment production")
 }
 
+func TestAResolvedSilenceBeginsAfterItsLateTraces(t *testing.T) {
+	t.Parallel()
+	a := startAlerts(t)
+	a.pass(13*alertDay, 400, "")
+	late := a.clock().Add(time.Hour)
+	a.pass(alertDay, 0, "")
+	a.wantTold("firing Recording has stopped")
+	a.record(obj{"input": "q", "output": "a", "service": "shop", "environment": "production", "start_time": late, "end_time": late})
+	a.pass(time.Hour, 5, "")
+	a.wantTold("It had stopped at " + late.Format("2006-01-02 15:04 MST"))
+}
+
 func TestATenantAtItsQuotaGetsItsAlert(t *testing.T) {
 	t.Parallel()
 	a := startAlerts(t)
