@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -120,6 +121,27 @@ func TestADeletionReachesEveryRepetition(t *testing.T) {
 	must[*emptypb.Empty](t)(r.memories().Delete(r.ctx(), &pb.MemoryRef{Id: m.Id}))
 	r.wantMentions("ada", "week", false)
 	r.wantMentions("ada", "dose", false)
+}
+
+//test:norace
+func TestDeletionsThatCannotSearchEveryTurnAreRefusedTogether(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	batch := &pb.BatchMemoriesRequest{}
+	for _, user := range []string{"ada", "bob"} {
+		m := r.remember(user+"/", "Takes sertraline", r.converseAs(user, user, statement).PromptId)
+		batch.Deletes = append(batch.Deletes, &pb.MemoryRef{Id: m.Id})
+		for i := range 40 {
+			r.record(obj{"session_key": user, "input": fmt.Sprint(i), "output": fmt.Sprint(i, strings.Repeat(" ", 900_000), i)})
+		}
+	}
+	_, err := r.memories().Batch(r.ctx(), batch)
+	wantRefusal(t, err, codes.ResourceExhausted, "REQUEST_TOO_LARGE", "before deletes[1]")
+	for _, ref := range batch.Deletes {
+		must[*emptypb.Empty](t)(r.memories().Delete(r.ctx(), ref))
+	}
+	r.wantMentions("ada", "sertraline", false)
+	r.wantMentions("bob", "sertraline", false)
 }
 
 func TestAnErasureRemovesATombstoneThatOutlivedItsSession(t *testing.T) {

@@ -83,11 +83,11 @@ func (p *Put) checkRemoved(d *txn.Draft) error {
 	if err == nil || p.ifVersion == nil || *p.ifVersion != 0 {
 		return err
 	}
-	current := d.Newest(graph.MemoryKey(p.Namespace, p.Key, false))
-	if stored.Current(stored.Memory(current), d.Snap.Now) { // it was stored again, so the put fails by its condition
+	current, findErr := find(d.Snap.Graph, &pb.MemoryRef{Namespace: p.Namespace, Key: p.Key})
+	if stored.Current(stored.Memory(current.Node), d.Snap.Now) { // it was stored again, so the put fails by its condition
 		return nil
 	}
-	return err
+	return cmp.Or(findErr, err)
 }
 
 // checkRemovedObservations refuses a put that gives an entity of a knowledge graph an observation that was deleted from it.
