@@ -108,6 +108,26 @@ func TestAnImportDoesNotUndoAnErasureFortyDaysLater(t *testing.T) {
 	}
 }
 
+func TestTheErasureOfASuspendedTenantRefusesLateCalls(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	f.createTenant("acme", nil)
+	acme := f.sending(keyTenant, "acme")
+	call := obj{"session_metadata": asUser("ada"), "input": "walnut", "output": "a", "start_time": "2020-03-01T09:00:00Z"}
+	acme.record(call)
+	f.updateTenant(&pb.UpdateTenantRequest{Name: "acme", Suspended: new(true)})
+	started := must[*pb.Erasure](t)(f.Erase(f.ctx(keyTenant, "acme"), &pb.EraseRequest{User: "ada"}))
+	f.ErasureServiceClient = graphgrpc.NewErasureServiceClient(acme.conn)
+	f.work(started.ErasureId, f.worker.Graph, isDone)
+	f.updateTenant(&pb.UpdateTenantRequest{Name: "acme", Suspended: new(false)})
+
+	_, err := acme.tryRecord(call)
+	wantRefusal(t, err, codes.FailedPrecondition, "SESSION_ERASED", "was erased")
+	f.record(call) // in another tenant
+	f.passDays(2)
+	acme.record(call)
+}
+
 func TestARestoreWritesTheLastingMarksOfAReceiptOnce(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
@@ -177,6 +197,18 @@ func TestAnImportDoesNotUndoTheDeletionOfAMemory(t *testing.T) {
 		restore()
 		f.wantStored(name, "walnut", true)
 		remove()
+	}
+}
+
+func TestAnImportFindsAMemoryThatWasDeletedAndStoredAgain(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	const file = `{"id":"m","memory":"walnut"}`
+	f.importText(file, importer.Options{})
+	must[*emptypb.Empty](t)(f.memories().Delete(f.ctx(), &pb.MemoryRef{Namespace: []string{"facts"}, Key: "m"}))
+	f.importText(file, importer.Options{IncludeErased: true})
+	if s := f.importSummary(file, importer.Options{}); s.Unchanged != 1 || s.Skipped != 0 {
+		t.Errorf("got %+v, want the memory unchanged", s)
 	}
 }
 

@@ -44,6 +44,9 @@ func (c Cause) key(st *txn.Snapshot, mark []byte) []byte {
 	return st.Digester().Sum("removal mark", string(c), string(mark[:recorded.MarkBytes]))[:graph.LookupKeyBytes]
 }
 
+// IsAvailable reports whether the cluster's feature level allows marks.
+func IsAvailable(st *txn.Snapshot) bool { return st.System().FeatureLevel >= level }
+
 // Any reports whether the tenant has a mark.
 func Any(st *txn.Snapshot) (bool, error) {
 	count, err := st.Graph.CountNodes(0, stored.MarksType)
@@ -76,7 +79,7 @@ func timeOf(d *txn.Draft, key []byte) time.Time {
 // Writes returns the writes that store marks with a time. It leaves out those that have this or a later time already, and
 // returns nothing below feature level 8.
 func (c Cause) Writes(st *txn.Snapshot, marks [][]byte, at time.Time) (writes []*logpb.RecordWrite, _ error) {
-	if st.System().FeatureLevel < level {
+	if !IsAvailable(st) {
 		return nil, nil
 	}
 	d := st.Draft()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -71,8 +72,9 @@ func (p *planner) deriveFromTrace(n *pb.Node, traceID string) {
 }
 
 func (r *reader) isErased(mark []byte) bool {
-	at, err := r.ErasedAt(mark)
-	return r.ok(err) && !at.IsZero()
+	d := r.Draft()
+	at := lasting.RecentErasure(d, mark)
+	return r.ok(d.Err) && !at.IsZero()
 }
 
 func (p *planner) refuseErased(mark []byte, what string) {

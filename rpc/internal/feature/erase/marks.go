@@ -9,13 +9,13 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -32,9 +32,6 @@ const (
 
 // maxLateMarks bounds the other ids that one erasure marks. Each mark is a write.
 const maxLateMarks = 10_000
-
-// markTTL is how long the cluster remembers a mark.
-const markTTL = 24 * time.Hour
 
 func marksIn(list []byte) [][]byte { return slices.Collect(slices.Chunk(list, recorded.MarkBytes)) }
 
@@ -117,10 +114,12 @@ func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, 
 	}
 	err := engine.MarkErased(ctx, tenant, marksIn(slices.Concat(p.draft.CallDigests, p.draft.LateDigests)))
 	var refusal *graph.Error
-	if errors.As(err, &refusal) { // a suspended tenant, or too many idempotency keys, must not block the erasure
-		e.service.Logger.Warn("a retry of an erased call may be stored again", "erasure", of.Name, "error", err)
-	} else if err != nil {
+	isRefused := errors.As(err, &refusal) // the tenant is suspended, or has too many idempotency keys
+	if err != nil && !isRefused {
 		return nil, err
+	}
+	if isRefused && !lasting.IsAvailable(st) {
+		e.service.Logger.Warn("a retry of an erased call may be stored again", "erasure", of.Name, "error", err)
 	}
 	if err := e.remover().keepPlannedMarks(ctx, p); err != nil {
 		return nil, err

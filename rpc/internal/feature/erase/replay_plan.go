@@ -16,6 +16,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -151,7 +152,7 @@ func newReplayPlan(st *txn.Snapshot, r receipt.Receipt, t graph.Tenant) replayPl
 	p.draft.Sharing = r.Sharing
 	// The worker stores no marks for a resolved erasure. Once the original marks have expired, new marks would refuse
 	// what the subject has sent since.
-	p.draft.Resolved = time.Since(r.Started) > markTTL
+	p.draft.Resolved = time.Since(r.Started) > lasting.RefusalPeriod
 	if !r.Finished.IsZero() {
 		p.draft.SourceLineage, p.draft.SourceRevision = r.Lineage, r.Revision
 		p.draft.Decided = r.Undecided == 0 && r.Finishes == "" // this graph may have archived what a decision erased

@@ -36,11 +36,8 @@ func timeOf(d *txn.Draft, key []byte) time.Time {
 	if !HasMarks(d) {
 		return time.Time{}
 	}
-	at, err := d.Snap.ErasedAt(key)
-	if err == nil && at.IsZero() && len(key) > recorded.MarkBytes { // a receipt has only the mark of a session key
-		at, err = d.Snap.ErasedAt(key[:recorded.MarkBytes])
-	}
-	if d.OK(err) && d.Txn.RefusesRemoved() {
+	at := lasting.RecentErasure(d, key)
+	if d.Txn.RefusesRemoved() {
 		if kept := lasting.Erased.At(d, key); kept.After(at) {
 			return kept
 		}
