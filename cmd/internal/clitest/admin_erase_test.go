@@ -64,6 +64,32 @@ func TestAMaskedSubjectStaysErasedOnDiskAndAfterARestore(t *testing.T) {
 	restoreWithReceipts(t, saved, receipt)
 }
 
+func TestTheReceiptOfARestoredCopyAppliesOnlyIfItIsNamed(t *testing.T) {
+	folder, copied := t.TempDir(), t.TempDir()
+	saved, receipt := filepath.Join(folder, "a.mgb"), filepath.Join(folder, "receipt.json")
+	s := startDevWith(t, nil, "--data-dir", t.TempDir(), "--grpc-port", "0", "--metrics-port", "0")
+	createErasable(t, s.api)
+	s.must(t, "backup", "create", "-o", saved)
+	s.stop(t)
+	if r := execute(t, "", "backup", "restore", saved, "--data-dir", copied); r.code != exitOK {
+		t.Fatalf("%+v", r)
+	}
+	s = startDevWith(t, nil, "--data-dir", copied, "--grpc-port", "0", "--metrics-port", "0")
+	s.must(t, "erase", "subject", erasedUser, "--receipt", receipt)
+	s.stop(t)
+
+	for isNamed, args := range map[bool][]string{false: nil, true: {"--receipts", receipt}} {
+		dir := t.TempDir()
+		r := execute(t, "", append([]string{"backup", "restore", saved, "--data-dir", dir}, args...)...)
+		if r.code != exitOK || strings.Contains(r.err, "from another restored copy") == isNamed {
+			t.Errorf("named %t: %+v", isNamed, r)
+		}
+		if files := filesWithErasedText(t, dir); (len(files) == 0) != isNamed {
+			t.Errorf("named %t: the text is in %q", isNamed, files)
+		}
+	}
+}
+
 // restoreWithReceipts restores a backup that holds erasedText with each form of --receipts.
 func restoreWithReceipts(t *testing.T, saved, receipt string) {
 	text, err := os.ReadFile(receipt)
