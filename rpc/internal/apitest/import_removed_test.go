@@ -111,6 +111,7 @@ func TestAnImportDoesNotUndoAnErasureFortyDaysLater(t *testing.T) {
 func TestTheErasureOfASuspendedTenantRefusesLateCalls(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
+	f.passDays(0) // the log's clock catches up with that of the erasure
 	f.createTenant("acme", nil)
 	acme := f.sending(keyTenant, "acme")
 	call := obj{"session_metadata": asUser("ada"), "input": "walnut", "output": "a", "start_time": "2020-03-01T09:00:00Z"}

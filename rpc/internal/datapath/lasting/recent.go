@@ -22,7 +22,7 @@ func RecentErasure(d *txn.Draft, key []byte) time.Time {
 	if !d.OK(err) || !at.IsZero() {
 		return at
 	}
-	if kept := Erased.At(d, key); d.Snap.Now.Sub(kept) < RefusalPeriod {
+	if kept := Erased.At(d, key); d.Snap.Now.Sub(kept).Abs() < RefusalPeriod { // its time is from a clock that may be ahead
 		return kept
 	}
 	return time.Time{}
