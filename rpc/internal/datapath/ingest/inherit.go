@@ -58,7 +58,8 @@ func (r *round) addTrace(t *trace) {
 		r.executions = append(r.executions, waitingExecution{t.prepare(e, now), nil})
 	}
 	for _, w := range t.waiting {
-		w.Provisional = mayBeProvisional(w.Execution) && now.isBelowRoot(w.SpanID)
+		w.MayBeProvisional = mayBeProvisional(w.Execution)
+		w.Provisional = w.MayBeProvisional && now.isBelowRoot(w.SpanID)
 		r.executions = append(r.executions, waitingExecution{t.prepare(w.Execution, now), w.pending})
 	}
 }

@@ -156,6 +156,8 @@ type Execution struct {
 	// Provisional marks a run that waits for its call, although the root of its trace has arrived. It is stored as with Create,
 	// but keeps waiting, and leaves that invocation if its call arrives after all.
 	Provisional bool `json:"-"`
+	// MayBeProvisional marks a waiting run that another request, which saw the root of the trace, may have stored provisionally.
+	MayBeProvisional bool `json:"-"`
 	// Streamed marks a run that may begin, and even end, before its call does. Create then takes the first response after
 	// Requested, when that call was sent, or the response nearest to Start if Requested is zero.
 	Streamed  bool      `json:",omitempty"`

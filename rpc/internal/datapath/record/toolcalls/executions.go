@@ -66,6 +66,9 @@ func (w Writer) Execution(e *request.Execution) (*pb.Node, error) {
 		return tool, nil
 	}
 	tool := w.match(e, ofTrace, keys)
+	if tool != nil && e.MayBeProvisional {
+		w.releaseOthers(tool, e)
+	}
 	if tool == nil && e.Create {
 		tool = w.addInvocation(e, ofTrace)
 	}

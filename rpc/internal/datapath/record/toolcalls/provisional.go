@@ -104,6 +104,15 @@ func (w Writer) isRequested(tool *pb.Node) bool {
 	return slices.Contains(response.GetRecording().GetToolInvocationIds(), tool.Id)
 }
 
+// releaseOthers takes an execution from every invocation but one, unless a legal hold keeps it there.
+func (w Writer) releaseOthers(tool *pb.Node, e *request.Execution) {
+	for _, holder := range slices.Collect(w.draft.Lookup(executionDigest(w.draft, e), txn.MaxCandidates)) {
+		if holder.Id != tool.Id && w.draft.Edit(holder) != nil {
+			w.release(holder, e)
+		}
+	}
+}
+
 // release takes an execution from the invocation that held it. That keeps its other runs, and its result in a history.
 func (w Writer) release(holder *pb.Node, e *request.Execution) {
 	if !w.isRequested(holder) {
