@@ -102,6 +102,16 @@ def fill(server: Server, corpus: Corpus, year: Year, sessions: int, progress: Pa
     wait_until_idle(server)
 
 
+def wait_for_background_work(server: Server) -> None:
+    """Return after a second in which the server took next to no CPU. After a start, it fills its filter of lookups."""
+    for _ in range(600):
+        before = server.cpu()
+        time.sleep(1)
+        if server.cpu() - before < 100:
+            return
+    sys.exit("the server is still busy after ten minutes")
+
+
 def print_recording(server: Server, corpus: Corpus, year: Year, progress: Path) -> None:
     """Record the rest of the year, and print what a call costs."""
     calls = (year.sessions - year.recorded) * CALLS_PER_SESSION
@@ -149,6 +159,7 @@ def main() -> None:
             return
         if year.recorded < year.sessions:
             print_recording(server, corpus, year, progress)
+        wait_for_background_work(server)
         print_reads(server, a.reads, prepare_rare_user(server, corpus, year))
         print(f"at the end: {resources(server)}")
     finally:
