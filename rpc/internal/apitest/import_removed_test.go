@@ -365,6 +365,27 @@ func TestAnImportDoesNotBringAnObservationBack(t *testing.T) {
 	}
 }
 
+func TestAnImportDoesNotBringAMaskedObservationBackOnAnotherNode(t *testing.T) {
+	t.Parallel()
+	const file = `{"type":"entity","name":"Ada","entityType":"person","observations":["kept","walnut for ` + dave + `"]}`
+	first := startForgetful(t, maskingHost(t))
+	other := startOn(t, first.log, maskingHost(t))
+	merge := func(node *rig) mcp.Merged {
+		return must[mcp.Merged](t)((&mcp.Client{Conn: node.conn}).Merge(t.Context(), []byte(file)))
+	}
+	merge(first.rig)
+	first.wantStored("imported", "walnut for [mail]", true)
+	deletion := obj{"entityName": "Ada", "observations": []string{"walnut for [mail]"}}
+	first.callTool("", "delete_observations", obj{"deletions": []any{deletion}})
+	first.passDays(40)
+
+	if got := merge(other); got != (mcp.Merged{Entities: 1, Skipped: 1}) {
+		t.Errorf("got %+v, want the entity skipped", got)
+	}
+	first.wantStored("imported again", "walnut", false)
+	first.wantStored("imported again", "kept", true)
+}
+
 func TestAnImportDoesNotBringAHistoryBack(t *testing.T) {
 	t.Parallel()
 	namespace := []string{"openai-agents", "chat"}
