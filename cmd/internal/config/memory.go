@@ -16,12 +16,14 @@ import (
 const (
 	// minMemory is the smallest --memory with which a node handles requests of the maximum size.
 	minMemory = 192 << 20
-	// unmanagedBytes is resident memory that the Go runtime does not count: the program's code and the mapped part of
-	// the Raft log.
-	unmanagedBytes = 76 << 20
+	// unmanagedBytes is resident memory that the Go runtime does not count: about 75 MiB of the program's code, and the
+	// mapped part of the Raft log.
+	unmanagedBytes = 88 << 20
 	// minMargin is the least memory that is left unassigned. The Go limit is soft, and an import of large messages maps
 	// up to 15 MiB more than unmanagedBytes.
 	minMargin = 24 << 20
+	// minGoLimit is what an import of large messages needs. A lower limit costs CPU time and saves no memory.
+	minGoLimit = 92 << 20
 	// fixedBytes is what a busy node needs besides the caches and budgets that are sized here. It includes unmanagedBytes.
 	fixedBytes = 128 << 20
 	// localModelBytes is what the local embedding model needs: its weights, and the activations of a few texts.
@@ -174,7 +176,7 @@ func (m *memory) divide() MemoryPlan {
 	share := func(of Size) Size { return (p.Total - fixedBytes - m.model) / of / mebibyte * mebibyte }
 	cache := share(3)
 	margin := max(p.Total/16, minMargin)
-	goLimit := (p.Total - unmanagedBytes - margin) / mebibyte * mebibyte
+	goLimit := max(p.Total-unmanagedBytes-margin, minGoLimit+m.model) / mebibyte * mebibyte
 	if m.limit == 0 { // other processes may share the cgroup, so its limit raises nothing above the defaults
 		cache = min(cache, p.Cache)
 	}

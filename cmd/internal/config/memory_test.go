@@ -107,8 +107,8 @@ func TestMemorySizesTheServer(t *testing.T) {
 		"flag wins":       {root: container("268435456"), args: []string{"--memory=1GiB"}, cache: 298, requests: 112, partial: 112},
 		"large cgroup":    {root: container("8589934592"), cache: 256, requests: 256, partial: 256},
 		"tiny cgroup":     {root: container("67108864"), cache: 21, requests: 8, partial: 8, warns: true},
-		"GOMEMLIMIT":      {root: container("max"), vars: env{"GOMEMLIMIT": "180MiB"}, cache: 42, requests: 16, partial: 16},
-		"GOMEMLIMIT in B": {root: container("max"), vars: env{"GOMEMLIMIT": "188743680B"}, cache: 42, requests: 16, partial: 16},
+		"GOMEMLIMIT":      {root: container("max"), vars: env{"GOMEMLIMIT": "168MiB"}, cache: 42, requests: 16, partial: 16},
+		"GOMEMLIMIT in B": {root: container("max"), vars: env{"GOMEMLIMIT": "176160768B"}, cache: 42, requests: 16, partial: 16},
 		"GOMEMLIMIT off":  {root: container("max"), vars: env{"GOMEMLIMIT": "off"}, cache: 256, requests: 256, partial: 256},
 		"local model": {
 			root: container("max"), args: []string{"--memory=384MiB", "--local-embeddings"}, cache: 42, requests: 16, partial: 16,
@@ -189,6 +189,18 @@ func TestFullCachesLeaveTheCollectorHeadroomWithinEveryLimit(t *testing.T) {
 			if got := p.GoLimitFor(limit) + outside; got >= limit {
 				t.Errorf("%+v: the server may grow to %d bytes", m, got)
 			}
+		}
+	}
+}
+
+func TestTheGoLimitLeavesRoomForTheProgram(t *testing.T) {
+	for limit, want := range map[Size]Size{192 << 20: 92 << 20, 256 << 20: 144 << 20, 1 << 30: 872 << 20} {
+		p := (&memory{limit: limit}).plan()
+		if cacheOutsideHeap {
+			want -= p.Cache
+		}
+		if p.GoLimit != want {
+			t.Errorf("--memory=%v: the Go limit is %v, want %v", limit, p.GoLimit, want)
 		}
 	}
 }
