@@ -1,7 +1,7 @@
 # The linters for Go and for the GitHub workflow. Included by the Makefile.
 .PHONY: check-go check-workflows
 
-GOLANGCI_VERSION   := v2.15.0
+GOLANGCI_VERSION   := v2.16.0
 ACTIONLINT_VERSION := v1.7.12
 GOLANGCI   := $(BIN)/golangci-lint-$(GOLANGCI_VERSION)/golangci-lint
 ACTIONLINT := $(BIN)/actionlint-$(ACTIONLINT_VERSION)/actionlint

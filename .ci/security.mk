@@ -1,7 +1,7 @@
 # Static security checks (SECURITY.md). Included by the Makefile.
 
-GOSEC       := github.com/securego/gosec/v2/cmd/gosec@v2.30.0
-GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
+GOSEC       := github.com/securego/gosec/v2/cmd/gosec@v2.31.0
+GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 # The vulnerability database: a URL, or file:// and a directory of OSV reports.
 VULNDB ?= https://vuln.go.dev
 # If this is set, an unreachable database fails the check. Otherwise the check is skipped.

@@ -51,7 +51,7 @@ func (w *network) streamsTo(address string) int {
 }
 
 // pipes are in-memory connections to one listener. They replace grpc/test/bufconn, whose immediately due timers
-// sometimes crash the race detector under testing/synctest (go1.26).
+// sometimes crash the race detector under testing/synctest (https://go.dev/issue/78156).
 type pipes struct {
 	net.Listener
 	host memnet.Host

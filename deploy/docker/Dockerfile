@@ -1,7 +1,7 @@
 # One static binary in an empty image. Build from the root of the repository:
 #   docker build -f deploy/docker/Dockerfile -t llm-memory-graph .
 
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

@@ -135,6 +135,7 @@ func TestDamageIsLocated(t *testing.T) {
 		{"with CR", "x", "[\r" + a + ",\r{\"a\":}]", "a | !line 3, column 6: invalid character '}'", ""},
 		{"between elements", "x", "[\n" + a + "\n" + b + "]", "a | !line 3, column 1: invalid character '{' after array element", ""},
 		{"typographic quote", "x", "{\n“a”: 1}", "!line 2, column 1: invalid character '“'", ""},
+		{"invalid escape", "x", "{\n\"a\": \"C:\\users\"}", "!line 2, column 9: invalid escape sequence", ""},
 		{"line break in a string", "x", "{\n\"a\": \"b\nc\"}", `!line 2, column 8: invalid character '\n'`, ""},
 		{"cut off", "x", "[\n" + a + ",\n" + b[:9], "a | !line 3, column 10: unexpected end", ""},
 		{"in a line", "x.jsonl", a + "\n{\"é\":,}\n" + b, "a | !line 2: is not JSON: column 6: invalid character ','", " | b"},

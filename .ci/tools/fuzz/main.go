@@ -1,15 +1,10 @@
 // Command fuzz runs each of the module's fuzz targets for a fixed time, one per CPU, and stops at the first failure.
 //
-// It exists because `go test -fuzz` accepts only one target in one package, and sometimes fails spuriously when its
-// time is up: on a busy machine the coordinator may see the deadline before its workers do (https://go.dev/issue/75804,
-// until Go 1.27). Only that error is logged and ignored. It cannot hide a real failure, which either names an input
-// saved in the package's testdata/fuzz or has a different message.
+// It exists because `go test -fuzz` accepts only one target in one package.
 package main
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -73,11 +68,10 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 				[]string{"test", "-run", "^$", "-fuzz", "^" + t.name + "$", "-fuzztime", *within, "-fuzzminimizetime", "100x", "-parallel", "1"}, flags.Args(), []string{"./" + t.dir},
 			)...)
 			cmd.Dir = *root
-			var said bytes.Buffer
-			err := fuzz(cmd, t.name, &said)
+			output, err := cmd.CombinedOutput()
 			printing.Lock()
 			defer printing.Unlock()
-			fmt.Fprintf(out, "== %s %s\n%s", t.dir, t.name, &said)
+			fmt.Fprintf(out, "== %s %s\n%s", t.dir, t.name, output)
 			if err != nil {
 				return fmt.Errorf("%s %s: %w", t.dir, t.name, err)
 			}
@@ -85,27 +79,6 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		})
 	}
 	return group.Wait()
-}
-
-// fuzz runs one target to its end.
-func fuzz(cmd *exec.Cmd, name string, said *bytes.Buffer) error {
-	cmd.Stdout, cmd.Stderr = said, said
-	err := cmd.Run()
-	if exit := new(exec.ExitError); errors.As(err, &exit) && timeWasUp(said.String(), name) {
-		fmt.Fprintln(said, "nothing was found: the time was up, which go test took for a failure (https://go.dev/issue/75804)")
-		return nil
-	}
-	return err
-}
-
-// timeWasUp reports whether a target's only failure was its expired deadline.
-func timeWasUp(said, name string) bool {
-	_, report, failed := strings.Cut(said, "--- FAIL: "+name+" (")
-	if !failed || strings.Contains(said, "Failing input written to") || strings.Contains(said, "failure while testing seed corpus entry") {
-		return false
-	}
-	lines := strings.Split(report, "\n")
-	return len(lines) > 2 && strings.TrimSpace(lines[1]) == context.DeadlineExceeded.Error() && lines[2] == "FAIL"
 }
 
 var fuzzFunction = regexp.MustCompile(`(?m)^func (Fuzz\w+)\(\w+ \*testing\.F\)`)

@@ -1,6 +1,6 @@
 package main
 
-// This file repeats the packages in which the race detector itself crashed. In Go 1.26 it can do so when two threads fire
+// This file repeats the packages in which the race detector itself crashed. It can do so when two threads fire
 // the timers of one synctest bubble (https://go.dev/issue/78156).
 
 import (

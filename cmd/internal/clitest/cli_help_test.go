@@ -10,7 +10,7 @@ import (
 func TestHelpSections(t *testing.T) {
 	const tls = "--tls --tls-ca --tls-cert --tls-key --tls-server-name"
 	const more = `More commands, which "memory-graph help all" describes`
-	entry := regexp.MustCompile(`(?m)^ +(?:-\w, )?(\S+)`)
+	entry := regexp.MustCompile(`(?m)^ +(?:-\w, )?([^\s[]+)`)
 	for _, c := range []struct{ command, section, want string }{
 		{"--help", "Start", "dev record import mcp"},
 		{"--help", "Investigate", "session calls tool-calls traces trace context why replay search usage cache changes alerts senders"},

@@ -73,7 +73,7 @@ func newlyRequired(released, observed []string) []string {
 
 // These match the parts of a help text that cobra and pflag generate. None depends on the wording of descriptions.
 var (
-	flagLine    = regexp.MustCompile(`^  (?:(-\w), |    )(--[\w-]+)( \S+)?  `)
+	flagLine    = regexp.MustCompile(`^  (?:(-\w), |    )(--[\w-]+)(?:\[=true\|false\])?( \S+)?  `)
 	flagDefault = regexp.MustCompile(`\(default +("(?:[^"\\]|\\.)*"|\S+)\)$`)
 	commandLine = regexp.MustCompile(`^  ([a-z][\w-]*) `)
 	// A wrapped description continues on a line that is indented further than any flag.

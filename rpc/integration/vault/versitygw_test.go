@@ -24,7 +24,7 @@ func startGateway(t *testing.T) (endpoint, folder, versions string) {
 	if binary == "" {
 		var err error
 		if binary, err = exec.LookPath("versitygw"); err != nil {
-			t.Skipf("no real S3 server: put versitygw into the PATH or name it in %s (go install github.com/versity/versitygw/cmd/versitygw@v1.8.0)", gatewayVariable)
+			t.Skipf("no real S3 server: put versitygw into the PATH or name it in %s (go install github.com/versity/versitygw/cmd/versitygw@v1.12.0)", gatewayVariable)
 		}
 	}
 	folder, versions = t.TempDir(), t.TempDir()

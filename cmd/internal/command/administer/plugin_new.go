@@ -37,7 +37,7 @@ func newPluginNewCommand(p *cli.Program) *cobra.Command {
 	return &cobra.Command{
 		Use: "new NAME", Short: "Create a plugin project", Args: cobra.ExactArgs(1),
 		Long: `new creates the directory NAME with a plugin in Go, its plugin.json, test cases and a vendored SDK. Building
-it needs only Go 1.24 or later, and no network access.`,
+it needs only Go 1.27 or later, and no network access.`,
 		Example: "  memory-graph plugin new my_guard && memory-graph plugin test my_guard",
 		RunE: func(_ *cobra.Command, args []string) error {
 			if !pluginNames.MatchString(args[0]) {

@@ -5,8 +5,10 @@ package jsonsyntax
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
+	"io"
 	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
@@ -131,15 +133,17 @@ func Valid(text []byte) json.RawMessage {
 func Error(text []byte) (offset int, reason string) {
 	// Padding keeps the offsets of the file.
 	padded := mapNonFinite(text, func(token string) string { return fmt.Sprintf("%-*s", len(token), "0") })
-	var bad *json.SyntaxError
-	if err := json.NewDecoder(bytes.NewReader(padded)).Decode(new(json.RawMessage)); !errors.As(err, &bad) {
+	decoder := jsontext.NewDecoder(bytes.NewReader(padded), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	_, err := decoder.ReadValue()
+	bad, ok := errors.AsType[*jsontext.SyntacticError](err)
+	if !ok || errors.Is(err, io.ErrUnexpectedEOF) {
 		return len(text), "unexpected end of JSON input"
 	}
-	offset = min(max(int(bad.Offset)-1, 0), len(text)-1)
-	if r, _ := utf8.DecodeRune(text[offset:]); r >= utf8.RuneSelf { // encoding/json names only the first byte
+	offset = min(int(bad.ByteOffset), len(text)-1)
+	if r, _ := utf8.DecodeRune(text[offset:]); r >= utf8.RuneSelf { // it may be invisible, or look like ASCII
 		return offset, fmt.Sprintf("invalid character %q (%U)", r, r)
 	}
-	return offset, bad.Error()
+	return offset, bad.Err.Error()
 }
 
 // CheckComplexity refuses valid JSON that would take too much memory once decoded.
