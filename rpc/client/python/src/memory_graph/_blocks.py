@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar, Token
 from types import FrameType
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _decorate, _handoff, _langchain_state, _scope, _spans
 from ._prompts import Prompt, template_of
@@ -28,7 +28,6 @@ _GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 _ENTER = ("__enter__", "__aenter__")
 _FIXTURE_MODULES = ("_pytest.", "pytest_asyncio.")
 _SEND = dis.opmap["SEND"]
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 # The blocks that were entered in this context, or before it was copied, oldest first.
@@ -240,8 +239,8 @@ class _Session:
     def __exit__(self, *error: Any) -> None:
         self._manager.__exit__(*error)
 
-    def __call__(self, function: _Function) -> _Function:
-        decorated: _Function = _decorate.decorate(function, lambda: _block(self._fields))
+    def __call__[F: Callable[..., Any]](self, function: F) -> F:
+        decorated: F = _decorate.decorate(function, lambda: _block(self._fields))
         return decorated
 
 

@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
-from typing import Any, Concatenate, Literal, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import Any, Concatenate, Literal, Protocol, cast, overload
 
 from . import _blocks, types
 from ._json import encode, segment
@@ -15,8 +15,6 @@ from ._retry import Request
 from ._scope import Documents, copy_documents, labels
 from ._variables import with_variables
 
-P = ParamSpec("P")
-T = TypeVar("T")
 Metadata = Mapping[str, str]
 Namespace = str | Sequence[str]
 Time = datetime | str
@@ -31,14 +29,14 @@ class Awaiting:
     """Marks, for type checkers, a client whose calls return a coroutine."""
 
 
-class _Method(Protocol[P, T]):  # type: ignore[misc]  # T is covariant here, but invariant in `returns`
+class _Method[**P, T](Protocol):
     @overload
     def __get__(self, client: Blocking, owner: Any) -> Callable[P, T]: ...
     @overload
     def __get__(self, client: Awaiting, owner: Any) -> Callable[P, Coroutine[Any, Any, T]]: ...
 
 
-def returns(reply: type[T]) -> Callable[[Callable[Concatenate[Any, P], Request]], _Method[P, T]]:
+def returns[**P, T](reply: type[T]) -> Callable[[Callable[Concatenate[Any, P], Request]], _Method[P, T]]:
     """Turn a method that builds a Request into one that sends it, and is awaitable on an AsyncClient."""
 
     def decorate(build: Callable[Concatenate[Any, P], Request]) -> _Method[P, T]:

@@ -12,14 +12,13 @@ from contextlib import aclosing, closing
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from . import _assemble, _credentials, _frameworks, _run, _scope, _sse
 from ._queue import Entry
 from ._recorder import Recorder, unfinished
 from ._variables import with_variables
 
-T = TypeVar("T")
 Kind = Literal["chat", "compaction", "embedding"]
 
 MAX_RESPONSE_BYTES = 64 << 20
@@ -241,7 +240,7 @@ class Capture:
     def __del__(self) -> None:
         self.finish()
 
-    def tee(self, items: Generator[T, None, None], content: Callable[[T], bytes]) -> Generator[T, None, None]:
+    def tee[T](self, items: Generator[T], content: Callable[[T], bytes]) -> Generator[T]:
         try:
             with closing(items):
                 self._reading = True
@@ -255,7 +254,7 @@ class Capture:
             raise
         self.complete()
 
-    async def atee(self, items: AsyncGenerator[T, None], content: Callable[[T], bytes]) -> AsyncGenerator[T, None]:
+    async def atee[T](self, items: AsyncGenerator[T], content: Callable[[T], bytes]) -> AsyncGenerator[T]:
         try:
             async with aclosing(items):
                 self._reading = True
@@ -269,7 +268,7 @@ class Capture:
             raise
         self.complete()
 
-    def __enter__(self) -> "Capture":
+    def __enter__(self) -> Capture:
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:

@@ -9,7 +9,7 @@ import time
 from collections.abc import AsyncGenerator, Generator, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import httpx2
 
@@ -23,8 +23,6 @@ from ._prompts import Cache, Consistency, Content, Lookup, Prompt, Query
 from ._retry import Attempts, Nodes, Request
 from ._task_recall import with_task_traces
 from .types import Erasure, Event, Export, Json, PromptVersion, RunPage
-
-T = TypeVar("T")
 
 _ENDED = "the node ended the event stream"
 MAX_CONNECTIONS = 32  # for the unary calls of one event loop
@@ -127,14 +125,14 @@ class Client(_Base, BlockingCalls):
 
     def stream(
         self, /, method: str, path: str, body: Any = None, *, params: Json | None = None, **fields: Any
-    ) -> Generator[Json, None, None]:
+    ) -> Generator[Json]:
         """Yield the messages of any streaming route as they arrive. It takes the arguments of `request`.
 
         The call has no deadline. It moves to another node only before its first message, and raises afterwards.
         """
         return self._stream(any_route(method, path, body, params, fields.pop("idempotency_key", None), fields))
 
-    def _stream(self, request: Request) -> Generator[Json, None, None]:
+    def _stream(self, request: Request) -> Generator[Json]:
         stream = _ndjson.Stream(self._nodes, request, self._timeouts[0])
         while True:
             try:
@@ -151,7 +149,7 @@ class Client(_Base, BlockingCalls):
                 pause = stream.failed(failure)
             time.sleep(pause)
 
-    def _follow(self, steps: _privacy.Steps[T]) -> T:
+    def _follow[T](self, steps: _privacy.Steps[T]) -> T:
         reply: Any = None
         while True:
             try:
@@ -189,9 +187,7 @@ class Client(_Base, BlockingCalls):
         """Return an erasure, which has ended if it has `finished_at`; or raise NotFound."""
         return self._follow(_privacy.get_erasure(erasure_id))
 
-    def events(
-        self, after: str | None = None, *, retry_timeout: float = 300.0, **fields: Any
-    ) -> Generator[Event, None, None]:
+    def events(self, after: str | None = None, *, retry_timeout: float = 300.0, **fields: Any) -> Generator[Event]:
         """Yield the events after the id `after`, or from the first iteration on, whichever nodes fail meanwhile.
 
         `fields` are `from_beginning`, `session_id` and `event_types`. It raises Unavailable if no node has served the
@@ -266,7 +262,7 @@ class Client(_Base, BlockingCalls):
         if pool := self._pools.pop((os.getpid(), None), None):
             pool.close()
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -313,11 +309,11 @@ class AsyncClient(_Base, AwaitingCalls):
 
     def stream(
         self, /, method: str, path: str, body: Any = None, *, params: Json | None = None, **fields: Any
-    ) -> AsyncGenerator[Json, None]:
+    ) -> AsyncGenerator[Json]:
         """As Client.stream, for `async for`."""
         return self._stream(any_route(method, path, body, params, fields.pop("idempotency_key", None), fields))
 
-    async def _stream(self, request: Request) -> AsyncGenerator[Json, None]:
+    async def _stream(self, request: Request) -> AsyncGenerator[Json]:
         stream = _ndjson.Stream(self._nodes, request, self._timeouts[0])
         while True:
             try:
@@ -335,7 +331,7 @@ class AsyncClient(_Base, AwaitingCalls):
                 pause = stream.failed(failure)
             await asyncio.sleep(pause)
 
-    async def _follow(self, steps: _privacy.Steps[T]) -> T:
+    async def _follow[T](self, steps: _privacy.Steps[T]) -> T:
         reply: Any = None
         while True:
             try:
@@ -367,7 +363,7 @@ class AsyncClient(_Base, AwaitingCalls):
 
     async def events(
         self, after: str | None = None, *, retry_timeout: float = 300.0, **fields: Any
-    ) -> AsyncGenerator[Event, None]:
+    ) -> AsyncGenerator[Event]:
         """As Client.events, for `async for`."""
         feed = self._feed(after, retry_timeout, fields)
         while True:
@@ -429,7 +425,7 @@ class AsyncClient(_Base, AwaitingCalls):
                 refresh.cancel()
             await pool.aclose()
 
-    async def __aenter__(self) -> "AsyncClient":
+    async def __aenter__(self) -> AsyncClient:
         return self
 
     async def __aexit__(self, *_: object) -> None:

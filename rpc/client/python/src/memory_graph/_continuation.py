@@ -51,7 +51,7 @@ class Conversation:
             self.prefixes.append(chain.digest())
 
     @staticmethod
-    def of(call: Fields) -> "Conversation | None":
+    def of(call: Fields) -> Conversation | None:
         body = call.get("input")
         if not isinstance(body, dict) or previous_id(body) or call.get("previous_call_id"):
             return None

@@ -81,7 +81,7 @@ def error_from_reply(http_status: int, body: bytes) -> MemoryGraphError:
     try:
         status: dict[str, Any] = json.loads(body)
         message, name, reason = status["message"], status["status"], status["reason"]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         kind = Unavailable if http_status in _PROXY_FAILURES else MemoryGraphError
         return kind(f"HTTP {http_status}, not a reply of memory-graph: {body[:200]!r}")
     field = status.get("field") or ""

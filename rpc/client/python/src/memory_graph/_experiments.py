@@ -66,7 +66,7 @@ class _Result:
     def set_output(self, output: Any) -> None:
         try:
             _json.encode(output)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             output = repr(output)
         self.fields["output"] = output
 

@@ -32,7 +32,7 @@ class _Handler(Observed, BaseCallbackHandler):
         self._running: dict[UUID | None, tuple[str, str]] = {}
         self._tools: dict[UUID, tuple[str, float]] = {}
 
-    def __deepcopy__(self, _: object) -> "_Handler":
+    def __deepcopy__(self, _: object) -> _Handler:
         return self
 
     def __reduce__(self) -> tuple[Any, ...]:

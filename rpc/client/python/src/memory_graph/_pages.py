@@ -3,14 +3,10 @@
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from functools import partial
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any
 
 from ._errors import MemoryGraphError
 from .types import Json
-
-P = ParamSpec("P")
-T = TypeVar("T")
-Reply = TypeVar("Reply", covariant=True)
 
 
 class Cursor:
@@ -33,7 +29,7 @@ class Cursor:
             raise MemoryGraphError("read the next page: the server returned the position that it was sent")
 
 
-class Pages(Generic[Reply]):
+class Pages[Reply]:
     """The result of `pages`. Each loop over it starts again."""
 
     def __init__(self, fetch: Callable[..., Reply]) -> None:
@@ -49,7 +45,7 @@ class Pages(Generic[Reply]):
             cursor.advance(page)
             yield page
 
-    async def __aiter__(self: "Pages[Awaitable[T]]") -> AsyncIterator[T]:
+    async def __aiter__[T](self: Pages[Awaitable[T]]) -> AsyncIterator[T]:
         cursor = Cursor()
         while cursor.more:
             pending = self._fetch(**cursor.fields)
@@ -60,7 +56,7 @@ class Pages(Generic[Reply]):
             yield page
 
 
-def pages(method: Callable[P, T], /, *args: P.args, **fields: P.kwargs) -> Pages[T]:
+def pages[**P, T](method: Callable[P, T], /, *args: P.args, **fields: P.kwargs) -> Pages[T]:
     """Iterate over the pages of any list: `for page in pages(client.list_sessions, user="ada")`.
 
     `method` belongs to a Client or, with `async for`, to an AsyncClient. It is called with the other arguments when

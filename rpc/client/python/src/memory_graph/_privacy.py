@@ -4,7 +4,7 @@ import base64
 import time
 from collections.abc import Generator
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _json
 from ._calls import _list, _post
@@ -12,9 +12,8 @@ from ._errors import DeadlineExceeded, FailedPrecondition
 from ._retry import MAX_PAUSE_SECONDS, Request
 from .types import Erasure, Export, Json
 
-T = TypeVar("T")
 # It yields a request, and is sent the reply or the messages of a stream; or it yields the seconds of a pause.
-Steps = Generator[Request | float, Any, T]
+type Steps[T] = Generator[Request | float, Any, T]
 
 _SELECTORS = ("user", "metadata_key", "session_ids", "session_keys")
 _RESTORE_SECONDS = 300.0

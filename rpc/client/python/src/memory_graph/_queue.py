@@ -35,7 +35,7 @@ class Queue(Protocol):
     def _reset(self) -> None: ...
 
 
-_recorders: "weakref.WeakSet[Queue]" = weakref.WeakSet()
+_recorders: weakref.WeakSet[Queue] = weakref.WeakSet()
 
 
 def flush(timeout: float | None = 30.0) -> bool:

@@ -34,7 +34,7 @@ _OPTIONAL = ("output", "documents", "agent", "infer_handoffs", "handoffs", "host
 
 
 # What to call at exit for each model call that has not ended, so that it is recorded as far as it got.
-unfinished: "dict[int, weakref.WeakMethod[Callable[[], None]]]" = {}
+unfinished: dict[int, weakref.WeakMethod[Callable[[], None]]] = {}
 
 
 class Recorder:
@@ -189,7 +189,7 @@ class Recorder:
         if shortened := self._continuations.shorten(conversation):
             try:
                 reply = self._deliver(shortened)
-            except (FailedPrecondition, InvalidArgument):
+            except FailedPrecondition, InvalidArgument:
                 self._continuations.forget(conversation)
         reply = reply or self._send_whole(label, call)
         self._continuations.remember(conversation, reply.get("continuation_token"))

@@ -21,7 +21,7 @@ def warn_of_no_user(cause: str) -> None:
 class Block:
     """One `with session(…)`. Its fields include those of the blocks around it."""
 
-    def __init__(self, fields: _scope.Fields, outer: "Block | None", generator: FrameType | None = None) -> None:
+    def __init__(self, fields: _scope.Fields, outer: Block | None, generator: FrameType | None = None) -> None:
         self.fields: _scope.Fields = _scope.nest(outer.fields_for(fields) if outer else {}, fields)
         self.outer, self.generator, self.in_generator = outer, generator, generator is not None
         self.thread = threading.get_ident()
@@ -45,7 +45,7 @@ class Block:
         """Report whether the block that named the user has ended."""
         return self.ended if self._names_user or self.outer is None else self.outer.user_has_left()
 
-    def is_within(self, other: "Block") -> bool:
+    def is_within(self, other: Block) -> bool:
         block: Block | None = self
         while block is not None and block is not other:
             block = block.outer

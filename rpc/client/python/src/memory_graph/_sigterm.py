@@ -26,7 +26,7 @@ try:
     _get_handler = ctypes.PYFUNCTYPE(ctypes.c_size_t, ctypes.c_int)(("PyOS_getsig", ctypes.pythonapi))
     _set_handler = ctypes.PYFUNCTYPE(ctypes.c_size_t, ctypes.c_int, ctypes.c_size_t)(("PyOS_setsig", ctypes.pythonapi))
     _SUPPORTED = hasattr(faulthandler, "register")
-except (ImportError, AttributeError):
+except ImportError, AttributeError:
     _SUPPORTED = False
 
 

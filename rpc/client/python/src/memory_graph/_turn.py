@@ -32,7 +32,7 @@ class Turn:
     index: int
 
     @staticmethod
-    def of(api: Api, body: Json) -> "Turn | None":
+    def of(api: Api, body: Json) -> Turn | None:
         """Return None if the request has no user message, as when the provider keeps the conversation."""
         messages = body.get(_LISTS[api]) or []
         if isinstance(messages, str):

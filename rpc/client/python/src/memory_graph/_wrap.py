@@ -4,15 +4,13 @@ import threading
 import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Never, TypeVar
+from typing import Any, Never
 
 from . import _frameworks, _memory, _scope, _wrap_google, _wrap_http
 from ._capture import Target
 from ._client import Client
 from ._recorder import Recorder, log
 from .types import MemoryOptions
-
-T = TypeVar("T")
 
 _ATTACH = {
     "openai._base_client": _wrap_http.attach,
@@ -32,7 +30,7 @@ _attaching = threading.RLock()
 _USE_SESSION = "`with memory_graph.session(key, metadata={'user_id': ...})`"
 
 
-def wrap(
+def wrap[T](
     client: T,
     to: str | Sequence[str] | Client | Recorder | None = None,
     *,

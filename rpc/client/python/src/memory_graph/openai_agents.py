@@ -15,15 +15,14 @@ import os
 import random
 import uuid
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from agents import SessionSettings, TResponseInputItem
 
 from . import _blocks, _frameworks, _run, _scope
 from ._client import AsyncClient
 from ._errors import Aborted, InvalidArgument, NotFound, ResourceExhausted
 from .types import Json
-
-if TYPE_CHECKING:
-    from agents import SessionSettings, TResponseInputItem
 
 __all__ = ["MemoryGraphSession"]
 
@@ -91,7 +90,7 @@ class MemoryGraphSession:
         url: str | Sequence[str] | AsyncClient | None = None,
         *,
         metadata: Mapping[str, object] | None = None,
-        session_settings: "SessionSettings | Mapping[str, Any] | None" = None,
+        session_settings: SessionSettings | Mapping[str, Any] | None = None,
     ) -> None:
         if not session_id:
             raise ValueError("session_id must not be empty")
@@ -110,7 +109,7 @@ class MemoryGraphSession:
         self._pieces_namespace = [*self._namespace, "pieces"]
         _frameworks.observe()
 
-    async def get_items(self, limit: int | None = None) -> "list[TResponseInputItem]":
+    async def get_items(self, limit: int | None = None) -> list[TResponseInputItem]:
         """Return all items, or the last `limit`, oldest first."""
         if limit is None and self.session_settings is not None:
             limit = self.session_settings.limit
@@ -123,7 +122,7 @@ class MemoryGraphSession:
                 break
         return items or []
 
-    async def add_items(self, items: "list[TResponseInputItem]") -> None:
+    async def add_items(self, items: list[TResponseInputItem]) -> None:
         """Append items. Up to 500 items and 3 MB are appended all or none."""
         batches: list[list[str]] = []
         total = 0
@@ -141,7 +140,7 @@ class MemoryGraphSession:
         for batch in batches:
             await self._append(batch)
 
-    async def pop_item(self) -> "TResponseInputItem | None":
+    async def pop_item(self) -> TResponseInputItem | None:
         """Remove and return the last item, or None if there is none."""
         async for _ in _attempts():
             length, version = await self._head()
@@ -200,7 +199,7 @@ class MemoryGraphSession:
             await self._commit(puts=puts[first : first + _BATCH_PIECES])
         return list(pieces)
 
-    async def _join(self, stored: list[Any], version: int) -> "list[TResponseInputItem] | None":
+    async def _join(self, stored: list[Any], version: int) -> list[TResponseInputItem] | None:
         """Replace each list of keys with its item. Return None if the session is no longer at the version."""
         items = []
         for value in stored:

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from .._client import AsyncClient, Client
 from .._errors import DeadlineExceeded, MemoryGraphError, Unavailable
@@ -12,8 +12,7 @@ from ..types import Json
 from ._combine import PUT, Combiner
 from ._direct import DirectClient
 
-T = TypeVar("T")
-Operation = Generator[Request, Any, T]
+type Operation[T] = Generator[Request, Any, T]
 Url = str | Sequence[str] | Client | AsyncClient | None
 
 BATCH_ITEMS = 1000
@@ -65,7 +64,7 @@ class Connection:
     async def _asend(self, request: Request) -> Any:
         return await (self._combiner.aput(request) if request.path == PUT else self._asend_now(request))
 
-    def run(self, operation: Operation[T]) -> T:
+    def run[T](self, operation: Operation[T]) -> T:
         try:
             request = next(operation)
             while True:
@@ -79,7 +78,7 @@ class Connection:
             result: T = end.value
             return result
 
-    async def arun(self, operation: Operation[T]) -> T:
+    async def arun[T](self, operation: Operation[T]) -> T:
         try:
             request = next(operation)
             while True:
@@ -94,7 +93,7 @@ class Connection:
             return result
 
 
-def batches(items: Iterable[T], size: Callable[[T], int] = lambda _: 0) -> Iterator[list[T]]:
+def batches[T](items: Iterable[T], size: Callable[[T], int] = lambda _: 0) -> Iterator[list[T]]:
     """Split items into lists that fit into one request each."""
     batch: list[T] = []
     total = 0
