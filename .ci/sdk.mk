@@ -1,7 +1,7 @@
 # The Python and TypeScript packages. Their tools are installed into bin/sdk, and the TypeScript package is built in a
 # copy there, which is as deep as the original and so finds the OpenAPI document.
 .PHONY: check-sdk check-sdk-python check-sdk-typescript test-sdk test-sdk-python test-sdk-typescript sdk sdk-python \
-	sdk-typescript sdk-tools stage-typescript test-sdk-latest bench-sdk bench-langgraph
+	sdk-typescript sdk-tools stage-typescript bench-sdk bench-langgraph
 
 SDK         := $(BIN)/sdk
 PYTHON_SDK  := rpc/client/python
@@ -43,7 +43,7 @@ check-sdk-python: $(RUFF) $(SDK)/lint/installed
 check-sdk-typescript: stage-typescript
 	cd $(SDK)/typescript && $(NPM) run lint
 
-sdk: sdk-python sdk-typescript ## build the Python wheel and the npm package into bin/sdk/dist (needs Python 3.11 and Node.js 20)
+sdk: sdk-python sdk-typescript ## build the Python wheel and the npm package into bin/sdk/dist (needs Python 3.15 and Node.js 26)
 
 sdk-python: $(SDK)/lint/installed
 	rm -f $(SDK)/dist/*.whl
@@ -60,28 +60,12 @@ test-sdk-python: build sdk-python $(SDK)/test/installed
 		cp -R $(PYTHON_SDK)/tests "$$project" && cd "$$project" && \
 		$(SDK_RUN) $(SDK_RELEASED) MEMORY_GRAPH_CHECKOUT=$(CURDIR) PYTHONPATH="$$project" $(SDK_PYTHON) -m pytest -q -o tmp_path_retention_policy=failed tests $(ARGS)
 
-# $(call test_typescript,DIR,FILES) runs test files with the packages of DIR/node_modules.
-define test_typescript
-$(SDK_PROJECT) && cp $(NPM_SDK)/test/* "$$project" && cd "$$project" && echo '{"type": "module"}' >package.json && \
-	$(NPM) install --offline $(SDK)/dist/*.tgz && \
-	ln -s $(addprefix $(1)/node_modules/,openai @anthropic-ai @google @langchain @opentelemetry esbuild express ai @ai-sdk) node_modules && \
-	$(1)/node_modules/.bin/tsc --noEmit --strict --module nodenext --target es2022 types.ts && \
-	$(SDK_RUN) $(SDK_RELEASED) MEMORY_GRAPH_CHECKOUT=$(CURDIR) node --test $(2)
-endef
-
 test-sdk-typescript: build sdk-typescript
-	$(call test_typescript,$(SDK)/typescript,*.test.mjs)
-
-# These need Node.js 22, while CI tests the oldest Node.js that the package supports. Each run installs their newest versions.
-SDK_LATEST := openai @google/genai ai @ai-sdk/openai
-NODE_22    := PATH="$(SDK)/node/bin:$$PATH"; export PATH
-
-test-sdk-latest: build sdk-typescript ## test the npm package with the newest openai, @google/genai and Vercel AI SDK (needs micromamba, or Node.js 22)
-	deploy/install-tools.sh $(SDK)/node node
-	mkdir -p $(SDK)/latest && cp $(NPM_SDK)/package.json $(NPM_SDK)/package-lock.json $(SDK)/latest
-	$(NODE_22) && cd $(SDK)/latest && $(NPM) install --engine-strict --ignore-scripts --save-dev $(SDK_LATEST:=@latest) && \
-		find node_modules -name '*.go' -delete && node --version && $(NPM) ls $(SDK_LATEST) --depth 0
-	$(NODE_22) && $(call test_typescript,$(SDK)/latest,*.test.mjs *.latest.mjs)
+	$(SDK_PROJECT) && cp $(NPM_SDK)/test/* "$$project" && cd "$$project" && echo '{"type": "module"}' >package.json && \
+		$(NPM) install --offline $(SDK)/dist/*.tgz && \
+		ln -s $(addprefix $(SDK)/typescript/node_modules/,openai @anthropic-ai @google @langchain @opentelemetry esbuild express ai @ai-sdk) node_modules && \
+		$(SDK)/typescript/node_modules/.bin/tsc --noEmit --strict --module nodenext --target es2024 types.ts && \
+		$(SDK_RUN) $(SDK_RELEASED) MEMORY_GRAPH_CHECKOUT=$(CURDIR) node --test *.test.mjs
 
 bench-sdk: build $(SDK)/test/installed ## measure what memory_graph.wrap adds to a model call (ARGS='--calls 1000 --messages 100')
 	$(SDK_RUN) PYTHONPATH=$(PYTHON_SDK)/src $(SDK_PYTHON) -B $(PYTHON_SDK)/tests/benchmark.py $(ARGS)

@@ -12,7 +12,6 @@ package_of() {
   jq) echo jq=1.8.2 ;;
   kube-apiserver) echo kubernetes-server=1.34.3 ;;
   kubectl) echo kubernetes-client=1.34.3 ;;
-  node) echo nodejs=22 ;;
   syft) echo syft=1.44.0 ;;
   *) echo "$1" ;;
   esac

@@ -38,7 +38,7 @@ export function nodeProcess(): Process | undefined {
   return (globalThis as { process?: Process }).process;
 }
 
-/** Returns a module of Node.js 20.16 or later, or undefined in other runtimes. */
+/** Returns a module of Node.js, or undefined in other runtimes. */
 export function builtin<N extends keyof Builtins>(name: N): Builtins[N] | undefined {
   return nodeProcess()?.getBuiltinModule?.(name);
 }

@@ -58,7 +58,7 @@ export function session<T>(options: string | number | SessionOptions, body: () =
 /** Is `session` for any fields. */
 export function withFields<T>(inner: Call, body: () => T): T {
   const current = (storage ??= newStorage<Call>());
-  if (!current) throw new TypeError("session needs AsyncLocalStorage (Node.js 20.16 or later); pass sessionKey to wrap");
+  if (!current) throw new TypeError("session needs AsyncLocalStorage, which this runtime lacks; pass sessionKey to wrap");
   prepare?.();
   const outer = current.getStore() ?? {};
   const nested = nest(outer, inner);

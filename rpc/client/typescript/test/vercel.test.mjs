@@ -1,4 +1,4 @@
-// Runs the tools of Vercel's real AI SDK, which needs Node.js 22. `make test-sdk-latest` runs this file.
+// Runs the tools of Vercel's real AI SDK.
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { after, before, test } from "node:test";
