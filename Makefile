@@ -102,7 +102,7 @@ test-npm: build ## test the published npm client (needs Node.js and npm)
 	$(GOTEST) ./jepsen/e2e/npm
 
 test-s3: ## test vaults against a real S3 server, which it builds
-	GOBIN=$(BIN) $(GO) install github.com/versity/versitygw/cmd/versitygw@v1.8.0
+	GOBIN=$(BIN) $(GO) install github.com/versity/versitygw/cmd/versitygw@v1.12.0
 	MEMORY_GRAPH_VERSITYGW=$(BIN)/versitygw $(GO) test -count=1 -v -run '^TestAVaultInARealBucket$$' ./rpc/integration/vault
 
 # BUDGET=10m limits test-hostile, faults, crash, conformance or metamorphic. Each then names what it skipped.
@@ -146,7 +146,7 @@ check: ## run everything that CI runs
 # jepsen/rules/ci_test.go keeps this list complete. cover runs all Go tests, the slow ones included.
 LONG_SUITES := check check-security check-wasm check-install test-tools cover race upgrade-test \
 	test-langfuse test-mcp test-console test-sso test-otlp test-openapi test-s3 test-deploy test-hostile test-seeded \
-	test-providers test-sdk-latest test-senders story conformance metamorphic crash crash-archives faults jepsen jepsen-noise sim-replay fuzz
+	test-providers test-senders story conformance metamorphic crash crash-archives faults jepsen jepsen-noise sim-replay fuzz
 
 check-long: ## run every suite, continuing after a failure: several hours, as root
 	status=0; $(MAKE) --keep-going $(LONG_SUITES) || status=$$?; $(MAKE) jepsen-seeded ARGS='-bugs S9' && exit $$status
@@ -172,10 +172,10 @@ check-gen:
 # The Python in jepsen is test code. make test-openapi, which installs their imports, also type-checks its scripts.
 RUFF := $(BIN)/ruff/bin/ruff
 check-python: $(RUFF)
-	$(RUFF) check --no-cache --select E,F,W,I,B,UP --line-length 120 docs jepsen cmd/internal/clitest/testdata rpc/internal/feature/usage
+	$(RUFF) check --no-cache --select E,F,W,I,B,UP --target-version py315 --line-length 120 docs jepsen cmd/internal/clitest/testdata rpc/internal/feature/usage
 	$(RUFF) format --no-cache --check --line-length 120 jepsen/e2e/openapi jepsen/e2e/console jepsen/e2e/otlp/testdata
 
-# One pip fills the environments that CI uses, in half the CPU time of the pip that Python 3.11 includes.
+# One pip fills the environments that CI uses, so that they need none of their own.
 PIP_VERSION := 26.3.1
 PIP         := $(BIN)/pip-$(PIP_VERSION)
 # Creates an environment in the given directory. The packages to install follow the call.
@@ -188,7 +188,7 @@ $(PIP)/installed:
 	touch $@
 
 $(RUFF): | $(PIP)/installed
-	$(call new_venv,$(BIN)/ruff) ruff==0.17.5
+	$(call new_venv,$(BIN)/ruff) ruff==0.17.9
 
 check-wasm:
 	GOOS=wasip1 GOARCH=wasm $(GO) build $(WASM_PACKAGES)

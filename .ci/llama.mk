@@ -8,7 +8,7 @@ EXTRACTION_TEST := jepsen/bench/extraction/real_model.py
 
 $(BIN)/llama/%.gguf:
 	python3 -m venv $(BIN)/llama/venv
-	$(BIN)/llama/venv/bin/pip install --quiet --disable-pip-version-check --no-compile gguf==0.19.0 huggingface_hub==2.8.0
+	$(BIN)/llama/venv/bin/pip install --quiet --disable-pip-version-check --no-compile gguf==0.19.0 huggingface_hub==2.10.0
 	HF_HUB_DISABLE_TELEMETRY=1 $(BIN)/llama/venv/bin/python cmd/internal/clitest/testdata/hub_to_gguf.py HuggingFaceTB/$* $@.partial
 	mv $@.partial $@
 

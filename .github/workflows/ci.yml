@@ -39,10 +39,10 @@ jobs:
             .ci/lint.mk
       - uses: actions/setup-node@v7
         with:
-          node-version: "^20.19"
+          node-version: "26"
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       # The runner's user is not root, so the tests that need a network namespace or a mount are skipped.
       - run: bash .ci/run "$STAGE"
         env:
@@ -79,10 +79,10 @@ jobs:
           cache: false
       - uses: actions/setup-node@v7
         with:
-          node-version: "^20.19"
+          node-version: "26"
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       # `make release` installs its pinned tools with micromamba.
       - uses: mamba-org/setup-micromamba@v2
         with:
@@ -147,6 +147,5 @@ jobs:
           name: packages
       - uses: actions/setup-node@v7
         with:
-          # Trusted publishing needs npm 11.5.1 or later.
-          node-version: "24"
+          node-version: "26"
       - run: npm publish ./npm/*.tgz

@@ -24,10 +24,10 @@ jobs:
           go-version-file: go.mod
       - uses: actions/setup-node@v7
         with:
-          node-version: "^20.19"
+          node-version: "26"
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends curl jq openssl
       # The runner's user is not root, so the tests that need a network namespace or a mount are skipped.
       - run: make cover

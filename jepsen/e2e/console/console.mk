@@ -27,5 +27,5 @@ screenshot: build $(CONSOLE_TOOLS)/installed ## remake the pictures in docs/imag
 $(CONSOLE_TOOLS)/installed: jepsen/e2e/console/requirements.txt jepsen/e2e/console/console.mk
 	python3 -m venv $(CONSOLE_TOOLS)
 	$(CONSOLE_TOOLS)/bin/pip install --quiet --disable-pip-version-check -r $<
-	npm install --silent --no-update-notifier --no-audit --no-fund --ignore-scripts --prefix $(CONSOLE_TOOLS) axe-core@4.14.1 mermaid@13.0.0 typescript@7.0.2
+	npm install --silent --no-update-notifier --no-audit --no-fund --ignore-scripts --prefix $(CONSOLE_TOOLS) axe-core@4.14.2 mermaid@13.0.0 typescript@7.1.2
 	touch $@

@@ -140,7 +140,7 @@ class Tour:
         with self.page.expect_navigation():
             self.page.keyboard.press("Enter")
 
-    def as_user(self, tenant: str, role: str) -> "Tour":
+    def as_user(self, tenant: str, role: str) -> Tour:
         """Returns a tab with its own cookies, signed in with a new key."""
         other = Tour(self.browser, self.site, None, None)
         other.problems = self.problems

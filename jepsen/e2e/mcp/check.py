@@ -110,7 +110,7 @@ async def compare(args: argparse.Namespace, work: Path, url: str) -> None:
     script = str(args.modules / "@modelcontextprotocol/server-memory/dist/index.js")
     file = work / "memory.jsonl"
     async with AsyncExitStack() as stack:
-        parameters = StdioServerParameters(command=args.node, args=[script], env={"MEMORY_FILE_PATH": str(file)})
+        parameters = StdioServerParameters(command="node", args=[script], env={"MEMORY_FILE_PATH": str(file)})
         reference = await stack.enter_async_context(Client(parameters, mode="legacy"))
         ours: dict[str, Client] = {}
         for mode in ("auto", "legacy"):
@@ -146,7 +146,7 @@ async def compare(args: argparse.Namespace, work: Path, url: str) -> None:
 def conform(args: argparse.Namespace, work: Path, url: str) -> None:
     suite = args.modules / "@modelcontextprotocol/conformance/dist/index.js"
     for scenario in SCENARIOS:
-        command = [args.node, suite, "server", "--url", url, "--scenario", scenario]
+        command = ["node", suite, "server", "--url", url, "--scenario", scenario]
         done = subprocess.run(command, cwd=work, capture_output=True, text=True, check=False)
         summary = re.search(r"Passed: .*", done.stdout)
         require(done.returncode == 0 and summary is not None, f"{scenario}:\n{done.stdout}{done.stderr}")
@@ -156,7 +156,6 @@ def conform(args: argparse.Namespace, work: Path, url: str) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", required=True, help="absolute path of memory-graph")
-    parser.add_argument("--node", required=True, help="Node.js; the conformance suite needs version 22")
     parser.add_argument("--no-conformance", action="store_true", help="only compare with the reference")
     parser.add_argument("--modules", required=True, type=Path, help="node_modules with the suite and the reference")
     parser.add_argument("--seed", type=int, default=1)
