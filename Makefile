@@ -172,7 +172,7 @@ check-gen:
 # The Python in jepsen is test code. make test-openapi, which installs their imports, also type-checks its scripts.
 RUFF := $(BIN)/ruff/bin/ruff
 check-python: $(RUFF)
-	$(RUFF) check --no-cache --select E,F,W,I,B,UP --target-version py315 --line-length 120 docs jepsen cmd/internal/clitest/testdata rpc/internal/feature/usage
+	$(RUFF) check --no-cache --select E,F,W,I,B,UP --target-version py314 --line-length 120 docs jepsen cmd/internal/clitest/testdata rpc/internal/feature/usage
 	$(RUFF) format --no-cache --check --line-length 120 jepsen/e2e/openapi jepsen/e2e/console jepsen/e2e/otlp/testdata
 
 # One pip fills the environments that CI uses, so that they need none of their own.

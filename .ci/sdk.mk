@@ -43,7 +43,7 @@ check-sdk-python: $(RUFF) $(SDK)/lint/installed
 check-sdk-typescript: stage-typescript
 	cd $(SDK)/typescript && $(NPM) run lint
 
-sdk: sdk-python sdk-typescript ## build the Python wheel and the npm package into bin/sdk/dist (needs Python 3.15 and Node.js 26)
+sdk: sdk-python sdk-typescript ## build the Python wheel and the npm package into bin/sdk/dist (needs Python 3.14 and Node.js 26)
 
 sdk-python: $(SDK)/lint/installed
 	rm -f $(SDK)/dist/*.whl

@@ -7,9 +7,8 @@ BEAM ?= $(MEMORY_GRAPH_BEAM)
 
 EMBEDDING_VENV := $(BIN)/embedding-venv
 
-# onnxruntime has no build for Python 3.15, so the folder of the requirements names its own version.
 $(EMBEDDING_VENV)/installed: jepsen/bench/search/testdata/embedding-requirements.txt
-	cd $(<D) && python$$(cat .python-version) -m venv --clear $(EMBEDDING_VENV)
+	python3 -m venv --clear $(EMBEDDING_VENV)
 	$(EMBEDDING_VENV)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
 	touch $@
 

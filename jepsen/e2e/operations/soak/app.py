@@ -187,7 +187,7 @@ def trace_turn(tracer: Tracer, model: Model, session: Object, turn: Object) -> N
 def run_exporter(exporter: SpanExporter) -> None:
     provider = TracerProvider()
     provider.add_span_processor(BatchSpanProcessor(ReportingExporter(exporter)))
-    OpenAIInstrumentor().instrument(tracer_provider=provider)  # type: ignore[no-untyped-call]
+    OpenAIInstrumentor().instrument(tracer_provider=provider)
     tracer = provider.get_tracer("ferry")
     model = Model()
     for session in sessions(provider.force_flush):

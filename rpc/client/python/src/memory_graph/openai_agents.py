@@ -8,6 +8,8 @@ An item that is too large for a memory is cut into pieces, which are stored firs
 session's. Its position holds the list of their keys.
 """
 
+from __future__ import annotations  # so that inspect.signature needs no name of the Agents SDK
+
 import asyncio
 import hashlib
 import json
@@ -15,14 +17,15 @@ import os
 import random
 import uuid
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any
-
-lazy from agents import SessionSettings, TResponseInputItem
+from typing import TYPE_CHECKING, Any
 
 from . import _blocks, _frameworks, _run, _scope
 from ._client import AsyncClient
 from ._errors import Aborted, InvalidArgument, NotFound, ResourceExhausted
 from .types import Json
+
+if TYPE_CHECKING:
+    from agents import SessionSettings, TResponseInputItem
 
 __all__ = ["MemoryGraphSession"]
 
