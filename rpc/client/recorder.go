@@ -149,7 +149,7 @@ func (r *recorder) send(calls []*pb.RecordCallRequest) {
 	switch {
 	case err == nil:
 		for i, result := range reply.Results[:min(len(reply.Results), len(calls))] {
-			r.handleResult(calls[i], result)
+			r.handleResult(calls[i], result) // #nosec G602 -- the range ends at len(calls)
 		}
 	case len(calls) == 1, isTransient(err), r.ctx.Err() != nil:
 		r.drop(len(calls), "they cannot be sent", err)

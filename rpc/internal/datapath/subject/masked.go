@@ -96,7 +96,7 @@ func (d Digester) resolve(metadata map[string]string, digests []string) Resolved
 func (d Digester) candidates(digests []string, key, masked string) (found []string) {
 	own := d.Digest(key, masked)
 	for _, digest := range digests {
-		if keyOf(digest) == keyOf(own) && digest != own {
+		if keyOf(digest) == keyOf(own) && digest != own { // #nosec G409 -- a pseudonym, not a MAC
 			found = append(found, digest)
 		}
 	}
@@ -302,7 +302,7 @@ func (d Digester) IsOriginal(key, resolved, want string) bool {
 	_, digest, _ := Split(resolved)
 	_, mayBePseudonym := maskOf(want)
 	isItsPseudonym := mayBePseudonym && want == Pseudonym(resolved)
-	return digest != "" && (isItsPseudonym || digest == d.Digest(key, want))
+	return digest != "" && (isItsPseudonym || digest == d.Digest(key, want)) // #nosec G409 -- a pseudonym, not a MAC
 }
 
 // Aliases returns the values under which an index lists the records that may have an entry: its own, the alias of its

@@ -48,7 +48,7 @@ func (d Digester) IsReplaced(digests []string, user string) bool {
 func (d Digester) HasBodyUser(metadata map[string]string, digests []string, user string) bool {
 	value, original, masked := Split(d.resolve(metadata, digests)[BodyUserKey])
 	if masked {
-		return original == d.Digest(BodyUserKey, user)
+		return original == d.Digest(BodyUserKey, user) // #nosec G409 -- a pseudonym, not a MAC
 	}
 	return value == user
 }

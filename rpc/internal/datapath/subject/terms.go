@@ -41,5 +41,5 @@ func (m *Matcher) Terms() []string {
 }
 
 func hasKey(digests []string, key string) bool {
-	return slices.ContainsFunc(digests, func(digest string) bool { return keyOf(digest) == key })
+	return slices.ContainsFunc(digests, func(digest string) bool { return keyOf(digest) == key }) // #nosec G409 -- a metadata key
 }

@@ -36,7 +36,7 @@ func (d *Exporter) nameOf(n *pb.Node, digest string) (string, error) {
 		return "", nil
 	}
 	for _, name := range Names(n) {
-		if d.DigestOfName(name) == digest {
+		if d.DigestOfName(name) == digest { // #nosec G409 -- a pseudonym, not a MAC
 			return name, nil
 		}
 	}

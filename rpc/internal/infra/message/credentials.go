@@ -12,7 +12,7 @@ import (
 )
 
 // MaskedCredential is the placeholder that replaces a credential.
-const MaskedCredential = "[credential]"
+const MaskedCredential = "[credential]" // #nosec G101 -- the placeholder of a credential
 
 // maxEmbedding bounds how deeply JSON that is embedded in JSON strings is searched.
 const maxEmbedding = 4

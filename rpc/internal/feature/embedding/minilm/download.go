@@ -79,7 +79,7 @@ func (d *Download) fetch(ctx context.Context, f file) error {
 	defer func() { _ = os.Remove(partial.Name()) }() // it is gone after the rename
 	err = d.receive(ctx, f, partial)
 	if err == nil {
-		_ = partial.Chmod(0o644) // for other users of the directory; some file systems have no modes
+		_ = partial.Chmod(0o644) // #nosec G302 -- a public model, for other users of the directory; some file systems have no modes
 		err = partial.Sync()
 	}
 	err = cmp.Or(err, partial.Close())
