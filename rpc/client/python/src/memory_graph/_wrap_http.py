@@ -2,6 +2,7 @@
 
 import inspect
 import re
+import sys
 from typing import Any
 
 from . import _credentials, _json, _memory
@@ -129,7 +130,9 @@ def _observe(response: Any, capture: Capture) -> Any:
 
         def closing() -> None:
             capture.closed()
-            close()
+            # A recorded stream may be collected so late in the shutdown that httpx2 fails, and prints a traceback.
+            if not sys.is_finalizing():
+                close()
 
         async def aclosing() -> None:
             capture.closed()
