@@ -22,7 +22,7 @@ test-langfuse-short: build client-tools ## run Langfuse's newest Python SDK and 
 
 test-mcp-short: build client-tools ## compare 100 calls of the official MCP client with the reference memory server, and find the sample's faults, on both transports
 	$(CLIENTS_PYTHON) jepsen/e2e/mcp/check.py --binary $(BIN)/memory-graph --modules $(CLIENTS)/js/node_modules \
-		--node node --no-conformance --steps 100
+		--no-conformance --steps 100
 	$(CLIENTS_PYTHON) -B jepsen/e2e/mcp/investigate.py --binary $(BIN)/memory-graph
 
 test-console-short: build client-tools ## sign in to the console in a browser, visit its pages, and use its forms and live updates
