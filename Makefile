@@ -81,7 +81,7 @@ run: build ## start a dev server with sample data and the local embedding model 
 
 # The data stays in memory, so that the stand-in never scores the traces of `make run`.
 STAND_IN_PORT := 50080
-tutorial: build ## start the sample in memory, with a stand-in for a model (needs Python 3)
+tutorial: build ## start the sample in memory, with a stand-in for a model (needs Python 3.14)
 	exec python3 docs/start/stand_in.py $(STAND_IN_PORT) bin/memory-graph dev --sample --in-memory $(ARGS)
 
 # ARGS are flags of `memory-graph cluster local`, such as --nodes 5 or --any-port.
