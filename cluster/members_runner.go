@@ -23,7 +23,7 @@ const (
 	// (docs/internals/decisions.md, D1).
 	MinFeatureLevel = 1
 	// firstFeatureLevel is the level of a new cluster. A node of a release below it cannot join.
-	firstFeatureLevel = 8
+	firstFeatureLevel = 9
 )
 
 // Gossip is the node discovery that Members uses. gossip.Gossip implements it.

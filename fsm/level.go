@@ -8,8 +8,8 @@ import (
 )
 
 // FeatureLevel is the highest level of replicated state that this program can apply (docs/internals/decisions.md, D1).
-// Levels 1 to 7 are released and frozen (testdata/levels). An addition needs level 8.
-const FeatureLevel = 8
+// Levels 1 to 8 are released and frozen (testdata/levels). An addition needs level 9.
+const FeatureLevel = 9
 
 // isProbe and probe belong to the simulated next release of the upgrade tests (level_next.go). This one has no probe.
 func isProbe(*logpb.Command) bool { return false }

@@ -11,7 +11,7 @@ import (
 
 // FeatureLevel is one above that of this release. A binary built with the tag nextlevel simulates the next release,
 // which adds one command, the probe. It is used only in upgrade tests and is never shipped.
-const FeatureLevel = 9
+const FeatureLevel = 10
 
 const (
 	// probeLevel is the feature level from which the command is proposed.

@@ -52,7 +52,7 @@ func TestEncodeCommandRefusesWhatNoReplicaDecodes(t *testing.T) {
 		"no operation":               {Tenant: 1},
 		"invalid UTF-8":              text,
 		"is newer than this release": level,
-		"feature level 9":            raise(9),
+		"feature level 99":           raise(99),
 	} {
 		if _, err := fsm.EncodeCommand(c); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)

@@ -58,6 +58,9 @@ func levelOf(n *pb.Node) uint32 {
 // Level8 is the feature level that adds the web searches of a call, their price, and the mark of a trace's event.
 const Level8 = 8
 
+// Level9 is the feature level of release 0.11.0. What it adds is listed in fsm/testdata/levels/9.txt.
+const Level9 = 9
+
 // HasLevel reports whether the snapshot of a draft has a feature level.
 func (d *Draft) HasLevel(level uint32) bool { return d.Snap.System().FeatureLevel >= level }
 

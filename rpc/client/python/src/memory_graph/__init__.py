@@ -22,7 +22,7 @@ from ._queue import flush
 from ._recorder import Recorder
 from ._wrap import wrap
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"
 
 __all__ = [
     "Aborted",
