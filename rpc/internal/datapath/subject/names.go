@@ -24,6 +24,10 @@ var (
 // IsPlaceholder reports whether a value stands for no id, and would join unrelated users or conversations.
 func IsPlaceholder(id string) bool { return slices.Contains(placeholderIDs, strings.ToLower(id)) }
 
+// IsUnset reports whether a user is the text that JavaScript, Python or JSON makes of an unset variable. All visitors
+// without a user would share that user's memory. Other placeholders, such as "default", may be an application's only user.
+func IsUnset(user string) bool { return user == "undefined" || user == "None" || user == "null" }
+
 // IsID reports whether a value can identify a user or a conversation.
 func IsID(value string) bool {
 	isJSON := strings.HasPrefix(value, "{") || strings.HasPrefix(value, "[") && !mask.In(value)
