@@ -17,13 +17,13 @@ import (
 
 // The previous release is the oldest that commands work with. Change these and supportedVersion together.
 const (
-	previousRelease = "0.9.0"
+	previousRelease = "0.10.0"
 	// previousReleaseMethod is a unary method that came with the previous release.
-	previousReleaseMethod = graphgrpc.AlertService_ListAlerts_FullMethodName
+	previousReleaseMethod = graphgrpc.MemoryService_CheckRecall_FullMethodName
 )
 
 // supportedVersion matches the versions of the previous release and of this one.
-var supportedVersion = regexp.MustCompile(`^v?0\.(9|10)\.`)
+var supportedVersion = regexp.MustCompile(`^v?0\.(10|11)\.`)
 
 // RefuseOldServers returns dial options that fail the calls to a server older than the previous release. Such a server
 // ignores the request fields that it does not know, and so would answer a request for one user with the records of all.

@@ -161,7 +161,7 @@ func TestFollowResumesWhereItBegan(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fakeServer{address: listener.Addr().String(), version: "0.9.0", refuse: make(map[string]error), added: make(chan struct{})}
+	f := &fakeServer{address: listener.Addr().String(), version: "0.10.0", refuse: make(map[string]error), added: make(chan struct{})}
 	stop := f.serve(t, listener)
 	out, errs, interrupt := following(t, f.address, "-v")
 	errs.wait(t, "revision 9")

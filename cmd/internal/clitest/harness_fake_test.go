@@ -23,7 +23,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -67,7 +66,7 @@ func startFake(t *testing.T) *fakeServer {
 		t.Fatal(err)
 	}
 	f := &fakeServer{address: listener.Addr().String(), now: time.Date(2026, 3, 1, 9, 0, 0, 0, time.UTC), refuse: make(map[string]error),
-		health: pb.HealthResponse_SERVING, version: "0.9.0", pageSize: 1000, added: make(chan struct{})}
+		health: pb.HealthResponse_SERVING, version: "0.10.0", pageSize: 1000, added: make(chan struct{})}
 	f.serve(t, listener)
 	return f
 }
@@ -412,9 +411,6 @@ func (f *fakeServer) since(id string) ([]*pb.Event, <-chan struct{}, string) {
 }
 
 func (f *fakeServer) StreamEvents(req *pb.StreamEventsRequest, stream grpc.ServerStreamingServer[pb.Event]) error {
-	if slices.ContainsFunc(req.EventTypes, graph.IsOptIn) { // like the previous release
-		return status.Error(codes.InvalidArgument, "event_types: not an event type")
-	}
 	_, _, last := f.since("")
 	header := metadata.Pairs(cli.KeyRevision, "9")
 	if !f.silent {

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -212,25 +211,16 @@ func TestARestoreRepeatsAnErasureAndItsFinish(t *testing.T) {
 	}
 }
 
-func TestFinishingNeedsTheLevelOfTheList(t *testing.T) {
+func TestAnErasureThatEndedWithoutAStoredListCanBeFinished(t *testing.T) {
 	t.Parallel()
-	a := startArchiveRigAt(t, 7)
-	f := &forgetful{archiveRig: a, ErasureServiceClient: graphgrpc.NewErasureServiceClient(a.conn)}
-	members := &company{ids: []string{"n1"}, leader: "n1", catchUp: a.server.Engine.Indexer.CatchUp}
-	model := startForgetful(t).worker
-	f.worker = &erasure.Worker{Graph: a.server.Erasures.Graph(), Members: members, Interval: model.Interval, Now: model.Now, Logger: model.Logger}
+	f := startForgetful(t)
 	f.record(obj{"session_key": "chat", "session_metadata": obj{"user": "ada"}, "input": quotedQuestion, "output": "Perhaps."})
 	f.record(obj{"session_key": "title", "input": "Write a title for: " + quotedQuestion, "output": "A title"})
-	finish := &pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: f.eraseNow(eraseUser("ada")).Erasure}}
-	f.wantState(finish.Finish.ErasureId, "incomplete", 1)
-	_, err := f.Erase(f.ctx(), finish)
-	if !strings.Contains(fmt.Sprint(err), "cluster finalize") || len(f.nodesOf(stored.UndecidedType)) > 0 {
-		t.Fatalf("at level 7: %v, with the list %v", err, f.nodesOf(stored.UndecidedType))
-	}
-	raise := &logpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &logpb.RaiseFeatureLevel{Level: 8}}
-	must[int](t)(0, f.log.Apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: raise}))).Err)
-	f.eraseNow(finish)
-	f.wantState(finish.Finish.ErasureId, "done", 0)
+	id := f.eraseNow(eraseUser("ada")).Erasure
+	f.dropNodes(stored.UndecidedType) // as below feature level 8
+	f.wantState(id, "incomplete", 1)
+	f.eraseNow(&pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: id, EraseAll: true}})
+	f.wantState(id, "done", 0)
 	f.wantInGraph("Coimbra", 0)
 }
 

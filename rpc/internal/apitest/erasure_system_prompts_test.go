@@ -213,15 +213,14 @@ func TestAnErasureListsTheSystemPromptsOfDeletedChats(t *testing.T) {
 	t.Parallel()
 	const own, ofOther, anonymous, unmarked, inUse, expired = 1, 2, 3, 4, 5, 6
 	f := startForgetful(t)
+	f.deleteSessionNow(f.importSystemChats(chatWithSystem(otherUser, unmarked))[0])
+	f.dropNodes(stored.MarksType) // as below feature level 8
 	f.importSystemChats(chatWithSystem(erasedUser, expired))
 	f.archiveEverySession()
 	f.expireEverySession()
 	for _, id := range f.importSystemChats(chatWithSystem(erasedUser, own), chatWithSystem(otherUser, ofOther), chatWithSystem("", anonymous)) {
 		f.deleteSessionNow(id)
 	}
-	f.overwriteLevel(7)
-	f.deleteSessionNow(f.importSystemChats(chatWithSystem(otherUser, unmarked))[0])
-	f.overwriteLevel(8)
 	f.importSystemChats(chatWithSystem(otherUser, inUse))
 
 	first := f.eraseNow(&pb.EraseRequest{User: erasedUser, DeletedBefore: true})

@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
@@ -175,13 +174,12 @@ func TestACheckLeavesOtherScoresAndReplacesItsOwnOnRequest(t *testing.T) {
 }
 
 //test:norace
-func TestARuleWithANewKindOfJudgeNeedsLevel8(t *testing.T) {
+func TestOnlyARuleWithACheckNeedsNoModel(t *testing.T) {
 	t.Parallel()
-	r := startOtherCluster(t, fsm.ServingLevel, withScoreRules(t))
+	r := start(t, withScoreRules(t))
 	must[*pb.Prompt](t)(graphgrpc.NewPromptServiceClient(r.conn).CreatePrompt(r.ctx(), validJSON))
 	w := r.browser()
-	w.call("POST /v1/score-rules", `{"judge": "valid-json"}`).want(400, "feature level 8")
-	w.call("POST /v1/score-rules", `{"judge": "resolved", "model": "m"}`).want(400, "feature level 8")
+	w.call("POST /v1/score-rules", `{"judge": "valid-json"}`).want(200)
 	w.call("POST /v1/score-rules", `{"judge": "relevance"}`).want(400, "is required")
 	w.call("POST /v1/score-rules", `{"judge": "relevance", "model": "m"}`).want(200)
 }

@@ -150,15 +150,6 @@ func TestOnlyAStreamThatNamesOptInEventsGetsThem(t *testing.T) {
 	}
 }
 
-func TestNoOptInEventIsStoredBelowItsLevel(t *testing.T) {
-	t.Parallel()
-	r := startArchiveRigAt(t, graph.OptInEventsLevel-1)
-	r.putGoodScore(&pb.Score{SessionId: r.session().Id})
-	r.remember("k", "x")
-	must[*pb.Prompt](t)(graphgrpc.NewPromptServiceClient(r.conn).CreatePrompt(r.ctx(), &pb.Prompt{Name: "p", Text: "one", Labels: []string{"live"}}))
-	r.wantOptInEvents()
-}
-
 func TestAnErasureRemovesTheIDsFromItsOptInEventsOnly(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)

@@ -11,6 +11,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // editingCommands runs do, and passes each message within its commands to edit before they are applied.
@@ -44,6 +46,19 @@ func (r *rig) storeWithout(do func(), fields ...string) {
 	if len(cleared) != len(fields) {
 		r.t.Fatalf("the commands had only %v of %v", cleared, fields)
 	}
+}
+
+// dropNodes deletes the default tenant's nodes of a type, of which there must be some.
+func (r *rig) dropNodes(nodeType pb.NodeType) {
+	r.t.Helper()
+	var writes []*logpb.RecordWrite
+	for _, n := range r.nodesOf(nodeType) {
+		writes = append(writes, txn.Delete(n.Id))
+	}
+	if len(writes) == 0 {
+		r.t.Fatalf("there is no node of type %v", nodeType)
+	}
+	must[fsm.Result](r.t)(r.server.Engine.ProposeInternal(r.t.Context(), 1, txn.WriteRecords(&logpb.WriteRecords{Writes: writes})))
 }
 
 // archiveWithoutFacts archives a session as feature level 3 did.

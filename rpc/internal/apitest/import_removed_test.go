@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
@@ -148,24 +149,31 @@ func TestARestoreWritesTheLastingMarksOfAReceiptOnce(t *testing.T) {
 	}
 }
 
-func TestNoMarkIsStoredBelowLevel8(t *testing.T) {
+func TestTheReplayOnABackupOfLevel7StoresNoMark(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
+	f.importText(filesOfAda("walnut", "")["chat"], importer.Options{})
 	f.overwriteLevel(7)
-	files := filesOfAda("walnut", "")
-	f.importText(files["chat"], importer.Options{})
-	f.importText(`{"id":"m","memory":"pear"}`, importer.Options{})
-	must[*emptypb.Empty](t)(f.memories().Delete(f.ctx(), &pb.MemoryRef{Namespace: []string{"facts"}, Key: "m"}))
-	f.eraseNow(&pb.EraseRequest{User: "ada"})
-	f.wantStored("at level 7", "walnut", false)
-	if marks := f.nodesOf(stored.MarksType); len(marks) > 0 {
-		t.Errorf("at level 7: got %v, want no marks", marks)
+	file := f.backUp()
+	f.overwriteLevel(fsm.FeatureLevel)
+	restored, _ := restoreWith(t, file, []receipt.Receipt{f.eraseNow(&pb.EraseRequest{User: "ada"})})
+	restored.wantStored("after the restore", "walnut", false)
+	if marks := restored.nodesOf(stored.MarksType); len(marks) > 0 {
+		t.Errorf("got %v, want no marks", marks)
 	}
+}
 
-	f.overwriteLevel(8)
+func TestRepeatingAnErasureWithoutMarksStoresThem(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	chat := filesOfAda("walnut", "")["chat"]
+	f.importText(chat, importer.Options{})
+	f.eraseNow(&pb.EraseRequest{User: "ada"})
+	f.dropNodes(stored.MarksType) // as below feature level 8
+
 	f.eraseNow(&pb.EraseRequest{User: "ada", DeletedBefore: true})
 	f.passDays(40)
-	f.importText(files["chat"], importer.Options{})
+	f.importText(chat, importer.Options{})
 	f.wantStored("after a repeated erasure", "walnut", false)
 }
 

@@ -6,9 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -90,16 +87,4 @@ func TestAWebSearchCostsItsOwnPriceOrItsListPrice(t *testing.T) {
 	r.setPrices(&pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{price}})
 	r.wantCost(3.01)
 	r.checkState()
-}
-
-func TestBelowLevel8ACallIsStoredWithoutItsSearches(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	r.overwriteLevel(7)
-	r.record(obj{"output": json.RawMessage(searchingClaude)})
-	r.wantCost(0.03)
-	price := &pb.ModelPrice{Model: "m", Input: new(1.0), Output: new(1.0), PerWebSearch: new(1.0)}
-	if _, err := r.usage().UpdatePrices(r.ctx(), &pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{price}}); status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("got %v, want a refusal of the price", err)
-	}
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
@@ -158,14 +157,6 @@ func newPriceLoadCommand(p *cli.Program) *cobra.Command {
 			}
 			for _, warning := range file.Warnings() {
 				fmt.Fprintf(c.Stderr, "warning: %s\n", render.Sanitize(warning))
-			}
-			err = updatePrices(ctx, c, file.Request)
-			if cli.ReasonOf(status.Convert(err)) != "FEATURE_LEVEL" {
-				return err
-			}
-			c.PrintWarnings([]string{"the prices of web searches are left out; load the file again after: memory-graph cluster finalize"})
-			for _, price := range file.Request.Prices {
-				price.PerWebSearch = nil
 			}
 			return updatePrices(ctx, c, file.Request)
 		},

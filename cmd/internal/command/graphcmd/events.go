@@ -53,11 +53,10 @@ as 7d.`,
 			if err != nil {
 				return err
 			}
-			read := pastEvents
 			if f.follow {
-				read = follow
+				return follow(ctx, c, req)
 			}
-			return withAllEventTypes(c, func() error { return read(ctx, c, req) })
+			return pastEvents(ctx, c, req)
 		},
 	})
 }
@@ -116,7 +115,14 @@ func openPast(ctx context.Context, c *cli.Call, req *eventQuery) (grpc.ServerStr
 	return openEvents(ctx, c, all)
 }
 
+// openEvents asks for all types of events unless req names some, because the server sends some types only by name.
 func openEvents(ctx context.Context, c *cli.Call, req *pb.StreamEventsRequest) (grpc.ServerStreamingClient[pb.Event], metadata.MD, error) {
+	if len(req.EventTypes) == 0 {
+		req = proto.CloneOf(req)
+		for _, number := range slices.Sorted(maps.Keys(pb.EventType_name))[1:] { // the first is UNSPECIFIED
+			req.EventTypes = append(req.EventTypes, pb.EventType(number))
+		}
+	}
 	stream, err := c.Graph.StreamEvents(ctx, req)
 	if err != nil {
 		return nil, nil, err

@@ -20,7 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// level is the feature level from which marks are stored.
+// level is the feature level from which marks are stored. Only the replay of erasures on an older backup meets a lower one.
 const level = 8
 
 // marksPerNode keeps a node at about 5 kB, because each lookup that finds a mark decodes its node.
@@ -43,9 +43,6 @@ const (
 func (c Cause) key(st *txn.Snapshot, mark []byte) []byte {
 	return st.Digester().Sum("removal mark", string(c), string(mark[:recorded.MarkBytes]))[:graph.LookupKeyBytes]
 }
-
-// IsAvailable reports whether the cluster's feature level allows marks.
-func IsAvailable(st *txn.Snapshot) bool { return st.System().FeatureLevel >= level }
 
 // Any reports whether the tenant has a mark.
 func Any(st *txn.Snapshot) (bool, error) {
@@ -79,7 +76,7 @@ func timeOf(d *txn.Draft, key []byte) time.Time {
 // Writes returns the writes that store marks with a time. It leaves out those that have this or a later time already, and
 // returns nothing below feature level 8.
 func (c Cause) Writes(st *txn.Snapshot, marks [][]byte, at time.Time) (writes []*logpb.RecordWrite, _ error) {
-	if !IsAvailable(st) {
+	if st.System().FeatureLevel < level {
 		return nil, nil
 	}
 	d := st.Draft()

@@ -402,9 +402,7 @@ func (w *callWriter) describeCall(modelCall *pb.ModelCall, c *request.Prepared) 
 	modelCall.ServiceTier = cmp.Or(modelCall.ServiceTier, c.ServiceTier)
 	modelCall.Host = message.Host(modelCall.Host, c.Host)
 	modelCall.HourCacheTokens = max(modelCall.HourCacheTokens, c.HourWrites)
-	if w.draft.HasLevel(txn.Level8) {
-		modelCall.WebSearches = max(modelCall.WebSearches, message.BilledSearches(c.Model, c.WebSearches, c.Reply))
-	}
+	modelCall.WebSearches = max(modelCall.WebSearches, message.BilledSearches(c.Model, c.WebSearches, c.Reply))
 }
 
 // labelCall adds the labels, the managed prompt and the requested model of a report, and reports whether plugins must

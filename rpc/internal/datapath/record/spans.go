@@ -123,7 +123,7 @@ func newSpan(d *txn.Draft, session *txn.Session, notes *request.Notes, s *reques
 		n.Recording.Span = withoutTexts(s.StoredSpan)
 	}
 	n.Recording.Span.Service = new(s.Sender.Service)
-	n.Recording.Span.TraceEvent = s.SpanId == stored.LangfuseRootPrefix+s.TraceId && d.HasLevel(txn.Level8)
+	n.Recording.Span.TraceEvent = s.SpanId == stored.LangfuseRootPrefix+s.TraceId
 	if erased.IsLateRoot(d, s) {
 		n.Recording.Span = cleared(n.Recording.Span)
 		return n

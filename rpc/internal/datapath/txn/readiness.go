@@ -11,7 +11,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
@@ -48,15 +47,9 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 
 // levelOf returns the lowest feature level that serves data and can store a node. Each field that a level above
 // [fsm.ServingLevel] adds to a node needs a case here.
-func levelOf(n *pb.Node) uint32 {
-	if stored.Call(n).GetWebSearches() != 0 || stored.Span(n).GetTraceEvent() {
-		return Level8
-	}
+func levelOf(_ *pb.Node) uint32 {
 	return fsm.ServingLevel
 }
-
-// Level8 is the feature level that adds the web searches of a call, their price, and the mark of a trace's event.
-const Level8 = 8
 
 // Level9 is the feature level of release 0.11.0. What it adds is listed in fsm/testdata/levels/9.txt.
 const Level9 = 9

@@ -25,8 +25,8 @@ func (e *Engine) CheckServingLevel() error {
 		return nil
 	}
 	err := fmt.Errorf("%w: it is at feature level %d, and this release serves data from level %d; "+
-		"upgrade every member to 0.9.0 or later, and start or remove those that are down; "+
-		"the level then rises by itself, or with `memory-graph cluster finalize` if the leader runs 0.9.0",
+		"upgrade every member to 0.10.0 or later, and start or remove those that are down; "+
+		"the level then rises by itself, or with `memory-graph cluster finalize` if the leader runs 0.10.0",
 		ErrUpgradeIncomplete, sys.FeatureLevel, fsm.ServingLevel)
 	return &MetadataError{Err: err, Metadata: map[string]string{"not_proposed": "true"}}
 }

@@ -156,7 +156,7 @@ func (g Graph) WithPage(ctx context.Context, due []archival.Due) context.Context
 	return usage.WithFoldPage(ctx, archival.Going(due))
 }
 
-// MarkExpiring remembers that sessions are about to expire. Below feature level 8 it does nothing.
+// MarkExpiring remembers that sessions are about to expire.
 func (g Graph) MarkExpiring(ctx context.Context, sessionIDs []string) error {
 	return lasting.Expired.MarkSessions(ctx, g.engine, sessionIDs)
 }

@@ -42,10 +42,6 @@ func (a *Service) planFinish(ctx context.Context, req *pb.EraseRequest, isDryRun
 		return nil, graph.Invalidf("finish", "must be the only field")
 	case d.KeepAll && d.EraseAll:
 		return nil, graph.Invalidf("finish.keep_all", "must be false with erase_all")
-	case !isDryRun:
-		if err := a.Engine.RequireLevel(ctx, listLevel, "finishing an erasure"); err != nil {
-			return nil, err
-		}
 	}
 	st, err := a.Engine.BeginRead(ctx)
 	if err != nil {
@@ -104,7 +100,7 @@ func listToDecide(st *txn.Snapshot, name string, isDryRun bool) (list, error) {
 	}
 	lists, err := storedLists(st.Graph)
 	l := listIn(lists[name])
-	if len(l) == 0 && at >= 0 { // it ended below listLevel
+	if len(l) == 0 && at >= 0 { // it ended below feature level 8, which stored no lists
 		l.addDraft(erasure.DraftOf(all[at]))
 	}
 	return l, err

@@ -15,7 +15,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -113,13 +112,9 @@ func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, 
 		return nil, err
 	}
 	err := engine.MarkErased(ctx, tenant, marksIn(slices.Concat(p.draft.CallDigests, p.draft.LateDigests)))
-	var refusal *graph.Error
-	isRefused := errors.As(err, &refusal) // the tenant is suspended, or has too many idempotency keys
-	if err != nil && !isRefused {
+	// A tenant that is suspended, or has too many idempotency keys, refuses. The lasting marks then stop a retried call.
+	if _, isRefused := errors.AsType[*graph.Error](err); err != nil && !isRefused {
 		return nil, err
-	}
-	if isRefused && !lasting.IsAvailable(st) {
-		e.service.Logger.Warn("a retry of an erased call may be stored again", "erasure", of.Name, "error", err)
 	}
 	if err := e.remover().keepPlannedMarks(ctx, p); err != nil {
 		return nil, err

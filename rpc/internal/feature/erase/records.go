@@ -89,7 +89,7 @@ func (a remover) deleteOwned(ctx context.Context, of *logpb.Erasure, s *ownershi
 }
 
 func (a remover) proposeRemoval(ctx context.Context, st *txn.Snapshot, removal *memory.Removal) error {
-	removal.Erases = st.System().FeatureLevel >= graph.OptInEventsLevel
+	removal.Erases = st.System().FeatureLevel >= graph.OptInEventsLevel // the replay on an older backup is below it
 	return a.propose(ctx, st.Tenant, txn.WriteRecords(&removal.WriteRecords))
 }
 

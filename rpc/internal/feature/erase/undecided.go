@@ -19,8 +19,6 @@ import (
 )
 
 const (
-	// listLevel is the feature level that stores lists. Below it, an erasure has only the lists of its receipt.
-	listLevel = 8
 	// entriesPerNode bounds one stored part of a list.
 	entriesPerNode = 1000
 	// incomplete is the state of an erasure that has ended, and whose list is not decided.
@@ -104,11 +102,11 @@ func holderOf(v graph.View, r *pb.UndecidedRecord) (stored.Node, error) {
 
 // storeList adds to the stored list of an erasure the entries that it lacks. A tenant that is being deleted needs none.
 func (a remover) storeList(ctx context.Context, of *logpb.Erasure, l list) error {
-	st := a.open(ctx, of)
-	defer st.Close()
-	if len(l) == 0 || st.System().FeatureLevel < listLevel {
+	if len(l) == 0 {
 		return nil
 	}
+	st := a.open(ctx, of)
+	defer st.Close()
 	if ends, err := isBeingDeleted(st); err != nil || ends {
 		return err
 	}

@@ -29,8 +29,6 @@ const (
 	// JobName is the name of the leader's job.
 	JobName  = "evaluation"
 	maxRules = 20
-	// newJudgesLevel keeps a rule with a check or a judge of sessions from a leader that could not run it.
-	newJudgesLevel = 8
 )
 
 // Service implements the calls of ScoreService that concern rules.
@@ -61,7 +59,7 @@ func (s *Service) SetRule(ctx context.Context, req *pb.ScoreRule) (*pb.ScoreRule
 	if err != nil {
 		return nil, err
 	}
-	if err := s.admit(t, kind, ruleOf(n)); err != nil {
+	if err := s.admit(kind, ruleOf(n)); err != nil {
 		return nil, err
 	}
 	result, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) { return planRule(txn.NewDraft(t, snap), proto.CloneOf(n)) })
@@ -72,12 +70,7 @@ func (s *Service) SetRule(ctx context.Context, req *pb.ScoreRule) (*pb.ScoreRule
 }
 
 // admit refuses a rule that this cluster cannot run. It removes the model from the rule of a check.
-func (s *Service) admit(t *txn.Txn, kind evaluate.Kind, rule *pb.StoredScoreRule) error {
-	if kind != evaluate.OfAnswers {
-		if err := t.RequireLevel(newJudgesLevel, "a rule with a check or a judge of conversations"); err != nil {
-			return err
-		}
-	}
+func (s *Service) admit(kind evaluate.Kind, rule *pb.StoredScoreRule) error {
 	if kind == evaluate.Check {
 		rule.Model = ""
 		return nil

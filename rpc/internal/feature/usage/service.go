@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -31,7 +30,6 @@ type Graph interface {
 	OpenDerived(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
 	TimeRead() func()
 	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
-	RequireLevel(ctx context.Context, level uint32, action string) error
 }
 
 // Service implements UsageService.
@@ -172,11 +170,6 @@ func (u *Service) UpdatePrices(ctx context.Context, req *pb.UpdatePricesRequest)
 	update, err := prices.Update(req)
 	if err != nil {
 		return nil, err
-	}
-	if slices.ContainsFunc(update.Prices, func(p *pb.ModelPrice) bool { return p.PerWebSearch != nil }) {
-		if err := u.Graph.RequireLevel(ctx, txn.Level8, "a price for web searches"); err != nil {
-			return nil, err
-		}
 	}
 	command := &logpb.Command{Operation: &logpb.Command_UpdatePrices{UpdatePrices: update}}
 	if _, err := u.Graph.ProposeInternal(ctx, txn.TenantOf(ctx), command); err != nil {

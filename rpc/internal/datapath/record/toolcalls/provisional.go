@@ -152,7 +152,7 @@ func (w Writer) markLoneSpan(e *request.Execution, tool *pb.Node) {
 	if isUnplaced && w.showsNoCaller(e, span) && d.Newest(recorded.TraceKey(e.TraceID)) == nil {
 		name = e.Name
 	}
-	if stored.LoneTool(span) == name || !d.HasLevel(txn.Level8) {
+	if stored.LoneTool(span) == name {
 		return
 	}
 	if d.Session(span.SessionId) != nil && d.Edit(span) != nil {
