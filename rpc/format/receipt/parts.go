@@ -35,6 +35,8 @@ type Sharing struct {
 	Undecided int64 `json:"undecided,omitempty"`
 	// Unsearched counts the messages and archives that the search for quotes left out.
 	Unsearched int64 `json:"unsearched,omitempty"`
+	// SearchSkipped is true if the search for quotes was given up, because it kept ending the leader.
+	SearchSkipped bool `json:"search_skipped,omitempty"`
 	Decision
 }
 
