@@ -1,6 +1,9 @@
 package receipt
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Marks identify erased records that an older backup may hold in another session, or without the subject. Each list of
 // digests is a concatenation of 8 bytes for each.
@@ -40,6 +43,15 @@ type Sharing struct {
 	Decision
 }
 
+// AtLevel8 returns a copy without the fields of later feature levels.
+func (s Sharing) AtLevel8() Sharing {
+	s.ToReview = slices.Clone(s.ToReview)
+	for i := range s.ToReview {
+		s.ToReview[i].Cause = ""
+	}
+	return s
+}
+
 // A Decision is what an operator decided about the list of an incomplete erasure.
 type Decision struct {
 	// Finishes is the id of that erasure.
@@ -57,6 +69,8 @@ type KeptRecord struct {
 	ID     string `json:"id"`
 	Kind   string `json:"kind"`
 	Reason string `json:"reason"`
+	// Cause is stored from feature level 9 on. Read it with IsQuote and IsUnread.
+	Cause Cause `json:"cause,omitempty"`
 	// Session is the session of a call or a span.
 	Session string `json:"session,omitempty"`
 	// Shared is true if it is known to hold the words of others too.

@@ -104,10 +104,10 @@ func (f historyFinder) subjectsHistories() map[string]history {
 		users := f.usersOfItem(n)
 		h := histories[key]
 		// Once the sessions are gone, the items alone cannot show that nobody shared them.
-		namesSubject := !f.InBackup && f.isNamed(nil, users...)
+		namesSubject := !f.InfersNoOwner && f.isNamed(nil, users...)
 		h.ofSubject = h.ofSubject || namesSubject
 		namesOther := len(users) > 0 && !slices.ContainsFunc(users, f.identifies)
-		h.ofOthers = h.ofOthers || namesOther || f.Kept[n.Id]
+		h.ofOthers = h.ofOthers || namesOther || f.Shared[n.Id]
 		histories[key] = h
 	}
 	if len(histories) == 0 {

@@ -32,8 +32,8 @@ type Subject struct {
 	IsIn func(metadata map[string]string, digests []string) bool
 	// Marks has the marks of calls, traces and records that are known to be the subject's.
 	Marks map[string]bool
-	// Kept has the ids of the store items and history items that are known to be shared.
-	Kept map[string]bool
+	// Shared has the ids of the store items and history items that are known to be shared.
+	Shared map[string]bool
 	// Tasks are known to have been given the subject's words.
 	Tasks []*pb.DatasetRunItem
 	// Until, if not 0, is the last revision at which a record that names the subject is theirs.
@@ -41,11 +41,12 @@ type Subject struct {
 	// IncludeShared takes every store item that the subject's runs wrote.
 	IncludeShared bool
 	// Confirmed has the listed calls and spans that an operator has decided to erase, by session, and under "" such records
-	// outside sessions. Spared has the ids of those that the operator keeps. They get no finding.
+	// outside sessions. Kept has the ids of those that the operator keeps. They get no finding.
 	Confirmed map[string][]string
-	Spared    map[string]bool
-	// InBackup leaves out anonymous sessions, which may have gained another user since.
-	InBackup bool
+	Kept      map[string]bool
+	// InfersNoOwner takes no record merely because it shows no other user, such as an anonymous session in the subject's
+	// trace. In a backup it may have gained one since, and an operator who decides a list has not seen it.
+	InfersNoOwner bool
 	// ReadArchive, if not nil, visits the nodes of an archived session.
 	ReadArchive func(*logpb.ArchiveState, func(*pb.Node)) error
 	// Matcher, if not nil, counts the records that cannot be compared with the subject.
@@ -141,11 +142,16 @@ type Findings struct {
 	// Source is the source of the search. It is valid while its snapshot is open.
 	Source *Source
 
+	// linked counts the findings of [Find]. A [QuoteSearch] appends its own.
+	linked int
 	// archivedTemplates has the ids of the templates in the archives that were read, which may lack their facts.
 	archivedTemplates []string
 	// finder is the search that made the findings.
 	finder *finder
 }
+
+// Quotes returns the findings that a [QuoteSearch] has added.
+func (f *Findings) Quotes() []*Finding { return f.All[f.linked:] }
 
 // Exported yields the records of some types that the subject's export has, oldest first within each type. The snapshot
 // must still be open.
@@ -254,6 +260,7 @@ func Find(st *txn.Snapshot, s Subject) (_ *Findings, err error) {
 	f.leftovers.listBesideHistories()
 	f.keepDocuments()
 	f.LateMarks = slices.Concat(f.LateMarks, f.nodeMarks, f.memoryMarks(), f.turnMarks)
+	f.linked = len(f.All)
 	return &f.Findings, f.err
 }
 
@@ -280,7 +287,7 @@ func (f *finder) each(nodes iter.Seq2[stored.Node, error]) iter.Seq[stored.Node]
 
 // add records a finding. It replaces an earlier finding about the same record, unless the earlier action is Erase.
 func (f *finder) add(found Finding) {
-	if f.Spared[found.ID] {
+	if f.Kept[found.ID] {
 		return
 	}
 	rec, _, err := f.st.Graph.NodeByID(found.ID)

@@ -11,12 +11,13 @@ import (
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 // QuoteReason begins the reason of each finding that [QuoteSearch] adds.
-const QuoteReason = "quotes the subject"
+const QuoteReason = receipt.QuoteReason
 
 const besideQuoteReason = QuoteReason + " elsewhere in its trace"
 

@@ -23,7 +23,7 @@ func (f *finder) searchRecords() {
 		unmatched = f.Matcher.Unmatched
 	}
 	for n := range f.ownRecords {
-		if !f.erases(n.Id) && !f.Spared[n.Id] {
+		if !f.erases(n.Id) && !f.Kept[n.Id] {
 			f.decide(n)
 		}
 		if stored.KindOf(n.Type).CopiedToCalls {
@@ -71,7 +71,7 @@ func (f *finder) decide(n stored.Node) {
 		found.Mixed = f.ByID[found.SourceID] != nil && f.ByID[found.SourceID].Mixed
 	case source < 0 && !f.isDerived(n, o) || f.isOfOthersSpan(n.Node, o):
 		return
-	case stored.IsStoreItem(n.Node) && (f.Kept[n.Id] || f.isShared(n.Node)):
+	case stored.IsStoreItem(n.Node) && (f.Shared[n.Id] || f.isShared(n.Node)):
 		found.Reason = "a run of the subject wrote this store item, but others wrote or read it too"
 		found.Mixed = true
 		if !f.IncludeShared {

@@ -151,7 +151,7 @@ func (f *finder) addSession(s *session, reason, sourceID string) {
 func (f *finder) addDerivedSession(s *session, reason, sourceID string) {
 	if s.archive.GetHold() != nil {
 		f.review(s, reason+", but is under a legal hold")
-	} else if !f.erases(s.id) && !f.Spared[s.id] {
+	} else if !f.erases(s.id) && !f.Kept[s.id] {
 		f.addSession(s, reason, sourceID)
 	}
 }
@@ -278,7 +278,7 @@ func (f *finder) addSessionsOfTrace(members []recorded.Member) {
 		switch {
 		case s.holdsSharedSpans():
 			f.addDerivedSession(s, sharedSpansReason, "")
-		case isAnonymous && !f.InBackup:
+		case isAnonymous && !f.InfersNoOwner:
 			anonymous = append(anonymous, s)
 		default:
 			alone = false

@@ -185,7 +185,7 @@ func (f *finder) addCopies() {
 		if s.result.ID != "" {
 			found.Reason = "an experiment made it from a dataset item of the subject"
 		}
-		if f.hasOnlyCopies(s) && !f.Spared[id] {
+		if f.hasOnlyCopies(s) && !f.Kept[id] {
 			f.addDerivedSession(s, found.Reason, found.SourceID)
 			f.ByID[id].Mixed = found.Mixed
 			continue

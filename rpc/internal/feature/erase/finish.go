@@ -3,7 +3,6 @@ package erase
 // This file plans the erasure that finishes an incomplete one: it applies an operator's decision to the list.
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -70,7 +69,7 @@ func (a *Service) planFinish(ctx context.Context, req *pb.EraseRequest, isDryRun
 		return nil, err
 	}
 	if p.isEmpty() { // the decision needs a receipt too
-		p.Memories = 1
+		p.addPlaceholder()
 	}
 	return p, nil
 }
@@ -161,7 +160,7 @@ func statedIn(d *pb.ErasureDecision, l list) (map[string]bool, error) {
 }
 
 // addVerdicts puts the verdicts into the draft. The records beyond maxDecided go into the list of this erasure.
-func (p *erasurePlan) addVerdicts(st *txn.Snapshot, isDryRun bool) (err error) {
+func (p *erasurePlan) addVerdicts(st *txn.Snapshot, isDryRun bool) error {
 	p.draft.Confirmed = map[string][]string{}
 	p.deferred = list{}
 	erased := 0
@@ -185,14 +184,16 @@ func (p *erasurePlan) addVerdicts(st *txn.Snapshot, isDryRun bool) (err error) {
 		case refusal != nil:
 			p.verdicts[i].refusal = refusal
 		case v.Id == v.holder.GetSession().GetId():
-			err = cmp.Or(err, p.add(st, v.holder.Record.Position))
+			if err := p.add(st, v.holder.Record.Position); err != nil {
+				return err
+			}
 		default:
 			sessionID := v.holder.GetSession().GetId()
 			p.draft.Confirmed[sessionID] = append(p.draft.Confirmed[sessionID], v.Id)
 			p.addRevision(v.holder.Record.Created)
 		}
 	}
-	return err
+	return nil
 }
 
 // refusalOf returns why an erasure cannot remove a listed record, or nil.

@@ -39,7 +39,7 @@ func (a remover) keepMarks(ctx context.Context, t graph.Tenant, marks [][]byte, 
 // keepPlannedMarks stores the marks of a plan, including those that do not fit into its receipt. A replay is left to
 // keepReplayedMarks, because it begins later than the erasure that it repeats.
 func (a remover) keepPlannedMarks(ctx context.Context, p *erasurePlan) error {
-	if p.draft.DeletedRevision != 0 {
+	if p.draft.Kind() == erasure.Replay {
 		return nil
 	}
 	marks := slices.Concat(allMarks(p.draft.Marks), p.findings.CallMarks, p.findings.LateMarks)

@@ -4,7 +4,6 @@ package erase
 // these ids for 24 hours, and a replay finds by them the records that a backup holds in another place.
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -75,26 +74,26 @@ func (p *erasurePlan) addMarks() {
 	}
 }
 
-// Resolve completes an erasure before its first deletion, and returns nil if that is done already. It adds the records
-// that only archives show and the records written since the request, and stores the marks. If the vault does not return
-// an archive, the erasure stays unresolved, and [Graph.AwaitsArchives] reports it.
+// Resolve completes an erasure before its first deletion. It adds the records that only archives show and the records
+// written since the request, and stores the marks. If the vault does not return an archive, the erasure stays unresolved,
+// and awaits it.
 func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, error) {
 	engine := e.service.Engine
 	tenant := graph.Tenant(of.OfTenant)
-	p := &erasurePlan{Erasure: proto.CloneOf(of), draft: erasure.DraftOf(of)}
-	if p.draft.Resolved || of.WholeTenant {
-		return nil, nil
-	}
 	ctx = txn.ForTenant(ctx, tenant)
 	snap := e.service.Machine.Store().Snapshot()
 	defer snap.Close()
 	st := txn.NewSnapshot(ctx, snap, tenant)
+	p := storedPlan(st, of)
 	earlier := p.draft
-	resumes := awaitsArchives(earlier)
+	resumes := earlier.AwaitsArchives()
 	reads := &archiveReads{service: e.service, isBrief: !resumes}
 	s := subjectOf(of, p.draft)
 	s.ReadArchive = reads.reader(ctx)
-	if err := cmp.Or(p.addOwned(st, s), ctx.Err()); err != nil {
+	if err := p.addOwned(st, s); err != nil {
+		return nil, err
+	}
+	if err := ctx.Err(); err != nil { // the reads of archives have failed for that reason
 		return nil, err
 	}
 	if !resumes && earlier.SearchAgain && reads.outage == nil { // the vault has returned since the search
@@ -104,7 +103,10 @@ func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, 
 		return next, nil
 	}
 	if resumes {
-		if err := cmp.Or(reads.outage, p.resume(st, of, earlier)); err != nil {
+		if reads.outage != nil {
+			return nil, reads.outage
+		}
+		if err := p.resume(st, of, earlier); err != nil {
 			return nil, err
 		}
 	}
@@ -123,9 +125,8 @@ func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, 
 		return nil, err
 	}
 	p.draft.Resolved = true
-	reads.addTo(&p.draft)
-	p.draft.Store(p.Erasure)
-	return p.Erasure, nil
+	p.addFailedReads(reads)
+	return p.record(), nil
 }
 
 // wasMerged reports whether a session without a key was merged into an erased one. All its calls must be erased, and a

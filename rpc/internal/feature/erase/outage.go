@@ -25,16 +25,10 @@ import (
 const (
 	// briefReadTimeout is how long the first attempt to read an archive may delay the deletion of live sessions.
 	briefReadTimeout = 2 * time.Second
-	// unreadReason marks the entries of a draft's review list that are sessions whose archives it waits for. They are not
-	// counted, and no final receipt has them.
-	unreadReason = "the erasure waits for its archive"
-	// maxUnread bounds those entries, which must fit between maxListBytes and the limit of a receipt.
+	// maxUnread bounds the entries of a draft's review list that stand for unread archives. They must fit between
+	// maxListBytes and the limit of a receipt.
 	maxUnread = 500
 )
-
-func isUnread(r receipt.KeptRecord) bool { return r.Reason == unreadReason }
-
-func awaitsArchives(d erasure.Draft) bool { return slices.ContainsFunc(d.ToReview, isUnread) }
 
 // archiveReads reads the archives of one search, and tells an outage from a loss. After an outage it reads no more.
 type archiveReads struct {
@@ -42,7 +36,7 @@ type archiveReads struct {
 	isBrief bool
 	// outage is the failure that a retry may not have, and unread lists the sessions that it affects.
 	outage error
-	unread []receipt.KeptRecord
+	unread []string
 	// anyLost is true if an archive will never be read.
 	anyLost bool
 }
@@ -55,7 +49,7 @@ func (r *archiveReads) reader(ctx context.Context) func(*logpb.ArchiveState, fun
 			}
 		}
 		if len(r.unread) < maxUnread {
-			r.unread = append(r.unread, receipt.KeptRecord{ID: state.SessionId, Kind: "session", Reason: unreadReason})
+			r.unread = append(r.unread, state.SessionId)
 		}
 		return r.outage
 	}
@@ -88,13 +82,18 @@ func (a *Service) outageOf(ctx context.Context, err error) error {
 	return archiver.CheckLost(ctx, err)
 }
 
-// addTo records the failed reads in a draft.
-func (r *archiveReads) addTo(d *erasure.Draft) {
-	d.DigestsIncomplete = d.DigestsIncomplete || r.anyLost
-	if r.outage != nil {
-		d.Resolved = false
-		d.ToReview = append(r.unread, d.ToReview...)
+// addFailedReads records the failed reads of archives in the draft.
+func (p *erasurePlan) addFailedReads(reads *archiveReads) {
+	p.draft.DigestsIncomplete = p.draft.DigestsIncomplete || reads.anyLost
+	if reads.outage == nil {
+		return
 	}
+	var unread []receipt.KeptRecord
+	for _, id := range reads.unread {
+		unread = append(unread, p.withCause(receipt.KeptRecord{ID: id, Kind: "session", Reason: receipt.UnreadReason}, receipt.Unread))
+	}
+	p.draft.Resolved = false
+	p.draft.ToReview = append(unread, p.draft.ToReview...)
 }
 
 // resume completes a plan that has waited for archives with its earlier state, whose records may be deleted by now.
@@ -106,15 +105,14 @@ func (p *erasurePlan) resume(st *txn.Snapshot, before *logpb.Erasure, earlier er
 	listed := list{}
 	listed.addKept(p.toReview, false)
 	for _, r := range earlier.ToReview {
-		if !isUnread(r) {
-			if p.findings.ByID[r.ID] == nil && listed[r.ID] == nil && !isQuote(r) {
+		if !r.IsUnread() {
+			if p.findings.ByID[r.ID] == nil && listed[r.ID] == nil && !r.IsQuote() {
 				p.addToReview(r)
 			}
 			continue
 		}
-		rec, exists, err := st.Graph.NodeByID(r.ID)
-		state, stateErr := st.Graph.Archive(rec.Position)
-		if err := cmp.Or(err, stateErr); err != nil {
+		exists, state, err := archiveOf(st.Graph, r.ID)
+		if err != nil {
 			return err
 		}
 		wasDeletedUnread := !exists || state.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETING
@@ -135,22 +133,28 @@ func leadsToArchivedTask(findings *ownership.Findings, n stored.Node) bool {
 	})
 }
 
-// AwaitsArchives reports whether an erasure must read archives before it can be resolved.
-func (e Graph) AwaitsArchives(of *logpb.Erasure) bool { return awaitsArchives(erasure.DraftOf(of)) }
+// archiveOf returns whether a session exists, and the state of its archive.
+func archiveOf(v graph.View, sessionID string) (exists bool, _ *logpb.ArchiveState, _ error) {
+	rec, exists, err := v.NodeByID(sessionID)
+	if err != nil || !exists {
+		return false, nil, err
+	}
+	state, err := v.Archive(rec.Position)
+	return true, state, err
+}
 
 // ProbeArchives returns nil once the vault returns the archives that an erasure waits for, or shows that they are lost.
 func (e Graph) ProbeArchives(ctx context.Context, of *logpb.Erasure) error {
 	ctx = txn.ForTenant(ctx, graph.Tenant(of.OfTenant))
 	reads := &archiveReads{service: e.service}
 	for _, r := range erasure.DraftOf(of).ToReview {
-		if !isUnread(r) || reads.outage != nil {
+		if !r.IsUnread() || reads.outage != nil {
 			break
 		}
 		st := e.remover().open(ctx, of)
-		rec, exists, err := st.Graph.NodeByID(r.ID)
-		state, stateErr := st.Graph.Archive(rec.Position)
+		exists, state, err := archiveOf(st.Graph, r.ID)
 		st.Close()
-		if err := cmp.Or(err, stateErr); err != nil {
+		if err != nil {
 			return err
 		}
 		if exists && stored.IsEvicted(state) {
@@ -163,7 +167,7 @@ func (e Graph) ProbeArchives(ctx context.Context, of *logpb.Erasure) error {
 // DeleteLive deletes the sessions and records of an erasure that need no vault. It reports whether it has deleted all:
 // while a session is under a legal hold, that session and the records outside sessions stay.
 func (e Graph) DeleteLive(ctx context.Context, of *logpb.Erasure) (bool, error) {
-	if _, noVault := e.service.Archiver(); of.WholeTenant || noVault != nil && !e.AwaitsArchives(of) {
+	if _, noVault := e.service.Archiver(); of.WholeTenant || noVault != nil && !erasure.DraftOf(of).AwaitsArchives() {
 		return true, nil // no later step can hang
 	}
 	a, tenant := e.remover(), graph.Tenant(of.OfTenant)
@@ -183,5 +187,8 @@ func (e Graph) DeleteLive(ctx context.Context, of *logpb.Erasure) (bool, error) 
 	if anyHeld {
 		return false, nil
 	}
-	return true, cmp.Or(a.eraseRecords(ctx, of), a.erasePending(ctx, tenant, of))
+	if err := a.eraseRecords(ctx, of); err != nil {
+		return false, err
+	}
+	return true, a.erasePending(ctx, tenant, of)
 }

@@ -1,5 +1,11 @@
 package erase
 
+// An erasure must know all that it covers before it deletes anything, because its links go with the deleted records. A plan
+// collects that, in the record and the draft that are stored.
+//
+// For example, the plan for the user Ada has her three sessions, the marks of their calls and the number of her memories. It lists
+// a title call that quotes her. Each later step loads the plan, adds what it finds, and stores it again.
+
 import (
 	"bytes"
 	"cmp"
@@ -10,7 +16,10 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
@@ -23,10 +32,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
 
-// An erasurePlan is a new erasure while its sessions are being selected.
+// causeLevel is the feature level from which a draft has the causes of its entries.
+const causeLevel = 9
+
+// An erasurePlan is an erasure while its records are being selected.
 type erasurePlan struct {
 	*logpb.Erasure
 	draft erasure.Draft
+	// level is the cluster's feature level, which decides what the draft may have.
+	level uint32
 	// marked has the marks of the draft.
 	marked map[string]bool
 	// findings is the result of the last call of addOwned.
@@ -45,10 +59,30 @@ type erasurePlan struct {
 // newErasurePlan returns the plan of an erasure that begins at this state.
 func newErasurePlan(st *txn.Snapshot, name string, t graph.Tenant) *erasurePlan {
 	digest := fsm.Digest(st.System())
-	return &erasurePlan{Erasure: &logpb.Erasure{
+	record := &logpb.Erasure{
 		Name: name, OfTenant: uint32(t), Step: logpb.ErasureStep_ERASURE_STEP_DELETING, Started: time.Now().UnixNano(),
 		DigestBefore: digest[:], BeganAt: uint64(st.Revision),
-	}}
+	}
+	return &erasurePlan{Erasure: record, level: st.System().FeatureLevel}
+}
+
+// storedPlan returns a copy of the plan of a stored erasure.
+func storedPlan(state interface{ System() store.System }, of *logpb.Erasure) *erasurePlan {
+	return &erasurePlan{Erasure: proto.CloneOf(of), draft: erasure.DraftOf(of), level: state.System().FeatureLevel}
+}
+
+// record returns the plan as it is stored.
+func (p *erasurePlan) record() *logpb.Erasure {
+	p.draft.Store(p.Erasure)
+	return p.Erasure
+}
+
+// withCause returns an entry with its cause, if the cluster stores causes.
+func (p *erasurePlan) withCause(r receipt.KeptRecord, cause receipt.Cause) receipt.KeptRecord {
+	if p.level >= causeLevel {
+		r.Cause = cause
+	}
+	return r
 }
 
 func (p *erasurePlan) addSession(st *txn.Snapshot, id string) error {
@@ -74,9 +108,9 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, s ownership.Subject, key, val
 	if err := p.addOwned(st, s); err != nil {
 		return err
 	}
-	if p.isEmpty() && len(s.Marks) > 0 { // the subject has only waiting spans, which count as one record
+	if p.isEmpty() && len(s.Marks) > 0 { // the subject has only waiting spans
 		p.addRevision(st.Revision)
-		p.Memories = 1
+		p.addPlaceholder()
 	}
 	if err := p.findNearMisses(st, s, key, value); err != nil {
 		return err
@@ -95,6 +129,10 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, s ownership.Subject, key, val
 }
 
 func (p *erasurePlan) isEmpty() bool { return len(p.Sessions) == 0 && p.Memories == 0 && !p.AllDeleted }
+
+// addPlaceholder lets a plan be stored although it counts nothing. Apply refuses an erasure without a session or a memory,
+// so the plan counts one memory.
+func (p *erasurePlan) addPlaceholder() { p.Memories = max(p.Memories, 1) }
 
 // addRevision lowers the first revision of the erased data to the creation of a record.
 func (p *erasurePlan) addRevision(created graph.Revision) {

@@ -3,12 +3,8 @@ package erase
 // This file searches for the records that quote the subjects of erasures, before their words are deleted.
 
 import (
-	"cmp"
 	"context"
-	"strings"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
@@ -26,27 +22,20 @@ const (
 	otherArchiveTimeout = 10 * time.Second
 )
 
-func isQuote(r receipt.KeptRecord) bool { return strings.HasPrefix(r.Reason, ownership.QuoteReason) }
-
-// NeedsSearch reports whether an erasure must pass through Search before it is resolved. Only an erasure by subject does,
-// and no replay, which takes the list from the receipt.
-func (Graph) NeedsSearch(of *logpb.Erasure) bool {
-	d := erasure.DraftOf(of)
-	if d.MaskedSubject == nil || d.DeletedRevision != 0 || d.Resolved {
-		return false
-	}
-	return !d.Searched || d.SearchAgain && awaitsArchives(d)
-}
-
 // Search lists the records that quote the subjects of some erasures of one tenant, and returns their next drafts.
 func (e Graph) Search(ctx context.Context, all []*logpb.Erasure) (drafts []erasure.Draft, err error) {
 	ctx = txn.ForTenant(ctx, graph.Tenant(all[0].OfTenant))
 	plans, err := e.searchQuotes(ctx, all)
+	if err != nil {
+		return nil, err
+	}
 	for _, p := range plans {
-		err = cmp.Or(err, e.remover().storeOverflow(ctx, p, erasure.DraftOf(p.Erasure)))
+		if err := e.remover().storeOverflow(ctx, p, erasure.DraftOf(p.Erasure)); err != nil {
+			return nil, err
+		}
 		drafts = append(drafts, p.draft)
 	}
-	return drafts, err
+	return drafts, nil
 }
 
 func (e Graph) searchQuotes(ctx context.Context, all []*logpb.Erasure) (plans []*erasurePlan, err error) {
@@ -56,8 +45,8 @@ func (e Graph) searchQuotes(ctx context.Context, all []*logpb.Erasure) (plans []
 	var reads []*archiveReads
 	var outage error
 	for _, of := range all {
-		p := &erasurePlan{Erasure: proto.CloneOf(of), draft: erasure.DraftOf(of)}
-		r := &archiveReads{service: e.service, isBrief: !awaitsArchives(p.draft), outage: outage}
+		p := storedPlan(st, of)
+		r := &archiveReads{service: e.service, isBrief: !p.draft.AwaitsArchives(), outage: outage}
 		s := subjectOf(of, p.draft)
 		s.ReadArchive = r.reader(ctx)
 		p.findings, err = ownership.Find(st, s)
@@ -73,7 +62,7 @@ func (e Graph) searchQuotes(ctx context.Context, all []*logpb.Erasure) (plans []
 		return nil, err
 	}
 	for i, p := range plans {
-		if awaitsArchives(p.draft) && reads[i].outage != nil {
+		if p.draft.AwaitsArchives() && reads[i].outage != nil {
 			return nil, reads[i].outage
 		}
 		p.addQuotes()
@@ -90,9 +79,9 @@ func (p *erasurePlan) addQuotes() {
 		listed[r.ID] = true
 		p.toReview = append(p.toReview, r)
 	}
-	for _, f := range p.findings.All {
-		if r := keptRecordOf(f); isQuote(r) && !listed[r.ID] {
-			p.addToReview(r)
+	for _, f := range p.findings.Quotes() {
+		if !listed[f.ID] {
+			p.addToReview(p.withCause(keptRecordOf(f), receipt.Quote))
 		}
 	}
 	p.draft.Unsearched = max(p.draft.Unsearched, p.findings.Unsearched)

@@ -18,7 +18,7 @@ import (
 // eraseRacing erases those sessions, and must run after the marks are stored. Each session gets a separate erasure,
 // because the replay of a receipt keeps the sessions that were created after its erasure began.
 func (a *Service) eraseRacing(ctx context.Context, p *erasurePlan) error {
-	if p.draft.MaskedSubject == nil || p.draft.DeletedRevision != 0 { // not by subject, or a replay
+	if !p.draft.IsSubjectRequest() {
 		return nil
 	}
 	tenant := graph.Tenant(p.OfTenant)
@@ -26,10 +26,15 @@ func (a *Service) eraseRacing(ctx context.Context, p *erasurePlan) error {
 	snap := a.Machine.Store().Snapshot()
 	ids, err := p.racingSessions(txn.NewSnapshot(ctx, snap, tenant))
 	snap.Close()
-	for _, id := range ids {
-		err = cmp.Or(err, a.EraseLate(ctx, id))
+	if err != nil {
+		return err
 	}
-	return err
+	for _, id := range ids {
+		if err := a.EraseLate(ctx, id); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // racingSessions returns the subject's sessions that the plan lacks, and that have a report dated before the erasure.

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -37,7 +35,7 @@ func (a remover) open(ctx context.Context, of *logpb.Erasure) *txn.Snapshot {
 // so it searches until it finds none.
 func (a remover) eraseRecords(ctx context.Context, of *logpb.Erasure) error {
 	s := subjectOf(of, erasure.DraftOf(of))
-	s.InBackup = true
+	s.InfersNoOwner = true
 	for before := -1; len(s.Deleted) > before; {
 		before = len(s.Deleted)
 		if err := a.deleteOwned(ctx, of, &s); err != nil {
@@ -57,7 +55,7 @@ func (a remover) deleteOwned(ctx context.Context, of *logpb.Erasure, s *ownershi
 		return err
 	}
 	removal := &memory.Removal{}
-	isWaiting := awaitsArchives(erasure.DraftOf(of))
+	isWaiting := erasure.DraftOf(of).AwaitsArchives()
 	for _, f := range findings.All {
 		if f.Type == stored.SessionType || f.SessionID != "" {
 			continue
@@ -115,17 +113,18 @@ func (a remover) removeName(ctx context.Context, st *txn.Snapshot, n stored.Node
 // other subjects out of the erasure's sessions.
 func (e Graph) EraseParts(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, error) {
 	ctx = txn.ForTenant(ctx, graph.Tenant(of.OfTenant))
-	next, draft := proto.CloneOf(of), erasure.DraftOf(of)
-	s := subjectOf(of, draft)
+	p := storedPlan(e.service.Machine.Store(), of)
+	s := subjectOf(of, p.draft)
 	reads := &archiveReads{service: e.service}
-	if !awaitsArchives(draft) {
+	if !p.draft.AwaitsArchives() {
 		s.ReadArchive = reads.reader(ctx)
 	}
-	err := e.remover().eraseParts(ctx, of, s)
-	draft.HasParts = false
-	reads.addTo(&draft)
-	draft.Store(next)
-	return next, err
+	if err := e.remover().eraseParts(ctx, of, s); err != nil {
+		return nil, err
+	}
+	p.draft.HasParts = false
+	p.addFailedReads(reads)
+	return p.record(), nil
 }
 
 func (a remover) eraseParts(ctx context.Context, of *logpb.Erasure, s ownership.Subject) error {

@@ -87,7 +87,7 @@ func (a remover) replay(ctx context.Context, receipts []receipt.Receipt, before 
 	var pending []*logpb.Erasure
 	replaced := map[string]uint64{}
 	for _, e := range known {
-		if awaitsArchives(erasure.DraftOf(e)) && !byName[e.Name].Finished.IsZero() {
+		if erasure.DraftOf(e).AwaitsArchives() && !byName[e.Name].Finished.IsZero() {
 			replaced[e.Name] = e.Change // only its receipt has the marks from the archives
 			continue
 		}
@@ -303,7 +303,13 @@ func (a remover) eraseTraces(ctx context.Context, t graph.Tenant, of ...*logpb.E
 	began := fsm.Revision(a.machine.Store().System()) // a backup may end before the erasure began
 	for _, e := range of {
 		began = min(began, graph.Revision(e.BeganAt))
-		if err := cmp.Or(a.eraseRecords(ctx, e), a.eraseSystemPrompts(ctx, e), a.erasePending(ctx, t, e)); err != nil {
+		if err := a.eraseRecords(ctx, e); err != nil {
+			return err
+		}
+		if err := a.eraseSystemPrompts(ctx, e); err != nil {
+			return err
+		}
+		if err := a.erasePending(ctx, t, e); err != nil {
 			return err
 		}
 		if err := a.deleteList(ctx, e, erasure.DraftOf(e).Finishes); err != nil {

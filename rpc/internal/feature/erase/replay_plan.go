@@ -4,9 +4,7 @@ package erase
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -47,19 +45,21 @@ func (a remover) plan(ctx context.Context, receipts map[string]receipt.Receipt) 
 	var marksOnly []*logpb.Erasure
 	for _, t := range slices.Sorted(maps.Keys(byTenant)) {
 		st := txn.NewSnapshot(ctx, snap, t)
-		if err := errors.Join(addRestored(st, byTenant[t]), a.addDeleted(st, t, byTenant[t])); err != nil {
+		if err := addRestored(st, byTenant[t]); err != nil {
+			return nil, err
+		}
+		if err := a.addDeleted(st, t, byTenant[t]); err != nil {
 			return nil, err
 		}
 		for _, p := range byTenant[t] {
-			if err := cmp.Or(p.addMerged(st), p.addOwned(st, replayedSubject(p.Erasure, p.draft)), p.addWaiting(st)); err != nil {
+			if err := p.addOthers(st); err != nil {
 				return nil, err
 			}
 			if err := p.addDecision(st, slices.Concat(planned, marksOnly)); err != nil {
 				return nil, err
 			}
 			if !p.isEmpty() {
-				p.draft.Store(p.Erasure)
-				planned = append(planned, p.Erasure)
+				planned = append(planned, p.record())
 				continue
 			}
 			needed, err := p.needsMarks(st)
@@ -67,13 +67,23 @@ func (a remover) plan(ctx context.Context, receipts map[string]receipt.Receipt) 
 				return nil, err
 			}
 			if needed {
-				p.addPlaceholder()
-				p.draft.Store(p.Erasure)
-				marksOnly = append(marksOnly, p.Erasure)
+				p.addPlaceholderSession()
+				marksOnly = append(marksOnly, p.record())
 			}
 		}
 	}
 	return append(planned, marksOnly...), nil
+}
+
+// addOthers adds what the graph has of an erasure beyond the sessions that the receipt covers.
+func (p replayPlan) addOthers(st *txn.Snapshot) error {
+	if err := p.addMerged(st); err != nil {
+		return err
+	}
+	if err := p.addOwned(st, replayedSubject(p.Erasure, p.draft)); err != nil {
+		return err
+	}
+	return p.addWaiting(st)
 }
 
 // addDecision adds a placeholder to a plan that has nothing to remove, if it finishes an erasure that this graph has
@@ -89,13 +99,13 @@ func (p replayPlan) addDecision(st *txn.Snapshot, planned []*logpb.Erasure) erro
 	lists, err := storedLists(st.Graph)
 	isTarget := func(e *logpb.Erasure) bool { return e.Name == p.draft.Finishes }
 	if lists[p.draft.Finishes] != nil || slices.ContainsFunc(slices.Concat(known, planned), isTarget) {
-		p.Memories = 1
+		p.addPlaceholder()
 	}
 	return err
 }
 
 // needsMarks reports whether an erasure with nothing to remove must still be recorded, so that the worker stores its
-// marks. Such an erasure gets a placeholder: see addPlaceholder.
+// marks. Such an erasure gets a placeholder: see addPlaceholderSession.
 func (p replayPlan) needsMarks(st *txn.Snapshot) (bool, error) {
 	marks := marksIn(slices.Concat(p.draft.CallDigests, p.draft.LateDigests))
 	if p.draft.Resolved || len(marks) == 0 {
@@ -119,13 +129,12 @@ func (p replayPlan) wasImportedAgain(st *txn.Snapshot) (bool, error) {
 	return exists, err
 }
 
-// addPlaceholder makes an empty plan valid, because every erasure must have a session or a memory. The placeholder is
-// the first session of the receipt, which does not exist in this graph, or else a count of one memory.
-func (p replayPlan) addPlaceholder() {
+// addPlaceholderSession is addPlaceholder, but prefers the first session of the receipt, which does not exist in this graph.
+func (p replayPlan) addPlaceholderSession() {
 	if len(p.receipt.Sessions) > 0 {
 		p.Sessions = []*logpb.ErasedSession{{Id: p.receipt.Sessions[0]}}
 	} else {
-		p.Memories = max(p.Memories, 1)
+		p.addPlaceholder()
 	}
 }
 
@@ -150,6 +159,9 @@ func newReplayPlan(st *txn.Snapshot, r receipt.Receipt, t graph.Tenant) replayPl
 	p.draft.Unmatched = r.Unmatched
 	p.draft.Marks = r.Marks
 	p.draft.Sharing = r.Sharing
+	if p.level < causeLevel {
+		p.draft.Sharing = r.AtLevel8()
+	}
 	// The worker stores no marks for a resolved erasure. Once the original marks have expired, new marks would refuse
 	// what the subject has sent since.
 	p.draft.Resolved = time.Since(r.Started) > lasting.RefusalPeriod
@@ -177,7 +189,7 @@ func (p replayPlan) covers(s *pb.Session, created graph.Revision, digests string
 
 func replayedSubject(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
 	s := subjectOf(e, draft)
-	s.InBackup = true
+	s.InfersNoOwner = true
 	return s
 }
 
@@ -194,9 +206,9 @@ func (p replayPlan) addWaiting(st *txn.Snapshot) error {
 	}
 	imported, err := p.wasImportedAgain(st)
 	if imported {
-		p.Memories = max(p.Memories, 1)
-	} else {
 		p.addPlaceholder()
+	} else {
+		p.addPlaceholderSession()
 	}
 	return err
 }
@@ -234,10 +246,15 @@ func (a remover) addDeleted(st *txn.Snapshot, t graph.Tenant, plans []replayPlan
 		}
 	}
 	at, err := a.machine.FormerPositions(t, gone)
+	if err != nil {
+		return err
+	}
 	for _, p := range plans {
 		for _, id := range p.receipt.Sessions {
-			remembered, failed := hasDerivedMemories(st, id)
-			err = cmp.Or(err, failed)
+			remembered, err := hasDerivedMemories(st, id)
+			if err != nil {
+				return err
+			}
 			isInEvents := at[id] != 0
 			isInMemories := gone[id] && remembered
 			if isInEvents || isInMemories {
@@ -246,5 +263,5 @@ func (a remover) addDeleted(st *txn.Snapshot, t graph.Tenant, plans []replayPlan
 			}
 		}
 	}
-	return err
+	return nil
 }

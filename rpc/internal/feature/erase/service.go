@@ -106,12 +106,14 @@ func (a *Service) EraseLate(ctx context.Context, sessionID string) error {
 	if err != nil {
 		return err
 	}
+	if erasure.DraftOf(e).Phase() != erasure.Resolving { // the worker was faster
+		return nil
+	}
 	resolved, err := a.Graph().Resolve(ctx, e)
-	if err != nil || resolved == nil {
+	if err != nil {
 		return err
 	}
-	draft := erasure.DraftOf(resolved)
-	if _, err := a.Graph().Save(ctx, resolved); err != nil || draft.HasParts || !draft.Resolved {
+	if _, err := a.Graph().Save(ctx, resolved); err != nil || erasure.DraftOf(resolved).Phase() != erasure.Deleting {
 		return nil // the worker was faster, or needs the session to find the rest
 	}
 	if err := a.Graph().Delete(ctx, e, e.Sessions[0]); !errors.Is(err, graph.NotFound) {
@@ -133,8 +135,7 @@ func (a *Service) EraseTasks(ctx context.Context, results []*pb.DatasetRunItem) 
 		p.Subject = receipt.Subject(p.Salt, "late results")
 		p.Memories = int64(len(some))
 		p.setTasks(some)
-		p.draft.Store(p.Erasure)
-		if _, err := a.Graph().Save(ctx, p.Erasure); err != nil {
+		if _, err := a.Graph().Save(ctx, p.record()); err != nil {
 			return err
 		}
 	}
@@ -163,11 +164,13 @@ func (a *Service) start(ctx context.Context, req *pb.EraseRequest) (*logpb.Erasu
 	// Only the request finds near misses, and only it knows what a decision has deferred.
 	p.toReview = nil
 	remover := a.Graph().remover()
-	if err := cmp.Or(remover.storeOverflow(ctx, p, erasure.Draft{}), remover.storeList(ctx, p.Erasure, p.deferred)); err != nil {
+	if err := remover.storeOverflow(ctx, p, erasure.Draft{}); err != nil {
 		return nil, err
 	}
-	p.draft.Store(p.Erasure)
-	saved, err := a.Graph().Save(ctx, p.Erasure)
+	if err := remover.storeList(ctx, p.Erasure, p.deferred); err != nil {
+		return nil, err
+	}
+	saved, err := a.Graph().Save(ctx, p.record())
 	if errors.Is(err, graph.Exhausted) {
 		return nil, cmp.Or(remover.deleteList(ctx, p.Erasure, p.Name), err)
 	}

@@ -3,7 +3,6 @@ package erase
 // This file connects an erasure with package ownership: it describes the subject, and takes the findings into the plan.
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -68,12 +67,21 @@ func subjectOf(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
 	var late pb.PutDatasetRunRequest
 	_ = proto.Unmarshal(draft.Tasks, &late) // setTasks encoded it
 	s := ownership.Subject{
-		Marks: markSet(slices.Concat(draft.CallDigests, draft.MemoryDigests)), Kept: map[string]bool{}, Tasks: late.Items,
-		Until: graph.Revision(e.BeganAt), IncludeShared: draft.IncludeShared, InBackup: draft.DeletedRevision != 0 || draft.Finishes != "",
-		Confirmed: draft.Confirmed, Spared: map[string]bool{},
+		Marks:         markSet(slices.Concat(draft.CallDigests, draft.MemoryDigests)),
+		Tasks:         late.Items,
+		Until:         graph.Revision(e.BeganAt),
+		IncludeShared: draft.IncludeShared,
+		Shared:        map[string]bool{},
+		Confirmed:     draft.Confirmed,
+		Kept:          map[string]bool{},
 		IsIn: func(metadata map[string]string, digests []string) bool {
 			return namesSubject(e, &draft, metadata, digests)
 		},
+	}
+	switch draft.Kind() {
+	case erasure.Finish, erasure.Replay:
+		s.InfersNoOwner = true
+	case erasure.Request, erasure.Late:
 	}
 	for _, session := range e.Sessions {
 		s.Sessions = append(s.Sessions, session.Id)
@@ -82,11 +90,11 @@ func subjectOf(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
 			s.IsIn = nil
 		}
 	}
-	for _, kept := range draft.ToReview {
-		s.Kept[kept.ID] = !isQuote(kept)
+	for _, listed := range draft.ToReview {
+		s.Shared[listed.ID] = !listed.IsQuote()
 	}
 	for _, id := range draft.Kept {
-		s.Spared[id] = true
+		s.Kept[id] = true
 	}
 	return s
 }
@@ -127,44 +135,66 @@ func (p *erasurePlan) addOwned(st *txn.Snapshot, s ownership.Subject) (err error
 	p.draft.ToReviewCount = 0
 	var records int64
 	for _, f := range p.findings.All {
-		switch {
-		case planned[f.ID]:
-		case f.Action == ownership.Review:
-			p.addToReview(keptRecordOf(f))
-		case f.Type == stored.SessionType && len(p.Sessions) >= graph.MaxErasedSessions:
-			f.Action, f.Reason = ownership.Review, f.Reason+", but the erasure has too many sessions"
-			p.addToReview(keptRecordOf(f))
-		case f.Type == stored.SessionType:
-			err = cmp.Or(err, p.add(st, f.Position))
-		case f.SessionID != "":
-			p.addRevision(f.Created)
-			p.draft.HasParts = true
-		default:
-			p.addRevision(f.Created)
-			p.addMark(&p.draft.MemoryDigests, maxMemoryMarks, ownership.RecordMark(f.ID))
-			if f.Type != stored.ForgottenType {
-				records++
-			} else if p.isEmpty() { // a tombstone is no memory, but an erasure needs a record
-				p.Memories = 1
-			}
+		if planned[f.ID] {
+			continue
+		}
+		if err := p.addFinding(st, f); err != nil {
+			return err
+		}
+		if isCounted(f) {
+			records++
 			p.Memories = max(p.Memories, records)
 		}
 	}
 	p.keepListed(earlier)
-	err = cmp.Or(err, p.addTemplates(st))
+	if err := p.addTemplates(st); err != nil {
+		return err
+	}
 	p.addMarks()
 	p.fitReceipt()
-	return err
+	return nil
+}
+
+// addFinding adds one record to the plan.
+func (p *erasurePlan) addFinding(st *txn.Snapshot, f *ownership.Finding) error {
+	switch {
+	case f.Action == ownership.Review:
+		p.addToReview(keptRecordOf(f))
+	case f.Type == stored.SessionType && len(p.Sessions) >= graph.MaxErasedSessions:
+		f.Action = ownership.Review
+		f.Reason += ", but the erasure has too many sessions"
+		p.addToReview(keptRecordOf(f))
+	case f.Type == stored.SessionType:
+		return p.add(st, f.Position)
+	case f.SessionID != "":
+		p.addRevision(f.Created)
+		p.draft.HasParts = true
+	default:
+		p.addRevision(f.Created)
+		p.addMark(&p.draft.MemoryDigests, maxMemoryMarks, ownership.RecordMark(f.ID))
+		if p.isEmpty() { // a forgotten memory's mark is not counted, but must be erased
+			p.addPlaceholder()
+		}
+	}
+	return nil
+}
+
+// isCounted reports whether a finding counts among the memories of an erasure, as all erased records outside sessions do.
+func isCounted(f *ownership.Finding) bool {
+	isOutsideSessions := f.SessionID == "" && f.Type != stored.SessionType
+	return isOutsideSessions && f.Action != ownership.Review && f.Type != stored.ForgottenType
 }
 
 // keepListed lists again the earlier entries that the search cannot find: the quotes, and in a replay all that are undecided.
 func (p *erasurePlan) keepListed(earlier []receipt.KeptRecord) {
-	isReplay := p.draft.SourceLineage != "" || p.draft.DeletedRevision != 0
-	keepsAll := isReplay && !p.draft.Decided
+	keepsAll := p.draft.Kind() == erasure.Replay && !p.draft.Decided
 	for _, r := range earlier {
 		session := p.findings.ByID[r.Session]
-		hasFinding := p.findings.ByID[r.ID] != nil || session != nil && session.Action == ownership.Erase
-		if !hasFinding && (isQuote(r) || keepsAll && !isUnread(r)) {
+		goesWithSession := session != nil && session.Action == ownership.Erase
+		if p.findings.ByID[r.ID] != nil || goesWithSession || r.IsUnread() {
+			continue
+		}
+		if r.IsQuote() || keepsAll {
 			p.addToReview(r)
 		}
 	}
@@ -186,17 +216,21 @@ func (p *erasurePlan) addToReview(r receipt.KeptRecord) {
 // later steps know the subject only by its hashes.
 func (p *erasurePlan) findNearMisses(st *txn.Snapshot, s ownership.Subject, key, value string) error {
 	misses, err := ownership.NearMisses(s, p.findings, key, value)
+	if err != nil {
+		return err
+	}
 	p.addNearMisses(misses)
-	for _, spelling := range ownership.Spellings(value) {
-		if err == nil && p.callsWithValue != nil {
-			misses, err = ownership.CallNearMisses(st, p.findings, p.callsWithValue(spelling), key, spelling)
+	if p.callsWithValue != nil {
+		for _, spelling := range ownership.Spellings(value) {
+			misses, err := ownership.CallNearMisses(st, p.findings, p.callsWithValue(spelling), key, spelling)
+			if err != nil {
+				return err
+			}
 			p.addNearMisses(misses)
 		}
 	}
-	if err == nil {
-		misses, err = ownership.UnusedSystemPrompts(st, key, value)
-		p.addNearMisses(misses)
-	}
+	misses, err = ownership.UnusedSystemPrompts(st, key, value)
+	p.addNearMisses(misses)
 	return err
 }
 

@@ -111,7 +111,7 @@ func (a remover) deleteUnused(ctx context.Context, st *txn.Snapshot, f ownership
 func (e Graph) CorrectDraft(ctx context.Context, of *logpb.Erasure) error {
 	st := e.remover().open(ctx, of)
 	defer st.Close()
-	p := &erasurePlan{Erasure: of, draft: erasure.DraftOf(of)}
+	p := storedPlan(st, of)
 	var erased []string
 	var kept []ownership.Finding
 	for _, id := range p.draft.SystemPrompts {

@@ -38,7 +38,7 @@ func (l list) add(r *pb.UndecidedRecord) {
 // addKept adds those entries of a receipt's list that need a decision.
 func (l list) addKept(records []receipt.KeptRecord, areNearMisses bool) {
 	for _, r := range records {
-		if !isUnread(r) && !r.OtherUser {
+		if !r.IsUnread() && !r.OtherUser {
 			l.add(&pb.UndecidedRecord{Id: r.ID, SessionId: r.Session, Kind: r.Kind, Reason: r.Reason, NearMiss: areNearMisses, Shared: r.Shared})
 		}
 	}

@@ -21,19 +21,18 @@ var errSlowVault = errors.New("the vault has not returned an archive yet")
 
 // delete deletes the sessions and everything that refers to them.
 func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
-	awaitsArchives := w.Graph.AwaitsArchives(e)
-	if !awaitsArchives {
-		if w.Graph.NeedsSearch(e) {
-			return w.search(ctx, e)
-		}
-		if next, err := w.Graph.Resolve(ctx, e); next != nil || err != nil {
-			return next, err
-		}
+	phase := DraftOf(e).Phase()
+	if e.WholeTenant { // it has nothing to search or to resolve
+		phase = Deleting
 	}
-	if w.Depot != nil && !e.Ordered {
-		return w.storeRequest(ctx, e, awaitsArchives)
-	}
-	if DraftOf(e).HasParts {
+	switch {
+	case phase == Searching:
+		return w.search(ctx, e)
+	case phase == Resolving:
+		return w.Graph.Resolve(ctx, e)
+	case w.Depot != nil && !e.Ordered:
+		return w.storeRequest(ctx, e)
+	case phase == ErasingParts:
 		return w.Graph.EraseParts(ctx, e)
 	}
 	if !w.liveDeleted[e.Name] {
@@ -43,7 +42,7 @@ func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 		}
 		w.liveDeleted[e.Name] = all
 	}
-	if awaitsArchives {
+	if phase == AwaitingArchives {
 		return w.resume(ctx, e)
 	}
 	if err := w.callVault(ctx, e, errWaits, w.deleteSessions); err != nil {
@@ -67,7 +66,7 @@ func (w *Worker) resume(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 			return nil, err
 		}
 	}
-	if w.Graph.NeedsSearch(e) {
+	if DraftOf(e).NeedsSearch() {
 		return w.search(ctx, e)
 	}
 	delete(w.liveDeleted, e.Name)
@@ -75,10 +74,10 @@ func (w *Worker) resume(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 }
 
 // storeRequest stores the provisional receipt in the backup repository, so that a restore repeats an unfinished erasure.
-func (w *Worker) storeRequest(ctx context.Context, e *logpb.Erasure, awaitsArchives bool) (*logpb.Erasure, error) {
+func (w *Worker) storeRequest(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
 	now := w.Graph.Now()
 	r := receiptOf(e, now)
-	r.DigestsIncomplete = r.DigestsIncomplete || awaitsArchives
+	r.DigestsIncomplete = r.DigestsIncomplete || DraftOf(e).AwaitsArchives()
 	text, err := json.Marshal(r)
 	if err != nil {
 		return nil, err

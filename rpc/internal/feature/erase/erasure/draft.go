@@ -10,7 +10,7 @@ import (
 )
 
 // A Draft holds the facts for a receipt that cannot be derived once the sessions are gone. Until the erasure is done,
-// it is stored unsigned in the record's receipt field. All fields are optional.
+// it is stored unsigned in the record's receipt field. All fields are optional. [Draft.Kind] and [Draft.Phase] interpret its flags.
 type Draft struct {
 	// MaskedSubject and Unmatched are as in [receipt.Receipt], under the same JSON names.
 	MaskedSubject []byte             `json:"masked_subject_sha256,omitempty"`

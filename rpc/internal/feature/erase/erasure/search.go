@@ -53,7 +53,7 @@ func (w *Worker) search(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 // erasure that has waited for the vault searches alone, because its reads may hang.
 func (w *Worker) startSearch(ctx context.Context, e *logpb.Erasure) error {
 	s := &search{vaultCall: vaultCall{done: make(chan struct{})}, erasures: []*logpb.Erasure{proto.CloneOf(e)}}
-	if !w.Graph.AwaitsArchives(e) {
+	if !DraftOf(e).AwaitsArchives() {
 		if w.sharedSearch != nil && !w.sharedSearch.returned() {
 			return errWaits
 		}
@@ -63,7 +63,7 @@ func (w *Worker) startSearch(ctx context.Context, e *logpb.Erasure) error {
 		}
 		for _, other := range all {
 			isCandidate := other.Step == deleting && other.OfTenant == e.OfTenant && other.Name != e.Name && w.searches[other.Name] == nil
-			if isCandidate && w.Graph.NeedsSearch(other) && !w.Graph.AwaitsArchives(other) {
+			if isCandidate && DraftOf(other).Phase() == Searching {
 				s.erasures = append(s.erasures, other)
 			}
 		}

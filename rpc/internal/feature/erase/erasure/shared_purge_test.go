@@ -38,6 +38,7 @@ func (c *slowCluster) Version() uint64 {
 	for i, r := range c.requests {
 		if name := fmt.Sprint(i); c.erasures[name] == nil && time.Since(c.start) >= r.at {
 			c.erasures[name] = &logpb.Erasure{Name: name, Step: deleting, BeganAt: uint64(i)}
+			Draft{Resolved: true}.Store(c.erasures[name])
 			c.index++
 		}
 	}
@@ -54,17 +55,11 @@ func (c *slowCluster) Save(_ context.Context, e *logpb.Erasure) (*logpb.Erasure,
 	return e, nil
 }
 
-func (c *slowCluster) NeedsSearch(*logpb.Erasure) bool { return false }
-
 func (c *slowCluster) Gone(_ context.Context, e *logpb.Erasure) (bool, error) {
 	return time.Since(c.start) >= c.requests[e.BeganAt].gone, nil
 }
 
-func (c *slowCluster) Resolve(context.Context, *logpb.Erasure) (*logpb.Erasure, error) {
-	return nil, nil
-}
 func (c *slowCluster) DeleteLive(context.Context, *logpb.Erasure) (bool, error) { return true, nil }
-func (c *slowCluster) AwaitsArchives(*logpb.Erasure) bool                       { return false }
 func (c *slowCluster) CorrectDraft(context.Context, *logpb.Erasure) error       { return nil }
 func (c *slowCluster) EraseTraces(context.Context, *logpb.Erasure) error        { return nil }
 func (c *slowCluster) Now() State                                               { return State{Index: c.index} }

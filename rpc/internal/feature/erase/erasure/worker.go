@@ -36,15 +36,11 @@ type Graph interface {
 	All() ([]*logpb.Erasure, error)
 	// Save replaces the state of an erasure, and returns the state as stored.
 	Save(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
-	// NeedsSearch reports whether Search has to run before Resolve. Search lists the records that quote the subjects of some
-	// erasures of one tenant, and returns their next drafts.
-	NeedsSearch(*logpb.Erasure) bool
+	// Search lists the records that quote the subjects of some erasures of one tenant, and returns their next drafts.
 	Search(context.Context, []*logpb.Erasure) ([]Draft, error)
-	// Resolve completes an erasure before anything is deleted. It returns the next state of the erasure, or nil if it
-	// has nothing to add.
+	// Resolve completes an erasure before anything is deleted. It returns the next state of the erasure.
 	Resolve(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
-	// AwaitsArchives reports whether Resolve has to be repeated once ProbeArchives succeeds.
-	AwaitsArchives(*logpb.Erasure) bool
+	// ProbeArchives succeeds once Resolve can be repeated for an erasure that awaits archives.
 	ProbeArchives(context.Context, *logpb.Erasure) error
 	// EraseParts erases single calls and spans, which it finds through the sessions of an erasure. It returns the next
 	// state of the erasure.

@@ -1,0 +1,40 @@
+package receipt
+
+import "strings"
+
+// A Cause says why a record is listed, for the program. Most records have none, because an erasure finds them again by their links.
+type Cause string
+
+const (
+	// Quote is a record that only the search for quotes finds.
+	Quote Cause = "quote"
+	// Unread is a session whose archive an erasure waits for. It is not counted, and no final receipt has it.
+	Unread Cause = "unread"
+)
+
+// An entry that is stored below feature level 9 has no cause, and its reason stands for it. These words must not change.
+const (
+	// QuoteReason begins the reason of each [Quote].
+	QuoteReason = "quotes the subject"
+	// UnreadReason is the reason of each [Unread].
+	UnreadReason = "the erasure waits for its archive"
+)
+
+// IsQuote reports whether only the search for quotes finds the record.
+func (r KeptRecord) IsQuote() bool { return r.cause() == Quote }
+
+// IsUnread reports whether the record is a session whose archive an erasure waits for.
+func (r KeptRecord) IsUnread() bool { return r.cause() == Unread }
+
+func (r KeptRecord) cause() Cause {
+	switch {
+	case r.Cause != "":
+		return r.Cause
+	case strings.HasPrefix(r.Reason, QuoteReason):
+		return Quote
+	case r.Reason == UnreadReason:
+		return Unread
+	default:
+		return ""
+	}
+}
