@@ -1352,6 +1352,9 @@ func appendRecording(b []byte, m *v1.Recording) []byte {
 	for _, v := range m.SourceDigests {
 		b = putBytes(putVarint(b, 1322), v)
 	}
+	if v := m.ValueSince; v != 0 {
+		b = putVarint(putVarint(b, 1328), v)
+	}
 	if v := m.Rollover; v != nil {
 		b = putMessage(putVarint(b, 1466), v, appendRollover)
 	}
@@ -1998,6 +2001,12 @@ func appendRecalledPassage(b []byte, m *v1.RecalledPassage) []byte {
 	}
 	if v := m.InBlock; v {
 		b = putBool(putVarint(b, 48), v)
+	}
+	if v := m.Whole; v {
+		b = putBool(putVarint(b, 56), v)
+	}
+	if v := m.ExpiresAt; v != 0 {
+		b = putVarint(putVarint(b, 64), v)
 	}
 	return b
 }
@@ -6392,6 +6401,9 @@ func sizeRecording(s *sizer, m *v1.Recording) (n int) {
 	for _, v := range m.SourceDigests {
 		n += 2 + s.ofBytes(v)
 	}
+	if v := m.ValueSince; v != 0 {
+		n += 2 + s.ofVarint(uint64(v))
+	}
 	if v := m.Rollover; v != nil {
 		n += 2 + delimited(sizeRollover(s, v))
 	}
@@ -6549,6 +6561,8 @@ func decodeRecording(d *decoder, outerEnd int, m *v1.Recording) *v1.Recording {
 			m.Archived = decodeArchivedNode(d, d.enter(), new(v1.ArchivedNode))
 		case 1322:
 			m.SourceDigests = append(m.SourceDigests, d.readBytes())
+		case 1328:
+			m.ValueSince = int64(d.readVarint())
 		case 1466:
 			d.require(m.Rollover == nil)
 			m.Rollover = decodeRollover(d, d.enter(), new(v1.Rollover))
@@ -7757,6 +7771,12 @@ func sizeRecalledPassage(s *sizer, m *v1.RecalledPassage) (n int) {
 	if v := m.InBlock; v {
 		n += 1 + s.ofBool(v)
 	}
+	if v := m.Whole; v {
+		n += 1 + s.ofBool(v)
+	}
+	if v := m.ExpiresAt; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
 	return n
 }
 
@@ -7775,6 +7795,10 @@ func decodeRecalledPassage(d *decoder, outerEnd int, m *v1.RecalledPassage) *v1.
 			m.TextBytes = uint32(d.readVarint())
 		case 48:
 			m.InBlock = d.readBool()
+		case 56:
+			m.Whole = d.readBool()
+		case 64:
+			m.ExpiresAt = int64(d.readVarint())
 		default:
 			d.fail()
 		}

@@ -4628,6 +4628,8 @@ type Recording struct {
 	Archived *ArchivedNode `protobuf:"bytes,160,opt,name=archived,proto3" json:"archived,omitempty"`
 	// Of a memory: digests of the texts of the turns among its sources, for its tombstone.
 	SourceDigests [][]byte `protobuf:"bytes,165,rep,name=source_digests,json=sourceDigests,proto3" json:"source_digests,omitempty"`
+	// Of a memory whose last put did not change its value: since when it has had that value, in Unix nanoseconds.
+	ValueSince int64 `protobuf:"varint,166,opt,name=value_since,json=valueSince,proto3" json:"value_since,omitempty"`
 	// Of a session that was created under a per-call retention policy.
 	Rollover *Rollover `protobuf:"bytes,183,opt,name=rollover,proto3" json:"rollover,omitempty"`
 	// The record was sent again after its session had expired. The daily totals count it, so usage leaves this copy out.
@@ -5091,6 +5093,13 @@ func (x *Recording) GetSourceDigests() [][]byte {
 	return nil
 }
 
+func (x *Recording) GetValueSince() int64 {
+	if x != nil {
+		return x.ValueSince
+	}
+	return 0
+}
+
 func (x *Recording) GetRollover() *Rollover {
 	if x != nil {
 		return x.Rollover
@@ -5305,7 +5314,11 @@ type RecalledPassage struct {
 	End       uint32 `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`
 	TextBytes uint32 `protobuf:"varint,5,opt,name=text_bytes,json=textBytes,proto3" json:"text_bytes,omitempty"`
 	// The passage is in a block that Recall returned.
-	InBlock       bool `protobuf:"varint,6,opt,name=in_block,json=inBlock,proto3" json:"in_block,omitempty"`
+	InBlock bool `protobuf:"varint,6,opt,name=in_block,json=inBlock,proto3" json:"in_block,omitempty"`
+	// The passage is in no block, and is the memory's whole value.
+	Whole bool `protobuf:"varint,7,opt,name=whole,proto3" json:"whole,omitempty"`
+	// Of a memory: its expiry when the message was stored, in Unix nanoseconds; 0 if it had none.
+	ExpiresAt     int64 `protobuf:"varint,8,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5380,6 +5393,20 @@ func (x *RecalledPassage) GetInBlock() bool {
 		return x.InBlock
 	}
 	return false
+}
+
+func (x *RecalledPassage) GetWhole() bool {
+	if x != nil {
+		return x.Whole
+	}
+	return false
+}
+
+func (x *RecalledPassage) GetExpiresAt() int64 {
+	if x != nil {
+		return x.ExpiresAt
+	}
+	return 0
 }
 
 // StoredSpan is a span as it is kept. A span without an attribute of an AI convention has only ids, name, times and status.
@@ -9638,7 +9665,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\a \x01(\x03R\x11requestsPerSecond\"4\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\x86\x17\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xa8\x17\n" +
 	"\tRecording\x12\x1a\n" +
 	"\bunstated\x18\x01 \x03(\tR\bunstated\x12\x18\n" +
 	"\achanged\x18\x02 \x03(\tR\achanged\x12\x18\n" +
@@ -9705,7 +9732,9 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\rremoval_marks\x18\x9e\x01 \x01(\v2!.llm.memory.graph.v1.RemovalMarksH\x00R\fremovalMarks\x12=\n" +
 	"\townership\x18\x9f\x01 \x01(\v2\x1e.llm.memory.graph.v1.OwnershipR\townership\x12>\n" +
 	"\barchived\x18\xa0\x01 \x01(\v2!.llm.memory.graph.v1.ArchivedNodeR\barchived\x12&\n" +
-	"\x0esource_digests\x18\xa5\x01 \x03(\fR\rsourceDigests\x12:\n" +
+	"\x0esource_digests\x18\xa5\x01 \x03(\fR\rsourceDigests\x12 \n" +
+	"\vvalue_since\x18\xa6\x01 \x01(\x03R\n" +
+	"valueSince\x12:\n" +
 	"\brollover\x18\xb7\x01 \x01(\v2\x1d.llm.memory.graph.v1.RolloverR\brollover\x12\x17\n" +
 	"\x06folded\x18\xca\x01 \x01(\bR\x06folded\x12\x19\n" +
 	"\aoutcome\x18\xf6\x04 \x01(\tR\aoutcomeB\x06\n" +
@@ -9714,7 +9743,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\tseries_id\x18\x01 \x01(\tR\bseriesId\x12\x10\n" +
 	"\x03day\x18\x02 \x01(\tR\x03day\x12\x1d\n" +
 	"\n" +
-	"moved_from\x18\x03 \x01(\tR\tmovedFrom\"\xa6\x01\n" +
+	"moved_from\x18\x03 \x01(\tR\tmovedFrom\"\xdb\x01\n" +
 	"\x0fRecalledPassage\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x03R\aversion\x12\x14\n" +
@@ -9722,7 +9751,10 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x03end\x18\x04 \x01(\rR\x03end\x12\x1d\n" +
 	"\n" +
 	"text_bytes\x18\x05 \x01(\rR\ttextBytes\x12\x19\n" +
-	"\bin_block\x18\x06 \x01(\bR\ainBlock\"\xc9\v\n" +
+	"\bin_block\x18\x06 \x01(\bR\ainBlock\x12\x14\n" +
+	"\x05whole\x18\a \x01(\bR\x05whole\x12\x1d\n" +
+	"\n" +
+	"expires_at\x18\b \x01(\x03R\texpiresAt\"\xc9\v\n" +
 	"\n" +
 	"StoredSpan\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x17\n" +
