@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 const (
@@ -23,6 +24,26 @@ type nodeReader struct {
 }
 
 var _ graph.NodeReader = (*nodeReader)(nil)
+
+// EachNode visits all nodes in the order of their rows until visit returns false. That is several times cheaper than a
+// walk, because it reads no index and each block once. The record's Wire is valid only during the visit.
+func (v *View) EachNode(visit func(graph.NodeRecord, pb.NodeType) bool) error {
+	h, err := v.tombstones()
+	if err != nil {
+		return err
+	}
+	return scan(v.rows, prefixRange(tenantKey(v.tenant, kindNode, 0)), func(key, value []byte) (bool, error) {
+		at, err := place(key)
+		if err != nil {
+			return false, err
+		}
+		r, typ, err := decodeNode(value, graph.Position(at))
+		if err != nil {
+			return false, err
+		}
+		return h.hidesNode(r) || visit(r, typ), v.visit()
+	})
+}
 
 // NodeReader reads nodes by position.
 func (v *View) NodeReader() graph.NodeReader { return &nodeReader{view: v} }
