@@ -270,7 +270,10 @@ func (q *quoteFinder) list() {
 	bySession := map[string]map[string]bool{}
 	for _, found := range q.quotes {
 		switch {
-		case q.ByID[found.id] != nil || q.ByID[found.sessionID] != nil || !q.isQuote(found):
+		case q.ByID[found.id] != nil || !q.isQuote(found):
+		case found.kind == stored.ScoreType && found.sessionID != "":
+			q.listScore(found.id, q.session(found.sessionID))
+		case q.ByID[found.sessionID] != nil:
 		case found.sessionID == "":
 			isTenants := stored.KindOf(found.kind).Subjects == stored.NoSubjects
 			q.add(Finding{ID: found.id, Type: found.kind, Action: Review, Reason: QuoteReason, Mixed: isTenants})
@@ -283,9 +286,23 @@ func (q *quoteFinder) list() {
 	}
 }
 
+// listScore lists a score by itself, unless an archive has it.
+func (q *quoteFinder) listScore(id string, s *session) {
+	if s.archive.GetArchiveId() == "" {
+		q.add(Finding{ID: id, Type: stored.ScoreType, SessionID: s.id, SourceID: s.id, Action: Review, Reason: QuoteReason})
+	} else if q.ByID[s.id] == nil {
+		q.reviewShared(s, QuoteReason)
+	}
+}
+
 // listMembers lists the calls and spans of a session that have some quotes. If their removal would leave one, also in an
 // archive, it lists the session.
 func (q *quoteFinder) listMembers(s *session, quotes map[string]bool) {
+	readers, err := record.Readers(q.st, s.id, quotes)
+	q.ok(err)
+	for _, id := range readers {
+		quotes[id] = true
+	}
 	work := q.quotingWork(s, quotes)
 	ids := map[string]bool{}
 	for _, found := range work {
@@ -319,10 +336,11 @@ func (q *quoteFinder) quotingWork(s *session, quotes map[string]bool) (work []Fi
 		found := Finding{ID: n.Id, Type: n.Type, SessionID: s.id, SourceID: s.id, Action: Review, Reason: QuoteReason}
 		trace, prompt := stored.TraceID(n.Node), n.GetResponse().GetPromptId()
 		switch {
-		case !isWork(n.Node):
+		case n.Recording.GetInferred():
 		case quotes[n.Id] || quotes[prompt]:
 			work = append(work, found)
 			hasQuote[trace] = hasQuote[trace] || n.Type == stored.ResponseType
+		case !isWork(n.Node):
 		case otherPrompts[prompt]:
 			hasOtherPrompt[trace] = true
 		default:

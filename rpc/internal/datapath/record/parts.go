@@ -99,6 +99,36 @@ func Exclusive(snap *txn.Snapshot, sessionID string, members map[string]bool) (n
 	return nodes, d.Err
 }
 
+// Readers returns the calls and spans of a session that need one of some nodes which is no call's own prompt or answer:
+// a system message, a document, a tool invocation, a turn of a supplied history, or a chunk of one of these.
+func Readers(snap *txn.Snapshot, sessionID string, nodes map[string]bool) (ids []string, _ error) {
+	d := snap.Draft()
+	session := d.Session(sessionID)
+	if session == nil {
+		return nil, d.Err
+	}
+	var calls []*pb.Node
+	needed := maps.Clone(nodes)
+	for _, t := range []pb.NodeType{stored.ResponseType, stored.SpanType} {
+		for n, err := range stored.Walk(d.View, graph.Walk{Session: session.Position, Type: t}) {
+			if d.OK(err) && !n.Recording.GetInferred() {
+				calls = append(calls, n.Node)
+				delete(needed, n.Id)
+				delete(needed, n.GetResponse().GetPromptId())
+			}
+		}
+	}
+	isNeeded := func(id string) bool {
+		return needed[id] || slices.ContainsFunc(chunksOf(d, d.Node(id)), func(chunk *pb.Node) bool { return needed[chunk.Id] })
+	}
+	for _, n := range calls {
+		if len(needed) > 0 && slices.ContainsFunc(uses(d, session, n), isNeeded) {
+			ids = append(ids, n.Id)
+		}
+	}
+	return ids, d.Err
+}
+
 func chunksOf(d *txn.Draft, n *pb.Node) (chunks []*pb.Node) {
 	for _, a := range n.GetRecording().GetAttachments() {
 		for _, id := range a.ChunkIds {

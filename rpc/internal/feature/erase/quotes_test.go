@@ -14,10 +14,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 )
 
+// instant returns the time that lies some time after a fixed one.
+func instant(after time.Duration) string {
+	return time.Date(2026, 1, 10, 12, 0, 0, 0, time.UTC).Add(after).Format(time.RFC3339)
+}
+
 // sayAt records a call in a session of its own, some time after a fixed instant, and returns the id of its response.
 func sayAt(g *calltest.Graph, user string, after time.Duration, input, output string) string {
-	start := time.Date(2026, 1, 10, 12, 0, 0, 0, time.UTC).Add(after).Format(time.RFC3339)
-	call := obj{"session_key": txn.NewID(), "input": input, "output": output, "start_time": start}
+	call := obj{"session_key": txn.NewID(), "input": input, "output": output, "start_time": instant(after)}
 	if user != "" {
 		call["session_metadata"] = obj{"user_id": user}
 	}
