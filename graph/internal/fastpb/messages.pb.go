@@ -2755,6 +2755,9 @@ func appendUndecidedList(b []byte, m *v1.UndecidedList) []byte {
 	for _, v := range m.Records {
 		b = putMessage(putVarint(b, 18), v, appendUndecidedRecord)
 	}
+	for _, v := range m.EarlierErasureIds {
+		b = putString(putVarint(b, 26), v)
+	}
 	return b
 }
 
@@ -9225,6 +9228,9 @@ func sizeUndecidedList(s *sizer, m *v1.UndecidedList) (n int) {
 	for _, v := range m.Records {
 		n += 1 + delimited(sizeUndecidedRecord(s, v))
 	}
+	for _, v := range m.EarlierErasureIds {
+		n += 1 + s.ofString(v)
+	}
 	return n
 }
 
@@ -9235,6 +9241,8 @@ func decodeUndecidedList(d *decoder, outerEnd int, m *v1.UndecidedList) *v1.Unde
 			m.ErasureId = d.readString()
 		case 18:
 			m.Records = append(m.Records, decodeUndecidedRecord(d, d.enter(), new(v1.UndecidedRecord)))
+		case 26:
+			m.EarlierErasureIds = append(m.EarlierErasureIds, d.readString())
 		default:
 			d.fail()
 		}

@@ -211,7 +211,7 @@ var kinds = []*Kind{{
 	Opaque:      paths("recording.keys recording.alert.{topic_digest,group_digest}"),
 }, {
 	Type: UndecidedType, Owner: Server, Subjects: NoSubjects, Screening: EachText,
-	Identifiers: paths("recording.undecided.erasure_id recording.undecided.records.{id,session_id,kind,reason}"),
+	Identifiers: paths("recording.undecided.{erasure_id,earlier_erasure_ids} recording.undecided.records.{id,session_id,kind,reason}"),
 }, {
 	Type: MarksType, Owner: Server, Subjects: NoSubjects, Screening: EachText,
 	Opaque: paths("recording.removal_marks.keys"),

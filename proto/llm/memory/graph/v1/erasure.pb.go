@@ -122,18 +122,20 @@ func (x *EraseRequest) GetFinish() *ErasureDecision {
 	return nil
 }
 
-// ErasureDecision finishes an incomplete erasure with a second one. By default, that erases the listed records that name no
-// user. It keeps near misses, records that are known to be shared, and records that name another user.
-// It erases at most 5,000 records, and lists any others again. It needs feature level 8.
+// ErasureDecision finishes an incomplete erasure with a second one. It must decide every listed record, by its id or with
+// one of the three flags, or Erase fails with the reason `UNDECIDED`. Preview needs no decision.
+// It erases at most 5,000 records, and lists any others again.
 type ErasureDecision struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ErasureId string                 `protobuf:"bytes,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
 	// The ids of listed records to keep, and to erase.
 	Keep  []string `protobuf:"bytes,2,rep,name=keep,proto3" json:"keep,omitempty"`
 	Erase []string `protobuf:"bytes,3,rep,name=erase,proto3" json:"erase,omitempty"`
-	// At most one of these. It replaces the default for the records that `keep` and `erase` do not name.
-	KeepAll       bool `protobuf:"varint,4,opt,name=keep_all,json=keepAll,proto3" json:"keep_all,omitempty"`
-	EraseAll      bool `protobuf:"varint,5,opt,name=erase_all,json=eraseAll,proto3" json:"erase_all,omitempty"`
+	// At most one of these three. It decides the records that `keep` and `erase` do not name. Only `keep_all` accepts a gap.
+	KeepAll  bool `protobuf:"varint,4,opt,name=keep_all,json=keepAll,proto3" json:"keep_all,omitempty"`
+	EraseAll bool `protobuf:"varint,5,opt,name=erase_all,json=eraseAll,proto3" json:"erase_all,omitempty"`
+	// Erases the records that name no user and are neither near misses nor known to be shared, and keeps the others.
+	EraseUnnamed  bool `protobuf:"varint,6,opt,name=erase_unnamed,json=eraseUnnamed,proto3" json:"erase_unnamed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -199,6 +201,13 @@ func (x *ErasureDecision) GetKeepAll() bool {
 func (x *ErasureDecision) GetEraseAll() bool {
 	if x != nil {
 		return x.EraseAll
+	}
+	return false
+}
+
+func (x *ErasureDecision) GetEraseUnnamed() bool {
+	if x != nil {
+		return x.EraseUnnamed
 	}
 	return false
 }
@@ -331,9 +340,11 @@ type ErasureRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id of its node.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Its node type in lower case, such as `session`, `memory` or `dataset_item`.
+	// Its node type in lower case, such as `session`, `memory` or `dataset_item`. With `finish`, also `gap`: records that the
+	// erasure could not examine. A gap has the id `unmatched` or `search_skipped`, and can only be kept.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	// `erase`, `clear` (a span loses its content) or `review` (the record stays, and is listed). With `finish`, also `keep`.
+	// `erase`, `clear` (a span loses its content) or `review` (the record stays, and is listed). With `finish`, also `keep`
+	// and `undecided`.
 	Action string `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
 	// Why, for people.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -345,8 +356,13 @@ type ErasureRecord struct {
 	Listed bool `protobuf:"varint,7,opt,name=listed,proto3" json:"listed,omitempty"`
 	// Of a listed record: the user whom it or its session names, or `(unknown)` if only a digest is stored.
 	User string `protobuf:"bytes,8,opt,name=user,proto3" json:"user,omitempty"`
-	// Of a listed call or span: its session.
-	SessionId     string `protobuf:"bytes,9,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// Of a listed call, span or score: its session.
+	SessionId string `protobuf:"bytes,9,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// Of a listed record: the first 200 characters of its text, or of the prompt of a call or a session. An archived record
+	// has none. The text is read for this reply, and is in no stored list or receipt.
+	Begins string `protobuf:"bytes,10,opt,name=begins,proto3" json:"begins,omitempty"`
+	// Of a listed session: how many calls go with it.
+	Calls         int64 `protobuf:"varint,11,opt,name=calls,proto3" json:"calls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -442,6 +458,20 @@ func (x *ErasureRecord) GetSessionId() string {
 		return x.SessionId
 	}
 	return ""
+}
+
+func (x *ErasureRecord) GetBegins() string {
+	if x != nil {
+		return x.Begins
+	}
+	return ""
+}
+
+func (x *ErasureRecord) GetCalls() int64 {
+	if x != nil {
+		return x.Calls
+	}
+	return 0
 }
 
 type ShowErasureRequest struct {
@@ -652,7 +682,8 @@ func (x *ListErasuresResponse) GetErasures() []*Erasure {
 type Erasure struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ErasureId string                 `protobuf:"bytes,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
-	// `deleting`, `purging` (members drop the bytes), and then `done`, or `incomplete` until its list is decided.
+	// `deleting`, `purging` (members drop the bytes), and then `done`, or `incomplete` until its list
+	// and those of the erasures that finish it are decided.
 	State     string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	Sessions  int32                  `protobuf:"varint,3,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	Nodes     int64                  `protobuf:"varint,4,opt,name=nodes,proto3" json:"nodes,omitempty"`
@@ -684,7 +715,11 @@ type Erasure struct {
 	Finishes string `protobuf:"bytes,43,opt,name=finishes,proto3" json:"finishes,omitempty"`
 	Kept     int64  `protobuf:"varint,44,opt,name=kept,proto3" json:"kept,omitempty"`
 	// How many messages and archives the search for quotes left out, because of its limits or an unreadable archive.
-	Unsearched    int64 `protobuf:"varint,45,opt,name=unsearched,proto3" json:"unsearched,omitempty"`
+	Unsearched int64 `protobuf:"varint,45,opt,name=unsearched,proto3" json:"unsearched,omitempty"`
+	// The search for quotes was given up, because it kept ending the leader.
+	SearchSkipped bool `protobuf:"varint,46,opt,name=search_skipped,json=searchSkipped,proto3" json:"search_skipped,omitempty"`
+	// Of an incomplete erasure whose own list is decided: the later erasure whose list is left.
+	Awaits        string `protobuf:"bytes,47,opt,name=awaits,proto3" json:"awaits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -859,6 +894,20 @@ func (x *Erasure) GetUnsearched() int64 {
 	return 0
 }
 
+func (x *Erasure) GetSearchSkipped() bool {
+	if x != nil {
+		return x.SearchSkipped
+	}
+	return false
+}
+
+func (x *Erasure) GetAwaits() string {
+	if x != nil {
+		return x.Awaits
+	}
+	return ""
+}
+
 // ErasureMember is a member that has dropped the bytes.
 type ErasureMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -925,14 +974,15 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\x0edeleted_before\x18\x04 \x01(\bR\rdeletedBefore\x12\x12\n" +
 	"\x04user\x18\x05 \x01(\tR\x04user\x12%\n" +
 	"\x0einclude_shared\x18\x06 \x01(\bR\rincludeShared\x12<\n" +
-	"\x06finish\x18\a \x01(\v2$.llm.memory.graph.v1.ErasureDecisionR\x06finish\"\x92\x01\n" +
+	"\x06finish\x18\a \x01(\v2$.llm.memory.graph.v1.ErasureDecisionR\x06finish\"\xb7\x01\n" +
 	"\x0fErasureDecision\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\tR\terasureId\x12\x12\n" +
 	"\x04keep\x18\x02 \x03(\tR\x04keep\x12\x14\n" +
 	"\x05erase\x18\x03 \x03(\tR\x05erase\x12\x19\n" +
 	"\bkeep_all\x18\x04 \x01(\bR\akeepAll\x12\x1b\n" +
-	"\terase_all\x18\x05 \x01(\bR\beraseAll\"s\n" +
+	"\terase_all\x18\x05 \x01(\bR\beraseAll\x12#\n" +
+	"\rerase_unnamed\x18\x06 \x01(\bR\feraseUnnamed\"s\n" +
 	"\x15PreviewErasureRequest\x12;\n" +
 	"\aerasure\x18\x01 \x01(\v2!.llm.memory.graph.v1.EraseRequestR\aerasure\x12\x1d\n" +
 	"\n" +
@@ -942,7 +992,7 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12C\n" +
 	"\vnear_misses\x18\x04 \x03(\v2\".llm.memory.graph.v1.ErasureRecordR\n" +
-	"nearMisses\"\xe7\x01\n" +
+	"nearMisses\"\x95\x02\n" +
 	"\rErasureRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
@@ -953,7 +1003,10 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\x06listed\x18\a \x01(\bR\x06listed\x12\x12\n" +
 	"\x04user\x18\b \x01(\tR\x04user\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\t \x01(\tR\tsessionId\"3\n" +
+	"session_id\x18\t \x01(\tR\tsessionId\x12\x16\n" +
+	"\x06begins\x18\n" +
+	" \x01(\tR\x06begins\x12\x14\n" +
+	"\x05calls\x18\v \x01(\x03R\x05calls\"3\n" +
 	"\x12ShowErasureRequest\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\tR\terasureId\"\x15\n" +
@@ -963,7 +1016,7 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"ErasureKey\x12,\n" +
 	"\x12ed25519_public_key\x18\x01 \x01(\fR\x10ed25519PublicKey\"P\n" +
 	"\x14ListErasuresResponse\x128\n" +
-	"\berasures\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.ErasureR\berasures\"\xc2\x05\n" +
+	"\berasures\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.ErasureR\berasures\"\x81\x06\n" +
 	"\aErasure\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\tR\terasureId\x12\x14\n" +
@@ -991,7 +1044,9 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\x04kept\x18, \x01(\x03R\x04kept\x12\x1e\n" +
 	"\n" +
 	"unsearched\x18- \x01(\x03R\n" +
-	"unsearched\"a\n" +
+	"unsearched\x12%\n" +
+	"\x0esearch_skipped\x18. \x01(\bR\rsearchSkipped\x12\x16\n" +
+	"\x06awaits\x18/ \x01(\tR\x06awaits\"a\n" +
 	"\rErasureMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x127\n" +
 	"\tpurged_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bpurgedAt2\xb2\x03\n" +

@@ -6116,11 +6116,13 @@ func (x *FoldedDigests) GetKeys() [][]byte {
 
 // UndecidedList is a part of the records that an erasure left for an operator to decide. It has none of their content.
 type UndecidedList struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ErasureId     string                 `protobuf:"bytes,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
-	Records       []*UndecidedRecord     `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ErasureId string                 `protobuf:"bytes,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
+	Records   []*UndecidedRecord     `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
+	// The erasures that this one finishes, directly or not. They are incomplete while the list exists. From feature level 9 on.
+	EarlierErasureIds []string `protobuf:"bytes,3,rep,name=earlier_erasure_ids,json=earlierErasureIds,proto3" json:"earlier_erasure_ids,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *UndecidedList) Reset() {
@@ -6167,11 +6169,18 @@ func (x *UndecidedList) GetRecords() []*UndecidedRecord {
 	return nil
 }
 
+func (x *UndecidedList) GetEarlierErasureIds() []string {
+	if x != nil {
+		return x.EarlierErasureIds
+	}
+	return nil
+}
+
 // UndecidedRecord is a record that may be the subject's.
 type UndecidedRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The session of a call or a span.
+	// The session of a call, a span or a score.
 	SessionId string `protobuf:"bytes,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// As in ErasureRecord.
 	Kind     string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -9862,11 +9871,12 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"#\n" +
 	"\rFoldedDigests\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\fR\x04keys\"n\n" +
+	"\x04keys\x18\x01 \x03(\fR\x04keys\"\x9e\x01\n" +
 	"\rUndecidedList\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\tR\terasureId\x12>\n" +
-	"\arecords\x18\x02 \x03(\v2$.llm.memory.graph.v1.UndecidedRecordR\arecords\"\xa1\x01\n" +
+	"\arecords\x18\x02 \x03(\v2$.llm.memory.graph.v1.UndecidedRecordR\arecords\x12.\n" +
+	"\x13earlier_erasure_ids\x18\x03 \x03(\tR\x11earlierErasureIds\"\xa1\x01\n" +
 	"\x0fUndecidedRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +

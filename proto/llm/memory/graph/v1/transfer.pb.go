@@ -817,8 +817,11 @@ type ExportResponse struct {
 	// In the last message of an export by metadata_key: how many sessions were left out because their value for that key
 	// is masked and cannot be compared. Some may belong to the subject.
 	SessionsUnmatched int64 `protobuf:"varint,6,opt,name=sessions_unmatched,json=sessionsUnmatched,proto3" json:"sessions_unmatched,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// In an export by user or metadata_key: the sessions among `nodes` that the subject shares with another user or
+	// subject. They have the words of both.
+	SharedSessionIds []string `protobuf:"bytes,7,rep,name=shared_session_ids,json=sharedSessionIds,proto3" json:"shared_session_ids,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ExportResponse) Reset() {
@@ -893,6 +896,13 @@ func (x *ExportResponse) GetSessionsUnmatched() int64 {
 	return 0
 }
 
+func (x *ExportResponse) GetSharedSessionIds() []string {
+	if x != nil {
+		return x.SharedSessionIds
+	}
+	return nil
+}
+
 var File_llm_memory_graph_v1_transfer_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
@@ -963,14 +973,15 @@ const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
 	"\x0emetadata_value\x18\x05 \x01(\tR\rmetadataValue\x12\x12\n" +
 	"\x04user\x18\x06 \x01(\tR\x04user\x12!\n" +
 	"\fsession_keys\x18\a \x03(\tR\vsessionKeys\x12%\n" +
-	"\x0earchived_facts\x18\b \x01(\bR\rarchivedFacts\"\x90\x02\n" +
+	"\x0earchived_facts\x18\b \x01(\bR\rarchivedFacts\"\xbe\x02\n" +
 	"\x0eExportResponse\x12/\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x19.llm.memory.graph.v1.NodeR\x05nodes\x12/\n" +
 	"\x05edges\x18\x02 \x03(\v2\x19.llm.memory.graph.v1.EdgeR\x05edges\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12$\n" +
 	"\x0eedges_left_out\x18\x04 \x01(\x03R\fedgesLeftOut\x12+\n" +
 	"\x11sessions_archived\x18\x05 \x01(\x03R\x10sessionsArchived\x12-\n" +
-	"\x12sessions_unmatched\x18\x06 \x01(\x03R\x11sessionsUnmatched2\xc0\x01\n" +
+	"\x12sessions_unmatched\x18\x06 \x01(\x03R\x11sessionsUnmatched\x12,\n" +
+	"\x12shared_session_ids\x18\a \x03(\tR\x10sharedSessionIds2\xc0\x01\n" +
 	"\x14GraphTransferService\x12S\n" +
 	"\x06Import\x12\".llm.memory.graph.v1.ImportRequest\x1a#.llm.memory.graph.v1.ImportResponse(\x01\x12S\n" +
 	"\x06Export\x12\".llm.memory.graph.v1.ExportRequest\x1a#.llm.memory.graph.v1.ExportResponse0\x01BVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
