@@ -258,6 +258,10 @@ func (w *callWriter) putResponse(n *pb.Node, c *request.Prepared, withOutput boo
 		n.Recording.Outcome = ""
 	}
 	w.describeCall(n.Recording.Call, c)
+	isMarked := c.Metadata[stored.RoleMetadata] == stored.ApplicationRole || stored.HasApplicationMark(n)
+	if isMarked {
+		recorded.MarkAsApplications(n)
+	}
 	bare := proto.CloneOf(n)
 	labelled := w.labelCall(n.Recording.Call, c)
 	recorded.AddCustom(n, c.Metadata)
@@ -287,6 +291,9 @@ func (w *callWriter) putResponse(n *pb.Node, c *request.Prepared, withOutput boo
 		l = nil
 		losesOutput := withOutput && !before.GetRecording().GetInferred()
 		n.Recording.Refused = n.Recording.Refused || losesOutput
+	}
+	if isMarked { // a plugin can neither mask nor remove the mark
+		recorded.MarkAsApplications(n)
 	}
 	n.Recording.Call.Labels = recorded.LabelsOf(n.Recording.Call.Labels).Or(recorded.Labels{}).Stored() // masked tags may be equal
 	if l != nil || !proto.Equal(n.GetResponse(), before.GetResponse()) || !proto.Equal(n.Recording, before.GetRecording()) {

@@ -306,7 +306,7 @@ func (x *Exchange) Asked() stored.Node {
 	if later := x.askedInLaterTurn(); later.Node != nil || len(x.Calls) == MaxTraceResponses {
 		return later
 	}
-	byStart := slices.SortedStableFunc(slices.Values(x.Calls), func(a, b stored.Node) int { return startOf(a.Node).Compare(startOf(b.Node)) })
+	byStart := slices.SortedStableFunc(slices.Values(x.Calls), compareStarts)
 	for i, n := range byStart {
 		if i == maxHelpers || !x.prepares(n) {
 			return n

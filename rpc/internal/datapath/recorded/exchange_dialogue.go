@@ -20,6 +20,7 @@ const (
 // withHistory adds those that are known only from its resent history. A nested call, an experiment and an aside have none.
 func (x *Exchange) Turns(root *pb.Node, withHistory bool) (turns []*pb.TraceTurn) {
 	prompts := NewPrompts(x.View)
+	prompts.keepsSteps = true
 	defer func() { x.OK(prompts.Err) }()
 	asked := x.Asked()
 	isOfOthers := stored.InExperiment(x.Answer.Node) || stored.IsAside(stored.Call(x.Answer.Node))

@@ -29,7 +29,7 @@ func (x *Exchange) askedInLaterTurn() stored.Node {
 	if len(x.Calls) < 2 || x.Calls[0].GetResponse().PromptId == x.Answer.GetResponse().PromptId {
 		return stored.Node{}
 	}
-	asked := x.lastFollowUp()
+	asked := x.lastFollowUp(x.Answer)
 	if asked.Node == nil {
 		return asked
 	}
@@ -40,9 +40,9 @@ func (x *Exchange) askedInLaterTurn() stored.Node {
 	return asked
 }
 
-// lastFollowUp searches the answer's context backwards for a user's reaction to an earlier call, and returns the first
+// lastFollowUp searches the context of a call backwards for a user's reaction to an earlier call, and returns the first
 // call that got it.
-func (x *Exchange) lastFollowUp() stored.Node {
+func (x *Exchange) lastFollowUp(last stored.Node) stored.Node {
 	firstOfPrompt := map[string]int{}
 	firstOfReply := map[string]int{}
 	for i, n := range slices.Backward(x.Calls) {
@@ -50,7 +50,7 @@ func (x *Exchange) lastFollowUp() stored.Node {
 		firstOfReply[strings.TrimSpace(contentOf(n))] = i
 	}
 	asked := 0 // the first call of the user messages that were read last
-	e := stored.Entry(x.Node(stored.Call(x.Answer.Node).GetParentEntryId()))
+	e := stored.Entry(x.Node(stored.Call(last.Node).GetParentEntryId()))
 	for range maxTurnMessages {
 		switch message.Role(e.GetRole()) {
 		case "":

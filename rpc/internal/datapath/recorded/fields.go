@@ -6,6 +6,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 // The fields that hold a default until a report states them.
@@ -44,6 +45,14 @@ func AddCustom(n *pb.Node, entries map[string]string) {
 		AddMissing(custom, entries)
 		metadata.Custom = custom
 	}
+}
+
+// MarkAsApplications gives a response the mark of the application's own call, in place of any other role.
+func MarkAsApplications(n *pb.Node) {
+	metadata := n.GetResponse().Metadata
+	custom := map[string]string{stored.RoleMetadata: stored.ApplicationRole}
+	AddMissing(custom, metadata.Custom)
+	metadata.Custom = custom
 }
 
 // MarkChanged notes that a field of a node differs from what the model saw.

@@ -1,6 +1,8 @@
 package recorded
 
-// This file has the one rule for which prompts a tool or a nested agent wrote. docs/reference/rules/memory.md describes it.
+// This file has the one rule for which prompts the user did not write. A tool that asks a model to summarize the mail "I
+// moved to Berlin" sends it in the role of a user, and so do a nested agent and a step of a workflow (steps.go).
+// docs/reference/rules/memory.md describes the rule.
 
 import (
 	"cmp"
@@ -24,6 +26,24 @@ type Prompts struct {
 	sendings map[graph.Position]sending
 	firsts   map[graph.Position]graph.Position
 	runs     map[graph.Position]toolRun
+	traces   map[tracePart]*callers
+	// keepsSteps counts the steps of a workflow as the user's, for a reader that has chosen a trace's answer itself.
+	keepsSteps bool
+}
+
+// A tracePart is the calls of one trace in one session.
+type tracePart struct {
+	id      string
+	session graph.Position
+}
+
+// callers says who made the calls of a tracePart.
+type callers struct {
+	// spans reads the spans of the trace in any session. ofAgents has the calls by the nearest agent's span above them.
+	spans    *Exchange
+	ofAgents map[*pb.Node][]stored.Node
+	// steps is the result of findSteps.
+	steps map[string]bool
 }
 
 // NewPrompts returns the reader for a snapshot.
@@ -31,18 +51,23 @@ func NewPrompts(v graph.View) *Prompts {
 	return &Prompts{
 		Cache: stored.NewCache(v), nested: map[string]bool{}, answers: map[graph.Position][]stored.Node{},
 		sendings: map[graph.Position]sending{}, firsts: map[graph.Position]graph.Position{}, runs: map[graph.Position]toolRun{},
+		traces: map[tracePart]*callers{},
 	}
 }
 
-// IsNested reports whether a turn is the prompt of a model call that a tool or a nested agent made, or answers one. Such a
-// prompt has the role of a user, but the user did not write it.
+// IsNested reports whether a turn is the prompt of a model call that the application made for itself, or answers one: a
+// marked call, or one of a tool, a nested agent or a step. Such a prompt has the role of a user, but the user did not write it.
 func (p *Prompts) IsNested(turn *pb.Node) bool {
+	if stored.HasApplicationMark(turn) { // its prompt may be the user's own message
+		return true
+	}
 	if turn.GetRecording() == nil || turn.GetPrompt() == nil && turn.GetResponse().GetPromptId() == "" {
 		return false
 	}
 	id := cmp.Or(turn.GetResponse().GetPromptId(), turn.Id)
 	if _, known := p.nested[id]; !known {
 		prompt := p.decode(p.View.NodeByID(id))
+		p.nested[id] = true // edges may form a cycle
 		p.nested[id] = prompt.Node != nil && p.isNested(prompt)
 	}
 	return p.nested[id]
@@ -54,9 +79,9 @@ func (p *Prompts) isNested(prompt stored.Node) bool {
 	if len(calls) == 0 {
 		return false
 	}
-	hasOuterCall := slices.ContainsFunc(calls, func(call stored.Node) bool { return !p.isNestedInTrace(call) })
-	if !hasOuterCall {
-		return true
+	calls = slices.DeleteFunc(slices.Clone(calls), p.isSideCall)
+	if len(calls) == 0 {
+		return len(p.callsOf(prompt)) > 0 || !p.isInUsersHistory(prompt)
 	}
 	if tools, err := p.View.CountNodes(prompt.Record.Session, stored.ToolType); !p.OK(err) || tools == 0 {
 		return false
@@ -67,6 +92,12 @@ func (p *Prompts) isNested(prompt stored.Node) bool {
 		return false
 	}
 	return !slices.ContainsFunc(calls, func(call stored.Node) bool { return isOtherRunOf(stored.Call(call.Node), stored.Call(caller)) })
+}
+
+// isInUsersHistory reports whether a message of the user follows a prompt. A step may have sent her history before she did.
+func (p *Prompts) isInUsersHistory(prompt stored.Node) bool {
+	later := adjacent(p.Cache, prompt, pb.EdgeType_EDGE_TYPE_FOLLOWS, true)
+	return slices.ContainsFunc(later, func(n stored.Node) bool { return len(p.sendingOf(n).calls) > 0 && !p.IsNested(n.Node) })
 }
 
 // WrittenAfter returns the earliest time at which a prompt may have been written, in Unix nanoseconds. That is its own time,
@@ -174,29 +205,56 @@ func (p *Prompts) sendingOf(prompt stored.Node) (s sending) {
 	return s
 }
 
-// isNestedInTrace reports whether the span of a call is below that of a tool, or below an agent that another agent
-// started with a prompt of its own.
-func (p *Prompts) isNestedInTrace(call stored.Node) bool {
-	trace := Trace{View: p.View, ID: stored.Call(call.Node).TraceId}
-	x := &Exchange{Cache: p.Cache, trace: trace, spans: map[string]*pb.Node{}}
-	above := func(n stored.Node, kind string) []*pb.Node {
-		return slices.DeleteFunc(x.ancestors(n), func(span *pb.Node) bool { return stored.Span(span).Kind != kind })
-	}
-	if len(above(call, "tool")) > 0 {
+// isSideCall reports whether its mark or its trace shows that a call did not get the user's message.
+func (p *Prompts) isSideCall(call stored.Node) bool {
+	if stored.HasApplicationMark(call.Node) {
 		return true
 	}
-	agents := above(call, "agent")
-	if len(agents) < 2 {
+	part := tracePart{stored.Call(call.Node).TraceId, call.Record.Session}
+	if part.id == "" {
 		return false
 	}
-	all := trace.readCalls(call.Record.Session)
-	p.OK(all.Err)
-	return slices.ContainsFunc(all.Calls, func(outer stored.Node) bool {
-		own := above(outer, "agent")
-		isOfOuterAgent := len(own) > 0 && slices.Contains(agents[1:], own[0])
-		hasOtherPrompt := outer.GetResponse().PromptId != call.GetResponse().PromptId
-		return isOfOuterAgent && hasOtherPrompt && !startOf(call.Node).Before(time.Unix(0, graph.Time(outer.Node)))
-	})
+	if p.traces[part] == nil {
+		p.traces[part] = p.readCallers(part)
+	}
+	return p.traces[part].isNested(call) || p.traces[part].steps[promptID(call)]
+}
+
+func (p *Prompts) readCallers(part tracePart) *callers {
+	trace := Trace{View: p.View, ID: part.id}
+	x := trace.readCalls(part.session)
+	c := &callers{spans: &Exchange{Cache: p.Cache, trace: trace, spans: map[string]*pb.Node{}}, ofAgents: map[*pb.Node][]stored.Node{}}
+	for _, call := range x.Calls {
+		if agents := c.above(call, "agent"); len(agents) > 0 {
+			c.ofAgents[agents[0]] = append(c.ofAgents[agents[0]], call)
+		}
+	}
+	if !p.keepsSteps {
+		x.Calls = slices.DeleteFunc(x.Calls, func(call stored.Node) bool {
+			return stored.HasApplicationMark(call.Node) || stored.IsAside(stored.Call(call.Node)) || c.isNested(call)
+		})
+		c.steps = p.findSteps(x)
+	}
+	p.OK(x.Err)
+	return c
+}
+
+// above returns the spans of a kind above a call, the nearest first.
+func (c *callers) above(call stored.Node, kind string) []*pb.Node {
+	return slices.DeleteFunc(c.spans.ancestors(call), func(span *pb.Node) bool { return stored.Span(span).Kind != kind })
+}
+
+// isNested reports whether the span of a call is below that of a tool, or below an agent that another agent started with
+// a prompt of its own.
+func (c *callers) isNested(call stored.Node) bool {
+	if len(c.above(call, "tool")) > 0 {
+		return true
+	}
+	startedIt := func(outer stored.Node) bool {
+		return promptID(outer) != promptID(call) && !startOf(call.Node).Before(time.Unix(0, graph.Time(outer.Node)))
+	}
+	agents := c.above(call, "agent")
+	return len(agents) > 1 && slices.ContainsFunc(agents[1:], func(agent *pb.Node) bool { return slices.ContainsFunc(c.ofAgents[agent], startedIt) })
 }
 
 // A toolRun is the call that requested a tool, and the latest moment at which it is known to have waited for that tool.
@@ -222,7 +280,9 @@ func (p *Prompts) waitingCall(prompt stored.Node) (caller *pb.Node) {
 		if _, known := p.runs[at]; !known {
 			p.runs[at] = p.readRun(p.decode(p.View.NodeAt(at)))
 		}
-		if run := p.runs[at]; run.caller != nil && comparePlaces(sent, run.end) < 0 {
+		run := p.runs[at]
+		isOwnCall := run.caller.GetResponse().GetPromptId() == prompt.Id // a log record can date a prompt after its answer
+		if run.caller != nil && !isOwnCall && comparePlaces(sent, run.end) < 0 {
 			caller = run.caller
 		}
 	}

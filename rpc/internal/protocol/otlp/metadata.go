@@ -76,20 +76,25 @@ var metadataSources = []string{
 	"metadata", "traceloop.association.properties", "ai.telemetry.metadata", "langfuse.trace.metadata", "langfuse.observation.metadata",
 }
 
-// privateMarkSources are the attributes whose entry can mark a private chat.
-var privateMarkSources = append([]string{"langsmith.metadata"}, metadataSources...)
+// markSources are the attributes whose entry can mark a private chat, or a call as the application's own.
+var markSources = append([]string{"langsmith.metadata"}, metadataSources...)
 
 // hasPrivateMark reports whether the application's metadata in some attributes marks a private chat.
 func hasPrivateMark(attributes object) bool {
-	isMark := func(v any) bool { return v != nil && stored.IsMemoryOff(unquote(message.JSONText(v))) }
-	return slices.ContainsFunc(privateMarkSources, func(source string) bool {
-		if isMark(attributes[source+"."+stored.MemoryMetadata]) {
+	return hasMark(attributes, stored.MemoryMetadata, stored.IsMemoryOff)
+}
+
+// hasMark reports whether the application's metadata in some attributes has a key with an accepted value.
+func hasMark(attributes object, key string, accepts func(string) bool) bool {
+	isMark := func(v any) bool { return v != nil && accepts(unquote(message.JSONText(v))) }
+	return slices.ContainsFunc(markSources, func(source string) bool {
+		if isMark(attributes[source+"."+key]) {
 			return true
 		}
-		if text, isText := attributes[source].(string); isText && !strings.Contains(text, stored.MemoryMetadata) {
+		if text, isText := attributes[source].(string); isText && !strings.Contains(text, key) {
 			return false // it need not be decoded
 		}
-		return isMark(asObject(structured(attributes[source]))[stored.MemoryMetadata])
+		return isMark(asObject(structured(attributes[source]))[key])
 	})
 }
 
@@ -121,6 +126,9 @@ func (s *span) metadata() map[string]string {
 				s.warn(cutByServer, "entries of %s were left out: a call keeps %d of up to %d bytes", source, maxMetadataEntries, maxMetadataEntryBytes)
 			}
 		}
+	}
+	if hasMark(a, stored.RoleMetadata, func(role string) bool { return role == stored.ApplicationRole }) {
+		kept[stored.RoleMetadata] = stored.ApplicationRole
 	}
 	return kept
 }
