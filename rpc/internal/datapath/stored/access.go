@@ -82,13 +82,19 @@ const (
 // ValidUntilMetadata is the metadata key of the end of a fact that holds only for a time. Its value is in RFC 3339.
 const ValidUntilMetadata = "valid_until"
 
-// maxCueBytes bounds the part of a memory's cues that is matched.
-const maxCueBytes = 200
+// ForgottenStringsMetadata is the metadata key of the strings in a JSON memory that its user has asked to forget, as a JSON array.
+const ForgottenStringsMetadata = "forgotten_strings"
+
+// HasForgottenStrings reports whether a memory, which may be nil, has such strings. No model may then get it.
+func HasForgottenStrings(m *pb.Memory) bool { return m.GetMetadata()[ForgottenStringsMetadata] != "" }
+
+// maxCueChars bounds the part of a memory's cues that is matched.
+const maxCueChars = 200
 
 // Cues returns the part of a memory's cues that is matched, or "". The memory may be nil.
 func Cues(m *pb.Memory) string {
 	cues := m.GetMetadata()[CuesMetadata]
-	return strings.TrimSpace(truncate.Bytes(cues, maxCueBytes))
+	return strings.TrimSpace(truncate.Runes(cues, maxCueChars))
 }
 
 // WithoutCues returns a copy of metadata without the entries that say when a memory matters.

@@ -98,6 +98,8 @@ func (id *memoryID) UnmarshalJSON(value []byte) error {
 type forgetRequest struct {
 	Quote, Statement string
 	MemoryID         string `json:"memory_id"`
+	// partID is set if the model has named one part of a JSON memory.
+	partID string
 }
 
 // An output is the content of a valid answer, whose facts are never nil.
@@ -125,6 +127,10 @@ func parseOutput(text string) (output, error) {
 	}
 	if len(lists.Forget) > maxFacts {
 		return output{}, fmt.Errorf("%w: it has %d requests to forget, at most %d", errInvalidOutput, len(lists.Forget), maxFacts)
+	}
+	for i := range lists.Forget {
+		request := &lists.Forget[i]
+		request.MemoryID, request.partID, _ = strings.Cut(request.MemoryID, partSeparator)
 	}
 	return output{facts: lists.Facts, requests: lists.Forget}, nil
 }

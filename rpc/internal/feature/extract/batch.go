@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -105,12 +106,14 @@ type passage struct {
 	PreviousAnswer string `json:"previous_answer,omitempty"`
 	previousID     string
 	Text           string `json:"text"`
+	// letters is what a quote is compared with.
+	letters string
 	// FromAnotherChat marks a later request to forget, which is not a message of the batch.
 	FromAnotherChat bool `json:"from_another_chat,omitempty"`
 	prompt          *pb.Node
 	// writtenAfter is the result of recorded.Prompts.WrittenAfter.
 	writtenAfter int64
-	// isShort is true if the whole message has at most maxShortBytes.
+	// isShort is true if the whole message has at most maxShortChars.
 	isShort bool
 }
 
@@ -284,6 +287,7 @@ func (b *batch) add(p passage, skipped string, last bool) {
 	}
 	b.bytes += len(p.Text) + len(p.PreviousAnswer)
 	p.Text = strings.TrimSpace(strings.ToValidUTF8(p.Text, ""))
+	p.letters = lettersOf(p.Text)
 	if p.Text != "" {
 		b.passages = append(b.passages, p)
 	}
@@ -325,8 +329,8 @@ func (r *run) readWords(t *txn.Txn, st *txn.Snapshot, s *session, prompt stored.
 		}
 	}
 	p.Text = text
-	size := len(strings.TrimSpace(text))
-	p.isShort = size > 0 && size <= maxShortBytes
+	size := utf8.RuneCountInString(strings.TrimSpace(text))
+	p.isShort = size > 0 && size <= maxShortChars
 	if len(text) > maxBatchBytes {
 		r.long, r.longSkipped = p, skipped
 	}

@@ -33,7 +33,7 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	}
 	a.output = output{}
 	for _, m := range memories {
-		a.shown = append(a.shown, m.ID)
+		a.shown = appendNew(a.shown, m.memoryID())
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -64,7 +64,7 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	case err == nil:
 		a.correction.Tokens += int64(len(answer.text))/3 - maxOutputTokens
 	}
-	answer.text = withStoredIDs(answer.withoutReasoning(), a.shown)
+	answer.text = withStoredIDs(answer.withoutReasoning(), memories)
 	var parsed output
 	if err == nil {
 		parsed, err = a.parse(answer.text, a.shown)

@@ -47,22 +47,16 @@ func TestARequestWithTheWordsOfAFactIsIgnored(t *testing.T) {
 	}
 }
 
-// SmolLM2-1.7B-Instruct gave the first of these answers.
-func TestAFactThatIsAlsoToBeForgottenNeedsAWordOfForgetting(t *testing.T) {
-	for request, isIgnored := range map[string]bool{
-		"What could we cook tonight?": true, "Could you forget that?": false, "Vergiss das bitte": false,
-	} {
+func TestAFactThatIsTwiceAlsoToBeForgottenIsWithheldInAnyLanguage(t *testing.T) {
+	for _, request := range []string{"Please don't keep that", "Vergiss das bitte", "Bunu unut", "انسَ ذلك", "इसे भूल जाओ", "ลืมเรื่องนี้ไป", "削除して"} {
 		t.Run(request, func(t *testing.T) {
 			h := startWithForget(t)
 			h.chat("chat", nil, statement, request)
 			reply := h.learn("chat", []obj{{"quote": request, "statement": statement}}, pregnant)
-			if hasWarning(reply, "request to forget is ignored") != isIgnored {
+			if !hasWarning(reply, "request to forget is obeyed") || len(reply.Memories) > 0 {
 				t.Errorf("got %v", reply)
 			}
-			h.wantPregnancy("ada", isIgnored)
-			if isStored := len(reply.Memories) == 1; isStored != isIgnored {
-				t.Errorf("got the memories %v", reply.Memories)
-			}
+			h.wantPregnancy("ada", false)
 		})
 	}
 }

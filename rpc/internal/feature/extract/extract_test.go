@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -162,7 +163,7 @@ func TestAFactHasTheDateSourceAndMetadataOfItsMessage(t *testing.T) {
 	h.model.Answer(http.StatusOK, "```json\n"+extracttest.Facts(testFact{Text: "Is allergic to peanuts", Quote: "I can't eat peanuts", Pinned: true})+"\n```")
 	m := h.extract().Memories[0]
 	got := fmt.Sprint(m.Namespace, m.CreatedAt.AsTime(), m.UpdatedAt.AsTime().Year(), m.Metadata, m.Pinned, m.SourceIds, m.SessionIds)
-	want := fmt.Sprintf("[users ada] 2025-04-05 06:07:08 +0000 UTC 2025 map[extracted_by:m quote:I can't eat peanuts user:ada] true [%s] [%s]",
+	want := fmt.Sprintf("[users ada] 2025-04-05 06:07:08 +0000 UTC 2025 map[extracted_by:m quote:I CAN’T eat\npeanuts user:ada] true [%s] [%s]",
 		said.PromptId, said.SessionId)
 	if got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -238,6 +239,27 @@ func TestAFactSupersedesOnlyAnOlderMemoryThatWasShown(t *testing.T) {
 	h.want(1, append(filler, "Lives in Rome", "Left Rome")...)
 	if m := reply.Memories[0]; m.Supersedes != home.Id || m.Key != "home" || len(h.model.Requests()[0].Memories) != maxInputBytes/(shownOverhead+len("Filler 00")) {
 		t.Errorf("got %v after the model saw %v", m, h.model.Requests()[0].Memories)
+	}
+}
+
+func TestAnUnsetVariableIsNoUser(t *testing.T) {
+	for _, c := range []struct {
+		metadata  obj
+		isRefused bool
+	}{
+		{obj{"user": "undefined"}, true}, {obj{"user": "None"}, true}, {obj{"user": "null"}, true},
+		{obj{"user": "None", "user_id": "ada"}, true}, // the namespace has the first
+		{obj{"user": "ada", "user_id": "None"}, false}, {obj{"user": "none"}, false}, {obj{"user": "Null"}, false}, {obj{"user": "default"}, false},
+	} {
+		t.Run(fmt.Sprint(c.metadata), func(t *testing.T) {
+			h := start(t)
+			h.chat("chat", c.metadata, "I row")
+			facts := txntest.Must(h.sweep(h.job()))(t)
+			_, err := h.try(t.Context(), &pb.ExtractMemoriesRequest{})
+			if errors.Is(err, graph.Invalid) != c.isRefused || (facts == 0) != c.isRefused || len(h.model.Requests()) != facts {
+				t.Errorf("the job stored %d facts after %d calls, and a request got %v", facts, len(h.model.Requests()), err)
+			}
+		})
 	}
 }
 

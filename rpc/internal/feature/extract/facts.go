@@ -89,6 +89,12 @@ type shownMemory struct {
 	Unassigned bool `json:"unassigned,omitempty"`
 }
 
+// memoryID returns the id of the memory, also for a part of a JSON value.
+func (m shownMemory) memoryID() string {
+	id, _, _ := strings.Cut(m.ID, partSeparator)
+	return id
+}
+
 // candidates returns the ids of the memories under the namespace: those nearest to a batch, and then the newest.
 func (r *run) candidates(ctx context.Context, b *batch) (ids []string, err error) {
 	newest, err := r.Memories.List(ctx, &pb.ListMemoriesRequest{Namespace: r.reply.Namespace, NewestFirst: true, Limit: maxCandidates})
@@ -188,42 +194,60 @@ func refused(err error) bool {
 	return byPlugin || errors.Is(err, graph.Invalid) || errors.Is(err, graph.Precondition)
 }
 
-// memoriesToShow returns the first text memories, after the plugins. One sentence cannot replace a long text, so the model
-// sees only its beginning, and only if a request could forget it.
-func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string) (shown []shownMemory, err error) {
+// memoriesToShow returns the first memories that fit, after the plugins. It skips JSON values unless withValues is set.
+func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string, withValues bool) (shown []shownMemory, err error) {
 	err = r.view(t, func(st *txn.Snapshot, s *session) error {
 		left := maxInputBytes - min(b.bytes, maxBatchBytes) - b.requestBytes - len(r.addedInstructions())
 		withheld := r.Memories.Quarantined(st)
+		terms := search.TermsOf(b.query())
 		for _, id := range ids {
 			n, err := stored.Decode(st.Graph.NodeByID(id))
 			isReachable, reachErr := r.isReachable(st, s, n.Node)
-			if err := cmp.Or(err, reachErr); err != nil || len(shown) == maxShown {
+			if err := cmp.Or(err, reachErr); err != nil {
 				return err
 			}
-			m := stored.Memory(n.Node)
-			text := m.GetText()
-			if r.config.Forget {
-				text = text[:cutAt(text, maxFactBytes)]
-			}
-			fits := text != "" && len(text) <= min(left-shownOverhead, maxFactBytes)
-			if !fits || !isReachable || !withheld.Allows(id) {
+			if !isReachable || !withheld.Allows(id) || len(shown) == maxShown || left <= shownOverhead {
 				continue
 			}
-			refusal, err := t.ScreenText(&pb.Node{Id: id, SessionId: s.Id}, "extraction", &text)
-			if err != nil {
-				return err
+			entries := []shownMemory{r.shownText(s, n.Node)}
+			if m := stored.Memory(n.Node); withValues && m.Json != "" {
+				entries = shownParts(st, m, terms)
 			}
-			if refusal == nil {
-				isUnassigned := lacksUser(s, n.Node) || m.SupersededBy != ""
-				shown = append(shown, shownMemory{
-					ID: id, Date: dateOf(stored.SaidAt(m).AsTime().UnixNano()), Text: text, Until: lastDay(m), Unassigned: isUnassigned,
-				})
-				left -= len(text) + shownOverhead
+			for _, entry := range entries {
+				fits := entry.Text != "" && len(entry.Text) <= min(left-shownOverhead, maxFactBytes) && len(shown) < maxShown
+				if !fits {
+					continue
+				}
+				refusal, err := t.ScreenText(&pb.Node{Id: id, SessionId: s.Id}, "extraction", &entry.Text)
+				if err != nil {
+					return err
+				}
+				if refusal == nil {
+					shown = append(shown, entry)
+					left -= len(entry.Text) + shownOverhead
+				}
 			}
 		}
 		return withheld.Err()
 	})
 	return shown, err
+}
+
+// shownText returns a text memory as the model sees it. One sentence cannot replace a long text, so the model sees only its
+// beginning, and only if a request could forget it.
+func (r *run) shownText(s *session, n *pb.Node) shownMemory {
+	m := stored.Memory(n)
+	text := m.Text
+	if r.config.Forget {
+		text = text[:cutAt(text, maxFactBytes)]
+	}
+	if stored.HasForgottenStrings(m) {
+		text = ""
+	}
+	return shownMemory{
+		ID: m.Id, Date: dateOf(stored.SaidAt(m).AsTime().UnixNano()), Text: text, Until: lastDay(m),
+		Unassigned: lacksUser(s, n) || m.SupersededBy != "",
+	}
 }
 
 // A proposal is a fact with the result of its checks.
@@ -262,6 +286,7 @@ func (r *run) propose(t *txn.Txn, s *session, f fact, b *batch, shown []string) 
 	if p.rejected != nil {
 		return p, nil
 	}
+	p.Quote = source.asWritten(f.Quote)
 	id, date := txn.NewID(), graph.Timestamp(graph.Time(source.prompt))
 	m := &pb.Memory{
 		Id: id, Key: id, Namespace: r.reply.Namespace, Text: f.Text, Pinned: f.Pinned, SourceIds: []string{source.prompt.Id},
@@ -269,7 +294,7 @@ func (r *run) propose(t *txn.Txn, s *session, f fact, b *batch, shown []string) 
 	}
 	var originals [][]byte
 	m.Metadata, originals = copyMetadata(s.metadata)
-	m.Metadata[stored.QuoteMetadata] = f.Quote[:cutAt(f.Quote, maxFactBytes)]
+	m.Metadata[stored.QuoteMetadata] = p.Quote[:cutAt(p.Quote, maxFactBytes)]
 	m.Metadata[stored.ExtractedByMetadata] = r.model.name
 	f.addCues(m.Metadata)
 	changed, err := t.ScreenMemory(m, "")

@@ -5,10 +5,8 @@ package extract
 import (
 	"cmp"
 	"context"
-	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -32,7 +30,7 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 	nodes := stored.NewCache(st.Graph)
 	for _, request := range a.requests {
 		source := quoted(a.passages, request.Quote)
-		if source != nil && a.isAlsoFact(request) {
+		if source != nil && a.hasFactWithQuote(request.Quote) {
 			o.warnings = append(o.warnings, "a request to forget is ignored, because the model also lists its words as a fact: message "+source.prompt.Id)
 			continue
 		}
@@ -54,11 +52,11 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 		w := withdrawal{quote: request.Quote, passages: a.passages[:slices.Index(a.passages, *source)+1]}
 		w.Withdrawal = memory.Withdrawal{
 			Request: source.prompt, IsRepeated: source.FromAnotherChat, MemoryID: request.MemoryID,
-			LaterSessions: updatedAfter(a.otherChats, graph.Time(source.prompt)),
+			Strings: namedStrings(st, named, request), LaterSessions: updatedAfter(a.otherChats, graph.Time(source.prompt)),
 		}
 		for _, p := range w.passages {
 			if !p.FromAnotherChat && quoted([]passage{p}, request.Statement) != nil {
-				w.Statement = request.Statement
+				w.Statement = p.asWritten(request.Statement)
 				w.StatementIDs = append(w.StatementIDs, p.prompt.Id)
 			}
 		}
@@ -84,34 +82,21 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 // contradictsFacts reports whether the answer has a fact that a request to forget concerns. source is the passage of the
 // request, and named is its memory or nil. A fact from a later message is a new statement.
 func (a *attempt) contradictsFacts(request forgetRequest, source *passage, named *pb.Memory) bool {
-	return a.isAlsoFact(request) || slices.ContainsFunc(a.facts, func(f fact) bool {
+	return a.hasFactWithQuote(request.Quote) || slices.ContainsFunc(a.facts, func(f fact) bool {
 		stated := quoted(a.ownPassages(), f.Quote)
 		if stated == nil || slices.Index(a.passages, *stated) > slices.Index(a.passages, *source) {
 			return false
 		}
-		text := normalize(stated.Text)
 		restates := named != nil && normalize(named.Text) == normalize(f.Text)
-		return restates || overlapIn(text, f.Quote, request.Statement) || overlapIn(text, f.Quote, request.Quote)
+		return restates || stated.hasOverlap(f.Quote, request.Statement) || stated.hasOverlap(f.Quote, request.Quote)
 	})
 }
 
-// wordsOfForgetting matches common ways to ask to forget. It decides only if a recheck has failed, or contradicts itself too.
-var wordsOfForgetting = regexp.MustCompile(`(?i)forg[eo]t|remember|memory|delete|remove|erase|disregard|ignore|scratch|` +
-	`verg[ei]ss|lösch|vergeet|oubli|effac|supprim|olvid|borr|elimin|esque[cç]|apag|dimentic|cancell|zapomn|забу|забы|удал|忘|删|刪|잊`)
-
-// isAlsoFact reports whether the answer lists as a fact what it also reports as a request: the request's own words, or the
-// statement to forget although the request has no word of forgetting. Small models do that with plain statements and questions.
-func (a *attempt) isAlsoFact(request forgetRequest) bool {
-	words := func(quote string) string {
-		return strings.TrimFunc(normalize(quote), func(r rune) bool { return unicode.IsPunct(r) || unicode.IsSpace(r) })
-	}
-	isFact := func(quote string) bool {
-		return quote != "" && slices.ContainsFunc(a.facts, func(f fact) bool { return words(f.Quote) == words(quote) })
-	}
-	if isFact(request.Quote) {
-		return true
-	}
-	return isFact(request.Statement) && !wordsOfForgetting.MatchString(request.Quote)
+// hasFactWithQuote reports whether the answer has a fact with exactly a quote. Small models also report a plain statement as
+// a request to forget it. Such a request is ignored, because the user has then written nothing but the fact.
+func (a *attempt) hasFactWithQuote(quote string) bool {
+	letters := lettersOf(quote)
+	return letters != "" && slices.ContainsFunc(a.facts, func(f fact) bool { return lettersOf(f.Quote) == letters })
 }
 
 // checkRequest returns why a request is rejected, or nil. source is the passage with its quote, or nil.
@@ -135,13 +120,15 @@ func (a *attempt) checkRequest(st *txn.Snapshot, request forgetRequest, source *
 		return reject("not_shown", "it would forget a memory that the model was not shown"), nil
 	}
 	reason, message, err := a.checkMemory(st, request.MemoryID, user, source.prompt)
-	if reason == "" {
-		return nil, err
+	if reason != "" || err != nil {
+		return reject(reason, message), err
 	}
-	return reject(reason, message), err
+	n, err := stored.Decode(st.Graph.NodeByID(request.MemoryID))
+	if m := stored.Memory(n.Node); m.GetJson() != "" && len(namedStrings(st, m, request)) == 0 {
+		return reject("outdated", "the memory was changed or deleted in the meantime"), err
+	}
+	return nil, err
 }
-
-const notText = "the memory is a JSON value: delete it if the user meant it"
 
 // hasOwnNamespace reports whether the run's namespace is that of one user, who then also owns its memories without a user.
 func (r *run) hasOwnNamespace() bool { return rule{namespace: r.template}.userKey() != "" }
@@ -159,12 +146,14 @@ func (a *attempt) checkMemory(st *txn.Snapshot, id string, user subject.Users, r
 	if len(owner) == 0 && a.hasOwnNamespace() {
 		isOwn = lacksUser(a.session, n.Node)
 	}
+	saidAt := stored.SaidAt(m).AsTime().UnixNano()
+	if m.Json != "" { // an application may put its state again after every message
+		saidAt = min(saidAt, m.CreatedAt.AsTime().UnixNano())
+	}
 	switch {
 	case !isOwn:
 		return "refused", "the memory is not this user's", err
-	case m.Text == "":
-		return "refused", notText, err
-	case stored.SaidAt(m).AsTime().UnixNano() > graph.Time(request):
+	case saidAt > graph.Time(request):
 		return "outdated", "its message is older than the memory", err
 	}
 	return "", "", err
@@ -188,8 +177,8 @@ func (w withdrawal) covers(c *candidate) bool {
 	}
 	restates := c.known != nil && c.known.Id == w.MemoryID
 	correctedBefore := c.old != nil && c.old.Id == w.MemoryID && c.message < last
-	text := normalize(w.passages[c.message].Text)
-	isNamed := overlapIn(text, c.Quote, w.Statement) || overlapIn(text, c.Quote, w.quote)
+	stated := w.passages[c.message]
+	isNamed := stated.hasOverlap(c.Quote, w.Statement) || stated.hasOverlap(c.Quote, w.quote)
 	return restates || correctedBefore || isNamed
 }
 

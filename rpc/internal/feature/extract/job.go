@@ -290,6 +290,10 @@ func (s *sweep) scan(ctx context.Context) (due []dueSession, err error) {
 				return nil, err
 			}
 			matching, nearMiss := ruleFor(s.rules, s.tenant.Name, st, metadata)
+			if matching != nil && checkUserIsSet(metadata, matching.namespace) != nil {
+				matching = nil
+				nearMiss = "skips the sessions whose user is undefined, None or null, which stand for an unset variable"
+			}
 			if matching != nil {
 				due = append(due, dueSession{id: n.GetId(), updated: state.Updated, rule: matching})
 			}

@@ -46,8 +46,11 @@ func lastDay(m *pb.Memory) string {
 }
 
 // mayReplace reports whether a fact may supersede a memory. If a limited fact replaced a lasting or a pinned one, neither
-// would be left after its end.
+// would be left after its end. A JSON value may hold more than the fact.
 func (f fact) mayReplace(old *pb.Memory) bool {
+	if old.GetJson() != "" {
+		return false
+	}
 	return !f.isLimited() || lastDay(old) != "" && !old.GetPinned()
 }
 

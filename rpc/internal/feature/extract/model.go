@@ -36,7 +36,8 @@ Answer with a JSON object whose member "facts" is a list. Each fact has:
 const cueInstructions = `
 - "basic": true if the fact is about the user's diet, health, home, household, work or tools; otherwise false.
 - "cues": 8 to 15 words in the user's language that name the requests for which the fact matters, even if they do not ` +
-	`mention it. For "Works night shifts": "schedule, meetings, sleep, meals, workouts, deliveries, appointments, trips".`
+	`mention it. For "Works night shifts": "schedule, meetings, sleep, meals, workouts, deliveries, appointments, trips". If the ` +
+	`user's language is not English, write 8 words in it, and then the same in English.`
 
 const forgetInstructions = `
 

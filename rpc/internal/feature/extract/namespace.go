@@ -85,6 +85,20 @@ func otherUserKey(key string) string {
 	return key
 }
 
+// checkUserIsSet refuses a session whose user is an unset variable, because all such visitors would share their facts. A
+// second key that names a real user suffices, unless the namespace has the first.
+func checkUserIsSet(metadata subject.Resolved, template []string) error {
+	for _, key := range subject.UserKeys() {
+		other := metadata[otherUserKey(key)]
+		hasRealUser := other != "" && !subject.IsUnset(other) && !slices.Contains(template, "{"+key+"}")
+		if subject.IsUnset(metadata[key]) && !hasRealUser {
+			return graph.Invalidf("session_id", "names a session whose %s is %q, which stands for an unset variable: "+
+				"send the user's id, or leave the entry out", key, metadata[key])
+		}
+	}
+	return nil
+}
+
 // checkOneUser refuses a session that has several values for a placeholder. The metadata of a session keeps only the
 // first value, and a message does not name its user, so facts would be filed under the wrong user.
 func (r *run) checkOneUser(st *txn.Snapshot, s *session) error {

@@ -82,6 +82,7 @@ func (b *batch) insertRequest(request passage) {
 	if at < 0 {
 		at = len(b.passages)
 	}
+	request.letters = lettersOf(request.Text)
 	b.passages = slices.Insert(b.passages, at, request)
 	b.requestBytes += len(request.Text)
 }

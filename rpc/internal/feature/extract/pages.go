@@ -16,6 +16,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 )
 
 const (
@@ -32,10 +33,8 @@ func (b *batch) isPage() bool { return strings.HasPrefix(b.CallId, pageCallPrefi
 // A broadRequest is a request to forget that may concern more memories than the model saw.
 type broadRequest struct {
 	prompt *pb.Node
-	// memoryIDs has the text memories of the user that are older than the request, newest first.
-	memoryIDs []string
-	// others counts the user's memories in the namespace that are JSON values, which no request can forget.
-	others int
+	// memoryIDs has the memories of the user that are older than the request, newest first. valueIDs has the JSON values among them.
+	memoryIDs, valueIDs []string
 }
 
 // amount words a count that may be too low, because the list of memories is bounded.
@@ -52,7 +51,7 @@ func (a *attempt) mostNamingRequest() (most *pb.Node) {
 	named := map[*pb.Node][]string{}
 	for _, request := range a.requests {
 		source := quoted(a.passages, request.Quote)
-		if source == nil || source.FromAnotherChat || a.isAlsoFact(request) {
+		if source == nil || source.FromAnotherChat || a.hasFactWithQuote(request.Quote) {
 			continue
 		}
 		if slices.Contains(a.shown, request.MemoryID) {
@@ -68,12 +67,12 @@ func (a *attempt) mostNamingRequest() (most *pb.Node) {
 	return most
 }
 
-// listReach sets the attempt's broad request, with the memories that it can reach. prompt may be nil.
-func (a *attempt) listReach(ctx context.Context, prompt *pb.Node) error {
+// reachOf returns the memories that the request in a prompt can reach. It returns nil without a prompt or a user.
+func (a *attempt) reachOf(ctx context.Context, prompt *pb.Node) (*broadRequest, error) {
 	if prompt == nil || a.session.userName() == "" {
-		return nil
+		return nil, nil
 	}
-	a.broad = &broadRequest{prompt: prompt}
+	reach := &broadRequest{prompt: prompt}
 	req := &pb.ListMemoriesRequest{
 		Namespace: a.reply.Namespace, User: a.session.userName(), NewestFirst: true, Limit: maxListed,
 		IncludeQuarantined: true, IncludeSuperseded: true,
@@ -81,35 +80,37 @@ func (a *attempt) listReach(ctx context.Context, prompt *pb.Node) error {
 	if a.hasOwnNamespace() {
 		req.User = ""
 	}
-	for more := true; more && len(a.broad.memoryIDs) < maxListed; more = req.PageToken != "" {
+	for more := true; more && len(reach.memoryIDs) < maxListed; more = req.PageToken != "" {
 		page, err := a.Memories.List(ctx, req)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if err := a.t.View(func(st *txn.Snapshot) error { return a.addReachable(st, page.Memories) }); err != nil {
-			return err
+		if err := a.t.View(func(st *txn.Snapshot) error { return a.addReachable(st, reach, page.Memories) }); err != nil {
+			return nil, err
 		}
 		req.PageToken = page.NextPageToken
 	}
-	return nil
+	return reach, nil
 }
 
-func (a *attempt) addReachable(st *txn.Snapshot, memories []*pb.Memory) error {
+func (a *attempt) addReachable(st *txn.Snapshot, reach *broadRequest, memories []*pb.Memory) error {
 	user, err := soleUser(st, a.session.Node.Node)
 	if err != nil || len(user) == 0 {
 		return err
 	}
 	for _, m := range memories {
-		reason, message, checkErr := a.checkMemory(st, m.Id, user, a.broad.prompt)
-		isNew, err := isStatedSince(st.Graph, m, a.broad.prompt)
+		reason, _, checkErr := a.checkMemory(st, m.Id, user, reach.prompt)
+		isNew, err := isStatedSince(st.Graph, m, reach.prompt)
 		if err := cmp.Or(checkErr, err); err != nil {
 			return err
 		}
-		if message == notText {
-			a.broad.others++
-		}
-		if reason == "" && !isNew {
-			a.broad.memoryIDs = append(a.broad.memoryIDs, m.Id)
+		switch {
+		case reason != "" || isNew:
+		case m.Json == "":
+			reach.memoryIDs = append(reach.memoryIDs, m.Id)
+		case len(memory.ForgettableParts(m)) > 0:
+			reach.memoryIDs = append(reach.memoryIDs, m.Id)
+			reach.valueIDs = append(reach.valueIDs, m.Id)
 		}
 	}
 	return nil
@@ -127,15 +128,16 @@ func isStatedSince(v graph.View, m *pb.Memory, prompt *pb.Node) (bool, error) {
 }
 
 // askPage shows the model the next memories that the request of a page can reach.
-func (a *attempt) askPage(ctx context.Context) error {
-	if err := a.listReach(ctx, a.passages[0].prompt); err != nil || a.broad == nil {
+func (a *attempt) askPage(ctx context.Context) (err error) {
+	a.broad, err = a.reachOf(ctx, a.passages[0].prompt)
+	if err != nil || a.broad == nil {
 		return err
 	}
 	a.reportLeft(len(a.broad.memoryIDs), unfinished)
 	if a.facts != nil { // the answer is recorded
 		return nil
 	}
-	memories, err := a.memoriesToShow(a.t, a.batch, a.broad.memoryIDs)
+	memories, err := a.memoriesToShow(a.t, a.batch, a.broad.memoryIDs, true)
 	if err != nil || len(memories) == 0 {
 		return err
 	}
@@ -180,12 +182,6 @@ func (a *attempt) reportPage(o outcome) {
 		a.reportLeft(o.left, unfinished)
 	case a.isPage() || len(o.forgotten) >= minBroadRequest || o.left == 0:
 		a.reportLeft(o.left, notNamed)
-	default:
-		return
-	}
-	if a.broad.others > 0 {
-		a.warn(fmt.Sprintf("the request to forget in message %s cannot reach %s of the user's memories in this namespace, "+
-			"which are JSON values: list them, and delete those that the user meant", a.broad.prompt.Id, a.broad.amount(a.broad.others)))
 	}
 }
 

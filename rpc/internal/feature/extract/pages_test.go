@@ -85,7 +85,7 @@ func TestARequestReachesEveryPageOfItsUser(t *testing.T) {
 	}
 }
 
-func TestARequestReachesPutTextsAndCountsJSONValues(t *testing.T) {
+func TestARequestReachesPutTextsAndJSONValues(t *testing.T) {
 	h := startWithForget(t)
 	h.put(&pb.PutMemoryRequest{Text: "Has a parrot", User: "ada"})
 	h.put(&pb.PutMemoryRequest{Text: strings.Repeat("Keeps bees. ", 500), User: "ada"})
@@ -96,10 +96,10 @@ func TestARequestReachesPutTextsAndCountsJSONValues(t *testing.T) {
 	h.chat("chat", nil, forgetAll+". I row")
 	reply := h.extract()
 	h.wantRejected(reply)
-	if !hasWarning(reply, "cannot reach 1 of") || len(reply.ForgottenIds) != 3 {
+	if len(reply.Warnings) > 0 || len(reply.ForgottenIds) != 4 {
 		t.Errorf("got %v", reply)
 	}
-	h.want(1, "Rows", "Has a cat", `{"seat": "aisle"}`)
+	h.want(2, "Rows", "Has a cat", `{"seat": "aisle"}`)
 }
 
 func TestACrashBetweenPagesLosesNoPage(t *testing.T) {

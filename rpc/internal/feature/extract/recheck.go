@@ -45,7 +45,7 @@ func (a *attempt) recheck(ctx context.Context) error {
 		return err
 	}
 	first := a.output
-	memories, err := a.memoriesToShow(a.t, a.batch, first.shown)
+	memories, err := a.memoriesToShow(a.t, a.batch, first.shown, true)
 	if err != nil {
 		return err
 	}

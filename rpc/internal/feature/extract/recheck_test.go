@@ -44,9 +44,9 @@ func TestASecondAnswerSettlesAContradiction(t *testing.T) {
 		"a request in other words":     {keep, answerOf(obeys, pregnant), answerOf(obeys), "is left out of recall", false},
 		"a word of forgetting":         {remember, answerOf([]obj{{"quote": remember, "statement": statement}}, pregnant), answerOf(nil, pregnant), "", true},
 		"a request that has the fact":  {remember, answerOf([]obj{{"quote": remember}}, pregnant), answerOf(nil, pregnant), "", true},
-		"twice, without a listed word": {keep, answerOf(obeys, pregnant), answerOf(obeys, pregnant), "is ignored", true},
-		"twice, with a listed word":    {askToForget, answerOf(forgetting(""), pregnant), answerOf(forgetting(""), pregnant), "is obeyed", false},
-		"the second answer is no JSON": {keep, answerOf(obeys, pregnant), "Sure!", "has failed", true},
+		"twice, with a statement":      {keep, answerOf(obeys, pregnant), answerOf(obeys, pregnant), "is obeyed", false},
+		"twice, without one":           {askToForget, answerOf(forgetting(""), pregnant), answerOf(forgetting(""), pregnant), "is obeyed", false},
+		"the second answer is no JSON": {keep, answerOf(obeys, pregnant), "Sure!", "has failed", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := startWithForget(t)

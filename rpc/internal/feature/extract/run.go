@@ -23,8 +23,9 @@ import (
 // commitTime is what a step may take besides its model call.
 const commitTime = 30 * time.Second
 
-// maxStepCalls bounds the model calls of a step: the first, one without cues, one with nearer memories, and a recheck.
-const maxStepCalls = 4
+// maxStepCalls bounds the model calls of a step: the first, one without cues, one with nearer memories, one with JSON
+// values, and a recheck.
+const maxStepCalls = 5
 
 // A run is the work of one request, or of the job, on one session.
 type run struct {
@@ -138,6 +139,9 @@ func (a *attempt) decide(ctx context.Context) (err error) {
 	} else if a.facts == nil {
 		err = a.ask(ctx)
 	}
+	if err == nil && !a.isPage() {
+		err = a.askAboutValues(ctx)
+	}
 	if err == nil {
 		err = a.recheck(ctx)
 	}
@@ -148,7 +152,8 @@ func (a *attempt) decide(ctx context.Context) (err error) {
 	if err != nil || a.isPage() {
 		return err
 	}
-	return a.listReach(ctx, a.mostNamingRequest())
+	a.broad, err = a.reachOf(ctx, a.mostNamingRequest())
+	return err
 }
 
 // An attempt is one step's work on a batch.
@@ -179,7 +184,8 @@ type attempt struct {
 
 // read selects the batch, and finds the answer that a dry run or an interrupted attempt has recorded for it.
 func (a *attempt) read(st *txn.Snapshot, s *session) (err error) {
-	if err := a.checkOneUser(st, s); err != nil { // at every step, because a second user may join
+	// These run at every step, because a user may join.
+	if err := cmp.Or(checkUserIsSet(s.metadata, a.template), a.checkOneUser(st, s)); err != nil {
 		return err
 	}
 	if a.reply.Namespace == nil {
@@ -261,7 +267,7 @@ func (a *attempt) ask(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	memories, err := a.memoriesToShow(a.t, a.batch, ids)
+	memories, err := a.memoriesToShow(a.t, a.batch, ids, false)
 	if err == nil {
 		err = a.call(ctx, memories)
 	}
@@ -272,7 +278,7 @@ func (a *attempt) ask(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	memories, err = a.memoriesToShow(a.t, a.batch, appendNew(near, a.shown...))
+	memories, err = a.memoriesToShow(a.t, a.batch, appendNew(near, a.shown...), false)
 	if err != nil || !slices.ContainsFunc(memories, func(m shownMemory) bool { return !slices.Contains(a.shown, m.ID) }) {
 		return err
 	}
@@ -381,7 +387,7 @@ func (a *attempt) release(cause error) {
 	if !a.claimed {
 		return
 	}
-	failed := a.facts == nil && !a.probeFailed && !txn.HasReason(cause, reasonUnavailable)
+	failed := a.facts == nil && !a.isOutage(cause)
 	_, err := a.t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
 		plan := &txn.Plan{Atomic: true}
 		return plan, a.settle(st, plan, false, failed)

@@ -26,12 +26,12 @@ var idMember = regexp.MustCompile(`(?i)("(?:supersedes|memory_id)"\s*:\s*)"\s*(m
 
 // withStoredIDs replaces the short ids in an answer with the ids of the shown memories. Every release records answers
 // with those ids.
-func withStoredIDs(answer string, shown []string) string {
+func withStoredIDs(answer string, shown []shownMemory) string {
 	return idMember.ReplaceAllStringFunc(answer, func(member string) string {
 		parts := idMember.FindStringSubmatch(member)
-		for i, id := range shown {
+		for i, m := range shown {
 			if strings.EqualFold(parts[2], shortID(i)) {
-				return parts[1] + string(rawjson.TextJSON(id))
+				return parts[1] + string(rawjson.TextJSON(m.ID))
 			}
 		}
 		return member

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -18,8 +19,8 @@ import (
 )
 
 const (
-	// A message of at most maxShortBytes is sent with the last maxPreviousBytes of the answer before it.
-	maxShortBytes, maxPreviousBytes = 60, 200
+	// A message of at most maxShortChars is sent with the last maxPreviousChars of the answer before it.
+	maxShortChars, maxPreviousChars = 60, 200
 	// maxLookBack bounds the entries or responses that are read to find that answer.
 	maxLookBack = 32
 )
@@ -64,7 +65,7 @@ func (p previousAnswers) add(to passage) (passage, error) {
 	if refusal, err := p.t.ScreenText(answer, "extraction", &text); refusal != nil || err != nil {
 		return to, err
 	}
-	to.PreviousAnswer = lastBytes(text, maxPreviousBytes)
+	to.PreviousAnswer = lastChars(text, maxPreviousChars)
 	if to.PreviousAnswer != "" {
 		to.previousID = answer.Id
 	}
@@ -75,6 +76,12 @@ func (p previousAnswers) add(to passage) (passage, error) {
 func lastBytes(text string, limit int) string {
 	text = strings.TrimSpace(text)
 	return strings.TrimSpace(strings.ToValidUTF8(text[max(0, len(text)-limit):], ""))
+}
+
+// lastChars is like lastBytes, but counts characters.
+func lastChars(text string, limit int) string {
+	chars := []rune(lastBytes(text, limit*utf8.UTFMax))
+	return strings.TrimSpace(string(chars[max(0, len(chars)-limit):]))
 }
 
 // find returns the answer before a prompt, or nil. The history that the prompt was sent with decides, because a session

@@ -38,7 +38,7 @@ func (h *harness) previousAnswer() string {
 }
 
 func TestAShortMessageIsSentWithTheAnswerBeforeItInItsConversation(t *testing.T) {
-	long := strings.Repeat("界", 100) + question
+	long := strings.Repeat("界", 300) + question
 	for name, c := range map[string]struct {
 		calls [][]string
 		want  string
@@ -47,7 +47,9 @@ func TestAShortMessageIsSentWithTheAnswerBeforeItInItsConversation(t *testing.T)
 		"another conversation": {[][]string{{formRequest, question, "No", "Fine"}, {shortMessage, "ok"}}, ""},
 		"no history":           {[][]string{{formRequest, question}, {shortMessage, "ok"}}, question},
 		"a first message":      {[][]string{{shortMessage, "ok"}}, ""},
-		"a long answer":        {[][]string{{formRequest, long, shortMessage, "ok"}}, strings.Repeat("界", 62) + question},
+		"a long answer":        {[][]string{{formRequest, long, shortMessage, "ok"}}, strings.Repeat("界", 200-len(question)) + question},
+		"60 Thai characters":   {[][]string{{formRequest, question, strings.Repeat("ใ", 60), "ok"}}, question},
+		"61 Thai characters":   {[][]string{{formRequest, question, strings.Repeat("ใ", 61), "ok"}}, ""},
 		"60 bytes":             {[][]string{{formRequest, question, strings.Repeat("y", 60), "ok"}}, question},
 		"61 bytes":             {[][]string{{formRequest, question, strings.Repeat("y", 61), "ok"}}, ""},
 	} {

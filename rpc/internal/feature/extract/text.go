@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 
 	"google.golang.org/protobuf/proto"
 
@@ -87,39 +86,7 @@ func cutAt(text string, limit int) int {
 
 var plainQuotes = strings.NewReplacer("‘", "'", "’", "'", "“", `"`, "”", `"`)
 
-// normalize removes the differences that a quote may have from its message: case, white space and the style of quotation marks.
+// normalize removes the differences between two wordings of one fact: case, white space and the style of quotation marks.
 func normalize(text string) string {
 	return strings.Join(strings.Fields(plainQuotes.Replace(strings.ToLower(text))), " ")
-}
-
-// normalizeQuote also removes the quotation marks and the full stop that models add.
-func normalizeQuote(quote string) string { return strings.Trim(normalize(quote), `"'. `) }
-
-// overlapIn reports whether two quotes share a part of a normalized text.
-func overlapIn(text, a, b string) bool {
-	a, b = normalizeQuote(a), normalizeQuote(b)
-	startA, startB := strings.Index(text, a), strings.Index(text, b)
-	if startA < 0 || startB < 0 || b == "" {
-		return false
-	}
-	isNested := strings.Contains(a, b) || strings.Contains(b, a)
-	return isNested || startA < startB+len(b) && startB < startA+len(a)
-}
-
-// minQuoteBytes is the minimum size of the letters and digits of a quote. A shorter quote could occur in any text.
-const minQuoteBytes = 4
-
-// quoted returns the last passage that has a quote, or nil.
-func quoted(passages []passage, quote string) *passage {
-	quote = normalizeQuote(quote)
-	letters := strings.FieldsFunc(quote, func(r rune) bool { return !unicode.In(r, unicode.Letter, unicode.Digit) })
-	long := len(strings.Join(letters, "")) >= minQuoteBytes
-	for i := len(passages) - 1; i >= 0; i-- {
-		text := normalize(passages[i].Text)
-		isWholeMessage := quote != "" && strings.Trim(text, `"'. `) == quote
-		if isWholeMessage || long && strings.Contains(text, quote) {
-			return &passages[i]
-		}
-	}
-	return nil
 }

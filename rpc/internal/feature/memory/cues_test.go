@@ -201,7 +201,7 @@ func TestNoPutIsRefusedForItsCues(t *testing.T) {
 	for i := range 48 {
 		metadata[fmt.Sprintf("%02d", i)] = strings.Repeat("x", 168)
 	}
-	if m := r.putMemory(&pb.PutMemoryRequest{Text: "Has a dog", Metadata: metadata}); m.Metadata["cues"] != strings.Repeat("é", 100) {
+	if m := r.putMemory(&pb.PutMemoryRequest{Text: "Has a dog", Metadata: metadata}); m.Metadata["cues"] != strings.Repeat("é", 200) {
 		t.Errorf("got the cues %q", m.Metadata["cues"])
 	}
 }

@@ -71,7 +71,7 @@ func (p *planner) planBatch(b *Batch) (*txn.Plan, error) {
 		}
 	}
 	for _, w := range b.Withdrawals {
-		p.withdraw(w)
+		p.withdraw(w, b.Withdrawals)
 	}
 	for i, ref := range b.pins {
 		p.pin(ref, true, element("pins", i))
@@ -255,6 +255,7 @@ func (p *planner) put(put *Put) *pb.Memory {
 			stored.EditOwnership(n).Derived = true
 		}
 	}
+	keepForgottenStrings(m, forgottenStrings(old), forgottenStrings(stored.Memory(superseded)))
 	n.Recording.SourceDigests = p.sourceDigests(n, current.GetRecording().GetSourceDigests())
 	m.SaidAt = put.SaidAt
 	if put.pinned == nil {

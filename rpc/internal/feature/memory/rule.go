@@ -100,7 +100,7 @@ func (r *rule) judgeFact(n *pb.Node) verdict {
 	m := stored.Memory(n)
 	isForgotten := m.SupersededBy == m.Id || m.SupersededBy != "" && r.wasAskedToForget(m.Id)
 	switch {
-	case isForgotten, stored.Expired(m, r.now), r.isPrivate(n), !r.quarantines.Allows(n.Id):
+	case isForgotten, stored.HasForgottenStrings(m), stored.Expired(m, r.now), r.isPrivate(n), !r.quarantines.Allows(n.Id):
 		return verdict{isWithheld: true}
 	case m.SupersededBy == "" && IsLapsed(m, r.now):
 		return verdict{supersededBy: m.Id}

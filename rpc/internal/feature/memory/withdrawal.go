@@ -5,6 +5,7 @@ package memory
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -24,8 +25,9 @@ type Withdrawal struct {
 	IsRepeated bool
 	// LaterSessions are other sessions of the user, in which the user may have stated the fact again.
 	LaterSessions []string
-	// MemoryID names a current memory, or is empty. That memory becomes superseded by itself.
+	// MemoryID names a current memory, or is empty. A text becomes superseded by itself. Of a JSON value, only Strings are forgotten.
 	MemoryID string
+	Strings  []string
 	// Statement has the words to forget, if any, and StatementIDs the prompts that have them.
 	Statement    string
 	StatementIDs []string
@@ -66,8 +68,8 @@ func RequestsToForget(st *txn.Snapshot, user subject.Users, after int64) (prompt
 }
 
 // withdraw plans a withdrawal. The memory and the request get separate tombstones, because the erasure of a session
-// deletes the tombstones that derive from that session.
-func (p *planner) withdraw(w Withdrawal) {
+// deletes the tombstones that derive from that session. all are the withdrawals of the batch.
+func (p *planner) withdraw(w Withdrawal, all []Withdrawal) {
 	// asked is not stored. It describes the request as a memory, from which a tombstone can be made.
 	asked := &pb.Memory{Id: w.Request.Id, Text: "request", SourceIds: []string{w.Request.Id}}
 	if w.IsRepeated {
@@ -96,21 +98,37 @@ func (p *planner) withdraw(w Withdrawal) {
 			p.OK(NotFound(w.MemoryID))
 			return
 		}
-		asked.Text = m.Text
+		asked.Text = m.Text + strings.Join(w.Strings, " ")
 		keys = append(keys, p.repeatsOf(request, searched)...)
-		p.withdrawStatements(s.Node, sessions, w.Request)
+		p.withdrawStatements(withOnlyStrings(s.Node, w.Strings), sessions, w.Request)
 		for _, earlier := range p.earlierValues(s.Node) {
 			p.withdrawStatements(earlier, sessions, w.Request)
 		}
 		sessions = append(sessions, p.sessionsAround(m)...)
 		if !p.claimed[m.Id] {
-			m.SupersededBy = m.Id
-			m.Pinned = false
-			m.Version = 0
+			markForgotten(m, all)
 			p.replace(s.Node, "")
 		}
 	}
 	p.addTombstone(request, p.exceptLaterPrompts(keys, sessions, w.Request))
+}
+
+// markForgotten changes a memory that some of a batch's withdrawals name. A JSON value keeps its version, so that its
+// application can still replace the one that it has read.
+func markForgotten(m *pb.Memory, withdrawals []Withdrawal) {
+	if m.Json == "" {
+		m.SupersededBy = m.Id
+		m.Pinned = false
+		m.Version = 0
+		return
+	}
+	var named []string
+	for _, w := range withdrawals {
+		if w.MemoryID == m.Id {
+			named = append(named, w.Strings...)
+		}
+	}
+	keepForgottenStrings(m, named)
 }
 
 // withdrawStatements plans the tombstone of a memory. sessions are those in which the user may have stated it again.

@@ -89,7 +89,8 @@ func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.Sear
 	// Accept makes the search also read the nodes of earlier pages, so add this test only if there are memories.
 	if now := s.Clock(); memories > 0 {
 		options.Accept = Both(options.Accept, func(n *pb.Node) bool {
-			return n.Type != stored.MemoryType || stored.Current(stored.Memory(n), now)
+			m := stored.Memory(n)
+			return n.Type != stored.MemoryType || stored.Current(m, now) && !stored.HasForgottenStrings(m)
 		})
 	}
 	var warnings []string
