@@ -1,7 +1,7 @@
 # Guards for compatibility with the last release (docs/reference/compatibility.md). Included by the Makefile.
 
 # The last released commit.
-RELEASE     := 6ce41e05
+RELEASE     := 4a90c0ce
 RELEASE_DIR := $(BIN)/release-$(RELEASE)
 RELEASE_BIN ?= $(RELEASE_DIR)/memory-graph
 COMPAT      := ./jepsen/e2e/compat

@@ -7,7 +7,7 @@ import "testing"
 var releasedPages = []string{
 	"improve/scores.md", "memory/extraction.md", "memory/mcp.md", "memory/memory.md", "memory/quarantine.md",
 	"operate/access.md", "operate/archives.md", "operate/backup.md",
-	"operate/disk.md", "operate/integrations.md", "operate/proxy.md", "operate/tls.md", "operate/vault.md",
+	"operate/disk.md", "operate/integrations.md", "operate/proxy.md", "operate/tls.md", "operate/upgrading.md", "operate/vault.md",
 	"privacy/audit.md", "privacy/encryption.md", "record/langfuse.md", "record/opentelemetry.md",
 	"record/typescript.md", "reference/api.md", "reference/compatibility.md", "reference/configuration.md",
 	"reference/errors.md", "reference/metrics.md", "start/install.md", "start/tutorial.md",

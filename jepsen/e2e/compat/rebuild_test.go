@@ -11,8 +11,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
-// fixtureUnicode is the Unicode version of the Go release that built 0.5.0. The search index depends on it.
-const fixtureUnicode = "15.0.0"
+// unicodeVersion returns the Unicode version of the Go release that built a fixture's binary. The search index depends on it.
+func (f fixture) unicodeVersion() string {
+	if slices.Contains(checksOf[filepath.Base(f.source)], "advice") { // from 0.10.0 on
+		return "17.0.0"
+	}
+	return "15.0.0"
+}
 
 // debugLog makes a node log each index that it starts without rows, however little data it has.
 var debugLog = []string{"--log-level", "debug"}
@@ -65,8 +70,8 @@ func buildsOnFixture(t *testing.T, f fixture) []string {
 
 func reuseIndexes(t *testing.T, f fixture) {
 	names := buildsOnFixture(t, f)
-	if unicode.Version != fixtureUnicode {
-		t.Logf("search: NOT TESTED: this Go release has Unicode %s, and the fixture %s", unicode.Version, fixtureUnicode)
+	if unicode.Version != f.unicodeVersion() {
+		t.Logf("search: NOT TESTED: this Go release has Unicode %s, and the fixture %s", unicode.Version, f.unicodeVersion())
 		names = slices.DeleteFunc(names, func(name string) bool { return name == "search" })
 	}
 	expectNoBuilds(t, names)

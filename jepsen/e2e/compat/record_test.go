@@ -33,6 +33,7 @@ func TestWriteFixtures(t *testing.T) {
 	recordEncrypted(t, p, f)
 	recordPieces(t, p, f)
 	recordClinic(t, p, f)
+	recordAdvice(t, p, f)
 	if slices.Contains(checksOf[*writeFixtures], "plugin") {
 		recordPlugin(t, p, f)
 	}

@@ -76,7 +76,7 @@ func observeRoutes(t *testing.T, p program) []string {
 		routes = append(routes, route+"?unknown=1")
 	}
 	observed := slices.Concat(probeRoutes(t, "dev", "http://"+node.MetricsAddress(), nodeRoutes),
-		probeRoutes(t, "api", url, routes), probeRecordPages(t, node.Address()))
+		probeRoutes(t, "api", url, routes), probeRecordPages(t, p, node.Address()))
 	for command, s := range sites {
 		observed = append(observed, probeRoutes(t, command, startSite(t, p, command), s.routes)...)
 	}
@@ -84,7 +84,7 @@ func observeRoutes(t *testing.T, p program) []string {
 }
 
 // probeRecordPages requests the console's pages of one record. Without a record they are 404, like an unknown page.
-func probeRecordPages(t *testing.T, address string) (observed []string) {
+func probeRecordPages(t *testing.T, p program, address string) (observed []string) {
 	a := api{address: address}
 	call := a.post(t, "/v1/calls", `{"input": "Is it raining?", "output": "No."}`)
 	response := field(call, "response_id")
@@ -94,6 +94,8 @@ func probeRecordPages(t *testing.T, address string) (observed []string) {
 	dataset := create("/v1/datasets", `{"name": "cases"}`)
 	item := create("/v1/dataset-items", `{"dataset": "cases", "input": "a"}`)
 	run := a.post(t, "/v1/dataset-runs", `{"run": {"dataset": "cases", "name": "v1"}}`)
+	ask(t, a, "chat", `{"user": "ines"}`, questions["ines"])
+	ask(t, a, "title", `{}`, "Write a title for: "+questions["ines"])
 	for page, id := range map[string]any{
 		"/ui/sessions/ID":                 field(call, "session_id"),
 		"/ui/sessions/ID/graph":           field(call, "session_id"),
@@ -108,6 +110,7 @@ func probeRecordPages(t *testing.T, address string) (observed []string) {
 		"/project/default/traces/ID":      root.traceID(),
 		"/ui/memories/ID":                 create("/v1/memories", `{"namespace": ["a"], "text": "Prefers tea"}`),
 		"/ui/quarantines/ID":              create("/v1/quarantines", fmt.Sprintf(`{"node_id": %q, "reason": "wrong"}`, response)),
+		"/ui/erasures/ID":                 beginErasure(t, p.at(address), "ines"),
 		"/ui/datasets/ID":                 dataset,
 		"/ui/dataset-items/ID":            item,
 		"/ui/dataset-items/ID/edit":       item,

@@ -25,6 +25,7 @@ import (
 //	             encrypted-backup/, tenant.key: a backup of it with one increment, and the tenant's API key
 //	             pieces/     a data directory with a large call and item of the Python package
 //	             clinic/     a data directory with an open alert and a local vector; also clinic-backup/ and alert.json
+//	             advice/     a data directory with an incomplete erasure; also advice-backup/, its receipt and the imported files
 //	             plugins/    a signed Go plugin, which plugin.key.pub verifies
 //	             receipt.json, export.jsonl
 //	*.txt        transcripts: client commands and GET requests, each followed by the JSON that the release printed
@@ -47,6 +48,7 @@ var checks = map[string]func(*testing.T, fixture){
 	"encrypted": openEncrypted, "encrypted-backup": openEncryptedBackup, "node/shop": continueShop, "node/desk": continueDesk,
 	"node/lab": continueLab, "node/kiosk": continueKiosk, "node/hotel": continueHotel, "node/spa": continueSpa,
 	"node/indexes": reuseIndexes, "clinic": openClinic, "clinic-backup": openClinicBackup,
+	"advice": openAdvice, "advice-backup": openAdviceBackup,
 }
 
 // checksOf names the checks of each release. A compiled plugin takes 1 MB, so only a release that changed the plugin SDK
@@ -75,6 +77,10 @@ var checksOf = map[string][]string{
 	"6ce41e05": {
 		"node", "node/continued", "node/shop", "node/desk", "node/lab", "node/kiosk", "node/hotel", "node/spa", "node/indexes",
 		"cluster", "backup", "export", "encrypted", "encrypted-backup", "clinic", "clinic-backup",
+	},
+	"4a90c0ce": {
+		"node", "node/continued", "node/shop", "node/desk", "node/lab", "node/kiosk", "node/hotel", "node/spa", "node/indexes",
+		"cluster", "backup", "export", "encrypted", "encrypted-backup", "clinic", "clinic-backup", "advice", "advice-backup",
 	},
 }
 
@@ -238,7 +244,7 @@ func unpack(t *testing.T, source, name string) fixture {
 	must(t, err)
 	defer archive.Close()
 	dir := t.TempDir()
-	dataDirs := []string{"node", "cluster", "encrypted", "pieces", "clinic"}
+	dataDirs := []string{"node", "cluster", "encrypted", "pieces", "clinic", "advice"}
 	for _, file := range archive.File {
 		if top, _, _ := strings.Cut(file.Name, "/"); top != name && slices.Contains(dataDirs, top) {
 			continue

@@ -10,10 +10,10 @@ import (
 )
 
 // servingLevel is the lowest feature level at which this build serves data.
-const servingLevel = 7
+const servingLevel = 8
 
 // unfinalizedFixture is the newest fixture below servingLevel.
-const unfinalizedFixture = "59ba46f4"
+const unfinalizedFixture = "6ce41e05"
 
 // TestUpgradeOfAnUnfinalizedCluster upgrades a follower of released nodes whose last upgrade nobody finalized. It must
 // name the remedy instead of serving data, and serve once an operator finalizes or once it leads.

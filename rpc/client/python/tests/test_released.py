@@ -16,7 +16,7 @@ from memory_graph import AsyncClient, Client
 from memory_graph.langgraph import MemoryGraphSaver, MemoryGraphStore
 from memory_graph.openai_agents import MemoryGraphSession
 
-RELEASES_WITH_PIECES = ["c65036f9", "3b05c07a", "67b3b85f", "a38c40fb", "f8cbc6dc", "59ba46f4", "6ce41e05"]
+RELEASES_WITH_PIECES = ["c65036f9", "3b05c07a", "67b3b85f", "a38c40fb", "f8cbc6dc", "59ba46f4", "6ce41e05", "4a90c0ce"]
 
 
 @contextmanager
