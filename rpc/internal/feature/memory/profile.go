@@ -7,7 +7,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 )
 
@@ -20,7 +19,7 @@ const (
 
 // checkProfile refuses a profile that would have the memories of all users.
 func checkProfile(req *pb.RecallRequest) error {
-	hasUser := req.GetUser() != "" || subject.HasUserKey(req.GetMetadata())
+	hasUser := namesUser(req)
 	if req.GetProfile() && !hasUser && len(req.Namespace) == 0 {
 		return graph.Invalidf("profile", "needs a user or a namespace")
 	}

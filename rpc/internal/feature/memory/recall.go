@@ -141,7 +141,7 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 		}
 	}
 	var turns foundTurns
-	if !req.MemoriesOnly && (len(req.Namespace) == 0 || len(metadata) > 0) {
+	if !req.MemoriesOnly && r.rule.kind != byNamespace {
 		turns, err = r.findTurns(req, wanted)
 		if err := r.Run.WarnIfLate(err, "past turns were left out, because their search took too long"); err != nil {
 			return nil, err

@@ -14,7 +14,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -46,13 +45,15 @@ type rule struct {
 }
 
 func (m *Service) newRule(st *txn.Snapshot, req scopedRequest) (*rule, error) {
-	metadata, err := selection.NewMetadata(req.GetMetadata(), "", req.GetUser())
+	s, err := newScope(req, m.IsOnePersons)
+	if err != nil {
+		return nil, err
+	}
 	return &rule{
-		scope: scope{req.GetNamespace(), metadata, m.IsOnePersons},
-		st:    st, now: m.Clock(), lookup: st.NewLookup(), quarantines: m.Quarantined(st), nodes: stored.NewCache(st.Graph),
+		scope: s, st: st, now: m.Clock(), lookup: st.NewLookup(), quarantines: m.Quarantined(st), nodes: stored.NewCache(st.Graph),
 		prompts:  recorded.NewPrompts(st.Graph),
 		sessions: map[string]sessionTraits{}, ended: map[string][]*pb.Node{}, withdrawn: map[string]bool{},
-	}, err
+	}, nil
 }
 
 func (r *rule) err() error { return cmp.Or(r.nodes.Err, r.prompts.Err, r.quarantines.Err()) }

@@ -1,9 +1,10 @@
 package memory
 
-// This file decides whose memories and turns a read for a model gets.
+// One tenant holds the data of many users, and a model must get only that of the user whom it answers. A recall with the
+// user "ada" must not return Bob's messages, and neither must a recall that names no user. This file resolves a request
+// into a row of the table under "Recall" in docs/reference/rules/memory.md, and tests nodes against that row.
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -28,49 +29,87 @@ func checkScope(req scopedRequest) error {
 			return graph.Invalidf("metadata", "has an empty %s; name the user, or leave the entry out", key)
 		}
 	}
-	return cmp.Or(graph.CheckMemoryKey("namespace", req.GetNamespace(), ""), graph.CheckMetadata("metadata", req.GetMetadata()))
+	if err := graph.CheckMemoryKey("namespace", req.GetNamespace(), ""); err != nil {
+		return err
+	}
+	return graph.CheckMetadata("metadata", req.GetMetadata())
 }
 
-// A scope is what a request names.
+func namesUser(req scopedRequest) bool {
+	return req.GetUser() != "" || subject.HasUserKey(req.GetMetadata())
+}
+
+// A scopeKind is a row of the table. The user counts as an entry of the metadata.
+type scopeKind int
+
+const (
+	// withoutUser has the memories and the sessions without a user.
+	withoutUser scopeKind = iota
+	// byNamespace has the memories under a namespace. Recall reads no turns, and MCP's tools only sessions without a user.
+	byNamespace
+	// byMetadata has the memories and the sessions with some entries.
+	byMetadata
+	// byBoth has the memories under a namespace, unless an entry differs, and the sessions with the entries.
+	byBoth
+)
+
+// A scope is what a request may read.
 type scope struct {
+	kind      scopeKind
 	namespace []string
 	// metadata includes the user.
 	metadata selection.Metadata
 	// isOnePersons is set if all data belongs to one person, whatever users it names.
 	isOnePersons bool
+	// allowsShared is set if the scope has the sessions that had several users.
+	allowsShared bool
 }
 
-func (s scope) namesUser() bool {
-	return s.metadata[subject.User] != "" || subject.HasUserKey(s.metadata)
+func newScope(req scopedRequest, isOnePersons bool) (scope, error) {
+	metadata, err := selection.NewMetadata(req.GetMetadata(), "", req.GetUser())
+	if err != nil {
+		return scope{}, err
+	}
+	s := scope{namespace: req.GetNamespace(), metadata: metadata, isOnePersons: isOnePersons}
+	s.allowsShared = isOnePersons && !namesUser(req)
+	switch {
+	case len(s.namespace) > 0 && len(metadata) > 0:
+		s.kind = byBoth
+	case len(s.namespace) > 0:
+		s.kind = byNamespace
+	case len(metadata) > 0, isOnePersons: // no entries select everything
+		s.kind = byMetadata
+	default:
+		s.kind = withoutUser
+	}
+	return s, nil
 }
-
-// excludesUsers reports whether the scope has only the sessions without a user.
-func (s scope) excludesUsers() bool { return len(s.metadata) == 0 && !s.isOnePersons }
-
-// isOfNobody reports whether the same holds for its memories.
-func (s scope) isOfNobody() bool { return s.excludesUsers() && len(s.namespace) == 0 }
 
 // memoryFilter returns the filter by which the index finds at least the memories of the scope.
 func (s scope) memoryFilter() search.MemoryFilter {
-	if s.isOfNobody() {
+	switch s.kind {
+	case withoutUser:
 		return search.MemoryFilter{Metadata: map[string]string{subject.User: ""}, KeysOptional: true, Recallable: true}
+	case byMetadata:
+		return search.MemoryFilter{Metadata: s.metadata, Recallable: true}
+	default:
+		return search.MemoryFilter{Namespace: s.namespace, Metadata: s.metadata, KeysOptional: true, Recallable: true}
 	}
-	return search.MemoryFilter{Namespace: s.namespace, Metadata: s.metadata, KeysOptional: len(s.namespace) > 0, Recallable: true}
 }
 
 // sessionFilter is like memoryFilter for sessions. entries is the metadata of the request.
 func (s scope) sessionFilter(entries map[string]string) map[string]string {
-	if !s.excludesUsers() {
+	if s.kind != withoutUser {
 		return entries
 	}
-	withoutUser := map[string]string{}
+	noUser := map[string]string{}
 	for _, key := range subject.UserKeys() {
-		withoutUser[key] = ""
+		noUser[key] = ""
 	}
-	return withoutUser
+	return noUser
 }
 
-// inScope reports whether a node is in the scope. Agents and templates belong to nobody, and are in every scope.
+// inScope reports whether a node is in the scope. Agents and templates have no user, and are in every scope.
 func (r *rule) inScope(n *pb.Node) bool {
 	if stored.Memory(n) != nil {
 		return r.hasMemory(n, r.lookup.ResolveMemory(n))
@@ -81,25 +120,46 @@ func (r *rule) inScope(n *pb.Node) bool {
 	return r.isOnePersons || !r.hasUser(n)
 }
 
-// hasMemory reports whether a memory with some metadata is in the scope. Under a namespace it may lack an entry, but it
-// may not name another user under either key.
-func (r *rule) hasMemory(n *pb.Node, metadata subject.Resolved) bool {
-	if r.isOfNobody() {
-		return !r.hasUser(n)
+// hasSession reports whether a session with some metadata is in the scope.
+func (r *rule) hasSession(n *pb.Node, metadata subject.Resolved) bool {
+	switch r.kind {
+	case withoutUser, byNamespace:
+		return r.isOnePersons || !r.hasUser(n)
+	default:
+		return r.lookup.Has(metadata, r.metadata)
 	}
+}
+
+// hasMemory reports whether a memory with some metadata is in the scope.
+func (r *rule) hasMemory(n *pb.Node, metadata subject.Resolved) bool {
+	switch r.kind {
+	case withoutUser:
+		return !r.hasUser(n)
+	case byNamespace:
+		return isUnder(stored.Memory(n), r.namespace)
+	case byMetadata:
+		return r.lookup.Has(metadata, r.metadata)
+	default:
+		return isUnder(stored.Memory(n), r.namespace) && r.lookup.Has(metadata, r.entriesToMatch(metadata))
+	}
+}
+
+// entriesToMatch returns the entries of the scope that a memory under its namespace must have. The memory may lack an
+// entry, but it may not name another user under either key.
+func (s scope) entriesToMatch(metadata subject.Resolved) map[string]string {
 	has := func(key string) bool {
 		_, found := metadata[key]
 		return found
 	}
 	wanted := map[string]string{}
-	for key, value := range r.metadata {
-		if len(r.namespace) == 0 || slices.ContainsFunc(subject.Keys(key), has) {
+	for key, value := range s.metadata {
+		if slices.ContainsFunc(subject.Keys(key), has) {
 			wanted[key] = value
 		} else if slices.Contains(subject.UserKeys(), key) && subject.HasUserKey(metadata) {
 			wanted[subject.User] = value
 		}
 	}
-	return isUnder(stored.Memory(n), r.namespace) && r.lookup.Has(metadata, wanted)
+	return wanted
 }
 
 func isUnder(m *pb.Memory, namespace []string) bool {
@@ -113,66 +173,4 @@ func (r *rule) hasUser(n *pb.Node) bool {
 	}
 	users, err := usersOf(r.st, n)
 	return !r.nodes.OK(err) || len(users) > 0
-}
-
-func sessionIDOf(n *pb.Node) string { return cmp.Or(n.GetSession().GetId(), n.GetSessionId()) }
-
-// sessionTraits are what the rule needs of a session.
-type sessionTraits struct{ exists, inScope, isPrivate, isShared bool }
-
-func (r *rule) session(id string) sessionTraits {
-	s, known := r.sessions[id]
-	if known {
-		return s
-	}
-	n := r.nodes.Node(id)
-	if id != "" {
-		isPrivate, err := stored.IsPrivateChat(r.st.Graph, id, n.GetSession())
-		s.isPrivate = !r.nodes.OK(err) || isPrivate
-	}
-	if n.GetSession() != nil {
-		metadata, err := r.lookup.Resolve(r.st.Graph, n)
-		s.exists = r.nodes.OK(err)
-		isExcluded := r.excludesUsers() && r.hasUser(n)
-		s.inScope = !isExcluded && r.lookup.Has(metadata, r.metadata)
-		s.isShared = r.isShared(n)
-	}
-	r.sessions[id] = s
-	return s
-}
-
-// isShared reports whether a session, or the sources of a memory, had several users. A message does not say whose it is,
-// so it may be about someone else.
-func (r *rule) isShared(n *pb.Node) bool {
-	if r.isOnePersons && !r.namesUser() {
-		return false
-	}
-	several, err := r.lookup.HasSeveralUsers(r.st.Graph, n)
-	return !r.nodes.OK(err) || several
-}
-
-// isFromSharedSession reports whether a node is in a shared session, or is a fact that was extracted from one.
-func (r *rule) isFromSharedSession(n *pb.Node) bool {
-	m := stored.Memory(n)
-	if m == nil {
-		return r.session(sessionIDOf(n)).isShared
-	}
-	return m.Metadata[stored.ExtractedByMetadata] != "" && slices.ContainsFunc(m.SessionIds, func(id string) bool {
-		if s := r.session(id); s.exists {
-			return s.isShared
-		}
-		return r.isShared(n) // the deletion of a session copies its users to its memories
-	})
-}
-
-// isPrivate reports whether a node is in a private session, or is a memory that came from one.
-func (r *rule) isPrivate(n *pb.Node) bool {
-	m := stored.Memory(n)
-	if m == nil {
-		return r.session(sessionIDOf(n)).isPrivate
-	}
-	return slices.ContainsFunc(m.SessionIds, func(id string) bool {
-		s := r.session(id)
-		return s.isPrivate || !s.exists && stored.HasPrivateMark(m.Metadata)
-	})
 }

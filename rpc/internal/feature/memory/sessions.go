@@ -1,0 +1,73 @@
+package memory
+
+// A session in the scope may still be unfit for a model. If Ada and Bob both wrote in it, "I have asthma" may be Bob's.
+// If it is a private chat, Ada expects that nothing of it is remembered. This file finds such sessions and their facts.
+
+import (
+	"cmp"
+	"slices"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+func sessionIDOf(n *pb.Node) string { return cmp.Or(n.GetSession().GetId(), n.GetSessionId()) }
+
+// sessionTraits are what the rule needs of a session.
+type sessionTraits struct{ exists, inScope, isPrivate, isShared bool }
+
+func (r *rule) session(id string) sessionTraits {
+	s, known := r.sessions[id]
+	if known {
+		return s
+	}
+	n := r.nodes.Node(id)
+	if id != "" {
+		isPrivate, err := stored.IsPrivateChat(r.st.Graph, id, n.GetSession())
+		s.isPrivate = !r.nodes.OK(err) || isPrivate
+	}
+	if n.GetSession() != nil {
+		metadata, err := r.lookup.Resolve(r.st.Graph, n)
+		s.exists = r.nodes.OK(err)
+		s.inScope = r.hasSession(n, metadata)
+		s.isShared = r.isShared(n)
+	}
+	r.sessions[id] = s
+	return s
+}
+
+// isShared reports whether a session, or the sources of a memory, had several users. A message does not say whose it is,
+// so it may be about someone else.
+func (r *rule) isShared(n *pb.Node) bool {
+	if r.allowsShared {
+		return false
+	}
+	several, err := r.lookup.HasSeveralUsers(r.st.Graph, n)
+	return !r.nodes.OK(err) || several
+}
+
+// isFromSharedSession reports whether a node is in a shared session, or is a fact that was extracted from one.
+func (r *rule) isFromSharedSession(n *pb.Node) bool {
+	m := stored.Memory(n)
+	if m == nil {
+		return r.session(sessionIDOf(n)).isShared
+	}
+	return m.Metadata[stored.ExtractedByMetadata] != "" && slices.ContainsFunc(m.SessionIds, func(id string) bool {
+		if s := r.session(id); s.exists {
+			return s.isShared
+		}
+		return r.isShared(n) // the deletion of a session copies its users to its memories
+	})
+}
+
+// isPrivate reports whether a node is in a private session, or is a memory that came from one.
+func (r *rule) isPrivate(n *pb.Node) bool {
+	m := stored.Memory(n)
+	if m == nil {
+		return r.session(sessionIDOf(n)).isPrivate
+	}
+	return slices.ContainsFunc(m.SessionIds, func(id string) bool {
+		s := r.session(id)
+		return s.isPrivate || !s.exists && stored.HasPrivateMark(m.Metadata)
+	})
+}
