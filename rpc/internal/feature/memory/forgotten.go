@@ -3,7 +3,6 @@ package memory
 // This file writes the tombstone of a deleted memory, and finds the turns that tombstones mark.
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -269,10 +268,11 @@ func (p *planner) repeatsOf(n *pb.Node, sessions []string) (keys [][]byte) {
 	p.OK(err)
 	for _, id := range sessions {
 		session, err := stored.Decode(p.Snap.Graph.NodeByID(id))
-		sessionUsers, otherErr := usersOf(p.Snap, session.Node)
-		if !p.OK(cmp.Or(err, otherErr)) || session.Node == nil {
+		if !p.OK(err) || session.Node == nil {
 			continue
 		}
+		sessionUsers, err := usersOf(p.Snap, session.Node)
+		p.OK(err)
 		isOrigin := slices.Contains(m.SessionIds, id)
 		if !isOrigin && users.Differ(sessionUsers) {
 			continue
@@ -303,14 +303,22 @@ func (p *planner) repeatsOf(n *pb.Node, sessions []string) (keys [][]byte) {
 // usersOf returns the users of a session, or of a record and the sessions that it derives from.
 func usersOf(st *txn.Snapshot, n *pb.Node) (subject.Users, error) {
 	metadata, digests, err := subject.Entries(st.Graph, n)
+	if err != nil {
+		return nil, err
+	}
 	users := st.Digester().Users(metadata, digests)
 	for _, id := range graph.OriginOf(n).GetSessionIds() {
-		session, readErr := stored.Decode(st.Graph.NodeByID(id))
-		metadata, digests, otherErr := subject.Entries(st.Graph, session.Node)
+		session, err := stored.Decode(st.Graph.NodeByID(id))
+		if err != nil {
+			return nil, err
+		}
+		metadata, digests, err := subject.Entries(st.Graph, session.Node)
+		if err != nil {
+			return nil, err
+		}
 		maps.Copy(users, st.Digester().Users(metadata, digests))
-		err = cmp.Or(err, readErr, otherErr)
 	}
-	return users, err
+	return users, nil
 }
 
 // IsForgotten reports whether a turn stated a memory that was deleted since, is a copy of such a turn, or answers one.
@@ -354,9 +362,17 @@ func appliesTo(st *txn.Snapshot, tombstone, turn *pb.Node) (bool, error) {
 		return true, nil
 	}
 	session, err := stored.Decode(st.Graph.NodeByID(turn.SessionId))
-	speakers, sessionErr := usersOf(st, session.Node)
-	owners, tombstoneErr := usersOf(st, tombstone)
+	if err != nil {
+		return false, err
+	}
+	speakers, err := usersOf(st, session.Node)
+	if err != nil {
+		return false, err
+	}
+	owners, err := usersOf(st, tombstone)
+	if err != nil {
+		return false, err
+	}
 	bothKnown := len(owners) > 0 && len(speakers) > 0
-	applies := !owners.Differ(speakers) && (resent || bothKnown)
-	return applies, cmp.Or(err, sessionErr, tombstoneErr)
+	return !owners.Differ(speakers) && (resent || bothKnown), nil
 }

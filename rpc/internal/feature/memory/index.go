@@ -37,7 +37,10 @@ func updateIndex(tx *derived.Tx, changes []derived.Change) error {
 	remove := func(kind byte, key, _ []byte) { tx.Delete(kind, key) }
 	d := subject.Digester{Key: tx.Secret, Tenant: tx.Tenant}
 	for _, c := range changes {
-		if err := cmp.Or(eachRow(d, c.Old, remove), eachRow(d, c.New, tx.Set)); err != nil {
+		if err := eachRow(d, c.Old, remove); err != nil {
+			return err
+		}
+		if err := eachRow(d, c.New, tx.Set); err != nil {
 			return err
 		}
 	}
@@ -148,9 +151,15 @@ type Selection struct {
 func NewSelection(req *pb.ListMemoriesRequest, now time.Time) (*Selection, error) {
 	lookup := &subject.Lookup{}
 	filter, err := compiler{lookup}.parse(req.GetFilter())
-	metadata, userErr := selection.NewMetadata(req.GetMetadata(), "", req.GetUser())
+	if err != nil {
+		return nil, err
+	}
+	metadata, err := selection.NewMetadata(req.GetMetadata(), "", req.GetUser())
+	if err != nil {
+		return nil, err
+	}
 	s := &Selection{request: req, metadata: metadata, filter: filter, now: now, lookup: lookup}
-	return s, cmp.Or(err, userErr, checkPaging(req.GetLimit(), req.GetOffset()),
+	return s, cmp.Or(checkPaging(req.GetLimit(), req.GetOffset()),
 		graph.CheckMemoryKey("namespace", req.GetNamespace(), ""), graph.CheckMetadata("metadata", req.GetMetadata()))
 }
 
@@ -251,7 +260,10 @@ func ListNamespaces(rows *derived.Reader, req *pb.ListNamespacesRequest, now tim
 	reply, r := &pb.ListNamespacesResponse{}, derived.Range{Kind: kindNamespace, Prefix: namespacePrefix(fixed)}
 	for seen, bytes := int32(0), 0; ; {
 		namespace, found, err := firstNamespace(rows, r, now)
-		if err = cmp.Or(err, alive()); err != nil || !found {
+		if err != nil {
+			return nil, err
+		}
+		if err := alive(); err != nil || !found {
 			return reply, err
 		}
 		r.From = append(namespacePrefix(namespace), 1) // after its own rows, before the namespaces below it

@@ -56,8 +56,11 @@ func (m *Service) checkWithheld(st *txn.Snapshot, batch *pb.BatchMemoriesRequest
 			continue
 		}
 		s, err := find(st.Graph, ref)
-		if err != nil || s.Node != nil && !withheld.Allows(s.Id) {
-			return cmp.Or[error](err, withheld.Err(), &graph.Error{
+		if err != nil {
+			return err
+		}
+		if s.Node != nil && !withheld.Allows(s.Id) {
+			return cmp.Or[error](withheld.Err(), &graph.Error{
 				Kind: graph.Precondition, Reason: "MEMORY_QUARANTINED", ResourceType: "memory", ResourceName: s.GetId(),
 				Message: "a source quarantine withholds memory " + s.GetId() + ", which has this key: supersede or delete it",
 			})

@@ -65,7 +65,10 @@ func (m *Service) BatchGet(ctx context.Context, req *pb.BatchGetMemoriesRequest)
 func (m *Service) List(ctx context.Context, req *pb.ListMemoriesRequest) (*pb.ListMemoriesResponse, error) {
 	query := &pb.SearchRequest{Q: req.GetQ(), Types: []pb.NodeType{Type}, Limit: min(req.GetLimit(), search.MaxLimit)}
 	selected, err := NewSelection(req, m.Clock())
-	if err = cmp.Or(err, search.Validate(query), checkSessionKey(req.GetSessionKey())); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(search.Validate(query), checkSessionKey(req.GetSessionKey())); err != nil {
 		return nil, err
 	}
 	defer m.Graph.TimeRead()()
@@ -139,7 +142,10 @@ func (m *Service) listMemories(ctx context.Context, l memoryList) (*pb.ListMemor
 	if next.At != 0 {
 		reply.NextPageToken = pages.Sign(uint64(next.At), uint64(next.Skip))
 	}
-	return reply, cmp.Or(err, withheld.Err())
+	if err != nil {
+		return nil, err
+	}
+	return reply, withheld.Err()
 }
 
 func (m *Service) searchMemories(ctx context.Context, l memoryList) (*pb.ListMemoriesResponse, error) {
@@ -167,7 +173,10 @@ func (m *Service) searchMemories(ctx context.Context, l memoryList) (*pb.ListMem
 		return nil, err
 	}
 	omitted, err := l.omitted(run.State, run.Rows.Tx)
-	if err = cmp.Or(err, withheld.Err()); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := withheld.Err(); err != nil {
 		return nil, err
 	}
 	reply := &pb.ListMemoriesResponse{Warnings: append(found.Warnings, omitted...)}
@@ -232,7 +241,10 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 	r.Question.ForProfile = req.Profile
 	finishEarlier := m.addEarlierMessages(ctx, r, req)
 	reply, err := r.Recall(req)
-	if err = cmp.Or(err, rule.err()); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := rule.err(); err != nil {
 		return nil, err
 	}
 	reply.Warnings = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reply.Warnings, warnings, run.Warnings, r.Lookup.Warnings()))))

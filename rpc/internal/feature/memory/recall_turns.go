@@ -195,7 +195,10 @@ func dateCopies(all []candidate, hits []*pb.SearchHit) {
 func (r *Recaller) candidate(hit *pb.SearchHit) (c candidate, err error) {
 	n := hit.Node
 	rec, _, err := r.View.NodeByID(n.Id)
-	if err := cmp.Or(err, r.Run.Err()); err != nil {
+	if err != nil {
+		return c, err
+	}
+	if err := r.Run.Err(); err != nil {
 		return c, err
 	}
 	if c, err = r.turn(hit, rec.Position); err != nil {

@@ -42,7 +42,10 @@ func (m *Service) noteReads(ctx context.Context, sessionKey string, memories []*
 		return nil
 	}
 	return m.note(ctx, func(ctx context.Context, t *txn.Txn) error {
-		return cmp.Or(record.NoteReads(t, sessionKey, memories), m.noteReader(ctx, t, sessionKey, memories))
+		// An erasure needs the reader even if the receipt is refused, as it is when the tenant has too many.
+		receiptErr := record.NoteReads(t, sessionKey, memories)
+		readerErr := m.noteReader(ctx, t, sessionKey, memories)
+		return cmp.Or(receiptErr, readerErr)
 	})
 }
 

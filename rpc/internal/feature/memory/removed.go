@@ -3,7 +3,6 @@ package memory
 // This file keeps an import from bringing back a memory that was deleted, forgotten or erased.
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -70,24 +69,38 @@ func checkRemoved(t *txn.Txn, puts []*Put) error {
 }
 
 func (p *Put) checkRemoved(d *txn.Draft) error {
-	date := stored.TimeOrZero(p.SaidAt)
-	// The key of a memory that was put without one is its id.
-	err := cmp.Or(erased.CheckEntries(d, p.sent, date), erased.CheckRecord(d, p.Key, date), erased.CheckMemory(d, p.Memory, date))
-	if at := lasting.Deleted.At(d, marksOf(d.Snap, p.Memory)...); err == nil && date.Before(at) {
-		err = &graph.Error{Kind: graph.Precondition, Reason: recorded.ReasonMemoryDeleted,
-			Message: "this memory was deleted at " + at.UTC().Format(time.RFC3339) + ", and the record is not dated after that"}
+	refusal := p.checkMarks(d)
+	if refusal == nil || p.ifVersion == nil || *p.ifVersion != 0 {
+		return refusal
 	}
-	if err == nil {
-		err = p.checkRemovedObservations(d, date)
-	}
-	if err == nil || p.ifVersion == nil || *p.ifVersion != 0 {
+	current, err := find(d.Snap.Graph, &pb.MemoryRef{Namespace: p.Namespace, Key: p.Key})
+	if err != nil {
 		return err
 	}
-	current, findErr := find(d.Snap.Graph, &pb.MemoryRef{Namespace: p.Namespace, Key: p.Key})
 	if stored.Current(stored.Memory(current.Node), d.Snap.Now) { // it was stored again, so the put fails by its condition
 		return nil
 	}
-	return cmp.Or(findErr, err)
+	return refusal
+}
+
+// checkMarks refuses a put that has the mark of a later erasure or deletion.
+func (p *Put) checkMarks(d *txn.Draft) error {
+	date := stored.TimeOrZero(p.SaidAt)
+	if err := erased.CheckEntries(d, p.sent, date); err != nil {
+		return err
+	}
+	// The key of a memory that was put without one is its id.
+	if err := erased.CheckRecord(d, p.Key, date); err != nil {
+		return err
+	}
+	if err := erased.CheckMemory(d, p.Memory, date); err != nil {
+		return err
+	}
+	if at := lasting.Deleted.At(d, marksOf(d.Snap, p.Memory)...); date.Before(at) {
+		return &graph.Error{Kind: graph.Precondition, Reason: recorded.ReasonMemoryDeleted,
+			Message: "this memory was deleted at " + at.UTC().Format(time.RFC3339) + ", and the record is not dated after that"}
+	}
+	return p.checkRemovedObservations(d, date)
 }
 
 // checkRemovedObservations refuses a put that gives an entity of a knowledge graph an observation that was deleted from it.

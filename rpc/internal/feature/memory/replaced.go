@@ -1,6 +1,8 @@
 package memory
 
-// This file marks the turns that stated a text which a put has replaced.
+// A put under a key overwrites the old text and its sources, but the chat that stated it stays. After "Works at Initech"
+// becomes "Works at Globex", recall would still return the message "I work at Initech". So the put writes a tombstone that
+// marks the turns which stated the old text.
 
 import (
 	"slices"

@@ -241,7 +241,10 @@ func (m *Service) CheckRecall(ctx context.Context, req *pb.CheckRecallRequest) (
 	for _, id := range req.GetNodeIds() {
 		restriction := r.restrictionOf(id)
 		full, err := budget.Add(restriction)
-		if err := cmp.Or(err, r.err(), ctx.Err()); err != nil {
+		if err != nil {
+			return nil, err
+		}
+		if err := cmp.Or(r.err(), ctx.Err()); err != nil {
 			return nil, err
 		}
 		if full {

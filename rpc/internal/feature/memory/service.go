@@ -1,7 +1,6 @@
 package memory
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -96,7 +95,9 @@ func (m *Service) write(ctx context.Context, req proto.Message, batch *pb.BatchM
 	}
 	put, err = commit(t, b, ifNothing)
 	if txn.HasReason(err, "MEMORY_CHANGED") {
-		err = cmp.Or(t.View(func(st *txn.Snapshot) error { return m.checkWithheld(st, batch) }), err)
+		if err := t.View(func(st *txn.Snapshot) error { return m.checkWithheld(st, batch) }); err != nil {
+			return nil, err
+		}
 	}
 	return put, err
 }

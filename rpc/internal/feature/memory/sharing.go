@@ -4,7 +4,6 @@ package memory
 // this to decide who owns the item.
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -35,8 +34,9 @@ func (p *planner) noteWriter(n, old *pb.Node) {
 	// The last writer may have gained its user since, and an import leaves out the subjects of a source that it has.
 	if wasWrittenByRun(old) && !slices.Equal(stored.Memory(old).SessionIds, stored.Memory(n).SessionIds) {
 		writer, err := stored.Decode(p.Snap.Graph.NodeByID(stored.Memory(old).SessionIds[0]))
-		digests, otherErr := p.Snap.Digester().Of(p.Snap.Graph, writer)
-		p.OK(cmp.Or(err, otherErr))
+		p.OK(err)
+		digests, err := p.Snap.Digester().Of(p.Snap.Graph, writer)
+		p.OK(err)
 		n.Recording.SubjectDigests = subject.Union(n.Recording.SubjectDigests, digests, nil)
 	}
 	if stored.IsStoreItem(n) && wasWrittenByRun(n) != wasWrittenByRun(old) {
@@ -60,12 +60,17 @@ func (m *Service) noteReader(ctx context.Context, t *txn.Txn, sessionKey string,
 		}
 		return p.Err
 	})
+	if err != nil {
+		return err
+	}
 	for writer, ids := range byWriter {
 		ctx := txn.ForTenant(ctx, txn.TenantOf(ctx))
 		txn.CallOf(ctx).Identity.CredentialID = writer // a read must not change written_by
-		err = cmp.Or(err, m.addReader(ctx, sessionKey, ids))
+		if err := m.addReader(ctx, sessionKey, ids); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 func (m *Service) addReader(ctx context.Context, sessionKey string, ids []string) error {
