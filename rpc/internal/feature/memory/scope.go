@@ -22,12 +22,24 @@ type scopedRequest interface {
 	GetUser() string
 }
 
-// checkScope refuses an empty user, which is usually an unset variable.
+// checkScope refuses a user that comes from an unset variable, because all visitors would share that user's memory.
 func checkScope(req scopedRequest) error {
+	const remedy = "which is the text of an unset variable; name the user, or recall nothing for this visitor"
+	if subject.IsUnset(req.GetUser()) {
+		return graph.Invalidf("user", "is %q, %s", req.GetUser(), remedy)
+	}
 	for _, key := range subject.UserKeys() {
-		if value, has := req.GetMetadata()[key]; has && value == "" {
+		value, has := req.GetMetadata()[key]
+		if has && value == "" {
 			return graph.Invalidf("metadata", "has an empty %s; name the user, or leave the entry out", key)
 		}
+		if subject.IsUnset(value) {
+			return graph.Invalidf("metadata", "has the %s %q, %s", key, value, remedy)
+		}
+	}
+	// Without a user, only the namespace keeps users apart.
+	if i := slices.IndexFunc(req.GetNamespace(), subject.IsUnset); i >= 0 && !namesUser(req) {
+		return graph.Invalidf("namespace", "has the element %q, %s", req.GetNamespace()[i], remedy)
 	}
 	if err := graph.CheckMemoryKey("namespace", req.GetNamespace(), ""); err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 )
@@ -53,4 +54,28 @@ func TestWhatEachScopeReads(t *testing.T) {
 			t.Errorf("%v: CheckRecall refuses what Recall returns: %v", tt.req, refused)
 		}
 	}
+}
+
+func TestTheTextOfAnUnsetVariableIsNoUser(t *testing.T) {
+	r := start(t)
+	for user, isUnset := range map[string]bool{
+		"undefined": true, "None": true, "null": true, "none": false, "Null": false, "default": false, "nullah": false,
+	} {
+		for _, req := range []*pb.RecallRequest{
+			{User: user}, {Metadata: map[string]string{"user_id": user}}, {Metadata: map[string]string{"user": user}},
+			{Namespace: []string{"users", user}},
+		} {
+			req.Q = "kayak"
+			_, recallErr := r.service.Recall(t.Context(), req)
+			_, checkErr := r.service.CheckRecall(t.Context(), &pb.CheckRecallRequest{Namespace: req.Namespace, Metadata: req.Metadata, User: req.User})
+			for _, err := range []error{recallErr, checkErr} {
+				if isUnset {
+					r.WantRefusal(err, graph.Invalid, "")
+				} else if err != nil {
+					t.Errorf("%v: %v", req, err)
+				}
+			}
+		}
+	}
+	r.wantRecalled(&pb.RecallRequest{Q: "kayak", User: "ada", Namespace: []string{"teams", "null"}, Metadata: map[string]string{"plan": "None"}})
 }

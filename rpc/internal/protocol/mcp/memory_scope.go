@@ -41,11 +41,15 @@ func textFor(r *pb.RecallRestriction, stored string) string {
 	return stored
 }
 
-// CheckUser refuses metadata with an empty user, which is usually an unset variable.
+// CheckUser refuses metadata with a user that comes from an unset variable.
 func (c *Client) CheckUser() error {
 	for _, key := range subject.UserKeys() {
-		if value, has := c.Metadata[key]; has && value == "" {
+		value, has := c.Metadata[key]
+		if has && value == "" {
 			return fmt.Errorf("the metadata %s is empty; name the user, or leave the entry out", key)
+		}
+		if subject.IsUnset(value) {
+			return fmt.Errorf("the metadata %s is %q, which is the text of an unset variable; name the user", key, value)
 		}
 	}
 	return nil
