@@ -52,7 +52,7 @@ FUZZARGS :=
 .NOTPARALLEL:
 .PHONY: help help-all build install run tutorial cluster test-long test-unit test-integration test-npm test-s3 test-tools cover fuzz gen clean \
 	check check-long lint check-python check-gen check-modules check-wasm check-tools check-install \
-	crash crash-archives conformance faults metamorphic sim sim-replay story story-short datasets test-hostile test-seeded \
+	crash crash-archives conformance faults metamorphic sim sim-replay story story-short privacy datasets test-hostile test-seeded \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
 	bench bench-node bench-targets bench-postgres bench-cluster bench-plugins bench-archives bench-security bench-onsets bench-check bench-go
 
@@ -146,7 +146,7 @@ check: ## run everything that CI runs
 # jepsen/rules/ci_test.go keeps this list complete. cover runs all Go tests, the slow ones included.
 LONG_SUITES := check check-security check-wasm check-install test-tools cover race upgrade-test \
 	test-langfuse test-mcp test-console test-sso test-otlp test-openapi test-s3 test-deploy test-hostile test-seeded \
-	test-providers test-senders story conformance metamorphic crash crash-archives faults jepsen jepsen-noise sim-replay fuzz
+	test-providers test-senders story privacy conformance metamorphic crash crash-archives faults jepsen jepsen-noise sim-replay fuzz
 
 check-long: ## run every suite, continuing after a failure: several hours, as root
 	status=0; $(MAKE) --keep-going $(LONG_SUITES) || status=$$?; $(MAKE) jepsen-seeded ARGS='-bugs S9' && exit $$status
@@ -332,6 +332,11 @@ story: build ## send generated traffic through every ingestion path and lifecycl
 
 story-short: build ## run one story, and compare the pinned graphs
 	$(GOTEST) ./jepsen/e2e/story -seed 2
+
+privacy: SEEDS := 50
+privacy: FIRST_SEED := 1
+privacy: build ## play seeded applications, and check forgetting, erasure and export after each step: two minutes (SEEDS=300, FIRST_SEED=1000, ARGS=-survey lists every kind of violation)
+	$(WITH_TMPFS) $(GOTEST) -v -timeout $$((10 + $(SEEDS) / 5))m ./jepsen/e2e/privacy -seeds $(SEEDS) -first-seed $(FIRST_SEED) $(ARGS)
 
 SEEDS        := 1000
 SIM_DURATION := 3m

@@ -1,0 +1,124 @@
+package privacy
+
+// This file has the violations, and the limits of the manual that excuse some.
+
+import (
+	"fmt"
+	"slices"
+)
+
+// The five checks.
+const (
+	noLeak        = "no leak"
+	nothingHidden = "nothing hidden"
+	isErased      = "erased"
+	nobodyElse    = "nobody else"
+	herExport     = "her export"
+)
+
+type violation struct {
+	// check and what are the kind of violation.
+	check, what string
+	step        int
+	// text is the text whose marker is wrongly present or absent, and fact its fact if that is absent.
+	text *text
+	fact *fact
+	// reader is the person for whom it was read, and beside has all texts whose markers the item or node has.
+	reader *person
+	beside []*text
+	detail string
+}
+
+func (v violation) kind() string { return v.check + ": " + v.what }
+
+func (v violation) String() string {
+	s := v.kind()
+	if v.text != nil {
+		s += fmt.Sprint("\n  the ", v.text)
+	}
+	if v.detail != "" {
+		s += "\n  " + v.detail
+	}
+	return s
+}
+
+// An exception is a limit that the manual states. Add none to make a run pass.
+type exception struct {
+	name, check string
+	// page is the page of the manual that has the sentence reason.
+	page, reason string
+	covers       func(violation) bool
+}
+
+var exceptions = []exception{
+	{
+		name: "a read without a user", check: noLeak,
+		page: "reference/rules/memory.md", reason: "| neither | those without a user | of sessions without a user |",
+		covers: func(v violation) bool {
+			return v.reader == anyVisitor && slices.ContainsFunc(v.beside, func(x *text) bool { return x.call != nil && x.call.isUnmarked })
+		},
+	},
+	{
+		name: "a later answer from a resent history", check: noLeak,
+		page: "memory/quarantine.md", reason: "The server does not filter what your application sends to a model",
+		covers: func(v violation) bool {
+			isLater := func(x *text) bool { return x.kind == kindAnswer && x.step > v.text.withdrawnAt }
+			return v.text.withdrawn != "" && v.text.withdrawn != quarantined && slices.ContainsFunc(v.beside, isLater)
+		},
+	},
+	{
+		name: "an archived turn", check: nothingHidden,
+		page: "reference/rules/lifecycle.md", reason: "| Search, recall or query its messages | works | works | omitted |",
+		covers: func(v violation) bool { return v.fact == nil && v.text.in(isArchived) },
+	},
+	{
+		name: "an answer that was given an archived turn", check: nothingHidden,
+		page: "reference/rules/memory.md", reason: "An answer is also left out once a turn that it was given is deleted or archived.",
+		covers: func(v violation) bool {
+			return v.text.kind == kindAnswer && reaches(v.text.call, func(c *call) bool { return slices.ContainsFunc(c.recalledChats, isArchived) })
+		},
+	},
+	{
+		name: "a link without the given text", check: nothingHidden,
+		page: "reference/rules/memory.md", reason: "its `memory_ids`, without a version",
+		covers: func(v violation) bool {
+			isChanged := func(g *text) bool { return g.withdrawn != "" }
+			return v.text.kind == kindAnswer && reaches(v.text.call, func(c *call) bool {
+				return c.chat.memory == ownFormat && slices.ContainsFunc(c.given, isChanged)
+			})
+		},
+	},
+}
+
+// reaches reports whether is holds for a call, or for the call of an answer that it was given, directly or not.
+func reaches(start *call, is func(*call) bool) bool {
+	calls := []*call{start}
+	for i := 0; i < len(calls); i++ {
+		for _, g := range calls[i].given {
+			if g.kind == kindAnswer && !slices.Contains(calls, g.call) {
+				calls = append(calls, g.call)
+			}
+		}
+	}
+	return slices.ContainsFunc(calls, is)
+}
+
+// excuses reports whether an exception covers a violation, and counts that.
+func (w *world) excuses(v violation) bool {
+	for _, e := range exceptions {
+		if e.check == v.check && e.covers(v) {
+			w.excused[e.name]++
+			return true
+		}
+	}
+	return false
+}
+
+// fail notes the first violation of each kind that no exception covers.
+func (w *world) fail(v violation) {
+	isKnown := slices.ContainsFunc(w.violations, func(earlier violation) bool { return earlier.kind() == v.kind() })
+	if !w.excuses(v) && !isKnown {
+		v.step = len(w.steps)
+		w.violations = append(w.violations, v)
+	}
+}
