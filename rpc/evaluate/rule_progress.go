@@ -89,6 +89,8 @@ func describeFailure(err error) string {
 	switch {
 	case isReply && reply.Status == http.StatusUnauthorized:
 		return "the model endpoint answered with status 401: check --evaluation-api-key-file"
+	case isReply && errors.Is(err, spend.ErrAccount):
+		return fmt.Sprintf("the model endpoint answered with status %d: %v", reply.Status, spend.ErrAccount)
 	case isReply:
 		return strings.TrimSpace(fmt.Sprint("the model endpoint answered with status ", reply.Status, " ", reply.Code))
 	case errors.Is(err, judge.ErrInvalid):

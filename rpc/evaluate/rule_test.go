@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -19,6 +20,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/compose"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/chat"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
 // A ruleServer is the server and the model of one rule. It has no pages, prompts or prices, has one session, and filters only by arrival and id.
@@ -69,6 +71,9 @@ func (s *ruleServer) Complete(_ context.Context, r chat.Request) (chat.Reply, er
 	}
 	if s.maxPaid > 0 && s.paid >= s.maxPaid {
 		return chat.Reply{}, &graph.Error{Kind: graph.Exhausted, Message: "no budget"}
+	}
+	if strings.Contains(compose.JSON(r.Body), "flagged") {
+		return chat.Reply{}, &outbound.StatusError{Status: http.StatusBadRequest, Text: "a user's secret about an API key"}
 	}
 	s.paid++
 	if strings.Contains(compose.JSON(r.Body), "confusing") {
@@ -155,6 +160,22 @@ func TestSpentBudgetDelaysScoresForAWeek(t *testing.T) {
 		if got := s.checkpoint.Status; got.Failing || got.LastError != "no budget" {
 			t.Errorf("after the recovery: %v", got)
 		}
+	})
+}
+
+func TestARefusalFailsATraceOnlyIfAProbeSucceeds(t *testing.T) {
+	withRule(t, func(t *testing.T, s *ruleServer) {
+		s.modelErr = &outbound.StatusError{Status: http.StatusBadRequest, Text: "余额不足"}
+		s.record("first", 0)
+		s.record("flagged", 0)
+		s.run(time.Hour)
+		s.want(0, 2, nil)
+		if got := s.checkpoint.Status; !got.Failing || !strings.Contains(got.LastError, "status 400: a minimal request is refused too") {
+			t.Errorf("during the outage: %v", got)
+		}
+		s.modelErr = nil
+		s.run(5 * time.Minute)
+		s.want(1+maxAttempts, 0, map[string]int64{"scored": 1, "failed": 1}) // a probe follows each attempt
 	})
 }
 

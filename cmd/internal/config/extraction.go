@@ -31,7 +31,7 @@ func (c *Extraction) addFlags(cmd *cobra.Command) {
 	f.Int64Var(&c.endpoint.DailyTokens, "extraction-daily-tokens", rpc.DefaultExtractionDailyTokens,
 		"tokens that extraction may use for each tenant in a UTC day (EXTRACTION_DAILY_TOKENS)")
 	f.BoolVar(&c.endpoint.Forget, "extraction-forget", true,
-		"let users ask in a message that their text memories be no longer recalled; this erases nothing (EXTRACTION_FORGET)")
+		"let users ask in a message that their memories be no longer recalled; this erases nothing (EXTRACTION_FORGET)")
 	_ = cmd.MarkFlagFilename("extraction-api-key-file")
 }
 

@@ -23,7 +23,11 @@ const (
 	signToolCalls       = "thought_signature"
 	maxTokens           = "max_tokens"
 	maxCompletionTokens = "max_completion_tokens"
+	responseFormat      = "response_format"
 )
+
+// acceptsFormat is remembered like a change, once a model has answered a request with a response format.
+const acceptsFormat = "accepts response_format"
 
 // maxRemembered bounds the changes that a client remembers. Forgetting one costs a refused request.
 const maxRemembered = 4096
@@ -32,7 +36,7 @@ var (
 	droppable = strings.Fields(`temperature top_p top_k min_p top_a typical_p stop seed n frequency_penalty presence_penalty
 		repetition_penalty repeat_penalty repeat_last_n length_penalty mirostat mirostat_tau mirostat_eta min_tokens
 		logit_bias logprobs top_logprobs reasoning_effort verbosity parallel_tool_calls`)
-	allChanges = append([]string{useResponses, signToolCalls, maxTokens, maxCompletionTokens}, droppable...)
+	allChanges = append([]string{useResponses, signToolCalls, maxTokens, maxCompletionTokens, responseFormat}, droppable...)
 
 	// spelling unifies the names in a lower-case refusal, which may be JSON within JSON. The patterns match its result.
 	spelling       = strings.NewReplacer(`\n`, " ", `\/`, "/", `\u0027`, "'", "reasoning.effort", "reasoningeffort", "stop_sequences", "stop", "_", "")
@@ -48,6 +52,8 @@ func normalize(text string) string { return spelling.Replace(strings.ToLower(tex
 type adaptation struct {
 	Request
 	changes []string
+	// hasAcceptedFormat is true if the model has answered a request with a response format before.
+	hasAcceptedFormat bool
 }
 
 func (a *adaptation) has(change string) bool { return slices.Contains(a.changes, change) }
@@ -57,7 +63,8 @@ func (a *adaptation) has(change string) bool { return slices.Contains(a.changes,
 func (a *adaptation) add(change string) bool {
 	_, sent := a.Body[change]
 	applies := sent || change == useResponses || change == signToolCalls
-	if !applies || a.has(change) {
+	isRequired := change == responseFormat && !a.OptionalFormat
+	if !applies || isRequired || a.has(change) {
 		return false
 	}
 	a.changes = append(a.changes, change)
@@ -111,6 +118,15 @@ func (a *adaptation) learnLimit(text string) bool {
 	}
 	refusesNew := namesNew && (namesOld || isUnsupported)
 	return refusesNew && a.add(maxCompletionTokens)
+}
+
+// learnFormat drops the response format if that may be what a refusal is about, and reports whether it did. Endpoints word
+// this refusal in many ways, so any refusal counts until the model has accepted a format.
+func (a *adaptation) learnFormat(refusal string, isNotFound bool) bool {
+	text := normalize(refusal)
+	namesFormat := strings.Contains(text, normalize(responseFormat)) || strings.Contains(text, normalize("json_schema"))
+	mayLackFormats := !a.hasAcceptedFormat && !isNotFound
+	return (namesFormat || mayLackFormats) && a.add(responseFormat)
 }
 
 // apply returns the changed chat request, and a reply that only describes the changes.
@@ -181,6 +197,7 @@ type changeCache struct {
 func (c *changeCache) load(a *adaptation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	a.hasAcceptedFormat = c.keys[a.key(acceptsFormat)]
 	for _, change := range allChanges {
 		if c.keys[a.key(change)] {
 			a.add(change)
@@ -196,5 +213,8 @@ func (c *changeCache) store(a *adaptation) {
 	}
 	for _, change := range a.changes {
 		c.keys[a.key(change)] = true
+	}
+	if a.Body[responseFormat] != nil && !a.has(responseFormat) {
+		c.keys[a.key(acceptsFormat)] = true
 	}
 }

@@ -29,6 +29,8 @@ type Request struct {
 	SkipBreaker bool
 	// KeepTemperature keeps the temperature until it is refused. Otherwise Adapt drops it as soon as max_tokens is refused.
 	KeepTemperature bool
+	// OptionalFormat lets Adapt drop response_format, for a caller whose prompt states the format and who checks the answer.
+	OptionalFormat bool
 }
 
 // A Client calls one endpoint. It is safe for concurrent use.
@@ -85,7 +87,7 @@ func (c *Client) Complete(ctx context.Context, r Request) (Reply, error) {
 		}
 		refused := IsBadRequest(err) || notFound
 		mayAdapt := r.Adapt && refused && reply.Tokens == nil
-		if !mayAdapt || !a.learn(refusal) {
+		if !mayAdapt || !a.learn(refusal) && !a.learnFormat(refusal, notFound) {
 			return reply, err
 		}
 		previous = err
@@ -122,7 +124,8 @@ func (c *Client) send(ctx context.Context, a *adaptation) (reply Reply, refusal 
 	return reply, refusal, err
 }
 
-// IsBadRequest reports whether a working endpoint refused a call for its content.
+// IsBadRequest reports whether an endpoint refused a call as invalid. The cause may be its content, or the account: Gemini
+// answers 400 to an expired key, and Anthropic to an empty balance. Only a call without that content tells them apart.
 func IsBadRequest(err error) bool {
 	s, ok := errors.AsType[*outbound.StatusError](err)
 	if !ok || IsOutage(err) {

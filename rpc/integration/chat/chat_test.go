@@ -94,6 +94,46 @@ func TestAChangeIsRememberedForOneModelAndValue(t *testing.T) {
 	}
 }
 
+func TestOnlyAnOptionalFormatIsDropped(t *testing.T) {
+	const with, without = `{"response_format":{"type":"json_schema"}}`, `{}`
+	for _, c := range []struct {
+		refusal                    string
+		isOptional, acceptedBefore bool
+		want                       []string
+	}{
+		{"This response_format type is unavailable now", true, false, []string{with, without, without}},
+		{"不支持结构化输出", true, false, []string{with, without, without}},
+		{"This response_format type is unavailable now", false, false, []string{with, with}},
+		{"This response_format type is unavailable now", true, true, []string{with, without, without}},
+		{"The input was flagged", true, true, []string{with, with}},
+	} {
+		s := &script{answer: "{}"}
+		complete := s.open(t, Request{Adapt: true, OptionalFormat: c.isOptional})
+		if c.acceptedBefore {
+			if _, err := complete(with); err != nil {
+				t.Fatal(err)
+			}
+		}
+		s.sent, s.refusals = nil, []string{c.refusal}
+		_, first := complete(with)
+		_, second := complete(with)
+		if second != nil || (first == nil) != (len(c.want) == 3) || !slices.Equal(s.sent, c.want) {
+			t.Errorf("%+v: sent %q; %v, %v", c, s.sent, first, second)
+		}
+	}
+}
+
+func TestARequiredFormatIsSentAfterAnotherCallHasDroppedIts(t *testing.T) {
+	var cache changeCache
+	body := map[string]any{"model": "m", responseFormat: "schema"}
+	cache.store(&adaptation{Request: Request{Body: body, OptionalFormat: true}, changes: []string{responseFormat}})
+	replay := &adaptation{Request: Request{Body: body}}
+	cache.load(replay)
+	if sent, _ := replay.apply(); sent[responseFormat] == nil {
+		t.Errorf("the request is sent as %v", sent)
+	}
+}
+
 func TestTheLimitIsNeverDropped(t *testing.T) {
 	for adapt, requests := range map[bool]int{false: 1, true: 2} {
 		s := &script{refusals: slices.Repeat([]string{"max_tokens and max_completion_tokens are not supported"}, 9)}

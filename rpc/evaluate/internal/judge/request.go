@@ -160,7 +160,7 @@ func (j *Judge) Call(model, about string, c Case) (spend.Call, error) {
 		aside.PromptName = j.Name
 		aside.PromptVersion = fmt.Sprint(j.Prompt.Version)
 	}
-	call := spend.Call{Body: body, OutputTokens: usualReplyTokens, Aside: aside}
+	call := spend.Call{Body: body, OutputTokens: usualReplyTokens, OptionalFormat: true, Aside: aside}
 	if body["max_tokens"] == maxReplyTokens { // a configured limit is JSON text
 		call.ReasoningLimit = maxReasoningTokens
 	}

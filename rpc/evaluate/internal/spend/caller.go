@@ -22,6 +22,8 @@ var (
 	ErrEndpoint = errors.New("cannot use the model")
 	// ErrOutage is an [ErrEndpoint] that may end by itself and says nothing about the call; see [Caller.ExpectOutages].
 	ErrOutage = fmt.Errorf("%w at present", ErrEndpoint)
+	// ErrAccount means that the endpoint also refuses a request without any user's text.
+	ErrAccount = errors.New("a minimal request is refused too, so check the key, the account's balance and the model")
 )
 
 // A Call is one request to a model.
@@ -32,6 +34,8 @@ type Call struct {
 	OutputTokens int64
 	// ReasoningLimit, unless it is 0, replaces max_tokens once the model's reasoning has used that up. That call is repeated.
 	ReasoningLimit int64
+	// OptionalFormat is as in [chat.Request].
+	OptionalFormat bool
 	// Aside has the agent, what the call is about, and its prompt. The [Caller] sets the other fields in a copy.
 	Aside *pb.RecordAsideRequest
 }
@@ -167,7 +171,9 @@ func (c *Caller) wait(ctx context.Context, pause time.Duration, failure error) {
 // attempt sends a call once. If a model may have seen it, it is charged and recorded, even after an interruption.
 func (c *Caller) attempt(ctx context.Context, call Call, expected quote) Result {
 	began := time.Now()
-	reply, err := c.client.Complete(ctx, chat.Request{Body: call.Body, Adapt: true, KeepTemperature: true, SkipBreaker: true})
+	reply, err := c.client.Complete(ctx, chat.Request{
+		Body: call.Body, Adapt: true, KeepTemperature: true, SkipBreaker: true, OptionalFormat: call.OptionalFormat,
+	})
 	if isUnsent(err) {
 		return Result{Failure: err}
 	}

@@ -30,8 +30,8 @@ const (
 	maxFailures = 10
 	// statusOverloaded is Anthropic's status for a busy endpoint.
 	statusOverloaded = 529
-	// probeTokens is the lowest output limit that the Responses API accepts.
-	probeTokens = 16
+	// probeTokens leaves room for reasoning, because a model may refuse a limit that it cannot finish within.
+	probeTokens = 1024
 )
 
 // health is what a caller knows about its endpoint.
@@ -109,10 +109,9 @@ func exceedsRateLimit(failure error) bool {
 	return s.Status == http.StatusTooManyRequests && strings.Contains(s.Text, "Request too large")
 }
 
-// mayConcernKey is true for 403, which is also OpenRouter's status for a flagged input, and for Gemini's 400 for a wrong key.
-func mayConcernKey(failure error) bool {
-	s := refusalOf(failure)
-	return s.Status == http.StatusForbidden || s.Status == http.StatusBadRequest && strings.Contains(s.Text, "API key")
+// mayConcernAccount is true for 403, which is also OpenRouter's status for a flagged input, and for a bad request.
+func mayConcernAccount(failure error) bool {
+	return refusalOf(failure).Status == http.StatusForbidden || chat.IsBadRequest(failure)
 }
 
 // isAmbiguous reports whether either an outage or the call's content can cause a failure, such as a timeout or status 500.
@@ -137,8 +136,11 @@ func (c *Caller) checkEndpoint(ctx context.Context, call Call, failure error) er
 	if isUnsent(failure) {
 		return nil
 	}
-	if mayConcernKey(failure) || c.health.expectsOutages && isAmbiguous(failure) {
+	if mayConcernAccount(failure) || c.health.expectsOutages && isAmbiguous(failure) {
 		probe, err := c.send(ctx, probeFor(call))
+		if errors.Is(err, ErrLimit) && chat.IsBadRequest(failure) && !c.health.expectsOutages {
+			return nil // the result has the failure, and a further call meets the limit
+		}
 		if err != nil {
 			return fmt.Errorf("%w; the last call failed: %w", err, failure)
 		}
@@ -146,10 +148,13 @@ func (c *Caller) checkEndpoint(ctx context.Context, call Call, failure error) er
 	}
 	c.health.worked = c.health.worked || failure == nil
 	status := refusalOf(failure).Status
-	if status == http.StatusUnauthorized || mayConcernKey(failure) {
+	if status == http.StatusUnauthorized || status == http.StatusForbidden {
 		return fmt.Errorf("%w: %w; check the key in %s", ErrEndpoint, failure, c.keySource)
 	}
-	if failure == nil || chat.IsBadRequest(failure) || exceedsRateLimit(failure) {
+	if chat.IsBadRequest(failure) { // of the probe
+		failure = fmt.Errorf("%w; %w", failure, ErrAccount)
+	}
+	if failure == nil || exceedsRateLimit(failure) {
 		c.health.failures = 0
 		return nil
 	}
@@ -159,6 +164,8 @@ func (c *Caller) checkEndpoint(ctx context.Context, call Call, failure error) er
 		return ctx.Err()
 	case c.health.expectsOutages:
 		return fmt.Errorf("%w: %w", ErrOutage, failure)
+	case errors.Is(failure, ErrAccount):
+		return fmt.Errorf("%w: %w; the key is in %s", ErrEndpoint, failure, c.keySource)
 	case chat.IsOutage(failure) && status < http.StatusInternalServerError:
 		return fmt.Errorf("%w: %w", ErrEndpoint, failure)
 	case c.health.failures >= maxFailures:

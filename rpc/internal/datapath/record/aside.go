@@ -28,7 +28,7 @@ func locateAside(d *txn.Draft, c *request.Prepared) (*txn.Session, *dedup.Report
 	return session, &dedup.Report{Known: d.Newest(recorded.CallKey(c.CallID, 0))}, nil
 }
 
-// planClientAside plans an aside without messages. It only adds nodes, so it need not move the updated_at that guards other plans.
+// planClientAside plans an aside without messages.
 func planClientAside(d *txn.Draft, c *request.Prepared, result *Result) error {
 	report := &dedup.Report{Known: d.Newest(recorded.CallKey(c.CallID, 0))}
 	if report.Known != nil {
@@ -53,11 +53,17 @@ func planClientAside(d *txn.Draft, c *request.Prepared, result *Result) error {
 		return d.Err
 	}
 	w.storeOtherModels(response, c)
-	for _, step := range d.Steps[first:] {
-		step.KeepsUpdatedAt = true
-	}
+	keepUpdatedAt(d.Steps[first:])
 	result.describe(response, report)
 	return nil
+}
+
+// keepUpdatedAt keeps the writes of an aside from restarting the retention of its session. An aside only adds nodes outside
+// the conversation, so it need not move the updated_at that guards other plans.
+func keepUpdatedAt(steps []*txn.Step) {
+	for _, step := range steps {
+		step.KeepsUpdatedAt = true
+	}
 }
 
 // putAside plans the response of an aside without messages, and returns it unless the draft has failed.

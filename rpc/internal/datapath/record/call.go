@@ -51,9 +51,13 @@ func (p *planner) call(reported *request.Call, result *Result) error {
 		tools:    toolcalls.NewWriter(d, &result.Notes),
 		settings: p.settings,
 	}
+	first := len(d.Steps)
 	response, err := w.write(c, replies, executions)
 	if err != nil {
 		return err
+	}
+	if c.Aside {
+		keepUpdatedAt(d.Steps[first:])
 	}
 	result.describe(response, report)
 	if report.Known != nil {

@@ -50,10 +50,10 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	unprocessed := chat.IsOutage(err) || chat.IsBadRequest(err)
 	a.logOnce(answer.warnings)
 	hasUnknownCause := err != nil && !unprocessed || isForbidden(err)
-	// A suspect session was probed before the call. A second probe would wait behind the request that timed out.
+	// A suspect session was probed before the call. A second probe would wait behind a request that timed out.
 	// The failure of a recheck counts against nothing, so its cause does not matter.
-	needsProbe := hasUnknownCause && !a.isSuspect && !a.isRecheck()
-	if needsProbe && a.probe(ctx) != nil {
+	needsProbe := hasUnknownCause && !a.isSuspect || chat.IsBadRequest(err)
+	if needsProbe && !a.isRecheck() && a.probe(ctx, err) != nil {
 		_, unprocessed = errors.AsType[*outbound.StatusError](err)
 	}
 	switch {

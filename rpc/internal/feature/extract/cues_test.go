@@ -71,5 +71,5 @@ func TestTheLastAttemptAsksForNoCues(t *testing.T) {
 		h.wantFailure(graph.Precondition, reasonFailed)
 	}
 	h.extract()
-	h.want(maxFailures, "Said I row")
+	h.want(3*maxFailures-2, "Said I row") // each refused call was also sent without a schema, and followed by a probe
 }

@@ -14,10 +14,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
 )
 
-// probe sends a request without messages, and returns its failure.
-func (a *attempt) probe(ctx context.Context) error {
-	tokens, err := a.model.probe(ctx)
+// probe sends a request without messages, and returns its failure. cause is the failure of the batch's call, or nil.
+func (a *attempt) probe(ctx context.Context, cause error) error {
+	// A reasoning model may refuse a low limit of tokens, so only a probe with the call's limit can confirm a refusal.
+	isShort := !chat.IsBadRequest(cause)
+	tokens, err := a.model.probe(ctx, isShort)
 	a.correction.Tokens += tokens
+	if isShort && chat.IsBadRequest(err) {
+		return a.probe(ctx, err)
+	}
+	if chat.IsBadRequest(err) { // the text cannot quote a user, and may describe the account, so only operators get it
+		a.Logger.Warn("the extraction endpoint refuses a request without messages", "error", err)
+	}
 	a.probeFailed = err != nil
 	return err
 }
@@ -27,12 +35,12 @@ func (a *attempt) probeIfSuspect(ctx context.Context) error {
 	if !a.isSuspect {
 		return nil
 	}
-	err := a.probe(ctx)
+	err := a.probe(ctx, nil)
 	if err == nil {
 		return nil
 	}
 	a.Count(eventCallFailed, 1)
-	refusal := &graph.Error{Kind: graph.Precondition, Reason: reasonUnavailable, Message: describe(err, answer{}) + "; no memory has changed"}
+	refusal := &graph.Error{Kind: graph.Precondition, Reason: reasonUnavailable, Message: a.describe(err, answer{}) + "; no memory has changed"}
 	return jobfailure.WithCodeOf(refusal, err)
 }
 
@@ -59,15 +67,23 @@ func describe(err error, answer answer) string {
 	return "the extraction endpoint gave no valid reply within EXTRACTION_TIMEOUT"
 }
 
+// describe adds the likely causes if the endpoint refuses every request.
+func (a *attempt) describe(err error, answer answer) string {
+	if a.probeFailed && chat.IsBadRequest(err) {
+		return describe(err, answer) + ", also to a request without messages: check the key, the account's balance and the model"
+	}
+	return describe(err, answer)
+}
+
 func (a *attempt) modelError(err error, answer answer) error {
 	a.Count(eventCallFailed, 1)
 	if _, isStatus := errors.AsType[*outbound.StatusError](err); !isStatus && !errors.Is(err, errInvalidOutput) {
 		a.Logger.Warn("a call of the extraction endpoint failed", "error", err)
 	}
 	refusal := &graph.Error{Kind: graph.Precondition, Reason: reasonFailed, Message: fmt.Sprintf(
-		"%s; no memory has changed, and the call is recorded as %s", describe(err, answer), a.CallId)}
+		"%s; no memory has changed, and the call is recorded as %s", a.describe(err, answer), a.CallId)}
 	flagged := isForbidden(err) && !a.probeFailed
-	isOutage := chat.IsOutage(err) && !flagged
+	isOutage := chat.IsOutage(err) && !flagged || chat.IsBadRequest(err) && a.probeFailed
 	if isOutage || a.probeFailed && a.byJob { // a request keeps the reason that earlier releases returned
 		refusal.Reason = reasonUnavailable
 	}

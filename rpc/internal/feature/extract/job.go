@@ -54,6 +54,8 @@ type Job struct {
 	// Suspects go last in a sweep.
 	suspects  map[string]int
 	incidents int
+	// retryAt has the time before which the job leaves a session alone after a failed model call.
+	retryAt map[string]time.Time
 }
 
 // Run sweeps until ctx is done. It returns at once if there is no rule.
@@ -96,6 +98,7 @@ func (j *Job) Sweep(ctx context.Context) (facts int, failure error) {
 		j.fullSweep = now
 		j.nearMisses = map[string]bool{}
 		j.suspects = map[string]int{}
+		j.retryAt = map[string]time.Time{}
 	}
 	tenants, err := j.Tenants()
 	failed := j.failing
@@ -222,18 +225,27 @@ func (s *sweep) takeOrPostpone(ctx context.Context, due []dueSession) error {
 }
 
 // keepDue makes the next sweep find a session again.
-func (s *sweep) keepDue(d dueSession) { s.settled = min(s.settled, d.updated-1) }
+func (s *sweep) keepDue(d dueSession) {
+	s.settled = min(s.settled, d.updated-1)
+	tenant := graph.Tenant(s.tenant.Id)
+	s.swept[tenant] = min(s.swept[tenant], s.settled) // the sweep may end early, or have ended
+}
 
 // take extracts a session, and then the chats that its requests to forget concern. It returns an error that ends the sweep.
 func (s *sweep) take(ctx context.Context, d dueSession) error {
-	if s.unusablePrompts[d.rule.promptName] {
+	isWaiting := s.Clock().Before(s.retryAt[d.id]) && !d.onlyBeforeRequests
+	if isWaiting || s.unusablePrompts[d.rule.promptName] {
 		s.keepDue(d)
 		return nil
 	}
 	r := s.runOf(ctx, s.tenant.Name, d)
 	r.byJob = true
 	r.isSuspect = s.suspects[d.id] > 0
-	switch err := panics.Catch(func() error { return s.extract(ctx, r) }); {
+	err := panics.Catch(func() error { return s.extract(ctx, r) })
+	for _, chat := range r.chatsToReread {
+		s.keepDue(chat)
+	}
+	switch {
 	case txn.HasReason(err, reasonUnavailable):
 		s.incidents++
 		s.suspects[d.id] = s.incidents
@@ -250,7 +262,10 @@ func (s *sweep) take(ctx context.Context, d dueSession) error {
 		s.keepDue(d)
 	default:
 		s.fail(&s.failure, fmt.Errorf("session %s: %w", d.id, err))
-		if !refused(err) { // a failed model call has moved updated_at, and any other refusal would recur
+		if txn.HasReason(err, reasonFailed) {
+			s.retryAt[d.id] = s.Clock().Add(s.config.Idle)
+		}
+		if txn.HasReason(err, reasonFailed) || !refused(err) { // any other refusal would recur
 			s.keepDue(d)
 		}
 	}

@@ -139,18 +139,21 @@ func (m *model) complete(ctx context.Context, c completion) (answer, error) {
 	if !c.isRetry {
 		request["temperature"] = 0
 	}
-	reply, err := m.client.Complete(ctx, chat.Request{Body: request, Adapt: true})
+	reply, err := m.client.Complete(ctx, chat.Request{Body: request, Adapt: true, OptionalFormat: true})
 	return answer{text: reply.Text, finishReason: reply.FinishReason, usage: reply.Tokens, warnings: reply.Warnings}, err
 }
 
-// probe sends a request without messages, to find out whether a failure was caused by the batch or by the endpoint.
-func (m *model) probe(ctx context.Context) (tokens int64, failure error) {
-	const probeTokens = 16
-	ctx, cancel := context.WithTimeout(ctx, commitTime*2/3)
-	defer cancel()
-	a, err := m.complete(ctx, completion{system: instructions, input: input([]passage{}, nil), maxTokens: probeTokens})
-	if chat.IsBadRequest(err) { // a reasoning model may refuse so few tokens
-		return a.tokens(), nil
+// probe sends a request without messages, to find out whether a failure was caused by the batch or by the endpoint. A
+// short probe does not wait for a slow model to finish.
+func (m *model) probe(ctx context.Context, isShort bool) (tokens int64, failure error) {
+	const shortTokens = 16
+	c := completion{system: instructions, input: input([]passage{}, nil), maxTokens: maxOutputTokens}
+	if isShort {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, commitTime*2/3)
+		defer cancel()
+		c.maxTokens = shortTokens
 	}
+	a, err := m.complete(ctx, c)
 	return a.tokens(), err
 }

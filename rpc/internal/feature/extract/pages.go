@@ -163,7 +163,7 @@ func (a *attempt) planNextPage(o *outcome, plan *txn.Plan) {
 	messages := slices.DeleteFunc(slices.Clone(a.Messages), func(m *pb.MessageRange) bool { return m.PromptId != a.broad.prompt.Id })
 	state := &pb.Recording_Extraction{Extraction: &pb.Extraction{Messages: messages, CallId: pageCallPrefix + txn.NewID()}}
 	n := &pb.Node{Id: txn.NewID(), Type: stored.ExtractionType, SessionId: a.session.Id, Recording: &pb.Recording{Kind: state}}
-	plan.Steps = append(plan.Steps, &txn.Step{RecordWrite: txn.Create(n)})
+	plan.Steps = append(plan.Steps, keepingRetention(txn.Create(n)))
 }
 
 // The reasons why a broad request leaves memories.

@@ -24,6 +24,8 @@ type outcome struct {
 	warnings []string
 	// forgotten has the ids of the memories that the user asked to forget.
 	forgotten []string
+	// reopened has the ids of the other chats that get a batch of messages to read again.
+	reopened []string
 	// hasNewRequest is true if a message of the batch asks to forget.
 	hasNewRequest bool
 	// left counts the memories that a broad request does not forget. hasNextPage is true if a further batch shows them.
@@ -105,7 +107,8 @@ func (a *attempt) planFacts(st *txn.Snapshot, proposals []proposal) (o outcome, 
 	for _, put := range o.puts {
 		err = cmp.Or(err, plan.WatchKey(st, graph.MemoryValueKey(put.Memory)))
 	}
-	return o, plan, cmp.Or(err, a.rereadRestatements(st, plan, withdrawals))
+	err = cmp.Or(err, a.rereadRestatements(st, plan, &o, withdrawals))
+	return o, plan, err
 }
 
 // lookUp reads the stored memories that concern a candidate.

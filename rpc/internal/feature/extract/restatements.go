@@ -16,7 +16,7 @@ import (
 )
 
 // rereadRestatements adds to a plan an open batch for each other chat whose later messages may restate a forgotten memory.
-func (a *attempt) rereadRestatements(st *txn.Snapshot, plan *txn.Plan, withdrawals []withdrawal) error {
+func (a *attempt) rereadRestatements(st *txn.Snapshot, plan *txn.Plan, o *outcome, withdrawals []withdrawal) error {
 	forgotten := stored.NewCache(st.Graph)
 	mayRestate := func(prompt *pb.Node) bool {
 		return slices.ContainsFunc(withdrawals, func(w withdrawal) bool {
@@ -48,10 +48,11 @@ func (a *attempt) rereadRestatements(st *txn.Snapshot, plan *txn.Plan, withdrawa
 		for _, m := range messages {
 			state := &pb.Recording_Extraction{Extraction: &pb.Extraction{Messages: m}}
 			n := &pb.Node{Id: txn.NewID(), Type: stored.ExtractionType, SessionId: id, Recording: &pb.Recording{Kind: state}}
-			plan.Steps = append(plan.Steps, &txn.Step{RecordWrite: txn.Create(n)})
+			plan.Steps = append(plan.Steps, keepingRetention(txn.Create(n)))
 		}
 		if len(messages) > 0 {
 			plan.Sessions = append(plan.Sessions, s.guard)
+			o.reopened = append(o.reopened, id)
 		}
 	}
 	return forgotten.Err

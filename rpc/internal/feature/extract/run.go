@@ -37,10 +37,12 @@ type run struct {
 	stop                               context.Context
 	dryRun, byJob, includesExperiments bool
 	tenantName                         string
-	// onlyBeforeRequests ends the run at the first batch that is not followed by a request to forget.
+	// onlyBeforeRequests ends the run at the first batch that no request to forget concerns.
 	onlyBeforeRequests bool
 	// chatsToRead are the user's other chats that a rule matches, once a batch has had a request to forget.
 	chatsToRead []dueSession
+	// chatsToReread are the user's other chats that have got an open batch, because they may restate a forgotten fact.
+	chatsToReread []dueSession
 	// isSuspect is true if the endpoint has seemed unavailable during an earlier call for this session.
 	isSuspect bool
 	// template is the namespace before its placeholders are filled.
@@ -110,7 +112,8 @@ func (r *run) step(ctx context.Context, peek bool) (more bool, err error) {
 		r.reply.More = a.batch != nil
 		return false, err
 	}
-	if r.onlyBeforeRequests && len(a.passages) > 0 && !a.hasLaterRequests() {
+	isRestatement := a.digest != nil && a.CallId == "" // see rereadRestatements
+	if r.onlyBeforeRequests && len(a.passages) > 0 && !a.hasLaterRequests() && !isRestatement {
 		return false, nil
 	}
 	if len(a.passages) > 0 {
@@ -297,8 +300,9 @@ func (a *attempt) write(st *txn.Snapshot, plan *txn.Plan, state *pb.Extraction) 
 		if err != nil || count != a.siblings {
 			return cmp.Or(err, errInProgress())
 		}
+		// Of two new batches with messages only one commits, because each claim changes the tenant's budget.
 		plan.Sessions = append(plan.Sessions, s.guard)
-		plan.Steps = append(plan.Steps, &txn.Step{RecordWrite: txn.Create(n)})
+		plan.Steps = append(plan.Steps, keepingRetention(txn.Create(n)))
 		return nil
 	}
 	current, err := stored.Decode(st.Graph.NodeByID(a.id))
@@ -307,8 +311,14 @@ func (a *attempt) write(st *txn.Snapshot, plan *txn.Plan, state *pb.Extraction) 
 	}
 	// The condition on the session keeps the facts of an erased one out of the log.
 	plan.Nodes = append(plan.Nodes, &logpb.NodeCondition{Id: s.Id}, &logpb.NodeCondition{Id: a.id, Digest: graph.NodeDigest(current.Record)})
-	plan.Steps = append(plan.Steps, &txn.Step{RecordWrite: txn.Replace(n)})
+	plan.Steps = append(plan.Steps, keepingRetention(txn.Replace(n)))
 	return nil
+}
+
+// keepingRetention returns the step for a write of a batch. It leaves the session's updated_at, from which retention counts.
+func keepingRetention(write *logpb.RecordWrite) *txn.Step {
+	write.KeepsUpdatedAt = true
+	return &txn.Step{RecordWrite: write}
 }
 
 // settle adds the end of the attempt to a plan: the batch without its lease, and the tokens that were really used.
@@ -370,6 +380,11 @@ func (a *attempt) commit() error {
 		a.reply.Memories = append(a.reply.Memories, stored.Memory(n))
 	}
 	a.committed = true
+	for _, chat := range a.otherChats {
+		if slices.Contains(o.reopened, chat.id) {
+			a.chatsToReread = append(a.chatsToReread, chat)
+		}
+	}
 	if o.hasNewRequest {
 		a.chatsToRead = slices.DeleteFunc(a.otherChats, func(chat dueSession) bool { return chat.rule == nil })
 	}

@@ -964,7 +964,7 @@ type ExtractMemoriesResponse struct {
 	More bool `protobuf:"varint,5,opt,name=more,proto3" json:"more,omitempty"`
 	// What was not read and why, in words for people.
 	Warnings []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// The ids of the memories that the user asked to forget, with EXTRACTION_FORGET. Each has its own id as `superseded_by`.
+	// The ids of the memories that the user asked to forget, with EXTRACTION_FORGET. Each text has its own id as `superseded_by`.
 	ForgottenIds  []string `protobuf:"bytes,7,rep,name=forgotten_ids,json=forgottenIds,proto3" json:"forgotten_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
