@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -28,10 +27,6 @@ type Cursor struct {
 func CursorOf(tokens txn.Tokens, token string, offset int32) (c Cursor, err error) {
 	if token == "" {
 		return Cursor{Offset: int64(offset)}, nil
-	}
-	if !strings.Contains(token, ".") { // a node of an earlier release issued it
-		offset, rejected, err := tokens.Verify(token)
-		return Cursor{Offset: int64(offset), Rejected: int64(rejected)}, err
 	}
 	encoded, err := tokens.VerifyBytes(token)
 	if err == nil {

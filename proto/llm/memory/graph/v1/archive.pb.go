@@ -1135,7 +1135,7 @@ type ListDueSessionsResponse struct {
 	Sessions []*DueSession `protobuf:"bytes,1,rep,name=sessions,proto3" json:"sessions,omitempty"`
 	// Empty on the last page. A page may be empty and not the last.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	// The proposed policy with its defaults, as SetPolicy would return it. A server before 0.7.0 ignores the proposal and omits this field.
+	// The proposed policy with its defaults, as SetPolicy would return it.
 	ProposedPolicy *RetentionPolicy `protobuf:"bytes,100,opt,name=proposed_policy,json=proposedPolicy,proto3" json:"proposed_policy,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

@@ -368,8 +368,7 @@ const (
 	EventType_EVENT_TYPE_SESSION_ARCHIVED EventType = 100
 	// It is back, as it was.
 	EventType_EVENT_TYPE_SESSION_RESTORED EventType = 101
-	// A memory was created or replaced. This type and the following ones are sent only if event_types names them. They
-	// begin at feature level 8.
+	// A memory was created or replaced. This type and the following ones are sent only if event_types names them.
 	EventType_EVENT_TYPE_MEMORY_PUT EventType = 110
 	// A put superseded another memory.
 	EventType_EVENT_TYPE_MEMORY_CORRECTED EventType = 111
@@ -7706,7 +7705,7 @@ type ModelCall struct {
 	Aside bool `protobuf:"varint,385,opt,name=aside,proto3" json:"aside,omitempty"`
 	// The usage index has the service and the requested model. Set on the calls that are recorded from feature level 6 on.
 	ServiceIndexed bool `protobuf:"varint,620,opt,name=service_indexed,json=serviceIndexed,proto3" json:"service_indexed,omitempty"`
-	// The web searches that the provider bills. Stored from feature level 8 on.
+	// The web searches that the provider bills.
 	WebSearches   int64 `protobuf:"varint,840,opt,name=web_searches,json=webSearches,proto3" json:"web_searches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

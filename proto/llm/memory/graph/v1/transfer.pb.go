@@ -216,7 +216,7 @@ type ImportConversationResult struct {
 	SessionIds []string `protobuf:"bytes,1,rep,name=session_ids,json=sessionIds,proto3" json:"session_ids,omitempty"`
 	// Set if its user or its session was erased: the time of the latest erasure.
 	ErasedAt *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=erased_at,json=erasedAt,proto3" json:"erased_at,omitempty"`
-	// Up to 100 sessions that may have its answers as calls, imported or recorded live. A server before 0.7.0 returns none.
+	// Up to 100 sessions that may have its answers as calls, imported or recorded live.
 	CallSessionIds []string `protobuf:"bytes,3,rep,name=call_session_ids,json=callSessionIds,proto3" json:"call_session_ids,omitempty"`
 	// Set if a session that was imported from it was deleted or has expired: the latest time of that.
 	DeletedAt     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=deleted_at,json=deletedAt,proto3" json:"deleted_at,omitempty"`
@@ -343,7 +343,7 @@ type ImportTraffic struct {
 	Logs   []byte `protobuf:"bytes,2,opt,name=logs,proto3" json:"logs,omitempty"`
 	// At most 1000, without input_json, tools_json, continuation or embedding.
 	Calls []*RecordCallRequest `protobuf:"bytes,3,rep,name=calls,proto3" json:"calls,omitempty"`
-	// They count as calls, after those above. A server before 0.6.0 ignores them.
+	// They count as calls, after those above.
 	Answers       []*ImportAnswer `protobuf:"bytes,4,rep,name=answers,proto3" json:"answers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -418,7 +418,7 @@ type ImportAnswer struct {
 	// The time of the user message that ends the input; by default the start of the call.
 	PromptTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=prompt_time,json=promptTime,proto3" json:"prompt_time,omitempty"`
 	// A stored response of the conversation that the importer takes for this answer. It is used if neither an id nor the position
-	// identifies one. A server before 0.7.0 ignores it.
+	// identifies one.
 	ResponseId    string `protobuf:"bytes,4,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

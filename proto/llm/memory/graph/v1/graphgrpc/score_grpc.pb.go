@@ -64,8 +64,7 @@ type ScoreServiceClient interface {
 	// role admin. NOT_FOUND if no total has the label.
 	FoldLabel(ctx context.Context, in *v1.FoldScoreLabelRequest, opts ...grpc.CallOption) (*v1.FoldScoreLabelResponse, error)
 	// SetRule stores a rule by which the leader judges new traces. A rule with the same name is replaced, and its progress kept.
-	// It needs the role admin and, unless the judge is a check, an evaluation endpoint. A check and a judge of conversations need
-	// feature level 8.
+	// It needs the role admin and, unless the judge is a check, an evaluation endpoint.
 	SetRule(ctx context.Context, in *v1.ScoreRule, opts ...grpc.CallOption) (*v1.ScoreRule, error)
 	// ListRules returns the tenant's rules with their status, ordered by name. It needs the role admin.
 	ListRules(ctx context.Context, in *v1.ListScoreRulesRequest, opts ...grpc.CallOption) (*v1.ListScoreRulesResponse, error)
@@ -239,8 +238,7 @@ type ScoreServiceServer interface {
 	// role admin. NOT_FOUND if no total has the label.
 	FoldLabel(context.Context, *v1.FoldScoreLabelRequest) (*v1.FoldScoreLabelResponse, error)
 	// SetRule stores a rule by which the leader judges new traces. A rule with the same name is replaced, and its progress kept.
-	// It needs the role admin and, unless the judge is a check, an evaluation endpoint. A check and a judge of conversations need
-	// feature level 8.
+	// It needs the role admin and, unless the judge is a check, an evaluation endpoint.
 	SetRule(context.Context, *v1.ScoreRule) (*v1.ScoreRule, error)
 	// ListRules returns the tenant's rules with their status, ordered by name. It needs the role admin.
 	ListRules(context.Context, *v1.ListScoreRulesRequest) (*v1.ListScoreRulesResponse, error)
