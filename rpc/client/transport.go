@@ -44,6 +44,22 @@ func WithSession(ctx context.Context, s Session) context.Context {
 	return context.WithValue(ctx, sessionKey{}, s)
 }
 
+type applicationKey struct{}
+
+// WithApplicationCalls returns a context whose model calls are the application's own, such as a grader's or a title's.
+// They are neither learned from nor recalled, and keep their session and its user for erasure and cost.
+func WithApplicationCalls(ctx context.Context) context.Context {
+	return context.WithValue(ctx, applicationKey{}, true)
+}
+
+// callMetadata returns the metadata of the calls of a context.
+func callMetadata(ctx context.Context) map[string]string {
+	if ctx.Value(applicationKey{}) == nil {
+		return nil
+	}
+	return map[string]string{"memory_graph.role": "application"}
+}
+
 // Transport returns an HTTP transport that records the model calls of OpenAI's, Anthropic's and Google's SDKs in the
 // background, and never waits for the cluster. It sends every request unchanged through base; nil is http.DefaultTransport.
 //
@@ -91,7 +107,7 @@ func (t *recordingTransport) record(req *http.Request) (*http.Response, error) {
 	}
 	s, _ := ctx.Value(sessionKey{}).(Session)
 	exchange := modelcall.New(req, &pb.RecordCallRequest{
-		SessionKey: s.Key, SessionMetadata: s.Metadata, StartTime: timestamppb.New(start),
+		SessionKey: s.Key, SessionMetadata: s.Metadata, Metadata: callMetadata(ctx), StartTime: timestamppb.New(start),
 		Agent: s.Agent, Service: s.Service, Environment: s.Environment, Release: s.Release, Tags: s.Tags,
 	})
 	exchange.Request.Data = sent

@@ -205,6 +205,15 @@ func TestTransportRecordsWithoutChangingTheExchange(t *testing.T) {
 	}
 }
 
+func TestTransportMarksTheApplicationsCallsInTheirSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRecording(t)
+		ctx := client.WithSession(client.WithApplicationCalls(t.Context()), client.Session{Key: "s", User: "ada"})
+		roundTrip(t, r.Transport(replying(chatReply)), modelRequest(ctx, chatPath, chatRequest))
+		r.expect(t, 1, `"metadata":{"memory_graph.role":"application"}`, `"user_id":"ada"`)
+	})
+}
+
 func TestTransportRecordsHowAStreamEnds(t *testing.T) {
 	const abandoned = `"finishReason":"abandoned"`
 	for end, want := range map[string]string{"close": abandoned, "cancel": abandoned, "exit": abandoned, "timeout": `"error":"timeout`} {

@@ -146,6 +146,7 @@ func (e *Exchange) setOutput(r reply) (err error) {
 func (e *Exchange) setEmbedding(request, response object) (err error) {
 	call := e.Call
 	call.Embedding = true
+	call.Metadata = nil // an embedding takes none
 	call.Model = cmp.Or(member[string](response, "model"), e.model, member[string](request, "model"))
 	call.SpanId = traceID(rand.Text())[:16]
 	call.TraceId = traceID(call.SpanId)

@@ -15,7 +15,7 @@ from pydantic_ai.models.openai import OpenAIChatModel
 from pydantic_ai.providers.openai import OpenAIProvider
 
 import memory_graph
-from memory_graph import Client, session, wrap
+from memory_graph import Client, application_calls, session, wrap
 
 CHAT = {"gen_ai.operation.name": "chat"}
 KEY = "gen_ai.conversation.id"
@@ -35,6 +35,9 @@ def test_only_the_genai_spans_of_a_block_get_its_names() -> None:
             assert started(other) == other
         with session("secret", memory=False):
             assert started(CHAT) == CHAT | {KEY: "secret", "user.id": "ada", "metadata.memory": "off"}
+        with application_calls():
+            marked = {KEY: "chat", "user.id": "ada", "metadata.memory_graph.role": "application"}
+            assert started(CHAT) == CHAT | marked
     with session(tags="unnamed"):
         assert started(CHAT | {KEY: "own"}) == CHAT | {KEY: "own"}
     assert started(CHAT) == CHAT

@@ -3,7 +3,7 @@ import { fromReply, MemoryGraphError } from "./error.js";
 import { type Page, pages } from "./pages.js";
 import { erase, type EraseOptions, type Erasure, type Export, type ExportOptions, exportSelected, getErasure } from "./privacy.js";
 import { type Prompt, PromptCache, type PromptOptions } from "./prompts.js";
-import { withTaskTrace } from "./recall.js";
+import { refuseUnsetUser, withTaskTrace } from "./recall.js";
 import { Attempts, Exchange, type Nodes } from "./retry.js";
 import { readRoutes, writeRoutes } from "./routes.js";
 import type { paths } from "./schema.js";
@@ -169,6 +169,7 @@ export class Client {
   }
 
   async #call(method: string, route: string, input: AnyInput, minTimeoutMs = 0): Promise<unknown> {
+    if (route.startsWith("/v1/recall")) refuseUnsetUser(method, input);
     const { timeoutMs = 30_000, attemptTimeoutMs = 5000 } = this.#options;
     const target = route.replace(/\{(.+?)\}/g, (_, name: string) => segment(name, input.path?.[name]));
     const query = queryString(input.query ?? {});

@@ -8,6 +8,6 @@ export type { EraseOptions, Erasure, Export, ExportOptions } from "./privacy.js"
 export { Prompt, type PromptMessage, type PromptOptions } from "./prompts.js";
 export type { components, operations, paths } from "./schema.js";
 export type { RecorderOptions } from "./queue.js";
-export { session, type SessionOptions } from "./session.js";
+export { applicationCalls, session, type SessionOptions } from "./session.js";
 export { sessionSpanProcessor } from "./spans.js";
 export { flush, Recorder, wrap, wrapFetch, type WrapOptions } from "./wrap.js";

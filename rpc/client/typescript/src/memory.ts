@@ -3,7 +3,7 @@ import type { Schemas } from "./api.js";
 import type { ModelRequest } from "./capture.js";
 import { type Json, object, objects, sha256, wellFormed } from "./json.js";
 import type { Queue } from "./queue.js";
-import { type Call, isPrivate, openSessionUsers } from "./session.js";
+import { type Call, isApplications, isPrivate, openSessionUsers } from "./session.js";
 import { type Bodies, previousId, Turn } from "./turn.js";
 
 const maxBlocks = 5000;
@@ -59,7 +59,7 @@ export function recallOptions({ maxChars, limit, namespace, memoriesOnly, ...oth
 /** Returns the request of a call with the user's memories, or undefined if it is to be sent as it is. */
 export async function addMemory(target: Target, request: ModelRequest, init?: RequestInit): Promise<Bodies | undefined> {
   try {
-    const user = request.kind === "chat" && !isPrivate(request.fields) && userOf(target, init);
+    const user = request.kind === "chat" && !isPrivate(request.fields) && !isApplications(request.fields) && userOf(target, init);
     if (!user) return undefined;
     const call = object(JSON.parse(request.body));
     const turn = Turn.of(request.path, call);

@@ -26,7 +26,7 @@ export interface SessionOptions extends Labels {
   documents?: (string | Schemas["Document"])[];
   /** Links the calls to a version of a managed prompt. */
   prompt?: Prompt;
-  /** `false` marks a private chat, for good: its calls are recorded, but get no memory and add none. Nested sessions are private too. */
+  /** `false` marks a private chat, for good: its calls are recorded, but get no memory and add none. Nested sessions are private too. For single calls, see `applicationCalls`. */
   memory?: boolean;
 }
 
@@ -51,8 +51,38 @@ export function session<T>(options: string | number | SessionOptions, body: () =
   const given: SessionOptions = typeof options === "object" ? options : { key: options };
   const { memory = true } = given;
   if (typeof memory !== "boolean") throw new TypeError("the option memory of a session is true or false");
-  const fields = toFields(given);
-  return withFields(memory ? fields : merge(fields, privateChat), body);
+  const fields = memory ? toFields(given) : merge(toFields(given), privateChat);
+  if (isPrivate(fields)) warnIfInOpenChat(fields);
+  return withFields(fields, body);
+}
+
+let hasWarnedOfPrivateChat = false;
+
+function warnIfInOpenChat(inner: Call): void {
+  const outer = storage?.getStore() ?? {};
+  const isSameChat = outer.session_key !== undefined && (inner.session_key ?? outer.session_key) === outer.session_key;
+  if (hasWarnedOfPrivateChat || !isSameChat || isPrivate(outer)) return;
+  hasWarnedOfPrivateChat = true;
+  console.warn(
+    "llm-memory-graph: a session with memory: false inside a chat makes that whole chat private, for good; " +
+      "to keep single calls out of memory, use applicationCalls",
+  );
+}
+
+/**
+ * Runs `body` as `session` does, and marks its calls as the application's own, such as a grader's or a title's. They get
+ * no memory, and their prompts and answers are neither learned from nor recalled. They keep the session and the user
+ * around them, for erasure and cost.
+ */
+export function applicationCalls<T>(body: () => T): T {
+  return withFields({ metadata: { [roleKey]: applicationRole } }, body);
+}
+
+export const roleKey = "memory_graph.role";
+export const applicationRole = "application";
+
+export function isApplications(call: Call): boolean {
+  return call.metadata?.[roleKey] === applicationRole;
 }
 
 /** Is `session` for any fields. */
@@ -64,6 +94,8 @@ export function withFields<T>(inner: Call, body: () => T): T {
   const nested = nest(outer, inner);
   // Work that outlives a private session may serve another user's chat, which `nest` has left unmarked.
   const fields = states.get(outer)?.ended ? nested : keepPrivate(nested, outer);
+  const servesOtherUser = states.get(outer)?.ended && users(inner).some((user) => !users(outer).includes(user));
+  if (servesOtherUser) fields.metadata = inner.metadata; // nor is that chat the application's own
   const state: Lease = { ended: false, run: (step) => current.run(fields, step) };
   states.set(fields, state);
   owners.set(fields, users(inner).length > 0 ? state : (owners.get(outer) ?? state));

@@ -1,9 +1,9 @@
-// The option `memory` of a session, with a provider's real client, a scripted model and a real server.
+// The option `memory` of a session, applicationCalls and the scope of a recall, with a provider's real client, a scripted model and a real server.
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { after, before, beforeEach, test } from "node:test";
 import OpenAI from "openai";
-import { Client, flush, session, wrap } from "llm-memory-graph";
+import { applicationCalls, Client, flush, session, wrap } from "llm-memory-graph";
 import { apiKey, startModel, startServer } from "./servers.mjs";
 
 let server, graph, model, key, recalls;
@@ -33,6 +33,20 @@ async function markOf(session_key) {
   const { sessions } = await graph.get("/v1/session-summaries", { query: { session_key } });
   return (await graph.get("/v1/sessions/{session_id}", { path: { session_id: sessions[0].id } })).metadata.memory;
 }
+
+// It comes first, because the process warns only once.
+test("an inner session that makes its chat private warns once", (t) => {
+  const { mock } = t.mock.method(console, "warn", () => {});
+  const within = (outer, inner) => session(outer, () => session({ ...inner, memory: false }, () => {}));
+  within({ key, memory: false }, {});
+  within({ key }, { key: "other" });
+  within({ metadata: { user_id: key } }, { key });
+  assert.equal(mock.callCount(), 0);
+  within({ key }, {});
+  within({ key }, { key });
+  assert.equal(mock.callCount(), 1);
+  assert.match(mock.calls[0].arguments[0], /applicationCalls/);
+});
 
 test("a private chat and its nested sessions are marked, and send no recall", async () => {
   const client = newClient();
@@ -68,6 +82,53 @@ test("work that outlives a private session stays private for its user", async ()
   await work;
   assert.equal(await markOf(key + "-later"), "off");
   assert.equal(await markOf(key + "-other-later"), undefined);
+});
+
+const say = async (client, input) => await client.responses.create({ model: "m", input });
+const recalled = async (user) => (await graph.post("/v1/recall", { body: { q: "Berlin bees", user, min_relevance: 0 } })).text;
+
+test("the application's calls get no memory, and stay the user's", async () => {
+  const client = newClient();
+  await session({ key, metadata: { user_id: key } }, async () => {
+    await applicationCalls(() => say(client, "Grade: Berlin"));
+    await applicationCalls(() => session({ tags: ["inner"] }, () => say(client, "Title: Berlin")));
+    assert.equal(recalls, 0);
+    await say(client, "I keep bees");
+    assert.equal(recalls, 1);
+  });
+  assert.equal(await markOf(key), undefined);
+  const { sessions } = await graph.get("/v1/session-summaries", { query: { user: key } });
+  assert.equal(Number(sessions[0].usage.calls), 3);
+  assert.match(await recalled(key), /bees/);
+  assert.doesNotMatch(await recalled(key), /Berlin/);
+});
+
+test("work that outlives applicationCalls is unmarked for another user", async () => {
+  const client = newClient();
+  const { promise: ended, resolve: begin } = Promise.withResolvers();
+  const serve = (user_id) => session({ key: user_id + "-later", metadata: { user_id } }, () => say(client, "I keep bees"));
+  let work;
+  await session({ key, metadata: { user_id: key } }, () =>
+    applicationCalls(async () => {
+      work = ended.then(() => Promise.all([serve(key), serve(key + "-other")]));
+    }),
+  );
+  begin();
+  await work;
+  assert.ok(await flush());
+  assert.doesNotMatch(await recalled(key), /bees/);
+  assert.match(await recalled(key + "-other"), /bees/);
+});
+
+test("a recall with an unset user needs another scope", async () => {
+  for (const fields of [{ user: undefined }, { user: null, namespace: [], metadata: {} }, { metadata: { user_id: undefined, app: "a" } }]) {
+    await assert.rejects(graph.post("/v1/recall", { body: { q: "bees", ...fields } }), /user of a recall/);
+    await assert.rejects(graph.get("/v1/recall", { query: { q: "bees", ...fields } }), /user of a recall/);
+  }
+  assert.equal(recalls, 0);
+  for (const fields of [{}, { user: undefined, namespace: ["shared"] }, { user: null, metadata: { app: "a" } }]) {
+    assert.equal((await graph.post("/v1/recall", { body: { q: "unheard", ...fields } })).text, "");
+  }
 });
 
 test("the option memory of a session is a boolean", () => {

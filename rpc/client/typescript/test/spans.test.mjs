@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
-import { session, sessionSpanProcessor } from "llm-memory-graph";
+import { applicationCalls, session, sessionSpanProcessor } from "llm-memory-graph";
 
 const chat = { "gen_ai.operation.name": "chat" };
 const key = "gen_ai.conversation.id";
@@ -26,6 +26,8 @@ test("only the GenAI spans of a session get its names", async () => {
     for (const other of [{}, { "http.request.method": "GET", "gen_ai.agent.name": "a" }]) assert.deepEqual(await exported(other), other);
     const secret = await session({ key: "secret", memory: false }, () => exported(chat));
     assert.deepEqual(secret, { ...chat, [key]: "secret", "user.id": "ada", "metadata.memory": "off" });
+    const marked = await applicationCalls(() => exported(chat));
+    assert.deepEqual(marked, { ...chat, [key]: "chat", "user.id": "ada", "metadata.memory_graph.role": "application" });
   });
   assert.deepEqual(await session({ tags: ["unnamed"] }, () => exported({ ...chat, [key]: "own" })), { ...chat, [key]: "own" });
   assert.deepEqual(await exported(chat), chat);

@@ -1,6 +1,6 @@
 """Client for LLM Memory Graph: record model calls, search them, and give agents a memory."""
 
-from ._blocks import session
+from ._blocks import application_calls, session
 from ._client import AsyncClient, Client
 from ._errors import (
     Aborted,
@@ -41,6 +41,7 @@ __all__ = [
     "ResourceExhausted",
     "Unauthenticated",
     "Unavailable",
+    "application_calls",
     "flush",
     "pages",
     "session",

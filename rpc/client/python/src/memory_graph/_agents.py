@@ -5,7 +5,7 @@ Its tracing cannot serve: applications switch that off, or replace its processor
 
 import functools
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from typing import Any
@@ -18,6 +18,7 @@ from agents.util import _error_tracing
 from . import _blocks, _langchain_state, _run, _scope
 from ._recorder import log
 from ._session_block import Lease
+from ._steps import Steps
 from ._unrecorded import warn_on_use
 
 _MAX_SESSION_WRAPPERS = 8
@@ -118,7 +119,7 @@ def _observing(options: dict[str, Any]) -> Iterator[_run.Run]:
     observer = _Observer(run)
     with _never_raising():
         if outer := _run.current():
-            run.fields, run.trails = outer.fields, outer.trails
+            run.fields, run.trails, run.steps = outer.fields, outer.trails, outer.steps
         if options.get("session") is not None:
             run.fields = _session_fields(options["session"])
         if isinstance(hooks := options.get("hooks") or agents.RunHooks(), RunHooksBase):  # else the SDK raises
@@ -138,25 +139,46 @@ def _observing(options: dict[str, Any]) -> Iterator[_run.Run]:
             _observer.reset(tokens[1])
 
 
+def _follow_steps(run: _run.Run, args: tuple[Any, ...], options: dict[str, Any]) -> Callable[[Any], None]:
+    """Give an outermost run its steps. Return the function that ends the run with its result, which may be None."""
+    own = None
+    with _never_raising():
+        if run.steps is None:
+            own = run.steps = Steps(
+                args[2] if len(args) > 2 else options.get("input")
+            )  # after the runner and the agent
+
+    def end(result: Any) -> None:
+        run.ended = True
+        with _never_raising():
+            if own:
+                own.end(getattr(result, "final_output", None))
+
+    return end
+
+
 def _install() -> None:
     run, run_streamed, attach_error = AgentRunner.run, AgentRunner.run_streamed, _error_tracing.attach_error_to_span
 
     @functools.wraps(run)
     async def observed_run(*args: Any, **options: Any) -> Any:
         with _observing(options) as current:
+            end, result = _follow_steps(current, args, options), None
             try:
-                return await run(*args, **options)
+                result = await run(*args, **options)
+                return result
             finally:
-                current.ended = True
-                del args, options  # the SDK keeps inputs out of the tracebacks of some errors
+                end(result)
+                del args, options, end  # the SDK keeps inputs out of the tracebacks of some errors
 
     @functools.wraps(run_streamed)
     def observed_run_streamed(*args: Any, **options: Any) -> Any:
         lease = Lease(_blocks.current())
         with _blocks.resumed(lease), _observing(options) as current:
+            end = _follow_steps(current, args, options)
             result = run_streamed(*args, **options)
         with _never_raising():
-            result.run_loop_task.add_done_callback(lambda _: setattr(current, "ended", True))
+            result.run_loop_task.add_done_callback(lambda _: end(result))
             result.run_loop_task.add_done_callback(lambda _: lease.close())
         return result
 

@@ -22,7 +22,7 @@ from typing import Any
 
 from . import _decorate, _handoff, _langchain_state, _scope, _spans
 from ._prompts import Prompt, template_of
-from ._session_block import Block, Lease, StreamStep, warn_of_no_user
+from ._session_block import Block, Lease, StreamStep, warn_of_no_user, warn_of_private_chat
 
 _GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 _ENTER = ("__enter__", "__aenter__")
@@ -36,6 +36,8 @@ _entered: ContextVar[tuple[Block, ...]] = ContextVar("memory_graph_session", def
 _in_generators: dict[FrameType, tuple[Block, ...]] = {}
 # `handoff` has the blocks in the context that gave this thread its work, and those that apply in their place.
 _thread = threading.local()
+# Returns the fields of the current agent run. _run.py, which imports this module, replaces it.
+run_fields: Callable[[], _scope.Fields] = dict
 _AMBIGUOUS = "their thread may be a generator's or its consumer's; open the session block inside the thread"
 
 
@@ -199,10 +201,19 @@ def _close(block: Block, token: Token[tuple[Block, ...]]) -> None:
     _entered.set(rest)
 
 
+def _warn_if_in_open_chat(private: _scope.Fields) -> None:
+    outer = _scope.merge(run_fields(), current_fields())
+    if "session_key" in outer and not _scope.changes_key(outer, private) and not _scope.is_private(outer):
+        warn_of_private_chat()
+
+
 @contextmanager
 def _block(fields: Callable[[], _scope.Fields]) -> Iterator[None]:
     _spans.observe(current)
-    block = Block(fields(), current(), _owning_generator(sys._getframe(1)))
+    own = fields()
+    if _scope.is_private(own):
+        _warn_if_in_open_chat(own)
+    block = Block(own, current(), _owning_generator(sys._getframe(1)))
     token = _open(block)
     try:
         yield
@@ -266,7 +277,7 @@ def session(
     `memory_ids` or `documents`, and no `metadata` if it names another user.
     `prompt` links the calls to a version of a managed prompt.
     `memory=False` marks a private chat, for good: its calls are recorded, but get no memory and add none. Blocks
-    inside it are private too.
+    inside it are private too. For single calls within a chat, use `application_calls`.
     OpenTelemetry's GenAI spans that begin in the block get its key, its user and that mark, for every exporter.
     """
     if not isinstance(memory, bool):
@@ -280,3 +291,12 @@ def session(
         return stated if memory else _scope.merge(stated, _scope.PRIVATE)
 
     return _Session(fields)
+
+
+def application_calls() -> _Session:
+    """Mark the calls that begin in this block as the application's own, such as a grader's or a title's.
+
+    They get no memory, and their prompts and answers are neither learned from nor recalled. They keep the session and
+    the user around them, for erasure and cost. The block nests and decorates as `session` does.
+    """
+    return _Session(_scope.APPLICATION.copy)

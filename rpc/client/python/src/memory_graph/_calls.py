@@ -12,7 +12,7 @@ from . import _blocks, types
 from ._json import encode, segment
 from ._prompts import Prompt, template_of
 from ._retry import Request
-from ._scope import Documents, copy_documents, labels
+from ._scope import Documents, copy_documents, labels, refuse_unset_user
 from ._variables import with_variables
 
 Metadata = Mapping[str, str]
@@ -51,7 +51,7 @@ def returns[**P, T](reply: type[T]) -> Callable[[Callable[Concatenate[Any, P], R
 
 def _post(path: str, idempotency_key: str | None = None, **fields: Any) -> Request:
     if fields.get("user") == "":
-        raise ValueError("user is empty; name a user, or pass None")
+        raise ValueError("user is empty; name a user, or leave it out")
     body = {name: value for name, value in fields.items() if value is not None}
     return Request("POST", path, body, idempotency_key=idempotency_key)
 
@@ -70,6 +70,8 @@ def any_route(
         params = {**(params or {}), **fields}
     elif fields:
         body = {**(body or {}), **fields}
+    if path.startswith("/v1/recall"):
+        refuse_unset_user(params if method.upper() == "GET" else body)
     return Request(method.upper(), path, body, params, idempotency_key)
 
 
@@ -346,17 +348,21 @@ class Calls:
         namespace: Namespace = (),
         metadata: Metadata | None = None,
         fill: bool | None = None,
-        user: str | None = None,
+        user: str | None = _NO_VALUE,
         profile: bool | None = None,
         **fields: Any,
     ) -> Request:
         """Return the best memories and past turns for a query, as one block for a prompt.
 
         Without `user`, `metadata` or `namespace`, it reads only what has no user.
+        `user=None` without either of the others raises ValueError, because that is what an unset variable passes.
         `profile` begins with the memories of the user or namespace, whatever their relevance.
         `fill` uses the rest of `max_chars` for the other memories, newest first.
         `include_experiments=True` also returns turns in the environment `experiment`.
         A task of `run_experiment` recalls its own turns without it.
         """
-        fields |= {"metadata": metadata, "fill": fill, "user": user, "profile": profile or None}
-        return _post("/v1/recall", q=q, namespace=_list(namespace), **fields)
+        fields |= {"namespace": _list(namespace), "metadata": metadata, "fill": fill, "profile": profile or None}
+        if user is not _NO_VALUE:
+            fields["user"] = user
+        refuse_unset_user(fields)
+        return _post("/v1/recall", q=q, **fields)

@@ -180,6 +180,7 @@ class Capture:
         if host not in _DEFAULT_HOSTS:
             fields = fields | {"host": host}
         self._trail = run.trail() if run and kind == "chat" else None
+        self._steps = run.steps if run and kind == "chat" else None
         if kind == "chat" and (step := _run.current_step()):
             self._trail = self._trail or step.trail
             fields = fields | {"tool_executions": step.failures} if step.failures else fields
@@ -226,7 +227,11 @@ class Capture:
             return
         size = len(exchange.request) + self._size
         entry = Entry(self._label(), size, partial(_build, exchange, self.target), exchange.fields.get("session_key"))
-        self._recorder._submit(self._trail.follow(entry, self._recorder) if self._trail else entry)
+        if self._trail:
+            entry = self._trail.follow(entry, self._recorder)
+        if self._steps:
+            entry = self._steps.follow(entry, self._recorder)
+        self._recorder._submit(entry)
 
     def discard(self) -> None:
         """Record nothing, because the request was not sent."""

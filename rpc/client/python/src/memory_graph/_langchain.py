@@ -12,6 +12,7 @@ from langchain_core.tracers.context import register_configure_hook
 
 from . import _blocks, _run
 from ._langchain_state import Observed
+from ._steps import Steps
 
 _UNNAMED_GRAPH = "LangGraph"
 _NODE_TAG = "graph:step:"
@@ -31,6 +32,8 @@ class _Handler(Observed, BaseCallbackHandler):
         # The name of each running chain and tool and, of a node, its checkpoint namespace.
         self._running: dict[UUID | None, tuple[str, str]] = {}
         self._tools: dict[UUID, tuple[str, float]] = {}
+        # The input of each running chain outside a graph. Only its first node shows that a chain is a graph.
+        self._inputs: dict[UUID | None, Any] = {}
 
     def __deepcopy__(self, _: object) -> _Handler:
         return self
@@ -40,19 +43,32 @@ class _Handler(Observed, BaseCallbackHandler):
         return BaseCallbackHandler, ()
 
     def on_chain_start(self, serialized: Any, inputs: Any, *, run_id: UUID, **details: Any) -> None:
-        namespace = ""
+        namespace, parent = "", details.get("parent_run_id")
         if any(str(tag).startswith(_NODE_TAG) for tag in details.get("tags") or ()):
             self.ended = False  # a task that outlived the run may start a graph, which names its own thread
-            graph, _ = self._running.get(details.get("parent_run_id"), (_UNNAMED_GRAPH, ""))
+            if parent in self._inputs and parent not in self.steps:
+                self.steps.setdefault(parent, Steps(self._inputs[parent]))  # its nodes may start in several threads
+            graph, _ = self._running.get(parent, (_UNNAMED_GRAPH, ""))
             if graph != _UNNAMED_GRAPH:
                 namespace = (details.get("metadata") or {}).get("langgraph_checkpoint_ns", "")
                 self.graph_names[namespace] = graph
         self._running[run_id] = (details.get("name") or "", namespace)
+        if not self._inherit_steps(run_id, parent):
+            self._inputs[run_id] = inputs
+
+    def _inherit_steps(self, run_id: UUID, parent: UUID | None) -> bool:
+        if steps := self.steps.get(parent):
+            self.steps[run_id] = steps
+        return steps is not None
 
     def on_chain_end(self, outputs: Any, *, run_id: UUID, **_: Any) -> None:
-        self._end(run_id)
+        self._end(run_id, outputs)
 
-    def _end(self, run_id: UUID) -> None:
+    def _end(self, run_id: UUID, outputs: Any = None) -> None:
+        steps = self.steps.pop(run_id, None)
+        if steps and run_id in self._inputs:
+            steps.end(outputs)
+        self._inputs.pop(run_id, None)
         self.graph_names.pop(self._running.pop(run_id, ("", ""))[1], None)
         if not self._running:
             self.ended, self.block, self.trails = True, None, {}
@@ -60,12 +76,20 @@ class _Handler(Observed, BaseCallbackHandler):
     def on_chain_error(self, error: BaseException, *, run_id: UUID, **_: Any) -> None:
         self._end(run_id)
 
-    def on_retriever_end(self, documents: Sequence[Any], **_: Any) -> None:
+    def on_retriever_start(self, serialized: Any, query: str, *, run_id: UUID, **details: Any) -> None:
+        self._inherit_steps(run_id, details.get("parent_run_id"))
+
+    def on_retriever_error(self, error: BaseException, *, run_id: UUID, **_: Any) -> None:
+        self.steps.pop(run_id, None)
+
+    def on_retriever_end(self, documents: Sequence[Any], *, run_id: UUID, **_: Any) -> None:
+        self.steps.pop(run_id, None)
         if run := _run.current():
             run.trail().retrieved(documents)
 
     def on_tool_start(self, serialized: Any, input_str: str, *, run_id: UUID, **details: Any) -> None:
         self._running[run_id] = ("", "")
+        self._inherit_steps(run_id, details.get("parent_run_id"))
         if tool_call_id := details.get("tool_call_id"):
             self._tools[run_id] = (tool_call_id, time.time())
 

@@ -5,6 +5,7 @@ from types import FrameType
 from typing import Any
 
 from ._session_block import Block
+from ._steps import Steps
 from ._trail import Trail
 
 _CHAT_MODELS = "langchain_core.language_models.chat_models"
@@ -17,6 +18,7 @@ class Observed:
         self.block = block  # in which the run began; its threads cannot find that of a generator in their context
         self.trails: dict[object, Trail] = {}
         self.graph_names: dict[str, str] = {}  # by the checkpoint namespace of a running node
+        self.steps: dict[object, Steps] = {}  # by the id of a running graph, and of each run inside it
         self.ended = False
 
 

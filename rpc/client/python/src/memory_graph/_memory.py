@@ -159,7 +159,13 @@ def warn_once(capture: Capture, cause: str) -> None:
 
 def _begin(capture: Capture, api: Api) -> _Lookup | None:
     timeout = capture.target.memory_timeout
-    if timeout is None or capture.exchange.kind != "chat" or _scope.is_private(capture.exchange.fields):
+    fields = capture.exchange.fields
+    if (
+        timeout is None
+        or capture.exchange.kind != "chat"
+        or _scope.is_private(fields)
+        or _scope.is_applications(fields)
+    ):
         return None
     user = _user(capture)
     if not user:
@@ -171,7 +177,7 @@ def _begin(capture: Capture, api: Api) -> _Lookup | None:
     chain = _Chain(capture, api, call)  # a call with only tool results continues it too
     if turn is None:
         return None
-    text, session_key = turn.text(), capture.exchange.fields.get("session_key")
+    text, session_key = turn.text(), fields.get("session_key")
     # Without a key, the server could not leave out the turns of this conversation.
     scope = {"exclude_session": session_key} if session_key else {"memories_only": True}
     state = _state_of(capture.target.recorder)

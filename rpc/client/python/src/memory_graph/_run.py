@@ -11,6 +11,7 @@ from typing import Any
 from . import _blocks, _langchain_state, _scope
 from ._langchain_state import Observed
 from ._scope import Fields
+from ._steps import Steps
 from ._trail import Trail
 
 _MAX_SESSIONS = 1000  # of one run and those inside it
@@ -28,6 +29,8 @@ class Run:
     # The LangChain config that was current when the run began.
     config: Any = None
     ended: bool = False
+    # Those of the outermost graph or run of agents.
+    steps: Steps | None = None
 
     def trail(self) -> Trail:
         """Return the trail of the session that a call would now go to, so that sessions share no documents."""
@@ -80,9 +83,10 @@ def current() -> Run | None:
     if observed.ended:
         return None
     run = Run({}, observed.trails, _agent_name(config, observed), config=config)
+    run.steps = observed.steps.get(getattr(config.get("callbacks"), "parent_run_id", None))
     thread = _thread_id(config)
     if outer and not outer.ended:
-        run.trails = outer.trails
+        run.trails, run.steps = outer.trails, outer.steps
         if thread in (None, _thread_id(outer.config)):  # a chain or graph that a tool of the agent runs
             run.fields, run.agent = outer.fields, (config.get("metadata") or {}).get("lc_agent_name") or outer.agent
             if "session_key" not in outer.fields:
@@ -90,6 +94,14 @@ def current() -> Run | None:
             return run
     run.fields = _thread_fields(config)
     return run
+
+
+def _current_fields() -> Fields:
+    run = current()
+    return run.fields if run else {}
+
+
+_blocks.run_fields = _current_fields
 
 
 def call_fields(defaults: Fields, run: Run | None) -> Fields:

@@ -17,6 +17,8 @@ _USER_KEYS = ("user_id", "user")
 USER_NAME = re.compile(r"(end[\W_]?)?user([\W_]?id)?", re.IGNORECASE)
 _MEMORY_KEY = "memory"
 PRIVATE: Fields = {"session_metadata": {_MEMORY_KEY: "off"}}
+ROLE_KEY, APPLICATION_ROLE = "memory_graph.role", "application"
+APPLICATION: Fields = {"metadata": {ROLE_KEY: APPLICATION_ROLE}}
 
 
 class LangChainDocument(Protocol):
@@ -129,6 +131,20 @@ def with_user(metadata: Fields, *scopes: Fields) -> Fields:
 
 def is_private(of: Fields) -> bool:
     return str(of.get("session_metadata", {}).get(_MEMORY_KEY)).lower() in ("off", "false")
+
+
+def is_applications(of: Fields) -> bool:
+    """Report whether fields mark a call as the application's own."""
+    return bool(of.get("metadata", {}).get(ROLE_KEY) == APPLICATION_ROLE)
+
+
+def refuse_unset_user(recall: object) -> None:
+    """Raise if the fields of a recall have a user of None and no other scope, and so would read all visitors' chats."""
+    if not isinstance(recall, Mapping) or recall.get("user") is not None or recall.get("namespace"):
+        return
+    metadata = recall.get("metadata") or {}
+    if any(metadata.get(key, "") is None for key in _USER_KEYS) or "user" in recall and not metadata:
+        raise ValueError("the user of a recall is None; name a user, or leave it out to read what has no user")
 
 
 def keep_private(inner: Fields, *scopes: Fields) -> Fields:

@@ -18,6 +18,14 @@ def warn_of_no_user(cause: str) -> None:
     logging.getLogger("memory_graph").warning("memory_graph: calls are recorded without a user, because %s", cause)
 
 
+@functools.cache
+def warn_of_private_chat() -> None:
+    logging.getLogger("memory_graph").warning(
+        "memory_graph: session(memory=False) inside a chat makes that whole chat private, for good; "
+        "to keep single calls out of memory, use application_calls()"
+    )
+
+
 class Block:
     """One `with session(…)`. Its fields include those of the blocks around it."""
 
@@ -39,7 +47,9 @@ class Block:
             warn_of_no_user("their session began after the block around it had ended; name the user in it")
         anonymous: _scope.Fields = self.fields | {"session_metadata": {}}
         serves_other_user = self.ended and _scope.users(inner) - _scope.users(self.fields)
-        return anonymous if serves_other_user else _scope.keep_private(anonymous, self.fields)
+        if serves_other_user:
+            return {name: value for name, value in anonymous.items() if name not in _scope.APPLICATION}
+        return _scope.keep_private(anonymous, self.fields)
 
     def user_has_left(self) -> bool:
         """Report whether the block that named the user has ended."""

@@ -41,3 +41,5 @@ def _label(span: Any, fields: _scope.Fields) -> None:
         span.set_attribute("user.id", user)
     if _scope.is_private(fields):
         span.set_attribute("metadata.memory", "off")
+    if _scope.is_applications(fields):
+        span.set_attribute(f"metadata.{_scope.ROLE_KEY}", _scope.APPLICATION_ROLE)

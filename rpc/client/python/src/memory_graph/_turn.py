@@ -52,7 +52,7 @@ class Turn:
     def earlier_texts(self) -> Iterator[str]:
         """Yield the user's earlier messages that have words, newest first, without blocks of recalled text."""
         for message in reversed(self.messages[: self.index]):
-            if _is_from_user(self.api, message) and (text := _without_blocks(_text(message)).strip()):
+            if _is_from_user(self.api, message) and (text := without_blocks(_text(message)).strip()):
                 yield text
 
     def has_block(self) -> bool:
@@ -113,7 +113,7 @@ def _text(message: Json) -> str:
     return "\n".join(part["text"] for part in _parts(message) if part.get("text"))
 
 
-def _without_blocks(text: str) -> str:
+def without_blocks(text: str) -> str:
     first, *others = text.split(f"<{_BLOCK_NAME}>")
     return " ".join([first, *(other.rpartition(f"</{_BLOCK_NAME}>")[2] for other in others)])
 
