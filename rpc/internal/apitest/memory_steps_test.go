@@ -167,12 +167,29 @@ func wantOnlyHerTurns(t *testing.T, list []*tracepb.Span) {
 	}
 }
 
-func TestAStepBeforeALaterTurnNeedsNoTextsOfTheRoot(t *testing.T) {
+func TestAStepBesideAChatNeedsNoTextsOfTheRoot(t *testing.T) {
+	t.Parallel()
 	first := []any{"I row", "a:That is healthy."}
-	wantOnlyHerTurns(t, []*tracepb.Span{
-		keySpan(1, 1, 0, "chat"), chatSpan(1, 2, 1, first...),
-		keySpan(2, 3, 0, "chat"), chatSpan(2, 4, 3, cafeReview, cafeSummary), chatSpan(2, 5, 3, append(first, cafeQuestion, "a:"+cafeAnswer)...),
-	})
+	second := append(slices.Clone(first), cafeQuestion, "a:"+cafeAnswer)
+	step := []any{cafeReview, cafeSummary}
+	polish := []any{"Translate: " + cafeAnswer, "a:Prova o Majestic."}
+	for name, traces := range map[string][][][]any{
+		"before the first turn": {{step, first}, {second}},
+		"after the first turn":  {{first, step}, {second}},
+		"before a later turn":   {{first}, {step, second}},
+		"after a later turn":    {{first}, {second, step}},
+		"before a draft":        {{first}, {step, second, polish}},
+	} {
+		var list []*tracepb.Span
+		for i, calls := range traces {
+			trace, root := byte(i+1), byte(len(list)+1)
+			list = append(list, keySpan(trace, root, 0, "chat"))
+			for _, messages := range calls {
+				list = append(list, chatSpan(trace, byte(len(list)+1), root, messages...))
+			}
+		}
+		t.Run(name, func(t *testing.T) { wantOnlyHerTurns(t, list) })
+	}
 }
 
 func TestAMarkedCallIsTheApplicationsButStaysHers(t *testing.T) {

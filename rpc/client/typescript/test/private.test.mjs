@@ -36,7 +36,7 @@ async function markOf(session_key) {
 
 // It comes first, because the process warns only once.
 test("an inner session that makes its chat private warns once", (t) => {
-  const { mock } = t.mock.method(console, "warn", () => {});
+  const { mock } = t.mock.method(globalThis.console, "warn", () => {});
   const within = (outer, inner) => session(outer, () => session({ ...inner, memory: false }, () => {}));
   within({ key, memory: false }, {});
   within({ key }, { key: "other" });

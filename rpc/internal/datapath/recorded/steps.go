@@ -35,13 +35,16 @@ func (p *Prompts) findSteps(x *Exchange) map[string]bool {
 		return nil
 	}
 	w.Answer = w.findAnswer()
-	history := w.historyOf(w.Answer)
 	question := w.statedQuestion()
+	if question == "" {
+		w.Answer = w.answerOfChat()
+	}
+	history := w.historyOf(w.Answer)
 	hasQuestion := slices.ContainsFunc(history, func(prompt stored.Node) bool { return quotes(stored.Question(prompt.Node), question) })
 	isDialogue := w.lastFollowUp(w.Answer).Node != nil
-	isOneTurn := !isDialogue && (hasQuestion || w.continuesOtherTrace(history))
+	isOneTurn := !isDialogue && (hasQuestion || w.isOfChat(w.Answer))
 	opening := w.opening(question, hasQuestion || isOneTurn)
-	hasOtherDialogue := w.keepDialogues(opening, isOneTurn)
+	hasOtherDialogue := w.keepDialogues(opening, isOneTurn && hasQuestion)
 	if question == "" || hasQuestion || isDialogue || hasOtherDialogue || !w.isStray(opening) {
 		w.keep(history)
 	} else if opening.Node != nil {
@@ -71,12 +74,17 @@ func (w *workflow) add(call stored.Node) {
 
 func promptID(call stored.Node) string { return call.GetResponse().GetPromptId() }
 
+// promptNode returns the prompt of a call, or zero.
+func (w *workflow) promptNode(call stored.Node) stored.Node {
+	if promptID(call) == "" {
+		return stored.Node{}
+	}
+	return w.prompts.decode(w.View.NodeByID(promptID(call)))
+}
+
 // historyOf returns the prompt of a call and those before it in its conversation, newest first.
 func (w *workflow) historyOf(call stored.Node) (history []stored.Node) {
-	if promptID(call) == "" {
-		return nil
-	}
-	prompt := w.prompts.decode(w.View.NodeByID(promptID(call)))
+	prompt := w.promptNode(call)
 	for prompt.Node != nil && len(history) < maxHelpers*len(w.asking) {
 		history = append(history, prompt)
 		prompt = w.prompts.decode(w.View.NodeAt(w.prompts.neighbor(prompt.Record.Position, false)))
@@ -125,19 +133,38 @@ func (w *workflow) isJust(call stored.Node, question string) bool {
 	return question != "" && letters(graph.WithoutRecalled(w.promptOf(call))) == letters(question)
 }
 
-// continuesOtherTrace reports whether the message before the newest of a history was answered only in other traces.
-func (w *workflow) continuesOtherTrace(history []stored.Node) bool {
-	if len(history) < 2 {
-		return false
+// isOfChat reports whether the message before or after the prompt of a call was answered only in other traces. Steps
+// seldom keep a history from one turn to the next.
+func (w *workflow) isOfChat(call stored.Node) bool {
+	isOfTrace := func(n stored.Node) bool { return stored.TraceID(n.Node) == w.trace.ID }
+	prompt := w.promptNode(call)
+	return prompt.Node != nil && slices.ContainsFunc([]bool{false, true}, func(after bool) bool {
+		other := w.prompts.decode(w.View.NodeAt(w.prompts.neighbor(prompt.Record.Position, after)))
+		return other.Node != nil && len(w.prompts.callsOf(other)) > 0 && !slices.ContainsFunc(w.prompts.callsOf(other), isOfTrace)
+	})
+}
+
+// answerOfChat returns the call that continues a chat, if nothing shows that the last step answered. Otherwise it returns
+// the answer.
+func (w *workflow) answerOfChat() stored.Node {
+	if w.outerText().Output != "" || w.isOfChat(w.Answer) || w.lastFollowUp(w.Answer).Node != nil {
+		return w.Answer
 	}
-	calls := w.prompts.callsOf(history[1])
-	return len(calls) > 0 && !slices.ContainsFunc(calls, func(n stored.Node) bool { return stored.TraceID(n.Node) == w.trace.ID })
+	for _, call := range slices.Backward(w.asking) {
+		if w.isOfChat(call) && !w.isTurn(call) && !w.leadsToAnswer(call) {
+			return call
+		}
+	}
+	return w.Answer
 }
 
 // opening returns the call that got the user's first message, or zero. That is the prompt that is just the question. If
 // the answer's conversation may lack that message, it is else the first prompt that can hold it.
 func (w *workflow) opening(question string, isInAnswer bool) stored.Node {
 	i := slices.IndexFunc(w.asking, func(n stored.Node) bool { return w.isJust(n, question) })
+	if question == "" && !isInAnswer {
+		i = slices.IndexFunc(w.asking, w.isOfChat)
+	}
 	if i < 0 && !isInAnswer {
 		i = slices.IndexFunc(w.asking, func(n stored.Node) bool {
 			if question != "" {
@@ -203,10 +230,7 @@ func (w *workflow) keepDialogues(opening stored.Node, isOneTurn bool) (found boo
 
 // conversationOf returns the first prompt in the history of a call, or 0.
 func (w *workflow) conversationOf(call stored.Node) graph.Position {
-	if promptID(call) == "" {
-		return 0
-	}
-	return w.prompts.firstOfConversation(w.prompts.decode(w.View.NodeByID(promptID(call)))).Record.Position
+	return w.prompts.firstOfConversation(w.promptNode(call)).Record.Position
 }
 
 func compareStarts(a, b stored.Node) int {
