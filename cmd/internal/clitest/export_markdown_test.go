@@ -53,6 +53,30 @@ func TestAPersonCanReadHerExport(t *testing.T) {
 	wantTranscript(string(text))
 }
 
+func TestAPersonsExportHasNoWordsOfOthers(t *testing.T) {
+	s := startDev(t, on(t.TempDir())...)
+	calls := `{"session_key":"alone","session_metadata":{"user_id":"ada","customer":"7"},"input":"Is it raining?","output":"No."}
+{"session_key":"channel","session_metadata":{"user_id":"ada","customer":"7"},"input":"When is lunch?","output":"At one."}
+{"session_key":"channel","session_metadata":{"user_id":"bob"},"call_id":"his","input":"我有糖尿病。","output":"Noted."}`
+	if r := execute(t, calls, "record", "--address", s.api); r.code != exitOK {
+		t.Fatalf("%+v", r)
+	}
+	s.must(t, "score", "put", "helpful", "1", "--call-id", "his", "--comment", "Minds his 糖尿病.")
+	for _, selection := range [][]string{{"--user", "ada"}, {"--subject", "customer=7"}} {
+		r := runWith(t, nil, []string{"export", "--format", "markdown", "--address", s.api}, selection)
+		id := regexp.MustCompile(`omitted: session (\S+), because it has several users`).FindStringSubmatch(r.err)
+		if r.code != exitFailed || id == nil || strings.Contains(r.out, "糖尿病") {
+			t.Fatalf("%v: %+v", selection, r)
+		}
+		wantAll(t, r.out, "Is it raining?", id[1])
+		full := runWith(t, nil, []string{"export", "--address", s.api}, selection)
+		if full.code != exitOK || !strings.Contains(full.out, "When is lunch?") || !strings.Contains(full.err, id[1]+" has several users") {
+			t.Errorf("the full export with %v: %+v", selection, full)
+		}
+		wantAll(t, s.must(t, "export", "--format", "markdown", "--session", id[1]), "糖尿病")
+	}
+}
+
 func TestExportRefusesAFormatThatDoesNotFit(t *testing.T) {
 	for args, want := range map[string]string{
 		"--format pdf --user ada":                    "use jsonl or markdown",

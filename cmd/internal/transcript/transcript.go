@@ -52,6 +52,7 @@ type Writer struct {
 // A group is the index of one session, or of the records that precede all sessions.
 type group struct {
 	session                 *pb.Session
+	isShared                bool
 	size                    int64
 	turns, memories, scores []entry
 	chunks                  map[string]entry
@@ -88,8 +89,9 @@ func New(out io.Writer, spool Spool, title string) *Writer {
 	return w
 }
 
-// Add takes the next nodes, in the order of an export: each session is followed by its members.
-func (w *Writer) Add(nodes []*pb.Node) error {
+// Add takes the next nodes, in the order of an export: each session is followed by its members. It leaves out the sessions
+// whose ids are in shared, with their members.
+func (w *Writer) Add(nodes []*pb.Node, shared []string) error {
 	for _, n := range nodes {
 		g := &w.group
 		r := n.GetRecording()
@@ -97,6 +99,8 @@ func (w *Writer) Add(nodes []*pb.Node) error {
 		case n.GetSession() != nil:
 			w.writeGroup()
 			w.group = newGroup(n.GetSession())
+			w.group.isShared = slices.Contains(shared, n.Id)
+		case g.isShared:
 		case n.GetPrompt() != nil:
 			g.turns = append(g.turns, w.store(n))
 		case n.GetResponse() != nil:
@@ -208,6 +212,10 @@ func (g *group) omittedTurns() map[string]bool {
 
 func (w *Writer) writeGroup() {
 	g := &w.group
+	if g.isShared {
+		w.printf("\n## A shared conversation\n\nThe conversation %s is not included, because other people wrote in it too.\n", g.session.Id)
+		return
+	}
 	if g.session != nil {
 		w.writeSession()
 		return

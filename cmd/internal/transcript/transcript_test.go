@@ -22,7 +22,7 @@ func transcriptOf(t *testing.T, nodes ...*pb.Node) (string, Totals) {
 	}()
 	var out strings.Builder
 	w := New(&out, spool, "title")
-	if err := w.Add(nodes); err != nil {
+	if err := w.Add(nodes, nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := w.Close(); err != nil {

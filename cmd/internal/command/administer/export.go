@@ -55,6 +55,7 @@ whole export.
 
 --format markdown writes the conversations, memories and scores of a --user, --subject or --session as text that
 a person can read. It has no system prompts, tools, spans or calls of judges, and cannot be imported.
+For a --user or --subject it leaves out each session with several users, names it, and exits with 1.
 
 --table writes one row for each call, trace, span or score, as Parquet, CSV or JSON Lines by the file extension. It
 takes the filters of the lists, such as --after and --model. An erasure does not reach exported files.`,
@@ -180,15 +181,32 @@ func Export(ctx context.Context, c *cli.Call, f ExportFlags) error {
 	} else if err = writeWhole(f.file, write); err == nil {
 		fmt.Fprintf(c.Stderr, "%s: %s\n", f.file, done.summary)
 	}
-	switch {
-	case err != nil || done.archived == 0 || f.omitArchives:
+	if err != nil {
 		return err
+	}
+	return errors.Join(f.checkArchived(req, done), f.checkShared(done))
+}
+
+// checkArchived fails for an export of a selection that lacks the contents of archived sessions.
+func (f ExportFlags) checkArchived(req *pb.ExportRequest, done exportTotals) error {
+	switch {
+	case done.archived == 0 || f.omitArchives:
+		return nil
 	case f.includeArchives:
 		return errors.New("the export is incomplete, because sessions were archived meanwhile: run it again")
 	case subjectKey(req) != "" || len(f.sessions) > 0:
 		return errors.New("the export is incomplete: add --include-archives, or accept it with --omit-archives")
 	}
 	return nil
+}
+
+// checkShared fails for a transcript that has left out a shared session.
+func (f ExportFlags) checkShared(done exportTotals) error {
+	if f.format != formatMarkdown || len(done.shared) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the export lacks %s with several users: read each with `memory-graph session show SESSION`, and add the person's own messages",
+		plural.Count(len(done.shared), "session"))
 }
 
 // subjectKey names the metadata by which an export selects, or is "".
@@ -203,6 +221,8 @@ func subjectKey(req *pb.ExportRequest) string {
 type exportTotals struct {
 	jsonl.Trailer
 	archived int64
+	// shared has the ids of the sessions that the subject shares with another user.
+	shared []string
 	// summary says what the file has.
 	summary string
 }
@@ -306,6 +326,9 @@ func exportTo(ctx context.Context, c *cli.Call, req *pb.ExportRequest, w io.Writ
 	if err := cmp.Or(err, out.Flush()); err != nil {
 		return done, fmt.Errorf("write the export: %w", err)
 	}
+	for _, id := range done.shared {
+		fmt.Fprintf(c.Stderr, "warning: session %s has several users, so the export has the words of others\n", id)
+	}
 	done.summary = plural.Count(done.Nodes, "node") + ", " + plural.Count(done.Edges, "edge")
 	return done, nil
 }
@@ -338,6 +361,7 @@ func receiveExport(
 		}
 		done.Nodes += int64(len(m.Nodes))
 		done.Edges += int64(len(m.Edges))
+		done.shared = append(done.shared, m.SharedSessionIds...)
 		warnUnmatched(c, subjectKey(req), m.SessionsUnmatched)
 		if m.SessionsArchived > 0 {
 			done.archived = m.SessionsArchived

@@ -46,12 +46,15 @@ func (f ExportFlags) writeMarkdown(ctx context.Context, c *cli.Call, req *pb.Exp
 	}
 	defer func() { err = errors.Join(err, remove()) }()
 	text := transcript.New(w, spool, "Data of "+cmp.Or(f.user, f.subject, "the selected sessions"))
-	done, err = receiveExport(ctx, c, req, func(m *pb.ExportResponse, _ string) error { return text.Add(m.Nodes) })
+	done, err = receiveExport(ctx, c, req, func(m *pb.ExportResponse, _ string) error { return text.Add(m.Nodes, m.SharedSessionIds) })
 	if err != nil {
 		return done, err
 	}
 	if err := text.Close(); err != nil {
 		return done, fmt.Errorf("write the export: %w", err)
+	}
+	for _, id := range done.shared {
+		fmt.Fprintf(c.Stderr, "omitted: session %s, because it has several users\n", id)
 	}
 	if text.SessionsOmitted > 0 {
 		fmt.Fprintf(c.Stderr, "omitted: %s without messages; --format jsonl has spans and checkpoints too\n",

@@ -80,6 +80,11 @@ func Entries(v graph.View, n *pb.Node) (metadata map[string]string, digests []st
 
 // HasSeveralUsers reports whether a session, or the sources of a memory, had more than one value under a key of a user.
 func (d Digester) HasSeveralUsers(v graph.View, n *pb.Node) (bool, error) {
+	return d.HasSeveralValues(v, n, UserKeys())
+}
+
+// HasSeveralValues is HasSeveralUsers for any metadata keys.
+func (d Digester) HasSeveralValues(v graph.View, n *pb.Node, keys []string) (bool, error) {
 	_, digests, err := Entries(v, n)
 	if err != nil {
 		return false, err
@@ -87,7 +92,7 @@ func (d Digester) HasSeveralUsers(v graph.View, n *pb.Node) (bool, error) {
 	digests = slices.DeleteFunc(digests, func(digest string) bool { return len(digest) != digestBytes })
 	metadata, err := d.Resolve(v, n)
 	all := WithUsers("", digests)
-	return slices.ContainsFunc(UserKeys(), func(key string) bool { return d.HasSeveral(metadata, all, key) }), err
+	return slices.ContainsFunc(keys, func(key string) bool { return d.HasSeveral(metadata, all, key) }), err
 }
 
 // maxNames bounds Ownership.users. An export reports further users as lost.

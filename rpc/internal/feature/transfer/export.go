@@ -43,6 +43,9 @@ func (s *Service) Export(req *pb.ExportRequest, stream grpc.ServerStreamingServe
 	}
 	ex.selects = filter.selectStandalone()
 	ex.owned = filter.owned
+	if filter.key != "" {
+		ex.subjectKeys = slices.Concat(subject.UserKeys(), subject.Keys(filter.key))
+	}
 	ex.subjects = &subject.Exporter{
 		Digester: st.Digester(), View: st.Graph, Exported: ex.has, MayName: filter.mayName, Sessions: filter.namingSessions,
 	}
@@ -108,8 +111,10 @@ type export struct {
 	crossing bool
 	// selects tests the standalone records of the export. It is nil if there are none.
 	selects func(*pb.Node) bool
-	// owned is set for the export of a subject.
-	owned *ownership.Findings
+	// owned and subjectKeys are set for the export of a subject. A session with several values for one of those metadata
+	// keys is shared.
+	owned       *ownership.Findings
+	subjectKeys []string
 	// The next three are nil for an archive, which is verbatim.
 	subjects     *subject.Exporter
 	isSharedItem func(*pb.Node) (bool, error)
@@ -407,6 +412,10 @@ func (ex *export) node(at graph.Position) error {
 	if err != nil || ex.withholds(n.GetId()) {
 		return err
 	}
+	isShared, err := ex.isSharedSession(n)
+	if err != nil {
+		return err
+	}
 	if verbatim := ex.subjects == nil; !verbatim {
 		if err := ex.describeSubjects(stored.Node{Node: n, Record: rec}); err != nil {
 			return err
@@ -428,6 +437,9 @@ func (ex *export) node(at graph.Position) error {
 		return err
 	}
 	ex.message.Nodes = append(ex.message.Nodes, n)
+	if isShared {
+		ex.message.SharedSessionIds = append(ex.message.SharedSessionIds, n.Id)
+	}
 	return nil
 }
 

@@ -140,6 +140,14 @@ func (ex *export) candidateSessions(visit func(graph.Position) error) error {
 	return nil
 }
 
+// isSharedSession reports whether a node is a session that the subject of the export shares with another.
+func (ex *export) isSharedSession(n *pb.Node) (bool, error) {
+	if ex.owned == nil || n.GetSession() == nil {
+		return false, nil
+	}
+	return ex.subjects.HasSeveralValues(ex.view, n, ex.subjectKeys)
+}
+
 // withholds reports whether a member of an exported session holds the content of other users.
 func (ex *export) withholds(id string) bool {
 	return ex.owned != nil && ex.owned.ByID[id] != nil && !ex.owned.ByID[id].Exported()
