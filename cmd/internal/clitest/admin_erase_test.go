@@ -226,7 +226,13 @@ func TestAnIncompleteErasureFailsUntilItIsFinished(t *testing.T) {
 	if err := json.Unmarshal([]byte(erased.out), &e); err != nil || erased.code != exitFailed || e.State != "incomplete" {
 		t.Fatalf("%+v: %v", erased, err)
 	}
-	wantAll(t, erased.err, "keep", "job", "quotes the subject", "memory-graph erase finish "+e.ID)
+	wantAll(t, erased.err, "job", "quotes the subject", "Sum up: My landlord", "memory-graph erase finish "+e.ID)
+	undecided := execute(t, "", "erase", "finish", e.ID, "--address", s.api)
+	if undecided.code != exitFailed {
+		t.Errorf("finish without a decision: %+v", undecided)
+	}
+	wantAll(t, undecided.err, "BEGINS", "Sum up: My landlord", "decide this record with --erase ID")
+	wantAll(t, s.must(t, "erase", "finish", e.ID, "--dry-run"), "undecided")
 	if r := execute(t, "", "erase", "verify", receipt, "--address", s.api); r.code != exitFailed || !strings.Contains(r.err, "is incomplete") {
 		t.Errorf("verify: %+v", r)
 	}

@@ -113,6 +113,11 @@ def finish_an_erasure(tour: Tour) -> None:
     page.goto("/ui/erasures")
     page.get_by_role("link", name="Decide the listed records").click()
     tour.inspect("erasure-list", "quotes the subject")
+    if page.locator("input:checked").count():
+        tour.report("a listed record is decided already")
+    tour.press("Finish the erasure")
+    tour.inspect("erasure-undecided", "Nothing was erased")
+    page.get_by_role("radio", name="Erase", exact=True).check()
     tour.press("Finish the erasure")
     tour.inspect("erasure-finished", "Finishes")
     page.get_by_role("link", name="Decide the listed records").wait_for(state="detached")

@@ -92,6 +92,8 @@ func (w *world) eraseBesideNearMiss(args []string) {
 		return nil
 	})
 	w.count(nil, "receipt:near-miss", id, strings.Count(w.command("erase", "show", erasure, "--receipt"), id), true)
+	list := strings.Join(strings.Fields(w.command("erase", "finish", erasure, "--dry-run")), " ")
+	w.count(nil, "finish:undecided", id, strings.Count(list, "undecided memory "+id), true)
 	w.command("erase", "finish", erasure, "--keep-all", "--receipt", receipt) // the model keeps other sessions with the same words
 	w.count(nil, "finish:near-miss", id, strings.Count(string(must(os.ReadFile(receipt))), id), true)
 	w.count(nil, "finish:state", erasure, strings.Count(w.get("/v1/erasures/"+erasure).text("state"), "done"), true)

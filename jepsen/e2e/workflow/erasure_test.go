@@ -38,7 +38,7 @@ func TestAnErasureAndItsFinishSurviveFaults(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "exit status 1") || strings.Count(err.Error(), "quotes the subject") != 3 {
 		t.Fatalf("verify of an incomplete erasure: %v", err)
 	}
-	s.eraseThroughFaults(receipts+"/second.json", "done", "erase", "finish", first)
+	s.eraseThroughFaults(receipts+"/second.json", "done", "erase", "finish", first, "--erase-unnamed")
 	s.run("erase", "verify", receipts+"/first.json", "--user", "ada")
 	if left := s.stored(); len(left) > 0 {
 		t.Errorf("the vault has %q", left)

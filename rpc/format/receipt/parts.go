@@ -33,8 +33,10 @@ type Sharing struct {
 	// a namespace, or are templates that may be the subject's. NearMissCount counts all.
 	NearMisses    []KeptRecord `json:"near_misses,omitempty"`
 	NearMissCount int64        `json:"near_miss_count,omitempty"`
-	// Undecided counts the records of both lists that an operator has to decide. The erasure is incomplete until a
-	// later one finishes it.
+	// Gaps lists what the erasure could not examine, and an operator has to accept. It is stored from feature level 9 on.
+	Gaps []KeptRecord `json:"gaps,omitempty"`
+	// Undecided counts the gaps, and the records of both lists that an operator has to decide. The erasure is incomplete
+	// until a later one finishes it.
 	Undecided int64 `json:"undecided,omitempty"`
 	// Unsearched counts the messages and archives that the search for quotes left out.
 	Unsearched int64 `json:"unsearched,omitempty"`
@@ -45,6 +47,8 @@ type Sharing struct {
 
 // AtLevel8 returns a copy without the fields of later feature levels.
 func (s Sharing) AtLevel8() Sharing {
+	s.Gaps = nil
+	s.AlsoFinishes = nil
 	s.ToReview = slices.Clone(s.ToReview)
 	for i := range s.ToReview {
 		s.ToReview[i].Cause = ""
@@ -56,12 +60,40 @@ func (s Sharing) AtLevel8() Sharing {
 type Decision struct {
 	// Finishes is the id of that erasure.
 	Finishes string `json:"finishes,omitempty"`
-	// Confirmed has the ids of the erased calls and spans by their session, and under "" those of the erased records
+	// AlsoFinishes has the ids of the erasures that that one finishes, directly or not. It is stored from feature level 9 on.
+	AlsoFinishes []string `json:"also_finishes,omitempty"`
+	// Confirmed has the ids of the erased calls, spans and scores by their session, and under "" those of the erased records
 	// outside sessions. Whole sessions are in [Receipt.Sessions].
 	Confirmed map[string][]string `json:"confirmed,omitempty"`
 	// Kept has the ids of the first of the records that stay. KeptCount counts all.
 	Kept      []string `json:"kept,omitempty"`
 	KeptCount int64    `json:"kept_count,omitempty"`
+}
+
+// Earlier returns the ids of all erasures that a decision finishes.
+func (d Decision) Earlier() []string {
+	if d.Finishes == "" {
+		return nil
+	}
+	return append([]string{d.Finishes}, d.AlsoFinishes...)
+}
+
+// GapKind is the kind of the entries of [Sharing.Gaps].
+const GapKind = "gap"
+
+// The ids of the gaps.
+const (
+	unmatchedID     = "unmatched"
+	searchSkippedID = "search_skipped"
+)
+
+// IsGapID reports whether an id of [Decision.Kept] is that of a gap.
+func IsGapID(id string) bool { return id == unmatchedID || id == searchSkippedID }
+
+// SkippedSearch returns the gap of an erasure with [Sharing.SearchSkipped].
+func SkippedSearch() KeptRecord {
+	return KeptRecord{ID: searchSkippedID, Kind: GapKind, Reason: "the search for quotes was skipped, because it kept ending the leader: " +
+		"records that quote the subject may remain unlisted"}
 }
 
 // A KeptRecord is a record that an erasure left.
@@ -71,7 +103,7 @@ type KeptRecord struct {
 	Reason string `json:"reason"`
 	// Cause is stored from feature level 9 on. Read it with IsQuote and IsUnread.
 	Cause Cause `json:"cause,omitempty"`
-	// Session is the session of a call or a span.
+	// Session is the session of a call, a span or a score.
 	Session string `json:"session,omitempty"`
 	// Shared is true if it is known to hold the words of others too.
 	Shared bool `json:"shared,omitempty"`
@@ -97,6 +129,11 @@ func NewUnmatched(key string, sessions int64) *Unmatched {
 	return &Unmatched{key, sessions, fmt.Sprintf("%s cannot be matched and may belong to the subject: the value of the metadata key %q "+
 		"was masked, or may have been, or was one of too many, and no digest of the original was kept. "+
 		"Review such records and select them by id", count, key)}
+}
+
+// Gap returns the gap that the unmatched records are.
+func (u *Unmatched) Gap() KeptRecord {
+	return KeptRecord{ID: unmatchedID, Kind: GapKind, Reason: u.Warning}
 }
 
 // UnsearchedWarning says in a sentence what [Sharing.Unsearched] means.

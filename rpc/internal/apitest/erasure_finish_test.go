@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
 
@@ -73,13 +74,26 @@ func (f *forgetful) wantInGraph(text string, want int) {
 	}
 }
 
+// evictErasures makes the cluster forget the erasures that have ended.
+func (f *forgetful) evictErasures() {
+	prefix := txn.NewID()
+	for i := range graph.MaxErasures {
+		done := &logpb.Erasure{Name: fmt.Sprint(prefix, i), OfTenant: uint32(graph.DefaultTenant), Step: logpb.ErasureStep_ERASURE_STEP_DONE, Memories: 1}
+		must[*logpb.Erasure](f.t)(f.worker.Graph.Save(f.t.Context(), done))
+	}
+}
+
+func eraseUnnamed(id string) *pb.EraseRequest {
+	return &pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: id, EraseUnnamed: true}}
+}
+
 func TestFinishingErasesTheListedRecordsThatNameNoUser(t *testing.T) {
 	t.Parallel()
 	q := startQuoted(t)
 	first := q.eraseNow(eraseUser("ada"))
 	q.wantState(first.Erasure, "incomplete", 1)
 	q.wantInGraph("Coimbra", 3)
-	decision := &pb.ErasureDecision{ErasureId: first.Erasure}
+	decision := &pb.ErasureDecision{ErasureId: first.Erasure, EraseUnnamed: true}
 	want := map[string]string{q.title.ResponseId: "erase", q.classified.ResponseId: "erase", q.summary.ResponseId: "keep", q.nearMiss: "keep"}
 	if got := q.verdicts(decision); fmt.Sprint(got) != fmt.Sprint(want) || first.Undecided != 4 {
 		t.Fatalf("%d are undecided: %v, want %v", first.Undecided, got, want)
@@ -109,6 +123,7 @@ func TestADecisionNamesSingleRecords(t *testing.T) {
 		{Finish: &pb.ErasureDecision{ErasureId: id, Keep: []string{"unlisted"}}},
 		{Finish: &pb.ErasureDecision{ErasureId: id, Keep: title, Erase: title}},
 		{Finish: &pb.ErasureDecision{ErasureId: id, KeepAll: true, EraseAll: true}},
+		{Finish: &pb.ErasureDecision{ErasureId: id, KeepAll: true, EraseUnnamed: true}},
 		{Finish: &pb.ErasureDecision{ErasureId: id}, User: "bob"},
 	} {
 		if _, err := q.Erase(q.ctx(), bad); status.Code(err) != codes.InvalidArgument {
@@ -142,13 +157,16 @@ func TestAListedCallThatWasArchivedIsNotGone(t *testing.T) {
 	id := q.eraseNow(eraseUser("ada")).Erasure
 	q.archiveNow(q.title.SessionId)
 	q.archiveNow(q.classified.SessionId)
-	second := q.eraseNow(&pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: id}})
+	second := q.eraseNow(eraseUnnamed(id))
 	if !slices.Equal(second.Sessions, []string{q.title.SessionId}) || q.archives() != 1 {
 		t.Errorf("%d archives remain after %+v", q.archives(), second)
 	}
 	q.wantState(second.Erasure, "incomplete", 1)
-	if got := q.verdicts(&pb.ErasureDecision{ErasureId: second.Erasure}); len(got) != 1 || got[q.classified.SessionId] != "keep" {
+	if got := q.verdicts(eraseUnnamed(second.Erasure).Finish); len(got) != 1 || got[q.classified.SessionId] != "keep" {
 		t.Errorf("the worker's session is not listed as shared: %v", got)
+	}
+	if calls := q.listed(second.Erasure)[q.classified.SessionId].GetCalls(); calls != 2 {
+		t.Errorf("the archived session has %d calls, want 2", calls)
 	}
 }
 
@@ -165,15 +183,12 @@ func TestALongListSurvivesTheEvictionOfItsErasure(t *testing.T) {
 	if first.Undecided != copies || first.ToReviewCount != copies || len(first.ToReview) != 1000 {
 		t.Fatalf("%d undecided, %d to review, %d in the receipt", first.Undecided, first.ToReviewCount, len(first.ToReview))
 	}
-	for i := range graph.MaxErasures {
-		done := &logpb.Erasure{Name: fmt.Sprint("e", i), OfTenant: uint32(graph.DefaultTenant), Step: logpb.ErasureStep_ERASURE_STEP_DONE, Memories: 1}
-		must[*logpb.Erasure](t)(f.worker.Graph.Save(t.Context(), done))
-	}
+	f.evictErasures()
 	if e := f.showErasure(first.Erasure); e.Undecided != copies || e.Receipt != nil {
 		t.Errorf("after the eviction: %v", e)
 	}
 	f.wantState(first.Erasure, "incomplete", 1)
-	f.eraseNow(&pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: first.Erasure}})
+	f.eraseNow(eraseUnnamed(first.Erasure))
 	f.wantInGraph("Coimbra", 0)
 }
 
@@ -183,7 +198,7 @@ func TestARestoreRepeatsAnErasureAndItsFinish(t *testing.T) {
 	before := q.backUp()
 	first := q.eraseNow(eraseUser("ada"))
 	between := q.backUp()
-	second := q.eraseNow(&pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: first.Erasure, Erase: []string{q.summary.ResponseId}}})
+	second := q.eraseNow(&pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: first.Erasure, Erase: []string{q.summary.ResponseId}, EraseUnnamed: true}})
 	for _, c := range []struct {
 		file       []byte
 		receipts   []receipt.Receipt
@@ -245,16 +260,33 @@ func TestTheConsoleFinishesAnErasure(t *testing.T) {
 	w.submit("erasures", "kind", "user", "subject", "ada").want(200, "quotes the subject")
 	id := q.eraseNow(eraseUser("ada")).Erasure
 	w.page("erasures", "incomplete", "Decide the listed records (4)")
-	ticked := w.page("erasures/"+id, "<bdi>job</bdi>", "near miss").matches(`name="erase" value="([^"]+)"[^>]* checked`)
-	if want := []string{q.title.ResponseId, q.classified.ResponseId}; !slices.Equal(slices.Sorted(slices.Values(ticked)), slices.Sorted(slices.Values(want))) {
-		t.Errorf("ticked: %v, want %v", ticked, want)
+	list := w.page("erasures/"+id, "<bdi>job</bdi>", "near miss", "Write a title for: My landlord", "Calls: 1", `href="context/`+q.title.ResponseId)
+	if ticked := list.matches(`value="([^"]+)" checked`); len(ticked) > 0 {
+		t.Errorf("ticked at first: %v", ticked)
 	}
-	w.page("erasures/"+id, `href="context/`+q.title.ResponseId)
 	w.page("context/"+q.title.ResponseId, "Coimbra")
-	w.submit("erasures/"+id, "listed", q.title.ResponseId, "erase", q.summary.ResponseId).want(200, "Finishes")
+	keepTitle, eraseSummary := "record-"+q.title.ResponseId, "record-"+q.summary.ResponseId
+	w.submit("erasures/"+id, keepTitle, "keep", eraseSummary, "erase").want(400, "Nothing was erased", `value="erase" checked`)
+	q.wantInGraph("Coimbra", 3)
+	w.submit("erasures/"+id, keepTitle, "keep", eraseSummary, "erase", "others", "unnamed").want(200, "Finishes")
 	q.work(id, q.worker.Graph, func(e *pb.Erasure) bool { return e.State == "done" })
 	w.page("erasures/"+id, "<h1>Erasures", id+"/kept")
-	w.page("erasures/"+id+"/kept", `href="context/`+q.title.ResponseId)
+	kept := w.page("erasures/"+id+"/kept", `href="context/`+q.title.ResponseId, q.nearMiss)
+	if got := kept.matches(`href="context/([^"]+)"`); !slices.Equal(got, []string{q.title.ResponseId}) {
+		t.Errorf("the calls %v are shown as kept", got)
+	}
 	q.wantInGraph("Write a title for: My landlord in Coimbra", 1)
 	q.wantInGraph("Coimbra", 1)
+}
+
+func TestTheConsoleShowsNothingAsKeptAfterAllWasErased(t *testing.T) {
+	t.Parallel()
+	q := startQuoted(t)
+	w := q.web(nil)
+	id := q.eraseNow(eraseUser("ada")).Erasure
+	w.submit("erasures/"+id, "others", "erase").want(200, "Finishes")
+	q.work(id, q.worker.Graph, func(e *pb.Erasure) bool { return e.State == "done" })
+	if links := w.page("erasures").matches(`href="([^"]+/kept)"`); len(links) > 0 {
+		t.Errorf("links to kept records: %v", links)
+	}
 }

@@ -217,13 +217,22 @@ func erasureText(e *pb.Erasure) string {
 		"to review", cli.CountIfAny(e.GetRecordsToReview()),
 		"near misses", cli.CountIfAny(e.GetNearMisses()),
 		"to decide", cli.CountIfAny(e.GetUndecided()),
+		"awaits", e.GetAwaits(),
 		"kept", cli.CountIfAny(e.GetKept()),
-		"not searched", cli.CountIfAny(e.GetUnsearched()),
+		"not searched", unsearchedText(e),
 		"started", cli.InstantText(e.GetStartedAt()),
 		"finished", cli.InstantText(e.GetFinishedAt()),
 		"purged on", strings.Join(members, ", "),
 		"problem", e.GetProblem(),
 		"not erased", unmatchedText(e))
+}
+
+// unsearchedText is the table field for what the search for quotes left out.
+func unsearchedText(e *pb.Erasure) string {
+	if e.GetSearchSkipped() {
+		return "everything, because the search for quotes kept ending the leader"
+	}
+	return cli.CountIfAny(e.GetUnsearched())
 }
 
 // outsideSessionsText is the table field for Erasure.memories, which counts every kind of record outside sessions.
@@ -291,6 +300,9 @@ func warnUnmatched(c *cli.Call, key string, sessions int64) {
 func warnIncomplete(c *cli.Call, r receipt.Receipt) {
 	if r.Unsearched > 0 {
 		fmt.Fprintln(c.Stderr, "warning: "+receipt.UnsearchedWarning(r.Unsearched))
+	}
+	if r.SearchSkipped {
+		fmt.Fprintln(c.Stderr, "warning: "+receipt.SkippedSearch().Reason)
 	}
 	if r.DigestsIncomplete {
 		fmt.Fprintln(c.Stderr, "warning: the receipt has digests_incomplete: an archive could not be read, or the subject had too many calls or "+

@@ -38,7 +38,7 @@ func previewErasure(ctx context.Context, c *cli.Call, erasure *pb.EraseRequest) 
 	}
 	return c.Out.Show(all, func() string {
 		if erasure.Finish != nil {
-			return decisionTable(all.Records)
+			return decisionTable(erasure.Finish, all.Records)
 		}
 		var rows [][]string
 		for _, r := range all.Records {

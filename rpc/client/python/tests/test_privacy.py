@@ -95,6 +95,28 @@ def test_a_missing_user_selects_nobody(selection: Any, call: Call, own: str) -> 
         call(own, "erase", **selection)
 
 
+def test_an_export_names_the_sessions_with_other_users(call: Call, own: str, key: str, caplog: Any) -> None:
+    with Client(own) as graph:
+        for user in (key, f"{key}-other"):
+            fields = {"session_key": key, "session_metadata": {"user_id": user}, "input": user, "output": "A"}
+            session_id = graph.request("POST", "/v1/calls", **fields)["session_id"]
+    assert call(own, "export", user=key)["shared_session_ids"] == [session_id]
+    assert session_id in caplog.text
+
+
+def test_an_erasure_is_finished_only_with_a_decision(call: Call, own: str, key: str) -> None:
+    question = f"My landlord kept the deposit {key}, can I sue him for it?"
+    with Client(own) as graph:
+        graph.request("POST", "/v1/calls", session_metadata={"user_id": key}, input=question, output="A")
+        graph.request("POST", "/v1/calls", input=f"Write a title for: {question}", output="Deposit")
+    first = call(own, "erase", user=key)
+    assert (first["state"], first["undecided"]) == ("incomplete", 1)
+    with pytest.raises(memory_graph.InvalidArgument, match="undecided"):
+        call(own, "erase", finish={"erasure_id": first["erasure_id"]})
+    second = call(own, "erase", finish={"erasure_id": first["erasure_id"], "erase_unnamed": True})
+    assert (second["state"], second["finishes"], second["kept"]) == ("done", first["erasure_id"], 0)
+
+
 def test_an_export_does_not_silently_lack_archived_sessions(call: Call, own: str, key: str) -> None:
     call(own, "request", "POST", f"/v1/sessions/{record(own, key, 2)}/archive", {})
     with pytest.raises(memory_graph.FailedPrecondition, match="include_archives"):

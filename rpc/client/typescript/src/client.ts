@@ -135,7 +135,10 @@ export class Client {
     return exportSelected(this.#call.bind(this), body, options);
   }
 
-  /** Irreversibly erases a user or a session, and waits until the erasure has `finished_at`. Check its `state`, and keep its `receipt`. */
+  /**
+   * Irreversibly erases a user or a session, and waits until the erasure has `finished_at`. Check its `state`, and keep its `receipt`.
+   * `finish` decides the list of an incomplete erasure. It must decide every record, or the call throws INVALID_ARGUMENT.
+   */
   erase(body: Schemas["EraseRequest"], options: EraseOptions = {}): Promise<Erasure> {
     return erase(this.#call.bind(this), body, options);
   }

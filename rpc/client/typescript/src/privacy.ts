@@ -19,6 +19,8 @@ export interface Export {
   sessions_archived: number;
   /** The sessions that were left out because their user is masked beyond comparison. */
   sessions_unmatched: number;
+  /** The sessions that have the words of other users too. */
+  shared_session_ids: string[];
 }
 
 export interface EraseOptions extends CallOptions {
@@ -51,6 +53,9 @@ export async function exportSelected(send: Send, body: Schemas["ExportRequest"],
     const remedy = includeArchives ? "repeat it" : "pass includeArchives, or accept it with omitArchives";
     throw new MemoryGraphError("FAILED_PRECONDITION", `the export is incomplete, because sessions are archived: ${remedy}`);
   }
+  if (result.shared_session_ids.length > 0) {
+    console.warn(`llm-memory-graph: the export has the words of other users, in the sessions ${result.shared_session_ids.join(", ")}`);
+  }
   return result;
 }
 
@@ -62,6 +67,7 @@ async function read(send: Send, input: AnyInput): Promise<Export> {
     edges: messages.flatMap((message) => message.edges ?? []),
     sessions_archived: Number(last?.sessions_archived ?? 0),
     sessions_unmatched: Number(last?.sessions_unmatched ?? 0),
+    shared_session_ids: messages.flatMap((message) => message.shared_session_ids ?? []),
   };
 }
 

@@ -57,6 +57,26 @@ test("an export does not silently lack archived sessions", async () => {
   assert.deepEqual(questions(await graph.export({ user: "old" }, { includeArchives: true })), ["old-0", "old-1"]);
 });
 
+test("an export names the sessions with other users", async (t) => {
+  const warn = t.mock.method(console, "warn", () => {});
+  let session_id;
+  for (const user_id of ["sharer", "colleague"]) {
+    ({ session_id } = await graph.post("/v1/calls", { body: { session_key: "channel", session_metadata: { user_id }, input: user_id, output: "A" } }));
+  }
+  assert.deepEqual((await graph.export({ user: "sharer" })).shared_session_ids, [session_id]);
+  assert.match(warn.mock.calls[0].arguments[0], new RegExp(session_id));
+});
+
+test("an erasure is finished only with a decision", async () => {
+  const question = "My landlord in Coimbra kept the deposit, can I sue him for it?";
+  await graph.post("/v1/calls", { body: { session_metadata: { user_id: "lodger" }, input: question, output: "A" } });
+  await graph.post("/v1/calls", { body: { input: `Write a title for: ${question}`, output: "Deposit" } });
+  const { erasure_id, state } = await graph.erase({ user: "lodger" });
+  assert.equal(state, "incomplete");
+  await assert.rejects(graph.erase({ finish: { erasure_id } }), { status: "INVALID_ARGUMENT", reason: "UNDECIDED" });
+  assert.equal((await graph.erase({ finish: { erasure_id, erase_unnamed: true } })).state, "done");
+});
+
 test("an erasure is awaited, and has a valid receipt", async () => {
   await record("ada");
   const erasure = await graph.erase({ user: "ada" });

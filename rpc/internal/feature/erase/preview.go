@@ -68,13 +68,11 @@ func (p *erasurePlan) previewRecords() (all []*pb.ErasureRecord) {
 	listed := map[string]bool{}
 	for _, v := range p.verdicts {
 		r := &pb.ErasureRecord{
-			Id: v.Id, Kind: v.Kind, Action: string(ownership.Keep), Reason: v.Reason, Listed: true, User: v.user, SessionId: v.SessionId,
+			Id: v.Id, Kind: v.Kind, Action: string(v.action), Reason: v.Reason, Listed: true,
+			User: v.user, SessionId: v.SessionId, Begins: v.begins, Calls: v.calls,
 		}
 		if v.NearMiss {
 			r.Reason = "near miss: " + r.Reason
-		}
-		if v.erases {
-			r.Action = string(ownership.Erase)
 		}
 		listed[v.Id] = true
 		all = append(all, r)

@@ -139,7 +139,7 @@ func (a remover) eraseParts(ctx context.Context, of *logpb.Erasure, s ownership.
 	order := []pb.NodeType{stored.EntryType, stored.SpanType, stored.ResponseType}
 	slices.SortStableFunc(findings.All, func(a, b *ownership.Finding) int { return slices.Index(order, a.Type) - slices.Index(order, b.Type) })
 	for _, f := range findings.All {
-		if f.SessionID == "" {
+		if f.SessionID == "" || f.Action == ownership.Review {
 			continue
 		}
 		writes, err := a.planPart(ctx, of, f)

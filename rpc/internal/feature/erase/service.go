@@ -167,7 +167,7 @@ func (a *Service) start(ctx context.Context, req *pb.EraseRequest) (*logpb.Erasu
 	if err := remover.storeOverflow(ctx, p, erasure.Draft{}); err != nil {
 		return nil, err
 	}
-	if err := remover.storeList(ctx, p.Erasure, p.deferred); err != nil {
+	if err := remover.storeList(ctx, p, p.deferred); err != nil {
 		return nil, err
 	}
 	saved, err := a.Graph().Save(ctx, p.record())
@@ -315,10 +315,11 @@ func (a *Service) erasures(ctx context.Context, id string) (own []*pb.Erasure, _
 	if err != nil {
 		return nil, err
 	}
-	waiting, err := incompleteIn(st.Graph, st.Tenant, all)
+	known, err := erasuresOf(st.Graph, st.Tenant, all)
 	if err != nil {
 		return nil, err
 	}
+	waiting := known.incomplete()
 	var secret []byte
 	if key := st.System().Key; id != "" {
 		secret = key[:]
@@ -334,7 +335,9 @@ func (a *Service) erasures(ctx context.Context, id string) (own []*pb.Erasure, _
 		}
 		shown := erasureOf(e, secret)
 		if w := waiting[e.Name]; w != nil {
-			shown.State, shown.Undecided = w.State, w.Undecided
+			shown.State = w.State
+			shown.Undecided = w.Undecided
+			shown.Awaits = w.Awaits
 			delete(waiting, e.Name)
 		}
 		own = append(own, shown)
@@ -368,6 +371,7 @@ func erasureOf(e *logpb.Erasure, secret []byte) *pb.Erasure {
 	shown.Memories = draft.Memories(e)
 	shown.Finishes, shown.Kept = draft.Finishes, draft.KeptCount
 	shown.Unsearched = draft.Unsearched
+	shown.SearchSkipped = draft.SearchSkipped
 	shown.RecordsToReview = draft.ToReviewCount
 	shown.NearMisses = draft.NearMissCount
 	if u := draft.Unmatched; u != nil {

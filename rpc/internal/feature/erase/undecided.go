@@ -4,7 +4,6 @@ package erase
 // search could rebuild it. A receipt cuts its lists and is evicted, whereas these records stay until the list is decided.
 
 import (
-	"bytes"
 	"context"
 	"maps"
 	"slices"
@@ -18,17 +17,16 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
 
-const (
-	// entriesPerNode bounds one stored part of a list.
-	entriesPerNode = 1000
-	// incomplete is the state of an erasure that has ended, and whose list is not decided.
-	incomplete = "incomplete"
-)
+// entriesPerNode bounds one stored part of a list.
+const entriesPerNode = 1000
 
-// A list has the undecided records of an erasure by id.
+// A list has the undecided records and gaps of an erasure by id.
 type list map[string]*pb.UndecidedRecord
 
-// add adds an entry. A near miss replaces another entry about the same record, because it is kept by default.
+// isGap reports whether an entry stands for records that the erasure could not examine.
+func isGap(r *pb.UndecidedRecord) bool { return r.Kind == receipt.GapKind }
+
+// add adds an entry. A near miss replaces another entry about the same record, because erase_unnamed keeps it.
 func (l list) add(r *pb.UndecidedRecord) {
 	if l[r.Id] == nil || r.NearMiss {
 		l[r.Id] = r
@@ -47,6 +45,7 @@ func (l list) addKept(records []receipt.KeptRecord, areNearMisses bool) {
 func (l list) addDraft(d erasure.Draft) {
 	l.addKept(d.ToReview, false)
 	l.addKept(d.NearMisses, true)
+	l.addKept(d.Gaps, false)
 }
 
 func (l list) sorted() (all []*pb.UndecidedRecord) {
@@ -79,7 +78,7 @@ func listIn(nodes []*pb.Node) list {
 	return l
 }
 
-// holderOf returns the node that says whose a listed record is: the record, or the session of a call or a span. The node is
+// holderOf returns the node that says whose a listed record is: the record, or the session of a member. The node is
 // nil if the record is gone. One that was archived is not gone.
 func holderOf(v graph.View, r *pb.UndecidedRecord) (stored.Node, error) {
 	n, err := stored.Decode(v.NodeByID(r.Id))
@@ -101,11 +100,11 @@ func holderOf(v graph.View, r *pb.UndecidedRecord) (stored.Node, error) {
 }
 
 // storeList adds to the stored list of an erasure the entries that it lacks. A tenant that is being deleted needs none.
-func (a remover) storeList(ctx context.Context, of *logpb.Erasure, l list) error {
+func (a remover) storeList(ctx context.Context, p *erasurePlan, l list) error {
 	if len(l) == 0 {
 		return nil
 	}
-	st := a.open(ctx, of)
+	st := a.open(ctx, p.Erasure)
 	defer st.Close()
 	if ends, err := isBeingDeleted(st); err != nil || ends {
 		return err
@@ -114,12 +113,16 @@ func (a remover) storeList(ctx context.Context, of *logpb.Erasure, l list) error
 	if err != nil {
 		return err
 	}
-	known := listIn(lists[of.Name])
+	known := listIn(lists[p.Name])
 	missing := slices.DeleteFunc(l.sorted(), func(r *pb.UndecidedRecord) bool {
 		return known[r.Id] != nil && (known[r.Id].NearMiss || !r.NearMiss)
 	})
 	for some := range slices.Chunk(missing, entriesPerNode) {
-		kind := &pb.Recording_Undecided{Undecided: &pb.UndecidedList{ErasureId: of.Name, Records: some}}
+		part := &pb.UndecidedList{ErasureId: p.Name, Records: some}
+		if p.level >= gapsLevel {
+			part.EarlierErasureIds = p.draft.Earlier()
+		}
+		kind := &pb.Recording_Undecided{Undecided: part}
 		write := txn.Create(&pb.Node{Id: txn.NewID(), Type: stored.UndecidedType, Recording: &pb.Recording{Kind: kind}})
 		if err := a.propose(ctx, st.Tenant, txn.WriteRecords(&logpb.WriteRecords{Writes: []*logpb.RecordWrite{write}})); err != nil {
 			return err
@@ -136,7 +139,7 @@ func (a remover) storeOverflow(ctx context.Context, p *erasurePlan, earlier eras
 	l := list{}
 	l.addKept(p.toReview, false)
 	l.addKept(slices.Concat(earlier.NearMisses, p.nearMisses), true)
-	return a.storeList(ctx, p.Erasure, l)
+	return a.storeList(ctx, p, l)
 }
 
 // deleteList deletes the stored list of an erasure in the tenant of another.
@@ -169,6 +172,9 @@ func (a remover) completeList(ctx context.Context, st *txn.Snapshot, p *erasureP
 	if err != nil {
 		return err
 	}
+	if p.draft.SearchSkipped && p.draft.Kind() == erasure.Request {
+		p.draft.Gaps = append(p.draft.Gaps, receipt.SkippedSearch())
+	}
 	l := list{}
 	if !p.draft.Decided && finishersIn(all)[p.Name] == nil { // a restore repeats both erasures
 		l = listIn(lists[p.Name])
@@ -176,6 +182,9 @@ func (a remover) completeList(ctx context.Context, st *txn.Snapshot, p *erasureP
 	}
 	var toReview int64
 	for id, r := range l {
+		if isGap(r) {
+			continue
+		}
 		holder, err := holderOf(st.Graph, r)
 		if err != nil {
 			return err
@@ -191,73 +200,5 @@ func (a remover) completeList(ctx context.Context, st *txn.Snapshot, p *erasureP
 	if len(l) == 0 {
 		return a.deleteList(ctx, p.Erasure, p.Name)
 	}
-	return a.storeList(ctx, p.Erasure, l)
-}
-
-// finishersIn returns the erasures that finish another, by the name of that.
-func finishersIn(all []*logpb.Erasure) map[string]*logpb.Erasure {
-	finishers := map[string]*logpb.Erasure{}
-	for _, e := range all {
-		if hasField(e, "finishes") {
-			finishers[erasure.DraftOf(e).Finishes] = e
-		}
-	}
-	return finishers
-}
-
-// hasField reports whether a draft or a receipt may have a field, without decoding its megabyte.
-func hasField(e *logpb.Erasure, name string) bool {
-	return bytes.Contains(e.Receipt, []byte(`"`+name+`":`))
-}
-
-// incompleteIn returns the incomplete erasures of a tenant as callers see them, by name. It includes those that the
-// cluster has evicted, of which only the list is left. all has the erasures that it remembers.
-func incompleteIn(v graph.View, t graph.Tenant, all []*logpb.Erasure) (map[string]*pb.Erasure, error) {
-	lists, err := storedLists(v)
-	if err != nil {
-		return nil, err
-	}
-	all = slices.DeleteFunc(slices.Clone(all), func(e *logpb.Erasure) bool { return graph.Tenant(e.OfTenant) != t })
-	finishers := finishersIn(all)
-	found := map[string]*pb.Erasure{}
-	for _, e := range all {
-		delete(lists, e.Name)
-		if e.Finished == 0 || !hasField(e, "undecided") || finishers[e.Name].GetFinished() != 0 {
-			continue
-		}
-		found[e.Name] = erasureOf(e, nil)
-		found[e.Name].State = incomplete
-		found[e.Name].Undecided = erasure.DraftOf(e).Undecided
-	}
-	for name, nodes := range lists {
-		at := nodes[0].CreatedAt
-		found[name] = &pb.Erasure{ErasureId: name, State: incomplete, Undecided: int64(len(listIn(nodes))), StartedAt: at, FinishedAt: at}
-	}
-	return found, nil
-}
-
-// CountIncomplete counts the incomplete erasures of all tenants, as far as this node has applied the log.
-func (a *Service) CountIncomplete() (count int, _ error) {
-	snap := a.Machine.Store().Snapshot()
-	defer snap.Close()
-	all, err := snap.Erasures()
-	if err != nil {
-		return 0, err
-	}
-	tenants, err := snap.Tenants()
-	if err != nil {
-		return 0, err
-	}
-	for _, row := range append(tenants, &logpb.Tenant{Id: uint32(graph.DefaultTenant)}) {
-		if endsTenant(row) {
-			continue
-		}
-		t := graph.Tenant(row.Id)
-		found, err := incompleteIn(snap.View(t), t, all)
-		if err != nil {
-			return 0, err
-		}
-		count += len(found)
-	}
-	return count, nil
+	return a.storeList(ctx, p, l)
 }

@@ -9,7 +9,6 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -62,7 +61,7 @@ func (c *console) erasuresPage(v *visit) error {
 		return err
 	}
 	slices.SortFunc(list.Erasures, func(a, b *pb.Erasure) int { return b.StartedAt.AsTime().Compare(a.StartedAt.AsTime()) })
-	return v.show("erasures", "Erasures", list.Erasures)
+	return v.show("erasures", "Erasures", erasureRows(list.Erasures))
 }
 
 // erase shows a dry run, and starts the erasure once the user has confirmed that dry run by typing the id. Both steps are
@@ -115,92 +114,9 @@ func (c *console) confirmErasure(v *visit) (string, error) {
 	return "erasures", err
 }
 
-// maxUndecidedRows bounds the boxes of one form. The other records of a list get the default decision.
-const maxUndecidedRows = 1000
-
-// An undecidedList is the list of an incomplete erasure, with the default decisions.
-type undecidedList struct {
-	ID      string
-	Records []*pb.ErasureRecord
-	// HasMore is true if Records is only the beginning of the list.
-	HasMore bool
-}
-
-func (c *console) undecidedPage(v *visit) error {
-	v.Section = "settings"
-	list := undecidedList{ID: v.r.PathValue("id")}
-	req := &pb.PreviewErasureRequest{Erasure: &pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: list.ID}}}
-	for more := true; more && !list.HasMore; more = req.PageToken != "" {
-		preview, err := c.erasures().Preview(v.ctx, req)
-		if err != nil {
-			return err
-		}
-		list.Records = append(list.Records, slices.DeleteFunc(preview.Records, func(r *pb.ErasureRecord) bool { return !r.Listed })...)
-		list.HasMore = len(list.Records) > maxUndecidedRows
-		req.PageToken = preview.NextPageToken
-	}
-	list.Records = list.Records[:min(len(list.Records), maxUndecidedRows)]
-	if v.Submitted("listed") { // a refused form keeps its ticks
-		for _, r := range list.Records {
-			r.Action = "keep"
-			if slices.Contains(v.r.PostForm["erase"], r.Id) {
-				r.Action = "erase"
-			}
-		}
-	}
-	return v.show("erasure_list", "Finish an erasure", list)
-}
-
-// unlessDecided leads to the erasures if the one in the path is done, as after a reload or a second click.
-func (c *console) unlessDecided(page func(*visit) error) func(*visit) error {
-	return func(v *visit) error {
-		e, err := c.erasures().Show(v.ctx, &pb.ShowErasureRequest{ErasureId: v.r.PathValue("id")})
-		if err != nil {
-			return err
-		}
-		if e.State == "done" {
-			return v.redirect(v.Base + "erasures")
-		}
-		return page(v)
-	}
-}
-
-// finishErasure erases the ticked records of a list, and keeps the others that the page showed.
-func (c *console) finishErasure(v *visit) (string, error) {
-	decision := &pb.ErasureDecision{ErasureId: v.r.PathValue("id"), Erase: v.r.PostForm["erase"]}
-	for _, id := range v.r.PostForm["listed"] {
-		if !slices.Contains(decision.Erase, id) {
-			decision.Keep = append(decision.Keep, id)
-		}
-	}
-	_, err := c.erasures().Erase(v.ctx, &pb.EraseRequest{Finish: decision})
-	return "erasures", err
-}
-
-// keptPage lists the records that an erasure has left, as its receipt names them.
-func (c *console) keptPage(v *visit) error {
-	v.Section = "settings"
-	e, err := c.readReceipt(v)
-	if err != nil {
-		return err
-	}
-	r, _, err := receipt.Open(e.Receipt)
-	if err != nil {
-		return err
-	}
-	records := slices.Concat(r.ToReview, r.NearMisses)
-	for _, id := range r.Kept {
-		records = append(records, receipt.KeptRecord{ID: id, Kind: "record", Reason: "an admin chose to keep it"})
-	}
-	if total := r.ToReviewCount + r.NearMissCount + r.KeptCount; total > int64(len(records)) {
-		v.noteCut("The receipt names only %s of the %s records.", count(len(records)), count(total))
-	}
-	return v.show("erasure_kept", "Records that an erasure kept", records)
-}
-
-// readReceipt returns the erasure of the path, if it has a receipt.
-func (c *console) readReceipt(v *visit) (*pb.Erasure, error) {
-	e, err := c.erasures().Show(v.ctx, &pb.ShowErasureRequest{ErasureId: v.r.PathValue("id")})
+// readReceipt returns an erasure, if it has a receipt.
+func (c *console) readReceipt(v *visit, id string) (*pb.Erasure, error) {
+	e, err := c.erasures().Show(v.ctx, &pb.ShowErasureRequest{ErasureId: id})
 	if err != nil {
 		return nil, err
 	}
@@ -214,7 +130,7 @@ func (c *console) readReceipt(v *visit) (*pb.Erasure, error) {
 }
 
 func (c *console) downloadReceipt(v *visit) error {
-	e, err := c.readReceipt(v)
+	e, err := c.readReceipt(v, v.r.PathValue("id"))
 	if err != nil {
 		return err
 	}

@@ -180,6 +180,8 @@ class Client(_Base, BlockingCalls):
 
         It waits until the erasure has `finished_at`. Check its `state`, and keep its `receipt`. After `wait_timeout`
         seconds it raises DeadlineExceeded, with `erasure_id` in its metadata, and the erasure goes on.
+
+        `finish` decides the list of an incomplete erasure. It must decide every record, or InvalidArgument is raised.
         """
         return self._follow(_privacy.erase({"user": user, **fields}, wait, wait_timeout))
 

@@ -1,6 +1,7 @@
 """Export and erasure, which take several calls. They do no I/O, so both clients share them."""
 
 import base64
+import logging
 import time
 from collections.abc import Generator
 from dataclasses import replace
@@ -14,6 +15,8 @@ from .types import Erasure, Export, Json
 
 # It yields a request, and is sent the reply or the messages of a stream; or it yields the seconds of a pause.
 type Steps[T] = Generator[Request | float, Any, T]
+
+_log = logging.getLogger("memory_graph")
 
 _SELECTORS = ("user", "metadata_key", "session_ids", "session_keys")
 _RESTORE_SECONDS = 300.0
@@ -34,6 +37,8 @@ def export(fields: Json, include_archives: bool, omit_archives: bool) -> Steps[E
     if result["sessions_archived"] and not omit_archives:
         remedy = "repeat it" if include_archives else "pass include_archives=True, or accept it with omit_archives=True"
         raise FailedPrecondition(f"the export is incomplete, because sessions are archived: {remedy}")
+    if shared := result["shared_session_ids"]:
+        _log.warning("the export has the words of other users, in the sessions %s", ", ".join(shared))
     return result
 
 
@@ -44,6 +49,7 @@ def _join(messages: list[Json]) -> Export:
         "edges": [edge for message in messages for edge in message.get("edges", ())],
         "sessions_archived": int(last.get("sessions_archived", 0)),
         "sessions_unmatched": int(last.get("sessions_unmatched", 0)),
+        "shared_session_ids": [shared for message in messages for shared in message.get("shared_session_ids", ())],
     }
 
 

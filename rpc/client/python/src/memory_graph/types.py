@@ -385,6 +385,7 @@ class Export(TypedDict):
     edges: list[Json]
     sessions_archived: int
     sessions_unmatched: int
+    shared_session_ids: list[str]
 
 
 class Erasure(TypedDict):
@@ -402,3 +403,8 @@ class Erasure(TypedDict):
     sessions_unmatched: int
     records_to_review: int
     near_misses: int
+    undecided: int
+    awaits: str
+    finishes: str
+    kept: int
+    search_skipped: bool
