@@ -28,6 +28,8 @@ func (f confirmedFinder) addConfirmed() {
 		for _, id := range ids {
 			switch n := f.node(id); {
 			case n.Node == nil || f.isLater(n.Record.Created) && sessionID == "":
+			case n.SessionId != "" && n.Type == stored.ScoreType:
+				f.addMember(Finding{ID: id, Type: n.Type, SessionID: n.SessionId, Action: Erase, Reason: confirmedReason})
 			case n.SessionId != "":
 				f.addCopy(recorded.MemberOf(n))
 			default:
@@ -41,15 +43,16 @@ func (f confirmedFinder) addConfirmed() {
 // addConfirmedArchive decides about a session that was archived after some of its members were listed. An archive cannot
 // lose single members, so one that has other work is listed in turn.
 func (f confirmedFinder) addConfirmedArchive(s *session, ids []string) {
-	hasConfirmed, hasOthers := false, false
+	var hasConfirmed, losesWork, hasOthers bool
 	complete := f.eachMember(s, func(n stored.Node) {
 		isConfirmed := slices.Contains(ids, n.Id)
 		hasConfirmed = hasConfirmed || isConfirmed
+		losesWork = losesWork || isConfirmed && isWork(n.Node)
 		hasOthers = hasOthers || !isConfirmed && isWork(n.Node)
 	})
 	switch {
 	case complete && !hasConfirmed:
-	case complete && !hasOthers:
+	case complete && losesWork && !hasOthers:
 		f.addDerivedSession(s, confirmedReason, "")
 	default:
 		f.reviewShared(s, "was archived with a listed record, which cannot be erased alone")

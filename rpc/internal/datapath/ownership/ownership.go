@@ -40,7 +40,7 @@ type Subject struct {
 	Until graph.Revision
 	// IncludeShared takes every store item that the subject's runs wrote.
 	IncludeShared bool
-	// Confirmed has the listed calls and spans that an operator has decided to erase, by session, and under "" such records
+	// Confirmed has the listed calls, spans and scores that an operator has decided to erase, by session, and under "" such records
 	// outside sessions. Kept has the ids of those that the operator keeps. They get no finding.
 	Confirmed map[string][]string
 	Kept      map[string]bool
@@ -197,6 +197,8 @@ type finder struct {
 	itemsOfTrace map[string]map[string]bool
 	// copies has the members of other sessions that tasks made, by session.
 	copies map[string]map[string]bool
+	// reducedTraces has the traces and turns that lose a call.
+	reducedTraces map[string]bool
 	// threads has the sessions by the digest of their key. It is nil until a scan needs one.
 	threads map[string][]string
 	// nodeMarks and turnMarks are the less important LateMarks.
@@ -216,7 +218,7 @@ func newFinder(st *txn.Snapshot, s Subject) *finder {
 	f := &finder{
 		Subject: s, Findings: Findings{ByID: map[string]*Finding{}}, st: st, sessions: map[string]*session{}, own: map[string]bool{},
 		traces: map[string][]recorded.Member{}, itemsOfTrace: map[string]map[string]bool{}, copies: map[string]map[string]bool{},
-		followed: map[string]bool{}, archivedTasks: map[string][]recorded.Member{},
+		reducedTraces: map[string]bool{}, followed: map[string]bool{}, archivedTasks: map[string][]recorded.Member{},
 	}
 	f.Marks = map[string]bool{}
 	maps.Copy(f.Marks, s.Marks)
@@ -253,6 +255,7 @@ func Find(st *txn.Snapshot, s Subject) (_ *Findings, err error) {
 		f.searchTasks()
 		f.addCopies()
 	}
+	scoreFinder{f}.decideRemaining()
 	f.reviewReplacedCalls()
 	f.reviewClosedSessions()
 	f.reviewBeforeGaps()

@@ -321,6 +321,7 @@ func (q *quoteFinder) listMembers(s *session, quotes map[string]bool) {
 	for _, found := range work {
 		q.add(found)
 	}
+	scoreFinder{q.finder}.listConversationScores(s)
 }
 
 // quotingWork returns the calls and spans of a session that have some quotes. If a trace has such a call, and no call with

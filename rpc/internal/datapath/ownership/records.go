@@ -79,7 +79,7 @@ func (f *finder) decide(n stored.Node) {
 		}
 	default:
 		found.Reason = "derives from a session, trace or call of the subject"
-		found.Mixed = slices.ContainsFunc(o.SessionIds, f.isOthers) && !f.findingOfSpan(n.Node, o).Exported()
+		found.Mixed = slices.ContainsFunc(o.SessionIds, f.hasOtherUser) && !f.findingOfSpan(n.Node, o).Exported()
 		if i := slices.IndexFunc(o.SessionIds, f.erases); i >= 0 {
 			found.SourceID = o.SessionIds[i]
 		}
@@ -88,6 +88,11 @@ func (f *finder) decide(n stored.Node) {
 	if n.Type == stored.ItemType {
 		f.LateMarks = append(f.LateMarks, recorded.NodeMark(n.Id))
 	}
+}
+
+// hasOtherUser reports whether a session has the words of another user, alone or beside the subject's.
+func (f *finder) hasOtherUser(sessionID string) bool {
+	return f.isOthers(sessionID) || f.session(sessionID).hasSeveralUsers
 }
 
 // memoryMarks returns the marks by which a file is recognized to have an erased memory, although it names no user. A

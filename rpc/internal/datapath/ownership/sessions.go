@@ -29,6 +29,8 @@ type session struct {
 	// that addCopies has not seen yet.
 	result       Finding
 	hasNewCopies bool
+	// hasSeveralUsers is true if it names the subject and another user.
+	hasSeveralUsers bool
 	// hasTombstone is true if the tombstone of an erased result names one of its calls.
 	hasTombstone bool
 }
@@ -90,6 +92,7 @@ func (f *finder) addOwnSession(s *session) {
 	case len(s.users) == 0:
 		reason = "names no user, in a conversation of the subject"
 	}
+	s.hasSeveralUsers = several && f.IsIn != nil
 	f.addSession(s, reason, "")
 }
 
@@ -191,6 +194,7 @@ func (f *finder) mark(n *pb.Node, marks [][]byte) {
 	if n.Type == stored.ResponseType {
 		f.Marks[string(recorded.CallMark(n.Id))] = true // a result may name a call by its response
 		f.nodeMarks = append(f.nodeMarks, recorded.NodeMark(n.Id))
+		f.reducedTraces[stored.TraceOrTurnID(n)] = true
 	}
 	if stored.TraceID(n) != "" {
 		f.FirstTraced = earlier(f.FirstTraced, n.CreatedAt.AsTime())

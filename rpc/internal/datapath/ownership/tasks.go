@@ -185,7 +185,7 @@ func (f *finder) addCopies() {
 		if s.result.ID != "" {
 			found.Reason = "an experiment made it from a dataset item of the subject"
 		}
-		if f.hasOnlyCopies(s) && !f.Kept[id] {
+		if f.hasOnlyCopies(s) && !f.keepsPartOf(s) {
 			f.addDerivedSession(s, found.Reason, found.SourceID)
 			f.ByID[id].Mixed = found.Mixed
 			continue
@@ -194,7 +194,8 @@ func (f *finder) addCopies() {
 			f.addMember(found)
 			continue
 		}
-		f.addAttached(s)
+		scoreFinder{f}.addAsides(s)
+		scoreFinder{f}.addAttached(s)
 		nodes, err := record.Exclusive(f.st, id, f.copies[id])
 		f.ok(err)
 		for _, n := range nodes {
@@ -207,32 +208,34 @@ func (f *finder) addCopies() {
 	}
 }
 
+// keepsPartOf reports whether the operator keeps a session, or one of its scores.
+func (f *finder) keepsPartOf(s *session) bool {
+	for n := range f.members(s, stored.ScoreType) {
+		if f.Kept[n.Id] {
+			return true
+		}
+	}
+	return f.Kept[s.id]
+}
+
+// hasOnlyCopies reports whether a session would have no call or span left, apart from asides about the erased ones.
 func (f *finder) hasOnlyCopies(s *session) bool {
 	copies := f.copies[s.id]
+	losesCall, keepsAside := false, false
 	for n := range f.members(s, stored.ResponseType, stored.SpanType) {
-		if isWork(n.Node) && !copies[n.Id] {
+		isAside := stored.Call(n.Node).GetAside()
+		switch {
+		case !isWork(n.Node):
+		case copies[n.Id]:
+			losesCall = losesCall || !isAside
+		case isAside:
+			keepsAside = true
+		default:
 			return false
 		}
 	}
+	if keepsAside && !losesCall { // the session is that of the day's asides, which are about others
+		return false
+	}
 	return !slices.ContainsFunc(f.archivedTasks[s.id], func(m recorded.Member) bool { return !copies[m.ID] })
-}
-
-// addAttached adds the scores and files of the copies in a session: those of a response or a span, and those of a trace
-// of which nothing stays.
-func (f *finder) addAttached(s *session) {
-	copies := f.copies[s.id]
-	stays := map[[2]string]bool{}
-	for n := range f.members(s, stored.ResponseType, stored.SpanType) {
-		m := recorded.MemberOf(n)
-		for _, target := range [][2]string{{m.TraceID, m.SpanID}, {m.TraceID, ""}} {
-			stays[target] = stays[target] || !copies[m.ID] || m.TraceID == ""
-		}
-	}
-	for n := range f.members(s, stored.ScoreType, stored.MediaType) {
-		score := n.Recording.GetScore()
-		kept, known := stays[[2]string{cmp.Or(score.GetTraceId(), recorded.MemberOf(n).TraceID), score.GetSpanId()}]
-		if copies[score.GetResponseId()] || known && !kept {
-			copies[n.Id] = true
-		}
-	}
 }

@@ -19,6 +19,9 @@ import (
 // sharedAsidesPrefix and a date are the key of the session for the asides that have no other session.
 const sharedAsidesPrefix = "memory-graph-asides-"
 
+// asideKeyLevel is the feature level from which an aside is linked to the response that it is about, and is erased with it.
+const asideKeyLevel = 9
+
 // locateAside is [planner.locate] for a call that the server makes about a session. A closed session gets no successor.
 func locateAside(d *txn.Draft, c *request.Prepared) (*txn.Session, *dedup.Report, error) {
 	session := d.Session(c.SessionID)
@@ -35,7 +38,11 @@ func planClientAside(d *txn.Draft, c *request.Prepared, result *Result) error {
 		result.describe(report.Known, report)
 		return nil
 	}
-	session, err := sessionOfAside(d, c.About)
+	about, err := targetOfAside(d, c.About)
+	if err != nil {
+		return err
+	}
+	session, err := sessionOfAside(d, about)
 	if err != nil {
 		return err
 	}
@@ -51,6 +58,9 @@ func planClientAside(d *txn.Draft, c *request.Prepared, result *Result) error {
 	response := w.putAside(c)
 	if d.Err != nil {
 		return d.Err
+	}
+	if about.GetResponse() != nil && d.Snap.System().FeatureLevel >= asideKeyLevel {
+		stored.AddKey(response, recorded.AsideKey(about.Id))
 	}
 	w.storeOtherModels(response, c)
 	keepUpdatedAt(d.Steps[first:])
@@ -77,18 +87,23 @@ func (w *callWriter) putAside(c *request.Prepared) *pb.Node {
 	return response
 }
 
-// sessionOfAside returns the session of the record with an id if that session is writable, and otherwise the day's
-// shared session.
-func sessionOfAside(d *txn.Draft, about string) (*txn.Session, error) {
-	if about != "" {
-		n, err := recorded.FindNode(d.Snap.Graph, about)
-		if errors.Is(err, graph.NotFound) { // a trace without a call
-			n, err = stored.First(recorded.Trace{View: d.Snap.Graph, ID: about}.Spans(""))
-		}
-		if !d.OK(err) {
-			return nil, d.Err
-		}
-		if s := d.Session(cmp.Or(n.GetSessionId(), n.GetSession().GetId())); s != nil && s.Guarded {
+// targetOfAside returns the record with an id, or nil.
+func targetOfAside(d *txn.Draft, id string) (*pb.Node, error) {
+	if id == "" {
+		return nil, nil
+	}
+	n, err := recorded.FindNode(d.Snap.Graph, id)
+	if errors.Is(err, graph.NotFound) { // a trace without a call
+		n, err = stored.First(recorded.Trace{View: d.Snap.Graph, ID: id}.Spans(""))
+	}
+	d.OK(err)
+	return n, d.Err
+}
+
+// sessionOfAside returns the session of a record if that session is writable, and otherwise the day's shared session.
+func sessionOfAside(d *txn.Draft, about *pb.Node) (*txn.Session, error) {
+	if about != nil {
+		if s := d.Session(cmp.Or(about.SessionId, about.GetSession().GetId())); s != nil && s.Guarded {
 			return s, nil
 		}
 	}

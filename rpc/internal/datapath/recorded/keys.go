@@ -16,6 +16,9 @@ import (
 // CallKey finds a response by the provider's id of its call.
 func CallKey(id string, choice int) []byte { return stored.PlainKey("call", id, strconv.Itoa(choice)) }
 
+// AsideKey returns the lookup key of the asides that were made about a response. They have it from feature level 9 on.
+func AsideKey(responseID string) []byte { return stored.PlainKey("asides about", responseID) }
+
 // TraceKey finds the responses of a trace.
 func TraceKey(id string) []byte { return stored.PlainKey("trace", id) }
 
