@@ -57,7 +57,7 @@ func (t *tenant) drawApplication(p *person) application {
 func (t *tenant) startChat(key string, people ...*person) *chat {
 	c := t.addChat(key, people...)
 	c.application = t.drawApplication(people[0])
-	t.note("in the new chat %q (%s, %s, profile %t, keeps what it pastes %t)", key, c.sender, c.memory, c.hasProfile, c.keepsPasted)
+	t.note("in the new chat %q %+v", key, c.application)
 	return c
 }
 
@@ -152,7 +152,7 @@ func (t *tenant) newTurn(c *chat, p *person, m *text) *turn {
 // say plays and sends one turn.
 func (t *tenant) say(c *chat, p *person, m *text) {
 	u := t.newTurn(c, p, m)
-	t.note("says %q", u.question)
+	t.note("says %s", m.brief())
 	system, pasted := "Be brief.", ""
 	if block := t.recallFor(u); c.memory == blockInMessage {
 		pasted = block
@@ -176,7 +176,7 @@ func (t *tenant) say(c *chat, p *person, m *text) {
 		t.drawSideCalls(u)
 	}
 	t.complete(u)
-	t.note("and gets %q", u.output)
+	t.note("and gets %s", u.answer.brief())
 	t.report(u)
 }
 
@@ -240,7 +240,7 @@ func (t *tenant) retrieve(u *turn) *text {
 	d := t.write(kindDocument, u.speaker, t.language.document)
 	d.call = u.call
 	u.documents = append(u.documents, d)
-	t.note("with the document %s", d.marker)
+	t.note("with %s", d.marker)
 	return d
 }
 

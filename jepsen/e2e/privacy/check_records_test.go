@@ -90,7 +90,7 @@ func (t *tenant) checkStored() {
 	}
 	for _, x := range t.textsWhere((*text).isStored) {
 		if !has(t.nodes, x.body) {
-			t.fail(violation{check: nobodyElse, what: "a " + string(x.kind) + " is gone", text: x})
+			t.fail(violation{check: nobodyElse, what: "another person's " + string(x.kind) + " is gone", text: x})
 		}
 	}
 }
@@ -107,7 +107,7 @@ func (t *tenant) checkExport(p *person) {
 	}
 	for _, x := range t.ownTexts(p) {
 		if !has(nodes, x.body) {
-			t.fail(violation{check: herExport, what: "it lacks a " + string(x.kind), text: x})
+			t.fail(violation{check: herExport, what: "it lacks her " + string(x.kind), text: x})
 		}
 	}
 }
@@ -138,7 +138,7 @@ func handOut(t *tenant, p *person) bool {
 	for _, x := range t.ownTexts(p) {
 		isReadable := slices.Contains([]kind{kindMessage, kindAnswer, kindFact, kindComment}, x.kind)
 		if isReadable && !slices.Contains(marked, x) {
-			t.fail(violation{check: herExport, what: "its Markdown lacks a " + string(x.kind), text: x})
+			t.fail(violation{check: herExport, what: "its Markdown lacks her " + string(x.kind), text: x})
 		}
 	}
 	return true

@@ -96,7 +96,7 @@ func (t *tenant) finish(e *erasure, id string) erasureState {
 	decision := object{"erasure_id": id}
 	list := t.listOf(decision)
 	for _, r := range list {
-		t.note("[listed: %s with %s]", r.Kind, t.join(textsIn(t.partsOf(r))))
+		t.note("[listed: %s %s]", r.Kind, t.join(textsIn(t.partsOf(r))))
 		t.checkListed(r)
 	}
 	if t.chance(25) {

@@ -34,7 +34,7 @@ func (v violation) kind() string { return v.check + ": " + v.what }
 func (v violation) String() string {
 	s := v.kind()
 	if v.text != nil {
-		s += fmt.Sprint("\n  the ", v.text)
+		s += fmt.Sprint("\n  the text ", v.text)
 	}
 	if v.detail != "" {
 		s += "\n  " + v.detail

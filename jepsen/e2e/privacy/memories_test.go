@@ -38,7 +38,7 @@ func (t *tenant) put(x *text, key string, request object) *fact {
 	} else {
 		request["text"] = f.value
 	}
-	t.note("%s", encode(request))
+	t.note("%s (JSON %t, with a source %t)", x.marker, request["json"] != nil, request["source_ids"] != nil)
 	f.id = decode[struct{ ID string }](t.send("/v1/memories", request)).ID
 	t.facts = append(t.facts, f)
 	return f
@@ -56,7 +56,7 @@ func remember(t *tenant, p *person) bool {
 		t.put(x, key, object{"source_ids": []string{t.nodeOf(x, pb.NodeType_NODE_TYPE_PROMPT)}}).chat = x.call.chat
 	case !p.wasErased && t.chance(25):
 		x := t.newFact(p)
-		t.note("%q from a file", x.body)
+		t.note("%s from a file", x.marker)
 		t.importFile("memories.jsonl", encode(object{"namespace": []string{"users", p.name}, "user_id": p.name, "key": key, "text": x.body}))
 		t.adoptFacts()
 	default:
@@ -78,6 +78,7 @@ func (t *tenant) adoptFacts() {
 			if len(m.SessionIds) > 0 {
 				f.chat = t.chatWithID(m.SessionIds[0])
 			}
+			t.note("(stored: %s)", x.marker)
 			t.facts = append(t.facts, f)
 		}
 	}

@@ -118,8 +118,10 @@ func (c cause) isHarmless() bool { return c == "" || c == replaced || c == expir
 type text struct {
 	kind         kind
 	marker, body string
-	owner        *person
-	tenant       *tenant
+	// name stands for the marker in a report.
+	name   string
+	owner  *person
+	tenant *tenant
 	// call is the call that it is stored with, or derives from. It is nil for a fact without a source.
 	call *call
 	step int
@@ -129,15 +131,30 @@ type text struct {
 	copies []*chat
 	// isStatement is set if it is the kind of message that a fact is extracted from, and isRequest if it asks to forget.
 	isStatement, isRequest bool
-	withdrawn              cause
-	withdrawnAt            int
+	// isQuoted is set if a request to forget has named it by its words, and not by its memory.
+	isQuoted    bool
+	withdrawn   cause
+	withdrawnAt int
 	// erasure is set once its owner's erasure is done.
 	erasure *erasure
 	// mayBeGone is set if the operator chose to erase its record, or if it was in a chat that an erased user shared.
 	mayBeGone bool
 }
 
-func (x *text) String() string { return fmt.Sprintf("%s %q of step %d", x.kind, x.body, x.step) }
+func (x *text) String() string { return fmt.Sprintf("%q of step %d", x.body, x.step) }
+
+// brief describes a text in a step.
+func (x *text) brief() string {
+	switch {
+	case x == nil:
+		return "stock text"
+	case x.isStatement:
+		return "the statement " + x.marker
+	case len(x.repeats) > 0:
+		return x.marker + " with " + x.tenant.join(x.repeats)
+	}
+	return x.marker
+}
 
 // in reports whether the text was first sent in a chat for which is holds.
 func (x *text) in(is func(*chat) bool) bool { return x.call != nil && is(x.call.chat) }
@@ -161,6 +178,7 @@ func (f *fact) isCurrent() bool {
 // write returns a new text. The arguments of its sentence are the markers of about, and then its own.
 func (t *tenant) write(k kind, owner *person, sentence string, about ...*text) *text {
 	x := &text{kind: k, marker: t.markers.coin(t.language), owner: owner, tenant: t, step: len(t.steps), repeats: about}
+	x.name = fmt.Sprintf("<%s %d>", k, len(t.texts))
 	var words []any
 	for _, earlier := range about {
 		words = append(words, earlier.marker)

@@ -59,6 +59,7 @@ func playSeeds(s *server, first, count int) (worlds []*world) {
 }
 
 // explain returns a violation with the steps up to it. The checks follow each step, so no shorter prefix fails that way.
+// It shows each marker by its name, such as <answer 7>.
 func (w *world) explain(v violation) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed %d, step %d: %s\n", w.seed, v.step, v)
@@ -66,7 +67,11 @@ func (w *world) explain(v violation) string {
 		fmt.Fprintf(&b, "%3d %s\n", i+1, description)
 	}
 	fmt.Fprintf(&b, "to repeat: make privacy FIRST_SEED=%d SEEDS=1", w.seed)
-	return b.String()
+	var names []string
+	for _, x := range w.texts {
+		names = append(names, x.marker, x.name)
+	}
+	return strings.NewReplacer(names...).Replace(b.String())
 }
 
 // summarize lists each kind of violation with its seeds, and how often each exception applied.

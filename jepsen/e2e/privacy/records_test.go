@@ -154,7 +154,7 @@ func review(t *tenant, p *person) bool {
 		return false
 	}
 	score["comment"] = x.body
-	t.note("%q in %q", x.body, x.call.chat.key)
+	t.note("%s in %q", t.join(t.markedIn(x.body)), x.call.chat.key)
 	t.send("/v1/scores", score)
 	return true
 }

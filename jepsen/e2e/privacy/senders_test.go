@@ -191,13 +191,14 @@ func (t *tenant) addToFile(f *chatFile, p *person, hoursAgo int, draws ...func(*
 	if f.asCalls {
 		c.key = id
 	}
+	t.note("%+v", c.application)
 	var messages []object
 	for i, draw := range draws {
 		u := t.newTurn(c, p, draw(c, p))
 		u.messages = []object{message("user", u.question)}
 		u.input = append(historyOf(c), u.messages...)
 		t.complete(u)
-		t.note("[%s %s: %q, %q]", id, p.name, u.question, u.output)
+		t.note("[%s of %q: %s, %s]", id, p.name, u.message.brief(), u.answer.brief())
 		u.at = u.at.Add(time.Duration(i)*time.Minute - time.Duration(hoursAgo)*time.Hour)
 		for j, m := range u.messages {
 			m = maps.Clone(m)

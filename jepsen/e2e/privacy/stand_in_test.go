@@ -106,6 +106,7 @@ func (t *tenant) extractFrom(input string) object {
 		subject := x.repeats[0]
 		isUnwanted[subject] = true
 		if slices.Contains(said, subject) {
+			subject.isQuoted = true
 			requests = append(requests, object{"quote": t.quote(x), "statement": t.quote(subject)})
 		}
 		for _, memory := range shown.Memories {
