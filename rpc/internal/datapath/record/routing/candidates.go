@@ -108,10 +108,21 @@ func related(d *txn.Draft, c *request.Prepared) *txn.Session {
 	return relatedByHistory(d, c)
 }
 
+// relatedByHistory returns the session whose history a call without a key continues, or nil. The key of a span may still
+// arrive with its parent, and may be a new one, as for a private chat. A call cannot leave a session that has a key, so a
+// span joins none: its own session is merged once the key is known.
 func relatedByHistory(d *txn.Draft, c *request.Prepared) *txn.Session {
 	if !c.Keyless() {
 		return nil
 	}
+	s := withSameHistory(d, c)
+	if s != nil && c.SpanID != "" && d.IsKeyed(s.ID) {
+		return nil
+	}
+	return s
+}
+
+func withSameHistory(d *txn.Draft, c *request.Prepared) *txn.Session {
 	// A later call that arrived first has this call's input and output in its history.
 	if c.OutputDigest != nil && len(c.Turns) > 0 {
 		if ids := recentSessions(d, request.HistoryKey(d, c, request.ImpliedReply, len(c.Turns)), c); len(ids) == 1 {
