@@ -103,7 +103,25 @@ func (l *linker) linksOf(m newMessage) (links []*pb.RecalledPassage) {
 		seen[link.NodeId] = true
 		return repeated || l.draft.Node(link.NodeId) == nil
 	})
-	return links[:min(len(links), recorded.MaxMemoryIDs)]
+	links = links[:min(len(links), recorded.MaxMemoryIDs)]
+	if l.draft.HasLevel(txn.Level9) {
+		for _, link := range links {
+			l.describeMemory(link, *text)
+		}
+	}
+	return links
+}
+
+// describeMemory adds to a link what a reader cannot learn once its memory is replaced or has expired.
+func (l *linker) describeMemory(link *pb.RecalledPassage, text string) {
+	memory := stored.Memory(l.draft.Node(link.NodeId))
+	if memory.GetExpiresAt() != nil {
+		link.ExpiresAt = memory.ExpiresAt.AsTime().UnixNano()
+	}
+	value := graph.MemoryValue(memory)
+	if !link.InBlock && value != "" && len(value) <= 8*maxPassageBytes {
+		link.Whole = fold(text[link.Start:link.End]).text == fold(value).text
+	}
 }
 
 // find returns the items of the recall blocks in a text, and then the other items that the conversation has read.

@@ -296,6 +296,10 @@ func (w *callWriter) putResponse(n *pb.Node, c *request.Prepared, withOutput boo
 		recorded.MarkAsApplications(n)
 	}
 	n.Recording.Call.Labels = recorded.LabelsOf(n.Recording.Call.Labels).Or(recorded.Labels{}).Stored() // masked tags may be equal
+	gainsAnswer := withOutput || before.GetRecording().GetInferred()
+	if gainsAnswer && !c.Aside && len(n.Recording.Keys) > 0 { // readers take the first key for the identity of the call
+		w.addAnswerKey(n)
+	}
 	if l != nil || !proto.Equal(n.GetResponse(), before.GetResponse()) || !proto.Equal(n.Recording, before.GetRecording()) {
 		w.draft.Put(n, l.Encode())
 	}

@@ -60,6 +60,8 @@ func (w *callWriter) storeTurn(c *request.Prepared, i int, t *matching.Cursor, a
 	if !w.plugins.Node(n, l, field) {
 		return ""
 	}
+	w.addOriginalCopyKey(n)
+	w.addAnswerKey(n)
 	w.draft.Put(n, l.Encode())
 	w.tools.StoreToolCalls(n, in.Message, field)
 	w.tools.StoreHosted(n, in.Message, field)

@@ -295,7 +295,7 @@ func (b *batch) add(p passage, skipped string, last bool) {
 
 // readMessage is readWords, except that a forgotten prompt has no words.
 func (r *run) readMessage(t *txn.Txn, st *txn.Snapshot, s *session, prompt stored.Node) (p passage, skipped string, err error) {
-	if forgotten, err := memory.IsForgotten(st, prompt.Node); err != nil || forgotten {
+	if excluded, err := memory.IsExcludedFromExtraction(st, prompt.Node); err != nil || excluded {
 		return p, "", err
 	}
 	return r.readWords(t, st, s, prompt)
@@ -315,7 +315,7 @@ func (r *run) readWords(t *txn.Txn, st *txn.Snapshot, s *session, prompt stored.
 		return p, "", r.prompts.Err
 	}
 	p.writtenAfter = r.prompts.WrittenAfter(prompt.Id)
-	text, err := ownWords(st.Graph, prompt)
+	text, err := ownWords(st, prompt)
 	if err := cmp.Or(err, r.prompts.Err); err != nil {
 		return p, "", err
 	}

@@ -78,7 +78,7 @@ func TestARequestReachesTheStatementsOfEarlierValues(t *testing.T) {
 }
 
 func TestTheEndOfAFactKeepsAnUnrelatedPreviousAnswer(t *testing.T) {
-	const asked, unrelated, related = "Who found penicillin? I have a cat", "Fleming, in London.", "Are you allergic to it?"
+	const asked, unrelated, related = "Who found the first antibiotic? I have a cat", "Fleming, in London.", "Are you allergic to it?"
 	for _, end := range []string{"forgotten", "deleted", "superseded"} {
 		for _, previous := range []string{unrelated, related} {
 			t.Run(end+" "+previous, func(t *testing.T) {

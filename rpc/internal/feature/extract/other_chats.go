@@ -59,7 +59,7 @@ func (a *attempt) addLaterRequests(st *txn.Snapshot) error {
 		if !withheld.Allows(prompt.Id) {
 			continue
 		}
-		text, err := ownWords(st.Graph, prompt)
+		text, err := ownWords(st, prompt)
 		if err != nil {
 			return err
 		}

@@ -54,7 +54,7 @@ func (p previousAnswers) add(to passage) (passage, error) {
 	if err != nil || !isOwnAnswer || !p.withheld.Allows(answer.Id) {
 		return to, err
 	}
-	if forgotten, err := memory.IsForgotten(p.st, answer); err != nil || forgotten {
+	if excluded, err := memory.IsExcludedFromExtraction(p.st, answer); err != nil || excluded {
 		return to, err
 	}
 	text, err := stored.In(p.st.Graph).Text(answer, stored.ContentField)

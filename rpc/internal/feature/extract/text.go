@@ -9,8 +9,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
@@ -46,8 +46,8 @@ var wholeMessages = []*regexp.Regexp{
 }
 
 // ownWords returns what the user wrote in a prompt, without recalled text and tool results.
-func ownWords(v graph.View, prompt stored.Node) (string, error) {
-	whole, err := stored.In(v).Text(prompt.Node, "content")
+func ownWords(st *txn.Snapshot, prompt stored.Node) (string, error) {
+	whole, err := stored.In(st.Graph).Text(prompt.Node, "content")
 	if err != nil || strings.HasPrefix(whole, inputPrefix) {
 		return "", err
 	}
@@ -67,7 +67,7 @@ func ownWords(v graph.View, prompt stored.Node) (string, error) {
 	}
 	n := proto.CloneOf(prompt.Node)
 	n.GetPrompt().Content = strings.ToValidUTF8(string(text), "")
-	return memory.OwnText(v, n, prompt.Record.Position)
+	return memory.OwnText(st, n)
 }
 
 // cutAt returns the offset at which to cut a text to at most limit bytes. It cuts after a line, a sentence or a word,

@@ -63,6 +63,6 @@ func (x *Extractor) unextractedIn(st *txn.Snapshot, tenant string, at graph.Posi
 		if resent, err := r.isResent(st, s, prompt); err != nil || resent {
 			return "", err
 		}
-		return ownWords(st.Graph, prompt)
+		return ownWords(st, prompt)
 	}, nil
 }

@@ -28,7 +28,7 @@ const (
 	maxSourceDigests = 256
 )
 
-func idKey(id string) []byte { return stored.PlainKey("forgotten node", id) }
+func idKey(id string) []byte { return stored.ForgottenKey(id) }
 
 // textKey is the same for a turn and its resent copy, which may have other recalled text and white space.
 func textKey(turn *pb.Node) []byte {
@@ -42,9 +42,19 @@ type analyzedTurn struct {
 	isPrompt                bool
 	// key is nil if the turn has no text.
 	key   []byte
+	text  string
 	terms func() search.Terms
+	// ownTerms are the terms without those of the recalled texts that an application pasted in its own format.
+	ownTerms func() search.Terms
 	// writtenAt is the time of a prompt, and 0 for a resent one or a response.
 	writtenAt int64
+}
+
+// repeats applies a test for the words of a memory. A prompt that passes only by other recalled texts does not count. One
+// that has the memory itself pasted in does, because a read cannot remove that text once the memory is gone.
+func (t analyzedTurn) repeats(m *pb.Memory, test func(search.Terms) bool) bool {
+	value := strings.TrimSpace(graph.MemoryValue(m))
+	return test(t.terms()) && (strings.Contains(t.text, value) || test(t.ownTerms()))
 }
 
 // A turnCache lets the memories of a batch share the turns that they read.
@@ -60,6 +70,8 @@ type turnCache struct {
 	// laterAnswers has the ids of the answers that withdrawals have marked. earlierValues counts their superseded memories.
 	laterAnswers  map[string]bool
 	earlierValues int
+	// reachedFrom caches the method of that name.
+	reachedFrom map[string][]string
 }
 
 // spend counts bytes that were read, and reports whether the total is within a limit.
@@ -83,14 +95,22 @@ func (c *turnCache) mark(id string) bool {
 	return true
 }
 
-func analyzeTurn(s stored.Node) analyzedTurn {
+func (p *planner) analyzeTurn(s stored.Node) analyzedTurn {
 	n := s.Node
 	text := clip(textOf(n), maxTurnChars)
 	turn := analyzedTurn{
 		id: n.GetId(), promptID: n.GetResponse().GetPromptId(), sessionID: n.GetSessionId(),
-		position: s.Record.Position, isPrompt: n.GetPrompt() != nil,
+		position: s.Record.Position, isPrompt: n.GetPrompt() != nil, text: text,
 	}
 	turn.terms = sync.OnceValue(func() search.Terms { return search.TermsOf(text) })
+	turn.ownTerms = turn.terms
+	if turn.isPrompt {
+		turn.ownTerms = sync.OnceValue(func() search.Terms {
+			own, err := OwnText(p.Snap, n)
+			p.OK(err)
+			return search.TermsOf(clip(own, maxTurnChars))
+		})
+	}
 	if text != "" && stored.Memory(n) == nil {
 		turn.key = textKey(n)
 	}
@@ -105,7 +125,7 @@ func (p *planner) turn(id string) analyzedTurn {
 	if _, known := p.turns.byID[id]; !known {
 		s, err := stored.Decode(p.Snap.Graph.NodeByID(id))
 		p.OK(err)
-		p.turns.byID[id] = analyzeTurn(s)
+		p.turns.byID[id] = p.analyzeTurn(s)
 	}
 	return p.turns.byID[id]
 }
@@ -121,7 +141,7 @@ func (p *planner) turnsOf(session stored.Node) []analyzedTurn {
 				break
 			}
 			if isTurn(n.Node) {
-				turns = append(turns, analyzeTurn(n))
+				turns = append(turns, p.analyzeTurn(n))
 			}
 		}
 	}
@@ -186,11 +206,18 @@ func firstDistinct(keys [][]byte, limit int) (distinct [][]byte) {
 	return distinct
 }
 
-// forget plans the deletion of a memory, which may be absent, and its tombstone if any turn stated it.
+// forget plans the deletion of a memory, which may be absent, and its tombstone if any turn stated it or any call read it.
 func (p *planner) forget(s stored.Node, path string) {
 	p.delete(s, path)
 	p.noteRemoved(stored.Memory(s.Node))
-	p.addTombstone(s.Node, p.statementKeys(s.Node))
+	if stored.Memory(s.Node) == nil || p.Err != nil {
+		return
+	}
+	keys := slices.Concat(p.statementKeys(s.Node), p.mentionsOfMemory(s.Node))
+	if len(p.appendReaders(nil, s.Id)) > 0 { // their answers must not take the deletion for an expiry
+		keys = append(keys, withdrawnKey(s.Id))
+	}
+	p.addTombstone(s.Node, keys)
 }
 
 // statementKeys returns the keys of the turns that stated or repeat a memory, which may be nil.
@@ -258,6 +285,34 @@ func (p *planner) appendReaders(ids []string, recalledID string) []string {
 	return ids
 }
 
+// A searchedChat is a session in which turns may repeat a memory.
+type searchedChat struct {
+	stored.Node
+	// marksTexts is false if an erasure of the session's user would not find the digests in the memory's tombstone.
+	marksTexts bool
+}
+
+// keyOf returns the key that marks a turn of the chat.
+func (c searchedChat) keyOf(turn analyzedTurn) []byte {
+	if c.marksTexts {
+		return turn.key
+	}
+	return idKey(turn.id)
+}
+
+// chatToSearch reads a session for a memory with some users. ok is false if the session is gone, or is another user's
+// and no origin of the memory.
+func (p *planner) chatToSearch(id string, m *pb.Memory, users subject.Users) (_ searchedChat, ok bool) {
+	session, err := stored.Decode(p.Snap.Graph.NodeByID(id))
+	if !p.OK(err) || session.Node == nil {
+		return searchedChat{}, false
+	}
+	sessionUsers, err := usersOf(p.Snap, session.Node)
+	isOrigin := slices.Contains(m.SessionIds, id)
+	bothHaveUsers := len(users) > 0 && len(sessionUsers) > 0
+	return searchedChat{session, isOrigin || bothHaveUsers}, p.OK(err) && (isOrigin || !users.Differ(sessionUsers))
+}
+
 // repeatsOf returns the keys of the turns, in the given sessions, that have most of a memory's words. In a
 // session that is itself a source of the memory, one word is enough. If such a session is archived, the result has the
 // key of the session's id.
@@ -267,33 +322,22 @@ func (p *planner) repeatsOf(n *pb.Node, sessions []string) (keys [][]byte) {
 	users, err := usersOf(p.Snap, n)
 	p.OK(err)
 	for _, id := range sessions {
-		session, err := stored.Decode(p.Snap.Graph.NodeByID(id))
-		if !p.OK(err) || session.Node == nil {
-			continue
-		}
-		sessionUsers, err := usersOf(p.Snap, session.Node)
-		p.OK(err)
-		isOrigin := slices.Contains(m.SessionIds, id)
-		if !isOrigin && users.Differ(sessionUsers) {
+		chat, ok := p.chatToSearch(id, m, users)
+		if !ok {
 			continue
 		}
 		needed := 0.5
 		if slices.Contains(m.SourceIds, id) && !stored.IsStoreItem(n) {
 			needed = 0
-			state, _, err := p.Snap.Graph.Session(session.Record.Position)
+			state, _, err := p.Snap.Graph.Session(chat.Record.Position)
 			if p.OK(err) && state.State == graph.SessionArchived {
 				keys = append(keys, idKey(id))
 			}
 		}
-		for _, turn := range p.turnsOf(session) {
-			if overlap(turn.terms()) <= needed || !p.turns.mark(turn.id) {
-				continue
-			}
-			bothHaveUsers := len(users) > 0 && len(sessionUsers) > 0
-			if isOrigin || bothHaveUsers {
-				keys = append(keys, turn.key)
-			} else { // an erasure of that session's user would not find a digest of its text
-				keys = append(keys, idKey(turn.id))
+		hasEnough := func(text search.Terms) bool { return overlap(text) > needed }
+		for _, turn := range p.turnsOf(chat.Node) {
+			if turn.repeats(m, hasEnough) && p.turns.mark(turn.id) {
+				keys = append(keys, chat.keyOf(turn))
 			}
 		}
 	}
@@ -323,32 +367,40 @@ func usersOf(st *txn.Snapshot, n *pb.Node) (subject.Users, error) {
 
 // IsForgotten reports whether a turn stated a memory that was deleted since, is a copy of such a turn, or answers one.
 func IsForgotten(st *txn.Snapshot, turn *pb.Node) (bool, error) {
-	return isMarked(st, turn, func(key []byte) []byte { return key })
+	tombstone, err := findMark(st, turn, forgottenKey)
+	return tombstone != nil, err
 }
 
-// isMarked is like IsForgotten, but passes each key through form before it looks for tombstones with that key.
-func isMarked(st *txn.Snapshot, turn *pb.Node, form func(key []byte) []byte) (bool, error) {
+// forgottenKey is the form of a key in the tombstone of a deleted or forgotten memory.
+func forgottenKey(key []byte) []byte { return key }
+
+// findMark returns a tombstone that marks a turn or its prompt, or nil. It passes each key through form.
+func findMark(st *txn.Snapshot, turn *pb.Node, form func(key []byte) []byte) (*pb.Node, error) {
 	if count, err := st.Graph.CountNodes(0, stored.ForgottenType); err != nil || count == 0 {
-		return false, err
+		return nil, err
 	}
-	for _, err := range stored.Lookup(st.Graph, form(idKey(turn.Id))) {
-		return err == nil, err
+	for tombstone, err := range stored.Lookup(st.Graph, form(idKey(turn.Id))) {
+		return tombstone.Node, err
 	}
 	for _, key := range [][]byte{textKey(turn), idKey(turn.SessionId)} {
 		for tombstone, err := range stored.Lookup(st.Graph, form(key)) {
 			if err != nil {
-				return false, err
+				return nil, err
 			}
-			if marked, err := appliesTo(st, tombstone.Node, turn); marked || err != nil {
-				return marked, err
+			applies, err := appliesTo(st, tombstone.Node, turn)
+			if err != nil {
+				return nil, err
+			}
+			if applies {
+				return tombstone.Node, nil
 			}
 		}
 	}
 	prompt, err := stored.Decode(st.Graph.NodeByID(turn.GetResponse().GetPromptId()))
 	if prompt.GetPrompt() == nil {
-		return false, err
+		return nil, err
 	}
-	return isMarked(st, prompt.Node, form)
+	return findMark(st, prompt.Node, form)
 }
 
 // appliesTo reports whether a tombstone applies to a turn that has one of its keys. It does not if the user said the

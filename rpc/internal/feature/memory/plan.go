@@ -54,7 +54,7 @@ func Plan(state *txn.Snapshot, b *Batch) (*txn.Plan, error) { return newPlanner(
 func (p *planner) planBatch(b *Batch) (*txn.Plan, error) {
 	p.turns = turnCache{
 		byID: map[string]analyzedTurn{}, bySession: map[string][]analyzedTurn{}, laterAnswers: map[string]bool{},
-		readerSessions: map[graph.Position]string{}, repeats: map[string]bool{},
+		readerSessions: map[graph.Position]string{}, repeats: map[string]bool{}, reachedFrom: map[string][]string{},
 	}
 	ids := make([]string, len(b.Puts))
 	for i, ref := range b.checks {
@@ -247,6 +247,7 @@ func (p *planner) put(put *Put) *pb.Memory {
 		p.keepUser(put, n, current.Node)
 		p.inherit(n, current.Node)
 		p.noteWriter(n, current.Node)
+		p.keepValueSince(n, current.Node)
 	}
 	resemblesRunItem := put.single && len(m.SourceIds) > 0 && stored.IsStoreItem(n)
 	if resemblesRunItem {

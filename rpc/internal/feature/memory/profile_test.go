@@ -273,7 +273,8 @@ func TestAProfileHasNoAnswerThatSawAnOutdatedMemory(t *testing.T) {
 			before := hasAnswer()
 			r.Now = r.Now.Add(time.Second)
 			change(r, m)
-			if after := hasAnswer(); !before || after != (name == "superseded") { // the answer has no word of the fact
+			isTextKnown := name != "deleted" && form != "by id"
+			if after := hasAnswer(); !before || after != (name == "superseded" || isTextKnown) { // the answer has no word of the fact
 				t.Errorf("%s, %s: the profile has the answer before: %t, and after: %t", form, name, before, after)
 			}
 		}

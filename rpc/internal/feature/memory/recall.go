@@ -280,25 +280,3 @@ func (r *Recaller) memoryItem(ranked search.RankedMemory) *pb.RecalledItem {
 func textOf(n *pb.Node) string {
 	return strings.TrimSpace(graph.WithoutRecalled(n.GetPrompt().GetContent() + n.GetResponse().GetContent() + graph.MemoryValue(stored.Memory(n))))
 }
-
-// ownText returns a prompt without the texts that its call recalled, which an application may have pasted in its own format.
-func (r *Recaller) ownText(prompt *pb.Node, at graph.Position) (string, error) {
-	const minPastedBytes = 12 // a shorter text may be there by chance
-	text := textOf(prompt)
-	for e, err := range r.View.Edges(graph.EdgeWalk{Node: at, Incoming: true, Type: pb.EdgeType_EDGE_TYPE_RESPONDS_TO}) {
-		var response, recalled stored.Node
-		if err == nil {
-			response, err = stored.Decode(r.View.NodeAt(e.From))
-		}
-		for _, id := range stored.Call(response.Node).GetMemoryIds() {
-			if recalled, err = stored.Decode(r.View.NodeByID(id)); err != nil {
-				break
-			}
-			if pasted := textOf(recalled.Node); len(pasted) >= minPastedBytes && id != prompt.Id {
-				text = strings.ReplaceAll(text, pasted, "")
-			}
-		}
-		return strings.TrimSpace(text), err // later responses to the prompt saw the same text
-	}
-	return text, nil
-}

@@ -201,9 +201,7 @@ func (r *Recaller) candidate(hit *pb.SearchHit) (c candidate, err error) {
 	if err := r.Run.Err(); err != nil {
 		return c, err
 	}
-	if c, err = r.turn(hit, rec.Position); err != nil {
-		return c, err
-	}
+	c = r.turn(hit)
 	c.Score = hit.Score
 	if r.Run.Similar(rec.Position) {
 		c.Relevance = max(c.Relevance, similarRelevance)
@@ -215,9 +213,9 @@ func (r *Recaller) candidate(hit *pb.SearchHit) (c candidate, err error) {
 	return c, err
 }
 
-func (r *Recaller) turn(hit *pb.SearchHit, at graph.Position) (c candidate, err error) {
+func (r *Recaller) turn(hit *pb.SearchHit) candidate {
 	n := hit.Node
-	c = candidate{&pb.RecalledItem{
+	c := candidate{&pb.RecalledItem{
 		Id: n.Id, Kind: "assistant", Text: textOf(n), SessionId: n.SessionId, Timestamp: graph.Timestamp(graph.Time(n)),
 	}, r.snippets[hit]}
 	if c.snippet == nil {
@@ -225,14 +223,11 @@ func (r *Recaller) turn(hit *pb.SearchHit, at graph.Position) (c candidate, err 
 	}
 	if n.GetPrompt() != nil {
 		c.Kind = "user"
-		if c.Text, err = r.ownText(n, at); err != nil {
-			return c, err
-		}
-		c.Text = r.rule.withoutQuarantined(c.Text, n.SessionId)
+		c.Text = r.rule.withoutQuarantined(ownText(r.rule.copies, n), n.SessionId)
 		if c.Text != textOf(n) {
 			c.snippet = beginningOf(c.Text)
 		}
 	}
 	c.Relevance = r.Question.Coverage(stored.Speaker(n), c.Text)
-	return c, nil
+	return c
 }

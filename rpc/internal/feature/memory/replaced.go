@@ -5,14 +5,29 @@ package memory
 // marks the turns which stated the old text.
 
 import (
+	"cmp"
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // replacedKey is the form of a key in the tombstone of a replaced value. Extraction does not look for it.
 func replacedKey(key []byte) []byte { return stored.PlainKey("replaced", string(key)) }
+
+// valueSince returns since when a memory has had its value, in Unix nanoseconds.
+func valueSince(n *pb.Node) int64 {
+	return cmp.Or(n.Recording.ValueSince, stored.Memory(n).UpdatedAt.AsTime().UnixNano())
+}
+
+// keepValueSince keeps a put that repeats the old value from counting as a replacement.
+func (p *planner) keepValueSince(n, old *pb.Node) {
+	m, before := stored.Memory(n), stored.Memory(old)
+	if m.Text == before.Text && m.Json == before.Json && p.HasLevel(txn.Level9) {
+		n.Recording.ValueSince = valueSince(old)
+	}
+}
 
 // markReplaced plans the tombstone of a text that a put changes, because the put drops the text's sources. A turn that
 // is a source of the new value is not marked, unless the old value was extracted from it.

@@ -1,13 +1,15 @@
 package memory
 
-// This file has the one rule for every read that feeds a model. Recall applies it to what it finds, and CheckRecall to
-// what MCP's tools have read. Reads for people do not apply it.
+// A fact is in more places than its memory. Ada says "I have asthma", a later answer says "Bring your inhaler", and her
+// application resends both as history. If she deletes the memory, a model must get none of these, but Search must still
+// find them all.
+//
+// This file has the one rule for every read that feeds a model. Recall applies it to what it finds, and CheckRecall to what
+// MCP's tools have read. The table under "What a model gets" in docs/reference/rules/memory.md states its results.
 
 import (
 	"cmp"
-	"context"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -21,12 +23,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 )
 
-// Limits of CheckRecall.
-const (
-	maxChecked      = 1000
-	maxCheckedChars = 20_000
-)
-
 // A rule judges the nodes of one snapshot for one request. It needs no search index. Its results count only if err
 // returns nil.
 type rule struct {
@@ -37,11 +33,14 @@ type rule struct {
 	quarantines *quarantine.Filter
 	nodes       *stored.Cache
 	prompts     *recorded.Prompts
+	copies      *recorded.Copies
 
-	// These cache the methods session, endedFacts and isWithdrawn.
-	sessions  map[string]sessionTraits
-	ended     map[string][]*pb.Node
-	withdrawn map[string]bool
+	// These cache the methods session, endedFacts, marksOf, hadWithdrawnText and withdrawnTextsOf.
+	sessions       map[string]sessionTraits
+	ended          map[string][]*pb.Node
+	marks          map[string]turnMarks
+	exposed        map[string]bool
+	withdrawnTexts map[string][]func(search.Terms) bool
 }
 
 func (m *Service) newRule(st *txn.Snapshot, req scopedRequest) (*rule, error) {
@@ -51,12 +50,15 @@ func (m *Service) newRule(st *txn.Snapshot, req scopedRequest) (*rule, error) {
 	}
 	return &rule{
 		scope: s, st: st, now: m.Clock(), lookup: st.NewLookup(), quarantines: m.Quarantined(st), nodes: stored.NewCache(st.Graph),
-		prompts:  recorded.NewPrompts(st.Graph),
-		sessions: map[string]sessionTraits{}, ended: map[string][]*pb.Node{}, withdrawn: map[string]bool{},
+		prompts: recorded.NewPrompts(st.Graph), copies: recorded.NewCopies(st.Graph, st.Digester()),
+		sessions: map[string]sessionTraits{}, ended: map[string][]*pb.Node{}, marks: map[string]turnMarks{},
+		exposed: map[string]bool{}, withdrawnTexts: map[string][]func(search.Terms) bool{},
 	}, nil
 }
 
-func (r *rule) err() error { return cmp.Or(r.nodes.Err, r.prompts.Err, r.quarantines.Err()) }
+func (r *rule) err() error {
+	return cmp.Or(r.nodes.Err, r.prompts.Err, r.copies.Err, r.quarantines.Err())
+}
 
 // A verdict says how a model may get a node. The zero value means as it is.
 type verdict struct {
@@ -79,29 +81,56 @@ func (r *rule) admits(n *pb.Node) bool {
 
 // judge returns the verdict on a node in the scope. text is what the model would get of a turn.
 func (r *rule) judge(n *pb.Node, text string) verdict {
-	if !r.admits(n) {
-		return verdict{isWithheld: true}
-	}
 	if stored.Memory(n) != nil {
-		return r.judgeFact(n)
+		return r.judgeMemory(n)
 	}
-	if r.isWithdrawn(n) || r.prompts.IsNested(n) {
+	if r.prompts.IsNested(n) {
 		return verdict{isWithheld: true}
 	}
 	terms := sync.OnceValue(func() search.Terms { return search.TermsOf(text) })
-	v := r.judgeStatement(n, terms).and(r.judgeGiven(n, terms))
+	v := r.judgeTurn(n, terms)
+	for _, original := range r.copies.Originals(n) {
+		v = v.and(r.judgeTurn(original, terms))
+	}
 	if response := r.nodes.Node(n.GetToolInvocation().GetResponseId()); response.GetResponse() != nil {
 		v = v.and(r.judge(response, text))
 	}
 	return v
 }
 
+func (r *rule) judgeMemory(n *pb.Node) verdict {
+	if !r.admits(n) {
+		return verdict{isWithheld: true}
+	}
+	return r.judgeFact(n)
+}
+
+// judgeTurn returns the verdict on a turn itself, without that on its originals. terms are the words of its text.
+func (r *rule) judgeTurn(turn *pb.Node, terms func() search.Terms) verdict {
+	if !r.admits(turn) || r.isWithdrawn(turn) {
+		return verdict{isWithheld: true}
+	}
+	v := r.judgeStatement(turn, terms).and(r.judgeGiven(turn, terms))
+	if v.isWithheld || r.repeatsHistory(turn, terms) {
+		return verdict{isWithheld: true}
+	}
+	return v
+}
+
 // judgeFact returns the verdict on a memory, whoever reads it.
 func (r *rule) judgeFact(n *pb.Node) verdict {
+	if stored.Expired(stored.Memory(n), r.now) {
+		return verdict{isWithheld: true}
+	}
+	return r.judgeStanding(n)
+}
+
+// judgeStanding is like judgeFact, but ignores the expiry.
+func (r *rule) judgeStanding(n *pb.Node) verdict {
 	m := stored.Memory(n)
 	isForgotten := m.SupersededBy == m.Id || m.SupersededBy != "" && r.wasAskedToForget(m.Id)
 	switch {
-	case isForgotten, stored.HasForgottenStrings(m), stored.Expired(m, r.now), r.isPrivate(n), !r.quarantines.Allows(n.Id):
+	case isForgotten, stored.HasForgottenStrings(m), r.isPrivate(n), !r.quarantines.Allows(n.Id):
 		return verdict{isWithheld: true}
 	case m.SupersededBy == "" && IsLapsed(m, r.now):
 		return verdict{supersededBy: m.Id}
@@ -109,23 +138,36 @@ func (r *rule) judgeFact(n *pb.Node) verdict {
 	return verdict{supersededBy: m.SupersededBy}
 }
 
-// wasAskedToForget reports whether a request to forget has reached a memory or a turn.
-func (r *rule) wasAskedToForget(id string) bool {
-	for _, err := range r.st.Graph.Lookup(0, withdrawnKey(id)) {
+// wasAskedToForget reports whether a request to forget has reached a memory or a turn, or a memory was deleted.
+func (r *rule) wasAskedToForget(id string) bool { return r.hasTombstone(withdrawnKey(id)) }
+
+func (r *rule) hasTombstone(key []byte) bool {
+	for _, err := range r.st.Graph.Lookup(0, key) {
 		return r.nodes.OK(err)
 	}
 	return false
 }
 
-// isWithdrawn reports whether a tombstone marks a turn: it stated a fact that was deleted, forgotten or replaced.
-func (r *rule) isWithdrawn(turn *pb.Node) bool {
-	if _, known := r.withdrawn[turn.Id]; !known {
-		forgotten, err := IsForgotten(r.st, turn)
-		replaced, otherErr := isMarked(r.st, turn, replacedKey)
-		r.withdrawn[turn.Id] = !r.nodes.OK(cmp.Or(err, otherErr)) || forgotten || replaced
+// turnMarks are the tombstones that mark a turn. Each may be nil.
+type turnMarks struct{ forgotten, replaced *pb.Node }
+
+func (r *rule) marksOf(turn *pb.Node) turnMarks {
+	marks, known := r.marks[turn.Id]
+	if known {
+		return marks
 	}
-	return r.withdrawn[turn.Id]
+	var err error
+	marks.forgotten, err = findMark(r.st, turn, forgottenKey)
+	if r.nodes.OK(err) {
+		marks.replaced, err = findMark(r.st, turn, replacedKey)
+		r.nodes.OK(err)
+	}
+	r.marks[turn.Id] = marks
+	return marks
 }
+
+// isWithdrawn reports whether a turn stated a fact that was deleted, forgotten or replaced.
+func (r *rule) isWithdrawn(turn *pb.Node) bool { return r.marksOf(turn) != turnMarks{} }
 
 // endedFacts returns the memories from a session that are superseded, forgotten, lapsed or quarantined, newest first.
 func (r *rule) endedFacts(sessionID string) []*pb.Node {
@@ -163,126 +205,4 @@ func (r *rule) judgeStatement(turn *pb.Node, terms func() search.Terms) (v verdi
 		}
 	}
 	return v
-}
-
-// judgeGiven passes the verdict on what a call was given, as a memory or as a recalled turn, to its answer. Every call
-// gets the whole profile, so a superseded fact counts only if the answer shares a word with it.
-func (r *rule) judgeGiven(answer *pb.Node, terms func() search.Terms) (v verdict) {
-	add := func(fact *pb.Node) {
-		if of := r.judgeFact(fact); of.isWithheld || !of.isCurrent() && search.SharesWord(statementOf(stored.Memory(fact)), terms()) {
-			v = v.and(of)
-		}
-	}
-	for _, id := range r.recalledFor(answer) {
-		n := r.nodes.Node(id)
-		switch m := stored.Memory(n); {
-		case n == nil, m != nil && m.UpdatedAt.AsTime().After(answer.CreatedAt.AsTime()): // deleted, or replaced since
-			v.isWithheld = true
-		case m != nil:
-			add(n)
-		case r.isPrivate(n), r.isWithdrawn(n), r.wasAskedToForget(id):
-			v.isWithheld = true
-		case n.GetPrompt() != nil:
-			for _, fact := range r.endedFacts(n.SessionId) {
-				if m := stored.Memory(fact); slices.Contains(m.SourceIds, id) && !r.quotesQuarantined(m, n) {
-					add(fact)
-				}
-			}
-		}
-		if v.isWithheld {
-			break
-		}
-	}
-	return v
-}
-
-// recalledFor returns the ids of the items that the call of an answer was given, or that another node holds. The user's
-// own message has none, because a model gets it without them.
-func (r *rule) recalledFor(n *pb.Node) []string {
-	if n.GetPrompt() != nil {
-		return nil
-	}
-	call := stored.Call(n)
-	// A block of recalled text is in the prompt that the turn answers, or else in a message outside the conversation.
-	// Such a message forms a separate run of the context.
-	holders := []*pb.Node{n, r.nodes.Node(n.GetResponse().GetPromptId())}
-	for _, run := range call.GetContext() {
-		holders = append(holders, r.nodes.Node(stored.Entry(r.nodes.Node(run.LastEntryId)).GetNodeId()))
-	}
-	ids := slices.Clone(call.GetMemoryIds())
-	for _, holder := range holders {
-		for _, link := range holder.GetRecording().GetRecalled() {
-			ids = append(ids, link.NodeId)
-		}
-	}
-	return ids
-}
-
-// CheckRecall applies the rule to nodes by their ids.
-func (m *Service) CheckRecall(ctx context.Context, req *pb.CheckRecallRequest) (*pb.CheckRecallResponse, error) {
-	if count := len(req.GetNodeIds()); count > maxChecked {
-		return nil, graph.Invalidf("node_ids", "has %d entries, at most %d", count, maxChecked)
-	}
-	if err := checkScope(req); err != nil {
-		return nil, err
-	}
-	defer m.Graph.TimeRead()()
-	st, err := m.Graph.BeginRead(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer st.Close()
-	r, err := m.newRule(st, req)
-	if err != nil {
-		return nil, err
-	}
-	reply := &pb.CheckRecallResponse{Restrictions: map[string]*pb.RecallRestriction{}}
-	budget := txn.NewPageBudget(ctx, true)
-	for _, id := range req.GetNodeIds() {
-		restriction := r.restrictionOf(id)
-		full, err := budget.Add(restriction)
-		if err != nil {
-			return nil, err
-		}
-		if err := cmp.Or(r.err(), ctx.Err()); err != nil {
-			return nil, err
-		}
-		if full {
-			return nil, &graph.Error{
-				Kind: graph.Exhausted, Field: "node_ids", Reason: graph.ReasonReplyTooLarge,
-				Message: "the reply would exceed 4 MiB: ask for fewer nodes",
-			}
-		}
-		if restriction.Reason != "" || restriction.Text != nil {
-			reply.Restrictions[id] = restriction
-		}
-	}
-	return reply, nil
-}
-
-func (r *rule) restrictionOf(id string) *pb.RecallRestriction {
-	n, err := stored.Decode(r.st.Graph.NodeByID(id))
-	if !r.nodes.OK(err) || n.Node == nil {
-		return &pb.RecallRestriction{Reason: "not_found"}
-	}
-	if !r.inScope(n.Node) {
-		return &pb.RecallRestriction{Reason: "out_of_scope"}
-	}
-	restriction := &pb.RecallRestriction{}
-	tool := n.GetToolInvocation()
-	text := textOf(n.Node) + graph.WithoutRecalled(tool.GetParameters()+tool.GetResult()+n.GetRecording().GetText())
-	if prompt := n.GetPrompt(); prompt != nil {
-		text, err = OwnText(r.st.Graph, n.Node, n.Record.Position)
-		text = r.withoutQuarantined(text, n.SessionId)
-		if r.nodes.OK(err) && text != strings.TrimSpace(prompt.Content) {
-			restriction.Text = new(clip(text, maxCheckedChars))
-		}
-	}
-	switch v := r.judge(n.Node, text); {
-	case v.isWithheld:
-		return &pb.RecallRestriction{Reason: "withheld"}
-	case !v.isCurrent():
-		restriction.Reason = "superseded"
-	}
-	return restriction
 }

@@ -157,7 +157,7 @@ func TestEveryRecallHidesTheAnswersThatSawAWithdrawnFact(t *testing.T) {
 		"expired":             {func(r *rig, m *pb.Memory) { r.removeWithoutTombstone(m.Id) }, "memory, memory without a source"},
 		"replaced": {func(r *rig, m *pb.Memory) {
 			r.putMemory(&pb.PutMemoryRequest{User: "ada", Key: m.Key, Text: "Has hay fever"})
-		}, always},
+		}, "memory, memory without a source"}, // memory_ids do not tell which text the call was given
 		"session deleted": {func(r *rig, m *pb.Memory) {
 			for _, id := range m.SessionIds {
 				txntest.Must(r.Service.DeleteSession(r.t.Context(), &pb.DeleteSessionRequest{SessionId: id}))(r.t)

@@ -85,11 +85,14 @@ func (p *planner) withdraw(w Withdrawal, all []Withdrawal) {
 		p.OK(err)
 		keys = append(keys, requestKeys(users)...)
 	}
+	var statedIn []string
 	for _, id := range w.StatementIDs {
 		keys = append(keys, idKey(id), p.turn(id).key)
+		statedIn = append(statedIn, p.turn(id).sessionID)
 	}
 	searched := p.withReadersOf(w.StatementIDs, p.sessionsAround(asked))
 	keys = append(keys, p.repeatsOf(request, searched)...)
+	keys = append(keys, p.mentionsOf(request, statedIn, searched)...)
 	keys = append(keys, p.laterAnswerKeys(w.StatementIDs)...)
 	sessions := slices.Concat(searched, w.LaterSessions)
 	if w.MemoryID != "" {
@@ -138,7 +141,7 @@ func (p *planner) withdrawStatements(n *pb.Node, sessions []string, request *pb.
 	around := p.sessionsAround(m)
 	searched := p.withReadersOf(m.SourceIds, around)
 	keys := slices.Concat([][]byte{withdrawnKey(m.Id)}, p.statementKeys(n), p.repeatsOf(n, searched[len(around):]))
-	keys = append(keys, p.laterAnswerKeys(m.SourceIds)...)
+	keys = slices.Concat(keys, p.mentionsOfMemory(n), p.laterAnswerKeys(m.SourceIds))
 	p.addTombstone(n, p.exceptLaterPrompts(keys, slices.Concat(sessions, searched), request))
 }
 
@@ -172,7 +175,7 @@ func (p *planner) withReadersOf(sourceIDs, sessions []string) []string {
 	return sessions
 }
 
-// withdrawnKey marks a memory or a turn that a user has asked to forget, for the answers whose calls were given it.
+// withdrawnKey marks a memory or a turn that a user has asked to forget, or a deleted memory, for the answers whose calls were given it.
 func withdrawnKey(id string) []byte { return stored.PlainKey("withdrawn node", id) }
 
 // laterAnswerKeys returns keys for the answers that had a prompt among some sources, and so may repeat it in other words.

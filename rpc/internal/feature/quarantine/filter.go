@@ -16,10 +16,11 @@ import (
 // A Filter withholds the affected nodes of one snapshot. After an error it withholds every node, and keeps that error.
 type Filter struct {
 	// ids are the ids of the quarantines, in the order of the taint's baselines.
-	ids   []string
-	taint *provenance.Taint
-	err   error
-	view  graph.View
+	ids    []string
+	taint  *provenance.Taint
+	err    error
+	view   graph.View
+	copies *recorded.Copies
 	// documents caches DocumentsOf.
 	documents map[string]*recorded.DocumentTexts
 }
@@ -42,6 +43,7 @@ func (s *Service) NewFilter(st *txn.Snapshot) *Filter {
 	}
 	if len(all) > 0 {
 		f.taint = provenance.NewTaint(st.Graph, baselines)
+		f.copies = recorded.NewCopies(st.Graph, st.Digester())
 	}
 	return f
 }
@@ -59,9 +61,8 @@ func (f *Filter) Narrow(accept func(*pb.Node) bool) func(*pb.Node) bool {
 }
 
 // DocumentsOf returns the affected documents that the messages of a session may contain. These include the documents of
-// the sessions that it continues, because it repeats their messages.
+// the sessions whose history it repeats.
 func (f *Filter) DocumentsOf(sessionID string) *recorded.DocumentTexts {
-	const maxContinued = 32
 	if known := f.documents[sessionID]; known != nil {
 		return known
 	}
@@ -71,16 +72,12 @@ func (f *Filter) DocumentsOf(sessionID string) *recorded.DocumentTexts {
 	}
 	f.documents[sessionID] = documents
 	isAffected := func(id string) bool { return !f.Allows(id) }
-	for range maxContinued {
-		session, err := stored.Decode(f.view.NodeByID(sessionID))
+	for _, id := range f.copies.Conversation(sessionID) {
+		session, err := stored.Decode(f.view.NodeByID(id))
 		if session.GetSession() != nil {
 			err = documents.AddSession(f.view, session.Record.Position, isAffected)
 		}
-		f.err = cmp.Or(f.err, err)
-		sessionID = recorded.ContinuedSession(session.Node)
-		if sessionID == "" {
-			break
-		}
+		f.err = cmp.Or(f.err, err, f.copies.Err)
 	}
 	return documents
 }

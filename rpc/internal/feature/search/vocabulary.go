@@ -85,9 +85,14 @@ func Overlap(statement string) func(Terms) float64 {
 
 // SharesWord reports whether a text has a meaningful word of a statement. General words and small numbers count only if the
 // statement has no other, as in "Is 34".
-func SharesWord(statement string, text Terms) bool {
+func SharesWord(statement string, text Terms) bool { return AnyWordOf(statement)(text) }
+
+// AnyWordOf is [SharesWord] for many texts.
+func AnyWordOf(statement string) func(Terms) bool {
 	a := new(analyzer)
 	words := a.contentWords(a.parse(statement))
 	hasStrong := slices.ContainsFunc(words, func(w contentWord) bool { return w.evidence == strong })
-	return slices.ContainsFunc(words, func(w contentWord) bool { return (w.evidence == strong || !hasStrong) && w.in(text) })
+	return func(text Terms) bool {
+		return slices.ContainsFunc(words, func(w contentWord) bool { return (w.evidence == strong || !hasStrong) && w.in(text) })
+	}
 }

@@ -100,8 +100,13 @@ func (p *packer) keep(n stored.Node) *pb.Node {
 		}
 	}
 	implied := recorded.ImpliedKeys(kept)
+	var answerKeys [][]byte // by which the copies of an answer find what its call was given
+	if r.Call != nil {
+		answerKeys = recorded.AnswerKeys(p.draft.Snap.Digester(), p.session.Node, n.Node)
+	}
 	for i, key := range n.Recording.GetKeys() {
-		if p.needsKey(n.Recording, i) && !slices.ContainsFunc(implied, func(k []byte) bool { return bytes.Equal(k, key) }) {
+		isNeeded := p.needsKey(n.Recording, i) || stored.ContainsKey(answerKeys, key)
+		if isNeeded && !slices.ContainsFunc(implied, func(k []byte) bool { return bytes.Equal(k, key) }) {
 			r.Keys = append(r.Keys, key)
 		}
 	}

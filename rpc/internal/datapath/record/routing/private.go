@@ -84,13 +84,25 @@ func hasTombstone(d *txn.Draft, id string) bool {
 
 // addTombstone marks a session by a record outside it, which is erased with the session.
 func addTombstone(d *txn.Draft, id string) {
-	if hasTombstone(d, id) {
-		return
+	if !hasTombstone(d, id) {
+		putTombstones(d, id, append(dependentKeys(d, id), stored.PrivateKey(id)))
 	}
-	d.Put(&pb.Node{Id: txn.NewID(), Type: stored.ForgottenType, Recording: &pb.Recording{
-		Kind:   &pb.Recording_Forgotten{Forgotten: &pb.Forgotten{Keys: [][]byte{stored.PrivateKey(id)}}},
-		Origin: &pb.Origin{SessionIds: []string{id}},
-	}}, "")
+}
+
+// dependentKeys returns the keys that withhold the answers which other sessions have derived from a session so far.
+func dependentKeys(d *txn.Draft, id string) [][]byte {
+	keys, err := recorded.DependentKeys(d.Snap.Graph, d.Snap.Digester(), id)
+	d.OK(err)
+	return keys
+}
+
+func putTombstones(d *txn.Draft, sessionID string, keys [][]byte) {
+	for part := range slices.Chunk(keys, graph.MaxForgottenKeys) {
+		d.Put(&pb.Node{Id: txn.NewID(), Type: stored.ForgottenType, Recording: &pb.Recording{
+			Kind:   &pb.Recording_Forgotten{Forgotten: &pb.Forgotten{Keys: part}},
+			Origin: &pb.Origin{SessionIds: []string{sessionID}},
+		}}, "")
+	}
 }
 
 // markSession marks one session, which may be nil. An archived or held session cannot be changed, and gets a tombstone.
@@ -102,6 +114,9 @@ func markSession(d *txn.Draft, s *txn.Session, notes *request.Notes) {
 	if s.Held || isArchived {
 		addTombstone(d, s.ID)
 		return
+	}
+	if s.Position != 0 {
+		putTombstones(d, s.ID, dependentKeys(d, s.ID))
 	}
 	n := d.Edit(d.Node(s.ID))
 	before := n.GetSession().Metadata

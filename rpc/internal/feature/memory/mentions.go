@@ -1,0 +1,116 @@
+package memory
+
+// A fact is seldom repeated with most of its words. After "I suffer from depression", Ada asks "Does coffee make my
+// depression worse?", and an answer in a chat that recalled her question names the illness again. So when a fact is
+// deleted or forgotten, one meaningful word marks her messages in the chat that stated it, and the answers in every chat
+// that it reached.
+
+import (
+	"slices"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
+)
+
+// mentionsOfMemory is mentionsOf for a stored memory. The source of a store item only names the run that wrote it.
+func (p *planner) mentionsOfMemory(n *pb.Node) [][]byte {
+	m := stored.Memory(n)
+	readers := p.appendReaders(nil, m.Id)
+	if stored.IsStoreItem(n) {
+		return p.mentionsOf(n, nil, readers)
+	}
+	return p.mentionsOf(n, m.SessionIds, p.withReadersOf(m.SourceIds, readers))
+}
+
+// anyWordOf returns the test for a meaningful word of a fact. If the fact has no word of the quote that it was extracted
+// from, it is in another language, and the words of the quote count too.
+func anyWordOf(m *pb.Memory) func(search.Terms) bool {
+	inFact := search.AnyWordOf(statementOf(m))
+	quote := PlainQuery(m.Metadata[stored.QuoteMetadata])
+	if inFact(search.TermsOf(quote)) {
+		return inFact
+	}
+	inQuote := search.AnyWordOf(quote)
+	return func(text search.Terms) bool { return inFact(text) || inQuote(text) }
+}
+
+// mentionsOf returns the keys of the turns that mention a fact, and of the sessions that it reached. It begins with the
+// sessions that stated the fact and those that read it, and follows each mention to the sessions that were given it.
+func (p *planner) mentionsOf(n *pb.Node, statedIn, readers []string) (keys [][]byte) {
+	m := stored.Memory(n)
+	users, err := usersOf(p.Snap, n)
+	p.OK(err)
+	mentions := anyWordOf(m)
+	statedIn = slices.Concat(statedIn, p.resentIn(m.SourceIds, statedIn))
+	isSearched := map[string]bool{}
+	queue := slices.Concat(statedIn, readers)
+	for i := 0; i < len(queue); i++ {
+		id := queue[i]
+		if isSearched[id] {
+			continue
+		}
+		isSearched[id] = true
+		chat, ok := p.chatToSearch(id, m, users)
+		if !ok {
+			continue
+		}
+		if p.turns.mark(id) {
+			keys = append(keys, stored.ExposedKey(id))
+		}
+		for _, turn := range p.turnsOf(chat.Node) {
+			if turn.isPrompt && !slices.Contains(statedIn, id) {
+				continue
+			}
+			if !turn.repeats(m, mentions) {
+				continue
+			}
+			if p.turns.mark(turn.id) {
+				keys = append(keys, chat.keyOf(turn))
+			}
+			queue = append(queue, p.reachedFrom(turn)...)
+		}
+	}
+	return keys
+}
+
+// resentIn returns the sessions that carry on the chats in which some sources stated a fact: their history has the
+// answer to a source.
+func (p *planner) resentIn(sourceIDs, statedIn []string) (sessions []string) {
+	for _, id := range statedIn {
+		session, err := stored.Decode(p.Snap.Graph.NodeByID(id))
+		if !p.OK(err) || session.Node == nil {
+			continue
+		}
+		for _, turn := range p.turnsOf(session) {
+			if slices.Contains(sourceIDs, turn.promptID) {
+				sessions = append(sessions, p.sessionsWithCopy(turn.id)...)
+			}
+		}
+	}
+	return sessions
+}
+
+// reachedFrom returns the sessions that recalled a turn, or that have a copy of an answer.
+func (p *planner) reachedFrom(turn analyzedTurn) []string {
+	ids, known := p.turns.reachedFrom[turn.id]
+	if known || p.turns.isCut {
+		return ids
+	}
+	ids = p.appendReaders(nil, turn.id)
+	if !turn.isPrompt {
+		ids = append(ids, p.sessionsWithCopy(turn.id)...)
+	}
+	p.turns.reachedFrom[turn.id] = ids
+	return ids
+}
+
+func (p *planner) sessionsWithCopy(answerID string) (ids []string) {
+	copies := recorded.NewCopies(p.Snap.Graph, p.Snap.Digester())
+	for _, resent := range copies.CopiesOf(copies.Node(answerID)) {
+		ids = append(ids, resent.SessionId)
+	}
+	p.OK(copies.Err)
+	return ids
+}

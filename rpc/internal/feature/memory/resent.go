@@ -1,0 +1,145 @@
+package memory
+
+// Deleting a fact does not delete it from an application's history. Ada says "I have asthma", asks to forget it, and
+// chats on. The model still reads her statement, and answers "With your asthma, walk slowly". No tombstone knows that
+// answer, and its call recalled nothing. This file withholds such answers. It reads the earlier turns of a conversation
+// only if that is known to have had a withdrawn text, so other recalls stay cheap.
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
+)
+
+// maxHistoryRead bounds the prompts, and the answers, of one session that are read before an answer.
+const maxHistoryRead = 100
+
+// repeatsHistory reports whether a recorded answer has a meaningful word of a withdrawn text that came earlier in its
+// session.
+func (r *rule) repeatsHistory(answer *pb.Node, terms func() search.Terms) bool {
+	if stored.Call(answer) == nil || !slices.ContainsFunc(r.copies.Conversation(answer.SessionId), r.hadWithdrawnText) {
+		return false
+	}
+	isRepeated := func(test func(search.Terms) bool) bool { return test(terms()) }
+	return slices.ContainsFunc(r.turnsUntil(answer), func(turn *pb.Node) bool {
+		return slices.ContainsFunc(r.withdrawnTextsOf(turn), isRepeated)
+	})
+}
+
+// hadWithdrawnText reports whether a session is withheld as a whole, or stated or was given a fact that has since been
+// deleted or forgotten.
+func (r *rule) hadWithdrawnText(sessionID string) bool {
+	had, known := r.exposed[sessionID]
+	if !known {
+		s := r.session(sessionID)
+		had = s.isPrivate || s.isShared || r.hasTombstone(stored.ExposedKey(sessionID))
+		r.exposed[sessionID] = had
+	}
+	return had
+}
+
+// turnsUntil returns the last prompts and answers of a session up to one of its answers.
+func (r *rule) turnsUntil(answer *pb.Node) (turns []*pb.Node) {
+	until := graph.Time(answer)
+	session, found, err := r.st.Graph.NodeByID(answer.SessionId)
+	if !r.nodes.OK(err) || !found {
+		return nil
+	}
+	for _, kind := range []pb.NodeType{stored.PromptType, stored.ResponseType} {
+		limit := len(turns) + maxHistoryRead
+		for e, err := range r.st.Graph.Walk(graph.Walk{Session: session.Position, Type: kind, Before: &until}) {
+			if !r.nodes.OK(err) || len(turns) == limit {
+				break
+			}
+			if turn := r.nodes.NodeAt(e.Position); turn != nil {
+				turns = append(turns, turn)
+			}
+		}
+	}
+	return turns
+}
+
+// withdrawnTextsOf returns a test for the words of each withdrawn text that a turn brought into its session.
+func (r *rule) withdrawnTextsOf(turn *pb.Node) []func(search.Terms) bool {
+	tests, known := r.withdrawnTexts[turn.Id]
+	if known {
+		return tests
+	}
+	r.withdrawnTexts[turn.Id] = nil // times may be equal, and so lead from a copy's original back to the copy
+	texts := r.withdrawnTextsIn(turn, turn)
+	for _, original := range r.copies.Originals(turn) {
+		texts = append(texts, r.withdrawnTextsIn(original, turn)...)
+	}
+	for _, text := range slices.Compact(texts) {
+		tests = append(tests, search.AnyWordOf(PlainQuery(clip(text, maxTurnChars))))
+	}
+	if turn.GetResponse() != nil {
+		tests = append(tests, r.carriedOver(turn)...)
+	}
+	r.withdrawnTexts[turn.Id] = tests
+	return tests
+}
+
+// withdrawnTextsIn returns the text of a withdrawn prompt, or the withdrawn items that the call of an answer was given. If
+// the text of an item is unknown, the answer stands in for it. resent is the turn, or its copy.
+func (r *rule) withdrawnTextsIn(turn, resent *pb.Node) (texts []string) {
+	isWithdrawn := !r.admits(turn) || r.marksOf(turn).forgotten != nil
+	if turn.GetPrompt() != nil && isWithdrawn {
+		return []string{textOf(resent)}
+	}
+	hidesAll := func(c consequence) bool { return c.words == "" }
+	for _, item := range r.givenTo(turn) {
+		if slices.ContainsFunc(r.consequencesOf(item, turn), hidesAll) {
+			texts = append(texts, cmp.Or(r.givenText(item), textOf(resent)))
+		}
+	}
+	return texts
+}
+
+// carriedOver returns the tests for the withdrawn texts of other sessions that a copy of their answer repeats. A shortened
+// history may have nothing else of them.
+func (r *rule) carriedOver(answer *pb.Node) (tests []func(search.Terms) bool) {
+	terms := sync.OnceValue(func() search.Terms { return search.TermsOf(clip(textOf(answer), maxTurnChars)) })
+	for _, original := range r.copies.Originals(answer) {
+		if original.SessionId == answer.SessionId {
+			continue
+		}
+		for _, turn := range r.turnsUntil(original) {
+			for _, test := range r.withdrawnTextsOf(turn) {
+				if len(tests) < maxHistoryRead && test(terms()) {
+					tests = append(tests, test)
+				}
+			}
+		}
+	}
+	return tests
+}
+
+// IsExcludedFromExtraction reports whether a turn is forgotten, or is a resent copy of a turn that is forgotten or in
+// another, private session.
+func IsExcludedFromExtraction(st *txn.Snapshot, turn *pb.Node) (bool, error) {
+	if forgotten, err := IsForgotten(st, turn); forgotten || err != nil {
+		return forgotten, err
+	}
+	copies := recorded.NewCopies(st.Graph, st.Digester())
+	for _, original := range copies.Originals(turn) {
+		if forgotten, err := IsForgotten(st, original); forgotten || err != nil {
+			return forgotten, err
+		}
+		if original.SessionId == turn.SessionId {
+			continue
+		}
+		isPrivate, err := stored.IsPrivateChat(st.Graph, original.SessionId, copies.Node(original.SessionId).GetSession())
+		if isPrivate || err != nil {
+			return isPrivate, err
+		}
+	}
+	return false, copies.Err
+}
