@@ -37,6 +37,7 @@ func (t *tenant) newKey() string {
 
 func (t *tenant) addChat(key string, people ...*person) *chat {
 	c := &chat{key: key, people: people, application: application{sender: recordCall, memory: noMemory}}
+	c.first = c
 	t.chats = append(t.chats, c)
 	return c
 }
@@ -98,6 +99,7 @@ func (t *tenant) resume(c *chat) *chat {
 
 func (t *tenant) successor(c *chat, key string) *chat {
 	next := t.addChat(key, c.people...)
+	next.first = c.first
 	next.application = c.application
 	next.history = slices.Clone(c.history)
 	next.isPrivate = c.isPrivate

@@ -192,8 +192,11 @@ func (t *tenant) checkNothingHidden(p *person, items []*pb.RecalledItem) {
 // mayRepeatWithdrawn reports whether a call was given something that is withdrawn, or an answer in doubt. The server may
 // then withhold its answer.
 func mayRepeatWithdrawn(c *call, doubts map[*text]bool) bool {
+	if slices.ContainsFunc(c.recalledFacts, func(f *fact) bool { return f.hasLostMemory || f.chat != nil && f.chat.isPrivate }) {
+		return true
+	}
 	return slices.ContainsFunc(c.given, func(g *text) bool {
 		hasPrivateCopy := slices.ContainsFunc(g.copies, func(in *chat) bool { return in.isPrivate })
 		return !g.withdrawn.isHarmless() || g.mayBeGone || hasPrivateCopy || doubts[g]
-	}) || slices.ContainsFunc(c.recalledChats, func(from *chat) bool { return from.isPrivate })
+	})
 }

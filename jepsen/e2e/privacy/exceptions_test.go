@@ -59,11 +59,13 @@ var exceptions = []exception{
 		},
 	},
 	{
-		name: "a later answer from a resent history", check: noLeak,
-		page: "memory/quarantine.md", reason: "The server does not filter what your application sends to a model",
+		name: "the wording of a statement that a request quoted", check: nothingHidden,
+		page: "reference/rules/memory.md", reason: "A harmless mention in that chat is withheld too.",
 		covers: func(v violation) bool {
-			isLater := func(x *text) bool { return x.kind == kindAnswer && x.step > v.text.withdrawnAt }
-			return v.text.withdrawn != "" && v.text.withdrawn != quarantined && slices.ContainsFunc(v.beside, isLater)
+			if v.text.kind != kindAnswer {
+				return v.fact == nil && resemblesQuoted(v.text)
+			}
+			return reaches(v.text.call, func(c *call) bool { return slices.ContainsFunc(c.given, resemblesQuoted) })
 		},
 	},
 	{
@@ -88,6 +90,14 @@ var exceptions = []exception{
 			})
 		},
 	},
+}
+
+// resemblesQuoted reports whether a message may share words with a statement that its owner asked to forget before it
+// became a fact: it has the same sentence, or is in the same conversation.
+func resemblesQuoted(m *text) bool {
+	return m != nil && m.kind == kindMessage && slices.ContainsFunc(m.tenant.texts, func(quoted *text) bool {
+		return quoted.isQuoted && quoted.owner == m.owner && (m.isStatement || quoted.call.chat.first == m.call.chat.first)
+	})
 }
 
 // reaches reports whether is holds for a call, or for the call of an answer that it was given, directly or not.

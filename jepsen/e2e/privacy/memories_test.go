@@ -159,13 +159,13 @@ func expire(t *tenant, p *person) bool {
 	return true
 }
 
-// withdrawFact withdraws a marker, the earlier values of its memory, and the answers that were given the fact.
+// withdrawFact withdraws a marker, and the answers that were given the fact.
 func (t *tenant) withdrawFact(x *text, why cause) {
 	t.withdraw(x, why)
 	for _, f := range filter(t.facts, func(f *fact) bool { return f.text == x }) {
 		t.withdrawAnswers(why, func(c *call) bool { return slices.Contains(c.recalledFacts, f) })
-		for _, earlier := range filter(t.facts, func(e *fact) bool { return e.id == f.id }) {
-			t.withdraw(earlier.text, why)
+		for _, value := range filter(t.facts, func(value *fact) bool { return value.id == f.id }) {
+			value.hasLostMemory = true
 		}
 	}
 }

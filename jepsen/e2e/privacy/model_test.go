@@ -59,6 +59,8 @@ type person struct {
 type chat struct {
 	application
 	key, sessionID string
+	// first is the chat with which its conversation began.
+	first *chat
 	// people has several entries if the chat is shared.
 	people []*person
 	// history has the calls that the application would send again, and calls those that were made in this chat.
@@ -169,6 +171,8 @@ type fact struct {
 	chat *chat
 	// put is the request that stored it, or nil if it was extracted or imported.
 	put object
+	// hasLostMemory is set once its memory is deleted or forgotten, with this value or a later one.
+	hasLostMemory bool
 }
 
 func (f *fact) isCurrent() bool {
