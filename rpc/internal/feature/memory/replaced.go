@@ -11,6 +11,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // replacedKey is the form of a key in the tombstone of a replaced value. Extraction does not look for it.
@@ -29,11 +30,33 @@ func (p *planner) keepValueSince(n, old *pb.Node) {
 	}
 }
 
-// markReplaced plans the tombstone of a text that a put changes, because the put drops the text's sources. A turn that
+// dropsText reports whether a put changes a text, or removes a string of a JSON value. A store item does not count,
+// because its source only names the run that wrote it.
+func dropsText(old *pb.Node, next *pb.Memory) bool {
+	m := stored.Memory(old)
+	if m.Text != "" {
+		return m.Text != next.Text
+	}
+	if stored.IsStoreItem(old) {
+		return false
+	}
+	kept := map[string]bool{next.Text: true}
+	for s := range rawjson.Strings([]byte(next.Json)) {
+		kept[s] = true
+	}
+	for s := range rawjson.Strings([]byte(m.Json)) {
+		if !kept[s] {
+			return true
+		}
+	}
+	return false
+}
+
+// markReplaced plans the tombstone of a text that a put drops, because the put drops the text's sources. A turn that
 // is a source of the new value is not marked, unless the old value was extracted from it.
 func (p *planner) markReplaced(old *pb.Node, next *pb.Memory) {
 	m := stored.Memory(old)
-	if m.Text == "" || m.Text == next.Text || len(m.SessionIds) == 0 {
+	if len(m.SessionIds) == 0 || !dropsText(old, next) {
 		return
 	}
 	isExtracted := m.Metadata[stored.ExtractedByMetadata] != ""

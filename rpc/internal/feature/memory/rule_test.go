@@ -101,6 +101,21 @@ func TestAReplacementKeepsItsOwnSource(t *testing.T) {
 	r.wantRecalled(profileOf("ada", "tea"), "Drinks sencha tea", "I drink tea: sencha")
 }
 
+func TestAJSONValueIsReplacedOnlyIfItLosesAString(t *testing.T) {
+	r := start(t)
+	const said = "I work at Initech"
+	put := func(value string, sources ...string) {
+		r.putMemory(&pb.PutMemoryRequest{Namespace: []string{"ada"}, User: "ada", Key: "job", Json: value, SourceIds: sources})
+	}
+	source := r.exchange("job", "user_id=ada", said, "Noted").PromptId
+	put(`{"employer": "Initech", "years": 1}`, source)
+	put(`{"employer": "Initech", "years": 2}`)
+	r.wantInBlock(profileOf("ada", "Initech"), said, true)
+	put(`{"employer": "Initech", "years": 2}`, source)
+	put(`{"employer": "Globex", "years": 0}`)
+	r.wantInBlock(profileOf("ada", "Initech"), said, false)
+}
+
 func TestAForgottenFactHidesEveryAnswerThatSawIt(t *testing.T) {
 	r := start(t)
 	fact := r.rememberOf("ada", "Has asthma")
