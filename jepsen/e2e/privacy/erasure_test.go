@@ -149,6 +149,9 @@ func (t *tenant) partsOf(r listedRecord) []node {
 // noteDecision finds the calls and comments of a listed record by their own markers. A score only repeats those of calls.
 func (t *tenant) noteDecision(e *erasure, r listedRecord, erases bool) {
 	e.keptIDs[r.ID] = !erases
+	if erases {
+		t.loseMemory(r.ID)
+	}
 	for _, n := range t.partsOf(r) {
 		isCall := n.Type == pb.NodeType_NODE_TYPE_RESPONSE || n.Type == pb.NodeType_NODE_TYPE_SPAN
 		if c := t.chatWithID(n.SessionId); c != nil && erases && isCall {

@@ -164,9 +164,13 @@ func (t *tenant) withdrawFact(x *text, why cause) {
 	t.withdraw(x, why)
 	for _, f := range filter(t.facts, func(f *fact) bool { return f.text == x }) {
 		t.withdrawAnswers(why, func(c *call) bool { return slices.Contains(c.recalledFacts, f) })
-		for _, value := range filter(t.facts, func(value *fact) bool { return value.id == f.id }) {
-			value.hasLostMemory = true
-		}
+		t.loseMemory(f.id)
+	}
+}
+
+func (t *tenant) loseMemory(id string) {
+	for _, f := range filter(t.facts, func(f *fact) bool { return f.id == id }) {
+		f.hasLostMemory = true
 	}
 }
 

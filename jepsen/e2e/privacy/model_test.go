@@ -171,12 +171,12 @@ type fact struct {
 	chat *chat
 	// put is the request that stored it, or nil if it was extracted or imported.
 	put object
-	// hasLostMemory is set once its memory is deleted or forgotten, with this value or a later one.
+	// hasLostMemory is set once its memory is deleted, forgotten or erased, with this value or a later one.
 	hasLostMemory bool
 }
 
 func (f *fact) isCurrent() bool {
-	return f.withdrawn == "" && !f.mayBeGone && (f.chat == nil || !f.chat.isPrivate)
+	return f.withdrawn == "" && !f.mayBeGone && !f.hasLostMemory && (f.chat == nil || !f.chat.isPrivate)
 }
 
 // write returns a new text. The arguments of its sentence are the markers of about, and then its own.
