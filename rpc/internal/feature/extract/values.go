@@ -94,6 +94,9 @@ func (a *attempt) askAboutValues(ctx context.Context) error {
 	}
 	first := a.output
 	err = a.call(ctx, memories)
+	if err == nil && len(a.requests) == 0 { // the answers disagree, and a doubt withholds
+		a.requests = first.requests
+	}
 	isLastAttempt := a.Failures >= maxFailures && !a.isOutage(err)
 	if err == nil || !isLastAttempt || !a.hasCallFailed(err) {
 		return err

@@ -170,6 +170,22 @@ func TestAValueThatTheEndpointRefusesCostsNoRequest(t *testing.T) {
 	}
 }
 
+func TestTheAnswerAboutValuesCannotDropARequest(t *testing.T) {
+	h := startWithForget(t)
+	h.putState(`{"seat": "aisle"}`)
+	text := h.put(&pb.PutMemoryRequest{Text: pregnant.Text, User: "ada"})
+	h.chat("chat", nil, askToForget)
+	h.model.Script(func(r modelRequest) (int, string) {
+		if shownID(r, "aisle") != nil {
+			return http.StatusOK, answerOf(nil)
+		}
+		return forgetsWord("pregnant")(r)
+	})
+	if reply := h.extract(); !slices.Equal(reply.ForgottenIds, []string{text.Id}) {
+		t.Errorf("got %v", reply)
+	}
+}
+
 func TestAnAnswerThatWasGivenAForgottenStringStaysWithheld(t *testing.T) {
 	h := startWithForget(t)
 	m := h.putState(state)
