@@ -6,8 +6,8 @@
 // headers arrive, in the codec, and on the connection.
 //
 // A call over one of these limits is refused at once. Writes whose work grows with their size also take turns, and wait
-// for a bounded time while they are still encoded: see [Ticket.Schedule]. Refusals are plain Go errors: the package knows
-// no status codes, metrics or handlers.
+// for a bounded time while they are still encoded: see [Ticket.Schedule]. [HeavyWork] waits for memory. Refusals are plain
+// Go errors: the package knows no status codes, metrics or handlers.
 package admission
 
 import (
@@ -40,6 +40,7 @@ type Controller struct {
 	batches, smallWrites *workQueue
 	// processors limits how many of the batches that have a turn compute at once.
 	processors *workQueue
+	heavy      *HeavyWork
 	// calls counts the admitted calls, and snapshots those of them that hold a store snapshot while they send.
 	calls, snapshots atomic.Int64
 	// unaryCalls counts the admitted calls without the streams, which mostly wait.
@@ -55,6 +56,7 @@ func New(cfg Config) *Controller {
 	}
 	c := &Controller{cfg: cfg, batches: newWorkQueue(cfg), smallWrites: newWorkQueue(cfg), processors: newProcessorQueue()}
 	c.budget = &budget{limit: cfg.RequestBudget, onFull: c.closeUnread}
+	c.heavy = newHeavyWork(c.budget)
 	c.conns = newConnTracker(cfg.PartialBudget, func(peer net.Addr, bytes int64) {
 		notify(cfg.OnPartialClose)
 		cfg.Logger.Warn("closed a connection: partial requests exceed their memory budget", "peer", peer, "bytes", bytes)

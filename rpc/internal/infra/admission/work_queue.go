@@ -27,6 +27,8 @@ type workQueue struct {
 	capacity int
 	// maxBytes bounds the waiting requests. Tenants share it equally.
 	maxBytes int
+	// isStrict is true if the costs are bytes of memory, whose sum must never exceed the capacity.
+	isStrict bool
 
 	mu sync.Mutex
 	// tenants have requests that run or wait. The one that was served last is at the end.
@@ -206,7 +208,7 @@ func (q *workQueue) dispatchLocked() {
 		t := next.waiting[0]
 		// Half of the cost rounds to the nearest number of turns. A second tenant never waits for the first.
 		mayStart := float64(q.running+t.cost/2) <= q.limitLocked() || isMonopolized && next.running == 0
-		if !mayStart {
+		if !mayStart || q.isStrict && q.running+t.cost > q.capacity {
 			return
 		}
 		t.dequeueLocked()
