@@ -100,7 +100,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	searches.OmittedSessions = s.omittedSessions
 	searches.OmittedMemories = s.memories.OmittedMemories
 	s.erasures = &erase.Service{
-		Engine: e, Machine: s.machine, Logger: s.logger,
+		Engine: e, Machine: s.machine, Logger: s.logger, Memory: s.admission.HeavyWork(),
 		Archiver: func() (erase.Archiver, error) { return s.archives.Archiver() },
 	}
 	s.erasureWorker = s.newErasureWorker()
@@ -115,7 +115,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterCheckpointServiceServer(services, &checkpoint.Service{Graph: e, Restore: s.restoreThread})
 	graphgrpc.RegisterMemoryServiceServer(services, memoryService{s.memories, s.extractor})
 	graphgrpc.RegisterSearchServiceServer(services, searches)
-	graphgrpc.RegisterProvenanceServiceServer(services, &provenance.Service{Graph: e})
+	graphgrpc.RegisterProvenanceServiceServer(services, &provenance.Service{Graph: e, Memory: s.admission.HeavyWork()})
 	graphgrpc.RegisterPromptServiceServer(services, &prompt.Service{Graph: e})
 	totals := &usage.Service{Graph: e, MetadataKeys: s.cfg.UsageMetadataKeys}
 	remembered := &erase.Remembered{Erasures: s.erasures.Graph()}

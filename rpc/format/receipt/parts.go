@@ -38,7 +38,7 @@ type Sharing struct {
 	// Undecided counts the gaps, and the records of both lists that an operator has to decide. The erasure is incomplete
 	// until a later one finishes it.
 	Undecided int64 `json:"undecided,omitempty"`
-	// Unsearched counts the messages and archives that the search for quotes left out.
+	// Unsearched counts the messages, archives and matches that the search for quotes left out.
 	Unsearched int64 `json:"unsearched,omitempty"`
 	// SearchSkipped is true if the search for quotes was given up, because it kept ending the leader.
 	SearchSkipped bool `json:"search_skipped,omitempty"`

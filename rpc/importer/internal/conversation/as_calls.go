@@ -197,6 +197,9 @@ func (c *callChain) answer(t *records.Turn) *pb.ImportAnswer {
 		call.Model = described.Model
 	}
 	call.StartTime, call.EndTime = interval(t.Response.Timestamp, -described.LatencyMs)
+	if call.EndTime != nil {
+		markUndated(call, t.Response.Timestamp)
+	}
 	setOutput(call, t)
 
 	a := &pb.ImportAnswer{Call: call}
@@ -253,6 +256,13 @@ func interval(at *timestamppb.Timestamp, milliseconds int64) (start, end *timest
 	}
 	end = cmp.Or(at, timestamppb.Now())
 	return timestamppb.New(end.AsTime().Add(-offset.Abs())), end
+}
+
+// markUndated marks a call that has times only for the sake of its latency, unless its file has given one.
+func markUndated(call *pb.RecordCallRequest, given *timestamppb.Timestamp) {
+	if given == nil {
+		call.SessionMetadata[recorded.ImportUndatedMetadata] = "true"
+	}
 }
 
 // sessionMetadata returns the session metadata of a call. Calls after the first get only the user, the format and

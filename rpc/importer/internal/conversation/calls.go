@@ -96,6 +96,7 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 	req.Usage = withCost(req.Usage, answer.cost)
 	req.StartTime = call.start
 	if latency := time.Duration(answer.latencyMs) * time.Millisecond; latency > 0 {
+		markUndated(req, call.start)
 		req.StartTime = cmp.Or(call.start, timestamppb.New(time.Now().Add(-latency)))
 		req.EndTime = timestamppb.New(req.StartTime.AsTime().Add(latency))
 	}

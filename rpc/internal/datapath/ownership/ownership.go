@@ -137,7 +137,7 @@ type Findings struct {
 	FirstTraced time.Time
 	// Incomplete is true if an archive could not be read.
 	Incomplete bool
-	// Unsearched counts the messages and archives that a [QuoteSearch] left out.
+	// Unsearched counts the messages, archives and matches that a [QuoteSearch] left out.
 	Unsearched int64
 	// Source is the source of the search. It is valid while its snapshot is open.
 	Source *Source

@@ -1,58 +1,74 @@
 package ownership
 
-// This file cuts a text into phrases, by which a part of it is recognized in any other text.
+// This file cuts a text into phrases, by which a part of it is recognized in any other text. For example, "Kept the whole
+// deposit!" and "kept\nthe whole  DEPOSIT" both have the letters "keptthewholedeposit", and so the same four phrases.
 
 import (
+	"encoding/binary"
+	"math/bits"
+	"slices"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
+// phraseLength is the number of letters and digits in a phrase.
+const phraseLength = 16
+
+// asciiLetters has the lower case of each ASCII letter and digit. Only those have the bit 0x20 here.
+const asciiLetters = "________________________________________________0123456789______" +
+	"_abcdefghijklmnopqrstuvwxyz______abcdefghijklmnopqrstuvwxyz_____"
+
+// Scripts need different numbers of characters for the same words. These ranges make a phrase say about as much in each.
 const (
-	// phraseLength is the number of letters and digits in a phrase.
-	phraseLength = 16
-	// firstWideRune begins the scripts of Chinese, Japanese and Korean, whose characters count twice.
+	// Hebrew and Arabic leave most vowels out, so every fourth letter of their alphabets counts twice.
+	firstAbjadRune, lastAbjadRune = 0x0590, 0x08ff
+	// The scripts of South and Southeast Asia write vowels as marks, which count as letters. Other marks are optional.
+	firstAbugidaRune, lastAbugidaRune = 0x0900, 0x1aaf
+	// The characters of Chinese, Japanese and Korean count twice.
 	firstWideRune = 0x2e80
+	// tatweel only stretches an Arabic word.
+	tatweel = 0x0640
 )
 
-// appendPhrases appends the hash of each run of phraseLength letters and digits, in order. It ignores case, everything
-// between words, and the escapes of JSON, so it can read an encoded node of any kind.
-func appendPhrases(hashes []uint64, text []byte) []uint64 {
-	var hash uint64
-	length := 0
+// letters has one byte for each letter and digit of a text. Letters of different scripts may share a byte.
+type letters []byte
+
+// read replaces the letters by those of a text. It ignores case, everything between words, and the escapes of JSON, so it
+// can read an encoded node of any kind.
+func (l letters) read(text []byte) letters {
+	l = slices.Grow(l[:0], len(text))[:len(text)]
+	n := 0
 	for i := 0; i < len(text); {
-		r, size := rune(text[i]), 1
-		switch {
-		case r|0x20 >= 'a' && r|0x20 <= 'z':
-			r |= 0x20
-		case r >= '0' && r <= '9':
-		case r == '\\' || r >= utf8.RuneSelf:
-			r, size = decodeEscaped(text[i:])
-			if !unicode.IsLetter(r) && !unicode.IsNumber(r) {
-				i += size
-				continue
-			}
-			r = unicode.ToLower(r)
-		default:
+		if c := text[i]; c < utf8.RuneSelf && c != '\\' { // no branch depends on the letter: mispredictions would triple the time
+			letter := asciiLetters[c]
+			l[n] = letter
+			n += int(letter >> 5 & 1)
 			i++
 			continue
 		}
+		r, size := decodeEscaped(text[i:])
+		n = len(l[:n].add(r))
 		i += size
-		mixed := uint64(r) * 0x9e3779b97f4a7c15 // #nosec G115 -- a letter is positive
-		mixed ^= mixed >> 29
-		for again := r >= firstWideRune; ; again = false {
-			hash = hash<<(64/phraseLength) + mixed // the shift drops the oldest letter
-			length++
-			if length >= phraseLength {
-				hashes = append(hashes, hash)
-			}
-			if !again {
-				break
-			}
-		}
 	}
-	return hashes
+	return l[:n]
+}
+
+// add appends at most as many bytes as the character has in UTF-8.
+func (l letters) add(r rune) letters {
+	isVowelSign := r >= firstAbugidaRune && r <= lastAbugidaRune && unicode.IsMark(r)
+	if r == utf8.RuneError || r == tatweel || !isVowelSign && !unicode.IsLetter(r) && !unicode.IsNumber(r) {
+		return l
+	}
+	if r >= firstWideRune || r >= firstAbjadRune && r <= lastAbjadRune && r%4 == 0 {
+		return append(l, byte(r>>8&0xff), byte(r&0xff))
+	}
+	r = unicode.ToLower(unicode.ToUpper(r)) // the Turkish ı and the Greek ς have no capital of their own
+	if r >= utf8.RuneSelf {
+		r |= utf8.RuneSelf
+	}
+	return append(l, byte(r&0xff))
 }
 
 // decodeEscaped decodes the first character of a text, which may be escaped.
@@ -69,31 +85,43 @@ func decodeEscaped(text []byte) (r rune, size int) {
 	return ' ', 1
 }
 
-func phrasesOf(text string) []uint64 { return appendPhrases(nil, []byte(text)) }
+func lettersOf(text string) letters { return letters(nil).read([]byte(text)) }
 
-// A phraseFilter rules out most absent phrases faster than a map does.
-type phraseFilter struct {
-	bits  []uint64
-	shift int
+func (l letters) phraseCount() int { return max(len(l)-phraseLength+1, 0) }
+
+// hashAt returns the hash of the phrase that begins at a letter. It has 48 bits.
+func (l letters) hashAt(i int) uint64 {
+	p := (*[phraseLength]byte)(l[i:])
+	high, low := bits.Mul64(binary.LittleEndian.Uint64(p[:8])^0x9e3779b97f4a7c15, binary.LittleEndian.Uint64(p[8:])^0xd6e8feb86659fd93)
+	return (high ^ low) >> 16
 }
 
-func newPhraseFilter[T any](phrases map[uint64]T) phraseFilter {
-	const minBitsLog, bitsPerPhrase = 16, 32
-	f := phraseFilter{shift: 64 - minBitsLog}
-	for 1<<(64-f.shift) < bitsPerPhrase*len(phrases) {
-		f.shift--
-	}
-	f.bits = make([]uint64, 1<<(64-f.shift)/64)
-	for hash := range phrases {
-		at := f.bitOf(hash)
-		f.bits[at/64] |= 1 << (at % 64)
-	}
-	return f
-}
+// A phraseFilter is a Bloom filter with all bits of a phrase in one word. When it is full, it passes one absent phrase in
+// a hundred.
+type phraseFilter []uint64
 
-func (f phraseFilter) bitOf(hash uint64) uint64 { return hash * 0xd6e8feb86659fd93 >> f.shift }
+// filterBytes is the size of a filter for each phrase.
+const filterBytes = 2
+
+func newPhraseFilter(phrases int) phraseFilter { return make(phraseFilter, phrases*filterBytes/8+1) }
+
+func (f phraseFilter) wordOf(hash uint64) *uint64 { return &f[hash>>18*uint64(len(f))>>30] }
+
+func (f phraseFilter) add(hash uint64) {
+	*f.wordOf(hash) |= 1<<(hash&63) | 1<<(hash>>6&63) | 1<<(hash>>12&63)
+}
 
 func (f phraseFilter) mayHave(hash uint64) bool {
-	at := f.bitOf(hash)
-	return f.bits[at/64]&(1<<(at%64)) != 0
+	word := *f.wordOf(hash)
+	return word>>(hash&63)&(word>>(hash>>6&63))&(word>>(hash>>12&63))&1 != 0
+}
+
+// next returns the first phrase from a letter on that the filter may have, or else their count.
+func (f phraseFilter) next(l letters, from int) int {
+	for ; from+phraseLength <= len(l); from++ {
+		if f.mayHave(l.hashAt(from)) {
+			return from
+		}
+	}
+	return l.phraseCount()
 }

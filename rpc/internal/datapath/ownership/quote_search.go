@@ -5,20 +5,23 @@ package ownership
 
 import (
 	"bytes"
-	"cmp"
 	"context"
+	"errors"
+	"hash/crc32"
 	"maps"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 )
 
 const (
@@ -26,6 +29,13 @@ const (
 	maxReadArchives = 2000
 	// recordsPerCheck is how often a scan looks at its context and its deadline.
 	recordsPerCheck = 256
+	// maxNearRecords bounds the records that a search with a deadline reads first.
+	maxNearRecords    = 10_000
+	maxCachedSessions = 256
+	// minFilterPhrases is the least capacity of a scan's filter. A nearly empty one passes far fewer absent phrases.
+	minFilterPhrases = 32 << 10
+	// The quotes that a scan has found take up to one in quoteShare of its memory, and the phrases the rest.
+	quoteShare = 8
 )
 
 // A QuoteSearch finds the records that quote subjects, whoever sent them and whomever they name.
@@ -34,20 +44,34 @@ type QuoteSearch struct {
 	ReadArchive func(*logpb.ArchiveState, func(*pb.Node)) error
 	// Deadline, if not zero, ends the search early.
 	Deadline time.Time
+	// Memory bounds the search, which waits for its share. Halved makes it use only half of that bound.
+	Memory *admission.HeavyWork
+	Halved bool
 }
 
 // Run adds the quotes to the findings of each subject, with the action Review. All must be results of [Find] in st. It
 // reports whether it has read all records before the deadline. Subjects share a scan as far as their phrases fit in memory.
 func (s QuoteSearch) Run(ctx context.Context, st *txn.Snapshot, subjects ...*Findings) (complete bool, _ error) {
+	limit := s.Memory.Limit()
+	if s.Halved {
+		limit /= 2
+	}
+	maxPhrases := (limit - limit/quoteShare) / phraseBytes
+	var sizes []int
+	for _, f := range subjects {
+		sizes = append(sizes, min(f.finder.sizeOfWords(), maxPhrases))
+	}
 	for len(subjects) > 0 {
-		scan := newQuoteScan(s, st)
-		for len(subjects) > 0 && scan.phraseCount < maxPhrases {
-			scan.addSubject(newQuoteFinder(subjects[0].finder))
-			subjects = subjects[1:]
+		count, phrases := 0, 0
+		for ; count < len(subjects) && phrases+sizes[count] <= maxPhrases; count++ {
+			phrases += sizes[count]
 		}
-		if err := scan.run(ctx); err != nil || scan.isLate {
+		scan := newQuoteScan(s, st, limit/quoteShare)
+		err := scan.run(ctx, subjects[:count], sizes[:count], phrases)
+		if err != nil || scan.isLate {
 			return false, err
 		}
+		subjects, sizes = subjects[count:], sizes[count:]
 	}
 	return true, nil
 }
@@ -55,44 +79,50 @@ func (s QuoteSearch) Run(ctx context.Context, st *txn.Snapshot, subjects ...*Fin
 type quoteScan struct {
 	QuoteSearch
 	// reader reads the sessions of candidates, and keeps the first error.
-	reader      *finder
-	subjects    []*quoteFinder
-	phraseCount int
-	// rare has the subjects for which a phrase is rare. filter has at least its keys.
-	rare   map[uint64][]*quoteFinder
+	reader   *finder
+	subjects []*quoteFinder
+	// filter has at least the rare phrases of all subjects.
 	filter phraseFilter
-	// sessions caches the sessions by position, and users numbers the digests of users.
+	// sessions caches the sessions by position.
 	sessions map[graph.Position]*session
-	users    map[string]uint16
-	// hashes has the phrases of the current record.
-	hashes  []uint64
-	records int
-	isLate  bool
+	// hasWords has the types of the records that can quote, and text the letters of the current record.
+	hasWords map[pb.NodeType]bool
+	text     letters
+	records  int
+	// quotesBytes is the memory of the subjects' quotes. isFull is true once it has no room for more.
+	quotesBytes, maxQuotesBytes int
+	isFull, isLate              bool
 }
 
-func newQuoteScan(s QuoteSearch, st *txn.Snapshot) *quoteScan {
+func newQuoteScan(s QuoteSearch, st *txn.Snapshot, maxQuotesBytes int) *quoteScan {
+	hasWords := map[pb.NodeType]bool{stored.CheckpointType: true, stored.BlobType: true}
+	for _, k := range stored.Kinds() {
+		hasWords[k.Type] = hasWords[k.Type] || len(k.Text) > 0
+	}
 	return &quoteScan{
-		QuoteSearch: s, reader: newFinder(st, Subject{}), rare: map[uint64][]*quoteFinder{},
-		sessions: map[graph.Position]*session{0: {}}, users: map[string]uint16{},
+		QuoteSearch: s, reader: newFinder(st, Subject{}), sessions: map[graph.Position]*session{},
+		hasWords: hasWords, maxQuotesBytes: maxQuotesBytes,
 	}
 }
 
-func (s *quoteScan) addSubject(q *quoteFinder) {
-	s.subjects = append(s.subjects, q)
-	s.phraseCount += len(q.phrases)
-	for hash, p := range q.phrases {
-		if !p.isCommon {
-			s.rare[hash] = append(s.rare[hash], q)
-		}
+// run searches for some subjects, whose words may have some sizes. phrases is their sum.
+func (s *quoteScan) run(ctx context.Context, subjects []*Findings, sizes []int, phrases int) error {
+	release, err := s.reserve(ctx, phrases*phraseBytes+s.maxQuotesBytes)
+	if err != nil || s.isLate {
+		return err
 	}
-}
-
-func (s *quoteScan) run(ctx context.Context) error {
-	s.filter = newPhraseFilter(s.rare)
-	if near, far := s.periods(); len(near) > 0 {
-		s.readPeriods(ctx, near)
+	defer release()
+	for i, f := range subjects {
+		s.subjects = append(s.subjects, &quoteFinder{finder: f.finder, words: f.finder.readWords(sizes[i])})
+	}
+	s.filter = newPhraseFilter(max(phrases, minFilterPhrases))
+	s.fillFilter()
+	if phrases > 0 {
+		first := s.readNearRecords(ctx)
 		s.readArchives(ctx)
-		s.readPeriods(ctx, far)
+		s.reader.ok(s.reader.st.Graph.EachNode(func(rec graph.NodeRecord, t pb.NodeType) bool {
+			return first[rec.Position] || s.readRecord(ctx, rec, t)
+		}))
 	}
 	for _, q := range s.subjects {
 		q.list()
@@ -101,27 +131,30 @@ func (s *quoteScan) run(ctx context.Context) error {
 	return s.reader.err
 }
 
-// A period is an inclusive range of instants.
-type period struct{ first, last int64 }
+// reserve waits for memory. If the deadline comes first, it sets s.isLate.
+func (s *quoteScan) reserve(ctx context.Context, bytes int) (release func(), err error) {
+	if s.Deadline.IsZero() {
+		return s.Memory.Reserve(ctx, s.reader.st.Tenant, bytes)
+	}
+	waiting, cancel := context.WithDeadline(ctx, s.Deadline)
+	defer cancel()
+	release, err = s.Memory.Reserve(waiting, s.reader.st.Tenant, bytes)
+	s.isLate = errors.Is(err, admission.ErrQueueFull) || errors.Is(err, context.DeadlineExceeded)
+	if s.isLate {
+		return nil, ctx.Err()
+	}
+	return release, err
+}
 
-// periods returns the times within sameDay of a subject's message, where most quotes are, and all other times.
-func (s *quoteScan) periods() (near, far []period) {
-	var times []int64
+func (s *quoteScan) fillFilter() {
+	clear(s.filter)
 	for _, q := range s.subjects {
-		times = append(times, q.times...)
-	}
-	slices.Sort(times)
-	next := int64(math.MinInt64)
-	for _, t := range times {
-		t = min(max(t, math.MinInt64+2*sameDay), math.MaxInt64-2*sameDay)
-		if t-sameDay > next {
-			far = append(far, period{next, t - sameDay - 1})
-			near = append(near, period{first: t - sameDay})
+		for i := range q.phrases {
+			if p := &q.phrases[i]; !p.isCommon {
+				s.filter.add(p.hash())
+			}
 		}
-		near[len(near)-1].last = t + sameDay
-		next = t + sameDay + 1
 	}
-	return near, append(far, period{next, math.MaxInt64})
 }
 
 // mustStop reports whether the scan has failed or is out of time.
@@ -130,45 +163,83 @@ func (s *quoteScan) mustStop(ctx context.Context) bool {
 	return !s.reader.ok(ctx.Err()) || s.isLate
 }
 
-func (s *quoteScan) readPeriods(ctx context.Context, periods []period) {
-	hasWords := map[pb.NodeType]bool{stored.CheckpointType: true, stored.BlobType: true}
-	for _, k := range stored.Kinds() {
-		hasWords[k.Type] = hasWords[k.Type] || len(k.Text) > 0
+// readNearRecords begins a search that may stop early with the times near the subjects' messages, where most quotes are.
+// It returns the records that it has read.
+func (s *quoteScan) readNearRecords(ctx context.Context) map[graph.Position]bool {
+	if s.Deadline.IsZero() {
+		return nil
 	}
+	read := map[graph.Position]bool{}
 	view := s.reader.st.Graph
-	for _, p := range periods {
-		for e, err := range view.Walk(graph.Walk{After: &p.first, Before: &p.last, OldestFirst: true}) {
-			if !s.reader.ok(err) || s.isLate || s.records%recordsPerCheck == 0 && s.mustStop(ctx) {
-				return
-			}
-			s.records++
-			if s.records&(s.records-1) == 0 && s.records > recordsPerCheck { // drop the phrases that have become common
-				s.filter = newPhraseFilter(s.rare)
-			}
-			if !hasWords[e.Type] {
-				continue
-			}
-			if rec, exists, err := view.NodeAt(e.Position); s.reader.ok(err) && exists {
-				s.readRecord(rec)
+	for _, q := range s.subjects {
+		last := int64(math.MinInt64)
+		for _, t := range q.times {
+			t = min(max(t, math.MinInt64+2*nearTime), math.MaxInt64-2*nearTime)
+			first := max(t-nearTime, last)
+			last = t + nearTime
+			for e, err := range view.Walk(graph.Walk{After: new(first + 1), Before: new(last), OldestFirst: true}) {
+				if !s.reader.ok(err) || len(read) == maxNearRecords {
+					return read
+				}
+				rec, exists, err := view.NodeAt(e.Position)
+				if !s.reader.ok(err) || exists && !read[e.Position] && !s.readRecord(ctx, rec, e.Type) {
+					return read
+				}
+				read[e.Position] = true
 			}
 		}
 	}
+	return read
 }
 
-// readRecord decodes a record only if it has a rare phrase, or is marked as a duplicate.
-func (s *quoteScan) readRecord(rec graph.NodeRecord) {
-	subjects := s.subjectsIn(rec.Wire)
-	if len(subjects) == 0 && !bytes.Contains(rec.Wire, []byte(recorded.DuplicateMetadata)) {
-		return
+// readRecord decodes a record only if it has a rare phrase, or is marked as a duplicate. It reports whether the scan goes on.
+func (s *quoteScan) readRecord(ctx context.Context, rec graph.NodeRecord, t pb.NodeType) bool {
+	if s.reader.err != nil || s.isLate || s.records%recordsPerCheck == 0 && s.mustStop(ctx) {
+		return false
 	}
+	s.records++
+	if s.records&(s.records-1) == 0 && s.records > recordsPerCheck { // drop the phrases that have become common
+		s.fillFilter()
+	}
+	if !s.hasWords[t] {
+		return true
+	}
+	subjects := s.subjectsIn(rec.Wire)
+	isDuplicate := t == stored.ResponseType && bytes.Contains(rec.Wire, []byte(recorded.DuplicateMetadata))
+	if len(subjects) == 0 && !isDuplicate {
+		return true
+	}
+	rec.Wire = bytes.Clone(rec.Wire)
 	n, err := rec.Node()
 	if !s.reader.ok(err) {
-		return
+		return false
 	}
 	in := s.sessionAt(rec.Session)
-	s.compare(n, in, subjects)
+	sent := sync.OnceValue(func() map[uint64]bool { return s.inputOf(n) })
+	s.compare(candidate{Node: n, session: in, wasSent: func(hash uint64) bool { return sent()[hash] }}, subjects)
 	if n.Type == stored.SpanType {
 		s.readSharers(n.Id, in)
+	}
+	return true
+}
+
+// inputOf returns at least the rare phrases in the input of an answer.
+func (s *quoteScan) inputOf(answer *pb.Node) map[uint64]bool {
+	nodes, err := record.Input(s.reader.st, answer)
+	s.reader.ok(err)
+	sent := map[uint64]bool{}
+	var text letters
+	for _, n := range nodes {
+		text = text.read(graph.Encode(n))
+		s.addRare(sent, text)
+	}
+	return sent
+}
+
+// addRare adds at least the rare phrases of a text to a set.
+func (s *quoteScan) addRare(set map[uint64]bool, text letters) {
+	for at := s.filter.next(text, 0); at < text.phraseCount(); at = s.filter.next(text, at+1) {
+		set[text.hashAt(at)] = true
 	}
 }
 
@@ -177,7 +248,7 @@ func (s *quoteScan) readSharers(baseID string, in *session) {
 	d := s.reader.st.Draft()
 	for n := range s.reader.each(stored.Lookup(s.reader.st.Graph, graph.SharersKey(baseID))) {
 		if _, err := d.SpanTexts().Unshare(n.Node); s.reader.ok(err) && n.SessionId == in.id {
-			s.compare(n.Node, in, s.subjectsIn(graph.Encode(n.Node)))
+			s.compare(candidate{Node: n.Node, session: in}, s.subjectsIn(graph.Encode(n.Node)))
 			s.readSharers(n.Id, in)
 		}
 	}
@@ -198,20 +269,37 @@ func (s *quoteScan) readArchives(ctx context.Context) {
 			continue
 		}
 		readers := s.readersOf(n)
-		if len(readers) == 0 {
-			continue
-		}
-		in := s.sessionAt(row.Session)
-		err = s.ReadArchive(row.State, func(member *pb.Node) {
-			subjects := slices.DeleteFunc(s.subjectsIn(graph.Encode(member)), func(q *quoteFinder) bool { return !slices.Contains(readers, q) })
-			s.compare(member, in, subjects)
-		})
-		if err != nil {
+		if len(readers) > 0 && s.readArchive(row.State, s.sessionAt(row.Session), readers) != nil {
 			for _, q := range readers {
 				q.Unsearched++
 			}
 		}
 	}
+}
+
+// readArchive gives an archive to some subjects. Its answers come last, and all other members count as their input.
+func (s *quoteScan) readArchive(state *logpb.ArchiveState, in *session, readers []*quoteFinder) error {
+	sent := map[uint64]bool{}
+	readersIn := func(member *pb.Node) []*quoteFinder {
+		return slices.DeleteFunc(s.subjectsIn(graph.Encode(member)), func(q *quoteFinder) bool { return !slices.Contains(readers, q) })
+	}
+	c := candidate{session: in, wasSent: func(hash uint64) bool { return sent[hash] }}
+	var answers []*pb.Node
+	err := s.ReadArchive(state, func(member *pb.Node) {
+		subjects := readersIn(member)
+		if isAnswer(member) && len(subjects) > 0 {
+			answers = append(answers, member)
+			return
+		}
+		s.addRare(sent, s.text)
+		c.Node = member
+		s.compare(c, subjects)
+	})
+	for _, answer := range answers {
+		c.Node = answer
+		s.compare(c, readersIn(answer))
+	}
+	return err
 }
 
 // readersOf returns the subjects for which the archive of a session is read. Those beyond their limit only count it.
@@ -229,15 +317,13 @@ func (s *quoteScan) readersOf(n stored.Node) (readers []*quoteFinder) {
 	return readers
 }
 
-// subjectsIn sets s.hashes, and returns the subjects that have a rare phrase in an encoded node.
+// subjectsIn sets s.text, and returns the subjects that have a rare phrase in an encoded node.
 func (s *quoteScan) subjectsIn(wire []byte) (subjects []*quoteFinder) {
-	s.hashes = appendPhrases(s.hashes[:0], wire)
-	for _, hash := range s.hashes {
-		if !s.filter.mayHave(hash) {
-			continue
-		}
-		for _, q := range s.rare[hash] {
-			if !slices.Contains(subjects, q) {
+	s.text = s.text.read(wire)
+	for at := s.filter.next(s.text, 0); at < s.text.phraseCount() && len(subjects) < len(s.subjects); at = s.filter.next(s.text, at+1) {
+		hash := s.text.hashAt(at)
+		for _, q := range s.subjects {
+			if p := q.find(hash); p != nil && !p.isCommon && !slices.Contains(subjects, q) {
 				subjects = append(subjects, q)
 			}
 		}
@@ -246,46 +332,77 @@ func (s *quoteScan) subjectsIn(wire []byte) (subjects []*quoteFinder) {
 }
 
 // compare gives the current record to some subjects, and to the one whose call it repeats.
-func (s *quoteScan) compare(n *pb.Node, in *session, subjects []*quoteFinder) {
-	c := candidate{Node: n, session: in, time: timeOf(n), user: s.numberOf(in.users)}
-	if in.id == "" {
-		c.user = s.numberOf(s.reader.usersOf(n))
-	}
-	if original := n.GetResponse().GetMetadata().GetCustom()[recorded.DuplicateMetadata]; original != "" {
+func (s *quoteScan) compare(c candidate, subjects []*quoteFinder) {
+	c.moment = momentOf(c.Node, c.session)
+	c.speaker, c.hasUser = s.speakerOf(c)
+	if original := c.GetResponse().GetMetadata().GetCustom()[recorded.DuplicateMetadata]; original != "" {
+		c.speaker = 0
 		for _, q := range s.subjects {
 			if q.Marks[string(recorded.CallMark(original))] {
-				q.read(c, nil, true)
+				s.keepQuote(q, c, nil, true)
 			}
 		}
 	}
 	for _, q := range subjects {
-		for _, hash := range q.read(c, s.hashes, false) {
-			s.rare[hash] = slices.DeleteFunc(s.rare[hash], func(other *quoteFinder) bool { return other == q })
-			if len(s.rare[hash]) == 0 {
-				delete(s.rare, hash)
-			}
-		}
+		s.keepQuote(q, c, s.text, false)
 	}
+}
+
+// keepQuote keeps a record if it quotes a subject. When the quotes fill their memory, they are decided by the records so far,
+// which can only list more. When the decided ones fill it too, further quotes count as unsearched.
+func (s *quoteScan) keepQuote(q *quoteFinder, c candidate, text letters, isSameCall bool) {
+	found, isQuote := q.read(c, text, isSameCall)
+	if !isQuote {
+		return
+	}
+	if s.isFull {
+		q.Unsearched++
+		return
+	}
+	q.quotes = append(q.quotes, found)
+	s.quotesBytes += found.bytes()
+	if s.quotesBytes <= s.maxQuotesBytes {
+		return
+	}
+	s.quotesBytes = 0
+	for _, other := range s.subjects {
+		other.decideQuotes()
+		s.quotesBytes += len(other.quotes) * quoteBytes
+	}
+	s.isFull = s.quotesBytes > s.maxQuotesBytes-s.maxQuotesBytes/quoteShare
 }
 
 // sessionAt returns the session at a position, or an empty one for a record outside sessions.
 func (s *quoteScan) sessionAt(at graph.Position) *session {
-	if s.sessions[at] == nil {
-		n, err := stored.Decode(s.reader.st.Graph.NodeAt(at))
-		s.sessions[at] = s.sessions[0]
-		if s.reader.ok(err) && n.Node != nil {
-			s.sessions[at] = s.reader.session(n.Id)
-		}
+	if s.sessions[at] != nil {
+		return s.sessions[at]
+	}
+	if len(s.sessions) == maxCachedSessions {
+		clear(s.sessions)
+		clear(s.reader.sessions)
+	}
+	s.sessions[at] = &session{}
+	n, err := stored.Decode(s.reader.st.Graph.NodeAt(at))
+	if s.reader.ok(err) && n.Node != nil {
+		s.sessions[at] = s.reader.session(n.Id)
 	}
 	return s.sessions[at]
 }
 
-// numberOf returns a number for a record's user, or 0. A collision only keeps a phrase rare.
-func (s *quoteScan) numberOf(users subject.Users) uint16 {
-	if len(users) == 0 {
-		return 0
+// speakerOf numbers the user of a record, or else its visitor: a session with a key, or an imported conversation. A collision
+// only keeps a phrase rare.
+func (s *quoteScan) speakerOf(c candidate) (speaker uint16, hasUser bool) {
+	numberOf := func(name string) uint16 { return uint16(1 + crc32.ChecksumIEEE([]byte(name))%math.MaxUint16) }
+	users := c.session.users
+	if c.session.id == "" {
+		users = s.reader.usersOf(c.Node)
 	}
-	digest := slices.Min(slices.Collect(maps.Keys(users)))
-	s.users[digest] = cmp.Or(s.users[digest], uint16(1+len(s.users)%math.MaxUint16)) // #nosec G115 -- the remainder fits
-	return s.users[digest]
+	switch {
+	case len(users) > 0:
+		return numberOf(slices.Min(slices.Collect(maps.Keys(users)))), true
+	case len(c.session.GetRecording().GetSessionKeys()) > 0 || c.session.metadata[recorded.ImportFormatMetadata] != "":
+		return numberOf(c.session.id), false
+	default:
+		return 0, false
+	}
 }

@@ -1,9 +1,9 @@
 package ownership
 
-// This file decides whether a record quotes a subject. The subject's words are only in memory, for the time of the search.
+// This file decides whether a record quotes a subject. Her words may also be those of many others: a request for a title of "My
+// landlord in Coimbra kept the deposit" quotes her, but a visitor who got the same stock answer does not.
 
 import (
-	"cmp"
 	"iter"
 	"maps"
 	"slices"
@@ -25,196 +25,141 @@ const besideQuoteReason = QuoteReason + " elsewhere in its trace"
 //   - within nearTime, a whole message, or minRun distinctive phrases in a row;
 //   - at any time, two whole distinctive messages, or a mark as the duplicate of a call of the subject;
 //   - if it names no user, a whole message of minRun phrases within sameDay, or of minLateRun distinctive ones later.
+//
+// If the record or the message is undated, they are not within nearTime. They count as within sameDay only if the record
+// adds words of its own, as a request for a title does: a visitor who typed the same question adds none.
 const (
 	minRun     = 24 - phraseLength + 1
 	minLateRun = 48 - phraseLength + 1
 	// nearTime is how far from a message the calls are that an application makes for it.
 	nearTime = int64(2 * time.Minute)
 	sameDay  = int64(24 * time.Hour)
-	// commonUsers is how many other users make a phrase common, if they said it at other times than the subject.
-	commonUsers = 3
-	// maxPhrases bounds the phrases of one subject.
-	maxPhrases = 2 << 20
+	// commonSpeakers is how many others make a phrase common. See [candidate.isSpeakerOf].
+	commonSpeakers = 3
+	// quoteBytes is the memory of a quote without its runs, and runBytes that of each phrase in them.
+	quoteBytes = 256
+	runBytes   = 8
 )
-
-// A message is a prompt or an answer of the subject.
-type message struct {
-	time        int64
-	last        uint64
-	phraseCount int
-}
-
-// A phrase is rare unless it is common. A rare one is distinctive unless it is old: a record had it before the subject.
-type phrase struct {
-	// message is the first that has it.
-	message         int32
-	isCommon, isOld bool
-	// users has the numbers of the first other users who said it.
-	users [commonUsers - 1]uint16
-}
 
 // A candidate is a record that a search has decoded.
 type candidate struct {
 	*pb.Node
+	moment
 	// session is empty for a record outside sessions.
 	session *session
-	time    int64
-	// user numbers the record's user from 1, and is 0 if it names none.
-	user uint16
+	// speaker is a number for the record's user or, without hasUser, for the conversation of a visitor. It is 0 for others.
+	speaker uint16
+	hasUser bool
+	// wasSent reports whether the input of an answer has a phrase.
+	wasSent func(hash uint64) bool
 }
 
-// A quote is a record with runs of the subject's phrases. Its strength is known only when all records were read.
+// isSpeakerOf reports whether a record with a phrase shows that its user or visitor did not get it from the subject. The
+// calls that an application makes for her may have users and keys of their own, follow much later, and repeat their input.
+func (c candidate) isSpeakerOf(p *phrase, said moment) bool {
+	if c.isWellBefore(said) || c.hasUser && !c.isWithin(nearTime, said) {
+		return true
+	}
+	return isAnswer(c.Node) && !c.wasSent(p.hash())
+}
+
+func isAnswer(n *pb.Node) bool { return n.Type == stored.ResponseType && !n.Recording.GetInferred() }
+
+// A run is a sequence of the subject's phrases in a record.
+type run []*phrase
+
+// A quote is a record with runs of the subject's phrases. Each record that is read later can only weaken it.
 type quote struct {
 	id, sessionID string
 	kind          pb.NodeType
-	time          int64
-	hasUser       bool
-	runs          [][]uint64
-	// isSameCall is true if it reports a call of the subject again.
-	isSameCall bool
+	moment
+	hasUser bool
+	// addsWords is true if its text is longer than each of its runs.
+	addsWords bool
+	runs      []run
+	// isCertain is true if it reports a call of the subject again, or had to be decided before all records were read.
+	isCertain bool
+}
+
+func (found quote) bytes() int {
+	bytes := quoteBytes
+	for _, r := range found.runs {
+		bytes += runBytes * len(r)
+	}
+	return bytes
 }
 
 // A quoteFinder has the words of one subject, and the records that may quote them.
 type quoteFinder struct {
 	*finder
-	messages []message
-	phrases  map[uint64]phrase
-	// beginning has the messages by their first phrase.
-	beginning map[uint64][]int32
-	// times has the times of the subject's messages and sessions, in order.
-	times  []int64
+	words
 	quotes []quote
 	// archivesRead counts the archives of others that were read for this subject.
 	archivesRead int
 }
 
-func newQuoteFinder(f *finder) *quoteFinder {
-	q := &quoteFinder{finder: f, phrases: map[uint64]phrase{}, beginning: map[uint64][]int32{}}
-	var nodes []*pb.Node
-	visit := func(n stored.Node) {
-		switch n.Type {
-		case stored.PromptType, stored.ResponseType, stored.MessageType, stored.SessionType:
-			nodes = append(nodes, n.Node)
-		default:
-		}
-	}
-	for _, found := range f.All {
-		switch {
-		case found.Type != stored.SessionType || !found.Exported():
-		case stored.IsEvicted(f.session(found.ID).archive):
-			f.eachMember(f.session(found.ID), visit)
-		default:
-			for n := range f.members(f.session(found.ID), 0) {
-				visit(n)
-			}
-		}
-	}
-	slices.SortStableFunc(nodes, func(a, b *pb.Node) int { return cmp.Compare(timeOf(a), timeOf(b)) })
-	for _, n := range nodes {
-		q.times = append(q.times, timeOf(n))
-		q.addMessage(n)
-	}
-	return q
-}
-
-func timeOf(n *pb.Node) int64 {
-	if at := stored.Span(n).GetStartTime(); at != nil {
-		return at.AsTime().UnixNano()
-	}
-	return stored.Time(n)
-}
-
-func (q *quoteFinder) addMessage(n *pb.Node) {
-	hashes := phrasesOf(cmp.Or(n.GetPrompt().GetContent(), n.GetResponse().GetContent(), n.GetRecording().GetText()))
-	if len(hashes) == 0 {
-		return
-	}
-	if len(q.phrases)+len(hashes) > maxPhrases {
-		q.Unsearched++
-		return
-	}
-	at := int32(len(q.messages)) // #nosec G115 -- a subject has far fewer messages
-	q.messages = append(q.messages, message{timeOf(n), hashes[len(hashes)-1], len(hashes)})
-	q.beginning[hashes[0]] = append(q.beginning[hashes[0]], at)
-	isInstruction := n.Type == stored.MessageType // the application's words, also where a prompt repeats them
-	for _, hash := range hashes {
-		if _, known := q.phrases[hash]; !known {
-			q.phrases[hash] = phrase{message: at, isCommon: isInstruction}
-		}
-	}
-}
-
-// wroteNear reports whether the subject wrote within nearTime of an instant.
-func (q *quoteFinder) wroteNear(instant int64) bool {
-	at, _ := slices.BinarySearch(q.times, instant-nearTime)
-	return at < len(q.times) && q.times[at] <= instant+nearTime
-}
-
-// read notes what a record with some phrases shows about them, and keeps it if it may be a quote. It returns the phrases
-// that have become common.
-func (q *quoteFinder) read(c candidate, hashes []uint64, isSameCall bool) (common []uint64) {
+// read notes what a record with some letters shows about the subject's phrases, and reports whether it is a quote so far.
+func (q *quoteFinder) read(c candidate, text letters, isSameCall bool) (quote, bool) {
 	if q.erases(c.Id) || q.erases(c.session.id) || q.isNamed(c.session.metadata, c.session.digests...) {
-		return nil
+		return quote{}, false
 	}
-	found := quote{id: c.Id, sessionID: c.session.id, kind: c.Type, time: c.time, hasUser: c.user != 0, isSameCall: isSameCall}
-	for start, end := 0, 0; start < len(hashes); start = end + 1 {
-		for end = start; end < len(hashes); end++ {
-			p, known := q.phrases[hashes[end]]
-			if !known {
+	found := quote{id: c.Id, sessionID: c.session.id, kind: c.Type, moment: c.moment, hasUser: c.hasUser, isCertain: isSameCall}
+	own := lettersOf(textOf(c.Node))
+	found.addsWords = true
+	for at := q.filter.next(text, 0); at < text.phraseCount(); at = q.filter.next(text, at+1) {
+		var r run
+		for ; at < text.phraseCount(); at++ {
+			p := q.find(text.hashAt(at))
+			if p == nil {
 				break
 			}
-			if !p.isCommon && q.countUse(hashes[end], p, c) {
-				common = append(common, hashes[end])
-			}
+			q.countUse(p, c)
+			r = append(r, p)
 		}
-		if run := hashes[start:end]; len(run) > 0 && q.mayBeQuote(run, c.Node) {
-			found.runs = append(found.runs, slices.Clone(run))
+		if len(r) > 0 && q.mayBeQuote(r, c.Type, own) {
+			found.runs = append(found.runs, slices.Clone(r))
+			found.addsWords = found.addsWords && own.phraseCount() > len(r)
 		}
 	}
-	if len(found.runs) > 0 || isSameCall {
-		q.quotes = append(q.quotes, found)
-	}
-	return common
+	return found, q.isQuote(found)
 }
 
-// countUse notes that a record has a rare phrase, and reports whether that makes the phrase common.
-func (q *quoteFinder) countUse(hash uint64, p phrase, c candidate) bool {
-	said := q.messages[p.message].time
-	p.isOld = p.isOld || c.time < said-nearTime
-	isAtOtherTime := max(c.time-said, said-c.time) > nearTime
-	if c.user != 0 && isAtOtherTime && !slices.Contains(p.users[:], c.user) {
-		free := slices.Index(p.users[:], 0)
-		p.isCommon = free < 0
-		if !p.isCommon {
-			p.users[free] = c.user
-		}
+// countUse notes that a record has a phrase, which may make the phrase old or common.
+func (q *quoteFinder) countUse(p *phrase, c candidate) {
+	said := q.messages[p.message].moment
+	p.isOld = p.isOld || c.isWellBefore(said)
+	if p.isCommon || c.speaker == 0 || slices.Contains(p.speakers[:], c.speaker) || !c.isSpeakerOf(p, said) {
+		return
 	}
-	q.phrases[hash] = p
-	return p.isCommon
+	free := slices.Index(p.speakers[:], 0)
+	p.isCommon = free < 0
+	if !p.isCommon {
+		p.speakers[free] = c.speaker
+	}
 }
 
-// mayBeQuote reports whether a run is long enough. Two prompts that only begin alike have the same template.
-func (q *quoteFinder) mayBeQuote(run []uint64, in *pb.Node) bool {
-	for range q.wholeIn(run) {
+// mayBeQuote reports whether a run in a record with a text is long enough. Two prompts that only begin alike have the same
+// template.
+func (q *quoteFinder) mayBeQuote(r run, kind pb.NodeType, own letters) bool {
+	for range q.wholeIn(r) {
 		return true
 	}
-	if len(run) < minRun || !slices.ContainsFunc(run, func(hash uint64) bool { return !q.phrases[hash].isOld }) {
+	if len(r) < minRun || !slices.ContainsFunc(r, func(p *phrase) bool { return !p.isOld }) {
 		return false
 	}
-	if q.beginning[run[0]] == nil {
+	if kind != stored.PromptType || q.beginning[r[0].hash()] == nil {
 		return true
 	}
-	own := phrasesOf(in.GetPrompt().GetContent())
-	return len(own) <= len(run) || own[0] != run[0]
+	return own.phraseCount() <= len(r) || own.hashAt(0) != r[0].hash()
 }
 
 // wholeIn yields the messages that a run has whole, each with its part of the run.
-func (q *quoteFinder) wholeIn(run []uint64) iter.Seq2[message, []uint64] {
-	return func(yield func(message, []uint64) bool) {
-		for i, hash := range run {
-			for _, at := range q.beginning[hash] {
+func (q *quoteFinder) wholeIn(r run) iter.Seq2[message, run] {
+	return func(yield func(message, run) bool) {
+		for i, p := range r {
+			for _, at := range q.beginning[p.hash()] {
 				m := q.messages[at]
-				if end := i + m.phraseCount; end <= len(run) && run[end-1] == m.last && !yield(m, run[i:end]) {
+				if end := i + m.phraseCount; end <= len(r) && r[end-1].hash() == m.last && !yield(m, r[i:end]) {
 					return
 				}
 			}
@@ -223,10 +168,9 @@ func (q *quoteFinder) wholeIn(run []uint64) iter.Seq2[message, []uint64] {
 }
 
 // count returns how many phrases of a run are rare, how many of those are distinctive, and how many of those the subject
-// said near an instant.
-func (q *quoteFinder) count(run []uint64, instant int64) (rare, distinctive, near int) {
-	for _, hash := range run {
-		p := q.phrases[hash]
+// said near a moment.
+func (q *quoteFinder) count(r run, at moment) (rare, distinctive, near int) {
+	for _, p := range r {
 		if p.isCommon {
 			continue
 		}
@@ -235,7 +179,7 @@ func (q *quoteFinder) count(run []uint64, instant int64) (rare, distinctive, nea
 			continue
 		}
 		distinctive++
-		if instant <= q.messages[p.message].time+nearTime {
+		if at.isWithin(nearTime, q.messages[p.message].moment) {
 			near++
 		}
 	}
@@ -244,16 +188,16 @@ func (q *quoteFinder) count(run []uint64, instant int64) (rare, distinctive, nea
 
 // isQuote applies the rules above minRun.
 func (q *quoteFinder) isQuote(found quote) bool {
-	whole := map[uint64]bool{}
-	for _, run := range found.runs {
-		if _, _, near := q.count(run, found.time); near >= minRun {
+	whole := map[*phrase]bool{}
+	for _, r := range found.runs {
+		if _, _, near := q.count(r, found.moment); near >= minRun {
 			return true
 		}
-		for m, part := range q.wholeIn(run) {
-			rare, distinctive, near := q.count(part, found.time)
-			apart := max(found.time-m.time, m.time-found.time)
-			isNear := near > 0 || rare > 0 && apart <= nearTime
-			isLong := rare >= minRun && apart <= sameDay || distinctive >= minLateRun
+		for m, part := range q.wholeIn(r) {
+			rare, distinctive, near := q.count(part, found.moment)
+			isNear := near > 0 || rare > 0 && found.isWithin(nearTime, m.moment)
+			isSameDay := found.isWithin(sameDay, m.moment) || (found.isUndated || m.isUndated) && found.addsWords
+			isLong := rare >= minRun && isSameDay || distinctive >= minLateRun
 			if isNear || isLong && !found.hasUser {
 				return true
 			}
@@ -262,7 +206,16 @@ func (q *quoteFinder) isQuote(found quote) bool {
 			}
 		}
 	}
-	return len(whole) > 1 || found.isSameCall
+	return len(whole) > 1 || found.isCertain
+}
+
+// decideQuotes drops the records that are no quotes any more, and the runs of the others.
+func (q *quoteFinder) decideQuotes() {
+	q.quotes = slices.DeleteFunc(q.quotes, func(found quote) bool { return !q.isQuote(found) })
+	for i := range q.quotes {
+		q.quotes[i].runs = nil
+		q.quotes[i].isCertain = true
+	}
 }
 
 // list adds each record that quotes the subject for review. It erases none, because a match is a guess.
@@ -283,6 +236,7 @@ func (q *quoteFinder) list() {
 	}
 	for _, id := range slices.Sorted(maps.Keys(bySession)) {
 		q.listMembers(q.session(id), bySession[id])
+		delete(q.sessions, id) // no budget covers that cache
 	}
 }
 

@@ -129,6 +129,21 @@ func Readers(snap *txn.Snapshot, sessionID string, nodes map[string]bool) (ids [
 	return ids, d.Err
 }
 
+// Input returns the other nodes that are needed to read a response, with their chunks.
+func Input(snap *txn.Snapshot, response *pb.Node) (nodes []*pb.Node, _ error) {
+	d := snap.Draft()
+	session := d.Session(response.SessionId)
+	if session == nil {
+		return nil, d.Err
+	}
+	for _, id := range uses(d, session, response) {
+		if id != response.Id {
+			nodes = append(append(nodes, d.Node(id)), chunksOf(d, d.Node(id))...)
+		}
+	}
+	return nodes, d.Err
+}
+
 func chunksOf(d *txn.Draft, n *pb.Node) (chunks []*pb.Node) {
 	for _, a := range n.GetRecording().GetAttachments() {
 		for _, id := range a.ChunkIds {

@@ -13,6 +13,9 @@ const ImportFormatMetadata = "import_format"
 // ImportOriginMetadata has the id of the first session of an imported conversation, in the sessions that continue it.
 const ImportOriginMetadata = "import_origin"
 
+// ImportUndatedMetadata marks a session whose file has latencies but no times, so that the importer made the times up.
+const ImportUndatedMetadata = "import_undated"
+
 // DerivedCallPrefix begins the id of an imported call that has none in its file.
 const DerivedCallPrefix = "import-"
 

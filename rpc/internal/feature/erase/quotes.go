@@ -58,7 +58,11 @@ func (e Graph) searchQuotes(ctx context.Context, all []*logpb.Erasure) (plans []
 		subjects = append(subjects, p.findings)
 		reads = append(reads, r)
 	}
-	if _, err := (ownership.QuoteSearch{ReadArchive: e.service.otherArchiveReader(ctx, outage)}).Run(ctx, st, subjects...); err != nil {
+	search := ownership.QuoteSearch{
+		ReadArchive: e.service.otherArchiveReader(ctx, outage), Memory: e.service.Memory,
+		Halved: plans[0].draft.SearchAttempts > 1, // this attempt is counted already
+	}
+	if _, err := search.Run(ctx, st, subjects...); err != nil {
 		return nil, err
 	}
 	for i, p := range plans {
@@ -106,7 +110,7 @@ func (a *Service) previewQuotes(ctx context.Context, st *txn.Snapshot, p *erasur
 	}
 	reading, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	search := ownership.QuoteSearch{ReadArchive: a.otherArchiveReader(reading, nil), Deadline: time.Now().Add(limit)}
+	search := ownership.QuoteSearch{ReadArchive: a.otherArchiveReader(reading, nil), Deadline: time.Now().Add(limit), Memory: a.Memory}
 	complete, err := search.Run(ctx, st, p.findings)
 	p.stoppedEarly = !complete
 	return err

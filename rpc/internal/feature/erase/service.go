@@ -31,6 +31,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
 
@@ -51,6 +52,8 @@ type Service struct {
 	Engine  Engine
 	Machine *fsm.Machine
 	Logger  hclog.Logger
+	// Memory bounds the searches for quotes.
+	Memory *admission.HeavyWork
 	// Archiver returns the archiver, or an error if no vault is configured.
 	Archiver func() (Archiver, error)
 	// ForgetSession, if not nil, deletes a session from the model registry.

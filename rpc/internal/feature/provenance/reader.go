@@ -26,7 +26,7 @@ const (
 const (
 	rowSteps = 200
 	rowBytes = 16 << 10
-	maxSteps = 100_000 * rowSteps
+	maxRows  = 100_000
 )
 
 var errBudget = errors.New("the walk has used its budget")
@@ -70,9 +70,9 @@ func compareNodes(a, b *node) int {
 
 // A reader reads and caches nodes. After its first error it finds nothing, and keeps that error.
 type reader struct {
-	view  graph.View
-	steps int
-	err   error
+	view            graph.View
+	steps, maxSteps int
+	err             error
 	// unbounded lifts the budget, and leaves out the copies of documents and the link properties that are costly to
 	// find.
 	unbounded bool
@@ -98,7 +98,7 @@ type reader struct {
 
 func newReader(v graph.View) *reader {
 	return &reader{
-		view: v, ids: map[string]*node{}, positions: map[graph.Position]*node{},
+		view: v, maxSteps: maxRows * rowSteps, ids: map[string]*node{}, positions: map[graph.Position]*node{},
 		adjacency: map[graph.EdgeWalk][]*node{}, contexts: map[graph.Position]*sessionContexts{},
 		passages: map[*pb.RecalledPassage]string{}, documents: map[*node][]*pb.DocumentUse{},
 		series: map[graph.Position][]graph.Position{}, messages: map[graph.Position]dayMessages{},
@@ -109,7 +109,7 @@ func newReader(v graph.View) *reader {
 // spend counts steps and keeps the first error. It reports whether the walk may continue.
 func (r *reader) spend(steps int, err error) bool {
 	r.steps += steps
-	if r.steps > maxSteps && !r.unbounded && err == nil {
+	if r.steps > r.maxSteps && !r.unbounded && err == nil {
 		err = errBudget
 	}
 	if r.err == nil {

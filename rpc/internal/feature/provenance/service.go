@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 )
 
 // Graph is what the service needs of a [txn.Engine].
@@ -21,7 +23,16 @@ type Graph interface {
 type Service struct {
 	graphgrpc.UnimplementedProvenanceServiceServer
 	Graph Graph
+	// Memory bounds the long walks.
+	Memory *admission.HeavyWork
 }
+
+const (
+	// shortWalkRows is how many rows a walk reads before it needs a share of the memory budget.
+	shortWalkRows = 5000
+	// memoryPerRow is about what a walk keeps of each row, in bytes.
+	memoryPerRow = 256
+)
 
 // Provenance returns the sources of a node, or the nodes that were derived from it.
 func (s *Service) Provenance(ctx context.Context, req *pb.ProvenanceRequest) (*pb.ProvenanceResponse, error) {
@@ -44,14 +55,31 @@ func (s *Service) Provenance(ctx context.Context, req *pb.ProvenanceRequest) (*p
 		return nil, stored.NotFound("node", "Node", req.GetNodeId())
 	}
 	if query.filter == nil {
-		return query.Walk(view, start)
+		return s.walk(ctx, st.Tenant, query, view, start)
 	}
 	lookup := st.NewLookup()
 	lookupErr := lookup.MatchMasked(query.filter, view)
-	reply, err := query.Walk(view, start)
+	reply, err := s.walk(ctx, st.Tenant, query, view, start)
 	if err := cmp.Or(err, lookupErr()); err != nil {
 		return nil, err
 	}
 	reply.Warnings = append(reply.Warnings, lookup.Warnings()...)
 	return reply, nil
+}
+
+// walk starts a long walk again once it has its share of memory, so that it holds none while it waits. The share leaves room
+// for the search of a small erasure.
+func (s *Service) walk(ctx context.Context, t graph.Tenant, q Query, v graph.View, start *pb.Node) (*pb.ProvenanceResponse, error) {
+	reply, needsMore, err := q.walk(v, start, shortWalkRows)
+	if err != nil || !needsMore {
+		return reply, err
+	}
+	rows := min(maxRows, s.Memory.Limit()*3/4/memoryPerRow)
+	release, err := s.Memory.Reserve(ctx, t, rows*memoryPerRow)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	reply, _, err = q.walk(v, start, rows)
+	return reply, err
 }

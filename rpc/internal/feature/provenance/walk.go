@@ -72,15 +72,16 @@ func CanWalk(t pb.NodeType) bool { return !graph.Hidden(t) || HasContent(t) }
 
 type linkKey struct{ from, to, relation string }
 
-// Walk returns the provenance of start, which is a node of v.
-func (q Query) Walk(v graph.View, start *pb.Node) (*pb.ProvenanceResponse, error) {
+// walk returns the provenance of start, which is a node of v, and reports whether it needed to read more than some rows.
+func (q Query) walk(v graph.View, start *pb.Node, rows int) (_ *pb.ProvenanceResponse, needsMore bool, _ error) {
 	if !CanWalk(start.Type) {
-		return nil, graph.Invalidf("node_id", "%s is %v, which has no provenance", start.Id, start.Type)
+		return nil, false, graph.Invalidf("node_id", "%s is %v, which has no provenance", start.Id, start.Type)
 	}
 	w := &walker{
 		Query: q, reader: newReader(v), reply: &pb.ProvenanceResponse{Direction: q.direction},
 		reached: map[string]bool{}, listed: map[linkKey]bool{},
 	}
+	w.maxSteps = rows * rowSteps
 	if q.isSelective() {
 		w.reader.selects = q.matches
 	}
@@ -99,13 +100,13 @@ func (q Query) Walk(v graph.View, start *pb.Node) (*pb.ProvenanceResponse, error
 		}
 	}
 	if w.err != nil && !errors.Is(w.err, errBudget) {
-		return nil, w.err
+		return nil, false, w.err
 	}
 	w.explainBounds()
 	if q.direction == Upstream && q.isPlain() {
 		setProminence(w.reply)
 	}
-	return w.reply, nil
+	return w.reply, w.err != nil, nil
 }
 
 // returns reports whether a visited node is in the reply.
@@ -139,8 +140,11 @@ func (w *walker) explainBounds() {
 			fmt.Sprintf("node %s has over %d relations, and only its oldest were followed: start at a node behind it", w.hub.Id, maxLinks))
 	}
 	if w.err != nil {
-		w.reply.Warnings = append(w.reply.Warnings,
-			fmt.Sprintf("the walk ended after about %d row reads: continue at a truncated node", maxSteps/rowSteps))
+		warning := fmt.Sprintf("the walk ended after about %d row reads: continue at a truncated node", w.maxSteps/rowSteps)
+		if w.maxSteps < maxRows*rowSteps {
+			warning += ", or raise the node's --memory or --request-memory"
+		}
+		w.reply.Warnings = append(w.reply.Warnings, warning)
 	}
 }
 

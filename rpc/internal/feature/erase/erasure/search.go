@@ -5,6 +5,7 @@ package erasure
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -28,6 +29,12 @@ type search struct {
 // search returns the state of an erasure after its search, or errWaits.
 func (w *Worker) search(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
 	if w.searches[e.Name] == nil {
+		switch failed := w.attempts.failed(e); {
+		case failed > 0 && time.Since(w.attempts.since) < uncountTimeout:
+			return nil, errWaits
+		case failed >= maxFailedSearches:
+			return w.skipSearch(e), nil
+		}
 		if err := w.startSearch(ctx, e); err != nil {
 			return nil, err
 		}
@@ -36,6 +43,7 @@ func (w *Worker) search(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 	if !s.returned() {
 		return nil, errWaits
 	}
+	e = cmp.Or(w.stored(e.Name), e) // this pass may have read it before its attempt was counted
 	delete(w.searches, e.Name)
 	if s.err != nil {
 		return nil, s.err
@@ -45,12 +53,13 @@ func (w *Worker) search(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 		return nil, errWaits
 	}
 	next := proto.CloneOf(e)
+	s.drafts[at].SearchAttempts = 0
 	s.drafts[at].Store(next)
 	return next, nil
 }
 
 // startSearch starts a search for e and the other waiting erasures of its tenant, unless such a search is running. An
-// erasure that has waited for the vault searches alone, because its reads may hang.
+// erasure that has waited for the vault searches alone, because its reads may hang. So does one whose search has failed.
 func (w *Worker) startSearch(ctx context.Context, e *logpb.Erasure) error {
 	s := &search{vaultCall: vaultCall{done: make(chan struct{})}, erasures: []*logpb.Erasure{proto.CloneOf(e)}}
 	if !DraftOf(e).AwaitsArchives() {
@@ -63,10 +72,15 @@ func (w *Worker) startSearch(ctx context.Context, e *logpb.Erasure) error {
 		}
 		for _, other := range all {
 			isCandidate := other.Step == deleting && other.OfTenant == e.OfTenant && other.Name != e.Name && w.searches[other.Name] == nil
-			if isCandidate && DraftOf(other).Phase() == Searching {
+			if isCandidate && DraftOf(other).Phase() == Searching && w.attempts.failed(e)+w.attempts.failed(other) == 0 {
 				s.erasures = append(s.erasures, other)
 			}
 		}
+	}
+	if err := w.countAttempt(ctx, s.erasures); err != nil {
+		return err
+	}
+	if !DraftOf(e).AwaitsArchives() {
 		w.sharedSearch = s
 	}
 	for _, member := range s.erasures {

@@ -72,7 +72,8 @@ type State struct {
 	// revision from before the restore, and below those of other graphs restored from the same backup.
 	Revision, Before uint64
 	// Secret is the cluster's secret.
-	Secret []byte
+	Secret       []byte
+	FeatureLevel uint32
 }
 
 // A Member is one node of the cluster.
@@ -155,6 +156,7 @@ type Worker struct {
 	// searches has the search of each erasure that has not taken its result. sharedSearch is the last that served several.
 	searches     map[string]*search
 	sharedSearch *search
+	attempts     attempts
 }
 
 // Run advances erasures until ctx is done.
@@ -165,7 +167,9 @@ func (w *Worker) Run(ctx context.Context) {
 	w.liveDeleted = map[string]bool{}
 	w.calls = map[callKey]*vaultCall{}
 	w.searches = map[string]*search{}
+	w.attempts = attempts{open: map[string]int{}, since: time.Now()}
 	defer w.awaitCalls()
+	defer w.uncountAttempts(ctx)
 	jobs.Loop{
 		Step: w.step, Interval: w.Interval,
 		OnResult: w.OnResult, Recovered: func(bool) bool { return w.blocked == nil && w.replayErr == nil },
@@ -291,6 +295,10 @@ func (w *Worker) advance(ctx context.Context, e *logpb.Erasure) (stuck bool) {
 	if problem == e.Problem || e.Step == done {
 		return problem != ""
 	}
+	e = cmp.Or(w.stored(e.Name), e) // the step may have counted a search
+	if e.Step == done {
+		return false
+	}
 	e.Problem = problem
 	if _, err := w.Graph.Save(ctx, e); err != nil {
 		w.Logger.Debug("could not record an erasure error", "erasure", e.Name, "error", err)
@@ -306,8 +314,18 @@ var errChanged = errors.New("changed concurrently")
 
 // changedSince reports whether the stored record of an erasure is newer than e.
 func (w *Worker) changedSince(e *logpb.Erasure) bool {
+	now := w.stored(e.Name)
+	return now != nil && now.Change != e.Change
+}
+
+// stored returns a copy of the stored record of an erasure, or nil if it cannot be read.
+func (w *Worker) stored(name string) *logpb.Erasure {
 	all, err := w.Graph.All()
-	return err == nil && slices.ContainsFunc(all, func(now *logpb.Erasure) bool { return now.Name == e.Name && now.Change != e.Change })
+	at := slices.IndexFunc(all, func(e *logpb.Erasure) bool { return e.Name == name })
+	if err != nil || at < 0 {
+		return nil
+	}
+	return proto.CloneOf(all[at])
 }
 
 // fileName is the name of an erasure in the backup repository. A replay must not replace the original receipt, which
@@ -342,6 +360,7 @@ func (w *Worker) work(ctx context.Context, e **logpb.Erasure) error {
 		*e = saved
 	}
 	if (*e).Step == done {
+		delete(w.attempts.open, (*e).Name)
 		w.Logger.Info("erasure completed", "erasure", (*e).Name, "sessions", len((*e).Sessions))
 	}
 	return nil

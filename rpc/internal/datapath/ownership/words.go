@@ -1,0 +1,196 @@
+package ownership
+
+// This file holds the words of a subject within a bound, for the time of a search. A user with 5 MB of chat has four million
+// phrases. If only one million fit, her prompts are searched, and the answers that find no room count as unsearched.
+
+import (
+	"cmp"
+	"slices"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+const (
+	// phraseBytes is the memory of a phrase, with its part of its subject's filter and of the scan's.
+	phraseBytes = 16 + 2*filterBytes
+	// phrasesPerMessage is the memory of a message itself, in phrases.
+	phrasesPerMessage = 8
+	// A full table is compacted only if one in compactShare of it is new, because that sorts all of it.
+	compactShare = 16
+)
+
+// A moment is the time of a record. An undated one has the time of its import, which only shows that it is no later.
+type moment struct {
+	time      int64
+	isUndated bool
+}
+
+func momentOf(n *pb.Node, in *session) moment {
+	m := moment{time: timeOf(n)}
+	if in.metadata[recorded.ImportFormatMetadata] != "" && n.Type != stored.ScoreType {
+		m.isUndated = in.metadata[recorded.ImportUndatedMetadata] != "" || m.time == n.CreatedAt.AsTime().UnixNano()
+	}
+	return m
+}
+
+func timeOf(n *pb.Node) int64 {
+	if at := stored.Span(n).GetStartTime(); at != nil {
+		return at.AsTime().UnixNano()
+	}
+	return stored.Time(n)
+}
+
+func (m moment) isWithin(distance int64, of moment) bool {
+	return !m.isUndated && !of.isUndated && max(m.time-of.time, of.time-m.time) <= distance
+}
+
+func (m moment) isWellBefore(other moment) bool {
+	return !other.isUndated && m.time < other.time-nearTime
+}
+
+// A message is a prompt or an answer of the subject, or an instruction of the application in one of her sessions.
+type message struct {
+	moment
+	isInstruction bool
+	// last is the hash of its last phrase.
+	last        uint64
+	phraseCount int
+}
+
+// A phrase is rare unless it is common. A rare one is distinctive unless it is old: a record had it before the subject.
+// The order of the fields keeps it at 16 bytes.
+type phrase struct {
+	// message is the first that has it.
+	message  int32
+	hashHigh uint32
+	hashLow  uint16
+	// speakers has the numbers of the first others who said it.
+	speakers        [commonSpeakers - 1]uint16
+	isCommon, isOld bool
+}
+
+func (p *phrase) hash() uint64 { return uint64(p.hashHigh)<<16 | uint64(p.hashLow) }
+
+// words has the messages of one subject. Once they are complete, phrases is sorted by hash and has each phrase once.
+type words struct {
+	messages []message
+	phrases  []phrase
+	filter   phraseFilter
+	// beginning has the messages by their first phrase.
+	beginning map[uint64][]int32
+	// times has the times of the subject's messages and sessions, in order.
+	times []int64
+	// compacted is the length of phrases after the last compaction.
+	compacted int
+}
+
+func textOf(n *pb.Node) string {
+	return cmp.Or(n.GetPrompt().GetContent(), n.GetResponse().GetContent(), n.GetRecording().GetText())
+}
+
+// eachMessage visits the subject's sessions and their messages. The live prompts come first, and the live instructions last.
+func (f *finder) eachMessage(visit func(*pb.Node, *session)) {
+	types := []pb.NodeType{stored.SessionType, stored.PromptType, stored.ResponseType, stored.MessageType}
+	for _, t := range types {
+		for _, found := range f.All {
+			if found.Type != stored.SessionType || !found.Exported() {
+				continue
+			}
+			s := f.session(found.ID)
+			if !stored.IsEvicted(s.archive) {
+				for n := range f.members(s, t) {
+					visit(n.Node, s)
+				}
+			} else if t == stored.PromptType {
+				f.eachMember(s, func(n stored.Node) {
+					if slices.Contains(types, n.Type) {
+						visit(n.Node, s)
+					}
+				})
+			}
+		}
+	}
+}
+
+// sizeOfWords returns a capacity, in phrases, that all words of the subject fit.
+func (f *finder) sizeOfWords() (phrases int) {
+	f.eachMessage(func(n *pb.Node, _ *session) { phrases += len(textOf(n)) + phrasesPerMessage })
+	return phrases
+}
+
+// readWords returns the words of the subject that fit a capacity, and counts the other messages as unsearched.
+func (f *finder) readWords(capacity int) words {
+	w := words{phrases: make([]phrase, 0, capacity), beginning: map[uint64][]int32{}}
+	f.eachMessage(func(n *pb.Node, in *session) {
+		m := message{moment: momentOf(n, in), isInstruction: n.Type == stored.MessageType}
+		w.times = append(w.times, m.time)
+		if !w.addMessage(m, lettersOf(textOf(n))) && !m.isInstruction {
+			f.Unsearched++
+		}
+	})
+	slices.Sort(w.times)
+	w.compact()
+	w.filter = newPhraseFilter(len(w.phrases))
+	for i := range w.phrases {
+		p := &w.phrases[i]
+		p.isCommon = w.messages[p.message].isInstruction // the application's words, also where a prompt repeats them
+		w.filter.add(p.hash())
+	}
+	return w
+}
+
+// addMessage reports false if the message does not fit.
+func (w *words) addMessage(m message, text letters) bool {
+	m.phraseCount = text.phraseCount()
+	if m.phraseCount == 0 {
+		return true
+	}
+	room := cap(w.phrases) - (len(w.messages)+1)*phrasesPerMessage - m.phraseCount
+	if len(w.phrases) > room && len(w.phrases)-w.compacted > cap(w.phrases)/compactShare {
+		w.compact()
+	}
+	if len(w.phrases) > room {
+		return false
+	}
+	at := int32(len(w.messages)) // #nosec G115 -- far fewer messages fit
+	m.last = text.hashAt(m.phraseCount - 1)
+	w.messages = append(w.messages, m)
+	w.beginning[text.hashAt(0)] = append(w.beginning[text.hashAt(0)], at)
+	for i := range m.phraseCount {
+		hash := text.hashAt(i)
+		w.phrases = append(w.phrases, phrase{message: at, hashHigh: uint32(hash >> 16), hashLow: uint16(hash)}) // #nosec G115 -- 48 bits
+	}
+	return true
+}
+
+// compact sorts the phrases, and keeps each once, with its earliest message.
+func (w *words) compact() {
+	slices.SortFunc(w.phrases, func(a, b phrase) int {
+		if order := cmp.Compare(a.hash(), b.hash()); order != 0 {
+			return order
+		}
+		return cmp.Or(cmp.Compare(w.messages[a.message].time, w.messages[b.message].time), cmp.Compare(a.message, b.message))
+	})
+	w.phrases = slices.CompactFunc(w.phrases, func(a, b phrase) bool { return a.hash() == b.hash() })
+	w.compacted = len(w.phrases)
+}
+
+// find returns the phrase with a hash, or nil.
+func (w *words) find(hash uint64) *phrase {
+	if !w.filter.mayHave(hash) {
+		return nil
+	}
+	at, found := slices.BinarySearchFunc(w.phrases, hash, func(p phrase, hash uint64) int { return cmp.Compare(p.hash(), hash) })
+	if !found {
+		return nil
+	}
+	return &w.phrases[at]
+}
+
+// wroteNear reports whether the subject wrote within nearTime of an instant.
+func (w *words) wroteNear(instant int64) bool {
+	at, _ := slices.BinarySearch(w.times, instant-nearTime)
+	return at < len(w.times) && w.times[at] <= instant+nearTime
+}
