@@ -146,7 +146,7 @@ check: ## run everything that CI runs
 # jepsen/rules/ci_test.go keeps this list complete. cover runs all Go tests, the slow ones included.
 LONG_SUITES := check check-security check-wasm check-install test-tools cover race upgrade-test \
 	test-langfuse test-mcp test-console test-sso test-otlp test-openapi test-s3 test-deploy test-hostile test-seeded \
-	test-providers test-senders story privacy conformance metamorphic crash crash-archives faults jepsen jepsen-noise sim-replay fuzz
+	test-providers test-senders test-busy-erasures story privacy conformance metamorphic crash crash-archives faults jepsen jepsen-noise sim-replay fuzz
 
 check-long: ## run every suite, continuing after a failure: several hours, as root
 	status=0; $(MAKE) --keep-going $(LONG_SUITES) || status=$$?; $(MAKE) jepsen-seeded ARGS='-bugs S9' && exit $$status

@@ -1,5 +1,5 @@
 # Monitoring, nginx, the runbook and sizing, against server processes.
-.PHONY: test-monitoring test-proxy bench-sizing
+.PHONY: test-monitoring test-proxy test-busy-erasures bench-sizing
 
 OPERATIONS     := ./jepsen/e2e/operations
 PROMETHEUS_DIR := $(BIN)/prometheus
@@ -29,6 +29,9 @@ $(NGINX_DIR)/ready:
 test-proxy: export PATH := $(NGINX_DIR)/usr/sbin:$(PATH)
 test-proxy: build $(NGINX_DIR)/ready ## test deploy/nginx with a real nginx (a minute; installs nginx in bin)
 	MEMORY_GRAPH_TEST_PROXY=1 $(GOTEST) -run Nginx $(OPERATIONS) $(ARGS)
+
+test-busy-erasures: build ## erase three users with 5 MB of chat each on three nodes of 512 MiB, while calls arrive (a minute, on an idle machine)
+	MEMORY_GRAPH_TEST_BUSY_ERASURES=1 $(GOTEST) -v -run BusyUsers $(OPERATIONS) $(ARGS)
 
 CALLS := 50000
 bench-sizing: build ## measure disk, memory and CPU per million recorded calls on three nodes (CALLS=50000)
