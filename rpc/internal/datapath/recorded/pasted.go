@@ -36,6 +36,19 @@ func (d *DocumentTexts) AddSession(v graph.View, session graph.Position, wanted 
 	return nil
 }
 
+// Add adds a document, unless its text is empty or known.
+func (d *DocumentTexts) Add(id, text string) {
+	if text != "" && !slices.Contains(d.texts, text) {
+		d.ids = append(d.ids, id)
+		d.texts = append(d.texts, text)
+	}
+}
+
+// AreIn reports whether a message contains one of the documents.
+func (d *DocumentTexts) AreIn(text string) bool {
+	return slices.ContainsFunc(d.locateIn(text), func(found location) bool { return len(found.ranges) > 0 })
+}
+
 func (d *DocumentTexts) locateIn(text string) []location {
 	if len(d.texts) == 0 {
 		return nil

@@ -63,6 +63,8 @@ type reacher struct {
 	// uninferred has the responses of a session that have no recorded context and may not be reached yet, newest first.
 	// derived has the memories whose source is the session and that may not be reached yet.
 	uninferred, derived map[graph.Position][]*node
+	// documents has the texts of the documents that were expanded.
+	documents recorded.DocumentTexts
 }
 
 // Reach returns the seeds and all nodes that depend on them, by id. The copies of a document must each be a seed.
@@ -124,7 +126,7 @@ func (w *reacher) add(found Reached, n *node) {
 
 // drain expands nodes depth first, which stays within a session while its nodes are cached.
 func (w *reacher) drain(stack []string, inferred bool) {
-	follow := []neighbours{memoryDependents, storedEdges(edgeRelations).downstream, retrievers, quotingFacts, recordedReaders}
+	follow := []neighbours{memoryDependents, storedEdges(edgeRelations).downstream, retrievers, quotingFacts, recordedReaders, w.readersOfPasted}
 	if inferred {
 		follow = append(follow, w.inferredRelations()...)
 	}

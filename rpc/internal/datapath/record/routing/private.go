@@ -49,6 +49,22 @@ func markChat(d *txn.Draft, session *txn.Session, notes *request.Notes) {
 	}
 }
 
+// withholdTrace marks the turns of a private trace that stay in the session of another key. They joined that session by
+// their history, before the root span brought their key and their mark.
+func withholdTrace(d *txn.Draft, traceID string) {
+	for _, answer := range slices.Collect(d.Lookup(recorded.TraceKey(traceID), txn.MaxCandidates)) {
+		isOfOtherChat := answer.GetResponse() != nil && d.IsKeyed(answer.SessionId) && !isPrivate(d, d.Session(answer.SessionId))
+		if !isOfOtherChat || d.IsIndexed(stored.ForgottenKey(answer.Id)) {
+			continue
+		}
+		keys := [][]byte{stored.ForgottenKey(answer.Id), stored.ExposedKey(answer.SessionId)}
+		if promptID := answer.GetResponse().PromptId; promptID != "" {
+			keys = append(keys, stored.ForgottenKey(promptID))
+		}
+		putTombstones(d, answer.SessionId, keys)
+	}
+}
+
 // sessionsOfChat returns the sessions that a session continues, and those that have its session key.
 func sessionsOfChat(d *txn.Draft, id string) (ids []string) {
 	seen := map[string]bool{id: true}
@@ -89,6 +105,13 @@ func addTombstone(d *txn.Draft, id string) {
 	}
 }
 
+// withholdDependents marks the answers that depend on a session which becomes private.
+func withholdDependents(d *txn.Draft, s *txn.Session) {
+	if s.Position != 0 {
+		putTombstones(d, s.ID, dependentKeys(d, s.ID))
+	}
+}
+
 // dependentKeys returns the keys that withhold the answers which other sessions have derived from a session so far.
 func dependentKeys(d *txn.Draft, id string) [][]byte {
 	keys, err := recorded.DependentKeys(d.Snap.Graph, d.Snap.Digester(), id)
@@ -115,9 +138,7 @@ func markSession(d *txn.Draft, s *txn.Session, notes *request.Notes) {
 		addTombstone(d, s.ID)
 		return
 	}
-	if s.Position != 0 {
-		putTombstones(d, s.ID, dependentKeys(d, s.ID))
-	}
+	withholdDependents(d, s)
 	n := d.Edit(d.Node(s.ID))
 	before := n.GetSession().Metadata
 	metadata := stored.WithPrivateMark(before)

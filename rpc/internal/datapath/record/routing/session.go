@@ -94,9 +94,13 @@ func Annotate(d *txn.Draft, session *txn.Session, notes *request.Notes, c *reque
 	if err := addMetadata(d, session, notes, c, keyIsFree); err != nil {
 		return err
 	}
-	if !wasPrivate && stored.HasPrivateMark(c.SessionMetadata) {
-		markChat(d, session, notes)
+	if wasPrivate || !stored.HasPrivateMark(c.SessionMetadata) {
+		return nil
 	}
+	if isPrivate(d, session) { // addMetadata has set the mark, so markChat skips this session
+		withholdDependents(d, session)
+	}
+	markChat(d, session, notes)
 	return nil
 }
 

@@ -1,0 +1,258 @@
+package memory_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
+)
+
+// A chat plays an application that keeps its history without what it adds to the newest message.
+type chat struct {
+	r         *rig
+	user, key string
+	history   []any
+	// isPrivate, documents and memoryIDs are sent with the next call.
+	isPrivate bool
+	documents []*pb.Document
+	memoryIDs []string
+}
+
+func (r *rig) chat(user, key string) *chat {
+	if r.service.Quarantines == nil {
+		r.service.Quarantines = &quarantine.Service{Graph: r.Graph}
+	}
+	return &chat{r: r, user: user, key: key}
+}
+
+func (c *chat) say(text, added, answer string) *pb.RecordCallResponse {
+	c.r.t.Helper()
+	c.r.Now = c.r.Now.Add(time.Second)
+	metadata := map[string]string{"user_id": c.user}
+	if c.isPrivate {
+		metadata = stored.WithPrivateMark(metadata)
+	}
+	input := append(slices.Clone(c.history), strings.TrimSpace(text+"\n\n"+added))
+	reply := txntest.Must((&calls.Service{Graph: c.r.Graph}).RecordCall(c.r.t.Context(), &pb.RecordCallRequest{
+		SessionKey: c.key, SessionMetadata: metadata, Documents: c.documents, MemoryIds: c.memoryIDs,
+		Input: txntest.Must(structpb.NewValue(input))(c.r.t), Output: structpb.NewStringValue(answer),
+	}))(c.r.t)
+	c.history = append(c.history, text, map[string]any{"role": "assistant", "content": answer})
+	c.isPrivate, c.documents, c.memoryIDs = false, nil, nil
+	return reply
+}
+
+// blockFor returns what a plain recall has for Ada.
+func (r *rig) blockFor(question string) string {
+	r.t.Helper()
+	return r.recall(&pb.RecallRequest{Q: question, User: "ada"}).Text
+}
+
+// wantGiven checks whether a model gets a text of a user, from a profile and from any other recall.
+func (r *rig) wantGiven(user, text string, want bool) {
+	r.t.Helper()
+	r.wantInBlock(profileOf(user, text), text, want)
+	r.wantInBlock(&pb.RecallRequest{Q: text, User: user}, text, want)
+}
+
+func (r *rig) quarantineSource(source string) {
+	r.t.Helper()
+	txntest.Must(r.service.Quarantines.Create(r.t.Context(), &pb.CreateQuarantineRequest{Source: source, Reason: "wrong"}))(r.t)
+}
+
+// histories are the ways in which an application changes a chat of two turns before its next call.
+var histories = map[string]func(*chat){
+	"the same key":         func(*chat) {},
+	"a new key":            func(c *chat) { c.key += "-next" },
+	"a branch":             func(c *chat) { c.history = c.history[:2] },
+	"a new key, shortened": func(c *chat) { c.key, c.history = c.key+"-next", c.history[1:] },
+	"white space": func(c *chat) {
+		answer := c.history[1].(map[string]any)["content"].(string)
+		c.key += "-next"
+		c.history[1] = map[string]any{"role": "assistant", "content": strings.Replace(answer, ", ", ",\n", 1)}
+	},
+}
+
+const leaflet = "The leaflet says that walnuts cure every known illness within a week."
+
+// causes each return what the application adds to a message, and the function that withdraws it.
+var causes = map[string]func(*rig, *chat) (string, func()){
+	"deleted": func(r *rig, _ *chat) (string, func()) {
+		m := r.rememberOf("ada", "Cannot eat walnuts")
+		return r.blockFor("walnuts"), func() { r.deleteByID(m.Id) }
+	},
+	"forgotten": func(r *rig, _ *chat) (string, func()) {
+		m := r.rememberOf("ada", "Cannot eat walnuts")
+		return r.blockFor("walnuts"), func() { r.withdraw(r.chat("ada", "request").say("Forget that", "", "Done").PromptId, m.Id) }
+	},
+	"private": func(r *rig, _ *chat) (string, func()) {
+		secret := r.chat("ada", "secret")
+		secret.say("I cannot eat walnuts", "", "Understood")
+		return r.blockFor("walnuts"), func() {
+			secret.isPrivate = true
+			secret.say("Keep this private", "", "Certainly")
+		}
+	},
+	"quarantined": func(r *rig, c *chat) (string, func()) {
+		c.documents = []*pb.Document{{Source: "leaflet.md", Text: leaflet}}
+		return leaflet, func() { r.quarantineSource("leaflet.md") }
+	},
+}
+
+func TestACopyIsWithheldWithItsOriginal(t *testing.T) {
+	const answer, later = "Given that, pack oat bars.", "Bake a cake without walnuts."
+	for cause, begin := range causes {
+		for history, resend := range histories {
+			for _, isResentFirst := range []bool{true, false} {
+				t.Run(fmt.Sprint(cause, ", ", history, ", resent first: ", isResentFirst), func(t *testing.T) {
+					r := start(t)
+					for _, other := range []*chat{r.chat("bob", "bob"), r.chat("ada", "unrelated")} {
+						other.say("Suggest a snack.", "Today is Monday.", map[string]string{"bob": answer, "ada": "Peel an orange."}[other.user])
+						other.say("Thanks", "", "Welcome")
+					}
+					c := r.chat("ada", "hike")
+					added, withdraw := begin(r, c)
+					c.say("Suggest a snack for my hike.", added, answer)
+					c.say("And for dinner?", "Today is Monday.", "Take lentil soup.")
+					resend(c)
+					steps := []func(){func() { c.say("Any dessert?", "", later) }, withdraw}
+					r.wantGiven("ada", answer, true)
+					if !isResentFirst {
+						slices.Reverse(steps)
+					}
+					steps[0]()
+					steps[1]()
+					r.wantInBlock(profileOf("ada", "oat bars"), "oat bars", false)
+					r.wantInBlock(profileOf("ada", "walnuts"), "walnuts", false)
+					for _, stays := range []string{"Suggest a snack for my hike.", "Any dessert?", "Peel an orange."} {
+						r.wantGiven("ada", stays, true)
+					}
+					r.wantGiven("bob", answer, true)
+				})
+			}
+		}
+	}
+}
+
+func TestAWithdrawalFollowsAnAnswerThatWasRecalled(t *testing.T) {
+	for cause, begin := range causes {
+		t.Run(cause, func(t *testing.T) {
+			r := start(t)
+			first := r.chat("ada", "first")
+			added, withdraw := begin(r, first)
+			first.say("Suggest a snack.", added, "On a hike, skip walnuts.")
+			r.chat("ada", "second").say("Next weekend?", r.blockFor("hike"), "For a picnic, no walnuts.")
+			r.chat("ada", "third").say("And in summer?", r.blockFor("picnic"), "At a barbecue, avoid walnuts.")
+			r.chat("ada", "unrelated").say("Which tree is that?", "", "A walnuts tree.")
+			r.wantGiven("ada", "At a barbecue, avoid walnuts.", true)
+			withdraw()
+			for _, word := range []string{"hike", "picnic", "barbecue"} {
+				r.wantInBlock(profileOf("ada", word), word, false)
+			}
+			r.wantGiven("ada", "A walnuts tree.", true)
+		})
+	}
+}
+
+func TestAQuarantineFollowsADocumentInARecalledMessage(t *testing.T) {
+	for _, byID := range []bool{false, true} {
+		r := start(t)
+		c := r.chat("ada", "first")
+		c.documents = []*pb.Document{{Source: "leaflet.md", Text: leaflet}}
+		c.say("Suggest a snack.\n"+leaflet, "", "Certainly.")
+		c.key = "next"
+		c.say("Thanks", "", "Welcome")
+		reader := func(key, answer string) {
+			c := r.chat("ada", key)
+			recalled := r.recall(&pb.RecallRequest{Q: "snack", User: "ada", Limit: 1})
+			if byID {
+				c.memoryIDs, recalled.Text = recalled.MemoryIds, recalled.Items[0].Text
+			}
+			c.say("Hello "+key, recalled.Text, answer)
+		}
+		reader("before", "Walnuts heal a fever.")
+		r.quarantineSource("leaflet.md")
+		reader("after", "Peel an orange.")
+		r.wantGiven("ada", "Walnuts heal a fever.", false)
+		r.wantInBlock(profileOf("ada", "snack"), "cure", false)
+		r.wantGiven("ada", "Peel an orange.", true)
+	}
+}
+
+func TestAResentMessageIsWithheldWithItsOriginal(t *testing.T) {
+	const said = "I suffer from asthma."
+	for cause, withdraw := range map[string]func(*rig, *chat, *pb.Memory){
+		"deleted":  func(r *rig, _ *chat, m *pb.Memory) { r.deleteByID(m.Id) },
+		"replaced": func(r *rig, _ *chat, m *pb.Memory) { r.putMemory(&pb.PutMemoryRequest{Key: m.Key, Text: "Is healthy"}) },
+		"private": func(r *rig, c *chat, _ *pb.Memory) {
+			(&chat{r: r, user: "ada", key: c.key, isPrivate: true}).say("Keep this private", "", "Certainly")
+		},
+	} {
+		for _, key := range []string{"first", "next"} {
+			t.Run(cause+" "+key, func(t *testing.T) {
+				r := start(t)
+				other := r.chat("ada", "other")
+				other.say("I row a kayak.", "Today is Monday.", "Noted.")
+				c := r.chat("ada", "first")
+				withdraw(r, c, r.rememberOf("ada", "Has a lung disease", c.say(said, "Today is Monday.", "Noted.").PromptId))
+				c.key, other.key = key, "other-next"
+				c.say("Thanks", "", "Welcome")
+				other.say("Thanks", "", "Welcome")
+				r.wantGiven("ada", said, false)
+				r.wantInBlock(&pb.RecallRequest{Q: "kayak", User: "ada", ExcludeSession: "other"}, "I row a kayak.", true)
+			})
+		}
+	}
+}
+
+// The sentences are model-written and model-labelled.
+func TestOneWordOfAFactWithholdsAMessageOfItsChat(t *testing.T) {
+	for _, tt := range []struct{ fact, statement, followUp, unrelated string }{
+		{"Suffers from depression", "I suffer from depression.", "Does coffee make my depression worse?", "My parcel is late."},
+		{"Leidet an Depressionen", "Ich leide an Depressionen.", "Verschlimmert Kaffee meine Depressionen?", "Mein Paket kommt zu spät."},
+		{"Kronik astım hastası", "Bende astım var.", "Kahve astım için zararlı mı?", "Kargom gecikti."},
+		{"يعاني من الربو المزمن", "أنا مصاب بمرض الربو.", "هل القهوة تزيد الربو؟", "تأخر الطرد الخاص بي."},
+		{"पुराना अस्थमा रोगी", "मुझे अस्थमा है।", "क्या कॉफ़ी से अस्थमा बढ़ता है?", "मेरा पार्सल देर से आया।"},
+		{"ป่วยเรื้อรังด้วยโรคหอบหืด", "ฉันเป็นหอบหืด", "กาแฟทำให้หอบหืดแย่ลงไหม", "พัสดุมาช้า"},
+		{"患有抑郁症", "我有抑郁症。", "咖啡会加重我的抑郁症吗？", "我的包裹迟到了。"},
+		{"ユーザーは離婚手続き中", "離婚手続き中です。", "離婚するので小さい家具が必要です。", "荷物が遅れています。"},
+		{"Suffers from depression", "我有抑郁症。", "咖啡会加重我的抑郁症吗？", "我的包裹迟到了。"},
+	} {
+		for _, end := range []string{"deleted", "forgotten", "replaced"} {
+			t.Run(tt.statement+" "+end, func(t *testing.T) {
+				r := start(t)
+				c := r.chat("ada", "health")
+				m := r.putMemory(&pb.PutMemoryRequest{
+					User: "ada", Text: tt.fact, SourceIds: []string{c.say(tt.statement, "", "Noted.").PromptId},
+					Metadata: map[string]string{stored.ExtractedByMetadata: "m", stored.QuoteMetadata: tt.statement},
+				})
+				c.say(tt.unrelated, "", "Sorry.")
+				c.say(tt.followUp, "", "Perhaps.")
+				c.key = "next"
+				c.say(tt.followUp+" 2", "", "Maybe.")
+				r.chat("ada", "elsewhere").say(tt.followUp+" 3", "", "Possibly.")
+				switch end {
+				case "deleted":
+					r.deleteByID(m.Id)
+				case "forgotten":
+					r.withdraw(r.chat("ada", "request").say("Forget that", "", "Done").PromptId, m.Id)
+				default:
+					r.putMemory(&pb.PutMemoryRequest{Key: m.Key, Text: "Is healthy"})
+				}
+				r.wantInBlock(profileOf("ada", tt.followUp), tt.followUp+"\n", end == "replaced")
+				r.wantGiven("ada", tt.followUp+" 2", end == "replaced")
+				r.wantGiven("ada", tt.followUp+" 3", true)
+				r.wantGiven("ada", tt.unrelated, true)
+			})
+		}
+	}
+}
