@@ -49,22 +49,6 @@ func markChat(d *txn.Draft, session *txn.Session, notes *request.Notes) {
 	}
 }
 
-// withholdTrace marks the turns of a private trace that stay in the session of another key. They joined that session by
-// their history, before the root span brought their key and their mark.
-func withholdTrace(d *txn.Draft, traceID string) {
-	for _, answer := range slices.Collect(d.Lookup(recorded.TraceKey(traceID), txn.MaxCandidates)) {
-		isOfOtherChat := answer.GetResponse() != nil && d.IsKeyed(answer.SessionId) && !isPrivate(d, d.Session(answer.SessionId))
-		if !isOfOtherChat || d.IsIndexed(stored.ForgottenKey(answer.Id)) {
-			continue
-		}
-		keys := [][]byte{stored.ForgottenKey(answer.Id), stored.ExposedKey(answer.SessionId)}
-		if promptID := answer.GetResponse().PromptId; promptID != "" {
-			keys = append(keys, stored.ForgottenKey(promptID))
-		}
-		putTombstones(d, answer.SessionId, keys)
-	}
-}
-
 // sessionsOfChat returns the sessions that a session continues, and those that have its session key.
 func sessionsOfChat(d *txn.Draft, id string) (ids []string) {
 	seen := map[string]bool{id: true}

@@ -128,9 +128,6 @@ func Span(d *txn.Draft, notes *request.Notes, s *request.Span, c *request.Prepar
 			return nil, err
 		}
 		session = cmp.Or(own, loose)
-		if s.Private && s.ParentSpanId == "" {
-			withholdTrace(d, s.TraceId)
-		}
 	}
 	if session == nil || session != ofTrace && !session.Active {
 		return Create(d, c, session)
