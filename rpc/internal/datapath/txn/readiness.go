@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
@@ -47,7 +48,11 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 
 // levelOf returns the lowest feature level that serves data and can store a node. Each field that a level above
 // [fsm.ServingLevel] adds to a node needs a case here.
-func levelOf(_ *pb.Node) uint32 {
+func levelOf(n *pb.Node) uint32 {
+	describesMemory := func(link *pb.RecalledPassage) bool { return link.GetWhole() || link.GetExpiresAt() != 0 }
+	if r := n.GetRecording(); r.GetValueSince() != 0 || slices.ContainsFunc(r.GetRecalled(), describesMemory) {
+		return Level9
+	}
 	return fsm.ServingLevel
 }
 

@@ -1,0 +1,72 @@
+package apitest
+
+import (
+	"fmt"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+const advice = "Skip the marzipan, and write to dave@example.com."
+
+// adviseWith records a first turn of a user whose message has the block of a recall.
+func (r *rig) adviseWith(user, word string) *pb.RecordCallResponse {
+	r.t.Helper()
+	block := must[*pb.RecallResponse](r.t)(r.memories().Recall(r.ctx(), &pb.RecallRequest{Q: word, User: user})).Text
+	return r.record(obj{"session_key": user, "session_metadata": obj{"user": user}, "input": "Any snack?\n" + block, "output": advice})
+}
+
+func (r *rig) resendAdvice(user, key string) {
+	r.t.Helper()
+	r.record(obj{"session_key": key, "session_metadata": obj{"user": user}, "input": say("Any snack?", "a:"+advice, "Thanks"), "output": "Welcome"})
+}
+
+func TestACopyIsWithheldWithAnOriginalThatIsMaskedAndArchived(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRig(t)
+	a.redact()
+	var ids []string
+	for i, user := range []string{"ada@example.com", "bob@example.com"} {
+		put := &pb.PutMemoryRequest{User: user, Text: fmt.Sprint("Cannot eat almonds ", i)}
+		ids = append(ids, must[*pb.Memory](t)(a.memories().Put(a.ctx(), put)).Id)
+		a.archiveNow(a.adviseWith(user, "almonds").SessionId)
+		a.resendAdvice(user, fmt.Sprint("next-", i))
+		a.wantMentions(user, "marzipan", true)
+	}
+	must[*emptypb.Empty](t)(a.memories().Delete(a.ctx(), &pb.MemoryRef{Id: ids[0]}))
+	a.wantMentions("ada@example.com", "marzipan", false)
+	a.wantMentions("bob@example.com", "marzipan", true)
+}
+
+// The keys of another cluster find nothing, like those that an earlier release did not store.
+func TestACopyIsWithheldWithAnOriginalThatHasNoKey(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	m := must[*pb.Memory](t)(r.memories().Put(r.ctx(), &pb.PutMemoryRequest{User: "ada", Text: "Cannot eat almonds"}))
+	r.adviseWith("ada", "almonds")
+	r.resendAdvice("ada", "ada")
+	imported := startOtherCluster(t, 9)
+	imported.importFrom(r)
+	imported.wantMentions("ada", "marzipan", true)
+	must[*emptypb.Empty](t)(imported.memories().Delete(imported.ctx(), &pb.MemoryRef{Id: m.Id}))
+	imported.wantMentions("ada", "marzipan", false)
+}
+
+func TestAnUnchangedPutHidesNothingAtEitherLevel(t *testing.T) {
+	t.Parallel()
+	for _, level := range []uint32{8, 9} {
+		r := startOtherCluster(t, level)
+		put := &pb.PutMemoryRequest{User: "ada", Key: "food", Text: "Cannot eat marzipan", TtlSeconds: 86400}
+		must[*pb.Memory](t)(r.memories().Put(r.ctx(), put))
+		link := r.nodeByID(r.adviseWith("ada", "marzipan").PromptId).Recording.Recalled[0]
+		must[*pb.Memory](t)(r.memories().Put(r.ctx(), put))
+		r.wantMentions("ada", "Skip", true)
+		since := r.nodesOf(stored.MemoryType)[0].Recording.ValueSince
+		if isStored := level == 9; (since != 0) != isStored || (link.ExpiresAt != 0) != isStored {
+			t.Errorf("at level %d, the memory has its value since %d, and the link is %v", level, since, link)
+		}
+	}
+}
