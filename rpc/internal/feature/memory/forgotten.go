@@ -22,6 +22,8 @@ const (
 	// maxRepeatBytes and maxRepeats apply to a whole batch, and maxTurnChars to each turn.
 	maxRepeatBytes = 64 << 20
 	maxRepeats     = 20_000
+	// maxReaderBytes bounds the nodes that a batch reads to find the sessions that recalled something.
+	maxReaderBytes = 32 << 20
 	// After maxMarks, a turn that an earlier memory of the batch has marked gets no further mark.
 	maxMarks         = 2000
 	maxTurnChars     = 32 << 10
@@ -62,9 +64,9 @@ type turnCache struct {
 	byID      map[string]analyzedTurn
 	bySession map[string][]analyzedTurn
 	// readerSessions has the session of each node that recalled a memory, and repeats the ids of the marked turns.
-	readerSessions map[graph.Position]string
-	repeats        map[string]bool
-	bytes, marks   int
+	readerSessions                map[graph.Position]string
+	repeats                       map[string]bool
+	turnBytes, readerBytes, marks int
 	// isCut is true once the search has reached a bound.
 	isCut bool
 	// laterAnswers has the ids of the answers that withdrawals have marked. earlierValues counts their superseded memories.
@@ -74,11 +76,11 @@ type turnCache struct {
 	reachedFrom map[string][]string
 }
 
-// spend counts bytes that were read, and reports whether the total is within a limit.
-func (c *turnCache) spend(bytes, limit int) bool {
-	c.bytes += bytes
-	c.isCut = c.isCut || c.bytes > limit
-	return c.bytes <= limit
+// spend adds bytes that were read to a total, and reports whether that is within a limit.
+func (c *turnCache) spend(total *int, bytes, limit int) bool {
+	*total += bytes
+	c.isCut = c.isCut || *total > limit
+	return *total <= limit
 }
 
 // mark reports whether a turn that repeats a memory gets a mark.
@@ -137,7 +139,7 @@ func (p *planner) turnsOf(session stored.Node) []analyzedTurn {
 	}
 	for _, kind := range []pb.NodeType{stored.PromptType, stored.ResponseType} {
 		for n, err := range stored.Walk(p.Snap.Graph, graph.Walk{Session: session.Record.Position, Type: kind}) {
-			if !p.OK(err) || !p.turns.spend(len(n.Record.Wire), maxRepeatBytes) {
+			if !p.OK(err) || !p.turns.spend(&p.turns.turnBytes, len(n.Record.Wire), maxRepeatBytes) {
 				break
 			}
 			if isTurn(n.Node) {
@@ -271,7 +273,7 @@ func (p *planner) appendReaders(ids []string, recalledID string) []string {
 		id, known := p.turns.readerSessions[at]
 		if !known && err == nil {
 			reader, readErr := stored.Decode(p.Snap.Graph.NodeAt(at))
-			if !p.OK(readErr) || !p.turns.spend(len(reader.Record.Wire), maxRepeatBytes/2) {
+			if !p.OK(readErr) || !p.turns.spend(&p.turns.readerBytes, len(reader.Record.Wire), maxReaderBytes) {
 				break
 			}
 			id = reader.GetSessionId()
