@@ -142,6 +142,7 @@ func continueAdvice(t *testing.T, f fixture, dataDir string, only ...string) {
 	f.expect(t, client, "advice.txt", only...)
 
 	continueRemovals(t, client, f)
+	eraseJudgedCall(t, client, a)
 	continueImports(t, client, f)
 	ask(t, a, "private-jon", `{"user": "jon"}`, "My bicycle was insured.")
 	recalled := fmt.Sprint(list(a.retry(t, "GET", "/v1/recall?q=bicycle&user=jon&profile=true&min_relevance=0", ""), "items"))
@@ -159,14 +160,21 @@ func continueAdvice(t *testing.T, f fixture, dataDir string, only ...string) {
 // continueRemovals finishes the release's erasure. The marks must keep out the files that had the removed records.
 func continueRemovals(t *testing.T, client program, f fixture) {
 	id := field(list(client.read(t, "erase list -o json")[0], "erasures")[0], "erasure_id").(string)
-	expectTexts(t, client, map[string]bool{"landlord": true})
+	expectTexts(t, client, map[string]bool{"Coimbra": true})
 	client.run(t, "erase", "finish", id, "--erase-all")
 	expectJSON(t, "the finished erasure", client.read(t, "erase show "+id+" -o json"), `[{"state": "done"}]`)
 	client.run(t, "erase", "verify", f.dir+"/incomplete.json", "--user", "ines")
 
 	client.run(t, "import", f.chatFile("ines"))
 	client.run(t, "import", "-n", "advice", f.dir+"/memories.jsonl")
-	expectTexts(t, client, map[string]bool{"landlord": false, "of ines": false, "tortoise": false, "Tangier": true})
+	expectTexts(t, client, map[string]bool{"Coimbra": false, "of ines": false, "tortoise": false, "Tangier": true})
+}
+
+// eraseJudgedCall erases a call of a shared session. The judge's stored score must go with it, and the visitor's call and score stay.
+func eraseJudgedCall(t *testing.T, client program, a api) {
+	client.run(t, "erase", "finish", beginErasure(t, client, "karim"), "--erase-all")
+	expectTexts(t, client, map[string]bool{"Tangier": false, questions["visitor"]: true})
+	expectJSON(t, "the judge's scores", a.get(t, "/v1/scores?name=relevance"), `{"scores": [{"comment": "It names Lyon."}]}`)
 }
 
 // expectTexts checks which texts an export has.

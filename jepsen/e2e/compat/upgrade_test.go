@@ -39,6 +39,7 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 	releasedLevel := featureLevel(t, c.Nodes[0])
 	currentLevel := featureLevel(t, current.startNode(t, t.TempDir(), "--in-memory"))
 	traced := newTracedSessions(t, release.at(c.Addresses()...))
+	erasures := newHandedErasures(t, release.at(c.Addresses()...))
 	app := newApplication(t, release.at(c.Addresses()...), c.Addresses())
 
 	awaitWrites := func() {
@@ -67,15 +68,12 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 	rollTo := func(binary string) func() {
 		return func() {
 			for _, node := range c.Nodes {
-				must(t, node.Stop(t.Context()))
-				program{path: binary}.run(t, "check", "--data-dir", node.DataDir())
-				node.Use(binary)
-				must(t, node.Start(t.Context()))
-				must(t, c.AwaitWhole(bounded(t)))
+				restartWith(t, c, node, binary)
 				awaitWrites()
 				// The restarted node also leads the mixed cluster, so that each version replicates to the other.
 				makeLeader(t, c, node)
 				traced.change(node.Address())
+				erasures.step(node.Address())
 				isUpgrade := binary == current.path
 				checksIndexes := isUpgrade || currentLevel == releasedLevel
 				if checksIndexes {
@@ -93,6 +91,7 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 	underLoad("second upgrade", rollTo(current.path))
 	underLoad(fmt.Sprintf("finalize from level %d to %d", releasedLevel, currentLevel), func() {
 		finalize(t, current, c, currentLevel)
+		erasures.step(c.Nodes[0].Address())
 		awaitWrites()
 	})
 	if currentLevel == releasedLevel {
@@ -100,6 +99,15 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 	} else {
 		expectRefusedRollback(t, c.Nodes[0], currentLevel)
 	}
+}
+
+// restartWith restarts a node with another binary, which first checks the data directory.
+func restartWith(t *testing.T, c *cluster.Cluster, node *cluster.Node, binary string) {
+	must(t, node.Stop(t.Context()))
+	program{path: binary}.run(t, "check", "--data-dir", node.DataDir())
+	node.Use(binary)
+	must(t, node.Start(t.Context()))
+	must(t, c.AwaitWhole(bounded(t)))
 }
 
 // featureLevel waits until a node has applied the first entry of its cluster, and returns the level in force.
