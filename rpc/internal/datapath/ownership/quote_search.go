@@ -216,7 +216,8 @@ func (s *quoteScan) readRecord(ctx context.Context, rec graph.NodeRecord, t pb.N
 	}
 	in := s.sessionAt(rec.Session)
 	sent := sync.OnceValue(func() map[uint64]bool { return s.inputOf(n) })
-	s.compare(candidate{Node: n, session: in, wasSent: func(hash uint64) bool { return sent()[hash] }}, subjects)
+	wasSent := func(hash uint64) bool { return sent()[hash] }
+	s.compare(candidate{Node: n, session: in, position: rec.Position, wasSent: wasSent}, subjects)
 	if n.Type == stored.SpanType {
 		s.readSharers(n.Id, in)
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
@@ -52,12 +53,19 @@ type candidate struct {
 	hasUser bool
 	// wasSent reports whether the input of an answer has a phrase.
 	wasSent func(hash uint64) bool
+	// position is 0 for a member of an archive.
+	position graph.Position
+	// isSameExchange is true for a prompt that is a message of the subject, and that got an answer of hers too.
+	isSameExchange bool
 }
 
 // isSpeakerOf reports whether a record with a phrase shows that its user or visitor did not get it from the subject. The
 // calls that an application makes for her may have users and keys of their own, follow much later, and repeat their input.
 func (c candidate) isSpeakerOf(p *phrase, said moment) bool {
 	if c.isWellBefore(said) || c.hasUser && !c.isWithin(nearTime, said) {
+		return true
+	}
+	if c.isSameExchange && (c.isUndated || said.isUndated) { // no time can show who asked first
 		return true
 	}
 	return isAnswer(c.Node) && !c.wasSent(p.hash())
@@ -105,6 +113,7 @@ func (q *quoteFinder) read(c candidate, text letters, isSameCall bool) (quote, b
 	}
 	found := quote{id: c.Id, sessionID: c.session.id, kind: c.Type, moment: c.moment, hasUser: c.hasUser, isCertain: isSameCall}
 	own := lettersOf(textOf(c.Node))
+	c.isSameExchange = c.Type == stored.PromptType && c.speaker != 0 && q.hasMessage(own) && q.gotAnswerOfSubject(c, own)
 	found.addsWords = true
 	for at := q.filter.next(text, 0); at < text.phraseCount(); at = q.filter.next(text, at+1) {
 		var r run
@@ -122,6 +131,24 @@ func (q *quoteFinder) read(c candidate, text letters, isSameCall bool) (quote, b
 		}
 	}
 	return found, q.isQuote(found)
+}
+
+// gotAnswerOfSubject reports whether the answer to a prompt with some letters is another long message of the subject.
+func (q *quoteFinder) gotAnswerOfSubject(prompt candidate, own letters) bool {
+	if prompt.position == 0 {
+		return false
+	}
+	for e, err := range q.st.Graph.Edges(graph.EdgeWalk{Node: prompt.position, Incoming: true, Type: pb.EdgeType_EDGE_TYPE_RESPONDS_TO}) {
+		if !q.ok(err) {
+			return false
+		}
+		n, err := stored.Decode(q.st.Graph.NodeAt(e.From))
+		answer := lettersOf(textOf(n.Node))
+		if q.ok(err) && answer.phraseCount() >= minRun && !slices.Equal(answer, own) && isAnswer(n.Node) && q.hasMessage(answer) {
+			return true
+		}
+	}
+	return false
 }
 
 // countUse notes that a record has a phrase, which may make the phrase old or common.

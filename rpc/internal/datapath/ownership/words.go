@@ -189,6 +189,14 @@ func (w *words) find(hash uint64) *phrase {
 	return &w.phrases[at]
 }
 
+// hasMessage reports whether a text is one of the messages.
+func (w *words) hasMessage(text letters) bool {
+	count := text.phraseCount()
+	return count > 0 && slices.ContainsFunc(w.beginning[text.hashAt(0)], func(at int32) bool {
+		return w.messages[at].phraseCount == count && w.messages[at].last == text.hashAt(count-1)
+	})
+}
+
 // wroteNear reports whether the subject wrote within nearTime of an instant.
 func (w *words) wroteNear(instant int64) bool {
 	at, _ := slices.BinarySearch(w.times, instant-nearTime)

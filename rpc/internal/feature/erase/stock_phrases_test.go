@@ -97,3 +97,20 @@ func TestImportedCallsWithTimesAreCloseInTime(t *testing.T) {
 		wantListed(t, g, "ada", map[string]string{add("job", s.own): "response"})
 	})
 }
+
+func TestUndatedVisitorsMakeAQuestionCommonOnlyIfTheyGotHerAnswer(t *testing.T) {
+	inEachScript(t, func(t *testing.T, g *calltest.Graph, s script) {
+		add := func(input, output string) {
+			g.Record(obj{"session_key": txn.NewID(), "session_metadata": obj{recorded.ImportFormatMetadata: "csv"}, "input": input, "output": output})
+		}
+		sayAt(g, "ada", 0, s.question, s.answer)
+		sayAt(g, "ada", 0, s.own, "Ok.")
+		for range 3 {
+			add(s.question, s.answer)
+			add(s.own, "This message breaks none of the rules of the service.")
+		}
+		sayAt(g, "", time.Second, s.question, "Ok.")
+		title := sayAt(g, "", time.Second, "Title: "+s.own, "Ok.")
+		wantListed(t, g, "ada", map[string]string{title: "response"})
+	})
+}
