@@ -70,3 +70,28 @@ func TestAnUnchangedPutHidesNothingAtEitherLevel(t *testing.T) {
 		}
 	}
 }
+
+func TestADeletionReachesTheChatsThatAreArchivedAtTheTime(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRig(t)
+	chat := func(key, output string, input ...string) *pb.RecordCallResponse {
+		return a.record(obj{"session_key": key, "session_metadata": obj{"user": "ada"}, "input": say(input...), "output": output})
+	}
+	said := chat("first", "Take care.", statement)
+	m := a.remember("ada/", "Is on sertraline for anxiety", said.PromptId)
+	chat("first", "Rarely.", statement, "a:Take care.", "Is wine safe with sertraline?")
+	chat("next", "Often.", statement, "a:Take care.", "Is wine safe with sertraline?", "a:Rarely.", "Is coffee safe with sertraline?")
+	chat("next", "Welcome.", "My cello needs strings.")
+	reader := a.record(obj{
+		"session_key": "reader", "session_metadata": obj{"user": "ada"}, "memory_ids": []string{m.Id}, "input": "Beer?", "output": "Not with sertraline.",
+	})
+	chat("reader", "Cider and sertraline do not mix.", "Beer?", "a:Not with sertraline.", "And the rest?")
+	a.archiveNow(said.SessionId)
+	a.archiveNow(reader.SessionId)
+	must[*emptypb.Empty](t)(a.memories().Delete(a.ctx(), &pb.MemoryRef{Id: m.Id}))
+	a.wantMentions("ada", "sertraline", false)
+	a.restoreNow(said.SessionId)
+	a.restoreNow(reader.SessionId)
+	a.wantMentions("ada", "sertraline", false)
+	a.wantMentions("ada", "cello", true)
+}

@@ -167,7 +167,7 @@ func (c *Copies) originalPrompts(prompt stored.Node) (originals []*pb.Node) {
 
 // FirstAnswer returns the answer to a prompt that was stored first, or nil.
 func (c *Copies) FirstAnswer(prompt *pb.Node) *pb.Node {
-	rec, found, err := c.View.NodeByID(prompt.Id)
+	rec, found, err := c.View.NodeByID(prompt.GetId())
 	if !c.OK(err) || !found {
 		return nil
 	}
@@ -191,7 +191,11 @@ func (c *Copies) CopiesOf(answer *pb.Node) []*pb.Node {
 
 // equalAnswers returns the newest originals and copies with the text of an answer, except those of other users.
 func (c *Copies) equalAnswers(answer *pb.Node) (equal []*pb.Node) {
-	for _, key := range AnswerKeys(c.digester, c.Node(answer.GetSessionId()), answer) {
+	keys := AnswerKeys(c.digester, c.Node(answer.SessionId), answer)
+	if answer.GetRecording().GetArchived() != nil { // it has no text, but has kept its key
+		keys = answer.Recording.Keys
+	}
+	for _, key := range keys {
 		read := 0
 		for at, err := range c.View.Lookup(0, key) {
 			if !c.OK(err) || read == MaxEqualAnswers {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -74,6 +75,8 @@ type turnCache struct {
 	earlierValues int
 	// reachedFrom caches the method of that name.
 	reachedFrom map[string][]string
+	// copies also reads archived nodes.
+	copies *recorded.Copies
 }
 
 // spend adds bytes that were read to a total, and reports whether that is within a limit.
@@ -269,10 +272,10 @@ func (p *planner) appendReaders(ids []string, recalledID string) []string {
 	for _, id := range ids {
 		isListed[id] = true
 	}
-	for at, err := range p.Snap.Graph.Lookup(0, graph.ReferenceKey(recalledID)) {
+	for at, err := range p.turns.copies.View.Lookup(0, graph.ReferenceKey(recalledID)) {
 		id, known := p.turns.readerSessions[at]
 		if !known && err == nil {
-			reader, readErr := stored.Decode(p.Snap.Graph.NodeAt(at))
+			reader, readErr := stored.Decode(p.turns.copies.View.NodeAt(at))
 			if !p.OK(readErr) || !p.turns.spend(&p.turns.readerBytes, len(reader.Record.Wire), maxReaderBytes) {
 				break
 			}
@@ -315,6 +318,11 @@ func (p *planner) chatToSearch(id string, m *pb.Memory, users subject.Users) (_ 
 	return searchedChat{session, isOrigin || bothHaveUsers}, p.OK(err) && (isOrigin || !users.Differ(sessionUsers))
 }
 
+func (p *planner) isArchived(chat searchedChat) bool {
+	state, _, err := p.Snap.Graph.Session(chat.Record.Position)
+	return p.OK(err) && state.State == graph.SessionArchived
+}
+
 // repeatsOf returns the keys of the turns, in the given sessions, that have most of a memory's words. In a
 // session that is itself a source of the memory, one word is enough. If such a session is archived, the result has the
 // key of the session's id.
@@ -331,8 +339,7 @@ func (p *planner) repeatsOf(n *pb.Node, sessions []string) (keys [][]byte) {
 		needed := 0.5
 		if slices.Contains(m.SourceIds, id) && !stored.IsStoreItem(n) {
 			needed = 0
-			state, _, err := p.Snap.Graph.Session(chat.Record.Position)
-			if p.OK(err) && state.State == graph.SessionArchived {
+			if p.isArchived(chat) {
 				keys = append(keys, idKey(id))
 			}
 		}

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 )
@@ -21,7 +20,7 @@ func (p *planner) mentionsOfMemory(n *pb.Node) [][]byte {
 	if stored.IsStoreItem(n) {
 		return p.mentionsOf(n, nil, readers)
 	}
-	return p.mentionsOf(n, m.SessionIds, p.withReadersOf(m.SourceIds, readers))
+	return p.mentionsOf(n, slices.Concat(m.SessionIds, p.resentIn(m.SourceIds)), p.withReadersOf(m.SourceIds, readers))
 }
 
 // anyWordOf returns the test for a meaningful word of a fact. If the fact has no word of the quote that it was extracted
@@ -43,7 +42,6 @@ func (p *planner) mentionsOf(n *pb.Node, statedIn, readers []string) (keys [][]b
 	users, err := usersOf(p.Snap, n)
 	p.OK(err)
 	mentions := anyWordOf(m)
-	statedIn = slices.Concat(statedIn, p.resentIn(m.SourceIds, statedIn))
 	isSearched := map[string]bool{}
 	queue := slices.Concat(statedIn, readers)
 	for i := 0; i < len(queue); i++ {
@@ -59,8 +57,12 @@ func (p *planner) mentionsOf(n *pb.Node, statedIn, readers []string) (keys [][]b
 		if p.turns.mark(id) {
 			keys = append(keys, stored.ExposedKey(id))
 		}
+		isStating := slices.Contains(statedIn, id)
+		if isStating && p.isArchived(chat) { // its turns cannot be searched, so all are in doubt
+			keys = append(keys, idKey(id))
+		}
 		for _, turn := range p.turnsOf(chat.Node) {
-			if turn.isPrompt && !slices.Contains(statedIn, id) {
+			if turn.isPrompt && !isStating {
 				continue
 			}
 			if !turn.repeats(m, mentions) {
@@ -75,18 +77,17 @@ func (p *planner) mentionsOf(n *pb.Node, statedIn, readers []string) (keys [][]b
 	return keys
 }
 
-// resentIn returns the sessions that carry on the chats in which some sources stated a fact: their history has the
-// answer to a source.
-func (p *planner) resentIn(sourceIDs, statedIn []string) (sessions []string) {
-	for _, id := range statedIn {
-		session, err := stored.Decode(p.Snap.Graph.NodeByID(id))
-		if !p.OK(err) || session.Node == nil {
+// resentIn returns the sessions that carry on the chats of some messages: their history has the answer to one of them.
+func (p *planner) resentIn(messageIDs []string) (sessions []string) {
+	copies := p.turns.copies
+	for _, id := range messageIDs {
+		message := copies.Node(id)
+		if message.GetPrompt() == nil {
 			continue
 		}
-		for _, turn := range p.turnsOf(session) {
-			if slices.Contains(sourceIDs, turn.promptID) {
-				sessions = append(sessions, p.sessionsWithCopy(turn.id)...)
-			}
+		for _, sent := range append([]*pb.Node{message}, copies.Originals(message)...) {
+			sessions = append(sessions, sent.SessionId)
+			sessions = append(sessions, p.sessionsWithCopy(copies.FirstAnswer(sent))...)
 		}
 	}
 	return sessions
@@ -100,17 +101,16 @@ func (p *planner) reachedFrom(turn analyzedTurn) []string {
 	}
 	ids = p.appendReaders(nil, turn.id)
 	if !turn.isPrompt {
-		ids = append(ids, p.sessionsWithCopy(turn.id)...)
+		ids = append(ids, p.sessionsWithCopy(p.turns.copies.Node(turn.id))...)
 	}
 	p.turns.reachedFrom[turn.id] = ids
 	return ids
 }
 
-func (p *planner) sessionsWithCopy(answerID string) (ids []string) {
-	copies := recorded.NewCopies(p.Snap.Graph, p.Snap.Digester())
-	for _, resent := range copies.CopiesOf(copies.Node(answerID)) {
+func (p *planner) sessionsWithCopy(answer *pb.Node) (ids []string) {
+	for _, resent := range p.turns.copies.CopiesOf(answer) {
 		ids = append(ids, resent.SessionId)
 	}
-	p.OK(copies.Err)
+	p.OK(p.turns.copies.Err)
 	return ids
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -55,6 +56,7 @@ func (p *planner) planBatch(b *Batch) (*txn.Plan, error) {
 	p.turns = turnCache{
 		byID: map[string]analyzedTurn{}, bySession: map[string][]analyzedTurn{}, laterAnswers: map[string]bool{},
 		readerSessions: map[graph.Position]string{}, repeats: map[string]bool{}, reachedFrom: map[string][]string{},
+		copies: recorded.NewCopies(p.Snap.Graph, p.Snap.Digester()),
 	}
 	ids := make([]string, len(b.Puts))
 	for i, ref := range b.checks {

@@ -66,39 +66,27 @@ func TestTheRowsOfAProfileHardlyGrowWithOtherUsers(t *testing.T) {
 	}
 }
 
-// rowsOfRecalledAnswers returns the rows of a recall that finds the last answer of each of ten chats with some turns.
-func rowsOfRecalledAnswers(t *testing.T, turns int) uint64 {
+// rowsOfTheRule returns the rows that the rule reads for the last answer of a chat with some turns.
+func rowsOfTheRule(t *testing.T, turns int) uint64 {
 	rows := txntest.Must(store.OpenPebble(t.TempDir(), store.Options{}))(t)
-	r := startOn(t, txntest.NewOn(t, rows, memory.Consumer(), search.Consumer(derived.DefaultStepBytes)))
-	awaitIndex := func() {
-		_, index, err := r.OpenDerived(t.Context(), search.Name)
-		txntest.Must(index, err)(t).Close()
+	r := startOn(t, txntest.NewOn(t, rows))
+	r.deleteByID(r.rememberOf("ada", "Rows", r.exchange("other", "user_id=ada", "I row", "Fine").PromptId).Id)
+	c := r.chat("ada", "long")
+	req := &pb.CheckRecallRequest{User: "ada"}
+	for turn := range turns {
+		req.NodeIds = []string{c.say(fmt.Sprint("Hello ", turn), "", fmt.Sprint("Welcome ", turn)).ResponseId}
 	}
-	deleted := r.rememberOf("ada", "Rows", r.exchange("other", "user_id=ada", "I row", "Fine").PromptId)
-	txntest.Must(r.service.Delete(t.Context(), &pb.MemoryRef{Id: deleted.Id}))(t)
-	for chat := range 10 {
-		for turn := range turns {
-			r.exchange(fmt.Sprint(chat), "user_id=ada", fmt.Sprint("Hello ", turn), fmt.Sprint("Welcome ", turn))
-		}
-		r.exchange(fmt.Sprint(chat), "user_id=ada", "Any game?", fmt.Sprint("Play chess ", chat))
-		awaitIndex()
+	before := txntest.Must(rows.Operations())(t)
+	if got := txntest.Must(r.service.CheckRecall(t.Context(), req))(t).Restrictions; len(got) > 0 {
+		t.Fatalf("got %v, want no restriction", got)
 	}
-	fewest := uint64(math.MaxUint64)
-	for range 3 { // the first also writes a receipt
-		awaitIndex()
-		before := txntest.Must(rows.Operations())(t)
-		if got := r.recall(&pb.RecallRequest{Q: "chess", User: "ada"}).Items; len(got) != 10 {
-			t.Fatalf("got %v, want ten turns", got)
-		}
-		after := txntest.Must(rows.Operations())(t)
-		fewest = min(fewest, after.PointReads+after.Seeks+after.Steps-before.PointReads-before.Seeks-before.Steps)
-	}
-	return fewest
+	after := txntest.Must(rows.Operations())(t)
+	return after.PointReads + after.Seeks + after.Steps - before.PointReads - before.Seeks - before.Steps
 }
 
-func TestARecallReadsNoHistoryOfAChatWithoutAWithdrawnText(t *testing.T) {
-	short := rowsOfRecalledAnswers(t, 4)
-	long := rowsOfRecalledAnswers(t, 40)
+func TestTheRuleReadsNoHistoryOfAChatWithoutAWithdrawnText(t *testing.T) {
+	short := rowsOfTheRule(t, 4)
+	long := rowsOfTheRule(t, 40)
 	t.Logf("%d rows, and %d with ten times the history", short, long)
 	if long > short*3/2 {
 		t.Error("the rows grow by more than half")

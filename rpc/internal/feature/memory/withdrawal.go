@@ -85,7 +85,7 @@ func (p *planner) withdraw(w Withdrawal, all []Withdrawal) {
 		p.OK(err)
 		keys = append(keys, requestKeys(users)...)
 	}
-	var statedIn []string
+	statedIn := p.resentIn(w.StatementIDs)
 	for _, id := range w.StatementIDs {
 		keys = append(keys, idKey(id), p.turn(id).key)
 		statedIn = append(statedIn, p.turn(id).sessionID)
