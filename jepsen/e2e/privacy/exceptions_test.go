@@ -69,6 +69,20 @@ var exceptions = []exception{
 		},
 	},
 	{
+		name: "a chat that was archived when its fact was withdrawn", check: nothingHidden,
+		page: "reference/rules/memory.md", reason: "all turns of a chat that stated it and is archived at the time",
+		covers: func(v violation) bool {
+			isUnsearched := func(x *text) bool {
+				is := func(c *chat) bool { return c.isUnsearched }
+				return x.in(is) || slices.ContainsFunc(x.copies, is)
+			}
+			if v.text.kind != kindAnswer {
+				return v.fact == nil && isUnsearched(v.text)
+			}
+			return reaches(v.text.call, func(c *call) bool { return slices.ContainsFunc(c.given, isUnsearched) })
+		},
+	},
+	{
 		name: "an archived turn", check: nothingHidden,
 		page: "reference/rules/lifecycle.md", reason: "| Search, recall or query its messages | works | works | omitted |",
 		covers: func(v violation) bool { return v.fact == nil && v.text.in(isArchived) },

@@ -162,6 +162,11 @@ func expire(t *tenant, p *person) bool {
 // withdrawFact withdraws a marker, and the answers that were given the fact.
 func (t *tenant) withdrawFact(x *text, why cause) {
 	t.withdraw(x, why)
+	if x.call != nil {
+		for _, c := range filter(append([]*chat{x.call.chat}, x.copies...), isArchived) {
+			c.isUnsearched = true
+		}
+	}
 	for _, f := range filter(t.facts, func(f *fact) bool { return f.text == x }) {
 		t.withdrawAnswers(why, func(c *call) bool { return slices.Contains(c.recalledFacts, f) })
 		t.loseMemory(f.id)

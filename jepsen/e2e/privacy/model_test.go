@@ -66,6 +66,8 @@ type chat struct {
 	// history has the calls that the application would send again, and calls those that were made in this chat.
 	history, calls                 []*call
 	isPrivate, isArchived, isEnded bool
+	// isUnsearched is set if a fact that it stated or resent was withdrawn while it was archived.
+	isUnsearched bool
 }
 
 func (c *chat) isShared() bool { return len(c.people) > 1 }
