@@ -74,7 +74,7 @@ func TestAnUnchangedPutHidesNothingAtEitherLevel(t *testing.T) {
 func TestADeletionReachesTheChatsThatAreArchivedAtTheTime(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)
-	chat := func(key, output string, input ...string) *pb.RecordCallResponse {
+	chat := func(key, output string, input ...any) *pb.RecordCallResponse {
 		return a.record(obj{"session_key": key, "session_metadata": obj{"user": "ada"}, "input": say(input...), "output": output})
 	}
 	said := chat("first", "Take care.", statement)
