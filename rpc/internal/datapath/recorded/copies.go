@@ -244,7 +244,7 @@ func (c *Copies) resentFrom(sessionID string) []string {
 	if known {
 		return ids
 	}
-	if history := c.leadingCopies(sessionID); len(history) > 0 {
+	if history := c.LeadingCopies(sessionID); len(history) > 0 {
 		for _, original := range slices.Concat(c.Originals(history[len(history)-1]), c.Originals(history[0])) {
 			ids = append(ids, original.SessionId)
 		}
@@ -253,8 +253,8 @@ func (c *Copies) resentFrom(sessionID string) []string {
 	return ids
 }
 
-// leadingCopies returns the answers with text that precede the first call of a session.
-func (c *Copies) leadingCopies(sessionID string) (history []*pb.Node) {
+// LeadingCopies returns the answers with text that precede the first call of a session.
+func (c *Copies) LeadingCopies(sessionID string) (history []*pb.Node) {
 	session, found, err := c.View.NodeByID(sessionID)
 	if !c.OK(err) || !found {
 		return nil

@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
-// replacedKey is the form of a key in the tombstone of a replaced value. Extraction does not look for it.
+// replacedKey is the form of a key in the tombstone of a replaced value. Extraction skips only that value's sources.
 func replacedKey(key []byte) []byte { return stored.PlainKey("replaced", string(key)) }
 
 // valueSince returns since when a memory has had its value, in Unix nanoseconds.

@@ -21,10 +21,13 @@ import (
 // maxHistoryRead bounds the prompts, and the answers, of one session that are read before an answer.
 const maxHistoryRead = 100
 
-// repeatsHistory reports whether a recorded answer has a meaningful word of a withdrawn text that came earlier in its
+// repeatsHistory reports whether an answer has a meaningful word of a withdrawn text that came earlier in its
 // session.
 func (r *rule) repeatsHistory(answer *pb.Node, terms func() search.Terms) bool {
-	if stored.Call(answer) == nil || !slices.ContainsFunc(r.copies.Conversation(answer.SessionId), r.hadWithdrawnText) {
+	if answer.GetResponse() == nil || len(r.copies.Originals(answer)) > 0 { // the originals of a copy decide
+		return false
+	}
+	if !slices.ContainsFunc(r.copies.Conversation(answer.SessionId), r.hadWithdrawnText) {
 		return false
 	}
 	isRepeated := func(test func(search.Terms) bool) bool { return test(terms()) }
@@ -34,15 +37,22 @@ func (r *rule) repeatsHistory(answer *pb.Node, terms func() search.Terms) bool {
 }
 
 // hadWithdrawnText reports whether a session is withheld as a whole, or stated or was given a fact that has since been
-// deleted or forgotten.
+// deleted or forgotten. An imported original has no key that leads to its copies, so the history of the session counts too.
 func (r *rule) hadWithdrawnText(sessionID string) bool {
 	had, known := r.exposed[sessionID]
 	if !known {
 		s := r.session(sessionID)
-		had = s.isPrivate || s.isShared || r.hasTombstone(stored.ExposedKey(sessionID))
+		had = s.isPrivate || s.isShared || r.hasTombstone(stored.ExposedKey(sessionID)) || r.beginsWithForgotten(sessionID)
 		r.exposed[sessionID] = had
 	}
 	return had
+}
+
+func (r *rule) beginsWithForgotten(sessionID string) bool {
+	if count, err := r.st.Graph.CountNodes(0, stored.ForgottenType); !r.nodes.OK(err) || count == 0 {
+		return false
+	}
+	return slices.ContainsFunc(r.copies.LeadingCopies(sessionID), func(answer *pb.Node) bool { return r.marksOf(answer).forgotten != nil })
 }
 
 // turnsUntil returns the last prompts and answers of a session up to one of its answers.
@@ -122,21 +132,21 @@ func (r *rule) carriedOver(answer *pb.Node) (tests []func(search.Terms) bool) {
 	return tests
 }
 
-// IsExcludedFromExtraction reports whether a turn is forgotten, or is a resent copy of a turn that is forgotten or in
-// another, private session.
+// IsExcludedFromExtraction reports whether a turn, or the original of a resent one, is forgotten, is the source of a
+// replaced text, or is in another session that is private.
 func IsExcludedFromExtraction(st *txn.Snapshot, turn *pb.Node) (bool, error) {
-	if forgotten, err := IsForgotten(st, turn); forgotten || err != nil {
-		return forgotten, err
-	}
 	copies := recorded.NewCopies(st.Graph, st.Digester())
-	for _, original := range copies.Originals(turn) {
-		if forgotten, err := IsForgotten(st, original); forgotten || err != nil {
+	for _, sent := range append([]*pb.Node{turn}, copies.Originals(turn)...) {
+		if forgotten, err := IsForgotten(st, sent); forgotten || err != nil {
 			return forgotten, err
 		}
-		if original.SessionId == turn.SessionId {
+		for _, err := range st.Graph.Lookup(0, replacedKey(idKey(sent.Id))) { // it would bring the old value back
+			return err == nil, err
+		}
+		if sent.SessionId == turn.SessionId {
 			continue
 		}
-		isPrivate, err := stored.IsPrivateChat(st.Graph, original.SessionId, copies.Node(original.SessionId).GetSession())
+		isPrivate, err := stored.IsPrivateChat(st.Graph, sent.SessionId, copies.Node(sent.SessionId).GetSession())
 		if isPrivate || err != nil {
 			return isPrivate, err
 		}

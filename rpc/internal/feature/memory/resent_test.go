@@ -9,10 +9,12 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
 )
 
@@ -253,6 +255,42 @@ func TestOneWordOfAFactWithholdsAMessageOfItsChat(t *testing.T) {
 				r.wantGiven("ada", tt.followUp+" 3", true)
 				r.wantGiven("ada", tt.unrelated, true)
 			})
+		}
+	}
+}
+
+func TestAHistoryWithoutOriginalsIsJudgedByItsForgottenMessage(t *testing.T) {
+	r := start(t)
+	r.deleteByID(r.rememberOf("ada", "Has asthma", r.chat("ada", "first").say("I suffer from asthma.", "", "Noted.").PromptId).Id)
+	c := r.chat("ada", "next")
+	answer := func(text string) any { return map[string]any{"role": "assistant", "content": text} }
+	c.history = []any{"I suffer from asthma.", answer("Take care."), "Which sport?", answer("With asthma, swim."), "And food?", answer("Boil quinoa.")}
+	c.say("Any pet?", "", "No cat, given your asthma.")
+	r.wantInBlock(profileOf("ada", "asthma"), "asthma", false)
+	r.wantGiven("ada", "Boil quinoa.", true)
+}
+
+func TestExtractionSkipsTheCopiesOfWithdrawnMessages(t *testing.T) {
+	for cause, withdraw := range map[string]func(*rig, *pb.Memory){
+		"none":     func(*rig, *pb.Memory) {},
+		"deleted":  func(r *rig, m *pb.Memory) { r.deleteByID(m.Id) },
+		"replaced": func(r *rig, m *pb.Memory) { r.putMemory(&pb.PutMemoryRequest{Key: m.Key, Text: "Is healthy"}) },
+		"private":  func(r *rig, _ *pb.Memory) { r.exchange("first", "memory=off", "Keep this private", "Certainly") },
+	} {
+		r := start(t)
+		c := r.chat("ada", "first")
+		withdraw(r, r.rememberOf("ada", "Has asthma", c.say("I suffer from asthma.", "Today is Monday.", "Noted.").PromptId))
+		c.key = "next"
+		next := c.say("I own a cello.", "", "Lovely.").SessionId
+		st := txntest.Must(r.BeginRead(t.Context()))(t)
+		session := txntest.Must(stored.Decode(st.Graph.NodeByID(next)))(t)
+		var excluded []bool
+		for prompt, err := range stored.Walk(st.Graph, graph.Walk{Session: session.Record.Position, Type: stored.PromptType, OldestFirst: true}) {
+			excluded = append(excluded, txntest.Must(memory.IsExcludedFromExtraction(st, txntest.Must(prompt.Node, err)(t)))(t))
+		}
+		st.Close()
+		if want := []bool{cause != "none", false}; !slices.Equal(excluded, want) {
+			t.Errorf("%s: extraction skips the copy and the new message: %v, want %v", cause, excluded, want)
 		}
 	}
 }
