@@ -41,7 +41,6 @@ type Engine interface {
 	AwaitConsistency(context.Context) error
 	BeginRead(context.Context) (*txn.Snapshot, error)
 	OpenSnapshot(context.Context) (*txn.Snapshot, error)
-	RequireLevel(ctx context.Context, level uint32, action string) error
 	MarkErased(ctx context.Context, t graph.Tenant, keys [][]byte) error
 	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
 }
