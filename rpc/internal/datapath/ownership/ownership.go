@@ -252,11 +252,11 @@ func Find(st *txn.Snapshot, s Subject) (_ *Findings, err error) {
 		f.addCopies()
 		before = len(f.All)
 		f.searchRecords()
-		f.searchTasks()
+		taskFinder{f}.searchTasks()
 		f.addCopies()
 	}
 	scoreFinder{f}.decideRemaining()
-	f.reviewReplacedCalls()
+	taskFinder{f}.reviewReplacedCalls()
 	f.reviewClosedSessions()
 	f.reviewBeforeGaps()
 	f.leftovers.list()

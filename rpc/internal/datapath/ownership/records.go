@@ -27,7 +27,7 @@ func (f *finder) searchRecords() {
 			f.decide(n)
 		}
 		if stored.KindOf(n.Type).CopiedToCalls {
-			f.noteResult(n)
+			taskFinder{f}.noteResult(n)
 		}
 		if f.Matcher != nil && f.ByID[n.Id] == nil {
 			f.Matcher.CountUnmatched(n.Node)

@@ -3,21 +3,21 @@ package ownership
 // This file follows a dataset item into the calls and spans of the experiments that ran on it.
 
 import (
-	"bytes"
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
+// A taskFinder adds the calls and spans of experiments to a search.
+type taskFinder struct{ *finder }
+
 // noteResult queues the task of a result whose item is erased.
-func (f *finder) noteResult(n stored.Node) {
+func (f taskFinder) noteResult(n stored.Node) {
 	o := graph.OriginOf(n.Node)
 	result := n.Recording.GetDatasetRunItem()
 	if len(f.itemsOfTrace[o.GetTraceId()]) < 2 {
@@ -40,7 +40,7 @@ func (f *finder) noteResult(n stored.Node) {
 
 // noteReplacedCalls notes the sessions of the calls that a result named before it was replaced. Release 0.3.0 left no
 // tombstone with their ids.
-func (f *finder) noteReplacedCalls(o *pb.Origin, isTombstone bool) {
+func (f taskFinder) noteReplacedCalls(o *pb.Origin, isTombstone bool) {
 	current := f.membersOfCalls(o.CallIds)
 	for _, id := range o.SessionIds {
 		if !slices.ContainsFunc(current, func(m recorded.Member) bool { return m.SessionID == id }) {
@@ -51,7 +51,7 @@ func (f *finder) noteReplacedCalls(o *pb.Origin, isTombstone bool) {
 	}
 }
 
-func (f *finder) reviewReplacedCalls() {
+func (f taskFinder) reviewReplacedCalls() {
 	for _, s := range f.replaced {
 		if s.GetSession() != nil && f.ByID[s.id] == nil && !s.hasTombstone {
 			f.review(s, "holds an experiment on an item of the subject, whose result was replaced")
@@ -60,7 +60,7 @@ func (f *finder) reviewReplacedCalls() {
 }
 
 // loadArchivedTasks files the calls and spans of an archived session under its id, and under each id that a result may name.
-func (f *finder) loadArchivedTasks(s *session) {
+func (f taskFinder) loadArchivedTasks(s *session) {
 	complete := f.eachMember(s, func(n stored.Node) {
 		m := recorded.MemberOf(n)
 		for _, id := range []string{s.id, m.TraceID, m.CallID, m.ID} {
@@ -82,7 +82,7 @@ func isWork(n *pb.Node) bool {
 	return n.Type == stored.SpanType
 }
 
-func (f *finder) searchTasks() {
+func (f taskFinder) searchTasks() {
 	for _, task := range f.Tasks {
 		var members []recorded.Member
 		if task.TraceId != "" {
@@ -106,7 +106,7 @@ func (s *session) addResult(result *Finding) {
 
 // membersOfTask returns the members of a trace at and below a span. If the trace has only one item and one session, it
 // returns all: the spans around a task repeat its input.
-func (f *finder) membersOfTask(traceID, spanID string) []recorded.Member {
+func (f taskFinder) membersOfTask(traceID, spanID string) []recorded.Member {
 	members := append(f.traceMembers(traceID), f.archivedTasks[traceID]...)
 	if len(members) == 0 {
 		for n := range f.each(recorded.Trace{View: f.st.Graph, ID: strings.ToLower(traceID)}.Responses()) { // also those of a turn
@@ -138,7 +138,7 @@ func (f *finder) membersOfTask(traceID, spanID string) []recorded.Member {
 }
 
 // membersOfCalls returns the responses and spans of some calls, and the rest of each trace that has no other call.
-func (f *finder) membersOfCalls(ids []string) (all []recorded.Member) {
+func (f taskFinder) membersOfCalls(ids []string) (all []recorded.Member) {
 	for _, id := range ids {
 		responses, err := recorded.ResponsesOf(f.st.Graph, id)
 		f.ok(err)
@@ -162,80 +162,4 @@ func (f *finder) membersOfCalls(ids []string) (all []recorded.Member) {
 		all = append(all, slices.DeleteFunc(members, func(m recorded.Member) bool { return hasOthers && !ids[m.SpanID] })...)
 	}
 	return all
-}
-
-// addCopy notes a member that holds the subject's words in a session that does not name the subject.
-func (f *finder) addCopy(m recorded.Member) {
-	if !f.erases(m.SessionID) && !f.copies[m.SessionID][m.ID] {
-		insert(f.copies, m.SessionID, m.ID)
-		f.session(m.SessionID).hasNewCopies = true
-	}
-}
-
-// addCopies adds the copies to the findings: the whole session if it has nothing but copies, and otherwise only the
-// copies.
-func (f *finder) addCopies() {
-	for _, id := range slices.Sorted(maps.Keys(f.copies)) {
-		s := f.session(id)
-		if !s.hasNewCopies || f.erases(id) {
-			continue
-		}
-		s.hasNewCopies = false
-		found := Finding{SessionID: id, Action: Erase, Reason: "belongs to a call of the subject", SourceID: s.result.ID, Mixed: s.result.Mixed}
-		if s.result.ID != "" {
-			found.Reason = "an experiment made it from a dataset item of the subject"
-		}
-		if f.hasOnlyCopies(s) && !f.keepsPartOf(s) {
-			f.addDerivedSession(s, found.Reason, found.SourceID)
-			f.ByID[id].Mixed = found.Mixed
-			continue
-		}
-		if stored.IsEvicted(s.archive) {
-			f.addMember(found)
-			continue
-		}
-		scoreFinder{f}.addAsides(s)
-		scoreFinder{f}.addAttached(s)
-		nodes, err := record.Exclusive(f.st, id, f.copies[id])
-		f.ok(err)
-		for _, n := range nodes {
-			found.ID = n.Id
-			found.Type = n.Type
-			f.addMember(found)
-			traceMark := recorded.TraceMark(stored.TraceID(n)) // others may share the trace
-			f.mark(n, slices.DeleteFunc(recorded.Marks(n), func(mark []byte) bool { return bytes.Equal(mark, traceMark) }))
-		}
-	}
-}
-
-// keepsPartOf reports whether the operator keeps a session, or one of its scores.
-func (f *finder) keepsPartOf(s *session) bool {
-	for n := range f.members(s, stored.ScoreType) {
-		if f.Kept[n.Id] {
-			return true
-		}
-	}
-	return f.Kept[s.id]
-}
-
-// hasOnlyCopies reports whether a session would have no call or span left, apart from asides about the erased ones.
-func (f *finder) hasOnlyCopies(s *session) bool {
-	copies := f.copies[s.id]
-	losesCall, keepsAside := false, false
-	for n := range f.members(s, stored.ResponseType, stored.SpanType) {
-		isAside := stored.Call(n.Node).GetAside()
-		switch {
-		case !isWork(n.Node):
-		case copies[n.Id]:
-			losesCall = losesCall || !isAside
-		case isAside:
-			keepsAside = true
-		default:
-			return false
-		}
-	}
-	if keepsAside && !losesCall { // the session is that of the day's asides, which are about others
-		return false
-	}
-	return !slices.ContainsFunc(f.archivedTasks[s.id], func(m recorded.Member) bool { return !copies[m.ID] })
 }
