@@ -167,3 +167,24 @@ func TestInspectKeepsMessagesAfterTheLastCall(t *testing.T) {
 		t.Errorf("got\n%s", got)
 	}
 }
+
+func TestACallWhoseTimeIsMadeUpIsMarked(t *testing.T) {
+	const exchange = `"request":{"model":"m","messages":[{"role":"user","content":"q"}]},` +
+		`"response":{"choices":[{"message":{"role":"assistant","content":"a"}}]},"latency_ms":900`
+	for text, want := range map[string]string{
+		`{` + exchange + `}`: "true",
+		`{` + exchange + `,"timestamp":"2026-01-10T12:00:00Z"}`: "",
+	} {
+		var got []string
+		r := &reader{source: textSource("a.jsonl", text), problem: func(string, string, ...any) {}}
+		err := r.each(t.Context(), func(g Graph) error {
+			for _, e := range g.events {
+				got = append(got, e.Call.GetSessionMetadata()["import_undated"])
+			}
+			return nil
+		})
+		if err != nil || !slices.Equal(got, []string{want}) {
+			t.Errorf("%s: got %q, %v; want %q", text, got, err, want)
+		}
+	}
+}
