@@ -84,7 +84,9 @@ type quote struct {
 	hasUser bool
 	// addsWords is true if its text is longer than each of its runs.
 	addsWords bool
-	runs      []run
+	// isWhole is true if it has a whole message or call of the subject.
+	isWhole bool
+	runs    []run
 	// isCertain is true if it reports a call of the subject again, or had to be decided before all records were read.
 	isCertain bool
 }
@@ -114,6 +116,7 @@ func (q *quoteFinder) read(c candidate, text letters, isSameCall bool) (quote, b
 	found := quote{id: c.Id, sessionID: c.session.id, kind: c.Type, moment: c.moment, hasUser: c.hasUser, isCertain: isSameCall}
 	own := lettersOf(textOf(c.Node))
 	c.isSameExchange = c.Type == stored.PromptType && c.speaker != 0 && q.hasMessage(own) && q.gotAnswerOfSubject(c, own)
+	found.isWhole = isSameCall
 	found.addsWords = true
 	for at := q.filter.next(text, 0); at < text.phraseCount(); at = q.filter.next(text, at+1) {
 		var r run
@@ -127,6 +130,7 @@ func (q *quoteFinder) read(c candidate, text letters, isSameCall bool) (quote, b
 		}
 		if len(r) > 0 && q.mayBeQuote(r, c.Type, own) {
 			found.runs = append(found.runs, slices.Clone(r))
+			found.isWhole = found.isWhole || q.hasWhole(r)
 			found.addsWords = found.addsWords && own.phraseCount() > len(r)
 		}
 	}
@@ -168,7 +172,7 @@ func (q *quoteFinder) countUse(p *phrase, c candidate) {
 // mayBeQuote reports whether a run in a record with a text is long enough. Two prompts that only begin alike have the same
 // template.
 func (q *quoteFinder) mayBeQuote(r run, kind pb.NodeType, own letters) bool {
-	for range q.wholeIn(r) {
+	if q.hasWhole(r) {
 		return true
 	}
 	if len(r) < minRun || !slices.ContainsFunc(r, func(p *phrase) bool { return !p.isOld }) {
@@ -178,6 +182,16 @@ func (q *quoteFinder) mayBeQuote(r run, kind pb.NodeType, own letters) bool {
 		return true
 	}
 	return own.phraseCount() <= len(r) || own.hashAt(0) != r[0].hash()
+}
+
+// hasWhole reports whether a run has a whole message that is not common.
+func (q *quoteFinder) hasWhole(r run) bool {
+	for _, part := range q.wholeIn(r) {
+		if slices.ContainsFunc(part, func(p *phrase) bool { return !p.isCommon }) {
+			return true
+		}
+	}
+	return false
 }
 
 // wholeIn yields the messages that a run has whole, each with its part of the run.
@@ -248,6 +262,8 @@ func (q *quoteFinder) decideQuotes() {
 // list adds each record that quotes the subject for review. It erases none, because a match is a guess.
 func (q *quoteFinder) list() {
 	bySession := map[string]map[string]bool{}
+	// Another user who only shares the wording of a sentence did not make a trace for her words.
+	listsTraces := map[string]bool{}
 	for _, found := range q.quotes {
 		switch {
 		case q.ByID[found.id] != nil || !q.isQuote(found):
@@ -259,10 +275,11 @@ func (q *quoteFinder) list() {
 			q.add(Finding{ID: found.id, Type: found.kind, Action: Review, Reason: QuoteReason, Mixed: isTenants})
 		default:
 			insert(bySession, found.sessionID, found.id)
+			listsTraces[found.sessionID] = listsTraces[found.sessionID] || !found.hasUser || found.isWhole
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(bySession)) {
-		q.listMembers(q.session(id), bySession[id])
+		q.listMembers(q.session(id), bySession[id], listsTraces[id])
 		delete(q.sessions, id) // no budget covers that cache
 	}
 }
@@ -278,13 +295,8 @@ func (q *quoteFinder) listScore(id string, s *session) {
 
 // listMembers lists the calls and spans of a session that have some quotes. If their removal would leave one, also in an
 // archive, it lists the session.
-func (q *quoteFinder) listMembers(s *session, quotes map[string]bool) {
-	readers, err := record.Readers(q.st, s.id, quotes)
-	q.ok(err)
-	for _, id := range readers {
-		quotes[id] = true
-	}
-	work := q.quotingWork(s, quotes)
+func (q *quoteFinder) listMembers(s *session, quotes map[string]bool, listsTraces bool) {
+	work := q.quotingWork(s, quotes, listsTraces)
 	ids := map[string]bool{}
 	for _, found := range work {
 		ids[found.ID] = true
@@ -306,8 +318,10 @@ func (q *quoteFinder) listMembers(s *session, quotes map[string]bool) {
 }
 
 // quotingWork returns the calls and spans of a session that have some quotes. If a trace has such a call, and no call with
-// another prompt, all of it was made for the same words. Its other members, such as tool runs, are then returned too.
-func (q *quoteFinder) quotingWork(s *session, quotes map[string]bool) (work []Finding) {
+// another prompt, all of it was made for the same words. Its other members, such as tool runs, then count too, with listsTraces.
+func (q *quoteFinder) quotingWork(s *session, quotes map[string]bool, listsTraces bool) (work []Finding) {
+	readers, err := record.Readers(q.st, s.id, quotes)
+	q.ok(err)
 	otherPrompts := map[string]bool{}
 	for n := range q.members(s, stored.PromptType) {
 		otherPrompts[n.Id] = !quotes[n.Id] && n.GetPrompt().GetContent() != ""
@@ -322,6 +336,8 @@ func (q *quoteFinder) quotingWork(s *session, quotes map[string]bool) (work []Fi
 		case quotes[n.Id] || quotes[prompt]:
 			work = append(work, found)
 			hasQuote[trace] = hasQuote[trace] || n.Type == stored.ResponseType
+		case readers[n.Id]: // it was only shown the quote, so its trace was not made for her words
+			work = append(work, found)
 		case !isWork(n.Node):
 		case otherPrompts[prompt]:
 			hasOtherPrompt[trace] = true
@@ -331,7 +347,7 @@ func (q *quoteFinder) quotingWork(s *session, quotes map[string]bool) (work []Fi
 		}
 	}
 	for trace, members := range rest {
-		if trace != "" && hasQuote[trace] && !hasOtherPrompt[trace] {
+		if listsTraces && trace != "" && hasQuote[trace] && !hasOtherPrompt[trace] {
 			work = append(work, members...)
 		}
 	}

@@ -101,7 +101,7 @@ func Exclusive(snap *txn.Snapshot, sessionID string, members map[string]bool) (n
 
 // Readers returns the calls and spans of a session that need one of some nodes which is no call's own prompt or answer:
 // a system message, a document, a tool invocation, a turn of a supplied history, or a chunk of one of these.
-func Readers(snap *txn.Snapshot, sessionID string, nodes map[string]bool) (ids []string, _ error) {
+func Readers(snap *txn.Snapshot, sessionID string, nodes map[string]bool) (map[string]bool, error) {
 	d := snap.Draft()
 	session := d.Session(sessionID)
 	if session == nil {
@@ -121,9 +121,10 @@ func Readers(snap *txn.Snapshot, sessionID string, nodes map[string]bool) (ids [
 	isNeeded := func(id string) bool {
 		return needed[id] || slices.ContainsFunc(chunksOf(d, d.Node(id)), func(chunk *pb.Node) bool { return needed[chunk.Id] })
 	}
+	ids := map[string]bool{}
 	for _, n := range calls {
 		if len(needed) > 0 && slices.ContainsFunc(uses(d, session, n), isNeeded) {
-			ids = append(ids, n.Id)
+			ids[n.Id] = true
 		}
 	}
 	return ids, d.Err
