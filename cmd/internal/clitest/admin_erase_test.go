@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -47,13 +48,22 @@ func TestAMaskedSubjectStaysErasedOnDiskAndAfterARestore(t *testing.T) {
 	s.must(t, "plugin", "enable", "pii_redactor")
 	id := createErasable(t, s.api)
 	s.must(t, "backup", "create", "-o", saved)
-	for _, args := range [][]string{
-		{"export", "--subject", erasedUser}, {"erase", "subject", erasedUser, "--receipt", receipt}, {"erase", "verify", receipt, "--subject", erasedUser},
-	} {
-		if r := execute(t, "", append(args, "--address", s.api)...); r.code != exitOK || !strings.Contains(r.err, "warning: 1 session") || !strings.Contains(r.err, `key "user"`) {
+	warnsOfUnmatched := func(code int, args ...string) result {
+		t.Helper()
+		r := execute(t, "", append(args, "--address", s.api)...)
+		if r.code != code || !strings.Contains(r.err, "warning: 1 session") || !strings.Contains(r.err, `key "user"`) {
 			t.Fatalf("%q: %+v", args, r)
 		}
+		return r
 	}
+	warnsOfUnmatched(exitOK, "export", "--subject", erasedUser)
+	erased := warnsOfUnmatched(exitFailed, "erase", "subject", erasedUser, "--receipt", receipt)
+	accept := regexp.MustCompile("`memory-graph (erase finish \\S+ --keep-all)`").FindStringSubmatch(erased.err)
+	if r := execute(t, "", "erase", "verify", receipt, "--address", s.api); r.code != exitFailed || accept == nil {
+		t.Fatalf("before the gap is accepted: %+v after %+v", r, erased)
+	}
+	s.must(t, strings.Fields(accept[1])...)
+	warnsOfUnmatched(exitOK, "erase", "verify", receipt, "--subject", erasedUser)
 	if r := execute(t, "", "node", "add-prompt", "--session", id, "--content", erasedText, "--address", s.api); r.code != exitFailed {
 		t.Errorf("a write to the erased session: %+v", r)
 	}
