@@ -33,8 +33,8 @@ type erasureState struct {
 }
 
 type listedRecord struct {
-	ID, Kind, Action, User, Reason string
-	Listed                         bool
+	ID, Kind, Action, User, Reason, Begins string
+	Listed                                 bool
 }
 
 // maxFinishes bounds how often a finisher may list further records.
@@ -185,7 +185,7 @@ func (t *tenant) checkListed(r listedRecord) {
 		return strings.Contains(n.content, t.language.stockQuestion) || strings.Contains(n.content, t.language.stockAnswer)
 	})
 	if hasStockText && len(textsIn(parts)) == 0 {
-		t.fail(violation{check: nobodyElse, what: "a " + r.Kind + " with only stock text is listed", detail: r.Reason})
+		t.fail(violation{check: nobodyElse, what: "a " + r.Kind + " with only stock text is listed", detail: fmt.Sprintf("%+v", r)})
 	}
 	if t.worker != nil && r.ID == t.worker.sessionID {
 		t.fail(violation{check: nobodyElse, what: "the worker's whole session is listed", detail: r.Reason})

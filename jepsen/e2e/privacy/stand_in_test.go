@@ -117,7 +117,8 @@ func (t *tenant) extractFrom(input string) object {
 		requests = append(requests, object{"quote": t.quote(x)})
 	}
 	for _, x := range said {
-		if x.isStatement && !isUnwanted[x] && t.currentFact(x) == nil {
+		isKnown := t.currentFact(x) != nil || x.withdrawn == replaced // it sees the memory, or its newer value
+		if x.isStatement && !isUnwanted[x] && !isKnown {
 			facts = append(facts, object{"text": t.valueOf(x), "quote": t.quote(x)})
 		}
 	}
