@@ -184,10 +184,18 @@ func (t *tenant) checkListed(r listedRecord) {
 	hasStockText := slices.ContainsFunc(parts, func(n node) bool {
 		return strings.Contains(n.content, t.language.stockQuestion) || strings.Contains(n.content, t.language.stockAnswer)
 	})
-	if hasStockText && len(textsIn(parts)) == 0 {
+	if hasStockText && len(textsIn(parts)) == 0 && !t.hasOtherInput(parts[0].SessionId) {
 		t.fail(violation{check: nobodyElse, what: "a " + r.Kind + " with only stock text is listed", detail: fmt.Sprintf("%+v", r)})
 	}
 	if t.worker != nil && r.ID == t.worker.sessionID {
 		t.fail(violation{check: nobodyElse, what: "the worker's whole session is listed", detail: r.Reason})
 	}
+}
+
+// hasOtherInput reports whether a stock turn of a session was sent more than stock text, in its history or recalled.
+func (t *tenant) hasOtherInput(sessionID string) bool {
+	c := t.chatWithID(sessionID)
+	return c != nil && slices.ContainsFunc(c.calls, func(turn *call) bool {
+		return turn.message == nil && len(turn.given)+len(turn.recalledChats) > 0
+	})
 }

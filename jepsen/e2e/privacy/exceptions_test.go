@@ -59,28 +59,26 @@ var exceptions = []exception{
 		},
 	},
 	{
+		name: "a tool's call whose caller the operator erased", check: noLeak,
+		page: "reference/rules/memory.md", reason: "waited for a tool",
+		covers: func(v violation) bool {
+			return v.text.kind == kindSideCall && v.text.mayBeGone && v.text.owner == v.reader && v.text.withdrawn.isHarmless()
+		},
+	},
+	{
+		name: "a short statement after a quarantined answer", check: nothingHidden,
+		page: "reference/rules/memory.md", reason: "has the answer before it as a second source, so a quarantine of that answer reaches it",
+		covers: func(v violation) bool { return followsQuarantined(v.text) || v.hidesWith(followsQuarantined) },
+	},
+	{
 		name: "the wording of a statement that a request quoted", check: nothingHidden,
 		page: "reference/rules/memory.md", reason: "A harmless mention in that chat is withheld too.",
-		covers: func(v violation) bool {
-			if v.text.kind != kindAnswer {
-				return v.fact == nil && resemblesQuoted(v.text)
-			}
-			return reaches(v.text.call, func(c *call) bool { return slices.ContainsFunc(c.given, resemblesQuoted) })
-		},
+		covers: func(v violation) bool { return v.hidesWith(resemblesQuoted) },
 	},
 	{
 		name: "a chat that was archived when its fact was withdrawn", check: nothingHidden,
 		page: "reference/rules/memory.md", reason: "all turns of a chat that stated it and is archived at the time",
-		covers: func(v violation) bool {
-			isUnsearched := func(x *text) bool {
-				is := func(c *chat) bool { return c.isUnsearched }
-				return x.in(is) || slices.ContainsFunc(x.copies, is)
-			}
-			if v.text.kind != kindAnswer {
-				return v.fact == nil && isUnsearched(v.text)
-			}
-			return reaches(v.text.call, func(c *call) bool { return slices.ContainsFunc(c.given, isUnsearched) })
-		},
+		covers: func(v violation) bool { return v.hidesWith(isUnsearched) },
 	},
 	{
 		name: "an archived turn", check: nothingHidden,
@@ -106,10 +104,37 @@ var exceptions = []exception{
 	},
 }
 
+// hidesWith reports whether the hidden text is a turn that a limit withholds, or an answer that was given such a turn.
+func (v violation) hidesWith(isWithheld func(*text) bool) bool {
+	if v.text.kind != kindAnswer {
+		return v.fact == nil && isWithheld(v.text)
+	}
+	return reaches(v.text.call, func(c *call) bool { return slices.ContainsFunc(c.given, isWithheld) })
+}
+
+// isUnsearched reports whether a text was in a chat that was archived when a fact of it was withdrawn, or by then in one that
+// carries on such an imported chat.
+func isUnsearched(x *text) bool {
+	if x.call == nil {
+		return false
+	}
+	first := x.call.chat.first
+	isInUnsearched := slices.ContainsFunc(append([]*chat{x.call.chat}, x.copies...), func(c *chat) bool { return c.unsearchedAt > 0 })
+	return isInUnsearched || first.isImported && x.step <= first.unsearchedAt
+}
+
+// followsQuarantined reports whether a fact was extracted from a statement after an answer that a quarantine reaches.
+func followsQuarantined(x *text) bool {
+	isExtracted := slices.ContainsFunc(x.tenant.facts, func(f *fact) bool { return f.text == x && f.put == nil && f.chat != nil })
+	return isExtracted && reaches(x.call, func(c *call) bool {
+		return c != x.call && slices.ContainsFunc(c.given, func(g *text) bool { return g.kind == kindDocument && g.withdrawn == quarantined })
+	})
+}
+
 // resemblesQuoted reports whether a message may share words with a statement that its owner asked to forget before it
 // became a fact: it has the same sentence, or is in the same conversation.
 func resemblesQuoted(m *text) bool {
-	return m != nil && m.kind == kindMessage && slices.ContainsFunc(m.tenant.texts, func(quoted *text) bool {
+	return m.kind == kindMessage && slices.ContainsFunc(m.tenant.texts, func(quoted *text) bool {
 		return quoted.isQuoted && quoted.owner == m.owner && (m.isStatement || quoted.call.chat.first == m.call.chat.first)
 	})
 }

@@ -164,7 +164,7 @@ func (t *tenant) withdrawFact(x *text, why cause) {
 	t.withdraw(x, why)
 	if x.call != nil {
 		for _, c := range filter(append([]*chat{x.call.chat}, x.copies...), isArchived) {
-			c.isUnsearched = true
+			c.unsearchedAt = len(t.steps)
 		}
 	}
 	for _, f := range filter(t.facts, func(f *fact) bool { return f.text == x }) {

@@ -66,8 +66,9 @@ type chat struct {
 	// history has the calls that the application would send again, and calls those that were made in this chat.
 	history, calls                 []*call
 	isPrivate, isArchived, isEnded bool
-	// isUnsearched is set if a fact that it stated or resent was withdrawn while it was archived.
-	isUnsearched bool
+	isImported                     bool
+	// unsearchedAt is the last step that withdrew a fact which it stated or resent, while it was archived.
+	unsearchedAt int
 }
 
 func (c *chat) isShared() bool { return len(c.people) > 1 }

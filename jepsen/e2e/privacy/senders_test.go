@@ -188,6 +188,7 @@ func (t *tenant) addToFile(f *chatFile, p *person, hoursAgo int, draws ...func(*
 	id := t.newKey()
 	c := t.addChat("", p)
 	c.application = t.drawApplication(p)
+	c.isImported = true
 	if f.asCalls {
 		c.key = id
 	}

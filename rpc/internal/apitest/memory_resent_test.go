@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -93,5 +94,26 @@ func TestADeletionReachesTheChatsThatAreArchivedAtTheTime(t *testing.T) {
 	a.restoreNow(said.SessionId)
 	a.restoreNow(reader.SessionId)
 	a.wantMentions("ada", "sertraline", false)
+	a.wantMentions("ada", "cello", true)
+}
+
+func TestADeletionReachesAChatThatCarriesOnAnArchivedImport(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRig(t)
+	imported := must[*pb.Session](t)(a.CreateSession(a.ctx(), &pb.CreateSessionRequest{
+		Metadata: map[string]string{"user": "ada", recorded.ImportFormatMetadata: "openai"},
+	}))
+	said := must[*pb.PromptNode](t)(a.AddPrompt(a.ctx(), &pb.AddPromptRequest{SessionId: imported.Id, Content: statement}))
+	m := a.remember("ada/", "Is on sertraline for anxiety", said.Id)
+	const mention = "Is wine safe with sertraline?"
+	a.record(obj{"session_key": "live", "input": "Which team should answer?", "output": "Health"}) // a step comes first
+	a.converseAs("ada", "live", statement, mention, "Go on.")
+	a.converseAs("ada", "other", "My cello needs strings.")
+	a.archiveNow(imported.Id)
+	a.wantMentions("ada", "wine", true)
+	must[*emptypb.Empty](t)(a.memories().Delete(a.ctx(), &pb.MemoryRef{Id: m.Id}))
+	a.converseAs("ada", "live", statement, mention, "Go on.", "My kayak leaks.")
+	a.wantMentions("ada", "wine", false)
+	a.wantMentions("ada", "kayak", true)
 	a.wantMentions("ada", "cello", true)
 }

@@ -22,7 +22,9 @@ const (
 	maxTurnsBack = 4
 	// maxLeadingCopies bounds the answers that are read to find the end of the history with which a session begins.
 	maxLeadingCopies = 200
-	maxEarlierChats  = 32
+	// maxCallsBefore bounds the calls that may precede that history.
+	maxCallsBefore  = 4
+	maxEarlierChats = 32
 )
 
 // plainText returns the text of a turn without recalled blocks and differences of white space.
@@ -244,7 +246,7 @@ func (c *Copies) resentFrom(sessionID string) []string {
 	if known {
 		return ids
 	}
-	if history := c.LeadingCopies(sessionID); len(history) > 0 {
+	if history := c.LeadingCopies(sessionID, stored.ResponseType); len(history) > 0 {
 		for _, original := range slices.Concat(c.Originals(history[len(history)-1]), c.Originals(history[0])) {
 			ids = append(ids, original.SessionId)
 		}
@@ -253,22 +255,26 @@ func (c *Copies) resentFrom(sessionID string) []string {
 	return ids
 }
 
-// LeadingCopies returns the answers with text that precede the first call of a session.
-func (c *Copies) LeadingCopies(sessionID string) (history []*pb.Node) {
+// LeadingCopies returns the prompts or the answers with text of the history with which a session begins. A few calls may
+// come before it, such as the steps of a workflow.
+func (c *Copies) LeadingCopies(sessionID string, kind pb.NodeType) (history []*pb.Node) {
 	session, found, err := c.View.NodeByID(sessionID)
 	if !c.OK(err) || !found {
 		return nil
 	}
-	for e, err := range c.View.Walk(graph.Walk{Session: session.Position, Type: stored.ResponseType, OldestFirst: true}) {
+	callsBefore := 0
+	for e, err := range c.View.Walk(graph.Walk{Session: session.Position, Type: kind, OldestFirst: true}) {
 		if !c.OK(err) || len(history) == maxLeadingCopies {
 			break
 		}
-		answer := c.NodeAt(e.Position)
-		if !IsHistory(answer) {
-			break
-		}
-		if answer.GetResponse().GetContent() != "" {
-			history = append(history, answer)
+		turn := c.NodeAt(e.Position)
+		switch {
+		case !IsHistory(turn) && (len(history) > 0 || callsBefore == maxCallsBefore):
+			return history
+		case !IsHistory(turn):
+			callsBefore++
+		case turn.GetPrompt().GetContent()+turn.GetResponse().GetContent() != "":
+			history = append(history, turn)
 		}
 	}
 	return history

@@ -58,8 +58,12 @@ func (p *planner) mentionsOf(n *pb.Node, statedIn, readers []string) (keys [][]b
 			keys = append(keys, stored.ExposedKey(id))
 		}
 		isStating := slices.Contains(statedIn, id)
-		if isStating && p.isArchived(chat) { // its turns cannot be searched, so all are in doubt
-			keys = append(keys, idKey(id))
+		isArchived := p.isArchived(chat) // its turns cannot be searched, so all are in doubt
+		if isArchived {
+			queue = append(queue, p.readersOfArchived(chat.Node)...)
+		}
+		if isArchived && isStating {
+			keys = append(append(keys, idKey(id)), carriedKeysOf(n, users, chat)...)
 		}
 		for _, turn := range p.turnsOf(chat.Node) {
 			if turn.isPrompt && !isStating {

@@ -52,7 +52,8 @@ func (r *rule) beginsWithForgotten(sessionID string) bool {
 	if count, err := r.st.Graph.CountNodes(0, stored.ForgottenType); !r.nodes.OK(err) || count == 0 {
 		return false
 	}
-	return slices.ContainsFunc(r.copies.LeadingCopies(sessionID), func(answer *pb.Node) bool { return r.marksOf(answer).forgotten != nil })
+	history := r.copies.LeadingCopies(sessionID, stored.ResponseType)
+	return slices.ContainsFunc(history, func(answer *pb.Node) bool { return r.marksOf(answer).forgotten != nil })
 }
 
 // turnsUntil returns the last prompts and answers of a session up to one of its answers.

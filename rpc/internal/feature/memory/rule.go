@@ -35,10 +35,11 @@ type rule struct {
 	prompts     *recorded.Prompts
 	copies      *recorded.Copies
 
-	// These cache the methods session, endedFacts, marksOf, hadWithdrawnText and withdrawnTextsOf.
+	// These cache the methods session, endedFacts, marksOf, carriedTombstones, hadWithdrawnText and withdrawnTextsOf.
 	sessions       map[string]sessionTraits
 	ended          map[string][]*pb.Node
 	marks          map[string]turnMarks
+	carried        map[string][]*pb.Node
 	exposed        map[string]bool
 	withdrawnTexts map[string][]func(search.Terms) bool
 }
@@ -52,7 +53,7 @@ func (m *Service) newRule(st *txn.Snapshot, req scopedRequest) (*rule, error) {
 		scope: s, st: st, now: m.Clock(), lookup: st.NewLookup(), quarantines: m.Quarantined(st), nodes: stored.NewCache(st.Graph),
 		prompts: recorded.NewPrompts(st.Graph), copies: recorded.NewCopies(st.Graph, st.Digester()),
 		sessions: map[string]sessionTraits{}, ended: map[string][]*pb.Node{}, marks: map[string]turnMarks{},
-		exposed: map[string]bool{}, withdrawnTexts: map[string][]func(search.Terms) bool{},
+		carried: map[string][]*pb.Node{}, exposed: map[string]bool{}, withdrawnTexts: map[string][]func(search.Terms) bool{},
 	}, nil
 }
 
@@ -158,6 +159,9 @@ func (r *rule) marksOf(turn *pb.Node) turnMarks {
 	}
 	var err error
 	marks.forgotten, err = findMark(r.st, turn, forgottenKey)
+	if r.nodes.OK(err) && marks.forgotten == nil {
+		marks.forgotten = r.inheritedMark(turn)
+	}
 	if r.nodes.OK(err) {
 		marks.replaced, err = findMark(r.st, turn, replacedKey)
 		r.nodes.OK(err)
