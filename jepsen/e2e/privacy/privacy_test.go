@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	seedCount = flag.Int("seeds", 0, "run this many seeds")
+	seedCount = flag.Int("seeds", len(languages)/2, "run this many seeds; the default covers each language")
 	firstSeed = flag.Int("first-seed", 1, "begin with this seed")
 	survey    = flag.Bool("survey", false, "continue after a violation, and list each kind with its seeds")
 )
@@ -24,9 +24,6 @@ var (
 const worldsPerServer = 25
 
 func TestThePromisesHoldAfterEachStep(t *testing.T) {
-	if *seedCount == 0 {
-		t.Skip("make privacy runs this test")
-	}
 	binary, err := cluster.Binary(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
