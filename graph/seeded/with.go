@@ -32,6 +32,11 @@ var (
 	S21 = Bug == "S21"
 	S22 = Bug == "S22"
 	S23 = Bug == "S23"
+	S24 = Bug == "S24"
+	S25 = Bug == "S25"
+	S26 = Bug == "S26"
+	S27 = Bug == "S27"
+	S28 = Bug == "S28"
 )
 
 // The same switches under the descriptive names that call sites use. jepsen/internal/seeded describes each bug.
@@ -59,6 +64,11 @@ var (
 	IndeterminateAsNotProposed     = S21
 	ReuseStaleReadIndex            = S22
 	ReadSkipsApplyWait             = S23
+	CopyIgnoresOriginal            = S24
+	GivenTextIsUnknown             = S25
+	ScoreOutlivesCall              = S26
+	FinishNeedsNoDecision          = S27
+	SharedSessionIsNotNamed        = S28
 )
 
 // Now returns the local clock in Unix nanoseconds, for the bugs that read it in code that must be deterministic.

@@ -27,6 +27,11 @@ const (
 	S21 = false
 	S22 = false
 	S23 = false
+	S24 = false
+	S25 = false
+	S26 = false
+	S27 = false
+	S28 = false
 )
 
 // The same switches under the descriptive names that call sites use. jepsen/internal/seeded describes each bug.
@@ -54,6 +59,11 @@ const (
 	IndeterminateAsNotProposed     = S21
 	ReuseStaleReadIndex            = S22
 	ReadSkipsApplyWait             = S23
+	CopyIgnoresOriginal            = S24
+	GivenTextIsUnknown             = S25
+	ScoreOutlivesCall              = S26
+	FinishNeedsNoDecision          = S27
+	SharedSessionIsNotNamed        = S28
 )
 
 // Now returns 0: only a seeded bug reads the local clock through this package.

@@ -65,7 +65,7 @@ func hunt(ctx context.Context, args []string, out, errs io.Writer) error {
 }
 
 func bugsNamed(names string) ([]seeded.Bug, error) {
-	all := seeded.All()
+	all := slices.DeleteFunc(seeded.All(), func(b seeded.Bug) bool { return b.PrivacyCheck != "" })
 	if names == "" {
 		return all, nil
 	}

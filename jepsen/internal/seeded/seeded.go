@@ -1,7 +1,7 @@
 // Package seeded lists the bugs that can be deliberately compiled into the server, and builds such servers.
 //
-// Seeded bugs show that the test harness can detect real ones. Each is a plausible bug for a Raft-based store, placed
-// where it would naturally occur, and names the fault that exposes it. The switches are in package graph/seeded. This
+// Seeded bugs show that the test harness can detect real ones. Each is a plausible bug, placed where it would
+// naturally occur, and names the fault or the check that exposes it. The switches are in package graph/seeded. This
 // package neither implements nor detects the bugs.
 package seeded
 
@@ -22,6 +22,8 @@ type Bug struct {
 	Faults []string
 	// Hold is how long the fault must last; 0 means the default.
 	Hold time.Duration
+	// PrivacyCheck is the check of jepsen/e2e/privacy that detects the bug. It is empty for a bug of the store.
+	PrivacyCheck string
 }
 
 const module = "github.com/globalbusinessadvisors/llm-memory-graph"
@@ -52,6 +54,11 @@ func All() []Bug {
 		{ID: "S21", What: "a cancelled call is reported as a definite failure although an earlier attempt may have committed", Faults: names("majority-paused", "majority-killed"), Hold: 4 * time.Second},
 		{ID: "S22", What: "a read shares a read index that was requested before the read began"},
 		{ID: "S23", What: "a follower serves a read before it has applied the read index"},
+		{ID: "S24", What: "a resent copy of a turn is recalled although its original is withheld", PrivacyCheck: "no leak"},
+		{ID: "S25", What: "a replaced or expired fact hides every answer that was given it", PrivacyCheck: "nothing hidden"},
+		{ID: "S26", What: "a score stays when its call is erased from a shared session", PrivacyCheck: "erased"},
+		{ID: "S27", What: "a finish without a decision erases the listed records that name no user", PrivacyCheck: "nobody else"},
+		{ID: "S28", What: "a user's export does not name the sessions that she shared", PrivacyCheck: "her export"},
 	}
 }
 

@@ -1,13 +1,16 @@
 package seeded_test
 
 import (
+	"bytes"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/faults"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/seeded"
 )
@@ -44,6 +47,10 @@ func TestTheNearestTestNotices(t *testing.T) {
 			continue
 		}
 		t.Run(bug.ID, func(t *testing.T) {
+			if bug.PrivacyCheck != "" {
+				wantPrivacyViolation(t, bug)
+				return
+			}
 			near, ok := nearest[bug.ID]
 			if !ok {
 				t.Skip("no test is known yet that notices this one")
@@ -61,6 +68,23 @@ func TestTheNearestTestNotices(t *testing.T) {
 			}
 		})
 	}
+}
+
+// wantPrivacyViolation runs the privacy simulation against a server with a bug, and expects the bug's check to fail.
+func wantPrivacyViolation(t *testing.T, bug seeded.Bug) {
+	server := filepath.Join(t.TempDir(), "memory-graph")
+	if err := seeded.Build(t.Context(), bug, server); err != nil {
+		t.Fatal(err)
+	}
+	test := exec.CommandContext(t.Context(), "go", "test", "-count=1", "./jepsen/e2e/privacy", "-seeds=20")
+	test.Dir = "../../.."
+	test.Env = append(os.Environ(), cluster.BinaryVariable+"="+server)
+	out, err := test.CombinedOutput()
+	found := regexp.MustCompile(bug.PrivacyCheck+`: .*: seeds .*`).FindAll(out, -1)
+	if len(found) == 0 {
+		t.Errorf("%s: the check %q does not notice (%v):\n%s", bug.What, bug.PrivacyCheck, err, out)
+	}
+	t.Logf("%s", bytes.Join(found, []byte("\n")))
 }
 
 // TestTheFaultsOfBugsAreKnown checks the names of faults: a bug that names an unknown fault would never be tested.

@@ -12,6 +12,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -35,6 +36,9 @@ func (f scoreFinder) addAsides(s *session) {
 // addAttached adds to the copies in a session their scores and files: those of a response or a span, and those of a trace or a
 // turn of which nothing stays.
 func (f scoreFinder) addAttached(s *session) {
+	if seeded.ScoreOutlivesCall {
+		return
+	}
 	type target struct{ trace, span string }
 	copies := f.copies[s.id]
 	stays := map[target]bool{}
@@ -76,6 +80,9 @@ func (f scoreFinder) decideRemaining() {
 }
 
 func (f scoreFinder) decideScore(n stored.Node) {
+	if seeded.ScoreOutlivesCall {
+		return
+	}
 	if f.ByID[n.Id] != nil || f.erases(n.SessionId) {
 		return
 	}

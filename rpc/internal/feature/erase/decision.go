@@ -13,6 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -50,6 +51,9 @@ func blanketFlags(d *pb.ErasureDecision) (count int) {
 // blanketAction returns the action for an entry that a decision does not name.
 func blanketAction(d *pb.ErasureDecision, v verdict) ownership.Action {
 	isUnnamed := v.user == "" && !v.NearMiss && !v.Shared
+	if seeded.FinishNeedsNoDecision {
+		d = &pb.ErasureDecision{KeepAll: d.KeepAll, EraseAll: d.EraseAll, EraseUnnamed: true}
+	}
 	switch {
 	case d.KeepAll:
 		return ownership.Keep

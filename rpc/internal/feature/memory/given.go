@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -84,6 +85,9 @@ func (r *rule) givenTo(n *pb.Node) (items []givenItem) {
 
 // givenText returns all that a call was given of an item, or "" if that is unknown.
 func (r *rule) givenText(item givenItem) string {
+	if seeded.GivenTextIsUnknown {
+		return ""
+	}
 	link := item.link
 	if !link.GetInBlock() && !link.GetWhole() {
 		return ""

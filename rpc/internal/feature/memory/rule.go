@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -90,6 +91,9 @@ func (r *rule) judge(n *pb.Node, text string) verdict {
 	}
 	terms := sync.OnceValue(func() search.Terms { return search.TermsOf(text) })
 	v := r.judgeTurn(n, terms)
+	if seeded.CopyIgnoresOriginal {
+		return v
+	}
 	for _, original := range r.copies.Originals(n) {
 		v = v.and(r.judgeTurn(original, terms))
 	}

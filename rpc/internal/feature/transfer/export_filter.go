@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
@@ -142,6 +143,9 @@ func (ex *export) candidateSessions(visit func(graph.Position) error) error {
 
 // isSharedSession reports whether a node is a session that the subject of the export shares with another.
 func (ex *export) isSharedSession(n *pb.Node) (bool, error) {
+	if seeded.SharedSessionIsNotNamed {
+		return false, nil
+	}
 	if ex.owned == nil || n.GetSession() == nil {
 		return false, nil
 	}
