@@ -52,13 +52,13 @@ func (t *tenant) export(req *pb.ExportRequest) (nodes []node) {
 	}
 }
 
-// readNodes exports the tenant, and finds the session of each new chat by one of its answers.
+// readNodes exports the tenant, and finds the session of each chat by its newest answer.
 func (t *tenant) readNodes() {
 	t.nodes = t.export(&pb.ExportRequest{})
 	for _, n := range t.nodes {
 		for _, x := range n.texts {
 			isAnswer := n.Type == pb.NodeType_NODE_TYPE_RESPONSE && x.call != nil && x.call.answer == x
-			if isAnswer && x.step == len(t.steps) && x.call.chat.sessionID == "" {
+			if isAnswer && x.step == len(t.steps) { // a late key may have merged its earlier session
 				x.call.chat.sessionID = n.SessionId
 			}
 		}

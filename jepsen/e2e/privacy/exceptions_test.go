@@ -66,6 +66,38 @@ var exceptions = []exception{
 		},
 	},
 	{
+		name: "a tombstone that the operator erased with its chat", check: noLeak,
+		page: "reference/rules/memory.md", reason: "an erasure removes it as it would the memory",
+		covers: func(v violation) bool {
+			if v.text.kind != kindAnswer {
+				return hasLostOrigin(v.text)
+			}
+			return slices.ContainsFunc(v.text.call.given, hasLostOrigin)
+		},
+	},
+	{
+		name: "a resent document whose chat is archived", check: noLeak,
+		page: "reference/rules/memory.md", reason: "in that session or in an unarchived one whose history it repeats",
+		covers: func(v violation) bool {
+			d := v.text
+			isPasted := d.kind == kindDocument && d.withdrawn == quarantined && d.call.chat.keepsPasted
+			wasArchived := d.in(func(c *chat) bool { return c.wasArchived })
+			return isPasted && wasArchived && len(d.copies) > 0
+		},
+	},
+	{
+		name: "a recalled block that is resent from an archived chat after the deletion", check: noLeak,
+		page: "reference/rules/memory.md", reason: "or after the memory was deleted",
+		covers: func(v violation) bool {
+			return v.text.withdrawn != "" && slices.ContainsFunc(v.beside, func(a *text) bool {
+				return a.kind == kindAnswer && a.step > v.text.withdrawnAt && reaches(a.call, func(c *call) bool {
+					keepsBlock := c.chat.memory == blockInMessage && c.chat.keepsPasted
+					return keepsBlock && c.chat.wasArchived && slices.Contains(c.given, v.text)
+				})
+			})
+		},
+	},
+	{
 		name: "a short statement after a quarantined answer", check: nothingHidden,
 		page: "reference/rules/memory.md", reason: "has the answer before it as a second source, so a quarantine of that answer reaches it",
 		covers: func(v violation) bool { return followsQuarantined(v.text) || v.hidesWith(followsQuarantined) },
@@ -110,6 +142,12 @@ func (v violation) hidesWith(isWithheld func(*text) bool) bool {
 		return v.fact == nil && isWithheld(v.text)
 	}
 	return reaches(v.text.call, func(c *call) bool { return slices.ContainsFunc(c.given, isWithheld) })
+}
+
+// hasLostOrigin reports whether a text was withdrawn, and the operator then erased a call that stated it or asked to forget it.
+func hasLostOrigin(x *text) bool {
+	isLost := func(m *text) bool { return m.mayBeGone && (m == x || m.isRequest && m.repeats[0] == x) }
+	return slices.Contains([]cause{forgotten, deleted, replaced}, x.withdrawn) && slices.ContainsFunc(x.tenant.texts, isLost)
 }
 
 // isUnsearched reports whether a text was in a chat that was archived when a fact of it was withdrawn, or by then in one that

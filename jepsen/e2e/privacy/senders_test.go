@@ -85,15 +85,15 @@ func (t *tenant) recordCalls(u *turn) {
 			"session_key": u.chat.key, "session_metadata": session, "call_id": t.newID(16), "model": "chat",
 			"input": e.input, "output": e.output, "start_time": e.start, "end_time": e.end,
 		}
-		switch e.within {
-		case "":
+		switch {
+		case e.within == "":
 			request["memory_ids"] = u.memoryIDs
 			var documents []object
 			for _, d := range u.documents {
 				documents = append(documents, object{"source": sourceOf(d), "text": d.body})
 			}
 			request["documents"] = documents
-		case "CHAIN":
+		case e.within == "CHAIN", u.chat.key == "": // without a key, nothing relates a tool's call to the chat
 			request["metadata"] = ownCall
 		}
 		t.send("/v1/calls", request)
