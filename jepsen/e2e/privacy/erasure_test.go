@@ -195,7 +195,10 @@ func (t *tenant) checkListed(r listedRecord) {
 // hasOtherInput reports whether a stock turn of a session was sent more than stock text, in its history or recalled.
 func (t *tenant) hasOtherInput(sessionID string) bool {
 	c := t.chatWithID(sessionID)
-	return c != nil && slices.ContainsFunc(c.calls, func(turn *call) bool {
+	if c == nil { // no answer with a marker has shown which chat it is
+		return slices.ContainsFunc(t.nodes, func(n node) bool { return n.SessionId == sessionID && len(n.texts) > 0 })
+	}
+	return slices.ContainsFunc(c.calls, func(turn *call) bool {
 		return turn.message == nil && len(turn.given)+len(turn.recalledChats) > 0
 	})
 }
