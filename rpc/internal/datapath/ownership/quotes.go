@@ -23,7 +23,7 @@ const QuoteReason = receipt.QuoteReason
 const besideQuoteReason = QuoteReason + " elsewhere in its trace"
 
 // A record quotes the subject if it has:
-//   - within nearTime, a whole message, or minRun distinctive phrases in a row;
+//   - within nearTime, a whole message, minRun distinctive phrases in a row, or a whole part with a distinctive one;
 //   - at any time, two whole distinctive messages, or a mark as the duplicate of a call of the subject;
 //   - if it names no user, a whole message of minRun phrases within sameDay, or of minLateRun distinctive ones later.
 //
@@ -236,6 +236,9 @@ func (q *quoteFinder) isQuote(found quote) bool {
 		}
 		for m, part := range q.wholeIn(r) {
 			rare, distinctive, near := q.count(part, found.moment)
+			if m.isPart && near == 0 {
+				continue
+			}
 			isNear := near > 0 || rare > 0 && found.isWithin(nearTime, m.moment)
 			isSameDay := found.isWithin(sameDay, m.moment) || (found.isUndated || m.isUndated) && found.addsWords
 			isLong := rare >= minRun && isSameDay || distinctive >= minLateRun

@@ -6,7 +6,9 @@ package ownership
 import (
 	"cmp"
 	"slices"
+	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -54,6 +56,8 @@ func (m moment) isWellBefore(other moment) bool {
 type message struct {
 	moment
 	isInstruction bool
+	// isPart is true for the first or last paragraph of a prompt, which may be her words or the application's.
+	isPart bool
 	// last is the hash of its last phrase.
 	last        uint64
 	phraseCount int
@@ -116,7 +120,7 @@ func (f *finder) eachMessage(visit func(*pb.Node, *session)) {
 
 // sizeOfWords returns a capacity, in phrases, that all words of the subject fit.
 func (f *finder) sizeOfWords() (phrases int) {
-	f.eachMessage(func(n *pb.Node, _ *session) { phrases += len(textOf(n)) + phrasesPerMessage })
+	f.eachMessage(func(n *pb.Node, _ *session) { phrases += len(textOf(n)) + (1+maxParts)*phrasesPerMessage })
 	return phrases
 }
 
@@ -126,8 +130,12 @@ func (f *finder) readWords(capacity int) words {
 	f.eachMessage(func(n *pb.Node, in *session) {
 		m := message{moment: momentOf(n, in), isInstruction: n.Type == stored.MessageType}
 		w.times = append(w.times, m.time)
-		if !w.addMessage(m, lettersOf(textOf(n))) && !m.isInstruction {
+		fits := w.addMessage(m, lettersOf(textOf(n)))
+		if !fits && !m.isInstruction {
 			f.Unsearched++
+		}
+		if fits && f.mayHavePasted(n, in) {
+			w.addParts(m, textOf(n))
 		}
 	})
 	slices.Sort(w.times)
@@ -139,6 +147,44 @@ func (f *finder) readWords(capacity int) words {
 		w.filter.add(p.hash())
 	}
 	return w
+}
+
+// mayHavePasted reports whether a node is a prompt to which the application may have added recalled text or documents.
+func (f *finder) mayHavePasted(n *pb.Node, in *session) bool {
+	text := n.GetPrompt().GetContent()
+	if !strings.Contains(text, paragraphBreak) {
+		return false
+	}
+	if strings.Contains(text, graph.RecalledOpen) || stored.IsEvicted(in.archive) {
+		return true
+	}
+	documents, err := f.st.Graph.CountNodes(in.Record.Position, stored.DocumentType)
+	return f.ok(err) && documents > 0
+}
+
+const (
+	paragraphBreak = "\n\n"
+	maxParts       = 2
+)
+
+// addParts adds the first and the last paragraph of a message that was added. A request for a title has her question
+// without the documents before or after it.
+func (w *words) addParts(m message, text string) {
+	m.isPart = true
+	first, _, _ := strings.Cut(text, paragraphBreak)
+	_, last, _ := strings.CutLast(text, paragraphBreak)
+	for _, paragraph := range [maxParts]string{first, last} {
+		part := lettersOf(paragraph)
+		m.phraseCount = part.phraseCount()
+		hasRoom := len(w.phrases)+(len(w.messages)+1)*phrasesPerMessage <= cap(w.phrases)
+		if m.phraseCount < minRun || !hasRoom || strings.Contains(paragraph, graph.RecalledOpen) {
+			continue
+		}
+		m.last = part.hashAt(m.phraseCount - 1)
+		at := int32(len(w.messages)) // #nosec G115 -- far fewer messages fit
+		w.messages = append(w.messages, m)
+		w.beginning[part.hashAt(0)] = append(w.beginning[part.hashAt(0)], at)
+	}
 }
 
 // addMessage reports false if the message does not fit.

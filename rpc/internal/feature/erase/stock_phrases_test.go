@@ -114,3 +114,17 @@ func TestUndatedVisitorsMakeAQuestionCommonOnlyIfTheyGotHerAnswer(t *testing.T) 
 		wantListed(t, g, "ada", map[string]string{title: "response"})
 	})
 }
+
+func TestHerQuestionIsFoundWithoutTheDocumentThatWasPastedBesideIt(t *testing.T) {
+	const frame, document = "星期天在哪里可以买到", "传单上说这种药什么都能治，而且完全没有副作用。"
+	for _, pasted := range []string{frame + "琥珀玛瑙？\n\n" + document, document + "\n\n" + frame + "琥珀玛瑙？"} {
+		g := calltest.New(t)
+		sayAt(g, "bob", -time.Hour, frame+"面包？", "好。")
+		g.Record(obj{
+			"session_key": "ada", "session_metadata": obj{"user_id": "ada"}, "start_time": instant(0),
+			"input": pasted, "output": "好。", "documents": []obj{{"text": document}},
+		})
+		sayAt(g, "", time.Hour, "请问：\n\n"+document, "好。")
+		wantListed(t, g, "ada", map[string]string{sayAt(g, "", time.Second, "Title: "+frame+"琥珀玛瑙？", "好。"): "response"})
+	}
+}
