@@ -58,7 +58,7 @@ func (d *dependents) addReaders(id string) {
 		}
 		if m := stored.Memory(reader.Node); m != nil && m.Supersedes != id {
 			d.enqueue(reader.Node)
-		} else if reader.SessionId != "" {
+		} else if reader.SessionId != "" && !stored.IsAside(stored.Call(reader.Node)) { // an aside is in no history
 			d.addAnswersFrom(reader.SessionId, reader.Record.Position)
 		}
 	}

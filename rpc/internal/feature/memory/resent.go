@@ -69,7 +69,7 @@ func (r *rule) turnsUntil(answer *pb.Node) (turns []*pb.Node) {
 			if !r.nodes.OK(err) || len(turns) == limit {
 				break
 			}
-			if turn := r.nodes.NodeAt(e.Position); turn != nil {
+			if turn := r.nodes.NodeAt(e.Position); turn != nil && isTurn(turn) {
 				turns = append(turns, turn)
 			}
 		}

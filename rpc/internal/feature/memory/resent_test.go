@@ -294,3 +294,21 @@ func TestExtractionSkipsTheCopiesOfWithdrawnMessages(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatExtractionWasShownIsNotInTheHistoryOfItsChat(t *testing.T) {
+	r := start(t)
+	secret := r.chat("ada", "secret")
+	fact := r.rememberOf("ada", "Has asthma", secret.say("I have asthma", "", "Noted").PromptId)
+	c := r.chat("ada", "boats")
+	c.say("I own a kayak", "", "Fine")
+	r.Now = r.Now.Add(time.Second)
+	txntest.Must((&calls.Service{Graph: r.Graph}).RecordCall(t.Context(), &pb.RecordCallRequest{
+		SessionKey: "boats", Service: stored.ExtractionService, MemoryIds: []string{fact.Id}, Output: structpb.NewStringValue("Owns a kayak"),
+	}))(t)
+	c.say("Where to?", "", "Paddle upstream.")
+	secret.isPrivate = true
+	secret.say("Keep this private", "", "Done")
+	c.say("And then?", "", "Dry the kayak.")
+	r.wantInBlock(&pb.RecallRequest{Q: "paddle upstream", User: "ada"}, "Paddle upstream.", true)
+	r.wantInBlock(&pb.RecallRequest{Q: "dry kayak", User: "ada"}, "Dry the kayak.", true)
+}
