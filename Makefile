@@ -335,7 +335,7 @@ story-short: build ## run one story, and compare the pinned graphs
 
 privacy: SEEDS := 50
 privacy: FIRST_SEED := 1
-privacy: build ## play seeded applications, and check forgetting, erasure and export after each step: two minutes (SEEDS=300, FIRST_SEED=1000, ARGS=-survey lists every kind of violation)
+privacy: build ## play seeded applications, and check forgetting, erasure and export after each step: about 3 CPU seconds a seed (SEEDS=300, FIRST_SEED=1000, ARGS=-survey lists every kind of violation)
 	$(WITH_TMPFS) $(GOTEST) -v -timeout $$((10 + $(SEEDS) / 5))m ./jepsen/e2e/privacy -seeds $(SEEDS) -first-seed $(FIRST_SEED) $(ARGS)
 
 SEEDS        := 1000
