@@ -110,13 +110,13 @@ func related(d *txn.Draft, c *request.Prepared) *txn.Session {
 
 // relatedByHistory returns the session whose history a call without a key continues, or nil. The key of a span may still
 // arrive with its parent, and may be a new one, as for a private chat. A call cannot leave a session that has a key, so a
-// span joins none: its own session is merged once the key is known.
+// span with a parent joins none: its own session is merged once the key is known.
 func relatedByHistory(d *txn.Draft, c *request.Prepared) *txn.Session {
 	if !c.Keyless() {
 		return nil
 	}
 	s := withSameHistory(d, c)
-	if s != nil && c.SpanID != "" && d.IsKeyed(s.ID) {
+	if s != nil && c.ParentSpanID != "" && d.IsKeyed(s.ID) {
 		return nil
 	}
 	return s
