@@ -107,13 +107,13 @@ func (p *planner) analyzeTurn(s stored.Node) analyzedTurn {
 		id: n.GetId(), promptID: n.GetResponse().GetPromptId(), sessionID: n.GetSessionId(),
 		position: s.Record.Position, isPrompt: n.GetPrompt() != nil, text: text,
 	}
-	turn.terms = sync.OnceValue(func() search.Terms { return search.TermsOf(text) })
+	turn.terms = sync.OnceValue(func() search.Terms { return search.FormsOf(text) })
 	turn.ownTerms = turn.terms
 	if turn.isPrompt {
 		turn.ownTerms = sync.OnceValue(func() search.Terms {
 			own, err := OwnText(p.Snap, n)
 			p.OK(err)
-			return search.TermsOf(clip(own, maxTurnChars))
+			return search.FormsOf(clip(own, maxTurnChars))
 		})
 	}
 	if text != "" && stored.Memory(n) == nil {

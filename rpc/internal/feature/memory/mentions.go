@@ -26,12 +26,12 @@ func (p *planner) mentionsOfMemory(n *pb.Node) [][]byte {
 // anyWordOf returns the test for a meaningful word of a fact. If the fact has no word of the quote that it was extracted
 // from, it is in another language, and the words of the quote count too.
 func anyWordOf(m *pb.Memory) func(search.Terms) bool {
-	inFact := search.AnyWordOf(statementOf(m))
+	inFact := search.AnyFormOf(statementOf(m))
 	quote := PlainQuery(m.Metadata[stored.QuoteMetadata])
-	if inFact(search.TermsOf(quote)) {
+	if inFact(search.FormsOf(quote)) {
 		return inFact
 	}
-	inQuote := search.AnyWordOf(quote)
+	inQuote := search.AnyFormOf(quote)
 	return func(text search.Terms) bool { return inFact(text) || inQuote(text) }
 }
 

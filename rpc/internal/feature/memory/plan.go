@@ -226,6 +226,7 @@ func (p *planner) put(put *Put) *pb.Memory {
 	}
 	p.claim(string(graph.MemoryKey(m.Namespace, m.Key, false)), put.Path)
 	current, old := p.resolve(&pb.MemoryRef{Namespace: m.Namespace, Key: m.Key, IfVersion: put.ifVersion}, put.Path)
+	p.keepStatements(m, old)
 	p.addSources(n, current.Node, put.Path)
 	p.noteRemovedObservations(old, m)
 	inPlace := old != nil && old.Id != m.Supersedes

@@ -30,6 +30,21 @@ func (p *planner) keepValueSince(n, old *pb.Node) {
 	}
 }
 
+// keepStatements gives a put that repeats a text without sources the user's messages among the old ones, so that a later
+// deletion still finds them. A source that cannot be read may be such a message.
+func (p *planner) keepStatements(m, old *pb.Memory) {
+	isRepeated := m.Text != "" && m.Text == old.GetText() && m.Supersedes == ""
+	if !isRepeated || len(m.SourceIds) > 0 {
+		return
+	}
+	for _, id := range old.SourceIds {
+		source, err := stored.Decode(p.Snap.Graph.NodeByID(id))
+		if p.OK(err) && (source.Node == nil || source.GetPrompt() != nil) {
+			m.SourceIds = append(m.SourceIds, id)
+		}
+	}
+}
+
 // dropsText reports whether a put changes a text, or removes a string of a JSON value. A store item does not count,
 // because its source only names the run that wrote it.
 func dropsText(old *pb.Node, next *pb.Memory) bool {

@@ -220,6 +220,8 @@ func TestAResentMessageIsWithheldWithItsOriginal(t *testing.T) {
 func TestOneWordOfAFactWithholdsAMessageOfItsChat(t *testing.T) {
 	for _, tt := range []struct{ fact, statement, followUp, unrelated string }{
 		{"Suffers from depression", "I suffer from depression.", "Does coffee make my depression worse?", "My parcel is late."},
+		{"Is pregnant", "I am pregnant.", "Which cheese is safe during my pregnancy?", "Is the premium plan worth it?"},
+		{"Ist schwanger", "Ich bin schwanger.", "Welcher Käse passt zur Schwangerschaft?", "Mein Schwager kommt morgen."},
 		{"Leidet an Depressionen", "Ich leide an Depressionen.", "Verschlimmert Kaffee meine Depressionen?", "Mein Paket kommt zu spät."},
 		{"Kronik astım hastası", "Bende astım var.", "Kahve astım için zararlı mı?", "Kargom gecikti."},
 		{"يعاني من الربو المزمن", "أنا مصاب بمرض الربو.", "هل القهوة تزيد الربو؟", "تأخر الطرد الخاص بي."},
@@ -257,6 +259,18 @@ func TestOneWordOfAFactWithholdsAMessageOfItsChat(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestAnUnchangedPutWithoutSourcesKeepsTheStatement(t *testing.T) {
+	r := start(t)
+	c := r.chat("ada", "health")
+	m := r.rememberOf("ada", "Has diabetes", c.say("I have diabetes.", "", "Noted.").PromptId)
+	c.say("My parcel is late.", "", "Sorry.")
+	r.putMemory(&pb.PutMemoryRequest{User: "ada", Namespace: m.Namespace, Key: m.Key, Text: m.Text})
+	r.wantGiven("ada", "I have diabetes.", true)
+	r.deleteByID(m.Id)
+	r.wantGiven("ada", "I have diabetes.", false)
+	r.wantGiven("ada", "My parcel is late.", true)
 }
 
 func TestAHistoryWithoutOriginalsIsJudgedByItsForgottenMessage(t *testing.T) {
