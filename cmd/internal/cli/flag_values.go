@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/url"
 	"strings"
@@ -30,6 +31,22 @@ func (f NamespaceFlag) Set(path string) error {
 // AddNamespaceFlag adds --namespace, whose value is a path of elements.
 func AddNamespaceFlag(cmd *cobra.Command, elements *[]string, usage string) {
 	cmd.Flags().VarP(NamespaceFlag{elements}, "namespace", "n", usage+", such as users/ada")
+}
+
+// A scopeFlag is the namespace of a read for a model.
+type scopeFlag struct{ NamespaceFlag }
+
+// Set refuses an empty element, because `users/$UNSET` would select the memories of all users.
+func (f scopeFlag) Set(path string) error {
+	if strings.HasSuffix(path, "/") || strings.Contains(path, "//") {
+		return errors.New("has an empty element, as from an unset variable; name it, or remove the slash")
+	}
+	return f.NamespaceFlag.Set(path)
+}
+
+// AddScopeFlag is AddNamespaceFlag for a command that reads for a model.
+func AddScopeFlag(cmd *cobra.Command, elements *[]string, usage string) {
+	cmd.Flags().VarP(scopeFlag{NamespaceFlag{elements}}, "namespace", "n", usage+", such as users/ada")
 }
 
 // An OptionalText is a flag whose empty value differs from its absence.

@@ -257,7 +257,7 @@ what has no user. TEXT - reads standard input.`,
   memory-graph recall deploy checklist --max-chars 1000 --sources`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			cli.AddNamespaceFlag(cmd, &req.Namespace, "only memories under this prefix, and no turns without --user or --metadata")
+			cli.AddScopeFlag(cmd, &req.Namespace, "only memories under this prefix, and no turns without --user or --metadata")
 			selection = p.AddSelectionFlags(f, req)
 			f.Lookup("metadata").Usage = "only sessions and memories with this key=value, and under --namespace those without the key; may be repeated"
 			f.StringVar(&req.ExcludeSession, "exclude-session", "", "id or session_key of a session to leave out")

@@ -161,7 +161,7 @@ func mcpClient(p *cli.Program, cmd *cobra.Command, run func(context.Context, *rp
 	f.StringVar(&c.Address, "address", "", "server address, or several separated by commas (environment "+cli.AddressVariable+"; default: the local server)")
 	f.StringVar(&c.Tenant, "tenant", "", "tenant to act for; only an operator may choose a different tenant (environment "+cli.TenantVariable+")")
 	f.StringArrayVar(&metadata, "metadata", nil, "key=value that new memories get and recalled sessions must have; may be repeated")
-	cli.AddNamespaceFlag(cmd, &b.Namespace, "keep the memories under this prefix")
+	cli.AddScopeFlag(cmd, &b.Namespace, "keep the memories under this prefix")
 	if cmd.Name() != "import" { // it writes
 		c.AddConsistencyFlag(cmd)
 	}
