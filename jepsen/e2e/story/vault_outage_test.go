@@ -46,10 +46,15 @@ func (w *world) eraseDuringOutage() {
 	})
 	check(os.Rename(unmounted, w.vault))
 	w.await(func() error {
-		if shown := w.get(erasure); shown.text("state") != "done" {
+		if shown := w.get(erasure); shown.text("finished_at") == "" {
 			return fmt.Errorf("the erasure has not finished: %v", shown)
 		}
 		return nil
 	})
+	if shown := w.get(erasure); shown.number("sessions_unmatched") > 0 { // the story has imported masked users
+		w.fields(nil, "erasure", "gap", object{"state": shown.text("state")}, object{"state": "incomplete"})
+		w.command("erase", "finish", shown.text("erasure_id"), "--keep", "unmatched")
+	}
+	w.fields(nil, "erasure", "outage", object{"state": w.get(erasure).text("state")}, object{"state": "done"})
 	w.count(nil, "export:outage", words, strings.Count(w.command("export", "--omit-archives"), words), false)
 }
