@@ -48,6 +48,6 @@ func previewErasure(ctx context.Context, c *cli.Call, erasure *pb.EraseRequest) 
 		for _, r := range all.NearMisses {
 			rows = append(rows, []string{r.Action, r.Kind, r.Id, strconv.FormatBool(r.Exported), "near miss: " + r.Reason})
 		}
-		return render.Table([]string{"action", "kind", "id", "exported", "why"}, rows)
+		return render.TableWithCellWidth([]string{"action", "kind", "id", "exported", "why"}, rows, maxListedCell)
 	})
 }

@@ -112,7 +112,7 @@ func (f scoreFinder) listConversationScores(s *session) {
 		if f.ByID[n.Id] == nil && isOfConversation(n.Recording.GetScore()) {
 			f.add(Finding{
 				ID: n.Id, Type: n.Type, SessionID: s.id, SourceID: s.id,
-				Action: Review, Reason: QuoteReason + " elsewhere in the conversation that it scores",
+				Action: Review, Reason: QuoteReason + ", perhaps: it scores a conversation with a listed call",
 			})
 		}
 	}

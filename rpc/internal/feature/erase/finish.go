@@ -95,6 +95,9 @@ func (t tenantErasures) listToDecide(name string, isDryRun bool) (list, error) {
 	switch finisher := t.finishers[name]; {
 	case e == nil && shown == nil:
 		return nil, erasureNotFound(name)
+	case shown == nil && finisher != nil:
+		refusal.Message = fmt.Sprintf("erasure %s has been finished by erasure %s, whose decision is final", name, finisher.Name)
+		return nil, refusal
 	case shown == nil:
 		refusal.Message = fmt.Sprintf("erasure %s is %s, so it has no list to decide", name, erasureOf(e, nil).State)
 		return nil, refusal

@@ -3,6 +3,7 @@ package console
 // This file has the pages about the list of an erasure: the form that decides it, and what was kept.
 
 import (
+	"cmp"
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -97,7 +98,10 @@ func finishersOf(all []*pb.Erasure) map[string]*pb.Erasure {
 // An erasureRow is an erasure on the page of all.
 type erasureRow struct {
 	*pb.Erasure
-	// KeptAny is true if it is done, and it or one of its finishers has left a record.
+	// ToDecide is the erasure whose list it waits for, unless that is being finished.
+	ToDecide string
+	// KeptAny is true if it is done, and it or one of its finishers has left a record. Only the first of them says so, because
+	// its receipt describes the records.
 	KeptAny bool
 }
 
@@ -111,7 +115,12 @@ func erasureRows(all []*pb.Erasure) (rows []erasureRow) {
 				kept += next.RecordsToReview + next.NearMisses
 			}
 		}
-		rows = append(rows, erasureRow{Erasure: e, KeptAny: e.State == "done" && kept > 0})
+		isFirst := !slices.ContainsFunc(all, func(earlier *pb.Erasure) bool { return earlier.ErasureId == e.Finishes })
+		row := erasureRow{Erasure: e, KeptAny: isFirst && e.State == "done" && kept > 0}
+		if id := cmp.Or(e.Awaits, e.ErasureId); e.State == "incomplete" && finishers[id] == nil {
+			row.ToDecide = id
+		}
+		rows = append(rows, row)
 	}
 	return rows
 }
