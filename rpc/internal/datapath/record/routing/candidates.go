@@ -116,7 +116,8 @@ func relatedByHistory(d *txn.Draft, c *request.Prepared) *txn.Session {
 		return nil
 	}
 	s := withSameHistory(d, c)
-	if s != nil && c.ParentSpanID != "" && d.IsKeyed(s.ID) {
+	mayHaveParent := c.ParentSpanID != "" || c.SpanID != "" && c.Start.IsZero() // a log record has no start, and names no parent
+	if s != nil && mayHaveParent && d.IsKeyed(s.ID) {
 		return nil
 	}
 	return s
