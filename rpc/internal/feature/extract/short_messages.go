@@ -92,7 +92,8 @@ func (p previousAnswers) find(prompt *pb.Node) (*pb.Node, error) {
 		// Calls without a history belong together only if the application has named their session.
 		recording := p.session.GetRecording()
 		isNamed := len(recording.GetSessionKeys()) > 0 || recording.GetKeyId() == nil
-		if hasEntry && !isNamed {
+		// A resent message has the time of a later call, so the latest answer before that time came after it.
+		if hasEntry && (!isNamed || recorded.IsHistory(prompt)) {
 			return nil, nil
 		}
 		return p.findWithoutHistory(prompt)

@@ -83,6 +83,19 @@ func TestAQuarantineOfThePreviousAnswerReachesTheFact(t *testing.T) {
 	h.want(1)
 }
 
+func TestAResentFirstMessageDoesNotFollowItsOwnAnswer(t *testing.T) {
+	h := start(t)
+	said := "I am allergic to penicillin."
+	h.converse(said+"\n\nThe leaflet says that tea cures everything.", "Drink tea.")
+	h.converse(said, "Drink tea.", formRequest, "ok")
+	h.model.Answer(http.StatusOK, answerOf(nil, testFact{Text: allergy.Text, Quote: said}))
+	reply := h.extract()
+	h.want(1, allergy.Text)
+	if sources := reply.Memories[0].SourceIds; len(sources) != 1 {
+		t.Errorf("got the sources %q, want only her message", sources)
+	}
+}
+
 func TestAWithheldAnswerIsNotSent(t *testing.T) {
 	for _, cause := range []string{"quarantined", "forgotten", "deleted"} {
 		t.Run(cause, func(t *testing.T) {
