@@ -24,7 +24,7 @@ const besideQuoteReason = QuoteReason + " elsewhere in its trace"
 
 // A record quotes the subject if it has:
 //   - within nearTime, a whole message, minRun distinctive phrases in a row, or a whole part with a distinctive one;
-//   - at any time, two whole distinctive messages, or a mark as the duplicate of a call of the subject;
+//   - at any time, two whole distinctive messages, or a mark as the duplicate of a call of the subject that is not all common;
 //   - if it names no user, a whole message of minRun phrases within sameDay, or of minLateRun distinctive ones later.
 //
 // If the record or the message is undated, they are not within nearTime. They count as within sameDay only if the record
@@ -87,12 +87,14 @@ type quote struct {
 	// isWhole is true if it has a whole message or call of the subject.
 	isWhole bool
 	runs    []run
-	// isCertain is true if it reports a call of the subject again, or had to be decided before all records were read.
+	// exchange has the phrases of the prompt and the answer of a duplicate, if all of them are the subject's.
+	exchange run
+	// isCertain is true for any other duplicate, and if it had to be decided before all records were read.
 	isCertain bool
 }
 
 func (found quote) bytes() int {
-	bytes := quoteBytes
+	bytes := quoteBytes + runBytes*len(found.exchange)
 	for _, r := range found.runs {
 		bytes += runBytes * len(r)
 	}
@@ -113,8 +115,12 @@ func (q *quoteFinder) read(c candidate, text letters, isSameCall bool) (quote, b
 	if q.erases(c.Id) || q.erases(c.session.id) || q.isNamed(c.session.metadata, c.session.digests...) {
 		return quote{}, false
 	}
-	found := quote{id: c.Id, sessionID: c.session.id, kind: c.Type, moment: c.moment, hasUser: c.hasUser, isCertain: isSameCall}
+	found := quote{id: c.Id, sessionID: c.session.id, kind: c.Type, moment: c.moment, hasUser: c.hasUser}
 	own := lettersOf(textOf(c.Node))
+	if isSameCall {
+		found.exchange = q.phrasesOf(lettersOf(textOf(q.node(c.GetResponse().PromptId).Node)), own)
+		found.isCertain = found.exchange == nil
+	}
 	c.isSameExchange = c.Type == stored.PromptType && c.speaker != 0 && q.hasMessage(own) && q.gotAnswerOfSubject(c, own)
 	found.isWhole = isSameCall
 	found.addsWords = true
@@ -135,6 +141,23 @@ func (q *quoteFinder) read(c candidate, text letters, isSameCall bool) (quote, b
 		}
 	}
 	return found, q.isQuote(found)
+}
+
+// phrasesOf returns all phrases of some texts, or nil if one of them is too short or not the subject's.
+func (q *quoteFinder) phrasesOf(texts ...letters) (all run) {
+	for _, text := range texts {
+		if text.phraseCount() == 0 {
+			return nil
+		}
+		for at := range text.phraseCount() {
+			p := q.find(text.hashAt(at))
+			if p == nil {
+				return nil
+			}
+			all = append(all, p)
+		}
+	}
+	return all
 }
 
 // gotAnswerOfSubject reports whether the answer to a prompt with some letters is another long message of the subject.
@@ -250,7 +273,8 @@ func (q *quoteFinder) isQuote(found quote) bool {
 			}
 		}
 	}
-	return len(whole) > 1 || found.isCertain
+	rareInExchange, _, _ := q.count(found.exchange, found.moment)
+	return len(whole) > 1 || rareInExchange > 0 || found.isCertain
 }
 
 // decideQuotes drops the records that are no quotes any more, and the runs of the others.
@@ -258,6 +282,7 @@ func (q *quoteFinder) decideQuotes() {
 	q.quotes = slices.DeleteFunc(q.quotes, func(found quote) bool { return !q.isQuote(found) })
 	for i := range q.quotes {
 		q.quotes[i].runs = nil
+		q.quotes[i].exchange = nil
 		q.quotes[i].isCertain = true
 	}
 }

@@ -43,6 +43,23 @@ func TestAStockPhraseListsNoVisitor(t *testing.T) {
 	})
 }
 
+func TestAPossibleDuplicateIsListedUnlessItHasOnlyStockPhrases(t *testing.T) {
+	inEachScript(t, func(t *testing.T, g *calltest.Graph, s script) {
+		duplicate := func(user, question string) string {
+			original := sayAt(g, "ada", 0, question, s.answer)
+			return g.Record(obj{
+				"session_key": txn.NewID(), "session_metadata": obj{"user_id": user}, "input": question, "output": s.answer,
+				"metadata": obj{recorded.DuplicateMetadata: original}, "start_time": instant(time.Hour),
+			}).ResponseId
+		}
+		for i := range 3 {
+			sayAt(g, "", -time.Duration(i+1)*time.Hour, s.question, s.answer)
+		}
+		duplicate("bob", s.question)
+		wantListed(t, g, "ada", map[string]string{duplicate("proxy", "HIV?"): "response"})
+	})
+}
+
 func TestSideCallsWithKeysDoNotMakeHerWordsCommon(t *testing.T) {
 	inEachScript(t, func(t *testing.T, g *calltest.Graph, s script) {
 		sayAt(g, "ada", 0, s.own, "Ok.")
