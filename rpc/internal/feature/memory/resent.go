@@ -58,11 +58,11 @@ func (r *rule) beginsWithForgotten(sessionID string) bool {
 
 // turnsUntil returns the last prompts and answers of a session up to one of its answers.
 func (r *rule) turnsUntil(answer *pb.Node) (turns []*pb.Node) {
-	until := graph.Time(answer)
 	session, found, err := r.st.Graph.NodeByID(answer.SessionId)
 	if !r.nodes.OK(err) || !found {
 		return nil
 	}
+	until := r.endOfHistory(answer, session.Position)
 	for _, kind := range []pb.NodeType{stored.PromptType, stored.ResponseType} {
 		limit := len(turns) + maxHistoryRead
 		for e, err := range r.st.Graph.Walk(graph.Walk{Session: session.Position, Type: kind, Before: &until}) {
@@ -75,6 +75,22 @@ func (r *rule) turnsUntil(answer *pb.Node) (turns []*pb.Node) {
 		}
 	}
 	return turns
+}
+
+// endOfHistory returns the time of an answer, or that of the prompts which follow it in time but were stored before it. A
+// log record dates the history of its call, and a span may then give the answer an earlier time.
+func (r *rule) endOfHistory(answer *pb.Node, session graph.Position) int64 {
+	end := graph.Time(answer)
+	rec, _, err := r.copies.View.NodeByID(answer.Id)
+	r.nodes.OK(err)
+	later := graph.Walk{Session: session, Type: stored.PromptType, OldestFirst: true, From: &graph.Place{Time: end, Position: rec.Position}}
+	for e, err := range r.st.Graph.Walk(later) {
+		if !r.nodes.OK(err) || e.Position > rec.Position {
+			break
+		}
+		end = e.Time
+	}
+	return end
 }
 
 // withdrawnTextsOf returns a test for the words of each withdrawn text that a turn brought into its session.

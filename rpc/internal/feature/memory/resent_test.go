@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
 )
@@ -282,6 +283,21 @@ func TestAHistoryWithoutOriginalsIsJudgedByItsForgottenMessage(t *testing.T) {
 	c.say("Any pet?", "", "No cat, given your asthma.")
 	r.wantInBlock(profileOf("ada", "asthma"), "asthma", false)
 	r.wantGiven("ada", "Boil quinoa.", true)
+}
+
+func TestAHistoryThatIsDatedAfterItsAnswerStillCounts(t *testing.T) {
+	for answer, want := range map[string]bool{"No cat, given your asthma.": false, "Adopt a tortoise.": true} {
+		r := start(t)
+		r.deleteByID(r.rememberOf("ada", "Has asthma", r.chat("ada", "first").say("I suffer from asthma.", "", "Noted.").PromptId).Id)
+		r.Now = r.Now.Add(time.Minute)
+		for _, end := range []time.Time{r.Now, r.Now.Add(-time.Second)} {
+			r.Record(map[string]any{
+				"session_key": "next", "session_metadata": map[string]any{"user_id": "ada"}, "call_id": "pet", "end_time": end.Format(time.RFC3339Nano),
+				"input": calltest.Say("I suffer from asthma.", "a:Take care.", "Any pet?"), "output": answer,
+			})
+		}
+		r.wantGiven("ada", answer, want)
+	}
 }
 
 func TestExtractionSkipsTheCopiesOfWithdrawnMessages(t *testing.T) {
