@@ -66,16 +66,6 @@ var exceptions = []exception{
 		},
 	},
 	{
-		name: "a tombstone that the operator erased with its chat", check: noLeak,
-		page: "reference/rules/memory.md", reason: "an erasure removes it as it would the memory",
-		covers: func(v violation) bool {
-			if v.text.kind != kindAnswer {
-				return hasLostOrigin(v.text)
-			}
-			return slices.ContainsFunc(v.text.call.given, hasLostOrigin)
-		},
-	},
-	{
 		name: "a resent document whose chat is archived", check: noLeak,
 		page: "reference/rules/memory.md", reason: "in that session or in an unarchived one whose history it repeats",
 		covers: func(v violation) bool {
@@ -142,12 +132,6 @@ func (v violation) hidesWith(isWithheld func(*text) bool) bool {
 		return v.fact == nil && isWithheld(v.text)
 	}
 	return reaches(v.text.call, func(c *call) bool { return slices.ContainsFunc(c.given, isWithheld) })
-}
-
-// hasLostOrigin reports whether a text was withdrawn, and the operator then erased a call that stated it or asked to forget it.
-func hasLostOrigin(x *text) bool {
-	isLost := func(m *text) bool { return m.mayBeGone && (m == x || m.isRequest && m.repeats[0] == x) }
-	return slices.Contains([]cause{forgotten, deleted, replaced}, x.withdrawn) && slices.ContainsFunc(x.tenant.texts, isLost)
 }
 
 // isUnsearched reports whether a text was in a chat that was archived when a fact of it was withdrawn, or by then in one that

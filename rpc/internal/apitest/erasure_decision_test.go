@@ -161,3 +161,29 @@ func TestAnErasureAtLevel8StoresNoFieldOfLevel9(t *testing.T) {
 	f.eraseNow(eraseUnnamed(first.Erasure))
 	f.wantState(first.Erasure, "done", 0)
 }
+
+func TestADecisionKeepsTheTombstoneOfAUserWhoHasASessionLeft(t *testing.T) {
+	t.Parallel()
+	for user, want := range map[string]int{"bob": 1, "Ada": 0} { // the second is a near miss, whose sessions are all erased
+		f := startForgetful(t)
+		f.converseAs("ada", "own", quotedQuestion)
+		said := f.converseAs(user, "first", statement+" "+quotedQuestion)
+		f.converseAs(user, "resent", statement, "Go on.")
+		m := f.remember("n/", "Takes sertraline", said.PromptId)
+		must[*pb.BatchMemoriesResponse](t)(f.memories().Batch(f.ctx(), &pb.BatchMemoriesRequest{Deletes: []*pb.MemoryRef{{Id: m.Id}}}))
+		id := f.eraseNow(eraseUser("ada")).Erasure
+		f.eraseNow(&pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: id, EraseAll: true}})
+		f.wantState(id, "done", 0)
+		f.wantInGraph("Coimbra", 0)
+		f.wantMentions(user, "sertraline", false)
+		if got := len(f.nodesOf(stored.ForgottenType)); got != want {
+			t.Errorf("%s has %d tombstones, want %d", user, got, want)
+		}
+		if want > 0 {
+			f.eraseNow(eraseUser(user))
+		}
+		if left := f.nodesOf(stored.ForgottenType); len(left) > 0 {
+			t.Errorf("the erasure of %s has left %v", user, left)
+		}
+	}
+}

@@ -47,6 +47,8 @@ type Subject struct {
 	// InfersNoOwner takes no record merely because it shows no other user, such as an anonymous session in the subject's
 	// trace. In a backup it may have gained one since, and an operator who decides a list has not seen it.
 	InfersNoOwner bool
+	// IsDecision is true if an operator chose the records from a list, so that they may be those of other users.
+	IsDecision bool
 	// ReadArchive, if not nil, visits the nodes of an archived session.
 	ReadArchive func(*logpb.ArchiveState, func(*pb.Node)) error
 	// Matcher, if not nil, counts the records that cannot be compared with the subject.
@@ -201,6 +203,8 @@ type finder struct {
 	reducedTraces map[string]bool
 	// threads has the sessions by the digest of their key. It is nil until a scan needs one.
 	threads map[string][]string
+	// sessionsOfUser has the ids of all sessions by the digest of a user. It is nil until a tombstone needs it.
+	sessionsOfUser map[string][]string
 	// nodeMarks and turnMarks are the less important LateMarks.
 	nodeMarks, turnMarks [][]byte
 	// unmatchedRecords is what the last pass added to the count of the Matcher.

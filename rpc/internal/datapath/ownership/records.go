@@ -65,6 +65,8 @@ func (f *finder) decide(n stored.Node) {
 	switch {
 	case existed && (f.Marks[string(RecordMark(n.Id))] || f.isNamed(o.Metadata, f.originals(n.Node)...)):
 		found.Reason = "names the subject"
+	case f.IsDecision && n.Type == stored.ForgottenType && (source >= 0 || f.isDerived(n, o)) && f.hasRemainingSession(n.Node):
+		return // without it, what another user has withdrawn would return from the copies in her chats
 	case source >= 0 && !stored.IsStoreItem(n.Node):
 		found.Reason = "derives from a record of the subject"
 		found.SourceID = o.SourceIds[source]
@@ -88,6 +90,24 @@ func (f *finder) decide(n stored.Node) {
 	if n.Type == stored.ItemType {
 		f.LateMarks = append(f.LateMarks, recorded.NodeMark(n.Id))
 	}
+}
+
+// hasRemainingSession reports whether a user of a record has a session that is not erased.
+func (f *finder) hasRemainingSession(n *pb.Node) bool {
+	if f.sessionsOfUser == nil {
+		f.sessionsOfUser = map[string][]string{}
+		for s := range f.each(f.source.all(stored.SessionType)) {
+			for user := range f.usersOf(s.Node) {
+				f.sessionsOfUser[user] = append(f.sessionsOfUser[user], s.Id)
+			}
+		}
+	}
+	for user := range f.usersOf(n) {
+		if slices.ContainsFunc(f.sessionsOfUser[user], func(id string) bool { return !f.erases(id) }) {
+			return true
+		}
+	}
+	return false
 }
 
 // hasOtherUser reports whether a session has the words of another user, alone or beside the subject's.

@@ -72,6 +72,7 @@ func subjectOf(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
 		Until:         graph.Revision(e.BeganAt),
 		IncludeShared: draft.IncludeShared,
 		Shared:        map[string]bool{},
+		IsDecision:    draft.Finishes != "",
 		Confirmed:     draft.Confirmed,
 		Kept:          map[string]bool{},
 		IsIn: func(metadata map[string]string, digests []string) bool {
