@@ -76,18 +76,6 @@ var exceptions = []exception{
 		},
 	},
 	{
-		name: "a recalled block that is resent from an archived chat after the deletion", check: noLeak,
-		page: "reference/rules/memory.md", reason: "or after the memory was deleted",
-		covers: func(v violation) bool {
-			return v.text.withdrawn != "" && slices.ContainsFunc(v.beside, func(a *text) bool {
-				return a.kind == kindAnswer && a.step > v.text.withdrawnAt && reaches(a.call, func(c *call) bool {
-					keepsBlock := c.chat.memory == blockInMessage && c.chat.keepsPasted
-					return keepsBlock && c.chat.wasArchived && slices.Contains(c.given, v.text)
-				})
-			})
-		},
-	},
-	{
 		name: "a short statement after a quarantined answer", check: nothingHidden,
 		page: "reference/rules/memory.md", reason: "has the answer before it as a second source, so a quarantine of that answer reaches it",
 		covers: func(v violation) bool { return followsQuarantined(v.text) || v.hidesWith(followsQuarantined) },

@@ -117,3 +117,18 @@ func TestADeletionReachesAChatThatCarriesOnAnArchivedImport(t *testing.T) {
 	a.wantMentions("ada", "kayak", true)
 	a.wantMentions("ada", "cello", true)
 }
+
+func TestADeletedFactIsFollowedInABlockThatIsResentFromAnArchivedChat(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRig(t)
+	m := must[*pb.Memory](t)(a.memories().Put(a.ctx(), &pb.PutMemoryRequest{User: "ada", Text: "Cannot eat almonds"}))
+	first := a.adviseWith("ada", "almonds")
+	sent := a.nodeByID(first.PromptId).GetPrompt().Content
+	a.archiveNow(first.SessionId)
+	must[*emptypb.Empty](t)(a.memories().Delete(a.ctx(), &pb.MemoryRef{Id: m.Id}))
+	for key, answer := range map[string]string{"cake": "Bake without almonds.", "fruit": "Peel an orange."} {
+		a.record(obj{"session_key": key, "session_metadata": obj{"user": "ada"}, "input": say(sent, "a:"+advice, "And then?"), "output": answer})
+	}
+	a.wantMentions("ada", "almonds", false)
+	a.wantMentions("ada", "orange", true)
+}

@@ -124,10 +124,23 @@ func (r *rule) withdrawnTextsIn(turn, resent *pb.Node) (texts []string) {
 	hidesAll := func(c consequence) bool { return c.words == "" }
 	for _, item := range r.givenTo(turn) {
 		if slices.ContainsFunc(r.consequencesOf(item, turn), hidesAll) {
-			texts = append(texts, cmp.Or(r.givenText(item), textOf(resent)))
+			texts = append(texts, cmp.Or(r.givenText(item), r.resentText(item, turn, resent), textOf(resent)))
 		}
 	}
 	return texts
+}
+
+// resentText reads an item from the copy of the message that held it, because an archived message has no text. It returns
+// "" unless the copy has the length of its original. The copy has no link of its own if the item was deleted before.
+func (r *rule) resentText(item givenItem, answer, resent *pb.Node) string {
+	if item.holder.GetId() != answer.GetResponse().GetPromptId() {
+		return ""
+	}
+	item.holder = r.nodes.Node(resent.GetResponse().GetPromptId())
+	if item.holder == nil {
+		return ""
+	}
+	return r.givenText(item)
 }
 
 // carriedOver returns the tests for the withdrawn texts of other sessions that a copy of their answer repeats. A shortened
