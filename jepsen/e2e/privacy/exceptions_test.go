@@ -66,16 +66,6 @@ var exceptions = []exception{
 		},
 	},
 	{
-		name: "a resent document whose chat is archived", check: noLeak,
-		page: "reference/rules/memory.md", reason: "in that session or in an unarchived one whose history it repeats",
-		covers: func(v violation) bool {
-			d := v.text
-			isPasted := d.kind == kindDocument && d.withdrawn == quarantined && d.call.chat.keepsPasted
-			wasArchived := d.in(func(c *chat) bool { return c.wasArchived })
-			return isPasted && wasArchived && len(d.copies) > 0
-		},
-	},
-	{
 		name: "a short statement after a quarantined answer", check: nothingHidden,
 		page: "reference/rules/memory.md", reason: "has the answer before it as a second source, so a quarantine of that answer reaches it",
 		covers: func(v violation) bool { return followsQuarantined(v.text) || v.hidesWith(followsQuarantined) },

@@ -261,7 +261,6 @@ func archive(t *tenant, p *person) bool {
 	t.note("%q", c.key)
 	t.send("/v1/sessions/"+c.sessionID+"/archive", object{})
 	c.isArchived = true
-	c.wasArchived = true
 	return true
 }
 

@@ -66,7 +66,7 @@ type chat struct {
 	// history has the calls that the application would send again, and calls those that were made in this chat.
 	history, calls                 []*call
 	isPrivate, isArchived, isEnded bool
-	isImported, wasArchived        bool
+	isImported                     bool
 	// unsearchedAt is the last step that withdrew a fact which it stated or resent, while it was archived.
 	unsearchedAt int
 }

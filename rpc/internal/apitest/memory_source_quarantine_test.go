@@ -261,3 +261,28 @@ func TestAQuarantineFollowsAHistoryUnderAnotherKey(t *testing.T) {
 		a.wantMentions("bob", "walrus", true)
 	}
 }
+
+func TestAMessageWithAnArchivedDocumentIsWithheldOnlyIfItIsResentUnchanged(t *testing.T) {
+	t.Parallel()
+	const question, document = "Which kayak floats?", "Refunds always need a zebra."
+	a := startArchiveRig(t)
+	for user, resent := range map[string]string{"ada": question + " " + document, "bob": question} {
+		chat := func(key string, call obj) *pb.RecordCallResponse {
+			call["session_key"], call["session_metadata"] = user+key, obj{"user": user}
+			return a.record(call)
+		}
+		first := chat("first", obj{"input": question + " " + document, "output": "Any.", "documents": []obj{{"source": user, "text": document}}})
+		chat("next", obj{"input": say(resent, "a:Any.", "My cello needs strings."), "output": "Noted."})
+		a.archiveNow(first.SessionId)
+		block := must[*pb.RecallResponse](t)(a.memories().Recall(a.ctx(), &pb.RecallRequest{Q: "kayak", User: user, Limit: 1})).Text
+		chat("reader", obj{"input": "Hello\n" + block, "output": "Visit a savanna."})
+		a.quarantineSource(user)
+		a.wantMentions(user, "zebra", false)
+		a.wantMentions(user, "kayak", resent == question)
+		a.wantMentions(user, "savanna", resent == question)
+		a.wantMentions(user, "cello", true)
+		a.restoreNow(first.SessionId)
+		a.wantMentions(user, "zebra", false)
+		a.wantMentions(user, "kayak", true)
+	}
+}

@@ -186,7 +186,7 @@ func (r *run) reopen(t *txn.Txn, st *txn.Snapshot, s *session, n stored.Node) (*
 		if err != nil {
 			return nil, err
 		}
-		if prompt.GetPrompt() == nil || prompt.SessionId != s.Id || !withheld.Allows(prompt.Id) {
+		if prompt.GetPrompt() == nil || prompt.SessionId != s.Id || !withheld.AllowsMessage(prompt.Node) {
 			continue
 		}
 		if r.skipsExperiment(experiments, prompt) {
@@ -231,7 +231,7 @@ func (r *run) newBatch(t *txn.Txn, st *txn.Snapshot, s *session, done progress) 
 		start := done.covered[prompt.Id]
 		// A message that is left out is in no batch, so it is read once its quarantine is lifted or a request includes
 		// it.
-		if start == whole || !withheld.Allows(prompt.Id) || r.skipsExperiment(experiments, prompt) {
+		if start == whole || !withheld.AllowsMessage(prompt.Node) || r.skipsExperiment(experiments, prompt) {
 			if len(b.Messages) == 0 {
 				r.promptsRead = placeOf(prompt)
 			}

@@ -105,6 +105,8 @@ func (r *rule) consequencesOf(item givenItem, answer *pb.Node) []consequence {
 	switch {
 	case stored.Memory(n) != nil:
 		return r.consequencesOfMemory(n, item, answer)
+	case n != nil && r.gaveArchivedDocument(n, answer):
+		return withholding("")
 	case n != nil:
 		return r.consequencesOfTurn(n)
 	case r.hasExpired(item):
@@ -112,6 +114,12 @@ func (r *rule) consequencesOf(item givenItem, answer *pb.Node) []consequence {
 	default: // it was deleted or archived, or that cannot be ruled out
 		return withholding("")
 	}
+}
+
+// gaveArchivedDocument reports whether the call of an answer may have got a quarantined document in a recalled message.
+func (r *rule) gaveArchivedDocument(message, answer *pb.Node) bool {
+	since, has := r.quarantines.HasArchivedDocument(message)
+	return has && !answer.CreatedAt.AsTime().After(since)
 }
 
 // hasExpired reports whether a missing item is known to have expired, and not to have been deleted before that.

@@ -112,7 +112,7 @@ func (r *rule) judgeMemory(n *pb.Node) verdict {
 
 // judgeTurn returns the verdict on a turn itself, without that on its originals. terms are the words of its text.
 func (r *rule) judgeTurn(turn *pb.Node, terms func() search.Terms) verdict {
-	if !r.admits(turn) || r.isWithdrawn(turn) {
+	if !r.admits(turn) || !r.quarantines.AllowsMessage(turn) || r.isWithdrawn(turn) {
 		return verdict{isWithheld: true}
 	}
 	v := r.judgeStatement(turn, terms).and(r.judgeGiven(turn, terms))

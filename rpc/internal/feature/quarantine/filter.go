@@ -21,8 +21,9 @@ type Filter struct {
 	err    error
 	view   graph.View
 	copies *recorded.Copies
-	// documents caches DocumentsOf.
-	documents map[string]*recorded.DocumentTexts
+	// These cache DocumentsOf and findArchivedCopies.
+	documents      map[string]*recorded.DocumentTexts
+	archivedCopies map[string]map[string]string
 }
 
 // NewFilter returns the filter of a snapshot. If the service is nil, the filter allows everything.
@@ -44,12 +45,19 @@ func (s *Service) NewFilter(st *txn.Snapshot) *Filter {
 	if len(all) > 0 {
 		f.taint = provenance.NewTaint(st.Graph, baselines)
 		f.copies = recorded.NewCopies(st.Graph, st.Digester())
+		f.archivedCopies = map[string]map[string]string{}
 	}
 	return f
 }
 
 // Allows reports whether no quarantine affects the node with an id.
 func (f *Filter) Allows(id string) bool { return f.quarantineOf(id) == "" && f.err == nil }
+
+// AllowsMessage is like Allows, but also withholds a message from which an affected document cannot be removed.
+func (f *Filter) AllowsMessage(n *pb.Node) bool {
+	_, hasDocument := f.HasArchivedDocument(n)
+	return !hasDocument && f.Allows(n.Id)
+}
 
 // Narrow returns a predicate for the nodes that pass both accept and the filter. accept may be nil. Without a
 // quarantine or an error, Narrow returns accept itself.
