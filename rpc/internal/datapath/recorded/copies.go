@@ -191,6 +191,25 @@ func (c *Copies) CopiesOf(answer *pb.Node) []*pb.Node {
 	})
 }
 
+// ResentAnswersTo returns the copies of all answers to a prompt, of which the first may only call a tool. An imported
+// answer has no key, so a copy without a known original counts if it follows the same question.
+func (c *Copies) ResentAnswersTo(prompt *pb.Node) (copies []*pb.Node) {
+	rec, found, err := c.View.NodeByID(prompt.GetId())
+	if !c.OK(err) || !found {
+		return nil
+	}
+	for _, answer := range adjacent(c.Cache, stored.Node{Node: prompt, Record: rec}, pb.EdgeType_EDGE_TYPE_RESPONDS_TO, true) {
+		copies = append(copies, c.CopiesOf(answer.Node)...)
+		for _, other := range c.equalAnswers(answer.Node) {
+			lacksOriginal := IsHistory(other) && len(c.Originals(other)) == 0
+			if lacksOriginal && IsSameQuestion(prompt, c.Node(other.GetResponse().GetPromptId())) {
+				copies = append(copies, other)
+			}
+		}
+	}
+	return copies
+}
+
 // equalAnswers returns the newest originals and copies with the text of an answer, except those of other users.
 func (c *Copies) equalAnswers(answer *pb.Node) (equal []*pb.Node) {
 	keys := AnswerKeys(c.digester, c.Node(answer.SessionId), answer)

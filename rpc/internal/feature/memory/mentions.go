@@ -91,7 +91,7 @@ func (p *planner) resentIn(messageIDs []string) (sessions []string) {
 		}
 		for _, sent := range append([]*pb.Node{message}, copies.Originals(message)...) {
 			sessions = append(sessions, sent.SessionId)
-			sessions = append(sessions, p.sessionsWithCopy(copies.FirstAnswer(sent))...)
+			sessions = append(sessions, p.sessionsOfCopies(copies.ResentAnswersTo(sent))...)
 		}
 	}
 	return sessions
@@ -105,14 +105,14 @@ func (p *planner) reachedFrom(turn analyzedTurn) []string {
 	}
 	ids = p.appendReaders(nil, turn.id)
 	if !turn.isPrompt {
-		ids = append(ids, p.sessionsWithCopy(p.turns.copies.Node(turn.id))...)
+		ids = append(ids, p.sessionsOfCopies(p.turns.copies.CopiesOf(p.turns.copies.Node(turn.id)))...)
 	}
 	p.turns.reachedFrom[turn.id] = ids
 	return ids
 }
 
-func (p *planner) sessionsWithCopy(answer *pb.Node) (ids []string) {
-	for _, resent := range p.turns.copies.CopiesOf(answer) {
+func (p *planner) sessionsOfCopies(copies []*pb.Node) (ids []string) {
+	for _, resent := range copies {
 		ids = append(ids, resent.SessionId)
 	}
 	p.OK(p.turns.copies.Err)

@@ -262,6 +262,41 @@ func TestOneWordOfAFactWithholdsAMessageOfItsChat(t *testing.T) {
 	}
 }
 
+func TestADeletionReachesAChatThatCarriesOnAToolTurnOrAnImport(t *testing.T) {
+	const said, answer, followUp = "I suffer from asthma.", "Take care.", "Is running bad for asthma?"
+	for name, state := range map[string]func(*rig) (promptID string){
+		"a tool turn": func(r *rig) string {
+			call := func(output any, input ...any) string {
+				return r.Record(map[string]any{
+					"session_key": "first", "session_metadata": map[string]any{"user_id": "ada"}, "input": calltest.Say(input...), "output": output,
+				}).PromptId
+			}
+			id := call(calltest.CallsTools("t"), said)
+			call(answer, said, calltest.CallsTools("t"), calltest.ToolResult("t", "1"))
+			return id
+		},
+		"an import": func(r *rig) string {
+			session := txntest.Must(r.CreateSession(r.t.Context(), &pb.CreateSessionRequest{Metadata: map[string]string{"user_id": "ada"}}))(r.t)
+			id := r.Prompt(session.Id, said).Id
+			r.Response(id, answer)
+			return id
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := start(t)
+			m := r.rememberOf("ada", "Has asthma", state(r))
+			c := r.chat("ada", "next")
+			c.history = calltest.Say(said, "a:"+answer)
+			c.say(followUp, "", "Rarely.")
+			r.chat("ada", "elsewhere").say("My cat has asthma.", "", answer+" Really.")
+			r.wantGiven("ada", followUp, true)
+			r.deleteByID(m.Id)
+			r.wantGiven("ada", followUp, false)
+			r.wantGiven("ada", "My cat has asthma.", true)
+		})
+	}
+}
+
 func TestAnUnchangedPutWithoutSourcesKeepsTheStatement(t *testing.T) {
 	r := start(t)
 	c := r.chat("ada", "health")
