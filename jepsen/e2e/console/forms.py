@@ -115,8 +115,10 @@ def finish_an_erasure(tour: Tour) -> None:
     tour.inspect("erasure-list", "quotes the subject")
     if page.locator("input:checked").count():
         tour.report("a listed record is decided already")
+    earlier = len(tour.problems)
     tour.press("Finish the erasure")
     tour.inspect("erasure-undecided", "Nothing was erased")
+    tour.problems[earlier:] = [problem for problem in tour.problems[earlier:] if "status of 400" not in problem]
     page.get_by_role("radio", name="Erase", exact=True).check()
     tour.press("Finish the erasure")
     tour.inspect("erasure-finished", "Finishes")
