@@ -25,8 +25,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
-// patience bounds every wait. No verdict depends on how long a step takes.
-const patience = 5 * time.Minute
+// waitTimeout bounds every wait. No verdict depends on how long a step takes.
+const waitTimeout = 5 * time.Minute
 
 const tenantHeader = "memory-graph-tenant"
 
@@ -74,7 +74,7 @@ func startServer(t *testing.T, binary string, worlds int) *server {
 	s.modelURL = endpoint.URL
 	s.node = cluster.New(cluster.Options{Binary: binary, DataDir: t.TempDir(), Args: []string{
 		"--vault-url", "file://" + filepath.ToSlash(t.TempDir()), "--archive-key-file", s.file("key", strings.Repeat("5c", 32)),
-		"--archive-after", "0", "--request-timeout", patience.String(),
+		"--archive-after", "0", "--request-timeout", waitTimeout.String(),
 		"--extraction-url", s.modelURL, "--extraction-model", extractionModel,
 		"--extraction-rules", "users/{user_id}", "--extraction-idle", "24h", // only a step extracts
 	}})
@@ -126,7 +126,7 @@ func (s *server) file(name, content string) string {
 
 // await repeats an attempt until it succeeds.
 func (s *server) await(attempt func() error) {
-	ctx, cancel := context.WithTimeout(s.ctx, patience)
+	ctx, cancel := context.WithTimeout(s.ctx, waitTimeout)
 	defer cancel()
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
@@ -184,7 +184,7 @@ func (c client) send(path string, body object) string {
 func (c client) command(args ...string) (output string, _ error) {
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(c.ctx, c.binary, args...)
-	cmd.Args = append(cmd.Args, "--address", c.address(), "--tenant", c.tenantName, "--timeout", patience.String())
+	cmd.Args = append(cmd.Args, "--address", c.address(), "--tenant", c.tenantName, "--timeout", waitTimeout.String())
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {

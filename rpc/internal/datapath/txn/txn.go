@@ -195,8 +195,3 @@ func HasReason(err error, reasons ...string) bool {
 	var refusal *graph.Error
 	return errors.As(err, &refusal) && slices.Contains(reasons, refusal.Reason)
 }
-
-// RequireLevel is [Engine.RequireLevel].
-func (t *Txn) RequireLevel(level uint32, action string) error {
-	return t.engine.RequireLevel(t.ctx, level, action)
-}

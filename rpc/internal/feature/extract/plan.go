@@ -107,7 +107,10 @@ func (a *attempt) planFacts(st *txn.Snapshot, proposals []proposal) (o outcome, 
 	for _, put := range o.puts {
 		err = cmp.Or(err, plan.WatchKey(st, graph.MemoryValueKey(put.Memory)))
 	}
-	err = cmp.Or(err, a.rereadRestatements(st, plan, &o, withdrawals))
+	if err != nil {
+		return o, plan, err
+	}
+	err = a.rereadRestatements(st, plan, &o, withdrawals)
 	return o, plan, err
 }
 
