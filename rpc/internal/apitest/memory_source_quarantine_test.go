@@ -286,3 +286,23 @@ func TestAMessageWithAnArchivedDocumentIsWithheldOnlyIfItIsResentUnchanged(t *te
 		a.wantMentions(user, "kayak", true)
 	}
 }
+
+func TestAFollowUpThatIsResentFromAnArchivedChatStaysWithheld(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRig(t)
+	for user, deletes := range map[string]bool{"ada": true, "bob": false} {
+		chat := func(input any, output string) *pb.RecordCallResponse {
+			return a.record(obj{"session_key": user, "session_metadata": obj{"user": user}, "input": input, "output": output})
+		}
+		first := chat("I have asthma.", "Noted.")
+		chat(say("I have asthma.", "a:Noted.", "Is a kayak fine with asthma?\n\nKayaks float."), "Yes.")
+		fact := must[*pb.Memory](t)(a.memories().Put(a.ctx(), &pb.PutMemoryRequest{User: user, Text: "Has asthma", SourceIds: []string{first.PromptId}}))
+		if deletes {
+			a.web(nil).call("DELETE /v1/memories/"+fact.Id, "").want(200)
+		}
+		a.archiveNow(first.SessionId)
+		chat(say("Is a kayak fine with asthma?", "a:Yes, it is.", "My cello needs strings."), "Sure.")
+		a.wantMentions(user, "kayak", !deletes)
+		a.wantMentions(user, "cello", true)
+	}
+}

@@ -86,7 +86,7 @@ func (r *rule) judge(n *pb.Node, text string) verdict {
 	if stored.Memory(n) != nil {
 		return r.judgeMemory(n)
 	}
-	if r.prompts.IsNested(n) {
+	if r.prompts.IsNested(n) || r.mayResendWithdrawn(n) {
 		return verdict{isWithheld: true}
 	}
 	terms := sync.OnceValue(func() search.Terms { return search.TermsOf(text) })

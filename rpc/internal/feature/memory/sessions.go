@@ -8,13 +8,18 @@ import (
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 func sessionIDOf(n *pb.Node) string { return cmp.Or(n.GetSession().GetId(), n.GetSessionId()) }
 
 // sessionTraits are what the rule needs of a session.
-type sessionTraits struct{ exists, inScope, isPrivate, isShared bool }
+type sessionTraits struct {
+	exists, inScope, isPrivate, isShared bool
+	// continuesArchive is true if it carries on a session that is archived.
+	continuesArchive bool
+}
 
 func (r *rule) session(id string) sessionTraits {
 	s, known := r.sessions[id]
@@ -31,9 +36,34 @@ func (r *rule) session(id string) sessionTraits {
 		s.exists = r.nodes.OK(err)
 		s.inScope = r.hasSession(n, metadata)
 		s.isShared = r.isShared(n)
+		s.continuesArchive = r.isArchived(recorded.ContinuedSession(n))
 	}
 	r.sessions[id] = s
 	return s
+}
+
+func (r *rule) isArchived(sessionID string) bool {
+	if sessionID == "" {
+		return false
+	}
+	rec, exists, err := r.st.Graph.NodeByID(sessionID)
+	if !r.nodes.OK(err) || !exists {
+		return false
+	}
+	state, err := r.st.Graph.Archive(rec.Position)
+	return r.nodes.OK(err) && stored.IsEvicted(state)
+}
+
+// mayResendWithdrawn reports whether a message was resent after its chat was archived, and that chat had a withdrawn text or
+// the answer to the message is quarantined. An archive has no texts to compare, so it cannot show that the message still holds.
+func (r *rule) mayResendWithdrawn(turn *pb.Node) bool {
+	if turn.GetPrompt() == nil || !recorded.IsHistory(turn) || !r.session(turn.SessionId).continuesArchive {
+		return false
+	}
+	if answer := r.copies.FirstAnswer(turn); answer != nil && !r.quarantines.Allows(answer.Id) {
+		return true
+	}
+	return slices.ContainsFunc(r.copies.Conversation(turn.SessionId), r.hadWithdrawnText)
 }
 
 // isShared reports whether a session, or the sources of a memory, had several users. A message does not say whose it is,
