@@ -122,7 +122,7 @@ def finish_an_erasure(tour: Tour) -> None:
     page.get_by_role("radio", name="Erase", exact=True).check()
     tour.press("Finish the erasure")
     tour.inspect("erasure-finished", "Finishes")
-    page.get_by_role("link", name="Decide the listed records").wait_for(state="detached")
+    page.get_by_text("incomplete", exact=True).wait_for(state="detached")
     if page.request.get(f"/ui/sessions/{title['session_id']}").ok:
         tour.report("the title call is still shown")
 
