@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,6 +21,7 @@ const (
 	timesPut       = 1
 	timesGet       = 1.5
 	timesBeside    = 2
+	timesPage      = 1
 	timesNodes     = 2.6
 	cpuShare       = 0.3
 	joinedWithin   = 3 * time.Minute
@@ -51,8 +53,10 @@ func clusterRows(count int64) []row {
 			r, err := s.on(t, toFollower, "read", "--clients", "64")
 			return perNode(r), judge(r.PerSecond >= followerReads), err
 		})},
-		{"GetNode against a linearizable etcd get, both from a follower, 64 clients", "1.5 ×", readsAgainstEtcd},
+		{"GetNode against a linearizable etcd get, both from a follower, 64 clients", "1.5 ×", readsAgainstEtcd(timesGet, "read", "etcd-get", "64")},
 		{"GetNode against an etcd get while 2,000 writes/s run", "2 ×", readsUnderWritesAgainstEtcd},
+		{"BatchGetNodes of 100 against an etcd transaction of 100 gets, 16 clients", "1 ×", readsAgainstEtcd(timesPage, "batch-read", "etcd-batch", "16")},
+		{"Query of 100 prompts of a session against an etcd range, 16 clients", "1 ×", readsAgainstEtcd(timesPage, "query", "etcd-range", "16")},
 		{"one subscriber on each of three nodes, 2,000 writes/s", "no event missed, p99 < 50 ms after the acknowledgement", inCluster(subscribed("--rate", "2000"))},
 		{"one subscriber on each of three nodes, 64 unthrottled writers", "no event missed", inCluster(subscribed())},
 		{"local reads of three nodes against one, each limited to 0.3 CPU", "2.6 ×", heldBack},
@@ -72,8 +76,12 @@ func (s *session) on(t *trio, to string, args ...string) (result, error) {
 			addresses = append(addresses, n.address)
 		}
 	}
-	return s.check(s.run(s.bench.binary, append(s.benchArgs(args), "--address", to), "",
-		"--address", strings.Join(addresses, ","), "--pid", strings.Join(pids, ","), "-o", "json"))
+	// These flags come last, so they override the names that the printed command has.
+	actual := []string{"--address", strings.Join(addresses, ","), "--pid", strings.Join(pids, ","), "-o", "json"}
+	if slices.Contains(args, "--write-address") {
+		actual = append(actual, "--write-address", t.leader.address)
+	}
+	return s.check(s.run(s.bench.binary, append(s.benchArgs(args), "--address", to), "", actual...))
 }
 
 // inCluster runs a row on a cluster that is started for it.
@@ -95,10 +103,7 @@ func started(start func(*bench, context.Context) (*trio, error), measure func(*s
 
 // perNode formats the details that every cluster figure reports beside its rate.
 func perNode(r result) string {
-	text := whole(r.PerSecond) + "/s"
-	if r.Operations == r.Calls {
-		text += fmt.Sprintf("; p50 %s, p99 %s ms", short(r.Latency.P50), short(r.Latency.P99))
-	}
+	text := fmt.Sprintf("%s/s; p50 %s, p99 %s ms", whole(r.PerSecond), short(r.Latency.P50), short(r.Latency.P99))
 	text += fmt.Sprintf("; %.1f µs CPU per operation and node; nodes %s cores; client %.2f", r.ServerCPU/max(1, float64(len(r.NodeCores))), cores(r), r.ClientCores)
 	if r.Refused > 0 {
 		text += fmt.Sprintf("; %d refused", r.Refused)

@@ -53,6 +53,7 @@ type result struct {
 	ClientCores  float64   `json:"client_cpu_cores"`
 	Exported     float64   `json:"exported_nodes_per_second"`
 	Imported     float64   `json:"imported_nodes_per_second"`
+	Writes       *result   `json:"writes"`
 	// writesFellBehind is set if the writes beside this run did not reach their rate.
 	writesFellBehind bool
 }

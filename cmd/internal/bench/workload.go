@@ -147,7 +147,7 @@ func (r WorkloadReport) Text() string {
 	if r.Rate > 0 {
 		clients += fmt.Sprintf(", %g calls/s", r.Rate)
 	}
-	var refused, cpu, memory, above, disk string
+	var refused, cpu, memory, above, writes, disk string
 	if r.Disk != nil {
 		disk = fmt.Sprintf("log store append p50 %s; file append and fsync p50 %s", ms(r.Disk.Log.P50), ms(r.Disk.Sync.P50))
 	}
@@ -162,9 +162,12 @@ func (r WorkloadReport) Text() string {
 	if r.Above != nil {
 		above = latency(*r.Above)
 	}
+	if r.Writes != nil {
+		writes = fmt.Sprintf("%.0f per second; %s", r.Writes.PerSecond, latency(r.Writes.Latency))
+	}
 	return render.Fields("workload", r.Workload, "server", r.Server.String(), "clients", clients,
 		"per second", fmt.Sprintf("%.0f (%d in %.1f s)", r.PerSecond, r.Operations, r.Seconds),
-		"latency", latency(r.Latency), "event after write", above, "refused", refused,
+		"latency", latency(r.Latency), "event after write", above, "writes", writes, "refused", refused,
 		"CPU", cpu, "memory", memory, "disk", disk,
 		"read back", fmt.Sprintf("%d of %s", r.ReadBack, plural.Count(r.Acknowledged, "acknowledged write")))
 }

@@ -22,6 +22,7 @@ const (
 	etcdCompare, etcdFailure         protowire.Number = 1, 3 // of a transaction
 	etcdRequestRange, etcdSucceeded  protowire.Number = 1, 2 // of an operation, and of a transaction's reply
 	etcdComparedKey, etcdVersion     protowire.Number = 3, 4 // of a comparison, which by default is "the version equals"
+	etcdResponses, etcdResponseRange protowire.Number = 3, 1 // of a transaction's reply, and of one of its operations
 	etcdPairs, etcdFoundKey, etcdHas protowire.Number = 2, 1, 5
 )
 
@@ -41,7 +42,9 @@ func EtcdWorkloads() []Workload {
 	return []Workload{
 		{Name: "etcd-put", Short: "Put of one key", clients: 256, batch: 1, run: (*bench).etcdPuts},
 		{Name: "etcd-txn", Short: "Txn that puts the 7 keys of a prompt, unless its idempotency key exists", clients: 256, batch: etcdRows, run: (*bench).etcdPuts},
-		{Name: "etcd-get", Short: "Range of one key, linearizable", clients: 64, run: (*bench).etcdGets},
+		{Name: "etcd-get", Short: "Range of one key, linearizable", clients: 64, beside: "etcd-put", run: (*bench).etcdGets},
+		{Name: "etcd-batch", Short: "Txn that reads 100 keys, linearizable", clients: 16, batch: 100, beside: "etcd-put", run: (*bench).etcdBatchGets},
+		{Name: "etcd-range", Short: "first page (100) of a session's keys, linearizable", clients: 16, beside: "etcd-put", run: (*bench).etcdRanges},
 	}
 }
 
@@ -205,70 +208,12 @@ func (r *etcdReader) operations() int64 { return 1 }
 
 func (r *etcdReader) more() bool { return r.call < len(r.of.written) }
 
-// An etcdGetter reads keys at random and compares their values.
-type etcdGetter struct {
-	pick func() (w *etcdWriter, call uint64, n int)
-	want []byte
-	key  []byte
-}
-
-func (g *etcdGetter) next(b []byte) (method, []byte) {
-	w, call, n := g.pick()
-	g.key = etcdKeyOf(g.key[:0], w.client, call, n)
-	g.want = appendText(g.want[:0], w.seedOfCall(call, n), w.sizeOf(n))
-	return methodEtcdRange, appendBytesField(b, etcdKey, g.key)
-}
-
-func (g *etcdGetter) took(reply []byte) error {
-	pair, err := bytesField(reply, etcdPairs)
-	if err != nil {
-		return err
-	}
-	value, err := bytesField(pair, etcdHas)
-	if err != nil {
-		return err
-	}
-	if !bytes.Equal(value, g.want) {
-		return fmt.Errorf("key %s is not what was written", g.key)
-	}
-	return nil
-}
-
-func (g *etcdGetter) operations() int64 { return 1 }
-
 func (b *bench) etcdPuts(ctx context.Context) error {
 	var writers []*etcdWriter
 	scripts := b.each(func() script {
 		w := &etcdWriter{client: len(writers), size: b.Size, keys: b.Batch, left: -1, asked: firstEtcdCall()}
 		writers = append(writers, w)
 		return w
-	})
-	if err := b.measure(ctx, scripts); err != nil {
-		return err
-	}
-	return b.etcdReadBack(ctx, writers)
-}
-
-func (b *bench) etcdGets(ctx context.Context) error {
-	const at = 4
-	var writers []*etcdWriter
-	var scripts []script
-	for i := range at {
-		w := &etcdWriter{client: i, size: b.Size, keys: etcdLoad, same: true, left: max(1, b.Preload/at/etcdLoad), asked: firstEtcdCall()}
-		writers, scripts = append(writers, w), append(scripts, w)
-	}
-	if err := b.target.exhaust(ctx, scripts); err != nil {
-		return fmt.Errorf("write what is to be read: %w", err)
-	}
-	for _, w := range writers {
-		b.result.Preload += len(w.written) * w.keys
-	}
-	scripts = b.each(func() script {
-		random := b.random()
-		return &etcdGetter{pick: func() (*etcdWriter, uint64, int) {
-			w := writers[random.IntN(len(writers))]
-			return w, w.written[random.IntN(len(w.written))], random.IntN(w.keys)
-		}}
 	})
 	if err := b.measure(ctx, scripts); err != nil {
 		return err

@@ -14,7 +14,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// An etcdFake keeps keys in a map. It knows puts, transactions of puts that depend on an absent key, and ranges without options but the limit.
+// An etcdFake keeps keys in a map. It knows puts, transactions of ranges or of puts that depend on an absent key, and
+// ranges without options but the limit.
 type etcdFake struct {
 	mu     sync.Mutex
 	keys   map[string]string
@@ -65,6 +66,9 @@ func (f *etcdFake) answer(m method, request []byte) (reply []byte, err error) {
 // transact requires that a transaction stores the key that it depends on, so that a retry would store nothing.
 func (f *etcdFake) transact(request []byte) (reply []byte, err error) {
 	comparison, err := bytesField(request, etcdCompare)
+	if comparison == nil {
+		return f.findAll(request)
+	}
 	key, err2 := bytesField(comparison, etcdComparedKey)
 	if _, exists := f.keys[string(key)]; exists || f.taken {
 		return nil, nil
@@ -83,6 +87,16 @@ func (f *etcdFake) transact(request []byte) (reply []byte, err error) {
 		return nil, errors.New("the transaction is not idempotent")
 	}
 	return appendVarintField(nil, etcdSucceeded, 1), errors.Join(err, err2, err3)
+}
+
+func (f *etcdFake) findAll(request []byte) (reply []byte, err error) {
+	err = eachField(request, func(_ protowire.Number, operation []byte) error {
+		get, err := bytesField(operation, etcdRequestRange)
+		found, err2 := f.find(get)
+		reply = appendBytesField(reply, etcdResponses, appendBytesField(nil, etcdResponseRange, found))
+		return errors.Join(err, err2)
+	})
+	return reply, err
 }
 
 func (f *etcdFake) put(put []byte) error {
@@ -145,11 +159,11 @@ func TestEtcdIsReadBackToo(t *testing.T) {
 		if r.Acknowledged == 0 || r.ReadBack != r.Acknowledged || r.Latency.P50 <= 0 {
 			t.Errorf("%s: %+v", w.Name, r)
 		}
-		keys := int64(w.batch)
-		if w.batch == 0 {
-			keys = etcdLoad
+		keys := int64(w.batch) * r.Acknowledged
+		if w.beside != "" {
+			keys = int64(max(1, r.Preload))
 		}
-		if int64(len(f.keys)) < keys*r.Acknowledged {
+		if int64(len(f.keys)) < keys {
 			t.Errorf("%s: %d keys for %d calls", w.Name, len(f.keys), r.Acknowledged)
 		}
 	}
@@ -163,6 +177,15 @@ func TestNoFigureOfEtcdWithoutWhatWasAcknowledged(t *testing.T) {
 			if err := untilItFails(t, o); err == nil || !strings.Contains(err.Error(), "read back") {
 				t.Errorf("%s, lose %v: %v", workload, f.lose, err)
 			}
+		}
+	}
+}
+
+func TestAWrongValueOfEtcdIsAnError(t *testing.T) {
+	for _, workload := range []string{"etcd-get", "etcd-batch"} {
+		err := untilItFails(t, options(serveEtcd(t, &etcdFake{spoil: true}), workload))
+		if err == nil || !strings.Contains(err.Error(), "was written") {
+			t.Errorf("%s: %v", workload, err)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -129,7 +130,7 @@ func options(address, workload string) Options {
 }
 
 func TestWhatIsAcknowledgedIsReadBack(t *testing.T) {
-	for _, workload := range []string{"write", "batch", "read"} {
+	for _, workload := range []string{"write", "batch", "read", "batch-read"} {
 		f := &fake{}
 		r := untilAnswered(t, options(serve(t, f), workload))
 		if r.Latency.P50 <= 0 || r.Latency.Max < r.Latency.P99 {
@@ -175,8 +176,44 @@ func TestNoFigureWithoutWhatWasAcknowledged(t *testing.T) {
 }
 
 func TestAReadThatIsWrongIsAnError(t *testing.T) {
-	if err := untilItFails(t, options(serve(t, &fake{spoil: true}), "read")); err == nil || !strings.Contains(err.Error(), "written") {
-		t.Error(err)
+	for _, workload := range []string{"read", "batch-read"} {
+		if err := untilItFails(t, options(serve(t, &fake{spoil: true}), workload)); err == nil || !strings.Contains(err.Error(), "written") {
+			t.Errorf("%s: %v", workload, err)
+		}
+	}
+}
+
+// A loadWatcher is a fake that counts the prompts that were added before another fake had its preloaded nodes.
+type loadWatcher struct {
+	fake
+	loading *fake
+	preload int
+	early   atomic.Int64
+}
+
+func (w *loadWatcher) AddPrompt(ctx context.Context, r *pb.AddPromptRequest) (*pb.PromptNode, error) {
+	w.loading.mu.Lock()
+	w.early.Add(int64(btoi(len(w.loading.nodes) < w.preload)))
+	w.loading.mu.Unlock()
+	return w.fake.AddPrompt(ctx, r)
+}
+
+func TestWritersBesideReadsStartAfterTheLoad(t *testing.T) {
+	follower := &fake{}
+	o := options(serve(t, follower), "read")
+	o.Preload = 5000
+	leader := &loadWatcher{loading: follower, preload: o.Preload}
+	o.WriteAddress = serveAs(t, &leader.fake, leader)
+	o.WriteRate = 1000
+	r, err := Run(t.Context(), o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if w := r.Writes; w.Rate != o.WriteRate || w.ReadBack != w.Acknowledged || w.Acknowledged != int64(len(leader.nodes)) {
+		t.Errorf("the leader has %d prompts; writes: %+v", len(leader.nodes), w)
+	}
+	if early := leader.early.Load(); early > 0 || len(follower.nodes) != o.Preload {
+		t.Errorf("%d writes during the load; the follower has %d prompts, want %d", early, len(follower.nodes), o.Preload)
 	}
 }
 

@@ -28,10 +28,14 @@ type Options struct {
 	// Rate is how many calls to begin every second, whether or not earlier ones have ended; 0: each client begins a call when
 	// its last one has ended. Latency is measured from the moment at which a call was meant to begin.
 	Rate float64
+	// WriteRate is how many writes other clients begin every second beside a workload that only reads; 0: none. They go
+	// to WriteAddress, or else to Address.
+	WriteRate    float64
+	WriteAddress string
 	// Size is the length of a prompt's content, bytes.
 	Size int
-	// Batch is how many nodes one call of batch, import or events creates, or how many traces an export has; the
-	// workload's default when 0.
+	// Batch is how many nodes one call of batch, import or events creates, or one of batch-read reads, or how many traces
+	// an export has; the workload's default when 0.
 	Batch int
 	// Sessions is how many sessions there are to write to and read from; the workload's default when 0.
 	Sessions int
@@ -83,6 +87,8 @@ type Result struct {
 	Latency Latency `json:"latency_ms"`
 	// Above is the delay from the acknowledgement of a write to its event, for the workload events.
 	Above *Latency `json:"event_after_write_ms,omitempty"`
+	// Writes is the result of the writers of Options.WriteRate.
+	Writes *Result `json:"writes,omitempty"`
 	// Acknowledged counts the acknowledged writes, including warm-up, and ReadBack those that were read back and
 	// compared.
 	Acknowledged int64 `json:"acknowledged"`
@@ -116,7 +122,9 @@ type Workload struct {
 	rate        float64
 	// apart gives each client its own connection.
 	apart bool
-	run   func(*bench, context.Context) error
+	// beside names the workload that Options.WriteRate runs. It is empty if that option does not apply.
+	beside string
+	run    func(*bench, context.Context) error
 }
 
 // Workloads returns all workloads.
@@ -124,10 +132,11 @@ func Workloads() []Workload {
 	return []Workload{
 		{Name: "write", Short: "AddPrompt", clients: 256, run: (*bench).write},
 		{Name: "batch", Short: "BatchCreateNodes", clients: 8, batch: 100, run: (*bench).batches},
-		{Name: "read", Short: "GetNode, linearizable", clients: 64, run: (*bench).read},
+		{Name: "read", Short: "GetNode, linearizable", clients: 64, beside: "write", run: (*bench).read},
+		{Name: "batch-read", Short: "BatchGetNodes, linearizable", clients: 16, batch: 100, beside: "write", run: (*bench).batchRead},
 		{Name: "edges", Short: "GetEdges of a prompt", clients: 64, run: (*bench).edges},
 		{Name: "mixed", Short: "70 % GetNode, 5 % GetEdges, 5 % Query (20 of a session), 20 % AddPrompt", clients: 1000, run: (*bench).mixed},
-		{Name: "query", Short: "first page (100) of a session's prompts", clients: 16, run: (*bench).query},
+		{Name: "query", Short: "first page (100) of a session's prompts", clients: 16, beside: "write", run: (*bench).query},
 		{Name: "query-all", Short: "first page (100) of all prompts", clients: 16, run: (*bench).queryAll},
 		{Name: "stream", Short: "StreamQuery of a session's prompts", clients: 1, sessions: 1, run: (*bench).stream},
 		{Name: "events", Short: "AddPrompt (with --batch: BatchCreateNodes) while one subscriber receives all events", clients: 64, run: (*bench).events},
@@ -192,6 +201,9 @@ func (o *Options) fill() (Workload, error) {
 	add(o.Sessions < 1, "sessions are %d, at least 1", o.Sessions)
 	add(o.Preload < 0, "preload is %d", o.Preload)
 	add(o.Rate < 0, "rate is %v calls a second", o.Rate)
+	add(o.WriteRate < 0, "write rate is %v calls a second", o.WriteRate)
+	add(o.WriteRate > 0 && w.beside == "", "the workload %s takes no write rate", w.Name)
+	add(o.WriteRate == 0 && o.WriteAddress != "", "a write address needs a write rate")
 	add(o.WarmUp < 0 || o.Duration <= 0, "warm-up is %v, duration %v", o.WarmUp, o.Duration)
 	return w, errors.Join(problems...)
 }
@@ -204,6 +216,8 @@ type bench struct {
 	Options
 	target   *target
 	sessions []id
+	// beside is that of the [Workload].
+	beside string
 	// preloaded is what was written before the clock started; ledgers are all of them.
 	preloaded *ledger
 	ledgers   []*ledger
@@ -222,7 +236,7 @@ func Run(ctx context.Context, o Options) (_ Result, err error) {
 	if err != nil {
 		return Result{}, err
 	}
-	b := &bench{Options: o}
+	b := &bench{Options: o, beside: w.beside}
 	if b.target, err = dialTarget(ctx, o, o.Connections); err != nil {
 		return Result{}, err
 	}

@@ -66,27 +66,16 @@ func (w *batcher) next(b []byte) (method, []byte) {
 }
 
 func (w *batcher) took(reply []byte) error {
-	n := 0
-	err := eachField(reply, func(field protowire.Number, v []byte) (err error) {
-		if field != 1 {
-			return nil
-		}
-		if n >= len(w.batch) {
-			return fmt.Errorf("more nodes than the %d that were sent: %w", len(w.batch), errMalformed)
-		}
-		w.batch[n].id, err = idField(v)
-		n++
+	err := eachOfList(reply, 1, len(w.batch), func(i int, node []byte) (err error) {
+		w.batch[i].id, err = idField(node)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if n != len(w.batch) {
-		return fmt.Errorf("%d nodes of %d that were sent: %w", n, len(w.batch), errMalformed)
-	}
 	w.ledger.written = append(w.ledger.written, w.batch...)
 	if w.left >= 0 {
-		w.left -= n
+		w.left -= len(w.batch)
 	}
 	if w.onAcknowledged != nil {
 		for _, a := range w.batch {
@@ -113,12 +102,12 @@ func (g *getter) next(b []byte) (method, []byte) {
 	return methodGetNode, appendIDField(b, 1, g.asked.id)
 }
 
-func (g *getter) took(reply []byte) error {
-	got, err := idField(reply)
+func (g *getter) took(node []byte) error {
+	got, err := idField(node)
 	if err != nil {
 		return err
 	}
-	content, err := promptOf(reply)
+	content, err := promptOf(node)
 	if err != nil {
 		return err
 	}
@@ -130,6 +119,31 @@ func (g *getter) took(reply []byte) error {
 }
 
 func (g *getter) operations() int64 { return 1 }
+
+// A batchGetter is a getter of many prompts a call.
+type batchGetter struct {
+	getter
+	each  int
+	batch []acknowledged
+}
+
+func (g *batchGetter) next(b []byte) (method, []byte) {
+	g.batch = g.batch[:0]
+	for i := range g.each {
+		g.batch = append(g.batch, g.pick())
+		b = appendIDField(b, 1, g.batch[i].id)
+	}
+	return methodBatchGet, b
+}
+
+func (g *batchGetter) took(reply []byte) error {
+	return eachOfList(reply, 1, g.each, func(i int, node []byte) error {
+		g.asked = g.batch[i]
+		return g.getter.took(node)
+	})
+}
+
+func (g *batchGetter) operations() int64 { return int64(g.each) }
 
 // An edger reads the edges of prompts: each has at least the one to its session.
 type edger struct {
@@ -156,7 +170,6 @@ type pager struct {
 	random   *rand.Rand
 	sessions []id // none: the whole graph
 	limit    int
-	seen     int
 }
 
 func (p *pager) next(b []byte) (method, []byte) {
@@ -167,19 +180,20 @@ func (p *pager) next(b []byte) (method, []byte) {
 	return methodQuery, appendVarintField(b, 5, uint64(p.limit))
 }
 
-func (p *pager) took(reply []byte) error {
-	p.seen = 0
+func (p *pager) took(reply []byte) error { return checkPage(reply, 1, p.limit) }
+
+// checkPage requires that a list has 1 to limit entries.
+func checkPage(reply []byte, list protowire.Number, limit int) error {
+	seen := 0
 	err := eachField(reply, func(field protowire.Number, _ []byte) error {
-		if field == 1 {
-			p.seen++
-		}
+		seen += btoi(field == list)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	if p.seen == 0 || p.seen > p.limit {
-		return fmt.Errorf("a page of %d prompts, at most %d were asked for: %w", p.seen, p.limit, errMalformed)
+	if seen == 0 || seen > limit {
+		return fmt.Errorf("a page of %d entries, at most %d were asked for: %w", seen, limit, errMalformed)
 	}
 	return nil
 }

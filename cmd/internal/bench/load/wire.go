@@ -84,6 +84,25 @@ func eachField(m []byte, f func(field protowire.Number, v []byte) error) error {
 	return nil
 }
 
+// eachOfList calls f with the entries of a repeated field, which must have exactly count.
+func eachOfList(m []byte, list protowire.Number, count int, f func(i int, v []byte) error) error {
+	seen := 0
+	err := eachField(m, func(field protowire.Number, v []byte) error {
+		if field != list {
+			return nil
+		}
+		seen++
+		if seen > count {
+			return nil
+		}
+		return f(seen-1, v)
+	})
+	if err == nil && seen != count {
+		return fmt.Errorf("%d entries for %d that were sent: %w", seen, count, errMalformed)
+	}
+	return err
+}
+
 // bytesField is the first length-delimited field with the number.
 func bytesField(m []byte, field protowire.Number) (found []byte, err error) {
 	err = eachField(m, func(number protowire.Number, v []byte) error {

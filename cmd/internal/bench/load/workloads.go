@@ -1,6 +1,12 @@
 package load
 
-import "context"
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+)
 
 // Pages that workloads ask for.
 const (
@@ -52,7 +58,33 @@ func (b *bench) reading(ctx context.Context, make func() script) error {
 			return err
 		}
 	}
-	return b.measure(ctx, b.each(make))
+	return b.measureReads(ctx, b.each(make))
+}
+
+// besideWriters is the number of clients that share Options.WriteRate.
+const besideWriters = 64
+
+// measureReads measures scripts that read, and the writers beside them if there are any. The writers start after the
+// data is loaded and end before it is read back, so that neither counts in their latency.
+func (b *bench) measureReads(ctx context.Context, scripts []script) error {
+	if b.WriteRate == 0 {
+		return b.measure(ctx, scripts)
+	}
+	o := Options{
+		Workload: b.beside, Address: cmp.Or(b.WriteAddress, b.Address), Clients: besideWriters, Rate: b.WriteRate,
+		WarmUp: b.WarmUp, Duration: b.Duration, Size: b.Size, TLS: b.TLS, APIKey: b.APIKey,
+	}
+	var writes Result
+	var writeErr error
+	var writing sync.WaitGroup
+	writing.Go(func() { writes, writeErr = Run(ctx, o) })
+	err := b.measure(ctx, scripts)
+	writing.Wait()
+	if writeErr != nil {
+		return errors.Join(err, fmt.Errorf("beside the reads: %w", writeErr))
+	}
+	b.result.Writes = &writes
+	return err
 }
 
 // readLocally waits until each node has all preloaded data, and then switches to local reads.
@@ -75,6 +107,10 @@ func (b *bench) readLocally(ctx context.Context) error {
 
 func (b *bench) read(ctx context.Context) error {
 	return b.reading(ctx, func() script { return &getter{pick: b.any(), size: b.Size} })
+}
+
+func (b *bench) batchRead(ctx context.Context) error {
+	return b.reading(ctx, func() script { return &batchGetter{getter: getter{pick: b.any(), size: b.Size}, each: b.Batch} })
 }
 
 func (b *bench) edges(ctx context.Context) error {

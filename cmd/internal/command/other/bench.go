@@ -93,6 +93,8 @@ func addBenchFlags(cmd *cobra.Command, f *bench.WorkloadOptions) {
 	flags.DurationVar(&f.WarmUp, "warm-up", load.DefaultWarmUp, "how long to run before measuring")
 	flags.DurationVar(&f.Duration, "duration", load.DefaultDuration, "how long to measure")
 	flags.Float64Var(&f.Rate, "rate", 0, "calls to start per second; 0 means each client calls again as soon as it has a reply")
+	flags.Float64Var(&f.WriteRate, "write-rate", 0, "writes to start per second beside read, batch-read, query or etcd's reads, once their data is loaded")
+	flags.StringVar(&f.WriteAddress, "write-address", "", "host:port for those writes (default: --address)")
 	flags.IntVar(&f.Size, "size", load.DefaultSize, "content size of each prompt, in bytes")
 	flags.IntVar(&f.Batch, "batch", 0, "nodes per call for batch workloads, or traces per export (default: set by the workload)")
 	flags.IntVar(&f.Sessions, "sessions", 0, "number of sessions to use (default: set by the workload)")
