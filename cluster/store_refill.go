@@ -132,7 +132,7 @@ func (r *storeRepair) hadReplicas(sys store.System) bool {
 func (r *storeRepair) suspendStore(corruption error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.health.serving.suspended() != nil {
+	if r.health.serving.suspended() != nil || store.IsOfReplacedState(corruption) { // a report may arrive after the refill
 		return
 	}
 	// Clients see this cause, so it names no file or key.

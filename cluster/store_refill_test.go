@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -182,6 +183,28 @@ func TestLateReportsOfAReplacedStoreStartNoSecondRefill(t *testing.T) {
 		n.repair.onVerifyError(epoch, store.ErrDamaged)
 		return refilled
 	})
+	c.wantRefilled(i, 20)
+}
+
+func TestAFailedReadThatIsReportedAfterTheRefillStartsNoOther(t *testing.T) {
+	var reported atomic.Pointer[error]
+	c := newTrio(t, 3, func(i int, config *Config) {
+		*config = withKeys(t, inFolder(t, *config), keyA)
+		config.Store.CacheBytes = 1
+		config.Store.OnError = func(err error) { reported.CompareAndSwap(nil, &err) }
+		small(i, config)
+	})
+	c.createSessions(0, 0, 20)
+	c.compactLogs()
+	_, at := c.leader()
+	i := c.followers(at)[0]
+	n := c.nodes[i]
+	corruptTables(t, c.configs[i], 1)
+	if err := verifyStore(n.machine.Store()); err == nil {
+		t.Fatal("the corruption was not found")
+	}
+	c.until("the refill", func() bool { return n.Integrity().Refills > 0 })
+	n.repair.onStoreError(*reported.Load())
 	c.wantRefilled(i, 20)
 }
 

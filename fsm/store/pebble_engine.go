@@ -59,13 +59,29 @@ type pebbleEngine struct {
 	draining   sync.WaitGroup
 }
 
+// An engineDamage is corruption that one engine has found.
+type engineDamage struct {
+	error
+	inService context.Context
+}
+
+func (d engineDamage) Unwrap() error { return d.error }
+
+// IsOfReplacedState reports whether Options.OnError got an error about files that Install has replaced since.
+func IsOfReplacedState(err error) bool {
+	damage, ok := errors.AsType[engineDamage](err)
+	return ok && damage.inService.Err() != nil
+}
+
 // openEngine opens the database in dir. If fresh is set it creates one; otherwise a missing database means corruption.
 func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngine, error) {
 	inService, endService := context.WithCancel(context.Background())
 	report := o.report
 	o.OnError = func(err error) {
-		if inService.Err() == nil || !errors.Is(err, ErrDamaged) {
+		if !errors.Is(err, ErrDamaged) {
 			report(err)
+		} else if inService.Err() == nil {
+			report(engineDamage{err, inService})
 		}
 	}
 	p := o.pebble(fs)

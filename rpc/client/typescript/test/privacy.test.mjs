@@ -58,7 +58,7 @@ test("an export does not silently lack archived sessions", async () => {
 });
 
 test("an export names the sessions with other users", async (t) => {
-  const warn = t.mock.method(console, "warn", () => {});
+  const warn = t.mock.method(globalThis.console, "warn", () => {});
   let session_id;
   for (const user_id of ["sharer", "colleague"]) {
     ({ session_id } = await graph.post("/v1/calls", { body: { session_key: "channel", session_metadata: { user_id }, input: user_id, output: "A" } }));
