@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // maxCachedBytes bounds the blocks that a view keeps decoded, by the encoded size of their records.
@@ -22,6 +23,8 @@ type View struct {
 	graph.View
 	// OnlyArchived hides the live members of sessions. A session has both while it is being evicted or restored.
 	OnlyArchived bool
+	// Budget, unless it is nil, is charged for NodeAt and NodeByID.
+	Budget *paging.Budget
 
 	keys Keys
 	// hasBlocks is nil until it is needed.
@@ -119,6 +122,7 @@ func (v *View) locate(at graph.Position) (*block, int, error) {
 
 // NodeAt implements [graph.View].
 func (v *View) NodeAt(at graph.Position) (graph.NodeRecord, bool, error) {
+	v.Budget.ChargeNode(uint64(at))
 	if !IsArchived(at) {
 		return v.live(v.View.NodeAt(at))
 	}
@@ -132,6 +136,8 @@ func (v *View) NodeAt(at graph.Position) (graph.NodeRecord, bool, error) {
 // NodeByID implements [graph.View].
 func (v *View) NodeByID(id string) (graph.NodeRecord, bool, error) {
 	rec, found, err := v.live(v.View.NodeByID(id))
+	v.Budget.ChargeSeek()
+	v.Budget.ChargeNode(uint64(rec.Position))
 	if found || err != nil || id == "" {
 		return rec, found, err
 	}

@@ -113,6 +113,54 @@ func (x *Index) Session(at graph.Position) (session *pb.Session, err error) {
 	return n.GetSession(), err
 }
 
+// maxGap is the number of rows that cost as much to skip as a seek.
+const maxGap = 16
+
+// EachSession is Session for some sorted positions, and leaves out the absent ones. Neighbors share one scan.
+func (x *Index) EachSession(sorted []graph.Position, visit func(graph.Position, *pb.Session)) error {
+	for len(sorted) > 0 {
+		read, err := x.scanSessions(sorted, visit)
+		if err != nil {
+			return err
+		}
+		if read == 0 { // the first has no row
+			session, err := x.Session(sorted[0])
+			if err != nil {
+				return err
+			}
+			if session != nil {
+				visit(sorted[0], session)
+			}
+		}
+		sorted = sorted[max(1, read):]
+	}
+	return nil
+}
+
+// scanSessions visits the first of some sorted positions, up to a gap or one without a row, and returns their number.
+func (x *Index) scanSessions(sorted []graph.Position, visit func(graph.Position, *pb.Session)) (read int, err error) {
+	if !x.IsComplete() {
+		return 0, nil
+	}
+	skipped := 0
+	err = x.rows.Scan(derived.Range{Kind: kindSession, From: withPosition(nil, sorted[0])}, func(key, value []byte) (bool, error) {
+		at := graph.Position(binary.BigEndian.Uint64(key))
+		if at != sorted[read] {
+			skipped++
+			return at < sorted[read] && skipped < maxGap, nil
+		}
+		session := &pb.Session{}
+		if err := proto.Unmarshal(value, session); err != nil {
+			return false, err
+		}
+		visit(at, session)
+		read++
+		skipped = 0
+		return read < len(sorted), nil
+	})
+	return read, err
+}
+
 // UnkeyedDocuments yields at least the live documents that have one of some names as their source or id, and lack its
 // lookup key. Without a complete index, it yields all documents.
 func (x *Index) UnkeyedDocuments(names ...string) iter.Seq2[stored.Node, error] {

@@ -75,6 +75,31 @@ func (g Grouped) Scan(tx *Tx, r Range, fn func(key, value []byte) (more bool, er
 	return nil
 }
 
+// ScanAll visits the rows of all groups, in the order of their keys. Key and value are valid during the call.
+func (g Grouped) ScanAll(tx *Tx, fn func(key, value []byte) error) error {
+	var rows group
+	var whole []byte
+	return tx.Scan(Range{Kind: g.Kind}, func(key, value []byte) (_ bool, err error) {
+		if len(key) > g.PrefixBytes { // a row of a split group
+			return true, fn(key, value)
+		}
+		if string(value) == splitMarker {
+			return true, nil
+		}
+		rows, err = g.decode(rows[:0], key, value)
+		if err != nil {
+			return false, err
+		}
+		for _, row := range rows {
+			whole = append(append(whole[:0], key...), row.Key...)
+			if err := fn(whole, row.Value); err != nil {
+				return false, err
+			}
+		}
+		return true, nil
+	})
+}
+
 // Update applies changes in their order, and writes each group once.
 func (g Grouped) Update(tx *Tx, changes []Row) error {
 	byPrefix := map[string]*[]Row{}
@@ -153,19 +178,25 @@ func (g Grouped) read(tx *Tx, prefix []byte) (rows group, split bool, err error)
 	if string(rest) == splitMarker {
 		return nil, true, nil
 	}
+	rows, err = g.decode(nil, prefix, rest)
+	return rows, false, err
+}
+
+// decode appends the rows in the value of a group.
+func (g Grouped) decode(rows group, prefix, rest []byte) (group, error) {
 	for len(rest) > 0 {
 		var fields [2][]byte
 		for i := range fields {
 			field, n := protowire.ConsumeBytes(rest)
 			if n < 0 {
-				return nil, false, fmt.Errorf("group %x of kind %#02x: %w", prefix, g.Kind, store.ErrDamaged)
+				return nil, fmt.Errorf("group %x of kind %#02x: %w", prefix, g.Kind, store.ErrDamaged)
 			}
 			fields[i] = slices.Clip(field)
 			rest = rest[n:]
 		}
 		rows = append(rows, Row{fields[0], fields[1]})
 	}
-	return rows, false, nil
+	return rows, nil
 }
 
 func appendRow(b []byte, row Row) []byte {

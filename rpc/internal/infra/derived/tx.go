@@ -7,6 +7,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // Tx reads and writes the derived rows of one tenant. Reads see its writes. It is not safe for concurrent use.
@@ -20,6 +21,8 @@ type Tx struct {
 	Tombstones []graph.Tombstone
 	// RequestRefresh makes the indexer run the consumer's Refresh in the background. Only the Tx of a Reader has it.
 	RequestRefresh func()
+	// Budget, unless it is nil, is charged for the reads, which must then not be concurrent.
+	Budget *paging.Budget
 
 	nodes *store.Snapshot
 	batch *store.DerivedBatch
@@ -58,6 +61,7 @@ func (tx *Tx) Get(kind byte, key []byte) ([]byte, error) {
 	if err := tx.contextErr(); err != nil {
 		return nil, err
 	}
+	tx.Budget.ChargeSeek()
 	return tx.batch.Get(store.DerivedKey(kind, tx.Tenant, key))
 }
 
@@ -106,10 +110,12 @@ func (tx *Tx) Scan(r Range, fn func(key, value []byte) (more bool, err error)) e
 		to = key(r.To)
 	}
 	skip := len(key(nil))
+	tx.Budget.ChargeSeek()
 	return tx.batch.Scan(key(r.Prefix), key(r.From), to, r.Reverse, func(k, v []byte) (bool, error) {
 		if err := tx.contextErr(); err != nil {
 			return false, err
 		}
+		tx.Budget.ChargeRow()
 		return fn(k[skip:], v)
 	})
 }

@@ -10,6 +10,8 @@ type Count struct {
 	OnlyOfTraces bool
 	// Total is set by the list. After an error it is a lower bound.
 	Total int
+	// IsLowerBound is set if the count ended at its [Budget].
+	IsLowerBound bool
 }
 
 type countKey struct{}

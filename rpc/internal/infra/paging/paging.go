@@ -1,4 +1,4 @@
-// Package paging follows the page tokens of a list call.
+// Package paging follows the page tokens of a list call, and bounds what the server reads for one page.
 //
 // It holds one page at a time and never changes the caller's request. It knows no particular call.
 package paging

@@ -721,7 +721,9 @@ type ListScoresResponse struct {
 	Scores        []*Score               `protobuf:"bytes,1,rep,name=scores,proto3" json:"scores,omitempty"`
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// What the filters could not decide.
-	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// As in ListCallsResponse.
+	StoppedEarly  *bool `protobuf:"varint,970,opt,name=stopped_early,json=stoppedEarly,proto3,oneof" json:"stopped_early,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -775,6 +777,13 @@ func (x *ListScoresResponse) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *ListScoresResponse) GetStoppedEarly() bool {
+	if x != nil && x.StoppedEarly != nil {
+		return *x.StoppedEarly
+	}
+	return false
 }
 
 type ScoreSourcesRequest struct {
@@ -1751,11 +1760,13 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\n" +
 	"\b_releaseB\n" +
 	"\n" +
-	"\b_service\"\x8c\x01\n" +
+	"\b_service\"\xc9\x01\n" +
 	"\x12ListScoresResponse\x122\n" +
 	"\x06scores\x18\x01 \x03(\v2\x1a.llm.memory.graph.v1.ScoreR\x06scores\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x89\x06\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12)\n" +
+	"\rstopped_early\x18\xca\a \x01(\bH\x00R\fstoppedEarly\x88\x01\x01B\x10\n" +
+	"\x0e_stopped_early\"\x89\x06\n" +
 	"\x13ScoreSourcesRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05below\x18\x02 \x01(\x01H\x00R\x05below\x88\x01\x01\x12\x19\n" +
@@ -1970,6 +1981,7 @@ func file_llm_memory_graph_v1_score_proto_init() {
 	file_llm_memory_graph_v1_provenance_proto_init()
 	file_llm_memory_graph_v1_trace_proto_init()
 	file_llm_memory_graph_v1_score_proto_msgTypes[5].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_score_proto_msgTypes[6].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_score_proto_msgTypes[7].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_score_proto_msgTypes[8].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_score_proto_msgTypes[15].OneofWrappers = []any{}

@@ -58,7 +58,7 @@ type ListTracesRequest struct {
 	WithoutContent bool `protobuf:"varint,16,opt,name=without_content,json=withoutContent,proto3" json:"without_content,omitempty"`
 	// How many matches to skip. Ignored with a page_token, which is cheaper and is not shifted by writes.
 	Offset int32 `protobuf:"varint,17,opt,name=offset,proto3" json:"offset,omitempty"`
-	// Also count the matches, which reads the index of the whole time range. Ignored with a page_token.
+	// Also count the matches; see total_is_lower_bound. Ignored with a page_token.
 	WithTotal bool `protobuf:"varint,18,opt,name=with_total,json=withTotal,proto3" json:"with_total,omitempty"`
 	// Leave out the traces of this environment.
 	ExcludeEnvironment string `protobuf:"bytes,120,opt,name=exclude_environment,json=excludeEnvironment,proto3" json:"exclude_environment,omitempty"`
@@ -458,7 +458,7 @@ func (x *ListTracesRequest) GetWithTurns() bool {
 type ListTracesResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Traces []*TraceSummary        `protobuf:"bytes,1,rep,name=traces,proto3" json:"traces,omitempty"`
-	// Empty on the last page. A page may hold less than limit: it is cut at 4 MiB.
+	// Empty on the last page. A page may hold less than limit, or nothing: it is cut at 4 MiB, and see stopped_early.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Set if masked values could not be compared with a filter.
 	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
@@ -469,8 +469,12 @@ type ListTracesResponse struct {
 	// Only if neighbors_of was set. Each is empty if there is no such trace.
 	PreviousTraceId string `protobuf:"bytes,470,opt,name=previous_trace_id,json=previousTraceId,proto3" json:"previous_trace_id,omitempty"`
 	NextTraceId     string `protobuf:"bytes,471,opt,name=next_trace_id,json=nextTraceId,proto3" json:"next_trace_id,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// As in ListCallsResponse.
+	StoppedEarly *bool `protobuf:"varint,970,opt,name=stopped_early,json=stoppedEarly,proto3,oneof" json:"stopped_early,omitempty"`
+	// Present and true if the count ended at that budget, so that there may be more matches than total.
+	TotalIsLowerBound *bool `protobuf:"varint,971,opt,name=total_is_lower_bound,json=totalIsLowerBound,proto3,oneof" json:"total_is_lower_bound,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListTracesResponse) Reset() {
@@ -550,6 +554,20 @@ func (x *ListTracesResponse) GetNextTraceId() string {
 		return x.NextTraceId
 	}
 	return ""
+}
+
+func (x *ListTracesResponse) GetStoppedEarly() bool {
+	if x != nil && x.StoppedEarly != nil {
+		return *x.StoppedEarly
+	}
+	return false
+}
+
+func (x *ListTracesResponse) GetTotalIsLowerBound() bool {
+	if x != nil && x.TotalIsLowerBound != nil {
+		return *x.TotalIsLowerBound
+	}
+	return false
 }
 
 // AgentGraph sums how work passed between the agents and tools of some traces.
@@ -1781,10 +1799,12 @@ type ListSpansResponse struct {
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// As in ListTracesResponse.
-	Warnings      []string `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	Total         *int64   `protobuf:"varint,101,opt,name=total,proto3,oneof" json:"total,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Warnings          []string `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Total             *int64   `protobuf:"varint,101,opt,name=total,proto3,oneof" json:"total,omitempty"`
+	StoppedEarly      *bool    `protobuf:"varint,970,opt,name=stopped_early,json=stoppedEarly,proto3,oneof" json:"stopped_early,omitempty"`
+	TotalIsLowerBound *bool    `protobuf:"varint,971,opt,name=total_is_lower_bound,json=totalIsLowerBound,proto3,oneof" json:"total_is_lower_bound,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListSpansResponse) Reset() {
@@ -1843,6 +1863,20 @@ func (x *ListSpansResponse) GetTotal() int64 {
 		return *x.Total
 	}
 	return 0
+}
+
+func (x *ListSpansResponse) GetStoppedEarly() bool {
+	if x != nil && x.StoppedEarly != nil {
+		return *x.StoppedEarly
+	}
+	return false
+}
+
+func (x *ListSpansResponse) GetTotalIsLowerBound() bool {
+	if x != nil && x.TotalIsLowerBound != nil {
+		return *x.TotalIsLowerBound
+	}
+	return false
 }
 
 type PutMediaRequest struct {
@@ -2320,7 +2354,7 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\f_cache_causeB\n" +
 	"\n" +
 	"\b_serviceB\x12\n" +
-	"\x10_requested_model\"\xc2\x02\n" +
+	"\x10_requested_model\"\xcf\x03\n" +
 	"\x12ListTracesResponse\x129\n" +
 	"\x06traces\x18\x01 \x03(\v2!.llm.memory.graph.v1.TraceSummaryR\x06traces\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
@@ -2328,8 +2362,12 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x05total\x18\x04 \x01(\x03H\x00R\x05total\x88\x01\x01\x126\n" +
 	"\x05graph\x18\xe8\x02 \x01(\v2\x1f.llm.memory.graph.v1.AgentGraphR\x05graph\x12+\n" +
 	"\x11previous_trace_id\x18\xd6\x03 \x01(\tR\x0fpreviousTraceId\x12#\n" +
-	"\rnext_trace_id\x18\xd7\x03 \x01(\tR\vnextTraceIdB\b\n" +
-	"\x06_total\"\xc4\x01\n" +
+	"\rnext_trace_id\x18\xd7\x03 \x01(\tR\vnextTraceId\x12)\n" +
+	"\rstopped_early\x18\xca\a \x01(\bH\x01R\fstoppedEarly\x88\x01\x01\x125\n" +
+	"\x14total_is_lower_bound\x18\xcb\a \x01(\bH\x02R\x11totalIsLowerBound\x88\x01\x01B\b\n" +
+	"\x06_totalB\x10\n" +
+	"\x0e_stopped_earlyB\x17\n" +
+	"\x15_total_is_lower_bound\"\xc4\x01\n" +
 	"\n" +
 	"AgentGraph\x124\n" +
 	"\x05edges\x18\x01 \x03(\v2\x1e.llm.memory.graph.v1.AgentEdgeR\x05edges\x12\x16\n" +
@@ -2485,13 +2523,17 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\n" +
 	"\b_releaseB\n" +
 	"\n" +
-	"\b_service\"\xad\x01\n" +
+	"\b_service\"\xba\x02\n" +
 	"\x11ListSpansResponse\x12/\n" +
 	"\x05spans\x18\x01 \x03(\v2\x19.llm.memory.graph.v1.SpanR\x05spans\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
 	"\bwarnings\x18d \x03(\tR\bwarnings\x12\x19\n" +
-	"\x05total\x18e \x01(\x03H\x00R\x05total\x88\x01\x01B\b\n" +
-	"\x06_total\"\xbc\x01\n" +
+	"\x05total\x18e \x01(\x03H\x00R\x05total\x88\x01\x01\x12)\n" +
+	"\rstopped_early\x18\xca\a \x01(\bH\x01R\fstoppedEarly\x88\x01\x01\x125\n" +
+	"\x14total_is_lower_bound\x18\xcb\a \x01(\bH\x02R\x11totalIsLowerBound\x88\x01\x01B\b\n" +
+	"\x06_totalB\x10\n" +
+	"\x0e_stopped_earlyB\x17\n" +
+	"\x15_total_is_lower_bound\"\xbc\x01\n" +
 	"\x0fPutMediaRequest\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12!\n" +

@@ -39,7 +39,7 @@ const (
 // UsageService counts the model calls and tool invocations that are in the graph now. Deleted ones do not count, and
 // archived ones count again once they are restored. UpdatePrices needs the role admin, the other calls the role reader.
 type UsageServiceClient interface {
-	// Usage returns calls, tokens, cost, latency and failures by group. RESOURCE_EXHAUSTED above 100,000 groups.
+	// Usage returns calls, tokens, cost, latency and failures by group. RESOURCE_EXHAUSTED if it must sum over 100,000 groups.
 	Usage(ctx context.Context, in *v1.UsageRequest, opts ...grpc.CallOption) (*v1.UsageResponse, error)
 	// GetHealth returns traces, failures, latency, cost, tokens and scores over time, for a period and for the one before it.
 	GetHealth(ctx context.Context, in *v1.PeriodRequest, opts ...grpc.CallOption) (*v1.HealthReport, error)
@@ -176,7 +176,7 @@ func (c *usageServiceClient) UpdatePrices(ctx context.Context, in *v1.UpdatePric
 // UsageService counts the model calls and tool invocations that are in the graph now. Deleted ones do not count, and
 // archived ones count again once they are restored. UpdatePrices needs the role admin, the other calls the role reader.
 type UsageServiceServer interface {
-	// Usage returns calls, tokens, cost, latency and failures by group. RESOURCE_EXHAUSTED above 100,000 groups.
+	// Usage returns calls, tokens, cost, latency and failures by group. RESOURCE_EXHAUSTED if it must sum over 100,000 groups.
 	Usage(context.Context, *v1.UsageRequest) (*v1.UsageResponse, error)
 	// GetHealth returns traces, failures, latency, cost, tokens and scores over time, for a period and for the one before it.
 	GetHealth(context.Context, *v1.PeriodRequest) (*v1.HealthReport, error)
