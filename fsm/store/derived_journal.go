@@ -269,6 +269,28 @@ func (sn *Snapshot) Created(after graph.Position, maxBytes int) (changes []NodeC
 	return slices.DeleteFunc(changes, func(c NodeChange) bool { return c.Position > upTo }), upTo, err
 }
 
+// EachNodeAfter visits the nodes of a tenant after a position, including those under a tombstone, without copying them. A
+// version is valid during the call, and has no State. isComplete is false if the nodes exceed about maxBytes.
+func (sn *Snapshot) EachNodeAfter(t graph.Tenant, after graph.Position, maxBytes int, visit func(*NodeVersion) error) (isComplete bool, _ error) {
+	r := prefixRange(tenantKey(t, kindNode, 0))
+	r.lower = positionKey(t, kindNode, after+1)
+	var v NodeVersion
+	err := scan(sn.reader(), r, func(key, value []byte) (bool, error) {
+		at, err := place(key)
+		if err != nil {
+			return false, err
+		}
+		record, typ, err := decodeNode(value, graph.Position(at))
+		maxBytes -= max(len(value), rowOverheadBytes)
+		if err != nil || maxBytes < 0 {
+			return false, withKey(key, err)
+		}
+		v = NodeVersion{NodeRecord: record, Type: typ}
+		return true, visit(&v)
+	})
+	return maxBytes >= 0, err
+}
+
 // HasNodesAfter reports whether a tenant has a node after a position, even under a tombstone.
 func (sn *Snapshot) HasNodesAfter(t graph.Tenant, at graph.Position) (found bool, err error) {
 	r := prefixRange(tenantKey(t, kindNode, 0))
