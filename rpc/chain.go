@@ -76,8 +76,8 @@ func (s *Server) serveUnary(ctx context.Context, fullMethod string, req any, han
 }
 
 // serveStream is the entry to the chain for a streaming call, and gRPC's stream interceptor. Any protocol can implement
-// grpc.ServerStream. Its SendMsg gets a protobuf message or an admission.Encoded, and its SendMsg and RecvMsg must
-// return once serveStream has, because Shutdown waits for the handler. The error is a gRPC status.
+// grpc.ServerStream. Its SendMsg gets a protobuf message, which may be an admission.Shared, or an admission.Encoded. Its
+// SendMsg and RecvMsg must return once serveStream has, because Shutdown waits for the handler. The error is a gRPC status.
 func (s *Server) serveStream(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	c := newCall(info.FullMethod)
 	c.stream = &serverStream{ServerStream: stream, server: s, call: c, service: service, handler: handler}

@@ -24,7 +24,7 @@ type Batch struct {
 	savedExpiry []byte // expiry at the savepoint
 	highest     uint64 // highest position allocated before this batch
 	deleted     map[graph.Tenant]*tombstones
-	events      []Mark // events of this batch
+	events      []mark // events of this batch
 	savedEvents int    // len(events) at the savepoint
 	txs         map[graph.Tenant]*Tx
 	committed   bool
@@ -101,7 +101,9 @@ func (b *Batch) Commit() error {
 	digest := b.system.Digest
 	writes := b.rows.all()
 	var plugins, erasures, tenants, apiKeys bool // whether the batch changes rows of that kind
+	earlierEvents := false
 	for _, w := range writes {
+		earlierEvents = earlierEvents || b.changesEarlierEvents(w)
 		if !covered(w.key) {
 			continue
 		}
@@ -142,7 +144,7 @@ func (b *Batch) Commit() error {
 		b.store.apiKeys.Add(1)
 	}
 	b.store.mu.Unlock()
-	b.store.recent.add(b.events, b.system.revision())
+	b.store.recent.add(b.events, b.system.revision(), earlierEvents)
 	stale.release()
 	return nil
 }

@@ -56,7 +56,7 @@ func (b *Batch) PutEvent(k EventKey, t graph.Tenant, session graph.Position, typ
 	b.system.Events++
 	b.system.EventRows++
 	b.system.LastEvent = k
-	b.events = append(b.events, Mark{k, t, session, typ})
+	b.events = append(b.events, mark{k, t, session, typ})
 }
 
 // flushEvents writes the buffered feed rows to the batch. It must be called before the batch reads the feed.

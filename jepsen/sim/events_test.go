@@ -4,11 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -122,5 +125,126 @@ func TestASubscriberGetsEachOptInEventOnceThroughAKilledLeader(t *testing.T) {
 		if diff := cmp.Diff(append(want, expiries...), got); diff != "" {
 			t.Errorf("events (-want +got):\n%s", diff)
 		}
+	})
+}
+
+// A promptWatcher reads the ids of new prompts, and resumes on the next node when its stream fails.
+type promptWatcher struct {
+	req *pb.StreamEventsRequest
+	mu  sync.Mutex
+	ids []string
+}
+
+// watch runs until ctx ends. It reads nothing before reads is closed.
+func (w *promptWatcher) watch(ctx context.Context, conns []*grpc.ClientConn, node int, reads <-chan struct{}) {
+	for ; ctx.Err() == nil; node++ {
+		stream, err := graphgrpc.NewMemoryGraphServiceClient(conns[node%len(conns)]).StreamEvents(ctx, w.req)
+		<-reads
+		for err == nil {
+			err = w.receive(stream)
+		}
+		pass(100 * time.Millisecond)
+	}
+}
+
+func (w *promptWatcher) receive(stream grpc.ServerStreamingClient[pb.Event]) error {
+	e, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	w.req = &pb.StreamEventsRequest{SessionId: w.req.SessionId, EventTypes: w.req.EventTypes, AfterEventId: e.Id}
+	var payload struct {
+		NodeID string `json:"node_id"`
+	}
+	err = json.Unmarshal([]byte(e.Payload), &payload)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.ids = append(w.ids, payload.NodeID)
+	return err
+}
+
+func (w *promptWatcher) received() []string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Clone(w.ids)
+}
+
+// addPrompts returns the ids of new prompts, whose events take 400 bytes each.
+func (c *distantCluster) addPrompts(node int, session string, count int) (ids []string) {
+	req := &pb.BatchCreateNodesRequest{}
+	for range count {
+		prompt := &pb.PromptNode{SessionId: session, Content: "x", Metadata: &pb.PromptMetadata{Model: strings.Repeat("m", 100)}}
+		req.Nodes = append(req.Nodes, &pb.Node{NodeData: &pb.Node_Prompt{Prompt: prompt}})
+	}
+	reply, err := graphgrpc.NewMemoryGraphServiceClient(c.conns[node]).BatchCreateNodes(c.t.Context(), req)
+	c.check(err)
+	for _, n := range reply.Nodes {
+		ids = append(ids, n.Id)
+	}
+	return ids
+}
+
+func TestSubscribersGetEachEventOnceThroughAKilledLeaderBesideAStalledOne(t *testing.T) {
+	withDistantCluster(t, func(c *distantCluster) {
+		// A static window, so that the server cannot send the stalled subscriber more than 64 KiB.
+		l := &load{process: c.network.boot("subscribers")}
+		var conns []*grpc.ClientConn
+		for _, m := range c.members {
+			conn, err := l.dial(m.apiAddress(), grpc.WithStaticStreamWindowSize(64<<10))
+			c.check(err)
+			defer conn.Close()
+			conns = append(conns, conn)
+		}
+		var sessions [2]string
+		for i := range sessions {
+			s, err := graphgrpc.NewMemoryGraphServiceClient(c.conns[0]).CreateSession(c.t.Context(), &pb.CreateSessionRequest{})
+			c.check(err)
+			sessions[i] = s.Id
+		}
+		var watching sync.WaitGroup
+		defer watching.Wait()
+		ctx, cancel := context.WithCancel(c.t.Context())
+		defer cancel()
+		start := func(node int, session *string, reads <-chan struct{}) *promptWatcher {
+			types := []pb.EventType{pb.EventType_EVENT_TYPE_NODE_CREATED}
+			w := &promptWatcher{req: &pb.StreamEventsRequest{SessionId: session, EventTypes: types, FromBeginning: true}}
+			watching.Go(func() { w.watch(ctx, conns, node, reads) })
+			return w
+		}
+		atOnce := make(chan struct{})
+		close(atOnce)
+		later, resume := context.WithCancel(ctx)
+		defer resume()
+		stalled := start(1, nil, later.Done())
+		var ofAll, ofQuiet []*promptWatcher
+		for node := range conns {
+			ofAll = append(ofAll, start(node, nil, atOnce))
+			ofQuiet = append(ofQuiet, start(node, &sessions[1], atOnce))
+		}
+		pass(time.Second)
+
+		var all, quiet []string
+		write := func(node, busy int) {
+			all = append(all, c.addPrompts(node, sessions[0], busy)...)
+			quiet = append(quiet, c.addPrompts(node, sessions[1], 1)...)
+			all = append(all, quiet[len(quiet)-1])
+		}
+		want := func(name string, ids []string, watchers ...*promptWatcher) {
+			for i, w := range watchers {
+				if diff := cmp.Diff(ids, w.received()); diff != "" {
+					c.t.Errorf("%s, subscriber %d (-want +got):\n%s", name, i, diff)
+				}
+			}
+		}
+		write(0, 500)
+		c.members[0].crash(false)
+		write(1, 3)
+		write(2, 3)
+		pass(time.Minute)
+		want("all sessions", all, ofAll...)
+		want("the quiet session", quiet, ofQuiet...)
+		resume()
+		pass(5 * time.Second)
+		want("stalled", all, stalled)
 	})
 }

@@ -1,6 +1,7 @@
 // Package events streams the committed events of a tenant or a session, in order and from any retained position.
 //
-// It queues nothing for a slow reader, and holds no snapshot while it sends.
+// A commit wakes only the streams that it concerns, and those share each event and its encodings. The package queues
+// nothing for a slow reader, and holds no snapshot or lock while it sends.
 package events
 
 import (
@@ -9,7 +10,6 @@ import (
 	"fmt"
 	"math"
 	"regexp"
-	"slices"
 	"strconv"
 	"sync/atomic"
 
@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
@@ -25,14 +24,6 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
-)
-
-// Limits on what a follower reads from one snapshot before it closes it. Nothing is queued for a slow follower: it
-// continues from the store later.
-const (
-	maxChunkEvents = 512
-	maxChunkBytes  = 1 << 20
-	maxChunkRows   = 1 << 14 // those that are not of the wanted types included
 )
 
 // HeaderLastEvent is the reply header with the id of the tenant's newest event, apart from the opt-in events that the
@@ -47,6 +38,7 @@ type Service struct {
 	Engine *txn.Engine
 	// followers counts the open streams.
 	followers atomic.Int64
+	cache     cache
 }
 
 // StreamEvents streams the events of the caller's tenant in commit order.
@@ -56,7 +48,7 @@ func (s *Service) StreamEvents(req *pb.StreamEventsRequest, stream grpc.ServerSt
 		return err
 	}
 	f := &follower{service: s, tenant: txn.TenantOf(ctx), types: req.GetEventTypes()}
-	f.send = stream.Send
+	f.send = func(e *event) error { return stream.SendMsg(&e.reply) }
 	f.pastOnly = len(metadata.ValueFromIncomingContext(ctx, headerPastOnly)) > 0
 	if f.pastOnly {
 		if err := stream.SetHeader(metadata.Pairs(headerPastOnly, "true")); err != nil {
@@ -85,7 +77,7 @@ func (s *Service) SubscribeToSession(req *pb.SubscribeRequest, stream grpc.Serve
 		return err
 	}
 	f := &follower{service: s, tenant: txn.TenantOf(ctx), ends: true}
-	f.send = func(e *pb.Event) error { return stream.Send(&pb.SessionEvent{Event: e, SessionId: id}) }
+	f.send = func(e *event) error { return stream.SendMsg(e.inSession(id)) }
 	if err := f.start(ctx, stream, id, req.GetAfterEventId(), req.GetFromBeginning()); err != nil {
 		return err
 	}
@@ -118,7 +110,7 @@ type follower struct {
 	// pastOnly is true if the stream ends when no event remains.
 	pastOnly bool
 	// send passes an event on.
-	send func(*pb.Event) error
+	send func(*event) error
 }
 
 // start determines the starting cursor and sends the headers.
@@ -236,129 +228,6 @@ func (f *follower) checkRetained(snap *store.Snapshot) error {
 		return trimmedEvents("")
 	}
 	return trimmedEvents(eventID(snap.System().Lineage, oldest))
-}
-
-// A blocked follower keeps the chunk that it has read. All followers together hold at most maxHeldEvents.
-const (
-	maxHeldEvents  = 256 << 10
-	minChunkEvents = 8
-)
-
-// chunkEvents returns how many events a follower may read at a time, given the number of followers.
-func (s *Service) chunkEvents() int {
-	return int(min(max(maxHeldEvents/max(s.followers.Load(), 1), minChunkEvents), maxChunkEvents))
-}
-
-// follow sends events as they come, until the last one or until the stream ends.
-func (f *follower) follow(ctx context.Context) error {
-	f.service.followers.Add(1)
-	defer f.service.followers.Add(-1)
-	for !f.over {
-		changed := f.service.Engine.Machine.Changed()
-		chunk, more, err := f.chunk()
-		if err != nil {
-			return err
-		}
-		for _, e := range chunk {
-			if err := f.send(e); err != nil {
-				return err
-			}
-		}
-		if f.over || f.pastOnly && !more {
-			return nil
-		}
-		if more && ctx.Err() == nil {
-			continue
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	return nil
-}
-
-// skipUnrelated advances the cursor without opening a snapshot if no new event concerns this follower, which is the
-// common case, and reports whether it did.
-func (f *follower) skipUnrelated() bool {
-	upTo, quiet := f.service.Engine.Machine.Store().Quiet(f.after, func(m store.Mark) bool {
-		inSession := f.session == 0 || m.Session == f.session
-		return m.Tenant == f.tenant && inSession && f.shows(m.Type)
-	})
-	if end := endOf(upTo); quiet && f.after.Less(end) {
-		f.after = end
-	}
-	return quiet
-}
-
-// shows reports whether an event type was requested or may end the stream.
-func (f *follower) shows(t pb.EventType) bool {
-	mayEnd := f.ends && t == pb.EventType_EVENT_TYPE_SESSION_CLOSED
-	return f.wants(t) || mayEnd
-}
-
-// wants reports whether an event type was requested.
-func (f *follower) wants(t pb.EventType) bool {
-	if len(f.types) == 0 {
-		return !graph.IsOptIn(t)
-	}
-	return slices.Contains(f.types, t)
-}
-
-// chunk reads the next events from the current state and advances the cursor. more is true if others remain.
-func (f *follower) chunk() (events []*pb.Event, more bool, err error) {
-	if skipped := f.skipUnrelated(); skipped {
-		return nil, false, nil
-	}
-	snap := f.service.Engine.Machine.Store().Snapshot()
-	defer snap.Close()
-	if err := snap.Err(); err != nil {
-		return nil, false, err
-	}
-	if err := f.checkRetained(snap); err != nil {
-		return nil, false, err
-	}
-	decoder, err := fsm.NewTeller(snap)
-	if err != nil {
-		return nil, false, err
-	}
-	most := f.service.chunkEvents()
-	lineage := snap.System().Lineage
-	size := 0
-	rows := 0
-	for row, err := range snap.Events(f.tenant, f.after, f.session) {
-		if err != nil {
-			return nil, false, err
-		}
-		if len(events) == most || size > maxChunkBytes || rows == maxChunkRows {
-			return events, true, nil
-		}
-		f.after = row.Key
-		rows++
-		if f.session != 0 && row.Session != f.session {
-			continue
-		}
-		if !f.shows(row.Type) {
-			continue
-		}
-		stored, err := decoder.Event(row.Key, f.tenant, row.Body)
-		if err != nil {
-			return nil, false, err
-		}
-		if f.wants(row.Type) {
-			size += len(row.Body)
-			events = append(events, EventOf(lineage, row.Key, stored))
-		}
-		f.over = f.ends && deletes(stored)
-		if f.over {
-			return events, false, nil
-		}
-	}
-	if end := endOf(fsm.Revision(snap.System())); f.after.Less(end) {
-		f.after = end
-	}
-	return events, false, nil
 }
 
 // EventOf converts a stored event to its API form.

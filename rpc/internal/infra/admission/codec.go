@@ -37,6 +37,9 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	switch v := v.(type) {
 	case Encoded:
 		return mem.BufferSlice{mem.SliceBuffer(v)}, nil
+	case *Shared:
+		encoded, err := v.Encode(Protobuf, protobuf.Marshal)
+		return mem.BufferSlice{mem.SliceBuffer(encoded)}, err
 	case *largeReply:
 		return c.marshalLarge(v)
 	default:

@@ -147,7 +147,20 @@ func (o *replyWriter) message(v any) (proto.Message, error) {
 	return m, proto.Unmarshal(encoded, m)
 }
 
+// frame returns a message as it is written. The result must not be modified.
 func (o *replyWriter) frame(m proto.Message) ([]byte, error) {
+	shared, ok := m.(*admission.Shared)
+	switch {
+	case !ok:
+		return o.newFrame(m)
+	case o.sse:
+		return shared.Encode(admission.ServerSentEvent, o.newFrame)
+	default:
+		return shared.Encode(admission.NDJSON, o.newFrame)
+	}
+}
+
+func (o *replyWriter) newFrame(m proto.Message) ([]byte, error) {
 	line, err := encodeJSON(m)
 	if err != nil || !o.sse {
 		return append(line, '\n'), err

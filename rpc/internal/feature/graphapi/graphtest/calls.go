@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 )
 
 // A Stream is the server's side of a call. It never blocks, and drops headers.
@@ -50,6 +51,11 @@ func (s *Stream[_, Reply]) Send(reply *Reply) error {
 		return nil
 	}
 	return s.OnSend()
+}
+
+// SendMsg is Send for a shared reply.
+func (s *Stream[_, Reply]) SendMsg(m any) error {
+	return s.Send(any(m.(*admission.Shared).Message).(*Reply))
 }
 
 // SendAndClose is Send.

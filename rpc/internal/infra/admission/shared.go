@@ -1,0 +1,37 @@
+package admission
+
+import (
+	"sync"
+
+	protobuf "google.golang.org/protobuf/proto"
+)
+
+// A Format is a way to send a message.
+type Format int
+
+// The formats of a [Shared] reply.
+const (
+	Protobuf Format = iota
+	NDJSON
+	ServerSentEvent
+	formats
+)
+
+// A Shared is a reply that many streams send, and that is encoded once in each format. Its message must not be modified.
+// The chain sees it as a message of no particular type, so it must hold no node: those are filtered by their type.
+type Shared struct {
+	protobuf.Message
+	encodings [formats]struct {
+		once  sync.Once
+		bytes []byte
+		err   error
+	}
+}
+
+// Encode returns the message in a format, and calls encode if that is the first request for it. The result must not be
+// modified.
+func (s *Shared) Encode(f Format, encode func(protobuf.Message) ([]byte, error)) ([]byte, error) {
+	e := &s.encodings[f]
+	e.once.Do(func() { e.bytes, e.err = encode(s.Message) })
+	return e.bytes, e.err
+}
