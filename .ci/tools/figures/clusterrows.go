@@ -59,6 +59,8 @@ func clusterRows(count int64) []row {
 		{"Query of 100 prompts of a session against an etcd range, 16 clients", "1 ×", readsAgainstEtcd(timesPage, "query", "etcd-range", "16")},
 		{"one subscriber on each of three nodes, 2,000 writes/s", "no event missed, p99 < 50 ms after the acknowledgement", inCluster(subscribed("--rate", "2000"))},
 		{"one subscriber on each of three nodes, 64 unthrottled writers", "no event missed", inCluster(subscribed())},
+		{"1,000 subscribers of a session each against etcd's watches, 1,000 writes/s", "no event missed", subscribersAgainstEtcd(1000, 1000)},
+		{"1,000 subscribers of one session against etcd's watches, 50 writes/s", "no event missed", subscribersAgainstEtcd(1, 50)},
 		{"local reads of three nodes against one, each limited to 0.3 CPU", "2.6 ×", heldBack},
 		{"an empty node joins, " + whole(float64(count)) + " nodes, " + joinRate + " writes/s", "< 3 min with 10,000,000; p99 of writes < 2 × quiet",
 			started((*bench).lone, func(s *session, t *trio) (string, verdict, error) { return newFollower(s, t, count) })},

@@ -45,6 +45,7 @@ func EtcdWorkloads() []Workload {
 		{Name: "etcd-get", Short: "Range of one key, linearizable", clients: 64, beside: "etcd-put", run: (*bench).etcdGets},
 		{Name: "etcd-batch", Short: "Txn that reads 100 keys, linearizable", clients: 16, batch: 100, beside: "etcd-put", run: (*bench).etcdBatchGets},
 		{Name: "etcd-range", Short: "first page (100) of a session's keys, linearizable", clients: 16, beside: "etcd-put", run: (*bench).etcdRanges},
+		{Name: "etcd-watch", Short: "Put while each client watches the keys of one session", clients: 1000, sessions: 1000, rate: 1000, run: (*bench).etcdWatches},
 	}
 }
 

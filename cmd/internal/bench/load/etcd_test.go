@@ -23,6 +23,7 @@ type etcdFake struct {
 	// lose makes it forget every other call that it has acknowledged, spoil changes values, and taken fails all conditions.
 	lose, spoil, taken bool
 	calls              int
+	watches            []etcdWatch
 }
 
 // pageOfFake is less than what is asked for, so that there are pages.
@@ -41,6 +42,9 @@ func (f *etcdFake) handle(_ any, stream grpc.ServerStream) error {
 		return err
 	}
 	name, _ := grpc.MethodFromServerStream(stream)
+	if method(name) == methodEtcdWatch {
+		return f.watch(request, stream)
+	}
 	reply, err := f.answer(method(name), request)
 	if err != nil {
 		return err
@@ -102,6 +106,7 @@ func (f *etcdFake) findAll(request []byte) (reply []byte, err error) {
 func (f *etcdFake) put(put []byte) error {
 	key, err := bytesField(put, etcdKey)
 	value, err2 := bytesField(put, etcdValue)
+	f.notifyLocked(key)
 	if f.spoil {
 		value = append(slices.Clone(value), '!')
 	}

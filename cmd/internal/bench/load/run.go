@@ -85,7 +85,7 @@ type Result struct {
 	// Refused counts the calls rejected for overload. They are retried, and excluded from the other figures.
 	Refused int64   `json:"refused"`
 	Latency Latency `json:"latency_ms"`
-	// Above is the delay from the acknowledgement of a write to its event, for the workload events.
+	// Above is the delay from the acknowledgement of a write to its event, for the workloads with subscribers.
 	Above *Latency `json:"event_after_write_ms,omitempty"`
 	// Writes is the result of the writers of Options.WriteRate.
 	Writes *Result `json:"writes,omitempty"`
@@ -140,6 +140,7 @@ func Workloads() []Workload {
 		{Name: "query-all", Short: "first page (100) of all prompts", clients: 16, run: (*bench).queryAll},
 		{Name: "stream", Short: "StreamQuery of a session's prompts", clients: 1, sessions: 1, run: (*bench).stream},
 		{Name: "events", Short: "AddPrompt (with --batch: BatchCreateNodes) while one subscriber receives all events", clients: 64, run: (*bench).events},
+		{Name: "subscribers", Short: "AddPrompt while each client receives the new nodes of one session", clients: 1000, sessions: 1000, rate: 1000, run: (*bench).subscribers},
 		{Name: "feed", Short: "StreamEvents from the beginning", clients: 1, run: (*bench).feed},
 		{Name: "fill", Short: "Import of --preload prompts into an empty server, in sessions of a thousand", clients: growthStreams, apart: true, run: (*bench).fill},
 		{Name: "import", Short: "GraphTransferService.Import of prompts with their edges", clients: 2, batch: 333, run: (*bench).imports},

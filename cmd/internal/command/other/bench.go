@@ -21,12 +21,12 @@ func newBenchCommand(p *cli.Program) *cobra.Command {
 	var table strings.Builder
 	for _, w := range load.Workloads() {
 		names = append(names, w.Name)
-		fmt.Fprintf(&table, "  %-10s %s\n", w.Name, w.Short)
+		fmt.Fprintf(&table, "  %-11s %s\n", w.Name, w.Short)
 	}
 	var etcd strings.Builder
 	for _, w := range load.EtcdWorkloads() {
 		names = append(names, w.Name)
-		fmt.Fprintf(&etcd, "  %-10s %s\n", w.Name, w.Short)
+		fmt.Fprintf(&etcd, "  %-11s %s\n", w.Name, w.Short)
 	}
 	cmd := &cobra.Command{
 		Use: "bench WORKLOAD [-- SERVER FLAGS]", Short: "Benchmark a server",
