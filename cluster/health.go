@@ -67,6 +67,20 @@ func (h *health) whileServing(ctx context.Context) (context.Context, context.Can
 	}
 }
 
+// await waits until event is closed, and reports false if a context of whileServing would have ended first. It allocates
+// nothing, whereas such a context takes a tenth of the CPU time of a small read.
+func (h *health) await(ctx context.Context, event <-chan struct{}) bool {
+	select {
+	case <-event:
+		return true
+	case <-ctx.Done():
+	case <-h.life.done:
+	case <-h.life.untilFailure.Done():
+	case <-h.servingContext().Done():
+	}
+	return false
+}
+
 // noLeaderError returns a NoLeader error. If the disk is full it names that as the likely cause.
 func (h *health) noLeaderError() error { return definite(NoLeader, h.space.Refusal()) }
 

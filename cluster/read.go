@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,14 +94,15 @@ func (r *readPath) barrier(ctx context.Context, staleness time.Duration) error {
 
 // batchedReadIndex joins the next read index batch: the leader's if this node is a ready leader, else the follower's.
 func (r *readPath) batchedReadIndex(ctx context.Context) (index uint64, ok bool, err error) {
-	ctx, cancel := r.health.whileServing(ctx)
-	defer cancel()
 	batcher := r.followerBatcher
 	if term, _ := r.leaderReady.state(); term != 0 {
 		batcher = r.leaderBatcher
 	}
-	found, err := batcher.join(ctx)
-	return found.Index, err == nil, err
+	batch := batcher.join()
+	if !r.health.await(ctx, batch.done) {
+		return 0, false, cmp.Or(ctx.Err(), context.Canceled)
+	}
+	return batch.found.Index, batch.err == nil, batch.err
 }
 
 // localReadIndex returns a read index if that needs no other node, which is the case on the sole member. The order
@@ -118,20 +120,29 @@ func (r *readPath) localReadIndex() (index uint64, ok bool) {
 	return index, r.peers == nil || r.isSoleMember() || seeded.LeaderSkipsQuorumCheck
 }
 
+// waitApplied waits until the state machine has applied a read index.
 func (r *readPath) waitApplied(ctx context.Context, index uint64, requestedAt time.Time) error {
-	if r.machine.Applied() >= index || seeded.ReadSkipsApplyWait { // the usual case
-		r.freshness.applied(requestedAt)
-		return nil
-	}
-	ctx, cancel := r.health.whileServing(ctx)
-	defer cancel()
-	if err := r.machine.WaitApplied(ctx, index); err != nil {
-		if gone := r.health.checkServing(); gone != nil {
-			return gone
+	for r.machine.Applied() < index && !seeded.ReadSkipsApplyWait {
+		changed := r.machine.Changed() // before the second check, so that no change is missed
+		if r.machine.Applied() < index && !r.health.await(ctx, changed) {
+			return r.interruptedError(ctx, index)
 		}
-		return &Error{Kind: Interrupted, NotProposed: true, Err: err}
 	}
 	r.freshness.applied(requestedAt)
+	return nil
+}
+
+// interruptedError explains why a wait for an index has ended: this node does not serve, or lags by so many entries. It
+// returns nil if the index was applied meanwhile.
+func (r *readPath) interruptedError(ctx context.Context, index uint64) error {
+	if gone := r.health.checkServing(); gone != nil {
+		return gone
+	}
+	ended, cancel := context.WithCancel(ctx)
+	cancel()
+	if lag := r.machine.WaitApplied(ended, index); lag != nil {
+		return &Error{Kind: Interrupted, NotProposed: true, Err: lag}
+	}
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,7 +27,7 @@ type readIndexBatcher struct {
 	fetch readIndexFunc
 	// slots has an element for each running request.
 	slots chan struct{}
-	// wake is signalled when a reader has joined next.
+	// wake is signalled when the first reader has joined next.
 	wake chan struct{}
 	// requests counts the requests, for the node's status.
 	requests atomic.Uint64
@@ -49,21 +50,25 @@ func newReadIndexBatcher(concurrency int, fetch readIndexFunc) *readIndexBatcher
 	return &readIndexBatcher{fetch: fetch, slots: make(chan struct{}, concurrency), wake: make(chan struct{}, 1)}
 }
 
-// join waits for the result of a request that starts after the call.
-func (r *readIndexBatcher) join(ctx context.Context) (transport.CommitPoint, error) {
+// join returns a batch whose request starts after the call.
+func (r *readIndexBatcher) join() *readIndexBatch {
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	if r.next == nil {
 		r.next = &readIndexBatch{done: make(chan struct{})}
+		select {
+		case r.wake <- struct{}{}:
+		default:
+		}
 	}
-	batch := r.next
-	r.mu.Unlock()
+	return r.next
+}
+
+// wait returns the result of the batch's request.
+func (b *readIndexBatch) wait(ctx context.Context) (transport.CommitPoint, error) {
 	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
-	select {
-	case <-batch.done:
-		return batch.found, batch.err
+	case <-b.done:
+		return b.found, b.err
 	case <-ctx.Done():
 		return transport.CommitPoint{}, ctx.Err()
 	}
@@ -82,6 +87,7 @@ func (r *readIndexBatcher) run(ctx context.Context) {
 			return
 		}
 		r.slots <- struct{}{} // every request ends with ctx
+		runtime.Gosched()     // lets the readers that arrived with the first one join it
 		batch := r.take()
 		if batch == nil {
 			<-r.slots
@@ -129,7 +135,7 @@ const (
 	readIndexTimeout = 2 * time.Second
 	// A follower has up to followerRequests requests in flight, which start at least overlapAfter apart.
 	followerRequests = 4
-	overlapAfter     = time.Millisecond
+	overlapAfter     = 5 * time.Millisecond
 )
 
 var (
@@ -267,7 +273,7 @@ func (s *peerServer) ReadIndex(ctx context.Context, request *peerpb.ReadIndexReq
 	found, ok := s.node.reads.confirmWithRequester(request)
 	if !ok {
 		var err error
-		if found, err = s.node.reads.leaderBatcher.join(ctx); err != nil {
+		if found, err = s.node.reads.leaderBatcher.join().wait(ctx); err != nil {
 			return &peerpb.ReadIndexReply{Reason: err.Error()}, nil
 		}
 	}

@@ -64,7 +64,7 @@ func TestSlowReadIndexRequestsOverlapButAreNeverJoinedLate(t *testing.T) {
 		for i := range 3 * followerRequests {
 			readers.Go(func() {
 				began := time.Since(start)
-				found, err := b.join(t.Context())
+				found, err := b.join().wait(t.Context())
 				if sent := time.Duration(found.Index); err != nil || sent < began {
 					t.Errorf("a read that began at %v got the request of %v: %v", began, sent, err)
 				}

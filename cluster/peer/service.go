@@ -30,6 +30,9 @@ const (
 	maxPeerStreams = 4096
 	firstRedial    = 50 * time.Millisecond
 	lastRedial     = 500 * time.Millisecond
+	// windowBytes is the largest flow-control window that gRPC would estimate. A static window saves the estimate, which
+	// adds a ping to each direction of a small call.
+	windowBytes = 16 << 20
 )
 
 // Metadata keys. Every call carries the same fields as a Raft stream's greeting. A refusal is sent in the trailers.
@@ -57,6 +60,7 @@ func isOpen(method string) bool {
 func (p *Port) ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.Creds(handshaken{}),
+		grpc.StaticStreamWindowSize(windowBytes), grpc.StaticConnWindowSize(windowBytes),
 		grpc.MaxRecvMsgSize(MaxMessageBytes), grpc.MaxSendMsgSize(MaxMessageBytes), grpc.MaxConcurrentStreams(maxPeerStreams),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingAfter, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingPause, PermitWithoutStream: true}),
@@ -157,6 +161,7 @@ func (p *Port) Connect(nodeID, address string) (*grpc.ClientConn, error) {
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			return p.dialGRPC(ctx, address)
 		}),
+		grpc.WithStaticStreamWindowSize(windowBytes), grpc.WithStaticConnWindowSize(windowBytes),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: redial, MinConnectTimeout: HandshakeTimeout}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingAfter, Timeout: pingTimeout, PermitWithoutStream: true}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessageBytes), grpc.MaxCallSendMsgSize(MaxMessageBytes)),

@@ -28,9 +28,8 @@ type Ticket struct {
 	hasDeadline bool
 	// detachedDeadline is the deadline that [Ticket.Detach] sets.
 	detachedDeadline time.Time
-	// transport is the context of a gRPC call, whose end ends the ticket unless stopEnd prevents that.
-	transport context.Context
-	stopEnd   func() bool
+	// stopEnd keeps the end of a gRPC call from ending the ticket, and reports false if it is too late.
+	stopEnd func() bool
 	// work is nil unless the call is scheduled.
 	work *work
 }
@@ -96,6 +95,13 @@ func (t *Ticket) Detach(ctx context.Context) (context.Context, context.CancelCau
 func (t *Ticket) End() {
 	if t.cancel != nil {
 		t.cancel()
+	}
+	t.free()
+}
+
+// free is End without the cancellation of the call's context.
+func (t *Ticket) free() {
+	if t.cancel != nil {
 		t.Close()
 		t.controller.unaryCalls.Add(-1)
 	}

@@ -78,7 +78,6 @@ func (s *GRPCServer) admit(ctx context.Context, info *tap.Info) (context.Context
 		return ctx, s.refuse(info.FullMethodName, err)
 	}
 	t.viaCodec = true
-	t.transport = ctx
 	t.stopEnd = context.AfterFunc(ctx, t.End)
 	return admitted, nil
 }
@@ -110,9 +109,13 @@ func (s *GRPCServer) readRequest(method string, handler grpc.MethodHandler) grpc
 		}
 		t := ticketOf(ctx)
 		isQueued := s.IsQueued != nil && s.IsQueued(method)
-		if isQueued && t.stopEnd() { // the handler may outlive its caller: see Ticket.Detach
-			defer func() { context.AfterFunc(t.transport, t.End) }()
-		}
+		outlivesCaller := isQueued && t.stopEnd() // see Ticket.Detach
+		defer func() {
+			// This saves the goroutine of AfterFunc. gRPC still needs the context, and cancels it after queuing the reply.
+			if outlivesCaller || t.stopEnd() {
+				t.free()
+			}
+		}()
 		reply, err := handler(srv, ctx, func(v any) error {
 			into := v
 			if isQueued {
