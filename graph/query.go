@@ -91,6 +91,8 @@ type Paging struct {
 	Grown func(bytes int) error
 	// Expired reports whether the caller's deadline is near, in which case counting stops.
 	Expired func() bool
+	// Undecoded, if not nil, may return a node that saves decoding a record: see [NodeRecord.Undecoded].
+	Undecoded func(NodeRecord) *pb.Node
 }
 
 // Page is one page of a query's matches.
@@ -132,6 +134,9 @@ func (q *Query) Page(v View, p Paging) (Page, error) {
 			if err := p.Grown(bytes); err != nil {
 				return false, err
 			}
+		}
+		if n == nil && p.Undecoded != nil {
+			n = p.Undecoded(m.rec)
 		}
 		if n == nil {
 			if n, err = m.Node(); err != nil {

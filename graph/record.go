@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/internal/fastpb"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -24,6 +25,27 @@ func (r NodeRecord) sent() []byte {
 	b := append(make([]byte, 0, len(r.Wire)+revisionBytes), r.Wire...)
 	b = protowire.AppendTag(b, revisionField, protowire.VarintType)
 	return protowire.AppendVarint(b, uint64(r.Modified))
+}
+
+// Undecoded returns a node that encodes like the result of [Present], but has no readable field: it holds the stored
+// bytes as unknown fields. It returns nil for a session, whose mutable state is stored separately.
+func (r NodeRecord) Undecoded() *pb.Node {
+	if r.Session == r.Position {
+		return nil
+	}
+	n := &pb.Node{}
+	n.ProtoReflect().SetUnknown(r.sent())
+	return n
+}
+
+// Decoded returns the readable form of a result of [NodeRecord.Undecoded], and any other node as it is.
+func Decoded(n *pb.Node) (*pb.Node, error) {
+	wire := n.ProtoReflect().GetUnknown()
+	if n.GetId() != "" || len(wire) == 0 {
+		return n, nil
+	}
+	decoded := &pb.Node{}
+	return decoded, proto.Unmarshal(wire, decoded)
 }
 
 // The field number and maximum encoded size of Node.revision, which is not part of the stored bytes.

@@ -17,7 +17,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/probe"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
@@ -67,7 +66,10 @@ func (ch chain) run(ctx context.Context, c *call) error { return ch[0].run(ctx, 
 // (metadata.NewIncomingContext) and the caller's address (peer.NewContext) if there are any. The error is a gRPC
 // status. The headers accompany errors too, and are nil only if the call was not admitted.
 func (s *Server) serveUnary(ctx context.Context, fullMethod string, req any, handler grpc.UnaryHandler) (reply any, header metadata.MD, err error) {
-	c := newCall(fullMethod)
+	return s.runUnary(ctx, newCall(fullMethod), req, handler)
+}
+
+func (s *Server) runUnary(ctx context.Context, c *call, req any, handler grpc.UnaryHandler) (reply any, header metadata.MD, err error) {
 	c.unary = unaryCall{request: req, handler: handler}
 	if err := s.chain.run(txn.WithCall(ctx, &c.Call), c); err != nil {
 		return nil, c.unary.header, err
@@ -86,7 +88,9 @@ func (s *Server) serveStream(service any, stream grpc.ServerStream, info *grpc.S
 
 // interceptUnary is gRPC's unary interceptor.
 func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	reply, header, err := s.serveUnary(ctx, info.FullMethod, req, handler)
+	c := newCall(info.FullMethod)
+	c.EncodesReply = true
+	reply, header, err := s.runUnary(ctx, c, req, handler)
 	if err := grpc.SetHeader(ctx, header); err != nil {
 		s.logger.Debug("reply headers not sent", "method", shortName(info.FullMethod), "error", err)
 	}
@@ -213,7 +217,10 @@ func formatRevision(r graph.Revision) string { return strconv.FormatUint(uint64(
 
 // parseMetadata reads the idempotency key, the consistency level and the other options of a call.
 func parseMetadata(ctx context.Context, c *call, next chain) error {
-	md, _ := metadata.FromIncomingContext(ctx)
+	md := c.Ticket.Header
+	if md == nil {
+		md, _ = metadata.FromIncomingContext(ctx) // a copy
+	}
 	readers := []func(metadata.MD) error{c.readKey, c.readConsistency, c.readMinRevision, c.readCascade, c.readRefuseErased, c.readFailover}
 	for _, read := range readers {
 		if err := read(md); err != nil {
@@ -325,10 +332,10 @@ func (s *Server) runHandler(ctx context.Context, c *call, _ chain) (err error) {
 	return err
 }
 
-// withoutDigests returns a reply without its subject digests. It decodes a stored node only if its kind can have them.
+// withoutDigests returns a reply without its subject digests. It decodes a stored node only if it has any.
 func withoutDigests(message any) (any, error) {
 	encoded, ok := message.(admission.Encoded)
-	if ok && stored.KindOf(stored.EncodedType(encoded)).Subjects == stored.OwnAndSources {
+	if ok && subject.HasDigests(encoded) {
 		n := &pb.Node{}
 		if err := proto.Unmarshal(encoded, n); err != nil {
 			return nil, err

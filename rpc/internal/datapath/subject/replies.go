@@ -41,6 +41,21 @@ func RemoveDigests(message any) {
 	}
 }
 
+// The numbers of Node.recording, and of its fields that RemoveDigests removes.
+const (
+	recordingField      = 110
+	subjectDigestsField = 81
+	ownershipField      = 159
+	sourceDigestsField  = 165
+)
+
+// HasDigests reports whether [RemoveDigests] may change an encoded node.
+func HasDigests(node []byte) bool {
+	recording, _ := stored.EncodedField(node, recordingField)
+	_, found := stored.EncodedField(recording, subjectDigestsField, ownershipField, sourceDigestsField)
+	return found
+}
+
 // SetOwnership sets the ownership of a node, or removes it if it is empty.
 func SetOwnership(n *pb.Node, o *pb.Ownership) {
 	if proto.Size(o) > 0 {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
@@ -54,6 +56,8 @@ type Call struct {
 	Follows bool
 	// Failover is true if the caller has another node to try, and so does not wait for an index build.
 	Failover bool
+	// EncodesReply is true if the reply is only encoded for gRPC, and not read by a protocol of this process.
+	EncodesReply bool
 	// Cursor is the position of a StreamQuery, and nil for other calls.
 	Cursor *StreamCursor
 	// Ticket is nil until the call is admitted, and for a handler that is called directly.
@@ -79,6 +83,14 @@ func (c *Call) Outcome(err error) error {
 		return &LogError{Kind: log.Kind, RetryAfter: log.RetryAfter, Err: err}
 	}
 	return err
+}
+
+// Undecoded returns a stored node for the reply without decoding it, or nil if it must be decoded.
+func (c *Call) Undecoded(rec graph.NodeRecord) *pb.Node {
+	if !c.EncodesReply || subject.HasDigests(rec.Wire) {
+		return nil
+	}
+	return rec.Undecoded()
 }
 
 // MayHaveCommitted records that another node may have committed a part of the request.

@@ -37,8 +37,23 @@ func (s *Service) GetNode(ctx context.Context, req *pb.GetNodeRequest) (*pb.Node
 		return nil, err
 	}
 	defer st.Close()
-	n, _, err := stored.Get(st.Graph, "node", "Node", req.GetNodeId())
+	n, err := s.nodeForReply(txn.CallOf(ctx), st.Graph, req.GetNodeId())
+	if err == nil && n == nil {
+		return nil, stored.NotFound("node", "Node", req.GetNodeId())
+	}
 	return n, err
+}
+
+// nodeForReply returns a node, which may be undecoded, or nil if there is none with the id.
+func (s *Service) nodeForReply(c *txn.Call, v graph.View, id string) (*pb.Node, error) {
+	rec, ok, err := s.positions.nodeByID(v, id)
+	if err != nil || !ok {
+		return nil, err
+	}
+	if n := c.Undecoded(rec); n != nil {
+		return n, nil
+	}
+	return graph.Present(v, rec)
 }
 
 // UpdateNode replaces the data of a node.
@@ -165,18 +180,15 @@ func (s *Service) BatchGetNodes(ctx context.Context, req *pb.BatchGetNodesReques
 		return nil, err
 	}
 	reply := &pb.BatchGetNodesResponse{}
+	call := txn.CallOf(ctx)
 	sum := txn.NewPageBudget(ctx, size > 0)
 	for ; next < len(ids) && (size == 0 || len(reply.Nodes) < size); next++ {
-		rec, ok, err := st.Graph.NodeByID(ids[next])
+		n, err := s.nodeForReply(call, st.Graph, ids[next])
 		if err != nil {
 			return nil, err
 		}
-		if !ok {
+		if n == nil {
 			continue
-		}
-		n, err := graph.Present(st.Graph, rec)
-		if err != nil {
-			return nil, err
 		}
 		if full, err := sum.Add(n); err != nil {
 			return nil, err

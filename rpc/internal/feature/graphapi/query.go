@@ -179,7 +179,7 @@ func (s *Service) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryRes
 	q.matchMasked(read.Scope)
 	page, err := q.Page(read.Scope, graph.Paging{
 		From: from, Offset: q.offset, Limit: q.limit, SkipTotal: req.GetSkipTotal(), MaxBytes: txn.MaxPageBytes,
-		Grown: txn.CallOf(ctx).ReserveReply, Expired: nearDeadline(ctx),
+		Grown: txn.CallOf(ctx).ReserveReply, Expired: nearDeadline(ctx), Undecoded: txn.CallOf(ctx).Undecoded,
 	})
 	if err := cmp.Or(err, q.lookupErr()); err != nil {
 		return nil, err

@@ -35,6 +35,8 @@ type Service struct {
 	KeepSubjects func(ctx context.Context, sessionID string) error
 	// AroundDeletion calls remove, which deletes a session, and then deletes what goes with the session but is outside it.
 	AroundDeletion func(ctx context.Context, sessionID string, expires bool, remove func() error) error
+
+	positions positionCache
 }
 
 // Memories deletes memory nodes, and explains those that a query may miss.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc/metadata"
 )
 
 // maxUnaryTime is the longest that a unary call may take, whatever deadline its caller set: a request that is never
@@ -20,6 +22,8 @@ var ErrTooManyCalls = errors.New("too many calls in flight on this node")
 // A Ticket is an admitted call's slot and its share of the memory budget.
 type Ticket struct {
 	Reservation
+	// Header is the metadata of a gRPC call, and otherwise nil. It must not be modified.
+	Header     metadata.MD
 	controller *Controller
 	// cancel releases the deadline of a unary call. It is nil for a stream.
 	cancel  context.CancelFunc

@@ -78,6 +78,7 @@ func (s *GRPCServer) admit(ctx context.Context, info *tap.Info) (context.Context
 		return ctx, s.refuse(info.FullMethodName, err)
 	}
 	t.viaCodec = true
+	t.Header = info.Header
 	t.stopEnd = context.AfterFunc(ctx, t.End)
 	return admitted, nil
 }
