@@ -168,7 +168,10 @@ func (f *follower) readStored(c *chunk, cached cacheView) (more bool, err error)
 			if err != nil {
 				return false, err
 			}
-			e = cached.share(newEvent(sys, row, stored))
+			e = newEvent(sys, row, stored)
+			if f.service.followers.Load() > 1 { // a single follower would only pay for the cache
+				e = cached.share(e)
+			}
 		}
 		f.take(c, e)
 	}

@@ -32,7 +32,10 @@ func withFeed(t *testing.T, test func(t *testing.T, f feed)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		g := graphtest.New(t)
-		test(t, feed{g, &Service{Engine: g.Engine}})
+		f := feed{g, &Service{Engine: g.Engine}}
+		// An idle subscriber, so that the first of the test already fills the cache.
+		f.streamTo(&subscriber{}, &pb.StreamEventsRequest{EventTypes: []pb.EventType{pb.EventType_EVENT_TYPE_LABEL_MOVED}})
+		test(t, f)
 	})
 }
 
