@@ -14,7 +14,7 @@ CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|raftlog|r
 	rpc rpc/internal/apitest rpc/(client|nodeapi|plugin|plugin/fleet|telemetry) \
 	rpc/internal/infra/(admission|auth|derived|portmux|tenancy|tlsconfig) rpc/internal/datapath/(audit|txn|txn/txntest) \
 	rpc/internal/feature/(alert|archives|archives/archival|auditlog|embedding|embedding/minilm|erase|erase/erasure) \
-	rpc/internal/feature/(evaluation|extract|scorerule|search|senders|transfer) rpc/internal/protocol/(console|gateway|langfuse|mcp) \
+	rpc/internal/feature/(evaluation|events|extract|scorerule|search|senders|transfer) rpc/internal/protocol/(console|gateway|langfuse|mcp) \
 	rpc/integration/(inbound|observatory|outbound|registry|vault/vaultserver) \
 	cmd/internal/(backups|backups/depot|bench/load|server) jepsen/internal/(client|workload)
 
