@@ -269,7 +269,11 @@ func (s *Server) derivedConsumers() []derived.Consumer {
 	}
 	usageIndex := usage.Consumer(s.cfg.UsageMetadataKeys)
 	usageIndex.Deferrable = s.pluginsAreIdle // otherwise a search reads its rows, in omittedSessions
-	return append(consumers, usageIndex, ownership.Consumer(), erase.EventIndex(), names.Consumer())
+	consumers = append(consumers, usageIndex, ownership.Consumer(), erase.EventIndex(), names.Consumer())
+	if !s.cfg.SearchOff {
+		consumers = append(consumers, search.WithoutUserConsumer())
+	}
+	return consumers
 }
 
 func (s *Server) indexStepBytes() int {

@@ -192,6 +192,27 @@ func (e *Engine) OpenDerived(ctx context.Context, consumer string) (*Snapshot, *
 	if err != nil {
 		return nil, nil, err
 	}
+	return e.bindReader(ctx, rows)
+}
+
+// OpenScoped is OpenDerived for a call that needs only the nodes of a scope to be indexed. It waits for the indexer only if
+// the scope is nil, or if [derived.Indexer.ReadScoped] cannot serve it.
+func (e *Engine) OpenScoped(ctx context.Context, consumer string, scope derived.Scope) (*Snapshot, *derived.Reader, error) {
+	if scope == nil || sharedReadOf(ctx) != nil {
+		return e.OpenDerived(ctx, consumer)
+	}
+	rows, err := e.Indexer.ReadScoped(TenantOf(ctx), scope)
+	if errors.Is(err, derived.ErrMustWait) {
+		return e.OpenDerived(ctx, consumer)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return e.bindReader(ctx, rows)
+}
+
+// bindReader closes the rows if it fails.
+func (e *Engine) bindReader(ctx context.Context, rows *derived.Reader) (*Snapshot, *derived.Reader, error) {
 	st, err := e.bind(ctx, rows.Snapshot)
 	if err != nil {
 		rows.Close()

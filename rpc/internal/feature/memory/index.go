@@ -30,7 +30,9 @@ const (
 
 // Consumer returns the consumer that maintains the indexes of memories.
 func Consumer() derived.Consumer {
-	return derived.Consumer{Name: Name, FirstKind: kindMember, LastKind: kindExpiry, Version: 3, Priority: true, Apply: updateIndex}
+	return derived.Consumer{
+		Name: Name, FirstKind: kindMember, LastKind: kindExpiry, Version: 3, Priority: true, Apply: updateIndex, ApplyInReader: updateIndex,
+	}
 }
 
 func updateIndex(tx *derived.Tx, changes []derived.Change) error {

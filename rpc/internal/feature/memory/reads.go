@@ -152,7 +152,7 @@ func (m *Service) searchMemories(ctx context.Context, l memoryList) (*pb.ListMem
 	if l.request.Offset > search.MaxOffset {
 		return nil, graph.Invalidf("offset", "is %d, at most %d with q", l.request.Offset, search.MaxOffset)
 	}
-	run, err := m.Search.Begin(ctx, l.query)
+	run, err := m.Search.Begin(ctx, l.query, search.Scope{Metadata: l.metadata, MemoriesOnly: true})
 	if err != nil {
 		return nil, err
 	}
@@ -210,7 +210,11 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 	if err != nil {
 		return nil, err
 	}
-	run, err := m.Search.Begin(ctx, query)
+	scope, err := newScope(req, m.IsOnePersons)
+	if err != nil {
+		return nil, err
+	}
+	run, err := m.Search.Begin(ctx, query, search.Scope{Metadata: scope.metadata, MemoriesOnly: req.MemoriesOnly || scope.kind == byNamespace})
 	if err != nil {
 		return nil, err
 	}

@@ -212,6 +212,24 @@ func (f *filter) restrictSessions(view graph.View, metadata selection.Metadata) 
 		}
 		return d.session
 	}
+	restrictTo := func(candidates map[graph.Position]bool) {
+		if len(candidates) == 0 {
+			f.required = append(f.required, nil)
+		}
+		if f.owners == nil || len(candidates) < len(f.owners) {
+			f.owners = candidates
+		}
+		f.test(func(d document) bool { return candidates[owner(d)] })
+	}
+	if excludesUsers(metadata) && !f.unrestricted {
+		candidates, err := f.sessionsWithoutUser()
+		if err != nil {
+			return err
+		}
+		if candidates != nil {
+			restrictTo(candidates)
+		}
+	}
 	for filterKey, value := range metadata {
 		if value == "" {
 			continue
@@ -227,13 +245,7 @@ func (f *filter) restrictSessions(view graph.View, metadata selection.Metadata) 
 		if err != nil {
 			return err
 		}
-		if len(candidates) == 0 {
-			f.required = append(f.required, nil)
-		}
-		if f.owners == nil || len(candidates) < len(f.owners) {
-			f.owners = candidates
-		}
-		f.test(func(d document) bool { return candidates[owner(d)] })
+		restrictTo(candidates)
 	}
 	scope := selection.NewScope(view, f.lookup, metadata)
 	f.tests = append(f.tests, func(d document) (bool, error) { return scope.Contains(owner(d)) })

@@ -29,7 +29,9 @@ const formatVersion = 10
 func Consumer(stepBytes int) derived.Consumer {
 	w := &writer{analyzer: new(analyzer), stepBytes: stepBytes}
 	version := hashOf(fmt.Sprint(formatVersion, " ", unicode.Version, " ", norm.Version))
-	return derived.Consumer{Name: Name, FirstKind: kindDirectory, LastKind: lastKind, Version: version | 1, Apply: w.apply}
+	return derived.Consumer{
+		Name: Name, FirstKind: kindDirectory, LastKind: lastKind, Version: version | 1, Apply: w.apply, ApplyInReader: applyInReader,
+	}
 }
 
 // writer applies changes to an index. It keeps its buffers between steps.

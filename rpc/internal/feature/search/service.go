@@ -24,6 +24,7 @@ type Graph interface {
 	RunQueryHooks(context.Context, *pb.QueryRequest) (afterQuery func(nodes int), err error)
 	ScreenQueryText(ctx context.Context, text string) (string, error)
 	OpenDerived(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
+	OpenScoped(ctx context.Context, consumer string, scope derived.Scope) (*txn.Snapshot, *derived.Reader, error)
 	TimeRead() func()
 }
 
@@ -71,7 +72,11 @@ func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.Sear
 	if err != nil {
 		return nil, err
 	}
-	run, err := s.Begin(ctx, req)
+	selected, err := selectionOf(req)
+	if err != nil {
+		return nil, err
+	}
+	run, err := s.Begin(ctx, req, Scope{Metadata: selected.Metadata})
 	if err != nil {
 		return nil, err
 	}
@@ -162,8 +167,9 @@ func (s *Service) Screen(ctx context.Context, query string) Screened {
 	return Screened{Masked: &text}
 }
 
-// Begin screens the query of a request that has passed Prepare, and opens the index.
-func (s *Service) Begin(ctx context.Context, req *pb.SearchRequest) (run *Run, err error) {
+// Begin screens the query of a request that has passed Prepare, and opens the index. That is current only for the scope,
+// so the caller must restrict every search of the run to it.
+func (s *Service) Begin(ctx context.Context, req *pb.SearchRequest, scope Scope) (run *Run, err error) {
 	if s.Off {
 		return nil, errSearchOff
 	}
@@ -171,7 +177,7 @@ func (s *Service) Begin(ctx context.Context, req *pb.SearchRequest) (run *Run, e
 	if !req.WordsOnly {
 		run.Screened = s.Screen(ctx, req.Q)
 	}
-	run.State, run.Rows, err = s.Graph.OpenDerived(ctx, Name)
+	run.State, run.Rows, err = s.Graph.OpenScoped(ctx, Name, scope.forIndexer())
 	return run, err
 }
 

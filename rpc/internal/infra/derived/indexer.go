@@ -42,6 +42,9 @@ type Consumer struct {
 	// Apply updates the rows of one tenant. The changes are in order of position, each position once. Rows that hold anything
 	// of a node's content must be a function of the current nodes: erasure relies on that.
 	Apply func(tx *Tx, changes []Change) error
+	// ApplyInReader is set if [Indexer.ReadScoped] serves the rows. It is like Apply, but gets only some of the changes, and
+	// runs concurrently on rows that are never stored.
+	ApplyInReader func(tx *Tx, changes []Change) error
 	// Refresh rewrites a bounded number of rows that earlier prices have left outdated, and reports whether more remain.
 	// Only a consumer whose readers call [Tx.RequestRefresh] needs it.
 	Refresh func(tx *Tx) (more bool, err error)
