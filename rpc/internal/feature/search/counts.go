@@ -126,24 +126,36 @@ func (s *segment) stamp() (h uint64) {
 	return h&^countMask | 1<<countBits
 }
 
-// listIn returns the list of a segment, cut to x.own, and the number of documents in the whole list. It reads the list
-// only if it needs more than a known count.
-func (x *index) listIn(i int, known counts, listOf func(segment int) (list, error)) (_ list, docs int, _ error) {
+// listIn returns the union of some lists of a segment, cut to x.own, and the number of documents in the whole union. With a
+// known count, it reads the lists only if it needs their documents, and cuts them before it unites them.
+func (x *index) listIn(i int, known counts, listsOf func(segment int) ([]list, error)) (_ list, docs int, _ error) {
 	stamp := x.segments[i].stamp()
 	isCached := known != nil && stamp != 0
+	isCounted := false
 	if isCached {
 		entry := known[i].Load()
 		docs = int(entry & countMask)
-		if entry&^countMask == stamp && (docs == 0 || !x.hasOwn(i)) {
-			return list{}, docs, nil
-		}
+		isCounted = entry&^countMask == stamp
 	}
-	l, err := listOf(i)
-	if isCached && err == nil && l.docs <= countMask {
+	if isCounted && (docs == 0 || !x.hasOwn(i)) {
+		return list{}, docs, nil
+	}
+	lists, err := listsOf(i)
+	if err != nil {
+		return list{}, 0, err
+	}
+	if isCounted && x.own != nil {
+		for n, l := range lists {
+			lists[n] = l.only(x.own[i])
+		}
+		return unite(lists), docs, nil
+	}
+	l := unite(lists)
+	if isCached && l.docs <= countMask {
 		known[i].Store(stamp | uint64(l.docs))
 	}
 	if x.own == nil {
-		return l, l.docs, err
+		return l, l.docs, nil
 	}
-	return l.only(x.own[i]), l.docs, err
+	return l.only(x.own[i]), l.docs, nil
 }

@@ -220,28 +220,35 @@ func appendClue(clues []clue, w contentWord, p *postings, memories int) []clue {
 	return append(clues, clue{w, p, p.docs > max(rareMemories, int(rareShare*float64(memories)))})
 }
 
-// termsOf returns the terms that [eachTerm] finds in texts.
+// termsOf returns the terms that [contentTokens] finds in texts.
 func termsOf(texts ...string) map[term]bool {
 	has := map[term]bool{}
 	for _, text := range texts {
-		eachTerm(plainText(text), func(t token) { has[t.term] = true })
+		for _, t := range contentTokens(plainText(text), func(term) bool { return true }) {
+			has[t.term] = true
+		}
 	}
 	return has
 }
 
-// eachTerm calls emit with the terms of a plain text, in no particular order. It drops the function words of the text's
+// contentTokens returns the wanted terms of a plain text, in no particular order. It drops the function words of the text's
 // own language, because a question may be too short to show that language. A capitalized function word stays, because
 // it may be a name.
-func eachTerm(text string, emit func(token)) {
-	a := new(analyzer)
+func contentTokens(text string, isWanted func(term) bool) (tokens []token) {
 	var d detector
-	a.tokens(text, func(t token) { d.add(text, t) })
-	own := d.languages(1)
-	a.allTerms(text, func(t token) {
-		if own == 0 || functionWords()[text[t.start:t.end]]&own == 0 {
-			emit(t)
+	new(analyzer).allTerms(text, func(t token) {
+		if t.span != extraSpan {
+			d.add(text, t)
+		}
+		if isWanted(t.term) {
+			tokens = append(tokens, t)
 		}
 	})
+	own := d.languages(1)
+	if own == 0 {
+		return tokens
+	}
+	return slices.DeleteFunc(tokens, func(t token) bool { return functionWords()[text[t.start:t.end]]&own != 0 })
 }
 
 // Best returns the part of a memory with the greatest weight of clues, or "" if no part has a clue. Clues that occur in

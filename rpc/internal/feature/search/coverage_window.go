@@ -81,12 +81,10 @@ func (w *textWindow) adjust(t term, by int) {
 func (q *Question) termsIn(text string) iter.Seq[placedTerm] {
 	return func(yield func(placedTerm) bool) {
 		blocks := make([][]placedTerm, len(text)/sortBlockBytes+1)
-		eachTerm(text, func(t token) {
-			if q.wordsWith[t.term] != nil {
-				i := t.start / sortBlockBytes
-				blocks[i] = append(blocks[i], placedTerm{t.term, t.start})
-			}
-		})
+		for _, t := range contentTokens(text, func(t term) bool { return q.wordsWith[t] != nil }) {
+			i := t.start / sortBlockBytes
+			blocks[i] = append(blocks[i], placedTerm{t.term, t.start})
+		}
 		var bytes, chars int
 		for _, block := range blocks {
 			slices.SortFunc(block, func(a, b placedTerm) int { return cmp.Compare(a.offset, b.offset) })

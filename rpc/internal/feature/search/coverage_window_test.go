@@ -36,7 +36,9 @@ func TestCoverageIsThatOfTheBestOfAllWindows(t *testing.T) {
 			text += others[random.IntN(len(others))] + " "
 		}
 		var terms []placedTerm
-		eachTerm(text, func(t token) { terms = append(terms, placedTerm{t.term, len([]rune(text[:t.start]))}) })
+		for _, t := range contentTokens(text, func(term) bool { return true }) {
+			terms = append(terms, placedTerm{t.term, len([]rune(text[:t.start]))})
+		}
 		want := 0.0
 		for _, first := range append(terms, placedTerm{}) {
 			has := termsOf("Tulip")

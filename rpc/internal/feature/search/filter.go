@@ -420,21 +420,26 @@ type speaker struct {
 const (
 	maxNamedParts = 64
 	maxNameParts  = 4
+	// With fewer than maxListedNames, one scan of all names replaces a seek for each sequence of words.
+	maxListedNames = 64
 )
 
 // speakerOf returns the speaker that a query names, or nil if the query names no speaker or several.
 func (x *index) speakerOf(q *query) (found *speaker, err error) {
-	named := false
-	err = x.tx.Scan(derived.Range{Kind: kindName}, func(_, _ []byte) (bool, error) {
-		named = true
-		return false, nil
+	listed := map[term]bool{}
+	rows := 0
+	err = x.tx.Scan(derived.Range{Kind: kindName}, func(key, _ []byte) (bool, error) {
+		listed[term(binary.BigEndian.Uint64(key))] = true
+		rows++
+		return rows < maxListedNames, nil
 	})
-	if err != nil || !named {
+	if err != nil || rows == 0 {
 		return nil, err
 	}
+	mayExist := func(name term) bool { return rows == maxListedNames || listed[name] }
 	parts := q.parts[:min(len(q.parts), maxNamedParts)]
 	for len(parts) > 0 {
-		s, length, err := x.longestName(parts[:min(len(parts), maxNameParts)])
+		s, length, err := x.longestName(parts[:min(len(parts), maxNameParts)], mayExist)
 		namesTwo := s != nil && found != nil && s.name != found.name
 		if err != nil || namesTwo {
 			return nil, err
@@ -450,11 +455,11 @@ func (x *index) speakerOf(q *query) (found *speaker, err error) {
 	return found, nil
 }
 
-func (x *index) longestName(parts []token) (longest *speaker, length int, err error) {
+func (x *index) longestName(parts []token, mayExist func(term) bool) (longest *speaker, length int, err error) {
 	var name term
 	for i, part := range parts {
 		name = nameTerm(name, part.term)
-		if i == 0 && part.stop {
+		if i == 0 && part.stop || !mayExist(name) {
 			continue
 		}
 		s := &speaker{name: name, agents: map[graph.Position]bool{}, mentions: [][2]int{{parts[0].start, part.end}}}

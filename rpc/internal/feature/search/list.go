@@ -57,6 +57,11 @@ func (l list) decode(into []posting) []posting {
 func (l list) only(docs []posting) list {
 	var found []posting
 	for data, doc := l.data, int32(0); len(data) > 0 && len(docs) > 0; {
+		if gap := data[0]; gap&0x81 == 0 && doc+int32(gap>>1) < docs[0].doc { // most postings of a long list are one byte
+			doc += int32(gap >> 1)
+			data = data[1:]
+			continue
+		}
 		gap, n := binary.Uvarint(data)
 		count := uint64(once)
 		data = data[max(n, 1):]
@@ -115,7 +120,12 @@ func (x *index) list(s *segment, t term) (list, error) {
 
 // listOfAny returns the documents of a segment that have a term in one of the sorted ranges, each with its highest count.
 func (x *index) listOfAny(s *segment, ranges []termRange) (list, error) {
-	var found []list
+	lists, err := x.listsIn(s, ranges)
+	return unite(lists), err
+}
+
+// listsIn returns the lists of a segment whose terms are in one of the sorted ranges.
+func (x *index) listsIn(s *segment, ranges []termRange) (found []list, _ error) {
 	for bucket := 0; len(ranges) > 0; bucket++ {
 		bucket = max(bucket, s.bucket(ranges[0].first))
 		page, err := x.postingsPage(s, bucket)
@@ -131,13 +141,13 @@ func (x *index) listOfAny(s *segment, ranges []termRange) (list, error) {
 			}
 		}
 		if err != nil {
-			return list{}, err
+			return nil, err
 		}
 		for len(ranges) > 0 && s.bucket(ranges[0].last) <= bucket {
 			ranges = ranges[1:]
 		}
 	}
-	return unite(found), nil
+	return found, nil
 }
 
 // unite returns the documents that are in any of the lists, each with its highest count.

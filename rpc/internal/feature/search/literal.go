@@ -244,9 +244,9 @@ func (l literal) in(fields []field) bool {
 // postingsOfLiteral returns the documents that may have a literal: with its identifiers whole or, if byParts, also
 // within longer ones. It skips the segments without a document of x.own, so the result's count is not the tenant's.
 func (x *index) postingsOfLiteral(l literal, byParts bool) (*postings, error) {
-	return x.readPostings(&postings{}, func(i int) (list, error) {
+	return x.readPostings(&postings{}, func(i int) ([]list, error) {
 		if !x.hasOwn(i) {
-			return list{}, nil
+			return nil, nil
 		}
 		s := x.segments[i]
 		common, err := x.commonList(s, l.path[:min(len(l.path), maxConditions)])
@@ -266,7 +266,7 @@ func (x *index) postingsOfLiteral(l literal, byParts bool) (*postings, error) {
 				common = either
 			}
 		}
-		return common, err
+		return []list{common}, err
 	})
 }
 

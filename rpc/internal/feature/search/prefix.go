@@ -149,7 +149,7 @@ func (s *searcher) postingsOfPrefix(p *prefix) (*postings, error) {
 			splitAt(lastPart)
 		}
 	}
-	return s.readPostings(&postings{}, func(i int) (list, error) {
+	return s.readPostings(&postings{}, func(i int) ([]list, error) {
 		segment := s.segments[i]
 		var lists []list
 		for _, at := range splits {
@@ -163,11 +163,11 @@ func (s *searcher) postingsOfPrefix(p *prefix) (*postings, error) {
 				}
 			}
 			if err != nil {
-				return list{}, err
+				return nil, err
 			}
 			lists = append(lists, l)
 		}
-		return unite(lists), nil
+		return lists, nil
 	})
 }
 

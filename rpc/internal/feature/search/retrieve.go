@@ -42,14 +42,17 @@ const (
 
 // postingsOf returns the documents that have all the terms, each with its lowest count.
 func (x *index) postingsOf(terms ...term) (*postings, error) {
-	return x.readPostings(&postings{terms: terms}, func(i int) (list, error) { return x.commonList(x.segments[i], terms) })
+	return x.readPostings(&postings{terms: terms}, func(i int) ([]list, error) {
+		l, err := x.commonList(x.segments[i], terms)
+		return []list{l}, err
+	})
 }
 
 // postingsOfAny returns the documents that have one of the terms.
 func (x *index) postingsOfAny(terms []term) (*postings, error) {
 	ranges := rangesOf(terms)
 	p := &postings{terms: terms, alternatives: true}
-	return x.readPostings(p, func(i int) (list, error) { return x.listOfAny(x.segments[i], ranges) })
+	return x.readPostings(p, func(i int) ([]list, error) { return x.listsIn(x.segments[i], ranges) })
 }
 
 // rangesOf adds a range for each term to the given ranges, and sorts all ranges by their first term.
@@ -61,15 +64,15 @@ func rangesOf(terms []term, ranges ...termRange) []termRange {
 	return ranges
 }
 
-// readPostings fills in the lists and the count of p, and returns p.
-func (x *index) readPostings(p *postings, listOf func(segment int) (list, error)) (*postings, error) {
+// readPostings fills in the lists and the count of p, and returns p. A segment's list is the union of its listsOf.
+func (x *index) readPostings(p *postings, listsOf func(segment int) ([]list, error)) (*postings, error) {
 	p.lists = make([]list, len(x.segments))
 	docs := make([]int, len(x.segments))
 	known := x.counts.of(x, p.terms, p.alternatives)
 	errs := make([]error, max(1, min(len(x.segments)/minSegmentsPerReader, maxListReaders)))
 	read := func(reader int) {
 		for i := reader; i < len(x.segments) && errs[reader] == nil; i += len(errs) {
-			p.lists[i], docs[i], errs[reader] = x.listIn(i, known, listOf)
+			p.lists[i], docs[i], errs[reader] = x.listIn(i, known, listsOf)
 		}
 	}
 	var readers panics.Group
