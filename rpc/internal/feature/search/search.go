@@ -1,7 +1,7 @@
 // Package search finds nodes by their text: the analysis, the inverted index, and ranking by BM25 and the graph.
 //
-// The index is derived data of one tenant, and so are its statistics. Results depend only on the tenant's nodes, not on
-// the order in which they were indexed. The package knows no transport and no embedding model. See DESIGN.md.
+// The index is derived data of one tenant, and so are its statistics. Once it is current, results depend only on the
+// tenant's nodes, not on the order in which they were indexed. The package knows no transport and no embedding model. See DESIGN.md.
 package search
 
 import (
