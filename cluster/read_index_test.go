@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -140,6 +142,54 @@ func TestWhoseQuestionAnswersForAMajority(t *testing.T) {
 			if found, ok := ask.of.reads.confirmWithRequester(ask.question); ok != ask.want || ok && (found.Term != term || found.Index < leader.Machine().Applied()) {
 				t.Errorf("%s: %v, %v", name, found, ok)
 			}
+		}
+	})
+}
+
+// TestAReaderThatTimesOutLearnsWhichNodeLags: the follower gets read indexes, but cannot store the entry that they cover.
+// A reader that shares the request and has more time is served later.
+func TestAReaderThatTimesOutLearnsWhichNodeLags(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var hold [3]atomic.Pointer[chan struct{}]
+		c := newTrio(t, 3, func(i int, config *Config) {
+			config.wrapLogs = func(l raft.LogStore) raft.LogStore { return slowLogs{l, &hold[i]} }
+		})
+		leader, at := c.leader()
+		i := c.followers(at)[0]
+		follower := c.nodes[i]
+		hung := make(chan struct{})
+		hold[i].Store(&hung)
+		propose(t, leader, repeatable(t, 0))
+		patient := make(chan error, 1)
+		go func() { patient <- follower.Barrier(timeout(t), 0) }()
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		err := follower.Barrier(ctx, 0)
+		wantError(t, "a read", err, Interrupted, true)
+		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), follower.Identity().NodeID+" lags by 1 ") {
+			t.Errorf("got %v, want which node lags", err)
+		}
+		hold[i].Store(nil)
+		close(hung)
+		if err := <-patient; err != nil || !has(t, follower, sessionID(0)) {
+			t.Errorf("the patient reader lacks the write: %v", err)
+		}
+	})
+}
+
+func TestAReaderLeavesItsBatchWhenTheNodeStopsServing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 3, nil)
+		leader, at := c.leader()
+		c.network.cutOff(addressOf(at), true)
+		read := make(chan error, 1)
+		go func() { read <- leader.Barrier(timeout(t), 0) }()
+		synctest.Wait()
+		began := time.Now()
+		leader.health.serving.setHung(definite(DiskHung, errors.New("a sync has not returned")))
+		wantError(t, "a read", <-read, DiskHung, true)
+		if took := time.Since(began); took > 0 {
+			t.Errorf("the reader waited for %v", took)
 		}
 	})
 }

@@ -20,6 +20,7 @@ const bugsVariable = "MEMORY_GRAPH_SEEDED"
 
 // nearest maps a bug to the lowest-level test that fails when the bug is enabled.
 var nearest = map[string]struct{ dir, test string }{
+	"S1":  {"cluster", "TestADeposedLeaderServesNoStaleRead"},
 	"S5":  {"fsm", "TestInstallAtEveryIndex"},
 	"S6":  {"fsm", "TestInstallAtEveryIndex"},
 	"S7":  {"fsm", "TestInstallAtEveryIndex"},
@@ -33,7 +34,8 @@ var nearest = map[string]struct{ dir, test string }{
 	"S17": {"fsm", "TestStories"},
 	"S19": {"cluster/raftlog", "TestFullDiskIsNoFaultAndOtherFailedWritesAre"},
 	"S20": {"rpc/internal/feature/graphapi", "TestEdges"},
-	"S23": {"jepsen/sim", "TestEveryShapeAnswersAlike"},
+	"S22": {"cluster", "TestSlowReadIndexRequestsOverlapButAreNeverJoinedLate"},
+	"S23": {"cluster", "TestAReaderThatTimesOutLearnsWhichNodeLags"},
 }
 
 // TestTheNearestTestNotices builds tests with bugs, and expects them to fail. Each takes as long as building a server.

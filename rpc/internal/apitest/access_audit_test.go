@@ -250,8 +250,10 @@ func TestReadAuditingIsPerTenant(t *testing.T) {
 	must[*pb.Node](t)(acme.GetNode(acme.ctx(), &pb.GetNodeRequest{NodeId: prompt.Id}))
 	must[int](t)(acme.send(graphgrpc.MemoryGraphService_StreamQuery_FullMethodName, &pb.QueryRequest{}))
 	_, _ = acme.GetSession(acme.ctx(), &pb.GetSessionRequest{SessionId: elsewhere})
+	must[*pb.QueryResponse](t)(acme.Query(acme.ctx(), &pb.QueryRequest{NodeType: new(pb.NodeType_NODE_TYPE_PROMPT)}))
 	operator.want(&pb.ListAuditRecordsRequest{Chain: "data", CredentialId: acme.id}, "acme GetNode OK node_id="+prompt.Id+" session_id="+session,
-		"acme StreamQuery STARTED", "acme StreamQuery OK session_id="+session, "acme GetSession NOT_FOUND session_id="+elsewhere)
+		"acme StreamQuery STARTED", "acme StreamQuery OK session_id="+session, "acme GetSession NOT_FOUND session_id="+elsewhere,
+		"acme Query OK session_id="+session)
 
 	for range 120 {
 		acme.session()
