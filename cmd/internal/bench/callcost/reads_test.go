@@ -68,7 +68,7 @@ var lists = []struct {
 }
 
 const (
-	readsRange    = "counting or sorting the matches reads the whole period"
+	readsRange    = "sorting the matches reads the whole period, and counting them does so up to a budget"
 	readsSessions = "an old session can have a new record, so all selected sessions are read, if they are at most 1,000"
 	readsDays     = "one rollup of each day and model shows which index applies"
 )

@@ -54,6 +54,8 @@ READS = {
     "usage by model": "/v1/usage?group_by=model",
     "usage by session": "/v1/usage?group_by=session",
     "usage by session, 30 days": "/v1/usage?group_by=session&after=30d",
+    "usage of the 50 dearest sessions": "/v1/usage?group_by=session&order_by=cost&limit=50",
+    "traces of an absent tool, counted": "/v1/traces?limit=50&tool=no-such-tool&with_total=true",
     "changes": "/v1/usage/changes",
     "score sources": "/v1/score-sources?name=helpful",
     "search": "/v1/search?q=recursive+function",

@@ -5,6 +5,7 @@
 package names
 
 import (
+	"context"
 	"encoding/binary"
 	"iter"
 
@@ -117,8 +118,11 @@ func (x *Index) Session(at graph.Position) (session *pb.Session, err error) {
 const maxGap = 16
 
 // EachSession is Session for some sorted positions, and leaves out the absent ones. Neighbors share one scan.
-func (x *Index) EachSession(sorted []graph.Position, visit func(graph.Position, *pb.Session)) error {
+func (x *Index) EachSession(ctx context.Context, sorted []graph.Position, visit func(graph.Position, *pb.Session)) error {
 	for len(sorted) > 0 {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		read, err := x.scanSessions(sorted, visit)
 		if err != nil {
 			return err

@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // Limits of AddItems.
@@ -75,6 +76,7 @@ func (s *Service) selectCalls(ctx context.Context, req *pb.AddDatasetItemsReques
 	if !hasEitherIDsOrList || hasBothLists {
 		return nil, nil, graph.Invalidf("request", "needs exactly one of ids, calls and traces")
 	}
+	ctx = paging.WithoutBudget(ctx) // a limit selects that many, however far apart they are
 	ids = req.Ids
 	for more := calls != nil; more && len(ids) <= maxSelected; {
 		calls.ExcludeAsides = calls.ExcludeAsides || calls.GetAgent() != stored.ExtractionService

@@ -3,6 +3,8 @@ package provenance
 import (
 	"cmp"
 	"iter"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -11,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
@@ -103,7 +106,7 @@ func (in *InputReader) TraceSources(traceID string) (sources []string, err error
 	return sources, cmp.Or(err, r.err)
 }
 
-// maxComparedDocuments bounds the documents that MayHaveSource and SessionsWithSource read.
+// maxComparedDocuments bounds the documents that MayHaveSource and LookUpSource read.
 const maxComparedDocuments = 1000
 
 // MayHaveSource reports whether a session may have a document with the given source, as TraceSources names it. It
@@ -124,28 +127,67 @@ func MayHaveSource(v graph.View, session graph.Position, source string) (bool, e
 	return false, nil
 }
 
-// SessionsWithSource returns at least the sessions for which MayHaveSource finds a document. It returns nil if the
-// documents are too many, or cannot be looked up: the index is incomplete, or the source may be a shortened name.
-func SessionsWithSource(st *txn.Snapshot, source string) (map[graph.Position]bool, error) {
+// maxSourceDocuments bounds the positions that a SourceDocuments holds.
+const maxSourceDocuments = 100_000
+
+// SourceDocuments has at least the documents that MayHaveSource finds for a source.
+type SourceDocuments struct {
+	view      graph.View
+	positions map[graph.Position]bool
+	// sessions is nil if the documents are too many to read.
+	sessions map[graph.Position]bool
+}
+
+// LookUpSource returns nil if the documents are too many, or cannot be looked up: the index is incomplete, or the source may
+// be a shortened name.
+func LookUpSource(st *txn.Snapshot, source string) (*SourceDocuments, error) {
 	index, err := names.Open(st)
 	if err != nil || !index.IsComplete() || strings.HasSuffix(source, truncate.Ellipsis) {
 		return nil, err
 	}
-	groups := []iter.Seq2[stored.Node, error]{index.UnkeyedDocuments(source)}
-	for _, key := range append(recorded.DocumentKeys(st, source), recorded.ArchivedDocumentKey(source)) {
-		groups = append(groups, stored.Lookup(recorded.WithFacts(st.Graph), key))
+	d := &SourceDocuments{view: recorded.WithFacts(st.Graph), positions: map[graph.Position]bool{}}
+	for n, err := range index.UnkeyedDocuments(source) {
+		if err != nil || len(d.positions) == maxComparedDocuments {
+			return nil, err
+		}
+		d.positions[n.Record.Position] = true
 	}
-	sessions, read := map[graph.Position]bool{}, 0
-	for _, documents := range groups {
-		for n, err := range documents {
-			read++
-			if err != nil || read > maxComparedDocuments {
+	for _, key := range append(recorded.DocumentKeys(st, source), recorded.ArchivedDocumentKey(source)) {
+		for at, err := range d.view.Lookup(0, key) {
+			if err != nil || len(d.positions) == maxSourceDocuments {
 				return nil, err
 			}
-			sessions[n.Record.Session] = true
+			d.positions[at] = true
 		}
 	}
-	return sessions, nil
+	if len(d.positions) > maxComparedDocuments {
+		return d, nil
+	}
+	d.sessions = map[graph.Position]bool{}
+	for _, at := range slices.Sorted(maps.Keys(d.positions)) {
+		rec, found, err := d.view.NodeAt(at)
+		if err != nil {
+			return nil, err
+		}
+		if found {
+			d.sessions[rec.Session] = true
+		}
+	}
+	return d, nil
+}
+
+// AreIn reports whether a session has one of the documents. It reads no node, and charges the index that it reads to a budget.
+func (d *SourceDocuments) AreIn(session graph.Position, budget *paging.Budget) (bool, error) {
+	if d.sessions != nil {
+		return d.sessions[session], nil
+	}
+	budget.ChargeSeek()
+	for e, err := range d.view.Walk(graph.Walk{Session: session, Type: stored.DocumentType}) {
+		if err != nil || d.positions[e.Position] {
+			return err == nil, err
+		}
+	}
+	return false, nil
 }
 
 // promptVersion returns the prompt that a call names, or else the template of its message, or nil.

@@ -23,7 +23,7 @@ func (f *filter) count(ctx context.Context, count *paging.Count) (*pb.ListScores
 }
 
 // countMatches counts the matching scores. Without filters and archives, it takes the total from the graph's counter.
-// Otherwise it reads each candidate.
+// Otherwise it reads each candidate, as far as the budget goes.
 func (f *filter) countMatches(ctx context.Context, count *paging.Count) error {
 	isUnfiltered := !count.OnlyOfTraces && proto.Equal(f.req, &pb.ListScoresRequest{Limit: f.req.Limit})
 	if isUnfiltered && !f.view.Any() {
@@ -41,6 +41,10 @@ func (f *filter) countMatches(ctx context.Context, count *paging.Count) error {
 		}
 		if ok {
 			count.Total++
+		}
+		if !f.view.Budget.Next() {
+			count.IsLowerBound = true
+			break
 		}
 	}
 	return nil

@@ -104,6 +104,9 @@ func (s *Service) List(ctx context.Context, req *pb.ListScoresRequest) (*pb.List
 		return nil, err
 	}
 	defer f.Close()
+	if req.TraceId == "" && f.session == 0 { // the scores of one trace or session are no more than that has
+		f.view.Budget = paging.NewBudget(ctx)
+	}
 	if count := paging.CountOf(ctx); count != nil {
 		return f.count(ctx, count)
 	}
@@ -112,11 +115,20 @@ func (s *Service) List(ctx context.Context, req *pb.ListScoresRequest) (*pb.List
 		return nil, err
 	}
 	page := txn.NewPage[*pb.Score](ctx, limit)
-	err = f.eachInOrder(f.cursor.Place, func(n stored.Node, place graph.Place) (bool, error) { return f.offer(page, n, place) })
+	stoppedEarly := false
+	err = f.eachInOrder(f.cursor.Place, func(n stored.Node, place graph.Place) (bool, error) {
+		more, err := f.offer(page, n, place)
+		stoppedEarly = more && !f.view.Budget.Next()
+		if stoppedEarly {
+			page.Next = new(place)
+		}
+		return more && !stoppedEarly, err
+	})
 	if err != nil {
 		return nil, err
 	}
 	reply := &pb.ListScoresResponse{Scores: page.Items, NextPageToken: f.cursor.Token(page.Next), Warnings: f.warnings()}
+	reply.StoppedEarly = paging.Flag(stoppedEarly)
 	reply.Warnings = append(reply.Warnings, f.cursor.Warnings()...)
 	if page.Next != nil {
 		return reply, nil

@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 type fixture struct {
@@ -91,6 +92,38 @@ func TestAScoreJoinsItsTargetInEitherOrder(t *testing.T) {
 			if s.SessionId != call.SessionId || (s.ResponseId == call.ResponseId) != ofResponse || s.ExpiresAt != nil || !s.Value.GetBoolValue() {
 				t.Errorf("%s: got %v, want it with %v", target, s, call)
 			}
+		}
+	}
+}
+
+func TestAPageAndACountOfScoresStopAtTheBudget(t *testing.T) {
+	f := newFixture(t)
+	f.call("c", `"session_key": "k", "trace_id": "t"`)
+	for i := range 12 {
+		f.put(`"id": "%d", "name": "n", "value": 1, "call_id": "c", "source": %q`, i, map[bool]string{true: "judge", false: "user"}[i%7 == 0])
+	}
+	ctx := paging.WithBudget(t.Context(), 3)
+	var pages []string
+	for req := (&pb.ListScoresRequest{Source: "judge"}); pages == nil || req.PageToken != ""; {
+		page := txntest.Must(f.scores.List(ctx, req))(t)
+		ids := ""
+		for _, s := range page.Scores {
+			ids += s.Id
+		}
+		pages = append(pages, fmt.Sprint(ids, ":", page.GetStoppedEarly()))
+		req.PageToken = page.NextPageToken
+	}
+	if got, want := strings.Join(pages, " "), ":true 7:true :true 0:true :false"; got != want {
+		t.Errorf("got the pages %q, want %q", got, want)
+	}
+	if ofTrace := txntest.Must(f.scores.List(ctx, &pb.ListScoresRequest{TraceId: "t"}))(t); len(ofTrace.Scores) != 12 {
+		t.Errorf("got %v, want all scores of the trace", ofTrace)
+	}
+	for budget, want := range map[int64]paging.Count{3: {Total: 3, IsLowerBound: true}, paging.DefaultBudget: {Total: 12}} {
+		var got paging.Count
+		txntest.Must(f.scores.List(paging.WithCount(paging.WithBudget(t.Context(), budget), &got), &pb.ListScoresRequest{Name: "n"}))(t)
+		if got != want {
+			t.Errorf("budget %d: got %+v, want %+v", budget, got, want)
 		}
 	}
 }

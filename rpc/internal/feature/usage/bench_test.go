@@ -121,5 +121,8 @@ func BenchmarkUsage(b *testing.B) {
 	}
 	filter, err := NewSessionFilter(&pb.ListSessionSummariesRequest{HasFailure: true, Model: new("model-1"), Metadata: map[string]string{"team": "3"}})
 	succeed(b, err)
-	run("100 sessions by 3 filters", func(r *Reader) error { _, _, err := r.Sessions(b.Context(), filter, nil); return err })
+	run("100 sessions by 3 filters", func(r *Reader) error {
+		_, _, err := r.sessionPage(b.Context(), filter, &top{limit: filter.limit})
+		return err
+	})
 }

@@ -31,8 +31,8 @@ type callFilter struct {
 	traced   map[graph.Position]bool
 	trace    traceKey
 	sessions map[graph.Position]resolvedSession
-	// scoredCalls is the result of findScoredCalls, by the name of a score.
-	scoredCalls map[string]map[graph.Position]bool
+	// scoredCalls is the result of findScoredCalls.
+	scoredCalls map[scoreFilter]map[graph.Position]bool
 }
 
 type resolvedSession struct {

@@ -8,13 +8,16 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/names"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // maxUncountedTraces bounds the memory of the traces whose steps wait to be counted.
@@ -68,10 +71,10 @@ func (l *stepListing) takeTotal() (*int64, error) {
 	defer func() { l.total = nil }()
 	uncounted := map[traceKey]stepCounts{}
 	shared := map[traceKey]bool{}
-	from := l.from
-	countUntil := func(to graph.Place) error {
-		err := l.countByRow(uncounted, from, to)
-		from = to
+	from, to := l.from, l.to
+	countUntil := func(end graph.Place) error {
+		err := l.countByRow(uncounted, from, end)
+		from = end
 		return cmp.Or(err, l.countByTrace(uncounted, shared))
 	}
 	var previous traceStep
@@ -84,6 +87,11 @@ func (l *stepListing) takeTotal() (*int64, error) {
 		}
 		err := l.addStep(uncounted, &previous, &t)
 		previous = t
+		if !l.Rows.Budget.Next() {
+			l.isLowerBound = true
+			to = t.Place
+			return false, err
+		}
 		if err != nil || len(uncounted) < maxUncountedTraces {
 			return true, err
 		}
@@ -92,7 +100,7 @@ func (l *stepListing) takeTotal() (*int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	return total, countUntil(l.to)
+	return total, countUntil(to)
 }
 
 func (l *stepListing) addStep(uncounted map[traceKey]stepCounts, previous, t *traceStep) (err error) {
@@ -211,42 +219,40 @@ func (l *stepListing) countSpansOf(trace traceKey) error {
 	return err
 }
 
-// countSessionKeys returns the number of different keys among the sessions that start in a span. With an error it
-// returns the number so far. A masked key counts once for each session, unless it is a token, because different keys
-// may have the same mask.
-func (r *Reader) countSessionKeys(ctx context.Context, started span) (int, error) {
+// countSessionKeys counts the different keys among the sessions that start in a span. A masked key counts once for each
+// session, unless it is a token, because different keys may have the same mask.
+func (r *Reader) countSessionKeys(ctx context.Context, started span, count *paging.Count) error {
+	// A key holds the bitwise complements of the start and the position, so that the newest session sorts first.
+	from := appendPlace([]byte(anySession), graph.Place{Time: started.to - 1, Position: math.MaxInt64})
 	var sessions []graph.Position
-	err := r.Rows.Scan(derived.Range{Kind: kindTerm, Prefix: []byte(anySession)}, func(key, _ []byte) (bool, error) {
+	err := r.Rows.Scan(derived.Range{Kind: kindTerm, Prefix: []byte(anySession), From: from}, func(key, _ []byte) (bool, error) {
 		d := decoder{rest: key[len(anySession):]}
-		// The key holds the bitwise complements of the start and the position, so that the newest session sorts first.
-		// ^ restores the values, and the scan can stop at the first session that started too early.
 		place := graph.Place{Time: ^d.ordered(), Position: graph.Position(^d.ordered())}
-		if started.contains(place.Time) {
-			sessions = append(sessions, place.Position)
+		if d.err != nil || place.Time < started.from {
+			return false, d.err
 		}
-		return place.Time >= started.from, cmp.Or(d.err, ctx.Err())
+		sessions = append(sessions, place.Position)
+		r.Rows.Budget.ChargeRow() // its row in the index of names
+		count.IsLowerBound = !r.Rows.Budget.Next()
+		return !count.IsLowerBound, ctx.Err()
 	})
 	if err != nil {
-		return 0, err
+		return err
 	}
 	slices.Sort(sessions)
 	index, err := names.Open(r.state)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	seen := map[[graph.LookupKeyBytes]byte]bool{}
-	for _, at := range sessions {
-		session, err := index.Session(at)
-		if err := cmp.Or(err, ctx.Err()); err != nil {
-			return len(seen), err
-		}
-		key := session.GetMetadata()[stored.SessionKeyMetadata]
+	return index.EachSession(ctx, sessions, func(_ graph.Position, session *pb.Session) {
+		key := session.Metadata[stored.SessionKeyMetadata]
 		if mask.In(key) && !mask.IsToken(key) {
 			key = session.Id
 		}
 		if key != "" {
 			seen[[graph.LookupKeyBytes]byte(stored.PlainKey(key))] = true
+			count.Total = len(seen)
 		}
-	}
-	return len(seen), nil
+	})
 }

@@ -89,7 +89,7 @@ func (g *growingStore) read(read func(*Reader)) {
 func (g *growingStore) page(r *Reader, req *pb.ListSessionSummariesRequest, after *graph.Place) ([]*pb.SessionSummary, *graph.Place) {
 	filter, err := NewSessionFilter(req)
 	succeed(g.t, err)
-	page, next, err := r.Sessions(g.t.Context(), filter, after)
+	page, next, err := r.sessionPage(g.t.Context(), filter, &top{limit: filter.limit, cursor: after})
 	succeed(g.t, err)
 	return page, next
 }

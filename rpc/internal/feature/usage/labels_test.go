@@ -237,7 +237,7 @@ func (h *callHistory) compareSessions(r *Reader, req *pb.UsageRequest) {
 		Environment: req.Environment, Release: req.Release, Tags: req.Tags, ActiveAfter: req.After, ActiveBefore: req.Before,
 	})
 	succeed(h.t, err)
-	page, _, err := r.Sessions(h.t.Context(), filter, nil)
+	page, _, err := r.sessionPage(h.t.Context(), filter, &top{limit: filter.limit})
 	succeed(h.t, err)
 	for _, s := range page {
 		got = append(got, fmt.Sprint(s.Id, " ", math.Round(s.Usage.GetCost()*1e4+0.123)))

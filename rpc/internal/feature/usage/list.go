@@ -39,6 +39,8 @@ type listing struct {
 	narrowed *graph.Query
 	// skippedArchived is set if the text was looked for in an archived node.
 	skippedArchived bool
+	// isStopped is set if the budget has ended the page.
+	isStopped bool
 }
 
 // newListing validates a request, whose filters have the names that they have in UsageRequest.
@@ -101,6 +103,7 @@ func list[M proto.Message](ctx context.Context, u *Service, req listRequest, l *
 	}
 	err = u.ReadLocal(ctx, func(st *txn.Snapshot, r *Reader) (err error) {
 		l.Reader = r
+		r.startBudget(ctx)
 		l.resume, err = facts.ReadCursor(st.PageTokens(req), req.GetPageToken())
 		if err != nil {
 			return err
@@ -112,6 +115,7 @@ func list[M proto.Message](ctx context.Context, u *Service, req listRequest, l *
 			return l.explainTimeout(err)
 		}
 		token = l.resume.Token(next)
+		l.isStopped = l.stoppedEarly(next)
 		warnings, err = r.warnings(ctx, l.selected.SessionID, l.selected.Metadata, l.span.from)
 		if l.skippedArchived {
 			warnings = append(warnings, "the parameters and results of archived tool invocations were not searched")
@@ -157,11 +161,27 @@ func (l *listing) find(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return l.eachCandidate(ctx, []class{l.class}, within, func(e *entry) (bool, error) {
-		// Entries are visited by their end, latest first, and ranked by their start. No entry starts after its end, so
-		// the scan can stop once the page is full above this end.
-		done := l.order == "time" && l.isFullAbove(graph.Place{Time: e.time, Position: math.MaxInt64})
-		return !done, l.consider(ctx, e)
+	if l.order == "time" && !l.scoped {
+		return l.findLatest(ctx, within)
+	}
+	scan := func() error {
+		return l.eachCandidate(ctx, []class{l.class}, within, func(e *entry) (bool, error) { return true, l.consider(ctx, e) })
+	}
+	if l.contains != "" && l.Rows.Budget != nil {
+		return l.findByText(scan)
+	}
+	return scan()
+}
+
+// findLatest visits entries by their end, latest first, and ranks them by their start. No entry starts after its end, so
+// those that follow an entry rank below its end.
+func (l *listing) findLatest(ctx context.Context, within span) error {
+	return l.eachByTime(ctx, []class{l.class}, within, func(e *entry) (bool, error) {
+		done := l.isFullAbove(graph.Place{Time: e.time, Position: math.MaxInt64})
+		if err := l.consider(ctx, e); err != nil || done {
+			return false, err
+		}
+		return l.continuesBelow(graph.Place{Time: e.time, Position: e.node}, l.Rows.Budget), nil
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
@@ -23,6 +24,7 @@ func (u *Service) ListCalls(ctx context.Context, req *pb.ListCallsRequest) (*pb.
 	}
 	reply := &pb.ListCallsResponse{}
 	reply.Calls, reply.NextPageToken, reply.Warnings, err = list(ctx, u, req, l, l.describeCall)
+	reply.StoppedEarly = paging.Flag(l.isStopped)
 	return reply, err
 }
 

@@ -304,7 +304,7 @@ func (h *scoreHistory) compareSessions(r *Reader) {
 	var cursor *graph.Place
 	for more := true; more; more = cursor != nil {
 		var page []*pb.SessionSummary
-		page, cursor, err = r.Sessions(h.t.Context(), filter, cursor)
+		page, cursor, err = r.sessionPage(h.t.Context(), filter, &top{limit: filter.limit, cursor: cursor})
 		succeed(h.t, err)
 		for _, s := range page {
 			got = append(got, fmt.Sprint(s.Id, ":", s.Scores["helpful"].GetCount()))

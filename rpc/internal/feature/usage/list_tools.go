@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
@@ -33,6 +34,7 @@ func (u *Service) ListToolInvocations(ctx context.Context, req *pb.ListToolInvoc
 	l.contains, l.accept = req.Contains, l.containsText
 	reply := &pb.ListToolInvocationsResponse{}
 	reply.ToolInvocations, reply.NextPageToken, reply.Warnings, err = list(ctx, u, req, l, l.describeTool)
+	reply.StoppedEarly = paging.Flag(l.isStopped)
 	return reply, err
 }
 
@@ -71,6 +73,33 @@ func (l *listing) containsText(e *entry) (bool, error) {
 		_, at := locate(text, l.contains)
 		return at >= 0
 	}), cmp.Or(err, otherErr)
+}
+
+// findByText is for a scan that is not in the order of the list, and so cannot stop. It lets the scan rank as many
+// invocations as the budget can read, and only then reads their texts.
+func (l *listing) findByText(scan func() error) error {
+	limit, most := l.limit, l.Rows.Budget.MaxNodes()
+	l.limit = most
+	l.accept = func(*entry) (bool, error) { return true, nil }
+	if err := scan(); err != nil {
+		return err
+	}
+	candidates := l.items
+	l.top = top{limit: limit, cursor: l.cursor}
+	for i, candidate := range candidates {
+		if i == most {
+			l.stop = &candidates[i-1].Place
+			break
+		}
+		ok, err := l.containsText(&entry{node: candidate.Position})
+		if ok {
+			l.add(candidate)
+		}
+		if err != nil || len(l.items) > limit {
+			return err
+		}
+	}
+	return nil
 }
 
 var jsonEscapes = regexp.MustCompile(`(?:\\u[[:xdigit:]]{4}|\\["\\/bfnrt])+`)

@@ -58,6 +58,8 @@ type aggregation struct {
 	groups, labelBytes int
 	// total is summed row by row if the query groups by tag, because the groups then overlap.
 	total tally
+	// wholeTotal, unless it is nil, replaces it, because not all groups were read.
+	wholeTotal tally
 	// maskedUserKey is the key of the first masked user. maySplitUser is set if a later one has the other key.
 	maskedUserKey string
 	maySplitUser  bool
@@ -136,6 +138,8 @@ func (a *aggregation) readRows(ctx context.Context) (scans bool, err error) {
 		scans, err = true, a.readEntries(ctx, a.span)
 	case a.groupsAllUsers():
 		scans, err = a.readUsers(ctx)
+	case a.canSelectSessions():
+		err = a.readFirstSessions(ctx)
 	case scans:
 		err = a.readSessions(ctx)
 	default:
@@ -332,30 +336,27 @@ func (a *aggregation) resolve(key []byte) (target, error) {
 	if a.hasNoGroup(&c) {
 		return target{cell: c, totalOnly: true}, nil
 	}
-	named := map[string]string{
-		"model": c.model, "requested_model": c.requested(), "tool": c.tool, "agent": agent, "session": a.session.GetId(),
-		"template": template.name, "template_version": template.version, "prompt": template.name, "prompt_version": template.version,
-		"environment": c.environment, "release": c.release, "service": c.service,
-		"finish_reason": c.finishReason, "error": c.failure, "cache_cause": c.cacheCause,
-	}
+	named := namedCell{cell: c, agentName: agent, templateName: template}
 	if a.tag == "" {
-		return target{cell: c, series: []*series{a.seriesOf(named, metadata)}}, nil
+		return target{cell: c, series: []*series{a.seriesOf(&named, metadata)}}, nil
 	}
 	to := target{cell: c}
 	for _, tag := range c.tagList() {
-		named[a.tag] = tag
-		to.series = append(to.series, a.seriesOf(named, metadata))
+		named.tag = tag
+		to.series = append(to.series, a.seriesOf(&named, metadata))
 	}
 	return to, nil
 }
 
 // seriesOf finds or creates the series with these values of the dimensions.
-func (a *aggregation) seriesOf(named, metadata map[string]string) *series {
+func (a *aggregation) seriesOf(named *namedCell, metadata map[string]string) *series {
 	values := make([]string, len(a.groupBy))
 	var id []byte
 	for i, dimension := range a.groupBy {
-		values[i] = named[dimension]
-		if dimension == "user" {
+		values[i] = named.valueOf(dimension)
+		if dimension == "session" {
+			values[i] = a.session.GetId()
+		} else if dimension == "user" {
 			values[i] = a.userOf(metadata)
 		} else if key, ok := strings.CutPrefix(dimension, metadataPrefix); ok {
 			values[i] = a.groupValue(key, metadata[key], a.selected.Metadata)
@@ -412,8 +413,11 @@ func (a *aggregation) reply() (*pb.UsageResponse, error) {
 			results = append(results, result{s.values, period, row})
 		}
 	}
+	if a.wholeTotal != nil {
+		a.total = a.wholeTotal
+	}
 	slices.SortFunc(results, a.compare)
-	shown := min(len(results), cmp.Or(int(a.req.Limit), defaultRows))
+	shown := min(len(results), a.rowLimit())
 	reply := &pb.UsageResponse{Total: a.total.row(currency), Currency: currency}
 	size := proto.Size(reply)
 	for _, r := range results[:shown] {

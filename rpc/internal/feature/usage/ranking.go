@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // A ranked item has a sort key, which consists of the value that orders the list (as Time) and the item's node.
@@ -24,6 +25,8 @@ type top struct {
 	limit  int
 	cursor *graph.Place
 	items  []ranked
+	// stop, unless it is nil, is where a budget ended the search. No match at or above it is missing.
+	stop *graph.Place
 }
 
 // isFullAbove reports whether neither a sort key nor any lower one can enter.
@@ -41,6 +44,20 @@ func (t *top) add(item ranked) {
 	t.items = t.items[:min(len(t.items), t.limit+1)]
 }
 
+// continuesBelow ends a candidate of a search that has yet to see only the sort keys below p. If the budget is spent, it ends
+// the page at p, unless the next page would then begin no further on.
+func (t *top) continuesBelow(p graph.Place, budget *paging.Budget) bool {
+	if budget.Next() || !t.admits(p) {
+		return true
+	}
+	t.items = slices.DeleteFunc(t.items, func(item ranked) bool { return txn.ComparePlaces(item.Place, p) < 0 })
+	t.stop = new(p)
+	return false
+}
+
+// stoppedEarly reports whether the cursor that pageOf returned is that of the budget.
+func (t *top) stoppedEarly(next *graph.Place) bool { return next != nil && next == t.stop }
+
 // pageOf describes as many items as fit into a reply, and returns the cursor of the next page if there is one.
 func pageOf[M proto.Message](ctx context.Context, t *top, describe func(ranked) (M, error)) ([]M, *graph.Place, error) {
 	page := txn.NewPage[M](ctx, t.limit)
@@ -53,7 +70,7 @@ func pageOf[M proto.Message](ctx context.Context, t *top, describe func(ranked) 
 			return page.Items, page.Next, err
 		}
 	}
-	return page.Items, nil, nil
+	return page.Items, t.stop, nil
 }
 
 // costRank returns a number that sorts as the cost does. An unknown cost sorts below 0.

@@ -2,15 +2,18 @@ package usage
 
 import (
 	"cmp"
+	"context"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/scoring"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // maxReplyBytes leaves space in a reply for totals, model names and a page token.
@@ -45,8 +48,56 @@ type Reader struct {
 	pricesDigest string
 }
 
+// startBudget charges all further reads of rows and nodes to the budget of a call, which is then r.Rows.Budget.
+func (r *Reader) startBudget(ctx context.Context) {
+	view := recorded.WithFacts(r.View)
+	view.Budget = paging.NewBudget(ctx)
+	r.View = view
+	r.Rows.Budget = view.Budget
+}
+
 // A name is the name of an agent, or the name and version of a template.
 type name struct{ name, version string }
+
+// A namedCell is a cell with the results of namesOf, and one of its tags.
+type namedCell struct {
+	cell
+	agentName, tag string
+	templateName   name
+}
+
+// valueOf returns the value of a dimension of group_by, or "" for one that is no property of calls.
+func (c *namedCell) valueOf(dimension string) string {
+	switch dimension {
+	case "model":
+		return c.model
+	case "requested_model":
+		return c.requested()
+	case "tool":
+		return c.tool
+	case "agent":
+		return c.agentName
+	case "template", "prompt":
+		return c.templateName.name
+	case "template_version", "prompt_version":
+		return c.templateName.version
+	case "environment":
+		return c.environment
+	case "release":
+		return c.release
+	case "service":
+		return c.service
+	case "finish_reason":
+		return c.finishReason
+	case "error":
+		return c.failure
+	case "cache_cause":
+		return c.cacheCause
+	case "tag", "tags":
+		return c.tag
+	}
+	return ""
+}
 
 // nameAt returns the name of the agent or template at a position. It returns the zero name for position 0 and for a
 // deleted node.

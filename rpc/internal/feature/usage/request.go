@@ -136,6 +136,8 @@ func (q *Query) parseFilters() (err error) {
 	return cmp.Or(err, selection.CheckMetadata("call_metadata", req.CallMetadata))
 }
 
+func (q *Query) rowLimit() int { return cmp.Or(int(q.req.Limit), defaultRows) }
+
 func (q *Query) groupsBy(dimensions ...string) bool {
 	return slices.ContainsFunc(q.groupBy, func(name string) bool { return slices.Contains(dimensions, name) })
 }

@@ -107,11 +107,16 @@ func (u *Service) ListSessionSummaries(ctx context.Context, req *pb.ListSessionS
 		}
 		var next *graph.Place
 		var rows int
+		if filter.sessionID == "" {
+			r.startBudget(ctx)
+		}
 		if count := paging.CountOf(ctx); count != nil {
-			count.Total, err = r.countSessionKeys(ctx, filter.started)
+			err = r.countSessionKeys(ctx, filter.started, count)
 			rows = count.Total
 		} else {
-			reply.Sessions, next, err = r.Sessions(ctx, filter, cursor)
+			found := &top{limit: filter.limit, cursor: cursor}
+			reply.Sessions, next, err = r.sessionPage(ctx, filter, found)
+			reply.StoppedEarly = paging.Flag(found.stoppedEarly(next))
 			rows = len(reply.Sessions)
 		}
 		if err != nil {

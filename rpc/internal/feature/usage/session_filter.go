@@ -175,13 +175,18 @@ func (r *Reader) namedClause(typ pb.NodeType, name *string, termOf func(graph.Po
 	return c, nil
 }
 
+// dayTerms returns the rows of the sessions that are active on the days of a span.
+func dayTerms(s span) derived.Range {
+	return derived.Range{Kind: kindTerm, From: []byte(dayTerm(bucketOf(s.from, day))), To: []byte(dayTerm(bucketOf(s.to-1, day)) + end)}
+}
+
 // dayClause returns the clause for the days in a span that have sessions, or nil if they are too many.
 func (r *Reader) dayClause(s span) (clause, error) {
 	if s == allTime {
 		return nil, nil
 	}
 	c := clause{}
-	days := derived.Range{Kind: kindTerm, From: []byte(dayTerm(bucketOf(s.from, day))), To: []byte(dayTerm(bucketOf(s.to-1, day)) + end)}
+	days := dayTerms(s)
 	for len(c) <= maxDayTerms {
 		var next term
 		err := r.Rows.Scan(days, func(key, _ []byte) (bool, error) {
@@ -201,20 +206,23 @@ func (r *Reader) dayClause(s span) (clause, error) {
 // not check the values of scores or the exact range of activity. It intersects the clauses by seeking each to the
 // position of the others (a leapfrog join).
 func (r *Reader) eachSession(ctx context.Context, f *SessionFilter, after *graph.Place, fn func(graph.Place, *pb.Session) (bool, error)) error {
-	return r.eachIndexedSession(ctx, f, after, func(place graph.Place) (bool, error) {
-		session, err := r.sessionAt(place.Position)
-		if err != nil || session == nil {
-			return true, err
-		}
-		var metadata subject.Resolved
-		if len(f.metadata) > 0 {
-			metadata, err = resolveSession(r.Rows, r.View, session)
-		}
-		if err != nil || !r.hasMetadata(metadata, f.metadata) {
-			return true, err
-		}
-		return fn(place, session)
-	})
+	return r.eachIndexedSession(ctx, f, after, func(place graph.Place) (bool, error) { return r.visitIfSelected(f, place, fn) })
+}
+
+// visitIfSelected visits a session of the index if it has the metadata of a filter.
+func (r *Reader) visitIfSelected(f *SessionFilter, place graph.Place, visit sessionVisitor) (more bool, err error) {
+	session, err := r.sessionAt(place.Position)
+	if err != nil || session == nil {
+		return true, err
+	}
+	var metadata subject.Resolved
+	if len(f.metadata) > 0 {
+		metadata, err = resolveSession(r.Rows, r.View, session)
+	}
+	if err != nil || !r.hasMetadata(metadata, f.metadata) {
+		return true, err
+	}
+	return visit(place, session)
 }
 
 // eachIndexedSession is eachSession without reading a node, so it does not verify the metadata.

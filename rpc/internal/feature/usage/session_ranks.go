@@ -229,26 +229,37 @@ type sessionVisitor = func(graph.Place, *pb.Session) (more bool, err error)
 
 // eachListed visits the sessions of a filter that belong on the page, and possibly others. visit must add the matches
 // to found.
-func (r *Reader) eachListed(ctx context.Context, f *SessionFilter, found *top, visit sessionVisitor) (err error) {
+func (r *Reader) eachListed(ctx context.Context, f *SessionFilter, found *top, visit sessionVisitor) error {
 	if f.order == "time" {
-		return r.eachSession(ctx, f, found.cursor, visit)
+		return r.eachIndexedSession(ctx, f, found.cursor, func(place graph.Place) (bool, error) {
+			more, err := r.visitIfSelected(f, place, visit)
+			return more && found.continuesBelow(place, r.Rows.Budget), err
+		})
 	}
-	if r.pricesDigest, err = pricesDigest(r.Prices); err != nil {
+	hasRanks, err := r.hasCurrentRanks()
+	if err != nil {
 		return err
 	}
-	outdated, err := outdatedSessions(r.Rows, r.pricesDigest, 1)
-	switch {
-	case err != nil:
-		return err
-	case len(outdated) > 0:
-		r.Rows.RequestRefresh()
-	case f.sessionID == "" && len(f.metadata) == 0: // only the terms show the masked values that need a warning
+	if hasRanks && f.sessionID == "" && len(f.metadata) == 0 { // only the terms show the masked values that need a warning
 		if complete, err := r.eachByRank(ctx, f, found, visit); err != nil || complete {
 			return err
 		}
 		found.items = nil
 	}
 	return r.eachSession(ctx, f, nil, visit)
+}
+
+// hasCurrentRanks sets r.pricesDigest, and reports whether all sessions are ranked by those prices. If not, it requests that.
+func (r *Reader) hasCurrentRanks() (_ bool, err error) {
+	r.pricesDigest, err = pricesDigest(r.Prices)
+	if err != nil {
+		return false, err
+	}
+	outdated, err := outdatedSessions(r.Rows, r.pricesDigest, 1)
+	if len(outdated) > 0 {
+		r.Rows.RequestRefresh()
+	}
+	return len(outdated) == 0, err
 }
 
 // eachByRank visits the sessions of a filter from the highest rank down. It gives up if too few of them match.

@@ -14,46 +14,70 @@ import (
 // maxScoredCalls bounds the memory of findScoredCalls.
 const maxScoredCalls = 1 << 20
 
-// findScoredCalls lists the calls of the query's span that have each score. If all entries are read, that is cheaper
-// than a lookup for each.
+// findScoredCalls lists the calls of the query's span whose scores meet each filter or, if that selects the unscored, that have
+// the score. If all entries are read, that is cheaper than a lookup for each.
 func (s *callFilter) findScoredCalls(ctx context.Context) error {
-	s.scoredCalls = map[string]map[graph.Position]bool{}
+	s.scoredCalls = map[scoreFilter]map[graph.Position]bool{}
 	room := maxScoredCalls
 	for _, f := range s.scores {
 		calls := map[graph.Position]bool{}
+		// The scores of a call have its time, so answers holds only those of one instant.
+		answers := map[ratedAnswer]scoring.Ratings{}
+		var instant int64
+		judge := func() error {
+			defer clear(answers)
+			for answer, ratings := range answers {
+				matches, err := s.matcherOf(f)
+				if err != nil {
+					return err
+				}
+				if matches(ratings) {
+					calls[answer.call] = true
+				}
+			}
+			return nil
+		}
 		rows := derived.Range{Kind: kindScoreTime, From: scoreTimeKey(f.name, TimeOfCall, s.span.from), To: scoreTimeKey(f.name, TimeOfCall, s.span.to)}
-		err := s.scanEntries(ctx, rows, func(e *entry) (bool, error) {
-			calls[e.call] = true
+		err := s.scanEntries(ctx, rows, func(e *entry) (_ bool, err error) {
+			if e.time != instant {
+				instant = e.time
+				err = judge()
+			}
+			key := ratedAnswer{call: e.call, trace: e.trace}
+			answers[key] = append(answers[key], scoring.Rating{Number: e.number, Label: e.label})
 			room--
-			return room > 0, nil
+			return room > 0, err
 		})
 		if err != nil || room <= 0 {
 			return err
 		}
-		s.scoredCalls[f.name] = calls
+		if err := judge(); err != nil {
+			return err
+		}
+		s.scoredCalls[f] = calls
 	}
 	return nil
 }
 
-// mayBeScored returns false if findScoredCalls has shown that the call of an entry lacks a score. A tool invocation
-// or a failed step may belong to a call outside the span.
-func (s *callFilter) mayBeScored(e *entry, name string) bool {
-	calls, known := s.scoredCalls[name]
+// hasOwnScore reports whether the call of an entry meets a filter by its own scores. A tool invocation or a failed step may
+// belong to a call outside the span, which findScoredCalls has not seen.
+func (s *callFilter) hasOwnScore(ctx context.Context, e *entry, f scoreFilter) (bool, error) {
+	call := cmp.Or(e.call, e.node)
+	calls, known := s.scoredCalls[f]
 	isCallInSpan := e.class() == callClass || s.span == allTime
-	return !known || !isCallInSpan || calls[cmp.Or(e.call, e.node)]
+	if known && isCallInSpan {
+		return calls[call] != f.selectsUnscored(), nil
+	}
+	return s.hasScores(ctx, factKey(e.session, call), []scoreFilter{f})
 }
 
 // matchesScores applies the conditions on scores to the call of an entry.
 func (s *callFilter) matchesScores(ctx context.Context, e *entry) (bool, error) {
-	call := factKey(e.session, cmp.Or(e.call, e.node))
 	for _, f := range s.scores {
-		ok, err := f.selectsUnscored(), error(nil)
-		if s.mayBeScored(e, f.name) {
-			ok, err = s.hasScores(ctx, call, []scoreFilter{f})
-		}
+		ok, err := s.hasOwnScore(ctx, e, f)
 		mayInherit := s.req.WithSessionScores && !f.selectsUnscored() && !e.isAside
 		if err == nil && !ok && mayInherit {
-			ok, err = s.inheritsScore(ctx, e.session, call, f)
+			ok, err = s.inheritsScore(ctx, e.session, factKey(e.session, cmp.Or(e.call, e.node)), f)
 		}
 		if err != nil || !ok {
 			return false, err

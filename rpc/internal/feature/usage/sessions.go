@@ -56,9 +56,9 @@ func (r *Reader) Session(ctx context.Context, id string, conversationOnly bool) 
 	return r.summarize(ctx, at, session, conversationOnly)
 }
 
-// Sessions returns the page that follows a cursor, and the cursor of the next page if there is one.
-func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Place) ([]*pb.SessionSummary, *graph.Place, error) {
-	found, byTime := top{limit: f.limit, cursor: after}, f.order == "time"
+// sessionPage fills a top, and returns its page and the cursor of the next page if there is one.
+func (r *Reader) sessionPage(ctx context.Context, f *SessionFilter, found *top) ([]*pb.SessionSummary, *graph.Place, error) {
+	byTime := f.order == "time"
 	// The index is sorted by the sessions' start, so narrow the range to the start of the named session.
 	if f.sessionID != "" {
 		named, err := r.Session(ctx, f.sessionID, false)
@@ -71,7 +71,7 @@ func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Pl
 	if err := cmp.Or(r.addServiceTerm(ctx, f), r.findAnsweringModels(ctx, f)); err != nil {
 		return nil, nil, err
 	}
-	err := r.eachListed(ctx, f, &found, func(place graph.Place, session *pb.Session) (bool, error) {
+	err := r.eachListed(ctx, f, found, func(place graph.Place, session *pb.Session) (bool, error) {
 		if f.sessionID != "" && f.sessionID != session.Id {
 			return true, nil
 		}
@@ -100,7 +100,7 @@ func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Pl
 	if err != nil {
 		return nil, nil, err
 	}
-	return pageOf(ctx, &found, func(item ranked) (*pb.SessionSummary, error) {
+	return pageOf(ctx, found, func(item ranked) (*pb.SessionSummary, error) {
 		session, err := r.sessionAt(item.Position)
 		if err != nil {
 			return nil, err

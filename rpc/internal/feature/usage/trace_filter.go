@@ -98,7 +98,7 @@ func (l *traceListing) stepFilters() (filters []stepFilter, err error) {
 
 // filterBySteps prepares the filters on steps and scores. A search that has a probe budget and needs few traces tests
 // each trace singly. Any other search finds all traces of its range that meet each filter and, if they are few, reads
-// only their rows.
+// only their rows. A count whose range is too long for that probes until its budget is spent.
 func (l *traceListing) filterBySteps(probeBudget int64) error {
 	filters, err := l.stepFilters()
 	scores, scoresErr := parseScoreFilters("score", l.req.Score)
@@ -109,6 +109,13 @@ func (l *traceListing) filterBySteps(probeBudget int64) error {
 		return l.startProbe(filters, scores, probeBudget)
 	}
 	if len(filters)+len(scores) > 0 && l.readsWholeRange() {
+		isTooLong, err := l.exceedsBudget()
+		if err != nil {
+			return err
+		}
+		if isTooLong {
+			return l.startProbe(filters, scores, math.MaxInt64)
+		}
 		if err := l.raiseListLimit(wholeRange); err != nil {
 			return err
 		}
@@ -168,23 +175,26 @@ func (l *traceListing) hasSource(row *traceRow) (bool, error) {
 const sessionsBeforeLookup = 200
 
 // mayHaveSource reads the documents of one session after another, which soon fills a page if the source is common.
-// After sessionsBeforeLookup sessions, it tries once to look up all that have the source.
+// After sessionsBeforeLookup sessions, it tries once to look up the documents of the source.
 func (l *traceListing) mayHaveSource(session graph.Position) (found bool, err error) {
-	if found, known := l.sourceSessions[session]; known || l.hasAllSourceSessions {
+	if found, known := l.sourceSessions[session]; known {
 		return found, nil
 	}
 	l.comparedSessions++
 	if l.comparedSessions == sessionsBeforeLookup {
-		all, err := provenance.SessionsWithSource(l.state, l.req.Source)
-		if err != nil || all != nil {
-			l.sourceSessions, l.hasAllSourceSessions = all, true
-			return all[session], err
+		l.sourceDocuments, err = provenance.LookUpSource(l.state, l.req.Source)
+		if err != nil {
+			return false, err
 		}
 	}
 	if l.sourceSessions == nil || len(l.sourceSessions) == maxCachedSessions {
 		l.sourceSessions = map[graph.Position]bool{}
 	}
-	found, err = provenance.MayHaveSource(l.View, session, l.req.Source)
+	if l.sourceDocuments != nil {
+		found, err = l.sourceDocuments.AreIn(session, l.Rows.Budget)
+	} else {
+		found, err = provenance.MayHaveSource(l.View, session, l.req.Source)
+	}
 	l.sourceSessions[session] = found
 	return found, err
 }

@@ -15,7 +15,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
@@ -39,6 +41,10 @@ func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*p
 	}
 	var reply *pb.ListTracesResponse
 	err = u.read(ctx, func(_ *txn.Snapshot, r *Reader) error {
+		// Only a page in the order of the index can stop. The traces of one session are no more than that session has.
+		if order == "time" && req.SessionId == "" && req.NeighborsOf == "" && !req.WithGraph {
+			r.startBudget(ctx)
+		}
 		budget, err := r.probeBudget()
 		if err != nil {
 			return err
@@ -105,6 +111,8 @@ func (l *traceListing) reply() (reply *pb.ListTracesResponse, err error) {
 	if err != nil {
 		return nil, err
 	}
+	reply.StoppedEarly = paging.Flag(l.stoppedEarly())
+	reply.TotalIsLowerBound = paging.Flag(l.isLowerBound)
 	reply.Warnings, err = l.warnings(l.ctx, l.SessionID, l.Metadata, l.Time.From)
 	moved, movedErr := l.movedWarnings()
 	crossed, crossedErr := l.crossedWarnings(kindTraceTime)
@@ -123,9 +131,9 @@ type traceListing struct {
 	probe    *traceProbe
 	unscored unscoredFilter
 	// sourceSessions caches mayHaveSource, which has been asked about comparedSessions.
-	sourceSessions       map[graph.Position]bool
-	comparedSessions     int
-	hasAllSourceSessions bool
+	sourceSessions   map[graph.Position]bool
+	comparedSessions int
+	sourceDocuments  *provenance.SourceDocuments
 	// lowest, unless it is nil, is the lowest rank that can still be on the page.
 	lowest *graph.Place
 	// neighbors, unless it is nil, takes the matches instead of a page.
@@ -139,21 +147,31 @@ type traceListing struct {
 // takeTotal returns a pointer that holds the number of matches once find has run, or nil if no total is wanted. If the
 // rollups have that number, it sums them, and find does not count.
 func (l *traceListing) takeTotal() (*int64, error) {
-	filtersRows := cmp.Or(l.req.Name, l.req.Source, l.req.Outcome) != "" || l.req.MinDurationMs > 0 || l.Arrival != nil
-	canSum := l.hasRollups() && len(l.required)+len(l.req.Score)+len(l.edges) == 0 && !filtersRows
-	if l.total == nil || !canSum {
+	if l.total == nil || !l.canSum() {
 		return l.total, nil
 	}
 	l.total = nil
+	matches, err := l.sumMatches()
+	return &matches, err
+}
+
+// canSum reports whether the rollups have the number of matches.
+func (l *traceListing) canSum() bool {
+	filtersRows := cmp.Or(l.req.Name, l.req.Source, l.req.Outcome) != "" || l.req.MinDurationMs > 0 || l.Arrival != nil
+	filtersSteps := len(l.required)+len(l.req.Score)+len(l.edges) > 0 || l.probe != nil && len(l.probe.steps) > 0
+	return l.hasRollups() && !filtersSteps && !filtersRows
+}
+
+func (l *traceListing) sumMatches() (int64, error) {
 	var sum totals
 	err := l.sumTraces([]int64{l.Time.From, l.Time.To}, func(_ int, _ traceGroup, t *totals) { sum.add(t, 1) })
 	switch {
 	case l.req.Failed == nil:
-		return &sum.counters[count], err
+		return sum.counters[count], err
 	case *l.req.Failed:
-		return &sum.counters[failures], err
+		return sum.counters[failures], err
 	}
-	return new(sum.counters[count] - sum.counters[failures]), err
+	return sum.counters[count] - sum.counters[failures], err
 }
 
 func (l *traceListing) find() error {

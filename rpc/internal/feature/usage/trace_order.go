@@ -9,10 +9,16 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
-// maxUnpriced bounds the memory of the traces that wait for their cost.
-const maxUnpriced = 1 << 17
+const (
+	// maxUnpriced bounds the memory of the traces that wait for their cost.
+	maxUnpriced = 1 << 17
+	// A scan prices scanAdvantage traces in the time of one seek. It pays from minScannedTraces matches on.
+	scanAdvantage    = 5
+	minScannedTraces = 1000
+)
 
 // A rankedTrace is a match of a list by duration or cost.
 type rankedTrace struct {
@@ -22,8 +28,18 @@ type rankedTrace struct {
 
 // findRanked is find for an order other than time. The Time of the places that it finds is their rank.
 func (l *traceListing) findRanked() error {
+	selectsMost, err := l.selectsMostByCost()
+	if err != nil {
+		return err
+	}
+	if selectsMost {
+		if err := l.scanCosts(); err != nil || len(l.found) > l.offset+l.limit {
+			return err
+		}
+		l.found = nil // the page reaches the traces without a cost
+	}
 	var unpriced []rankedTrace
-	err := l.eachTrace(span{l.from.Time, l.to.Time}, func(row *traceRow) error {
+	err = l.eachTrace(span{l.from.Time, l.to.Time}, func(row *traceRow) error {
 		ok, err := l.matches(row)
 		if err != nil || !ok {
 			return err
@@ -43,6 +59,81 @@ func (l *traceListing) findRanked() error {
 		return err
 	}
 	return l.rankByCost(unpriced)
+}
+
+// selectsMostByCost reports whether the search needs only a page by cost, of so many of the tenant's traces that scanCosts pays.
+func (l *traceListing) selectsMostByCost() (bool, error) {
+	if l.req.OrderBy != "cost" || l.total != nil || l.neighbors != nil || !l.canSum() {
+		return false, nil
+	}
+	matches, err := l.sumMatches()
+	if err != nil || matches < minScannedTraces {
+		return false, err
+	}
+	all, err := l.countTraces(derived.Range{Kind: kindTraceHour}, scanAdvantage*matches)
+	return all < scanAdvantage*matches, err
+}
+
+// scanCosts ranks the matches that have a cost. It prices all traces of the tenant in one scan, and reads the row of a trace
+// only if its cost is high enough for the page.
+func (l *traceListing) scanCosts() error {
+	var trace traceKey
+	var sum subtotal
+	var t totals
+	lines := map[string]line{}
+	err := byTrace(kindTraceTotal).ScanAll(l.Rows, func(key, value []byte) error {
+		if next := traceKey(key); next != trace {
+			if err := l.offerCost(trace, &sum); err != nil {
+				return err
+			}
+			trace = next
+			sum.sum, sum.priced = 0, 0
+		}
+		d := decoder{rest: key[len(trace):]}
+		of, isKnown := lines[string(d.rest)]
+		if !isKnown {
+			if len(lines) == maxCachedSeries {
+				clear(lines)
+			}
+			dayBucket := d.ordered()
+			of = l.prices().line(d.cell(), dayBucket)
+			lines[string(key[len(trace):])] = of
+		}
+		if of.rate == nil && !of.stated {
+			return d.err
+		}
+		err := t.decode(value)
+		sum.addCost(of, &t)
+		return cmp.Or(d.err, err)
+	})
+	if err != nil {
+		return err
+	}
+	return l.offerCost(trace, &sum)
+}
+
+func (l *traceListing) offerCost(trace traceKey, sum *subtotal) error {
+	rank := costRank(sum.sum, sum.priced > 0)
+	isOnEarlierPage := l.cursor != nil && rank > l.cursor.Time
+	isOnLaterPage := l.lowest != nil && rank < l.lowest.Time
+	if sum.priced <= 0 || isOnEarlierPage || isOnLaterPage {
+		return nil
+	}
+	row, err := l.traceRow(trace)
+	if err != nil || row.Position == 0 || !(span{l.from.Time, l.to.Time}).contains(row.Time) {
+		return err
+	}
+	ok, err := l.matches(&row)
+	if ok {
+		l.addRanked(row.Place, rank)
+	}
+	return err
+}
+
+func (s *subtotal) addCost(of line, t *totals) {
+	cost, priced := of.cost(t)
+	s.sum += cost
+	s.priced += priced
 }
 
 func (l *traceListing) rankByDuration(row *traceRow) error {
@@ -69,11 +160,7 @@ func (l *traceListing) rankByCost(traces []rankedTrace) error {
 
 func (r *Reader) traceCostRank(trace traceKey) (int64, error) {
 	var sum subtotal
-	err := r.eachTraceTotal(trace, func(of line, t *totals) {
-		cost, priced := of.cost(t)
-		sum.sum += cost
-		sum.priced += priced
-	})
+	err := r.eachTraceTotal(trace, sum.addCost)
 	return costRank(sum.sum, sum.priced > 0), err
 }
 

@@ -3,9 +3,9 @@ package usage
 // This file tests single traces for their steps and scores, so that a list reads nothing beyond the trace that fills its page.
 
 import (
-	"context"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -20,20 +20,25 @@ const (
 	// matches thus wastes only a fraction of the scan that it falls back to.
 	minProbeBudget = 10_000
 	callsPerUnit   = 4
+	// pageBudgetShare leaves room for the reads that the budget of a page counts and that of the probes does not.
+	pageBudgetShare = 4
 )
 
 var errProbeBudget = errors.New("the probes of traces have used up their budget")
 
 func (r *Reader) probeBudget() (int64, error) {
 	calls, err := r.View.CountNodes(0, responseType)
-	return minProbeBudget + calls/callsPerUnit, err
+	budget := minProbeBudget + calls/callsPerUnit
+	if page := r.Rows.Budget; page != nil { // the search must fall back before its page stops
+		budget = min(budget, 1+page.Limit()/pageBudgetShare)
+	}
+	return budget, err
 }
 
 // A traceProbe applies the filters on steps and scores to one trace after another. It reads steps by session and scores by
 // day, and remembers the result for the other traces there. The budget also bounds that memory.
 type traceProbe struct {
-	*Reader
-	ctx    context.Context
+	*traceSearch
 	budget int64
 
 	steps []stepFilter
@@ -60,7 +65,7 @@ type scoredDays struct {
 
 func (l *traceListing) startProbe(steps []stepFilter, scores []scoreFilter, budget int64) error {
 	p := &traceProbe{
-		Reader: l.Reader, ctx: l.ctx, budget: budget, steps: steps, withSessionScores: l.req.WithSessionScores,
+		traceSearch: &l.traceSearch, budget: budget, steps: steps, withSessionScores: l.req.WithSessionScores,
 		metSteps: map[stepMatch]bool{}, readSessions: map[graph.Position]bool{}, metScores: map[scoredDays]map[traceKey]bool{},
 	}
 	for _, f := range scores {
@@ -99,9 +104,17 @@ func (p *traceProbe) matches(row *traceRow) (bool, error) {
 
 func (p *traceProbe) spend(cost int64) error {
 	p.budget -= cost
-	if p.budget < 0 {
+	if p.budget >= 0 {
+		return nil
+	}
+	isTooLong, err := p.exceedsBudget()
+	if err != nil {
+		return err
+	}
+	if !isTooLong {
 		return errProbeBudget
 	}
+	p.budget = math.MaxInt64 // there is no scan to fall back to, so the budget of the page ends the probes
 	return nil
 }
 

@@ -261,20 +261,13 @@ func scanOf[Request, Reply any](call func(context.Context, Request) (Reply, erro
 func TestAScanStopsWithItsCallerAndNamesAFilter(t *testing.T) {
 	u := &Service{Graph: newTraceHistory(t, 1)}
 	absent := new("absent")
-	listSteps := func(ctx context.Context, req *pb.ListSpansRequest) (reply *pb.ListSpansResponse, err error) {
-		err = u.ReadLocal(ctx, func(st *txn.Snapshot, r *Reader) error {
-			reply, err = r.ListSteps(ctx, st, req, nil)
-			return err
-		})
-		return reply, err
-	}
 	for name, scan := range map[string]func(context.Context) error{
 		"traces by model":          scanOf(u.ListTraces, &pb.ListTracesRequest{Model: absent}),
 		"traces by score, counted": scanOf(u.ListTraces, &pb.ListTracesRequest{Score: []string{"absent"}, WithTotal: true}),
 		"traces by source":         scanOf(u.ListTraces, &pb.ListTracesRequest{Source: "absent"}),
 		"traces of a user":         scanOf(u.ListTraces, &pb.ListTracesRequest{User: "ada", Name: "absent"}),
 		"traces by cost":           scanOf(u.ListTraces, &pb.ListTracesRequest{OrderBy: "cost", Limit: 1}),
-		"spans":                    scanOf(listSteps, &pb.ListSpansRequest{Name: "absent"}),
+		"spans":                    scanOf(u.listSteps, &pb.ListSpansRequest{Name: "absent"}),
 		"calls":                    scanOf(u.ListCalls, &pb.ListCallsRequest{Model: absent}),
 		"sessions":                 scanOf(u.ListSessionSummaries, &pb.ListSessionSummariesRequest{Score: []string{"helpful>1"}}),
 		"usage by session":         scanOf(u.Usage, &pb.UsageRequest{GroupBy: []string{"session"}}),

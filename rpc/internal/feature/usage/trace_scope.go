@@ -81,15 +81,33 @@ func (s *traceSearch) setSessions(sessions ...graph.Position) error {
 // raiseListLimit raises listLimit to the number of traces that cost as much to read one by one as a scan of some rows
 // of the search's range.
 func (s *traceSearch) raiseListLimit(rows int64) error {
-	var traces int64
+	traces, err := s.countTraces(s.traceHours(), rows)
+	s.listLimit = max(s.listLimit, int(traces/traceRowCost))
+	return err
+}
+
+// countTraces returns the number of traces in some hourly rollups, or limit if they are more.
+func (r *Reader) countTraces(hours derived.Range, limit int64) (traces int64, err error) {
 	var t totals
-	err := s.Rows.Scan(s.traceHours(), func(_, value []byte) (bool, error) {
+	err = r.Rows.Scan(hours, func(_, value []byte) (bool, error) {
 		err := t.decode(value)
 		traces += t.counters[count]
-		return traces < rows, err
+		return traces < limit, err
 	})
-	s.listLimit = max(s.listLimit, int(min(traces, rows)/traceRowCost))
-	return err
+	return min(traces, limit), err
+}
+
+// rowsPerTrace is a low estimate of what a scan of steps reads for each trace.
+const rowsPerTrace = 2
+
+// exceedsBudget reports whether the search has a budget, and a scan of the steps of its range would exceed that.
+func (s *traceSearch) exceedsBudget() (bool, error) {
+	if s.Rows.Budget == nil {
+		return false, nil
+	}
+	most := s.Rows.Budget.Limit() / rowsPerTrace
+	traces, err := s.countTraces(s.traceHours(), most+1)
+	return traces > most, err
 }
 
 // traceHours returns the rollups of the hours that the search's range touches.
@@ -118,21 +136,32 @@ func (s *traceSearch) findByTime(kind byte, matches func(value []byte) (bool, er
 		return s.eachListed(visit)
 	}
 	var read int64
+	listIfSlow := func() error {
+		rowsPerMatch := read / int64(len(s.found)+1)
+		if err := s.listIfCheaper(rowsPerMatch * int64(s.offset+s.limit+1)); err != nil || s.traces == nil {
+			return err
+		}
+		return errListed
+	}
 	estimateAt := int64(firstEstimate)
+	s.Rows.Budget.Reset()
 	err := s.scan(kind, nil, func(value []byte) (bool, error) {
 		read++
 		if read == estimateAt && s.total == nil {
 			estimateAt *= estimateFactor
-			rowsPerMatch := read / int64(len(s.found)+1)
-			if err := s.listIfCheaper(rowsPerMatch * int64(s.offset+s.limit+1)); err != nil || s.traces != nil {
-				return false, cmp.Or(err, errListed)
+			if err := listIfSlow(); err != nil {
+				return false, err
 			}
 		}
 		return matches(value)
 	})
+	if err == nil && s.stop != nil && s.total == nil {
+		err = listIfSlow()
+	}
 	if !errors.Is(err, errListed) {
 		return err
 	}
 	s.found = nil
+	s.stop = nil
 	return s.eachListed(visit)
 }

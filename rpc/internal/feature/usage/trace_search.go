@@ -55,8 +55,11 @@ type traceSearch struct {
 	starts map[graph.Position]int64
 	// next is the cursor of the next page, once tracePage has found that there is one.
 	next *graph.Place
-	// total is nil unless the matches are counted.
-	total *int64
+	// stop, unless it is nil, is the last place that the budget let the search read, before its page was full.
+	stop *graph.Place
+	// total is nil unless the matches are counted. isLowerBound is set if the budget ended the count.
+	total        *int64
+	isLowerBound bool
 	// inputs is nil until sourcesOf needs it.
 	inputs *provenance.InputReader
 }
@@ -106,7 +109,7 @@ func (s *traceSearch) begin(st *txn.Snapshot, req traceRequest, ids []string) (e
 		s.traces[row.trace] = true
 	}
 	s.lookup = *st.NewLookup()
-	s.inScope = selection.NewScope(st.Graph, &s.lookup, s.Metadata).Contains
+	s.inScope = selection.NewScope(s.View, &s.lookup, s.Metadata).Contains
 	s.listLimit = minListLimit
 	return s.findScope()
 }
@@ -225,7 +228,8 @@ func (s *traceSearch) eachListed(visit func(*traceRow) error) error {
 	return nil
 }
 
-// scan reads an index whose keys are a prefix and a place, and keeps as many matches as the page can need.
+// scan reads an index whose keys are a prefix and a place, and keeps as many matches as the page can need. The budget ends
+// only the scan of a whole index, and not within the offset, which a token cannot carry.
 func (s *traceSearch) scan(kind byte, prefix []byte, matches func(value []byte) (bool, error)) error {
 	rows := derived.Range{
 		Kind: kind, Prefix: prefix, Reverse: !s.oldestFirst,
@@ -234,18 +238,34 @@ func (s *traceSearch) scan(kind byte, prefix []byte, matches func(value []byte) 
 	needed := s.offset + s.limit + 1
 	return scanRows(s.Rows, rows, func(key, value []byte) (bool, error) {
 		ok, err := matches(value)
-		if err := cmp.Or(err, s.ctx.Err()); err != nil || !ok {
-			return true, err
+		if err := cmp.Or(err, s.ctx.Err()); err != nil {
+			return false, err
 		}
-		s.count()
-		if needed > 0 {
-			d := decoder{rest: key[len(prefix):]}
-			s.found = append(s.found, graph.Place{Time: d.ordered(), Position: lastPosition(key)})
+		d := decoder{rest: key[len(prefix):]}
+		place := graph.Place{Time: d.ordered(), Position: lastPosition(key)}
+		if ok {
+			s.count()
+		}
+		if ok && needed > 0 {
+			s.found = append(s.found, place)
 			needed--
 		}
-		return needed > 0 || s.total != nil, nil
+		if needed == 0 && s.total == nil {
+			return false, nil
+		}
+		if prefix != nil || s.Rows.Budget.Next() || len(s.found) < s.offset {
+			return true, nil
+		}
+		s.isLowerBound = s.isLowerBound || s.total != nil
+		if needed > 0 {
+			s.stop = new(place)
+		}
+		return false, nil
 	})
 }
+
+// stoppedEarly reports whether the budget has ended the page of tracePage.
+func (s *traceSearch) stoppedEarly() bool { return s.next != nil && s.next == s.stop }
 
 func (s *traceSearch) count() {
 	if s.total != nil {
@@ -313,5 +333,6 @@ func tracePage[M proto.Message](s *traceSearch, kind byte, describe func(value [
 			return page.Items, s.token(page.Next), err
 		}
 	}
-	return page.Items, "", nil
+	s.next = s.stop
+	return page.Items, s.token(s.stop), nil
 }

@@ -15,11 +15,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // ListSteps returns a page of stored and derived spans, the latest start first.
 func (r *Reader) ListSteps(ctx context.Context, st *txn.Snapshot, req *pb.ListSpansRequest, present func(*pb.Node) (*pb.Span, error),
 ) (reply *pb.ListSpansResponse, err error) {
+	if req.SessionId == "" {
+		r.startBudget(ctx)
+	}
 	l := &stepListing{req: req, traceSearch: traceSearch{Reader: r, ctx: ctx, limit: cmp.Or(int(req.PageSize), txn.DefaultLimit)}}
 	var ids []string
 	if req.TraceId != "" {
@@ -44,7 +48,10 @@ func (r *Reader) ListSteps(ctx context.Context, st *txn.Snapshot, req *pb.ListSp
 	if err != nil {
 		return nil, err
 	}
-	reply = &pb.ListSpansResponse{Total: total, Warnings: warnings}
+	if l.isLowerBound { // the count begins with the oldest steps, and the page with the latest
+		*total = max(*total, int64(len(l.found)))
+	}
+	reply = &pb.ListSpansResponse{Total: total, TotalIsLowerBound: paging.Flag(l.isLowerBound), Warnings: warnings}
 	reply.Spans, reply.NextPageToken, err = tracePage(&l.traceSearch, kindStepTime, func(value []byte) (*pb.Span, error) {
 		d := decoder{rest: value}
 		n, err := r.spanAt(d.traceStep().Position)
@@ -53,6 +60,7 @@ func (r *Reader) ListSteps(ctx context.Context, st *txn.Snapshot, req *pb.ListSp
 		}
 		return present(n.Node)
 	})
+	reply.StoppedEarly = paging.Flag(l.stoppedEarly())
 	crossed, crossedErr := l.crossedWarnings(kindStepTime)
 	expired, expiredErr := r.expiredWarnings(req, l.covered(req), len(reply.Spans))
 	reply.Warnings = slices.Concat(reply.Warnings, crossed, expired)
