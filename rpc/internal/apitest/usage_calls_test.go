@@ -80,6 +80,30 @@ func TestFailuresOfModelsAndToolsAreRankedTogether(t *testing.T) {
 	w.page("tool-calls?error=gateway+down&failed=1&order_by=failures").want(200, "pay")
 }
 
+func TestASearchThatStopsEarlySaysSoAndGoesOn(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	tool := func(id int, arguments string) any {
+		return obj{"id": fmt.Sprint(id), "function": obj{"name": "shell", "arguments": arguments}}
+	}
+	r.record(obj{"session_key": "k", "input": "first", "output": obj{"role": "assistant", "tool_calls": []any{tool(0, `"needle"`)}}})
+	for call := range 21 { // more than a budget can read
+		var tools []any
+		for i := range 100 {
+			tools = append(tools, tool(100*call+i+1, `"hay"`))
+		}
+		r.record(obj{"session_key": "k", "input": fmt.Sprint(call), "output": obj{"role": "assistant", "tool_calls": tools}})
+	}
+	w := r.browser()
+	w.call("GET /v1/tool-invocations?contains=needle&order_by=latency", "").want(200, "stopped_early").without("shell")
+	first := w.page("tool-calls?contains=needle&order_by=latency").want(200, "The search stopped early").without("No call matches")
+	next := regexp.MustCompile(`rel="next" href="/ui/([^"]*)"`).FindStringSubmatch(first.text)
+	if next == nil {
+		t.Fatal("the empty page has no link to the next")
+	}
+	w.page(html.UnescapeString(next[1])).want(200, "shell").without("stopped early")
+}
+
 func TestAPluginCanNarrowTheListOfCalls(t *testing.T) {
 	t.Parallel()
 	r := start(t, with(plugged(t, on("narrow", func(_ context.Context, c *sdk.Call) error {

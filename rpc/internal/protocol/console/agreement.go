@@ -4,6 +4,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"net/url"
 	"slices"
 	"strconv"
@@ -49,7 +50,7 @@ func (p *agreementPanel) Missed() int {
 // agreementOf returns nil unless a judge has the name.
 func (c *console) agreementOf(v *visit, name string, selected *pb.UsageRequest) *agreementPanel {
 	req := selection.Copy(&pb.ListScoresRequest{Name: name, Source: "judge", Limit: 1}, selected)
-	newest, listErr := graphgrpc.NewScoreServiceClient(c.cfg.Conn).List(v.ctx, req)
+	newest, listErr := graphgrpc.NewScoreServiceClient(c.cfg.Conn).List(v.pageCtx(), req)
 	model := cmp.Or(newest.GetScores()...).GetMetadata().GetStructValue().GetFields()["model"].GetStringValue()
 	isJudge := model != "" || slices.Contains(v.Judges(v.TrafficJudges(c.models())...), name)
 	if !isJudge {
@@ -57,7 +58,7 @@ func (c *console) agreementOf(v *visit, name string, selected *pb.UsageRequest) 
 	}
 	panel := &agreementPanel{Judge: name, Model: model, ReviewScore: cmp.Or(v.Param("review_score"), name)}
 	panel.OfSessions = evaluate.ReadsSessions(v.ctx, c.cfg.Conn, name)
-	ids, err := c.reviewedTraces(v, panel.ReviewScore, panel.OfSessions)
+	ids, err := c.reviewedTraces(v.pageCtx(), v, panel.ReviewScore, panel.OfSessions)
 	panel.HasReviews = len(ids) > 0
 	if panel.HasReviews {
 		var report *evaluate.TrafficReport
@@ -72,8 +73,8 @@ func (c *console) agreementOf(v *visit, name string, selected *pb.UsageRequest) 
 }
 
 // reviewedTraces returns the traces of the newest reviews with a name. For reviews of sessions, each session has its last trace.
-func (c *console) reviewedTraces(v *visit, name string, ofSessions bool) (traceIDs []string, err error) {
-	ids, err := c.reviewedIDs(v, name, ofSessions)
+func (c *console) reviewedTraces(ctx context.Context, v *visit, name string, ofSessions bool) (traceIDs []string, err error) {
+	ids, err := c.reviewedIDs(ctx, v, name, ofSessions)
 	if !ofSessions || err != nil {
 		return ids, err
 	}
@@ -90,7 +91,7 @@ func (c *console) reviewedTraces(v *visit, name string, ofSessions bool) (traceI
 }
 
 // reviewedIDs returns the traces or the sessions of the newest reviews with a name, within the page's selection.
-func (c *console) reviewedIDs(v *visit, name string, ofSessions bool) (ids []string, err error) {
+func (c *console) reviewedIDs(ctx context.Context, v *visit, name string, ofSessions bool) (ids []string, err error) {
 	selected, err := c.selection(v)
 	if err != nil {
 		return nil, err
@@ -98,7 +99,7 @@ func (c *console) reviewedIDs(v *visit, name string, ofSessions bool) (ids []str
 	// The first list is of all sources. The others reach the reviews behind many scores of a judge.
 	for _, source := range append([]string{""}, evaluate.HumanSources()...) {
 		req := selection.Copy(&pb.ListScoresRequest{Name: name, Source: source, Limit: maxSessionScores}, selected)
-		page, err := graphgrpc.NewScoreServiceClient(c.cfg.Conn).List(v.ctx, req)
+		page, err := graphgrpc.NewScoreServiceClient(c.cfg.Conn).List(ctx, req)
 		if err != nil {
 			return nil, err
 		}

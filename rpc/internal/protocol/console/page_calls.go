@@ -59,11 +59,12 @@ func (*callsView) Duration(ms *int64) string {
 
 func (c *console) callsPage(v *visit) error {
 	return c.showCalls(v, "calls", "Calls", func(view *callsView, filters *pb.UsageRequest) error {
-		reply, err := c.usage.ListCalls(v.ctx, selection.Copy(&pb.ListCallsRequest{
+		reply, err := c.usage.ListCalls(v.pageCtx(), selection.Copy(&pb.ListCallsRequest{
 			OrderBy: listOrder(v), Kind: v.Param("kind"), Limit: callsPerPage, PageToken: v.Param("page"),
 		}, filters))
 		view.Calls = reply.GetCalls()
 		view.NextPage = reply.GetNextPageToken()
+		v.StoppedEarly = reply.GetStoppedEarly()
 		v.readLocally()
 		for _, call := range view.Calls {
 			if call.Kind == "chat" && call.Error == "" {
@@ -76,11 +77,12 @@ func (c *console) callsPage(v *visit) error {
 
 func (c *console) toolCallsPage(v *visit) error {
 	return c.showCalls(v, "tool-calls", "Tool calls", func(view *callsView, filters *pb.UsageRequest) error {
-		reply, err := c.usage.ListToolInvocations(v.ctx, selection.Copy(&pb.ListToolInvocationsRequest{
+		reply, err := c.usage.ListToolInvocations(v.pageCtx(), selection.Copy(&pb.ListToolInvocationsRequest{
 			OrderBy: listOrder(v), Contains: v.Param("contains"), Limit: callsPerPage, PageToken: v.Param("page"),
 		}, filters))
 		view.Tools = reply.GetToolInvocations()
 		view.NextPage = reply.GetNextPageToken()
+		v.StoppedEarly = reply.GetStoppedEarly()
 		return err
 	})
 }

@@ -73,7 +73,7 @@ func (c *console) tracesToJudge(v *visit, judge string) (selected *pb.ListTraces
 	ids = v.r.PostForm["trace_id"]
 	if name := v.Param("reviewed"); name != "" {
 		if len(ids) == 0 {
-			ids, err = c.reviewedTraces(v, name, evaluate.ReadsSessions(v.ctx, c.cfg.Conn, judge))
+			ids, err = c.reviewedTraces(v.ctx, v, name, evaluate.ReadsSessions(v.ctx, c.cfg.Conn, judge))
 		}
 		if len(ids) == 0 && err == nil {
 			err = badRequest("No trace has a review named %.64q.", name)

@@ -53,11 +53,16 @@ func (c *console) reviewPage(v *visit) error {
 	}
 	id := v.Typed("trace", v.Param("trace")) // a refused form stays with its trace, even if a newer one has arrived
 	if id == "" && v.Param("done") == "" {
-		list, err := c.listTraces(v, 1)
+		list, err := c.listTraces(v.pageCtx(), v, 1)
+		if list.GetStoppedEarly() && len(list.Traces) == 0 { // a review has no empty page
+			list, err = c.listTraces(v.ctx, v, 1)
+		}
 		if err != nil {
 			return err
 		}
-		total = cmp.Or(int(list.GetTotal()), total)
+		if !list.GetTotalIsLowerBound() {
+			total = cmp.Or(int(list.GetTotal()), total)
+		}
 		for _, first := range list.Traces {
 			id = first.TraceId
 		}

@@ -136,12 +136,13 @@ func (c *console) scoresPage(v *visit) error {
 		return err
 	}
 	scores := graphgrpc.NewScoreServiceClient(c.cfg.Conn)
-	list, err := scores.List(v.ctx, selection.Copy(&pb.ListScoresRequest{
+	list, err := scores.List(v.pageCtx(), selection.Copy(&pb.ListScoresRequest{
 		Name: v.Param("name"), Source: v.Param("source"), Limit: scoresPerPage, PageToken: v.Param("page"),
 	}, selected))
 	if err != nil {
 		return err
 	}
+	v.StoppedEarly = list.GetStoppedEarly()
 	v.readLocally()
 	view := struct {
 		Rows                   []scoreRow

@@ -52,10 +52,11 @@ func (c *console) sessionsPage(v *visit) error {
 	if err != nil {
 		return err
 	}
-	reply, err := c.usage.ListSessionSummaries(v.ctx, req)
+	reply, err := c.usage.ListSessionSummaries(v.pageCtx(), req)
 	if err != nil {
 		return err
 	}
+	v.StoppedEarly = reply.GetStoppedEarly()
 	filtered := false
 	for name := range v.query {
 		filtered = filtered || hasValue(v.query, name)

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"hash/fnv"
 	"net/url"
@@ -56,7 +57,7 @@ func (c *console) traceFilter(v *visit) (*pb.ListTracesRequest, error) {
 }
 
 // listTraces returns the page that the address names. It counts the traces unless that would read the documents of all.
-func (c *console) listTraces(v *visit, limit int32) (*pb.ListTracesResponse, error) {
+func (c *console) listTraces(ctx context.Context, v *visit, limit int32) (*pb.ListTracesResponse, error) {
 	req, err := c.traceFilter(v)
 	if err != nil {
 		return nil, err
@@ -65,9 +66,10 @@ func (c *console) listTraces(v *visit, limit int32) (*pb.ListTracesResponse, err
 	req.OrderBy = v.Param("order_by")
 	req.PageToken = v.Param("page")
 	req.WithTotal = req.Source == "" || req.GetFailed() || len(req.Score) > 0
-	list, err := c.traces.ListTraces(v.ctx, req)
+	list, err := c.traces.ListTraces(ctx, req)
 	if err == nil && req.PageToken+list.NextPageToken == "" {
 		list.Total = new(int64(len(list.Traces)))
+		list.TotalIsLowerBound = nil
 	}
 	return list, err
 }
@@ -114,10 +116,11 @@ func (c *console) sessionScores(v *visit, sessionID string) (rows []scoreRow) {
 
 func (c *console) tracesPage(v *visit) error {
 	v.Section = "traces"
-	list, err := c.listTraces(v, tracesPerPage)
+	list, err := c.listTraces(v.pageCtx(), v, tracesPerPage)
 	if err != nil {
 		return err
 	}
+	v.StoppedEarly = list.GetStoppedEarly()
 	version := fnv.New64a()
 	_, _ = fmt.Fprint(version, list.GetTotal(), list.Traces) // a hash does not fail
 	if v.listUnchanged(version) {

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/timetext"
 )
 
@@ -72,6 +73,8 @@ type visit struct {
 	Notice *reference
 	// ListPeriod is nil unless the page is a list with a period.
 	ListPeriod *listPeriod
+	// StoppedEarly is true if the server ended the page of a list before it was full.
+	StoppedEarly bool
 	// Cuts say which lists of the page are incomplete.
 	Cuts []string
 	Data any
@@ -119,7 +122,7 @@ func (c *console) serve(page func(*visit) error) http.HandlerFunc {
 			ctx: metadata.AppendToOutgoingContext(ctx, "user-agent", "memory-graph-console"), BasePath: c.cfg.BasePath,
 			origin: c.cfg.origin(r), OffersFiles: c.cfg.Commands.hasFiles(), submissions: &c.submissions,
 		}
-		v.ctx = context.WithValue(v.ctx, warningsKey{}, &v.warnings)
+		v.ctx = paging.WithoutBudget(context.WithValue(v.ctx, warningsKey{}, &v.warnings))
 		v.definitions = newDefinitionReader(v, c.cfg)
 		v.ownJudges = sync.OnceValue(func() []*pb.Prompt { return c.readOwnJudges(v) })
 		body, err := c.render(v, func(v *visit) error {
@@ -221,6 +224,9 @@ func (v *visit) unchanged(version string) bool {
 func (v *visit) readLocally() {
 	v.ctx = withLocalReads(v.ctx)
 }
+
+// pageCtx is for a list that may stop early, because the page says so and links to the rest. With v.ctx, none does.
+func (v *visit) pageCtx() context.Context { return paging.WithBudget(v.ctx, paging.DefaultBudget) }
 
 func withLocalReads(ctx context.Context) context.Context {
 	const key = "memory-graph-consistency"

@@ -20,6 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/gateway"
 )
 
@@ -83,7 +84,8 @@ func New(cfg Config) *API {
 
 // Serve answers a request.
 func (a *API) Serve(sent *gateway.Request) (gateway.Reply, error) {
-	r := &request{sent: sent, ctx: sent.Context(), query: sent.URL.Query(), clock: a.cfg.Clock}
+	ctx := paging.WithoutBudget(sent.Context()) // a page number stands for a full page
+	r := &request{sent: sent, ctx: ctx, query: sent.URL.Query(), clock: a.cfg.Clock}
 	value, err := a.dispatch(r)
 	if err != nil {
 		return gateway.Reply{}, err

@@ -15,10 +15,9 @@ import (
 )
 
 const (
-	// countTime is how long a request with a complete page continues to count the matches that no index can count.
-	countTime = 2 * time.Second
-	// maxCountTime bounds a [paging.Count], which may read a node for each match. Langfuse's Python SDK waits 5 seconds for a reply.
-	maxCountTime = 4 * time.Second
+	// maxFiltered is how many items a filtered list reads beyond its page to count the matches. A list with cursors also ends
+	// its page after so many that do not match.
+	maxFiltered = 1000
 	// minBatch is the fewest items that are read at once to be filtered.
 	minBatch = 200
 	// maxNumberBytes distinguishes a page number from a page token.
@@ -36,7 +35,18 @@ type window struct {
 type batch[T any] struct {
 	items []T
 	next  string
-	total int
+	total count
+}
+
+// A count is the number of matches, or a lower bound.
+type count struct {
+	matches      int
+	isLowerBound bool
+}
+
+type countedReply interface {
+	GetTotal() int64
+	GetTotalIsLowerBound() bool
 }
 
 // batches ranges over the pages of a call. items returns one item for each entry of a reply.
@@ -46,8 +56,8 @@ func batches[Q paging.Request, R paging.Reply, T any](
 	return func(yield func(batch[T], error) bool) {
 		for reply, err := range paging.Pages(r.ctx, call, req) {
 			b := batch[T]{next: reply.GetNextPageToken()}
-			if counted, ok := any(reply).(interface{ GetTotal() int64 }); ok {
-				b.total = int(counted.GetTotal())
+			if counted, ok := any(reply).(countedReply); ok {
+				b.total = count{int(counted.GetTotal()), counted.GetTotalIsLowerBound()}
 			}
 			if warned, ok := any(reply).(interface{ GetWarnings() []string }); ok {
 				r.warnings = append(r.warnings, warned.GetWarnings()...)
@@ -84,6 +94,8 @@ type scan struct {
 	upToLast window
 	// stopped is true if our list has items that were not read.
 	stopped bool
+	// resume, unless it is empty, is the token at which the page ended before it was full.
+	resume string
 }
 
 // reply returns the page that a request asks for.
@@ -102,10 +114,13 @@ func (l list[T]) reply(r *request) (any, error) {
 	if l.accepts == nil {
 		err = l.readIndexed(s, token)
 	} else {
-		err = l.readFiltered(s, token, r.clock)
+		err = l.readFiltered(s, token)
 	}
 	if err != nil {
 		return nil, err
+	}
+	if s.resume != "" {
+		return object{"data": s.items, "meta": object{"limit": p.limit, "cursor": s.resume, "stoppedEarly": true}}, nil
 	}
 	var next string
 	if l.hasCursors && (s.stopped || s.matched > p.end()) {
@@ -124,7 +139,7 @@ func (l list[T]) reply(r *request) (any, error) {
 	return object{"data": s.items, "meta": meta}, nil
 }
 
-// metaWithTotal describes a finished page. If the matches cannot be counted in time, its total is a lower bound that still
+// metaWithTotal describes a finished page. If the matches are too many to count, its total is a lower bound that still
 // announces the next page.
 func (l list[T]) metaWithTotal(r *request, s *scan) (object, error) {
 	isIndexed := l.accepts == nil
@@ -132,43 +147,43 @@ func (l list[T]) metaWithTotal(r *request, s *scan) (object, error) {
 	if !s.stopped && !mayBePastEnd {
 		return s.meta(s.matched), nil
 	}
-	atLeast := max(s.matched, s.end()+1)
+	var total count
 	if isIndexed || l.count != nil {
-		total, err := l.countMatches(r)
-		if !gateway.IsTimeout(err) {
-			return s.meta(total), err
+		var err error
+		total, err = l.countMatches(r)
+		if !total.isLowerBound && !gateway.IsTimeout(err) {
+			return s.meta(total.matches), err
 		}
-		atLeast = max(atLeast, total)
 	}
-	if mayBePastEnd {
-		atLeast = 0
+	atLeast := total.matches
+	if !mayBePastEnd {
+		atLeast = max(atLeast, s.matched, s.end()+1)
 	}
 	meta := s.meta(atLeast)
 	meta["totalIsLowerBound"] = true
 	return meta, nil
 }
 
-// countMatches asks our list for its total. It leaves a tenth of the request's remaining time for the reply.
-func (l list[T]) countMatches(r *request) (int, error) {
+// countMatches asks our list for its total, within the usual budget. It leaves a tenth of the request's remaining time for the reply.
+func (l list[T]) countMatches(r *request) (count, error) {
 	whole := r.ctx
 	defer func() { r.ctx = whole }()
+	r.ctx = paging.WithBudget(whole, paging.DefaultBudget)
 	if deadline, ok := whole.Deadline(); ok {
-		limited, cancel := context.WithDeadline(whole, deadline.Add(-time.Until(deadline)/10))
+		limited, cancel := context.WithDeadline(r.ctx, deadline.Add(-time.Until(deadline)/10))
 		defer cancel()
 		r.ctx = limited
 	}
 	if l.count != nil {
-		limited, cancel := context.WithTimeout(r.ctx, maxCountTime)
-		defer cancel()
-		r.ctx = paging.WithCount(limited, l.count)
+		r.ctx = paging.WithCount(r.ctx, l.count)
 	}
 	for b, err := range l.read(window{limit: 1, withTotal: true}) {
 		if l.count != nil {
-			return l.count.Total, err
+			return count{l.count.Total, l.count.IsLowerBound}, err
 		}
 		return b.total, err
 	}
-	return 0, nil
+	return count{}, nil
 }
 
 func (l list[T]) readIndexed(s *scan, token string) error {
@@ -187,18 +202,17 @@ func (l list[T]) readIndexed(s *scan, token string) error {
 	return nil
 }
 
-// readFiltered reads until it knows whether another page follows. Without a token or a faster count, it then counts for countTime.
-func (l list[T]) readFiltered(s *scan, token string, clock func() time.Time) error {
-	var deadline time.Time
+// readFiltered reads until it knows whether another page follows. Without a token or a faster count, it then counts on.
+func (l list[T]) readFiltered(s *scan, token string) error {
+	beyondPage := 0
 	isDone := func() bool {
 		if s.matched <= s.end() {
 			return false
 		}
-		if deadline.IsZero() {
-			deadline = clock().Add(countTime)
-		}
-		return token != "" || l.count != nil || clock().After(deadline)
+		beyondPage++
+		return token != "" || l.count != nil || beyondPage > maxFiltered
 	}
+	read := 0
 	w := window{token: token, limit: int32(max(s.limit, minBatch))} // #nosec G115 -- a page is bounded
 	for b, err := range l.read(w) {
 		if err == nil {
@@ -206,6 +220,12 @@ func (l list[T]) readFiltered(s *scan, token string, clock func() time.Time) err
 		}
 		if err != nil || s.stopped {
 			return err
+		}
+		read += len(b.items)
+		isWithinPage := s.matched >= s.offset() && s.matched <= s.end()
+		if l.hasCursors && isWithinPage && read-s.matched >= maxFiltered {
+			s.resume = b.next
+			return nil
 		}
 		w.token = b.next
 	}

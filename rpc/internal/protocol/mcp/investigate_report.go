@@ -25,6 +25,7 @@ const (
 	dataClose = "</recorded-data>"
 	cutNote   = "\nCut to the limit of %d bytes. For the rest, repeat the call with the part and from of a [cut: …] marker."
 	pageNote  = "\nThere is more: repeat the call with next_page_token as page_token."
+	stopNote  = "\nThe search stopped early, so more may match: repeat the call with next_page_token as page_token, or narrow it."
 )
 
 // markAsData returns one line of JSON between two tags. The JSON has no "<", so no text in it can form a tag.
@@ -48,6 +49,9 @@ func (e excerpt) report(reply proto.Message) (text string, entries int, err erro
 	note := ""
 	if object, _ := value.(map[string]any); e.Part == "" && object["next_page_token"] != nil {
 		note = pageNote
+		if object["stopped_early"] != nil {
+			note = stopNote
+		}
 	}
 	// The alternatives are for an object that is too large by its keys or its depth.
 	alternative := asText(value)
