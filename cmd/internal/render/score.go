@@ -47,6 +47,9 @@ func Scores(r *pb.ListScoresResponse) string {
 		rows = append(rows, []string{s.Id, Timestamp(s.Timestamp), s.Name, valueOfScore(s), s.Source, target, commentOfScore(s)})
 	}
 	text := "no scores\n"
+	if r.GetStoppedEarly() {
+		text = "no scores so far\n"
+	}
 	if len(rows) > 0 {
 		text = Table(strings.Fields("id time name value source target comment"), rows)
 	}

@@ -313,7 +313,7 @@ func (l list) read(w *world) {
 		}
 	}
 	if f := selections[len(selections)-1]; l.command != "" {
-		compare(l.name+"-command", f, decode(w.command(f.commandLine(l.command)...)).list(l.member))
+		compare(l.name+"-command", f, decode(w.command(append(f.commandLine(l.command), "--all", "--limit", "20")...)).list(l.member))
 	}
 	if slices.Contains([]string{"calls", "traces", "scores"}, l.name) {
 		f := selections[w.steps%len(selections)]

@@ -9,14 +9,12 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
 func newDatasetCommand(p *cli.Program) *cobra.Command {
@@ -34,22 +32,12 @@ func datasets(c *cli.Call) graphgrpc.DatasetServiceClient {
 	return graphgrpc.NewDatasetServiceClient(c.Conn)
 }
 
-type pagedRequest interface {
-	proto.Message
-	GetPageToken() string
-}
-
-type pagedReply interface {
-	proto.Message
-	GetNextPageToken() string
-}
-
 // showAllPages prints the merged pages of a list.
-func showAllPages[Q pagedRequest, A pagedReply](
+func showAllPages[Q cli.PagedRequest, A cli.PagedReply](
 	ctx context.Context, c *cli.Call, method func(context.Context, Q, ...grpc.CallOption) (A, error), req Q,
 	sheet func(A) render.Sheet,
 ) error {
-	all, err := allPages(ctx, method, req)
+	all, err := cli.AllPages(ctx, method, req)
 	if err != nil {
 		return err
 	}
@@ -57,25 +45,6 @@ func showAllPages[Q pagedRequest, A pagedReply](
 		c.PrintWarnings(warned.GetWarnings())
 	}
 	return c.Out.ShowSheet(all, sheet(all))
-}
-
-// allPages returns the merged pages of a list.
-func allPages[Q pagedRequest, A pagedReply](
-	ctx context.Context, method func(context.Context, Q, ...grpc.CallOption) (A, error), req Q,
-) (all A, err error) {
-	for page, err := range client.Pages(ctx, method, req) {
-		switch {
-		case err != nil:
-			return all, err
-		case all.ProtoReflect().IsValid():
-			proto.Merge(all, page)
-		default:
-			all = page
-		}
-	}
-	merged := all.ProtoReflect()
-	merged.Clear(merged.Descriptor().Fields().ByName("next_page_token"))
-	return all, nil
 }
 
 func newDatasetCreateCommand(p *cli.Program) *cobra.Command {

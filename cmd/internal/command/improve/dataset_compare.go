@@ -51,7 +51,7 @@ come from "score define", unless a flag gives them.`,
 			if !check.given("require-evidence") {
 				check.requiresEvidence = check.requested || check.significant
 			}
-			reply, err := allPages(ctx, datasets(c).CompareRuns, req)
+			reply, err := cli.AllPages(ctx, datasets(c).CompareRuns, req)
 			if err != nil {
 				return err
 			}

@@ -113,6 +113,7 @@ func newScoreDeleteCommand(p *cli.Program) *cobra.Command {
 
 func newScoreListCommand(p *cli.Program) *cobra.Command {
 	req, of := &pb.ListScoresRequest{}, &pb.Score{}
+	var all bool
 	var selection *cli.Selection
 	return p.Client(cli.Verb{
 		Use: "list", Short: "List scores, newest first", Args: cobra.NoArgs, Formats: []render.Format{render.FormatCSV},
@@ -126,6 +127,7 @@ func newScoreListCommand(p *cli.Program) *cobra.Command {
 			selection = p.AddSelectionFlags(f, req)
 			f.Int32Var(&req.Limit, "limit", 0, "scores per page, up to 1000; 0 means 100")
 			f.StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned")
+			cli.AddAllFlag(f, &all)
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
 			if err := resolveScoreTarget(ctx, c, of); err != nil {
@@ -135,11 +137,10 @@ func newScoreListCommand(p *cli.Program) *cobra.Command {
 			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}
-			reply, err := scores(c).List(ctx, req)
+			reply, err := cli.ReadList(ctx, c, scores(c).List, req, all)
 			if err != nil {
 				return err
 			}
-			c.PrintWarnings(reply.Warnings)
 			if c.Out.Format != render.FormatCSV {
 				return c.Out.Show(reply, func() string { return render.Scores(reply) })
 			}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -27,6 +26,7 @@ func addSortFlag(f *pflag.FlagSet, order *string, values string) {
 func newCallsCommand(p *cli.Program) *cobra.Command {
 	req := &pb.ListCallsRequest{}
 	var selection *cli.Selection
+	var all bool
 	return p.Client(cli.Verb{
 		Use: "calls", Short: "List model calls: the latest, slowest, most expensive or failed", Args: cobra.NoArgs,
 		Formats: []render.Format{render.FormatCSV},
@@ -38,12 +38,13 @@ func newCallsCommand(p *cli.Program) *cobra.Command {
 			selection = p.AddSelectionFlags(f, req)
 			addSortFlag(f, &req.OrderBy, "time (the default), latency, cost, tokens or lost_tokens")
 			addPageFlags(f, &req.Limit, &req.PageToken)
+			cli.AddAllFlag(f, &all)
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
 			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}
-			reply, err := c.Usage().ListCalls(ctx, req)
+			reply, err := cli.ReadList(ctx, c, c.Usage().ListCalls, req, all)
 			if err != nil {
 				return err
 			}
@@ -55,10 +56,11 @@ func newCallsCommand(p *cli.Program) *cobra.Command {
 func newToolCallsCommand(p *cli.Program) *cobra.Command {
 	req := &pb.ListToolInvocationsRequest{}
 	var selection *cli.Selection
+	var all bool
 	cmd := p.Client(cli.Verb{
 		Use: "tool-calls", Short: "List tool invocations, and find those that contain a string", Args: cobra.NoArgs,
 		Formats: []render.Format{render.FormatCSV},
-		Example: `  memory-graph tool-calls --contains 'rm -rf' --after 7d
+		Example: `  memory-graph tool-calls --contains 'rm -rf' --after 7d --all
   memory-graph tool-calls --tool search --sort latency`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
@@ -66,12 +68,13 @@ func newToolCallsCommand(p *cli.Program) *cobra.Command {
 			f.Lookup("tool").Usage = "only invocations of this tool"
 			addSortFlag(f, &req.OrderBy, "time (the default) or latency")
 			addPageFlags(f, &req.Limit, &req.PageToken)
+			cli.AddAllFlag(f, &all)
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
 			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}
-			reply, err := c.Usage().ListToolInvocations(ctx, req)
+			reply, err := cli.ReadList(ctx, c, c.Usage().ListToolInvocations, req, all)
 			if err != nil {
 				return err
 			}
@@ -82,21 +85,22 @@ func newToolCallsCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-type listPage interface {
-	proto.Message
-	GetNextPageToken() string
-	GetWarnings() []string
-}
-
-func showListPage[T any](c *cli.Call, page listPage, items []T, table func([]T) string, csv func([]T) ([]string, [][]string)) error {
-	c.PrintWarnings(page.GetWarnings())
+func showListPage[T any](c *cli.Call, page cli.SearchedPage, items []T, table func([]T) string, csv func([]T) ([]string, [][]string)) error {
+	continuation := "continue with --page-token " + render.Sanitize(page.GetNextPageToken()) + "\n"
 	more := ""
-	if token := page.GetNextPageToken(); token != "" {
-		more = "there are more; continue with --page-token " + render.Sanitize(token) + "\n"
+	if page.GetStoppedEarly() {
+		more = "there may be more; " + continuation
+	} else if page.GetNextPageToken() != "" {
+		more = "there are more; " + continuation
 	}
 	if c.Out.Format == render.FormatCSV {
 		fmt.Fprint(c.Stderr, more)
 		return c.Out.CSV(csv(items))
 	}
-	return c.Out.Show(page, func() string { return table(items) + "\n" + more })
+	return c.Out.Show(page, func() string {
+		if len(items) == 0 && page.GetStoppedEarly() {
+			return "no match so far; " + continuation
+		}
+		return table(items) + "\n" + more
+	})
 }

@@ -16,6 +16,7 @@ type sessionFilter struct {
 	flags     *pflag.FlagSet
 	req       *pb.ListSessionSummariesRequest
 	totals    bool
+	all       bool
 	selection *cli.Selection
 }
 
@@ -24,6 +25,7 @@ func newSessionFilter(p *cli.Program) *sessionFilter {
 	s := &sessionFilter{flags: f, req: &pb.ListSessionSummariesRequest{}}
 	s.selection = p.AddSelectionFlags(f, s.req)
 	f.BoolVar(&s.totals, "totals", false, "show turns, calls, tokens, cost and failures; every filter implies it")
+	cli.AddAllFlag(f, &s.all)
 	f.StringVar(&s.req.SessionKey, "session-key", "", "only sessions with this session_key")
 	addSortFlag(f, &s.req.OrderBy, "time (the default), cost, tokens or calls")
 	return s
@@ -70,7 +72,7 @@ func listSummaries(ctx context.Context, c *cli.Call, f *sessionFilter, paging *p
 		return err
 	}
 	req.HasFailedStep = req.HasFailure // --failed means a failed step of any kind
-	list, err := c.Usage().ListSessionSummaries(ctx, req)
+	list, err := cli.ReadList(ctx, c, c.Usage().ListSessionSummaries, req, f.all)
 	if err != nil {
 		return err
 	}

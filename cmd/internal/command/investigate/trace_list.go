@@ -14,6 +14,7 @@ import (
 func newTracesCommand(p *cli.Program) *cobra.Command {
 	req := &pb.ListTracesRequest{}
 	var selection *cli.Selection
+	var all bool
 	return p.Client(cli.Verb{
 		Use: "traces", Short: "List traces with their question, answer, duration and cost", Args: cobra.NoArgs,
 		Formats: []render.Format{render.FormatCSV},
@@ -29,12 +30,13 @@ turn. memory-graph trace ID shows the steps of one.`,
 			f.BoolVar(&req.OldestFirst, "oldest-first", false, "reverse the order")
 			addSortFlag(f, &req.OrderBy, "time (the default), duration or cost")
 			addPageFlags(f, &req.Limit, &req.PageToken)
+			cli.AddAllFlag(f, &all)
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
 			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}
-			reply, err := graphgrpc.NewTraceServiceClient(c.Conn).ListTraces(ctx, req)
+			reply, err := cli.ReadList(ctx, c, graphgrpc.NewTraceServiceClient(c.Conn).ListTraces, req, all)
 			if err != nil {
 				return err
 			}

@@ -174,6 +174,7 @@ class SessionSummary(Session):
 class SessionPage(TypedDict):
     sessions: list[SessionSummary]
     next_page_token: str
+    stopped_early: NotRequired[bool]
     warnings: NotRequired[list[str]]
 
 
@@ -202,8 +203,10 @@ class TraceSummary(TypedDict):
 class TracePage(TypedDict):
     traces: list[TraceSummary]
     next_page_token: str
+    stopped_early: NotRequired[bool]
     warnings: list[str]
     total: NotRequired[int]
+    total_is_lower_bound: NotRequired[bool]
 
 
 class SearchHit(TypedDict):
@@ -326,6 +329,7 @@ class Score(TypedDict):
 class ScorePage(TypedDict):
     scores: list[Score]
     next_page_token: str
+    stopped_early: NotRequired[bool]
     warnings: NotRequired[list[str]]
 
 
