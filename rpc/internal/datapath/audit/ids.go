@@ -45,7 +45,8 @@ func (ids *IDs) Collect(message any) {
 	case *pb.PromptNode:
 		ids.add("session_id", m.GetSessionId(), 0)
 	case *pb.Node:
-		m, _ = graph.Decoded(m)                                                      // the caller cannot read a node that does not decode either
+		// The error cannot matter: the caller cannot read such a node either.
+		m, _ = graph.Decoded(m)
 		if m.GetSessionId() != "" && stored.KindOf(m.Type).Owner <= stored.Session { // a request may leave out the type
 			ids.add("session_id", m.GetSessionId(), 0)
 		} else {
