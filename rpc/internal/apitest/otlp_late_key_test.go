@@ -25,3 +25,23 @@ func TestALateRootGivesAResentHistoryItsOwnSession(t *testing.T) {
 	}
 	r.web(nil).call("POST /v1/recall", `{"user": "ada", "q": "kayak asthma"}`).want(200, "kayak").without("asthma")
 }
+
+func TestALateRootContinuesAnArchivedChatInOneSession(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRig(t)
+	root := obj{"session.id": "chat", "user.id": "ada"}
+	a.ingest(spans(chatSpan(1, 2, 1, "q1", "a:r1"), testSpan(1, 1, 0, root)))
+	archived := a.nodesOf(pb.NodeType_NODE_TYPE_SESSION)[0].Id
+	a.archiveNow(archived)
+	a.ingest(spans(chatSpan(2, 2, 1, "q1", "a:r1", "kayak", "a:r2")))
+	a.ingest(spans(testSpan(2, 1, 0, root)))
+
+	sessions := a.nodesOf(pb.NodeType_NODE_TYPE_SESSION)
+	if len(sessions) != 2 {
+		t.Fatalf("got %d sessions, want the archived one and its successor", len(sessions))
+	}
+	successor := a.nodeByID(a.nodesOf(pb.NodeType_NODE_TYPE_PROMPT)[0].SessionId).GetSession()
+	if successor.Metadata["previous_session_id"] != archived || successor.Metadata["session_key"] != "chat" {
+		t.Errorf("the call is in the session %v", successor)
+	}
+}

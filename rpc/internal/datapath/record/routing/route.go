@@ -18,7 +18,11 @@ type Route struct {
 // Call finds the candidates of a call, decides among them, and plans the decision. named is the result of [Named], and known
 // the response of an earlier report of the call. Both may be nil. An error refuses the call.
 func Call(d *txn.Draft, notes *request.Notes, c *request.Prepared, named *txn.Session, known *pb.Node) (Route, error) {
-	candidates, err := forDayOfCall(d, c, findCandidates(d, c, named, known))
+	candidates, err := withSuccessorToMergeInto(d, c, findCandidates(d, c, named, known))
+	if err != nil {
+		return Route{}, err
+	}
+	candidates, err = forDayOfCall(d, c, candidates)
 	if err := cmp.Or(d.Err, err); err != nil {
 		return Route{}, err
 	}
@@ -70,6 +74,22 @@ func withUsersCompared(d *txn.Draft, c Candidates) Candidates {
 		c.UsersDiffer = HaveOtherUsers(d, d.Session(m.From), d.Session(m.Into))
 	}
 	return c
+}
+
+// withSuccessorToMergeInto plans the successor of a closed or archived session, if the call brings its key to a session that
+// has none. That happens when the root of a trace arrives after its calls.
+func withSuccessorToMergeInto(d *txn.Draft, c *request.Prepared, found Candidates) (Candidates, error) {
+	from := cmp.Or(found.Stored, found.Related)
+	isEnded := found.Named.exists() && !found.Named.Active
+	if !found.HasKey || found.SessionID != "" || !isEnded || !from.isUnclaimed() {
+		return found, nil
+	}
+	successor, err := Create(d, c, d.Session(found.Named.ID))
+	if err != nil {
+		return found, err
+	}
+	found.Named = candidateOf(d, successor)
+	return withUsersCompared(d, found), nil
 }
 
 // forDayOfCall applies a per-call retention policy to the candidates, and plans the session of the call's day if it is new.
