@@ -176,3 +176,19 @@ func TestLinksSurviveMaskingAndKeepNoErasedText(t *testing.T) {
 	}
 	f.checkState()
 }
+
+func TestEqualBlocksOfOneUserAreLinkedBeforeTheCallNamesHer(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	var blocks []string
+	for _, namespace := range []string{"home", "work"} {
+		r.putMemory(&pb.PutMemoryRequest{Namespace: []string{namespace}, Key: "k", Text: "Is allergic to peanuts", User: "ada"})
+		blocks = append(blocks, r.block("peanuts", namespace))
+	}
+	if blocks[0] != blocks[1] {
+		t.Fatal("the blocks differ")
+	}
+	r.wantLinks(r.askAs("", blocks[0]), "home/k", "work/k")
+	r.wantLinks(r.askAs("ada", blocks[0]), "home/k", "work/k")
+	r.wantLinks(r.askAs("bob", blocks[0]))
+}

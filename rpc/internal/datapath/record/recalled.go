@@ -5,6 +5,7 @@ package record
 
 import (
 	"cmp"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -201,8 +202,9 @@ func newPassage(item readItem, at recorded.ByteRange, text string) *pb.RecalledP
 	}
 }
 
-// choose takes reads that returned the same words, newest first, and returns the read that the call's input quotes, or
-// nil if that is in doubt. If the reads returned different memories, it chooses by the call's user.
+// choose takes reads that returned the same words, newest first, and returns the items that the call's input quotes. If the
+// reads returned different items, those of the call's user count, such as a message and its resent copy. It returns nil if
+// they may be another user's.
 func (l *linker) choose(reads [][]readItem) []readItem {
 	var distinct, own [][]readItem
 	for _, read := range reads {
@@ -212,16 +214,43 @@ func (l *linker) choose(reads [][]readItem) []readItem {
 			distinct = append(distinct, read)
 		}
 	}
-	alone := len(distinct) == 1 && len(reads) < maxReceipts
+	areOfOneUser := len(reads) < maxReceipts && (len(distinct) == 1 || l.haveSameUsers(distinct))
 	for _, read := range distinct {
-		if mine, foreign := l.owner(read); !foreign && (mine || alone) {
+		if mine, foreign := l.owner(read); !foreign && (mine || areOfOneUser) {
 			own = append(own, read)
 		}
 	}
-	if len(own) != 1 {
-		return nil
+	return slices.Concat(own...)
+}
+
+// haveSameUsers reports whether the items of each read name users, and the same ones. The call's own user may come later,
+// with the root of its trace.
+func (l *linker) haveSameUsers(reads [][]readItem) bool {
+	var first subject.Users
+	for i, read := range reads {
+		users := subject.Users{}
+		for _, item := range read {
+			metadata, digests, err := subject.Entries(l.draft.View, l.holderOfUser(item))
+			l.draft.OK(err)
+			maps.Copy(users, l.draft.Snap.Digester().Users(metadata, digests))
+		}
+		if i == 0 {
+			first = users
+		}
+		if len(users) == 0 || !maps.Equal(users, first) {
+			return false
+		}
 	}
-	return own[0]
+	return true
+}
+
+// holderOfUser returns the memory of an item, or the session of a turn. It is nil if that is deleted.
+func (l *linker) holderOfUser(item readItem) *pb.Node {
+	n := l.draft.Node(item.ID)
+	if n.GetSessionId() != "" {
+		return l.draft.Node(n.SessionId)
+	}
+	return n
 }
 
 // owner reports whether any item belongs to the call's user (mine), and whether any names another user under the same
@@ -235,10 +264,7 @@ func (l *linker) owner(items []readItem) (mine, foreign bool) {
 			continue
 		}
 		for _, item := range items {
-			n := l.draft.Node(item.ID)
-			if n.GetSessionId() != "" {
-				n = l.draft.Node(n.SessionId)
-			}
+			n := l.holderOfUser(item)
 			metadata, err := lookup.Resolve(l.draft.View, n)
 			l.draft.OK(err)
 			names := func(key string) bool { return lookup.Has(metadata, map[string]string{key: user}) }
