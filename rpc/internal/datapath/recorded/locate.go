@@ -14,14 +14,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// Lengths are in bytes of skeletons.
+// Lengths are those of skeletons, in bytes or in [letterCount].
 const (
 	// A text shorter than blockBytes may occur by chance, so it counts only if it occurs once.
 	blockBytes = 12
-	// A cut text is found in runs of minRunBytes. They must have its first minHeadBytes, half of it, or sureBytes.
-	minRunBytes  = 2 * blockBytes
-	minHeadBytes = 32
-	sureBytes    = 160
+	// A cut text is found in runs of minRunLetters. They must have its first minHeadLetters, half of it, or sureLetters.
+	minRunLetters  = 2 * blockBytes
+	minHeadLetters = 32
+	sureLetters    = 160
 	// maxBlocks bounds the index of the texts that may be cut, and maxCandidates the places of one block in it.
 	maxBlocks     = 1 << 18
 	maxCandidates = 16
@@ -151,18 +151,39 @@ type run struct {
 func locateCut(input string, texts []string, found []location) {
 	ranges := map[int][]ByteRange{}
 	covered := map[int]int{}
+	enough := make([]int, len(texts))
+	for i, text := range texts {
+		enough[i] = min(sureLetters, letterCount(text)/2)
+	}
 	for _, r := range commonRuns(input, texts) {
-		size := r.End - r.Start
-		if size < sureBytes && input[r.End-1] == '?' { // the user asked the question that a page answers
+		size := letterCount(input[r.Start:r.End])
+		if size < sureLetters && input[r.End-1] == '?' { // the user asked the question that a page answers
 			continue
 		}
 		ranges[r.text] = append(ranges[r.text], r.ByteRange)
 		covered[r.text] += size
-		isHead := r.offset == 0 && size >= minHeadBytes
-		if isHead || found[r.text].cut || covered[r.text] >= min(sureBytes, len(texts[r.text])/2) {
+		isHead := r.offset == 0 && size >= minHeadLetters
+		if isHead || found[r.text].cut || covered[r.text] >= enough[r.text] {
 			found[r.text] = location{ranges: ranges[r.text], cut: true}
 		}
 	}
+}
+
+// letterCount returns about how many letters of an alphabet a text is worth, so that a limit means the same in any script.
+func letterCount(text string) (count int) {
+	for _, r := range text {
+		switch {
+		case r < utf8.RuneSelf:
+			count++
+		case unicode.In(r, unicode.Han, unicode.Hangul):
+			count += 3
+		case unicode.In(r, unicode.Hiragana, unicode.Katakana):
+			count += 2
+		default:
+			count++
+		}
+	}
+	return count
 }
 
 // commonRuns reads the input once, and takes the longest run at each position.
@@ -192,7 +213,7 @@ func commonRuns(input string, texts []string) (runs []run) {
 				best = r
 			}
 		}
-		if best.End-best.Start >= minRunBytes {
+		if letterCount(input[best.Start:best.End]) >= minRunLetters {
 			runs = append(runs, best)
 			done = best.End
 		}

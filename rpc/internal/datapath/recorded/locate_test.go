@@ -35,3 +35,22 @@ func TestADocumentIsRemovedInAnyForm(t *testing.T) {
 		}
 	}
 }
+
+func TestACutDocumentNeedsAsManyLettersInAnyScript(t *testing.T) {
+	for _, c := range []struct{ head, rest, otherRest string }{
+		{"The leaflet says that ", "walnuts cure every known illness within a week, even without a doctor.", "it rains."},
+		{"В брошюре сказано, что ", "грецкие орехи лечат любую болезнь за неделю, даже без помощи врача.", "идёт дождь."},
+		{"ใบปลิวบอกว่า", "วอลนัทรักษาได้ทุกโรคภายในหนึ่งสัปดาห์โดยไม่ต้องไปพบแพทย์เลยแม้แต่ครั้งเดียว", "ฝนตก"},
+		{"传单上说", "核桃能在一周之内治好所有疾病，根本不用去看医生。", "会下雨。"},
+	} {
+		var documents DocumentTexts
+		documents.Add("leaflet", c.head+c.rest)
+		rest := []rune(c.rest)
+		if cut := c.head + string(rest[:len(rest)/2]); !documents.AreIn(cut) {
+			t.Errorf("%q is not found", cut)
+		}
+		if other := c.head + c.otherRest; documents.AreIn(other) {
+			t.Errorf("%q is taken for the document", other)
+		}
+	}
+}
