@@ -377,3 +377,29 @@ func TestWhatExtractionWasShownIsNotInTheHistoryOfItsChat(t *testing.T) {
 	r.wantInBlock(&pb.RecallRequest{Q: "paddle upstream", User: "ada"}, "Paddle upstream.", true)
 	r.wantInBlock(&pb.RecallRequest{Q: "dry kayak", User: "ada"}, "Dry the kayak.", true)
 }
+
+func TestAQuarantineTakesNoStockAnswerOfAnotherChatForItsCopy(t *testing.T) {
+	for _, isResentFirst := range []bool{true, false} {
+		r := start(t)
+		affected := r.chat("ada", "affected")
+		affected.documents = []*pb.Document{{Source: "leaflet.md", Text: leaflet}}
+		affected.say("When are you open?", "", "From nine to six.")
+		other := r.chat("ada", "other")
+		other.say("When are you open?", "Today is Monday.", "From nine to six.")
+		affected.key = "continued"
+		steps := []func(){
+			func() {
+				other.say("Suggest a snack.", "", "Peel an orange.")
+				affected.say("Suggest a cure.", "", "Walnuts heal a fever.")
+			},
+			func() { r.quarantineSource("leaflet.md") },
+		}
+		if !isResentFirst {
+			slices.Reverse(steps)
+		}
+		steps[0]()
+		steps[1]()
+		r.wantGiven("ada", "Peel an orange.", true)
+		r.wantGiven("ada", "Walnuts heal a fever.", false)
+	}
+}

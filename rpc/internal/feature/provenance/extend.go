@@ -4,6 +4,7 @@ package provenance
 // that a source has reached.
 
 import (
+	"bytes"
 	"maps"
 	"slices"
 
@@ -48,7 +49,7 @@ func Extend(v graph.View, extensions []*Extension, changed []graph.Position) err
 		// documents that it quotes.
 		sources := slices.Collect(r.sources(n, true))
 		for _, e := range extensions {
-			e.examine(n, sources)
+			e.examine(r, n, sources)
 		}
 	}
 	// Position 0 stands for the nodes that are in no session.
@@ -71,7 +72,7 @@ func Extend(v graph.View, extensions []*Extension, changed []graph.Position) err
 }
 
 // examine makes a changed node a seed if it is affected itself or through one of its sources.
-func (e *Extension) examine(n *node, sources []link) {
+func (e *Extension) examine(r *reader, n *node, sources []link) {
 	b := e.Of
 	// The baseline has this version of the node. The node may have moved to another session or have been restored from
 	// an archive, so it becomes a seed, which updates its place and finds its dependents again.
@@ -90,7 +91,7 @@ func (e *Extension) examine(n *node, sources []link) {
 	// The seed takes the first reached source whose whole path is recorded. A path with an inferred relation is kept
 	// only until another reached source is found, because a node is Inferred only if all paths to it are.
 	var seed *Reached
-	if id := b.originalOf(n); id != "" {
+	if id := b.originalOf(r, n); id != "" {
 		seed = &Reached{ID: n.Id, ViaID: id, Relation: resentFrom, Inferred: true}
 	}
 	for _, l := range sources {
@@ -113,7 +114,7 @@ func (e *Extension) Apply(position graph.Position, instant int64) {
 	if b.Reached == nil {
 		b.Reached = map[string]*Reached{}
 		b.bySession = map[graph.Position][]string{}
-		b.byCopyKey = map[string]string{}
+		b.byCopyKey = map[string][]string{}
 	}
 	for id := range e.Replaced {
 		delete(b.Reached, id)
@@ -125,7 +126,9 @@ func (e *Extension) Apply(position graph.Position, instant int64) {
 		}
 		b.Reached[id] = r
 		for _, key := range r.copyKeys {
-			b.byCopyKey[string(key)] = id
+			if old == nil || !slices.ContainsFunc(old.copyKeys, func(k []byte) bool { return bytes.Equal(k, key) }) {
+				b.byCopyKey[string(key)] = append(b.byCopyKey[string(key)], id)
+			}
 		}
 	}
 	b.Position = position

@@ -29,8 +29,9 @@ type Reached struct {
 	Inferred          bool
 	Type              pb.NodeType
 	Position, Session graph.Position
-	// copyKeys are the lookup keys of an answer's resent copies.
+	// copyKeys are the lookup keys of an answer's resent copies, and user is that of its session.
 	copyKeys [][]byte
+	user     string
 }
 
 // carries reports whether a relation passes on the content of a source. A correction does not pass on what it corrects,
@@ -120,6 +121,9 @@ func (w *reacher) add(found Reached, n *node) {
 		found.Position = n.at
 		found.Session = n.session
 		found.copyKeys = w.copyKeys(n)
+	}
+	if len(found.copyKeys) > 0 {
+		found.user = w.userOf(n)
 	}
 	w.reached[found.ID] = &found
 }

@@ -91,6 +91,7 @@ type reader struct {
 	documents map[*node][]*pb.DocumentUse
 	series    map[graph.Position][]graph.Position
 	messages  map[graph.Position]dayMessages
+	users     map[graph.Position]string
 	// quoted caches quotedBy, and documentTexts the documents of each session that it has read.
 	quoted        map[*node][]string
 	documentTexts map[graph.Position]*recorded.DocumentTexts
@@ -101,7 +102,7 @@ func newReader(v graph.View) *reader {
 		view: v, maxSteps: maxRows * rowSteps, ids: map[string]*node{}, positions: map[graph.Position]*node{},
 		adjacency: map[graph.EdgeWalk][]*node{}, contexts: map[graph.Position]*sessionContexts{},
 		passages: map[*pb.RecalledPassage]string{}, documents: map[*node][]*pb.DocumentUse{},
-		series: map[graph.Position][]graph.Position{}, messages: map[graph.Position]dayMessages{},
+		series: map[graph.Position][]graph.Position{}, messages: map[graph.Position]dayMessages{}, users: map[graph.Position]string{},
 		quoted: map[*node][]string{}, documentTexts: map[graph.Position]*recorded.DocumentTexts{},
 	}
 }

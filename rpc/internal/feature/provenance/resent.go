@@ -129,11 +129,10 @@ func (r *reader) copyKeys(n *node) (keys [][]byte) {
 	day := r.messagesOf(n.session)
 	answer := day.entryOf[n.Id]
 	question := day.entries[answer.GetParentId()]
-	session, err := stored.Decode(r.view.NodeAt(n.session))
-	if !r.spend(rowSteps, err) || question == nil {
+	if question == nil {
 		return nil
 	}
-	for _, user := range slices.Compact([]string{recorded.UserName(session.Node), ""}) {
+	for _, user := range slices.Compact([]string{r.userOf(n), ""}) {
 		keys = append(keys, recorded.CopyKey(user, question.Digest, answer.Digest))
 	}
 	return keys
@@ -148,10 +147,42 @@ func copiesElsewhere(r *reader, n *node) iter.Seq[link] {
 				if !r.spend(rowSteps, err) {
 					return
 				}
-				if other := r.byPosition(at); other != nil && !yield(link{node: other, relation: resentFrom, inferred: true}) {
+				other := r.byPosition(at)
+				isCopy := other != nil && r.mayBeCopyOf(other, n.Id, r.userOf(n))
+				if isCopy && !yield(link{node: other, relation: resentFrom, inferred: true}) {
 					return
 				}
 			}
 		}
 	}
+}
+
+// mayBeCopyOf reports whether a resent answer may be the copy of an equal answer of a user. Many chats have the same stock
+// answer, so it is not if it is another user's, or if an earlier call of its own session gave it.
+func (r *reader) mayBeCopyOf(resent *node, originalID, user string) bool {
+	if own := r.userOf(resent); own != "" && user != "" && own != user {
+		return false
+	}
+	messages := r.messagesOf(resent.session)
+	hasOtherOriginal := false
+	for _, id := range messages.ids[messages.digests[resent.Id]] {
+		if id == originalID {
+			return true
+		}
+		n := r.byID(id)
+		hasOtherOriginal = hasOtherOriginal || n != nil && !n.fromHistory && n.created <= resent.created
+	}
+	return !hasOtherOriginal
+}
+
+// userOf returns the user of a node's session as it is stored, or "".
+func (r *reader) userOf(n *node) string {
+	user, cached := r.users[n.session]
+	if cached || n.session == 0 {
+		return user
+	}
+	session, err := stored.Decode(r.view.NodeAt(n.session))
+	r.spend(rowSteps, err)
+	r.users[n.session] = recorded.UserName(session.Node)
+	return r.users[n.session]
 }

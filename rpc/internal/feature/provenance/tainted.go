@@ -26,7 +26,7 @@ type Baseline struct {
 	Reached   map[string]*Reached
 	bySession map[graph.Position][]string
 	// byCopyKey has the ids of the reached answers by the keys of their copies.
-	byCopyKey map[string]string
+	byCopyKey map[string][]string
 	// listed has, by node id, the commit timestamps at which other walks reached nodes.
 	listed map[string]int64
 	// Position and Instant are the last position and the commit timestamp of that state.
@@ -78,18 +78,20 @@ func (b *Baseline) CoverNewDocuments(v graph.View, after graph.Position, instant
 	return err
 }
 
-func (b *Baseline) covers(n *node) bool {
+func (b *Baseline) covers(r *reader, n *node) bool {
 	isKnown := b.hasReached(n) || b.isListed(n)
-	return isKnown || b.isSource(n) || b.originalOf(n) != ""
+	return isKnown || b.isSource(n) || b.originalOf(r, n) != ""
 }
 
 // originalOf returns the id of a reached answer of which a node is a resent copy, or "".
-func (b *Baseline) originalOf(n *node) string {
+func (b *Baseline) originalOf(r *reader, n *node) string {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	for _, key := range n.keys {
-		if id := b.byCopyKey[string(key)]; id != "" {
-			return id
+		for _, id := range b.byCopyKey[string(key)] {
+			if original := b.Reached[id]; r.mayBeCopyOf(n, id, original.user) {
+				return id
+			}
 		}
 	}
 	return ""
@@ -183,7 +185,7 @@ func (t *Taint) Source(id string) (int, error) {
 }
 
 func (t *Taint) covering(n *node) int {
-	return slices.IndexFunc(t.baselines, func(b *Baseline) bool { return b.covers(n) })
+	return slices.IndexFunc(t.baselines, func(b *Baseline) bool { return b.covers(t.reader, n) })
 }
 
 // mayHaveChanged reports whether a node may have sources that a baseline did not see. An older node gains a source
