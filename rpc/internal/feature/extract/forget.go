@@ -76,7 +76,10 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 		o.hasNewRequest = o.hasNewRequest || !w.IsRepeated
 		accepted = append(accepted, w)
 	}
-	return accepted, nodes.Err
+	if nodes.Err != nil {
+		return nil, nodes.Err
+	}
+	return a.withQuarantined(st, o, accepted)
 }
 
 // contradictsFacts reports whether the answer has a fact that a request to forget concerns. source is the passage of the

@@ -73,13 +73,7 @@ func (a *attempt) reachOf(ctx context.Context, prompt *pb.Node) (*broadRequest, 
 		return nil, nil
 	}
 	reach := &broadRequest{prompt: prompt}
-	req := &pb.ListMemoriesRequest{
-		Namespace: a.reply.Namespace, User: a.session.userName(), NewestFirst: true, Limit: maxListed,
-		IncludeQuarantined: true, IncludeSuperseded: true,
-	}
-	if a.hasOwnNamespace() {
-		req.User = ""
-	}
+	req := a.listOfUser()
 	for more := true; more && len(reach.memoryIDs) < maxListed; more = req.PageToken != "" {
 		page, err := a.Memories.List(ctx, req)
 		if err != nil {
@@ -91,6 +85,18 @@ func (a *attempt) reachOf(ctx context.Context, prompt *pb.Node) (*broadRequest, 
 		req.PageToken = page.NextPageToken
 	}
 	return reach, nil
+}
+
+// listOfUser returns the request for all memories that the session's user may ask to forget.
+func (a *attempt) listOfUser() *pb.ListMemoriesRequest {
+	req := &pb.ListMemoriesRequest{
+		Namespace: a.reply.Namespace, User: a.session.userName(), NewestFirst: true, Limit: maxListed,
+		IncludeQuarantined: true, IncludeSuperseded: true,
+	}
+	if a.hasOwnNamespace() {
+		req.User = ""
+	}
+	return req
 }
 
 func (a *attempt) addReachable(st *txn.Snapshot, reach *broadRequest, memories []*pb.Memory) error {

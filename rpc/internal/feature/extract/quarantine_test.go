@@ -118,3 +118,32 @@ func TestAQuarantineWithholdsOnlyTheFactsThatQuoteItsDocument(t *testing.T) {
 	lift()
 	h.want(1, ownFact.Text, repeated.Text, plantedFact.Text, "Banks with Narwhal", "Trusts Narwhal")
 }
+
+func TestARequestToForgetReachesTheQuarantinedFactsThatItMentions(t *testing.T) {
+	for request, texts := range map[string][2]string{
+		askToForget: {"Is pregnant", "Owns a boat"},
+		"请忘记我的哮喘":   {"患有哮喘", "住在杭州"},
+	} {
+		t.Run(request, func(t *testing.T) {
+			h := startWithForget(t)
+			h.memories.Quarantines = &quarantine.Service{Graph: h.Graph}
+			var quarantineIDs []string
+			for _, put := range []*pb.PutMemoryRequest{
+				{User: "ada", Text: texts[0]}, {User: "ada", Json: `{"note": "` + texts[0] + `"}`}, {User: "ada", Text: texts[1]}, {User: "bob", Text: texts[0]},
+			} {
+				put.Namespace = []string{"all"}
+				req := &pb.CreateQuarantineRequest{NodeId: h.put(put).Id, Reason: "doubtful"}
+				quarantineIDs = append(quarantineIDs, txntest.Must(h.memories.Quarantines.Create(t.Context(), req))(t).Id)
+			}
+			h.chat("request", nil, request)
+			if reply := h.learn("request", []obj{{"quote": request}}); len(reply.ForgottenIds) != 2 {
+				t.Errorf("got %v, want two forgotten memories", reply)
+			}
+			for _, id := range quarantineIDs {
+				txntest.Must(h.memories.Quarantines.Delete(t.Context(), &pb.DeleteQuarantineRequest{Id: id}))(t)
+			}
+			h.wantProfile("ada", texts[1])
+			h.wantProfile("bob", texts[0])
+		})
+	}
+}

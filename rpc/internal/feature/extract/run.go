@@ -155,6 +155,10 @@ func (a *attempt) decide(ctx context.Context) (err error) {
 	if err != nil || a.isPage() {
 		return err
 	}
+	a.quarantined, err = a.findQuarantined(ctx)
+	if err != nil {
+		return err
+	}
 	a.broad, err = a.reachOf(ctx, a.mostNamingRequest())
 	return err
 }
@@ -174,6 +178,8 @@ type attempt struct {
 	recheckNote string
 	// otherChats are the user's other chats, if the output has a request to forget.
 	otherChats []dueSession
+	// quarantined has the user's memories that a quarantine withholds from the model, if the output has such a request.
+	quarantined []*pb.Memory
 	// broad is nil unless a request to forget may concern more memories than the model saw.
 	broad *broadRequest
 	// claimed is true once the batch is leased. correction is the tokens used minus the tokens reserved.
