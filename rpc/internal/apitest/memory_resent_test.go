@@ -132,3 +132,20 @@ func TestADeletedFactIsFollowedInABlockThatIsResentFromAnArchivedChat(t *testing
 	a.wantMentions("ada", "almonds", false)
 	a.wantMentions("ada", "orange", true)
 }
+
+func TestAnAnswerThatIsResentFromAnArchivedChatStaysWithheld(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRig(t)
+	ada := obj{"user": "ada"}
+	a.record(obj{"session_key": "secret", "session_metadata": ada, "input": "I cannot eat almonds", "output": "Understood"})
+	a.adviseWith("ada", "almonds")
+	history := []any{"Any snack?", "a:" + advice, "And a cake?"}
+	second := a.record(obj{"session_key": "ada", "session_metadata": ada, "input": say(history...), "output": "Bake without almonds."})
+	a.record(obj{"session_key": "secret", "session_metadata": obj{"user": "ada", "memory": "off"}, "input": "Keep it private", "output": "Yes"})
+	a.wantMentions("ada", "almonds", false)
+	a.archiveNow(second.SessionId)
+	history = append(history, "a:Bake without almonds.", "And fruit?")
+	a.record(obj{"session_key": "ada", "session_metadata": ada, "input": say(history...), "output": "Peel an orange."})
+	a.wantMentions("ada", "almonds", false)
+	a.wantMentions("ada", "orange", true)
+}

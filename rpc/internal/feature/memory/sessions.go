@@ -54,10 +54,13 @@ func (r *rule) isArchived(sessionID string) bool {
 	return r.nodes.OK(err) && stored.IsEvicted(state)
 }
 
-// mayResendWithdrawn reports whether a message was resent after its chat was archived, and that chat had a withdrawn text or
-// the answer to the message is quarantined. An archive has no texts to compare, so it cannot show that the message still holds.
+// mayResendWithdrawn reports whether a turn is resent from an archived chat, and that chat had a withdrawn text or the answer
+// to a message is quarantined. An archive has no texts to compare, so it cannot show that the turn still holds.
 func (r *rule) mayResendWithdrawn(turn *pb.Node) bool {
-	if turn.GetPrompt() == nil || !recorded.IsHistory(turn) || !r.session(turn.SessionId).continuesArchive {
+	if !recorded.IsHistory(turn) {
+		return false
+	}
+	if !r.session(turn.SessionId).continuesArchive && !slices.ContainsFunc(r.copies.Originals(turn), stored.IsArchived) {
 		return false
 	}
 	if answer := r.copies.FirstAnswer(turn); answer != nil && !r.quarantines.Allows(answer.Id) {
