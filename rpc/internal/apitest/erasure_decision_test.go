@@ -162,6 +162,21 @@ func TestAnErasureAtLevel8StoresNoFieldOfLevel9(t *testing.T) {
 	f.wantState(first.Erasure, "done", 0)
 }
 
+func TestTheErasureOfASessionKeepsTheTombstoneForItsCopies(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	said := f.converseAs("ada", "first", statement)
+	f.converseAs("ada", "resent", statement, "Go on.")
+	m := f.remember("n/", "Takes sertraline", said.PromptId)
+	must[*pb.BatchMemoriesResponse](t)(f.memories().Batch(f.ctx(), &pb.BatchMemoriesRequest{Deletes: []*pb.MemoryRef{{Id: m.Id}}}))
+	f.wantState(f.eraseNow(&pb.EraseRequest{SessionId: said.SessionId}).Erasure, "done", 0)
+	f.wantMentions("ada", "sertraline", false)
+	f.eraseNow(eraseUser("ada"))
+	if left := f.nodesOf(stored.ForgottenType); len(left) > 0 {
+		t.Errorf("her erasure has left %v", left)
+	}
+}
+
 func TestADecisionKeepsTheTombstoneOfAUserWhoHasASessionLeft(t *testing.T) {
 	t.Parallel()
 	for user, want := range map[string]int{"bob": 1, "Ada": 0} { // the second is a near miss, whose sessions are all erased

@@ -58,10 +58,12 @@ func (l letters) read(text []byte) letters {
 // add appends at most as many bytes as the character has in UTF-8.
 func (l letters) add(r rune) letters {
 	isVowelSign := r >= firstAbugidaRune && r <= lastAbugidaRune && unicode.IsMark(r)
-	if r == utf8.RuneError || r == tatweel || !isVowelSign && !unicode.IsLetter(r) && !unicode.IsNumber(r) {
+	isOfWord := isVowelSign || unicode.IsLetter(r) || unicode.IsNumber(r)
+	if r == utf8.RuneError || r == tatweel || !isOfWord {
 		return l
 	}
-	if r >= firstWideRune || r >= firstAbjadRune && r <= lastAbjadRune && r%4 == 0 {
+	isAbjad := r >= firstAbjadRune && r <= lastAbjadRune
+	if r >= firstWideRune || isAbjad && r%4 == 0 {
 		return append(l, byte(r>>8&0xff), byte(r&0xff))
 	}
 	r = unicode.ToLower(unicode.ToUpper(r)) // the Turkish ı and the Greek ς have no capital of their own

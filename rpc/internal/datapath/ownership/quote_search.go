@@ -182,7 +182,8 @@ func (s *quoteScan) readNearRecords(ctx context.Context) map[graph.Position]bool
 					return read
 				}
 				rec, exists, err := view.NodeAt(e.Position)
-				if !s.reader.ok(err) || exists && !read[e.Position] && !s.readRecord(ctx, rec, e.Type) {
+				isUnread := exists && !read[e.Position]
+				if !s.reader.ok(err) || isUnread && !s.readRecord(ctx, rec, e.Type) {
 					return read
 				}
 				read[e.Position] = true
@@ -194,7 +195,8 @@ func (s *quoteScan) readNearRecords(ctx context.Context) map[graph.Position]bool
 
 // readRecord decodes a record only if it has a rare phrase, or is marked as a duplicate. It reports whether the scan goes on.
 func (s *quoteScan) readRecord(ctx context.Context, rec graph.NodeRecord, t pb.NodeType) bool {
-	if s.reader.err != nil || s.isLate || s.records%recordsPerCheck == 0 && s.mustStop(ctx) {
+	hasEnded := s.reader.err != nil || s.isLate
+	if hasEnded || s.records%recordsPerCheck == 0 && s.mustStop(ctx) {
 		return false
 	}
 	s.records++

@@ -121,7 +121,8 @@ func (q *quoteFinder) read(c candidate, text letters, isSameCall bool) (quote, b
 		found.exchange = q.phrasesOf(lettersOf(textOf(q.node(c.GetResponse().PromptId).Node)), own)
 		found.isCertain = found.exchange == nil
 	}
-	c.isSameExchange = c.Type == stored.PromptType && c.speaker != 0 && q.hasMessage(own) && q.gotAnswerOfSubject(c, own)
+	isSpoken := c.Type == stored.PromptType && c.speaker != 0
+	c.isSameExchange = isSpoken && q.hasMessage(own) && q.gotAnswerOfSubject(c, own)
 	found.isWhole = isSameCall
 	found.addsWords = true
 	for at := q.filter.next(text, 0); at < text.phraseCount(); at = q.filter.next(text, at+1) {
@@ -171,7 +172,9 @@ func (q *quoteFinder) gotAnswerOfSubject(prompt candidate, own letters) bool {
 		}
 		n, err := stored.Decode(q.st.Graph.NodeAt(e.From))
 		answer := lettersOf(textOf(n.Node))
-		if q.ok(err) && answer.phraseCount() >= minRun && !slices.Equal(answer, own) && isAnswer(n.Node) && q.hasMessage(answer) {
+		isDistinct := answer.phraseCount() >= minRun && !slices.Equal(answer, own)
+		isReply := q.ok(err) && isAnswer(n.Node)
+		if isReply && isDistinct && q.hasMessage(answer) {
 			return true
 		}
 	}
@@ -182,7 +185,8 @@ func (q *quoteFinder) gotAnswerOfSubject(prompt candidate, own letters) bool {
 func (q *quoteFinder) countUse(p *phrase, c candidate) {
 	said := q.messages[p.message].moment
 	p.isOld = p.isOld || c.isWellBefore(said)
-	if p.isCommon || c.speaker == 0 || slices.Contains(p.speakers[:], c.speaker) || !c.isSpeakerOf(p, said) {
+	isNewSpeaker := c.speaker != 0 && !slices.Contains(p.speakers[:], c.speaker)
+	if p.isCommon || !isNewSpeaker || !c.isSpeakerOf(p, said) {
 		return
 	}
 	free := slices.Index(p.speakers[:], 0)
@@ -263,7 +267,8 @@ func (q *quoteFinder) isQuote(found quote) bool {
 				continue
 			}
 			isNear := near > 0 || rare > 0 && found.isWithin(nearTime, m.moment)
-			isSameDay := found.isWithin(sameDay, m.moment) || (found.isUndated || m.isUndated) && found.addsWords
+			isUndated := found.isUndated || m.isUndated
+			isSameDay := found.isWithin(sameDay, m.moment) || isUndated && found.addsWords
 			isLong := rare >= minRun && isSameDay || distinctive >= minLateRun
 			if isNear || isLong && !found.hasUser {
 				return true
@@ -375,7 +380,8 @@ func (q *quoteFinder) quotingWork(s *session, quotes map[string]bool, listsTrace
 		}
 	}
 	for trace, members := range rest {
-		if listsTraces && trace != "" && hasQuote[trace] && !hasOtherPrompt[trace] {
+		isOnlyHerWork := hasQuote[trace] && !hasOtherPrompt[trace]
+		if listsTraces && trace != "" && isOnlyHerWork {
 			work = append(work, members...)
 		}
 	}

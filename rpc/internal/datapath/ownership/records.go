@@ -65,8 +65,8 @@ func (f *finder) decide(n stored.Node) {
 	switch {
 	case existed && (f.Marks[string(RecordMark(n.Id))] || f.isNamed(o.Metadata, f.originals(n.Node)...)):
 		found.Reason = "names the subject"
-	case f.IsDecision && n.Type == stored.ForgottenType && (source >= 0 || f.isDerived(n, o)) && f.hasRemainingSession(n.Node):
-		return // without it, what another user has withdrawn would return from the copies in her chats
+	case n.Type == stored.ForgottenType && (source >= 0 || f.isDerived(n, o)) && f.sparesTombstone(n.Node):
+		return
 	case source >= 0 && !stored.IsStoreItem(n.Node):
 		found.Reason = "derives from a record of the subject"
 		found.SourceID = o.SourceIds[source]
@@ -90,6 +90,13 @@ func (f *finder) decide(n stored.Node) {
 	if n.Type == stored.ItemType {
 		f.LateMarks = append(f.LateMarks, recorded.NodeMark(n.Id))
 	}
+}
+
+// sparesTombstone reports whether a tombstone stays although its source is erased. It does if its user has other chats, and
+// the erasure is not hers as a whole. Without it, what she has withdrawn would return from the copies in those chats.
+func (f *finder) sparesTombstone(n *pb.Node) bool {
+	isOfSessions := f.IsIn == nil
+	return (f.IsDecision || isOfSessions) && f.hasRemainingSession(n)
 }
 
 // hasRemainingSession reports whether a user of a record has a session that is not erased.
