@@ -102,6 +102,7 @@ func (t *tenant) successor(c *chat, key string) *chat {
 	next.first = c.first
 	next.application = c.application
 	next.history = slices.Clone(c.history)
+	next.resent = c.history
 	next.isPrivate = c.isPrivate
 	c.isEnded = true
 	for _, x := range t.textsWhere(func(x *text) bool { return slices.Contains(c.history, x.call) }) {
@@ -194,7 +195,11 @@ func (t *tenant) complete(u *turn) {
 	c := u.chat
 	input := encode(u.input)
 	u.given = t.markedIn(input)
-	u.given = append(u.given, t.textsWhere(func(x *text) bool { return slices.Contains(c.calls, x.call) })...)
+	earlier := slices.Concat(c.resent, c.calls)
+	u.given = append(u.given, t.textsWhere(func(x *text) bool { return slices.Contains(earlier, x.call) })...)
+	for _, stock := range filter(earlier, func(e *call) bool { return e.answer == nil }) { // it has no text to stand for them
+		u.given = append(u.given, filter(stock.given, func(x *text) bool { return !slices.Contains(u.given, x) })...)
+	}
 	if u.message != nil {
 		u.answer = t.answer(u.call, input)
 		u.output = u.answer.body

@@ -171,8 +171,11 @@ func (t *tenant) noteDecision(e *erasure, r listedRecord, erases bool) {
 	}
 }
 
-// loseCall notes that the operator chose to erase a call, and so what derives from it.
+// loseCall notes that the operator chose to erase a call, and so what derives from it or from the history that it resent.
 func (t *tenant) loseCall(c *call) {
+	for _, f := range filter(t.facts, func(f *fact) bool { return f.chat == c.chat && slices.Contains(c.chat.resent, f.call) }) {
+		f.hasLostMemory = true
+	}
 	for _, x := range t.textsWhere(func(x *text) bool { return x.call == c }) {
 		x.mayBeGone = true
 	}

@@ -64,7 +64,9 @@ type chat struct {
 	// people has several entries if the chat is shared.
 	people []*person
 	// history has the calls that the application would send again, and calls those that were made in this chat.
-	history, calls                 []*call
+	history, calls []*call
+	// resent has the history with which it began.
+	resent                         []*call
 	isPrivate, isArchived, isEnded bool
 	isImported                     bool
 	// unsearchedAt is the last step that withdrew a fact which it stated or resent, while it was archived.
@@ -81,7 +83,7 @@ type call struct {
 	// messages is what later calls send of it.
 	messages []object
 	at       time.Time
-	// given has the texts whose markers were in its input, and the earlier texts of its chat.
+	// given has the texts whose markers were in its input, the earlier texts of its chat, and what its stock answers were given.
 	given []*text
 	// recalledFacts and recalledChats are the origins of the items that were recalled for it.
 	recalledFacts []*fact
