@@ -3,6 +3,7 @@ package privacy
 // This file erases a user, and plays the operator who decides on the listed records.
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -14,6 +15,7 @@ import (
 // An erasure has the records that its operator chose to keep.
 type erasure struct {
 	subject   *person
+	step      int
 	keptIDs   map[string]bool
 	keptCalls map[*call]bool
 }
@@ -45,7 +47,7 @@ func erase(t *tenant, p *person) bool {
 	if len(t.textsWhere(func(x *text) bool { return x.owner == p && x.kind == kindMessage && x.erasure == nil && !x.mayBeGone })) == 0 {
 		return false
 	}
-	e := &erasure{subject: p, keptIDs: map[string]bool{}, keptCalls: map[*call]bool{}}
+	e := &erasure{subject: p, step: len(t.steps), keptIDs: map[string]bool{}, keptCalls: map[*call]bool{}}
 	first := t.awaitErasure(t.send("/v1/erasures", object{"user": p.name}))
 	p.wasErased = true
 	for _, c := range chats {
@@ -178,6 +180,7 @@ func (t *tenant) loseCall(c *call) {
 	}
 	for _, x := range t.textsWhere(func(x *text) bool { return x.call == c }) {
 		x.mayBeGone = true
+		x.erasedIn = cmp.Or(x.erasedIn, len(t.steps))
 	}
 }
 

@@ -66,6 +66,14 @@ var exceptions = []exception{
 		},
 	},
 	{
+		name: "the copy of a message that was deleted before her erasure", check: isErased,
+		page: "privacy/erasure.md", reason: "It compares only the messages that are still stored.",
+		covers: func(v violation) bool {
+			isInSideCall := slices.ContainsFunc(v.beside, func(x *text) bool { return x.kind == kindSideCall && x.call != v.text.call })
+			return isInSideCall && v.text.erasedIn != 0 && v.text.erasedIn < v.text.erasure.step
+		},
+	},
+	{
 		name: "a short statement after a quarantined answer", check: nothingHidden,
 		page: "reference/rules/memory.md", reason: "has the answer before it as a second source, so a quarantine of that answer reaches it",
 		covers: func(v violation) bool { return followsQuarantined(v.text) || v.hidesWith(followsQuarantined) },

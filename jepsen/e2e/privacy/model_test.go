@@ -146,6 +146,8 @@ type text struct {
 	erasure *erasure
 	// mayBeGone is set if the operator chose to erase its record, or if it was in a chat that an erased user shared.
 	mayBeGone bool
+	// erasedIn is the step in which the operator chose to erase its call, or 0.
+	erasedIn int
 }
 
 func (x *text) String() string { return fmt.Sprintf("%q of step %d", x.body, x.step) }

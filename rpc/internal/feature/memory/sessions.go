@@ -57,16 +57,22 @@ func (r *rule) isArchived(sessionID string) bool {
 // mayResendWithdrawn reports whether a turn is resent from an archived chat, and that chat had a withdrawn text or the answer
 // to a message is quarantined. An archive has no texts to compare, so it cannot show that the turn still holds.
 func (r *rule) mayResendWithdrawn(turn *pb.Node) bool {
-	if !recorded.IsHistory(turn) {
-		return false
-	}
-	if !r.session(turn.SessionId).continuesArchive && !slices.ContainsFunc(r.copies.Originals(turn), stored.IsArchived) {
+	if !r.isResentFromArchive(turn) {
 		return false
 	}
 	if answer := r.copies.FirstAnswer(turn); answer != nil && !r.quarantines.Allows(answer.Id) {
 		return true
 	}
 	return slices.ContainsFunc(r.copies.Conversation(turn.SessionId), r.hadWithdrawnText)
+}
+
+// isResentFromArchive finds an answer by its original. A message is in doubt only if it was resent after the archival,
+// because the marks of its original cover it otherwise.
+func (r *rule) isResentFromArchive(turn *pb.Node) bool {
+	if turn.GetPrompt() != nil {
+		return recorded.IsHistory(turn) && r.session(turn.SessionId).continuesArchive
+	}
+	return slices.ContainsFunc(r.copies.Originals(turn), stored.IsArchived)
 }
 
 // isShared reports whether a session, or the sources of a memory, had several users. A message does not say whose it is,
