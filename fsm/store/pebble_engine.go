@@ -12,7 +12,6 @@ import (
 	"iter"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -57,20 +56,6 @@ type pebbleEngine struct {
 	endService context.CancelFunc
 	background sync.WaitGroup
 	draining   sync.WaitGroup
-}
-
-// An engineDamage is corruption that one engine has found.
-type engineDamage struct {
-	error
-	inService context.Context
-}
-
-func (d engineDamage) Unwrap() error { return d.error }
-
-// IsOfReplacedState reports whether Options.OnError got an error about files that Install has replaced since.
-func IsOfReplacedState(err error) bool {
-	damage, ok := errors.AsType[engineDamage](err)
-	return ok && damage.inService.Err() != nil
 }
 
 // openEngine opens the database in dir. If fresh is set it creates one; otherwise a missing database means corruption.
@@ -207,22 +192,6 @@ func (l pebbleLogger) Fatalf(format string, args ...any) {
 	panic(err)
 }
 
-// kindOf wraps Pebble's corruption errors with ErrDamaged, and with the file name if it is known. Offsets in these
-// errors exclude the file header.
-func kindOf(err error) error {
-	if err == nil || errors.Is(err, ErrDamaged) {
-		return err
-	}
-	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
-		return fmt.Errorf("file %s: %w: %w", info.Path, info.Details, ErrDamaged)
-	}
-	// Open's error for a truncated table has no type.
-	if pebble.IsCorruptionError(err) || strings.Contains(err.Error(), "object size mismatch") {
-		return fmt.Errorf("%w: %w", err, ErrDamaged)
-	}
-	return err
-}
-
 func (e *pebbleEngine) snapshot() (snapshot, error) {
 	lookups := e.lookups.Load() // first, because a new filter lacks the keys that only older snapshots have
 	s := e.db.NewSnapshot()
@@ -346,15 +315,6 @@ type pebbleReader struct {
 	points []*pebble.Iterator // guarded by mu: for single keys, without bounds
 	sought []*pebble.Iterator // guarded by mu: the same, for ids and derived rows
 	filed  []*pebble.Iterator // guarded by mu: the same, skipping the memtables
-}
-
-// readError classifies the error of a read, and reports corruption before the read returns.
-func (o *Options) readError(err error) error {
-	err = kindOf(err)
-	if errors.Is(err, ErrDamaged) {
-		o.report(err)
-	}
-	return err
 }
 
 // get seeks with a pooled iterator. That is several times cheaper than Pebble's Get, which creates one for each call.
