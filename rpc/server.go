@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,7 +17,6 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/background"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/probe"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
@@ -133,7 +133,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, log: log, machine: machine, logger: cfg.Logger, started: time.Now()}
 	s.tenants = tenancy.NewDirectory(machine.Store())
-	s.scanning = make(chan struct{}, scansPerProcessor*background.Cores())
+	s.scanning = make(chan struct{}, scansPerProcessor*runtime.GOMAXPROCS(0))
 	if s.logger == nil {
 		s.logger = hclog.NewNullLogger()
 	}

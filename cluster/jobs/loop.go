@@ -35,7 +35,7 @@ type Loop struct {
 	Wake <-chan struct{}
 	// Changed returns a channel that is closed when the job's input changes. The next step starts Debounce later.
 	Changed  func() <-chan struct{}
-	Debounce func() time.Duration
+	Debounce time.Duration
 	// Backoff is the wait after a failure, by default Interval. It doubles up to MaxBackoff, if that is longer. Neither
 	// Wake nor Changed shortens it.
 	Backoff, MaxBackoff time.Duration
@@ -86,8 +86,8 @@ func (l Loop) Run(ctx context.Context) {
 			logged = loggedFailure{}
 			l.report(nil)
 		}
-		if !more && sleep(ctx, l.reschedule(cmp.Or(l.Interval, never), nil), l.Wake, changed) && l.Debounce != nil {
-			sleep(ctx, l.Debounce(), l.Wake, nil)
+		if !more && sleep(ctx, l.reschedule(cmp.Or(l.Interval, never), nil), l.Wake, changed) && l.Debounce > 0 {
+			sleep(ctx, l.Debounce, l.Wake, nil)
 		}
 	}
 }

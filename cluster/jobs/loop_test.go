@@ -59,7 +59,6 @@ func TestALoopSchedulesItsSteps(t *testing.T) {
 		}
 		return planned
 	}
-	second := func() time.Duration { return s }
 	for _, c := range []struct {
 		name         string
 		loop         Loop
@@ -70,8 +69,8 @@ func TestALoopSchedulesItsSteps(t *testing.T) {
 		{"constant backoff", Loop{Interval: 2 * s}, "aaa", "[0 2 4]"},
 		{"backoff doubles and resets", Loop{Interval: 10 * s, Backoff: s, MaxBackoff: 3 * s}, "aaaa.a.", "[0 1 3 6 9 19 20]"},
 		{"wake does not end a backoff", Loop{Interval: 5 * s, Wake: ready, Changed: changed}, ".a..", "[0 0 5 5]"},
-		{"changes are debounced", Loop{Interval: 9 * s, Changed: changed, Debounce: second}, "...", "[0 1 2]"},
-		{"wake ends a debounce", Loop{Interval: 9 * s, Changed: changed, Debounce: second, Wake: ready}, "......", "[0 0 0 0 0 0]"},
+		{"changes are debounced", Loop{Interval: 9 * s, Changed: changed, Debounce: s}, "...", "[0 1 2]"},
+		{"wake ends a debounce", Loop{Interval: 9 * s, Changed: changed, Debounce: s, Wake: ready}, "......", "[0 0 0 0 0 0]"},
 		{"skipped backoff does not grow", Loop{Interval: s, MaxBackoff: 99 * s, Reschedule: hurryOnA}, "aaabb.", "[0 1 2 3 5 9]"},
 	} {
 		if got, _, _ := runScript(t, c.loop, c.script); got != c.want {

@@ -19,7 +19,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/background"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 )
 
@@ -50,7 +49,6 @@ type pebbleEngine struct {
 	purge      purgeProgress
 	garbage    garbageCount
 	boundaries *tableBoundaries
-	priority   *workPriority
 	// inService ends when another engine replaces this one, or it is closed. That stops the goroutines in background.
 	inService  context.Context
 	endService context.CancelFunc
@@ -73,8 +71,6 @@ func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngi
 	boundaries := &tableBoundaries{}
 	p.Experimental.SpanPolicyFunc = boundaries.spanPolicy
 	p.EventListener.FlushBegin = boundaries.noteFlush
-	priority := &workPriority{enter: background.Enter}
-	priority.install(p)
 	steps, flushed := listenForDrain(inService, p.EventListener)
 	p.ErrorIfExists = fresh
 	p.ErrorIfNotExists = !fresh
@@ -96,7 +92,7 @@ func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngi
 	}
 	e := &pebbleEngine{
 		db: db, fs: fs, o: o, unflushed: newUnflushedIDs(), dir: dir,
-		boundaries: boundaries, priority: priority, inService: inService, endService: endService,
+		boundaries: boundaries, inService: inService, endService: endService,
 	}
 	e.lookups.Store(newLookupFilter(o, e.estimateLookupKeys()))
 	e.draining.Go(func() { e.drainAfterFlushes(steps, flushed) })
@@ -273,10 +269,7 @@ func (e *pebbleEngine) durable(key []byte) (value []byte, ok bool, err error) {
 
 func (e *pebbleEngine) retire() { e.endService() }
 
-func (e *pebbleEngine) flush() error {
-	defer e.priority.await()()
-	return e.db.Flush()
-}
+func (e *pebbleEngine) flush() error { return e.db.Flush() }
 
 func (e *pebbleEngine) close() error {
 	e.endService()

@@ -64,7 +64,6 @@ func (s *Store) Purge(ctx context.Context, exclusive func(func() error) error, p
 	return withPebble(s, func(e *pebbleEngine) error {
 		e.purge.running.Lock()
 		defer e.purge.running.Unlock()
-		defer e.priority.await()()
 		write := func(do func() error) error {
 			defer s.dropReadState() // a read state from before the writes would pin them
 			return s.withoutDerivedCommits(exclusive)(do)
@@ -170,7 +169,6 @@ func (e *pebbleEngine) compact(ctx context.Context, lower, upper []byte, paralle
 	defer cancel()
 	stop := context.AfterFunc(e.inService, cancel)
 	defer stop()
-	defer e.priority.await()()
 	err := e.db.Compact(ctx, lower, upper, parallel)
 	if err != nil && e.inService.Err() != nil {
 		return errReplaced

@@ -19,7 +19,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/background"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 )
 
@@ -48,8 +47,7 @@ func (s *Store) Scrub(onBlock func(bytes int) error) error {
 
 // scrubTable verifies a table, and ignores the result if a compaction has replaced the table meanwhile.
 func (e *pebbleEngine) scrubTable(name string, onBlock func(int) error) error {
-	var found error
-	background.Run(func() { found = verifyFile(e.fs, e.fs.PathJoin(e.dir, name), onBlock) })
+	found := verifyFile(e.fs, e.fs.PathJoin(e.dir, name), onBlock)
 	if !errors.Is(found, ErrDamaged) {
 		return found
 	}

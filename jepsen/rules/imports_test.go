@@ -84,7 +84,7 @@ var layers = map[string]layer{
 	"graph": {dirs: []string{"proto"}, modules: []string{protobuf, xtext}},
 	"fsm": {
 		dirs:     []string{"graph", "proto"},
-		modules:  []string{protobuf, compress, pebble, btree, "golang.org/x/sys"},
+		modules:  []string{protobuf, compress, pebble, btree},
 		testDirs: []string{"jepsen/remains"},
 	},
 	// Package cluster replicates bytes and knows no record types, so it may import only the log and peer messages.

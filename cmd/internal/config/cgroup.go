@@ -2,7 +2,6 @@ package config
 
 import (
 	"io/fs"
-	"os"
 	"path"
 	"slices"
 	"strconv"
@@ -25,18 +24,6 @@ func cgroupMemoryLimit(root fs.FS) int64 {
 		return 0
 	}
 	return limit
-}
-
-// HasCPUQuota reports whether this process's cgroup or an ancestor limits its CPU time.
-func HasCPUQuota() bool { return hasCPUQuota(os.DirFS("/")) }
-
-func hasCPUQuota(root fs.FS) bool {
-	return slices.ContainsFunc(cgroupFiles(root, "cpu", "cpu.cfs_quota_us", "cpu.max"), func(file string) bool {
-		// No limit is "max PERIOD" in v2, and -1 in v1.
-		quota, _, _ := strings.Cut(strings.TrimSpace(readSystemFile(root, file)), " ")
-		n, err := strconv.ParseInt(quota, 10, 64)
-		return err == nil && n > 0
-	})
 }
 
 // physicalMemory returns the machine's memory, or a size that no machine has if that is unknown.

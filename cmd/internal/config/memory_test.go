@@ -30,25 +30,6 @@ func container(limit string) fstest.MapFS {
 	return machine("0::/\n", mountV2, map[string]string{"memory.max": limit})
 }
 
-func TestCPUQuota(t *testing.T) {
-	type files = map[string]string
-	const mountCPU = "41 36 0:37 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu,cpuacct\n"
-	for name, tt := range map[string]struct {
-		root fstest.MapFS
-		want bool
-	}{
-		"no cgroups":         {fstest.MapFS{}, false},
-		"v2 without a limit": {machine("0::/\n", mountV2, files{"cpu.max": "max 100000"}), false},
-		"v2 parent":          {machine("0::/a/b\n", mountV2, files{"a/b/cpu.max": "max 100000", "a/cpu.max": "50000 100000"}), true},
-		"v1":                 {machine("2:cpu,cpuacct:/\n", mountCPU, files{"cpu/cpu.cfs_quota_us": "200000"}), true},
-		"v1 without a limit": {machine("2:cpu,cpuacct:/\n", mountCPU, files{"cpu/cpu.cfs_quota_us": "-1"}), false},
-	} {
-		if got := hasCPUQuota(tt.root); got != tt.want {
-			t.Errorf("%s: got %t", name, got)
-		}
-	}
-}
-
 func TestCgroupMemoryLimit(t *testing.T) {
 	type files = map[string]string
 	for name, tt := range map[string]struct {

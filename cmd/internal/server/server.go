@@ -20,7 +20,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/background"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/nodeapi"
@@ -63,12 +62,9 @@ type Endpoints struct {
 }
 
 // Run runs a server until ctx is done, which is a clean stop, or until the server fails. cfg must be valid. Run sets
-// the umask, GOMAXPROCS and the garbage collector's limits for the whole process.
+// the umask and the garbage collector's limits for the whole process.
 func Run(ctx context.Context, cfg config.Config, opts Options) error {
 	process.RestrictUmask()
-	if !config.HasCPUQuota() { // no priority prevents throttling, and the runtime must keep following the quota
-		background.Enable(time.Now)
-	}
 	stopTuning := tuneGC(cfg.Memory(), opts.Logger)
 	defer stopTuning()
 	for _, warning := range cfg.Warnings {

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -17,7 +18,6 @@ import (
 	"github.com/tetratelabs/wazero/api"
 	"github.com/tetratelabs/wazero/imports/wasi_snapshot_preview1"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/background"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
@@ -59,7 +59,7 @@ type Sandbox struct {
 // NewSandbox creates a sandbox. Close it after shutting down all its plugins.
 func NewSandbox(ctx context.Context, o Options) (*Sandbox, error) {
 	o.MemoryMiB = cmp.Or(o.MemoryMiB, DefaultMemoryMiB)
-	o.Instances = cmp.Or(o.Instances, background.Cores())
+	o.Instances = cmp.Or(o.Instances, runtime.GOMAXPROCS(0))
 	o.Idle = cmp.Or(o.Idle, time.Minute)
 	validMemory := o.MemoryMiB >= 1 && o.MemoryMiB <= MaxMemoryMiB
 	if !validMemory || o.Instances < 1 || o.Idle < 0 {

@@ -119,7 +119,7 @@ var errBadReply = errors.New("embedding endpoint: invalid reply")
 // embed returns the vectors of some texts, in their order.
 func (c *Client) embed(ctx context.Context, via *outbound.Client, texts ...string) ([][]byte, error) {
 	if c.local != nil {
-		return c.local.embed(ctx, texts, forQuery)
+		return c.local.embed(ctx, texts)
 	}
 	var reply struct {
 		Data []struct {
@@ -192,7 +192,7 @@ const (
 // that the endpoint accepts no text.
 func (c *Client) embedBatch(ctx context.Context, texts []string) ([][]byte, error) {
 	if c.local != nil { // it refuses no text
-		return c.local.embed(ctx, texts, c.local.forStoredText)
+		return c.local.embed(ctx, texts)
 	}
 	vectors, err := c.embed(ctx, c.batches, texts...)
 	if !mayBeCausedByText(err) {

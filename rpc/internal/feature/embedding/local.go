@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/background"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/embedding/minilm"
 )
@@ -54,7 +54,7 @@ type localModel struct {
 }
 
 func newLocalModel(c Config) *localModel {
-	passes := min(background.Cores(), maxLocalPasses)
+	passes := min(runtime.GOMAXPROCS(0), maxLocalPasses)
 	return &localModel{
 		download: minilm.Download{Dir: c.LocalDir, Hub: c.LocalHub},
 		passes:   make(chan struct{}, passes),
@@ -190,33 +190,19 @@ func (l *localModel) understands(ctx context.Context, query string) bool {
 }
 
 // embed needs a loaded model. The vector of a text in another script is nil.
-func (l *localModel) embed(ctx context.Context, texts []string, run func(pass func())) ([][]byte, error) {
+func (l *localModel) embed(ctx context.Context, texts []string) ([][]byte, error) {
 	vectors := make([][]byte, len(texts))
 	for i, text := range texts {
 		if !minilm.IsMostlyLatin(text) {
 			continue
 		}
-		var vector []float64
-		var err error
-		run(func() { vector, err = l.runPass(ctx, text) })
+		vector, err := l.runPass(ctx, text)
 		if err != nil {
 			return nil, err
 		}
 		vectors[i] = quantize(vector)
 	}
 	return vectors, nil
-}
-
-// forQuery runs a pass that a request waits for.
-func forQuery(pass func()) { pass() }
-
-// forStoredText runs a pass in the background, unless it is the only one: queries would then wait for it.
-func (l *localModel) forStoredText(pass func()) {
-	if cap(l.passes) == 1 {
-		pass()
-		return
-	}
-	background.Run(pass)
 }
 
 // runPass waits for a free pass, and embeds a text.

@@ -43,7 +43,7 @@ func (s *Service) Run(ctx context.Context, onResult func(error)) {
 	defer j.running.Wait()
 	jobs.Loop{
 		Step:    func(ctx context.Context) (bool, error) { return false, j.sync(ctx) },
-		Changed: s.Engine.Machine.Changed, Debounce: func() time.Duration { return syncInterval }, Backoff: syncInterval,
+		Changed: s.Engine.Machine.Changed, Debounce: syncInterval, Backoff: syncInterval,
 		OnResult: onResult, Logger: s.Engine.Logger, Message: "reading the score rules failed",
 	}.Run(ctx)
 }

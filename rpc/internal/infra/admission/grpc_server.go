@@ -7,8 +7,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/tap"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/background"
 )
 
 // A GRPCServer is a gRPC server whose calls pass a [Controller]. Its unary interceptor must pass each request to
@@ -45,7 +43,7 @@ const streamWorkers = 256
 func (c *Controller) NewGRPCServer(refuse func(method string, err error) error, options ...grpc.ServerOption) *GRPCServer {
 	s := &GRPCServer{
 		controller: c, refuse: refuse, streaming: map[string]bool{},
-		decompressor: make(decompressor, background.Cores()),
+		decompressor: make(decompressor, runtime.GOMAXPROCS(0)),
 	}
 	s.Server = grpc.NewServer(append([]grpc.ServerOption{
 		grpc.InTapHandle(s.admit),

@@ -4,10 +4,9 @@ package admission
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"time"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/background"
 )
 
 // maxProcessorWait bounds the total time that a turn waits for processors. After that it computes without one, so a batch
@@ -16,7 +15,7 @@ const maxProcessorWait = 2 * time.Second
 
 // newProcessorQueue returns a queue in which each turn is one processor.
 func newProcessorQueue() *workQueue {
-	return &workQueue{capacity: max(background.Cores()-1, 1) * fullBatchCost}
+	return &workQueue{capacity: max(runtime.GOMAXPROCS(0)-1, 1) * fullBatchCost}
 }
 
 // A processorClaim holds a processor for a batch while the batch is not paused. A nil claim does nothing.

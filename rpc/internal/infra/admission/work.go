@@ -5,10 +5,9 @@ package admission
 import (
 	"cmp"
 	"context"
+	"runtime"
 	"sync"
 	"time"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/background"
 )
 
 // A Class says how the work of a method grows with its request.
@@ -44,7 +43,7 @@ const (
 )
 
 func newWorkQueue(cfg Config) *workQueue {
-	batches := cmp.Or(cfg.MaxBatches, min(batchesPerCore*background.Cores(), maxDefaultBatches))
+	batches := cmp.Or(cfg.MaxBatches, min(batchesPerCore*runtime.GOMAXPROCS(0), maxDefaultBatches))
 	return &workQueue{capacity: batches * fullBatchCost, maxBytes: int(cfg.RequestBudget / memoryShare)}
 }
 

@@ -3,12 +3,11 @@ package compression
 import (
 	"compress/zlib"
 	"io"
+	"runtime"
 	"sync"
 
 	"github.com/klauspost/compress/zstd"
 	"google.golang.org/grpc/encoding"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/background"
 )
 
 // A gRPC server has an option for only one decompressor, which is gzip. It finds others in a registry of the process, which
@@ -18,7 +17,7 @@ var _ = registerGRPC()
 // registerGRPC registers deflate, which Python's exporter offers, and zstd, which the Collector and Rust's do. It keeps a
 // compressor that the program has registered itself.
 func registerGRPC() struct{} {
-	slots := make(chan struct{}, background.Cores())
+	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
 	for name, newEncoder := range map[string]func() any{
 		"deflate": func() any { return zlib.NewWriter(nil) },
 		"zstd": func() any {

@@ -110,10 +110,10 @@ func New(s *store.Store, logger hclog.Logger, consumers ...Consumer) *Indexer {
 
 // Run follows the store until ctx is done. changed returns a channel that is closed at the next apply or install.
 func (x *Indexer) Run(ctx context.Context, changed func() <-chan struct{}) {
-	steps := newStepper()
+	var steps stepper
 	jobs.Loop{
 		Step: func(context.Context) (bool, error) { return steps.step(x) },
-		Wake: x.wake, Changed: changed, Debounce: steps.delay, Backoff: retryDelay,
+		Wake: x.wake, Changed: changed, Debounce: delay, Backoff: retryDelay,
 		Reschedule: func(planned time.Duration, _ error) time.Duration {
 			if steps.hasDeferred {
 				return min(planned, delay)
@@ -159,16 +159,10 @@ func (x *Indexer) CatchUp() error {
 }
 
 // Step does a bounded amount of work in one atomic batch, and reports whether more is due.
-func (x *Indexer) Step() (more bool, err error) { return x.step(stepScope{maxBytes: x.StepBytes}) }
+func (x *Indexer) Step() (more bool, err error) { return x.step(false) }
 
-// stepScope limits the work of a step.
-type stepScope struct {
-	maxBytes int
-	// defers is true if deferrable consumers get only the journal.
-	defers bool
-}
-
-func (x *Indexer) step(scope stepScope) (more bool, err error) {
+// step passes only the journal to the deferrable consumers if defers is true.
+func (x *Indexer) step(defers bool) (more bool, err error) {
 	x.stepping.Lock()
 	defer x.stepping.Unlock()
 	defer x.store.LockDerived()()
@@ -187,7 +181,7 @@ func (x *Indexer) step(scope stepScope) (more bool, err error) {
 	batch.CacheReads = true
 	more = !batch.Journaled()
 	if !more {
-		if more, err = x.advance(nodes, batch, scope); err != nil {
+		if more, err = x.advance(nodes, batch, defers); err != nil {
 			return false, err
 		}
 	}
@@ -203,8 +197,8 @@ func (x *Indexer) step(scope stepScope) (more bool, err error) {
 }
 
 // advance deletes obsolete rows, and passes the journal and then the new nodes to the consumers.
-func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch, scope stepScope) (more bool, err error) {
-	maxBytes := scope.maxBytes
+func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch, defers bool) (more bool, err error) {
+	maxBytes := x.StepBytes
 	if more, err = x.reconcile(batch, maxBytes); err != nil {
 		return false, err
 	}
@@ -227,7 +221,7 @@ func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch, scop
 			continue
 		}
 		known := slices.DeleteFunc(slices.Clone(journal), func(c Change) bool { return c.Position > set.Cursor })
-		if scope.defers && c.isDeferrable() {
+		if defers && c.isDeferrable() {
 			if err := x.apply(c, nodes, batch, known); err != nil {
 				return false, err
 			}

@@ -16,7 +16,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/background"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
@@ -397,9 +396,7 @@ func (a *Archiver) exportEncrypted(ctx context.Context, r *run, s Session, state
 	release := sync.OnceFunc(func() { <-a.exports })
 	defer release()
 	return vault.Seal(ctx, a.config.Spool, a.config.Keys, func(w io.Writer) (archive.Claims, error) {
-		var extent Extent
-		var err error
-		background.Run(func() { extent, err = a.config.Graph.Export(ctx, r.id, revision, w) })
+		extent, err := a.config.Graph.Export(ctx, r.id, revision, w)
 		release()
 		r.extent = extent
 		if err == nil && !a.config.Keep {

@@ -1,0 +1,54 @@
+package derived
+
+// This file decides which steps of Run include the deferrable consumers.
+
+import (
+	"slices"
+	"time"
+)
+
+// For readerMemory after a reader has waited, more are expected.
+const readerMemory = 2 * time.Second
+
+// A stepper takes the steps of Run.
+type stepper struct {
+	// isBehind is true if the last step left work.
+	isBehind bool
+	// lastReader is when a step last began while a reader waited.
+	lastReader time.Time
+	// lastComplete is when a step last included the deferrable consumers, and hasDeferred whether the last one left them out.
+	lastComplete time.Time
+	hasDeferred  bool
+}
+
+func (s *stepper) step(x *Indexer) (more bool, err error) {
+	isAwaited, isDeferrableAwaited := x.awaited()
+	if isAwaited {
+		s.lastReader = time.Now()
+	}
+	s.hasDeferred = !isDeferrableAwaited && s.mayDefer(isAwaited)
+	if !s.hasDeferred {
+		s.lastComplete = time.Now()
+	}
+	s.isBehind, err = x.step(s.hasDeferred)
+	return s.isBehind, err
+}
+
+// mayDefer reports whether the next step may leave out the deferrable consumers. They keep the pace that they have without
+// readers, but their step does not begin while a reader waits, unless it is overdue. Under a backlog, every step has them.
+func (s *stepper) mayDefer(isAwaited bool) bool {
+	if time.Since(s.lastReader) >= readerMemory || s.isBehind {
+		return false
+	}
+	if isAwaited {
+		return time.Since(s.lastComplete) < 2*delay
+	}
+	return time.Since(s.lastComplete) < delay
+}
+
+// awaited reports whether a reader waits, and whether one waits for a deferrable consumer.
+func (x *Indexer) awaited() (anyConsumer, deferrable bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return len(x.waiters) > 0, slices.ContainsFunc(x.waiters, func(w *waiter) bool { return w.consumer.Deferrable != nil })
+}
