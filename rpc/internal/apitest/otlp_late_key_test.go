@@ -45,3 +45,18 @@ func TestALateRootContinuesAnArchivedChatInOneSession(t *testing.T) {
 		t.Errorf("the call is in the session %v", successor)
 	}
 }
+
+func TestACallJoinsNoEarlierSessionThatBeganWithItsExchange(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		start    string
+		sessions int
+	}{"an earlier call": {"2026-03-01T09:59:00Z", 1}, "a later call": {"2026-03-01T10:01:00Z", 2}} {
+		r := start(t)
+		r.record(obj{"input": say("Hello", "a:Welcome", "I have asthma"), "output": "Noted", "start_time": "2026-03-01T10:00:00Z"})
+		r.record(obj{"input": "Hello", "output": "Welcome", "start_time": c.start, "session_metadata": obj{"user": "ada"}})
+		if got := len(r.nodesOf(pb.NodeType_NODE_TYPE_SESSION)); got != c.sessions {
+			t.Errorf("%s: got %d sessions, want %d", name, got, c.sessions)
+		}
+	}
+}

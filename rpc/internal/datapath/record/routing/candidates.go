@@ -126,7 +126,8 @@ func relatedByHistory(d *txn.Draft, c *request.Prepared) *txn.Session {
 func withSameHistory(d *txn.Draft, c *request.Prepared) *txn.Session {
 	// A later call that arrived first has this call's input and output in its history.
 	if c.OutputDigest != nil && len(c.Turns) > 0 {
-		if ids := recentSessions(d, request.HistoryKey(d, c, request.ImpliedReply, len(c.Turns)), c); len(ids) == 1 {
+		key := request.HistoryKey(d, c, request.ImpliedReply, len(c.Turns))
+		if ids := recentSessions(d, key, c); len(ids) == 1 && !isAfterAll(d, c, key) {
 			return latest(d, d.Session(ids[0]))
 		}
 	}
@@ -144,6 +145,18 @@ func withSameHistory(d *txn.Draft, c *request.Prepared) *txn.Session {
 		}
 	}
 	return nil
+}
+
+// isAfterAll reports whether a call is known to have begun after all responses under a lookup key. Their history then has
+// another call with the same words, such as the greeting with which every chat begins.
+func isAfterAll(d *txn.Draft, c *request.Prepared, key []byte) bool {
+	began := stored.FirstTime(c.Start, c.End)
+	for n := range d.Lookup(key, txn.MaxCandidates) {
+		if !began.After(d.TimeOf(n)) {
+			return false
+		}
+	}
+	return true
 }
 
 // recentSessions returns the ids of the sessions that have a response under a lookup key. It skips responses that are
