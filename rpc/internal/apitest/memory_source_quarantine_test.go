@@ -306,3 +306,20 @@ func TestAFollowUpThatIsResentFromAnArchivedChatStaysWithheld(t *testing.T) {
 		a.wantMentions(user, "cello", true)
 	}
 }
+
+func TestAQuarantineIsExtendedAfterOneOfItsAnswersWasDeleted(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	call := func(c obj) *pb.RecordCallResponse {
+		c["session_key"], c["session_metadata"] = "chat", obj{"user": "ada"}
+		return r.record(c)
+	}
+	first := call(obj{"input": "Which kayak floats?", "output": "Any.", "documents": []obj{{"source": "leaflet", "text": "All kayaks float."}}})
+	call(obj{"input": say("Which kayak floats?", "a:Any.", "And with a load?"), "output": "Even with a zebra."})
+	r.quarantineSource("leaflet")
+	r.web(nil).call("DELETE /v1/nodes/"+first.ResponseId, "").want(200)
+	call(obj{"input": "My cello needs strings.", "output": "Noted."})
+	r.take(r.lines())
+	r.wantMentions("ada", "zebra", false)
+	r.wantMentions("ada", "cello", true)
+}

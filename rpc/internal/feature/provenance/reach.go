@@ -121,8 +121,6 @@ func (w *reacher) add(found Reached, n *node) {
 		found.Position = n.at
 		found.Session = n.session
 		found.copyKeys = w.copyKeys(n)
-	}
-	if len(found.copyKeys) > 0 {
 		found.user = w.userOf(n)
 	}
 	w.reached[found.ID] = &found
