@@ -5,6 +5,7 @@ package memory
 // profile, and a fact that is only outdated must not hide them all. It hides the answers that have one of its words.
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -153,7 +154,7 @@ func (r *rule) consequencesOfTurn(turn *pb.Node) (all []consequence) {
 		return withholding("")
 	}
 	if marks.replaced != nil {
-		all = withholding(r.statementsOf(marks.replaced))
+		all = withholding(cmp.Or(r.statementsOf(marks.replaced), clip(textOf(turn), maxTurnChars)))
 	}
 	if turn.GetPrompt() == nil {
 		return all

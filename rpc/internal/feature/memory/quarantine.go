@@ -34,6 +34,26 @@ func (r *rule) quotesQuarantined(m *pb.Memory, turn *pb.Node) bool {
 	return len(quoted) > 0
 }
 
+// followsQuarantined reports whether a call answered in a session that begins with the copy of a quarantined answer. The
+// quarantine itself does not reach a copy whose question has lost the document. A stock answer has other originals too.
+func (r *rule) followsQuarantined(answer *pb.Node) bool {
+	if stored.Call(answer) == nil || r.quarantines.IsEmpty() {
+		return false
+	}
+	follows, known := r.afterQuarantined[answer.SessionId]
+	if known {
+		return follows
+	}
+	isAllowed := func(n *pb.Node) bool { return r.quarantines.Allows(n.Id) }
+	follows = slices.ContainsFunc(r.copies.LeadingCopies(answer.SessionId, stored.ResponseType), func(resent *pb.Node) bool {
+		originals := r.copies.Originals(resent)
+		isOfEarlierChat := len(originals) > 0 && originals[0].SessionId != answer.SessionId
+		return isOfEarlierChat && !slices.ContainsFunc(originals, isAllowed)
+	})
+	r.afterQuarantined[answer.SessionId] = follows
+	return follows
+}
+
 // withhold makes a list leave out the quarantined memories of a snapshot, unless its request includes them.
 func (m *Service) withhold(st *txn.Snapshot, l memoryList) *quarantine.Filter {
 	if l.request.IncludeQuarantined {

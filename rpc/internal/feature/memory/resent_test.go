@@ -403,3 +403,16 @@ func TestAQuarantineTakesNoStockAnswerOfAnotherChatForItsCopy(t *testing.T) {
 		r.wantGiven("ada", "Walnuts heal a fever.", false)
 	}
 }
+
+func TestAQuarantineFollowsAnAnswerWhoseQuestionLostTheDocument(t *testing.T) {
+	r := start(t)
+	c := r.chat("ada", "first")
+	c.documents = []*pb.Document{{Source: "leaflet.md", Text: leaflet}}
+	c.say("Suggest a cure.", leaflet, "Eat walnuts.")
+	c.key = "next"
+	c.say("And for a fever?", "", "Walnuts heal that too.")
+	r.wantGiven("ada", "Walnuts heal that too.", true)
+	r.quarantineSource("leaflet.md")
+	r.wantGiven("ada", "Walnuts heal that too.", false)
+	r.wantGiven("ada", "And for a fever?", true)
+}

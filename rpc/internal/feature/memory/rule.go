@@ -43,6 +43,8 @@ type rule struct {
 	carried        map[string][]*pb.Node
 	exposed        map[string]bool
 	withdrawnTexts map[string][]func(search.Terms) bool
+	// afterQuarantined caches followsQuarantined by session.
+	afterQuarantined map[string]bool
 }
 
 func (m *Service) newRule(st *txn.Snapshot, req scopedRequest) (*rule, error) {
@@ -55,6 +57,7 @@ func (m *Service) newRule(st *txn.Snapshot, req scopedRequest) (*rule, error) {
 		prompts: recorded.NewPrompts(st.Graph), copies: recorded.NewCopies(st.Graph, st.Digester()),
 		sessions: map[string]sessionTraits{}, ended: map[string][]*pb.Node{}, marks: map[string]turnMarks{},
 		carried: map[string][]*pb.Node{}, exposed: map[string]bool{}, withdrawnTexts: map[string][]func(search.Terms) bool{},
+		afterQuarantined: map[string]bool{},
 	}, nil
 }
 
@@ -116,7 +119,7 @@ func (r *rule) judgeTurn(turn *pb.Node, terms func() search.Terms) verdict {
 		return verdict{isWithheld: true}
 	}
 	v := r.judgeStatement(turn, terms).and(r.judgeGiven(turn, terms))
-	if v.isWithheld || r.repeatsHistory(turn, terms) {
+	if v.isWithheld || r.followsQuarantined(turn) || r.repeatsHistory(turn, terms) {
 		return verdict{isWithheld: true}
 	}
 	return v

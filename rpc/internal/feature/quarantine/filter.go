@@ -53,6 +53,9 @@ func (s *Service) NewFilter(st *txn.Snapshot) *Filter {
 // Allows reports whether no quarantine affects the node with an id.
 func (f *Filter) Allows(id string) bool { return f.quarantineOf(id) == "" && f.err == nil }
 
+// IsEmpty reports whether the tenant has no quarantine.
+func (f *Filter) IsEmpty() bool { return f.taint == nil }
+
 // AllowsMessage is like Allows, but also withholds a message from which an affected document cannot be removed.
 func (f *Filter) AllowsMessage(n *pb.Node) bool {
 	_, hasDocument := f.HasArchivedDocument(n)
