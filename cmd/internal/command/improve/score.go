@@ -116,7 +116,7 @@ func newScoreListCommand(p *cli.Program) *cobra.Command {
 	var all bool
 	var selection *cli.Selection
 	return p.Client(cli.Verb{
-		Use: "list", Short: "List scores, newest first", Args: cobra.NoArgs, Formats: []render.Format{render.FormatCSV},
+		Use: "list", Short: "List scores, last stored first", Args: cobra.NoArgs, Formats: []render.Format{render.FormatCSV},
 		Example: "  memory-graph score list --name helpful --user ada --after yesterday -o csv",
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()

@@ -37,7 +37,7 @@ An invalid reply stores nothing. Repeat the command to continue; it does not pay
 			f.BoolVar(&o.Replace, "replace", false, "score again where the judge's own score is of another version or model; other scores stay")
 			f.BoolVar(&o.Follow, "follow", false, "keep scoring new traces until interrupted")
 			f.DurationVar(&o.Settle, "settle", 0, "time without a new step before a trace is scored (default with --follow: 10s, or 10m for a session)")
-			f.DurationVar(&o.MaxWait, "max-wait", evaluate.DefaultMaxWait, "the same for a trace that lacks its root span, or ends in a tool call")
+			f.DurationVar(&o.MaxWait, "max-wait", evaluate.DefaultMaxWait, "like --settle, for a trace that is still running: it lacks its root span, or ends in a tool call")
 			f.StringVar(&o.ReviewScore, "review-score", "", "name of the human reviews to compare with (default: the judge's)")
 			f.StringArrayVar(&o.ReviewSources, "review-source", evaluate.HumanSources(),
 				"source that marks a score as a human review; may be repeated")

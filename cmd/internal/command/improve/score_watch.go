@@ -37,7 +37,7 @@ filters whose flags you omit. List the rules with score rules, and remove one wi
 			f.Var(cli.OptionalText{Value: &rule.Selection.Model}, "trace-model", "only traces that have a call of this model")
 			f.Float64Var(&rule.Sample, "sample", 1, "share of the traces to score, such as 0.1; score run picks the same ones")
 			f.DurationVar(&settle, "settle", evaluate.FollowSettle, "time without a new step before a trace is scored; a session waits 10m unless you set it")
-			f.DurationVar(&maxWait, "max-wait", evaluate.DefaultMaxWait, "the same for a trace that lacks its root span, or ends in a tool call")
+			f.DurationVar(&maxWait, "max-wait", evaluate.DefaultMaxWait, "like --settle, for a trace that is still running: it lacks its root span, or ends in a tool call")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			if isShare := rule.Sample > 0 && rule.Sample <= 1; !isShare {

@@ -4,6 +4,7 @@ package langfuse
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"math"
 	"time"
@@ -115,6 +116,9 @@ func (l list[T]) reply(r *request) (any, error) {
 		err = l.readIndexed(s, token)
 	} else {
 		err = l.readFiltered(s, token)
+	}
+	if l.accepts != nil && gateway.IsTimeout(err) {
+		return nil, fmt.Errorf("this filter has no index, and its page was not full in time; give a shorter time range: %w", err)
 	}
 	if err != nil {
 		return nil, err

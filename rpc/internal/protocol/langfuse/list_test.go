@@ -139,6 +139,15 @@ func TestOnlyAListWithCursorsEndsAPageAmongRareMatches(t *testing.T) {
 }
 
 // followCursors returns the ids of all pages of 10, and what each page says of itself.
+func TestAFilterThatTimesOutNamesTheRemedy(t *testing.T) {
+	l := numbers(10)
+	l.accepts = func(int) (bool, error) { return false, status.Error(codes.DeadlineExceeded, "too slow") }
+	_, err := l.reply(&request{ctx: t.Context(), query: url.Values{}})
+	if got := status.Convert(err); got.Code() != codes.DeadlineExceeded || !strings.Contains(got.Message(), "time range") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func followCursors(t *testing.T, l list[int]) (ids []string, metas []object) {
 	for cursor := "1"; cursor != ""; {
 		reply, err := l.reply(&request{ctx: t.Context(), query: url.Values{"limit": {"10"}, "cursor": {cursor}}})
