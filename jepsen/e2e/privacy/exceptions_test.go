@@ -70,7 +70,10 @@ var exceptions = []exception{
 		page: "privacy/erasure.md", reason: "It compares only the messages that are still stored.",
 		covers: func(v violation) bool {
 			isInSideCall := slices.ContainsFunc(v.beside, func(x *text) bool { return x.kind == kindSideCall && x.call != v.text.call })
-			return isInSideCall && v.text.erasedIn != 0 && v.text.erasedIn < v.text.erasure.step
+			return isInSideCall && slices.ContainsFunc(v.beside, func(x *text) bool {
+				hasMarker := x == v.text || slices.Contains(x.repeats, v.text)
+				return hasMarker && x.erasedIn != 0 && x.erasedIn < v.text.erasure.step
+			})
 		},
 	},
 	{

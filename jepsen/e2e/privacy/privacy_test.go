@@ -32,7 +32,11 @@ func TestThePromisesHoldAfterEachStep(t *testing.T) {
 	for first, end := *firstSeed, *firstSeed+*seedCount; first < end; first += worldsPerServer {
 		count := min(worldsPerServer, end-first)
 		t.Run(fmt.Sprintf("seeds=%d-%d", first, first+count-1), func(t *testing.T) {
-			played := playSeeds(startServer(t, binary, count), first, count)
+			s := startServer(t, binary, count)
+			played := playSeeds(s, first, count)
+			if _, rest, hasError := strings.Cut(s.node.Logs(), "[ERROR]"); hasError {
+				t.Logf("the server's log from its first error:%.4000s", rest)
+			}
 			worlds = append(worlds, played...)
 			for _, w := range played {
 				if len(w.violations) > 0 && !*survey {
