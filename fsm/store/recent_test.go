@@ -25,7 +25,7 @@ func putEvents(t *testing.T, s *Store, revision graph.Revision, tenant graph.Ten
 //test:norace
 func TestRecentEventsAgreeWithTheFeed(t *testing.T) {
 	s := OpenMemory()
-	defer s.Close()
+	defer func() { _ = s.Close() }()
 	check := func(after EventKey, session graph.Position, upTo graph.Revision, want ...EventKey) {
 		t.Helper()
 		got := s.RecentEvents(EventFilter{1, session, EventTypesOf(1)}, after, 2)
@@ -75,7 +75,7 @@ func TestEachEventTypeHasItsOwnBit(t *testing.T) {
 func TestACommitWakesOnlyTheConsumersThatItConcerns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := OpenMemory()
-		defer s.Close()
+		defer func() { _ = s.Close() }()
 		ctx, cancel := context.WithCancel(t.Context())
 		woken := make(chan EventFilter, 10)
 		one, other := EventTypesOf(1), EventTypesOf(2)
@@ -112,7 +112,7 @@ func TestACommitWakesOnlyTheConsumersThatItConcerns(t *testing.T) {
 
 func TestTheVersionChangesOnlyWithEarlierEvents(t *testing.T) {
 	s := OpenMemory()
-	defer s.Close()
+	defer func() { _ = s.Close() }()
 	putEvents(t, s, 1, 1, 5, 5)
 	for i, c := range []struct {
 		name    string

@@ -213,6 +213,8 @@ func TestReadsByMetadataDoNotGrowWithOtherMemories(t *testing.T) {
 			return put
 		})
 		stored = size
+		// A recall without a scope waits for the index. The others would index the newest memories themselves.
+		txntest.Must(r.service.Recall(t.Context(), &pb.RecallRequest{Q: "tea"}))(t)
 		for name, read := range reads {
 			now := testing.AllocsPerRun(2, read)
 			t.Logf("%s among %d memories: %.0f allocations", name, size, now)
