@@ -20,7 +20,7 @@ export interface Export {
   /** The sessions that were left out because their user is masked beyond comparison. */
   sessions_unmatched: number;
   /** The sessions that have the words of other users too. */
-  shared_session_ids: string[];
+  shared_session_ids?: string[];
 }
 
 export interface EraseOptions extends CallOptions {
@@ -53,7 +53,7 @@ export async function exportSelected(send: Send, body: Schemas["ExportRequest"],
     const remedy = includeArchives ? "repeat it" : "pass includeArchives, or accept it with omitArchives";
     throw new MemoryGraphError("FAILED_PRECONDITION", `the export is incomplete, because sessions are archived: ${remedy}`);
   }
-  if (result.shared_session_ids.length > 0) {
+  if (result.shared_session_ids?.length) {
     console.warn(`llm-memory-graph: the export has the words of other users, in the sessions ${result.shared_session_ids.join(", ")}`);
   }
   return result;
