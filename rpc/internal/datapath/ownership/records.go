@@ -62,10 +62,11 @@ func (f *finder) decide(n stored.Node) {
 		isErasedRecord := f.erases(id) && f.ByID[id].Type != stored.SessionType
 		return isErasedRecord || existed && f.Marks[string(RecordMark(id))]
 	})
+	isTombstoneOfErased := n.Type == stored.ForgottenType && (source >= 0 || f.isDerived(n, o))
 	switch {
 	case existed && (f.Marks[string(RecordMark(n.Id))] || f.isNamed(o.Metadata, f.originals(n.Node)...)):
 		found.Reason = "names the subject"
-	case n.Type == stored.ForgottenType && (source >= 0 || f.isDerived(n, o)) && f.sparesTombstone(n.Node):
+	case isTombstoneOfErased && f.sparesTombstone(n.Node):
 		return
 	case source >= 0 && !stored.IsStoreItem(n.Node):
 		found.Reason = "derives from a record of the subject"

@@ -170,7 +170,8 @@ func (r *reader) mayBeCopyOf(resent *node, originalID, user string) bool {
 			return true
 		}
 		n := r.byID(id)
-		hasOtherOriginal = hasOtherOriginal || n != nil && !n.fromHistory && n.created <= resent.created
+		isEarlierCall := n != nil && !n.fromHistory && n.created <= resent.created
+		hasOtherOriginal = hasOtherOriginal || isEarlierCall
 	}
 	return !hasOtherOriginal
 }

@@ -81,7 +81,8 @@ func withUsersCompared(d *txn.Draft, c Candidates) Candidates {
 func withSuccessorToMergeInto(d *txn.Draft, c *request.Prepared, found Candidates) (Candidates, error) {
 	from := cmp.Or(found.Stored, found.Related)
 	isEnded := found.Named.exists() && !found.Named.Active
-	if !found.HasKey || found.SessionID != "" || !isEnded || !from.isUnclaimed() {
+	isNamedByKey := found.HasKey && found.SessionID == ""
+	if !isNamedByKey || !isEnded || !from.isUnclaimed() {
 		return found, nil
 	}
 	successor, err := Create(d, c, d.Session(found.Named.ID))
