@@ -59,13 +59,6 @@ var exceptions = []exception{
 		},
 	},
 	{
-		name: "a tool's call whose caller the operator erased", check: noLeak,
-		page: "reference/rules/memory.md", reason: "waited for a tool",
-		covers: func(v violation) bool {
-			return v.text.kind == kindSideCall && v.text.mayBeGone && v.text.owner == v.reader && v.text.withdrawn.isHarmless()
-		},
-	},
-	{
 		name: "the copy of a message that was deleted before her erasure", check: isErased,
 		page: "privacy/erasure.md", reason: "It compares only the messages that are still stored.",
 		covers: func(v violation) bool {

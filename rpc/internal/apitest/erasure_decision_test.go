@@ -202,3 +202,23 @@ func TestADecisionKeepsTheTombstoneOfAUserWhoHasASessionLeft(t *testing.T) {
 		}
 	}
 }
+
+func TestAToolsCallStaysTheApplicationsWhenADecisionErasesItsCaller(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	f.converseAs("ada", "own", quotedQuestion)
+	call := func(input, output any) {
+		f.record(obj{"session_key": "other", "session_metadata": obj{"user": "bob"}, "input": input, "output": output})
+	}
+	call("My cello needs strings.", "Noted.")
+	call(quotedQuestion, callsTools("c"))
+	call("Is this review helpful? I keep a zebra.", "Yes.")
+	call(say(quotedQuestion, callsTools("c"), toolResult("c", "1")), "Ask a lawyer.")
+	f.wantMentions("bob", "zebra", false)
+	id := f.eraseNow(eraseUser("ada")).Erasure
+	f.eraseNow(&pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: id, EraseAll: true}})
+	f.wantInGraph("Coimbra", 0)
+	f.wantInGraph("zebra", 1)
+	f.wantMentions("bob", "zebra", false)
+	f.wantMentions("bob", "cello", true)
+}

@@ -17,6 +17,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -37,6 +39,7 @@ import (
 
 // Engine is what the service needs of a [txn.Engine].
 type Engine interface {
+	Begin(context.Context, proto.Message) (*txn.Txn, error)
 	AwaitBootstrap(context.Context) error
 	AwaitConsistency(context.Context) error
 	BeginRead(context.Context) (*txn.Snapshot, error)
@@ -162,6 +165,9 @@ func (a *Service) start(ctx context.Context, req *pb.EraseRequest) (*logpb.Erasu
 	if p.isEmpty() {
 		return nil, &graph.Error{Kind: graph.NotFound, Reason: "ONLY_SHARED", Message: fmt.Sprintf(
 			"the subject has only records that others share (%d): a dry run lists them, and include_shared erases store items", p.draft.ToReviewCount)}
+	}
+	if err := a.markSideCalls(ctx, p.draft.Confirmed); err != nil {
+		return nil, err
 	}
 	// Only the request finds near misses, and only it knows what a decision has deferred.
 	p.toReview = nil
