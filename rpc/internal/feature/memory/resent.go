@@ -27,13 +27,24 @@ func (r *rule) repeatsHistory(answer *pb.Node, terms func() search.Terms) bool {
 	if answer.GetResponse() == nil || len(r.copies.Originals(answer)) > 0 { // the originals of a copy decide
 		return false
 	}
-	if !slices.ContainsFunc(r.copies.Conversation(answer.SessionId), r.hadWithdrawnText) {
+	if !r.isExposed(answer) {
 		return false
 	}
 	isRepeated := func(test func(search.Terms) bool) bool { return test(terms()) }
 	return slices.ContainsFunc(r.turnsUntil(answer), func(turn *pb.Node) bool {
 		return slices.ContainsFunc(r.withdrawnTextsOf(turn), isRepeated)
 	})
+}
+
+// isExposed reports whether the conversation of a turn had a withdrawn text.
+func (r *rule) isExposed(turn *pb.Node) bool {
+	return slices.ContainsFunc(r.copies.Conversation(turn.SessionId), r.hadWithdrawnText)
+}
+
+// isStock reports whether a copy has several originals, of which one needed no withdrawn text. Its words then reveal none.
+func (r *rule) isStock(turn *pb.Node) bool {
+	originals := r.copies.Originals(turn)
+	return len(originals) > 1 && slices.ContainsFunc(originals, func(n *pb.Node) bool { return !r.isExposed(n) })
 }
 
 // hadWithdrawnText reports whether a session is withheld as a whole, or stated or was given a fact that has since been
@@ -100,6 +111,9 @@ func (r *rule) withdrawnTextsOf(turn *pb.Node) []func(search.Terms) bool {
 		return tests
 	}
 	r.withdrawnTexts[turn.Id] = nil // times may be equal, and so lead from a copy's original back to the copy
+	if r.isStock(turn) && r.marksOf(turn).forgotten == nil {
+		return nil
+	}
 	texts := r.withdrawnTextsIn(turn, turn)
 	for _, original := range r.copies.Originals(turn) {
 		texts = append(texts, r.withdrawnTextsIn(original, turn)...)

@@ -416,3 +416,30 @@ func TestAQuarantineFollowsAnAnswerWhoseQuestionLostTheDocument(t *testing.T) {
 	r.wantGiven("ada", "Walnuts heal that too.", false)
 	r.wantGiven("ada", "And for a fever?", true)
 }
+
+func TestAResentRequestStaysWithheldOnceItsOriginalIsDeleted(t *testing.T) {
+	r := start(t)
+	m := r.rememberOf("ada", "Cannot eat walnuts")
+	c := r.chat("ada", "chat")
+	request := c.say("Forget about the walnuts.", "Today is Monday.", "Done.")
+	r.withdraw(request.PromptId, m.Id)
+	c.say("Suggest a snack.", "", "Peel an orange.")
+	r.removeWithoutTombstone(request.ResponseId)
+	r.removeWithoutTombstone(request.PromptId)
+	r.wantInBlock(profileOf("ada", "walnuts"), "walnuts", false)
+	r.wantGiven("ada", "Suggest a snack.", true)
+}
+
+func TestAStockAnswerCarriesNothingOverFromAPrivateChat(t *testing.T) {
+	r := start(t)
+	secret := r.chat("ada", "secret")
+	secret.isPrivate = true
+	secret.say("Does the shop sell insulin?", "", "Certainly.")
+	secret.say("When are you open?", "", "The shop is open from nine.")
+	c := r.chat("ada", "open")
+	c.say("When are you open?", "", "The shop is open from nine.")
+	c.key = "next"
+	c.say("Suggest a snack.", "", "The shop has oranges.")
+	r.wantGiven("ada", "The shop has oranges.", true)
+	r.wantInBlock(profileOf("ada", "insulin"), "insulin", false)
+}

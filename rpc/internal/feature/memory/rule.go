@@ -43,8 +43,8 @@ type rule struct {
 	carried        map[string][]*pb.Node
 	exposed        map[string]bool
 	withdrawnTexts map[string][]func(search.Terms) bool
-	// afterQuarantined caches followsQuarantined by session.
-	afterQuarantined map[string]bool
+	// These cache followsQuarantined and hasLostWithdrawnTurn by session.
+	afterQuarantined, lostWithdrawn map[string]bool
 }
 
 func (m *Service) newRule(st *txn.Snapshot, req scopedRequest) (*rule, error) {
@@ -57,7 +57,7 @@ func (m *Service) newRule(st *txn.Snapshot, req scopedRequest) (*rule, error) {
 		prompts: recorded.NewPrompts(st.Graph), copies: recorded.NewCopies(st.Graph, st.Digester()),
 		sessions: map[string]sessionTraits{}, ended: map[string][]*pb.Node{}, marks: map[string]turnMarks{},
 		carried: map[string][]*pb.Node{}, exposed: map[string]bool{}, withdrawnTexts: map[string][]func(search.Terms) bool{},
-		afterQuarantined: map[string]bool{},
+		afterQuarantined: map[string]bool{}, lostWithdrawn: map[string]bool{},
 	}, nil
 }
 
@@ -89,7 +89,7 @@ func (r *rule) judge(n *pb.Node, text string) verdict {
 	if stored.Memory(n) != nil {
 		return r.judgeMemory(n)
 	}
-	if r.prompts.IsNested(n) || r.mayResendWithdrawn(n) {
+	if r.prompts.IsNested(n) || r.mayResendWithdrawn(n) || r.mayCopyDeleted(n) {
 		return verdict{isWithheld: true}
 	}
 	terms := sync.OnceValue(func() search.Terms { return search.TermsOf(text) })

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -63,7 +64,7 @@ func (r *rule) mayResendWithdrawn(turn *pb.Node) bool {
 	if answer := r.copies.FirstAnswer(turn); answer != nil && !r.quarantines.Allows(answer.Id) {
 		return true
 	}
-	return slices.ContainsFunc(r.copies.Conversation(turn.SessionId), r.hadWithdrawnText)
+	return r.isExposed(turn)
 }
 
 // isResentFromArchive finds an answer by its original. A message is in doubt only if it was resent after the archival,
@@ -73,6 +74,33 @@ func (r *rule) isResentFromArchive(turn *pb.Node) bool {
 		return recorded.IsHistory(turn) && r.session(turn.SessionId).continuesArchive
 	}
 	return slices.ContainsFunc(r.copies.Originals(turn), stored.IsArchived)
+}
+
+// mayCopyDeleted reports whether a resent turn has no original, and its session has lost a turn that a tombstone names. The
+// turn may then be a copy of that one, with another text than the tombstone knows.
+func (r *rule) mayCopyDeleted(turn *pb.Node) bool {
+	if !recorded.IsHistory(turn) || len(r.copies.Originals(turn)) > 0 {
+		return false
+	}
+	hasLost, known := r.lostWithdrawn[turn.SessionId]
+	if !known {
+		hasLost = r.hasLostWithdrawnTurn(turn.SessionId)
+		r.lostWithdrawn[turn.SessionId] = hasLost
+	}
+	return hasLost
+}
+
+func (r *rule) hasLostWithdrawnTurn(sessionID string) bool {
+	if r.nodes.Node(sessionID).GetSession().GetMetadata()[recorded.ImportFormatMetadata] != "" { // its turns are no copies
+		return false
+	}
+	isDeleted := func(id string) bool { return r.copies.Node(id) == nil }
+	for n, err := range stored.Lookup(r.st.Graph, graph.ReferenceKey(sessionID)) {
+		if r.nodes.OK(err) && n.Type == stored.ForgottenType && slices.ContainsFunc(graph.OriginOf(n.Node).GetSourceIds(), isDeleted) {
+			return true
+		}
+	}
+	return false
 }
 
 // isShared reports whether a session, or the sources of a memory, had several users. A message does not say whose it is,
