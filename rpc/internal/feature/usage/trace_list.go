@@ -42,7 +42,8 @@ func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*p
 	var reply *pb.ListTracesResponse
 	err = u.read(ctx, func(_ *txn.Snapshot, r *Reader) error {
 		// Only a page in the order of the index can stop. The traces of one session are no more than that session has.
-		if order == "time" && req.SessionId == "" && req.NeighborsOf == "" && !req.WithGraph {
+		needsAllMatches := req.NeighborsOf != "" || req.WithGraph
+		if order == "time" && req.SessionId == "" && !needsAllMatches {
 			r.startBudget(ctx)
 		}
 		budget, err := r.probeBudget()

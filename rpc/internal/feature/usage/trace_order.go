@@ -63,7 +63,8 @@ func (l *traceListing) findRanked() error {
 
 // selectsMostByCost reports whether the search needs only a page by cost, of so many of the tenant's traces that scanCosts pays.
 func (l *traceListing) selectsMostByCost() (bool, error) {
-	if l.req.OrderBy != "cost" || l.total != nil || l.neighbors != nil || !l.canSum() {
+	needsAllMatches := l.total != nil || l.neighbors != nil
+	if l.req.OrderBy != "cost" || needsAllMatches || !l.canSum() {
 		return false, nil
 	}
 	matches, err := l.sumMatches()
