@@ -222,3 +222,16 @@ func TestAToolsCallStaysTheApplicationsWhenADecisionErasesItsCaller(t *testing.T
 	f.wantMentions("bob", "zebra", false)
 	f.wantMentions("bob", "cello", true)
 }
+
+func TestWhatASharedChatRecalledForAnotherUserListsNoneOfHisChats(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	f.converseAs("bob", "own", quotedQuestion)
+	block := must[*pb.RecallResponse](t)(f.memories().Recall(f.ctx(), &pb.RecallRequest{Q: "Coimbra", User: "bob"})).Text
+	f.converseAs("ada", "channel", "My cello needs new strings before the concert.")
+	f.converseAs("bob", "channel", "Any news?\n\n"+block)
+	title := f.record(obj{"input": "Write a title for: My cello needs new strings before the concert.", "output": "Cello"})
+	if listed := f.listed(f.eraseNow(eraseUser("ada")).Erasure); len(listed) != 1 || listed[title.ResponseId] == nil {
+		t.Errorf("got %v, want only the title", listed)
+	}
+}

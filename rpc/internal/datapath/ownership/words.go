@@ -130,12 +130,16 @@ func (f *finder) readWords(capacity int) words {
 	f.eachMessage(func(n *pb.Node, in *session) {
 		m := message{moment: momentOf(n, in), isInstruction: n.Type == stored.MessageType}
 		w.times = append(w.times, m.time)
-		fits := w.addMessage(m, lettersOf(textOf(n)))
+		text := textOf(n)
+		if in.hasSeveralUsers { // a block may have been recalled for another of them
+			text = graph.WithoutRecalled(text)
+		}
+		fits := w.addMessage(m, lettersOf(text))
 		if !fits && !m.isInstruction {
 			f.Unsearched++
 		}
 		if fits && f.mayHavePasted(n, in) {
-			w.addParts(m, textOf(n))
+			w.addParts(m, text)
 		}
 	})
 	slices.Sort(w.times)
