@@ -195,6 +195,9 @@ func mayRepeatWithdrawn(c *call, doubts map[*text]bool) bool {
 	if slices.ContainsFunc(c.recalledFacts, func(f *fact) bool { return f.hasLostMemory || f.chat != nil && f.chat.isPrivate }) {
 		return true
 	}
+	if slices.ContainsFunc(c.recalledChats, func(from *chat) bool { return from.hasLostStock }) {
+		return true
+	}
 	return slices.ContainsFunc(c.given, func(g *text) bool {
 		hasPrivateCopy := slices.ContainsFunc(g.copies, func(in *chat) bool { return in.isPrivate })
 		return !g.withdrawn.isHarmless() || g.mayBeGone || hasPrivateCopy || doubts[g]

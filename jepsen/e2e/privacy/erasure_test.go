@@ -158,6 +158,7 @@ func (t *tenant) noteDecision(e *erasure, r listedRecord, erases bool) {
 		isCall := n.Type == pb.NodeType_NODE_TYPE_RESPONSE || n.Type == pb.NodeType_NODE_TYPE_SPAN
 		if c := t.chatWithID(n.SessionId); c != nil && erases && isCall {
 			c.isEnded = true
+			c.hasLostStock = c.hasLostStock || strings.Contains(n.content, t.language.stockAnswer)
 		}
 		for _, x := range n.texts {
 			isOwn := isCall && (x.kind == kindAnswer || x.kind == kindSideCall)

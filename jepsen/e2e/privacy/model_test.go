@@ -69,6 +69,8 @@ type chat struct {
 	resent                         []*call
 	isPrivate, isArchived, isEnded bool
 	isImported                     bool
+	// hasLostStock is set if the operator chose to erase one of its stock turns.
+	hasLostStock bool
 	// unsearchedAt is the last step that withdrew a fact which it stated or resent, while it was archived.
 	unsearchedAt int
 }

@@ -41,10 +41,14 @@ func (r *rule) isExposed(turn *pb.Node) bool {
 	return slices.ContainsFunc(r.copies.Conversation(turn.SessionId), r.hadWithdrawnText)
 }
 
-// isStock reports whether a copy has several originals, of which one needed no withdrawn text. Its words then reveal none.
-func (r *rule) isStock(turn *pb.Node) bool {
+// originalsToFollow returns the originals of a copy. It returns none for a stock turn, which has several, if one of them
+// needed no withdrawn text: its words then reveal none.
+func (r *rule) originalsToFollow(turn *pb.Node) []*pb.Node {
 	originals := r.copies.Originals(turn)
-	return len(originals) > 1 && slices.ContainsFunc(originals, func(n *pb.Node) bool { return !r.isExposed(n) })
+	if len(originals) > 1 && slices.ContainsFunc(originals, func(n *pb.Node) bool { return !r.isExposed(n) }) {
+		return nil
+	}
+	return originals
 }
 
 // hadWithdrawnText reports whether a session is withheld as a whole, or stated or was given a fact that has since been
@@ -111,11 +115,8 @@ func (r *rule) withdrawnTextsOf(turn *pb.Node) []func(search.Terms) bool {
 		return tests
 	}
 	r.withdrawnTexts[turn.Id] = nil // times may be equal, and so lead from a copy's original back to the copy
-	if r.isStock(turn) && r.marksOf(turn).forgotten == nil {
-		return nil
-	}
 	texts := r.withdrawnTextsIn(turn, turn)
-	for _, original := range r.copies.Originals(turn) {
+	for _, original := range r.originalsToFollow(turn) {
 		texts = append(texts, r.withdrawnTextsIn(original, turn)...)
 	}
 	for _, text := range slices.Compact(texts) {
@@ -161,7 +162,7 @@ func (r *rule) resentText(item givenItem, answer, resent *pb.Node) string {
 // history may have nothing else of them.
 func (r *rule) carriedOver(answer *pb.Node) (tests []func(search.Terms) bool) {
 	terms := sync.OnceValue(func() search.Terms { return search.TermsOf(clip(textOf(answer), maxTurnChars)) })
-	for _, original := range r.copies.Originals(answer) {
+	for _, original := range r.originalsToFollow(answer) {
 		if original.SessionId == answer.SessionId {
 			continue
 		}

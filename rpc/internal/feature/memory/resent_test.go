@@ -443,3 +443,15 @@ func TestAStockAnswerCarriesNothingOverFromAPrivateChat(t *testing.T) {
 	r.wantGiven("ada", "The shop has oranges.", true)
 	r.wantInBlock(profileOf("ada", "insulin"), "insulin", false)
 }
+
+func TestABlockInAResentStockQuestionIsFollowed(t *testing.T) {
+	r := start(t)
+	m := r.rememberOf("ada", "Cannot eat walnuts")
+	r.chat("ada", "plain").say("When are you open?", "", "From nine.")
+	c := r.chat("ada", "first")
+	c.say("When are you open?\n"+r.blockFor("walnuts"), "", "From nine.")
+	c.key = "next"
+	c.say("Suggest a snack.", "", "Anything but walnuts.")
+	r.deleteByID(m.Id)
+	r.wantInBlock(profileOf("ada", "walnuts"), "walnuts", false)
+}
