@@ -29,9 +29,9 @@ type Reached struct {
 	Inferred          bool
 	Type              pb.NodeType
 	Position, Session graph.Position
-	// copyKeys are the lookup keys of an answer's resent copies, and user is that of its session.
+	// copyKeys are the lookup keys of an answer's resent copies. setting is set if it has any.
 	copyKeys [][]byte
-	user     string
+	setting  setting
 }
 
 // carries reports whether a relation passes on the content of a source. A correction does not pass on what it corrects,
@@ -121,7 +121,9 @@ func (w *reacher) add(found Reached, n *node) {
 		found.Position = n.at
 		found.Session = n.session
 		found.copyKeys = w.copyKeys(n)
-		found.user = w.userOf(n)
+		if len(found.copyKeys) > 0 {
+			found.setting = w.settingOf(n)
+		}
 	}
 	w.reached[found.ID] = &found
 }

@@ -12,6 +12,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 const (
@@ -148,7 +149,7 @@ func copiesElsewhere(r *reader, n *node) iter.Seq[link] {
 					return
 				}
 				other := r.byPosition(at)
-				isCopy := other != nil && r.mayBeCopyOf(other, n.Id, r.userOf(n))
+				isCopy := other != nil && r.mayBeCopyOf(other, n.Id, r.settingOf(n))
 				if isCopy && !yield(link{node: other, relation: resentFrom, inferred: true}) {
 					return
 				}
@@ -157,10 +158,33 @@ func copiesElsewhere(r *reader, n *node) iter.Seq[link] {
 	}
 }
 
-// mayBeCopyOf reports whether a resent answer may be the copy of an equal answer of a user. Many chats have the same stock
-// answer, so it is not if it is another user's, or if an earlier call of its own session gave it.
-func (r *reader) mayBeCopyOf(resent *node, originalID, user string) bool {
-	if own := r.userOf(resent); own != "" && user != "" && own != user {
+// A setting tells equal exchanges apart. Each field is empty if it is unknown.
+type setting struct {
+	user string
+	// previousAnswer is the digest of the answer before the question.
+	previousAnswer string
+}
+
+func (s setting) differs(other setting) bool {
+	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
+	return differ(s.user, other.user) || differ(s.previousAnswer, other.previousAnswer)
+}
+
+func (r *reader) settingOf(answer *node) setting {
+	s := setting{user: r.userOf(answer)}
+	messages := r.messagesOf(answer.session)
+	question := messages.entries[messages.entryOf[answer.Id].GetParentId()]
+	previous := messages.entries[question.GetParentId()]
+	if question.GetRole() == string(message.User) && previous.GetRole() == string(message.Assistant) {
+		s.previousAnswer = string(recorded.ResentDigest(previous))
+	}
+	return s
+}
+
+// mayBeCopyOf reports whether a resent answer may be the copy of an equal one. Many chats have the same stock answer, so it
+// is not if it has another setting, or if an earlier call of its own session gave it.
+func (r *reader) mayBeCopyOf(resent *node, originalID string, original setting) bool {
+	if r.settingOf(resent).differs(original) {
 		return false
 	}
 	messages := r.messagesOf(resent.session)

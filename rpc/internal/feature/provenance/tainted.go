@@ -89,7 +89,7 @@ func (b *Baseline) originalOf(r *reader, n *node) string {
 	defer b.mu.RUnlock()
 	for _, key := range n.keys {
 		for _, id := range b.byCopyKey[string(key)] {
-			if original := b.Reached[id]; r.mayBeCopyOf(n, id, original.user) {
+			if original := b.Reached[id]; r.mayBeCopyOf(n, id, original.setting) {
 				return id
 			}
 		}
