@@ -235,3 +235,23 @@ func TestWhatASharedChatRecalledForAnotherUserListsNoneOfHisChats(t *testing.T) 
 		t.Errorf("got %v, want only the title", listed)
 	}
 }
+
+func TestTheCopyOfAnAnswerIsWithheldWhenADecisionErasesItsOriginal(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	f.converseAs("ada", "own", quotedQuestion)
+	call := func(input any, output string) {
+		f.record(obj{"session_key": "other", "session_metadata": obj{"user": "bob"}, "input": input, "output": output})
+	}
+	call("Any advice?\n\n"+quotedQuestion, "Buy a zebra.")
+	call(say("Any advice?", "a:Buy a zebra.", "My cello needs strings."), "Noted.")
+	id := f.eraseNow(eraseUser("ada")).Erasure
+	f.eraseNow(&pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: id, EraseAll: true}})
+	f.wantInGraph("zebra", 1)
+	f.wantMentions("bob", "zebra", false)
+	f.wantMentions("bob", "cello", true)
+	f.eraseNow(eraseUser("bob"))
+	if left := f.nodesOf(stored.ForgottenType); len(left) > 0 {
+		t.Errorf("his erasure has left %v", left)
+	}
+}

@@ -166,7 +166,7 @@ func (a *Service) start(ctx context.Context, req *pb.EraseRequest) (*logpb.Erasu
 		return nil, &graph.Error{Kind: graph.NotFound, Reason: "ONLY_SHARED", Message: fmt.Sprintf(
 			"the subject has only records that others share (%d): a dry run lists them, and include_shared erases store items", p.draft.ToReviewCount)}
 	}
-	if err := a.markSideCalls(ctx, p.draft.Confirmed); err != nil {
+	if err := a.markRemaining(ctx, p.draft.Confirmed); err != nil {
 		return nil, err
 	}
 	// Only the request finds near misses, and only it knows what a decision has deferred.
