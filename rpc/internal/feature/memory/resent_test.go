@@ -457,17 +457,21 @@ func TestABlockInAResentStockQuestionIsFollowed(t *testing.T) {
 }
 
 func TestAQuarantineTellsEqualExchangesApartByTheAnswerBeforeThem(t *testing.T) {
-	r := start(t)
-	affected, other := r.chat("ada", "affected"), r.chat("ada", "other")
-	affected.documents = []*pb.Document{{Source: "leaflet.md", Text: leaflet}}
-	affected.say("Suggest a cure.", "", "Eat walnuts.")
-	other.say("Suggest a song.", "", "Try a waltz.")
-	r.quarantineSource("leaflet.md")
-	for c, answer := range map[*chat]string{affected: "Walnuts heal a fever.", other: "Peel an orange."} {
-		c.say("When are you open?", "", "From nine to six.")
-		c.key += "-next"
-		c.say("Anything else?", "", answer)
+	for _, opensChat := range []bool{false, true} {
+		r := start(t)
+		affected, other := r.chat("ada", "affected"), r.chat("ada", "other")
+		affected.documents = []*pb.Document{{Source: "leaflet.md", Text: leaflet}}
+		if !opensChat {
+			affected.say("Suggest a cure.", "", "Eat walnuts.")
+		}
+		other.say("Suggest a song.", "", "Try a waltz.")
+		for c, answer := range map[*chat]string{affected: "Walnuts heal a fever.", other: "Peel an orange."} {
+			c.say("When are you open?", "", "From nine to six.")
+			c.key += "-next"
+			c.say("Anything else?", "", answer)
+		}
+		r.quarantineSource("leaflet.md")
+		r.wantGiven("ada", "Peel an orange.", true)
+		r.wantGiven("ada", "Walnuts heal a fever.", false)
 	}
-	r.wantGiven("ada", "Peel an orange.", true)
-	r.wantGiven("ada", "Walnuts heal a fever.", false)
 }

@@ -63,7 +63,7 @@ func Extend(v graph.View, extensions []*Extension, changed []graph.Position) err
 			}
 		}
 		var err error
-		e.Reached, err = reachBeyond(v, e.Seeds, e.Of.hasReached)
+		e.Reached, err = e.Of.reachBeyond(v, e.Seeds, e.Of.hasReached)
 		if err != nil {
 			return err
 		}

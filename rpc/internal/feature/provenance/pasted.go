@@ -8,6 +8,7 @@ import (
 	"iter"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
@@ -23,11 +24,16 @@ func (w *reacher) readersOfPasted(r *reader, n *node) iter.Seq[link] {
 			return
 		}
 		hasDocument := func(message *node) bool { return w.documents.AreIn(r.wholeText(message)) }
+		// An archived message has no text to show that it lacks the document.
+		mayHaveDocument := func(message *node) bool {
+			isInDoubt := message != nil && facts.IsArchived(message.at) && message.created <= w.since
+			return isInDoubt || hasDocument(message)
+		}
 		for at, err := range r.view.Lookup(0, graph.ReferenceKey(n.parentID)) {
 			if !r.spend(rowSteps, err) || !hasDocument(r.byID(n.parentID)) {
 				return
 			}
-			for reader := range r.readersWith(r.byPosition(at), hasDocument) {
+			for reader := range r.readersWith(r.byPosition(at), mayHaveDocument) {
 				if !yield(link{node: reader, relation: "references"}) {
 					return
 				}

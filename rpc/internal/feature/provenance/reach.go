@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// The relations that occur in the result of [Reach], but not in that of [Query.Walk].
+// The relations that occur in the result of [Baseline.Reach], but not in that of [Query.Walk].
 const (
 	// derivedFromSession relates a memory to the earlier members of a session that is its source.
 	derivedFromSession = "derived_from_session"
@@ -66,16 +66,18 @@ type reacher struct {
 	uninferred, derived map[graph.Position][]*node
 	// documents has the texts of the documents that were expanded.
 	documents recorded.DocumentTexts
+	// since is [Baseline.Since].
+	since int64
 }
 
 // Reach returns the seeds and all nodes that depend on them, by id. The copies of a document must each be a seed.
-func Reach(v graph.View, seeds []Reached) (map[string]*Reached, error) {
-	return reachBeyond(v, seeds, func(*node) bool { return false })
+func (b *Baseline) Reach(v graph.View, seeds []Reached) (map[string]*Reached, error) {
+	return b.reachBeyond(v, seeds, func(*node) bool { return false })
 }
 
-// reachBeyond is like [Reach], but neither returns nor expands a known node unless that node is a seed.
-func reachBeyond(v graph.View, seeds []Reached, known func(*node) bool) (map[string]*Reached, error) {
-	w := &reacher{reached: map[string]*Reached{}, known: known}
+// reachBeyond is like [Baseline.Reach], but neither returns nor expands a known node unless that node is a seed.
+func (b *Baseline) reachBeyond(v graph.View, seeds []Reached, known func(*node) bool) (map[string]*Reached, error) {
+	w := &reacher{reached: map[string]*Reached{}, known: known, since: b.Since}
 	w.reset(v)
 	var inferred []Reached
 	for _, seed := range seeds {
@@ -122,7 +124,7 @@ func (w *reacher) add(found Reached, n *node) {
 		found.Session = n.session
 		found.copyKeys = w.copyKeys(n)
 		if len(found.copyKeys) > 0 {
-			found.setting = w.settingOf(n)
+			found.setting = w.settingOfOriginal(n)
 		}
 	}
 	w.reached[found.ID] = &found

@@ -7,6 +7,7 @@ package provenance
 import (
 	"iter"
 	"slices"
+	"sync"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -143,13 +144,14 @@ func (r *reader) copyKeys(n *node) (keys [][]byte) {
 // [Baseline.originalOf] takes its place.
 func copiesElsewhere(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
+		original := sync.OnceValue(func() setting { return r.settingOfOriginal(n) })
 		for _, key := range r.copyKeys(n) {
 			for at, err := range r.view.Lookup(0, key) {
 				if !r.spend(rowSteps, err) {
 					return
 				}
 				other := r.byPosition(at)
-				isCopy := other != nil && r.mayBeCopyOf(other, n.Id, r.settingOf(n))
+				isCopy := other != nil && r.mayBeCopyOf(other, n.Id, original())
 				if isCopy && !yield(link{node: other, relation: resentFrom, inferred: true}) {
 					return
 				}
@@ -163,11 +165,15 @@ type setting struct {
 	user string
 	// previousAnswer is the digest of the answer before the question.
 	previousAnswer string
+	// opensChat is true for the first answer of a session.
+	opensChat bool
 }
 
-func (s setting) differs(other setting) bool {
+// excludes reports whether the setting of a copy shows that it has another original. A history may have lost its beginning.
+func (s setting) excludes(original setting) bool {
 	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
-	return differ(s.user, other.user) || differ(s.previousAnswer, other.previousAnswer)
+	isLaterInChat := s.previousAnswer != "" && original.previousAnswer == "" && original.opensChat
+	return isLaterInChat || differ(s.user, original.user) || differ(s.previousAnswer, original.previousAnswer)
 }
 
 func (r *reader) settingOf(answer *node) setting {
@@ -181,10 +187,20 @@ func (r *reader) settingOf(answer *node) setting {
 	return s
 }
 
+// settingOfOriginal is settingOf with opensChat, which takes another read.
+func (r *reader) settingOfOriginal(answer *node) setting {
+	s := r.settingOf(answer)
+	for first := range r.nodes(graph.Walk{Session: answer.session, Type: responseType, OldestFirst: true}, anyType) {
+		s.opensChat = first.Id == answer.Id
+		break
+	}
+	return s
+}
+
 // mayBeCopyOf reports whether a resent answer may be the copy of an equal one. Many chats have the same stock answer, so it
 // is not if it has another setting, or if an earlier call of its own session gave it.
 func (r *reader) mayBeCopyOf(resent *node, originalID string, original setting) bool {
-	if r.settingOf(resent).differs(original) {
+	if r.settingOf(resent).excludes(original) {
 		return false
 	}
 	messages := r.messagesOf(resent.session)

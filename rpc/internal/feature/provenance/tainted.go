@@ -13,13 +13,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// A Baseline is the result of [Reach] in some state of the graph. [Extension.Apply] sets and advances it.
+// A Baseline is the result of [Baseline.Reach] in some state of the graph. [Extension.Apply] sets and advances it.
 type Baseline struct {
 	// The source is the node or the session with the id NodeID, the documents with one of the lookup keys, and those with
 	// DocumentName as their source or id.
 	NodeID       string
 	DocumentKeys [][]byte
 	DocumentName string
+	// Since is the time from which reads have withheld the source, in Unix nanoseconds.
+	Since int64
 
 	// mu guards the fields below, which a [Taint] reads concurrently.
 	mu        sync.RWMutex
@@ -73,7 +75,7 @@ func (b *Baseline) CoverNewDocuments(v graph.View, after graph.Position, instant
 	if len(seeds) == 0 {
 		return nil
 	}
-	reached, err := reachBeyond(v, seeds, b.hasReached)
+	reached, err := b.reachBeyond(v, seeds, b.hasReached)
 	b.AddListed(slices.Collect(maps.Keys(reached)), instant)
 	return err
 }
@@ -203,7 +205,7 @@ func (t *Taint) mayHaveChanged(n *node, askSession bool) bool {
 	return t.reader.spend(0, err) && state.Updated > t.instant
 }
 
-// sources yields the nodes from which [Reach] gets to a node in one step. The members of a session that is the source
+// sources yields the nodes from which [Baseline.Reach] gets to a node in one step. The members of a session that is the source
 // of a memory are yielded only if the memory is new.
 func (r *reader) sources(n *node, isNew bool) iter.Seq[link] {
 	follow := []neighbours{memorySources} // a memory has no edges and no context

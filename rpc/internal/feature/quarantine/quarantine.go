@@ -89,7 +89,11 @@ func newWalk(st *txn.Snapshot, n *pb.Node, more ...provenance.Reached) (*walk, e
 	q := n.Recording.GetQuarantine()
 	w := &walk{node: n, unlisted: map[string]*provenance.Reached{}, Baseline: &provenance.Baseline{
 		NodeID: q.NodeId, DocumentKeys: slices.Collect(slices.Chunk(q.DocumentDigest, graph.LookupKeyBytes)),
+		Since: st.Now.UnixNano(),
 	}}
+	if n.CreatedAt != nil { // a new quarantine is walked before it is stored
+		w.Since = n.CreatedAt.AsTime().UnixNano()
+	}
 	if !mask.In(q.Source) { // other sources may mask alike
 		w.DocumentName = q.Source
 	}
@@ -106,7 +110,7 @@ func newWalk(st *txn.Snapshot, n *pb.Node, more ...provenance.Reached) (*walk, e
 	if err := w.readLists(st.Graph); err != nil {
 		return nil, err
 	}
-	reached, err := provenance.Reach(st.Graph, slices.Concat(sources, more, w.fromLists))
+	reached, err := w.Reach(st.Graph, slices.Concat(sources, more, w.fromLists))
 	if err != nil {
 		return nil, err
 	}
