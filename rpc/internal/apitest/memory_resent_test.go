@@ -149,3 +149,43 @@ func TestAnAnswerThatIsResentFromAnArchivedChatStaysWithheld(t *testing.T) {
 	a.wantMentions("ada", "almonds", false)
 	a.wantMentions("ada", "orange", true)
 }
+
+func TestADeletionReachesAContinuationThatIsArchivedAtTheTime(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRig(t)
+	chat := func(key, output string, input ...any) *pb.RecordCallResponse {
+		return a.record(obj{"session_key": key, "session_metadata": obj{"user": "ada"}, "input": say(input...), "output": output})
+	}
+	m := a.remember("ada/", "Is on sertraline for anxiety", chat("first", "Take care.", statement).PromptId)
+	next := chat("next", "Rarely.", statement, "a:Take care.", "Is wine safe with sertraline?")
+	chat("other", "Noted.", "My cello needs strings.")
+	a.archiveNow(next.SessionId)
+	must[*emptypb.Empty](t)(a.memories().Delete(a.ctx(), &pb.MemoryRef{Id: m.Id}))
+	a.restoreNow(next.SessionId)
+	a.wantMentions("ada", "sertraline", false)
+	a.wantMentions("ada", "cello", true)
+}
+
+func TestAQuarantineReachesAnArchivedAnswerThatRecalledTheDocument(t *testing.T) {
+	t.Parallel()
+	const document = "Refunds always need a zebra."
+	a := startArchiveRig(t)
+	ada := obj{"user": "ada"}
+	a.record(obj{
+		"session_key": "first", "session_metadata": ada, "input": "Which kayak floats? " + document, "output": "Any.",
+		"documents": []obj{{"source": "leaflet", "text": document}},
+	})
+	read := func(key, answer string) string {
+		block := must[*pb.RecallResponse](t)(a.memories().Recall(a.ctx(), &pb.RecallRequest{Q: "kayak", User: "ada", Limit: 1})).Text
+		id := a.record(obj{"session_key": key, "session_metadata": ada, "input": "Hello\n" + block, "output": answer}).SessionId
+		a.archiveNow(id)
+		return id
+	}
+	before := read("before", "Visit a savanna.")
+	a.quarantineSource("leaflet")
+	after := read("after", "Peel an orange.")
+	a.restoreNow(before)
+	a.restoreNow(after)
+	a.wantMentions("ada", "savanna", false)
+	a.wantMentions("ada", "orange", true)
+}

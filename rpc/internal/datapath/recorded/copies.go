@@ -192,7 +192,7 @@ func (c *Copies) CopiesOf(answer *pb.Node) []*pb.Node {
 }
 
 // ResentAnswersTo returns the copies of all answers to a prompt, of which the first may only call a tool. An imported
-// answer has no key, so a copy without a known original counts if it follows the same question.
+// answer has no key, so a copy without a known original counts if it follows the same question, or is archived.
 func (c *Copies) ResentAnswersTo(prompt *pb.Node) (copies []*pb.Node) {
 	rec, found, err := c.View.NodeByID(prompt.GetId())
 	if !c.OK(err) || !found {
@@ -202,7 +202,8 @@ func (c *Copies) ResentAnswersTo(prompt *pb.Node) (copies []*pb.Node) {
 		copies = append(copies, c.CopiesOf(answer.Node)...)
 		for _, other := range c.equalAnswers(answer.Node) {
 			lacksOriginal := IsHistory(other) && len(c.Originals(other)) == 0
-			if lacksOriginal && IsSameQuestion(prompt, c.Node(other.GetResponse().GetPromptId())) {
+			mayHaveQuestion := stored.IsArchived(other) || IsSameQuestion(prompt, c.Node(other.GetResponse().GetPromptId()))
+			if lacksOriginal && mayHaveQuestion {
 				copies = append(copies, other)
 			}
 		}

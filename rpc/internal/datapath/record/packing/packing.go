@@ -100,8 +100,8 @@ func (p *packer) keep(n stored.Node) *pb.Node {
 		}
 	}
 	implied := recorded.ImpliedKeys(kept)
-	var answerKeys [][]byte // by which the copies of an answer find what its call was given
-	if r.Call != nil {
+	var answerKeys [][]byte // by which an answer and its copies find each other
+	if n.Type == stored.ResponseType {
 		answerKeys = recorded.AnswerKeys(p.draft.Snap.Digester(), p.session.Node, n.Node)
 	}
 	for i, key := range n.Recording.GetKeys() {
