@@ -475,3 +475,21 @@ func TestAQuarantineTellsEqualExchangesApartByTheAnswerBeforeThem(t *testing.T) 
 		r.wantGiven("ada", "Walnuts heal a fever.", false)
 	}
 }
+
+func TestAQuarantineTakesAnOpeningExchangeForAShortenedHistoryOnlyIfNoChatOpenedSo(t *testing.T) {
+	for _, hasOpening := range []bool{false, true} {
+		r := start(t)
+		affected := r.chat("ada", "affected")
+		affected.documents = []*pb.Document{{Source: "leaflet.md", Text: leaflet}}
+		affected.say("Suggest a cure.", "", "Eat walnuts.")
+		affected.say("When are you open?", "", "From nine to six.")
+		if hasOpening {
+			r.chat("ada", "other").say("When are you open?", "", "From nine to six.")
+		}
+		next := r.chat("ada", "next")
+		next.history = affected.history[2:]
+		next.say("Suggest a snack.", "", "Peel an orange.")
+		r.quarantineSource("leaflet.md")
+		r.wantGiven("ada", "Peel an orange.", hasOpening)
+	}
+}

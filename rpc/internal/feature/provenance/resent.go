@@ -200,7 +200,11 @@ func (r *reader) settingOfOriginal(answer *node) setting {
 // mayBeCopyOf reports whether a resent answer may be the copy of an equal one. Many chats have the same stock answer, so it
 // is not if it has another setting, or if an earlier call of its own session gave it.
 func (r *reader) mayBeCopyOf(resent *node, originalID string, original setting) bool {
-	if r.settingOf(resent).excludes(original) {
+	own := r.settingOf(resent)
+	if own.excludes(original) {
+		return false
+	}
+	if own.previousAnswer == "" && original.previousAnswer != "" && r.equalsOpening(resent) { // no shortened history is needed
 		return false
 	}
 	messages := r.messagesOf(resent.session)
@@ -214,6 +218,25 @@ func (r *reader) mayBeCopyOf(resent *node, originalID string, original setting) 
 		hasOtherOriginal = hasOtherOriginal || isEarlierCall
 	}
 	return !hasOtherOriginal
+}
+
+// equalsOpening reports whether a call of the user of a resent answer opened a chat with its text.
+func (r *reader) equalsOpening(resent *node) bool {
+	for _, key := range resent.keys {
+		read := 0
+		for at, err := range r.view.Lookup(0, key) {
+			if !r.spend(rowSteps, err) || read == recorded.MaxEqualAnswers {
+				break
+			}
+			read++
+			equal := r.byPosition(at)
+			isOwnCall := equal != nil && equal.call != nil && r.userOf(equal) == r.userOf(resent)
+			if isOwnCall && r.settingOfOriginal(equal).opensChat {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // userOf returns the user of a node's session as it is stored, or "".
