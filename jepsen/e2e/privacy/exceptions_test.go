@@ -62,8 +62,10 @@ var exceptions = []exception{
 		name: "the copy of a message that was deleted before her erasure", check: isErased,
 		page: "privacy/erasure.md", reason: "It compares only the messages that are still stored.",
 		covers: func(v violation) bool {
-			isInSideCall := slices.ContainsFunc(v.beside, func(x *text) bool { return x.kind == kindSideCall && x.call != v.text.call })
-			return isInSideCall && slices.ContainsFunc(v.beside, func(x *text) bool {
+			isQuoted := slices.ContainsFunc(v.beside, func(x *text) bool {
+				return (x.kind == kindSideCall || x.kind == kindComment) && x.call != v.text.call
+			})
+			return isQuoted && slices.ContainsFunc(v.beside, func(x *text) bool {
 				hasMarker := x == v.text || slices.Contains(x.repeats, v.text)
 				return hasMarker && x.erasedIn != 0 && x.erasedIn < v.text.erasure.step
 			})
