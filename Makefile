@@ -76,7 +76,7 @@ install: ## install memory-graph in GOBIN (by default ~/go/bin)
 	$(COMPILE_GC) $(GO) install -ldflags '-s -w $(LDFLAGS)' ./cmd/memory-graph
 
 # ARGS are flags of `memory-graph dev`, such as --in-memory. The server itself reads any value of LOCAL_EMBEDDINGS but true.
-run: build ## start a dev server with sample data and the local embedding model (LOCAL_EMBEDDINGS=false downloads none)
+run: build ## start a dev server with sample data and the local embedding model (LOCAL_EMBEDDINGS=false downloads none; LOCAL_EMBEDDINGS_MODEL=multilingual)
 	exec bin/memory-graph dev --sample $(if $(filter-out true,$(LOCAL_EMBEDDINGS)),,--local-embeddings) $(ARGS)
 
 # The data stays in memory, so that the stand-in never scores the traces of `make run`.
@@ -146,7 +146,7 @@ check: ## run everything that CI runs
 # jepsen/rules/ci_test.go keeps this list complete. cover runs all Go tests, the slow ones included.
 LONG_SUITES := check check-security check-wasm check-install test-tools cover race upgrade-test \
 	test-langfuse test-mcp test-console test-sso test-otlp test-openapi test-s3 test-deploy test-hostile test-seeded \
-	test-providers test-senders test-busy-erasures story privacy conformance metamorphic crash crash-archives faults jepsen jepsen-noise sim-replay fuzz
+	test-multilingual test-providers test-senders test-busy-erasures story privacy conformance metamorphic crash crash-archives faults jepsen jepsen-noise sim-replay fuzz
 
 check-long: ## run every suite, continuing after a failure: several hours, as root
 	status=0; $(MAKE) --keep-going $(LONG_SUITES) || status=$$?; $(MAKE) jepsen-seeded ARGS='-bugs S9' && exit $$status

@@ -1,6 +1,6 @@
 # make test and make test-e2e, which together run each test once, except the slow ones. Included by the Makefile.
 
-.PHONY: test test-one test-e2e test-model bench-model testreport
+.PHONY: test test-one test-e2e test-model test-multilingual bench-model testreport
 
 # CACHE=0 also runs the tests whose results go test has cached.
 CACHE := 1
@@ -89,5 +89,12 @@ test-model: build ## test the local embedding model, which it downloads (91 MB; 
 	$(WITH_MODEL) $(GOTEST) -run '^TestModel' $(MODEL_PACKAGE)
 	$(WITH_MODEL) $(GOTEST) -run '^TestModel' ./cmd/internal/clitest
 
-bench-model: ## measure the time to embed a text with the local model, which it downloads (MODEL_DIR=DIR has it already)
-	$(WITH_MODEL) $(GO) test -run '^$$' -bench . -benchmem $(MODEL_PACKAGE)
+MULTILINGUAL_DIR := $(BIN)/paraphrase-multilingual-MiniLM-L12-v2
+WITH_MULTILINGUAL = MEMORY_GRAPH_MULTILINGUAL_DIR=$(abspath $(MULTILINGUAL_DIR))
+
+test-multilingual: test-model ## also test the multilingual model, which it downloads (480 MB; MULTILINGUAL_DIR=DIR has it already)
+	$(WITH_MULTILINGUAL) $(GOTEST) -run '^TestMultilingual' $(MODEL_PACKAGE)
+	$(WITH_MULTILINGUAL) $(WITH_MODEL) $(GOTEST) -run '^TestMultilingual' ./cmd/internal/clitest
+
+bench-model: ## measure the time to embed a text with both local models, which it downloads (MODEL_DIR=DIR and MULTILINGUAL_DIR=DIR have them already)
+	$(WITH_MULTILINGUAL) $(WITH_MODEL) $(GO) test -run '^$$' -bench . -benchmem $(MODEL_PACKAGE)

@@ -22,6 +22,8 @@ services:
       EVALUATION_DAILY_TOKENS:
       # LOCAL_EMBEDDINGS=true, from your shell or .env, ranks memories by meaning. It downloads a model of 91 MB.
       LOCAL_EMBEDDINGS:
+      # LOCAL_EMBEDDINGS_MODEL=multilingual selects a model for 50 languages, of 480 MB.
+      LOCAL_EMBEDDINGS_MODEL:
       LOCAL_EMBEDDINGS_DIR: /data/local-embeddings
       HF_ENDPOINT:
       # The webhook of alerts. Its URL is a secret, so it also comes from your shell or .env.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
@@ -39,10 +40,13 @@ func (c *Embedding) addFlags(cmd *cobra.Command) {
 	c.endpoint.CalibrateRecall = true
 	f.Var(similarityFlag{&c.endpoint}, "embedding-min-similarity", "cosine similarity from which a node is a hit without a word "+
 		"of the query, 0 to 1; unless it is set, recall adapts to the model (EMBEDDING_MIN_SIMILARITY)")
-	f.BoolVar(&c.local, "local-embeddings", false, "rank memories by meaning with the English model all-MiniLM-L6-v2, in this process, "+
-		"unless --embedding-url is set; downloads 91 MB once, from Hugging Face or "+hubVariable+" (LOCAL_EMBEDDINGS)")
-	f.StringVar(&c.localDir, "local-embeddings-dir", "", "directory with the local model's vocab.txt and model.safetensors; by default "+
-		"memory-graph/all-MiniLM-L6-v2 in the user's cache directory (LOCAL_EMBEDDINGS_DIR)")
+	f.BoolVar(&c.local, "local-embeddings", false, "rank memories by meaning with a model in this process, "+
+		"unless --embedding-url is set; downloads it once, from Hugging Face or "+hubVariable+" (LOCAL_EMBEDDINGS)")
+	f.StringVar(&c.endpoint.LocalModel, "local-embeddings-model", "english", "model of --local-embeddings: english (91 MB) or "+
+		"multilingual (480 MB, 50 languages); a change embeds all text again (LOCAL_EMBEDDINGS_MODEL)")
+	f.StringVar(&c.localDir, "local-embeddings-dir", "", "directory with the local model's files; by default "+
+		"one below memory-graph in the user's cache directory (LOCAL_EMBEDDINGS_DIR)")
+	setting.SetChoices(cmd, "local-embeddings-model", "english", "multilingual")
 	_ = cmd.MarkFlagDirname("local-embeddings-dir")
 	_ = cmd.MarkFlagFilename("embedding-api-key-file")
 }
@@ -66,6 +70,9 @@ func (f similarityFlag) Set(text string) error {
 // Endpoint returns the settings with the key. The URL is empty if no endpoint is configured.
 func (c *Embedding) Endpoint() (rpc.EmbeddingConfig, error) {
 	endpoint := c.endpoint
+	if err := CheckLocalModel(endpoint.LocalModel); err != nil {
+		return endpoint, err
+	}
 	if endpoint.URL == "" { // other programs read EMBEDDING_API_KEY too, so it alone is no error
 		if c.keyFile != "" {
 			return endpoint, errors.New("--embedding-api-key-file is set without an endpoint: set --embedding-url")
@@ -78,6 +85,22 @@ func (c *Embedding) Endpoint() (rpc.EmbeddingConfig, error) {
 	}
 	endpoint.Key = key
 	return endpoint, endpoint.Validate()
+}
+
+// CheckLocalModel validates a value of --local-embeddings-model.
+func CheckLocalModel(choice string) error {
+	if (rpc.EmbeddingConfig{LocalModel: choice}).LocalSpec() == nil {
+		return fmt.Errorf("--local-embeddings-model is %q: use english or multilingual", choice)
+	}
+	return nil
+}
+
+// warnings reports a choice of the model that has no effect, unless --local-embeddings was turned off on purpose.
+func (c *Embedding) warnings(from Origins) []string {
+	if from["local-embeddings-model"] == "" || from["local-embeddings"] != "" {
+		return nil
+	}
+	return []string{"--local-embeddings-model has no effect without --local-embeddings"}
 }
 
 // isLocal reports whether the node runs the local model.
@@ -94,7 +117,7 @@ func (c *Embedding) withLocalModel(settings rpc.EmbeddingConfig) (rpc.EmbeddingC
 		if err != nil {
 			return settings, fmt.Errorf("--local-embeddings has no cache directory (%w): set --local-embeddings-dir", err)
 		}
-		settings.LocalDir = filepath.Join(cache, "memory-graph", "all-MiniLM-L6-v2")
+		settings.LocalDir = filepath.Join(cache, "memory-graph", settings.LocalSpec().Name)
 	}
 	return settings, settings.Validate()
 }

@@ -95,6 +95,7 @@ var envBindings = [...]envBinding{
 	{name: "EMBEDDING_BATCH_SIZE", flag: "embedding-batch-size"},
 	{name: "EMBEDDING_MIN_SIMILARITY", flag: "embedding-min-similarity"},
 	{name: "LOCAL_EMBEDDINGS", flag: "local-embeddings"},
+	{name: "LOCAL_EMBEDDINGS_MODEL", flag: "local-embeddings-model"},
 	{name: "LOCAL_EMBEDDINGS_DIR", flag: "local-embeddings-dir"},
 	{name: "EXTRACTION_URL", flag: "extraction-url"},
 	{name: "EXTRACTION_MODEL", flag: "extraction-model"},

@@ -101,6 +101,7 @@ func TestFlagBeforeEnvironmentBeforeDefault(t *testing.T) {
 		"EMBEDDING_BATCH_SIZE":             {"8", "8", "16", "16"},
 		"EMBEDDING_MIN_SIMILARITY":         {"0.5", "0.5", "0.8", "0.8"},
 		"LOCAL_EMBEDDINGS":                 {"true", "true", "false", "false"},
+		"LOCAL_EMBEDDINGS_MODEL":           {"multilingual", "multilingual", "english", "english"},
 		"LOCAL_EMBEDDINGS_DIR":             {"/a", "/a", "/b", "/b"},
 		"OBSERVATORY_URL":                  {"http://a", "http://a", "http://b", "http://b"},
 		"OBSERVATORY_FORMAT":               {"webhook", "webhook", "otlp", "otlp"},

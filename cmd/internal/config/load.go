@@ -52,6 +52,7 @@ func Load(cmd *cobra.Command, c *Config, getenv func(string) string) (Origins, e
 	c.quietRaft = c.Dev && !c.logJSON && from["log-level"] == ""
 	c.readKeys(getenv)
 	c.Embedding.endpoint.LocalHub = getenv(hubVariable)
+	c.Warnings = append(c.Warnings, c.Embedding.warnings(from)...)
 	err = errors.Join(err, c.Encryption.load())
 	c.Warnings = append(c.Warnings, c.Encryption.warnings(c.DataDir)...)
 	if mayHavePeers(cmd) {

@@ -27,8 +27,7 @@ const (
 	// fixedBytes is what a busy node needs besides the caches and budgets that are sized here. It includes unmanagedBytes.
 	fixedBytes = 128 << 20
 	// localModelBytes is what the local embedding model needs: its weights, and the activations of a few texts.
-	localModelBytes   = 128 << 20
-	localWeightsBytes = 88 << 20
+	localModelBytes = 128 << 20
 	// defaultGoLimit is the least Go memory limit without --memory: the cache and memtables, plus requests and replies.
 	defaultGoLimit = 560 << 20
 	// maxAutoGoLimit is the highest: enough for full caches and the default --max-connections.
@@ -56,8 +55,8 @@ type memory struct {
 	source   string
 	// physical is the memory of the machine. Only auto sets it.
 	physical int64
-	// model is the memory of the local embedding model, or 0.
-	model Size
+	// model is the memory of the local embedding model, or 0. weights is the part that it always keeps.
+	model, weights Size
 }
 
 func (m *memory) Type() string { return "size" }
@@ -149,7 +148,7 @@ func (p MemoryPlan) GoLimitFor(live Size) Size {
 
 func (m *memory) plan() MemoryPlan {
 	p := m.divide()
-	p.Weights = min(m.model, localWeightsBytes)
+	p.Weights = m.weights
 	// auto leaves a quarter of the cgroup or the machine to other processes.
 	available := Size(cmp.Or(m.detected, m.physical))/4*3 - unmanagedBytes
 	if cacheOutsideHeap {
@@ -216,8 +215,9 @@ func (p MemoryPlan) applyTo(node *cluster.Config) {
 
 // deriveMemory resolves --memory, and sizes the request budgets that have not been set explicitly.
 func (c *Config) deriveMemory(from Origins, root fs.FS, getenv func(string) string) {
-	if c.Embedding.isLocal() {
+	if spec := c.Embedding.endpoint.LocalSpec(); spec != nil && c.Embedding.isLocal() {
 		c.memory.model = localModelBytes
+		c.memory.weights = Size(spec.HeapBytes)
 	}
 	c.Warnings = append(c.Warnings, c.memory.detect(root, getenv("GOMEMLIMIT"))...)
 	p := c.Memory()

@@ -100,10 +100,11 @@ evaluation:
   dailyTokens: 1000000 # for each tenant
   useKey: true
 
-# Rank memories by meaning, without an endpoint. Each pod downloads a model of 91 MB to its volume, from Hugging Face or
+# Rank memories by meaning, without an endpoint. Each pod downloads the model to its volume, from Hugging Face or
 # from HF_ENDPOINT in extraEnv, and needs 130 MB more memory.
 localEmbeddings:
   enabled: false
+  model: english # 91 MB, or multilingual: 480 MB, for 50 languages
 
 # Alerts about regressions and stopped recording.
 alerts:

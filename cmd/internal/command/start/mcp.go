@@ -15,8 +15,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/localserver"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -210,20 +212,24 @@ func mcpClient(p *cli.Program, cmd *cobra.Command, run func(context.Context, *rp
 
 // localFlags select the local server.
 type localFlags struct {
-	dir           string
-	idle          time.Duration
-	embeddings    bool
-	embeddingsDir string
-	isGiven       func(flag string) bool
+	dir             string
+	idle            time.Duration
+	embeddings      bool
+	embeddingsModel string
+	embeddingsDir   string
+	isGiven         func(flag string) bool
 }
 
 func (l *localFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&l.dir, "local-dir", "", "directory of the local server (default ~/.memory-graph)")
 	cmd.Flags().DurationVar(&l.idle, "local-idle", time.Minute, "how long a local server that this command starts outlives its last client")
 	cmd.Flags().BoolVar(&l.embeddings, "local-embeddings", false, "make a local server that this command starts rank memories by meaning; "+
-		"it downloads an English model of 91 MB once (environment LOCAL_EMBEDDINGS)")
+		"it downloads a model once (environment LOCAL_EMBEDDINGS)")
+	cmd.Flags().StringVar(&l.embeddingsModel, "local-embeddings-model", "",
+		"that model: english (91 MB) or multilingual (480 MB) (environment LOCAL_EMBEDDINGS_MODEL; default: english)")
 	cmd.Flags().StringVar(&l.embeddingsDir, "local-embeddings-dir", "",
 		"directory of that model (environment LOCAL_EMBEDDINGS_DIR; default: in the user's cache directory)")
+	setting.SetChoices(cmd, "local-embeddings-model", "english", "multilingual")
 	_ = cmd.MarkFlagDirname("local-dir")
 	_ = cmd.MarkFlagDirname("local-embeddings-dir")
 	l.isGiven = cmd.Flags().Changed
@@ -233,6 +239,12 @@ func (l *localFlags) add(cmd *cobra.Command) {
 func (l *localFlags) embeddingArgs(p *cli.Program) (args []string, err error) {
 	if l.isGiven("local-embeddings") {
 		args = append(args, "--local-embeddings="+strconv.FormatBool(l.embeddings))
+	}
+	if model := cmp.Or(l.embeddingsModel, p.Getenv("LOCAL_EMBEDDINGS_MODEL")); model != "" {
+		if err := config.CheckLocalModel(model); err != nil {
+			return nil, err
+		}
+		args = append(args, "--local-embeddings-model", model)
 	}
 	dir := cmp.Or(l.embeddingsDir, p.Getenv("LOCAL_EMBEDDINGS_DIR"))
 	if dir == "" {

@@ -60,6 +60,7 @@ metadata:
 {{- end -}}
 {{- if ($v.localEmbeddings).enabled -}}
   {{- $_ := merge $c (dict "local-embeddings" true "local-embeddings-dir" "/data/local-embeddings") -}}
+  {{- if eq ($v.localEmbeddings.model | default "") "multilingual" }}{{ $_ := merge $c (dict "local-embeddings-model" "multilingual") }}{{ end -}}
 {{- end -}}
 {{- with $v.alerts -}}
   {{- if .enabled }}{{ $_ := set $c "alerts" true }}{{ end -}}

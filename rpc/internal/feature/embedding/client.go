@@ -38,6 +38,8 @@ type Config struct {
 	// LocalDir is the directory of the local model, which embeds memories if URL is empty. Files that it lacks are
 	// downloaded from LocalHub, by default https://huggingface.co.
 	LocalDir, LocalHub string
+	// LocalModel is "english", which is the default, or "multilingual".
+	LocalModel string
 	// BatchSize is the most texts in one request.
 	BatchSize int
 	// MinSimilarity is the lowest cosine at which a node is a hit without any word of the query.
@@ -78,6 +80,8 @@ func NewClient(c Config) (*Client, error) {
 	switch {
 	case c.Model == "" && !c.IsLocal():
 		return nil, errors.New("embedding model is empty")
+	case c.LocalSpec() == nil:
+		return nil, fmt.Errorf("local embedding model is %q, must be english or multilingual", c.LocalModel)
 	case c.BatchSize < 1 || c.BatchSize > maxBatchSize:
 		return nil, fmt.Errorf("embedding batch size is %d, must be 1 to %d", c.BatchSize, maxBatchSize)
 	case !(c.MinSimilarity >= 0 && c.MinSimilarity <= 1):
@@ -86,7 +90,7 @@ func NewClient(c Config) (*Client, error) {
 		return nil, fmt.Errorf("embedding min similarity of recall is %v, must be 0 to 1", c.MinRecallSimilarity)
 	}
 	if c.IsLocal() {
-		return &Client{Config: c, model: graph.EmbeddingDigest(localModelName), local: newLocalModel(c)}, nil
+		return &Client{Config: c, model: graph.EmbeddingDigest(localModelPrefix + c.LocalSpec().Name), local: newLocalModel(c)}, nil
 	}
 	client := &Client{Config: c, model: graph.EmbeddingDigest(c.Model)}
 	host := outbound.Config{

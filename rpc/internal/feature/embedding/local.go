@@ -3,6 +3,7 @@ package embedding
 // This file embeds texts in this process, if no endpoint is configured.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,8 +20,8 @@ import (
 )
 
 const (
-	// localModelName identifies the local model in stored vectors.
-	localModelName = "builtin/all-MiniLM-L6-v2"
+	// localModelPrefix and a model's name identify it in stored vectors.
+	localModelPrefix = "builtin/"
 	// maxLocalPasses bounds the texts that are embedded at once. Each needs up to 5 MB.
 	maxLocalPasses = 8
 	// The pause after a failure to get the model doubles from minLoadBackoff to maxLoadBackoff. After a download that
@@ -34,12 +35,13 @@ const (
 
 // An encoder is a [minilm.Model].
 type encoder interface {
-	IsEnglish(text string) bool
+	ReadsScript(text string) bool
+	ReadsLanguage(text string) bool
 	CountTokens(text string) int
 	Embed(ctx context.Context, text string) ([]float64, error)
 }
 
-// A localModel is all-MiniLM-L6-v2, once its files are there.
+// A localModel is a model in this process, once its files are there.
 type localModel struct {
 	download minilm.Download
 	// passes is a semaphore for the texts that are being embedded.
@@ -56,7 +58,7 @@ type localModel struct {
 func newLocalModel(c Config) *localModel {
 	passes := min(runtime.GOMAXPROCS(0), maxLocalPasses)
 	return &localModel{
-		download: minilm.Download{Dir: c.LocalDir, Hub: c.LocalHub},
+		download: minilm.Download{Model: c.LocalSpec(), Dir: c.LocalDir, Hub: c.LocalHub},
 		passes:   make(chan struct{}, passes),
 		queries:  queryQueue{maxTokens: passes * queuedTokensPerPass},
 		checked:  make(chan struct{}),
@@ -73,7 +75,7 @@ func (j *Job) LoadLocalModel(ctx context.Context) {
 	announce := sync.OnceFunc(func() {
 		_, total := l.download.Progress()
 		j.Logger.Info("downloading the local embedding model; recall ranks by words meanwhile",
-			"model", minilm.Repository, "megabytes", total/megabyte, "dir", l.download.Dir)
+			"model", l.download.Model.Repository(), "megabytes", total/megabyte, "dir", l.download.Dir)
 	})
 	for backoff := minLoadBackoff; ; backoff *= 2 {
 		if errors.Is(err, fs.ErrNotExist) {
@@ -111,7 +113,7 @@ func (j *Job) tryLoad(ctx context.Context, load func(context.Context) error) err
 
 // loadLocal also calibrates the model. A query would abandon that work when its caller leaves.
 func (c *Client) loadLocal(ctx context.Context) error {
-	model, err := minilm.Load(c.LocalDir)
+	model, err := c.LocalSpec().Load(c.LocalDir)
 	if err != nil {
 		return err
 	}
@@ -186,14 +188,14 @@ func (c *Client) LocalProblem(ctx context.Context) string {
 // understands reports whether the model is loaded, and can embed a query.
 func (l *localModel) understands(ctx context.Context, query string) bool {
 	model := l.current(ctx)
-	return model != nil && model.IsEnglish(query) && minilm.IsMostlyLatin(query)
+	return model != nil && model.ReadsLanguage(query)
 }
 
-// embed needs a loaded model. The vector of a text in another script is nil.
+// embed needs a loaded model. The vector of a text in a script that it does not know is nil.
 func (l *localModel) embed(ctx context.Context, texts []string) ([][]byte, error) {
 	vectors := make([][]byte, len(texts))
 	for i, text := range texts {
-		if !minilm.IsMostlyLatin(text) {
+		if !l.model.ReadsScript(text) {
 			continue
 		}
 		vector, err := l.runPass(ctx, text)
@@ -229,4 +231,14 @@ func (l *localModel) await(ctx context.Context) bool {
 }
 
 // CheckLocalFiles verifies the files of the local model. Its error wraps [fs.ErrNotExist] if one is missing.
-func (c Config) CheckLocalFiles() error { return minilm.Check(c.LocalDir) }
+func (c Config) CheckLocalFiles() error { return c.LocalSpec().Check(c.LocalDir) }
+
+// LocalSpec describes the local model that c selects. It is nil if there is no such model.
+func (c Config) LocalSpec() *minilm.Spec {
+	for _, spec := range minilm.Specs() {
+		if spec.Choice == cmp.Or(c.LocalModel, minilm.English.Choice) {
+			return spec
+		}
+	}
+	return nil
+}

@@ -22,8 +22,10 @@ import (
 var referenceTexts string
 
 const (
-	// calibratedFloor is the lowest calibrated similarity at which two texts count as related.
+	// calibratedFloor is the lowest calibrated similarity at which two texts count as related. A local model has its own.
 	calibratedFloor = 0.27
+	// unrelatedMargin is the margin of the calibrated similarity 0, whatever the floor.
+	unrelatedMargin = -calibratedFloor / (1 - calibratedFloor)
 	// maxCalibrated bounds the nearest vectors that are calibrated, because each needs a dot product with every
 	// reference.
 	maxCalibrated = 300
@@ -125,6 +127,13 @@ func (c *Client) calibrate(ctx context.Context, size int) (*calibration, error) 
 	return known, nil
 }
 
+func (c *Client) calibratedFloor() float64 {
+	if c.IsLocal() {
+		return c.LocalSpec().Floor
+	}
+	return calibratedFloor
+}
+
 // Margins implements [search.QueryVector].
 func (q *Query) Margins(view *store.View, nodes search.Positions) (margins map[graph.Position]float64, warnings []string, err error) {
 	nearest, warnings, err := q.nearest(view, nodes)
@@ -135,7 +144,7 @@ func (q *Query) Margins(view *store.View, nodes search.Positions) (margins map[g
 	c := q.calibration
 	var direction []float64
 	if c != nil {
-		floor = calibratedFloor
+		floor = q.client.calibratedFloor()
 		direction = c.residual(unitVector(q.values))
 	}
 	margins = make(map[graph.Position]float64, len(nearest))
@@ -152,6 +161,9 @@ func (q *Query) Margins(view *store.View, nodes search.Positions) (margins map[g
 			similarity = max(similarity, dot(direction, c.residual(unitVector(v.Values))))
 		}
 		margins[n.Position] = (similarity - floor) / max(1-floor, minResidual)
+		if c != nil && similarity < floor {
+			margins[n.Position] = unrelatedMargin * (1 - similarity/floor)
+		}
 	}
 	return margins, warnings, nil
 }

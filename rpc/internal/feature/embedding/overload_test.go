@@ -21,7 +21,8 @@ type gatedEncoder struct {
 	passes atomic.Int32
 }
 
-func (*gatedEncoder) IsEnglish(string) bool       { return true }
+func (*gatedEncoder) ReadsScript(string) bool     { return true }
+func (*gatedEncoder) ReadsLanguage(string) bool   { return true }
 func (*gatedEncoder) CountTokens(text string) int { return len(strings.Fields(text)) }
 
 func (e *gatedEncoder) Embed(context.Context, string) ([]float64, error) {

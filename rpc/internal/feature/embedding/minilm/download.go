@@ -19,10 +19,6 @@ import (
 )
 
 const (
-	// Repository is the model's name at Hugging Face.
-	Repository = "sentence-transformers/all-MiniLM-L6-v2"
-	// revision is a commit, so that a change of the repository's main branch does not break the download.
-	revision   = "1110a243fdf4706b3f48f1d95db1a4f5529b4d41"
 	defaultHub = "https://huggingface.co"
 	// stallTimeout ends a download that receives nothing. A slow one has no limit.
 	stallTimeout = time.Minute
@@ -36,7 +32,8 @@ var errStalled = fmt.Errorf("no data for %v", stallTimeout)
 // A Download fetches the files that a directory lacks. Several processes may share the directory: each writes a partial
 // file of its own, and renames it once the checksum is right.
 type Download struct {
-	Dir string
+	Model *Spec
+	Dir   string
 	// Hub is the URL of Hugging Face or a mirror. If it is empty, Hugging Face is used.
 	Hub string
 	// transport replaces the network in tests.
@@ -47,14 +44,14 @@ type Download struct {
 
 // Progress returns the bytes that the current or last attempt has received, and the size of the model.
 func (d *Download) Progress() (received, total int64) {
-	return d.received.Load(), vocabularyFile.size + weightsFile.size
+	return d.received.Load(), d.Model.vocabulary.size + d.Model.weights.size
 }
 
 // Run makes one attempt, but sends no request before an earlier Retry-After has passed. It leaves an existing file alone,
 // whatever its content. Its error is an [Error].
 func (d *Download) Run(ctx context.Context) error {
 	d.received.Store(0)
-	for _, f := range []file{vocabularyFile, weightsFile} {
+	for _, f := range d.Model.files() {
 		if err := d.fetch(ctx, f); err != nil {
 			return err
 		}
@@ -68,11 +65,12 @@ func exists(path string) bool {
 }
 
 func (d *Download) fetch(ctx context.Context, f file) error {
-	path := filepath.Join(d.Dir, f.name)
+	dir := d.Model.locate(d.Dir)
+	path := filepath.Join(dir, f.name)
 	if exists(path) {
 		return nil
 	}
-	partial, err := d.createPartial(f)
+	partial, err := createPartial(dir, f)
 	if err != nil {
 		return downloadError(f, err)
 	}
@@ -93,19 +91,19 @@ func (d *Download) fetch(ctx context.Context, f file) error {
 }
 
 // createPartial creates the file that a download writes to, and removes abandoned ones.
-func (d *Download) createPartial(f file) (*os.File, error) {
-	if err := os.MkdirAll(d.Dir, 0o750); err != nil {
+func createPartial(dir string, f file) (*os.File, error) {
+	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, err
 	}
 	pattern := f.name + ".*" + partialSuffix
-	names, _ := fs.Glob(os.DirFS(d.Dir), pattern) // the pattern is valid
+	names, _ := fs.Glob(os.DirFS(dir), pattern) // the pattern is valid
 	for _, name := range names {
-		path := filepath.Join(d.Dir, name)
+		path := filepath.Join(dir, name)
 		if info, err := os.Stat(path); err == nil && time.Since(info.ModTime()) > abandonedAfter {
 			_ = os.Remove(path) // it only takes space
 		}
 	}
-	return os.CreateTemp(d.Dir, pattern)
+	return os.CreateTemp(dir, pattern)
 }
 
 // receive writes a file's content to out, and verifies it. Unlike an outbound.Client it follows redirects: Hugging Face
@@ -119,7 +117,8 @@ func (d *Download) receive(ctx context.Context, f file, out io.Writer) error {
 	stall := time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
 	defer stall.Stop()
 	hub := strings.TrimRight(cmp.Or(d.Hub, defaultHub), "/")
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, hub+"/"+Repository+"/resolve/"+revision+"/"+f.name, nil)
+	address := hub + "/" + d.Model.Repository() + "/resolve/" + d.Model.commit + "/" + f.name
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil || request.URL.Host == "" {
 		return errHub // err quotes the URL, which may contain a password
 	}

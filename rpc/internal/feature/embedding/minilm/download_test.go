@@ -68,7 +68,7 @@ func TestAFailedDownloadLeavesNothingAndCanBeRepeated(t *testing.T) {
 	}
 	hangUp := func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 	redirecting := startHub(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/mirror/"+Repository+"/resolve/"+revision+"/small.txt" {
+		if r.URL.Path != "/mirror/"+English.Repository()+"/resolve/"+English.commit+"/small.txt" {
 			t.Errorf("unexpected request for %s", r.URL)
 		}
 		http.Redirect(w, r, startHub(t, sending(smallContent)), http.StatusFound)
@@ -83,7 +83,7 @@ func TestAFailedDownloadLeavesNothingAndCanBeRepeated(t *testing.T) {
 		{startHub(t, hangUp), "no connection"},
 		{"no scheme", "HF_ENDPOINT must have the form"},
 	} {
-		d := &Download{Dir: filepath.Join(t.TempDir(), "new"), Hub: c.hub}
+		d := &Download{Model: English, Dir: filepath.Join(t.TempDir(), "new"), Hub: c.hub}
 		wantSummary(t, d.fetch(t.Context(), smallFile()), c.want)
 		wantFiles(t, d.Dir)
 		d.Hub = redirecting + "/mirror/"
@@ -114,7 +114,7 @@ func (pause slowHub) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func TestASlowDownloadFinishesAndAStalledOneEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &Download{Dir: t.TempDir(), Hub: "http://127.0.0.1", transport: slowHub(2 * stallTimeout)}
+		d := &Download{Model: English, Dir: t.TempDir(), Hub: "http://127.0.0.1", transport: slowHub(2 * stallTimeout)}
 		wantSummary(t, d.fetch(t.Context(), smallFile()), "no data for 1m")
 		wantFiles(t, d.Dir)
 
@@ -149,7 +149,7 @@ func TestDownloadsShareADirectoryAndRemoveAbandonedFiles(t *testing.T) {
 	})
 	for range 2 {
 		finished.Go(func() {
-			if err := (&Download{Dir: dir, Hub: hub}).fetch(t.Context(), smallFile()); err != nil {
+			if err := (&Download{Model: English, Dir: dir, Hub: hub}).fetch(t.Context(), smallFile()); err != nil {
 				t.Error(err)
 			}
 		})
@@ -179,7 +179,7 @@ func TestADownloadIsNotRepeatedBeforeRetryAfter(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			hub := &busyHub{retryAfter: header}
-			d := &Download{Dir: t.TempDir(), Hub: "http://127.0.0.1", transport: hub}
+			d := &Download{Model: English, Dir: t.TempDir(), Hub: "http://127.0.0.1", transport: hub}
 			for len(hub.requests) < 2 {
 				wantSummary(t, d.fetch(t.Context(), smallFile()), "HTTP 429")
 				time.Sleep(time.Second)

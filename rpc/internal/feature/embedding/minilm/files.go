@@ -18,11 +18,6 @@ type file struct {
 	sha256 string
 }
 
-var (
-	vocabularyFile = file{"vocab.txt", 231_508, "07eced375cec144d27c900241f3e339478dec958f92fddbc551f295c992038a3"}
-	weightsFile    = file{"model.safetensors", 90_868_376, "53aa51172d142c89d9012cce15ae4d6cc0ca6895895114379cacb4fab128d9db"}
-)
-
 // An Error says why the model is unavailable.
 type Error struct {
 	// Summary names no path or address, so that a client may see it.
@@ -36,9 +31,9 @@ func (e *Error) Unwrap() error { return e.Cause }
 var errChecksum = errors.New("wrong checksum")
 
 // Check verifies the files in a directory. Its error is an [Error], and wraps [fs.ErrNotExist] if a file is missing.
-func Check(dir string) error {
-	for _, f := range []file{vocabularyFile, weightsFile} {
-		opened, err := f.open(dir)
+func (s *Spec) Check(dir string) error {
+	for _, f := range s.files() {
+		opened, err := f.open(s.locate(dir))
 		if err != nil {
 			return err
 		}

@@ -18,14 +18,14 @@ const (
 	foreignWeight = -2
 )
 
-// IsEnglish guesses whether a text is English. To the model, all texts of another language are similar.
-func (m *Model) IsEnglish(text string) bool {
+// readsLanguage guesses whether a text is English. To the model, all texts of another language are similar.
+func (v wordPiece) readsLanguage(text string) bool {
 	var words, known, sum int
 	for word := range strings.FieldsFuncSeq(strings.ToLower(text), func(r rune) bool { return !unicode.IsLetter(r) }) {
-		weight := m.vocabulary.englishWeight(word)
+		weight := v.englishWeight(word)
 		sum += weight
 		words++
-		if _, found := m.vocabulary[word]; found && weight > foreignWeight {
+		if _, found := v[word]; found && weight > foreignWeight {
 			known++
 		}
 	}
@@ -34,7 +34,7 @@ func (m *Model) IsEnglish(text string) bool {
 
 // englishWeight is positive for a word that suggests English. A long unknown word weighs little, because English requests
 // have names and jargon too. The weights were fitted to English chats and to program messages in nine other languages.
-func (v vocabulary) englishWeight(word string) int {
+func (v wordPiece) englishWeight(word string) int {
 	id, isKnown := v[word]
 	isShort := len(word) <= shortWordBytes
 	switch {
@@ -52,8 +52,8 @@ func (v vocabulary) englishWeight(word string) int {
 	return 2
 }
 
-// IsMostlyLatin reports whether at least two thirds of a text's letters are Latin. The model knows few others.
-func IsMostlyLatin(text string) bool {
+// readsScript reports whether at least two thirds of a text's letters are Latin. The model knows few others.
+func (wordPiece) readsScript(text string) bool {
 	var latin, other int
 	for _, r := range text {
 		if unicode.Is(unicode.Latin, r) {

@@ -1,6 +1,6 @@
-// Package minilm downloads sentence-transformers/all-MiniLM-L6-v2, and computes its sentence embeddings without cgo.
+// Package minilm downloads one of two MiniLM models of sentence-transformers, and computes its sentence embeddings without cgo.
 //
-// It accepts only files with fixed checksums, so the model's shape is constant. See ../DESIGN.md.
+// It accepts only files with fixed checksums, so it trusts a model's shape. See ../DESIGN.md.
 package minilm
 
 import (
@@ -11,24 +11,25 @@ import (
 // Dimensions is the size of a vector.
 const Dimensions = width
 
-// The shape of the model, a BERT encoder.
+// The shape of both models, which are BERT encoders.
 const (
 	width      = 384
 	innerWidth = 1536
 	heads      = 12
 	headWidth  = width / heads
-	numLayers  = 6
 	// normEpsilon is added to the variance in a layer normalization.
 	normEpsilon = 1e-12
 )
 
 // A Model is immutable, and safe for concurrent use.
 type Model struct {
-	vocabulary vocabulary
-	// words, positions and segments have a row of embeddings for each id.
-	words, positions, segments []float32
-	first                      layerNorm
-	layers                     [numLayers]layer
+	spec      *Spec
+	tokenizer tokenizer
+	words     wordTable
+	// positions and segments have a row of embeddings for each id.
+	positions, segments []float32
+	first               layerNorm
+	layers              []layer
 }
 
 type layer struct {
@@ -58,18 +59,35 @@ func newPass(tokens int) *pass {
 	}
 }
 
-// CountTokens returns how many tokens of a text the model reads. The time of a pass is about proportional to that.
-func (m *Model) CountTokens(text string) int { return len(m.vocabulary.tokens(text)) }
+// ReadsScript reports whether the model knows the script of a text. Otherwise the text's vector has no meaning.
+func (m *Model) ReadsScript(text string) bool { return m.tokenizer.readsScript(text) }
 
-// Embed returns the mean of the vectors of a text's first MaxTokens tokens. It is not scaled to the length 1. Once ctx is
-// done, Embed starts no further layer, and returns the context's error.
+// ReadsLanguage guesses whether the model knows the language of a text. It is stricter than [Model.ReadsScript].
+func (m *Model) ReadsLanguage(text string) bool {
+	return m.ReadsScript(text) && m.tokenizer.readsLanguage(text)
+}
+
+// CountTokens returns how many tokens of a text the model reads. The time of a pass is about proportional to that.
+func (m *Model) CountTokens(text string) int { return len(m.tokenizer.tokens(text, m.spec.maxTokens)) }
+
+// Embed is [Model.EmbedFirst] with as many tokens as the model reads.
 func (m *Model) Embed(ctx context.Context, text string) ([]float64, error) {
-	tokens := m.vocabulary.tokens(text)
+	return m.EmbedFirst(ctx, text, MaxTokens)
+}
+
+// EmbedFirst returns the mean of the vectors of a text's first tokens, of which there are 2 to limit. It is not scaled to
+// the length 1. Once ctx is done, it starts no further layer, and returns the context's error.
+func (m *Model) EmbedFirst(ctx context.Context, text string, limit int) ([]float64, error) {
+	return m.embedTokens(ctx, m.tokenizer.tokens(text, min(limit, m.spec.maxTokens)))
+}
+
+func (m *Model) embedTokens(ctx context.Context, tokens []int) ([]float64, error) {
 	p := newPass(len(tokens))
-	for i, token := range tokens {
-		for j := range width {
-			p.state[i*width+j] = m.words[token*width+j] + m.segments[j]
-		}
+	if err := m.words.read(p.state, tokens); err != nil {
+		return nil, err
+	}
+	for i := range len(tokens) * width {
+		p.state[i] += m.segments[i%width]
 	}
 	m.first.addAndNormalize(p.state, m.positions[:len(tokens)*width])
 	for i := range m.layers {

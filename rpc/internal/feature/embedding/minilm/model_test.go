@@ -5,45 +5,46 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 )
 
-// modelVariable names a directory for the model's files. `make test-model` sets it.
-const modelVariable = "MEMORY_GRAPH_MODEL_DIR"
+// modelVariables name a directory for each model's files. `make test-model` and `make test-multilingual` set them.
+var modelVariables = map[*Spec]string{English: "MEMORY_GRAPH_MODEL_DIR", Multilingual: "MEMORY_GRAPH_MULTILINGUAL_DIR"}
 
-var loadOnce = sync.OnceValues(func() (*Model, error) {
-	d := &Download{Dir: os.Getenv(modelVariable), Hub: os.Getenv("HF_ENDPOINT")}
-	err := d.Run(context.Background())
-	if err != nil {
-		err = d.Run(context.Background()) // the network may fail without anything being wrong here
-	}
-	if err != nil {
-		return nil, err
-	}
-	return Load(d.Dir)
-})
-
-func realModel(t testing.TB) *Model {
+func realModel(t testing.TB, spec *Spec) *Model {
 	t.Helper()
-	if os.Getenv(modelVariable) == "" {
-		t.Skip("needs the model: run make test-model")
+	d := &Download{Model: spec, Dir: os.Getenv(modelVariables[spec]), Hub: os.Getenv("HF_ENDPOINT")}
+	if d.Dir == "" {
+		t.Skip("needs the model: run make test-model or make test-multilingual")
 	}
-	m, err := loadOnce()
+	err := d.Run(t.Context())
+	if err != nil {
+		err = d.Run(t.Context()) // the network may fail without anything being wrong here
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := spec.Load(d.Dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return m
 }
 
-func TestModelAgreesWithOnnxruntime(t *testing.T) {
-	m := realModel(t)
-	lines, err := os.ReadFile("testdata/reference.jsonl")
+func TestModelAgreesWithOnnxruntime(t *testing.T) { wantReference(t, realModel(t, English)) }
+
+func TestMultilingualAgreesWithOnnxruntime(t *testing.T) {
+	wantReference(t, realModel(t, Multilingual))
+}
+
+func wantReference(t *testing.T, m *Model) {
+	lines, err := os.ReadFile("testdata/" + m.spec.Choice + ".jsonl")
 	if err != nil || len(lines) == 0 {
 		t.Fatalf("no references: %v", err)
 	}
@@ -56,7 +57,7 @@ func TestModelAgreesWithOnnxruntime(t *testing.T) {
 		if err := json.Unmarshal([]byte(line), &want); err != nil {
 			t.Fatal(err)
 		}
-		if got := m.vocabulary.tokens(want.Text); !slices.Equal(got, want.Tokens) {
+		if got := m.tokenizer.tokens(want.Text, m.spec.maxTokens); !slices.Equal(got, want.Tokens) {
 			t.Errorf("%.40q: tokens %v, want %v", want.Text, got, want.Tokens)
 		}
 		vector, err := m.Embed(t.Context(), want.Text)
@@ -79,7 +80,7 @@ func TestModelAgreesWithOnnxruntime(t *testing.T) {
 }
 
 func TestModelRecognizesEnglish(t *testing.T) {
-	m := realModel(t)
+	m := realModel(t, English)
 	for want, texts := range map[bool][]string{
 		true: {
 			"Any tips against insomnia?", "Suggest a smoothie", "Do we use pnpm or npm?", "Write a Dockerfile", "tea", "I'll take one",
@@ -91,8 +92,8 @@ func TestModelRecognizesEnglish(t *testing.T) {
 		},
 	} {
 		for _, text := range texts {
-			if got := m.IsEnglish(text); got != want {
-				t.Errorf("IsEnglish(%q) = %v, want %v", text, got, want)
+			if got := m.ReadsLanguage(text); got != want {
+				t.Errorf("ReadsLanguage(%q) = %v, want %v", text, got, want)
 			}
 		}
 	}
@@ -130,23 +131,31 @@ func TestTheVectorKernelEqualsThePlainOne(t *testing.T) {
 func TestModelStopsWhenItsContextIsDone(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if vector, err := realModel(t).Embed(ctx, "hello"); !errors.Is(err, context.Canceled) {
+	if vector, err := realModel(t, English).Embed(ctx, "hello"); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %d dimensions and the error %v", len(vector), err)
 	}
 }
 
+// BenchmarkEmbed has the inputs of `reference.py time`.
 func BenchmarkEmbed(b *testing.B) {
-	m := realModel(b)
-	for _, c := range []struct{ name, text string }{
-		{"short", "Can you suggest a snack for the train tomorrow?"},
-		{"longest", strings.Repeat("word ", 400)},
-	} {
-		b.Run(c.name, func(b *testing.B) {
-			for b.Loop() {
-				if _, err := m.Embed(b.Context(), c.text); err != nil {
-					b.Fatal(err)
-				}
+	for _, spec := range Specs() {
+		b.Run(spec.Choice, func(b *testing.B) {
+			m := realModel(b, spec)
+			for _, count := range []int{10, 50, 250} {
+				b.Run(fmt.Sprintf("%d tokens", count), func(b *testing.B) { benchmarkTokens(b, m, count) })
 			}
 		})
+	}
+}
+
+func benchmarkTokens(b *testing.B, m *Model, count int) {
+	tokens := make([]int, count)
+	for i := range tokens {
+		tokens[i] = 1000 + i
+	}
+	for b.Loop() {
+		if _, err := m.embedTokens(b.Context(), tokens); err != nil {
+			b.Fatal(err)
+		}
 	}
 }

@@ -7,28 +7,32 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"os"
 )
 
-// Load reads the model from a directory. Its errors are those of [Check].
-func Load(dir string) (*Model, error) {
-	words, err := vocabularyFile.open(dir)
+// Load reads the model from a directory. Its errors are those of [Spec.Check]. The file of the weights stays open until the
+// model is garbage.
+func (s *Spec) Load(dir string) (*Model, error) {
+	dir = s.locate(dir)
+	vocabulary, err := s.vocabulary.open(dir)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = words.Close() }() // it was only read
-	weights, err := weightsFile.open(dir)
+	defer func() { _ = vocabulary.Close() }() // it was only read
+	weights, err := s.weights.open(dir)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = weights.Close() }() // likewise
-	text, err := io.ReadAll(words)
-	t := readTensors(weights)
+	tokenizer, err := s.readTokenizer(vocabulary)
+	t := readTensors(weights, s.weights.size)
 	m := &Model{
-		vocabulary: newVocabulary(string(text)),
-		words:      t.floats("embeddings.word_embeddings.weight"),
-		positions:  t.floats("embeddings.position_embeddings.weight"),
-		segments:   t.floats("embeddings.token_type_embeddings.weight"),
-		first:      t.layerNorm("embeddings"),
+		spec:      s,
+		tokenizer: tokenizer,
+		words:     wordTable{weights, s.weights.size, t.start + t.header["embeddings.word_embeddings.weight"].Offsets[0]},
+		positions: t.floats("embeddings.position_embeddings.weight"),
+		segments:  t.floats("embeddings.token_type_embeddings.weight"),
+		first:     t.layerNorm("embeddings"),
+		layers:    make([]layer, s.layers),
 	}
 	for i := range m.layers {
 		name := fmt.Sprintf("encoder.layer.%d.", i)
@@ -44,9 +48,46 @@ func Load(dir string) (*Model, error) {
 		}
 	}
 	if err := errors.Join(err, t.err); err != nil {
+		_ = weights.Close() // it was only read
 		return nil, &Error{Summary: "its files cannot be read", Cause: err}
 	}
 	return m, nil
+}
+
+// A wordTable has a row of embeddings for each token. It is most of a model, so it stays in the file.
+type wordTable struct {
+	file *os.File
+	// fileSize is the size that was verified, and start the offset of the first row.
+	fileSize, start int64
+}
+
+var errReplaced = errors.New("the local model's file was overwritten while in use: restart the node")
+
+// read sets the first rows to those of some tokens.
+func (w wordTable) read(rows []float32, tokens []int) error {
+	var row [4 * width]byte
+	for i, token := range tokens {
+		if _, err := w.file.ReadAt(row[:], w.start+int64(token*len(row))); err != nil {
+			return errors.Join(w.checkSize(), fmt.Errorf("reading the local model: %w", err))
+		}
+		decodeFloats(rows[i*width:][:width], row[:])
+	}
+	return w.checkSize()
+}
+
+// checkSize notices that another model was copied over this one, whose vectors would be wrong from then on.
+func (w wordTable) checkSize() error {
+	info, err := w.file.Stat()
+	if err == nil && info.Size() != w.fileSize {
+		return errReplaced
+	}
+	return err
+}
+
+func decodeFloats(values []float32, data []byte) {
+	for i := range values {
+		values[i] = math.Float32frombits(binary.LittleEndian.Uint32(data[4*i:]))
+	}
 }
 
 // tensors reads float32 tensors from a safetensors file whose checksum was verified. It keeps its first error.
@@ -62,9 +103,9 @@ type tensors struct {
 }
 
 // readTensors reads the header, which is JSON after its length in 8 bytes.
-func readTensors(file io.ReaderAt) *tensors {
+func readTensors(file io.ReaderAt, size int64) *tensors {
 	t := &tensors{file: file}
-	header := io.NewSectionReader(file, 0, weightsFile.size)
+	header := io.NewSectionReader(file, 0, size)
 	var length int64
 	t.err = binary.Read(header, binary.LittleEndian, &length)
 	if t.err == nil {
@@ -80,9 +121,7 @@ func (t *tensors) read(values []float32, name string, index int) {
 	for len(values) > 0 && t.err == nil {
 		count := min(len(values), len(t.buffer)/4)
 		_, t.err = t.file.ReadAt(t.buffer[:4*count], offset)
-		for i := range count {
-			values[i] = math.Float32frombits(binary.LittleEndian.Uint32(t.buffer[4*i:]))
-		}
+		decodeFloats(values[:count], t.buffer[:])
 		values = values[count:]
 		offset += 4 * int64(count)
 	}

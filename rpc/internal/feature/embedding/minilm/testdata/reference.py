@@ -1,19 +1,21 @@
-"""Writes reference.jsonl: the tokens and vectors that tokenizers and onnxruntime compute for some texts.
+"""Prints the tokens and vectors that tokenizers and onnxruntime compute for some texts, or onnxruntime's CPU time.
 
-Usage: python reference.py tokenizer.json model.onnx > reference.jsonl
+Usage: python reference.py english|multilingual tokenizer.json model.onnx > english.jsonl
+       python reference.py time model.onnx
 
-tokenizer.json is that of sentence-transformers/all-MiniLM-L6-v2, and model.onnx that of Xenova/all-MiniLM-L6-v2.
+The files are those of the model's repository, except the English model.onnx, which is that of Xenova/all-MiniLM-L6-v2.
 """
 
 import base64
 import json
 import sys
+import time
 
 import numpy
 import onnxruntime
 import tokenizers
 
-TEXTS = [
+ENGLISH = [
     "Which houseplants should I buy?",
     "Has a cat",
     "Café crème à São Paulo, İstanbul, Straße, Ångström, cafe\u0301, ΟΔΟΣ",
@@ -30,19 +32,58 @@ TEXTS = [
     "." * 2000,
 ]
 
+MULTILINGUAL = [
+    "Which houseplants should I buy? I've 1,000,000 of them!!!",
+    "Größere Äpfel, İstanbul'da yaşıyorum, Tôi sống ở Hà Nội, cafe\u0301",
+    "Живу в Киеве и не ем мясо.",
+    "Μένω στην Αθήνα, ΟΔΟΣ",
+    "أنا نباتي وأعيش في القاهرة ٢٠٢٥ می\u200cخواهم",
+    "אני גר בחיפה",
+    "मुझे मूंगफली से एलर्जी है",
+    "ฉันชอบดื่มน้ำชาทุกเช้า",
+    "我住在北京，养了一只猫～",
+    "私は猫を飼っています。ｶﾒﾗ ＡＢＣ１２３\u3000㈱",
+    "저는 서울에 살아요 ㅋㅋ",
+    "I love 🐈 and 👩\u200d👩\u200d👧 ❤️ 𓀀𓀁 ▁a▁b",
+    "a\x01b\x0bc\x85d\u00a0e\u200bf\u2028g\ufffdh\u00adi\ue000j\r\n\tk",
+    "",
+    "The quick brown fox jumps over the unhappiest dog. " * 12,
+]
+
+
+def run(session: onnxruntime.InferenceSession, tokens: list[int]) -> bytes:
+    ids = numpy.array([tokens], dtype=numpy.int64)
+    inputs = {"input_ids": ids, "attention_mask": numpy.ones_like(ids), "token_type_ids": numpy.zeros_like(ids)}
+    return bytes(session.run(None, inputs)[0][0].mean(axis=0).astype("<f4").tobytes())
+
+
+def print_times(session: onnxruntime.InferenceSession) -> None:
+    for count in (10, 50, 250):
+        tokens = list(range(1000, 1000 + count))
+        run(session, tokens)
+        rounds = 2500 // count
+        start = time.process_time()
+        for _ in range(rounds):
+            run(session, tokens)
+        print(f"{count} tokens: {(time.process_time() - start) / rounds * 1000:.2f} ms of CPU")
+
 
 def main() -> None:
     onnxruntime.disable_telemetry_events()
-    tokenizer = tokenizers.Tokenizer.from_file(sys.argv[1])
-    tokenizer.no_padding()
-    tokenizer.enable_truncation(256)
-    session = onnxruntime.InferenceSession(sys.argv[2], providers=["CPUExecutionProvider"])
-    for text in TEXTS:
-        tokens = tokenizer.encode(text).ids
-        ids = numpy.array([tokens], dtype=numpy.int64)
-        inputs = {"input_ids": ids, "attention_mask": numpy.ones_like(ids), "token_type_ids": numpy.zeros_like(ids)}
-        mean = session.run(None, inputs)[0][0].mean(axis=0)
-        vector = base64.b64encode(mean.astype("<f4").tobytes()).decode()
+    options = onnxruntime.SessionOptions()
+    options.intra_op_num_threads = 1
+    session = onnxruntime.InferenceSession(sys.argv[-1], options, providers=["CPUExecutionProvider"])
+    if sys.argv[1] == "time":
+        print_times(session)
+        return
+    texts, limit = {"english": (ENGLISH, 256), "multilingual": (MULTILINGUAL, 128)}[sys.argv[1]]
+    settings = tokenizers.Tokenizer.from_file(sys.argv[2])
+    settings.padding = settings.truncation = None
+    tokenizer = settings.compile()
+    for text in texts:
+        *head, end = tokenizer.encode(text).ids
+        tokens = [*head[: limit - 1], end]
+        vector = base64.b64encode(run(session, tokens)).decode()
         print(json.dumps({"text": text, "tokens": tokens, "vector": vector}, separators=(",", ":")))
 
 

@@ -1,40 +1,42 @@
 package minilm
 
 import (
+	"fmt"
+	"io"
 	"strings"
 	"unicode"
 
 	"golang.org/x/text/unicode/norm"
 )
 
-const (
-	// MaxTokens is the length at which sentence-transformers cuts a text for this model. It bounds the cost of a pass.
-	MaxTokens = 256
-	// A word of more than maxWordRunes is unknown.
-	maxWordRunes = 100
-)
+// A word of more than maxWordRunes is unknown.
+const maxWordRunes = 100
 
-// A vocabulary maps WordPiece tokens to their ids. A piece that continues a word begins with ##.
-type vocabulary map[string]int
+// A wordPiece maps the tokens of BERT to their ids. A piece that continues a word begins with ##.
+type wordPiece map[string]int
 
-func newVocabulary(text string) vocabulary {
-	v := vocabulary{}
-	for id, token := range strings.Split(strings.TrimSuffix(text, "\n"), "\n") {
+// readWordPiece reads a vocab.txt.
+func readWordPiece(r io.Reader) (tokenizer, error) {
+	text, err := io.ReadAll(r)
+	if err != nil {
+		return nil, fmt.Errorf("reading the vocabulary: %w", err)
+	}
+	v := wordPiece{}
+	for id, token := range strings.Split(strings.TrimSuffix(string(text), "\n"), "\n") {
 		v[token] = id
 	}
-	return v
+	return v, nil
 }
 
-// tokens returns at most MaxTokens ids, including those that mark the start and the end.
-func (v vocabulary) tokens(text string) []int {
+func (v wordPiece) tokens(text string, limit int) []int {
 	ids := []int{v["[CLS]"]}
 	for word := range strings.FieldsSeq(normalize(text)) {
 		ids = append(ids, v.pieces([]rune(word))...)
-		if len(ids) >= MaxTokens {
+		if len(ids) >= limit {
 			break
 		}
 	}
-	return append(ids[:min(len(ids), MaxTokens-1)], v["[SEP]"])
+	return append(ids[:min(len(ids), limit-1)], v["[SEP]"])
 }
 
 // normalize prepares a text as BERT's uncased tokenizer does: it drops case, accents and control characters, and puts
@@ -58,7 +60,7 @@ func normalize(text string) string {
 }
 
 // pieces spells a word with the longest tokens of the vocabulary.
-func (v vocabulary) pieces(word []rune) (ids []int) {
+func (v wordPiece) pieces(word []rune) (ids []int) {
 	if len(word) > maxWordRunes {
 		return []int{v["[UNK]"]}
 	}
