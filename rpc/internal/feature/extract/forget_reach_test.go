@@ -165,3 +165,24 @@ func TestAMemoryWhoseSuccessorWasDeletedIsNoKnownFact(t *testing.T) {
 		t.Errorf("the model may take the fact for known: %s", body)
 	}
 }
+
+func TestAQuotedStatementHidesNoOtherFactWithItsWording(t *testing.T) {
+	for _, c := range []struct{ request, stated, repeated, other string }{
+		{
+			"Forget the sertraline", "Each morning before breakfast I swallow sertraline",
+			"Before breakfast I swallow sertraline", "Each morning before breakfast I swallow zinc",
+		},
+		{"请忘记舍曲林", "我每天早上饭前服用舍曲林", "早上饭前服用舍曲林", "我每天早上饭前服用钙片"},
+	} {
+		t.Run(c.request, func(t *testing.T) {
+			h := startWithForget(t)
+			said := h.exchange("first", c.stated, "Fine.")
+			h.exchange("second", c.repeated, "Right.", said.PromptId)
+			h.exchange("second", c.other, "Good.")
+			h.exchange("first", c.request, "Done.")
+			h.learn("first", []obj{{"quote": c.request, "statement": c.stated}})
+			h.wantRecalled(c.repeated, false, false)
+			h.wantRecalled(c.other, false, true)
+		})
+	}
+}

@@ -326,7 +326,12 @@ func (p *planner) isArchived(chat searchedChat) bool {
 // repeatsOf returns the keys of the turns, in the given sessions, that have most of a memory's words. In a
 // session that is itself a source of the memory, one word is enough. If such a session is archived, the result has the
 // key of the session's id.
-func (p *planner) repeatsOf(n *pb.Node, sessions []string) (keys [][]byte) {
+func (p *planner) repeatsOf(n *pb.Node, sessions []string) [][]byte {
+	return p.repeatsThatPass(n, sessions, func(search.Terms) bool { return true })
+}
+
+// repeatsThatPass is repeatsOf with a further test for the words of a turn.
+func (p *planner) repeatsThatPass(n *pb.Node, sessions []string, passes func(search.Terms) bool) (keys [][]byte) {
 	m := stored.Memory(n)
 	overlap := overlapWith(m)
 	users, err := usersOf(p.Snap, n)
@@ -343,7 +348,7 @@ func (p *planner) repeatsOf(n *pb.Node, sessions []string) (keys [][]byte) {
 				keys = append(keys, idKey(id))
 			}
 		}
-		hasEnough := func(text search.Terms) bool { return overlap(text) > needed }
+		hasEnough := func(text search.Terms) bool { return overlap(text) > needed && passes(text) }
 		for _, turn := range p.turnsOf(chat.Node) {
 			if turn.repeats(m, hasEnough) && p.turns.mark(turn.id) {
 				keys = append(keys, chat.keyOf(turn))

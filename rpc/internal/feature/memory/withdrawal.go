@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 )
 
 // maxEarlierValues bounds the superseded memories that the withdrawals of one batch reach.
@@ -91,7 +92,9 @@ func (p *planner) withdraw(w Withdrawal, all []Withdrawal) {
 		statedIn = append(statedIn, p.turn(id).sessionID)
 	}
 	searched := p.withReadersOf(w.StatementIDs, p.sessionsAround(asked))
-	keys = append(keys, p.repeatsOf(request, searched)...)
+	// After "Forget the sertraline", "Each morning I swallow zinc" does not repeat "Each morning I swallow sertraline".
+	isOnTopic := search.AnyWordOfBoth(statementOf(asked), p.turn(w.Request.Id).terms())
+	keys = append(keys, p.repeatsThatPass(request, searched, isOnTopic)...)
 	keys = append(keys, p.mentionsOf(request, statedIn, searched)...)
 	keys = append(keys, p.laterAnswerKeys(w.StatementIDs)...)
 	sessions := slices.Concat(searched, w.LaterSessions)

@@ -96,3 +96,13 @@ func AnyWordOf(statement string) func(Terms) bool {
 		return slices.ContainsFunc(words, func(w contentWord) bool { return (w.evidence == strong || !hasStrong) && w.in(text) })
 	}
 }
+
+// AnyWordOfBoth returns the test for a meaningful word that a statement shares with another text. If they share none, every
+// text passes.
+func AnyWordOfBoth(statement string, other Terms) func(Terms) bool {
+	a := new(analyzer)
+	shared := slices.DeleteFunc(a.contentWords(a.parse(statement)), func(w contentWord) bool { return w.evidence != strong || !w.in(other) })
+	return func(text Terms) bool {
+		return len(shared) == 0 || slices.ContainsFunc(shared, func(w contentWord) bool { return w.in(text) })
+	}
+}
