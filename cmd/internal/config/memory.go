@@ -217,7 +217,7 @@ func (p MemoryPlan) applyTo(node *cluster.Config) {
 func (c *Config) deriveMemory(from Origins, root fs.FS, getenv func(string) string) {
 	if spec := c.Embedding.endpoint.LocalSpec(); spec != nil && c.Embedding.isLocal() {
 		c.memory.model = localModelBytes
-		c.memory.weights = Size(spec.HeapBytes)
+		c.memory.weights = Size(spec.HeapBytes())
 	}
 	c.Warnings = append(c.Warnings, c.memory.detect(root, getenv("GOMEMLIMIT"))...)
 	p := c.Memory()

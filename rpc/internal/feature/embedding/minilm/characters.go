@@ -1,7 +1,9 @@
 package minilm
 
 // This file normalizes a text with the table that SentencePiece stores in a model. The table is close to NFKC, and turns
-// "ｶﾞ" into "ガ". But NFKC also changes characters that the table keeps, such as "～", and differs between Unicode versions.
+// "ｶﾞ" into "ガ". But NFKC gives other tokens: it reorders the Arabic shadda and a vowel mark, and replaces "～".
+//
+// Hugging Face's tokenizers reads the same table, but combines no characters of six bytes or more, such as those two.
 
 import (
 	"encoding/binary"

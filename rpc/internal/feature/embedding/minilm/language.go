@@ -32,6 +32,19 @@ func (v wordPiece) readsLanguage(text string) bool {
 	return sum > 0 || words > 0 && known == words
 }
 
+// isForeign skips identifiers, paths and compact JSON, and needs the evidence of two foreign words.
+func (v wordPiece) isForeign(text string) bool {
+	isNotLetter := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsMark(r) }
+	var sum int
+	for field := range strings.FieldsSeq(strings.ToLower(text)) {
+		word := strings.TrimFunc(field, unicode.IsPunct)
+		if word != "" && !strings.ContainsFunc(word, isNotLetter) {
+			sum += v.englishWeight(word)
+		}
+	}
+	return !v.readsScript(text) || sum <= 2*foreignWeight
+}
+
 // englishWeight is positive for a word that suggests English. A long unknown word weighs little, because English requests
 // have names and jargon too. The weights were fitted to English chats and to program messages in nine other languages.
 func (v wordPiece) englishWeight(word string) int {

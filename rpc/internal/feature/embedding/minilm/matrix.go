@@ -46,6 +46,27 @@ func (m matrix) multiply(product, x []float32, stride int) {
 	}
 }
 
+// A dense layer multiplies each token's row by its weights, and adds its bias.
+type dense interface {
+	// apply may also write the padding after the tokens' rows.
+	apply(out, in []float32, tokens int, scratch *denseScratch)
+}
+
+// newFloatDense takes weights that are stored by output.
+func newFloatDense(weights, bias []float32) matrix {
+	inputs := len(weights) / len(bias)
+	m := newMatrix(inputs, len(bias))
+	for j := range bias {
+		m.setColumn(j, weights[j*inputs:], 1)
+	}
+	copy(m.bias, bias)
+	return m
+}
+
+func (m matrix) apply(out, in []float32, tokens int, _ *denseScratch) {
+	m.multiply(out[:roundUp(tokens, tileRows)*m.columns], in, m.rows)
+}
+
 // plainKernel sets a tile to the product of tileRows rows and a panel, plus the bias.
 func plainKernel(in []float32, stride int, panel, bias, out []float32, outStride int) {
 	for i := range tileRows {

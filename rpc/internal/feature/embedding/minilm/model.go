@@ -33,29 +33,31 @@ type Model struct {
 }
 
 type layer struct {
-	query, key, value, attended, up, down matrix
+	query, key, value, attended, up, down dense
 	afterAttention, afterOutput           layerNorm
 }
 
 type layerNorm struct{ scale, shift []float32 }
 
-// A pass holds the activations of one text. Each has a row for each token, and padding up to a multiple of tileRows.
+// A pass holds the activations of one text. Each has a row for each token, and padding up to a whole tile of any kernel.
 type pass struct {
 	tokens                                         int
 	state, query, key, value, mixed, update, inner []float32
+	scratch                                        denseScratch
 	// The remaining fields are those of one attention head.
 	headKeys, headValues matrix
 	scores, headOutput   []float32
 }
 
 func newPass(tokens int) *pass {
-	rows := func(columns int) []float32 { return make([]float32, roundUp(tokens, tileRows)*columns) }
+	rows := func(columns int) []float32 { return make([]float32, (tokens+tileRows)*columns) }
 	return &pass{
 		tokens: tokens,
 		state:  rows(width), query: rows(width), key: rows(width), value: rows(width),
 		mixed: rows(width), update: rows(width), inner: rows(innerWidth),
 		headKeys: newMatrix(headWidth, tokens), headValues: newMatrix(tokens, headWidth),
-		scores: rows(roundUp(tokens, tileColumns)), headOutput: rows(headWidth),
+		scores:     make([]float32, roundUp(tokens, tileRows)*roundUp(tokens, tileColumns)),
+		headOutput: make([]float32, roundUp(tokens, tileRows)*headWidth),
 	}
 }
 
@@ -66,6 +68,10 @@ func (m *Model) ReadsScript(text string) bool { return m.tokenizer.readsScript(t
 func (m *Model) ReadsLanguage(text string) bool {
 	return m.ReadsScript(text) && m.tokenizer.readsLanguage(text)
 }
+
+// IsForeign guesses whether a text is in a language that the model does not know. A text without a language, such as a
+// name or a number, is neither read nor foreign.
+func (m *Model) IsForeign(text string) bool { return m.tokenizer.isForeign(text) }
 
 // CountTokens returns how many tokens of a text the model reads. The time of a pass is about proportional to that.
 func (m *Model) CountTokens(text string) int { return len(m.tokenizer.tokens(text, m.spec.maxTokens)) }
@@ -106,16 +112,16 @@ func (m *Model) embedTokens(ctx context.Context, tokens []int) ([]float64, error
 
 // attend applies a layer's self-attention to the state.
 func (p *pass) attend(l *layer) {
-	l.query.multiply(p.query, p.state, width)
-	l.key.multiply(p.key, p.state, width)
-	l.value.multiply(p.value, p.state, width)
+	l.query.apply(p.query, p.state, p.tokens, &p.scratch)
+	l.key.apply(p.key, p.state, p.tokens, &p.scratch)
+	l.value.apply(p.value, p.state, p.tokens, &p.scratch)
 	for offset := 0; offset < width; offset += headWidth {
 		for token := range p.tokens {
 			p.headKeys.setColumn(token, p.key[token*width+offset:], 1)
 		}
 		p.headKeys.multiply(p.scores, p.query[offset:], width)
 		for token := range p.tokens {
-			softmax(p.scores[token*p.headKeys.columns:][:p.tokens], 1/math.Sqrt(headWidth))
+			softmax(p.scores[token*p.headKeys.columns:][:p.headKeys.columns], p.tokens, 1/math.Sqrt(headWidth))
 		}
 		for column := range headWidth {
 			p.headValues.setColumn(column, p.value[offset+column:], width)
@@ -125,15 +131,15 @@ func (p *pass) attend(l *layer) {
 			copy(p.mixed[token*width+offset:], p.headOutput[token*headWidth:][:headWidth])
 		}
 	}
-	l.attended.multiply(p.update, p.mixed, width)
+	l.attended.apply(p.update, p.mixed, p.tokens, &p.scratch)
 	l.afterAttention.addAndNormalize(p.state, p.update[:p.tokens*width])
 }
 
 // feedForward applies a layer's feed-forward network to the state.
 func (p *pass) feedForward(l *layer) {
-	l.up.multiply(p.inner, p.state, width)
+	l.up.apply(p.inner, p.state, p.tokens, &p.scratch)
 	gelu(p.inner[:p.tokens*innerWidth])
-	l.down.multiply(p.update, p.inner, innerWidth)
+	l.down.apply(p.update, p.inner, p.tokens, &p.scratch)
 	l.afterOutput.addAndNormalize(p.state, p.update[:p.tokens*width])
 }
 
@@ -156,7 +162,7 @@ func (l layerNorm) addAndNormalize(state, update []float32) {
 	}
 }
 
-func softmax(row []float32, scale float64) {
+func plainSoftmax(row []float32, scale float64) {
 	largest := row[0]
 	for _, x := range row {
 		if x > largest { // faster than max, which handles NaN
@@ -173,30 +179,15 @@ func softmax(row []float32, scale float64) {
 	}
 }
 
-// normalCDF covers -cdfRange to cdfRange, with cdfSteps steps for each unit.
-const (
-	cdfRange = 8
-	cdfSteps = 128
-	cdfEnd   = 2 * cdfRange * cdfSteps
-)
-
-// normalCDF is a table of the standard normal distribution. Interpolating in it is faster than math.Erf.
-var normalCDF = func() (table [cdfEnd + 2]float32) {
-	for i := range table {
-		table[i] = float32(0.5 + 0.5*math.Erf((float64(i)/cdfSteps-cdfRange)/math.Sqrt2))
-	}
-	return table
-}()
-
-func gelu(values []float32) {
+// plainGELU multiplies each x by the probability that a standard normal variable is below x. The tail of that distribution
+// is formula 26.2.19 of Abramowitz and Stegun.
+func plainGELU(values []float32) {
 	for i, x := range values {
-		at := (x + cdfRange) * cdfSteps
-		if at < 0 {
-			at = 0
-		} else if !(at < cdfEnd) {
-			at = cdfEnd
-		}
-		step := int(at)
-		values[i] = x * (normalCDF[step] + (at-float32(step))*(normalCDF[step+1]-normalCDF[step]))
+		a := min(max(x, -x), 6) // the tail is negligible from there, and the power must not overflow
+		p := 1 + a*(0.0498673470+a*(0.0211410061+a*(0.0032776263+a*(0.0000380036+a*(0.0000488906+a*0.0000053830)))))
+		p *= p
+		p *= p
+		p *= p
+		values[i] = max(x, 0) - 0.5*a/(p*p)
 	}
 }

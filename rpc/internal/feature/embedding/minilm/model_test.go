@@ -99,6 +99,23 @@ func TestModelRecognizesEnglish(t *testing.T) {
 	}
 }
 
+func TestModelRecognizesForeignTexts(t *testing.T) {
+	m := realModel(t, English)
+	for want, texts := range map[bool][]string{
+		true: {"Trinkt morgens gerne grünen Tee", "Es alérgica a los cacahuetes", "Живёт в Киеве", `{"note":"猫を飼っています"}`},
+		false: {
+			"", "42", "Has a cat", "Uses pnpm", "Lives in São Paulo", "Zoë Müller is her manager",
+			`{"id":"3f2a-9c1b-ef77","db":"pg","tz":"utc"}`,
+		},
+	} {
+		for _, text := range texts {
+			if got := m.IsForeign(text); got != want {
+				t.Errorf("IsForeign(%q) = %v, want %v", text, got, want)
+			}
+		}
+	}
+}
+
 func TestTheVectorKernelEqualsThePlainOne(t *testing.T) {
 	if !hasVectorKernel {
 		t.Skip("this processor has no vector kernel")

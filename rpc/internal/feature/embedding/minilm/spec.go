@@ -17,14 +17,14 @@ type Spec struct {
 	Name string
 	// Floor is the lowest calibrated similarity at which two texts count as related.
 	Floor float64
-	// HeapBytes is about what the loaded model keeps in the heap.
-	HeapBytes int64
 	// commit keeps a change of the repository's main branch from breaking the download.
 	commit              string
 	vocabulary, weights file
 	layers              int
 	// maxTokens is the length at which sentence-transformers cuts a text for this model.
-	maxTokens     int
+	maxTokens int
+	// tableBytes is about the heap of the tokenizer and the positions.
+	tableBytes    int64
 	readTokenizer func(io.Reader) (tokenizer, error)
 }
 
@@ -34,6 +34,7 @@ type tokenizer interface {
 	tokens(text string, limit int) []int
 	readsScript(text string) bool
 	readsLanguage(text string) bool
+	isForeign(text string) bool
 }
 
 // English is the default model.
@@ -41,12 +42,12 @@ var English = &Spec{
 	Choice:        "english",
 	Name:          "all-MiniLM-L6-v2",
 	Floor:         0.27,
-	HeapBytes:     44 << 20,
 	commit:        "1110a243fdf4706b3f48f1d95db1a4f5529b4d41",
 	vocabulary:    file{"vocab.txt", 231_508, "07eced375cec144d27c900241f3e339478dec958f92fddbc551f295c992038a3"},
 	weights:       file{"model.safetensors", 90_868_376, "53aa51172d142c89d9012cce15ae4d6cc0ca6895895114379cacb4fab128d9db"},
 	layers:        6,
 	maxTokens:     MaxTokens,
+	tableBytes:    3 << 20,
 	readTokenizer: readWordPiece,
 }
 
@@ -55,12 +56,12 @@ var Multilingual = &Spec{
 	Choice:        "multilingual",
 	Name:          "paraphrase-multilingual-MiniLM-L12-v2",
 	Floor:         0.36,
-	HeapBytes:     88 << 20,
 	commit:        "e8f8c211226b894fcb81acc59f3b34ba3efd5f42",
 	vocabulary:    file{"tokenizer.json", 9_081_518, "2c3387be76557bd40970cec13153b3bbf80407865484b209e655e5e4729076b8"},
 	weights:       file{"model.safetensors", 470_641_600, "eaa086f0ffee582aeb45b36e34cdd1fe2d6de2bef61f8a559a1bbc9bd955917b"},
 	layers:        12,
 	maxTokens:     128,
+	tableBytes:    9 << 20,
 	readTokenizer: readUnigram,
 }
 
@@ -69,6 +70,12 @@ func Specs() []*Spec { return []*Spec{English, Multilingual} }
 
 // Repository returns the model's full name at Hugging Face.
 func (s *Spec) Repository() string { return "sentence-transformers/" + s.Name }
+
+// HeapBytes returns about what the loaded model keeps in the heap.
+func (s *Spec) HeapBytes() int64 {
+	const layerWeights = 4*width*width + 2*width*innerWidth
+	return s.tableBytes + int64(s.layers)*layerWeights*weightBytes()
+}
 
 func (s *Spec) files() []file { return []file{s.vocabulary, s.weights} }
 

@@ -103,6 +103,7 @@ func (u *unigram) buildTrie(pieces []piece) {
 
 func (*unigram) readsScript(string) bool   { return true }
 func (*unigram) readsLanguage(string) bool { return true }
+func (*unigram) isForeign(string) bool     { return false }
 
 func (u *unigram) tokens(text string, limit int) []int {
 	ids := []int{startID}

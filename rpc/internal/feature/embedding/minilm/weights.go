@@ -37,12 +37,12 @@ func (s *Spec) Load(dir string) (*Model, error) {
 	for i := range m.layers {
 		name := fmt.Sprintf("encoder.layer.%d.", i)
 		m.layers[i] = layer{
-			query:          t.linear(name+"attention.self.query", width, width),
-			key:            t.linear(name+"attention.self.key", width, width),
-			value:          t.linear(name+"attention.self.value", width, width),
-			attended:       t.linear(name+"attention.output.dense", width, width),
-			up:             t.linear(name+"intermediate.dense", width, innerWidth),
-			down:           t.linear(name+"output.dense", innerWidth, width),
+			query:          t.dense(name+"attention.self.query", width, width),
+			key:            t.dense(name+"attention.self.key", width, width),
+			value:          t.dense(name+"attention.self.value", width, width),
+			attended:       t.dense(name+"attention.output.dense", width, width),
+			up:             t.dense(name+"intermediate.dense", width, innerWidth),
+			down:           t.dense(name+"output.dense", innerWidth, width),
 			afterAttention: t.layerNorm(name + "attention.output"),
 			afterOutput:    t.layerNorm(name + "output"),
 		}
@@ -98,8 +98,10 @@ type tensors struct {
 	header map[string]struct {
 		Offsets [2]int64 `json:"data_offsets"`
 	}
-	buffer [1 << 16]byte
-	err    error
+	// buffer and weights are reused between tensors.
+	buffer  [1 << 16]byte
+	weights [width * innerWidth]float32
+	err     error
 }
 
 // readTensors reads the header, which is JSON after its length in 8 bytes.
@@ -115,9 +117,9 @@ func readTensors(file io.ReaderAt, size int64) *tensors {
 	return t
 }
 
-// read fills values from a tensor, beginning at an index.
-func (t *tensors) read(values []float32, name string, index int) {
-	offset := t.start + t.header[name].Offsets[0] + 4*int64(index)
+// read fills values from a tensor.
+func (t *tensors) read(values []float32, name string) {
+	offset := t.start + t.header[name].Offsets[0]
 	for len(values) > 0 && t.err == nil {
 		count := min(len(values), len(t.buffer)/4)
 		_, t.err = t.file.ReadAt(t.buffer[:4*count], offset)
@@ -130,20 +132,16 @@ func (t *tensors) read(values []float32, name string, index int) {
 func (t *tensors) floats(name string) []float32 {
 	offsets := t.header[name].Offsets
 	values := make([]float32, (offsets[1]-offsets[0])/4)
-	t.read(values, name, 0)
+	t.read(values, name)
 	return values
 }
 
-// linear reads a dense layer, whose weights are stored by output.
-func (t *tensors) linear(name string, inputs, outputs int) matrix {
-	m := newMatrix(inputs, outputs)
-	column := make([]float32, inputs)
-	for j := range outputs {
-		t.read(column, name+".weight", j*inputs)
-		m.setColumn(j, column, 1)
-	}
-	t.read(m.bias, name+".bias", 0)
-	return m
+func (t *tensors) dense(name string, inputs, outputs int) dense {
+	weights := t.weights[:inputs*outputs]
+	bias := make([]float32, outputs)
+	t.read(weights, name+".weight")
+	t.read(bias, name+".bias")
+	return newDense(weights, bias)
 }
 
 func (t *tensors) layerNorm(name string) layerNorm {
