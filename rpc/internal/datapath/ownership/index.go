@@ -40,7 +40,7 @@ const (
 
 // Consumer returns the subject index. A change to the terms of any record needs a new version.
 func Consumer() derived.Consumer {
-	return derived.Consumer{Name: "subjects", FirstKind: kindTerm, LastKind: kindSession, Version: 2, Optional: true, Apply: apply}
+	return derived.Consumer{Name: "subjects", FirstKind: kindTerm, LastKind: kindSession, Version: 3, Optional: true, Apply: apply}
 }
 
 func apply(tx *derived.Tx, changes []derived.Change) error {

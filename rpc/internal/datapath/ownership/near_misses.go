@@ -40,7 +40,7 @@ func isSearched(key, value string) bool {
 
 // wordTerms returns a keyed term for each word of a text.
 func wordTerms(secret, text string) []string {
-	terms := strings.FieldsFunc(strings.ToLower(text), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsNumber(r) })
+	terms := strings.FieldsFunc(folded(text), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsNumber(r) })
 	for i, word := range terms {
 		terms[i] = secret + word
 	}
@@ -67,39 +67,34 @@ func nearTerms(d subject.Digester, metadata map[string]string) []string {
 	return append(masked, words...)
 }
 
-// Spellings returns a value and, for an integer, the form that pandas writes in a column with missing values.
-func Spellings(value string) []string {
-	if value != "" && strings.Trim(strings.TrimPrefix(value, "-"), "0123456789") == "" {
-		return []string{value, value + ".0"}
-	}
-	return []string{value}
-}
-
 // A nearFinder compares records with the value of a subject.
 type nearFinder struct {
 	*finder
-	value     string
-	spellings []string
+	// value is folded.
+	value string
+	// forms are the encodings whose digests are tried for a masked value.
+	forms []string
 	// exactKeys are the keys that name a subject. Only an exact value matches there: a longer value names another
 	// subject.
 	exactKeys []string
-	// asWords matches the lower case of the value between word boundaries.
+	// asWords matches the folded value between word boundaries.
 	asWords *regexp.Regexp
 }
 
 // NearMisses returns the records outside the findings that have the value of a subject from [Named]: in a memory's
-// namespace or key, under another metadata key, or in another case. Their reasons do not repeat the value.
+// namespace or key, under another metadata key, or in another case or Unicode form. Their reasons do not repeat the
+// value.
 func NearMisses(s Subject, found *Findings, key, value string) (misses []Finding, _ error) {
 	value = strings.TrimSpace(value)
 	words := wordTerms(wordSecret(s.source.st.Digester()), value)
 	if len(words) == 0 || len(value) > maxNearBytes {
 		return nil, nil
 	}
-	asWords, err := regexp.Compile(`(^|[^\pL\pN])` + regexp.QuoteMeta(strings.ToLower(value)) + `($|[^\pL\pN])`)
+	asWords, err := regexp.Compile(`(^|[^\pL\pN])` + regexp.QuoteMeta(folded(value)) + `($|[^\pL\pN])`)
 	if err != nil {
 		return nil, err
 	}
-	f := nearFinder{finder: newFinder(s.source.st, s), value: value, spellings: Spellings(value), exactKeys: subject.Keys(key), asWords: asWords}
+	f := nearFinder{finder: newFinder(s.source.st, s), value: folded(value), forms: unicodeForms(value), exactKeys: subject.Keys(key), asWords: asWords}
 	for _, candidates := range []iter.Seq[stored.Node]{f.ownRecords, f.each(f.candidateSessions(words))} {
 		for n := range candidates {
 			if found.ByID[n.Id] != nil {
@@ -116,14 +111,21 @@ func NearMisses(s Subject, found *Findings, key, value string) (misses []Finding
 
 // namesOtherUser reports whether a record has a user who is not the subject in another spelling.
 func (f nearFinder) namesOtherUser(n *pb.Node) bool {
-	metadata, _, err := subject.Entries(f.st.Graph, n)
+	metadata, digests, err := subject.Entries(f.st.Graph, n)
 	f.ok(err)
-	isSubject := slices.ContainsFunc(subject.UserKeys(), func(key string) bool { return f.isSpelling(metadata[key]) })
+	isSubject := slices.ContainsFunc(subject.UserKeys(), func(key string) bool {
+		return f.isSpelling(metadata[key]) || f.isMaskedIn(key, digests)
+	})
 	return !isSubject && len(f.usersOf(n)) > 0
 }
 
 func (f nearFinder) isSpelling(value string) bool {
-	return slices.ContainsFunc(f.spellings, func(s string) bool { return strings.EqualFold(strings.TrimSpace(value), s) })
+	return slices.Contains(withFloat(f.value), folded(value))
+}
+
+// isMaskedIn reports whether a record with some digests was sent a form of the value under a key.
+func (f nearFinder) isMaskedIn(key string, digests []string) bool {
+	return slices.ContainsFunc(f.forms, func(form string) bool { return slices.Contains(digests, f.st.Digester().Digest(key, form)) })
 }
 
 // CallNearMisses returns the sessions that stay although one of some responses has a subject's value in its metadata. In
@@ -154,7 +156,9 @@ func (f nearFinder) candidateSessions(words []string) iter.Seq2[stored.Node, err
 	}
 	positions := slices.Concat(f.withRarest(words), f.listedUnder(manyWordsTerm, maxCandidates))
 	for key := range f.maskedKeys() {
-		positions = append(positions, f.listedUnder(f.st.Digester().Digest(key, f.value), maxCandidates)...)
+		for _, form := range f.forms {
+			positions = append(positions, f.listedUnder(f.st.Digester().Digest(key, form), maxCandidates)...)
+		}
 	}
 	return stored.At(f.st.Graph, f.source.oldestFirst(positions))
 }
@@ -200,8 +204,8 @@ func (f nearFinder) maskedKeys() map[string]string {
 }
 
 func (f nearFinder) isIn(text string) bool {
-	text = strings.ToLower(text)
-	return strings.Contains(text, strings.ToLower(f.value)) && f.asWords.MatchString(text)
+	text = folded(text)
+	return strings.Contains(text, f.value) && f.asWords.MatchString(text)
 }
 
 // placeIn says where a record has the value, or returns "".
@@ -231,7 +235,7 @@ func (f nearFinder) placeIn(n *pb.Node) string {
 
 func (f nearFinder) isInEntry(key, value string, digests []string) bool {
 	switch {
-	case mask.In(value) && slices.Contains(digests, f.st.Digester().Digest(key, f.value)):
+	case mask.In(value) && f.isMaskedIn(key, digests):
 		return true
 	case slices.Contains(f.exactKeys, key):
 		return f.isSpelling(value)

@@ -48,6 +48,12 @@ func UnusedSystemPrompts(st *txn.Snapshot, key, value string) (misses []Finding,
 	d := st.Draft()
 	digester := st.Digester()
 	keys := subject.Keys(key)
+	var digests []string
+	for _, form := range unicodeForms(value) {
+		for _, key := range keys {
+			digests = append(digests, digester.Digest(key, form))
+		}
+	}
 	isUser := slices.Contains(subject.UserKeys(), keys[0])
 	for n := range f.each(stored.Walk(st.Graph, graph.Walk{Type: stored.TemplateType})) {
 		if !recorded.IsSystemPrompt(n.Node) {
@@ -59,7 +65,7 @@ func UnusedSystemPrompts(st *txn.Snapshot, key, value string) (misses []Finding,
 		had := func(user string) bool { return !lasting.Deleted.At(d, usedByMark(digester, n.Id, user)).IsZero() }
 		miss := Finding{ID: n.Id, Type: n.Type, Action: Keep, Reason: "is the system prompt of a deleted chat, which may have been the subject's"}
 		switch {
-		case slices.ContainsFunc(keys, func(key string) bool { return had(digester.Digest(key, value)) }):
+		case slices.ContainsFunc(digests, had):
 			miss.Reason = "is the system prompt of a deleted chat of the subject"
 		case isUser && had(someUser) && !had(noUser):
 			continue

@@ -1,6 +1,7 @@
 package erase_test
 
 import (
+	"cmp"
 	"maps"
 	"strings"
 	"testing"
@@ -66,16 +67,53 @@ func TestNearMissesIncludeAnIntegerWrittenAsAFloat(t *testing.T) {
 	}
 }
 
+func TestAnotherUnicodeFormIsANearMiss(t *testing.T) {
+	cases := []struct{ asked, sent, stored, other string }{
+		{"José", "Jose\u0301", "", "Jose"},
+		{"Rene\u0301e", "RENÉE", "", "Renée2"},
+		{"ada", "ａｄａ", "", "ａｄａｍ"},
+		{"１００１", "1001", "", "10010"},
+		{"ガク", "ｶﾞｸ", "", "カク"},
+		{"민수", "\u1106\u1175\u11ab\u1109\u116e", "", "민서"},
+		{"ليلى", "\u200fليلى", "", "ليل"},
+		{"Νίκος", "ΝΊΚΟΣ", "", "Νίκο"},
+		{"zoë@example.com", "zoe\u0308@example.com", "[mail]", "zoe@example.com"},
+		{"kim@example.com", "kim＠example.com", "[mail]", "tim＠example.com"},
+		{"090-1234-5678", "０９０－１２３４－５６７８", "[phone]", "０９０－１２３４－５６７９"},
+	}
+	for name, consumers := range map[string][]derived.Consumer{"index": {ownership.Consumer()}, "scan": nil} {
+		t.Run(name, func(t *testing.T) {
+			g := txntest.New(t, consumers...)
+			service := &erase.Service{Engine: g.Engine, Machine: g.Machine, Logger: g.Logger}
+			for _, c := range cases {
+				storeSession(t, g, "user_id", c.asked, cmp.Or(c.stored, c.asked))
+				storeSession(t, g, "user_id", c.other, cmp.Or(c.stored, c.other))
+				want := storeSession(t, g, "user_id", c.sent, cmp.Or(c.stored, c.sent))
+				if err := g.Indexer.CatchUp(); err != nil {
+					t.Fatal(err)
+				}
+				preview := txntest.Must(service.Preview(t.Context(), &pb.PreviewErasureRequest{Erasure: &pb.EraseRequest{User: c.asked}}))(t)
+				if len(preview.Records) != 1 || len(preview.NearMisses) != 1 || preview.NearMisses[0].Id != want {
+					t.Errorf("%s: got %v, want one session and the near miss %s", c.asked, preview, want)
+				}
+			}
+		})
+	}
+}
+
+// storeSession stores a session with one metadata entry, whose value a plugin may have changed, and returns its id.
+func storeSession(t *testing.T, g *txntest.Graph, key, sent, kept string) string {
+	digester := txntest.Must(g.Digester(t.Context()))(t)
+	s := &pb.Session{Id: txn.NewID(), IsActive: true, Metadata: map[string]string{key: kept}}
+	create := &logpb.CreateSession{Session: s, SubjectDigests: digester.Changed(map[string]string{key: sent}, s.Metadata)}
+	command := &logpb.Command{Operation: &logpb.Command_CreateSession{CreateSession: create}}
+	txntest.Must(g.ProposeInternal(t.Context(), graph.DefaultTenant, command))(t)
+	return s.Id
+}
+
 // storeNearMisses also stores records that only resemble one. It returns the place of the value by record id.
 func storeNearMisses(t *testing.T, g *txntest.Graph, user string) map[string]string {
-	digester := txntest.Must(g.Digester(t.Context()))(t)
-	masked := func(key, sent, kept string) string {
-		s := &pb.Session{Id: txn.NewID(), IsActive: true, Metadata: map[string]string{key: kept}}
-		create := &logpb.CreateSession{Session: s, SubjectDigests: digester.Changed(map[string]string{key: sent}, s.Metadata)}
-		command := &logpb.Command{Operation: &logpb.Command_CreateSession{CreateSession: create}}
-		txntest.Must(g.ProposeInternal(t.Context(), graph.DefaultTenant, command))(t)
-		return s.Id
-	}
+	masked := func(key, sent, kept string) string { return storeSession(t, g, key, sent, kept) }
 	session := func(key, value string) string { return masked(key, value, value) }
 	remember := func(key string, namespace ...string) string {
 		memories := &memory.Service{Graph: g, Clock: g.Clock}
