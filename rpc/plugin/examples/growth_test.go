@@ -20,7 +20,7 @@ func TestHostileTextsTakeLinearTime(t *testing.T) {
 	t.Run("pii_redactor", func(t *testing.T) {
 		wantLinear(t, piiredactor.New(), []string{
 			"1", "1 ", "1-", "a@", "a.", "@a.", "@", "%40", "+1", "DE89", "DE89 ", "phone 1234567", "é", "é@é.", "4111 ",
-			"(212) ", "//a:", "://a@b.co", "://a/b@", "'", "[", `{"a":`,
+			"(212) ", "//a:", "://a@b.co", "://a/b@", "'", "[", `{"a":`, "０１２ ", "\u200e", "0171 3920045 no ", "ａ＠",
 		})
 	})
 	t.Run("secret_guard", func(t *testing.T) {
@@ -28,7 +28,7 @@ func TestHostileTextsTakeLinearTime(t *testing.T) {
 		wantLinear(t, secretguard.New(), []string{
 			"sk-", "SG.", "eyJ.", "eyJ", pem, "://a:", "password=", "ghs_.", "Bearer ", "AKIA", "a://", ".", "=", `"`, "[",
 			`{"a":`, pem + strings.Repeat("Kq3vZ8mT1xWc7RbY5nHd2LpG9sJf4AeU6oVi0QyE", 3), "xoxe", "sk-ant-sk-", `\n`, "%3D",
-			"PASSWORD=x1!", "Passwd=", "password=a1&", "password:'", "password=f(", pem + strings.Repeat(".", 100),
+			"PASSWORD=x1!", "Passwd=", "password=a1&", "password:'", "password=f(", "密码：", pem + strings.Repeat(".", 100),
 		})
 	})
 }

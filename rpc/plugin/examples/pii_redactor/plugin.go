@@ -2,8 +2,8 @@
 // and IBANs.
 //
 // A mask reveals only the kind of data that it replaced. Equal values get equal tokens, so records about one person can
-// still be correlated. Numbers are recognized by their check digits and by nearby labels. Names of people and places
-// are not detected.
+// still be correlated. Numbers are recognized by their check digits, their grouping and nearby labels. Names of people
+// and places, and national identity numbers, are not detected.
 package piiredactor
 
 import (

@@ -97,27 +97,21 @@ func number(l *name, text string, i, done int) (hit, bool) {
 	if h, ok := account(text, i); ok && h.start >= done {
 		return h, true
 	}
-	if i > 0 && endsInWord(text[:i]) {
+	inWord := i > 0 && (isLetter(text[i-1]) || text[i-1] == '_') // codes are ASCII, so other letters do not count
+	if inWord && !followsTel(text[:i]) {
 		return hit{}, false
 	}
-	g := groupsOf(text, i)
-	if end := cardEnd(text, g); end > 0 {
+	var g groups
+	if g.read(text, i) < minPhoneDigits {
+		return hit{}, false
+	}
+	if end := cardEnd(text, &g); end > 0 {
 		return hit{i, end, card}, true
 	}
-	if start, end := telephone(l, text, g); end > 0 && start >= done {
+	if start, end := telephone(l, text, &g, done); end > 0 && start >= done {
 		return hit{start, end, phone}, true
 	}
 	return hit{}, false
-}
-
-// endsInWord reports whether a digit after the non-empty text would be part of a name or code. That is never assumed
-// for scripts that are written without spaces.
-func endsInWord(before string) bool {
-	if c := before[len(before)-1]; c < 0x80 {
-		return isLetter(c) || c == '_'
-	}
-	last, _ := utf8.DecodeLastRuneInString(before)
-	return last < 0x0E00 && last != 0xA0
 }
 
 // groups holds the digit groups of a number and their separators: 4111 1111 1111 1111, (212) 555-0123.
@@ -134,29 +128,60 @@ const (
 	maxDigits = 19
 )
 
-func groupsOf(text string, i int) groups {
-	var g groups
-	digits := 0
-	for g.n < maxGroups {
+// read fills g with the groups that begin at i, and returns the number of their digits.
+func (g *groups) read(text string, i int) (digits int) {
+	for {
 		end := i
 		for end < len(text) && isDigit(text[end]) && end-i <= maxDigits {
 			end++
 		}
-		digits += end - i
-		startsWord := end < len(text) && (isLetter(text[end]) || strings.IndexByte("_@", text[end]) >= 0)
-		if end == i || digits > maxDigits || startsWord {
-			return g
+		startsWord := end < len(text) && (isLetter(text[end]) || text[end] == '_' || text[end] == '@')
+		if end == i || digits+end-i > maxDigits || startsWord {
+			return digits
 		}
+		digits += end - i
 		g.from[g.n], g.to[g.n] = i, end
 		g.n++
 		sign, next := separator(text, end)
 		if next == end || g.n == maxGroups {
-			return g
+			return digits
 		}
 		g.between[g.n] = sign
 		i = next
 	}
-	return g
+}
+
+func (g *groups) size(i int) int { return g.to[i] - g.from[i] }
+
+// digits counts the digits of the first n groups.
+func (g *groups) digits(n int) (sum int) {
+	for i := range n {
+		sum += g.size(i)
+	}
+	return sum
+}
+
+// hasShape reports whether the first n groups have exactly these sizes.
+func (g *groups) hasShape(n int, sizes ...int) bool {
+	if n != len(sizes) {
+		return false
+	}
+	for i, size := range sizes {
+		if g.size(i) != size {
+			return false
+		}
+	}
+	return true
+}
+
+// isUniform reports whether the first n groups have one size.
+func (g *groups) isUniform(n int) bool {
+	for i := range n {
+		if g.size(i) != g.size(0) {
+			return false
+		}
+	}
+	return true
 }
 
 // separator reads the separator at i, if any, and returns the offset at which the next group would begin.
@@ -172,7 +197,9 @@ func separator(text string, i int) (sign byte, next int) {
 		return '(', i + 2
 	case strings.HasPrefix(rest, " - "):
 		return '-', i + 3
-	case strings.IndexByte(")- ./", c) >= 0:
+	case strings.HasPrefix(rest, " / "):
+		return '/', i + 3
+	case strings.IndexByte("()- ./", c) >= 0:
 		return c, i + 1
 	case c >= 0x80:
 		r, size := utf8.DecodeRuneInString(rest)
@@ -188,7 +215,7 @@ func separator(text string, i int) (sign byte, next int) {
 
 // cardEnd returns the end of the payment card number at the start of g, or 0. The number must be unbroken or grouped as
 // on a card, and have a known issuer and a valid check digit.
-func cardEnd(text string, g groups) int {
+func cardEnd(text string, g *groups) int {
 	var sizes [maxGroups]int
 	var digits [maxDigits]byte
 	n := 0
@@ -198,9 +225,9 @@ func cardEnd(text string, g groups) int {
 		if mixedSeparators || invalidSeparator {
 			return 0
 		}
-		sizes[i] = g.to[i] - g.from[i]
+		sizes[i] = g.size(i)
 		n += copy(digits[n:], text[g.from[i]:g.to[i]])
-		plausible := n >= 14 && isCardShape(sizes[:i+1]) && isIssuer(digits[:n])
+		plausible := n >= 14 && isCardShape(sizes[:i+1]) && isIssuer(digits[:n], i > 0)
 		if plausible && luhn(digits[:n]) && !isFraction(text, g.from[0], g.to[i]) {
 			return g.to[i]
 		}
@@ -220,8 +247,10 @@ func isCardShape(sizes []int) bool {
 	return false
 }
 
-// isIssuer reports whether a card network uses the prefix and length of d.
-func isIssuer(d []byte) bool {
+// isIssuer reports whether a card network uses the prefix and length of d. An unbroken number may be any id, so it needs
+// the prefix of a large network. One that is grouped like a card needs only a range that ISO/IEC 7812 gives to banks or
+// to national networks.
+func isIssuer(d []byte, grouped bool) bool {
 	first := 0
 	for _, c := range d[:4] {
 		first = first*10 + int(c-'0')
@@ -237,6 +266,12 @@ func isIssuer(d []byte) bool {
 		return n == 14 || n == 16
 	case first == 6011, first/100 == 65, first/10 >= 644 && first/10 <= 649, first/100 == 62, first >= 3528 && first <= 3589: // Discover, UnionPay, JCB
 		return n >= 16
+	case first/10 == 508, first/100 == 60, first/100 == 81, first/100 == 82, first >= 2200 && first <= 2205, first == 9792: // RuPay, Mir, Troy
+		return n == 16
+	case first/10 == 506, first/100 == 63, first/100 == 67: // Verve, Elo, Maestro
+		return n == 16
+	case first/1000 == 5, first/1000 == 6, first/1000 >= 8:
+		return n == 16 && grouped
 	}
 	return false
 }

@@ -2,14 +2,15 @@ package piiredactor
 
 import "strings"
 
+// minPhoneDigits is the length of the shortest number that is taken for a phone number.
+const minPhoneDigits = 7
+
 // telephone matches a phone number at the start of g; end is 0 if there is none. A match needs a leading plus, the
-// North American format or a label such as "phone".
-func telephone(l *name, text string, g groups) (start, end int) {
-	if g.n == 0 {
-		return 0, 0
-	}
+// North American format, a label such as "phone", or the grouping of a national number. done is the end of the last hit.
+func telephone(l *name, text string, g *groups, done int) (start, end int) {
 	start = g.from[0]
-	afterWord := start > 1 && isAlnum(text[start-2]) // one byte separates the digits from a word or number
+	// One byte separates the digits from a word or number, other than a label or the last hit.
+	afterWord := start > 1 && isAlnum(text[start-2]) && start != done+1 && !followsTel(text[:start-1])
 	if start > 0 && text[start-1] == '+' && !afterWord {
 		if text[start] == '0' {
 			return 0, 0
@@ -21,28 +22,50 @@ func telephone(l *name, text string, g groups) (start, end int) {
 	}
 	end = american(text, g)
 	if end == 0 {
-		end = dialled(text, g, 7)
-		if end == 0 || !hasPhoneLabel(l, text[:start]) {
-			return 0, 0
-		}
+		end = domestic(l, text, g, done)
 	}
-	if start > 0 && text[start-1] == '(' && strings.IndexByte(text[start:end], ')') >= 0 {
+	if end == 0 {
+		return 0, 0
+	}
+	if start > 0 && text[start-1] == '(' && g.between[1] == ')' && end > g.to[0] {
 		start--
 	}
 	return start, end
 }
 
+// followsTel reports whether a text ends in the word "tel", which is often joined to its number: TEL03-1234-5678.
+func followsTel(before string) bool {
+	start := len(before) - len("tel")
+	if start < 0 || before[start]|0x20 != 't' || !strings.EqualFold(before[start:], "tel") {
+		return false
+	}
+	return start == 0 || !isWordByte(before[start-1])
+}
+
+// domestic returns the end of a number that has a label or the grouping of a national number, or 0.
+func domestic(l *name, text string, g *groups, done int) int {
+	start := g.from[0]
+	end := national(text, g, done)
+	if longest := max(end, dialled(text, g, minPhoneDigits)); longest > 0 && hasPhoneLabel(l, text[:start], text[start:longest]) {
+		return longest
+	}
+	if end == 0 || hasIDLabel(l, text[:start]) {
+		return 0
+	}
+	return end
+}
+
 // dialled returns the end of a number that has between least and 15 digits (ITU-T E.164), or 0.
-func dialled(text string, g groups, least int) int {
+func dialled(text string, g *groups, least int) int {
 	const most, usual = 15, 10
 	digits, end := 0, 0
 	for i := range g.n {
-		size := g.to[i] - g.from[i]
-		unrelatedGroup := digits >= usual && (size < 3 || g.between[i] != g.between[i-1])
-		if digits+size > most || unrelatedGroup {
+		size := g.size(i)
+		if digits+size > most || digits >= usual && !isLastGroup(text, g, i) {
 			break
 		}
-		if i > 1 && size < 2 || isDate(text, g, i) {
+		strayDigit := i > 1 && size < 2 && g.between[i] != ')' // unlike the 1 of +33 (0)1 23 45 67 89
+		if strayDigit || isDate(text, g, i) {
 			break
 		}
 		digits += size
@@ -54,24 +77,40 @@ func dialled(text string, g groups, least int) int {
 	return end
 }
 
-// isDate reports whether group i begins a date or is a year: 2024-05-17.
-func isDate(text string, g groups, i int) bool {
-	if i+2 >= g.n || g.threeSizes(i) != [3]int{4, 2, 2} {
+// isLastGroup reports whether group i belongs to a number that is long enough without it, as in +90 501 234 56 78.
+func isLastGroup(text string, g *groups, i int) bool {
+	const mostWithPair = 13
+	if isHour(text, g, i) || g.size(i) < 3 && g.digits(i+1) > mostWithPair {
 		return false
 	}
+	return g.between[i] == g.between[i-1] || text[g.to[i-1]] == '-'
+}
+
+// isDate reports whether group i begins a date: 2024-05-17.
+func isDate(text string, g *groups, i int) bool {
+	return i+2 < g.n && g.threeSizes(i) == [3]int{4, 2, 2} && isYear(text, g, i)
+}
+
+// isHour reports whether group i begins a time: 10:30.
+func isHour(text string, g *groups, i int) bool {
+	rest := text[g.to[i]:]
+	return g.size(i) <= 2 && len(rest) > 1 && rest[0] == ':' && isDigit(rest[1])
+}
+
+func isYear(text string, g *groups, i int) bool {
 	year := text[g.from[i]:]
-	return strings.HasPrefix(year, "19") || strings.HasPrefix(year, "20")
+	return g.size(i) == 4 && (strings.HasPrefix(year, "19") || strings.HasPrefix(year, "20"))
 }
 
 // threeSizes returns the lengths of the three groups that start with group i.
 func (g *groups) threeSizes(i int) [3]int {
-	return [3]int{g.to[i] - g.from[i], g.to[i+1] - g.from[i+1], g.to[i+2] - g.from[i+2]}
+	return [3]int{g.size(i), g.size(i + 1), g.size(i + 2)}
 }
 
 // american returns the end of a number such as 212-555-0123, (212) 555-0123 or 1-212-555-0123, or 0.
-func american(text string, g groups) int {
+func american(text string, g *groups) int {
 	i := 0
-	if g.n > 3 && g.to[0]-g.from[0] == 1 && text[g.from[0]] == '1' {
+	if g.n > 3 && g.size(0) == 1 && text[g.from[0]] == '1' {
 		i = 1
 	}
 	hasShape := i+2 < g.n && g.threeSizes(i) == [3]int{3, 3, 4}
@@ -84,51 +123,4 @@ func american(text string, g groups) int {
 		return g.to[i+2]
 	}
 	return 0
-}
-
-// A name is a text's label. It caches whether the label denotes a phone number.
-type name struct {
-	text         string
-	known, phone bool
-}
-
-func (l *name) isPhone() bool {
-	if !l.known {
-		l.known = true
-		l.phone = isPhoneWord(l.text)
-	}
-	return l.phone
-}
-
-// hasPhoneLabel reports whether the text's label, or the words just before a number, mark it as a phone number.
-func hasPhoneLabel(l *name, before string) bool {
-	const near = 28
-	if l.isPhone() {
-		return true
-	}
-	before = before[max(0, len(before)-near):]
-	for i := range len(before) {
-		if isLetter(before[i]) || before[i] >= 0x80 {
-			return isPhoneWord(before)
-		}
-	}
-	return false
-}
-
-func isPhoneWord(s string) bool {
-	s = strings.ReplaceAll(strings.ToLower(s), "iphone", "")
-	for _, word := range [...]string{
-		"phone", "mobile", "whatsapp", "telefon", "teléfono", "móvil", "celular", "cellulare", "телефон", "电话", "手机", "電話", "手機", "携帯", "전화", "هاتف", "फ़ोन",
-	} {
-		if strings.Contains(s, word) {
-			return true
-		}
-	}
-	isSeparator := func(r rune) bool { return r < 'a' || r > 'z' }
-	for word := range strings.FieldsFuncSeq(s, isSeparator) {
-		if word == "tel" || word == "fax" || word == "sms" {
-			return true
-		}
-	}
-	return false
 }

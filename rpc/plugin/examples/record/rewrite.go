@@ -24,8 +24,8 @@ type Find func(label, text string, put func(Piece))
 const maxNesting = 4
 
 // Rewrite applies find's replacements to a text. In a JSON object, array or string, it searches the decoded strings,
-// and turns a number that has a match into a string. Other text is searched both with its JSON and Python escapes
-// decoded and as it is.
+// and turns a number that has a match into a string. Other text is searched both as it is, and with its JSON and Python
+// escapes decoded and its digits and full-width characters in ASCII.
 func Rewrite(find Find, label, text string) string { return rewrite(find, label, text, 0) }
 
 func rewrite(find Find, label, text string, depth int) string {
@@ -75,12 +75,16 @@ func (p *patch) String() string {
 	return p.rewritten.String()
 }
 
-// patched searches a text with its escapes decoded, and then as it is, because a backslash may be literal.
+// patched searches a text with its escapes decoded and its characters folded. It then searches it as it is, because a
+// backslash may be literal, and a folded character may join two words.
 func patched(find Find, label, text string) string {
 	p := &patch{text: text}
-	if plain := unescape(text); len(plain) < len(text) {
-		at := escapedOffsets{text: text}
-		find(label, plain, func(piece Piece) { p.put(Piece{at.of(piece.Start), at.of(piece.End), piece.With}) })
+	unescaped := unescape(text)
+	if plain := fold(unescaped); len(plain) < len(text) {
+		folded, escaped := foldedOffsets{text: unescaped}, escapedOffsets{text: text}
+		find(label, plain, func(piece Piece) {
+			p.put(Piece{escaped.of(folded.of(piece.Start)), escaped.of(folded.of(piece.End)), piece.With})
+		})
 		if p.full() {
 			return p.String()
 		}

@@ -1,6 +1,9 @@
 package secretguard
 
-import "strings"
+import (
+	"strings"
+	"unicode/utf8"
+)
 
 // longestPassword limits how far one value is read, so that a long line of names is not rescanned for each of them.
 const longestPassword = 128
@@ -17,6 +20,9 @@ func (p *pass) password(name string, i int) (hit, bool) {
 	start := i
 	for start < len(p.text) && start < i+4 && strings.IndexByte(" =:", p.text[start]) >= 0 {
 		start++
+	}
+	if r, size := utf8.DecodeRuneInString(p.text[start:]); strings.ContainsRune("「『“„‘", r) { // any such quote ends the value
+		start += size
 	}
 	if start < len(p.text) && isQuote(p.text[start]) {
 		start++

@@ -148,6 +148,24 @@ func TestPasswordsHoldAnyCharacter(t *testing.T) {
 	}
 }
 
+func TestPasswordsInOtherLanguages(t *testing.T) {
+	p := start(t, `{}`)
+	for _, around := range []string{
+		"Passwort: %", "DATENBANKPASSWORT=%", "Mi contraseña: %.", "CONTRASEÑA=%", "mot de passe\u00a0: %", "minhaSenha=%", "Пароль: %", "Şifre: %",
+		"我的密码是：%，谢谢", "密码：%（临时）", "パスワード：「%」です", "비밀번호: %입니다", "كلمة المرور: %", "password：%", "ｐａｓｓｗｏｒｄ＝%", `{"密码":"%"}`,
+	} {
+		text, want := strings.Replace(around, "%", "x7!kQ9#vT2", 1), strings.Replace(around, "%", "[secret]", 1)
+		if got := masked(t, p, "content", text); got != want {
+			t.Errorf("%q became %q, want %q", text, got, want)
+		}
+	}
+	for _, text := range []string{"Passwort: vergessen", "密码：至少8位字符", "Пароль: обязателен", "resenha: top10filmes", "contraseña = form.get(1)"} {
+		if got := masked(t, p, "content", text); got != text {
+			t.Errorf("%q became %q", text, got)
+		}
+	}
+}
+
 func TestWordsAboutPasswordsStay(t *testing.T) {
 	p := start(t, `{}`)
 	for _, text := range []string{

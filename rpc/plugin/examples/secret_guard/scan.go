@@ -16,6 +16,8 @@ type scanner struct {
 	second [256]uint64
 	roles  [256]byteRole
 	named  bool
+	// translations holds the names for a password in other languages, by their last byte.
+	translations [256][]string
 	// logs are the binary logarithms of small numbers.
 	logs [sample + 1]float64
 }
@@ -31,7 +33,7 @@ const (
 )
 
 func newScanner(all []format, named bool) *scanner {
-	s := &scanner{class: classes(), named: named}
+	s := &scanner{class: classes(), named: named, translations: translations()}
 	for i := range s.logs {
 		s.logs[i] = math.Log2(float64(i))
 	}
@@ -73,7 +75,7 @@ type pass struct {
 
 // scan yields the secrets in a text, in order. label is the name of the field that holds the text.
 func (s *scanner) scan(label, text string, yield func(hit)) {
-	secretLabel := s.named && isSecretName(label)
+	secretLabel := s.named && (isSecretName(label) || s.translatedName(label) != "")
 	if secretLabel && !strings.ContainsAny(text, " \t\r\n") && s.isValue(label, text) {
 		yield(hit{0, len(text), "named"})
 		return
@@ -310,6 +312,12 @@ func (p *pass) assigned(i int) (hit, bool) {
 	for to > 0 && to > i-3 && strings.IndexByte(" \"'`", p.text[to-1]) >= 0 {
 		to--
 	}
+	if name := p.translatedName(p.text[:to]); name != "" {
+		return p.password(name, i+1)
+	}
+	if to == 0 || !mayEndSecretName(p.text[to-1]) {
+		return hit{}, false
+	}
 	from := to
 	for from > 0 && from > to-longestName && p.class[p.text[from-1]]&word != 0 {
 		from--
@@ -335,7 +343,7 @@ func (p *pass) assigned(i int) (hit, bool) {
 
 // isSecretName reports whether a name denotes a secret: DB_PASSWORD, apiKey, client-secret.
 func isSecretName(name string) bool {
-	if name == "" || strings.IndexByte("dtyn", name[len(name)-1]|0x20) < 0 {
+	if name == "" || !mayEndSecretName(name[len(name)-1]) {
 		return false
 	}
 	if isPassword(name) {
@@ -351,6 +359,8 @@ func isSecretName(name string) bool {
 	}
 	return false
 }
+
+func mayEndSecretName(c byte) bool { return strings.IndexByte("dtyn", c|0x20) >= 0 }
 
 func isPassword(name string) bool { return endsIn(name, "password") || endsIn(name, "passwd") }
 
@@ -372,7 +382,7 @@ func endsIn(name, word string) bool {
 
 // isValue reports whether the value under a secret's name is an actual secret.
 func (s *scanner) isValue(name, text string) bool {
-	if isPassword(name) {
+	if isPassword(name) || s.translatedName(name) != "" {
 		return isRealPassword(text)
 	}
 	return s.isGenerated(text)
