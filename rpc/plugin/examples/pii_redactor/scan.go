@@ -69,7 +69,7 @@ func (c *cursor) from(i int) int {
 		return len(c.text)
 	}
 	if c.digit < i {
-		c.digit = record.Next(c.text, i, func(x uint64) uint64 { return record.Below(x^0x3030303030303030, 10) }, isDigit)
+		c.digit = nextDigit(c.text, i)
 	}
 	if c.at < i {
 		c.at = index(c.text, "@", i)
@@ -78,6 +78,19 @@ func (c *cursor) from(i int) int {
 		c.escaped = index(c.text, escapedAt, i)
 	}
 	return min(c.digit, c.at, c.escaped)
+}
+
+// nextDigit returns the offset of the first digit at or after i, or the length of the text.
+func nextDigit(text string, i int) int {
+	digits := func(x uint64) uint64 { return record.Below(x^0x3030303030303030, 10) }
+	for ; i+32 <= len(text); i += 32 {
+		block := text[i : i+32]
+		first := digits(record.Eight(block, 0)) | digits(record.Eight(block, 8))
+		if first != 0 || digits(record.Eight(block, 16))|digits(record.Eight(block, 24)) != 0 {
+			break
+		}
+	}
+	return record.Next(text, i, digits, isDigit)
 }
 
 func index(text, part string, from int) int {

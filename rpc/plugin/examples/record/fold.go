@@ -22,7 +22,9 @@ func fold(text string) string {
 			done = i + size
 		}
 		i += size
-		i += asciiPrefix(text[i:])
+		if size == 1 {
+			i += asciiPrefix(text[i:])
+		}
 	}
 	if done == 0 {
 		return text
@@ -34,8 +36,13 @@ func fold(text string) string {
 // asciiPrefix returns the number of ASCII bytes with which a text begins.
 func asciiPrefix(text string) int {
 	rest := text
-	for len(rest) >= 32 && Foreign(Eight(rest, 0)|Eight(rest, 8)|Eight(rest, 16)|Eight(rest, 24)) == 0 {
-		rest = rest[32:]
+	for len(rest) >= 64 {
+		first := Eight(rest, 0) | Eight(rest, 8) | Eight(rest, 16) | Eight(rest, 24)
+		second := Eight(rest, 32) | Eight(rest, 40) | Eight(rest, 48) | Eight(rest, 56)
+		if Foreign(first|second) != 0 {
+			break
+		}
+		rest = rest[64:]
 	}
 	for len(rest) >= 8 && Foreign(Eight(rest, 0)) == 0 {
 		rest = rest[8:]

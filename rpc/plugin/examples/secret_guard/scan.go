@@ -16,7 +16,7 @@ type scanner struct {
 	second [256]uint64
 	roles  [256]byteRole
 	named  bool
-	// translations holds the names for a password in other languages, by their last byte.
+	// translations holds the names for a password in other languages, by their ending.
 	translations [256][]string
 	// logs are the binary logarithms of small numbers.
 	logs [sample + 1]float64
@@ -360,7 +360,13 @@ func isSecretName(name string) bool {
 	return false
 }
 
-func mayEndSecretName(c byte) bool { return strings.IndexByte("dtyn", c|0x20) >= 0 }
+func mayEndSecretName(c byte) bool {
+	switch c | 0x20 {
+	case 'd', 't', 'y', 'n':
+		return true
+	}
+	return false
+}
 
 func isPassword(name string) bool { return endsIn(name, "password") || endsIn(name, "passwd") }
 
