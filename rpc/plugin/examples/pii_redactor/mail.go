@@ -30,11 +30,11 @@ func localStart(text string, at, least int) int {
 	for start > least {
 		r, size := utf8.DecodeLastRuneInString(text[least:start])
 		switch {
-		case r < 0x80 && isAlnum(byte(r)), r >= 0xC0 && r < 0x250:
+		case r < 0x80 && isAlnum(byte(r)), r >= 0xC0 && isLatin(r):
 			if !latin {
 				return start
 			}
-		case strings.ContainsRune("._+-'", r):
+		case strings.ContainsRune("._+-'", r), isAccent(r):
 		case r >= 0x250 && unicode.IsLetter(r) || unicode.IsMark(r):
 			if latin && start != at {
 				return trimmed(text, start, at)
@@ -50,6 +50,12 @@ func localStart(text string, at, least int) int {
 	}
 	return trimmed(text, start, at)
 }
+
+// isLatin reports whether r is in the blocks of ASCII or of Latin letters, those of Vietnamese included.
+func isLatin(r rune) bool { return r < 0x250 || 0x1E00 <= r && r <= 0x1EFF }
+
+// isAccent reports whether r is a combining accent, as in a decomposed ë. It belongs to the script of its letter.
+func isAccent(r rune) bool { return 0x300 <= r && r <= 0x36F }
 
 // trimmed advances start past the letter of an escape such as \n, and past leading punctuation.
 func trimmed(text string, start, at int) int {
@@ -71,9 +77,9 @@ func domainEnd(text string, i int) int {
 		r, size := utf8.DecodeRuneInString(text[at:])
 		inLabel := size > 0 && at-i < maxDomain && isLabelRune(r)
 		if inLabel && at == label {
-			latin = r < 0x250
+			latin = isLatin(r)
 		}
-		if inLabel && latin == (r < 0x250) {
+		if inLabel && (latin == isLatin(r) || isAccent(r)) {
 			at += size
 			continue
 		}
@@ -96,7 +102,7 @@ func isLabelRune(r rune) bool {
 	if r < 0x80 {
 		return isAlnum(byte(r)) || r == '-'
 	}
-	return r >= 0xC0 && r != utf8.RuneError && unicode.IsLetter(r)
+	return r >= 0xC0 && unicode.In(r, unicode.Letter, unicode.Mark)
 }
 
 // isTopLevel reports whether a label can be a public top-level domain. It excludes file extensions, as in logo@2x.png.

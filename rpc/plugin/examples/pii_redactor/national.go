@@ -72,7 +72,9 @@ func isPhoneSeparator(g *groups, i, n int) bool {
 func isTrunkShape(g *groups, n int) bool {
 	isPostcode := g.hasShape(n, 5, 4) && g.between[1] == '-' // 02134-1234
 	isList := n > 3 && g.isUniform(n) && g.digits(n) > 10    // 03 11 22 33 44 49, or 010.001.002.003
-	return g.size(0) > 1 && !isPostcode && !isList
+	isTimestamp := g.size(0) == 6 && g.between[1] == '-'     // 050124-103000
+	isOther := isPostcode || isList || isTimestamp
+	return g.size(0) > 1 && !isOther
 }
 
 // isPlainShape reports whether n groups are a phone number of a country without the trunk prefix 0. 512 345 678 is not
@@ -114,8 +116,10 @@ func hasDate(text string, g *groups, n int) bool {
 	if g.size(1) != 2 {
 		return g.between[1] == '/' && isYear(text, g, 1)
 	}
-	hasShortYear := n > 3 && g.size(2) == 2 && g.between[3] != g.between[2]
-	return isYear(text, g, 2) || hasShortYear
+	if n > 3 && g.size(2) == 2 { // three pairs, then something else: 05/01/24 10, or 09.15.22.123456
+		return g.between[3] != g.between[2] || g.size(3) > 2
+	}
+	return isYear(text, g, 2)
 }
 
 // continuesAfter reports whether the first n groups are only the start of a code, a list of like numbers or a time.
