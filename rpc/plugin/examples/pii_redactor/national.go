@@ -117,7 +117,8 @@ func hasDate(text string, g *groups, n int) bool {
 		return g.between[1] == '/' && isYear(text, g, 1)
 	}
 	if n > 3 && g.size(2) == 2 { // three pairs, then something else: 05/01/24 10, or 09.15.22.123456
-		return g.between[3] != g.between[2] || g.size(3) > 2
+		endsInFraction := g.between[3] == '.' && g.size(3) > 2
+		return g.between[3] != g.between[2] || endsInFraction
 	}
 	return isYear(text, g, 2)
 }
