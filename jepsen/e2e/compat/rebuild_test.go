@@ -49,8 +49,12 @@ func requiredBuilds(node *cluster.Node) (names []string) {
 	return names
 }
 
-func expectNoBuilds(t *testing.T, names []string) {
+// announcedBuilds are the indexes whose rebuild the upgrade notes of the next release announce. Empty it after that release.
+var announcedBuilds = []string{"search"}
+
+func expectOnlyAnnouncedBuilds(t *testing.T, names []string) {
 	t.Helper()
+	names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(announcedBuilds, name) })
 	if len(names) > 0 {
 		t.Errorf(`after the change of release, reads wait for a build of the indexes %q: see "Derived rows" in DESIGN.md`, names)
 	}
@@ -70,11 +74,16 @@ func buildsOnFixture(t *testing.T, f fixture) []string {
 
 func reuseIndexes(t *testing.T, f fixture) {
 	names := buildsOnFixture(t, f)
+	for _, name := range announcedBuilds {
+		if !slices.Contains(names, name) {
+			t.Errorf("the index %q keeps the rows of the release, although its rebuild is announced", name)
+		}
+	}
 	if unicode.Version != f.unicodeVersion() {
 		t.Logf("search: NOT TESTED: this Go release has Unicode %s, and the fixture %s", unicode.Version, f.unicodeVersion())
 		names = slices.DeleteFunc(names, func(name string) bool { return name == "search" })
 	}
-	expectNoBuilds(t, names)
+	expectOnlyAnnouncedBuilds(t, names)
 }
 
 // 0.5.0 changed the format of the usage index, and added the optional index of subjects.

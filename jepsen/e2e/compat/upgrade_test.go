@@ -81,7 +81,7 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 				}
 				awaitWrites()
 				if checksIndexes {
-					expectNoBuilds(t, requiredBuilds(node))
+					expectOnlyAnnouncedBuilds(t, requiredBuilds(node))
 				}
 			}
 		}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/blevesearch/snowballstem"
 	"github.com/blevesearch/snowballstem/english"
-	"golang.org/x/text/unicode/norm"
 )
 
 // A token is a term at a range of bytes.
@@ -39,6 +38,9 @@ const (
 	scriptTrait
 	// mixedTrait marks a word or identifier that has both digits and other characters.
 	mixedTrait
+	// umlautTrait marks a word or identifier with ä, ö or ü, and turkishTrait a word that looks Turkish.
+	umlautTrait
+	turkishTrait
 )
 
 // Limits of analysis. Longer words and identifiers are still terms, but are not stemmed, split at capitals or
@@ -85,6 +87,8 @@ func classAt(text string, i int) (c class, size int) {
 	switch {
 	case unicode.IsMark(r), r == 0xad, r == 0xff9e, r == 0xff9f, r >= 0x1160 && r <= 0x11ff: // soft hyphen, voicing marks, Hangul vowels and finals
 		return mark, size
+	case r >= 0x660 && unicode.IsDigit(r): // also of a script without spaces
+		return digit, size
 	case r >= 0xe00 && unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Hangul, unicode.Thai, unicode.Lao,
 		unicode.Khmer, unicode.Myanmar), r == 'ー', r == 'ｰ':
 		return unspaced, size
@@ -273,11 +277,22 @@ func (a *analyzer) token(text string, start, end int) token {
 	known, found := knownWords.get(key)
 	if !found {
 		t, of := a.termOf(text[start:end])
-		known = t | term(of)
+		known = t | term(withSpellingTraits(of, text[start:end]))
 		knownWords.put(key, known)
 	}
 	of := traits(known)
 	return token{term: known & termMask, start: start, end: end, stop: of&stopTrait != 0, traits: of}
+}
+
+// withSpellingTraits adds the traits that folding would hide.
+func withSpellingTraits(of traits, word string) traits {
+	if !isASCII(word) && hasUmlaut(word) {
+		of |= umlautTrait
+	}
+	if of&latinTrait != 0 && looksTurkish(word) {
+		of |= turkishTrait
+	}
+	return of
 }
 
 func isASCII(s string) bool {
@@ -340,7 +355,7 @@ func (a *analyzer) termOf(word string) (term, traits) {
 		letters, digits = letters+int(byteTraits[b].letter), digits+int(byteTraits[b].digit)
 	}
 	switch {
-	case digits > 0 && digits < len(word):
+	case digits > 0 && digits < len(folded):
 		return wordTerm(folded, 0), mixedTrait
 	case digits > 0, len(folded) == 0, utf8.RuneCount(folded) > maxStemmed:
 		return wordTerm(folded, 0), 0
@@ -362,13 +377,16 @@ func (a *analyzer) termOf(word string) (term, traits) {
 }
 
 // allTerms calls emit with the tokens of a text and, in no particular order, with its further terms: the fragments of
-// identifiers, the steps of paths, and the stems in its language.
+// identifiers, the steps of paths, the spellings without umlauts, and the stems in its language.
 func (a *analyzer) allTerms(text string, emit func(token)) {
 	var d detector
 	var before token
 	joinedUntil := 0
 	a.tokens(text, func(t token) {
 		emit(t)
+		for _, other := range a.otherSpellings(text[t.start:t.end], t.traits) {
+			emit(token{term: other, start: t.start, end: t.end, span: extraSpan, stop: t.stop})
+		}
 		isOutermost := t.end > joinedUntil // not a part of the identifier that was just emitted
 		isMixedWord := isOutermost && t.traits&mixedTrait != 0
 		if t.span > 2 || isMixedWord {
@@ -404,20 +422,3 @@ func (a *analyzer) allTerms(text string, emit func(token)) {
 
 // suffixEnds are the last letters of the suffixes that the stemmer knows. It leaves all other words unchanged.
 const suffixEnds = "cdegilmnrsty"
-
-// letterFolds are the letters that have no decomposition into a base letter and an accent.
-var letterFolds = strings.NewReplacer("ß", "ss", "æ", "ae", "œ", "oe", "ø", "o", "ł", "l", "đ", "d", "ð", "d", "þ", "th", "ı", "i", "ς", "σ")
-
-// foldUnicode removes case, width and accents. Marks that are vowels, as in Devanagari, or that voice kana, stay.
-func foldUnicode(word string) string {
-	word = strings.Map(func(r rune) rune {
-		isAccent := r >= 0x300 && r <= 0x36f
-		isHebrewOrArabicMark := r >= 0x591 && r <= 0x65f && unicode.IsMark(r)
-		isInvisible := r == 0xad || r >= 0xfe00 && r <= 0xfe0f // the soft hyphen and the variation selectors
-		if isAccent || isHebrewOrArabicMark || isInvisible {
-			return -1
-		}
-		return unicode.ToLower(r)
-	}, norm.NFKD.String(word))
-	return letterFolds.Replace(word)
-}

@@ -92,7 +92,7 @@ func TestDatesOfAQuery(t *testing.T) {
 }
 
 func FuzzAnyTextIsAQueryAndHasItself(f *testing.F) {
-	for _, seed := range []string{"", `-"`, "a_-b..c@", "\u0301東\u3099ー x\xff", "getHTTPURLs2Go", "🚀\ufe0f-é", `"a" -b "`} {
+	for _, seed := range []string{"", `-"`, "a_-b..c@", "\u0301東\u3099ー x\xff", "getHTTPURLs2Go", "🚀\ufe0f-é", "ب٣.١-ü", "aab ـ ıi", `"a" -b "`} {
 		f.Add(seed)
 	}
 	a := new(analyzer)

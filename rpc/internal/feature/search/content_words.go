@@ -43,11 +43,12 @@ func (a *analyzer) contentWords(q *query) (all []contentWord) {
 			return
 		}
 		if w.span == 0 && w.stems == nil {
-			w.stems = a.stems(nil, written, w.traits, stemming)
+			w.stems = a.stems(a.otherSpellings(written, w.traits), written, w.traits, stemming)
 		}
 		c := contentWord{w, strong, piece}
-		isTwoDigits := len(written) == 2 && strings.Trim(written, "0123456789") == ""
-		if vocabulary().general[w.term] || len(written) == 1 || isTwoDigits {
+		plain := asciiDigits(written)
+		isTwoDigits := len(plain) == 2 && strings.Trim(plain, "0123456789") == ""
+		if vocabulary().general[w.term] || len(plain) == 1 || isTwoDigits {
 			c.evidence = weak
 		}
 		all = append(all, c)

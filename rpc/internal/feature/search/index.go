@@ -22,8 +22,8 @@ import (
 const Name = "search"
 
 // formatVersion must rise when a row format changes, or a node yields other terms. A removal analyzes the old text again,
-// and would otherwise leave terms behind.
-const formatVersion = 10
+// and would otherwise leave terms behind. Each rise rebuilds the index, so it rises at most once in a release: 0.10.0 has 10.
+const formatVersion = 11
 
 // Consumer returns the consumer that maintains the index, for steps of up to stepBytes of nodes.
 func Consumer(stepBytes int) derived.Consumer {

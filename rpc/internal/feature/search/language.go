@@ -19,7 +19,6 @@ import (
 	"github.com/blevesearch/snowballstem/dutch"
 	"github.com/blevesearch/snowballstem/finnish"
 	"github.com/blevesearch/snowballstem/french"
-	"github.com/blevesearch/snowballstem/german"
 	"github.com/blevesearch/snowballstem/hungarian"
 	"github.com/blevesearch/snowballstem/italian"
 	"github.com/blevesearch/snowballstem/norwegian"
@@ -29,7 +28,6 @@ import (
 	"github.com/blevesearch/snowballstem/spanish"
 	"github.com/blevesearch/snowballstem/swedish"
 	"github.com/blevesearch/snowballstem/tamil"
-	"github.com/blevesearch/snowballstem/turkish"
 	"golang.org/x/text/unicode/norm"
 )
 
@@ -37,24 +35,25 @@ type language struct {
 	code string
 	// script is nil for Latin. A word of another script is always stemmed as the first language of that script.
 	script *unicode.RangeTable
-	// stem gets a word in lower case, with its accents. It is nil for a language that only has function words.
-	stem func(string) string
+	// stem is nil for a language that only has function words.
+	stem stemmer
 }
+
+// A stemmer gets a word in lower case, with its accents. It returns several stems if the word can be read in several ways.
+type stemmer func(string) []string
 
 // languages begins with the languages that guessed stands for. A language's position is part of its terms.
 var languages = []language{
-	{"de", nil, snowball(german.Stem)}, {"nl", nil, snowball(dutch.Stem)}, {"fr", nil, snowball(french.Stem)},
+	{"de", nil, stemGerman}, {"nl", nil, snowball(dutch.Stem)}, {"fr", nil, snowball(french.Stem)},
 	{"es", nil, snowball(spanish.Stem)}, {"pt", nil, snowball(portuguese.Stem)}, {"it", nil, snowball(italian.Stem)},
-	{"sv", nil, snowball(swedish.Stem)}, {"da", nil, snowball(danish.Stem)}, {"no", nil, snowball(norwegian.Stem)},
+	{"sv", nil, snowball(swedish.Stem)}, {"tr", nil, stemTurkish}, {"da", nil, snowball(danish.Stem)}, {"no", nil, snowball(norwegian.Stem)},
 	{"fi", nil, snowball(finnish.Stem)}, {"hu", nil, snowball(hungarian.Stem)}, {"ro", nil, stemRomanian},
-	{"tr", nil, snowball(turkish.Stem)},
 	{"pl", nil, affixes("", "ami ach ego emu ych ich ymi owi iem iom ow om em ej ym ie ia iu a e i o u y", 1)},
 	{"cs", nil, affixes("", "ami ach ich ych ech eho emu ymi ovi ove ou em um am ym a e i o u y", 1)},
 	{"id", nil, affixes("", "nya lah kah kan ku mu an", 2)}, {"vi", nil, nil},
 	{"ru", unicode.Cyrillic, stemCyrillic}, {"ta", unicode.Tamil, snowball(tamil.Stem)},
 	{"el", unicode.Greek, affixes("", "ματων ματοσ ματα ουσ ειοσ εισ εων εσ οσ ου ων οι ασ ησ μα α ε η ι ο υ ω", 2)},
-	// Snowball's Arabic stemmer mistakes the last letter of many nouns for a pronoun, unless they have the article.
-	{"ar", unicode.Arabic, affixes("و بال كال فال لل ال", "هاي ها ان ات ون ين ه ة ي ى ی", 3)},
+	{"ar", unicode.Arabic, stemArabic},
 	{"he", unicode.Hebrew, affixes("ו ה ב ל מ ש כ", "ימ ות ה ת י", 2)},
 	{"hi", unicode.Devanagari, affixes("", "ियों ियां ियाँ ाओं ाएं ाएँ ों ें ा ि ी ु ू े ो", 1)},
 }
@@ -72,27 +71,30 @@ const (
 )
 
 const (
-	guessedLanguages = 7
-	maxGuessedWords  = 12
-	maxFunctionWord  = len("themselves")
+	guessedLanguages = 8
+	// germanPosition and turkishPosition are positions in languages.
+	germanPosition, turkishPosition = 0, 7
+	maxGuessedWords                 = 12
+	maxFunctionWord                 = len("themselves")
 	// A stem shorter than minStem characters is not used. A guessed stem must be longer, or "care" would find "cars".
-	minStem        = 3
-	minGuessedStem = 5
+	minStem               = 3
+	minGuessedStem        = 5
+	minGuessedTurkishStem = 4
 )
 
-func snowball(stem func(*snowballstem.Env) bool) func(string) string {
-	return func(word string) string {
+func snowball(stem func(*snowballstem.Env) bool) stemmer {
+	return func(word string) []string {
 		env := snowballstem.NewEnv(word)
 		stem(env)
-		return env.Current()
+		return []string{env.Current()}
 	}
 }
 
 // stemCyrillic is the Russian stemmer. With these letters replaced it also removes most Ukrainian endings.
-func stemCyrillic(word string) string { return snowball(russian.Stem)(russianLetters.Replace(word)) }
+func stemCyrillic(word string) []string { return snowball(russian.Stem)(russianLetters.Replace(word)) }
 
 // stemRomanian accepts the comma below of today's spelling. This version of the stemmer knows only the cedilla.
-func stemRomanian(word string) string { return snowball(romanian.Stem)(cedillas.Replace(word)) }
+func stemRomanian(word string) []string { return snowball(romanian.Stem)(cedillas.Replace(word)) }
 
 var (
 	cedillas       = strings.NewReplacer("ș", "ş", "ț", "ţ")
@@ -101,7 +103,7 @@ var (
 )
 
 // affixes returns a light stemmer for folded words. It removes any number of prefixes, and then up to rounds suffixes.
-func affixes(prefixes, suffixes string, rounds int) func(string) string {
+func affixes(prefixes, suffixes string, rounds int) stemmer {
 	trim := func(word string, list []string, cut func(string, string) (string, bool)) string {
 		for _, affix := range list {
 			if rest, found := cut(word, affix); found && utf8.RuneCountInString(rest) >= minStem {
@@ -111,7 +113,7 @@ func affixes(prefixes, suffixes string, rounds int) func(string) string {
 		return word
 	}
 	before, after := strings.Fields(prefixes), strings.Fields(suffixes)
-	return func(word string) string {
+	return func(word string) []string {
 		word = finalLetters.Replace(foldUnicode(word))
 		for previous := ""; word != previous; {
 			previous, word = word, trim(word, before, strings.CutPrefix)
@@ -119,7 +121,7 @@ func affixes(prefixes, suffixes string, rounds int) func(string) string {
 		for range rounds {
 			word = trim(word, after, strings.CutSuffix)
 		}
-		return word
+		return []string{word}
 	}
 }
 
@@ -136,6 +138,9 @@ var functionWords = sync.OnceValue(func() map[string]languageSet {
 			code, heading := strings.CutSuffix(word, ":")
 			i := slices.IndexFunc(languages, func(l language) bool { return l.code == code && l.script == nil })
 			switch {
+			case !heading && set == 1<<germanPosition:
+				words[word] |= set
+				words[withoutUmlauts(word)] |= set
 			case !heading:
 				words[spelling(word)] |= set
 			case code == "ambiguous":
@@ -206,6 +211,8 @@ type detector struct {
 	// counts has, for each other language, the number of its function words that English does not share.
 	words, english int
 	counts         [32]int
+	// turkish counts the words that look Turkish, except names.
+	turkish int
 	// codes counts the identifiers and the words with digits.
 	codes int
 	// otherScript is set if a word of another script has a stemmer.
@@ -222,6 +229,9 @@ func (d *detector) add(text string, t token) {
 		d.otherScript = true
 	case t.traits&latinTrait != 0:
 		d.words++
+		if t.traits&turkishTrait != 0 && (d.words == 1 || !isCapitalized(text[t.start:t.end])) {
+			d.turkish++
+		}
 		if t.traits&englishTrait != 0 {
 			d.english++
 		} else if t.traits&foreignTrait != 0 {
@@ -253,8 +263,12 @@ func (d *detector) languages(minWords int) (set languageSet) {
 // short text is then also stemmed by guess, unless it is JSON or mostly codes.
 func (d *detector) stemming(text string) languageSet {
 	set := d.languages(1)
+	// Words that look Turkish count like its function words, but take no other language's stems away.
+	withTurkish := *d
+	withTurkish.counts[turkishPosition] += d.turkish
+	set |= withTurkish.languages(1) & (1 << turkishPosition)
 	mayGuess := d.words > d.codes && d.words <= maxGuessedWords && d.english == 0
-	if mayGuess && d.languages(2) == 0 && text[0] != '{' {
+	if mayGuess && withTurkish.languages(2) == 0 && text[0] != '{' {
 		set |= guessed
 	}
 	return set
@@ -270,42 +284,64 @@ func (a *analyzer) stems(terms []term, word string, of traits, set languageSet) 
 	case of&latinTrait == 0:
 		return terms
 	}
-	add := func(t term) {
-		if t != 0 && !slices.Contains(terms, t) {
-			terms = append(terms, t)
-		}
-	}
 	for i, l := range languages {
 		if set&(1<<i) != 0 && l.stem != nil && (l.script != nil) == (of&scriptTrait != 0) {
-			add(a.stem(word, i, false))
+			terms = appendStems(terms, word, i, false)
 		}
-		if set&guessed != 0 && i < guessedLanguages && len(word) >= minGuessedStem {
-			add(a.stem(word, i, true))
+		if set&guessed != 0 && i < guessedLanguages && len(word) >= shortestGuess(i) {
+			terms = appendStems(terms, word, i, true)
 		}
 	}
 	return terms
 }
 
-// stem returns the term of a word's stem in a language, or 0 if a guessed stem is too short. No English word has the
-// same term.
-func (a *analyzer) stem(word string, language int, guess bool) term {
-	tag, key := uint64(2+language), knownWords.keyOf(word)+uint64(2+language)
-	if guess {
-		tag, key = 1, key+uint64(len(languages))
+func shortestGuess(language int) int {
+	if language == turkishPosition {
+		return minGuessedTurkishStem
 	}
-	if known, found := knownWords.get(key); found {
-		return known
+	return minGuessedStem
+}
+
+// appendStems appends the terms of a word's stems in a language, unless terms has them.
+func appendStems(terms []term, word string, language int, guess bool) []term {
+	key := knownWords.keyOf(word) + uint64(2+language)
+	if guess {
+		key += uint64(len(languages))
+	}
+	var buffer [4]term
+	stems, found := knownWords.getList(buffer[:0], key)
+	if !found {
+		stems = stemTerms(word, language, guess)
+		knownWords.putList(key, stems)
+	}
+	for _, t := range stems {
+		if !slices.Contains(terms, t) {
+			terms = append(terms, t)
+		}
+	}
+	return terms
+}
+
+// stemTerms returns the terms of a word's stems in a language, without guessed stems that are too short. No English word has
+// the same terms.
+func stemTerms(word string, language int, guess bool) (terms []term) {
+	tag := uint64(2 + language)
+	if guess {
+		tag = 1
 	}
 	lower := strings.ToLower(norm.NFKC.String(word))
-	stem := foldUnicode(languages[language].stem(lower))
-	length := utf8.RuneCountInString(stem)
-	if length < minStem {
-		stem = foldUnicode(lower)
+	for _, stem := range languages[language].stem(lower) {
+		stem = foldUnicode(stem)
+		length := utf8.RuneCountInString(stem)
+		switch {
+		case guess && length < shortestGuess(language):
+			continue
+		case guess && language == turkishPosition && !mayGuessTurkish(lower, stem):
+			continue
+		case length < minStem && language != turkishPosition:
+			stem = foldUnicode(lower)
+		}
+		terms = append(terms, wordTerm(stem, tag))
 	}
-	t := wordTerm(stem, tag)
-	if guess && length < minGuessedStem {
-		t = 0
-	}
-	knownWords.put(key, t)
-	return t
+	return slices.Compact(terms)
 }

@@ -31,6 +31,23 @@ const (
 // fragments emits the pieces of an identifier that are neither the whole nor a part: get_weather in self.get_weather,
 // 2378156 in W2378156, 1.2.3 and 1.2 in v1.2.3, and python in python3.11.
 func (a *analyzer) fragments(text string, of token, emit func(token)) {
+	written := text[of.start:of.end]
+	if isASCII(written) {
+		a.asciiFragments(text, of, emit)
+		return
+	}
+	plain := asciiDigits(written)
+	a.asciiFragments(plain, token{end: len(plain), span: of.span, traits: of.traits}, func(t token) {
+		t.start, t.end = of.start+t.start, of.start+t.end
+		if plain != written { // its offsets differ
+			t.start, t.end = of.start, of.end
+		}
+		emit(t)
+	})
+}
+
+// asciiFragments is fragments for an identifier whose digits are 0 to 9.
+func (a *analyzer) asciiFragments(text string, of token, emit func(token)) {
 	add := func(start, end int) {
 		if end-start < of.end-of.start {
 			emit(token{term: a.token(text, start, end).term, start: start, end: end, span: extraSpan})
@@ -55,6 +72,7 @@ func (a *analyzer) fragments(text string, of token, emit func(token)) {
 		return
 	}
 	isLetter := func(i int) bool { return i >= of.start && i < of.end && (text[i]|0x20)-'a' < 26 }
+	isAnyLetter := func(i int) bool { return isLetter(i) || i >= of.start && i < of.end && text[i] >= utf8.RuneSelf }
 	for i := of.start; i < of.end; i++ {
 		start, groups := i, 0
 		for ; i < of.end && isDigit(text[i]); i++ { // groups of digits that . or - join
@@ -62,7 +80,7 @@ func (a *analyzer) fragments(text string, of token, emit func(token)) {
 			for i < of.end && isDigit(text[i]) {
 				i++
 			}
-			if i-from >= minDigits && (isLetter(from-1) || isLetter(i)) {
+			if i-from >= minDigits && (isAnyLetter(from-1) || isAnyLetter(i)) {
 				add(from, i)
 			}
 			name := from

@@ -14,7 +14,7 @@ import (
 type word struct {
 	token
 	parts []term
-	// stems are its terms in the languages other than English and its versionTerms, any of which matches too.
+	// stems are its terms in the languages other than English, its otherSpellings and its versionTerms. Any of them matches too.
 	stems []term
 	// prefix is not nil if longer words match too.
 	prefix *prefix
@@ -138,7 +138,7 @@ func (a *analyzer) selectWords(q *query) {
 		if w.prefix != nil {
 			continue
 		}
-		w.stems = a.versionTerms(q.text, *w)
+		w.stems = append(a.versionTerms(q.text, *w), a.otherSpellings(q.text[w.start:w.end], w.traits)...)
 		if w.span == 0 {
 			w.stems = a.stems(w.stems, q.text[w.start:w.end], w.traits, ^languageSet(0))
 		}

@@ -59,6 +59,7 @@ var (
 
 // isIdentifier reports whether a word is a code such as ZK4471, which has no meaning for an embedding model.
 func isIdentifier(written string) bool {
+	written = asciiDigits(written)
 	return identifierPart.MatchString(written) && !everydayNumber.MatchString(written)
 }
 
