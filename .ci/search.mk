@@ -1,5 +1,5 @@
 # Search against server processes.
-.PHONY: bench-search bench-recall bench-profile
+.PHONY: bench-search bench-recall bench-languages bench-profile
 
 NODES := 1000000
 # The directory chats/100K of a copy of github.com/mohammadtavakoli78/BEAM.
@@ -21,6 +21,11 @@ bench-recall: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure how 
 	MEMORY_GRAPH_PERSISTBENCH=$(abspath $(PERSISTBENCH)) MEMORY_GRAPH_BEAM=$(abspath $(BEAM)) MEMORY_GRAPH_BINARY=$(BIN)/memory-graph \
 		$(GO) test -timeout 1h -run '^$$' -bench Recall -benchtime 1x ./jepsen/bench/search \
 		-args $(if $(VECTORS),-embedding-python $(EMBEDDING_VENV)/bin/python) $(ARGS)
+
+bench-languages: build ## measure how many facts and turns are found in one language and across two, by words, with each local model, which it downloads, and by SQLite FTS5 (XCOPA=DIR XQUAD=DIR; TREEBANKS=DIR also measures word forms)
+	$(if $(TREEBANKS),$(GO) test -run '^$$' -bench WordForms -benchtime 1x ./rpc/internal/feature/search -args -treebanks $(abspath $(TREEBANKS)))
+	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 1h -run '^$$' -bench Languages -benchtime 1x ./jepsen/bench/search \
+		-args -xcopa=$(abspath $(XCOPA)) -xquad=$(abspath $(XQUAD)) $(ARGS)
 
 bench-profile: build $(RELEASE_BIN) ## measure the CPU of a profile among 240,000 calls against the last release (ARGS='-profile-calls 40000')
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_RELEASED=$(RELEASE_BIN) $(GO) test -v -timeout 1h -run '^$$' -bench ProfileCost -benchtime 1x ./jepsen/bench/search -args $(ARGS)
