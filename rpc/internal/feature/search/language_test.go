@@ -110,7 +110,7 @@ func TestAnUmlautMayBeWrittenAsTwoLetters(t *testing.T) {
 		{"Haus", "Wir haben die Haeuser gesehen"}, {"Müller", "mueller@example.com"}, {"Statue", "Das sind die Statuen"},
 	})
 	expectMatches(t, false, [][2]string{
-		{"poet", "The pot"}, {"gust", "The guest"}, {"Bauer", "Das ist der Baur"}, {"Rechnung fuer", "Das ist fuer dich"},
+		{"poet", "The pot"}, {"gust", "The guest"}, {"Bauer", "Das ist der Baur"}, {"Wo ist die Rechnung fuer Mai", "Das ist fuer dich"},
 	})
 }
 
