@@ -17,11 +17,16 @@ type corpus struct {
 	name      string
 	texts     []turn
 	questions map[string][]question
+	// limit is the number of results among which the evidence counts as found.
+	limit int
 }
 
+// Words alone find nearly every turn among ten, so only three count.
+const factLimit, turnLimit = 10, 3
+
 // ownCorpus returns a corpus whose questions are in the language of its texts.
-func ownCorpus(name, language string, c conversation) corpus {
-	return corpus{name: name, texts: c.Turns, questions: map[string][]question{language: c.Questions}}
+func ownCorpus(name, language string, c conversation, limit int) corpus {
+	return corpus{name: name, texts: c.Turns, questions: map[string][]question{language: c.Questions}, limit: limit}
 }
 
 // addQuestions adds translations of the English questions. Their evidence stays.
@@ -33,28 +38,28 @@ func (c corpus) addQuestions(language string, translations []question) {
 }
 
 func factCorpora(b *testing.B) []corpus {
-	english := ownCorpus("XCOPA-en", "en", readXCOPA(b, "data-gmt", "it"))
-	all := []corpus{ownCorpus("short-en", "en", readShortFacts(b)), english}
+	english := ownCorpus("XCOPA-en", "en", readXCOPA(b, "data-gmt", "it"), factLimit)
+	all := []corpus{ownCorpus("short-en", "en", readShortFacts(b), factLimit), english}
 	for _, language := range []string{"id", "it", "th", "tr", "vi", "zh"} {
 		c := readXCOPA(b, "data", language)
-		all = append(all, ownCorpus("XCOPA-"+language, language, c))
+		all = append(all, ownCorpus("XCOPA-"+language, language, c, factLimit))
 		english.addQuestions(language, c.Questions)
 	}
 	return all
 }
 
 func turnCorpora(b *testing.B) []corpus {
-	english := ownCorpus("XQuAD-en", "en", readXQuAD(b, "en"))
+	english := ownCorpus("XQuAD-en", "en", readXQuAD(b, "en"), turnLimit)
 	all := []corpus{english}
 	for _, language := range []string{"ar", "de", "hi", "tr", "zh"} {
 		c := readXQuAD(b, language)
-		all = append(all, ownCorpus("XQuAD-"+language, language, c))
+		all = append(all, ownCorpus("XQuAD-"+language, language, c, turnLimit))
 		english.addQuestions(language, c.Questions)
 	}
 	return all
 }
 
-// BenchmarkLanguages reports, for each language of the questions, how many have their fact or turn among the first ten.
+// BenchmarkLanguages reports, for each language of the questions, how many find their fact or turn.
 func BenchmarkLanguages(b *testing.B) {
 	if *xcopaDir == "" || *xquadDir == "" {
 		skip(b, "needs XCOPA=DIR and XQUAD=DIR")
@@ -83,7 +88,7 @@ func modelArgs(model, dir string) []string {
 func (c corpus) measureFTS5(b *testing.B) {
 	for language, questions := range c.questions {
 		rankings := conversation{Turns: c.texts, Questions: questions}.rankWithFTS5(b)
-		reportFound(b, language, questions, func(i int) []string { return rankings[i] })
+		reportFound(b, language, questions, func(i int) []string { return rankings[i][:min(len(rankings[i]), c.limit)] })
 	}
 }
 
@@ -113,7 +118,7 @@ func measureFactsByLanguage(b *testing.B, c corpus, args []string) {
 	for language, questions := range c.questions {
 		for name, minimum := range map[string]*float64{language: new(0.001), language + "-default": nil} {
 			reportFound(b, name, questions, func(i int) (ids []string) {
-				req := &pb.RecallRequest{Namespace: namespace, Q: questions[i].Text, Limit: 10, MinRelevance: minimum}
+				req := &pb.RecallRequest{Namespace: namespace, Q: questions[i].Text, Limit: factLimit, MinRelevance: minimum}
 				reply := must(memories.Recall(b.Context(), req))(b)
 				failIfModelWasBusy(b, reply.Warnings)
 				for _, id := range reply.MemoryIds {
@@ -134,7 +139,7 @@ func measureTurnsByLanguage(b *testing.B, c corpus, args []string) {
 	}
 	for language, questions := range c.questions {
 		reportFound(b, language, questions, func(i int) (ids []string) {
-			reply := must(s.search.Search(b.Context(), &pb.SearchRequest{Q: questions[i].Text, Limit: 10}))(b)
+			reply := must(s.search.Search(b.Context(), &pb.SearchRequest{Q: questions[i].Text, Limit: turnLimit}))(b)
 			failIfModelWasBusy(b, reply.Warnings)
 			for _, hit := range reply.Hits {
 				ids = append(ids, turnOf[hit.GetNode().GetId()])

@@ -17,7 +17,7 @@ def main() -> None:
     conversation = json.load(sys.stdin)
     # FTS5 finds no words in a script without spaces, such as Chinese or Thai. It has trigrams for those.
     text = "".join(turn["Text"] for turn in conversation["Turns"])
-    by_trigrams = text.count(" ") < len(text) / 20
+    by_trigrams = len(re.findall(r"[\u0e00-\u0eff\u3040-\u9fff]", text)) > len(text) / 2
     tokenizer = "trigram" if by_trigrams else "porter unicode61"
     db = sqlite3.connect(":memory:")
     db.execute(f"CREATE VIRTUAL TABLE turns USING fts5(id UNINDEXED, content, tokenize='{tokenizer}')")
