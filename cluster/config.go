@@ -96,6 +96,8 @@ type Config struct {
 	// OptionalJobs has an entry for each leader job that needs configuration. The value describes the missing settings,
 	// or is "" if this node has them. See [Health].
 	OptionalJobs map[string]string
+	// SharedSettings has the settings of jobs that should be those of the leader, by their description. No value is secret.
+	SharedSettings map[string]string
 	// CheckPlugins returns the check Plugins of [Health]. It must not block, and may be nil.
 	CheckPlugins func() error
 	// Logger receives the log of Raft and of the node. Nil discards it.

@@ -28,7 +28,8 @@ type Health struct {
 	Leader error
 	// Indexes: its indexes are built.
 	Indexes error
-	// Jobs: as a voter, it is configured for every job that another voter is configured for.
+	// Jobs: as a voter, it is configured for every job that another voter is configured for. Its shared settings are the
+	// leader's.
 	Jobs error
 	// Store: its store is not known to be corrupt.
 	Store error
@@ -116,9 +117,9 @@ func (n *Node) checkStoreIntact() error {
 		"or stop it and run memory-graph check --data-dir OLD --salvage NEW")
 }
 
-// checkJobs names the jobs that would stop while this node is the leader.
+// checkJobs names the jobs that would stop or change while this node is the leader.
 func (n *raftNode) checkJobs() error {
-	var problems []string
+	problems := n.differingSettings()
 	for _, job := range n.missingJobs(n.configuredJobs()) {
 		cause := cmp.Or(n.config.OptionalJobs[job], "this release lacks it")
 		problems = append(problems, fmt.Sprintf("cannot run the job %s, unlike another voter (%s)", job, cause))
@@ -127,6 +128,23 @@ func (n *raftNode) checkJobs() error {
 		return nil
 	}
 	return errors.New(strings.Join(problems, ", and "))
+}
+
+// differingSettings describes the shared settings for which this node and the leader have different values.
+func (n *raftNode) differingSettings() (problems []string) {
+	if n.peers == nil {
+		return nil
+	}
+	leader, _ := n.knownLeader.get()
+	leaders := n.peers.voters.get(raft.ServerID(leader.NodeID)).reply.GetHealth().GetSharedSettings()
+	for _, name := range slices.Sorted(maps.Keys(n.config.SharedSettings)) {
+		own := n.config.SharedSettings[name]
+		if other, ok := leaders[name]; ok && other != own {
+			problems = append(problems, fmt.Sprintf("its %s is %s, but that of the leader %s is %s (set the same on all nodes)",
+				name, own, leader.NodeID, other))
+		}
+	}
+	return problems
 }
 
 func (n *raftNode) configuredJobs() []string {
@@ -160,7 +178,9 @@ func (n *raftNode) isJobStopped(name string) bool {
 
 // healthReply returns the health state for other nodes.
 func (n *Node) healthReply() *peerpb.StatusReply_Health {
-	reply := &peerpb.StatusReply_Health{Problems: map[string]string{}, ConfiguredJobs: n.configuredJobs()}
+	reply := &peerpb.StatusReply_Health{
+		Problems: map[string]string{}, ConfiguredJobs: n.configuredJobs(), SharedSettings: n.config.SharedSettings,
+	}
 	for name, err := range n.Health().Checks() {
 		if err != nil {
 			reply.Problems[name] = strings.ToValidUTF8(err.Error(), "?")

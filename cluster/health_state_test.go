@@ -90,6 +90,27 @@ func TestALeaderThatLacksAJobReportsItAndStepsDown(t *testing.T) {
 	})
 }
 
+func TestAFollowerReportsASettingThatDiffersFromTheLeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 3, func(i int, config *Config) {
+			mostlyIdle(i, config)
+			config.SharedSettings = map[string]string{"model": []string{"small", "small", "large"}[i]}
+		})
+		if leader, at := c.leader(); at != 0 {
+			if err := leader.TransferLeadership(timeout(t), c.nodes[0].nodeID()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(2 * jobsTransferDelay)
+		want := "its model is large, but that of the leader " + c.nodes[0].nodeID() + " is small (set the same on all nodes)"
+		if got := c.nodes[2].OwnPeerStatus().Health.Problems[CheckJobs]; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		wantFailingChecks(t, c.nodes[0], "")
+		wantFailingChecks(t, c.nodes[1], "")
+	})
+}
+
 func TestAFollowerBelowItsReserveForwardsWhileItCan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var free [3]atomic.Uint64

@@ -93,6 +93,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	}
 	if s.cfg.Embedding.IsLocal() {
 		searches.LocalProblem = s.embedding.Client.LocalProblem
+		searches.LanguageProblem = s.embedding.Client.LanguageProblem
 	}
 	s.memories = &memory.Service{Graph: e, Search: searches, Clock: s.cfg.Clock, Quarantines: &quarantine.Service{Graph: e}}
 	s.memories.IsOnePersons = s.cfg.IsOnePersons

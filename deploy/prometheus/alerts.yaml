@@ -56,7 +56,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} lacks the settings of a job that another voter has."
-          description: The job stops while this node is the leader. `memory-graph cluster health` names the setting.
+          description: The job stops or changes while this node is the leader. `memory-graph cluster health` names the setting.
           runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-health-check-fails
       - alert: MemoryGraphJoinReachesOtherCluster
         expr: min by (job, namespace, instance) (memory_graph_health_check{check="join"}) == 0

@@ -77,10 +77,9 @@ func TestANodeWithoutTheLocalModelRecallsByWords(t *testing.T) {
 		if !recalls(t, s.api, "Is my Volvo red?", carFact) || recalls(t, s.api, carQuestion, carFact) {
 			t.Errorf("%s: recall does not rank by words", c.running)
 		}
-		port := s.api[strings.LastIndex(s.api, ":")+1:]
 		var findings string
 		eventually(t, c.running, func() bool {
-			_, findings = diagnose(t, nil, append(flags, "--grpc-port", port)...)
+			findings = diagnoseRunning(t, s.api, flags)
 			return strings.Contains(findings, c.running)
 		}, s)
 		wantAll(t, findings, "warn embedding:", "ok jobs:")

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -151,6 +152,19 @@ func (j *leaderJobs) missingSettings() map[string]string {
 		registryJob:    unless(j.registry != nil, "no registry on this node; set --registry-url"),
 		observatoryJob: unless(j.observatory != nil, "no observatory on this node; set --observatory-url"),
 	}
+}
+
+// sharedSettings returns the settings in which a node should not differ from the leader. A node compares its queries only
+// with vectors of its own model, and as the leader it would replace all others.
+func (j *leaderJobs) sharedSettings() map[string]string {
+	if !j.embedding.IsOn() {
+		return nil
+	}
+	model := j.embedding.Model
+	if j.embedding.IsLocal() {
+		model = j.embedding.LocalSpec().Choice
+	}
+	return map[string]string{"embedding model": strconv.Quote(model)}
 }
 
 // optional returns d if it is configured, and otherwise a duty that only reports what is missing.

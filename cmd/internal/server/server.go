@@ -101,6 +101,7 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	nodeConfig.Events, nodeConfig.Totals = nodeEvents(counts, admin), counts.Totals
 	nodeConfig.Store.MaxOpenFiles = files.tables
 	nodeConfig.OptionalJobs = jobs.missingSettings()
+	nodeConfig.SharedSettings = jobs.sharedSettings()
 	nodeConfig.CheckPlugins = plugins.check
 	node, err := cluster.Open(peers.configure(nodeConfig, admin, jobs, plugins))
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -51,6 +52,8 @@ type Service struct {
 	// LocalProblem is nil unless Embed uses the local model, which ranks only memories. It returns why that model is not
 	// loaded, or "".
 	LocalProblem func(context.Context) string
+	// LanguageProblem is set with LocalProblem. It returns why that model does not fit a tenant's memories, or "".
+	LanguageProblem func(context.Context, *store.View) (string, error)
 	// OmittedSessions and OmittedMemories warn of records that were written with the metadata of a filter but do not
 	// show that metadata. Either both fields are set, or neither is.
 	OmittedSessions, OmittedMemories selection.Omissions

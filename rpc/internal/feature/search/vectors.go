@@ -195,7 +195,10 @@ func (s *Service) VectorProblem(ctx context.Context, view *store.View) (string, 
 			"set LOCAL_EMBEDDINGS=true, or set EMBEDDING_URL and EMBEDDING_MODEL", nil
 	}
 	if s.LocalProblem != nil {
-		return s.LocalProblem(ctx), nil
+		if problem := s.LocalProblem(ctx); problem != "" {
+			return problem, nil
+		}
+		return s.LanguageProblem(ctx, view)
 	}
 	vector, err := s.Embed(ctx, "hello", false)
 	if err != nil {

@@ -1346,6 +1346,8 @@ type StatusReply_Health struct {
 	Problems map[string]string `protobuf:"bytes,1,rep,name=problems,proto3" json:"problems,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The optional jobs that it is configured to run as the leader.
 	ConfiguredJobs []string `protobuf:"bytes,2,rep,name=configured_jobs,json=configuredJobs,proto3" json:"configured_jobs,omitempty"`
+	// The settings that should be those of the leader, by their description.
+	SharedSettings map[string]string `protobuf:"bytes,3,rep,name=shared_settings,json=sharedSettings,proto3" json:"shared_settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1390,6 +1392,13 @@ func (x *StatusReply_Health) GetProblems() map[string]string {
 func (x *StatusReply_Health) GetConfiguredJobs() []string {
 	if x != nil {
 		return x.ConfiguredJobs
+	}
+	return nil
+}
+
+func (x *StatusReply_Health) GetSharedSettings() map[string]string {
+	if x != nil {
+		return x.SharedSettings
 	}
 	return nil
 }
@@ -1510,7 +1519,7 @@ const file_llm_memory_graph_peer_v1_peer_proto_rawDesc = "" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\",\n" +
 	"\rStatusRequest\x12\x1b\n" +
-	"\ttest_sync\x18\x01 \x01(\bR\btestSync\"\xf9\v\n" +
+	"\ttest_sync\x18\x01 \x01(\bR\btestSync\"\xa7\r\n" +
 	"\vStatusReply\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -1550,11 +1559,15 @@ const file_llm_memory_graph_peer_v1_peer_proto_rawDesc = "" +
 	"\x05usage\x18\x1d \x01(\v2+.llm.memory.graph.peer.v1.StatusReply.UsageR\x05usage\x12D\n" +
 	"\x06health\x18( \x01(\v2,.llm.memory.graph.peer.v1.StatusReply.HealthR\x06health\x12-\n" +
 	"\x12unreachable_voters\x18) \x03(\tR\x11unreachableVoters\x12\x16\n" +
-	"\x06synced\x18< \x01(\bR\x06synced\x1a\xc6\x01\n" +
+	"\x06synced\x18< \x01(\bR\x06synced\x1a\xf4\x02\n" +
 	"\x06Health\x12V\n" +
 	"\bproblems\x18\x01 \x03(\v2:.llm.memory.graph.peer.v1.StatusReply.Health.ProblemsEntryR\bproblems\x12'\n" +
-	"\x0fconfigured_jobs\x18\x02 \x03(\tR\x0econfiguredJobs\x1a;\n" +
+	"\x0fconfigured_jobs\x18\x02 \x03(\tR\x0econfiguredJobs\x12i\n" +
+	"\x0fshared_settings\x18\x03 \x03(\v2@.llm.memory.graph.peer.v1.StatusReply.Health.SharedSettingsEntryR\x0esharedSettings\x1a;\n" +
 	"\rProblemsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aA\n" +
+	"\x13SharedSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a\xa9\x01\n" +
 	"\x05Usage\x12\x1a\n" +
@@ -1625,7 +1638,7 @@ func file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_llm_memory_graph_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_llm_memory_graph_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_llm_memory_graph_peer_v1_peer_proto_goTypes = []any{
 	(Verdict_Kind)(0),            // 0: llm.memory.graph.peer.v1.Verdict.Kind
 	(*ProposeRequest)(nil),       // 1: llm.memory.graph.peer.v1.ProposeRequest
@@ -1648,6 +1661,7 @@ var file_llm_memory_graph_peer_v1_peer_proto_goTypes = []any{
 	(*StatusReply_Health)(nil),   // 18: llm.memory.graph.peer.v1.StatusReply.Health
 	(*StatusReply_Usage)(nil),    // 19: llm.memory.graph.peer.v1.StatusReply.Usage
 	nil,                          // 20: llm.memory.graph.peer.v1.StatusReply.Health.ProblemsEntry
+	nil,                          // 21: llm.memory.graph.peer.v1.StatusReply.Health.SharedSettingsEntry
 }
 var file_llm_memory_graph_peer_v1_peer_proto_depIdxs = []int32{
 	3,  // 0: llm.memory.graph.peer.v1.ProposeReply.verdicts:type_name -> llm.memory.graph.peer.v1.Verdict
@@ -1655,27 +1669,28 @@ var file_llm_memory_graph_peer_v1_peer_proto_depIdxs = []int32{
 	19, // 2: llm.memory.graph.peer.v1.StatusReply.usage:type_name -> llm.memory.graph.peer.v1.StatusReply.Usage
 	18, // 3: llm.memory.graph.peer.v1.StatusReply.health:type_name -> llm.memory.graph.peer.v1.StatusReply.Health
 	20, // 4: llm.memory.graph.peer.v1.StatusReply.Health.problems:type_name -> llm.memory.graph.peer.v1.StatusReply.Health.ProblemsEntry
-	1,  // 5: llm.memory.graph.peer.v1.PeerService.Propose:input_type -> llm.memory.graph.peer.v1.ProposeRequest
-	4,  // 6: llm.memory.graph.peer.v1.PeerService.ReadIndex:input_type -> llm.memory.graph.peer.v1.ReadIndexRequest
-	6,  // 7: llm.memory.graph.peer.v1.PeerService.Status:input_type -> llm.memory.graph.peer.v1.StatusRequest
-	10, // 8: llm.memory.graph.peer.v1.PeerService.Digest:input_type -> llm.memory.graph.peer.v1.DigestRequest
-	12, // 9: llm.memory.graph.peer.v1.PeerService.Purge:input_type -> llm.memory.graph.peer.v1.PurgeRequest
-	8,  // 10: llm.memory.graph.peer.v1.PeerService.CopyStore:input_type -> llm.memory.graph.peer.v1.CopyStoreRequest
-	14, // 11: llm.memory.graph.peer.v1.PeerService.Execute:input_type -> llm.memory.graph.peer.v1.ExecuteRequest
-	16, // 12: llm.memory.graph.peer.v1.PeerService.AwaitDeferred:input_type -> llm.memory.graph.peer.v1.AwaitDeferredRequest
-	2,  // 13: llm.memory.graph.peer.v1.PeerService.Propose:output_type -> llm.memory.graph.peer.v1.ProposeReply
-	5,  // 14: llm.memory.graph.peer.v1.PeerService.ReadIndex:output_type -> llm.memory.graph.peer.v1.ReadIndexReply
-	7,  // 15: llm.memory.graph.peer.v1.PeerService.Status:output_type -> llm.memory.graph.peer.v1.StatusReply
-	11, // 16: llm.memory.graph.peer.v1.PeerService.Digest:output_type -> llm.memory.graph.peer.v1.DigestReply
-	13, // 17: llm.memory.graph.peer.v1.PeerService.Purge:output_type -> llm.memory.graph.peer.v1.PurgeReply
-	9,  // 18: llm.memory.graph.peer.v1.PeerService.CopyStore:output_type -> llm.memory.graph.peer.v1.CopyStoreReply
-	15, // 19: llm.memory.graph.peer.v1.PeerService.Execute:output_type -> llm.memory.graph.peer.v1.ExecuteReply
-	17, // 20: llm.memory.graph.peer.v1.PeerService.AwaitDeferred:output_type -> llm.memory.graph.peer.v1.AwaitDeferredReply
-	13, // [13:21] is the sub-list for method output_type
-	5,  // [5:13] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	21, // 5: llm.memory.graph.peer.v1.StatusReply.Health.shared_settings:type_name -> llm.memory.graph.peer.v1.StatusReply.Health.SharedSettingsEntry
+	1,  // 6: llm.memory.graph.peer.v1.PeerService.Propose:input_type -> llm.memory.graph.peer.v1.ProposeRequest
+	4,  // 7: llm.memory.graph.peer.v1.PeerService.ReadIndex:input_type -> llm.memory.graph.peer.v1.ReadIndexRequest
+	6,  // 8: llm.memory.graph.peer.v1.PeerService.Status:input_type -> llm.memory.graph.peer.v1.StatusRequest
+	10, // 9: llm.memory.graph.peer.v1.PeerService.Digest:input_type -> llm.memory.graph.peer.v1.DigestRequest
+	12, // 10: llm.memory.graph.peer.v1.PeerService.Purge:input_type -> llm.memory.graph.peer.v1.PurgeRequest
+	8,  // 11: llm.memory.graph.peer.v1.PeerService.CopyStore:input_type -> llm.memory.graph.peer.v1.CopyStoreRequest
+	14, // 12: llm.memory.graph.peer.v1.PeerService.Execute:input_type -> llm.memory.graph.peer.v1.ExecuteRequest
+	16, // 13: llm.memory.graph.peer.v1.PeerService.AwaitDeferred:input_type -> llm.memory.graph.peer.v1.AwaitDeferredRequest
+	2,  // 14: llm.memory.graph.peer.v1.PeerService.Propose:output_type -> llm.memory.graph.peer.v1.ProposeReply
+	5,  // 15: llm.memory.graph.peer.v1.PeerService.ReadIndex:output_type -> llm.memory.graph.peer.v1.ReadIndexReply
+	7,  // 16: llm.memory.graph.peer.v1.PeerService.Status:output_type -> llm.memory.graph.peer.v1.StatusReply
+	11, // 17: llm.memory.graph.peer.v1.PeerService.Digest:output_type -> llm.memory.graph.peer.v1.DigestReply
+	13, // 18: llm.memory.graph.peer.v1.PeerService.Purge:output_type -> llm.memory.graph.peer.v1.PurgeReply
+	9,  // 19: llm.memory.graph.peer.v1.PeerService.CopyStore:output_type -> llm.memory.graph.peer.v1.CopyStoreReply
+	15, // 20: llm.memory.graph.peer.v1.PeerService.Execute:output_type -> llm.memory.graph.peer.v1.ExecuteReply
+	17, // 21: llm.memory.graph.peer.v1.PeerService.AwaitDeferred:output_type -> llm.memory.graph.peer.v1.AwaitDeferredReply
+	14, // [14:22] is the sub-list for method output_type
+	6,  // [6:14] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_peer_v1_peer_proto_init() }
@@ -1689,7 +1704,7 @@ func file_llm_memory_graph_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_peer_v1_peer_proto_rawDesc), len(file_llm_memory_graph_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
