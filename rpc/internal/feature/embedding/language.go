@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/embedding/minilm"
 )
 
 const (
@@ -22,8 +23,8 @@ const (
 // LanguageProblem recommends the multilingual model if the local one does not know the language of many recent memories.
 // Otherwise it returns "". It gives no count, because the caller may have selected only some of the tenant's memories.
 func (c *Client) LanguageProblem(ctx context.Context, view *store.View) (string, error) {
-	model := c.local.current(ctx)
-	if model == nil {
+	model, isLoaded := c.local.current(ctx).(*minilm.Model)
+	if !isLoaded {
 		return "", nil
 	}
 	var sampled, foreign int

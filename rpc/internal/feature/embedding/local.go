@@ -37,7 +37,6 @@ const (
 type encoder interface {
 	ReadsScript(text string) bool
 	ReadsLanguage(text string) bool
-	IsForeign(text string) bool
 	CountTokens(text string) int
 	Embed(ctx context.Context, text string) ([]float64, error)
 }

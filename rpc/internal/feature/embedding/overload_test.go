@@ -23,7 +23,6 @@ type gatedEncoder struct {
 
 func (*gatedEncoder) ReadsScript(string) bool     { return true }
 func (*gatedEncoder) ReadsLanguage(string) bool   { return true }
-func (*gatedEncoder) IsForeign(string) bool       { return false }
 func (*gatedEncoder) CountTokens(text string) int { return len(strings.Fields(text)) }
 
 func (e *gatedEncoder) Embed(context.Context, string) ([]float64, error) {
