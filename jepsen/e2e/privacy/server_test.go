@@ -74,7 +74,8 @@ func startServer(t *testing.T, binary string, worlds int) *server {
 	s.modelURL = endpoint.URL
 	s.node = cluster.New(cluster.Options{Binary: binary, DataDir: t.TempDir(), Args: []string{
 		"--vault-url", "file://" + filepath.ToSlash(t.TempDir()), "--archive-key-file", s.file("key", strings.Repeat("5c", 32)),
-		"--archive-after", "0", "--request-timeout", waitTimeout.String(),
+		"--archive-after", "0",
+		"--request-timeout", "1h", // so that the reply to a request to forget waits for her other chats
 		"--extraction-url", s.modelURL, "--extraction-model", extractionModel,
 		"--extraction-rules", "users/{user_id}", "--extraction-idle", "24h", // only a step extracts
 	}})

@@ -21,8 +21,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 )
 
-// otherChatsWait is how long the reply to a request waits for the user's other chats.
-const otherChatsWait = 2 * time.Second
+// The reply to a request waits otherChatsWait for the user's other chats, or one in otherChatsShare of a longer deadline.
+const (
+	otherChatsWait  = 2 * time.Second
+	otherChatsShare = 15
+)
 
 const unseenStatementInstructions = `
 If no memory and no message has what the user asks to forget, add one entry whose "memory_id" and "statement" are null.`
@@ -160,7 +163,8 @@ func (r *run) awaitOtherChats(ctx context.Context) {
 	}
 	wait := otherChatsWait
 	if deadline, limited := ctx.Deadline(); limited {
-		wait = min(wait, time.Until(deadline)/2)
+		left := time.Until(deadline)
+		wait = min(max(wait, left/otherChatsShare), left/2)
 	}
 	done := make(chan error, 1)
 	background := txn.ForTenant(r.Stop, txn.TenantOf(ctx))
