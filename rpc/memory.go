@@ -101,6 +101,14 @@ func (s *Server) startLocalModel() {
 	}
 }
 
+// DescribeEmbedding says how many prompts wait for a vector, or returns "" if none does.
+func (s *Server) DescribeEmbedding() string {
+	if s.embedding == nil {
+		return ""
+	}
+	return s.embedding.Describe()
+}
+
 // RunEmbedding gives existing and new text its vectors until ctx is done. Call it while this node is the leader. It returns
 // at once if there is neither an endpoint nor a local model.
 func (s *Server) RunEmbedding(ctx context.Context) {

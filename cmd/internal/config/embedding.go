@@ -19,6 +19,9 @@ const embeddingKeyVariable = "EMBEDDING_API_KEY"
 // hubVariable is the environment variable with which Hugging Face's own clients select a mirror.
 const hubVariable = "HF_ENDPOINT"
 
+// assumeIdleVariable lets tests and benchmarks have their prompts embedded on a busy machine. It is no setting.
+const assumeIdleVariable = "MEMORY_GRAPH_TEST_ASSUME_IDLE"
+
 // Embedding holds the settings of the endpoint or the local model that computes vectors.
 type Embedding struct {
 	endpoint            rpc.EmbeddingConfig

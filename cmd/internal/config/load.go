@@ -53,6 +53,7 @@ func Load(cmd *cobra.Command, c *Config, getenv func(string) string) (Origins, e
 	c.readKeys(getenv)
 	c.Embedding.endpoint.LocalHub = getenv(hubVariable)
 	c.Warnings = append(c.Warnings, c.Embedding.warnings(from)...)
+	c.Embedding.endpoint.AssumeIdle = getenv(assumeIdleVariable) != ""
 	err = errors.Join(err, c.Encryption.load())
 	c.Warnings = append(c.Warnings, c.Encryption.warnings(c.DataDir)...)
 	if mayHavePeers(cmd) {

@@ -48,6 +48,8 @@ type leaderJobs struct {
 	backups  backupJob
 	// replayed is true once this process has applied the erasure receipts in the backup repository.
 	replayed atomic.Bool
+	// started is true once server is set.
+	started atomic.Bool
 
 	opening sync.Once
 	node    *cluster.Node
@@ -122,7 +124,7 @@ func (j *leaderJobs) duties() []jobs.Duty {
 		j.optional(jobs.Duty{Name: jobs.Alerts, Run: func(ctx context.Context) { j.server.RunAlerts(ctx) }}),
 		j.optional(jobs.Duty{Name: jobs.Archival, Run: func(ctx context.Context) { j.server.RunArchival(ctx) }}),
 		j.optional(jobs.Duty{Name: "backups", Run: func(ctx context.Context) { j.backups.scheduler.Run(ctx) }, Describe: j.backups.describe}),
-		j.optional(jobs.Duty{Name: "embedding", Run: func(ctx context.Context) { j.server.RunEmbedding(ctx) }}),
+		j.optional(jobs.Duty{Name: "embedding", Run: func(ctx context.Context) { j.server.RunEmbedding(ctx) }, Describe: j.describeEmbedding}),
 		j.optional(jobs.Duty{Name: "extraction", Run: func(ctx context.Context) { j.server.RunExtraction(ctx) }}),
 		{ // It also runs without an endpoint, so that each rule shows its backlog and the cause.
 			Name: "evaluation", Run: func(ctx context.Context) { j.server.RunScoreRules(ctx) },
@@ -132,6 +134,13 @@ func (j *leaderJobs) duties() []jobs.Duty {
 		{Name: jobs.Erasure, Run: func(ctx context.Context) { j.server.RunErasures(ctx) }},
 		{Name: jobs.ArchiveDeletion},
 	}
+}
+
+func (j *leaderJobs) describeEmbedding() string {
+	if !j.started.Load() {
+		return ""
+	}
+	return j.server.DescribeEmbedding()
 }
 
 // missingSettings maps each job that needs settings to what this node lacks for it, or to "" if it is configured.
@@ -187,6 +196,7 @@ func (j *leaderJobs) openStorage() error {
 // start starts the runner. From then until stop, the jobs run whenever this node is the leader.
 func (j *leaderJobs) start(server *rpc.Server) error {
 	j.server = server
+	j.started.Store(true)
 	j.metrics = server.Metrics()
 	j.backups.onResult = j.results("backups")
 	if err := j.backups.schedule(j.config, j.metrics, j.logger.Named("backups")); err != nil {

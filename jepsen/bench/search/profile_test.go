@@ -81,7 +81,7 @@ func measureProfiles(b *testing.B, cues cueTable, embeddingArgs ...string) {
 	memories := graphgrpc.NewMemoryServiceClient(s.conn)
 	texts := 2 * len(history)
 	if slices.Contains(embeddingArgs, localModelFlag) {
-		texts = 0 // the local model embeds no turns
+		texts = len(history) // the local model embeds no answers
 	}
 	for _, size := range []int{10, 100} {
 		puts, questions := profilesOf(readFactRows(b), cues, size)

@@ -40,7 +40,8 @@ func (c conversation) load(b *testing.B, s *server) map[string]string {
 	var at time.Time
 	for i, t := range c.Turns {
 		if i == 0 || !t.Session.Equal(c.Turns[i-1].Session) {
-			session, at = must(graph.CreateSession(b.Context(), &pb.CreateSessionRequest{}))(b).GetId(), t.Session
+			req := &pb.CreateSessionRequest{Metadata: map[string]string{"user_id": profileUser}}
+			session, at = must(graph.CreateSession(b.Context(), req))(b).GetId(), t.Session
 		}
 		at = at.Add(time.Second)
 		p := &pb.PromptNode{SessionId: session, Content: t.Text, Timestamp: timestamppb.New(at)}
@@ -60,33 +61,57 @@ func (c conversation) load(b *testing.B, s *server) map[string]string {
 	return turnOf
 }
 
-// A quality sums up rankings: how many have an evidence turn among the first ten hits, and the reciprocals of its rank.
-type quality struct{ questions, found, reciprocals float64 }
+// A quality sums up rankings: how many have an evidence turn among the first ten hits and the first three,
+// and the reciprocals of its rank.
+type quality struct{ questions, found, early, reciprocals float64 }
 
 func (q *quality) add(ranking, evidence []string) {
 	q.questions++
 	if i := slices.IndexFunc(ranking, func(id string) bool { return slices.Contains(evidence, id) }); i >= 0 {
 		q.found, q.reciprocals = q.found+1, q.reciprocals+1/float64(i+1)
+		if i < 3 {
+			q.early++
+		}
 	}
 }
 
 func (q *quality) report(b *testing.B, prefix string) {
 	b.ReportMetric(100*q.found/q.questions, prefix+"any@10")
+	b.ReportMetric(100*q.early/q.questions, prefix+"any@3")
 	b.ReportMetric(100*q.reciprocals/q.questions, prefix+"MRR@10")
 }
 
-func BenchmarkLoCoMo(b *testing.B) { benchmarkRanking(b, readLoCoMo(b), func(*server, int) {}) }
+func BenchmarkLoCoMo(b *testing.B) { benchmarkRanking(b, readLoCoMo(b), func(*server, conversation) {}) }
 
-func BenchmarkBEAM(b *testing.B) { benchmarkRanking(b, readBEAM(b), func(*server, int) {}) }
+func BenchmarkBEAM(b *testing.B) { benchmarkRanking(b, readBEAM(b), func(*server, conversation) {}) }
+
+// BenchmarkLocalModel is the two benchmarks above with the local model.
+func BenchmarkLocalModel(b *testing.B) {
+	for name, read := range map[string]func(*testing.B) []conversation{"LoCoMo": readLoCoMo, "BEAM": readBEAM} {
+		b.Run(name, func(b *testing.B) {
+			benchmarkRanking(b, read(b), func(s *server, c conversation) { s.awaitVectors(b, c.prompts()) }, localModelArgs()...)
+		})
+	}
+}
+
+// prompts counts the turns that the local model embeds.
+func (c conversation) prompts() (count int) {
+	for _, t := range c.Turns {
+		if !t.Assistant && t.Text != "" {
+			count++
+		}
+	}
+	return count
+}
 
 // benchmarkRanking reports the quality of search beside that of SQLite FTS5, over all turns and over the user's alone.
 // Each conversation has an empty store. It starts the servers with args, and calls loaded before it asks the questions of a conversation.
-func benchmarkRanking(b *testing.B, conversations []conversation, loaded func(s *server, turns int), args ...string) {
+func benchmarkRanking(b *testing.B, conversations []conversation, loaded func(*server, conversation), args ...string) {
 	var ours, fts5, fts5User quality
 	for _, c := range conversations {
 		s := start(b, b.TempDir(), args...)
 		turnOf := c.load(b, s)
-		loaded(s, len(turnOf))
+		loaded(s, c)
 		ofUser := c
 		ofUser.Turns = slices.DeleteFunc(slices.Clone(c.Turns), func(t turn) bool { return t.Assistant })
 		for i, theirs := range ofUser.rankWithFTS5(b) {

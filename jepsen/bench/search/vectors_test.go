@@ -41,8 +41,8 @@ func startEndpoint(b *testing.B) string {
 func BenchmarkLoCoMoWithVectors(b *testing.B) {
 	url := startEndpoint(b)
 	nonsenseHits := 0
-	benchmarkRanking(b, readLoCoMo(b), func(s *server, turns int) {
-		s.awaitVectors(b, turns)
+	benchmarkRanking(b, readLoCoMo(b), func(s *server, c conversation) {
+		s.awaitVectors(b, len(c.Turns))
 		for _, q := range []string{"asdfgh qwerty", "xyzzy plugh", "zxqv", "blorptastic snarfle", "qwxzjk 84721"} {
 			nonsenseHits += len(must(s.search.Search(b.Context(), &pb.SearchRequest{Q: q}))(b).GetHits())
 		}

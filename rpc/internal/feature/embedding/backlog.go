@@ -30,13 +30,15 @@ type backlog struct {
 type backlogs struct {
 	// wake signals to the job that there is new work.
 	wake chan struct{}
+	// all is the scan of a whole tenant.
+	all graph.Walk
 
 	mu sync.Mutex
 	// tenants is nil while the job does not run.
 	tenants map[graph.Tenant]*backlog
 }
 
-// embeds reports whether the nodes of a type get vectors.
+// embeds reports whether all nodes of a type get vectors.
 func (j *Job) embeds(t pb.NodeType) bool {
 	if j.Client.IsLocal() {
 		return t == pb.NodeType_NODE_TYPE_MEMORY
@@ -48,12 +50,14 @@ func (j *Job) embeds(t pb.NodeType) bool {
 // Consumer returns the consumer of node changes that reports new work to the job.
 func (j *Job) Consumer() derived.Consumer {
 	apply := func(tx *derived.Tx, changes []derived.Change) error {
+		j.queuePrompts(tx, changes)
 		b := backlog{changed: map[graph.Position]bool{}}
 		for _, c := range changes {
 			switch {
 			case c.New == nil:
 			case j.embeds(c.New.Type):
 				b.changed[c.Position] = changesCues(c)
+			case j.Client.IsLocal():
 			case c.Old != nil && c.Old.State == graph.SessionArchived: // restored members were hidden when they were created
 				b.scans = append(b.scans, graph.Walk{Session: c.Position})
 			}
@@ -92,7 +96,7 @@ func (q *backlogs) add(t graph.Tenant, more backlog) {
 	}
 	b.scans = append(b.scans, more.scans...)
 	if len(b.changed) > maxChanged || len(b.scans) > maxScans {
-		b.scans = []graph.Walk{{}} // a scan finds the nodes without a vector, but not those with new cues
+		b.scans = []graph.Walk{q.all} // a scan finds the nodes without a vector, but not those with new cues
 		maps.DeleteFunc(b.changed, func(_ graph.Position, hasNewCues bool) bool { return !hasNewCues || len(b.changed) > maxChanged })
 	}
 }

@@ -35,11 +35,13 @@ type Config struct {
 	URL   string
 	Key   outbound.Key
 	Model string
-	// LocalDir is the directory of the local model, which embeds memories if URL is empty. Files that it lacks are
+	// LocalDir is the directory of the local model, which is used if URL is empty. Files that it lacks are
 	// downloaded from LocalHub, by default https://huggingface.co.
 	LocalDir, LocalHub string
 	// LocalModel is "english", which is the default, or "multilingual".
 	LocalModel string
+	// AssumeIdle makes the local model embed prompts on a busy machine too. It is for tests.
+	AssumeIdle bool
 	// BatchSize is the most texts in one request.
 	BatchSize int
 	// MinSimilarity is the lowest cosine at which a node is a hit without any word of the query.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"runtime"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -39,18 +40,31 @@ type JobConfig struct {
 	OnResult func(error)
 }
 
-// A Job gives every node with text a vector of the configured model.
+// A Job gives every node with text a vector of the configured model. With the local model, it gives one to memories, and
+// then to the prompts of users.
 type Job struct {
 	JobConfig
 	backlogs backlogs
 	overload overloadTracker
+	// prompts is open only with the local model. nextTenant is the first that the next batch of them may be from.
+	prompts    promptQueue
+	pacer      pacer
+	nextTenant graph.Tenant
 	// embedded reports whether the last step called the endpoint. One that only scans does not show a recovery.
 	embedded bool
 }
 
 // NewJob returns a job. Its [Job.Consumer] must be registered with the store's indexer.
 func NewJob(c JobConfig) *Job {
-	return &Job{JobConfig: c, backlogs: backlogs{wake: make(chan struct{}, 1)}}
+	j := &Job{JobConfig: c, backlogs: backlogs{wake: make(chan struct{}, 1)}}
+	j.pacer = pacer{cores: func() int { return runtime.GOMAXPROCS(0) }, read: readCPUTimes}
+	if c.Client.IsLocal() {
+		j.backlogs.all.Type = stored.MemoryType
+	}
+	if c.Client.AssumeIdle {
+		j.pacer.read = func() cpuTimes { return cpuTimes{} }
+	}
+	return j
 }
 
 // Run embeds existing and new text until ctx is done. Only the leader should run it, and only once at a time.
@@ -59,6 +73,7 @@ func (j *Job) Run(ctx context.Context) {
 		return
 	}
 	defer j.backlogs.reset(nil)
+	defer j.prompts.reset(nil)
 	began := false
 	jobs.Loop{
 		Step: func(ctx context.Context) (more bool, err error) {
@@ -78,6 +93,9 @@ func (j *Job) Run(ctx context.Context) {
 // begin starts to follow changes, and schedules a scan of every tenant.
 func (j *Job) begin() error {
 	j.backlogs.reset(map[graph.Tenant]*backlog{})
+	if j.Client.IsLocal() {
+		j.prompts.reset(map[graph.Tenant]waitingPrompts{})
+	}
 	sn := j.Store.Snapshot()
 	defer sn.Close()
 	tenants, err := sn.Tenants()
@@ -85,14 +103,19 @@ func (j *Job) begin() error {
 		return err
 	}
 	for _, t := range append(tenants, &logpb.Tenant{Id: uint32(graph.DefaultTenant)}) {
-		j.backlogs.add(graph.Tenant(t.Id), backlog{scans: []graph.Walk{{}}})
+		j.backlogs.add(graph.Tenant(t.Id), backlog{scans: []graph.Walk{j.backlogs.all}})
+		j.prompts.add(graph.Tenant(t.Id), waitingPrompts{scan: scanOfSessions()})
 	}
 	return nil
 }
 
-// step embeds one batch of each tenant that has work, and reports whether there was any.
+// step embeds one batch of each tenant that has a backlog or, if none has, one of prompts. It reports whether there was any.
 func (j *Job) step(ctx context.Context) (worked bool, err error) {
 	j.embedded = false
+	select {
+	case <-j.backlogs.wake: // this step covers it, so it must not interrupt the prompts
+	default:
+	}
 	for _, t := range j.backlogs.waiting() {
 		part := j.backlogs.take(t, j.Client.BatchSize)
 		b, err := panics.Call(func() (batch, error) { return j.collect(t, part) }) // a panic must not lose part
@@ -111,10 +134,22 @@ func (j *Job) step(ctx context.Context) (worked bool, err error) {
 			return false, jobfailure.OfTenant(cmp.Or(b.tenant, "default"), err)
 		}
 	}
-	return worked, nil
+	if worked {
+		return true, nil
+	}
+	return j.stepPrompts(ctx)
 }
 
 var errSuspended = errors.New("the tenant is suspended")
+
+// checkTenant fails with errSuspended if the work of a tenant must wait.
+func checkTenant(sn *store.Snapshot, t graph.Tenant) (name string, exists bool, err error) {
+	row, err := sn.Tenant(t)
+	if err == nil && row.GetState() == logpb.TenantState_TENANT_STATE_SUSPENDED {
+		err = errSuspended
+	}
+	return row.GetName(), row.GetState() < logpb.TenantState_TENANT_STATE_DELETING, err
+}
 
 // A batch is the nodes of one request.
 type batch struct {
@@ -132,13 +167,10 @@ type batch struct {
 func (j *Job) collect(t graph.Tenant, part backlog) (b batch, err error) {
 	sn := j.Store.Snapshot()
 	defer sn.Close()
-	row, err := sn.Tenant(t)
-	b.tenant = row.GetName()
-	switch {
-	case err != nil || row.GetState() >= logpb.TenantState_TENANT_STATE_DELETING:
+	var exists bool
+	b.tenant, exists, err = checkTenant(sn, t)
+	if err != nil || !exists {
 		return b, err
-	case row.GetState() == logpb.TenantState_TENANT_STATE_SUSPENDED:
-		return b, errSuspended
 	}
 	view := sn.View(t)
 	consider := func(at graph.Position) error {
@@ -195,6 +227,10 @@ func (j *Job) embed(ctx context.Context, t graph.Tenant, b batch) error {
 	if err != nil {
 		return err
 	}
+	return j.commit(ctx, t, b, vectors)
+}
+
+func (j *Job) commit(ctx context.Context, t graph.Tenant, b batch, vectors [][]byte) error {
 	command, err := j.command(t, b, vectors)
 	if err != nil || len(command.Vectors) == 0 {
 		return err

@@ -148,7 +148,7 @@ func (q *Query) Margins(view *store.View, nodes search.Positions) (margins map[g
 		direction = c.residual(unitVector(q.values))
 	}
 	margins = make(map[graph.Position]float64, len(nearest))
-	for i, n := range nearest {
+	for i, n := range mostSimilarFirst(nearest) {
 		similarity := n.Similarity
 		if c != nil {
 			similarity = (similarity-c.baseline)/(1-c.baseline) - plainDiscount

@@ -1,11 +1,11 @@
 package embedding
 
 import (
-	"cmp"
+	"container/heap"
 	"context"
 	"fmt"
+	"iter"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
@@ -72,8 +72,8 @@ type Neighbor struct {
 	Similarity float64
 }
 
-// nearest compares the first MaxCompared vectors of some nodes, or the newest of all if nodes is nil, and returns the most
-// similar first. They include nodes under a tombstone.
+// nearest compares the first MaxCompared vectors of some nodes, or the newest of all if nodes is nil, and returns them in
+// no order. They include nodes under a tombstone.
 func (q *Query) nearest(view *store.View, nodes search.Positions) (all []Neighbor, warnings []string, err error) {
 	var read, otherSize int
 	compare := func(v store.Vector) bool {
@@ -82,7 +82,7 @@ func (q *Query) nearest(view *store.View, nodes search.Positions) (all []Neighbo
 		case read > MaxCompared:
 			warnings = append(warnings, fmt.Sprintf("only the newest %d vectors were compared: older nodes are found by their words", MaxCompared))
 			return false
-		case v.Model != q.client.model || len(v.Values) == 0:
+		case !q.isOfModel(v):
 		case len(v.Values) != len(q.values):
 			otherSize = len(v.Values)
 		default:
@@ -100,11 +100,39 @@ func (q *Query) nearest(view *store.View, nodes search.Positions) (all []Neighbo
 		warnings = append(warnings, fmt.Sprintf("the embedding endpoint's vectors have changed size from %d to %d dimensions, so older text "+
 			"is found only by its words: restore the model, or change EMBEDDING_MODEL to embed everything again", otherSize, len(q.values)))
 	}
-	slices.SortFunc(all, func(a, b Neighbor) int {
-		return cmp.Or(cmp.Compare(b.Similarity, a.Similarity), cmp.Compare(b.Position, a.Position))
-	})
 	return all, warnings, err
 }
+
+// mostSimilarFirst reorders neighbors only as far as the caller reads them: a search needs a thousand of MaxCompared.
+func mostSimilarFirst(neighbors []Neighbor) iter.Seq2[int, Neighbor] {
+	return func(yield func(int, Neighbor) bool) {
+		h := neighborHeap(neighbors)
+		heap.Init(&h)
+		for i := 0; len(h) > 0 && yield(i, h[0]); i++ {
+			heap.Pop(&h)
+		}
+	}
+}
+
+// A neighborHeap has the most similar on top, and among equals the newest.
+type neighborHeap []Neighbor
+
+func (h *neighborHeap) Len() int      { return len(*h) }
+func (h *neighborHeap) Swap(i, j int) { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
+func (h *neighborHeap) Push(any)      { panic("the heap only shrinks") }
+
+func (h *neighborHeap) Less(i, j int) bool {
+	a, b := (*h)[i], (*h)[j]
+	return a.Similarity > b.Similarity || a.Similarity == b.Similarity && a.Position > b.Position
+}
+
+func (h *neighborHeap) Pop() any {
+	*h = (*h)[:len(*h)-1]
+	return nil
+}
+
+// isOfModel reports whether a row has a vector of the query's model.
+func (q *Query) isOfModel(v store.Vector) bool { return v.Model == q.client.model && len(v.Values) > 0 }
 
 func eachVector(view *store.View, nodes search.Positions, fn func(store.Vector) bool) error {
 	for at, err := range nodes {

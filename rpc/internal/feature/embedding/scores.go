@@ -3,6 +3,7 @@ package embedding
 import (
 	"context"
 	"errors"
+	"math"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -23,11 +24,14 @@ const (
 func scoresOf(nearest []Neighbor, floor float64, admits func(graph.Position) (bool, error)) (search.Scores, error) {
 	scores := search.Scores{Matches: map[graph.Position]float64{}, Boosts: map[graph.Position]float64{}}
 	var scored []Neighbor
-	for i := 0; i < len(nearest) && nearest[i].Similarity > 0 && len(scored) < maxScored; i++ {
-		if ok, err := admits(nearest[i].Position); err != nil {
+	for _, n := range mostSimilarFirst(nearest) {
+		if n.Similarity <= 0 || len(scored) == maxScored {
+			break
+		}
+		if ok, err := admits(n.Position); err != nil {
 			return scores, err
 		} else if ok {
-			scored = append(scored, nearest[i])
+			scored = append(scored, n)
 		}
 	}
 	if len(scored) == 0 {
@@ -75,5 +79,20 @@ func (q *Query) Scores(view *store.View, nodes search.Positions, admits func(gra
 		return search.Scores{}, nil, err
 	}
 	scores, err := scoresOf(nearest, q.client.MinSimilarity, admits)
+	if q.client.IsLocal() {
+		scores.Compared = q.compared(view, nearest)
+	}
 	return scores, warnings, err
+}
+
+// compared returns a test for the nodes that are in the result of [Query.nearest], among those that it was given.
+func (q *Query) compared(view *store.View, nearest []Neighbor) func(graph.Position) (bool, error) {
+	oldest := graph.Position(math.MaxInt64)
+	for _, n := range nearest {
+		oldest = min(oldest, n.Position)
+	}
+	return func(at graph.Position) (bool, error) {
+		v, _, err := view.Vector(at)
+		return at >= oldest && q.isOfModel(v), err
+	}
 }

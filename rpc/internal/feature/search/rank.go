@@ -56,6 +56,9 @@ type Scores struct {
 	Matches map[graph.Position]float64
 	// Boosts count only for nodes that are hits for another reason.
 	Boosts map[graph.Position]float64
+	// Compared is set by the local model, which has no vector for most nodes. It reports whether the query was compared
+	// with a node.
+	Compared func(graph.Position) (bool, error)
 }
 
 // A candidate is a document that is ranked with all signals.
@@ -66,10 +69,14 @@ type candidate struct {
 	frequencies []frequency
 	// signaled is set if a Signal makes it a hit, whatever its words.
 	signaled bool
+	// lacksVector is set if the local model knows neither it nor its prompt.
+	lacksVector bool
 	// words is the BM25 of the document alone, context the BM25 with its neighbors, and run the BM25 of its run as one
 	// document.
 	words, context, run float64
 	signals             map[string]float64
+	// withoutVector is the sum of the other signals.
+	withoutVector float64
 }
 
 // A run is consecutive turns of a session, or one node that is not a turn.
@@ -92,6 +99,10 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 		return nil, 0, err
 	}
 	s.countTerms(pool)
+	hasLocalVectors, err := s.shareWithAnswers(pool, extra)
+	if err != nil {
+		return nil, 0, err
+	}
 	var bestSession float64
 	oneHasAllWords := false
 	for _, r := range runs {
@@ -144,6 +155,9 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 			return nil, 0, err
 		}
 	}
+	if hasLocalVectors {
+		s.offsetVectors(pool, role)
+	}
 	return pool, scale, nil
 }
 
@@ -155,6 +169,9 @@ func (c *candidate) add(signal string, share float64) {
 		}
 		c.signals[signal] = share
 		c.score += share
+		if signal != vectorName {
+			c.withoutVector += share
+		}
 	}
 }
 

@@ -49,8 +49,8 @@ type Service struct {
 	Embed Embedder
 	// Logger receives the panics of Embed.
 	Logger panics.Logger
-	// LocalProblem is nil unless Embed uses the local model, which ranks only memories. It returns why that model is not
-	// loaded, or "".
+	// LocalProblem is nil unless Embed uses the local model, which embeds only memories and the prompts of users. It
+	// returns why that model is not loaded, or "".
 	LocalProblem func(context.Context) string
 	// LanguageProblem is set with LocalProblem. It returns why that model does not fit a tenant's memories, or "".
 	LanguageProblem func(context.Context, *store.View) (string, error)
@@ -218,8 +218,7 @@ func (r *Run) Search(req *pb.SearchRequest, options Options) (*pb.SearchResponse
 		return nil, nil, err
 	}
 	options.Now = r.service.Clock()
-	hasVectors := r.service.Embed != nil && (r.service.LocalProblem == nil || options.Memories != nil)
-	if hasVectors && !req.WordsOnly {
+	if r.service.Embed != nil && !req.WordsOnly {
 		options.vectors = r.vectorSignal
 	}
 	reply, next, err := Search(r.ctx, r.Rows, req, options)

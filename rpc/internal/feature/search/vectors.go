@@ -1,7 +1,6 @@
 package search
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -121,12 +120,24 @@ func (r *Run) margins(vector QueryVector, nodes Positions) (map[graph.Position]f
 	return margins, err
 }
 
+const vectorName = "vector"
+
 func (r *Run) vectorSignal(s *searcher) Signal {
-	return Signal{Name: "vector", Weight: 1, Scores: func(text string, admits func(graph.Position) (bool, error)) (Scores, error) {
+	return Signal{Name: vectorName, Weight: 1, Scores: func(text string, admits func(graph.Position) (bool, error)) (Scores, error) {
+		isPartial := r.service.LocalProblem != nil && s.options.Memories == nil
+		nodes, err := s.vectorScope(isPartial)
+		if err != nil {
+			return Scores{}, err
+		}
+		if isPartial {
+			if has, err := s.hasLocalVectors(r.vectorView(), nodes); err != nil || !has {
+				return Scores{}, err
+			}
+			admits = s.orItsAnswer(admits)
+		}
 		vector := r.embed(text)
-		nodes, err := s.vectorScope()
-		if vector == nil || err != nil {
-			return Scores{}, cmp.Or(err, r.ctx.Err())
+		if vector == nil {
+			return Scores{}, r.ctx.Err()
 		}
 		scores, warnings, err := vector.Scores(r.vectorView(), nodes, admits)
 		r.Warnings = append(r.Warnings, warnings...)
@@ -154,8 +165,12 @@ func positionsOf(list []graph.Position) Positions {
 }
 
 // vectorScope returns the nodes that the filters by scope, session and metadata may admit, or nil for all.
-func (s *searcher) vectorScope() (Positions, error) {
+func (s *searcher) vectorScope(onlyPrompts bool) (Positions, error) {
 	owners := s.owners
+	var members graph.Walk
+	if onlyPrompts {
+		members.Type = promptType
+	}
 	switch {
 	case s.options.Memories != nil:
 		return s.options.Memories.NewestFirst(), nil
@@ -170,10 +185,19 @@ func (s *searcher) vectorScope() (Positions, error) {
 	}
 	return func(yield func(graph.Position, error) bool) {
 		for _, owner := range slices.Backward(slices.Sorted(maps.Keys(owners))) {
-			if !yield(owner, nil) {
+			r, found, err := s.find(owner)
+			if err != nil {
+				yield(owner, err)
 				return
 			}
-			for e, err := range s.view.Walk(graph.Walk{Session: owner}) {
+			if found && s.segments[r.segment].nodeType(r.doc) == stored.MemoryType {
+				if s.types[stored.MemoryType] && !yield(owner, nil) {
+					return
+				}
+				continue
+			}
+			members.Session = owner
+			for e, err := range s.view.Walk(members) {
 				if err != nil {
 					yield(e.Position, err)
 					return
