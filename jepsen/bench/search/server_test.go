@@ -35,6 +35,7 @@ func start(b *testing.B, dataDir string, args ...string) *server {
 }
 
 func startBinary(b *testing.B, binary, dataDir string, args ...string) *server {
+	b.Setenv("MEMORY_GRAPH_TEST_ASSUME_IDLE", "1")
 	node := harness.New(harness.Options{Binary: binary, DataDir: dataDir, Args: args})
 	b.Cleanup(func() { _ = node.Kill() }) // it may have stopped
 	must(0, node.Start(b.Context()))(b)

@@ -17,6 +17,7 @@ import (
 
 // A gatedEncoder computes no embedding. A pass ends only when the gate is closed, and a token is a word.
 type gatedEncoder struct {
+	encoder
 	gate   chan struct{}
 	passes atomic.Int32
 }
