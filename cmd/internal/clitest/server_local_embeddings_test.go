@@ -1,14 +1,12 @@
 package clitest
 
 import (
-	"encoding/json"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -140,15 +138,20 @@ func TestModelIsDownloadedByTwoProcessesThatShareADirectory(t *testing.T) {
 	}
 }
 
-func TestModelRanksOnlyMemoriesAndOnlyInEnglish(t *testing.T) {
-	s := startDevWith(t, startUnusedHub(t), on(t.TempDir(), withLocalModel(modelDir(t))...)...)
+func TestModelRanksMemoriesAndTheMessagesOfUsersInEnglish(t *testing.T) {
+	env := startUnusedHub(t)
+	env[assumeIdleVariable] = "1"
+	s := startDevWith(t, env, on(t.TempDir(), withLocalModel(modelDir(t))...)...)
 	execute(t, `{"input": "My automobile is a Saab", "output": "Nice"}`, "record", "--address", s.api)
 	for _, fact := range []string{"Trinkt morgens gerne grünen Tee", "我住在東京", strings.Repeat("long ", 20_000), carFact} {
 		s.must(t, "memory", "put", fact)
 	}
 	eventually(t, "a recall by meaning", func() bool { return recalls(t, s.api, carQuestion, carFact) }, s)
-	if recalls(t, s.api, carQuestion, "Saab") || strings.Contains(s.must(t, "search", "car"), "Volvo") {
-		t.Error("a turn or a search was ranked by meaning")
+	execute(t, `{"input": "My automobile is a Fiat", "output": "Nice", "session_metadata": {"user_id": "ada"}}`, "record", "--address", s.api)
+	eventually(t, "a message by meaning", func() bool { return strings.Contains(s.must(t, "recall", carQuestion, "--user", "ada"), "Fiat") }, s)
+	wantAll(t, s.must(t, "search", carQuestion), "Fiat", "Volvo")
+	if recalls(t, s.api, carQuestion, "Saab") || strings.Contains(s.must(t, "search", carQuestion), "Saab") {
+		t.Error("a turn without a user was ranked by meaning")
 	}
 	if recalls(t, s.api, "Wie hoch ist der höchste Berg der Welt?", "[memory") || recalls(t, s.api, "大阪天气", "[memory") {
 		t.Error("an unrelated question in another language recalls a memory")
@@ -160,15 +163,7 @@ func TestModelRanksOnlyMemoriesAndOnlyInEnglish(t *testing.T) {
 
 func TestModelAndEndpointReplaceEachOther(t *testing.T) {
 	flags := on(t.TempDir(), append(withLocalModel(modelDir(t)), "--embedding-min-similarity", "0.3")...)
-	// Every text has the same vector, so any query finds it.
-	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var request struct{ Input []string }
-		_ = json.NewDecoder(r.Body).Decode(&request) // the server may have stopped
-		data := slices.Repeat([]map[string]any{{"embedding": []int{1, 2}}}, len(request.Input))
-		_ = json.NewEncoder(w).Encode(map[string]any{"data": data}) // likewise
-	}))
-	t.Cleanup(endpoint.Close)
-	for i, url := range []string{"", endpoint.URL, ""} {
+	for i, url := range []string{"", startConstantEndpoint(t), ""} {
 		s := startDevWith(t, startUnusedHub(t), append(flags, "--embedding-url", url)...)
 		if i == 0 {
 			s.must(t, "memory", "put", carFact)

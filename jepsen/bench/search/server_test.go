@@ -30,12 +30,17 @@ func must[T any](v T, err error) func(testing.TB) T {
 	}
 }
 
+// start runs a server that embeds prompts on a busy machine too.
 func start(b *testing.B, dataDir string, args ...string) *server {
+	b.Setenv("MEMORY_GRAPH_TEST_ASSUME_IDLE", "1")
+	return startPaced(b, dataDir, args...)
+}
+
+func startPaced(b *testing.B, dataDir string, args ...string) *server {
 	return startBinary(b, must(harness.Binary(b.Context(), b.TempDir()))(b), dataDir, args...)
 }
 
 func startBinary(b *testing.B, binary, dataDir string, args ...string) *server {
-	b.Setenv("MEMORY_GRAPH_TEST_ASSUME_IDLE", "1")
 	node := harness.New(harness.Options{Binary: binary, DataDir: dataDir, Args: args})
 	b.Cleanup(func() { _ = node.Kill() }) // it may have stopped
 	must(0, node.Start(b.Context()))(b)

@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/embedding/minilm"
@@ -158,9 +159,9 @@ func TestOnlyTheMessagesOfUsersAreEmbedded(t *testing.T) {
 	r.Record(chat("", "without a user", "answer"))
 	r.wantStatus("")
 	experiment := chat("ada", "an experiment", "answer")
-	experiment["metadata"] = obj{"experiment": "e1"}
+	experiment["labels"] = obj{"environment": stored.ExperimentEnvironment}
 	nested := chat("ada", "a title", "answer")
-	nested["metadata"] = obj{"sender": "application"}
+	nested["metadata"] = obj{stored.RoleMetadata: stored.ApplicationRole}
 	for _, call := range []obj{experiment, nested, chat("ada", "我住在東京", "好"), chat("ada", strings.Repeat("long ", 200), "answer")} {
 		r.Record(call)
 	}
@@ -181,7 +182,7 @@ func TestAPromptIsEmbeddedOnceItBecomesAUsers(t *testing.T) {
 	r.wantEmbedded("after the login", "before the login")
 
 	check := chat("ada", "checked first", "safe")
-	check["metadata"] = obj{"sender": "application"}
+	check["metadata"] = obj{stored.RoleMetadata: stored.ApplicationRole}
 	r.Record(check)
 	r.wantEmbedded()
 	r.Record(chat("ada", "checked first", "answer"))
