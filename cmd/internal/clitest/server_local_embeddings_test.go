@@ -1,12 +1,14 @@
 package clitest
 
 import (
+	"encoding/json"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -36,6 +38,21 @@ func startHub(t *testing.T, serve http.HandlerFunc) map[string]string {
 	hub := httptest.NewServer(serve)
 	t.Cleanup(hub.Close)
 	return map[string]string{"HF_ENDPOINT": hub.URL}
+}
+
+// assumeIdleVariable makes a server embed prompts although other tests keep the machine busy.
+const assumeIdleVariable = "MEMORY_GRAPH_TEST_ASSUME_IDLE"
+
+// startConstantEndpoint returns the URL of an endpoint that gives every text the same vector, so that any query finds it.
+func startConstantEndpoint(t *testing.T) string {
+	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var request struct{ Input []string }
+		_ = json.NewDecoder(r.Body).Decode(&request) // the server may have stopped
+		data := slices.Repeat([]map[string]any{{"embedding": []int{1, 2}}}, len(request.Input))
+		_ = json.NewEncoder(w).Encode(map[string]any{"data": data}) // likewise
+	}))
+	t.Cleanup(endpoint.Close)
+	return endpoint.URL
 }
 
 func startUnusedHub(t *testing.T) map[string]string {

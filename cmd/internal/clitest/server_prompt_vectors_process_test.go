@@ -1,10 +1,9 @@
+//go:build unix
+
 package clitest
 
 import (
-	"encoding/json"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -18,21 +17,6 @@ import (
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
-
-// assumeIdleVariable makes a server embed prompts although other tests keep the machine busy.
-const assumeIdleVariable = "MEMORY_GRAPH_TEST_ASSUME_IDLE"
-
-// startConstantEndpoint returns the URL of an endpoint that gives every text the same vector, so that any query finds it.
-func startConstantEndpoint(t *testing.T) string {
-	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var request struct{ Input []string }
-		_ = json.NewDecoder(r.Body).Decode(&request) // the server may have stopped
-		data := slices.Repeat([]map[string]any{{"embedding": []int{1, 2}}}, len(request.Input))
-		_ = json.NewEncoder(w).Encode(map[string]any{"data": data}) // likewise
-	}))
-	t.Cleanup(endpoint.Close)
-	return endpoint.URL
-}
 
 func TestModelVectorsFollowTheMessagesOnThreeNodes(t *testing.T) {
 	after := []string{"--local-embeddings-dir", modelDir(t), "--embedding-url", ""}
@@ -130,7 +114,7 @@ func checkVectorsOnThreeNodes(t *testing.T, before, after []string, model string
 	c.archive("archived")
 	c.must("archive", "restore", "restored")
 	c.check(killed.Start(t.Context()))
-	c.must("erase", "user", "erased", "--receipt", filepath.Join(t.TempDir(), "receipt.json"))
+	c.must("erase", "--user", "erased", "--receipt", filepath.Join(t.TempDir(), "receipt.json"))
 	c.awaitVectors("stays", "restored")
 	eventually(t, "the rows of removed sessions are gone", func() bool {
 		jobs := c.must("cluster", "jobs")

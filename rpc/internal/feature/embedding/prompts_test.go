@@ -159,7 +159,7 @@ func TestOnlyTheMessagesOfUsersAreEmbedded(t *testing.T) {
 	r.Record(chat("", "without a user", "answer"))
 	r.wantStatus("")
 	experiment := chat("ada", "an experiment", "answer")
-	experiment["labels"] = obj{"environment": stored.ExperimentEnvironment}
+	experiment["environment"] = stored.ExperimentEnvironment
 	nested := chat("ada", "a title", "answer")
 	nested["metadata"] = obj{stored.RoleMetadata: stored.ApplicationRole}
 	for _, call := range []obj{experiment, nested, chat("ada", "我住在東京", "好"), chat("ada", strings.Repeat("long ", 200), "answer")} {

@@ -1,7 +1,6 @@
 package embedding
 
 import (
-	"context"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -120,7 +119,7 @@ func BenchmarkWholeTenant(b *testing.B) {
 	b.Cleanup(func() { txntest.Must(0, rows.Close())(b) })
 	random := rand.NewChaCha8([32]byte{})
 	for first := 1; first <= MaxCompared; first += rowsPerCommit {
-		batch := txntest.Must(rows.Begin())(b)
+		batch := rows.Begin()
 		for at := first; at < first+rowsPerCommit; at++ {
 			v := store.Vector{Position: graph.Position(at), Model: client.model, Values: make([]byte, minilm.Dimensions)}
 			txntest.Must(random.Read(v.Values))(b)
@@ -129,7 +128,7 @@ func BenchmarkWholeTenant(b *testing.B) {
 		txntest.Must(0, batch.Commit())(b)
 	}
 	txntest.Must(0, rows.Flush())(b)
-	query := txntest.Must(client.Query(context.Background(), "a few words", false))(b)
+	query := txntest.Must(client.Query(b.Context(), "a few words", false))(b)
 	snapshot := rows.Snapshot()
 	defer snapshot.Close()
 	admitsAll := func(graph.Position) (bool, error) { return true, nil }
