@@ -89,7 +89,7 @@ func checkVectorsOnThreeNodes(t *testing.T, before, after []string, model string
 	}
 	key := filepath.Join(t.TempDir(), "key")
 	writeFile(t, key, strings.Repeat("0123456789abcdef", 4))
-	args := slices.Concat(before, []string{"--local-embeddings", "--vault-url", "file://"+t.TempDir(), "--archive-key-file", key})
+	args := slices.Concat(before, []string{"--local-embeddings", "--vault-url", "file://" + t.TempDir(), "--archive-key-file", key})
 	c := &chatCluster{t: t, messages: map[string]int{}}
 	c.Cluster, err = server.NewCluster(server.Config{Binary: binary, Dir: t.TempDir(), Size: 3, Args: args})
 	if err != nil {

@@ -81,7 +81,9 @@ func (q *quality) report(b *testing.B, prefix string) {
 	b.ReportMetric(100*q.reciprocals/q.questions, prefix+"MRR@10")
 }
 
-func BenchmarkLoCoMo(b *testing.B) { benchmarkRanking(b, readLoCoMo(b), func(*server, conversation) {}) }
+func BenchmarkLoCoMo(b *testing.B) {
+	benchmarkRanking(b, readLoCoMo(b), func(*server, conversation) {})
+}
 
 func BenchmarkBEAM(b *testing.B) { benchmarkRanking(b, readBEAM(b), func(*server, conversation) {}) }
 

@@ -3,6 +3,7 @@ package embedding
 import (
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
@@ -69,9 +70,8 @@ func TestASimilarPromptDoesNotDisplaceTheTextThatAQueryQuotes(t *testing.T) {
 		r.Record(chat("ada", "connection refused", "try later"))
 		r.work()
 		for _, q := range []string{text, text + " 5432", "my " + text} {
-			before := r.find(&pb.SearchRequest{Q: q, WordsOnly: true})
-			if after := r.find(&pb.SearchRequest{Q: q}); after[0] != before[0] {
-				t.Errorf("%s: %q finds %q, and by words %q", name, q, after, before)
+			if got := r.find(&pb.SearchRequest{Q: q}); !strings.HasPrefix(got[0], text) {
+				t.Errorf("%s: %q finds %q", name, q, got)
 			}
 		}
 	}
