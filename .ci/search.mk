@@ -1,5 +1,5 @@
 # Search against server processes.
-.PHONY: bench-search bench-recall bench-languages bench-profile
+.PHONY: bench-search bench-recall bench-languages bench-profile bench-prompts
 
 NODES := 1000000
 # The directory chats/100K of a copy of github.com/mohammadtavakoli78/BEAM.
@@ -29,3 +29,8 @@ bench-languages: build ## measure how many facts and turns are found in one lang
 
 bench-profile: build $(RELEASE_BIN) ## measure the CPU of a profile among 240,000 calls against the last release (ARGS='-profile-calls 40000')
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_RELEASED=$(RELEASE_BIN) $(GO) test -v -timeout 1h -run '^$$' -bench ProfileCost -benchtime 1x ./jepsen/bench/search -args $(ARGS)
+
+bench-prompts: build ## measure the vectors of prompts with the local model, which it downloads: ranking on LoCoMo and BEAM, latency beside a backlog, and a search of 250,000 (BEAM=DIR)
+	MEMORY_GRAPH_BEAM=$(abspath $(BEAM)) MEMORY_GRAPH_BINARY=$(BIN)/memory-graph \
+		$(GO) test -timeout 1h -run '^$$' -bench 'LocalModel|PromptBacklog' -benchtime 1x ./jepsen/bench/search -args $(ARGS)
+	$(GO) test -run '^$$' -bench WholeTenant ./rpc/internal/feature/embedding
