@@ -50,8 +50,9 @@ func (j *Job) stepPrompts(ctx context.Context) (more bool, err error) {
 	tenants := j.prompts.waiting()
 	isPaused := len(tenants) > 0 && !j.pacer.hasIdleTime()
 	j.prompts.setPaused(isPaused)
-	if isPaused {
-		return false, nil
+	limit := promptsPerBatch
+	if isPaused { // a scan is cheap, and goes on so that the status is right
+		limit = 0
 	}
 	next, _ := slices.BinarySearch(tenants, j.nextTenant)
 	for _, t := range slices.Concat(tenants[next:], tenants[:next]) {
@@ -59,7 +60,10 @@ func (j *Job) stepPrompts(ctx context.Context) (more bool, err error) {
 			return true, nil
 		}
 		j.nextTenant = t + 1
-		part := j.prompts.take(t, promptsPerBatch)
+		part := j.prompts.take(t, limit)
+		if len(part.positions) == 0 && part.scan == nil {
+			continue
+		}
 		var b promptBatch
 		err := panics.Catch(func() error { return j.runPrompts(ctx, t, part, &b) }) // a panic must not lose part
 		if err == nil {

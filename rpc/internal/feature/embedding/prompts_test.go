@@ -216,6 +216,7 @@ func TestPromptsWaitForIdleTimeButNotForAPass(t *testing.T) {
 	r.job.pacer = pacer{cores: r.job.pacer.cores, read: func() cpuTimes { return cpuTimes{idle: 1} }}
 	r.Record(chat("ada", "hello", "answer"))
 	r.remember("a fact")
+	r.becomeLeader()
 	r.wantEmbedded("a fact")
 	r.wantStatus("1 prompt waiting for a vector; paused until the machine has idle time")
 
