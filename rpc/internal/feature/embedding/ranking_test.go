@@ -69,7 +69,7 @@ func TestASimilarPromptDoesNotDisplaceTheTextThatAQueryQuotes(t *testing.T) {
 		r.Record(call)
 		r.Record(chat("ada", "connection refused", "try later"))
 		r.work()
-		for _, q := range []string{text, text + " 5432", "my " + text} {
+		for _, q := range []string{text, text + " 5432", "my " + text, text + "?"} {
 			if got := r.find(&pb.SearchRequest{Q: q}); !strings.HasPrefix(got[0], text) {
 				t.Errorf("%s: %q finds %q", name, q, got)
 			}
@@ -132,10 +132,12 @@ func BenchmarkWholeTenant(b *testing.B) {
 	snapshot := rows.Snapshot()
 	defer snapshot.Close()
 	admitsAll := func(graph.Position) (bool, error) { return true, nil }
+	before := readCPUTimes().own
 	for b.Loop() {
 		scores, _, err := query.Scores(snapshot.View(graph.DefaultTenant), nil, admitsAll)
 		if err != nil || len(scores.Matches)+len(scores.Boosts) != maxScored {
 			b.Fatalf("got %d scores, %v", len(scores.Boosts), err)
 		}
 	}
+	b.ReportMetric(float64((readCPUTimes().own-before).Milliseconds())/float64(b.N), "cpu-ms")
 }

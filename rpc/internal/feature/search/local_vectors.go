@@ -18,6 +18,8 @@ const (
 	localRoleWeight = 0.5
 	// A text that has quotedShare of the words of a query is probably what the query was copied from.
 	quotedShare = 0.75
+	// Of a question it needs all words, and at least minQuotedQuestion.
+	minQuotedQuestion = 3
 )
 
 // hasLocalVectors reports whether a search may find a vector among some nodes. If not, its query need not be embedded.
@@ -155,5 +157,9 @@ func (s *searcher) quotes(c *candidate) bool {
 			shared++
 		}
 	}
-	return !s.query.asks && float64(shared) >= quotedShare*float64(min(s.topics, maxTerms))
+	words := min(s.topics, maxTerms)
+	if s.query.asks {
+		return words >= minQuotedQuestion && shared >= words
+	}
+	return float64(shared) >= quotedShare*float64(words)
 }
