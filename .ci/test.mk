@@ -94,7 +94,7 @@ WITH_MULTILINGUAL = MEMORY_GRAPH_MULTILINGUAL_DIR=$(abspath $(MULTILINGUAL_DIR))
 
 test-multilingual: test-model ## also test the multilingual model, which it downloads (480 MB; MULTILINGUAL_DIR=DIR has it already)
 	$(WITH_MULTILINGUAL) $(GOTEST) -run '^TestMultilingual' $(MODEL_PACKAGE)
-	$(WITH_MULTILINGUAL) $(WITH_MODEL) $(GOTEST) -run '^TestMultilingual' ./cmd/internal/clitest
+	$(WITH_MULTILINGUAL) $(WITH_MODEL) $(GOTEST) -run '^Test(Multilingual|PromptVectors)' ./cmd/internal/clitest
 
 bench-model: ## measure the time to embed a text with both local models, which it downloads (MODEL_DIR=DIR and MULTILINGUAL_DIR=DIR have them already)
 	$(WITH_MULTILINGUAL) $(WITH_MODEL) $(GO) test -run '^$$' -bench . -benchmem $(MODEL_PACKAGE)

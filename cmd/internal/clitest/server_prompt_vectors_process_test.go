@@ -18,7 +18,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-func TestModelVectorsFollowTheMessagesOnThreeNodes(t *testing.T) {
+func TestPromptVectorsReplaceThoseOfAnEndpointOnThreeNodes(t *testing.T) {
 	after := []string{"--local-embeddings-dir", modelDir(t), "--embedding-url", ""}
 	before := []string{"--local-embeddings-dir", modelDir(t), "--embedding-url", startConstantEndpoint(t)}
 	checkVectorsOnThreeNodes(t, before, after, "builtin/all-MiniLM-L6-v2")
