@@ -84,3 +84,19 @@ func TestATokenIsTheSameInAnyScript(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAmountInThousandsStaysBesideAPlusOrALabel(t *testing.T) {
+	p := start(t, `{}`)
+	for _, text := range []string{
+		"The phone costs 1 299 000", "Telefon fiyatı 1.250.000 TL", "Телефон стоит 12 299 000 ₽", "Revenue +12 500 000 EUR", "By +1 250 000.00",
+	} {
+		if got := redacted(t, p, "content", text); got != text {
+			t.Errorf("%q became %q", text, got)
+		}
+	}
+	for _, number := range []string{"21 234 567", "+1 415 555 0132", "+34 612 345 678", "+7 912 555.01.87", "4155550132"} {
+		if got := redacted(t, p, "content", "My cell is "+number+"."); got != "My cell is [phone]." {
+			t.Errorf("%q became %q", number, got)
+		}
+	}
+}

@@ -17,7 +17,7 @@ var (
 		"teléfono", "móvil", "telemóvel", "điện thoại", "телефон", "мобильн", "τηλέφων", "טלפון", "هاتف", "جوال", "موبايل", "موبایل", "تلفن",
 		"फ़ोन", "फोन", "मोबाइल", "โทร", "มือถือ", "电话", "手机", "電話", "手機", "携帯", "전화", "휴대폰", "핸드폰", "연락처",
 	}
-	phoneAbbreviations = []string{"tel", "fax", "sms", "tlf", "mobil"}
+	phoneAbbreviations = []string{"tel", "fax", "sms", "tlf", "mobil", "cell"}
 
 	// orderNouns name a number that is no phone number, even in a sentence about a phone.
 	orderNouns = []string{

@@ -4,6 +4,7 @@ package piiredactor
 // tells it from an order number, a date or a price, so this file takes the groupings that those seldom have.
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -13,6 +14,11 @@ import (
 const (
 	minNationalDigits = 9
 	maxNationalDigits = 13
+)
+
+var (
+	centsPattern = regexp.MustCompile(`^[.,]\d\d(?:$|[^\d.]|\.(?:$|\D))`)
+	currencyCode = regexp.MustCompile(`^ ?[A-Z]{3}\b`)
 )
 
 // national returns the end of the grouped national number at the start of g, or 0. done is the end of the last hit.
@@ -156,6 +162,23 @@ func continuesBefore(text string, g *groups, n int) bool {
 		return g.size(0) <= 3 && text[start] != '0'
 	}
 	return strings.IndexByte(":(+*", text[start-1]) >= 0
+}
+
+// isPrice reports whether g is written in thousands, and is an amount even after a plus or the word "phone": 1 299 000, or
+// 12 500 000 with a currency or cents.
+func isPrice(text string, g *groups) bool {
+	const thousands = 3 // groups: a longer number may be a phone's
+	isInThousands := g.hasShape(min(g.n, thousands), 1, 3, 3) || g.hasShape(min(g.n, thousands), 2, 3, 3)
+	if !isInThousands || text[g.from[0]] == '0' || g.between[1] != g.between[2] {
+		return false
+	}
+	rest := text[g.to[thousands-1]:]
+	hasCents := centsPattern.MatchString(rest)
+	hasSeparator := g.between[1] == ' ' || g.between[1] == '.'
+	if !hasSeparator || g.n > thousands && !hasCents {
+		return false
+	}
+	return g.size(0) == 1 || hasCents || currencyCode.MatchString(rest) || isAmount(text[:g.from[0]], rest)
 }
 
 // isAmount reports whether a currency sign stands next to a number.

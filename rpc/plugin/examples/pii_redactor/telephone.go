@@ -9,6 +9,9 @@ const minPhoneDigits = 7
 // North American format, a label such as "phone", or the grouping of a national number. done is the end of the last hit.
 func telephone(l *name, text string, g *groups, done int) (start, end int) {
 	start = g.from[0]
+	if isPrice(text, g) {
+		return 0, 0
+	}
 	// One byte separates the digits from a word or number, other than a label or the last hit.
 	afterWord := start > 1 && isAlnum(text[start-2]) && start != done+1 && !followsTel(text[:start-1])
 	if start > 0 && text[start-1] == '+' && !afterWord {
