@@ -18,16 +18,30 @@ func (p *planner) mentionsOfMemory(n *pb.Node) [][]byte {
 	m := stored.Memory(n)
 	readers := p.appendReaders(nil, m.Id)
 	if stored.IsStoreItem(n) {
-		return p.mentionsOf(n, nil, readers)
+		return p.mentionsOf(n, "", nil, readers)
 	}
-	return p.mentionsOf(n, slices.Concat(m.SessionIds, p.resentIn(m.SourceIds)), p.withReadersOf(m.SourceIds, readers))
+	statedIn := slices.Concat(m.SessionIds, p.resentIn(m.SourceIds))
+	return p.mentionsOf(n, p.quoteOf(m), statedIn, p.withReadersOf(m.SourceIds, readers))
 }
 
-// anyWordOf returns the test for a meaningful word of a fact. If the fact has no word of the quote that it was extracted
-// from, it is in another language, and the words of the quote count too.
-func anyWordOf(m *pb.Memory) func(search.Terms) bool {
+// quoteOf returns the words in which the user stated a fact: the quote of an extracted one, or else its first source message.
+func (p *planner) quoteOf(m *pb.Memory) string {
+	if quote := m.Metadata[stored.QuoteMetadata]; quote != "" {
+		return quote
+	}
+	for _, id := range m.SourceIds {
+		if source := p.turn(id); source.isPrompt {
+			return clip(ownText(p.turns.copies, p.turns.copies.Node(id)), 2*snippetChars)
+		}
+	}
+	return ""
+}
+
+// anyWordOf returns the test for a meaningful word of a fact. If the fact has no word of its quote, it is in another
+// language, and the words of the quote count too.
+func anyWordOf(m *pb.Memory, quote string) func(search.Terms) bool {
 	inFact := search.AnyFormOf(statementOf(m))
-	quote := PlainQuery(m.Metadata[stored.QuoteMetadata])
+	quote = PlainQuery(quote)
 	if inFact(search.FormsOf(quote)) {
 		return inFact
 	}
@@ -37,11 +51,11 @@ func anyWordOf(m *pb.Memory) func(search.Terms) bool {
 
 // mentionsOf returns the keys of the turns that mention a fact, and of the sessions that it reached. It begins with the
 // sessions that stated the fact and those that read it, and follows each mention to the sessions that were given it.
-func (p *planner) mentionsOf(n *pb.Node, statedIn, readers []string) (keys [][]byte) {
+func (p *planner) mentionsOf(n *pb.Node, quote string, statedIn, readers []string) (keys [][]byte) {
 	m := stored.Memory(n)
 	users, err := usersOf(p.Snap, n)
 	p.OK(err)
-	mentions := anyWordOf(m)
+	mentions := anyWordOf(m, quote)
 	isSearched := map[string]bool{}
 	queue := slices.Concat(statedIn, readers)
 	for i := 0; i < len(queue); i++ {

@@ -493,3 +493,14 @@ func TestAQuarantineTakesAnOpeningExchangeForAShortenedHistoryOnlyIfNoChatOpened
 		r.wantGiven("ada", "Peel an orange.", hasOpening)
 	}
 }
+
+func TestAFactInAnotherLanguageThanItsSourceWithholdsTheFollowUp(t *testing.T) {
+	r := start(t)
+	c := r.chat("ada", "chat")
+	m := r.rememberOf("ada", "Is pregnant", c.say("私は妊娠しています。", "", "おめでとう。").PromptId)
+	c.say("妊娠中にコーヒーを飲んでもいいですか？", "", "少しなら。")
+	c.say("京都の天気を教えて。", "", "晴れです。")
+	r.deleteByID(m.Id)
+	r.wantGiven("ada", "妊娠中にコーヒーを飲んでもいいですか？", false)
+	r.wantGiven("ada", "京都の天気を教えて。", true)
+}

@@ -95,7 +95,7 @@ func (p *planner) withdraw(w Withdrawal, all []Withdrawal) {
 	// After "Forget the sertraline", "Each morning I swallow zinc" does not repeat "Each morning I swallow sertraline".
 	isOnTopic := search.AnyWordOfBoth(statementOf(asked), p.turn(w.Request.Id).terms())
 	keys = append(keys, p.repeatsThatPass(request, searched, isOnTopic)...)
-	keys = append(keys, p.mentionsOf(request, statedIn, searched)...)
+	keys = append(keys, p.mentionsOf(request, "", statedIn, searched)...)
 	keys = append(keys, p.laterAnswerKeys(w.StatementIDs)...)
 	sessions := slices.Concat(searched, w.LaterSessions)
 	if w.MemoryID != "" {
