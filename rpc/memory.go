@@ -85,6 +85,7 @@ func (s *Server) newEmbeddingJob() (*embedding.Job, error) {
 		Client: client, Store: s.machine.Store(), Logger: s.logger.Named("embedding"),
 		OnBatch:  func(texts int, took time.Duration, err error) { s.metrics.JobRan("embedding", texts, took, err) },
 		OnResult: s.jobResults("embedding"),
+		Calls:    s.admission.UnaryCalls,
 		Propose: func(ctx context.Context, t graph.Tenant, v *logpb.SetVectors) error {
 			ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 			defer cancel()

@@ -32,6 +32,8 @@ type JobConfig struct {
 	Client *Client
 	Store  *store.Store
 	Logger hclog.Logger
+	// Calls, if not nil, returns the number of requests in flight, to which the work on prompts gives way.
+	Calls func() int
 	// Propose commits vectors of a tenant.
 	Propose func(context.Context, graph.Tenant, *logpb.SetVectors) error
 	// OnBatch receives the outcome of each batch.
@@ -57,7 +59,7 @@ type Job struct {
 // NewJob returns a job. Its [Job.Consumer] must be registered with the store's indexer.
 func NewJob(c JobConfig) *Job {
 	j := &Job{JobConfig: c, backlogs: backlogs{wake: make(chan struct{}, 1)}}
-	j.pacer = pacer{cores: func() int { return runtime.GOMAXPROCS(0) }, read: readCPUTimes}
+	j.pacer = pacer{cores: func() int { return runtime.GOMAXPROCS(0) }, read: readCPUTimes, calls: c.Calls}
 	if c.Client.IsLocal() {
 		j.backlogs.all.Type = stored.MemoryType
 	}

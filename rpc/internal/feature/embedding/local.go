@@ -39,7 +39,7 @@ type encoder interface {
 	ReadsLanguage(text string) bool
 	CountTokens(text string) int
 	Embed(ctx context.Context, text string) ([]float64, error)
-	EmbedFirst(ctx context.Context, text string, tokens int) ([]float64, error)
+	EmbedFirst(ctx context.Context, text string, tokens int, pause func()) ([]float64, error)
 }
 
 // A localModel is a model in this process, once its files are there.

@@ -21,6 +21,9 @@ const (
 	// The idle time is measured over a period of minPeriod to maxPeriod.
 	minPeriod = 250 * time.Millisecond
 	maxPeriod = 5 * time.Second
+	// A pass stops for requests, in steps of givingWayStep. A new memory waits for that pass, so it stops for at most maxGivingWay.
+	givingWayStep = 2 * time.Millisecond
+	maxGivingWay  = 250 * time.Millisecond
 	// clockTick is the unit of times in /proc (USER_HZ).
 	clockTick = 10 * time.Millisecond
 )
@@ -34,6 +37,8 @@ type pacer struct {
 	cores func() int
 	// read returns zero if the times are unknown. The machine then counts as idle.
 	read func() cpuTimes
+	// calls, if not nil, returns the number of requests in flight.
+	calls func() int
 
 	// resumeAt is the end of the rest after the last work.
 	resumeAt time.Time
@@ -58,6 +63,16 @@ func (p *pacer) hasIdleTime() bool {
 	p.last = now
 	p.measuredAt = time.Now()
 	return p.wasIdle
+}
+
+// giveWay waits, for at most a limit, while the requests in flight need all cores but one. It returns how long it waited.
+// A request uses a second core for its commit, its client or the indexes.
+func (p *pacer) giveWay(limit time.Duration) time.Duration {
+	started := time.Now()
+	for p.calls != nil && p.calls() >= max(p.cores()-1, 1) && time.Since(started) < limit {
+		time.Sleep(givingWayStep)
+	}
+	return time.Since(started)
 }
 
 // charge extends the rest for work that has just ended.

@@ -65,3 +65,28 @@ func TestCPUTimesAreReadFromProc(t *testing.T) {
 		}
 	}
 }
+
+func TestAPassGivesWayOnlyToRequestsThatNeedItsCore(t *testing.T) {
+	for _, c := range []struct {
+		cores, calls int
+		lasts, want  time.Duration
+	}{
+		{cores: 2, calls: 1, lasts: 10 * time.Millisecond, want: 10 * time.Millisecond},
+		{cores: 2, calls: 1, lasts: time.Hour, want: maxGivingWay},
+		{cores: 1, calls: 0, lasts: time.Hour},
+		{cores: 8, calls: 6, lasts: time.Hour},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			end := time.Now().Add(c.lasts)
+			p := pacer{cores: func() int { return c.cores }, calls: func() int {
+				if time.Now().Before(end) {
+					return c.calls
+				}
+				return 0
+			}}
+			if got := p.giveWay(maxGivingWay); got != c.want {
+				t.Errorf("%+v: waited %v", c, got)
+			}
+		})
+	}
+}

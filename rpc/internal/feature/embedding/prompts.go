@@ -22,8 +22,8 @@ import (
 const (
 	// maxPromptTokens is how much of a prompt the model reads.
 	maxPromptTokens = 96
-	// promptsPerBatch bounds the work between two checks for idle time.
-	promptsPerBatch = 8
+	// promptsPerBatch bounds the work between two checks for idle time. Each batch is a commit, which a write may wait for.
+	promptsPerBatch = 32
 
 	respondsTo = pb.EdgeType_EDGE_TYPE_RESPONDS_TO
 	follows    = pb.EdgeType_EDGE_TYPE_FOLLOWS
@@ -110,6 +110,7 @@ func (j *Job) runPrompts(ctx context.Context, t graph.Tenant, part waitingPrompt
 		return nil
 	}
 	j.embedded = true
+	j.pacer.giveWay(maxGivingWay)
 	err = j.commit(ctx, t, b.batch, vectors)
 	if ctx.Err() == nil {
 		j.OnBatch(len(vectors), time.Since(started), err)
@@ -119,12 +120,14 @@ func (j *Job) runPrompts(ctx context.Context, t graph.Tenant, part waitingPrompt
 
 // embedPrompt takes none of the passes that queries wait for. The vector is nil if the model cannot read the text.
 func (j *Job) embedPrompt(ctx context.Context, text string) ([]byte, error) {
-	defer j.pacer.charge(time.Now())
+	started := time.Now()
+	var waited time.Duration
+	defer func() { j.pacer.charge(started.Add(waited)) }()
 	model := j.Client.local.model
 	if !model.ReadsLanguage(text) {
 		return nil, nil
 	}
-	vector, err := model.EmbedFirst(ctx, text, maxPromptTokens)
+	vector, err := model.EmbedFirst(ctx, text, maxPromptTokens, func() { waited += j.pacer.giveWay(maxGivingWay - waited) })
 	return quantize(vector), err
 }
 

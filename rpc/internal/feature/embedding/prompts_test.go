@@ -45,10 +45,10 @@ func (*wordEncoder) ReadsLanguage(text string) bool {
 }
 
 func (e *wordEncoder) Embed(ctx context.Context, text string) ([]float64, error) {
-	return e.EmbedFirst(ctx, text, minilm.MaxTokens)
+	return e.EmbedFirst(ctx, text, minilm.MaxTokens, nil)
 }
 
-func (e *wordEncoder) EmbedFirst(_ context.Context, text string, tokens int) ([]float64, error) {
+func (e *wordEncoder) EmbedFirst(_ context.Context, text string, tokens int, _ func()) ([]float64, error) {
 	words := strings.Fields(text)
 	words = words[:min(len(words), tokens)]
 	e.texts = append(e.texts, strings.Join(words, " "))

@@ -119,3 +119,6 @@ func TimeLeft(ctx context.Context) (left time.Duration, set bool) {
 	left = time.Until(deadline)
 	return left - min(left/10, ReplyMargin), set
 }
+
+// UnaryCalls returns the number of calls in flight, without the streams.
+func (c *Controller) UnaryCalls() int { return int(c.unaryCalls.Load()) }

@@ -78,16 +78,17 @@ func (m *Model) CountTokens(text string) int { return len(m.tokenizer.tokens(tex
 
 // Embed is [Model.EmbedFirst] with as many tokens as the model reads.
 func (m *Model) Embed(ctx context.Context, text string) ([]float64, error) {
-	return m.EmbedFirst(ctx, text, MaxTokens)
+	return m.EmbedFirst(ctx, text, MaxTokens, func() {})
 }
 
 // EmbedFirst returns the mean of the vectors of a text's first tokens, of which there are 2 to limit. It is not scaled to
-// the length 1. Once ctx is done, it starts no further layer, and returns the context's error.
-func (m *Model) EmbedFirst(ctx context.Context, text string, limit int) ([]float64, error) {
-	return m.embedTokens(ctx, m.tokenizer.tokens(text, min(limit, m.spec.maxTokens)))
+// the length 1. Once ctx is done, it starts no further layer, and returns the context's error. It calls pause after each
+// of the steps of a layer, which may block.
+func (m *Model) EmbedFirst(ctx context.Context, text string, limit int, pause func()) ([]float64, error) {
+	return m.embedTokens(ctx, m.tokenizer.tokens(text, min(limit, m.spec.maxTokens)), pause)
 }
 
-func (m *Model) embedTokens(ctx context.Context, tokens []int) ([]float64, error) {
+func (m *Model) embedTokens(ctx context.Context, tokens []int, pause func()) ([]float64, error) {
 	p := newPass(len(tokens))
 	if err := m.words.read(p.state, tokens); err != nil {
 		return nil, err
@@ -100,8 +101,8 @@ func (m *Model) embedTokens(ctx context.Context, tokens []int) ([]float64, error
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		p.attend(&m.layers[i])
-		p.feedForward(&m.layers[i])
+		p.attend(&m.layers[i], pause)
+		p.feedForward(&m.layers[i], pause)
 	}
 	mean := make([]float64, width)
 	for i, value := range p.state[:len(tokens)*width] {
@@ -111,10 +112,11 @@ func (m *Model) embedTokens(ctx context.Context, tokens []int) ([]float64, error
 }
 
 // attend applies a layer's self-attention to the state.
-func (p *pass) attend(l *layer) {
+func (p *pass) attend(l *layer, pause func()) {
 	l.query.apply(p.query, p.state, p.tokens, &p.scratch)
 	l.key.apply(p.key, p.state, p.tokens, &p.scratch)
 	l.value.apply(p.value, p.state, p.tokens, &p.scratch)
+	pause()
 	for offset := 0; offset < width; offset += headWidth {
 		for token := range p.tokens {
 			p.headKeys.setColumn(token, p.key[token*width+offset:], 1)
@@ -133,14 +135,17 @@ func (p *pass) attend(l *layer) {
 	}
 	l.attended.apply(p.update, p.mixed, p.tokens, &p.scratch)
 	l.afterAttention.addAndNormalize(p.state, p.update[:p.tokens*width])
+	pause()
 }
 
 // feedForward applies a layer's feed-forward network to the state.
-func (p *pass) feedForward(l *layer) {
+func (p *pass) feedForward(l *layer, pause func()) {
 	l.up.apply(p.inner, p.state, p.tokens, &p.scratch)
 	gelu(p.inner[:p.tokens*innerWidth])
+	pause()
 	l.down.apply(p.update, p.inner, p.tokens, &p.scratch)
 	l.afterOutput.addAndNormalize(p.state, p.update[:p.tokens*width])
+	pause()
 }
 
 // addAndNormalize adds each row of update to that of state, and normalizes the sum.

@@ -171,7 +171,7 @@ func benchmarkTokens(b *testing.B, m *Model, count int) {
 		tokens[i] = 1000 + i
 	}
 	for b.Loop() {
-		if _, err := m.embedTokens(b.Context(), tokens); err != nil {
+		if _, err := m.embedTokens(b.Context(), tokens, func() {}); err != nil {
 			b.Fatal(err)
 		}
 	}
