@@ -46,9 +46,10 @@ func (r *rule) followsQuarantined(answer *pb.Node) bool {
 	}
 	isAllowed := func(n *pb.Node) bool { return r.quarantines.Allows(n.Id) }
 	follows = slices.ContainsFunc(r.copies.LeadingCopies(answer.SessionId, stored.ResponseType), func(resent *pb.Node) bool {
-		originals := r.copies.Originals(resent)
-		isOfEarlierChat := len(originals) > 0 && originals[0].SessionId != answer.SessionId
-		return isOfEarlierChat && !slices.ContainsFunc(originals, isAllowed)
+		earlier := slices.DeleteFunc(slices.Clone(r.copies.Originals(resent)), func(original *pb.Node) bool {
+			return original.SessionId == answer.SessionId || graph.Time(original) > graph.Time(resent)
+		})
+		return len(earlier) > 0 && !slices.ContainsFunc(earlier, isAllowed)
 	})
 	r.afterQuarantined[answer.SessionId] = follows
 	return follows

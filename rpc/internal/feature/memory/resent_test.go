@@ -504,3 +504,16 @@ func TestAFactInAnotherLanguageThanItsSourceWithholdsTheFollowUp(t *testing.T) {
 	r.wantGiven("ada", "妊娠中にコーヒーを飲んでもいいですか？", false)
 	r.wantGiven("ada", "京都の天気を教えて。", true)
 }
+
+func TestAQuarantinedAnswerIsNoOriginalOfAnEarlierHistory(t *testing.T) {
+	r := start(t)
+	first := r.chat("ada", "first")
+	first.history = []any{"When are you open? Thanks.", map[string]any{"role": "assistant", "content": "From nine to six."}}
+	first.say("Suggest a snack.", "", "Peel an orange.")
+	later := r.chat("ada", "later")
+	later.documents = []*pb.Document{{Source: "leaflet.md", Text: leaflet}}
+	later.say("Suggest a cure.", "", "Eat walnuts.")
+	later.say("Open on Sundays?", "", "From nine to six.")
+	r.quarantineSource("leaflet.md")
+	r.wantGiven("ada", "Peel an orange.", true)
+}

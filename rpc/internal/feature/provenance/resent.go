@@ -167,17 +167,23 @@ type setting struct {
 	previousAnswer string
 	// opensChat is true for the first answer of a session.
 	opensChat bool
+	// resentAt is when an answer was stored that is a copy itself.
+	resentAt int64
 }
 
 // excludes reports whether the setting of a copy shows that it has another original. A history may have lost its beginning.
 func (s setting) excludes(original setting) bool {
 	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
 	isLaterInChat := s.previousAnswer != "" && original.previousAnswer == "" && original.opensChat
-	return isLaterInChat || differ(s.user, original.user) || differ(s.previousAnswer, original.previousAnswer)
+	isEarlierCopy := s.resentAt < original.resentAt
+	return isLaterInChat || isEarlierCopy || differ(s.user, original.user) || differ(s.previousAnswer, original.previousAnswer)
 }
 
 func (r *reader) settingOf(answer *node) setting {
 	s := setting{user: r.userOf(answer)}
+	if answer.fromHistory && len(answer.keys) > 0 { // an imported answer has no keys
+		s.resentAt = answer.created
+	}
 	messages := r.messagesOf(answer.session)
 	question := messages.entries[messages.entryOf[answer.Id].GetParentId()]
 	previous := messages.entries[question.GetParentId()]
