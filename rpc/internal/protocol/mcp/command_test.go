@@ -3,6 +3,7 @@
 package mcp_test
 
 import (
+	"bufio"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -154,25 +155,62 @@ func TestImportMergesAValidFileAndNothingElse(t *testing.T) {
 	wantCommand(t, 0, "relations: 100 read, 100 created", many.String(), command...)
 }
 
+// Messages of a client on standard input.
+const (
+	handshake = `{"jsonrpc":"2.0","id":1,"method":"initialize","params":{"protocolVersion":"2025-06-18","capabilities":{},"clientInfo":{"name":"a","version":"1"}}}
+{"jsonrpc":"2.0","method":"notifications/initialized"}`
+	subscribe = `{"jsonrpc":"2.0","id":2,"method":"resources/subscribe","params":{"uri":"memory://knowledge-graph"}}`
+	createAda = `{"jsonrpc":"2.0","id":3,"method":"tools/call","params":{"name":"create_entities","arguments":{"entities":[{"name":"Ada","entityType":"","observations":[]}]}}}`
+)
+
 func TestStdioSurvivesBadLinesAndAnswersBeforeItExits(t *testing.T) {
 	t.Parallel()
-	input := `{"jsonrpc":"2.0","id":1,"method":"initialize","params":{"protocolVersion":"2025-06-18","capabilities":{},"clientInfo":{"name":"a","version":"1"}}}
-{"jsonrpc":"2.0","method":"notifications/initialized"}
+	input := handshake + `
 
 not JSON
 ` + strings.Repeat("x", 5<<20) + `
 {"jsonrpc":"2.0","id":71,"method":"ping","params":{"a":"` + strings.Repeat("x", 5<<20) + `"}}
 {"method":"ping","params":{"id":1,"a":"` + strings.Repeat("x", 5<<20) + `"},"jsonrpc":"2.0","id":"last"}
-{"jsonrpc":"2.0","id":2,"method":"resources/subscribe","params":{"uri":"memory://knowledge-graph"}}
-{"jsonrpc":"2.0","id":3,"method":"tools/call","params":{"name":"create_entities","arguments":{"entities":[{"name":"Ada","entityType":"","observations":[]}]}}}`
+` + subscribe + "\n" + createAda
 	out := wantCommand(t, 0, `"id":3,"result"`, input, "mcp", "--address", startServer(t))
 	for line := range strings.Lines(out) {
 		if decode[obj](t, line)["jsonrpc"] != "2.0" {
 			t.Errorf("%q is no message", line)
 		}
 	}
-	if strings.Count(out, "-32700") != 4 || !strings.Contains(out, `bytes"},"id":71`) || !strings.Contains(out, `bytes"},"id":"last"`) ||
-		!strings.Contains(out, "notifications/resources/updated") {
+	if strings.Count(out, "-32700") != 4 || !strings.Contains(out, `bytes"},"id":71`) || !strings.Contains(out, `bytes"},"id":"last"`) {
 		t.Errorf("got %s", out)
+	}
+}
+
+// Calls run concurrently, so a subscription covers only the writes that are sent after its answer.
+func TestStdioNotifiesASubscriber(t *testing.T) {
+	t.Parallel()
+	cmd := exec.CommandContext(t.Context(), binary, "mcp", "--address", startServer(t))
+	in, err := cmd.StdinPipe()
+	check(t, err)
+	out, err := cmd.StdoutPipe()
+	check(t, err)
+	check(t, cmd.Start())
+	_, err = fmt.Fprintln(in, handshake+"\n"+subscribe)
+	check(t, err)
+
+	notifications := 0
+	lines := bufio.NewScanner(out)
+	for lines.Scan() {
+		message := decode[obj](t, lines.Text())
+		switch {
+		case message["id"] == 2.0:
+			_, err = fmt.Fprintln(in, createAda)
+			check(t, err)
+			check(t, in.Close())
+		case message["method"] == "notifications/resources/updated":
+			notifications++
+		}
+	}
+	check(t, lines.Err())
+	check(t, cmd.Wait())
+	if notifications != 1 {
+		t.Errorf("got %d notifications, want 1", notifications)
 	}
 }
