@@ -22,7 +22,7 @@ import (
 const maxHistoryRead = 100
 
 // repeatsHistory reports whether an answer has a meaningful word of a withdrawn text that came earlier in its
-// session.
+// session, or may have one of a text that is no longer stored.
 func (r *rule) repeatsHistory(answer *pb.Node, terms func() search.Terms) bool {
 	if answer.GetResponse() == nil || len(r.copies.Originals(answer)) > 0 { // the originals of a copy decide
 		return false
@@ -30,10 +30,37 @@ func (r *rule) repeatsHistory(answer *pb.Node, terms func() search.Terms) bool {
 	if !r.isExposed(answer) {
 		return false
 	}
+	hasGap := func(sessionID string) bool { return r.hasLostMessageBefore(answer, sessionID) }
+	if slices.ContainsFunc(r.copies.Conversation(answer.SessionId), hasGap) {
+		return true
+	}
 	isRepeated := func(test func(search.Terms) bool) bool { return test(terms()) }
 	return slices.ContainsFunc(r.turnsUntil(answer), func(turn *pb.Node) bool {
 		return slices.ContainsFunc(r.withdrawnTextsOf(turn), isRepeated)
 	})
+}
+
+// hasLostMessageBefore reports whether one of the last messages that a session had before an answer is deleted. The entry of
+// a message outlives it. An erasure removes the entry too, but the next one still names it.
+func (r *rule) hasLostMessageBefore(answer *pb.Node, sessionID string) bool {
+	session, found, err := r.st.Graph.NodeByID(sessionID)
+	if !r.nodes.OK(err) || !found {
+		return false
+	}
+	isDeleted := func(id string) bool { return id != "" && r.nodes.Node(id) == nil }
+	before := answer.CreatedAt.AsTime().UnixNano() + 1
+	read := 0
+	for e, err := range r.st.Graph.Walk(graph.Walk{Session: session.Position, Type: stored.EntryType, Before: &before}) {
+		if !r.nodes.OK(err) || read == 2*maxHistoryRead {
+			break
+		}
+		read++
+		entry := stored.Entry(r.nodes.NodeAt(e.Position))
+		if isDeleted(entry.GetNodeId()) || isDeleted(entry.GetParentId()) {
+			return true
+		}
+	}
+	return false
 }
 
 // isExposed reports whether the conversation of a turn had a withdrawn text.

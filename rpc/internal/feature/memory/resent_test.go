@@ -517,3 +517,39 @@ func TestAQuarantinedAnswerIsNoOriginalOfAnEarlierHistory(t *testing.T) {
 	r.quarantineSource("leaflet.md")
 	r.wantGiven("ada", "Peel an orange.", true)
 }
+
+func TestAnAnswerStaysWithheldOnceTheStatementThatItRepeatsIsDeleted(t *testing.T) {
+	for name, change := range histories {
+		t.Run(name, func(t *testing.T) {
+			r := start(t)
+			c := r.chat("ada", "chat")
+			statement := c.say("I have asthma.", "", "Thanks, your asthma is noted.")
+			c.say("Suggest a snack.", "", "Peel an orange.")
+			r.deleteByID(r.putMemory(&pb.PutMemoryRequest{Text: "Has asthma", SourceIds: []string{statement.PromptId}}).Id)
+			change(c)
+			c.say("Suggest a sport.", "", "With asthma, walk slowly.")
+			r.wantGiven("ada", "With asthma, walk slowly.", false)
+
+			r.removeWithoutTombstone(statement.ResponseId)
+			r.removeWithoutTombstone(statement.PromptId)
+			r.wantGiven("ada", "With asthma, walk slowly.", false)
+			r.wantGiven("ada", "Suggest a sport.", true)
+		})
+	}
+}
+
+func TestADeletedTurnHidesOnlyLaterAnswersOfAChatWithAWithdrawnText(t *testing.T) {
+	r := start(t)
+	c := r.chat("ada", "chat")
+	c.say("Good morning.", "", "Welcome back.")
+	deleted := c.say("Suggest a snack.", "", "Peel an orange.")
+	c.say("Suggest a sport.", "", "Walk slowly.")
+	r.removeWithoutTombstone(deleted.ResponseId)
+	r.removeWithoutTombstone(deleted.PromptId)
+	r.wantGiven("ada", "Walk slowly.", true)
+
+	statement := c.say("I have asthma.", "", "Noted.")
+	r.deleteByID(r.putMemory(&pb.PutMemoryRequest{Text: "Has asthma", SourceIds: []string{statement.PromptId}}).Id)
+	r.wantGiven("ada", "Welcome back.", true)
+	r.wantGiven("ada", "Walk slowly.", false)
+}
