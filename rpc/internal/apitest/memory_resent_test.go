@@ -189,3 +189,32 @@ func TestAQuarantineReachesAnArchivedAnswerThatRecalledTheDocument(t *testing.T)
 	a.wantMentions("ada", "savanna", false)
 	a.wantMentions("ada", "orange", true)
 }
+
+func TestAQuarantineFollowsAnArchivedAnswerThroughTwoHistories(t *testing.T) {
+	t.Parallel()
+	const document = "Refunds always need a zebra."
+	a := startArchiveRig(t)
+	ada := obj{"user": "ada"}
+	first := a.record(obj{
+		"session_key": "first", "session_metadata": ada, "input": "Which kayak floats? " + document, "output": "Ask a zebra.",
+		"documents": []obj{{"source": "leaflet", "text": document}},
+	})
+	a.archiveNow(first.SessionId)
+	call := func(key, answer string, messages ...any) {
+		a.record(obj{"session_key": key, "session_metadata": ada, "input": say(messages...), "output": answer})
+	}
+	call("second", "In a savanna.", "Which kayak floats?", "a:Ask a zebra.", "Where?")
+	call("third", "Book a safari.", "Where?", "a:In a savanna.", "How do I get there?")
+	call("other", "Peel an orange.", "Suggest a snack.")
+	block := must[*pb.RecallResponse](t)(a.memories().Recall(a.ctx(), &pb.RecallRequest{Q: "savanna", User: "ada", Limit: 1})).Text
+	call("reader", "Pack binoculars.", "Hello\n"+block)
+	a.restoreNow(first.SessionId)
+	a.wantMentions("ada", "binoculars", true)
+	a.wantMentions("ada", "safari", true)
+
+	a.quarantineSource("leaflet")
+	a.wantMentions("ada", "savanna", false)
+	a.wantMentions("ada", "safari", false)
+	a.wantMentions("ada", "binoculars", false)
+	a.wantMentions("ada", "orange", true)
+}

@@ -153,6 +153,9 @@ func (r *rule) consequencesOfTurn(turn *pb.Node) (all []consequence) {
 	if r.isPrivate(turn) || marks.forgotten != nil || r.wasAskedToForget(turn.Id) {
 		return withholding("")
 	}
+	if r.followsQuarantined(turn) || r.copiesQuarantined(turn) {
+		return withholding("")
+	}
 	if marks.replaced != nil {
 		all = withholding(cmp.Or(r.statementsOf(marks.replaced), clip(textOf(turn), maxTurnChars)))
 	}

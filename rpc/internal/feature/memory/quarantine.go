@@ -35,7 +35,8 @@ func (r *rule) quotesQuarantined(m *pb.Memory, turn *pb.Node) bool {
 }
 
 // followsQuarantined reports whether a call answered in a session that begins with the copy of a quarantined answer. The
-// quarantine itself does not reach a copy whose question has lost the document. A stock answer has other originals too.
+// quarantine itself does not reach a copy whose question had lost the document while the original was archived. A stock
+// answer has other originals too. An original may itself follow such a copy, so earlier sessions are read, each once.
 func (r *rule) followsQuarantined(answer *pb.Node) bool {
 	if stored.Call(answer) == nil || r.quarantines.IsEmpty() {
 		return false
@@ -44,15 +45,22 @@ func (r *rule) followsQuarantined(answer *pb.Node) bool {
 	if known {
 		return follows
 	}
-	isAllowed := func(n *pb.Node) bool { return r.quarantines.Allows(n.Id) }
-	follows = slices.ContainsFunc(r.copies.LeadingCopies(answer.SessionId, stored.ResponseType), func(resent *pb.Node) bool {
-		earlier := slices.DeleteFunc(slices.Clone(r.copies.Originals(resent)), func(original *pb.Node) bool {
-			return original.SessionId == answer.SessionId || graph.Time(original) > graph.Time(resent)
-		})
-		return len(earlier) > 0 && !slices.ContainsFunc(earlier, isAllowed)
-	})
+	r.afterQuarantined[answer.SessionId] = false // times may be equal, and so lead from an original back to this session
+	follows = slices.ContainsFunc(r.copies.LeadingCopies(answer.SessionId, stored.ResponseType), r.copiesQuarantined)
 	r.afterQuarantined[answer.SessionId] = follows
 	return follows
+}
+
+// copiesQuarantined reports whether a turn is a resent answer, and a quarantine withholds all its originals in earlier sessions.
+func (r *rule) copiesQuarantined(resent *pb.Node) bool {
+	if resent.GetResponse() == nil || r.quarantines.IsEmpty() {
+		return false
+	}
+	earlier := slices.DeleteFunc(slices.Clone(r.copies.Originals(resent)), func(original *pb.Node) bool {
+		return original.SessionId == resent.SessionId || graph.Time(original) > graph.Time(resent)
+	})
+	isAllowed := func(n *pb.Node) bool { return r.quarantines.Allows(n.Id) && !r.followsQuarantined(n) }
+	return len(earlier) > 0 && !slices.ContainsFunc(earlier, isAllowed)
 }
 
 // withhold makes a list leave out the quarantined memories of a snapshot, unless its request includes them.

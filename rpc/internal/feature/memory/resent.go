@@ -157,10 +157,12 @@ func (r *rule) withdrawnTextsOf(turn *pb.Node) []func(search.Terms) bool {
 }
 
 // withdrawnTextsIn returns the text of a withdrawn prompt, or the withdrawn items that the call of an answer was given. If
-// the text of an item is unknown, the answer stands in for it. resent is the turn, or its copy.
+// the text of an item is unknown, the answer stands in for it. So does a copy for its deleted original. resent is the turn,
+// or its copy.
 func (r *rule) withdrawnTextsIn(turn, resent *pb.Node) (texts []string) {
 	isWithdrawn := !r.admits(turn) || r.marksOf(turn).forgotten != nil
-	if turn.GetPrompt() != nil && isWithdrawn {
+	isWithdrawnPrompt := turn.GetPrompt() != nil && isWithdrawn
+	if isWithdrawnPrompt || r.mayCopyDeleted(turn) {
 		return []string{textOf(resent)}
 	}
 	hidesAll := func(c consequence) bool { return c.words == "" }

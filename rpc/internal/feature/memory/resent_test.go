@@ -10,8 +10,11 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
@@ -552,4 +555,29 @@ func TestADeletedTurnHidesOnlyLaterAnswersOfAChatWithAWithdrawnText(t *testing.T
 	r.deleteByID(r.putMemory(&pb.PutMemoryRequest{Text: "Has asthma", SourceIds: []string{statement.PromptId}}).Id)
 	r.wantGiven("ada", "Welcome back.", true)
 	r.wantGiven("ada", "Walk slowly.", false)
+}
+
+// The statement had more text than its copy, so no tombstone knows the copy. An erasure removes the entries too.
+func TestTheCopyOfAnErasedStatementWithholdsTheAnswersThatRepeatIt(t *testing.T) {
+	r := start(t)
+	c := r.chat("ada", "chat")
+	statement := c.say("I have asthma.", leaflet, "Noted.")
+	entries := r.NodesOf(stored.EntryType)
+	r.deleteByID(r.putMemory(&pb.PutMemoryRequest{Text: "Has asthma", SourceIds: []string{statement.PromptId}}).Id)
+	c.say("Suggest a sport.", "", "With asthma, walk slowly.")
+	c.say("Suggest a snack.", "", "Peel an orange.")
+	for _, id := range []string{entries[0].Id, entries[1].Id, statement.ResponseId, statement.PromptId} {
+		r.eraseMember(id)
+	}
+	r.wantGiven("ada", "With asthma, walk slowly.", false)
+	r.wantGiven("ada", "Peel an orange.", true)
+}
+
+// eraseMember removes one node of a session, as a decision does.
+func (r *rig) eraseMember(id string) {
+	r.t.Helper()
+	st := txntest.Must(r.OpenSnapshot(r.t.Context()))(r.t)
+	defer st.Close()
+	writes := txntest.Must(record.PlanRemoval(st, id))(r.t)
+	txntest.Must(r.ProposeInternal(r.t.Context(), st.Tenant, txn.WriteRecords(&logpb.WriteRecords{Writes: writes})))(r.t)
 }
