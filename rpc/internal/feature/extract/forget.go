@@ -5,6 +5,7 @@ package extract
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"strings"
 
@@ -52,7 +53,9 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 		w := withdrawal{quote: request.Quote, passages: a.passages[:slices.Index(a.passages, *source)+1]}
 		w.Withdrawal = memory.Withdrawal{
 			Request: source.prompt, IsRepeated: source.FromAnotherChat, MemoryID: request.MemoryID,
-			Strings: namedStrings(st, named, request), LaterSessions: updatedAfter(a.otherChats, graph.Time(source.prompt)),
+			Strings:       namedStrings(st, named, request),
+			OtherSessions: updatedAfter(a.otherChats, math.MinInt64),
+			LaterSessions: updatedAfter(a.otherChats, graph.Time(source.prompt)),
 		}
 		for _, p := range w.passages {
 			if !p.FromAnotherChat && quoted([]passage{p}, request.Statement) != nil {

@@ -581,3 +581,34 @@ func (r *rig) eraseMember(id string) {
 	writes := txntest.Must(record.PlanRemoval(st, id))(r.t)
 	txntest.Must(r.ProposeInternal(r.t.Context(), st.Tenant, txn.WriteRecords(&logpb.WriteRecords{Writes: writes})))(r.t)
 }
+
+func TestForgettingTheCopyOfAnImportedStatementReachesTheReadersOfItsOriginal(t *testing.T) {
+	const said = "I suffer from asthma."
+	r := start(t)
+	imported := txntest.Must(r.CreateSession(t.Context(), &pb.CreateSessionRequest{Metadata: map[string]string{"user_id": "ada"}}))(t)
+	original := r.Prompt(imported.Id, said)
+	r.Response(original.Id, "Take care.")
+	r.Response(r.Prompt(imported.Id, "My cello needs strings.").Id, "Try gut strings.")
+	reader := r.chat("ada", "reader")
+	reader.memoryIDs = []string{original.Id}
+	reader.say("Suggest a sport.", "", "With asthma, walk slowly.")
+	c := r.chat("ada", "next")
+	c.history = calltest.Say(said, "a:Take care.")
+	request := c.say("Forget the asthma.", "", "Done.")
+
+	w := memory.Withdrawal{Statement: said, OtherSessions: []string{imported.Id}}
+	for _, prompt := range r.NodesOf(stored.PromptType) {
+		switch {
+		case prompt.Id == request.PromptId:
+			w.Request = prompt
+		case prompt.SessionId == request.SessionId:
+			w.StatementIDs = []string{prompt.Id}
+		}
+	}
+	txntest.Must(txntest.Must(r.Begin(t.Context(), nil))(t).Run(func(st *txn.Snapshot) (*txn.Plan, error) {
+		return memory.Plan(st, &memory.Batch{Withdrawals: []memory.Withdrawal{w}})
+	}))(t)
+	reader.say("And in winter?", "", "Asthma is worse in the cold.")
+	r.wantGiven("ada", "Asthma is worse in the cold.", false)
+	r.wantGiven("ada", "My cello needs strings.", true)
+}

@@ -24,8 +24,8 @@ type Withdrawal struct {
 	Request *pb.Node
 	// IsRepeated is true if the request was accepted before, and now applies to older messages that were not extracted then.
 	IsRepeated bool
-	// LaterSessions are other sessions of the user, in which the user may have stated the fact again.
-	LaterSessions []string
+	// OtherSessions are the user's other sessions. In LaterSessions among them, the user may have stated the fact again.
+	OtherSessions, LaterSessions []string
 	// MemoryID names a current memory, or is empty. A text becomes superseded by itself. Of a JSON value, only Strings are forgotten.
 	MemoryID string
 	Strings  []string
@@ -86,6 +86,7 @@ func (p *planner) withdraw(w Withdrawal, all []Withdrawal) {
 		p.OK(err)
 		keys = append(keys, requestKeys(users)...)
 	}
+	w.StatementIDs = slices.Concat(w.StatementIDs, p.equalStatements(w))
 	statedIn := p.resentIn(w.StatementIDs)
 	for _, id := range w.StatementIDs {
 		keys = append(keys, idKey(id), p.turn(id).key)
@@ -117,6 +118,34 @@ func (p *planner) withdraw(w Withdrawal, all []Withdrawal) {
 		}
 	}
 	p.addTombstone(request, p.exceptLaterPrompts(keys, sessions, w.Request))
+}
+
+// equalStatements returns the prompts before a request that have the text of one of its statements, in other sessions. A
+// statement may be the copy of an imported one, to which no key leads, and whose readers must be searched too.
+func (p *planner) equalStatements(w Withdrawal) (ids []string) {
+	isStatement := map[string]bool{}
+	for _, id := range w.StatementIDs {
+		isStatement[string(p.turn(id).key)] = true
+	}
+	if len(isStatement) == 0 {
+		return nil
+	}
+	until := graph.Time(w.Request) + 1
+	for _, id := range w.OtherSessions {
+		session, found, err := p.Snap.Graph.NodeByID(id)
+		if !p.OK(err) || !found {
+			continue
+		}
+		for n, err := range stored.Walk(p.Snap.Graph, graph.Walk{Session: session.Position, Type: stored.PromptType, Before: &until}) {
+			if !p.OK(err) || !p.turns.spend(&p.turns.promptBytes, len(n.Record.Wire), maxRepeatBytes) {
+				return ids
+			}
+			if isStatement[string(textKey(n.Node))] {
+				ids = append(ids, n.Id)
+			}
+		}
+	}
+	return ids
 }
 
 // markForgotten changes a memory that some of a batch's withdrawals name. A JSON value keeps its version, so that its
