@@ -229,6 +229,9 @@ func (t *tenant) recallFor(u *turn) string {
 		u.recalledFacts = append(u.recalledFacts, filter(t.facts, func(f *fact) bool { return f.isIn(item) })...)
 		if from := t.chatWithID(item.SessionId); from != nil {
 			u.recalledChats = append(u.recalledChats, from)
+			if strings.Contains(item.Text, t.language.stockAnswer) {
+				u.recalledStock = append(u.recalledStock, filter(from.calls, func(c *call) bool { return c.answer == nil })...)
+			}
 		}
 	}
 	if len(lines) == 0 {

@@ -198,6 +198,9 @@ func mayRepeatWithdrawn(c *call, doubts map[*text]bool) bool {
 	if slices.ContainsFunc(c.recalledChats, func(from *chat) bool { return from.hasLostStock }) {
 		return true
 	}
+	if slices.ContainsFunc(c.recalledStock, func(stock *call) bool { return mayRepeatWithdrawn(stock, doubts) }) {
+		return true
+	}
 	return slices.ContainsFunc(c.given, func(g *text) bool {
 		hasPrivateCopy := slices.ContainsFunc(g.copies, func(in *chat) bool { return in.isPrivate })
 		return !g.withdrawn.isHarmless() || g.mayBeGone || hasPrivateCopy || doubts[g]

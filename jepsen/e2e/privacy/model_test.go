@@ -90,6 +90,8 @@ type call struct {
 	// recalledFacts and recalledChats are the origins of the items that were recalled for it.
 	recalledFacts []*fact
 	recalledChats []*chat
+	// recalledStock has the calls whose stock answer may have been recalled for it, which has no marker to show that.
+	recalledStock []*call
 	// isUnmarked is set for a side call that names no user, and does not say that it is the application's own.
 	isUnmarked bool
 }
