@@ -63,13 +63,13 @@ func observatoryMissesNothing(t *testing.T, binary string) {
 	}
 }
 
-// leaderOf waits until somebody leads.
+// leaderOf waits until a running node leads. Followers still name a killed leader for a while.
 func leaderOf(t *testing.T, c *cluster.Cluster) (leader *cluster.Node) {
 	t.Helper()
 	eventually(t, "somebody leads", func() bool {
 		r := execute(t, "", "cluster", "status", "-o", "json", "--address", strings.Join(c.Addresses(), ","))
 		for _, n := range c.Nodes {
-			if strings.Contains(r.out, fmt.Sprintf(`"leader": "%s-`, n.Name())) {
+			if n.Running() && strings.Contains(r.out, fmt.Sprintf(`"leader": "%s-`, n.Name())) {
 				leader = n
 			}
 		}
