@@ -5,7 +5,6 @@ package extract
 import (
 	"cmp"
 	"context"
-	"math"
 	"slices"
 	"strings"
 
@@ -29,6 +28,10 @@ type withdrawal struct {
 // checkRequests returns the requests to forget that apply in a snapshot, and adds the result of each to an outcome.
 func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdrawal, _ error) {
 	nodes := stored.NewCache(st.Graph)
+	var otherSessions []string
+	for _, chat := range a.otherChats {
+		otherSessions = append(otherSessions, chat.id)
+	}
 	for _, request := range a.requests {
 		source := quoted(a.passages, request.Quote)
 		if source != nil && a.hasFactWithQuote(request.Quote) {
@@ -54,7 +57,7 @@ func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdr
 		w.Withdrawal = memory.Withdrawal{
 			Request: source.prompt, IsRepeated: source.FromAnotherChat, MemoryID: request.MemoryID,
 			Strings:       namedStrings(st, named, request),
-			OtherSessions: updatedAfter(a.otherChats, math.MinInt64),
+			OtherSessions: otherSessions,
 			LaterSessions: updatedAfter(a.otherChats, graph.Time(source.prompt)),
 		}
 		for _, p := range w.passages {

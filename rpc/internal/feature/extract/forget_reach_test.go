@@ -186,3 +186,23 @@ func TestAQuotedStatementHidesNoOtherFactWithItsWording(t *testing.T) {
 		})
 	}
 }
+
+func TestARequestReachesTheReadersOfAnEqualStatementInAnotherChat(t *testing.T) {
+	for _, c := range []struct{ request, stated, unrelated, later string }{
+		{"Forget the sertraline", "I swallow sertraline", "Lisbon has trams.", "Sertraline rules out wine."},
+		{"请忘记舍曲林", "我每天服用舍曲林", "里斯本有电车。", "舍曲林不能配酒。"},
+	} {
+		t.Run(c.request, func(t *testing.T) {
+			h := startWithForget(t)
+			equal := h.exchange("other", c.stated, "Fine.")
+			h.exchange("reader", "Any tips?", c.later+" 1", equal.PromptId)
+			h.exchange("elsewhere", "How do I get around?", c.unrelated)
+			h.exchange("first", c.stated, "Right.")
+			h.exchange("first", c.request, "Done.")
+			h.learn("first", []obj{{"quote": c.request, "statement": c.stated}})
+			h.exchange("reader", "Suggest a drink", c.later+" 2")
+			h.wantRecalled(c.later+" 2", false, false)
+			h.wantRecalled(c.unrelated, false, true)
+		})
+	}
+}

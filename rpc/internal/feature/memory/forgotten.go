@@ -65,9 +65,9 @@ type turnCache struct {
 	byID      map[string]analyzedTurn
 	bySession map[string][]analyzedTurn
 	// readerSessions has the session of each node that recalled a memory, and repeats the ids of the marked turns.
-	readerSessions                             map[graph.Position]string
-	repeats                                    map[string]bool
-	turnBytes, promptBytes, readerBytes, marks int
+	readerSessions                map[graph.Position]string
+	repeats                       map[string]bool
+	turnBytes, readerBytes, marks int
 	// isCut is true once the search has reached a bound.
 	isCut bool
 	// laterAnswers has the ids of the answers that withdrawals have marked. earlierValues counts their superseded memories.
@@ -75,6 +75,8 @@ type turnCache struct {
 	earlierValues int
 	// reachedFrom caches the method of that name.
 	reachedFrom map[string][]string
+	// byText caches promptsByText.
+	byText map[string][]datedPrompt
 	// copies also reads archived nodes.
 	copies *recorded.Copies
 }

@@ -573,6 +573,20 @@ func TestTheCopyOfAnErasedStatementWithholdsTheAnswersThatRepeatIt(t *testing.T)
 	r.wantGiven("ada", "Peel an orange.", true)
 }
 
+func TestAnAnswerStaysWithheldOnceTheStatementIsErasedWithItsEntries(t *testing.T) {
+	r := start(t)
+	c := r.chat("ada", "chat")
+	statement := c.say("我有哮喘。", "", "知道了。")
+	entries := r.NodesOf(stored.EntryType)
+	r.deleteByID(r.putMemory(&pb.PutMemoryRequest{Text: "有哮喘", SourceIds: []string{statement.PromptId}}).Id)
+	c.say("推荐一项运动。", "", "有哮喘就慢慢走。")
+	for _, id := range []string{entries[0].Id, entries[1].Id, statement.ResponseId, statement.PromptId} {
+		r.eraseMember(id)
+	}
+	r.wantGiven("ada", "有哮喘就慢慢走。", false)
+	r.wantGiven("ada", "推荐一项运动。", true)
+}
+
 // eraseMember removes one node of a session, as a decision does.
 func (r *rig) eraseMember(id string) {
 	r.t.Helper()

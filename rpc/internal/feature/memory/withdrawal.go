@@ -24,8 +24,10 @@ type Withdrawal struct {
 	Request *pb.Node
 	// IsRepeated is true if the request was accepted before, and now applies to older messages that were not extracted then.
 	IsRepeated bool
-	// OtherSessions are the user's other sessions. In LaterSessions among them, the user may have stated the fact again.
-	OtherSessions, LaterSessions []string
+	// OtherSessions are the user's other sessions, newest first. They are the same for all withdrawals of a batch.
+	OtherSessions []string
+	// LaterSessions are those in which the user may have stated the fact again.
+	LaterSessions []string
 	// MemoryID names a current memory, or is empty. A text becomes superseded by itself. Of a JSON value, only Strings are forgotten.
 	MemoryID string
 	Strings  []string
@@ -123,29 +125,44 @@ func (p *planner) withdraw(w Withdrawal, all []Withdrawal) {
 // equalStatements returns the prompts before a request that have the text of one of its statements, in other sessions. A
 // statement may be the copy of an imported one, to which no key leads, and whose readers must be searched too.
 func (p *planner) equalStatements(w Withdrawal) (ids []string) {
-	isStatement := map[string]bool{}
-	for _, id := range w.StatementIDs {
-		isStatement[string(p.turn(id).key)] = true
+	for _, statementID := range w.StatementIDs {
+		for _, prompt := range p.promptsByText(w.OtherSessions)[string(p.turn(statementID).key)] {
+			if prompt.time <= graph.Time(w.Request) {
+				ids = append(ids, prompt.id)
+			}
+		}
 	}
-	if len(isStatement) == 0 {
-		return nil
+	return slices.Compact(slices.Sorted(slices.Values(ids)))
+}
+
+type datedPrompt struct {
+	id   string
+	time int64
+}
+
+// promptsByText returns the prompts of some sessions by their text keys. The withdrawals of a batch have the same other
+// sessions, so it reads them once. It has a budget of its own, so that it cannot cut the search for repeats short.
+func (p *planner) promptsByText(sessionIDs []string) map[string][]datedPrompt {
+	if p.turns.byText != nil {
+		return p.turns.byText
 	}
-	until := graph.Time(w.Request) + 1
-	for _, id := range w.OtherSessions {
+	p.turns.byText = map[string][]datedPrompt{}
+	read := 0
+	for _, id := range sessionIDs {
 		session, found, err := p.Snap.Graph.NodeByID(id)
 		if !p.OK(err) || !found {
 			continue
 		}
-		for n, err := range stored.Walk(p.Snap.Graph, graph.Walk{Session: session.Position, Type: stored.PromptType, Before: &until}) {
-			if !p.OK(err) || !p.turns.spend(&p.turns.promptBytes, len(n.Record.Wire), maxRepeatBytes) {
-				return ids
+		for n, err := range stored.Walk(p.Snap.Graph, graph.Walk{Session: session.Position, Type: stored.PromptType}) {
+			if !p.OK(err) || read > maxRepeatBytes {
+				return p.turns.byText
 			}
-			if isStatement[string(textKey(n.Node))] {
-				ids = append(ids, n.Id)
-			}
+			read += len(n.Record.Wire)
+			key := string(textKey(n.Node))
+			p.turns.byText[key] = append(p.turns.byText[key], datedPrompt{n.Id, graph.Time(n.Node)})
 		}
 	}
-	return ids
+	return p.turns.byText
 }
 
 // markForgotten changes a memory that some of a batch's withdrawals name. A JSON value keeps its version, so that its
