@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -101,6 +102,32 @@ func ChatRequest(r message.Request, tools, parameters []byte, complete bool) *pb
 	return &pb.ChatRequest{Json: body, Warnings: warnings}
 }
 
+// InlineUploads replaces each reference to an upload with the file, because no model knows such a reference. It returns
+// the reason if the messages then cannot be sent.
+func InlineUploads(v graph.View, messages []message.Message) (refusal string, err error) {
+	size := 0
+	for i := range messages {
+		m := &messages[i]
+		m.Parts = slices.Clone(m.Parts)
+		for j, p := range m.Parts {
+			if p.UploadID() == "" || m.Role != message.User { // a chat request drops the files of other roles
+				continue
+			}
+			m.Parts[j], err = p.Inline(Uploads(v))
+			size += len(m.Parts[j].Data)
+			switch {
+			case errors.Is(err, message.ErrNoFile):
+				return fmt.Sprintf("a file of message %d was never uploaded, or has been deleted", i+1), nil
+			case err != nil:
+				return "", err
+			case size > graph.MaxContextBytes:
+				return "its files exceed 64 MiB", nil
+			}
+		}
+	}
+	return "", nil
+}
+
 // input returns the items of the context, or its first ones if they exceed the size of a reply, and their messages.
 func (c *Context) input() (items []Item, messages []message.Message) {
 	for size := 0; len(items) < c.Len() && size <= graph.MaxContextBytes; {
@@ -148,6 +175,10 @@ func (c *Context) addChatRequest(reply *pb.GetContextResponse, without []string)
 		} else if !lost || it.Role == message.Tool && called[it.ToolCallID] { // every tool call needs a result
 			r.Messages = append(r.Messages, messages[i])
 		}
+	}
+	if refusal, err := InlineUploads(c.View, r.Messages); refusal != "" || err != nil {
+		reply.ChatRequest = &pb.ChatRequest{Refusal: refusal}
+		return cmp.Or(err, c.Err)
 	}
 	tools, parameters := c.OrderedSettings()
 	output, _ := c.Output() // the context keeps the error

@@ -26,6 +26,7 @@ type Item struct {
 func (it Item) Chat() map[string]any {
 	it.Parts = slices.Clone(it.Parts)
 	for i, p := range it.Parts {
+		it.Parts[i] = p.Standard()
 		if p.Kind == message.Other {
 			it.Parts[i].Text = string(exactJSON(p.Text))
 		}

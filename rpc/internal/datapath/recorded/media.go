@@ -1,6 +1,8 @@
 package recorded
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 
@@ -8,6 +10,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // MediaKey finds the last piece of each copy of a file. That piece is written last, so a copy that has it is complete.
@@ -66,6 +69,17 @@ copies:
 		return m, nil
 	}
 	return nil, stored.NotFound("media", "Media", id)
+}
+
+// Uploads returns the uploaded files of a view, for [message.Part.Read] and [message.Part.Inline].
+func Uploads(v graph.View) message.Uploads {
+	return func(id string) (string, []byte, error) {
+		m, err := ReadMedia(v, id)
+		if errors.Is(err, graph.NotFound) {
+			return "", nil, fmt.Errorf("upload %s: %w", id, message.ErrNoFile)
+		}
+		return m.GetContentType(), m.GetData(), err
+	}
 }
 
 // StoredPiece returns the node in which the session has a piece of a file, or "".

@@ -10,8 +10,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// chatRequest translates the input of an item.
-func chatRequest(it *pb.StoredDatasetItem) *pb.ChatRequest {
+// chatRequest translates the input of an item. Without withUploads, a reference to an upload stays as it is.
+func (r *reader) chatRequest(it *pb.StoredDatasetItem, withUploads bool) *pb.ChatRequest {
 	raw := json.RawMessage(strings.TrimSpace(it.Input))
 	if !json.Valid(raw) || string(raw) == "null" {
 		return &pb.ChatRequest{Refusal: "it has no input"}
@@ -24,12 +24,17 @@ func chatRequest(it *pb.StoredDatasetItem) *pb.ChatRequest {
 	if json.Unmarshal(raw, &text) == nil {
 		input = text
 	}
-	r, err := message.ParseRequest(input)
+	request, err := message.ParseRequest(input)
 	if err != nil {
 		return &pb.ChatRequest{Refusal: "its input is not a text, a list of messages or a request: " + err.Error()}
 	}
+	if withUploads {
+		if refusal, err := recorded.InlineUploads(r.Graph, request.Messages); !r.ok(err) || refusal != "" {
+			return &pb.ChatRequest{Refusal: refusal}
+		}
+	}
 	var copied struct{ Parameters json.RawMessage }
 	_ = json.Unmarshal(raw, &copied) // only an item that was copied from a call has parameters
-	r.Omitted = slices.DeleteFunc(r.Omitted, func(name string) bool { return name == "parameters" })
-	return recorded.ChatRequest(r, nil, copied.Parameters, !it.Incomplete)
+	request.Omitted = slices.DeleteFunc(request.Omitted, func(name string) bool { return name == "parameters" })
+	return recorded.ChatRequest(request, nil, copied.Parameters, !it.Incomplete)
 }

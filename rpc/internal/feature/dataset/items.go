@@ -270,7 +270,7 @@ func (s *Service) ListItems(ctx context.Context, req *pb.ListDatasetItemsRequest
 			n = r.asOf(n, req.AsOf)
 			shown := r.showItem(n, req.AsJson)
 			if req.ChatRequest {
-				shown.ChatRequest = chatRequest(itemOf(n))
+				shown.ChatRequest = r.chatRequest(itemOf(n), true)
 			}
 			return shown
 		})

@@ -72,7 +72,7 @@ type matchedInput struct {
 func (r *reader) readInput(template *pb.Node, input string) (in matchedInput) {
 	messages := membersOf(input)["messages"]
 	if messages == nil {
-		messages = membersOf(chatRequest(&pb.StoredDatasetItem{Input: input}).Json)["messages"]
+		messages = membersOf(r.chatRequest(&pb.StoredDatasetItem{Input: input}, false).Json)["messages"]
 	}
 	var list []json.RawMessage
 	_ = json.Unmarshal(messages, &list)        // the input need not be a conversation

@@ -98,7 +98,7 @@ func (t *translation) parts(m Message) (parts []Part, err error) {
 		case m.Role != User && p.Text == "":
 			t.drop(fmt.Sprintf("%s in a message of role %s", p.Kind, m.Role))
 		default:
-			parts = append(parts, p)
+			parts = append(parts, p.Standard())
 		}
 	}
 	return parts, nil

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -18,6 +17,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // maxItemMedia bounds the media that are resolved in one item.
@@ -217,8 +217,6 @@ func (a *API) presentItem(r *request, item *pb.DatasetItem) (object, error) {
 // An itemMedia is a string in a value that refers to media.
 type itemMedia struct{ path, text, id string }
 
-var itemMediaPattern = regexp.MustCompile(`^@@@langfuseMedia:[^@]*\bid=([\w-]{22})[^@]*@@@$`)
-
 func appendItemMedia(found []itemMedia, path string, value any) []itemMedia {
 	const maxPathBytes = 4096
 	if len(found) == maxItemMedia || len(path) > maxPathBytes {
@@ -226,8 +224,8 @@ func appendItemMedia(found []itemMedia, path string, value any) []itemMedia {
 	}
 	switch v := value.(type) {
 	case string:
-		if parts := itemMediaPattern.FindStringSubmatch(v); parts != nil {
-			found = append(found, itemMedia{path, v, parts[1]})
+		if id := message.UploadID(v); id != "" {
+			found = append(found, itemMedia{path, v, id})
 		}
 	case []any:
 		for i, element := range v {
