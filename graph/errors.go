@@ -70,6 +70,7 @@ const (
 	ReasonBudget        = "SCAN_BUDGET"
 	ReasonReplyTooLarge = "REPLY_TOO_LARGE"
 	ReasonAutomaticEdge = "AUTOMATIC_EDGE"
+	ReasonKeyMasked     = "KEY_MASKED"
 
 	ReasonSessionArchived = "SESSION_ARCHIVED"
 	ReasonSessionChanged  = "SESSION_CHANGED"

@@ -241,7 +241,7 @@ func (s *Server) registerTransfer(services grpc.ServiceRegistrar) {
 }
 
 // newIngestWarnings returns the function that counts a warning of OTLP ingestion, and logs one of each reason a minute.
-func (s *Server) newIngestWarnings() func(reason, message string) {
+func (s *Server) newIngestWarnings() func(ingest.Problem) {
 	counts := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "memory_graph_ingest_warnings_total", Help: "Parts of OTLP requests that were not understood, cut or refused, by reason. Node-local.",
 	}, []string{"reason"})
@@ -251,10 +251,10 @@ func (s *Server) newIngestWarnings() func(reason, message string) {
 		counts.WithLabelValues(reason)
 		logs[reason] = &rate.Sometimes{Interval: time.Minute}
 	}
-	return func(reason, message string) {
-		counts.WithLabelValues(reason).Inc()
-		logs[reason].Do(func() {
-			s.logger.Warn("OTLP ingestion did not keep all that it was sent", "reason", reason, "example", message)
+	return func(p ingest.Problem) {
+		counts.WithLabelValues(p.Reason).Inc()
+		logs[p.Reason].Do(func() {
+			s.logger.Warn("OTLP ingestion did not keep all that it was sent", "reason", p.Reason, "example", p.String())
 		})
 	}
 }

@@ -148,7 +148,9 @@ func (r *recorder) splitAnswers(queue []Graph) (fresh, known []records.Event, er
 		}
 		if erased > 0 {
 			answersAre := plural.Choose(erased, "answer is", "answers are")
-			r.run.problem(g.problem("%s, and %d %s not dated after that", removed, erased, answersAre))
+			p := g.problem("%s, and %d %s not dated after that", removed, erased, answersAre)
+			p.Kind = KindErased
+			r.run.problem(p)
 		}
 	}
 	return fresh, known, nil

@@ -112,6 +112,8 @@ func (r *importRun) noteColumns() {
 		"--column %q names a column of times", others, cmp.Or(r.undated.column, "NAME")+"=time")})
 }
 
+const unknownColumns = `needs the columns "prompt" and "response", or "role" and "content"; name yours with --column NAME=MEANING`
+
 // noteMissingColumn names the column that a table lacks, when none of its rows gave a text.
 func (r *reader) noteMissingColumn() {
 	has := func(names []string) bool {
@@ -134,10 +136,10 @@ func (r *reader) noteMissingColumn() {
 	case has(conversation.RoleKeys):
 		missing = "content"
 	default:
-		r.out.Note("", `the table needs the columns "prompt" and "response", or "role" and "content"; name yours with --column NAME=MEANING`)
+		r.noteOfKind(KindColumns, "the table "+unknownColumns)
 		return
 	}
 	if !has([]string{missing}) {
-		r.out.Note("", "the table needs a column %q; name yours with --column NAME=%s", missing, missing)
+		r.noteOfKind(KindColumns, fmt.Sprintf("the table needs a column %q; name yours with --column NAME=%s", missing, missing))
 	}
 }

@@ -31,7 +31,21 @@ type Problem struct {
 	Where string
 	// Reason says what is wrong.
 	Reason string
+	// Kind is set for the cases that a program may treat apart. The wording of Reason may change.
+	Kind Kind
 }
+
+// A Kind classifies a [Problem] or a [Note].
+type Kind string
+
+const (
+	// KindErased is a problem that [Options.IncludeErased] avoids.
+	KindErased Kind = "erased"
+	// KindCredentials is a note on values that look like credentials.
+	KindCredentials Kind = "credentials"
+	// KindColumns is a note on a table that needs [Options.Meanings].
+	KindColumns Kind = "columns"
+)
 
 // String is the problem as one line.
 func (p Problem) String() string {
@@ -165,8 +179,8 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	ctx, stop := context.WithCancelCause(WithErased(ctx, o.IncludeErased))
 	defer stop(nil)
 	run := &importRun{options: o, stop: stop, clock: &records.Clock{Zone: o.Timezone, Order: order}, encoding: charset, columns: columns}
-	run.sender = newSender(ctx, client, o.DryRun, func(from origin, reason string) {
-		run.problem(Problem{Source: from.source, Where: from.position(), Reason: reason})
+	run.sender = newSender(ctx, client, o.DryRun, func(from origin, kind Kind, reason string) {
+		run.problem(Problem{Source: from.source, Where: from.position(), Reason: reason, Kind: kind})
 	})
 	defer run.sender.abort()
 	run.sender.withoutPlugins = o.WithoutPlugins
@@ -238,7 +252,7 @@ func (r *importRun) problem(p Problem) {
 	r.problems.Lock()
 	defer r.problems.Unlock()
 	r.summary.Skipped++
-	if isAboutErased(p.Reason) {
+	if p.Kind == KindErased {
 		r.summary.SkippedErased++
 	}
 	r.options.problem(p)
@@ -344,10 +358,14 @@ func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) 
 	read.note = func(where, format string, args ...any) {
 		r.note(Note{Source: s.Name, Where: where, Reason: fmt.Sprintf(format, args...)})
 	}
+	read.noteFile = func(kind Kind, reason string) { r.note(Note{Source: s.Name, Reason: reason, Kind: kind}) }
 	read.strict = r.options.Strict
 	read.asCalls = r.options.AsCalls
 	read.warn = func(where, reason string) { r.warn(Problem{Source: s.Name, Where: where, Reason: reason}) }
 	read.memories = memoryWriter{sends: !r.options.DryRun, conn: r.options.Memories, namespace: r.options.Namespace}
+	read.memories.refused = func(where string, kind Kind, reason string) {
+		r.problem(Problem{Source: s.Name, Where: where, Reason: reason, Kind: kind})
+	}
 	defer func() {
 		r.undated.add(s.Name, read.dates)
 		r.summary.EmptyItems += read.emptyItems

@@ -225,7 +225,8 @@ type memoryWriter struct {
 	sends     bool
 	conn      grpc.ClientConnInterface
 	namespace extract.Template
-	problem   func(where, format string, args ...any)
+	// refused receives the memories that were sent and not stored.
+	refused func(where string, kind Kind, reason string)
 
 	batch []pendingMemory
 	bytes int
@@ -258,7 +259,7 @@ func (w *memoryWriter) flush() error {
 	w.unchanged += int64(len(knowledge)) - changed
 	w.skipped += int64(merged.Skipped)
 	for range merged.Skipped {
-		w.problem("", "an entity, an observation or a relation was erased or deleted")
+		w.refused("", KindErased, "an entity, an observation or a relation was erased or deleted")
 	}
 	puts := slices.DeleteFunc(batch, func(m pendingMemory) bool { return m.put == nil })
 	if err := w.create(puts); err != nil {
@@ -269,9 +270,8 @@ func (w *memoryWriter) flush() error {
 
 // explain words the server's refusal of a single put in the terms of the import.
 func (w *memoryWriter) explain(refusal error) string {
-	reason := strings.TrimPrefix(status.Convert(refusal).Message(), "puts[0].")
-	if !w.namespace.HasPlaceholder() || !strings.Contains(reason, "a plugin would change the namespace") {
-		return reason
+	if !w.namespace.HasPlaceholder() || !hasReason(refusal, graph.ReasonKeyMasked) {
+		return strings.TrimPrefix(status.Convert(refusal).Message(), "puts[0].")
 	}
 	return "a plugin would mask the value that fills in the namespace, such as a mail address, or the record's id, and neither can be " +
 		"stored masked: use ids without personal data, or import each user into the namespace that `memory extract` reports"
@@ -301,7 +301,7 @@ func (w *memoryWriter) create(batch []pendingMemory) error {
 		return w.create(batch[len(batch)/2:])
 	case !exists:
 		w.skipped++
-		w.problem(m.where, "%s", w.explain(err))
+		w.refused(m.where, kindOf(err), w.explain(err))
 	default:
 		difference, err := w.compareWithStored(memories, m.put)
 		if err != nil {
@@ -311,7 +311,7 @@ func (w *memoryWriter) create(batch []pendingMemory) error {
 			w.unchanged++
 		} else {
 			w.skipped++
-			w.problem(m.where, "the memory %q is stored %s", records.CutLong(m.put.Key), difference)
+			w.refused(m.where, "", fmt.Sprintf("the memory %q is stored %s", records.CutLong(m.put.Key), difference))
 		}
 	}
 	return nil

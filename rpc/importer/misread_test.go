@@ -20,6 +20,7 @@ func synopsis(t *testing.T, name, text string) (sessions, reports string) {
 		return func(_, format string, args ...any) { reports += mark + fmt.Sprintf(format, args...) + "\n" }
 	}
 	r := &reader{source: textSource(name, text), format: FormatAuto, problem: report("!"), note: report("~")}
+	r.noteFile = func(_ Kind, reason string) { r.note("", "%s", reason) }
 	err := r.eachStored(t, func(g Graph) error {
 		var words []string
 		prompts := map[string]string{}

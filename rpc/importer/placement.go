@@ -220,7 +220,9 @@ func (m *merger) place(g *sourcedGraph, c *chain, actions map[string]action, rem
 		erased = p.omitRemoved(removed)
 	}
 	if erased > 0 {
-		m.problem(g.problem("%s, and %s %s not dated after that", removed, plural.Count(erased, "message"), plural.Choose(erased, "is", "are")))
+		problem := g.problem("%s, and %s %s not dated after that", removed, plural.Count(erased, "message"), plural.Choose(erased, "is", "are"))
+		problem.Kind = KindErased
+		m.problem(problem)
 		m.uncount(p.omitted())
 		p.keepIdentifiers()
 		needsSuccessor = needsSuccessor || c.sessions == nil

@@ -28,7 +28,9 @@ type reader struct {
 	asCalls bool
 	problem func(where, format string, args ...any)
 	// note, when set, receives what was omitted by design.
-	note     func(where, format string, args ...any)
+	note func(where, format string, args ...any)
+	// noteFile, when set, receives the notes on the whole file that have a kind.
+	noteFile func(kind Kind, reason string)
 	progress func(int)
 	// reads, when set, receives the format of each item.
 	reads func(Format)
@@ -78,7 +80,6 @@ type reader struct {
 func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
 	r.inventory = newInventory()
 	r.memories.ctx = ctx
-	r.memories.problem = r.problem
 	defer r.reportFindings()
 	whole := r.source // prepare may skip what was imported before
 	l, err := r.prepare(func(g Graph) error {
@@ -108,7 +109,7 @@ func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
 		r.checkItem("")
 		r.noteMissingColumn()
 		for _, text := range r.out.Credentials.Notes() {
-			r.out.Note("", "%s", text)
+			r.noteOfKind(KindCredentials, text)
 		}
 	}
 	err = cmp.Or(err, r.memories.flush())
@@ -116,6 +117,12 @@ func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
 		err = closed
 	}
 	return err
+}
+
+func (r *reader) noteOfKind(kind Kind, reason string) {
+	if r.noteFile != nil {
+		r.noteFile(kind, reason)
+	}
 }
 
 // prepare finds the layout of the source and the offset where reading begins.
@@ -190,7 +197,13 @@ func (r *reader) file(ctx context.Context, text *bufio.Reader, l input.Layout) e
 		if table == nil {
 			begin, _ = text.Peek(input.HeadBytes)
 			r.problem("", "is neither JSON, nor a table (CSV) with a header, nor templates of promptsource (YAML): %s", beginning(begin))
+			if split.FindHeader(begin, nil).Named > 1 {
+				r.noteOfKind(KindColumns, "if it is a table, it "+unknownColumns)
+			}
 			return nil
+		}
+		if err := split.CheckEncoding(r.source.input()); err != nil {
+			return err
 		}
 		table.Warn = r.out.Warn
 	}

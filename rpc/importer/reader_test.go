@@ -124,7 +124,7 @@ func TestParseFormat(t *testing.T) {
 }
 
 func TestProblemString(t *testing.T) {
-	if got := (Problem{"f", "", "is empty"}).String(); got != "f: is empty" {
+	if got := (Problem{Source: "f", Reason: "is empty"}).String(); got != "f: is empty" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/formats/traces"
@@ -52,6 +53,9 @@ func (r *reader) value(it *input.Item, depth int) error {
 	if traces.IsByColumn(it.Fields) {
 		r.problem(it.Where, `holds traces column by column; save the data frame with to_json(orient="records")`)
 		return nil
+	}
+	if hasDigitInEachName(it.Fields) && isHistoryByID(it.Fields) {
+		return r.members(it, depth)
 	}
 	row, c := choose(r.valueRows, it)
 	mayBeMemory := c == input.ClaimNone && memoryKey(it.Fields) != "" && r.expectsMemories()
@@ -151,7 +155,11 @@ func (r *reader) elements(it *input.Item, depth int) error {
 func (r *reader) members(it *input.Item, depth int) error {
 	rest := it.Fields.Without()
 	before := r.inventory.sessions
+	namesAreIDs := isHistoryByID(it.Fields)
 	for key, raw := range rawjson.Members(it.Raw) {
+		if namesAreIDs {
+			raw = jsonvalue.Fields{"conversation_id": jsonvalue.Quote(key), "messages": raw}.Encode()
+		}
 		if inner := it.Child(raw, records.CutLong(key)); rest[key] != nil && holdsItems(inner, depth+1) {
 			if err := r.value(inner, depth+1); err != nil {
 				return err
@@ -183,6 +191,27 @@ func (r *reader) members(it *input.Item, depth int) error {
 	}
 	conversation.ReportUnused(r.out, it.Where, rest)
 	return nil
+}
+
+// isHistoryByID recognizes {"chat-1": [messages], "chat-2": [messages]}.
+func isHistoryByID(f jsonvalue.Fields) bool {
+	for _, raw := range f {
+		messages := jsonvalue.Elements(raw)
+		if raw[0] != '[' || len(messages) > 0 && conversation.MessagesIn(messages) == nil {
+			return false
+		}
+	}
+	return len(f) > 0
+}
+
+// hasDigitInEachName distinguishes a history of one chat, {"chat-1": [messages]}, from a wrapper, {"data": [messages]}.
+func hasDigitInEachName(f jsonvalue.Fields) bool {
+	for name := range f {
+		if !strings.ContainsFunc(name, unicode.IsDigit) {
+			return false
+		}
+	}
+	return true
 }
 
 // maxParts is how many rows are held before they are read, at the next row that begins another conversation.

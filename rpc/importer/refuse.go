@@ -24,10 +24,17 @@ func isRefusal(err error) bool {
 	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists:
 		return true
 	case codes.FailedPrecondition:
-		isRemoved := hasReason(err, recorded.ReasonErased) || hasReason(err, recorded.ReasonMemoryDeleted)
-		return isRemoved || hasReason(err, "PLUGIN_REFUSED") || hasReason(err, graph.ReasonSessionArchived)
+		return kindOf(err) == KindErased || hasReason(err, "PLUGIN_REFUSED") || hasReason(err, graph.ReasonSessionArchived)
 	}
 	return false
+}
+
+// kindOf classifies a refusal of the server.
+func kindOf(refusal error) Kind {
+	if hasReason(refusal, recorded.ReasonErased) || hasReason(refusal, recorded.ReasonMemoryDeleted) {
+		return KindErased
+	}
+	return ""
 }
 
 func hasReason(err error, reason string) bool {
@@ -147,13 +154,13 @@ func (d *delivery) refuse(c *chunk, refusal error) {
 			message = fmt.Sprintf("the prompt %q already exists and differs from the imported one, so its labels did not move, "+
 				"and its version numbers keep their texts; to add a version, post it to /v1/prompts", head.Name)
 		}
-		d.refused(c.nodesOf[i], message)
+		d.refused(c.nodesOf[i], kindOf(refusal), message)
 		if status.Code(refusal) != codes.AlreadyExists {
 			d.lose(n.Id, absent)
 		}
 	}
 	for i := range c.req.Edges {
-		d.refused(c.edgesOf[i], message)
+		d.refused(c.edgesOf[i], kindOf(refusal), message)
 	}
 }
 
@@ -198,7 +205,7 @@ func (d *delivery) drop(c *chunk) {
 			continue
 		}
 		parent := parents(n)[at]
-		d.refused(c.nodesOf[i], "refers to "+parent+", "+d.lost[parent])
+		d.refused(c.nodesOf[i], "", "refers to "+parent+", "+d.lost[parent])
 		d.lose(n.Id, absent)
 	}
 	var edges []*pb.Edge
@@ -206,9 +213,9 @@ func (d *delivery) drop(c *chunk) {
 	for i, e := range c.req.Edges {
 		switch {
 		case d.lost[e.FromNodeId] != "":
-			d.refused(c.edgesOf[i], "begins at "+e.FromNodeId+", "+d.lost[e.FromNodeId])
+			d.refused(c.edgesOf[i], "", "begins at "+e.FromNodeId+", "+d.lost[e.FromNodeId])
 		case d.lost[e.ToNodeId] != "":
-			d.refused(c.edgesOf[i], "ends at "+e.ToNodeId+", "+d.lost[e.ToNodeId])
+			d.refused(c.edgesOf[i], "", "ends at "+e.ToNodeId+", "+d.lost[e.ToNodeId])
 		default:
 			edges = append(edges, e)
 			edgesOf = append(edgesOf, c.edgesOf[i])

@@ -4,9 +4,8 @@ package importer
 
 import (
 	"context"
-	"fmt"
+	"encoding/hex"
 	"strconv"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/metadata"
@@ -14,6 +13,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/traffic"
 )
 
 // WithErased returns a context whose writes come from a file. The server refuses those that bring back erased data,
@@ -38,31 +38,28 @@ func (m *merger) removalOf(result *pb.ImportConversationResult) removal {
 	return removal{erased, "it or its user was erased"}
 }
 
-// isAboutErased recognizes a problem that IncludeErased avoids. The server's warnings about calls and spans have no code.
-func isAboutErased(reason string) bool {
-	return strings.Contains(reason, " was erased") || strings.Contains(reason, " was deleted at ")
-}
+func isErased(w *pb.ImportWarning) bool { return w.Refused && w.Reason == traffic.ErasedReason }
 
 // withoutErased returns the events that no warning of the server refuses as erased.
 func withoutErased(events []records.Event, warnings []*pb.ImportWarning) (kept []records.Event) {
 	calls, spans := map[int32]bool{}, map[string]bool{}
 	for _, w := range warnings {
 		switch {
-		case !w.Refused || !isAboutErased(w.Message):
+		case !isErased(w):
 		case w.Call != nil:
 			calls[*w.Call] = true
 		default:
-			spans[spanPrefix.FindString(w.Message)] = true
+			spans[w.SpanId] = true
 		}
 	}
 	call := int32(-1)
 	for _, e := range events {
-		isErased := spans[fmt.Sprintf("span %x: ", e.Span.GetSpanId())]
+		isRefused := e.Span != nil && spans[hex.EncodeToString(e.Span.SpanId)]
 		if e.Call != nil || e.Answer != nil {
 			call++
-			isErased = calls[call]
+			isRefused = calls[call]
 		}
-		if !isErased {
+		if !isRefused {
 			kept = append(kept, e)
 		}
 	}

@@ -129,7 +129,7 @@ func readTable(ctx context.Context, s Source, o RowOptions, visit func(Row) erro
 	err = cmp.Or(context.Cause(ctx), err)
 	switch {
 	case errors.Is(err, errNoHeader) && len(o.Columns) > 0:
-		return fmt.Errorf("%w: it needs a column such as %q", err, o.Columns[0])
+		return fmt.Errorf("%w: it needs a column such as %q; name yours with --column NAME=MEANING", err, o.Columns[0])
 	case err != nil:
 		return err
 	case refusal != nil:

@@ -111,10 +111,10 @@ func TestAnEncodingIsNotGuessed(t *testing.T) {
 
 func TestNamedEncoding(t *testing.T) {
 	s := textSource("x.csv", encoded(t, charmap.Windows1252, "act,prompt\nA,café\n"))
-	if got := promptsIn(t, s); !strings.Contains(got, "--encoding") {
-		t.Errorf("without an encoding: got %s", got)
-	}
 	fake, client := serve(t)
+	if _, err := Import(t.Context(), client, []Source{s}, Options{}); err == nil || !strings.Contains(err.Error(), "--encoding") {
+		t.Errorf("without an encoding: got %v", err)
+	}
 	if _, err := Import(t.Context(), client, []Source{s}, Options{Encoding: "windows-1252"}); err != nil || len(fake.nodes) != 1 {
 		t.Fatalf("%d nodes, %v", len(fake.nodes), err)
 	}

@@ -19,7 +19,7 @@ func (r *recorder) sendScores(events []records.Event) error {
 			continue
 		}
 		if r.run.options.Memories == nil {
-			r.run.note(Note{r.source, e.Where, "its scores are not imported without Options.Memories"})
+			r.run.note(Note{Source: r.source, Where: e.Where, Reason: "its scores are not imported without Options.Memories"})
 			continue
 		}
 		for _, s := range e.Scores {
@@ -30,7 +30,7 @@ func (r *recorder) sendScores(events []records.Event) error {
 				return err
 			}
 			if refusal != "" {
-				r.run.problem(Problem{r.source, e.Where, "a score was not stored: " + refusal})
+				r.run.problem(Problem{Source: r.source, Where: e.Where, Reason: "a score was not stored: " + refusal})
 			}
 		}
 	}

@@ -73,7 +73,7 @@ type sender struct {
 
 // newSender starts a sender; a dry one sends nothing. refused is called, from the goroutine, for each record that the
 // server does not take.
-func newSender(ctx context.Context, client graphgrpc.GraphTransferServiceClient, dry bool, refused func(origin, string)) *sender {
+func newSender(ctx context.Context, client graphgrpc.GraphTransferServiceClient, dry bool, refused func(origin, Kind, string)) *sender {
 	s := &sender{ctx: ctx, cancel: func() {}, dry: dry}
 	if dry {
 		return s
@@ -205,7 +205,7 @@ type committed struct{ created, unchanged int64 }
 type delivery struct {
 	ctx     context.Context
 	client  graphgrpc.GraphTransferServiceClient
-	refused func(origin, string)
+	refused func(origin, Kind, string)
 	sum     committed
 
 	stream grpc.ClientStreamingClient[pb.ImportRequest, pb.ImportResponse]

@@ -66,12 +66,13 @@ func story(t *testing.T, s Source, f Format) string {
 	t.Helper()
 	var b strings.Builder
 	problem := func(where, format string, args ...any) {
-		fmt.Fprintf(&b, "! %s\n", Problem{s.Name, where, fmt.Sprintf(format, args...)})
+		fmt.Fprintf(&b, "! %s\n", Problem{Source: s.Name, Where: where, Reason: fmt.Sprintf(format, args...)})
 	}
 	note := func(where, format string, args ...any) {
-		fmt.Fprintf(&b, "~ %s\n", Note{s.Name, where, fmt.Sprintf(format, args...)})
+		fmt.Fprintf(&b, "~ %s\n", Note{Source: s.Name, Where: where, Reason: fmt.Sprintf(format, args...)})
 	}
 	r := &reader{source: s, format: f, problem: problem, note: note}
+	r.noteFile = func(_ Kind, reason string) { note("", "%s", reason) }
 	err := r.eachStored(t, func(g Graph) error {
 		tell(&b, g)
 		return nil

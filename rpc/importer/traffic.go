@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -20,6 +19,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 )
 
 const (
@@ -150,7 +151,7 @@ func (r *recorder) record(events []records.Event, source string, isNew bool) err
 	for len(events) > 0 {
 		n, size := nextBatch(events)
 		if size > maxEventBytes {
-			r.run.problem(Problem{source, events[0].Where, fmt.Sprintf("has %d bytes, at most %d", size, maxEventBytes)})
+			r.run.problem(Problem{Source: source, Where: events[0].Where, Reason: fmt.Sprintf("has %d bytes, at most %d", size, maxEventBytes)})
 		} else if err := r.batch(events[:n], source, isNew); err != nil {
 			return err
 		}
@@ -210,22 +211,23 @@ func (r *recorder) batch(events []records.Event, source string, isNew bool) erro
 		}
 		isRepeated := len(traffic.Answers) > 0 && !r.reported.Add(p.String()) // each answer has the position of its chat
 		if !isRepeated {
-			r.report(p, w.Refused)
+			r.report(p, w)
 		}
 	}
 	return nil
 }
 
-var spanPrefix = regexp.MustCompile(`^span \S+: `)
-
 // report passes on each refusal, and the first warning of its kind in a file.
-func (r *recorder) report(p Problem, refused bool) {
+func (r *recorder) report(p Problem, w *pb.ImportWarning) {
+	if isErased(w) {
+		p.Kind = KindErased
+	}
+	withoutSpan := strings.Replace(w.Message, w.SpanId, "", 1)
 	switch {
-	case refused:
+	case w.Refused:
 		r.run.problem(p)
-	case strings.Contains(p.Reason, "a call keeps"): // the span has the entries of metadata that its call lacks
-	case !r.reported.Add(p.Source + spanPrefix.ReplaceAllString(p.Reason, "")):
-	case strings.HasSuffix(p.Reason, "(unreadable)"), strings.HasSuffix(p.Reason, "(tokens)"):
+	case !r.reported.Add(p.Source + withoutSpan):
+	case w.Reason == recorded.UnreadableReason, w.Reason == tally.Tokens:
 		r.run.warn(p)
 	default:
 		r.run.note(Note(p))

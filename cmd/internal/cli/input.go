@@ -46,7 +46,7 @@ func (p *Program) ReadAtMost(name string, most int) (raw []byte, err error) {
 	return raw, nil
 }
 
-// ReadText is ReadInput for JSON and PEM, which it converts to UTF-8 without a byte order mark.
+// ReadText is ReadInput for text, which it converts to UTF-8 without a byte order mark.
 func (p *Program) ReadText(name string) ([]byte, error) { return p.ReadTextAtMost(name, MaxInputBytes) }
 
 // ReadTextAtMost is ReadText with another limit.
@@ -55,20 +55,24 @@ func (p *Program) ReadTextAtMost(name string, most int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if raw, err = textfile.Decode(raw); err != nil {
+	if name == StandardInput {
+		name = "standard input"
+	}
+	text, err := textfile.Decode(raw)
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	return raw, nil
+	if !utf8.Valid(text) {
+		return nil, Usagef("%s: is not valid UTF-8: save it as UTF-8", name)
+	}
+	return text, nil
 }
 
 // TextOrInput is the value of a text flag; "-" reads it from standard input.
 func (p *Program) TextOrInput(value string) (string, error) {
 	if value == StandardInput {
-		raw, err := p.ReadInput(StandardInput)
-		if err != nil {
-			return "", err
-		}
-		value = string(raw)
+		text, err := p.ReadText(StandardInput)
+		return string(text), err
 	}
 	if !utf8.ValidString(value) {
 		return "", Usagef("the text is not valid UTF-8")

@@ -14,7 +14,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/pricefile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -164,12 +163,9 @@ func newPriceLoadCommand(p *cli.Program) *cobra.Command {
 }
 
 func readPriceFile(p *cli.Program, name string) (*pricefile.File, error) {
-	raw, err := p.ReadAtMost(name, maxPriceFileBytes)
+	raw, err := p.ReadTextAtMost(name, maxPriceFileBytes)
 	if err != nil {
 		return nil, err
-	}
-	if raw, err = textfile.Decode(raw); err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	file, err := pricefile.Read(raw)
 	if err != nil {

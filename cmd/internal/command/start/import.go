@@ -153,7 +153,7 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 	options.Note = func(n importer.Note) {
 		label := labelOf(n)
 		notes[label]++
-		namesColumn = namesColumn || strings.Contains(n.Reason, "--column NAME=")
+		namesColumn = namesColumn || n.Kind == importer.KindColumns
 		if notes[label] <= MaxProblems || c.Verbose {
 			printNote(c, n)
 		}
@@ -218,7 +218,7 @@ func printNote(c *cli.Call, n importer.Note) {
 
 // labelOf returns the word before a note. Scripts may rely on "omitted" for all notes but those on credentials.
 func labelOf(n importer.Note) string {
-	if strings.HasPrefix(n.Reason, "values that look like credentials") {
+	if n.Kind == importer.KindCredentials {
 		return "note"
 	}
 	return "omitted"

@@ -74,6 +74,19 @@ def test_credentials_come_from_the_environment(key: str, monkeypatch: pytest.Mon
         assert Client().create_session()["is_active"]
 
 
+def test_a_key_file_is_read_as_windows_saves_it(key: str, monkeypatch, tmp_path) -> None:
+    file = tmp_path / "key.txt"
+    monkeypatch.setenv("MEMORY_GRAPH_API_KEY_FILE", str(file))
+    with servers.memory_graph(*servers.DEV, API_KEYS=key) as address:
+        for encoding in ("utf-8", "utf-16-le", "utf-16-be"):
+            file.write_bytes(f"\ufeff{key}\r\n".encode(encoding))
+            assert Client(address).create_session()["is_active"]
+        for content in (key.encode("utf-16-le"), b"cl\xe9"):
+            file.write_bytes(content)
+            with pytest.raises(ValueError, match=r"key\.txt .* save it as UTF-8"):
+                Client(address)
+
+
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
 def test_a_write_whose_reply_is_lost_takes_effect_once(kind: Any, url: str, graph: Client, key: str) -> None:
     replies = itertools.count()

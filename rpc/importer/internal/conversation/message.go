@@ -119,9 +119,10 @@ func RoleOf(name string) (message.Role, bool) {
 		return role, true
 	}
 	switch strings.ToLower(strings.TrimSpace(name)) {
-	case "user", "customer", "client", "prompter", "visitor", "me":
+	case "user", "customer", "client", "prompter", "visitor", "me", "question":
 		return message.User, true
-	case "assistant", "gpt", "chatgpt", "bing", "bard", "function_call", "bot", "chatbot", "agent", "claude", "gemini", "copilot", "llm":
+	case "assistant", "gpt", "chatgpt", "bing", "bard", "function_call", "bot", "chatbot", "agent", "claude", "gemini", "copilot", "llm",
+		"answer":
 		return message.Assistant, true
 	case "observation", "ipython", "tool_response", "tool_result":
 		return message.Tool, true

@@ -78,8 +78,7 @@ func maskableText(f jsonvalue.Fields, name string) (text string, isText bool) {
 	return f.Text(name)
 }
 
-// Notes returns a note on the masked names and one on the stored names, if there are any. The command line recognizes
-// them by their beginning.
+// Notes returns a note on the masked names and one on the stored names, if there are any.
 func (c *Credentials) Notes() (notes []string) {
 	const beginning = "values that look like credentials are "
 	if c.masked != nil {

@@ -4,10 +4,17 @@ package split
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
 	"strconv"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/transform"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
@@ -18,6 +25,30 @@ const CutOff = "%v; nothing from here on can be read"
 
 // NotUTF8 is the report of text in an encoding that cannot be detected.
 const NotUTF8 = "is not valid UTF-8; if the file has another encoding, name it with --encoding (such as windows-1252)"
+
+// CheckEncoding reads a whole table, and names its first line that is not UTF-8. Such a row cannot be skipped: the
+// answer in the next row would join the question in the previous one, and no later import moves an answer.
+func CheckEncoding(table input.File) error {
+	text, closer, err := table.Text(nil)
+	if err != nil {
+		return err
+	}
+	var lines lineCounter
+	_, err = io.Copy(&lines, transform.NewReader(text, encoding.UTF8Validator))
+	if errors.Is(err, encoding.ErrInvalidUTF8) {
+		err = fmt.Errorf("line %d: %s", max(lines.lf, lines.cr)+1, NotUTF8)
+	}
+	return errors.Join(err, closer.Close())
+}
+
+// A lineCounter counts both kinds of line end.
+type lineCounter struct{ lf, cr int }
+
+func (c *lineCounter) Write(p []byte) (int, error) {
+	c.lf += bytes.Count(p, []byte("\n"))
+	c.cr += bytes.Count(p, []byte("\r"))
+	return len(p), nil
+}
 
 // A Splitter yields the JSON values of one text, one after the other: those on its lines, its documents, the elements of
 // a top-level array, or the rows of a table. It knows nothing of formats, and reports what it cannot read.

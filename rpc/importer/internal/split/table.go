@@ -16,8 +16,11 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/csv"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 // maxTitleRows is how many rows may precede the header of a table.
@@ -32,6 +35,8 @@ type TableHeader struct {
 	Columns []string
 	// Known counts the columns with a usual name, Named those with any name.
 	Known, Named int
+	// required is the number of fields that a row must have, which includes the last column that has a meaning.
+	required int
 }
 
 // UsualColumns are column names by which a header is distinguished from the title rows above it. They are in lower case
@@ -43,12 +48,15 @@ func UsualColumns() []string {
 		userinput spankind context.traceid context.spanid`)
 }
 
+// expectedColumns are the further usual columns of a dataset.
+var expectedColumns = []string{"expected", "expectedoutput", "expectedanswer", "groundtruth", "jsoncolumns"}
+
 // FindHeader finds the delimiter and the header in the beginning of a file: the row with the most usual or stated column names,
 // and without any the first of the widest rows.
 func FindHeader(begin []byte, stated *input.Columns) (best TableHeader) {
 	end := bytes.IndexAny(begin, "\r\n")
 	cr := end >= 0 && begin[end] == '\r' && !bytes.HasPrefix(bytes.TrimLeft(begin[end:], "\r"), []byte("\n"))
-	usual := append(UsualColumns(), "expected", "expectedanswer", "groundtruth", "jsoncolumns") // of datasets
+	usual := slices.Concat(UsualColumns(), expectedColumns)
 	plain := strings.NewReplacer("_", "", " ", "", "-", "")
 	for _, comma := range []byte(",;\t|") {
 		in := &csv.Reader{In: bufio.NewReader(bytes.NewReader(begin)), Comma: comma, CR: cr, Spaced: true}
@@ -77,7 +85,30 @@ func FindHeader(begin []byte, stated *input.Columns) (best TableHeader) {
 			}
 		}
 	}
+	best.required = requiredFields(best.Columns, stated)
 	return best
+}
+
+// requiredFields counts the columns up to the last one that says what was written, by whom, where or when. A shorter row
+// was cut off, or broken by a line end without quotes. If no such column is known, all that have a name are required.
+func requiredFields(columns []string, stated *input.Columns) int {
+	lastNamed, lastNeeded := 0, 0
+	for i, name := range columns {
+		if name != "" {
+			lastNamed = i + 1
+		}
+		if stated.Has(name) || isNeeded(name) {
+			lastNeeded = i + 1
+		}
+	}
+	return cmp.Or(lastNeeded, lastNamed)
+}
+
+func isNeeded(column string) bool {
+	namesConversation := conversation.IDIn(jsonvalue.Fields{column: jsonvalue.Quote("id")}) != ""
+	namesUser := records.UserIn([]records.Pair{records.Entry(column, "id")}) != ""
+	others := slices.Concat(conversation.RoleKeys, records.TimeKeys(), expectedColumns)
+	return kindOfColumn(column).text || namesConversation || namesUser || InColumns(column, others)
 }
 
 func (h TableHeader) better(other TableHeader) bool {
@@ -109,8 +140,8 @@ func NewTable(text *bufio.Reader, h TableHeader) *Table {
 	return &Table{TableHeader: h, Position: position, in: &csv.Reader{In: text, Comma: h.comma, CR: h.cr, Spaced: h.spaced}}
 }
 
-// Next returns the next row, with one field for each column, and io.EOF after the last. It reports the rows that it cannot
-// read, and skips empty rows and repetitions of the header.
+// Next returns the next row, with one field for each column, and io.EOF after the last. A row may omit optional last
+// columns. Next reports the rows that it cannot read, and skips empty rows and repetitions of the header.
 func (t *Table) Next(problem func(where, format string, args ...any)) (record []string, where string, err error) {
 	blank := func(field string) bool { return strings.TrimSpace(field) == "" }
 	filled := func(fields []string) bool {
@@ -131,7 +162,7 @@ func (t *Table) Next(problem func(where, format string, args ...any)) (record []
 		case err != nil:
 			problem(where, "%v", fault)
 		case !filled(record), slices.EqualFunc(record, t.Columns, same):
-		case filled(record[shared:]) || filled(t.Columns[shared:]):
+		case filled(record[shared:]) || len(record) < t.required:
 			problem(where, "has %s, and the table %s", plural.Count(len(record), "field"),
 				plural.Count(len(t.Columns), "column"))
 		default:
@@ -173,8 +204,7 @@ func (s *rowSplitter) next() (json.RawMessage, string, error) {
 	for i, cell := range record {
 		name := cmp.Or(s.table.Columns[i], fmt.Sprintf("column %d", i+1))
 		if !utf8.ValidString(cell) || !utf8.ValidString(name) {
-			s.Problem(where, NotUTF8)
-			return nil, "", nil
+			return nil, "", fmt.Errorf("%s: %s", where, NotUTF8)
 		}
 		if _, taken := row[name]; taken {
 			name = fmt.Sprintf("%s (column %d)", name, i+1)

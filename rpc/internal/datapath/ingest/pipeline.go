@@ -46,7 +46,7 @@ type Pipeline struct {
 	StoreScores func(context.Context, *txn.Txn, []*pb.Score) ([]*pb.ScoreResult, error)
 	StoreRun    func(context.Context, *txn.Txn, *pb.PutDatasetRunRequest) error
 	// Warn, if not nil, receives the problems of parts that waited, whose senders have had their replies.
-	Warn func(reason, message string)
+	Warn func(Problem)
 }
 
 // Store stores a batch, which it consumes. When it returns nil, all that was not refused is committed, as nodes or as

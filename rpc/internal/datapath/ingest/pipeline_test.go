@@ -26,7 +26,7 @@ type rig struct {
 func start(t *testing.T) *rig {
 	r := &rig{Graph: txntest.New(t), t: t}
 	r.service = &calls.Service{Graph: r.Graph}
-	r.service.Pipeline.Warn = func(reason, message string) { r.warnings = append(r.warnings, reason+": "+message) }
+	r.service.Pipeline.Warn = func(p ingest.Problem) { r.warnings = append(r.warnings, p.Reason+": "+p.String()) }
 	return r
 }
 

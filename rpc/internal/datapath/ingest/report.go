@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // RefusedReason is the reason of a warning about a part that is invalid or erased, or that a plugin or a limit refused.
@@ -26,28 +27,45 @@ type Reporter interface {
 	HasRejected() bool
 }
 
+// A Problem is a warning or a refusal.
+type Problem struct {
+	// SpanID is empty unless the problem concerns one span.
+	SpanID          string
+	Reason, Message string
+	// Err is the cause of a refusal.
+	Err error
+}
+
+// Refusal returns the problem of a part that was not stored.
+func Refusal(spanID string, err error) Problem {
+	const maxMessageBytes = 300
+	return Problem{SpanID: spanID, Reason: RefusedReason, Message: truncate.Bytes(err.Error(), maxMessageBytes), Err: err}
+}
+
+// String returns the message with its span, if it has one.
+func (p Problem) String() string {
+	if p.SpanID == "" {
+		return p.Message
+	}
+	return "span " + p.SpanID + ": " + p.Message
+}
+
 // operator is the Reporter for parts whose request has ended. warn may be nil.
-type operator struct{ warn func(reason, message string) }
+type operator struct{ warn func(Problem) }
 
 func (o operator) Reject(_ int, spanID string, err error) {
-	o.Warn(spanID, &pb.Warning{Reason: RefusedReason, Message: fmt.Sprintf("%.300s", err)}, false)
+	if o.warn != nil {
+		o.warn(Refusal(spanID, err))
+	}
 }
 
 func (o operator) Warn(spanID string, w *pb.Warning, _ bool) {
 	if o.warn != nil {
-		o.warn(w.Reason, Describe(spanID, w))
+		o.warn(Problem{SpanID: spanID, Reason: w.Reason, Message: w.Message})
 	}
 }
 
 func (operator) HasRejected() bool { return false }
-
-// Describe returns the text of a warning with its span, if it has one.
-func Describe(spanID string, w *pb.Warning) string {
-	if spanID == "" {
-		return w.Message
-	}
-	return "span " + spanID + ": " + w.Message
-}
 
 func (p Pipeline) warnOfLoss(spanID string, err error) { operator{p.Warn}.Reject(0, spanID, err) }
 

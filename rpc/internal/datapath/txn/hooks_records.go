@@ -193,8 +193,10 @@ func (h *hooks) beforeMemory(m *pb.Memory, shown *plugin.Record, path string) (d
 	}
 	custom := n.GetPrompt().GetMetadata().GetCustom()
 	if now, kept := custom[AddressEntry]; kept && now != address { // masked keys would merge different memories
-		return nil, graph.Invalidf(path+"key",
+		refusal := graph.Invalidf(path+"key",
 			"a plugin would change the namespace or the key, which cannot be masked: keep personal data and secrets out of them")
+		refusal.Reason = graph.ReasonKeyMasked
+		return nil, refusal
 	}
 	delete(custom, AddressEntry)
 	digests = h.engine.digester(h.ctx).Dropped(m.Metadata, custom)

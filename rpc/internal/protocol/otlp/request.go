@@ -46,7 +46,7 @@ type Options struct {
 	Senders *tally.Table
 	tally   *tally.Tally
 	// Warn, if not nil, is called for each warning and each rejection.
-	Warn func(reason, message string)
+	Warn func(ingest.Problem)
 	// aliases are those of the tenant.
 	aliases aliases
 	tenant  subject.Digester
@@ -80,26 +80,25 @@ func (r *Request) HasRejected() bool { return r.Rejected > 0 }
 // Reject counts items as rejected. With 0 it only warns.
 func (r *Request) Reject(items int, spanID string, err error) {
 	r.Rejected += int64(items)
-	w := &pb.Warning{Reason: refused, Message: truncate.Bytes(err.Error(), 300)}
 	if items == 0 {
-		r.Warn(spanID, w, true)
-		return
+		r.counter.count(spanID, tally.OutcomeOf(refused), 1)
+	} else {
+		r.counter.count(spanID, tally.Rejected, items)
 	}
-	r.counter.count(spanID, tally.Rejected, items)
-	r.publish(spanID, w, true)
+	r.publish(ingest.Refusal(spanID, err), true)
 }
 
 // Warn counts a warning for its sender, and publishes it.
 func (r *Request) Warn(spanID string, w *pb.Warning, inReply bool) {
 	r.counter.count(spanID, tally.OutcomeOf(w.Reason), 1)
-	r.publish(spanID, w, inReply)
+	r.publish(ingest.Problem{SpanID: spanID, Reason: w.Reason, Message: w.Message}, inReply)
 }
 
 // publish reports a warning to the operator and, if inReply is true, to the exporter.
-func (r *Request) publish(spanID string, w *pb.Warning, inReply bool) {
-	problem := ingest.Describe(spanID, w)
+func (r *Request) publish(p ingest.Problem, inReply bool) {
+	problem := p.String()
 	if r.options.Warn != nil {
-		r.options.Warn(w.Reason, problem)
+		r.options.Warn(p)
 	}
 	if inReply && len(r.problems) < maxProblems && !slices.Contains(r.problems, problem) {
 		r.problems = append(r.problems, problem)

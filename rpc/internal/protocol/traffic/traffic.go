@@ -6,6 +6,8 @@ package traffic
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -19,6 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/lasting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
@@ -26,6 +29,9 @@ import (
 
 // maxWarnings bounds the warnings of a message. Half of them are reserved for refusals.
 const maxWarnings = 1000
+
+// ErasedReason is the reason of the refusal of what was erased or deleted.
+const ErasedReason = "erased"
 
 // Import records the traffic of an import message, and adds the outcome to done. After an error a part may be stored.
 func Import(ctx context.Context, e *txn.Engine, o otlp.Options, req *pb.ImportRequest, done *pb.ImportResponse) error {
@@ -79,14 +85,26 @@ func (r recorder) warn(w *pb.ImportWarning) {
 	}
 }
 
+func reasonOfRefusal(err error) string {
+	if refusal, ok := errors.AsType[*graph.Error](err); ok && refusal.Reason == recorded.ReasonErased {
+		return ErasedReason
+	}
+	return ingest.RefusedReason
+}
+
 func (r recorder) telemetry(ctx context.Context, traffic *pb.ImportTraffic, o otlp.Options) error {
 	traces := &tracecollector.ExportTraceServiceRequest{}
 	logs := &logscollector.ExportLogsServiceRequest{}
 	if err := cmp.Or(proto.Unmarshal(traffic.Traces, traces), proto.Unmarshal(traffic.Logs, logs)); err != nil {
 		return graph.Invalidf("traffic", "has traces or logs that are not an OTLP export request: %v", err)
 	}
-	o.Warn = func(reason, message string) {
-		r.warn(&pb.ImportWarning{Message: message + " (" + reason + ")", Refused: reason == ingest.RefusedReason})
+	o.Warn = func(p ingest.Problem) {
+		w := &pb.ImportWarning{Message: p.String() + " (" + p.Reason + ")", Reason: p.Reason, SpanId: p.SpanID}
+		if p.Reason == ingest.RefusedReason {
+			w.Refused = true
+			w.Reason = reasonOfRefusal(p.Err)
+		}
+		r.warn(w)
 	}
 	store := func(req *otlp.Request, err error) error {
 		if err != nil {
@@ -109,8 +127,9 @@ func (r recorder) calls(ctx context.Context, traffic *pb.ImportTraffic) error {
 	for _, a := range traffic.Answers {
 		requests = append(requests, cmp.Or(a.Call, &pb.RecordCallRequest{}))
 	}
-	refuse := func(i int, message string) {
-		r.warn(&pb.ImportWarning{Message: message, Call: new(int32(i)), Refused: true}) // #nosec G115 -- at most 1000
+	refuse := func(i int, err error) {
+		call := int32(i) // #nosec G115 -- at most 1000
+		r.warn(&pb.ImportWarning{Message: err.Error(), Call: &call, Refused: true, Reason: reasonOfRefusal(err)})
 	}
 	var batch record.Batch
 	var indexes []int
@@ -123,7 +142,7 @@ func (r recorder) calls(ctx context.Context, traffic *pb.ImportTraffic) error {
 			err = call.SetAnswer(traffic.Answers[i-len(traffic.Calls)])
 		}
 		if err != nil {
-			refuse(i, err.Error())
+			refuse(i, err)
 			continue
 		}
 		call.Omitted = nil // a log's own fields cannot be distinguished from unknown settings, and both become metadata
@@ -134,10 +153,10 @@ func (r recorder) calls(ctx context.Context, traffic *pb.ImportTraffic) error {
 	noted := map[string]bool{}
 	for i, result := range results.Calls {
 		if result.Err != nil {
-			refuse(indexes[i], result.Err.Error())
+			refuse(indexes[i], result.Err)
 		}
 		for _, refusal := range result.Refused {
-			refuse(indexes[i], "a plugin refused "+refusal.Field+": "+refusal.Reason)
+			refuse(indexes[i], fmt.Errorf("a plugin refused %s: %s", refusal.Field, refusal.Reason))
 		}
 		for _, name := range result.Unstored {
 			if noted[name] {
@@ -150,7 +169,8 @@ func (r recorder) calls(ctx context.Context, traffic *pb.ImportTraffic) error {
 		}
 		for _, w := range result.Warnings {
 			if result.Err == nil && w.Reason != tally.Tokens { // the importer checks the counts of a file itself
-				r.warn(&pb.ImportWarning{Message: w.Message + " (" + w.Reason + ")", Call: new(int32(indexes[i]))}) // #nosec G115 -- at most 1000
+				call := int32(indexes[i]) // #nosec G115 -- at most 1000
+				r.warn(&pb.ImportWarning{Message: w.Message + " (" + w.Reason + ")", Call: &call, Reason: w.Reason})
 			}
 		}
 	}

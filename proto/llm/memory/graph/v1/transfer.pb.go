@@ -544,7 +544,11 @@ type ImportWarning struct {
 	// The index of the call; unset for spans and log records.
 	Call *int32 `protobuf:"varint,2,opt,name=call,proto3,oneof" json:"call,omitempty"`
 	// The part was not stored.
-	Refused       bool `protobuf:"varint,3,opt,name=refused,proto3" json:"refused,omitempty"`
+	Refused bool `protobuf:"varint,3,opt,name=refused,proto3" json:"refused,omitempty"`
+	// As in Warning, and empty for a remark without one. A refusal has `erased` if the part was erased or deleted, and else `refused`.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// In hex; empty unless the warning concerns one span.
+	SpanId        string `protobuf:"bytes,5,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -598,6 +602,20 @@ func (x *ImportWarning) GetRefused() bool {
 		return x.Refused
 	}
 	return false
+}
+
+func (x *ImportWarning) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *ImportWarning) GetSpanId() string {
+	if x != nil {
+		return x.SpanId
+	}
+	return ""
 }
 
 type ImportResponse struct {
@@ -950,11 +968,13 @@ const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
 	"\x13ImportTrafficResult\x12\x1f\n" +
 	"\vsession_ids\x18\x01 \x03(\tR\n" +
 	"sessionIds\x12>\n" +
-	"\bwarnings\x18\x02 \x03(\v2\".llm.memory.graph.v1.ImportWarningR\bwarnings\"e\n" +
+	"\bwarnings\x18\x02 \x03(\v2\".llm.memory.graph.v1.ImportWarningR\bwarnings\"\x96\x01\n" +
 	"\rImportWarning\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x17\n" +
 	"\x04call\x18\x02 \x01(\x05H\x00R\x04call\x88\x01\x01\x12\x18\n" +
-	"\arefused\x18\x03 \x01(\bR\arefusedB\a\n" +
+	"\arefused\x18\x03 \x01(\bR\arefused\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x17\n" +
+	"\aspan_id\x18\x05 \x01(\tR\x06spanIdB\a\n" +
 	"\x05_call\"\xe8\x02\n" +
 	"\x0eImportResponse\x12#\n" +
 	"\rnodes_created\x18\x01 \x01(\x03R\fnodesCreated\x12'\n" +

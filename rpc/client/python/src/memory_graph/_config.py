@@ -1,5 +1,6 @@
 """The settings of a client, from its arguments and from the variables that the memory-graph commands read."""
 
+import codecs
 import ipaddress
 import os
 import ssl
@@ -28,7 +29,7 @@ def tls_from_environment() -> ssl.SSLContext | None:
 def headers(api_key: str | None, tenant: str | None) -> dict[str, str]:
     key, key_file = api_key or _variable("API_KEY"), _variable("API_KEY_FILE")
     if not key and key_file:
-        key = Path(key_file).read_text()
+        key = _read_key(key_file)
     result = {"User-Agent": "llm-memory-graph-python", "Content-Type": "application/json"}
     if key:
         result["Authorization"] = "Bearer " + key.strip()
@@ -38,6 +39,16 @@ def headers(api_key: str | None, tenant: str | None) -> dict[str, str]:
         if not (value.isascii() and value.isprintable()):
             raise ValueError(f"the value for the header {name} must be printable ASCII")
     return result
+
+
+def _read_key(path: str) -> str:
+    """Read a file as the commands do: it is UTF-8, unless a byte order mark says UTF-16."""
+    raw = Path(path).read_bytes()
+    is_utf_16 = raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    key = raw.decode("utf-16" if is_utf_16 else "utf-8-sig", errors="replace").strip()
+    if not (key.isascii() and key.isprintable()):
+        raise ValueError(f"{path} must hold one key of printable ASCII: save it as UTF-8")
+    return key
 
 
 def base_urls(addresses: str | Sequence[str] | None, *, tls: bool, has_key: bool) -> list[str]:

@@ -3,6 +3,7 @@ package templates
 import (
 	"bufio"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -43,6 +44,9 @@ func (PromptCSV) Read(it *input.Item, out *records.Builder) error {
 		out.Problem("line 1", "has no columns act and prompt")
 		return nil
 	}
+	if err := split.CheckEncoding(it.Source); err != nil {
+		return err
+	}
 	for {
 		record, where, err := rows.Next(out.Problem)
 		switch {
@@ -51,8 +55,7 @@ func (PromptCSV) Read(it *input.Item, out *records.Builder) error {
 		case err != nil:
 			return err
 		case slices.ContainsFunc(record, func(field string) bool { return !utf8.ValidString(field) }):
-			out.Problem(where, split.NotUTF8)
-			continue
+			return fmt.Errorf("%s: %s", where, split.NotUTF8)
 		}
 		readPromptRow(where, columns, record, out)
 		if err := out.Release(); err != nil {
