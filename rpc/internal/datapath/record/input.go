@@ -195,7 +195,7 @@ func (w *callWriter) storeMessage(m message.Message, field string) string {
 	l := recorded.LayoutOf(m)
 	n.Recording.Role = string(m.Role)
 	n.Recording.Name = m.Name
-	n.Recording.Text = m.Text()
+	n.Recording.Text = m.Words()
 	if !w.plugins.Node(n, l, field) {
 		return ""
 	}

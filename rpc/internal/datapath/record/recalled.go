@@ -91,7 +91,7 @@ func (l *linker) linksOf(m newMessage) (links []*pb.RecalledPassage) {
 		links = append(links, l.findListed(*text)...)
 	}
 	if len(n.Recording.GetChanged()) > 0 {
-		for _, link := range l.find(m.Text()) {
+		for _, link := range l.find(m.Words()) {
 			link.Start = 0
 			link.End = 0
 			link.TextBytes = 0

@@ -63,7 +63,7 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 		entry := w.tree.Child(modelCall.ParentEntryId, modelCall.OutputDigest)
 		other := w.draft.Node(stored.Entry(entry).GetNodeId())
 		if entry == nil && addsOutput {
-			other = w.tree.ReplyWithoutCalls(c.Reply, modelCall.ParentEntryId)
+			other = w.tree.PartialReply(c.Reply, modelCall.ParentEntryId)
 			lacksCalls = other != nil
 		}
 		if other.GetRecording().GetInferred() && other.GetResponse() != nil && w.draft.Edit(other) != nil {
@@ -244,7 +244,20 @@ func (w *callWriter) identify(n *pb.Node, c *request.Prepared) {
 		whole.OutputDigest = modelCall.OutputDigest
 		stored.AddKey(n, request.HistoryKey(w.draft, &whole, request.RecordedReply, len(c.Turns)))
 	}
+	if c.Reply != nil && c.Reply.AudioID() != "" {
+		w.identifyAudio(n, c, c.Reply.AudioID())
+	}
 	w.storeSettings(modelCall, c.Call)
+}
+
+// identifyAudio adds the keys by which a history that has only the id of a spoken reply finds its response and session.
+func (w *callWriter) identifyAudio(n *pb.Node, c *request.Prepared, audioID string) {
+	stored.AddKey(n, recorded.AudioKey(audioID))
+	if c.Keyless() && len(c.Turns) > 0 {
+		referred := *c
+		referred.OutputDigest = w.draft.Digests().Message(message.AudioReference(audioID))
+		stored.AddKey(n, request.HistoryKey(w.draft, &referred, request.RecordedReply, len(c.Turns)))
+	}
 }
 
 // putResponse adds a report to a response, and plans the write if the response changes. If a plugin refuses, the call is
@@ -342,7 +355,8 @@ func describeResponse(n *pb.Node, c *request.Prepared, outcome string) {
 
 // setReply sets the content of a response, and returns the message's layout.
 func setReply(n *pb.Node, m message.Message) *recorded.Layout {
-	n.GetResponse().Content = m.Text()
+	n.GetResponse().Content = m.Words()
+	recorded.AddFileNames(n, m)
 	n.Recording.HasReasoning = m.Has(message.Reasoning)
 	stored.DropAttachment(n, stored.ContentField)
 	if m.Name != "" {

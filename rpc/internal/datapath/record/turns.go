@@ -46,6 +46,9 @@ func (w *callWriter) storeTurn(c *request.Prepared, i int, t *matching.Cursor, a
 	if whole := w.replyWithCalls(c, i, t.EntryID); whole != nil {
 		return whole.Id
 	}
+	if spoken := w.spokenReply(in.Message); spoken != nil {
+		return spoken.Id
+	}
 	n := w.newResponse(t.PromptID)
 	n.Recording.Inferred = true
 	original := w.originalOf(c, i, t)
@@ -97,6 +100,7 @@ func (w *callWriter) storePrompt(c *request.Prepared, i int, t *matching.Cursor,
 	n.NodeData = &pb.Node_Prompt{Prompt: &pb.PromptNode{
 		SessionId: n.SessionId, Content: promptText(m), Metadata: metadata,
 	}}
+	recorded.AddFileNames(n, m)
 	n.Recording.Inferred = true
 	n.Recording.Unstated = []string{recorded.ModelField, recorded.TemperatureField}
 	n.GetPrompt().Timestamp = w.dateTurn(n, w.originalOf(c, i, t))
@@ -234,9 +238,22 @@ func (w *callWriter) replyWithCalls(c *request.Prepared, i int, parentID string)
 	return nil
 }
 
+// spokenReply returns the response of the session that a turn names by the id of its audio, or nil.
+func (w *callWriter) spokenReply(m message.Message) *pb.Node {
+	if m.AudioID() == "" || m.Words() != "" || len(m.ToolCalls) > 0 {
+		return nil
+	}
+	for n := range w.draft.Lookup(recorded.AudioKey(m.AudioID()), txn.MaxCandidates) {
+		if n.SessionId == w.session.ID {
+			return n
+		}
+	}
+	return nil
+}
+
 // promptText returns the content of a message's prompt, which must not be empty: its text, or what kinds of parts it has.
 func promptText(m message.Message) string {
-	if text := m.Text(); text != "" {
+	if text := m.Words(); text != "" {
 		return text
 	}
 	var kinds []string

@@ -34,7 +34,7 @@ func (c *Context) sources(items []Item, documents []*pb.Document) *sources {
 			s.add(&pb.ContextSource{Key: n.Id, Kind: "tool_result", Name: name, Located: len(it.Parts) > 0}, n.Id)
 			s.results[n.Id] = append(s.results[n.Id], i)
 		}
-		text := it.Text()
+		text := it.Words()
 		for _, p := range n.GetRecording().GetRecalled() {
 			seen := ""
 			if int(p.TextBytes) == len(text) && p.Start < p.End && p.End <= p.TextBytes {

@@ -3,10 +3,12 @@ package recorded
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // The fields that hold a default until a report states them.
@@ -45,6 +47,37 @@ func AddCustom(n *pb.Node, entries map[string]string) {
 		AddMissing(custom, entries)
 		metadata.Custom = custom
 	}
+}
+
+// AddFileNames lists the names and titles of a message's files in the metadata of its prompt, response or tool
+// invocation, so that search need not read the files. Call it before the plugins run. A name that does not fit is left
+// out, because a plugin might not recognize a part of it.
+func AddFileNames(n *pb.Node, m message.Message) {
+	const maxBytes = 4096
+	names := ""
+	for _, p := range m.Parts {
+		for _, name := range []string{p.Filename, p.Title} {
+			if name != "" && len(names)+len(name) < maxBytes {
+				names += name + "\n"
+			}
+		}
+	}
+	if names == "" {
+		return
+	}
+	var metadata *map[string]string
+	switch d := n.NodeData.(type) {
+	case *pb.Node_Prompt:
+		metadata = &d.Prompt.Metadata.Custom
+	case *pb.Node_Response:
+		metadata = &d.Response.Metadata.Custom
+	default:
+		metadata = &n.GetToolInvocation().Metadata
+	}
+	entries := map[string]string{}
+	maps.Copy(entries, *metadata)
+	AddMissing(entries, map[string]string{stored.FileNamesMetadata: strings.TrimSuffix(names, "\n")})
+	*metadata = entries
 }
 
 // MarkAsApplications gives a response the mark of the application's own call, in place of any other role.

@@ -31,7 +31,7 @@ func (it Item) Chat() map[string]any {
 			it.Parts[i].Text = string(exactJSON(p.Text))
 		}
 	}
-	o := it.Message.Chat()
+	o := it.AnnotatedChat()
 	for mark, set := range map[string]bool{"deleted": it.Deleted, "refused": it.Refused, "changed": it.Changed} {
 		if set {
 			o[mark] = true

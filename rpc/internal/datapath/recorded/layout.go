@@ -2,6 +2,7 @@ package recorded
 
 import (
 	"encoding/json"
+	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -15,11 +16,13 @@ type Layout struct {
 	Screened *message.Screened `json:"-"`
 }
 
-// A layoutPart of kind text has only the Length of its share of the node's text, so the text is stored once.
+// A layoutPart has only the Length of its share of the node's text, which is its text or its transcript.
 type layoutPart struct {
 	message.Part
 	Length int `json:"length,omitempty"`
 }
+
+func (p layoutPart) sharesText() bool { return p.Kind == message.Text || p.Length > 0 }
 
 // A handoff is a tool call without an invocation. Index is its position among the message's tool calls.
 type handoff struct {
@@ -35,17 +38,19 @@ func LayoutOf(m message.Message) *Layout {
 			l.Handoffs = append(l.Handoffs, handoff{c, i})
 		}
 	}
-	isOneText := len(m.Parts) == 1 && m.Parts[0].Kind == message.Text
+	isOneText := len(m.Parts) == 1 && m.Parts[0].Kind == message.Text && m.Parts[0].Title == ""
 	onlyText := isOneText || len(m.Parts) == 0 && !m.Role.IsPrompt()
 	if onlyText && len(l.Handoffs) == 0 && l.Screened == nil {
 		return nil
 	}
 	for _, p := range m.Parts {
 		if p.Kind == message.Text {
-			l.Parts = append(l.Parts, layoutPart{message.Part{Kind: message.Text}, len(p.Text)})
-		} else {
-			l.Parts = append(l.Parts, layoutPart{Part: p.WithoutCredentials()})
+			l.Parts = append(l.Parts, layoutPart{message.Part{Kind: message.Text, Title: p.Title}, len(p.Text)})
+			continue
 		}
+		length := len(p.Transcript)
+		p.Transcript = ""
+		l.Parts = append(l.Parts, layoutPart{p.WithoutCredentials(), length})
 	}
 	return l
 }
@@ -59,13 +64,13 @@ func (l *Layout) Encode() string {
 }
 
 // parts puts the text of a node back into its parts. If the text was changed so that the lengths no longer fit, the
-// first text part gets all of it.
+// first text part gets all of it, or else the first transcript.
 func (l *Layout) parts(text string) []message.Part {
 	var pieces []string
 	rest := text + "\n"
 	fits := true
 	for _, p := range l.Parts {
-		if p.Kind != message.Text {
+		if !p.sharesText() {
 			continue
 		}
 		inRange := p.Length >= 0 && p.Length < len(rest)
@@ -75,16 +80,21 @@ func (l *Layout) parts(text string) []message.Part {
 			rest = rest[p.Length+1:]
 		}
 	}
+	takesTranscripts := true
 	if !fits || rest != "" {
 		pieces = []string{text}
+		takesTranscripts = !slices.ContainsFunc(l.Parts, func(p layoutPart) bool { return p.Kind == message.Text })
 	}
 	var parts []message.Part
 	for _, p := range l.Parts {
-		if p.Kind == message.Text {
-			if len(pieces) == 0 {
-				continue
-			}
+		switch {
+		case p.Kind == message.Text && len(pieces) == 0:
+			continue
+		case p.Kind == message.Text:
 			p.Text = pieces[0]
+			pieces = pieces[1:]
+		case p.sharesText() && takesTranscripts && len(pieces) > 0:
+			p.Transcript = pieces[0]
 			pieces = pieces[1:]
 		}
 		parts = append(parts, p.Part)

@@ -16,6 +16,9 @@ import (
 // MediaKey finds the last piece of each copy of a file. That piece is written last, so a copy that has it is complete.
 func MediaKey(id string) []byte { return stored.PlainKey("media", id) }
 
+// AudioKey finds the responses whose spoken reply has a provider's id.
+func AudioKey(id string) []byte { return stored.PlainKey("audio", id) }
+
 // PieceKey finds a piece in every session, because a merge or an import changes the session of a node.
 func PieceKey(id string, index uint32) []byte {
 	return stored.PlainKey("media piece", id, strconv.Itoa(int(index)))

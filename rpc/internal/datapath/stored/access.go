@@ -20,6 +20,8 @@ const (
 	// NameMetadata is the custom metadata key for the speaker of a message, and ErrorMetadata for the error of a call.
 	NameMetadata  = "name"
 	ErrorMetadata = "error"
+	// FileNamesMetadata has the names and titles of a message's files, one to a line.
+	FileNamesMetadata = "file_names"
 	// ExecutionErrorMetadata keeps the error of a tool's first failed execution. The invocation's own error becomes what
 	// the model saw, or is cleared by a retry.
 	ExecutionErrorMetadata = "execution_error"

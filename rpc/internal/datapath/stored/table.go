@@ -62,7 +62,7 @@ var kinds = []*Kind{{
 	Type: PromptType, Owner: Session, Subjects: OfSession, Screening: Direct,
 	Text:        paths("prompt.content prompt.metadata.{model,tools_available,custom}"),
 	Identifiers: paths("prompt.{id,session_id} recording.recalled.node_id"),
-	Searched:    []NamedText{{"content", "prompt.content"}},
+	Searched:    []NamedText{{"content", "prompt.content"}, {"file_names", "prompt.metadata.custom." + FileNamesMetadata}},
 }, {
 	Type: ResponseType, Owner: Session, Subjects: OfSession, Screening: Direct,
 	Text: paths("response.content response.metadata.{model,finish_reason,custom} " +
@@ -72,7 +72,10 @@ var kinds = []*Kind{{
 		"recording.call.{context.last_entry_id,parent_entry_id,tools_entry_id,parameters_entry_id,omitted}"),
 	Opaque: paths("recording.keys recording.call.{reasoning,input_digest,output_digest,tools_order,parameters_order} " +
 		"recording.call.sent.{tools,system,earlier,latest,turns} recording.call.reports.{question,answer,user}"),
-	Searched: []NamedText{{"content", "response.content"}, {"error", "response.metadata.custom." + ErrorMetadata}},
+	Searched: []NamedText{
+		{"content", "response.content"}, {"error", "response.metadata.custom." + ErrorMetadata},
+		{"file_names", "response.metadata.custom." + FileNamesMetadata},
+	},
 }, {
 	Type: ToolType, Owner: Session, Subjects: OfSession, Screening: Direct,
 	Text:        paths("tool_invocation.{tool_name,parameters,result,error,metadata}"),
@@ -81,6 +84,7 @@ var kinds = []*Kind{{
 	Searched: []NamedText{
 		{"result", "tool_invocation.result"}, {"error", "tool_invocation.error"},
 		{"parameters", "tool_invocation.parameters"}, {"tool_name", "tool_invocation.tool_name"},
+		{"file_names", "tool_invocation.metadata." + FileNamesMetadata},
 	},
 }, {
 	Type: AgentType, Owner: Shared, Subjects: NoSubjects, Screening: Direct,

@@ -86,8 +86,15 @@ func (t *translation) parts(m Message) (parts []Part, err error) {
 		o := p.other()
 		kind := o.text("type")
 		_, isHosted := hostedRun(o)
+		canSendAudio := m.Role == User && p.Data != ""
+		if p.Title != "" && o == nil {
+			t.drop("document.title")
+		}
 		switch {
 		case o["cachePoint"] != nil:
+		case p.Transcript != "" && !canSendAudio:
+			t.drop("audio (sent as its transcript)")
+			parts = append(parts, Part{Kind: Text, Text: p.Transcript})
 		case isHosted, kind == "search_result", kind == "document":
 			t.drop("the form of " + cmp.Or(kind, "code execution") + " (sent as text)")
 			parts = append(parts, Part{Kind: Text, Text: p.Text})

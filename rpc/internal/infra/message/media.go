@@ -26,6 +26,27 @@ func IsMedia(part map[string]any) bool {
 	return ok
 }
 
+// isAudio reports whether a part is audio in a form of the Realtime API. It may have a transcript and no data.
+func isAudio(o object) bool {
+	kind := o.text("type")
+	return kind == "input_audio" || kind == "output_audio" || kind == "audio"
+}
+
+// AudioID returns the provider's id of a spoken reply, or "". A history may have only that id in place of the reply.
+func (m Message) AudioID() string {
+	for _, p := range m.Parts {
+		if p.Kind == Audio && p.FileID != "" {
+			return p.FileID
+		}
+	}
+	return ""
+}
+
+// AudioReference returns the reply that has only the id of its audio.
+func AudioReference(id string) Message {
+	return Message{Role: Assistant, Parts: []Part{{Kind: Audio, FileID: id}}}
+}
+
 // readMedia returns false if a part is of another kind, or has neither data nor a reference.
 func readMedia(o object) (Part, bool) {
 	kind := o.text("type")
@@ -65,7 +86,7 @@ func mediaPart(o object, kind string) (Part, bool) {
 		source = inner
 	}
 	if source["type"] == "text" { // a document of plain text
-		return Part{Kind: Text, Text: source.text("data", "text")}, true
+		return Part{Kind: Text, Text: source.text("data", "text"), Title: o.text("title")}, true
 	}
 	typeMembers := []string{"media_type", "mime_type", "mimeType", "mediaType"}
 	p := Part{
@@ -73,6 +94,8 @@ func mediaPart(o object, kind string) (Part, bool) {
 		Filename: cmp.Or(source.text("filename"), o.text("filename")), Detail: source.text("detail"),
 		URL:  source.text("url", "image_url", "file_url", "uri", "fileUri", "file_uri"),
 		Data: source.text("data", "file_data", "image", "content", "base64"),
+
+		Title: o.text("title"), Transcript: cmp.Or(o.text("transcript"), source.text("transcript")),
 	}
 	if source["source_type"] == "id" { // LangChain
 		p.FileID = source.text("id")

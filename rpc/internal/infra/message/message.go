@@ -62,10 +62,17 @@ type Part struct {
 	Filename  string `json:"filename,omitempty"`
 	// Detail is the resolution at which an image is read.
 	Detail string `json:"detail,omitempty"`
+	// Title is that of a document, and Transcript has the words of a recording. No digest covers them.
+	Title      string `json:"title,omitempty"`
+	Transcript string `json:"transcript,omitempty"`
 }
 
-// ShownKind returns File for a PDF, and otherwise Kind. Kind stays as the sender gave it, because stored digests cover it.
+// ShownKind returns File for a PDF, Audio for the Realtime API's audio, and otherwise Kind. Kind stays as the first
+// releases read it, because stored digests cover it.
 func (p Part) ShownKind() Kind {
+	if isAudio(p.other()) {
+		return Audio
+	}
 	if name, _, _ := strings.Cut(p.MediaType, ";"); strings.EqualFold(name, "application/pdf") {
 		return File
 	}
@@ -74,7 +81,9 @@ func (p Part) ShownKind() Kind {
 
 // Size returns the bytes of the part's largest field, with Data counted as decoded.
 func (p Part) Size() int {
-	return max(len(p.Text), len(strings.TrimRight(p.Data, "="))*3/4, len(p.URL), len(p.FileID), len(p.Filename), len(p.MediaType), len(p.Detail))
+	decoded := len(strings.TrimRight(p.Data, "=")) * 3 / 4
+	return max(len(p.Text), decoded, len(p.URL), len(p.FileID), len(p.Filename), len(p.MediaType), len(p.Detail),
+		len(p.Title), len(p.Transcript))
 }
 
 // A ToolCall is a model's request to run a tool. Its JSON form is stored: never rename a member.
@@ -146,6 +155,19 @@ func (m Message) Size() (bytes int) {
 
 // Text returns the text parts, joined by line breaks.
 func (m Message) Text() string { return m.join(Text) }
+
+// Words returns the text parts and the transcripts, joined by line breaks. It is the text of the message's node.
+func (m Message) Words() string {
+	var texts []string
+	for _, p := range m.Parts {
+		if p.Kind == Text {
+			texts = append(texts, p.Text)
+		} else if p.Transcript != "" {
+			texts = append(texts, p.Transcript)
+		}
+	}
+	return strings.Join(texts, "\n")
+}
 
 func (m Message) join(kind Kind) string {
 	var texts []string

@@ -65,7 +65,7 @@ func (r *reader) toolRun(o object) *Error {
 
 // add appends a part unless it is empty.
 func (m *Message) add(p Part) {
-	if p != (Part{Kind: p.Kind}) {
+	if p != (Part{Kind: p.Kind, Title: p.Title}) {
 		m.Parts = append(m.Parts, p)
 	}
 }
@@ -76,7 +76,7 @@ func contentPart(o object) (p Part, known bool) {
 	switch kind := o.text("type"); kind {
 	case "text", "input_text", "output_text", "TextContent", "TextPart", "TextBlock":
 		if hasText {
-			return Part{Kind: Text, Text: o.text("text", "content")}, true
+			return Part{Kind: Text, Text: o.text("text", "content"), Title: o.text("title")}, true
 		}
 		if text, ok := o.object("text")["value"].(string); ok { // the Assistants API
 			return Part{Kind: Text, Text: text}, true
@@ -98,7 +98,13 @@ func contentPart(o object) (p Part, known bool) {
 	if p, ok := readMedia(o); ok {
 		return p, true
 	}
-	return Part{Kind: Other, Text: JSONText(map[string]any(o))}, false
+	p = Part{Kind: Other, Text: JSONText(map[string]any(o))}
+	if isAudio(o) {
+		p.Transcript = o.text("transcript")
+	} else if o["type"] == "document" {
+		p.Title = o.text("title")
+	}
+	return p, false
 }
 
 // reasoningText returns the readable reasoning of a part. Signatures and encrypted reasoning are not content.

@@ -7,8 +7,13 @@ import (
 
 // Chat renders the message in OpenAI chat form, as decoded JSON. Content that is one text is a string. Reasoning is
 // `reasoning_content`, as compatible servers have it, and a failed tool result has `is_error`.
-func (m Message) Chat() map[string]any {
-	o := map[string]any{"role": string(m.Role), "content": m.chatContent()}
+func (m Message) Chat() map[string]any { return m.chat(false) }
+
+// AnnotatedChat is Chat with the `title` and the `transcript` of each part, which OpenAI does not accept.
+func (m Message) AnnotatedChat() map[string]any { return m.chat(true) }
+
+func (m Message) chat(annotated bool) map[string]any {
+	o := map[string]any{"role": string(m.Role), "content": m.chatContent(annotated)}
 	setText(o, "name", m.Name)
 	setText(o, "tool_call_id", m.ToolCallID)
 	setText(o, "reasoning_content", m.join(Reasoning))
@@ -34,21 +39,27 @@ func setText(o map[string]any, key, text string) {
 	}
 }
 
-func (m Message) chatContent() any {
+func (m Message) chatContent(annotated bool) any {
 	var parts []any
 	var last Part
 	for _, p := range m.Parts {
-		if p.Kind != Reasoning && p.Kind != Refusal {
-			parts = append(parts, p.chat())
-			last = p
+		if p.Kind == Reasoning || p.Kind == Refusal {
+			continue
 		}
+		part := p.chat()
+		if annotated {
+			setText(part, "title", p.Title)
+			setText(part, "transcript", p.Transcript)
+		}
+		parts = append(parts, part)
+		last = p
 	}
 	switch {
 	case len(parts) == 0 && (len(m.ToolCalls) > 0 || m.Has(Refusal)):
 		return nil
 	case len(parts) == 0:
 		return ""
-	case len(parts) == 1 && last.Kind == Text:
+	case len(parts) == 1 && last.Kind == Text && (!annotated || last.Title == ""):
 		return last.Text
 	}
 	return parts

@@ -80,7 +80,6 @@ func (m *Message) noteOmitted(part object) {
 		}
 	}
 	kind := part.text("type")
-	note("document.title", kind == "document" && part.text("title") != "")
 	note("document.context", kind == "document" && part.text("context") != "")
 	isSigned := part.text("signature", "encrypted_content", "thoughtSignature", "thought_signature") != ""
 	note(Signature, isSigned || kind == "redacted_thinking")

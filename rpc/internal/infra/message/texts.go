@@ -33,6 +33,8 @@ func (p *Part) EditTexts(edit Editor) (binary bool) {
 	edit(&p.Text)
 	edit(&p.URL)
 	edit(&p.Filename)
+	edit(&p.Title)
+	edit(&p.Transcript)
 	return binary
 }
 
@@ -158,7 +160,7 @@ func editDataURL(text *string, edit Editor) (binary bool) {
 }
 
 // dataMembers are the names under which providers and MCP put the base64 of a file.
-var dataMembers = []string{"data", "bytes", "blob", "base64", "file_data"}
+var dataMembers = []string{"data", "bytes", "blob", "base64", "file_data", "audio"}
 
 // EditEmbedded edits the encoded files in the JSON of a part of unknown kind or of a tool result. The rest keeps its
 // bytes, and is not passed to edit. binary reports that a file is not text.

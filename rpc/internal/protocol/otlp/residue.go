@@ -142,7 +142,7 @@ func (t *textSet) addCall(c *request.Call) {
 	for _, m := range slices.Concat(c.Input, c.Output) {
 		t.add(m.Name, m.ToolCallID, m.Text())
 		for _, p := range m.Parts {
-			t.add(p.Text, p.Data, p.URL, p.FileID, p.Filename, p.Detail)
+			t.add(p.Text, p.Data, p.URL, p.FileID, p.Filename, p.Detail, p.Title, p.Transcript)
 		}
 		for _, call := range m.ToolCalls {
 			t.add(call.ID, call.Name, call.Arguments)

@@ -22,8 +22,8 @@ func TestASpanKeepsWhatAReplayNeeds(t *testing.T) {
 	t.Parallel()
 	const tools = `[{"name":"f","parameters":{"properties":{"z":{},"a":{}}}}]`
 	const format = `"response_format":{"properties":{"y":{},"b":{}}}`
-	const document = `{"type":"document","title":"Forum","source":{"type":"text","data":"365 days."}}`
-	const want = tools + "{" + format + "}alias[document.title novel]"
+	const document = `{"type":"document","context":"Forum","source":{"type":"text","data":"365 days."}}`
+	const want = tools + "{" + format + "}alias[document.context novel]"
 	r := start(t)
 	r.ingest(calltest.Spans(calltest.Span(1, 1, 0, obj{
 		"openinference.span.kind": "LLM", "gen_ai.response.model": "dated", "gen_ai.tool.definitions": tools, "output.value": "a",

@@ -1271,7 +1271,7 @@ type GetContextResponse struct {
 	ParametersJson string `protobuf:"bytes,381,opt,name=parameters_json,json=parametersJson,proto3" json:"parameters_json,omitempty"`
 	// The model that the request named, if that is known and differs from model.
 	RequestedModel string `protobuf:"bytes,382,opt,name=requested_model,json=requestedModel,proto3" json:"requested_model,omitempty"`
-	// The names of what the request had and the record lacks, such as an unknown setting or `document.title`.
+	// The names of what the request had and the record lacks, such as an unknown setting or `document.context`.
 	Missing []string `protobuf:"bytes,383,rep,name=missing,proto3" json:"missing,omitempty"`
 	// Only on request.
 	ChatRequest *ChatRequest     `protobuf:"bytes,384,opt,name=chat_request,json=chatRequest,proto3" json:"chat_request,omitempty"`

@@ -8363,7 +8363,7 @@ type ContextEntry struct {
 	// Of tool definitions or parameters, which are stored sorted: the order in which
 	// the members of their objects were first sent. It has positions and no text.
 	Order []byte `protobuf:"bytes,380,opt,name=order,proto3" json:"order,omitempty"`
-	// The names of what the message had and its node lacks, such as `document.title`.
+	// The names of what the message had and its node lacks, such as `document.context`.
 	Omitted       []string `protobuf:"bytes,381,rep,name=omitted,proto3" json:"omitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -348,7 +348,7 @@ type SearchHit struct {
 	// The matches in the snippet, in order and disjoint.
 	Highlights []*TextRange `protobuf:"bytes,5,rep,name=highlights,proto3" json:"highlights,omitempty"`
 	// The text that the snippet is from: content, tool_name, parameters, result, error, name, template_text, key, source,
-	// id, title or session_key.
+	// id, title, session_key or file_names.
 	Field string `protobuf:"bytes,6,opt,name=field,proto3" json:"field,omitempty"`
 	// For a prompt, a response or a tool invocation: the trace that ListTraces shows for its call, if there is one.
 	TraceId       string `protobuf:"bytes,620,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`

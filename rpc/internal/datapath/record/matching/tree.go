@@ -63,12 +63,21 @@ func (t Tree) UsedEntries(c *pb.ModelCall) []*pb.Node {
 	return entries
 }
 
-// ReplyWithoutCalls returns the response that a later history implied for an output, but without its tool calls, or nil.
-func (t Tree) ReplyWithoutCalls(output *message.Message, parentID string) *pb.Node {
-	if output == nil || len(output.ToolCalls) == 0 {
+// PartialReply returns the response that a later history implied for an output, but without its tool calls or with only
+// the id of its audio. It returns nil if there is none.
+func (t Tree) PartialReply(output *message.Message, parentID string) *pb.Node {
+	var partial message.Message
+	switch {
+	case output == nil:
+		return nil
+	case len(output.ToolCalls) > 0:
+		partial = message.Message{Role: message.Assistant, Parts: output.Parts}
+	case output.AudioID() != "":
+		partial = message.AudioReference(output.AudioID())
+	default:
 		return nil
 	}
-	entry := t.Child(parentID, t.draft.Digests().Message(message.Message{Role: message.Assistant, Parts: output.Parts}))
+	entry := t.Child(parentID, t.draft.Digests().Message(partial))
 	n := t.draft.Node(stored.Entry(entry).GetNodeId())
 	if !n.GetRecording().GetInferred() || len(n.Recording.ToolInvocationIds) > 0 {
 		return nil
@@ -93,7 +102,7 @@ func (t Tree) Reindex() {
 			continue
 		}
 		item := recorded.ItemOf(t.draft.Cache, stored.Entry(n))
-		isMasked := mask.In(item.Text()) || item.HasMaskedCredential()
+		isMasked := mask.In(item.Words()) || item.HasMaskedCredential()
 		s.LacksText = s.LacksText || item.NodeID == "" || isMasked
 		if item.NodeID != "" {
 			stored.Entry(n).Digest = t.draft.Digests().Message(item.Message)

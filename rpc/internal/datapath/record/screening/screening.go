@@ -76,8 +76,12 @@ func (s Screener) screenLayout(n *pb.Node, l *recorded.Layout, field string) boo
 	for _, part := range l.Parts {
 		if binary := part.EditTexts(editor(string(part.Kind))); !binary || !ok || s.acceptsBinary(n.SessionId, field) {
 			kept = append(kept, part)
-		} else {
-			recorded.MarkChanged(n, stored.PartsField)
+			continue
+		}
+		recorded.MarkChanged(n, stored.PartsField)
+		if part.Length > 0 { // the transcript stays, as text
+			part.Part = message.Part{Kind: message.Text}
+			kept = append(kept, part)
 		}
 	}
 	l.Parts = kept

@@ -114,7 +114,8 @@ func (w Writer) StoreResult(tool *pb.Node, in *request.Message, field string) (i
 		return "", false
 	}
 	n.Recording.ResultDigest = in.Digest
-	setOutcome(n, new(in.Text()), in.IsError)
+	setOutcome(n, new(in.Words()), in.IsError)
+	recorded.AddFileNames(n, in.Message)
 	if !w.plugins.Node(n, l, field) {
 		return "", true
 	}
