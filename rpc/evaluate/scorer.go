@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/judge"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/uploads"
 )
 
 // judgeSource marks the scores that a judge may replace.
@@ -101,15 +102,35 @@ func (s *scorer) score(ctx context.Context, c *candidate) (Outcome, error) {
 	if s.judge.IsCheck() {
 		return s.test(c, trace, found)
 	}
-	seen, err := s.readContext(ctx, trace.ResponseId)
+	judged, err := s.readCase(ctx, trace)
 	if err != nil {
 		return "", err
 	}
-	judged := judge.RecordedCase(seen)
-	judged.Question = trace.Question
 	judged.Expected = found.correction
-	judged.Answer = trace.Answer
 	return s.ask(ctx, c, trace, found, judged)
+}
+
+// readCase returns the question and the answer of a trace, with the files of the one and the context of the other.
+func (s *scorer) readCase(ctx context.Context, trace *pb.TraceSummary) (judge.Case, error) {
+	questionIn := func(call *pb.GetContextResponse) int {
+		return slices.IndexFunc(call.NodeIds, func(id string) bool { return id != "" && id == trace.PromptId })
+	}
+	seen, err := s.readContext(ctx, trace.ResponseId)
+	if err != nil {
+		return judge.Case{}, err
+	}
+	judged := judge.RecordedCase(seen, questionIn(seen))
+	judged.Question = trace.Question
+	judged.Answer = trace.Answer
+	if questionIn(seen) < 0 { // another call got the question, perhaps to describe its photo
+		asked, err := s.readContext(ctx, trace.QuestionResponseId)
+		if err != nil {
+			return judged, err
+		}
+		judged.AddQuestionFiles(asked.Messages, questionIn(asked))
+	}
+	err = s.judge.ReadUploads(&judged, uploads.From(ctx, s.conn))
+	return judged, err
 }
 
 // keeps reports whether the stored scores stay as they are, and then adds them to the agreement.

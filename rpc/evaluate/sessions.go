@@ -30,7 +30,7 @@ func (s *scorer) readSession(ctx context.Context, id string) (read session, _ er
 		for _, trace := range page.Traces {
 			read.isArchived = read.isArchived || trace.Archived
 			for _, turn := range trace.Turns {
-				read.Add(turn.Question, turn.Answer)
+				read.Add(turn)
 				read.last = trace
 				read.isActive = read.isActive || arrivedWithin(trace.ArrivedAt.AsTime(), s.Settle)
 			}

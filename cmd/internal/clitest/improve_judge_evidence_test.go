@@ -36,7 +36,7 @@ func TestAJudgeSkipsAnswersWhoseEvidenceItCannotSee(t *testing.T) {
 	if got := e.requestsWith("FACT"); got != 2 {
 		t.Errorf("%d requests have the search results, want 2", got)
 	}
-	e.expect("score run relevance --model judge", exitOK, len(cases))
+	e.expect("score run relevance --model judge", exitOK, len(cases)-1, "skipped 1")
 }
 
 func TestImportedChatsAreJudged(t *testing.T) {

@@ -44,6 +44,9 @@ func TestATranscriptIsTheTextOfItsMessage(t *testing.T) {
 		output := withParts("assistant", obj{"type": "output_audio", "transcript": "heard " + word})
 		first := r.record(obj{"session_key": word, "session_metadata": obj{"user_id": word}, "input": input, "output": []any{output}})
 		r.wantContext(first.ResponseId, input...)
+		if len(first.Warnings) > 0 {
+			t.Errorf("%s has the warnings %v", word, first.Warnings)
+		}
 		prompt := r.nodeByID(r.nodeByID(first.ResponseId).GetResponse().PromptId).GetPrompt()
 		if want := "→ " + word + "\ntyped"; prompt.Content != want {
 			t.Errorf("got the prompt %q, want %q", prompt.Content, want)

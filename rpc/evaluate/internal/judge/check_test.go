@@ -100,7 +100,7 @@ func TestALongConversationKeepsItsBeginningAndItsEnd(t *testing.T) {
 		var conversation Conversation
 		for i := range c.turns {
 			filler := strings.Repeat("é", c.bytes/2)
-			conversation.Add(fmt.Sprintf("<%d>%s", i, filler), fmt.Sprintf("%s</%d>", filler, i))
+			conversation.Add(&pb.TraceTurn{Question: fmt.Sprintf("<%d>%s", i, filler), Answer: fmt.Sprintf("%s</%d>", filler, i)})
 		}
 		data := j.data(Case{Conversation: &conversation})
 		hasEnds := strings.HasPrefix(data, `{"conversation":[{"user":"<0>`) && strings.HasSuffix(data, fmt.Sprintf(`</%d>"}]}`, c.turns-1))

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // ConversationVariable marks a judge that scores sessions.
@@ -22,13 +24,20 @@ const (
 const conversationNotice = `The field "conversation" lists the turns in order, without the assistant's tools. ` +
 	`A turn without "assistant" got no answer. "omitted_turns" and […] stand for what was left out because of its length.`
 
+const conversationFilesNotice = `"user_files" and "assistant_files" name the kinds of the files that a turn had. You cannot ` +
+	`see them, so do not take them for missing or wrong.`
+
 type turn struct {
-	User      string `json:"user,omitempty"`
-	Assistant string `json:"assistant,omitempty"`
-	Omitted   int    `json:"omitted_turns,omitempty"`
+	User           string `json:"user,omitempty"`
+	UserFiles      string `json:"user_files,omitempty"`
+	Assistant      string `json:"assistant,omitempty"`
+	AssistantFiles string `json:"assistant_files,omitempty"`
+	Omitted        int    `json:"omitted_turns,omitempty"`
 }
 
-func (t turn) size() int { return len(t.User) + len(t.Assistant) + turnBytes }
+func (t turn) size() int {
+	return len(t.User) + len(t.UserFiles) + len(t.Assistant) + len(t.AssistantFiles) + turnBytes
+}
 
 // A Conversation has the beginning and the end of a session's turns.
 type Conversation struct {
@@ -42,8 +51,11 @@ type Conversation struct {
 }
 
 // Add appends a turn, and drops those in the middle that no longer fit.
-func (c *Conversation) Add(question, answer string) {
-	added := turn{User: c.cut(question), Assistant: c.cut(answer)}
+func (c *Conversation) Add(t *pb.TraceTurn) {
+	added := turn{
+		User: c.cut(t.Question), UserFiles: strings.Join(t.QuestionFiles, ", "),
+		Assistant: c.cut(t.Answer), AssistantFiles: strings.Join(t.AnswerFiles, ", "),
+	}
 	c.Turns++
 	c.kept = append(c.kept, added)
 	c.size += added.size()
@@ -66,6 +78,11 @@ func (c *Conversation) cut(text string) string {
 }
 
 func (c *Conversation) omitted() int { return c.Turns - len(c.kept) }
+
+// hasFiles reports whether a turn that the judge reads had a file. The conversation may be nil.
+func (c *Conversation) hasFiles() bool {
+	return c != nil && slices.ContainsFunc(c.kept, func(t turn) bool { return t.UserFiles+t.AssistantFiles != "" })
+}
 
 func (c *Conversation) listed() []turn {
 	if c.omitted() == 0 {

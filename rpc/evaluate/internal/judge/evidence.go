@@ -15,6 +15,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/compose"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/spend"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 const (
@@ -38,7 +39,8 @@ const (
 
 // These patterns match members in compact JSON. They cannot match within a string, where quotes are escaped.
 var (
-	mediaMember     = regexp.MustCompile(`[{,]"(image|video|file|input_audio|(image|video|audio)_url|media_type|bytes|s3Location)":[{"]|"image_generation_call"`)
+	mediaMember = regexp.MustCompile(`[{,]"(image|video|file|input_audio|(image|video|audio)_url|media_type|bytes|s3Location)":[{"]|` +
+		`"image_generation_call"|[{,]"type":"(input_|output_)?audio"`)
 	encryptedMember = regexp.MustCompile(`[{,]"encrypted_(content|stdout)":"`)
 )
 
@@ -50,10 +52,15 @@ var (
 )
 
 // NewCase returns the case of an answer to some messages, without the answer.
-func NewCase(messages []*structpb.Struct) Case {
+func NewCase(messages []*structpb.Struct) Case { return newCase(messages, compose.LastUser(messages)) }
+
+// newCase takes the files of the question that ends at the index asked, which may be -1.
+func newCase(messages []*structpb.Struct, asked int) Case {
 	c := Case{Context: Transcript(messages)}
-	for _, m := range messages {
-		c.gap = cmp.Or(c.gap, messageGap(m))
+	c.AddQuestionFiles(messages, asked)
+	start := questionStart(messages, asked)
+	for i, m := range messages {
+		c.gap = cmp.Or(c.gap, messageGap(m, i >= start && i <= asked))
 	}
 	if last := compose.LastUser(messages); last >= 0 {
 		c.Question = Text(messages[last])
@@ -62,9 +69,10 @@ func NewCase(messages []*structpb.Struct) Case {
 	return c
 }
 
-// RecordedCase is NewCase for a recorded answer. The results of the provider's own tools, which are in the output, join the context.
-func RecordedCase(call *pb.GetContextResponse) Case {
-	c := NewCase(call.Messages)
+// RecordedCase is NewCase for a recorded answer, whose question is at the index asked of its messages, or else -1. The results of
+// the provider's own tools, which are in the output, join the context.
+func RecordedCase(call *pb.GetContextResponse, asked int) Case {
+	c := newCase(call.Messages, asked)
 	evidence := []string{c.Context}
 	for _, part := range nonTextParts(call.Output) {
 		evidence = append(evidence, "tool: "+partEvidence(part))
@@ -103,19 +111,22 @@ func shorten(text string) string {
 
 func nonTextParts(m *structpb.Struct) (parts []*structpb.Struct) {
 	for _, value := range m.GetFields()["content"].GetListValue().GetValues() {
-		if part := value.GetStructValue(); part.GetFields()["text"] == nil {
+		if part := value.GetStructValue(); part.GetFields()["text"] == nil && partText(part) == "" {
 			parts = append(parts, part)
 		}
 	}
 	return parts
 }
 
-func messageGap(m *structpb.Struct) (found gap) {
+// messageGap leaves out the files of the question, because a judge may get those.
+func messageGap(m *structpb.Struct, isQuestion bool) (found gap) {
 	if m.GetFields()["deleted"].GetBoolValue() || m.GetFields()["refused"].GetBoolValue() {
 		return removed
 	}
 	for _, part := range nonTextParts(m) {
-		found = cmp.Or(found, partGap(part))
+		if !isQuestion || !message.ParsePart(part.AsMap()).IsShownAsFile() {
+			found = cmp.Or(found, partGap(part))
+		}
 	}
 	return found
 }

@@ -3,6 +3,7 @@ package judge
 import (
 	"encoding/json"
 	"errors"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -71,7 +72,7 @@ func TestTheJudgedTextStaysData(t *testing.T) {
 	}
 	messages := call.Body["messages"].([]*structpb.Struct)
 	var got Case
-	if err := json.Unmarshal([]byte(Text(messages[1])), &got); err != nil || got != (Case{Answer: answer}) {
+	if err := json.Unmarshal([]byte(Text(messages[1])), &got); err != nil || !reflect.DeepEqual(got, Case{Answer: answer}) {
 		t.Errorf("the data is %+v, %v", got, err)
 	}
 	if strings.Contains(Text(messages[0]), "CANARY") {

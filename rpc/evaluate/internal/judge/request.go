@@ -13,6 +13,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/compose"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/spend"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 const (
@@ -54,6 +55,8 @@ type Case struct {
 	Conversation *Conversation `json:"-"`
 
 	gap gap
+	// files are those of the question.
+	files []message.Part
 }
 
 // compile joins the texts of the prompt, and replaces each variable with the name of its field.
@@ -80,6 +83,8 @@ func (j *Judge) compile() (err error) {
 		return fmt.Errorf("judge %q: a prompt with {{conversation}} or {{check}} can have no other variable", j.Name)
 	case !isCheck && hasConditions(j.Prompt.ConfigJson):
 		return fmt.Errorf("judge %q: its config has a check, so its text must be {{check}}", j.Name)
+	case j.ReadsSessions() && j.takesFiles():
+		return fmt.Errorf(`judge %q: a judge of conversations gets no files; remove "media" from its config`, j.Name)
 	case !isCheck:
 		return nil
 	}
@@ -113,7 +118,8 @@ func (j *Judge) Check(c Case) error {
 	case len(j.data(c)) > maxCaseBytes:
 		return fmt.Errorf("%s reads at most %d bytes", j.Name, maxCaseBytes)
 	}
-	return nil
+	_, err := j.filesToSend(c)
+	return err
 }
 
 func (j *Judge) data(c Case) string {
@@ -137,10 +143,16 @@ func (j *Judge) systemMessage(c Case) string {
 	if j.readsEarlierTurns() && c.EarlierTurns != "" {
 		paragraphs = append(paragraphs, earlierTurnsNotice)
 	}
+	if files, _ := j.filesToSend(c); len(files) > 0 { // Check reports the error
+		paragraphs = append(paragraphs, filesNotice)
+	}
 	subject := "an answer"
 	if j.ReadsSessions() {
 		subject = "a conversation"
 		paragraphs = append(paragraphs, conversationNotice)
+	}
+	if c.Conversation.hasFiles() {
+		paragraphs = append(paragraphs, conversationFilesNotice)
 	}
 	values, _ := j.scale()
 	return strings.Join(append(paragraphs, fmt.Sprintf(dataNotice, subject, values)), "\n\n")
@@ -149,9 +161,13 @@ func (j *Judge) systemMessage(c Case) string {
 // Call returns the model call for a case. about is as in [pb.RecordAsideRequest].
 func (j *Judge) Call(model, about string, c Case) (spend.Call, error) {
 	_, schema := j.scale()
-	system := j.systemMessage(c)
+	files, _ := j.filesToSend(c) // Check reports the error
+	judged, err := caseMessage(j.data(c), files)
+	if err != nil {
+		return spend.Call{}, err
+	}
 	body := map[string]any{
-		"model": model, "messages": []*structpb.Struct{compose.Message("system", system), compose.Message("user", j.data(c))},
+		"model": model, "messages": []*structpb.Struct{compose.Message("system", j.systemMessage(c)), judged},
 		"temperature": 0, "max_tokens": maxReplyTokens, "response_format": json.RawMessage(fmt.Sprintf(responseFormat, schema)),
 	}
 	compose.Configure(body, j.Prompt)
@@ -178,8 +194,12 @@ func Transcript(messages []*structpb.Struct) string {
 	return strings.Join(turns, "\n\n")
 }
 
-// Text returns the text and the tool calls of a chat message. Of a part without text, such as an image, it has only the type.
+// Text returns the text, the transcripts and the tool calls of a chat message. Of any other part it has only the type.
 func Text(m *structpb.Struct) string { return messageText(m, partType) }
+
+func partText(part *structpb.Struct) string {
+	return cmp.Or(part.GetFields()["text"].GetStringValue(), part.GetFields()["transcript"].GetStringValue())
+}
 
 func partType(part *structpb.Struct) string {
 	return "[" + part.GetFields()["type"].GetStringValue() + "]"
@@ -189,7 +209,7 @@ func messageText(m *structpb.Struct, describe func(part *structpb.Struct) string
 	fields := m.GetFields()
 	lines := []string{fields["content"].GetStringValue() + fields["refusal"].GetStringValue()}
 	for _, value := range fields["content"].GetListValue().GetValues() {
-		text := value.GetStructValue().GetFields()["text"].GetStringValue()
+		text := partText(value.GetStructValue())
 		if text == "" {
 			text = describe(value.GetStructValue())
 		}
@@ -204,7 +224,7 @@ func messageText(m *structpb.Struct, describe func(part *structpb.Struct) string
 
 // AnswerText is Text for a new answer.
 func AnswerText(result spend.Result) string {
-	message := map[string]any{"content": result.Text, "refusal": result.Refusal, "tool_calls": result.ToolCalls}
-	fields, _ := structpb.NewStruct(message) // it was decoded from JSON
+	reply := map[string]any{"content": result.Text, "refusal": result.Refusal, "tool_calls": result.ToolCalls}
+	fields, _ := structpb.NewStruct(reply) // it was decoded from JSON
 	return Text(fields)
 }

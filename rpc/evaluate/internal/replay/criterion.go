@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/compose"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/judge"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/spend"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/uploads"
 )
 
 // A criterion decides whether an answer is bad.
@@ -96,6 +97,9 @@ func (r *Replayer) newJudgeCriterion(ctx context.Context, o TestOptions, model s
 	original := judge.NewCase(r.call.Messages)
 	original.Answer = judge.Text(r.call.Output)
 	original.Expected = o.Expected
+	if err := j.ReadUploads(&original, uploads.From(ctx, r.conn)); err != nil {
+		return nil, err
+	}
 	switch j.Name {
 	case judge.SameClaim:
 		original.Expected = cmp.Or(o.Expected, original.Answer)

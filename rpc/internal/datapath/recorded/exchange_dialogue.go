@@ -31,7 +31,10 @@ func (x *Exchange) Turns(root *pb.Node, withHistory bool) (turns []*pb.TraceTurn
 	if question+answer == "" {
 		return nil
 	}
-	turns = append(turns, &pb.TraceTurn{Question: question, Answer: answer})
+	turns = append(turns, &pb.TraceTurn{
+		Question: question, QuestionFiles: x.fileKinds(x.Node(asked.GetResponse().GetPromptId())),
+		Answer: answer, AnswerFiles: x.fileKinds(x.Answer.Node),
+	})
 	if asked.GetResponse().GetPromptId() == "" {
 		return turns
 	}
@@ -46,14 +49,33 @@ func (x *Exchange) Turns(root *pb.Node, withHistory bool) (turns []*pb.TraceTurn
 		if earlier.Question == "" {
 			continue
 		}
+		earlier.QuestionFiles = x.fileKinds(prompt.Node)
 		for _, reply := range prompts.answersTo(prompt) {
 			earlier.Answer = cmp.Or(contentOf(reply), earlier.Answer)
+			if kinds := x.fileKinds(reply.Node); kinds != nil {
+				earlier.AnswerFiles = kinds
+			}
 		}
 		size += len(earlier.Question) + len(earlier.Answer)
 		turns = append(turns, earlier)
 	}
 	slices.Reverse(turns)
 	return turns
+}
+
+// fileKinds returns the kinds of the files of a message that have no transcript, each once. The message may be nil.
+func (x *Exchange) fileKinds(n *pb.Node) (kinds []string) {
+	l := readLayout(x.Cache, n)
+	if l == nil {
+		return nil
+	}
+	for _, p := range l.Parts {
+		kind := string(p.ShownKind())
+		if p.IsShownAsFile() && !p.sharesText() && !slices.Contains(kinds, kind) {
+			kinds = append(kinds, kind)
+		}
+	}
+	return kinds
 }
 
 // earlierPrompt returns the prompt that another follows, or zero if that is not among the turns of this trace.

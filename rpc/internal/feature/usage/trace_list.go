@@ -309,6 +309,8 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 		Failed: row.failure != 0, Outcome: row.outcome(), Environment: row.environment, Release: row.release, IsPublic: row.isPublic,
 		PromptId: asked.GetResponse().GetPromptId(), ResponseId: exchange.Answer.GetId(), RootSpanId: stored.Span(root).GetSpanId(),
 		Archived: stored.IsArchived(root) || stored.IsArchived(exchange.Answer.Node), ArrivedAt: graph.Timestamp(row.arrived),
+
+		QuestionResponseId: asked.GetId(),
 	}
 	if l.hasIncomplete {
 		t.Incomplete, err = trace.Incomplete()

@@ -105,7 +105,8 @@ func (m Message) HasPlaceholder() bool {
 			}
 		}
 		o := p.other()
-		return slices.Contains(emptyTypes, o.text("type")) && o.value("text", "content", "data", "source", "image", "image_url") == nil
+		content := o.value("text", "content", "data", "source", "image", "image_url", "transcript")
+		return slices.Contains(emptyTypes, o.text("type")) && content == nil
 	})
 }
 

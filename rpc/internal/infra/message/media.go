@@ -32,6 +32,9 @@ func isAudio(o object) bool {
 	return kind == "input_audio" || kind == "output_audio" || kind == "audio"
 }
 
+// IsShownAsFile reports whether a part stands for an image, audio or another file, even if it has no data.
+func (p Part) IsShownAsFile() bool { return Part{Kind: p.ShownKind()}.IsFile() }
+
 // AudioID returns the provider's id of a spoken reply, or "". A history may have only that id in place of the reply.
 func (m Message) AudioID() string {
 	for _, p := range m.Parts {

@@ -70,6 +70,12 @@ func (m *Message) add(p Part) {
 	}
 }
 
+// ParsePart reads one part of a message's content that is no tool call or result.
+func ParsePart(part map[string]any) Part {
+	p, _ := contentPart(part)
+	return p
+}
+
 // contentPart reads text, reasoning or media. Anything else becomes a part of kind Other, and known is false.
 func contentPart(o object) (p Part, known bool) {
 	_, hasText := o.value("text", "content").(string)

@@ -837,9 +837,11 @@ type TraceSummary struct {
 	// Only if with_turns was set: what the user and the application said in this trace and session, oldest first, with whole texts.
 	// Empty for a call that a tool, a nested agent or an experiment made. The first trace of a listing that has turns also has those
 	// that are known only from its resent history. Only the last 1,000 turns or 16 MiB of a trace are returned.
-	Turns         []*TraceTurn `protobuf:"bytes,810,rep,name=turns,proto3" json:"turns,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Turns []*TraceTurn `protobuf:"bytes,810,rep,name=turns,proto3" json:"turns,omitempty"`
+	// The call that was sent prompt_id. Its context has the files of the question.
+	QuestionResponseId string `protobuf:"bytes,811,opt,name=question_response_id,json=questionResponseId,proto3" json:"question_response_id,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *TraceSummary) Reset() {
@@ -1054,11 +1056,21 @@ func (x *TraceSummary) GetTurns() []*TraceTurn {
 	return nil
 }
 
+func (x *TraceSummary) GetQuestionResponseId() string {
+	if x != nil {
+		return x.QuestionResponseId
+	}
+	return ""
+}
+
 type TraceTurn struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Question string                 `protobuf:"bytes,1,opt,name=question,proto3" json:"question,omitempty"`
 	// Empty if there was none.
-	Answer        string `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
+	Answer string `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
+	// The kinds of the files in each, without audio that has a transcript: `image`, `audio` or `file`.
+	QuestionFiles []string `protobuf:"bytes,100,rep,name=question_files,json=questionFiles,proto3" json:"question_files,omitempty"`
+	AnswerFiles   []string `protobuf:"bytes,101,rep,name=answer_files,json=answerFiles,proto3" json:"answer_files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1105,6 +1117,20 @@ func (x *TraceTurn) GetAnswer() string {
 		return x.Answer
 	}
 	return ""
+}
+
+func (x *TraceTurn) GetQuestionFiles() []string {
+	if x != nil {
+		return x.QuestionFiles
+	}
+	return nil
+}
+
+func (x *TraceTurn) GetAnswerFiles() []string {
+	if x != nil {
+		return x.AnswerFiles
+	}
+	return nil
 }
 
 type GetTraceRequest struct {
@@ -2388,7 +2414,7 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x04cost\x18\n" +
 	" \x01(\x01H\x00R\x04cost\x88\x01\x01\x12,\n" +
 	"\x12has_unpriced_calls\x18\v \x01(\bR\x10hasUnpricedCallsB\a\n" +
-	"\x05_cost\"\xe5\x06\n" +
+	"\x05_cost\"\x98\a\n" +
 	"\fTraceSummary\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -2425,10 +2451,13 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x10duration_unknown\x18\xac\x02 \x01(\bR\x0fdurationUnknown\x12\x1b\n" +
 	"\bservices\x18\xec\x04 \x03(\tR\bservices\x12\x19\n" +
 	"\aoutcome\x18\xf6\x04 \x01(\tR\aoutcome\x125\n" +
-	"\x05turns\x18\xaa\x06 \x03(\v2\x1e.llm.memory.graph.v1.TraceTurnR\x05turns\"?\n" +
+	"\x05turns\x18\xaa\x06 \x03(\v2\x1e.llm.memory.graph.v1.TraceTurnR\x05turns\x121\n" +
+	"\x14question_response_id\x18\xab\x06 \x01(\tR\x12questionResponseId\"\x89\x01\n" +
 	"\tTraceTurn\x12\x1a\n" +
 	"\bquestion\x18\x01 \x01(\tR\bquestion\x12\x16\n" +
-	"\x06answer\x18\x02 \x01(\tR\x06answer\"\xaa\x01\n" +
+	"\x06answer\x18\x02 \x01(\tR\x06answer\x12%\n" +
+	"\x0equestion_files\x18d \x03(\tR\rquestionFiles\x12!\n" +
+	"\fanswer_files\x18e \x03(\tR\vanswerFiles\"\xaa\x01\n" +
 	"\x0fGetTraceRequest\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
