@@ -160,6 +160,8 @@ type capture struct {
 	recorder *recorder
 	start    time.Time
 	body     io.ReadCloser
+	// isAudio marks a body that is not copied.
+	isAudio bool
 
 	mu sync.Mutex
 	// exchange is nil once the call has ended.
@@ -172,6 +174,7 @@ func (c *capture) observe(resp *http.Response) {
 	defer c.mu.Unlock()
 	c.exchange.Status = resp.StatusCode
 	c.exchange.Response.Encoding = resp.Header.Get("Content-Encoding")
+	c.isAudio = c.exchange.IsAudio(resp.Header.Get("Content-Type"))
 	c.body = resp.Body
 	resp.Body = c
 	c.recorder.open.Store(c, nil)
@@ -181,7 +184,7 @@ func (c *capture) observe(resp *http.Response) {
 func (c *capture) Read(p []byte) (int, error) {
 	n, err := c.body.Read(p)
 	c.mu.Lock()
-	if e := c.exchange; e != nil && len(e.Response.Data) <= modelcall.MaxBodyBytes {
+	if e := c.exchange; e != nil && !c.isAudio && len(e.Response.Data) <= modelcall.MaxBodyBytes {
 		e.Response.Data = append(e.Response.Data, p[:n]...)
 	}
 	c.mu.Unlock()
@@ -208,6 +211,7 @@ func (c *capture) finish(err error) {
 		c.stopWatching()
 	}
 	e.Call.EndTime = timestamppb.New(c.start.Add(time.Since(c.start))) // the wall clock may have been set back
+	e.ReadToEnd = errors.Is(err, io.EOF)
 	e.Failure = describeFailure(c.ctx, err)
 	c.recorder.enqueue(e)
 	c.recorder.open.Delete(c)

@@ -77,6 +77,9 @@ func TestUsageAndPrices(t *testing.T) {
 	run("", exitOK, "m 4 20 0.5 USD own 0.5", "price", "set", "m", "4", "20", "--per-web-search", "0.5")
 	liteLLM := `{"m": {"input_cost_per_token": 1e-6, "output_cost_per_token": 5e-6, "search_context_cost_per_query": {"search_context_size_medium": 0.02}}}`
 	run(liteLLM, exitOK, "m 1 5 USD own 0.02 Prices", "price", "load", "-")
+	run("", exitOK, "audio_input=32 per_image:high/1024x1024=0.17 per_image=0.04",
+		"price", "set", "voice", "4", "16", "--audio-input", "32", "--per-image", "0.04", "--per-image", "high/1024x1024=0.17")
+	run("", exitOK, "m 1 5 USD own 0.02 Prices", "price", "remove", "voice")
 	run("", exitFailed, "list prices are in USD", "price", "currency", "EUR")
 	run("", exitOK, "apply to every model", "price", "defaults", "auto")
 	run("", exitOK, "m 1 5 EUR", "price", "currency", "eur")

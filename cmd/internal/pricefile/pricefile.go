@@ -98,7 +98,7 @@ func Price(model string, tiers []*pb.PriceTier) *pb.ModelPrice {
 	t := tiers[0]
 	return &pb.ModelPrice{
 		Model: model, Input: t.Input, Output: t.Output, CachedInput: t.CachedInput, CacheCreation: t.CacheCreation, PerCall: t.PerCall,
-		CacheCreationHour: t.CacheCreationHour, Tiers: tiers[1:],
+		CacheCreationHour: t.CacheCreationHour, Media: t.Media, Tiers: tiers[1:],
 	}
 }
 

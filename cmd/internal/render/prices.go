@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,7 +19,7 @@ func PriceRows(table *pb.PriceTable) (heading []string, rows [][]string) {
 		for _, p := range prices {
 			base := &pb.PriceTier{
 				Input: p.Input, Output: p.Output, CachedInput: p.CachedInput, CacheCreation: p.CacheCreation, PerCall: p.PerCall,
-				CacheCreationHour: p.CacheCreationHour,
+				CacheCreationHour: p.CacheCreationHour, Media: p.Media,
 			}
 			for _, t := range append([]*pb.PriceTier{base}, p.Tiers...) {
 				above := ""
@@ -29,6 +30,7 @@ func PriceRows(table *pb.PriceTable) (heading []string, rows [][]string) {
 					rows = append(rows, []string{
 						p.Model, decimal(t.Input), decimal(t.Output), decimal(t.CachedInput), decimal(t.CacheCreation), decimal(t.PerCall),
 						t.FromDate, above, t.ServiceTier, currency, source, decimal(t.CacheCreationHour), decimal(p.PerWebSearch),
+						mediaPrices(t.Media),
 					})
 				}
 			}
@@ -37,7 +39,7 @@ func PriceRows(table *pb.PriceTable) (heading []string, rows [][]string) {
 	add(table.GetPrices(), table.GetCurrency(), "own")
 	add(table.GetDefaultPrices(), "USD", "list")
 	heading = strings.Fields("model input output cached_input cache_creation per_call from_date above_input_tokens service_tier currency source")
-	for _, optional := range [][]string{{"cache_creation_hour", "per_web_search"}, {"cache_creation_hour"}} {
+	for optional := []string{"cache_creation_hour", "per_web_search", "media"}; len(optional) > 0; optional = optional[:len(optional)-1] {
 		if slices.ContainsFunc(rows, func(row []string) bool { return row[len(heading)+len(optional)-1] != decimal(nil) }) {
 			heading = append(heading, optional...)
 			break
@@ -47,6 +49,21 @@ func PriceRows(table *pb.PriceTable) (heading []string, rows [][]string) {
 		rows[i] = rows[i][:len(heading)]
 	}
 	return heading, rows
+}
+
+// mediaPrices formats the prices of audio and images, which may be nil, as "audio_input=32 audio_output=64".
+func mediaPrices(m *pb.MediaPrices) string {
+	var words []string
+	for field, value := range m.ProtoReflect().Range {
+		if !field.IsMap() {
+			words = append(words, field.TextName()+"="+decimal(new(value.Float())))
+		}
+	}
+	for kind, price := range m.GetPerImageKind() {
+		words = append(words, "per_image:"+kind+"="+decimal(&price))
+	}
+	slices.Sort(words)
+	return cmp.Or(strings.Join(words, " "), decimal(nil))
 }
 
 // PriceTable formats a price table, and says whether the list prices apply.

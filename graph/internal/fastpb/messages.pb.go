@@ -55,6 +55,8 @@ func appendAny(b []byte, m any) ([]byte, bool) {
 		return appendCacheBreakpoint(b, m), true
 	case *v1.CallReport:
 		return appendCallReport(b, m), true
+	case *v1.MediaUsage:
+		return appendMediaUsage(b, m), true
 	case *v1.ContextEntry:
 		return appendContextEntry(b, m), true
 	case *v1.Memory:
@@ -249,6 +251,8 @@ func appendAny(b []byte, m any) ([]byte, bool) {
 		return appendModelPrice(b, m), true
 	case *v1.PriceTier:
 		return appendPriceTier(b, m), true
+	case *v1.MediaPrices:
+		return appendMediaPrices(b, m), true
 	case *v11.TenantAliases:
 		return appendTenantAliases(b, m), true
 	case *v11.TenantAliasNames:
@@ -361,6 +365,8 @@ func sizeAny(s *sizer, m any) int {
 		return sizeCacheBreakpoint(s, m)
 	case *v1.CallReport:
 		return sizeCallReport(s, m)
+	case *v1.MediaUsage:
+		return sizeMediaUsage(s, m)
 	case *v1.ContextEntry:
 		return sizeContextEntry(s, m)
 	case *v1.Memory:
@@ -533,6 +539,8 @@ func sizeAny(s *sizer, m any) int {
 		return sizeModelPrice(s, m)
 	case *v1.PriceTier:
 		return sizePriceTier(s, m)
+	case *v1.MediaPrices:
+		return sizeMediaPrices(s, m)
 	case *v11.TenantAliases:
 		return sizeTenantAliases(s, m)
 	case *v11.TenantAliasNames:
@@ -610,6 +618,8 @@ func decodeAny(d *decoder, m any) {
 		decodeCacheBreakpoint(d, d.end, m)
 	case *v1.CallReport:
 		decodeCallReport(d, d.end, m)
+	case *v1.MediaUsage:
+		decodeMediaUsage(d, d.end, m)
 	case *v1.ContextEntry:
 		decodeContextEntry(d, d.end, m)
 	case *v1.Memory:
@@ -782,6 +792,8 @@ func decodeAny(d *decoder, m any) {
 		decodeModelPrice(d, d.end, m)
 	case *v1.PriceTier:
 		decodePriceTier(d, d.end, m)
+	case *v1.MediaPrices:
+		decodeMediaPrices(d, d.end, m)
 	case *v11.TenantAliases:
 		decodeTenantAliases(d, d.end, m)
 	case *v11.TenantAliasNames:
@@ -1500,6 +1512,9 @@ func appendModelCall(b []byte, m *v1.ModelCall) []byte {
 	if v := m.WebSearches; v != 0 {
 		b = putVarint(putVarint(b, 6720), v)
 	}
+	if v := m.Media; v != nil {
+		b = putMessage(putVarint(b, 7762), v, appendMediaUsage)
+	}
 	return b
 }
 
@@ -1623,6 +1638,43 @@ func appendCallReport(b []byte, m *v1.CallReport) []byte {
 	}
 	if v := m.PlainAnswer; v {
 		b = putBool(putVarint(b, 80), v)
+	}
+	return b
+}
+
+func appendMediaUsage(b []byte, m *v1.MediaUsage) []byte {
+	if m == nil {
+		return b
+	}
+	if v := m.AudioInputTokens; v != 0 {
+		b = putVarint(putVarint(b, 8), v)
+	}
+	if v := m.ImageInputTokens; v != 0 {
+		b = putVarint(putVarint(b, 16), v)
+	}
+	if v := m.CachedAudioTokens; v != 0 {
+		b = putVarint(putVarint(b, 24), v)
+	}
+	if v := m.CachedImageTokens; v != 0 {
+		b = putVarint(putVarint(b, 32), v)
+	}
+	if v := m.AudioOutputTokens; v != 0 {
+		b = putVarint(putVarint(b, 40), v)
+	}
+	if v := m.ImageOutputTokens; v != 0 {
+		b = putVarint(putVarint(b, 48), v)
+	}
+	if v := m.AudioMs; v != 0 {
+		b = putVarint(putVarint(b, 56), v)
+	}
+	if v := m.Characters; v != 0 {
+		b = putVarint(putVarint(b, 64), v)
+	}
+	if v := m.Images; v != 0 {
+		b = putVarint(putVarint(b, 72), v)
+	}
+	if v := m.ImageKind; len(v) > 0 {
+		b = putString(putVarint(b, 82), v)
 	}
 	return b
 }
@@ -4144,6 +4196,9 @@ func appendModelPrice(b []byte, m *v1.ModelPrice) []byte {
 		v := *m.PerWebSearch
 		b = putDouble(putVarint(b, 809), v)
 	}
+	if v := m.Media; v != nil {
+		b = putMessage(putVarint(b, 818), v, appendMediaPrices)
+	}
 	return b
 }
 
@@ -4183,6 +4238,60 @@ func appendPriceTier(b []byte, m *v1.PriceTier) []byte {
 	if m.CacheCreationHour != nil {
 		v := *m.CacheCreationHour
 		b = putDouble(putVarint(b, 801), v)
+	}
+	if v := m.Media; v != nil {
+		b = putMessage(putVarint(b, 818), v, appendMediaPrices)
+	}
+	return b
+}
+
+func appendMediaPrices(b []byte, m *v1.MediaPrices) []byte {
+	if m == nil {
+		return b
+	}
+	if m.AudioInput != nil {
+		v := *m.AudioInput
+		b = putDouble(putVarint(b, 9), v)
+	}
+	if m.CachedAudioInput != nil {
+		v := *m.CachedAudioInput
+		b = putDouble(putVarint(b, 17), v)
+	}
+	if m.AudioOutput != nil {
+		v := *m.AudioOutput
+		b = putDouble(putVarint(b, 25), v)
+	}
+	if m.ImageInput != nil {
+		v := *m.ImageInput
+		b = putDouble(putVarint(b, 33), v)
+	}
+	if m.CachedImageInput != nil {
+		v := *m.CachedImageInput
+		b = putDouble(putVarint(b, 41), v)
+	}
+	if m.ImageOutput != nil {
+		v := *m.ImageOutput
+		b = putDouble(putVarint(b, 49), v)
+	}
+	if m.PerMinute != nil {
+		v := *m.PerMinute
+		b = putDouble(putVarint(b, 57), v)
+	}
+	if m.Characters != nil {
+		v := *m.Characters
+		b = putDouble(putVarint(b, 65), v)
+	}
+	if m.PerImage != nil {
+		v := *m.PerImage
+		b = putDouble(putVarint(b, 73), v)
+	}
+	for _, k := range sortedStringKeys(make([]string, 0, stackKeys), m.PerImageKind) {
+		v := m.PerImageKind[k]
+		b = reserveLength(putVarint(b, 82))
+		start := len(b)
+		b = putString(putVarint(b, 10), k)
+		b = putDouble(putVarint(b, 17), v)
+		b = setLength(b, start)
 	}
 	return b
 }
@@ -4576,6 +4685,12 @@ func appendRecordCallRequest(b []byte, m *v1.RecordCallRequest) []byte {
 	}
 	if v := m.OrderJson; len(v) > 0 {
 		b = putString(putVarint(b, 3042), v)
+	}
+	if v := m.Operation; len(v) > 0 {
+		b = putString(putVarint(b, 7762), v)
+	}
+	if v := m.FirstTokenTime; v != nil {
+		b = putMessage(putVarint(b, 7770), v, appendTimestamp)
 	}
 	return b
 }
@@ -6731,6 +6846,9 @@ func sizeModelCall(s *sizer, m *v1.ModelCall) (n int) {
 	if v := m.WebSearches; v != 0 {
 		n += 2 + s.ofVarint(uint64(v))
 	}
+	if v := m.Media; v != nil {
+		n += 2 + delimited(sizeMediaUsage(s, v))
+	}
 	return n
 }
 
@@ -6824,6 +6942,9 @@ func decodeModelCall(d *decoder, outerEnd int, m *v1.ModelCall) *v1.ModelCall {
 			m.ServiceIndexed = d.readBool()
 		case 6720:
 			m.WebSearches = int64(d.readVarint())
+		case 7762:
+			d.require(m.Media == nil)
+			m.Media = decodeMediaUsage(d, d.enter(), new(v1.MediaUsage))
 		default:
 			d.fail()
 		}
@@ -7083,6 +7204,75 @@ func decodeCallReport(d *decoder, outerEnd int, m *v1.CallReport) *v1.CallReport
 			m.PlainQuestion = d.readBool()
 		case 80:
 			m.PlainAnswer = d.readBool()
+		default:
+			d.fail()
+		}
+	}
+	d.leave(outerEnd)
+	return m
+}
+
+func sizeMediaUsage(s *sizer, m *v1.MediaUsage) (n int) {
+	if m == nil {
+		return 0
+	}
+	s.requireKnown(m)
+	if v := m.AudioInputTokens; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if v := m.ImageInputTokens; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if v := m.CachedAudioTokens; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if v := m.CachedImageTokens; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if v := m.AudioOutputTokens; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if v := m.ImageOutputTokens; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if v := m.AudioMs; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if v := m.Characters; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if v := m.Images; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if v := m.ImageKind; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	return n
+}
+
+func decodeMediaUsage(d *decoder, outerEnd int, m *v1.MediaUsage) *v1.MediaUsage {
+	for d.more() {
+		switch d.readVarint() {
+		case 8:
+			m.AudioInputTokens = int64(d.readVarint())
+		case 16:
+			m.ImageInputTokens = int64(d.readVarint())
+		case 24:
+			m.CachedAudioTokens = int64(d.readVarint())
+		case 32:
+			m.CachedImageTokens = int64(d.readVarint())
+		case 40:
+			m.AudioOutputTokens = int64(d.readVarint())
+		case 48:
+			m.ImageOutputTokens = int64(d.readVarint())
+		case 56:
+			m.AudioMs = int64(d.readVarint())
+		case 64:
+			m.Characters = int64(d.readVarint())
+		case 72:
+			m.Images = int64(d.readVarint())
+		case 82:
+			m.ImageKind = d.readString()
 		default:
 			d.fail()
 		}
@@ -11289,6 +11479,9 @@ func sizeModelPrice(s *sizer, m *v1.ModelPrice) (n int) {
 		v := *m.PerWebSearch
 		n += 2 + s.ofDouble(v)
 	}
+	if v := m.Media; v != nil {
+		n += 2 + delimited(sizeMediaPrices(s, v))
+	}
 	return n
 }
 
@@ -11320,6 +11513,9 @@ func decodeModelPrice(d *decoder, outerEnd int, m *v1.ModelPrice) *v1.ModelPrice
 		case 809:
 			v := d.readDouble()
 			m.PerWebSearch = &v
+		case 818:
+			d.require(m.Media == nil)
+			m.Media = decodeMediaPrices(d, d.enter(), new(v1.MediaPrices))
 		default:
 			d.fail()
 		}
@@ -11366,6 +11562,9 @@ func sizePriceTier(s *sizer, m *v1.PriceTier) (n int) {
 		v := *m.CacheCreationHour
 		n += 2 + s.ofDouble(v)
 	}
+	if v := m.Media; v != nil {
+		n += 2 + delimited(sizeMediaPrices(s, v))
+	}
 	return n
 }
 
@@ -11396,6 +11595,101 @@ func decodePriceTier(d *decoder, outerEnd int, m *v1.PriceTier) *v1.PriceTier {
 		case 801:
 			v := d.readDouble()
 			m.CacheCreationHour = &v
+		case 818:
+			d.require(m.Media == nil)
+			m.Media = decodeMediaPrices(d, d.enter(), new(v1.MediaPrices))
+		default:
+			d.fail()
+		}
+	}
+	d.leave(outerEnd)
+	return m
+}
+
+func sizeMediaPrices(s *sizer, m *v1.MediaPrices) (n int) {
+	if m == nil {
+		return 0
+	}
+	s.requireKnown(m)
+	if m.AudioInput != nil {
+		v := *m.AudioInput
+		n += 1 + s.ofDouble(v)
+	}
+	if m.CachedAudioInput != nil {
+		v := *m.CachedAudioInput
+		n += 1 + s.ofDouble(v)
+	}
+	if m.AudioOutput != nil {
+		v := *m.AudioOutput
+		n += 1 + s.ofDouble(v)
+	}
+	if m.ImageInput != nil {
+		v := *m.ImageInput
+		n += 1 + s.ofDouble(v)
+	}
+	if m.CachedImageInput != nil {
+		v := *m.CachedImageInput
+		n += 1 + s.ofDouble(v)
+	}
+	if m.ImageOutput != nil {
+		v := *m.ImageOutput
+		n += 1 + s.ofDouble(v)
+	}
+	if m.PerMinute != nil {
+		v := *m.PerMinute
+		n += 1 + s.ofDouble(v)
+	}
+	if m.Characters != nil {
+		v := *m.Characters
+		n += 1 + s.ofDouble(v)
+	}
+	if m.PerImage != nil {
+		v := *m.PerImage
+		n += 1 + s.ofDouble(v)
+	}
+	for k, v := range m.PerImageKind {
+		n += 1 + delimited(2+s.ofString(k)+s.ofDouble(v))
+	}
+	return n
+}
+
+func decodeMediaPrices(d *decoder, outerEnd int, m *v1.MediaPrices) *v1.MediaPrices {
+	for d.more() {
+		switch d.readVarint() {
+		case 9:
+			v := d.readDouble()
+			m.AudioInput = &v
+		case 17:
+			v := d.readDouble()
+			m.CachedAudioInput = &v
+		case 25:
+			v := d.readDouble()
+			m.AudioOutput = &v
+		case 33:
+			v := d.readDouble()
+			m.ImageInput = &v
+		case 41:
+			v := d.readDouble()
+			m.CachedImageInput = &v
+		case 49:
+			v := d.readDouble()
+			m.ImageOutput = &v
+		case 57:
+			v := d.readDouble()
+			m.PerMinute = &v
+		case 65:
+			v := d.readDouble()
+			m.Characters = &v
+		case 73:
+			v := d.readDouble()
+			m.PerImage = &v
+		case 82:
+			end := d.enter()
+			d.require(d.readVarint() == 10)
+			k := d.readString()
+			d.require(d.readVarint() == 17)
+			setEntry(&m.PerImageKind, k, d.readDouble())
+			d.leave(end)
 		default:
 			d.fail()
 		}

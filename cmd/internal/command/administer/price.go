@@ -63,6 +63,7 @@ func newPriceListCommand(p *cli.Program) *cobra.Command {
 
 func newPriceSetCommand(p *cli.Program) *cobra.Command {
 	var cached, creation, creationHour, perCall, perSearch *string
+	var media mediaFlags
 	tier := &pb.PriceTier{}
 	return p.Client(cli.Verb{
 		Use: "set MODEL INPUT_PRICE OUTPUT_PRICE", Short: "Set what a million tokens of a model cost", Args: cobra.ExactArgs(3), Kind: cli.Plain,
@@ -71,7 +72,9 @@ are per million tokens, and apply to past calls too. With --from, --above or --s
 own amounts, so repeat --per-call and the cache's prices there. MODEL also covers
 its dated releases and its names at providers: gpt-4o covers azure/gpt-4o-2024-08-06, but not gpt-4o-mini.`,
 		Example: `  memory-graph price set my-model 2 8 --cached-input 0.5
-  memory-graph price set my-model 4 12 --above 200000`,
+  memory-graph price set my-model 4 12 --above 200000
+  memory-graph price set my-voice 4 16 --audio-input 32 --audio-output 64
+  memory-graph price set my-painter 0 0 --per-image 0.04 --per-image high/1024x1024=0.17`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			f.Var(cli.OptionalText{Value: &cached}, "cached-input", "price of input that was read from the provider's cache (default: INPUT_PRICE)")
@@ -79,6 +82,7 @@ its dated releases and its names at providers: gpt-4o covers azure/gpt-4o-2024-0
 			f.Var(cli.OptionalText{Value: &creationHour}, "cache-creation-hour", "price of a cache write that lasts one hour, or 12 hours at OpenAI (default: --cache-creation)")
 			f.Var(cli.OptionalText{Value: &perCall}, "per-call", "price of each call, in addition to its tokens")
 			f.Var(cli.OptionalText{Value: &perSearch}, "per-web-search", "price of each web search that the provider runs, in every tier (default: its list price)")
+			media.add(cmd)
 			f.StringVar(&tier.FromDate, "from", "", "only for calls from this date on, in UTC, such as 2026-03-01")
 			f.Int32Var(&tier.AboveInputTokens, "above", 0, "only for calls with more input tokens than this, such as 200000")
 			f.StringVar(&tier.ServiceTier, "service-tier", "", "only for calls in this service tier, such as flex")
@@ -100,6 +104,7 @@ its dated releases and its names at providers: gpt-4o covers azure/gpt-4o-2024-0
 			tier.CachedInput = parse("--cached-input", cached)
 			tier.CacheCreation = parse("--cache-creation", creation)
 			tier.CacheCreationHour = parse("--cache-creation-hour", creationHour)
+			tier.Media = media.prices(parse)
 			searchPrice := parse("--per-web-search", perSearch)
 			if err != nil {
 				return err

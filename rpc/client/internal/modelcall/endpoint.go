@@ -19,10 +19,13 @@ const (
 	Chat
 	Compaction
 	Embedding
+	Transcription
+	Speech
+	Image
 )
 
-var unsupported = regexp.MustCompile(`(/(batches|batchPredictionJobs|completions|v1/complete|decisions|videos|images/(generations|edits)` +
-	`|audio/(speech|transcriptions|translations)|threads/([^/]+/)?runs|model/.+/(invoke|converse)[a-z-]*)` +
+var unsupported = regexp.MustCompile(`(/(batches|batchPredictionJobs|completions|v1/complete|decisions|videos` +
+	`|threads/([^/]+/)?runs|model/.+/(invoke|converse)[a-z-]*)` +
 	`|:(batchGenerateContent|asyncBatchEmbedContent|predict\w*))$`)
 
 // Endpoint returns what a POST to a path does, and the model if the path names it.
@@ -42,6 +45,14 @@ func Endpoint(urlPath string) (kind Kind, model string) {
 		return Compaction, ""
 	case name == "embeddings":
 		return Embedding, ""
+	case strings.HasSuffix(urlPath, "/audio/transcriptions"), strings.HasSuffix(urlPath, "/audio/translations"):
+		return Transcription, ""
+	case strings.HasSuffix(urlPath, "/audio/speech"):
+		return Speech, ""
+	case path.Base(path.Dir(urlPath)) == "images" && (name == "generations" || name == "edits" || name == "variations"):
+		return Image, ""
+	case method == "predict" && strings.HasPrefix(name, "imagen"):
+		return Image, name
 	case unsupported.MatchString(urlPath):
 		return Unsupported, ""
 	}

@@ -37,15 +37,19 @@ type Exchange struct {
 	Status            int
 	// Failure is the error of the call if the response is incomplete. If it is empty, the application abandoned the call.
 	Failure string
+	// ReadToEnd says that the application has read the whole response.
+	ReadToEnd bool
 
 	kind        Kind
 	model       string
+	contentType string
 	credentials []string
 }
 
 // New begins the exchange of a request. It keeps no reference to the request.
 func New(req *http.Request, call *pb.RecordCallRequest) *Exchange {
 	e := &Exchange{Call: call, Request: Body{Encoding: req.Header.Get("Content-Encoding")}, credentials: credentialsOf(req)}
+	e.contentType = req.Header.Get("Content-Type")
 	e.kind, e.model = Endpoint(req.URL.Path)
 	if host := req.URL.Hostname(); !slices.Contains(defaultHosts, host) {
 		call.Host = host
@@ -62,6 +66,9 @@ func (e *Exchange) Translate() (warning string, err error) {
 	if err != nil {
 		return "", err
 	}
+	if operations[e.kind] != "" {
+		return "", e.translateOperation(sent)
+	}
 	var request object
 	if json.Unmarshal(sent, &request) != nil || !e.isCall(request) {
 		return "", ErrNotACall
@@ -76,11 +83,10 @@ func (e *Exchange) Translate() (warning string, err error) {
 	} else {
 		r = readReply(received)
 	}
-	if !r.complete {
-		r.failure = cmp.Or(r.failure, e.Failure)
+	e.setError(&r)
+	if asksOnlyForAudio(request) {
+		e.Call.Operation = operations[Speech]
 	}
-	failure := redact(r.failure, e.credentials)
-	e.Call.Error = strings.ToValidUTF8(failure[:min(len(failure), maxErrorBytes)], "?")
 	if e.kind == Embedding {
 		return "", e.setEmbedding(request, r.body)
 	}
@@ -88,6 +94,15 @@ func (e *Exchange) Translate() (warning string, err error) {
 		warning = "the results of background responses are not recorded"
 	}
 	return warning, errors.Join(e.setInput(sent, request), e.setOutput(r))
+}
+
+// setError gives an incomplete reply the failure of the exchange, and the call the failure of the reply.
+func (e *Exchange) setError(r *reply) {
+	if !r.complete {
+		r.failure = cmp.Or(r.failure, e.Failure)
+	}
+	failure := redact(r.failure, e.credentials)
+	e.Call.Error = strings.ToValidUTF8(failure[:min(len(failure), maxErrorBytes)], "?")
 }
 
 func (e *Exchange) isCall(request object) bool {

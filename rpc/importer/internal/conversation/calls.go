@@ -120,6 +120,9 @@ func usageValue(u records.Usage) *structpb.Struct {
 	if u.WebSearches != nil {
 		counts.Fields["web_search_requests"] = structpb.NewNumberValue(float64(*u.WebSearches))
 	}
+	if u.Media != nil {
+		counts.Fields["details"] = jsonValue(json.RawMessage(message.JSONText(message.MediaDetails(u.Media))))
+	}
 	if u.NoLongWrites {
 		counts.Fields["ttl_12h_tokens"] = structpb.NewNumberValue(0)
 	}

@@ -3,6 +3,7 @@ package record
 // A response has one model and one price. This file stores the billed steps of other models as asides of their call.
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -11,6 +12,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
@@ -26,9 +29,15 @@ func stepCallID(stepsID string, i int) string { return stepsID + "-" + strconv.I
 
 // storeOtherModels plans the asides of a call's steps, unless an earlier report has done so.
 func (w *callWriter) storeOtherModels(response *pb.Node, c *request.Prepared) {
-	hasOthers := c.Steps != nil && len(c.Steps.Others) > 0
+	var steps []message.Step
+	if c.Steps != nil {
+		steps = c.Steps.Others
+	}
+	if c.Choice == 0 && w.draft.HasLevel(txn.Level9) {
+		steps = slices.Concat(steps, message.ImageSteps(c.ImageTool, c.Tools, c.Reply))
+	}
 	counts := stored.IsCall(response) && !response.GetRecording().GetFolded()
-	if !hasOthers || !counts || stepsID(response) != "" {
+	if len(steps) == 0 || !counts || stepsID(response) != "" {
 		return
 	}
 	n := w.draft.Edit(response)
@@ -39,10 +48,10 @@ func (w *callWriter) storeOtherModels(response *pb.Node, c *request.Prepared) {
 	w.draft.Put(n, "")
 	asides := *w
 	asides.report = &dedup.Report{}
-	for i, step := range c.Steps.Others {
+	for i, step := range steps {
 		aside := &request.Call{
 			Aside: true, CallID: stepCallID(n.Id, i), Model: truncate.Bytes(step.Model, graph.MaxNameBytes), Usage: &step.Usage,
-			HourWrites: step.HourWrites, Host: c.Host, Service: c.Service, Agent: c.Agent, Labels: c.Labels,
+			HourWrites: step.HourWrites, Media: step.Media, Host: c.Host, Service: c.Service, Agent: c.Agent, Labels: c.Labels,
 			End: stored.FirstTime(c.End, c.Start), Metadata: map[string]string{stepsMetadata: n.Id, stored.StepMetadata: step.Kind},
 		}
 		if c.Cost != nil { // a stated cost is that of the whole call

@@ -381,6 +381,7 @@ func (w *callWriter) absorb(n, redundant *pb.Node) {
 	to.Service = cmp.Or(to.Service, from.Service)
 	to.Cost = cmp.Or(to.Cost, from.Cost)
 	to.WebSearches = max(to.WebSearches, from.WebSearches)
+	to.Media = message.HighestMedia(to.Media, from.Media)
 	to.RequestedModel = cmp.Or(to.RequestedModel, from.RequestedModel)
 	if to.ToolsEntryId == "" {
 		to.ToolsEntryId = from.ToolsEntryId
@@ -428,6 +429,9 @@ func (w *callWriter) describeCall(modelCall *pb.ModelCall, c *request.Prepared) 
 	modelCall.Host = message.Host(modelCall.Host, c.Host)
 	modelCall.HourCacheTokens = max(modelCall.HourCacheTokens, c.HourWrites)
 	modelCall.WebSearches = max(modelCall.WebSearches, message.BilledSearches(c.Model, c.WebSearches, c.Reply))
+	if w.draft.HasLevel(txn.Level9) {
+		modelCall.Media = message.HighestMedia(modelCall.Media, c.Media)
+	}
 }
 
 // labelCall adds the labels, the managed prompt and the requested model of a report, and reports whether plugins must

@@ -115,6 +115,7 @@ func clearUpdated(d *txn.Draft, n *pb.Node, c *request.Prepared) {
 	if wins("usage_details") && c.Usage != nil {
 		r.TokenUsage = &pb.TokenUsage{}
 		modelCall.HourCacheTokens = 0
+		modelCall.Media = nil
 	}
 	if wins("cost_details") {
 		modelCall.Cost = nil

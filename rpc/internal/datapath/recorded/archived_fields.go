@@ -116,6 +116,7 @@ func KeptCall(c *pb.ModelCall) *pb.ModelCall {
 		Documents: c.Documents, Labels: c.Labels, PromptName: c.PromptName, PromptVersion: c.PromptVersion,
 		StartTime: c.StartTime, TimeToFirstTokenMs: c.TimeToFirstTokenMs, ArrivedAt: c.ArrivedAt, Aside: c.Aside,
 		Cost: c.Cost, ServiceTier: c.ServiceTier, Host: c.Host, HourCacheTokens: c.HourCacheTokens, WebSearches: c.WebSearches,
+		Media: c.Media,
 	}
 	if c.ServiceIndexed {
 		kept.ServiceIndexed = true

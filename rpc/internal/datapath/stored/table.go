@@ -68,7 +68,7 @@ var kinds = []*Kind{{
 	Text: paths("response.content response.metadata.{model,finish_reason,custom} " +
 		"recording.call.{labels.environment,labels.release,labels.tags,prompt_name,prompt_version,requested_model}"),
 	Identifiers: paths("response.{id,prompt_id} recording.{tool_invocation_ids,outcome} " +
-		"recording.call.{call_id,service,trace_id,span_id,agent_id,memory_ids,documents.node_id,service_tier,host} " +
+		"recording.call.{call_id,service,trace_id,span_id,agent_id,memory_ids,documents.node_id,service_tier,host,media.image_kind} " +
 		"recording.call.{context.last_entry_id,parent_entry_id,tools_entry_id,parameters_entry_id,omitted}"),
 	Opaque: paths("recording.keys recording.call.{reasoning,input_digest,output_digest,tools_order,parameters_order} " +
 		"recording.call.sent.{tools,system,earlier,latest,turns} recording.call.reports.{question,answer,user}"),

@@ -53,6 +53,9 @@ func levelOf(n *pb.Node) uint32 {
 	if r := n.GetRecording(); r.GetValueSince() != 0 || slices.ContainsFunc(r.GetRecalled(), describesMemory) {
 		return Level9
 	}
+	if n.GetRecording().GetCall().GetMedia() != nil {
+		return Level9
+	}
 	return fsm.ServingLevel
 }
 

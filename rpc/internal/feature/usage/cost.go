@@ -48,6 +48,7 @@ func (p *Pricer) callCost(req *pb.ListPricesRequest, now time.Time) (*float64, e
 	if lowest < 0 || f.counters[outOfRange] > 0 {
 		return nil, graph.Invalidf("call_prompt_tokens", "each count of tokens must be 0 to %d", int64(maxAmount))
 	}
+	f.setMedia(&pb.MediaUsage{}) // the tokens are text
 	f.setBilling(&pb.ModelCall{Host: req.CallHost, ServiceTier: req.CallServiceTier}, nil)
 	sum, priced := p.lineOf(f).cost(&f.totals)
 	return rounded(sum, priced > 0), nil
@@ -71,12 +72,20 @@ func (p *Pricer) line(c cell, dayBucket int64) line {
 	if c.class() != callClass {
 		return line{isTool: c.tool != "", score: c.score, label: c.label}
 	}
-	rate, name := p.rates.Rate(prices.Call{Host: c.host, Model: c.model, ServiceTier: c.serviceTier, TierSize: c.size, Day: dayBucket})
+	rate, name := p.rates.Rate(prices.Call{
+		Host: c.host, Model: c.model, ServiceTier: c.serviceTier, TierSize: c.size, Day: dayBucket, Media: c.media,
+	})
 	stated := c.statesCost && p.currency == prices.USD
 	if rate == nil {
-		return line{model: name, kind: c.kind, stated: stated}
+		return line{model: name, kind: c.kind, stated: stated, media: c.media}
 	}
-	l := line{model: c.model, host: c.host, kind: c.kind, rate: rate, stated: rate.Listed && stated}
+	switch lacks := rate.Lacks(c.media); {
+	case lacks != "" && stated:
+		return line{model: name, kind: c.kind, stated: true}
+	case lacks != "":
+		return line{model: name, kind: c.kind, media: c.media, lacks: lacks}
+	}
+	l := line{model: c.model, host: c.host, kind: c.kind, rate: rate, stated: rate.Listed && stated, media: c.media}
 	if !l.stated && !rate.IsFor(c.serviceTier) {
 		l.unpricedTier = c.serviceTier
 	}
@@ -84,6 +93,40 @@ func (p *Pricer) line(c cell, dayBucket int64) line {
 }
 
 func (p *Pricer) lineOf(f *fact) line { return p.line(f.cell, bucketOf(f.time, day)) }
+
+// setMedia sets the media of a call whose tokens are set. m may be nil.
+func (f *fact) setMedia(m *pb.MediaUsage) {
+	if m == nil {
+		return
+	}
+	c := &f.counters
+	var n [prices.NumUnits]int64
+	uncached, cached, output := c[uncachedTokens], c[cachedTokens], c[completionTokens]
+	take := func(from *int64, wanted int64) int64 {
+		taken := min(*from, amount(wanted))
+		*from -= taken
+		return taken
+	}
+	n[prices.CachedAudioInput] = take(&cached, m.CachedAudioTokens)
+	n[prices.CachedImageInput] = take(&cached, m.CachedImageTokens)
+	audio := amount(m.AudioInputTokens) - n[prices.CachedAudioInput]
+	images := amount(m.ImageInputTokens) - n[prices.CachedImageInput]
+	n[prices.AudioInput] = take(&uncached, audio)
+	n[prices.ImageInput] = take(&uncached, images)
+	// A usage may not say what was cached. That is then text, unless there is too little text.
+	n[prices.CachedAudioInput] += take(&cached, audio-n[prices.AudioInput])
+	n[prices.CachedImageInput] += take(&cached, images-n[prices.ImageInput])
+	n[prices.AudioOutput] = take(&output, m.AudioOutputTokens)
+	n[prices.ImageOutput] = take(&output, m.ImageOutputTokens)
+	if c[withoutTokens] > 0 {
+		f.countOutOfRange(m.AudioMs, m.Characters, m.Images)
+		n[prices.Milliseconds] = amount(m.AudioMs)
+		n[prices.Characters] = amount(m.Characters)
+		n[prices.Images] = amount(m.Images)
+	}
+	copy(c[mediaCounts:], n[:])
+	f.media = prices.MediaOf(n, m.ImageKind)
+}
 
 // billedFact returns the part of a node's fact that its price depends on.
 func billedFact(n *pb.Node) *fact {

@@ -21,6 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/folded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
 )
 
 var counterNames = [numCounters]string{
@@ -30,7 +31,11 @@ var counterNames = [numCounters]string{
 	statedMicros: "stated_micros", statedRemainder: "stated_remainder", lostTokens: "lost", rewrittenTokens: "rewritten",
 	numericScores: "numeric_scores", scoreUnits: "score_units", hourCacheTokens: "hour_cache", hourRewrittenTokens: "hour_rewritten",
 	outOfRange: "out_of_range", abandonments: "abandoned", pauses: "paused", webSearches: "web_searches",
-	billedSteps: "billed_steps",
+	billedSteps:                     "billed_steps",
+	mediaCounts + prices.AudioInput: "audio_input", mediaCounts + prices.CachedAudioInput: "cached_audio_input",
+	mediaCounts + prices.ImageInput: "image_input", mediaCounts + prices.CachedImageInput: "cached_image_input",
+	mediaCounts + prices.AudioOutput: "audio_output", mediaCounts + prices.ImageOutput: "image_output",
+	mediaCounts + prices.Milliseconds: "audio_ms", mediaCounts + prices.Characters: "characters", mediaCounts + prices.Images: "images",
 }
 
 var kindNames = []string{
@@ -65,7 +70,7 @@ func (c *cell) namedTexts() map[string]*string {
 		"model": &c.model, "tool": &c.tool, "environment": &c.environment, "release": &c.release, "prompt": &c.prompt.name,
 		"prompt_version": &c.prompt.version, "score": &c.score, "label": &c.label, "finish_reason": &c.finishReason,
 		"error": &c.failure, "cache_cause": &c.cacheCause, "service_tier": &c.serviceTier, "host": &c.host,
-		"service": &c.service, "requested_model": &c.requestedModel,
+		"service": &c.service, "requested_model": &c.requestedModel, "media": (*string)(&c.media),
 	}
 }
 

@@ -175,6 +175,7 @@ func (f *fact) setChatCall(n *pb.Node) {
 	}
 	f.countOutOfRange(call.GetTimeToFirstTokenMs(), call.WebSearches)
 	f.counters[webSearches] = amount(call.WebSearches)
+	f.setMedia(call.Media)
 	if ms := call.GetTimeToFirstTokenMs(); call.TimeToFirstTokenMs != nil && ms >= 0 && ms <= maxAmount {
 		f.counters[firstTokenSum], f.firstTokens = ms, histogram{{binOf(ms), 1}}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
 )
 
 // format is the version of the rows. Do not raise it: reads would wait for a rebuild (jepsen/e2e/compat/DESIGN.md).
@@ -113,7 +114,11 @@ type billing struct {
 	serviceTier string
 	host        string
 	statesCost  bool
+	media       prices.Media
 }
+
+// mediaFlag is the bit above markedFlag, and says that the media of a cell follow its host.
+const mediaFlag = 1 << 7
 
 type callKind byte
 
@@ -174,12 +179,19 @@ func (c cell) append(b []byte) []byte {
 	if c.statesCost {
 		kind |= 1
 	}
+	if c.media != "" {
+		kind |= mediaFlag
+	}
 	if c.isMarked {
 		b = appendText(appendText(appendNumber(b, kind|markedFlag), c.service), c.requestedModel)
 	} else {
 		b = appendNumber(b, kind)
 	}
-	return appendText(appendText(appendNumber(b, c.size), c.serviceTier), c.host)
+	b = appendText(appendText(appendNumber(b, c.size), c.serviceTier), c.host)
+	if c.media != "" {
+		b = appendText(b, string(c.media))
+	}
+	return b
 }
 
 // A projection is a rollup's choice of dimensions. Most queries need few, and whole cells can be as many as the calls.
@@ -325,6 +337,8 @@ func (d *decoder) cell() cell {
 	c.label = d.text()
 	c.outcome = outcome{d.text(), d.text(), d.text()}
 	kind := d.number()
+	hasMedia := kind&mediaFlag != 0
+	kind &^= mediaFlag
 	if kind&markedFlag != 0 {
 		kind &^= markedFlag
 		c.application = application{isMarked: true, service: d.text(), requestedModel: d.text()}
@@ -336,6 +350,9 @@ func (d *decoder) cell() cell {
 	}
 	c.isAside = kind&2 != 0
 	c.billing = billing{kind: callKind(kind >> 2), statesCost: kind&1 != 0, size: d.number(), serviceTier: d.text(), host: d.text()}
+	if hasMedia {
+		c.media = prices.Media(d.text())
+	}
 	return c
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -29,6 +30,7 @@ type Graph interface {
 	RunQueryHooks(context.Context, *pb.QueryRequest) (afterQuery func(nodes int), err error)
 	OpenDerived(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
 	TimeRead() func()
+	RequireLevel(ctx context.Context, level uint32, action string) error
 	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
 }
 
@@ -175,6 +177,11 @@ func (u *Service) UpdatePrices(ctx context.Context, req *pb.UpdatePricesRequest)
 	update, err := prices.Update(req)
 	if err != nil {
 		return nil, err
+	}
+	if slices.ContainsFunc(update.Prices, prices.HasMedia) {
+		if err := u.Graph.RequireLevel(ctx, txn.Level9, "a price of audio or images"); err != nil {
+			return nil, err
+		}
 	}
 	command := &logpb.Command{Operation: &logpb.Command_UpdatePrices{UpdatePrices: update}}
 	if _, err := u.Graph.ProposeInternal(ctx, txn.TenantOf(ctx), command); err != nil {

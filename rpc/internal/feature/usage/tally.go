@@ -26,6 +26,9 @@ type line struct {
 	stated bool
 	// unpricedTier is the service tier of calls that cost the standard price because their tier has none.
 	unpricedTier string
+	media        prices.Media
+	// lacks names the media price for lack of which the calls are unpriced.
+	lacks string
 }
 
 // compare gives the lines of calls a fixed order. rank has a different value for each way of pricing a model.
@@ -42,7 +45,8 @@ func (l line) compare(other line) int {
 		return -2
 	}
 	return cmp.Or(strings.Compare(l.model, other.model), strings.Compare(l.host, other.host),
-		cmp.Compare(l.kind, other.kind), cmp.Compare(rank(l), rank(other)), strings.Compare(l.unpricedTier, other.unpricedTier))
+		cmp.Compare(l.kind, other.kind), cmp.Compare(rank(l), rank(other)), strings.Compare(l.unpricedTier, other.unpricedTier),
+		strings.Compare(string(l.media), string(other.media)), strings.Compare(l.lacks, other.lacks))
 }
 
 // cost returns what the calls of a line cost, and how many of them that covers.
@@ -50,9 +54,10 @@ func (l line) cost(t *totals) (sum float64, priced int64) {
 	switch c := &t.counters; {
 	case l.rate != nil && !l.stated:
 		return l.rate.Cost(prices.Counts{
-			WithTokens: c[count] - c[withoutTokens], Succeeded: c[count] - c[failures],
+			All: c[count], WithTokens: c[count] - c[withoutTokens], Succeeded: c[count] - c[failures],
 			Uncached: c[uncachedTokens], Cached: c[cachedTokens], CacheCreation: c[cacheCreationTokens],
 			HourCache: c[hourCacheTokens], Output: c[completionTokens], WebSearches: c[webSearches],
+			Media: [prices.NumUnits]int64(c[mediaCounts:]), ImageKind: l.media.ImageKind(),
 		})
 	case l.stated:
 		return t.stated(), c[count]
@@ -71,8 +76,8 @@ func (l line) lostCost(t *totals) float64 {
 
 // needsPrice reports whether a price for the model would give the line a cost. Rerankers are often priced by the call.
 func (l line) needsPrice(t *totals) bool {
-	isUnpriced := l.model != "" && l.rate == nil && !l.stated
-	isBillable := t.counters[count] > t.counters[withoutTokens] || l.kind == rerankCall
+	isUnpriced := l.model != "" && l.rate == nil && !l.stated && l.lacks != prices.Breakdown
+	isBillable := t.counters[count] > t.counters[withoutTokens] || l.kind == rerankCall || l.media != ""
 	return isUnpriced && isBillable
 }
 
@@ -109,12 +114,19 @@ func (t *tally) rangeWarnings() []string {
 // maxTierWarnings bounds the models and tiers that a reply warns of.
 const maxTierWarnings = 10
 
-// tierWarnings names the service tiers and the web searches without a price.
+// tierWarnings names the service tiers, the media and the web searches without a price.
 func (t *tally) tierWarnings() (warnings []string) {
 	for l, sum := range *t {
 		if _, priced := l.cost(sum); l.unpricedTier != "" && priced > 0 {
 			warnings = append(warnings, fmt.Sprintf("the service tier %q of %q has no price, so its calls cost the standard price; "+
 				"set one with `memory-graph price set --service-tier`", l.unpricedTier, l.model))
+		}
+		if l.lacks == prices.Breakdown && sum.counters[count] > sum.counters[withoutTokens] {
+			warnings = append(warnings, fmt.Sprintf("calls of %q do not say which of their tokens are audio or images, so they are unpriced; "+
+				"record the provider's whole usage", l.model))
+		} else if l.lacks != "" && l.lacks != prices.Breakdown {
+			warnings = append(warnings, fmt.Sprintf("calls of %q are unpriced, because their audio or images have no price; "+
+				"set one with `memory-graph price set --%s`", l.model, l.lacks))
 		}
 		usesRate := l.rate != nil && !l.stated
 		if usesRate && l.rate.PerWebSearch == nil && sum.counters[webSearches] > 0 {

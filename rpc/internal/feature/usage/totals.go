@@ -5,6 +5,8 @@ import (
 	"math"
 	"math/bits"
 	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
 )
 
 // The counters of totals, in stored order. Trailing zeros are not stored, so those that index rows need come first.
@@ -38,7 +40,9 @@ const (
 	webSearches // of the calls that were recorded from feature level 8 on
 	// billedSteps is the part of count that are no calls, but billed steps of other models within a call.
 	billedSteps
-	numCounters
+	// mediaCounts is the first of the counters for each prices.Unit, of the calls that were recorded from feature level 9 on.
+	mediaCounts
+	numCounters = mediaCounts + prices.NumUnits
 )
 
 // totals are the sums over some calls, or over some tool invocations. They can be subtracted as well as added.

@@ -3,6 +3,8 @@ package message
 import (
 	"cmp"
 	"slices"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // A Request is what a model was sent.
@@ -73,6 +75,9 @@ type Response struct {
 	Steps        *Steps
 	// WebSearches is nil if the body does not state them.
 	WebSearches *int64
+	// Media is that of [Counts], and ImageTool that of [ImageToolIn].
+	Media     *pb.MediaUsage
+	ImageTool *Step
 	// Cost is that of [StatedCost].
 	Cost *float64
 	// Referenced is the member that names input which the provider keeps.
@@ -135,6 +140,8 @@ func (r *Response) addUsage(o object) error {
 	r.HourWrites = counts.HourWrites
 	r.NoLongWrites = counts.NoLongWrites
 	r.Steps = counts.Steps
+	r.Media = counts.Media
+	r.ImageTool = ImageToolIn(o)
 	r.WebSearches = cmp.Or(counts.WebSearches, WebSearchesIn(o))
 	r.ServiceTier = ServiceTier(o.text("service_tier"), o.object("serviceTier").text("type"), counts.Tier)
 	return problem.under(".%s", key).orNil()

@@ -52,6 +52,7 @@ func Assemble(events []any) (r Response, ok bool) {
 	s.HourWrites = counts.HourWrites
 	s.NoLongWrites = counts.NoLongWrites
 	s.Steps = counts.Steps
+	s.Media = counts.Media
 	s.WebSearches = cmp.Or(counts.WebSearches, s.WebSearches)
 	s.ServiceTier = ServiceTier(s.ServiceTier, counts.Tier)
 	return s.Response, ok

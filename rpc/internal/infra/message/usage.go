@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // Usage counts the tokens of a call. Its JSON is part of a stored digest: never add a field.
@@ -47,6 +49,8 @@ type Counts struct {
 	Steps *Steps
 	// WebSearches is nil if the object does not count them.
 	WebSearches *int64
+	// Media is nil if the object does not tell audio and images from text.
+	Media *pb.MediaUsage
 }
 
 // CountThinking counts as reasoning the part of the total that no other count explains. Gemini bills its thinking as
@@ -176,7 +180,9 @@ type tally struct {
 	ranks     map[field]int
 	// byLifetime is the cache writes that are counted for each lifetime of the cache.
 	byLifetime detail
-	err        *Error
+	// media has the tokens by modality and side, such as "audio input".
+	media map[string]int64
+	err   *Error
 }
 
 // ParseUsage returns the usage that [ReadUsage] finds in a provider's object.
@@ -222,6 +228,8 @@ func readUsage(o object, included bool) (Counts, *Error) {
 	if t.err != nil {
 		return Counts{}, t.err
 	}
+	t.addModalities(o)
+	t.Media = t.mediaUsage()
 	if write := &t.details[cacheWriteField]; write.input == 0 {
 		*write = t.byLifetime
 	}
@@ -262,6 +270,7 @@ func (t *tally) add(path string, v any) {
 		}
 		return
 	}
+	t.addMedia(name, n)
 	t.Tier = cmp.Or(t.Tier, tier)
 	t.tierNamed = t.tierNamed || tier != ""
 	isLongLived := strings.Contains(name, "_1h") || strings.Contains(name, "_12h")

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // FastTier is the service tier of Anthropic's fast mode, whose replies name the standard tier and the speed "fast".
@@ -24,11 +26,12 @@ type Steps struct {
 	leftOut []string
 }
 
-// A Step is a request to an advisor, or an attempt that a model declined.
+// A Step is a request to an advisor or an image model, or an attempt that a model declined.
 type Step struct {
 	Kind, Model string
 	Usage       Usage
 	HourWrites  int64
+	Media       *pb.MediaUsage
 }
 
 func (s Step) String() string {

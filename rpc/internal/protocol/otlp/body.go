@@ -156,6 +156,8 @@ type reply struct {
 	tier, referenced string
 	// webSearches is that of [message.WebSearchesIn].
 	webSearches *int64
+	// imageTool is that of [message.ImageToolIn].
+	imageTool *message.Step
 }
 
 // textReplyKeys hold a raw reply or else the output itself.
@@ -212,6 +214,7 @@ func readReply(v any, a object) reply {
 	r.tier = o.text("service_tier")
 	r.referenced = message.Referenced(o)
 	r.webSearches = message.WebSearchesIn(o)
+	r.imageTool = message.ImageToolIn(o)
 	return r
 }
 

@@ -55,7 +55,7 @@ func (s *span) fetched() *request.Call {
 	c := s.detached().call()
 	return &request.Call{
 		Amendment: true, CallID: c.CallID, Start: s.start, End: s.end, Output: c.Output, Usage: c.Usage, FinishReason: c.FinishReason,
-		Steps: c.Steps, HourWrites: c.HourWrites, WebSearches: c.WebSearches,
+		Steps: c.Steps, HourWrites: c.HourWrites, WebSearches: c.WebSearches, Media: c.Media, ImageTool: c.ImageTool,
 	}
 }
 

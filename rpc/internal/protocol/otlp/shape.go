@@ -315,12 +315,13 @@ func (e *evidence) addStream(list []any, at position) bool {
 		return false
 	}
 	whole, ok := message.Assemble(list)
-	r := reply{id: whole.ID, model: whole.Model, tier: whole.ServiceTier, webSearches: whole.WebSearches}
+	r := reply{id: whole.ID, model: whole.Model, tier: whole.ServiceTier, webSearches: whole.WebSearches, imageTool: whole.ImageTool}
 	if u := whole.Usage; u != nil {
 		r.usage = object{
 			"prompt_tokens": u.Prompt, "completion_tokens": u.Completion, "reasoning_tokens": u.Reasoning,
 			"cached_tokens": u.Cached, "cache_creation_tokens": u.CacheCreation, "ephemeral_1h_input_tokens": whole.HourWrites,
 		}
+		r.usage["details"] = message.MediaDetails(whole.Media)
 		if whole.NoLongWrites {
 			r.usage["ttl_12h_tokens"] = 0
 		}

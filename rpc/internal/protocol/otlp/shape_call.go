@@ -100,6 +100,9 @@ func (s *span) addFoundFacts(c *request.Call) {
 	}
 	counts, _ := message.ReadUsage(e.usage, false) // usage reports an error
 	c.WebSearches = cmp.Or(counts.WebSearches, e.reply.webSearches)
+	s.media = message.HighestMedia(s.media, counts.Media)
+	c.Media = s.media
+	c.ImageTool = e.reply.imageTool
 	c.ServiceTier = cmp.Or(c.ServiceTier, s.serviceTier(e.reply, e.request))
 }
 

@@ -75,6 +75,7 @@ func (s *span) usage(r reply) *message.Usage {
 		s.noLongWrites = s.noLongWrites || c.NoLongWrites
 		s.steps = cmp.Or(s.steps, c.Steps)
 		s.webSearches = cmp.Or(s.webSearches, c.WebSearches)
+		s.media = message.HighestMedia(s.media, c.Media)
 	}
 	return u
 }

@@ -107,9 +107,15 @@ type RecordCallRequest struct {
 	// A Struct loses the order of a schema's properties. This is any JSON text that has the same objects as the tools and the
 	// parameters, such as the request without its messages. Only their order is kept. It is not needed over HTTP, or for what
 	// is in input_json and tools_json.
-	OrderJson     string `protobuf:"bytes,380,opt,name=order_json,json=orderJson,proto3" json:"order_json,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OrderJson string `protobuf:"bytes,380,opt,name=order_json,json=orderJson,proto3" json:"order_json,omitempty"`
+	// `transcription`, `speech` or `image`, for a call that is no chat. Input is then an object with the fields of the provider's
+	// request, and output its response body or the last event of its stream. Audio is not stored, and the call is the
+	// application's own.
+	Operation string `protobuf:"bytes,970,opt,name=operation,proto3" json:"operation,omitempty"`
+	// When the first token or the first audio arrived. It needs start_time.
+	FirstTokenTime *timestamppb.Timestamp `protobuf:"bytes,971,opt,name=first_token_time,json=firstTokenTime,proto3" json:"first_token_time,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RecordCallRequest) Reset() {
@@ -399,6 +405,20 @@ func (x *RecordCallRequest) GetOrderJson() string {
 		return x.OrderJson
 	}
 	return ""
+}
+
+func (x *RecordCallRequest) GetOperation() string {
+	if x != nil {
+		return x.Operation
+	}
+	return ""
+}
+
+func (x *RecordCallRequest) GetFirstTokenTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FirstTokenTime
+	}
+	return nil
 }
 
 // Continuation is the input of a call that begins with the whole input of an earlier one. The server stores what it would for
@@ -1841,7 +1861,7 @@ var File_llm_memory_graph_v1_call_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\n" +
-	"\x1ellm/memory/graph/v1/call.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\x8a\x0e\n" +
+	"\x1ellm/memory/graph/v1/call.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xf0\x0e\n" +
 	"\x11RecordCallRequest\x12\x1f\n" +
 	"\vsession_key\x18\x01 \x01(\tR\n" +
 	"sessionKey\x12\x17\n" +
@@ -1889,7 +1909,9 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\x04host\x18\x8c\x01 \x01(\tR\x04host\x12\"\n" +
 	"\fservice_tier\x18\x8d\x01 \x01(\tR\vserviceTier\x12\x1e\n" +
 	"\n" +
-	"order_json\x18\xfc\x02 \x01(\tR\torderJson\x1aB\n" +
+	"order_json\x18\xfc\x02 \x01(\tR\torderJson\x12\x1d\n" +
+	"\toperation\x18\xca\a \x01(\tR\toperation\x12E\n" +
+	"\x10first_token_time\x18\xcb\a \x01(\v2\x1a.google.protobuf.TimestampR\x0efirstTokenTime\x1aB\n" +
 	"\x14SessionMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
@@ -2104,41 +2126,42 @@ var file_llm_memory_graph_v1_call_proto_depIdxs = []int32{
 	2,  // 12: llm.memory.graph.v1.RecordCallRequest.documents:type_name -> llm.memory.graph.v1.Document
 	1,  // 13: llm.memory.graph.v1.RecordCallRequest.continuation:type_name -> llm.memory.graph.v1.Continuation
 	19, // 14: llm.memory.graph.v1.RecordCallRequest.handoffs:type_name -> llm.memory.graph.v1.RecordCallRequest.HandoffsEntry
-	21, // 15: llm.memory.graph.v1.Continuation.input:type_name -> google.protobuf.Value
-	20, // 16: llm.memory.graph.v1.CallTemplate.variables:type_name -> llm.memory.graph.v1.CallTemplate.VariablesEntry
-	23, // 17: llm.memory.graph.v1.ToolExecution.start_time:type_name -> google.protobuf.Timestamp
-	23, // 18: llm.memory.graph.v1.ToolExecution.end_time:type_name -> google.protobuf.Timestamp
-	6,  // 19: llm.memory.graph.v1.RecordCallResponse.refused:type_name -> llm.memory.graph.v1.RefusedMessage
-	25, // 20: llm.memory.graph.v1.RecordCallResponse.warnings:type_name -> llm.memory.graph.v1.Warning
-	0,  // 21: llm.memory.graph.v1.RecordCallsRequest.calls:type_name -> llm.memory.graph.v1.RecordCallRequest
-	9,  // 22: llm.memory.graph.v1.RecordCallsResponse.results:type_name -> llm.memory.graph.v1.RecordCallResult
-	5,  // 23: llm.memory.graph.v1.RecordCallResult.call:type_name -> llm.memory.graph.v1.RecordCallResponse
-	10, // 24: llm.memory.graph.v1.RecordCallResult.error:type_name -> llm.memory.graph.v1.RecordCallError
-	22, // 25: llm.memory.graph.v1.GetContextResponse.messages:type_name -> google.protobuf.Struct
-	24, // 26: llm.memory.graph.v1.GetContextResponse.tools:type_name -> google.protobuf.ListValue
-	22, // 27: llm.memory.graph.v1.GetContextResponse.parameters:type_name -> google.protobuf.Struct
-	22, // 28: llm.memory.graph.v1.GetContextResponse.output:type_name -> google.protobuf.Struct
-	2,  // 29: llm.memory.graph.v1.GetContextResponse.documents:type_name -> llm.memory.graph.v1.Document
-	25, // 30: llm.memory.graph.v1.GetContextResponse.warnings:type_name -> llm.memory.graph.v1.Warning
-	13, // 31: llm.memory.graph.v1.GetContextResponse.chat_request:type_name -> llm.memory.graph.v1.ChatRequest
-	14, // 32: llm.memory.graph.v1.GetContextResponse.sources:type_name -> llm.memory.graph.v1.ContextSource
-	25, // 33: llm.memory.graph.v1.ChatRequest.warnings:type_name -> llm.memory.graph.v1.Warning
-	22, // 34: llm.memory.graph.v1.RecordAsideRequest.usage:type_name -> google.protobuf.Struct
-	23, // 35: llm.memory.graph.v1.RecordAsideRequest.start_time:type_name -> google.protobuf.Timestamp
-	23, // 36: llm.memory.graph.v1.RecordAsideRequest.end_time:type_name -> google.protobuf.Timestamp
-	0,  // 37: llm.memory.graph.v1.CallService.RecordCall:input_type -> llm.memory.graph.v1.RecordCallRequest
-	7,  // 38: llm.memory.graph.v1.CallService.RecordCalls:input_type -> llm.memory.graph.v1.RecordCallsRequest
-	15, // 39: llm.memory.graph.v1.CallService.RecordAside:input_type -> llm.memory.graph.v1.RecordAsideRequest
-	11, // 40: llm.memory.graph.v1.CallService.GetContext:input_type -> llm.memory.graph.v1.GetContextRequest
-	5,  // 41: llm.memory.graph.v1.CallService.RecordCall:output_type -> llm.memory.graph.v1.RecordCallResponse
-	8,  // 42: llm.memory.graph.v1.CallService.RecordCalls:output_type -> llm.memory.graph.v1.RecordCallsResponse
-	16, // 43: llm.memory.graph.v1.CallService.RecordAside:output_type -> llm.memory.graph.v1.RecordAsideResponse
-	12, // 44: llm.memory.graph.v1.CallService.GetContext:output_type -> llm.memory.graph.v1.GetContextResponse
-	41, // [41:45] is the sub-list for method output_type
-	37, // [37:41] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	23, // 15: llm.memory.graph.v1.RecordCallRequest.first_token_time:type_name -> google.protobuf.Timestamp
+	21, // 16: llm.memory.graph.v1.Continuation.input:type_name -> google.protobuf.Value
+	20, // 17: llm.memory.graph.v1.CallTemplate.variables:type_name -> llm.memory.graph.v1.CallTemplate.VariablesEntry
+	23, // 18: llm.memory.graph.v1.ToolExecution.start_time:type_name -> google.protobuf.Timestamp
+	23, // 19: llm.memory.graph.v1.ToolExecution.end_time:type_name -> google.protobuf.Timestamp
+	6,  // 20: llm.memory.graph.v1.RecordCallResponse.refused:type_name -> llm.memory.graph.v1.RefusedMessage
+	25, // 21: llm.memory.graph.v1.RecordCallResponse.warnings:type_name -> llm.memory.graph.v1.Warning
+	0,  // 22: llm.memory.graph.v1.RecordCallsRequest.calls:type_name -> llm.memory.graph.v1.RecordCallRequest
+	9,  // 23: llm.memory.graph.v1.RecordCallsResponse.results:type_name -> llm.memory.graph.v1.RecordCallResult
+	5,  // 24: llm.memory.graph.v1.RecordCallResult.call:type_name -> llm.memory.graph.v1.RecordCallResponse
+	10, // 25: llm.memory.graph.v1.RecordCallResult.error:type_name -> llm.memory.graph.v1.RecordCallError
+	22, // 26: llm.memory.graph.v1.GetContextResponse.messages:type_name -> google.protobuf.Struct
+	24, // 27: llm.memory.graph.v1.GetContextResponse.tools:type_name -> google.protobuf.ListValue
+	22, // 28: llm.memory.graph.v1.GetContextResponse.parameters:type_name -> google.protobuf.Struct
+	22, // 29: llm.memory.graph.v1.GetContextResponse.output:type_name -> google.protobuf.Struct
+	2,  // 30: llm.memory.graph.v1.GetContextResponse.documents:type_name -> llm.memory.graph.v1.Document
+	25, // 31: llm.memory.graph.v1.GetContextResponse.warnings:type_name -> llm.memory.graph.v1.Warning
+	13, // 32: llm.memory.graph.v1.GetContextResponse.chat_request:type_name -> llm.memory.graph.v1.ChatRequest
+	14, // 33: llm.memory.graph.v1.GetContextResponse.sources:type_name -> llm.memory.graph.v1.ContextSource
+	25, // 34: llm.memory.graph.v1.ChatRequest.warnings:type_name -> llm.memory.graph.v1.Warning
+	22, // 35: llm.memory.graph.v1.RecordAsideRequest.usage:type_name -> google.protobuf.Struct
+	23, // 36: llm.memory.graph.v1.RecordAsideRequest.start_time:type_name -> google.protobuf.Timestamp
+	23, // 37: llm.memory.graph.v1.RecordAsideRequest.end_time:type_name -> google.protobuf.Timestamp
+	0,  // 38: llm.memory.graph.v1.CallService.RecordCall:input_type -> llm.memory.graph.v1.RecordCallRequest
+	7,  // 39: llm.memory.graph.v1.CallService.RecordCalls:input_type -> llm.memory.graph.v1.RecordCallsRequest
+	15, // 40: llm.memory.graph.v1.CallService.RecordAside:input_type -> llm.memory.graph.v1.RecordAsideRequest
+	11, // 41: llm.memory.graph.v1.CallService.GetContext:input_type -> llm.memory.graph.v1.GetContextRequest
+	5,  // 42: llm.memory.graph.v1.CallService.RecordCall:output_type -> llm.memory.graph.v1.RecordCallResponse
+	8,  // 43: llm.memory.graph.v1.CallService.RecordCalls:output_type -> llm.memory.graph.v1.RecordCallsResponse
+	16, // 44: llm.memory.graph.v1.CallService.RecordAside:output_type -> llm.memory.graph.v1.RecordAsideResponse
+	12, // 45: llm.memory.graph.v1.CallService.GetContext:output_type -> llm.memory.graph.v1.GetContextResponse
+	42, // [42:46] is the sub-list for method output_type
+	38, // [38:42] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_call_proto_init() }

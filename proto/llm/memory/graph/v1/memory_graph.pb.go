@@ -610,7 +610,7 @@ func (x CacheBreakpoint_Part) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CacheBreakpoint_Part.Descriptor instead.
 func (CacheBreakpoint_Part) EnumDescriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{81, 0}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{82, 0}
 }
 
 // Session groups the prompts, responses and tool invocations of one conversation or agent run.
@@ -7706,7 +7706,9 @@ type ModelCall struct {
 	// The usage index has the service and the requested model. Set on the calls that are recorded from feature level 6 on.
 	ServiceIndexed bool `protobuf:"varint,620,opt,name=service_indexed,json=serviceIndexed,proto3" json:"service_indexed,omitempty"`
 	// The web searches that the provider bills.
-	WebSearches   int64 `protobuf:"varint,840,opt,name=web_searches,json=webSearches,proto3" json:"web_searches,omitempty"`
+	WebSearches int64 `protobuf:"varint,840,opt,name=web_searches,json=webSearches,proto3" json:"web_searches,omitempty"`
+	// Absent if the call does not tell audio and images from text. Set from feature level 9 on.
+	Media         *MediaUsage `protobuf:"bytes,970,opt,name=media,proto3" json:"media,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8007,6 +8009,135 @@ func (x *ModelCall) GetWebSearches() int64 {
 	return 0
 }
 
+func (x *ModelCall) GetMedia() *MediaUsage {
+	if x != nil {
+		return x.Media
+	}
+	return nil
+}
+
+// MediaUsage is the audio and the images that a provider bills for a call.
+type MediaUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Shares of prompt_tokens, cached ones included. Video counts as images.
+	AudioInputTokens int64 `protobuf:"varint,1,opt,name=audio_input_tokens,json=audioInputTokens,proto3" json:"audio_input_tokens,omitempty"`
+	ImageInputTokens int64 `protobuf:"varint,2,opt,name=image_input_tokens,json=imageInputTokens,proto3" json:"image_input_tokens,omitempty"`
+	// Shares of cached_tokens.
+	CachedAudioTokens int64 `protobuf:"varint,3,opt,name=cached_audio_tokens,json=cachedAudioTokens,proto3" json:"cached_audio_tokens,omitempty"`
+	CachedImageTokens int64 `protobuf:"varint,4,opt,name=cached_image_tokens,json=cachedImageTokens,proto3" json:"cached_image_tokens,omitempty"`
+	// Shares of completion_tokens.
+	AudioOutputTokens int64 `protobuf:"varint,5,opt,name=audio_output_tokens,json=audioOutputTokens,proto3" json:"audio_output_tokens,omitempty"`
+	ImageOutputTokens int64 `protobuf:"varint,6,opt,name=image_output_tokens,json=imageOutputTokens,proto3" json:"image_output_tokens,omitempty"`
+	// Of a call without tokens: the length of the transcribed audio, the characters that were spoken, or the generated images.
+	AudioMs    int64 `protobuf:"varint,7,opt,name=audio_ms,json=audioMs,proto3" json:"audio_ms,omitempty"`
+	Characters int64 `protobuf:"varint,8,opt,name=characters,proto3" json:"characters,omitempty"`
+	Images     int64 `protobuf:"varint,9,opt,name=images,proto3" json:"images,omitempty"`
+	// The quality and the size of those images, as far as they are stated, such as `high/1024x1024`.
+	ImageKind     string `protobuf:"bytes,10,opt,name=image_kind,json=imageKind,proto3" json:"image_kind,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MediaUsage) Reset() {
+	*x = MediaUsage{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MediaUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MediaUsage) ProtoMessage() {}
+
+func (x *MediaUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MediaUsage.ProtoReflect.Descriptor instead.
+func (*MediaUsage) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *MediaUsage) GetAudioInputTokens() int64 {
+	if x != nil {
+		return x.AudioInputTokens
+	}
+	return 0
+}
+
+func (x *MediaUsage) GetImageInputTokens() int64 {
+	if x != nil {
+		return x.ImageInputTokens
+	}
+	return 0
+}
+
+func (x *MediaUsage) GetCachedAudioTokens() int64 {
+	if x != nil {
+		return x.CachedAudioTokens
+	}
+	return 0
+}
+
+func (x *MediaUsage) GetCachedImageTokens() int64 {
+	if x != nil {
+		return x.CachedImageTokens
+	}
+	return 0
+}
+
+func (x *MediaUsage) GetAudioOutputTokens() int64 {
+	if x != nil {
+		return x.AudioOutputTokens
+	}
+	return 0
+}
+
+func (x *MediaUsage) GetImageOutputTokens() int64 {
+	if x != nil {
+		return x.ImageOutputTokens
+	}
+	return 0
+}
+
+func (x *MediaUsage) GetAudioMs() int64 {
+	if x != nil {
+		return x.AudioMs
+	}
+	return 0
+}
+
+func (x *MediaUsage) GetCharacters() int64 {
+	if x != nil {
+		return x.Characters
+	}
+	return 0
+}
+
+func (x *MediaUsage) GetImages() int64 {
+	if x != nil {
+		return x.Images
+	}
+	return 0
+}
+
+func (x *MediaUsage) GetImageKind() string {
+	if x != nil {
+		return x.ImageKind
+	}
+	return ""
+}
+
 // What one instrumentation reported of a call. The server compares it with the reports of other instrumentations.
 type CallReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -8031,7 +8162,7 @@ type CallReport struct {
 
 func (x *CallReport) Reset() {
 	*x = CallReport{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[79]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8043,7 +8174,7 @@ func (x *CallReport) String() string {
 func (*CallReport) ProtoMessage() {}
 
 func (x *CallReport) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[79]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8056,7 +8187,7 @@ func (x *CallReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallReport.ProtoReflect.Descriptor instead.
 func (*CallReport) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{79}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *CallReport) GetReporter() uint32 {
@@ -8151,7 +8282,7 @@ type SentRequest struct {
 
 func (x *SentRequest) Reset() {
 	*x = SentRequest{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[80]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8163,7 +8294,7 @@ func (x *SentRequest) String() string {
 func (*SentRequest) ProtoMessage() {}
 
 func (x *SentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[80]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8176,7 +8307,7 @@ func (x *SentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SentRequest.ProtoReflect.Descriptor instead.
 func (*SentRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{80}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SentRequest) GetTools() []byte {
@@ -8242,7 +8373,7 @@ type CacheBreakpoint struct {
 
 func (x *CacheBreakpoint) Reset() {
 	*x = CacheBreakpoint{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[81]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8254,7 +8385,7 @@ func (x *CacheBreakpoint) String() string {
 func (*CacheBreakpoint) ProtoMessage() {}
 
 func (x *CacheBreakpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[81]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8267,7 +8398,7 @@ func (x *CacheBreakpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CacheBreakpoint.ProtoReflect.Descriptor instead.
 func (*CacheBreakpoint) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{81}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *CacheBreakpoint) GetPart() CacheBreakpoint_Part {
@@ -8302,7 +8433,7 @@ type ContextRun struct {
 
 func (x *ContextRun) Reset() {
 	*x = ContextRun{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[82]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8314,7 +8445,7 @@ func (x *ContextRun) String() string {
 func (*ContextRun) ProtoMessage() {}
 
 func (x *ContextRun) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[82]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8327,7 +8458,7 @@ func (x *ContextRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextRun.ProtoReflect.Descriptor instead.
 func (*ContextRun) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{82}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ContextRun) GetLastEntryId() string {
@@ -8371,7 +8502,7 @@ type ContextEntry struct {
 
 func (x *ContextEntry) Reset() {
 	*x = ContextEntry{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[83]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8383,7 +8514,7 @@ func (x *ContextEntry) String() string {
 func (*ContextEntry) ProtoMessage() {}
 
 func (x *ContextEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[83]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8396,7 +8527,7 @@ func (x *ContextEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextEntry.ProtoReflect.Descriptor instead.
 func (*ContextEntry) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{83}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ContextEntry) GetDigest() []byte {
@@ -8484,7 +8615,7 @@ type PromptVersion struct {
 
 func (x *PromptVersion) Reset() {
 	*x = PromptVersion{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[84]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8496,7 +8627,7 @@ func (x *PromptVersion) String() string {
 func (*PromptVersion) ProtoMessage() {}
 
 func (x *PromptVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[84]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8509,7 +8640,7 @@ func (x *PromptVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromptVersion.ProtoReflect.Descriptor instead.
 func (*PromptVersion) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{84}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PromptVersion) GetNumber() int32 {
@@ -8560,7 +8691,7 @@ type PromptHead struct {
 
 func (x *PromptHead) Reset() {
 	*x = PromptHead{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8572,7 +8703,7 @@ func (x *PromptHead) String() string {
 func (*PromptHead) ProtoMessage() {}
 
 func (x *PromptHead) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8585,7 +8716,7 @@ func (x *PromptHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromptHead.ProtoReflect.Descriptor instead.
 func (*PromptHead) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{85}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *PromptHead) GetName() string {
@@ -8658,7 +8789,7 @@ type PromptLabelMove struct {
 
 func (x *PromptLabelMove) Reset() {
 	*x = PromptLabelMove{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8670,7 +8801,7 @@ func (x *PromptLabelMove) String() string {
 func (*PromptLabelMove) ProtoMessage() {}
 
 func (x *PromptLabelMove) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8683,7 +8814,7 @@ func (x *PromptLabelMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromptLabelMove.ProtoReflect.Descriptor instead.
 func (*PromptLabelMove) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{86}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PromptLabelMove) GetLabel() string {
@@ -8738,7 +8869,7 @@ type Ownership struct {
 
 func (x *Ownership) Reset() {
 	*x = Ownership{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[87]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8750,7 +8881,7 @@ func (x *Ownership) String() string {
 func (*Ownership) ProtoMessage() {}
 
 func (x *Ownership) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[87]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8763,7 +8894,7 @@ func (x *Ownership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ownership.ProtoReflect.Descriptor instead.
 func (*Ownership) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{87}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Ownership) GetUsers() []string {
@@ -8818,7 +8949,7 @@ type StoredAlert struct {
 
 func (x *StoredAlert) Reset() {
 	*x = StoredAlert{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[88]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8830,7 +8961,7 @@ func (x *StoredAlert) String() string {
 func (*StoredAlert) ProtoMessage() {}
 
 func (x *StoredAlert) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[88]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8843,7 +8974,7 @@ func (x *StoredAlert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredAlert.ProtoReflect.Descriptor instead.
 func (*StoredAlert) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{88}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *StoredAlert) GetMeasure() string {
@@ -8943,7 +9074,7 @@ type StoredScoreRule struct {
 
 func (x *StoredScoreRule) Reset() {
 	*x = StoredScoreRule{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[89]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8955,7 +9086,7 @@ func (x *StoredScoreRule) String() string {
 func (*StoredScoreRule) ProtoMessage() {}
 
 func (x *StoredScoreRule) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[89]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8968,7 +9099,7 @@ func (x *StoredScoreRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredScoreRule.ProtoReflect.Descriptor instead.
 func (*StoredScoreRule) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{89}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *StoredScoreRule) GetName() string {
@@ -9056,7 +9187,7 @@ type ScoreRuleCheckpoint struct {
 
 func (x *ScoreRuleCheckpoint) Reset() {
 	*x = ScoreRuleCheckpoint{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[90]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9068,7 +9199,7 @@ func (x *ScoreRuleCheckpoint) String() string {
 func (*ScoreRuleCheckpoint) ProtoMessage() {}
 
 func (x *ScoreRuleCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[90]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9081,7 +9212,7 @@ func (x *ScoreRuleCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScoreRuleCheckpoint.ProtoReflect.Descriptor instead.
 func (*ScoreRuleCheckpoint) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{90}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ScoreRuleCheckpoint) GetCursor() *timestamppb.Timestamp {
@@ -9139,7 +9270,7 @@ type ScoreRuleStatus struct {
 
 func (x *ScoreRuleStatus) Reset() {
 	*x = ScoreRuleStatus{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[91]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9151,7 +9282,7 @@ func (x *ScoreRuleStatus) String() string {
 func (*ScoreRuleStatus) ProtoMessage() {}
 
 func (x *ScoreRuleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[91]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9164,7 +9295,7 @@ func (x *ScoreRuleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScoreRuleStatus.ProtoReflect.Descriptor instead.
 func (*ScoreRuleStatus) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{91}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ScoreRuleStatus) GetBacklog() int64 {
@@ -10014,7 +10145,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"Attachment\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x1b\n" +
-	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\xd4\v\n" +
+	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\x8c\f\n" +
 	"\tModelCall\x12\x17\n" +
 	"\acall_id\x18\x01 \x01(\tR\x06callId\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x19\n" +
@@ -10060,9 +10191,26 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\aomitted\x18\xff\x02 \x03(\tR\aomitted\x12\x15\n" +
 	"\x05aside\x18\x81\x03 \x01(\bR\x05aside\x12(\n" +
 	"\x0fservice_indexed\x18\xec\x04 \x01(\bR\x0eserviceIndexed\x12\"\n" +
-	"\fweb_searches\x18\xc8\x06 \x01(\x03R\vwebSearchesB\x19\n" +
+	"\fweb_searches\x18\xc8\x06 \x01(\x03R\vwebSearches\x126\n" +
+	"\x05media\x18\xca\a \x01(\v2\x1f.llm.memory.graph.v1.MediaUsageR\x05mediaB\x19\n" +
 	"\x17_time_to_first_token_msB\a\n" +
-	"\x05_cost\"\x97\x02\n" +
+	"\x05_cost\"\x9a\x03\n" +
+	"\n" +
+	"MediaUsage\x12,\n" +
+	"\x12audio_input_tokens\x18\x01 \x01(\x03R\x10audioInputTokens\x12,\n" +
+	"\x12image_input_tokens\x18\x02 \x01(\x03R\x10imageInputTokens\x12.\n" +
+	"\x13cached_audio_tokens\x18\x03 \x01(\x03R\x11cachedAudioTokens\x12.\n" +
+	"\x13cached_image_tokens\x18\x04 \x01(\x03R\x11cachedImageTokens\x12.\n" +
+	"\x13audio_output_tokens\x18\x05 \x01(\x03R\x11audioOutputTokens\x12.\n" +
+	"\x13image_output_tokens\x18\x06 \x01(\x03R\x11imageOutputTokens\x12\x19\n" +
+	"\baudio_ms\x18\a \x01(\x03R\aaudioMs\x12\x1e\n" +
+	"\n" +
+	"characters\x18\b \x01(\x03R\n" +
+	"characters\x12\x16\n" +
+	"\x06images\x18\t \x01(\x03R\x06images\x12\x1d\n" +
+	"\n" +
+	"image_kind\x18\n" +
+	" \x01(\tR\timageKind\"\x97\x02\n" +
 	"\n" +
 	"CallReport\x12\x1a\n" +
 	"\breporter\x18\x01 \x01(\rR\breporter\x12\x14\n" +
@@ -10325,7 +10473,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_memory_graph_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
+var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 115)
 var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(NodeType)(0),                      // 0: llm.memory.graph.v1.NodeType
 	(EdgeType)(0),                      // 1: llm.memory.graph.v1.EdgeType
@@ -10413,50 +10561,51 @@ var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(*Forgotten)(nil),                  // 83: llm.memory.graph.v1.Forgotten
 	(*Attachment)(nil),                 // 84: llm.memory.graph.v1.Attachment
 	(*ModelCall)(nil),                  // 85: llm.memory.graph.v1.ModelCall
-	(*CallReport)(nil),                 // 86: llm.memory.graph.v1.CallReport
-	(*SentRequest)(nil),                // 87: llm.memory.graph.v1.SentRequest
-	(*CacheBreakpoint)(nil),            // 88: llm.memory.graph.v1.CacheBreakpoint
-	(*ContextRun)(nil),                 // 89: llm.memory.graph.v1.ContextRun
-	(*ContextEntry)(nil),               // 90: llm.memory.graph.v1.ContextEntry
-	(*PromptVersion)(nil),              // 91: llm.memory.graph.v1.PromptVersion
-	(*PromptHead)(nil),                 // 92: llm.memory.graph.v1.PromptHead
-	(*PromptLabelMove)(nil),            // 93: llm.memory.graph.v1.PromptLabelMove
-	(*Ownership)(nil),                  // 94: llm.memory.graph.v1.Ownership
-	(*StoredAlert)(nil),                // 95: llm.memory.graph.v1.StoredAlert
-	(*StoredScoreRule)(nil),            // 96: llm.memory.graph.v1.StoredScoreRule
-	(*ScoreRuleCheckpoint)(nil),        // 97: llm.memory.graph.v1.ScoreRuleCheckpoint
-	(*ScoreRuleStatus)(nil),            // 98: llm.memory.graph.v1.ScoreRuleStatus
-	nil,                                // 99: llm.memory.graph.v1.Session.MetadataEntry
-	nil,                                // 100: llm.memory.graph.v1.Origin.MetadataEntry
-	nil,                                // 101: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	nil,                                // 102: llm.memory.graph.v1.AgentNode.MetadataEntry
-	nil,                                // 103: llm.memory.graph.v1.TemplateNode.MetadataEntry
-	nil,                                // 104: llm.memory.graph.v1.Edge.PropertiesEntry
-	nil,                                // 105: llm.memory.graph.v1.PromptMetadata.CustomEntry
-	nil,                                // 106: llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	nil,                                // 107: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	nil,                                // 108: llm.memory.graph.v1.QueryRequest.FiltersEntry
-	nil,                                // 109: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
-	nil,                                // 110: llm.memory.graph.v1.StoredSpan.AttributesEntry
-	nil,                                // 111: llm.memory.graph.v1.StoredSpan.FieldTimesEntry
-	nil,                                // 112: llm.memory.graph.v1.ArchivedNode.InContextEntry
-	nil,                                // 113: llm.memory.graph.v1.ArchivedNode.AlteredEntry
-	nil,                                // 114: llm.memory.graph.v1.DailyTotal.DimensionsEntry
-	nil,                                // 115: llm.memory.graph.v1.DailyTotal.CountersEntry
-	nil,                                // 116: llm.memory.graph.v1.DailyTotal.DurationsEntry
-	nil,                                // 117: llm.memory.graph.v1.DailyTotal.FirstTokensEntry
-	nil,                                // 118: llm.memory.graph.v1.Memory.MetadataEntry
-	nil,                                // 119: llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntry
-	nil,                                // 120: llm.memory.graph.v1.ScoreRuleStatus.TracesEntry
-	(*timestamppb.Timestamp)(nil),      // 121: google.protobuf.Timestamp
-	(*emptypb.Empty)(nil),              // 122: google.protobuf.Empty
+	(*MediaUsage)(nil),                 // 86: llm.memory.graph.v1.MediaUsage
+	(*CallReport)(nil),                 // 87: llm.memory.graph.v1.CallReport
+	(*SentRequest)(nil),                // 88: llm.memory.graph.v1.SentRequest
+	(*CacheBreakpoint)(nil),            // 89: llm.memory.graph.v1.CacheBreakpoint
+	(*ContextRun)(nil),                 // 90: llm.memory.graph.v1.ContextRun
+	(*ContextEntry)(nil),               // 91: llm.memory.graph.v1.ContextEntry
+	(*PromptVersion)(nil),              // 92: llm.memory.graph.v1.PromptVersion
+	(*PromptHead)(nil),                 // 93: llm.memory.graph.v1.PromptHead
+	(*PromptLabelMove)(nil),            // 94: llm.memory.graph.v1.PromptLabelMove
+	(*Ownership)(nil),                  // 95: llm.memory.graph.v1.Ownership
+	(*StoredAlert)(nil),                // 96: llm.memory.graph.v1.StoredAlert
+	(*StoredScoreRule)(nil),            // 97: llm.memory.graph.v1.StoredScoreRule
+	(*ScoreRuleCheckpoint)(nil),        // 98: llm.memory.graph.v1.ScoreRuleCheckpoint
+	(*ScoreRuleStatus)(nil),            // 99: llm.memory.graph.v1.ScoreRuleStatus
+	nil,                                // 100: llm.memory.graph.v1.Session.MetadataEntry
+	nil,                                // 101: llm.memory.graph.v1.Origin.MetadataEntry
+	nil,                                // 102: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	nil,                                // 103: llm.memory.graph.v1.AgentNode.MetadataEntry
+	nil,                                // 104: llm.memory.graph.v1.TemplateNode.MetadataEntry
+	nil,                                // 105: llm.memory.graph.v1.Edge.PropertiesEntry
+	nil,                                // 106: llm.memory.graph.v1.PromptMetadata.CustomEntry
+	nil,                                // 107: llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	nil,                                // 108: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	nil,                                // 109: llm.memory.graph.v1.QueryRequest.FiltersEntry
+	nil,                                // 110: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	nil,                                // 111: llm.memory.graph.v1.StoredSpan.AttributesEntry
+	nil,                                // 112: llm.memory.graph.v1.StoredSpan.FieldTimesEntry
+	nil,                                // 113: llm.memory.graph.v1.ArchivedNode.InContextEntry
+	nil,                                // 114: llm.memory.graph.v1.ArchivedNode.AlteredEntry
+	nil,                                // 115: llm.memory.graph.v1.DailyTotal.DimensionsEntry
+	nil,                                // 116: llm.memory.graph.v1.DailyTotal.CountersEntry
+	nil,                                // 117: llm.memory.graph.v1.DailyTotal.DurationsEntry
+	nil,                                // 118: llm.memory.graph.v1.DailyTotal.FirstTokensEntry
+	nil,                                // 119: llm.memory.graph.v1.Memory.MetadataEntry
+	nil,                                // 120: llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntry
+	nil,                                // 121: llm.memory.graph.v1.ScoreRuleStatus.TracesEntry
+	(*timestamppb.Timestamp)(nil),      // 122: google.protobuf.Timestamp
+	(*emptypb.Empty)(nil),              // 123: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
-	121, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
-	121, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
-	99,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
+	122, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
+	122, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
+	100, // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
 	0,   // 3: llm.memory.graph.v1.Node.type:type_name -> llm.memory.graph.v1.NodeType
-	121, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
+	122, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
 	16,  // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
 	17,  // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
 	18,  // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
@@ -10464,33 +10613,33 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	20,  // 9: llm.memory.graph.v1.Node.template:type_name -> llm.memory.graph.v1.TemplateNode
 	7,   // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
 	57,  // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
-	100, // 12: llm.memory.graph.v1.Origin.metadata:type_name -> llm.memory.graph.v1.Origin.MetadataEntry
-	121, // 13: llm.memory.graph.v1.StoredScore.timestamp:type_name -> google.protobuf.Timestamp
-	121, // 14: llm.memory.graph.v1.StoredScore.created_at:type_name -> google.protobuf.Timestamp
-	121, // 15: llm.memory.graph.v1.StoredScore.updated_at:type_name -> google.protobuf.Timestamp
-	121, // 16: llm.memory.graph.v1.StoredDataset.updated_at:type_name -> google.protobuf.Timestamp
-	121, // 17: llm.memory.graph.v1.StoredDatasetItem.updated_at:type_name -> google.protobuf.Timestamp
-	121, // 18: llm.memory.graph.v1.StoredDatasetRun.updated_at:type_name -> google.protobuf.Timestamp
-	121, // 19: llm.memory.graph.v1.StoredDatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
-	121, // 20: llm.memory.graph.v1.StoredDatasetRunItem.updated_at:type_name -> google.protobuf.Timestamp
-	121, // 21: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
+	101, // 12: llm.memory.graph.v1.Origin.metadata:type_name -> llm.memory.graph.v1.Origin.MetadataEntry
+	122, // 13: llm.memory.graph.v1.StoredScore.timestamp:type_name -> google.protobuf.Timestamp
+	122, // 14: llm.memory.graph.v1.StoredScore.created_at:type_name -> google.protobuf.Timestamp
+	122, // 15: llm.memory.graph.v1.StoredScore.updated_at:type_name -> google.protobuf.Timestamp
+	122, // 16: llm.memory.graph.v1.StoredDataset.updated_at:type_name -> google.protobuf.Timestamp
+	122, // 17: llm.memory.graph.v1.StoredDatasetItem.updated_at:type_name -> google.protobuf.Timestamp
+	122, // 18: llm.memory.graph.v1.StoredDatasetRun.updated_at:type_name -> google.protobuf.Timestamp
+	122, // 19: llm.memory.graph.v1.StoredDatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
+	122, // 20: llm.memory.graph.v1.StoredDatasetRunItem.updated_at:type_name -> google.protobuf.Timestamp
+	122, // 21: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
 	23,  // 22: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	121, // 23: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
+	122, // 23: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
 	22,  // 24: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	24,  // 25: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	121, // 26: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
-	101, // 27: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	121, // 28: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
-	102, // 29: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
+	122, // 26: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
+	102, // 27: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	122, // 28: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
+	103, // 29: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
 	25,  // 30: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
-	121, // 31: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
-	103, // 32: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
+	122, // 31: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
+	104, // 32: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
 	1,   // 33: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
-	121, // 34: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
-	104, // 35: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
-	105, // 36: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
-	106, // 37: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	107, // 38: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	122, // 34: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
+	105, // 35: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
+	106, // 36: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
+	107, // 37: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	108, // 38: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
 	7,   // 39: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
 	8,   // 40: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
 	8,   // 41: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
@@ -10502,30 +10651,30 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	1,   // 47: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
 	21,  // 48: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
 	0,   // 49: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
-	121, // 50: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
-	121, // 51: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
-	108, // 52: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
+	122, // 50: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
+	122, // 51: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
+	109, // 52: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
 	8,   // 53: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
 	23,  // 54: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
 	22,  // 55: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	24,  // 56: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
 	18,  // 57: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
 	20,  // 58: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
-	109, // 59: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	110, // 59: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
 	3,   // 60: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
 	3,   // 61: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
-	121, // 62: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
+	122, // 62: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
 	51,  // 63: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
 	5,   // 64: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
 	84,  // 65: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
 	85,  // 66: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
-	90,  // 67: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
+	91,  // 67: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
 	82,  // 68: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
 	80,  // 69: llm.memory.graph.v1.Recording.checkpoint:type_name -> llm.memory.graph.v1.CheckpointRecord
 	81,  // 70: llm.memory.graph.v1.Recording.blob:type_name -> llm.memory.graph.v1.CheckpointBlob
 	60,  // 71: llm.memory.graph.v1.Recording.span:type_name -> llm.memory.graph.v1.StoredSpan
 	75,  // 72: llm.memory.graph.v1.Recording.document:type_name -> llm.memory.graph.v1.StoredDocument
-	91,  // 73: llm.memory.graph.v1.Recording.prompt_version:type_name -> llm.memory.graph.v1.PromptVersion
+	92,  // 73: llm.memory.graph.v1.Recording.prompt_version:type_name -> llm.memory.graph.v1.PromptVersion
 	59,  // 74: llm.memory.graph.v1.Recording.recalled:type_name -> llm.memory.graph.v1.RecalledPassage
 	9,   // 75: llm.memory.graph.v1.Recording.origin:type_name -> llm.memory.graph.v1.Origin
 	77,  // 76: llm.memory.graph.v1.Recording.extraction:type_name -> llm.memory.graph.v1.Extraction
@@ -10537,132 +10686,133 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	14,  // 82: llm.memory.graph.v1.Recording.dataset_run:type_name -> llm.memory.graph.v1.StoredDatasetRun
 	15,  // 83: llm.memory.graph.v1.Recording.dataset_run_item:type_name -> llm.memory.graph.v1.StoredDatasetRunItem
 	71,  // 84: llm.memory.graph.v1.Recording.media:type_name -> llm.memory.graph.v1.MediaPiece
-	92,  // 85: llm.memory.graph.v1.Recording.prompt_head:type_name -> llm.memory.graph.v1.PromptHead
+	93,  // 85: llm.memory.graph.v1.Recording.prompt_head:type_name -> llm.memory.graph.v1.PromptHead
 	83,  // 86: llm.memory.graph.v1.Recording.forgotten:type_name -> llm.memory.graph.v1.Forgotten
 	61,  // 87: llm.memory.graph.v1.Recording.archived_facts:type_name -> llm.memory.graph.v1.ArchivedFacts
 	64,  // 88: llm.memory.graph.v1.Recording.daily_total:type_name -> llm.memory.graph.v1.DailyTotal
 	65,  // 89: llm.memory.graph.v1.Recording.folded_digests:type_name -> llm.memory.graph.v1.FoldedDigests
 	69,  // 90: llm.memory.graph.v1.Recording.score_definition:type_name -> llm.memory.graph.v1.ScoreDefinition
-	96,  // 91: llm.memory.graph.v1.Recording.score_rule:type_name -> llm.memory.graph.v1.StoredScoreRule
-	95,  // 92: llm.memory.graph.v1.Recording.alert:type_name -> llm.memory.graph.v1.StoredAlert
+	97,  // 91: llm.memory.graph.v1.Recording.score_rule:type_name -> llm.memory.graph.v1.StoredScoreRule
+	96,  // 92: llm.memory.graph.v1.Recording.alert:type_name -> llm.memory.graph.v1.StoredAlert
 	66,  // 93: llm.memory.graph.v1.Recording.undecided:type_name -> llm.memory.graph.v1.UndecidedList
 	68,  // 94: llm.memory.graph.v1.Recording.removal_marks:type_name -> llm.memory.graph.v1.RemovalMarks
-	94,  // 95: llm.memory.graph.v1.Recording.ownership:type_name -> llm.memory.graph.v1.Ownership
+	95,  // 95: llm.memory.graph.v1.Recording.ownership:type_name -> llm.memory.graph.v1.Ownership
 	63,  // 96: llm.memory.graph.v1.Recording.archived:type_name -> llm.memory.graph.v1.ArchivedNode
 	58,  // 97: llm.memory.graph.v1.Recording.rollover:type_name -> llm.memory.graph.v1.Rollover
-	121, // 98: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
-	121, // 99: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
-	110, // 100: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
+	122, // 98: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
+	122, // 99: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
+	111, // 100: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
 	73,  // 101: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
 	76,  // 102: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
 	74,  // 103: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
 	22,  // 104: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	72,  // 105: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
-	111, // 106: llm.memory.graph.v1.StoredSpan.field_times:type_name -> llm.memory.graph.v1.StoredSpan.FieldTimesEntry
+	112, // 106: llm.memory.graph.v1.StoredSpan.field_times:type_name -> llm.memory.graph.v1.StoredSpan.FieldTimesEntry
 	4,   // 107: llm.memory.graph.v1.StoredSpan.input_form:type_name -> llm.memory.graph.v1.ContentForm
 	4,   // 108: llm.memory.graph.v1.StoredSpan.output_form:type_name -> llm.memory.graph.v1.ContentForm
 	22,  // 109: llm.memory.graph.v1.StoredSpan.stated_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	62,  // 110: llm.memory.graph.v1.ArchivedFacts.ranges:type_name -> llm.memory.graph.v1.ArchivedRange
 	0,   // 111: llm.memory.graph.v1.ArchivedRange.type:type_name -> llm.memory.graph.v1.NodeType
-	112, // 112: llm.memory.graph.v1.ArchivedNode.in_context:type_name -> llm.memory.graph.v1.ArchivedNode.InContextEntry
-	113, // 113: llm.memory.graph.v1.ArchivedNode.altered:type_name -> llm.memory.graph.v1.ArchivedNode.AlteredEntry
-	114, // 114: llm.memory.graph.v1.DailyTotal.dimensions:type_name -> llm.memory.graph.v1.DailyTotal.DimensionsEntry
-	115, // 115: llm.memory.graph.v1.DailyTotal.counters:type_name -> llm.memory.graph.v1.DailyTotal.CountersEntry
-	116, // 116: llm.memory.graph.v1.DailyTotal.durations:type_name -> llm.memory.graph.v1.DailyTotal.DurationsEntry
-	117, // 117: llm.memory.graph.v1.DailyTotal.first_tokens:type_name -> llm.memory.graph.v1.DailyTotal.FirstTokensEntry
+	113, // 112: llm.memory.graph.v1.ArchivedNode.in_context:type_name -> llm.memory.graph.v1.ArchivedNode.InContextEntry
+	114, // 113: llm.memory.graph.v1.ArchivedNode.altered:type_name -> llm.memory.graph.v1.ArchivedNode.AlteredEntry
+	115, // 114: llm.memory.graph.v1.DailyTotal.dimensions:type_name -> llm.memory.graph.v1.DailyTotal.DimensionsEntry
+	116, // 115: llm.memory.graph.v1.DailyTotal.counters:type_name -> llm.memory.graph.v1.DailyTotal.CountersEntry
+	117, // 116: llm.memory.graph.v1.DailyTotal.durations:type_name -> llm.memory.graph.v1.DailyTotal.DurationsEntry
+	118, // 117: llm.memory.graph.v1.DailyTotal.first_tokens:type_name -> llm.memory.graph.v1.DailyTotal.FirstTokensEntry
 	67,  // 118: llm.memory.graph.v1.UndecidedList.records:type_name -> llm.memory.graph.v1.UndecidedRecord
-	121, // 119: llm.memory.graph.v1.RemovalMarks.removed_at:type_name -> google.protobuf.Timestamp
+	122, // 119: llm.memory.graph.v1.RemovalMarks.removed_at:type_name -> google.protobuf.Timestamp
 	70,  // 120: llm.memory.graph.v1.ScoreDefinition.labels:type_name -> llm.memory.graph.v1.ScoreLabel
-	121, // 121: llm.memory.graph.v1.ScoreDefinition.updated_at:type_name -> google.protobuf.Timestamp
-	121, // 122: llm.memory.graph.v1.ScoreDefinition.created_at:type_name -> google.protobuf.Timestamp
-	121, // 123: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
+	122, // 121: llm.memory.graph.v1.ScoreDefinition.updated_at:type_name -> google.protobuf.Timestamp
+	122, // 122: llm.memory.graph.v1.ScoreDefinition.created_at:type_name -> google.protobuf.Timestamp
+	122, // 123: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
 	78,  // 124: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
-	121, // 125: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
-	118, // 126: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
-	121, // 127: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
-	121, // 128: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
-	121, // 129: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
-	121, // 130: llm.memory.graph.v1.Memory.said_at:type_name -> google.protobuf.Timestamp
-	89,  // 131: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
+	122, // 125: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
+	119, // 126: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
+	122, // 127: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
+	122, // 128: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
+	122, // 129: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
+	122, // 130: llm.memory.graph.v1.Memory.said_at:type_name -> google.protobuf.Timestamp
+	90,  // 131: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
 	74,  // 132: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
 	76,  // 133: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	121, // 134: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
-	87,  // 135: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
-	86,  // 136: llm.memory.graph.v1.ModelCall.reports:type_name -> llm.memory.graph.v1.CallReport
-	121, // 137: llm.memory.graph.v1.ModelCall.arrived_at:type_name -> google.protobuf.Timestamp
-	88,  // 138: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
-	6,   // 139: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
-	93,  // 140: llm.memory.graph.v1.PromptHead.labels:type_name -> llm.memory.graph.v1.PromptLabelMove
-	93,  // 141: llm.memory.graph.v1.PromptHead.moves:type_name -> llm.memory.graph.v1.PromptLabelMove
-	121, // 142: llm.memory.graph.v1.PromptHead.updated_at:type_name -> google.protobuf.Timestamp
-	121, // 143: llm.memory.graph.v1.PromptLabelMove.time:type_name -> google.protobuf.Timestamp
-	121, // 144: llm.memory.graph.v1.StoredAlert.checked_at:type_name -> google.protobuf.Timestamp
-	121, // 145: llm.memory.graph.v1.StoredAlert.since:type_name -> google.protobuf.Timestamp
-	121, // 146: llm.memory.graph.v1.StoredAlert.ended_at:type_name -> google.protobuf.Timestamp
-	121, // 147: llm.memory.graph.v1.StoredScoreRule.created_at:type_name -> google.protobuf.Timestamp
-	121, // 148: llm.memory.graph.v1.StoredScoreRule.updated_at:type_name -> google.protobuf.Timestamp
-	97,  // 149: llm.memory.graph.v1.StoredScoreRule.checkpoint:type_name -> llm.memory.graph.v1.ScoreRuleCheckpoint
-	121, // 150: llm.memory.graph.v1.ScoreRuleCheckpoint.cursor:type_name -> google.protobuf.Timestamp
-	119, // 151: llm.memory.graph.v1.ScoreRuleCheckpoint.finished:type_name -> llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntry
-	98,  // 152: llm.memory.graph.v1.ScoreRuleCheckpoint.status:type_name -> llm.memory.graph.v1.ScoreRuleStatus
-	121, // 153: llm.memory.graph.v1.ScoreRuleStatus.oldest_waiting_at:type_name -> google.protobuf.Timestamp
-	120, // 154: llm.memory.graph.v1.ScoreRuleStatus.traces:type_name -> llm.memory.graph.v1.ScoreRuleStatus.TracesEntry
-	121, // 155: llm.memory.graph.v1.ScoreRuleStatus.last_error_at:type_name -> google.protobuf.Timestamp
-	26,  // 156: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
-	27,  // 157: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
-	28,  // 158: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
-	29,  // 159: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
-	31,  // 160: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
-	32,  // 161: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
-	33,  // 162: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
-	34,  // 163: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
-	35,  // 164: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
-	37,  // 165: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
-	39,  // 166: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
-	40,  // 167: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
-	42,  // 168: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
-	43,  // 169: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
-	43,  // 170: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
-	45,  // 171: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
-	46,  // 172: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
-	47,  // 173: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
-	48,  // 174: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
-	49,  // 175: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
-	50,  // 176: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
-	52,  // 177: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
-	122, // 178: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
-	122, // 179: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
-	56,  // 180: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
-	7,   // 181: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
-	7,   // 182: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
-	122, // 183: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
-	30,  // 184: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
-	8,   // 185: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
-	8,   // 186: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
-	8,   // 187: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
-	122, // 188: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
-	36,  // 189: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
-	38,  // 190: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
-	21,  // 191: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
-	41,  // 192: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
-	122, // 193: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
-	44,  // 194: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
-	8,   // 195: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
-	16,  // 196: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
-	17,  // 197: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
-	18,  // 198: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
-	20,  // 199: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
-	16,  // 200: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
-	51,  // 201: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
-	53,  // 202: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
-	54,  // 203: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
-	55,  // 204: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
-	7,   // 205: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
-	181, // [181:206] is the sub-list for method output_type
-	156, // [156:181] is the sub-list for method input_type
-	156, // [156:156] is the sub-list for extension type_name
-	156, // [156:156] is the sub-list for extension extendee
-	0,   // [0:156] is the sub-list for field type_name
+	122, // 134: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
+	88,  // 135: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
+	87,  // 136: llm.memory.graph.v1.ModelCall.reports:type_name -> llm.memory.graph.v1.CallReport
+	122, // 137: llm.memory.graph.v1.ModelCall.arrived_at:type_name -> google.protobuf.Timestamp
+	86,  // 138: llm.memory.graph.v1.ModelCall.media:type_name -> llm.memory.graph.v1.MediaUsage
+	89,  // 139: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
+	6,   // 140: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
+	94,  // 141: llm.memory.graph.v1.PromptHead.labels:type_name -> llm.memory.graph.v1.PromptLabelMove
+	94,  // 142: llm.memory.graph.v1.PromptHead.moves:type_name -> llm.memory.graph.v1.PromptLabelMove
+	122, // 143: llm.memory.graph.v1.PromptHead.updated_at:type_name -> google.protobuf.Timestamp
+	122, // 144: llm.memory.graph.v1.PromptLabelMove.time:type_name -> google.protobuf.Timestamp
+	122, // 145: llm.memory.graph.v1.StoredAlert.checked_at:type_name -> google.protobuf.Timestamp
+	122, // 146: llm.memory.graph.v1.StoredAlert.since:type_name -> google.protobuf.Timestamp
+	122, // 147: llm.memory.graph.v1.StoredAlert.ended_at:type_name -> google.protobuf.Timestamp
+	122, // 148: llm.memory.graph.v1.StoredScoreRule.created_at:type_name -> google.protobuf.Timestamp
+	122, // 149: llm.memory.graph.v1.StoredScoreRule.updated_at:type_name -> google.protobuf.Timestamp
+	98,  // 150: llm.memory.graph.v1.StoredScoreRule.checkpoint:type_name -> llm.memory.graph.v1.ScoreRuleCheckpoint
+	122, // 151: llm.memory.graph.v1.ScoreRuleCheckpoint.cursor:type_name -> google.protobuf.Timestamp
+	120, // 152: llm.memory.graph.v1.ScoreRuleCheckpoint.finished:type_name -> llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntry
+	99,  // 153: llm.memory.graph.v1.ScoreRuleCheckpoint.status:type_name -> llm.memory.graph.v1.ScoreRuleStatus
+	122, // 154: llm.memory.graph.v1.ScoreRuleStatus.oldest_waiting_at:type_name -> google.protobuf.Timestamp
+	121, // 155: llm.memory.graph.v1.ScoreRuleStatus.traces:type_name -> llm.memory.graph.v1.ScoreRuleStatus.TracesEntry
+	122, // 156: llm.memory.graph.v1.ScoreRuleStatus.last_error_at:type_name -> google.protobuf.Timestamp
+	26,  // 157: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
+	27,  // 158: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
+	28,  // 159: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
+	29,  // 160: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
+	31,  // 161: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
+	32,  // 162: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
+	33,  // 163: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
+	34,  // 164: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
+	35,  // 165: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
+	37,  // 166: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
+	39,  // 167: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
+	40,  // 168: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
+	42,  // 169: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
+	43,  // 170: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
+	43,  // 171: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
+	45,  // 172: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
+	46,  // 173: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
+	47,  // 174: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
+	48,  // 175: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
+	49,  // 176: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
+	50,  // 177: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
+	52,  // 178: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
+	123, // 179: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
+	123, // 180: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
+	56,  // 181: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
+	7,   // 182: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
+	7,   // 183: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
+	123, // 184: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
+	30,  // 185: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
+	8,   // 186: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
+	8,   // 187: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
+	8,   // 188: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
+	123, // 189: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
+	36,  // 190: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
+	38,  // 191: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
+	21,  // 192: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
+	41,  // 193: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
+	123, // 194: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
+	44,  // 195: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
+	8,   // 196: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
+	16,  // 197: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
+	17,  // 198: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
+	18,  // 199: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
+	20,  // 200: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
+	16,  // 201: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
+	51,  // 202: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
+	53,  // 203: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
+	54,  // 204: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
+	55,  // 205: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
+	7,   // 206: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
+	182, // [182:207] is the sub-list for method output_type
+	157, // [157:182] is the sub-list for method input_type
+	157, // [157:157] is the sub-list for extension type_name
+	157, // [157:157] is the sub-list for extension extendee
+	0,   // [0:157] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_graph_proto_init() }
@@ -10717,14 +10867,14 @@ func file_llm_memory_graph_v1_memory_graph_proto_init() {
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[63].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[69].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[78].OneofWrappers = []any{}
-	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[89].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[90].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_graph_proto_rawDesc), len(file_llm_memory_graph_v1_memory_graph_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   114,
+			NumMessages:   115,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

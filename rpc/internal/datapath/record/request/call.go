@@ -107,6 +107,9 @@ type Call struct {
 	HourWrites int64
 	// WebSearches is nil if the call does not state them. See [message.BilledSearches].
 	WebSearches *int64
+	// Media and ImageTool are as in [message.Response].
+	Media     *pb.MediaUsage
+	ImageTool *message.Step
 
 	RequestedModel string
 	// Omitted is as in [message.Request].

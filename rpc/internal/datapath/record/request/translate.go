@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
@@ -33,10 +34,7 @@ var streamStart = regexp.MustCompile(`^\s*(?:(?:event|id|retry)?:.*\n\s*)*data: 
 func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	v := &Validator{}
 	body := v.decode("input", req.GetInput(), 0)
-	input, err := message.ParseRequest(body)
-	v.parsed("input", err)
-	output, err := message.ParseResponse(v.decode("output", req.GetOutput(), 0))
-	v.parsed("output", err)
+	input, output := v.bodies(req, body)
 	system, err := message.ParseSystem(v.decode("system", req.GetSystem(), 0))
 	v.parsed("system", err)
 	counts, _ := v.decode("usage", structpb.NewStructValue(req.GetUsage()), 0).(map[string]any)
@@ -79,6 +77,14 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	c.ServiceTier = req.GetServiceTier()
 	c.describe(message.BillingOf(parameters, body), output, stated)
 	c.Cost = statedCost(counts, output)
+	if first := v.time("first_token_time", req.GetFirstTokenTime()); !first.IsZero() && !c.Start.IsZero() {
+		c.FirstToken = max(0, first.Sub(c.Start))
+	}
+	if req.GetOperation() != "" {
+		c.Metadata = map[string]string{}
+		maps.Copy(c.Metadata, req.GetMetadata())
+		c.Metadata[stored.RoleMetadata] = stored.ApplicationRole
+	}
 	c.RawStream = streamStart.MatchString(req.GetOutput().GetStringValue())
 	c.addUsers(input.User)
 	v.handoffs(req.GetHandoffs())
@@ -94,6 +100,28 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 		})
 	}
 	return c, v.Err
+}
+
+// bodies parses the decoded input of a request, and its output.
+func (v *Validator) bodies(req *pb.RecordCallRequest, body any) (message.Request, message.Response) {
+	parseRequest, parseResponse := message.ParseRequest, message.ParseResponse
+	switch op := message.Operation(req.GetOperation()); {
+	case op == "":
+	case !op.IsKnown():
+		v.fail("operation", "%.64q is unknown; use transcription, speech or image", op)
+	case req.GetEmbedding():
+		v.fail("operation", "must be absent with embedding")
+	default:
+		parseRequest = op.ParseRequest
+		parseResponse = func(output any) (message.Response, error) {
+			return op.ParseResponse(output, body, req.GetError() != "")
+		}
+	}
+	input, err := parseRequest(body)
+	v.parsed("input", err)
+	output, err := parseResponse(v.decode("output", req.GetOutput(), 0))
+	v.parsed("output", err)
+	return input, output
 }
 
 // addUsers gives a call whose session metadata names no user those of its request body and of its own metadata. Any other
@@ -177,6 +205,8 @@ func (c *Call) describe(asked message.Billing, output message.Response, stated m
 	}
 	c.Steps = stated.Steps
 	c.WebSearches = cmp.Or(stated.WebSearches, output.WebSearches)
+	c.Media = message.HighestMedia(stated.Media, output.Media)
+	c.ImageTool = output.ImageTool
 	c.UsageProblem = output.UsageProblem
 	if stated.Usage != nil {
 		c.UsageProblem = stated.Problem()

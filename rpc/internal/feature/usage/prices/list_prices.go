@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 
+	"google.golang.org/protobuf/encoding/protojson"
+
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -49,7 +51,12 @@ func parsePriceList(text string) (*List, error) {
 		if !ok || row[0] == '#' {
 			continue
 		}
+		amounts, media, hasMedia := strings.Cut(amounts, ";")
 		t, perWebSearch, err := parseAmounts(strings.Fields(amounts))
+		if err == nil && hasMedia {
+			t.Media = &pb.MediaPrices{}
+			err = protojson.Unmarshal([]byte(media), t.Media)
+		}
 		if err == nil && row[0] == ' ' {
 			err = parseConditions(t, strings.Fields(head))
 		}
@@ -63,7 +70,7 @@ func parsePriceList(text string) (*List, error) {
 		}
 		prices = append(prices, &pb.ModelPrice{
 			Model: head, Input: t.Input, Output: t.Output, CachedInput: t.CachedInput, CacheCreation: t.CacheCreation, PerCall: t.PerCall,
-			PerWebSearch: perWebSearch,
+			PerWebSearch: perWebSearch, Media: t.Media,
 		})
 	}
 	for _, p := range prices {

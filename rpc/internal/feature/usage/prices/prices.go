@@ -67,7 +67,7 @@ func DefaultsApply(row *logpb.Prices) bool {
 func baseTier(p *pb.ModelPrice) *pb.PriceTier {
 	return &pb.PriceTier{
 		Input: p.Input, Output: p.Output, CachedInput: p.CachedInput, CacheCreation: p.CacheCreation, PerCall: p.PerCall,
-		CacheCreationHour: p.CacheCreationHour,
+		CacheCreationHour: p.CacheCreationHour, Media: p.Media,
 	}
 }
 
@@ -81,6 +81,10 @@ type Rate struct {
 	Rank   int
 	// PerWebSearch is nil if the model's searches have no price.
 	PerWebSearch *float64
+	// media is the media prices of the tier, completed by those of its model. It is never nil.
+	media *pb.MediaPrices
+	// needsMedia marks the rate of a model that is mainly billed for audio or images.
+	needsMedia bool
 }
 
 func (r *Rate) covers(c Call) bool {
@@ -100,23 +104,32 @@ func (r *Rate) IsFor(serviceTier string) bool {
 // Counts are the billable amounts of some calls.
 type Counts struct {
 	// WithTokens counts the calls that state their tokens, and Succeeded those that did not fail.
-	WithTokens, Succeeded int64
+	All, WithTokens, Succeeded int64
 	// The input tokens are Uncached, Cached or CacheCreation. HourCache is the part of CacheCreation that lasts one hour.
 	Uncached, Cached, CacheCreation, HourCache int64
 	Output, WebSearches                        int64
+	// Media has the shares of those tokens that are audio or images, and the amounts of the calls without tokens.
+	Media [NumUnits]int64
+	// ImageKind is that of all the images.
+	ImageKind string
 }
 
 // Cost returns what some calls cost, and how many of them that covers: those with token counts or, if only calls have a
-// price, those that succeeded.
+// price, those that succeeded. The calls must have the same [Media], for which [Rate.Lacks] is empty.
 func (r *Rate) Cost(c Counts) (sum float64, priced int64) {
 	priced = c.WithTokens
-	if r.GetPerCall() > 0 && r.GetInput() == 0 && r.GetOutput() == 0 {
+	if c.Media[Milliseconds]+c.Media[Characters]+c.Media[Images] > 0 {
+		priced = c.All
+	} else if r.GetPerCall() > 0 && r.GetInput() == 0 && r.GetOutput() == 0 {
 		priced = c.Succeeded
 	}
+	c.Uncached -= c.Media[AudioInput] + c.Media[ImageInput]
+	c.Cached -= c.Media[CachedAudioInput] + c.Media[CachedImageInput]
+	c.Output -= c.Media[AudioOutput] + c.Media[ImageOutput]
 	tokens := float64(c.Uncached)*r.GetInput() + float64(c.Cached)**cmp.Or(r.CachedInput, r.Input) +
 		float64(c.CacheCreation)**cmp.Or(r.CacheCreation, r.Input) + float64(c.Output)*r.GetOutput()
 	tokens += float64(c.HourCache) * r.hourSurcharge()
-	sum = tokens/1e6 + float64(priced)*r.GetPerCall()
+	sum = tokens/1e6 + r.mediaCost(c) + float64(priced)*r.GetPerCall()
 	if r.PerWebSearch != nil {
 		sum += float64(c.WebSearches) * *r.PerWebSearch
 	}
@@ -144,6 +157,8 @@ func appendRates(rates []*Rate, p *pb.ModelPrice, listed bool) []*Rate {
 	}
 	for _, tier := range slices.Backward(append([]*pb.PriceTier{baseTier(p)}, p.Tiers...)) {
 		r := &Rate{PriceTier: tier, FirstDay: math.MinInt64, Listed: listed, Rank: len(rates)}
+		r.media = mergedMedia(p.Media, tier.Media)
+		r.needsMedia = isMediaModel(r.media)
 		if from, err := time.Parse(time.DateOnly, tier.FromDate); err == nil {
 			r.FirstDay = from.Unix() / secondsPerDay // exact, because a date begins at midnight
 		}
@@ -160,6 +175,7 @@ type Call struct {
 	Host, Model, ServiceTier string
 	// TierSize is a result of [TierSize]. Day is the UTC day, counted from 1970-01-01.
 	TierSize, Day int64
+	Media         Media
 }
 
 // A Resolver finds the rates of a tenant's calls. It is not safe for concurrent use.
@@ -167,11 +183,13 @@ type Resolver struct {
 	own, listed priceTable
 	// rates caches the results of ratesOf.
 	rates map[hostedModel]hostedRates
+	// completed caches the results of withListedMedia, by the tenant's rate and the listed one.
+	completed map[[2]*Rate]*Rate
 }
 
 // NewResolver returns the resolver for a tenant's price table, which may be nil.
 func NewResolver(row *logpb.Prices) *Resolver {
-	r := &Resolver{own: newPriceTable(row.GetPrices()), rates: map[hostedModel]hostedRates{}}
+	r := &Resolver{own: newPriceTable(row.GetPrices()), rates: map[hostedModel]hostedRates{}, completed: map[[2]*Rate]*Rate{}}
 	if DefaultsApply(row) {
 		r.listed = BuiltIn().table
 	}
@@ -189,7 +207,7 @@ func (r *Resolver) Rate(c Call) (rate *Rate, name string) {
 	}
 	for _, rate := range hosted.rates {
 		if rate.covers(c) {
-			return rate, hosted.name
+			return r.withListedMedia(rate, hosted.rates, c), hosted.name
 		}
 	}
 	return nil, hosted.name

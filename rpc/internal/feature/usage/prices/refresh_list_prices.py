@@ -20,14 +20,32 @@ MAKERS = {
     "aws": (["bedrock", "bedrock_converse"], r"amazon\.(nova|titan)|meta\.llama"),
     "cohere": (["cohere", "cohere_chat"], r"command-.*\d{4}|embed-|rerank-"),
     "deepseek": (["deepseek"], r"deepseek-"),
-    "google": (["gemini", "vertex_ai-language-models", "vertex_ai-embedding-models"], r"gemini-\d|gemini-emb|text-"),
+    "google": (
+        ["gemini", "vertex_ai-language-models", "vertex_ai-embedding-models"],
+        r"gemini-(\d|emb|live|nano|transcribe)|text-",
+    ),
     "mistral": (["mistral"], r"(code|dev|magi|mini|mi|pix)stral.*-(\d{4}|latest|\d|embed)$"),
-    "openai": (["openai"], r"gpt-\d|o\d|text-embedding|codex-|chatgpt-4o"),
+    "openai": (
+        ["openai"],
+        r"gpt-(\d|audio|image|live|realtime|transcribe)|o\d|text-embedding|codex-|chatgpt-(4o|image)|tts-|whisper-",
+    ),
     "voyageai": (["voyage"], r"voyage-|rerank-"),
     "x-ai": (["xai"], r"grok-"),
 }
-# Audio and image tokens have prices of their own, which usage does not count apart.
-OTHER_MEDIA = r"audio|realtime|tts|transcribe|image|live|voice|sonic|omni|multimodal|beta|experimental|:free|\.ft-"
+# Usage does not count what these models are billed for, such as video or the length of a connection.
+UNCOUNTED = r"gpt-live-\d|realtime-translate|duplex|imagine|voice|sonic|omni|multimodal|beta|experimental|:free|\.ft-"
+# Such a model is listed only with the prices of its audio or images.
+MEDIA_MODEL = r"audio|realtime|tts|transcribe|whisper|image|banana|live"
+# Each field of MediaPrices: its key in LiteLLM and in genai-prices, and the index of the text price that its tiers follow.
+MEDIA_KEYS = {
+    "audio_input": ("input_cost_per_audio_token", "input_audio_mtok", 0),
+    "cached_audio_input": ("cache_read_input_audio_token_cost", "cache_audio_read_mtok", 2),
+    "audio_output": ("output_cost_per_audio_token", "output_audio_mtok", 1),
+    "image_input": ("input_cost_per_image_token", "input_image_mtok", 0),
+    "cached_image_input": ("cache_read_input_image_token_cost", "cache_image_read_mtok", 2),
+    "image_output": ("output_cost_per_image_token", "output_image_mtok", 1),
+    "characters": ("input_cost_per_character", "input_mchars", 0),
+}
 # LiteLLM 1.115.1 has 1000 times the price of its siblings, and genai-prices has none.
 IMPLAUSIBLE = {"embed-multilingual-light-v3.0"}
 LITELLM_KEYS = (
@@ -46,6 +64,8 @@ Amounts = tuple[float | None, ...]
 Sheet = dict[tuple[str, int], Amounts]
 # The sheets of a model by their first day. The first has "".
 Sheets = dict[str, Sheet]
+# The fields of MediaPrices.
+Media = dict[str, Any]
 
 
 def litellm_sheet(entry: dict[str, Any]) -> Sheet:
@@ -106,7 +126,7 @@ def genai_sheets(model: Any) -> Sheets:
 def listed_sheets() -> dict[str, Sheets]:
     table: dict[str, Sheets] = {}
     for name, date, service, size, numbers in re.findall(
-        r"^(?:([^# ]+) | +(?:([\d-]{10}) )?(?:([a-z]+) )?(?:>(\d+) )?)= (.*)", LIST.read_text(), re.MULTILINE
+        r"^(?:([^# ]+) | +(?:([\d-]{10}) )?(?:([a-z]+) )?(?:>(\d+) )?)= ([^;\n]*)", LIST.read_text(), re.MULTILINE
     ):
         if name:
             sheets = table[name] = {}
@@ -172,13 +192,66 @@ def search_price(entry: dict[str, Any], model: Any, today: str) -> float | None:
     return price
 
 
-def rows(name: str, sheets: Sheets, per_search: float | None) -> str:
+def genai_media(model: Any, day: str) -> Media:
+    prices = model.get_prices(datetime.datetime.fromisoformat(day)) if model else None
+    values = {field: getattr(prices, key, None) for field, (_, key, _) in MEDIA_KEYS.items()}
+    return {field: float(getattr(value, "base", value)) for field, value in values.items() if value is not None}
+
+
+def media_prices(name: str, entry: dict[str, Any], model: Any, day: str, text: Amounts) -> Media:
+    """Returns the standard prices on a day. LiteLLM wins, unless genai-prices knows of a change."""
+    if not re.search(MEDIA_MODEL, name) and not re.match(r"gemini-\d", name):
+        return {}
+    for change in entry.get("scheduled_pricing", []):
+        if change["effective_at"][:10] <= day:
+            entry = entry | change
+    exact = {}
+    for field, (key, _, i) in MEDIA_KEYS.items():
+        if entry.get(key):  # one that equals the price of text also has its history
+            exact[field] = text[i] if entry[key] == entry.get(LITELLM_KEYS[i]) else entry[key] * 1e6
+    if entry.get("mode") != "audio_speech":
+        exact.pop("characters", None)
+    if entry.get("mode") == "audio_transcription" and entry.get("input_cost_per_second"):
+        exact["per_minute"] = entry["input_cost_per_second"] * 60
+    dated = genai_media(model, day)
+    has_changed = genai_media(model, "2000-01-01") != genai_media(model, "2200-01-01")
+    media = exact | dated if has_changed else dated | exact
+    if not re.search(MEDIA_MODEL, name) and media.get("audio_input", text[0]) == text[0]:
+        return {"audio_input": text[0], "cached_audio_input": text[2]} | media  # Gemini's one price for all input
+    return media
+
+
+def image_kinds(name: str, litellm: dict[str, Any]) -> dict[str, float]:
+    pattern = re.compile(rf"(low|medium|high)/(\d+)-x-(\d+)/{re.escape(name)}")
+    found = {m: entry for key, entry in litellm.items() if (m := pattern.fullmatch(key))}
+    return {f"{m[1]}/{m[2]}x{m[3]}": entry["input_cost_per_image"] for m, entry in found.items()}
+
+
+def tier_media(media: Media, standard: Amounts, tier: Amounts) -> Media:
+    """Scales the standard prices like those of text. Many of LiteLLM's tiers give audio the price of text."""
+    scaled = {}
+    for field, price in media.items():
+        if field in MEDIA_KEYS and price:
+            i = MEDIA_KEYS[field][2]
+            i = i if standard[i] and tier[i] else 0
+            price *= (tier[i] or 1) / (standard[i] or 1)
+        if price:
+            scaled[field] = price if isinstance(price, dict) else float(f"{price:g}")
+    return scaled
+
+
+def rows(name: str, sheets: Sheets, per_search: float | None, media: dict[str, Media]) -> str:
     text = ""
     for date, sheet in sorted(sheets.items()):
         for (service, size), amounts in sorted(sheet.items()):
             conditions = " ".join(filter(None, [date, service, f">{size}" if size else ""]))
             row = amounts if conditions else (*amounts, per_search)
             numbers = " ".join("-" if a is None else f"{a:g}" for a in row).rstrip(" -")
+            own = tier_media(media[date], sheet["", 0], amounts)
+            if conditions:
+                own.pop("per_image_kind", None)
+            if own:
+                numbers += " ; " + json.dumps(own, separators=(",", ":"))
             text += f"{'  ' + conditions if conditions else name} = {numbers}\n"
     return text
 
@@ -191,7 +264,7 @@ def main() -> None:
 {metadata.version("litellm")} (BerriAI) and
 # genai-prices {metadata.version("genai-prices")} (Pydantic), both under the MIT license.
 #
-# model = input output cached_input cache_creation per_call per_web_search
+# model = input output cached_input cache_creation per_call per_web_search ; MediaPrices as JSON
 # The first four are per million tokens, and - is an absent one.
 # An indented row is a tier of the model above it, with its first day, service tier and >input size.
 date {today}
@@ -201,20 +274,26 @@ date {today}
         entries = {re.sub(r"-(0|latest)$", "", m.id) if maker == "anthropic" else m.id: {} for m in provider.models}
         for source in reversed(litellm_providers):
             for key, entry in litellm.items():
-                if entry.get("litellm_provider") == source and not (maker == "aws" and "/" in key):
+                if entry.get("litellm_provider") == source and not (maker == "aws" and "/" in key) and "-x-" not in key:
                     entries[key.split("/")[-1]] = entry
-        table: dict[str, Sheets] = {}
+        table: dict[str, tuple[Sheets, dict[str, Media]]] = {}
         text += f"\n# {provider.name}\n"
         for name, entry in sorted(entries.items()):
-            if not re.match(pattern, name) or re.search(OTHER_MEDIA, name) or name in IMPLAUSIBLE:
+            if not re.match(pattern, name) or re.search(UNCOUNTED, name) or name in IMPLAUSIBLE:
                 continue
             model = provider.find_model(name)
             known = listed.get(name, {})
             sheets = reconcile(name, litellm_sheets(entry), genai_sheets(model) if model else {}, known, today)
             sheets = with_history(sheets, known, today)
-            if sheets and any(sheets[""]["", 0]) and sheets != table.get(re.sub(RELEASE, "", name)):
-                table[name] = sheets
-                text += rows(name, sheets, search_price(entry, model, today))
+            if not sheets or sheets[""]["", 0][0] is None:  # it has no price per token
+                sheets = {"": {("", 0): (0, 0, None, None, None)}}
+            media = {day: media_prices(name, entry, model, day or "2000-01-01", sheets[day]["", 0]) for day in sheets}
+            if kinds := image_kinds(name, litellm):
+                media[""]["per_image_kind"] = kinds
+            has_price = media[""] if re.search(MEDIA_MODEL, name) else any(sheets[""]["", 0])
+            if has_price and (sheets, media) != table.get(re.sub(RELEASE, "", name)):
+                table[name] = sheets, media
+                text += rows(name, sheets, search_price(entry, model, today), media)
     LIST.write_text(text)
 
 

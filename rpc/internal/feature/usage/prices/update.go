@@ -56,6 +56,9 @@ func Update(req *pb.UpdatePricesRequest) (*logpb.UpdatePrices, error) {
 		if err := checkAmount(field+"per_web_search", p.PerWebSearch); err != nil {
 			return nil, err
 		}
+		if err := checkMedia(field+"media.", p.Media); err != nil {
+			return nil, err
+		}
 		hasBasePrice := cmp.Or(p.Input, p.Output, p.CachedInput, p.CacheCreation, p.CacheCreationHour, p.PerCall) != nil
 		if len(tiers) == 0 || hasBasePrice {
 			if err := checkAmounts(field, baseTier(p)); err != nil {
@@ -65,6 +68,7 @@ func Update(req *pb.UpdatePricesRequest) (*logpb.UpdatePrices, error) {
 		u.Prices = append(u.Prices, &pb.ModelPrice{
 			Model: name, Input: p.Input, Output: p.Output, CachedInput: p.CachedInput, CacheCreation: p.CacheCreation,
 			CacheCreationHour: p.CacheCreationHour, PerCall: p.PerCall, PerWebSearch: p.PerWebSearch, Tiers: tiers,
+			Media: mediaOrNil(p.Media),
 		})
 	}
 	for i, model := range req.GetRemove() {
@@ -106,7 +110,7 @@ func normalTiers(prefix string, given []*pb.PriceTier) (tiers []*pb.PriceTier, e
 		t := &pb.PriceTier{
 			FromDate: g.FromDate, AboveInputTokens: g.AboveInputTokens, ServiceTier: NormalServiceTier(g.ServiceTier),
 			Input: g.Input, Output: g.Output, CachedInput: g.CachedInput, CacheCreation: g.CacheCreation, PerCall: g.PerCall,
-			CacheCreationHour: g.CacheCreationHour,
+			CacheCreationHour: g.CacheCreationHour, Media: mediaOrNil(g.Media),
 		}
 		_, dateErr := time.Parse(time.DateOnly, t.FromDate)
 		switch {
@@ -122,6 +126,9 @@ func normalTiers(prefix string, given []*pb.PriceTier) (tiers []*pb.PriceTier, e
 			return nil, graph.Invalidf(field, "has the conditions of an earlier tier")
 		}
 		if err := checkAmounts(field+".", t); err != nil {
+			return nil, err
+		}
+		if err := checkMedia(field+".media.", t.Media); err != nil {
 			return nil, err
 		}
 		tiers = append(tiers, t)
