@@ -63,7 +63,7 @@ test-sdk-python: build sdk-python $(SDK)/test/installed
 test-sdk-typescript: build sdk-typescript
 	$(SDK_PROJECT) && cp $(NPM_SDK)/test/* "$$project" && cd "$$project" && echo '{"type": "module"}' >package.json && \
 		$(NPM) install --offline $(SDK)/dist/*.tgz && \
-		ln -s $(addprefix $(SDK)/typescript/node_modules/,openai @anthropic-ai @google @langchain @opentelemetry esbuild express ai @ai-sdk) node_modules && \
+		ln -s $(addprefix $(SDK)/typescript/node_modules/,openai @openai ws @anthropic-ai @google @langchain @opentelemetry esbuild express ai @ai-sdk) node_modules && \
 		$(SDK)/typescript/node_modules/.bin/tsc --noEmit --strict --module nodenext --target es2024 types.ts && \
 		$(SDK_RUN) $(SDK_RELEASED) MEMORY_GRAPH_CHECKOUT=$(CURDIR) node --test *.test.mjs
 

@@ -186,7 +186,7 @@ class Model(BaseHTTPRequestHandler):
             self.chunk(f"{kind}data: {event if event == '[DONE]' else json.dumps(event)}\r\n\r\n")
 
     def chunk(self, text: str) -> None:
-        self.wfile.write(b"%x\r\n%s\r\n" % (len(text), text.encode()))
+        self.wfile.write(b"%x\r\n%s\r\n" % (len(text.encode()), text.encode()))
 
     def log_message(self, *_: Any) -> None:
         pass

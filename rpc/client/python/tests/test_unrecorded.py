@@ -10,7 +10,6 @@ import agents
 import openai
 import pytest
 import servers
-from google import genai
 from websockets.sync.server import serve
 
 from memory_graph import Client, Recorder, wrap
@@ -20,13 +19,13 @@ Prepare = Callable[[Any], Any]
 
 @pytest.fixture(scope="module")
 def address() -> Iterator[str]:
-    """A WebSocket server that ignores the content of a message, and completes a Live setup or a response."""
+    """A WebSocket server that ignores the content of a message, and completes a response."""
 
     def answer(connection: Any) -> None:
         response = servers.responses("r")[0] | {"usage": None}
         completed = {"type": "response.completed", "response": response | {"output": response["output"][:1]}}
-        for message in connection:
-            connection.send(json.dumps({"setupComplete": {}} if "setup" in message else completed))
+        for _ in connection:
+            connection.send(json.dumps(completed))
 
     with serve(answer, "127.0.0.1", 0) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -40,9 +39,9 @@ async def responses_of_a_copy(prepare: Prepare, address: str) -> None:
         assert connection.recv().response.id == "r"
 
 
-async def realtime(prepare: Prepare, address: str) -> None:
+async def live(prepare: Prepare, address: str) -> None:
     client = prepare(openai.AsyncOpenAI(api_key="none", base_url=f"http://{address}"))
-    async with client.realtime.connect(model="m") as connection:
+    async with client.live.connect() as connection:
         await connection.response.create()
         assert b"response.completed" in await connection.recv_bytes()
 
@@ -55,15 +54,7 @@ async def agent(prepare: Prepare, address: str) -> None:
     assert result.final_output == servers.FIRST + servers.SECOND
 
 
-async def live(prepare: Prepare, address: str) -> None:
-    client = prepare(genai.Client(api_key="none", http_options={"base_url": f"http://{address}"}))
-    client._api_client._websocket_base_url = lambda *_: f"ws://{address}"  # the SDK assumes TLS
-    client._api_client._websocket_ssl_ctx = {}
-    async with client.aio.live.connect(model="m") as session:
-        await session.send_realtime_input(text="q")
-
-
-@pytest.mark.parametrize("call", [responses_of_a_copy, realtime, agent, live])
+@pytest.mark.parametrize("call", [responses_of_a_copy, live, agent])
 def test_only_a_wrapped_client_warns(call: Any, address: str, graph: Client, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("DEBUG", "memory_graph")  # the level of a repeated warning
     recorder = Recorder(graph)

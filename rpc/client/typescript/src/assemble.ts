@@ -15,14 +15,22 @@ const done = "[DONE]";
 const repeated = ["id", "type", "role", "name", "index", "format"];
 
 /** Reads server-sent events, of which the last may be cut off. */
-export function assemble(stream: string): Assembled {
-  const events = stream.split(/\r\n\r\n|\n\n|\r\r/).flatMap((frame): Json[] => {
+export function eventsOf(stream: string): Json[] {
+  return stream.split(/\r\n\r\n|\n\n|\r\r/).flatMap((frame): Json[] => {
     const lines = frame.split(/\r\n|[\r\n]/).filter((line) => line.startsWith("data:"));
     const data = lines.map((line) => line.slice("data:".length).trim()).join("\n");
     return objects([data === done ? { type: done } : parse(data)]);
   });
+}
+
+export function errorOf(events: Json[]): string | undefined {
   const failure = events.find((event) => event.error || event.type === "error");
-  const error = failure && describe(failure.error ?? failure);
+  return failure && describe(failure.error ?? failure);
+}
+
+export function assemble(stream: string): Assembled {
+  const events = eventsOf(stream);
+  const error = errorOf(events);
   for (const { choices, type, candidates, promptFeedback, interaction } of events) {
     if (interaction) return { ...interactions(events), error };
     if (candidates || promptFeedback) return { ...gemini(events), error };

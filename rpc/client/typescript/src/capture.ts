@@ -1,13 +1,14 @@
 // One model call in progress. The application's call only collects bytes; they are parsed when the call is sent.
-import { assemble } from "./assemble.js";
+import { assemble, type Assembled } from "./assemble.js";
 import { redact, redactErrors } from "./credentials.js";
 import { isObject, type Json, object, objects, parse, randomHex, wellFormed } from "./json.js";
+import { assembleOperation, dropGeminiAudio, isOperation, type Operation, outputOf, speechTailBytes, withoutAudio } from "./media.js";
 import { type Queue, unfinished } from "./queue.js";
 import type { Call } from "./session.js";
 import type { ToolRuns } from "./tools.js";
 import { withVariables } from "./variables.js";
 
-export type Kind = "chat" | "compaction" | "embedding";
+export type Kind = "chat" | "compaction" | "embedding" | Operation;
 
 export interface ModelRequest {
   kind: Kind;
@@ -32,6 +33,7 @@ const hourMs = 3_600_000;
 /** Submits its call once: when the response ends, fails, is cancelled or garbage-collected, or at exit. */
 export class Capture {
   status = 200;
+  isEventStream = false;
   readonly #start = new Date();
   #end = this.#start;
   #chunks: Uint8Array[] = [];
@@ -51,6 +53,8 @@ export class Capture {
     if (this.request.onId && this.#bytes < maxIdOffsetBytes) this.#findId(chunk);
     this.#bytes += chunk.length;
     if (this.#bytes <= maxResponseBytes) this.#chunks.push(chunk);
+    const keepsOnlyTail = this.status < 300 && this.request.path.endsWith("/audio/speech");
+    while (keepsOnlyTail && this.#bytes - (this.#chunks[0]?.length ?? 0) >= speechTailBytes) this.#bytes -= this.#chunks.shift()!.length;
   }
 
   #findId(chunk: Uint8Array): void {
@@ -98,6 +102,7 @@ export class Capture {
     call.template &&= withVariables(call.template, input);
     call.start_time = this.#start.toISOString();
     call.end_time = this.#end.toISOString();
+    if (isOperation(kind) && !input.contents) return this.#operation({ ...call, input: withoutAudio(input) }, text);
     if (isObject(input.prompt)) {
       // It names a prompt that OpenAI stores, with its variables.
       call.parameters = { prompt: input.prompt };
@@ -115,6 +120,7 @@ export class Capture {
     if (input.background && (body?.status === "queued" || body?.status === "in_progress")) {
       this.queue.warnUnrecorded("the results of background responses");
     }
+    if (kind === "speech") dropGeminiAudio(body);
     if (kind === "compaction" && body) {
       // The other items repeat the user's messages.
       body.output = objects(body.output).filter((item) => item.type === "compaction");
@@ -123,6 +129,21 @@ export class Capture {
     if (typeof blockReason === "string") {
       return { ...call, output: { candidates: [], ...body }, error: this.#errorText(`the prompt was blocked: ${blockReason}`), finish_reason: "error" };
     }
+    return this.#ended(call, body, { complete, error });
+  }
+
+  /** Returns a transcription, speech or image call. */
+  #operation(call: Call, text: string): Call {
+    if (this.status >= 300) return { ...call, error: this.#errorText(`HTTP ${this.status}: ${text}`) };
+    if (this.isEventStream) {
+      const reply = assembleOperation(text);
+      return this.#ended(call, reply.body, reply);
+    }
+    const hasOutput = this.#exhausted && this.request.kind !== "speech";
+    return this.#ended(call, hasOutput ? outputOf(text) : undefined, { complete: this.#exhausted });
+  }
+
+  #ended(call: Call, body: unknown, { complete, error }: Assembled): Call {
     if (error || (!complete && (this.#error || this.#exhausted))) {
       const cause = error || this.#error || "the response ended before it was complete";
       return { ...call, output: body, error: this.#errorText(cause), finish_reason: "error" };
@@ -172,4 +193,12 @@ function sharedTrace(start: Date, metadata: unknown): string {
 function describe(failure: unknown): string {
   const cause = failure instanceof Error && failure.cause instanceof Error ? ` (${failure.cause.message})` : "";
   return String(failure) + cause;
+}
+
+const defaultHosts = ["api.openai.com", "api.anthropic.com", "generativelanguage.googleapis.com"];
+
+/** Returns the host name of a URL, unless it is one that the server assumes. */
+export function hostOf(address: string): string | undefined {
+  const host = /^\w+:\/\/(?:[^/?#]*@)?([^/?#]+)/.exec(address)?.[1];
+  return defaultHosts.includes(host ?? "") ? undefined : host;
 }

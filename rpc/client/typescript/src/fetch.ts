@@ -20,6 +20,7 @@ export async function recordedFetch(capture: Capture, send: () => Promise<Respon
     throw failure;
   }
   capture.status = response.status;
+  capture.isEventStream = response.headers.get("content-type")?.includes("event-stream") ?? false;
   if (!(response.body instanceof ReadableStream) || response.body.locked) {
     capture.finish("the response has no body that can be recorded");
     return response;

@@ -15,6 +15,16 @@ export function objects(value: unknown): Json[] {
   return Array.isArray(value) ? value.filter(isObject) : [];
 }
 
+/** Returns the value if it is a string, and else an empty one. */
+export function textOf(value: unknown): string {
+  return typeof value === "string" ? value : "";
+}
+
+/** Returns the members that pass a test and are not null. */
+export function pick(members: Json, keeps: (name: string, value: unknown) => boolean): Json {
+  return Object.fromEntries(Object.entries(members).filter(([name, value]) => value !== null && keeps(name, value)));
+}
+
 const unpairedSurrogate = /\p{Surrogate}/gu;
 
 /** Replaces unpaired surrogates, which the server would refuse. */

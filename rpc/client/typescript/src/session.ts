@@ -85,6 +85,11 @@ export function isApplications(call: Call): boolean {
   return call.metadata?.[roleKey] === applicationRole;
 }
 
+/** Returns the fields for a call beside the chat, such as a transcription, which has seen none of its documents. */
+export function withoutPrompt(call: Call): Call {
+  return { ...call, documents: undefined, memory_ids: undefined, template: undefined };
+}
+
 /** Is `session` for any fields. */
 export function withFields<T>(inner: Call, body: () => T): T {
   const current = (storage ??= newStorage<Call>());

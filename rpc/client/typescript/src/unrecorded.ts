@@ -8,7 +8,7 @@ export const unrecorded = Object.entries({
   decisions: /\/decisions$/,
   "Bedrock calls": /\/(invoke(-with-response-stream)?|model\/.+\/converse(-stream)?)$/,
   "calls through Vercel's AI Gateway": /\/(language|embedding|image|video|speech|transcription|reranking)-model$/,
-  "image, audio and video calls": /\/(images\/\w+|audio\/(speech|transcriptions|translations)|videos(\/.+)?)$/,
+  "video calls": /\/videos(\/.+)?$/,
   "the runs of hosted agents": /\/(threads\/([^/]+\/)?runs|agents\/sessions|sessions\/[^/]+\/events)$/,
 });
 
@@ -16,7 +16,7 @@ type Methods = Partial<Record<"buildRequest" | "buildURL", (this: { fetch: objec
 const observed = new WeakSet<Methods>();
 
 /**
- * Reports a ResponsesWS with the fetch function of its client. It asks the client for a URL, with a query that belongs to no
+ * Reports a ResponsesWS or a LiveWS with the fetch function of its client. It asks the client for a URL, with a query that belongs to no
  * HTTP request. This changes the client's class, so that copies of the client are observed too.
  */
 export function observeWebSockets(client: object, report: (fetch: object) => void): void {
@@ -31,19 +31,7 @@ export function observeWebSockets(client: object, report: (fetch: object) => voi
     return buildRequest.call(this, options, ...rest);
   };
   methods.buildURL = function (path, query, ...rest) {
-    if (path === "/responses" && query instanceof Object && !httpQueries.has(query)) report(this.fetch);
+    if (/^\/(responses$|live\b|realtime\/translations$)/.test(String(path)) && query instanceof Object && !httpQueries.has(query)) report(this.fetch);
     return buildURL.call(this, path, query, ...rest);
   };
-}
-
-/** Reports the use of a Google client's `live`, which does not send through its `apiClient`. */
-export function observeLive(client: object, report: () => void): void {
-  if (!("live" in client)) return;
-  const { live } = client;
-  const get = (): unknown => {
-    report();
-    return live;
-  };
-  const set = (value: unknown) => Object.defineProperty(client, "live", { value, writable: true });
-  Object.defineProperty(client, "live", { configurable: true, enumerable: false, get, set });
 }

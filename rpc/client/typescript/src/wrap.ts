@@ -1,15 +1,17 @@
 // Records an OpenAI or Anthropic client at its fetch function, which every method, helper and copy of it goes through,
 // and a Google GenAI client at the method that calls fetch.
-import { Capture, type Kind, type ModelRequest } from "./capture.js";
+import { Capture, hostOf, type Kind, type ModelRequest } from "./capture.js";
 import { Client } from "./client.js";
 import { credentialsOf } from "./credentials.js";
 import { recordedFetch } from "./fetch.js";
 import { guardQueued, watchLangChain } from "./langchain.js";
+import { isGeminiSpeech, isOperation, operations, readForm } from "./media.js";
 import { addMemory, type MemoryOptions, recallOptions, type Target } from "./memory.js";
 import { active, Queue, type RecorderOptions } from "./queue.js";
 import { nodeProcess } from "./runtime.js";
-import { currentFields, type Labels, toFields } from "./session.js";
-import { observeLive, observeWebSockets, unrecorded } from "./unrecorded.js";
+import { currentFields, type Labels, toFields, withoutPrompt } from "./session.js";
+import { type GoogleLive, isRealtime, recordLive, recordRealtime } from "./sockets.js";
+import { observeWebSockets, unrecorded } from "./unrecorded.js";
 import { beginToolRuns, watchVercel } from "./vercel.js";
 
 export interface WrapOptions extends Labels {
@@ -58,6 +60,8 @@ const ownRequest = Symbol("request of a wrapped client");
 
 /**
  * Records the model calls of an OpenAI, Anthropic or Google GenAI client in the background, and returns the client.
+ * OpenAI's realtime connections are not made by a client, so it also takes an OpenAIRealtimeWS, an OpenAIRealtimeWebSocket
+ * or the Agents SDK's RealtimeSession.
  *
  * @param to The cluster: its addresses, a Client or a Recorder. The default is MEMORY_GRAPH_ADDRESS.
  * @param options They apply to every call, unless a `session` overrides them. Only a session names the user.
@@ -70,9 +74,14 @@ export function wrap<T extends object>(client: T, to?: string | string[] | Clien
     if (claim(client, target)) wrapGoogle(client, sdk.apiClient, target);
     return client;
   }
+  if (isRealtime(client)) {
+    const target = targetOf(to, options);
+    if (claim(client, target)) recordRealtime(client, target);
+    return client;
+  }
   const inner = sdk.fetch;
   if (typeof inner !== "function" || typeof sdk.fetchWithTimeout !== "function") {
-    throw new TypeError("wrap takes a client of the package openai or @anthropic-ai/sdk, or of @google/genai; for a framework, use wrapFetch");
+    throw new TypeError("wrap takes a client of the package openai or @anthropic-ai/sdk, or of @google/genai, or a realtime connection; for a framework, use wrapFetch");
   }
   const target = targetOf(to, options);
   claim(client, target);
@@ -120,7 +129,8 @@ function recordingAnyRequest(inner: typeof fetch, target: Target): typeof fetch 
     const headers: Record<string, string> = {};
     new Headers(init?.headers ?? request?.headers).forEach((value, name) => (headers[name] = value));
     delete headers["content-length"]; // a block changes it
-    const body = init?.body ?? (await request?.clone().text());
+    const isForm = headers["content-type"]?.startsWith("multipart/"); // as text, its files would be corrupted
+    const body = init?.body ?? (isForm ? undefined : await request?.clone().text());
     return record(input, { ...init, method, signal, headers, body });
   };
   recordings.set(normalized, recordings.get(record)!);
@@ -144,13 +154,13 @@ interface GoogleApi {
   apiCall: (url: RequestInfo | URL, init?: RequestInit, ...rest: unknown[]) => Promise<Response>;
 }
 
-function wrapGoogle(client: object, api: GoogleApi, target: Target): void {
+function wrapGoogle(client: { live?: GoogleLive; interactions?: GoogleInteractions }, api: GoogleApi, target: Target): void {
   const inner = api.apiCall.bind(api);
   api.apiCall = (url, init, ...rest) => {
     const signal = init?.signal ?? rest.find((value) => value instanceof AbortSignal);
     return recording((to, sent) => inner(to, sent, ...rest), target)(url, asOwn({ ...init, signal }));
   };
-  observeLive(client, () => target.queue.warnUnrecorded("WebSocket calls"));
+  if (client.live) recordLive(client.live, target);
   wrapInteractions(client, target);
 }
 
@@ -192,6 +202,7 @@ function recording(original: typeof fetch, target: Target): typeof fetch {
     const request = begin(target, url, init);
     if (!request) return original(url, init);
     const start = performance.now();
+    if (typeof init?.body !== "string") request.body = await fieldsOfForm(url, init, request.kind);
     const bodies = target.memoryTimeoutMs ? await addMemory(target, request, init) : undefined;
     const capture = new Capture(target.queue, bodies ? { ...request, body: bodies.recorded } : request);
     const sent = bodies ? { ...init, body: bodies.sent } : init;
@@ -199,6 +210,16 @@ function recording(original: typeof fetch, target: Target): typeof fetch {
   };
   recordings.set(record, { original, queue: target.queue });
   return record;
+}
+
+/** Returns no fields for a body that only the request itself can read, such as a stream. */
+async function fieldsOfForm(url: RequestInfo | URL, init: RequestInit | undefined, kind: Kind): Promise<string> {
+  try {
+    const form = init?.body ?? (url instanceof Request ? await url.clone().formData() : undefined);
+    return form instanceof FormData ? await readForm(form, kind) : "{}";
+  } catch {
+    return "{}"; // the request reports a file that cannot be read
+  }
 }
 
 const warnOfWebSocket = (fetch: object): void => recordings.get(fetch)?.queue.warnUnrecorded("WebSocket calls");
@@ -238,8 +259,11 @@ function clientOf(to?: string | string[]): Client {
 const modelCall =
   /(?:\/chat\/completions|\/responses|\/v1\/messages|(?<embedding>\/embeddings)|(?<compaction>\/responses\/compact)|\/models\/(?!count-tokens)(?<model>[^/:]+):(?:streamR|r)awPredict)$/;
 const googleCall = /\/interactions$|\/(?<model>[^/:]+):(?:(?:streamG|g)enerateContent|(?<embedding>embedContent|batchEmbedContents))$/;
+const mediaCall = /(?:(?<transcription>\/audio\/(?:transcriptions|translations))|(?<speech>\/audio\/speech)|(?<image>\/images\/(?:generations|edits|variations)))$/;
+const imagenCall = /\/(?<image>(?<model>(?:imagen|imagegeneration|image-segmentation|virtual-try-on)[^/:]*):predict)$/;
+const kinds = ["embedding", "compaction", ...operations] as const;
 
-const matchCall = (path: string): RegExpExecArray | null => modelCall.exec(path) ?? googleCall.exec(path);
+const matchCall = (path: string): RegExpExecArray | null => modelCall.exec(path) ?? googleCall.exec(path) ?? mediaCall.exec(path) ?? imagenCall.exec(path);
 
 /** Other services have the path /interactions too. */
 function isInteraction(body: unknown): boolean {
@@ -266,23 +290,16 @@ function begin(target: Target, url: RequestInfo | URL, init?: RequestInit): Mode
     return undefined;
   }
   if (match[0] === "/interactions" && !isInteraction(init.body)) return undefined;
-  if (typeof init.body !== "string") {
+  const body = typeof init.body === "string" ? init.body : undefined;
+  const kind = kinds.find((name) => match.groups?.[name]) ?? (body && /Content$/.test(path) && isGeminiSpeech(body) ? "speech" : "chat");
+  if (body === undefined && !isOperation(kind)) {
     queue.drop(`to ${match[0]}`, "its request body is not a string");
     return undefined;
   }
-  const fields = currentFields(target.fields);
+  const current = { ...currentFields(target.fields), host: hostOf(path) };
+  const fields = isOperation(kind) ? { ...withoutPrompt(current), operation: kind } : current;
   Queue.watchSignals();
-  const { embedding, compaction, model } = match.groups ?? {};
-  const kind: Kind = embedding ? "embedding" : compaction ? "compaction" : "chat";
   const credentials = credentialsOf(addressOf(url), init.headers);
   const toolRuns = kind === "chat" ? beginToolRuns() : undefined;
-  return { kind, path, body: init.body, credentials, model, toolRuns, fields: { ...fields, host: hostOf(path) } };
-}
-
-const defaultHosts = ["api.openai.com", "api.anthropic.com", "generativelanguage.googleapis.com"];
-
-/** Returns the host name of a URL, unless it is one that the server assumes. */
-function hostOf(address: string): string | undefined {
-  const host = /^\w+:\/\/(?:[^/?#]*@)?([^/?#]+)/.exec(address)?.[1];
-  return defaultHosts.includes(host ?? "") ? undefined : host;
+  return { kind, path, body: body ?? "", credentials, model: match.groups?.model, toolRuns, fields };
 }

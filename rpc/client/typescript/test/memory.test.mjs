@@ -275,6 +275,4 @@ test("without memory, a Google client is only recorded", async () => {
   assert.deepEqual([streamed.messages, streamed.output.content], [[{ role: "system", content: "Be brief." }, user("Rain?")], "No rain."]);
   assert.equal(blocked.error, "the prompt was blocked: SAFETY");
   assert.deepEqual([recorder.recorded, warnings], [3, []]);
-  assert.ok(llm.live.connect && llm.interactions.create);
-  assert.deepEqual(warnings.map((text) => /record (.+), so/.exec(text)[1]), ["WebSocket calls"]);
 });

@@ -241,10 +241,10 @@ test("a call that wrap does not record is logged", async () => {
   await client.responses.create({ model: "m", input: "q", background: true });
   assert.ok(await recorder.flush());
   assert.deepEqual(logged, ["batches", "legacy completions", "the results of background responses"]);
-  await client.images.generate({ prompt: "q" });
+  await client.post("/videos");
   await client.beta.threads.runs.create("t", { assistant_id: "a" });
   await client.post("/model/m/invoke");
-  assert.deepEqual(logged.slice(3), ["image, audio and video calls", "the runs of hosted agents", "Bedrock calls"]);
+  assert.deepEqual(logged.slice(3), ["video calls", "the runs of hosted agents", "Bedrock calls"]);
 });
 
 test("decisions and the sessions of hosted agents are logged", async () => {

@@ -36,7 +36,7 @@ class _Observer:
         self._run.agent = agent.name
 
     def on_llm_start(self, _context: Any, agent: Any, *_: Any) -> None:
-        self._run.agent, self._run.handoffs = agent.name, dict(map(_handoff, agent.handoffs))
+        self._run.agent, self._run.handoffs = agent.name, dict(map(handoff, agent.handoffs))
 
     def on_tool_start(self, context: Any, *_: Any) -> None:
         if tool_call_id := getattr(context, "tool_call_id", None):
@@ -57,7 +57,7 @@ class _Observer:
 _observer: ContextVar[_Observer | None] = ContextVar("memory_graph_agents_observer", default=None)
 
 
-def _handoff(target: Any) -> tuple[str, str]:
+def handoff(target: Any) -> tuple[str, str]:
     if isinstance(target, agents.Handoff):
         return target.tool_name, target.agent_name
     return _default_tool_name(target.name), target.name
@@ -70,7 +70,7 @@ def _default_tool_name(agent: str) -> str:
 
 
 @contextmanager
-def _never_raising() -> Iterator[None]:
+def never_raising() -> Iterator[None]:
     try:
         yield
     except Exception:
@@ -87,7 +87,7 @@ class _Hooks(agents.RunHooks):  # type: ignore[misc]
 
 
 async def _both(observe: Any, hook: Any, *args: Any, **kwargs: Any) -> None:
-    with _never_raising():
+    with never_raising():
         observe(*args, *kwargs.values())
     await hook(*args, **kwargs)
 
@@ -104,7 +104,7 @@ def _session_fields(session: Any) -> _scope.Fields:
     return {}
 
 
-def _user_fields(context: Any) -> _scope.Fields:
+def user_fields(context: Any) -> _scope.Fields:
     """Return the `user_id` of the application's context as metadata."""
     if isinstance(context, agents.RunContextWrapper):
         context = context.context
@@ -117,7 +117,7 @@ def _observing(options: dict[str, Any]) -> Iterator[_run.Run]:
     """Make a new run current, and add its hooks to the runner's options."""
     run = _run.Run({}, {}, handoffs={}, config=_langchain_state.config())
     observer = _Observer(run)
-    with _never_raising():
+    with never_raising():
         if outer := _run.current():
             run.fields, run.trails, run.steps = outer.fields, outer.trails, outer.steps
         if options.get("session") is not None:
@@ -125,7 +125,7 @@ def _observing(options: dict[str, Any]) -> Iterator[_run.Run]:
         if isinstance(hooks := options.get("hooks") or agents.RunHooks(), RunHooksBase):  # else the SDK raises
             options["hooks"] = _Hooks(observer, hooks)
         if options.get("session") is not None or "session_key" not in run.fields:  # not in another run's session
-            user = _user_fields(options.get("context"))
+            user = user_fields(options.get("context"))
             run.fields = _scope.merge(user, run.fields) if "session_key" in run.fields else user or run.fields
         if outer:
             run.fields = _scope.keep_private(run.fields, outer.fields)
@@ -142,7 +142,7 @@ def _observing(options: dict[str, Any]) -> Iterator[_run.Run]:
 def _follow_steps(run: _run.Run, args: tuple[Any, ...], options: dict[str, Any]) -> Callable[[Any], None]:
     """Give an outermost run its steps. Return the function that ends the run with its result, which may be None."""
     own = None
-    with _never_raising():
+    with never_raising():
         if run.steps is None:
             own = run.steps = Steps(
                 args[2] if len(args) > 2 else options.get("input")
@@ -150,7 +150,7 @@ def _follow_steps(run: _run.Run, args: tuple[Any, ...], options: dict[str, Any])
 
     def end(result: Any) -> None:
         run.ended = True
-        with _never_raising():
+        with never_raising():
             if own:
                 own.end(getattr(result, "final_output", None))
 
@@ -177,7 +177,7 @@ def _install() -> None:
         with _blocks.resumed(lease), _observing(options) as current:
             end = _follow_steps(current, args, options)
             result = run_streamed(*args, **options)
-        with _never_raising():
+        with never_raising():
             result.run_loop_task.add_done_callback(lambda _: end(result))
             result.run_loop_task.add_done_callback(lambda _: lease.close())
         return result
@@ -185,7 +185,7 @@ def _install() -> None:
     @functools.wraps(attach_error)
     def observed_attach_error(span: Any, error: Any) -> None:
         if observer := _observer.get():
-            with _never_raising():
+            with never_raising():
                 observer.span_failed(span, error)
         attach_error(span, error)
 

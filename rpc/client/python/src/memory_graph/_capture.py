@@ -8,22 +8,21 @@ import time
 import uuid
 import weakref
 from collections.abc import AsyncGenerator, Callable, Generator
-from contextlib import aclosing, closing
+from contextlib import aclosing, closing, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Literal
 
-from . import _assemble, _credentials, _frameworks, _run, _scope, _sse
+from . import _assemble, _credentials, _frameworks, _json, _media, _run, _scope, _sse
 from ._queue import Entry
 from ._recorder import Recorder, unfinished
 from ._variables import with_variables
 
-Kind = Literal["chat", "compaction", "embedding"]
+Kind = Literal["chat", "compaction", "embedding", "transcription", "speech", "image"]
 
 MAX_RESPONSE_BYTES = 64 << 20
 _ABANDONED = (GeneratorExit, asyncio.CancelledError, KeyboardInterrupt, SystemExit)
-_SURROGATE_ESCAPE = re.compile(rb"\\u[dD][89a-fA-F]")
 _ID = re.compile(rb'"id"\s*:\s*"([\w.:=+/-]+)"')
 _MAX_ID_OFFSET_BYTES = 4096
 _EMBEDDING_FIELDS = ("session_key", "session_metadata", "agent", "environment", "release", "tags", "host")
@@ -58,17 +57,21 @@ class Exchange:
     start: float
     end: float = 0
     status: int = 200
+    is_event_stream: bool = False
     chunks: list[bytes] = field(default_factory=list)
     error: str = ""
     exhausted: bool = False
     # Returns those of the request. Google obtains its access token only while it sends.
     credentials: Callable[[], list[str]] = list
+    uploads: list[_media.Upload] = field(default_factory=list)
 
     def call(self) -> dict[str, Any]:
         """Return the fields of RecordCall."""
-        request = {"model": self.model, **_load(self.request)}
+        request = {"model": self.model, **_json.load(self.request)}
         if self.kind == "embedding":
             return self._embedding(request["model"])
+        if self.kind in _media.OPERATIONS and "contents" not in request:
+            return self._operation(request)
         call = {**self.fields, "input": request}
         if call.get("template"):
             call["template"] = with_variables(call["template"], request)
@@ -83,9 +86,11 @@ class Exchange:
             return call
         body = b"".join(self.chunks)
         try:
-            call["output"], complete, error = _load(body), True, ""
+            call["output"], complete, error = _json.load(body), True, ""
         except ValueError:
             call["output"], complete, error = _assemble.assemble(_events(body))
+        if self.kind == "speech":
+            _media.drop_gemini_audio(call["output"])
         if b'"error' in body:
             call["output"] = _credentials.redact_errors(call["output"], self.credentials())
         if self.kind == "compaction" and isinstance(output := call["output"], dict):  # it repeats the user's messages
@@ -93,6 +98,24 @@ class Exchange:
         if isinstance(output := call["output"], dict) and "blockReason" in output.get("promptFeedback", {}):
             output.setdefault("candidates", [])
             error = f"the prompt was blocked: {output['promptFeedback']['blockReason']}"
+        return self._ended(call, complete, error)
+
+    def _operation(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Return a transcription, speech or image call."""
+        call = {**self.fields, "input": _media.request(request, self.uploads), **self._outcome()}
+        if self.status >= 300:
+            return call
+        body = b"".join(self.chunks)
+        output, complete, error = None, self.exhausted, ""
+        if self.is_event_stream:
+            output, complete, error = _media.assemble(_events(body))
+        elif self.kind != "speech" and complete:
+            output = body.decode(errors="replace")
+            with suppress(ValueError):  # a transcript may be plain text or subtitles
+                output = _json.load(body) if body.lstrip().startswith(b"{") else output
+        return self._ended(call | {"output": output}, complete, error)
+
+    def _ended(self, call: dict[str, Any], complete: bool, error: str) -> dict[str, Any]:
         if error or not complete and (self.error or self.exhausted):
             call["error"] = self._error_text(error or self.error or "the response ended before it was complete")
             call["finish_reason"] = "error"
@@ -123,7 +146,7 @@ class Exchange:
         if self.error:
             call["error"] = self._error_text(self.error)
         elif self.exhausted and self.status < 300:
-            reply = _load(b"".join(self.chunks))
+            reply = _json.load(b"".join(self.chunks))
             usage = reply.get("usage") or {}
             tokens = usage.get("prompt_tokens") or usage.get("total_tokens")
             tokens = tokens or (reply.get("usageMetadata") or {}).get("promptTokenCount")
@@ -131,12 +154,8 @@ class Exchange:
         return call
 
 
-def _load(data: bytes) -> Any:
-    """Parse JSON, replacing what the server would refuse: invalid UTF-8, unpaired surrogates and NaN."""
-    value = json.loads(data.decode(errors="replace"), parse_constant=str)
-    if _SURROGATE_ESCAPE.search(data):
-        value = json.loads(json.dumps(value, ensure_ascii=False).encode(errors="replace"))
-    return value
+def host_field(host: str | None) -> _scope.Fields:
+    return {} if host in _DEFAULT_HOSTS else {"host": host}
 
 
 def _events(body: bytes) -> list[dict[str, Any]]:
@@ -144,7 +163,7 @@ def _events(body: bytes) -> list[dict[str, Any]]:
     for frame in _sse.Parser().feed(body + b"\n\n"):
         data = frame.get(b"data", b"")
         try:
-            event = {"type": _assemble.DONE} if data == b"[DONE]" else _load(data)
+            event = {"type": _assemble.DONE} if data == b"[DONE]" else _json.load(data)
         except ValueError:  # a comment, or the event at which the stream was cut
             continue
         if isinstance(event, dict):
@@ -177,8 +196,9 @@ class Capture:
         fields = _run.call_fields(target.fields, run)
         if (run is None or run.handoffs is None) and b"transfer_to_" in request:
             fields = fields | {"infer_handoffs": True}
-        if host not in _DEFAULT_HOSTS:
-            fields = fields | {"host": host}
+        fields = fields | host_field(host)
+        if kind in _media.OPERATIONS:
+            fields = _scope.without_prompt(fields) | {"operation": kind}
         self._trail = run.trail() if run and kind == "chat" else None
         self._steps = run.steps if run and kind == "chat" else None
         if kind == "chat" and (step := _run.current_step()):
@@ -187,6 +207,7 @@ class Capture:
         self.exchange = Exchange(fields, request, model, kind, time.time())
         # It gets the first id in the response, before the application can continue from that id.
         self.on_id: Callable[[str], None] | None = None
+        self.keeps_only_tail = False
         self._size = 0
         self._reading = False
         self._unfinished = unfinished  # module globals may be gone when __del__ runs
@@ -206,6 +227,9 @@ class Capture:
             if match:
                 self.on_id(match[1].decode())
                 self.on_id = None
+        if self.keeps_only_tail:
+            self.exchange.chunks = [b"".join([*self.exchange.chunks, chunk])[-_media.SPEECH_TAIL_BYTES :]]
+            return
         self._size += len(chunk)
         if self._size <= MAX_RESPONSE_BYTES:
             self.exchange.chunks.append(chunk)
@@ -225,7 +249,7 @@ class Capture:
         if self._size > MAX_RESPONSE_BYTES:
             self._recorder._drop(self._label(), f"the response is larger than {MAX_RESPONSE_BYTES >> 20} MiB")
             return
-        size = len(exchange.request) + self._size
+        size = len(exchange.request) + sum(len(upload.data) for upload in exchange.uploads) + self._size
         entry = Entry(self._label(), size, partial(_build, exchange, self.target), exchange.fields.get("session_key"))
         if self._trail:
             entry = self._trail.follow(entry, self._recorder)

@@ -10,6 +10,7 @@ from ._recorder import log
 _waiting = {
     "langchain_core.runnables.config": "._langchain",
     "agents.run_context": "._agents",
+    "agents.run": "._agents_realtime",
     "pydantic_ai.agent": "._pydantic_ai",
 }
 _wrapped = False

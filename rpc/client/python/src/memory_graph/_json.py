@@ -3,6 +3,7 @@
 import base64
 import functools
 import json
+import re
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any, get_args, get_origin, get_type_hints, is_typeddict
@@ -10,11 +11,21 @@ from urllib.parse import quote
 
 from .types import DatasetItem
 
+_SURROGATE_ESCAPE = re.compile(rb"\\u[dD][89a-fA-F]")
+
 
 def encode(value: Any) -> bytes:
     """Encode a request body. It may hold datetimes, bytes, and the pydantic objects of the providers' SDKs."""
     text = json.dumps(value, default=_plain, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
     return text.encode(errors="backslashreplace")  # an unpaired surrogate becomes its JSON escape
+
+
+def load(data: bytes) -> Any:
+    """Parse JSON, replacing what the server would refuse: invalid UTF-8, unpaired surrogates and NaN."""
+    value = json.loads(data.decode(errors="replace"), parse_constant=str)
+    if _SURROGATE_ESCAPE.search(data):
+        value = json.loads(json.dumps(value, ensure_ascii=False).encode(errors="replace"))
+    return value
 
 
 def _plain(value: Any) -> Any:

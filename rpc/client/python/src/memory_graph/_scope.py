@@ -13,6 +13,7 @@ from .types import ContextDocument, Document
 Fields = dict[str, Any]
 _SOURCE_NAMES = ("source", "url", "uri", "file_path", "file_name", "filename", "path")  # as in OTLP ingestion
 _OF_ONE_SESSION = ("documents", "memory_ids")
+_OF_A_PROMPT = (*_OF_ONE_SESSION, "template", "handoffs", "infer_handoffs")
 _USER_KEYS = ("user_id", "user")
 USER_NAME = re.compile(r"(end[\W_]?)?user([\W_]?id)?", re.IGNORECASE)
 _MEMORY_KEY = "memory"
@@ -136,6 +137,11 @@ def is_private(of: Fields) -> bool:
 def is_applications(of: Fields) -> bool:
     """Report whether fields mark a call as the application's own."""
     return bool(of.get("metadata", {}).get(ROLE_KEY) == APPLICATION_ROLE)
+
+
+def without_prompt(of: Fields) -> Fields:
+    """Return the fields for a call beside the chat, such as a transcription, which has seen none of its documents."""
+    return {name: value for name, value in of.items() if name not in _OF_A_PROMPT}
 
 
 def refuse_unset_user(recall: object) -> None:

@@ -3,9 +3,13 @@
 import functools
 from collections.abc import Callable
 from contextlib import suppress
+from contextvars import ContextVar
 from typing import Any
 
 from ._capture import Target
+
+# The target of the recorded connection that is being opened. The SDKs open the others with the same functions.
+opening: ContextVar[Target | None] = ContextVar("memory_graph_opening", default=None)
 
 
 def warn_on_use(owner: type, name: str, what: str, target_of: Callable[[Any], Target]) -> None:
@@ -18,7 +22,8 @@ def warn_on_use(owner: type, name: str, what: str, target_of: Callable[[Any], Ta
     @functools.wraps(inner)
     def warning(self: Any, *args: Any, **kwargs: Any) -> Any:
         with suppress(AttributeError):  # a client that is not wrapped has no target
-            target_of(self).warn_unrecorded(what)
+            if opening.get() is None:
+                target_of(self).warn_unrecorded(what)
         return inner(self, *args, **kwargs)
 
     vars(warning)["_memory_graph_warns"] = True

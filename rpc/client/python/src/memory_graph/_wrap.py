@@ -1,5 +1,6 @@
 """memory_graph.wrap. It recognizes an SDK by the modules of a client's classes, and so imports none of them."""
 
+import importlib
 import threading
 import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -12,10 +13,16 @@ from ._client import Client
 from ._recorder import Recorder, log
 from .types import MemoryOptions
 
+
+def _attach_realtime_runner(runner: Any, target: Target) -> None:
+    importlib.import_module("._agents_realtime", __package__).attach(runner, target)  # it imports the Agents SDK
+
+
 _ATTACH = {
     "openai._base_client": _wrap_http.attach,
     "anthropic._base_client": _wrap_http.attach,
     "google.genai.client": _wrap_google.attach,
+    "agents.realtime.runner": _attach_realtime_runner,
 }
 # Where LangChain's models keep their SDK clients, and where bindings, fallbacks and sequences keep their models.
 _LANGCHAIN_MEMBERS = (
@@ -47,8 +54,8 @@ def wrap[T](
 ) -> T:
     """Record the model calls of an OpenAI, Anthropic or Google GenAI client in the background, and return the client.
 
-    `client` may also be a LangChain chat or embedding model of one of these providers. In a LangGraph thread or a run
-    of the Agents SDK, calls go to the session of that thread or run.
+    `client` may also be a LangChain chat or embedding model of one of these providers, or a RealtimeRunner of the
+    Agents SDK. In a LangGraph thread or a run of the Agents SDK, calls go to the session of that thread or run.
 
     `to` is the cluster: its addresses, a Client or a Recorder; by default MEMORY_GRAPH_ADDRESS. The other arguments
     apply to every call, unless a `memory_graph.session` block overrides them. Only a block names the user.
@@ -65,7 +72,7 @@ def wrap[T](
         raise ValueError("memory_timeout must be positive")
     clients = _sdk_clients(client)
     if not clients:
-        kinds = "a client of openai, anthropic or google.genai, or a LangChain model that uses one"
+        kinds = "a client of openai, anthropic or google.genai, a LangChain model that uses one, or a RealtimeRunner"
         raise TypeError(f"wrap takes {kinds}, not {type(client).__qualname__}")
     labels = _scope.labels(environment, release, tags)
     fields = _scope.fields(session_key, metadata, agent=agent, service=service, **labels)

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
-from . import _credentials, _json, _memory
+from . import _credentials, _json, _media, _memory, _wrap_sockets
 from ._capture import Capture, Kind, Target
 from ._recorder import log
 from ._unrecorded import warn_on_use
@@ -17,6 +17,7 @@ from ._wrap_http import recording_client
 from .types import Json
 
 _MODEL_CALL = re.compile(r"([^/:]+):(?:(?:streamG|g)enerateContent|(embedContent|batchEmbedContents))\b")
+_IMAGE_CALL = re.compile(r"((?:imagen|imagegeneration|image-segmentation|virtual-try-on)[^/:]*):predict$")
 _UNRECORDED = re.compile(r"(?::batchGenerateContent|:asyncBatchEmbedContent|batchPredictionJobs|(:predict\w*))(?:\?|$)")
 _METHODS = ("request", "request_streamed", "async_request", "async_request_streamed")
 
@@ -29,11 +30,12 @@ def attach(client: Any, target: Target) -> None:
     for name in _METHODS:
         setattr(api, name, getattr(recording, name))
     for owner in (client, getattr(client, "aio", client)):
-        for name, what in {"live": "WebSocket calls", "decisions": "decisions"}.items():
-            warn_on_use(type(owner), name, what, _target_of)
+        warn_on_use(type(owner), "decisions", "decisions", _target_of)
         _observe_interactions(type(owner))
         if existing := getattr(owner, "_interactions", None):
             _record_interactions(existing, target)
+        if live := getattr(owner, "live", None):
+            _wrap_sockets.attach_google(live, target)
 
 
 def _target_of(sdk: Any) -> Target:
@@ -67,6 +69,14 @@ def _record_interactions(resource: Any, target: Target) -> None:
     for name in members:
         setattr(config, name, recording_client(getattr(config, name), target))
     warn_on_use(type(resource), "connect", "WebSocket calls", _target_of)
+
+
+def _kind(match: re.Match[str], body: Json) -> Kind:
+    if match.re is _IMAGE_CALL:
+        return "image"
+    if match[2]:
+        return "embedding"
+    return "speech" if _media.is_gemini_speech(body) else "chat"
 
 
 def _body(response: Any) -> bytes:
@@ -112,13 +122,14 @@ class _Recording:
         **__: Any,
     ) -> Capture | None:
         try:
-            match = _MODEL_CALL.search(path)
+            match = _MODEL_CALL.search(path) or _IMAGE_CALL.search(path)
             if not match:
                 if http_method.lower() == "post" and (other := _UNRECORDED.search(path)):
                     self.target.warn_unrecorded("predict requests" if other[1] else "batches")
                 return None
-            kind: Kind = "embedding" if match[2] else "chat"
-            capture = Capture(self.target, _json.encode(request_dict), match[1], kind, self.host)
+            # The SDK removes members such as `_url` before it sends the request.
+            body = {name: value for name, value in request_dict.items() if not name.startswith("_")}
+            capture = Capture(self.target, _json.encode(body), match[1], _kind(match, body), self.host)
             capture.exchange.credentials = functools.partial(_credentials_of, self.api, http_options)
             return capture
         except Exception:

@@ -5,7 +5,7 @@ import re
 import sys
 from typing import Any
 
-from . import _credentials, _json, _memory
+from . import _credentials, _json, _media, _memory, _wrap_sockets
 from ._capture import Capture, Kind, Target
 from ._recorder import log
 from ._turn import Api
@@ -14,13 +14,16 @@ from .types import Json
 
 _MODEL_CALL = re.compile(
     r"(?:/chat/completions|/responses|/v1/messages|/models/(?!count-tokens)(?P<model>[^/:]+):(?:streamR|r)awPredict"
-    r"|/interactions|(?P<compaction>/responses/compact)|(?P<embedding>/embeddings))$"
+    r"|/interactions|(?P<compaction>/responses/compact)|(?P<embedding>/embeddings)"
+    r"|(?P<transcription>/audio/(?:transcriptions|translations))|(?P<speech>/audio/speech)"
+    r"|(?P<image>/images/(?:generations|edits|variations)))$"
 )
+_KINDS: tuple[Kind, ...] = ("embedding", "compaction", "transcription", "speech", "image")
 _UNRECORDED = {
     "batches": r"/batches$",
     "legacy completions": r"/(completions|complete)$",
     "decisions": r"/decisions$",
-    "image, audio and video calls": r"/(images/\w+|audio/(speech|transcriptions|translations)|videos(/.+)?)$",
+    "video calls": r"/videos(/.+)?$",
     "the runs of hosted agents": r"/(threads/([^/]+/)?runs|agents/sessions|sessions/[^/]+/events)$",
 }
 
@@ -28,6 +31,7 @@ _UNRECORDED = {
 def attach(client: Any, target: Target) -> None:
     client._client = recording_client(client._client, target)
     warn_on_use(type(client), "_websocket_query_params", "WebSocket calls", lambda sdk: sdk._client._target)
+    _wrap_sockets.attach_openai(client)
 
 
 def recording_client(http: Any, target: Target) -> Any:
@@ -66,9 +70,12 @@ class _Recording:
                     if re.search(pattern, request.url.path):
                         self._target.warn_unrecorded(what)
                 return None
-            kind: Kind = "embedding" if match["embedding"] else "compaction" if match["compaction"] else "chat"
+            kind: Kind = next((name for name in _KINDS if match[name]), "chat")
+            form = getattr(request.stream, "fields", None)
+            body, uploads = _media.read_form(form, kind) if form else (request.content, [])
             credentials = _credentials.among([*request.headers.multi_items(), *request.url.params.multi_items()])
-            capture = Capture(self._target, request.content, match["model"], kind, request.url.host)
+            capture = Capture(self._target, body, match["model"], kind, request.url.host)
+            capture.exchange.uploads = uploads
             capture.exchange.credentials = lambda: credentials
             return capture
         except Exception:
@@ -98,7 +105,7 @@ class _AsyncRecording(_Recording):
 
 def _memory_api(request: Any, capture: Capture) -> Api | None:
     """Return the API of a request that is to get memory."""
-    if capture.target.memory_timeout is None:
+    if capture.target.memory_timeout is None or capture.exchange.kind != "chat":
         return None
     if request.headers.get("authorization", "").startswith("AWS4-"):
         _memory.warn_once(capture, "their requests are signed with AWS credentials, and so cannot be changed")
@@ -123,6 +130,8 @@ def _observe(response: Any, capture: Capture) -> Any:
     """Copy the body as the SDK reads it: read(), iter_lines() and the rest all use iter_bytes()."""
     try:
         capture.exchange.status = response.status_code
+        capture.exchange.is_event_stream = "event-stream" in response.headers.get("content-type", "")
+        capture.keeps_only_tail = capture.exchange.kind == "speech" and response.is_success
         if response.is_closed:
             capture.complete(response.content)
             return response
