@@ -1676,6 +1676,9 @@ func appendMediaUsage(b []byte, m *v1.MediaUsage) []byte {
 	if v := m.ImageKind; len(v) > 0 {
 		b = putString(putVarint(b, 82), v)
 	}
+	if v := m.HasAudio; v {
+		b = putBool(putVarint(b, 88), v)
+	}
 	return b
 }
 
@@ -7247,6 +7250,9 @@ func sizeMediaUsage(s *sizer, m *v1.MediaUsage) (n int) {
 	if v := m.ImageKind; len(v) > 0 {
 		n += 1 + s.ofString(v)
 	}
+	if v := m.HasAudio; v {
+		n += 1 + s.ofBool(v)
+	}
 	return n
 }
 
@@ -7273,6 +7279,8 @@ func decodeMediaUsage(d *decoder, outerEnd int, m *v1.MediaUsage) *v1.MediaUsage
 			m.Images = int64(d.readVarint())
 		case 82:
 			m.ImageKind = d.readString()
+		case 88:
+			m.HasAudio = d.readBool()
 		default:
 			d.fail()
 		}

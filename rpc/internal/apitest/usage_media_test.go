@@ -85,7 +85,7 @@ func TestAudioAndImagesCostWhatOtherLibrariesCompute(t *testing.T) {
 		{chatWithUsage("gemini-3-flash-preview", geminiAudioUsage), 0.014075},
 		{chatWithUsage("gemini-2.5-flash-lite", geminiAudioUsage), 0.00259},
 		{chatWithUsage("gemini-2.5-flash", geminiAudioUsage), 0.012045}, // the rig's clock is before the change of 2026-12-01
-		{chatWithUsage("gemini-2.5-pro", geminiAudioUsage), 0.038},     // genai-prices has other text prices from 2027
+		{chatWithUsage("gemini-2.5-pro", geminiAudioUsage), 0.038},      // genai-prices has other text prices from 2027
 		{chatWithUsage("gemini-3.8-live", liveUsage), 0.04975},
 		{chatWithUsage("gemini-3-pro-image-preview", geminiImageUsage), 0.14196},
 		{chatWithUsage("gemini-2.5-flash-image", geminiImageUsage), 0.035},
@@ -136,6 +136,24 @@ func TestMediaWithoutAPriceIsNeverPricedAsText(t *testing.T) {
 		got := r.costOf(fmt.Sprint(i), c.call)
 		if got.Total.UnpricedCalls != 1 || got.Total.GetCost() > 0.0025 || !strings.Contains(fmt.Sprint(got.Warnings), c.warning) {
 			t.Errorf("case %d: got %v, want an unpriced call and the warning %q", i, got, c.warning)
+		}
+	}
+}
+
+func TestAudioThatTheUsageDoesNotCountIsUnpricedIfItCostsMoreThanText(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	for model, wantUnpriced := range map[string]int64{"gemini-3-flash-preview": 3, "gemini-2.5-pro": 0} {
+		history := []obj{{"role": "user", "parts": []obj{{"inlineData": obj{"mimeType": "audio/wav", "data": "aGk="}}}}}
+		var got *pb.UsageRow
+		for turn := range 3 { // the later ones resend the audio, which the server then recognizes without parsing it
+			call := chatWithUsage(model, `{"input_tokens":1000,"output_tokens":100}`)
+			call["input"] = history
+			got = r.costOf(model, call).Total
+			history = append(history, obj{"role": "assistant", "content": "a"}, obj{"role": "user", "content": fmt.Sprint(turn)})
+		}
+		if got.Calls != 3 || got.UnpricedCalls != wantUnpriced {
+			t.Errorf("%s: got %v, want %d of 3 calls unpriced", model, got, wantUnpriced)
 		}
 	}
 }

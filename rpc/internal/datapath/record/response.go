@@ -430,7 +430,7 @@ func (w *callWriter) describeCall(modelCall *pb.ModelCall, c *request.Prepared) 
 	modelCall.HourCacheTokens = max(modelCall.HourCacheTokens, c.HourWrites)
 	modelCall.WebSearches = max(modelCall.WebSearches, message.BilledSearches(c.Model, c.WebSearches, c.Reply))
 	if w.draft.HasLevel(txn.Level9) {
-		modelCall.Media = message.HighestMedia(modelCall.Media, c.Media)
+		modelCall.Media = message.HighestMedia(modelCall.Media, c.BilledMedia())
 	}
 }
 

@@ -125,7 +125,7 @@ func (f *fact) setMedia(m *pb.MediaUsage) {
 		n[prices.Images] = amount(m.Images)
 	}
 	copy(c[mediaCounts:], n[:])
-	f.media = prices.MediaOf(n, m.ImageKind)
+	f.media = prices.MediaOf(n, m)
 }
 
 // billedFact returns the part of a node's fact that its price depends on.

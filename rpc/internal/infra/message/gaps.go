@@ -6,6 +6,8 @@ import "hash/maphash"
 // can be computed from the Gaps of its parts.
 type Gaps struct {
 	HasPlaceholder, HasUnknownRole bool
+	// HasAudio is true if a message has a recording, whose tokens the usage may not count apart.
+	HasAudio bool
 	// ResultFirst is true if a tool result precedes all tool calls.
 	ResultFirst bool
 	hasCalls    bool
@@ -30,6 +32,7 @@ func GapsOf(messages []Message) (g Gaps) {
 		_, isKnown := ParseRole(string(m.Role))
 		g.HasUnknownRole = g.HasUnknownRole || !isKnown
 		g.HasPlaceholder = g.HasPlaceholder || m.HasPlaceholder()
+		g.HasAudio = g.HasAudio || m.HasRecording()
 		for _, c := range m.ToolCalls {
 			g.hasCalls = true
 			open[c.ID]++
@@ -51,6 +54,7 @@ func GapsOf(messages []Message) (g Gaps) {
 // Extend adds the gaps of the messages that follow.
 func (g *Gaps) Extend(later Gaps) {
 	g.HasPlaceholder = g.HasPlaceholder || later.HasPlaceholder
+	g.HasAudio = g.HasAudio || later.HasAudio
 	g.HasUnknownRole = g.HasUnknownRole || later.HasUnknownRole
 	g.ResultFirst = g.ResultFirst || later.ResultFirst && !g.hasCalls
 	g.hasCalls = g.hasCalls || later.hasCalls

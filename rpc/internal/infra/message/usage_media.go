@@ -115,12 +115,18 @@ func HighestMedia(a, b *pb.MediaUsage) *pb.MediaUsage {
 	}
 	highest := proto.CloneOf(a)
 	highest.ImageKind = cmp.Or(a.ImageKind, b.ImageKind)
+	highest.HasAudio = a.HasAudio || b.HasAudio
 	for field, value := range b.ProtoReflect().Range {
 		if field.Kind() == protoreflect.Int64Kind && value.Int() > a.ProtoReflect().Get(field).Int() {
 			highest.ProtoReflect().Set(field, value)
 		}
 	}
 	return highest
+}
+
+// HasRecording reports whether the message has or refers to audio, and not only its transcript.
+func (m Message) HasRecording() bool {
+	return slices.ContainsFunc(m.Parts, func(p Part) bool { return p.Kind == Audio && cmp.Or(p.Data, p.URL, p.FileID) != "" })
 }
 
 // imageSetting matches a quality or a size. Nothing else of a sender's text gets into the kind of an image.

@@ -7707,7 +7707,7 @@ type ModelCall struct {
 	ServiceIndexed bool `protobuf:"varint,620,opt,name=service_indexed,json=serviceIndexed,proto3" json:"service_indexed,omitempty"`
 	// The web searches that the provider bills.
 	WebSearches int64 `protobuf:"varint,840,opt,name=web_searches,json=webSearches,proto3" json:"web_searches,omitempty"`
-	// Absent if the call does not tell audio and images from text. Set from feature level 9 on.
+	// Absent if the call has no sign of audio or images. Set from feature level 9 on.
 	Media         *MediaUsage `protobuf:"bytes,970,opt,name=media,proto3" json:"media,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8033,7 +8033,9 @@ type MediaUsage struct {
 	Characters int64 `protobuf:"varint,8,opt,name=characters,proto3" json:"characters,omitempty"`
 	Images     int64 `protobuf:"varint,9,opt,name=images,proto3" json:"images,omitempty"`
 	// The quality and the size of those images, as far as they are stated, such as `high/1024x1024`.
-	ImageKind     string `protobuf:"bytes,10,opt,name=image_kind,json=imageKind,proto3" json:"image_kind,omitempty"`
+	ImageKind string `protobuf:"bytes,10,opt,name=image_kind,json=imageKind,proto3" json:"image_kind,omitempty"`
+	// The input has a recording. Without audio_input_tokens, its share of the tokens is unknown.
+	HasAudio      bool `protobuf:"varint,11,opt,name=has_audio,json=hasAudio,proto3" json:"has_audio,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8136,6 +8138,13 @@ func (x *MediaUsage) GetImageKind() string {
 		return x.ImageKind
 	}
 	return ""
+}
+
+func (x *MediaUsage) GetHasAudio() bool {
+	if x != nil {
+		return x.HasAudio
+	}
+	return false
 }
 
 // What one instrumentation reported of a call. The server compares it with the reports of other instrumentations.
@@ -10194,7 +10203,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\fweb_searches\x18\xc8\x06 \x01(\x03R\vwebSearches\x126\n" +
 	"\x05media\x18\xca\a \x01(\v2\x1f.llm.memory.graph.v1.MediaUsageR\x05mediaB\x19\n" +
 	"\x17_time_to_first_token_msB\a\n" +
-	"\x05_cost\"\x9a\x03\n" +
+	"\x05_cost\"\xb7\x03\n" +
 	"\n" +
 	"MediaUsage\x12,\n" +
 	"\x12audio_input_tokens\x18\x01 \x01(\x03R\x10audioInputTokens\x12,\n" +
@@ -10210,7 +10219,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x06images\x18\t \x01(\x03R\x06images\x12\x1d\n" +
 	"\n" +
 	"image_kind\x18\n" +
-	" \x01(\tR\timageKind\"\x97\x02\n" +
+	" \x01(\tR\timageKind\x12\x1b\n" +
+	"\thas_audio\x18\v \x01(\bR\bhasAudio\"\x97\x02\n" +
 	"\n" +
 	"CallReport\x12\x1a\n" +
 	"\breporter\x18\x01 \x01(\rR\breporter\x12\x14\n" +

@@ -1,6 +1,7 @@
 package request
 
 import (
+	"slices"
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -126,6 +127,15 @@ type Call struct {
 
 // IsFromChat reports whether the input is inferred from an imported chat.
 func (c *Call) IsFromChat() bool { return c.AnswerID != "" }
+
+// BilledMedia returns Media, and whether the input has a recording. It may be nil.
+func (c *Call) BilledMedia() *pb.MediaUsage {
+	resendsAudio := slices.ContainsFunc(c.Resent.Pieces, func(p *piece) bool { return p.gaps.HasAudio })
+	if resendsAudio || slices.ContainsFunc(c.Input, message.Message.HasRecording) {
+		return message.HighestMedia(c.Media, &pb.MediaUsage{HasAudio: true})
+	}
+	return c.Media
+}
 
 // AddsSteps reports whether the call is billed for more tokens than its top-level counts.
 func (c *Call) AddsSteps() bool { return c.Usage != nil && *c.Steps.Raise(c.Usage) != *c.Usage }

@@ -44,9 +44,16 @@ var units = [NumUnits]struct {
 // that is known to have only text, and empty if the call does not say. It is stored.
 type Media string
 
+// uncountedAudio begins the Media of a call whose input has audio that its usage does not count apart.
+const uncountedAudio = "?"
+
 // MediaOf returns the Media of a call with some counts.
-func MediaOf(counts [NumUnits]int64, imageKind string) Media {
+func MediaOf(counts [NumUnits]int64, stated *pb.MediaUsage) Media {
 	var used []byte
+	if stated.HasAudio && counts[AudioInput]+counts[CachedAudioInput]+counts[Milliseconds] == 0 {
+		used = append(used, uncountedAudio...)
+	}
+	imageKind := stated.ImageKind
 	for unit, n := range counts {
 		if n > 0 {
 			used = append(used, '0'+byte(unit))
@@ -69,10 +76,12 @@ const Breakdown = "breakdown"
 
 // Lacks returns the flag of a price that a call needs and the rate does not have, or [Breakdown], or "".
 func (r *Rate) Lacks(m Media) string {
-	if m == "" && r.needsMedia {
+	used, kind, _ := strings.Cut(string(m), ":")
+	used, isUncounted := strings.CutPrefix(used, uncountedAudio)
+	audioCostsOtherwise := r.media.AudioInput != nil && *r.media.AudioInput != r.GetInput()
+	if r.needsMedia && (m == "" || isUncounted && used == "") || isUncounted && audioCostsOtherwise {
 		return Breakdown
 	}
-	used, kind, _ := strings.Cut(string(m), ":")
 	for _, digit := range []byte(used) {
 		if unit := int(digit - '0'); unit < NumUnits && r.unitPrice(unit, kind) == nil {
 			return units[unit].flag
