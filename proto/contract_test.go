@@ -205,6 +205,8 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".TraceTurn":                       "a question and its answer in a trace",
 	apiPackage + ".PutMediaRequest":                 "request of TraceService.PutMedia",
 	apiPackage + ".GetMediaRequest":                 "request of TraceService.GetMedia",
+	apiPackage + ".ListMediaRequest":                "request of TraceService.ListMedia",
+	apiPackage + ".ListMediaResponse":               "reply of TraceService.ListMedia",
 	apiPackage + ".GetAliasesRequest":               "request of TraceService.GetAliases",
 	apiPackage + ".Aliases":                         "a tenant's own attribute names",
 	apiPackage + ".AliasNames":                      "a list of Aliases that a request may omit",

@@ -185,6 +185,7 @@ http:
     - {selector: llm.memory.graph.v1.TraceService.ListTraces, get: "/v1/traces"}
     - {selector: llm.memory.graph.v1.TraceService.PutMedia, post: "/v1/media", body: "*"}
     - {selector: llm.memory.graph.v1.TraceService.GetMedia, get: "/v1/media/{media_id}"}
+    - {selector: llm.memory.graph.v1.TraceService.ListMedia, get: "/v1/media"}
     - {selector: llm.memory.graph.v1.SenderService.ListSenders, get: "/v1/senders"}
     - {selector: llm.memory.graph.v1.AlertService.ListAlerts, get: "/v1/alerts"}
     - {selector: llm.memory.graph.v1.AlertService.TestAlert, post: "/v1/alerts:test", body: "*"}

@@ -125,6 +125,7 @@ var kinds = map[string]kind{
 	"/llm.memory.graph.v1.TraceService/GetAliases":                reads,
 	"/llm.memory.graph.v1.TraceService/GetMedia":                  reads,
 	"/llm.memory.graph.v1.TraceService/GetTrace":                  reads,
+	"/llm.memory.graph.v1.TraceService/ListMedia":                 reads,
 	"/llm.memory.graph.v1.TraceService/ListSpans":                 reads,
 	"/llm.memory.graph.v1.TraceService/ListTraces":                reads,
 	"/llm.memory.graph.v1.UsageService/GetHealth":                 reads,

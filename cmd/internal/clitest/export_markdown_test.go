@@ -1,6 +1,7 @@
 package clitest
 
 import (
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -86,6 +87,46 @@ func TestExportRefusesAFormatThatDoesNotFit(t *testing.T) {
 		r := runWith(t, nil, strings.Fields("export "+args), []string{"--address", startFake(t).address})
 		if r.code != exitUsage || !strings.Contains(r.err, want) {
 			t.Errorf("%s: got %+v, want %q", args, r, want)
+		}
+	}
+}
+
+func TestHerFilesAreSavedWithHerExportAndWithTheirCall(t *testing.T) {
+	s := startDev(t, on(t.TempDir())...)
+	calls := `{"session_metadata":{"user_id":"ada"},"call_id":"c1","output":"Broken.","input":[{"role":"user","content":[` +
+		`{"inlineData":{"mimeType":"image/png","data":"-_8="}},{"type":"image_url","image_url":{"url":"https://files.invalid/a.png"}},` +
+		`{"type":"file","file":{"filename":"../請求書 (1).pdf","file_data":"data:application/pdf;base64,JVBERg=="}}]}]}
+{"session_metadata":{"user_id":"bob"},"output":"No.","input":[{"role":"user","content":[{"inlineData":{"mimeType":"image/png","data":"AAAA"}}]}]}`
+	if r := execute(t, calls, "record", "--address", s.api); r.code != exitOK {
+		t.Fatalf("%+v", r)
+	}
+	dir := t.TempDir()
+	read := func(name string) string {
+		t.Helper()
+		content, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(content)
+	}
+	export := func(user string, more ...string) result {
+		return runWith(t, nil, []string{"export", "--user", user, "--format", "markdown", "--address", s.api}, more)
+	}
+	wantAll(t, export("ada").err, "omitted: 2 files")
+	wantAll(t, export("bob", "-o", filepath.Join(dir, "out.md")).err, "1 file in "+filepath.Join(dir, "out-files"))
+	wantAll(t, export("ada", "-o", filepath.Join(dir, "out.md")).err, "2 files in "+filepath.Join(dir, "out-files-2"))
+	wantAll(t, read("out.md"), "File, not included: https://files.invalid/a.png", "請求書 (1).pdf")
+	links := regexp.MustCompile(`(?m)\]\((out-files-2/[^()]+)\)$`).FindAllStringSubmatch(read("out.md"), -1)
+	if len(links) != 2 {
+		t.Fatalf("got the links %q", links)
+	}
+	for range 2 { // the second time, the files are there
+		wantAll(t, s.must(t, "files", "c1", "--save", filepath.Join(dir, "call")), "not stored", "請求書 (1)-")
+	}
+	for i, want := range []string{"\xfb\xff", "%PDF"} {
+		name, err := url.PathUnescape(links[i][1])
+		if err != nil || read(name) != want || read("call/"+filepath.Base(name)) != want {
+			t.Errorf("%s differs: %v", name, err)
 		}
 	}
 }

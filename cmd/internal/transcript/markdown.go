@@ -22,10 +22,11 @@ func (w *Writer) writeHeading(s *pb.Session) {
 	w.printf("\n## Conversation of %s\n\nSession %s\n", timeText(s.CreatedAt), inline(s.Id))
 }
 
-// writeTurn reports whether it wrote the turn. A response without a text, such as a tool call, is left out.
+// writeTurn reports whether it wrote the turn. A response without a text or a file, such as a tool call, is left out.
 func (w *Writer) writeTurn(n *pb.Node) bool {
 	text := w.content(n)
-	isEmpty := strings.TrimSpace(text) == ""
+	files := w.files(n, text)
+	isEmpty := strings.TrimSpace(text) == "" && len(files) == 0
 	switch {
 	case n.GetPrompt() != nil:
 		w.printf("\n**User**, %s\n", timeText(n.GetPrompt().Timestamp))
@@ -38,6 +39,9 @@ func (w *Writer) writeTurn(n *pb.Node) bool {
 		w.printf("\nThis message has no stored text.\n")
 	} else {
 		w.writeQuote(text)
+	}
+	for _, f := range files {
+		w.writeFile(f)
 	}
 	return true
 }

@@ -43,6 +43,9 @@ type Totals struct {
 // A Writer writes a transcript. It keeps its first error, which Add and Close return.
 type Writer struct {
 	Totals
+	// FilesOf returns the files of a message. If it is nil, the transcript names none.
+	FilesOf func(nodeID string) ([]File, error)
+
 	out   *bufio.Writer
 	spool Spool
 	group group

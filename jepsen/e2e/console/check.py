@@ -20,6 +20,7 @@ from loop import close_the_loop
 from outage import watch_an_outage
 from playwright.sync_api import expect, sync_playwright
 from proxy import proxied_cluster
+from recorded_files import open_recorded_files
 from screenshots import take_screenshots
 from tour import WAIT_MS, Tour, server
 from workflow import work_through_the_week
@@ -75,6 +76,7 @@ def visit_pages(tour: Tour) -> None:
     tour.inspect("usage", "By tool")
     tour.click("list_deploys")
     tour.click("Why did checkout slow down?")
+    page.locator(".media img").scroll_into_view_if_needed()
     expect(page.locator(".media img")).to_have_js_property("naturalWidth", 368)
     tour.click("Cluster")
     page.get_by_role("button", name="Live").click()  # an update would replace what is being inspected
@@ -243,6 +245,7 @@ def main() -> None:
             use_the_forms(tour)
             read_a_graph(tour)
             follow_a_flow(tour)
+            open_recorded_files(tour)
             if args.mermaid:
                 draw_diagrams(tour, args.binary.resolve(), args.mermaid)
             key = watch_another_tenant(tour)

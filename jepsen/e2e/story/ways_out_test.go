@@ -47,6 +47,7 @@ var waysOut = []func(*world){
 	readAlerts,
 	readExperiments,
 	readConsoleTexts,
+	readPhotos,
 	readReplays,
 	readTry,
 	readSenders,

@@ -24,6 +24,8 @@ func (e *Env) wantSpanWithMedia(t *testing.T, sessionID, traceID string) {
 	put.Data = file
 	get := &graphpb.GetMediaRequest{MediaId: must(traces.PutMedia(t.Context(), put))(t).GetMediaId()}
 	wantEqual(t, "file", file, must(traces.GetMedia(t.Context(), get))(t).GetData())
+	listed := must(traces.ListMedia(t.Context(), &graphpb.ListMediaRequest{ResponseId: spans[0].GetResponseId()}))(t)
+	wantEqual(t, "files of a call that names none", 0, len(listed.GetMedia()))
 	must(graphgrpc.NewMemoryGraphServiceClient(e.Conn).DeleteSession(t.Context(), &graphpb.DeleteSessionRequest{SessionId: sessionID}))(t)
 	refusal(traces.GetMedia(t.Context(), get))(t, codes.NotFound)
 }

@@ -71,7 +71,7 @@ func specifiedRole(method string) auth.Role {
 		{auth.Writer, `MemoryService/(Put|Delete|Batch|Extract)|CheckpointService/(Put|Delete)`},
 		{auth.Reader, `MemoryService/(Get|BatchGet|List|ListNamespaces|Recall|CheckRecall)|CheckpointService/(List|GetBlobs)`},
 		{auth.Writer, `ScoreService/(Put|Batch|Delete)|PromptService/(Create|Label|Delete)Prompt|TraceService/PutMedia`},
-		{auth.Reader, `ScoreService/(Get|List|Sources|ListDefinitions)|PromptService/(Get|List).*|TraceService/(GetMedia|ListSpans|ListTraces)`},
+		{auth.Reader, `ScoreService/(Get|List|Sources|ListDefinitions)|PromptService/(Get|List).*|TraceService/(GetMedia|ListMedia|ListSpans|ListTraces)`},
 		{auth.Reader, `PromptCacheService/.*|QuarantineService/Check`},
 		{auth.Reader, `ProvenanceService/(Provenance|GetSessionGraph)`},
 		{auth.Reader, `SearchService/.*`},

@@ -93,7 +93,7 @@ var unseen = map[string]string{
 	"is about opaque checkpoints":                       "CheckpointList CheckpointGetBlobs CheckpointDelete",
 	"reads datasets by name":                            "DatasetGetDataset DatasetListDatasets DatasetGetItem DatasetListItems DatasetGetRun DatasetListRuns DatasetCompareRuns",
 	"reads prompts by name":                             "PromptGetPrompt PromptListPrompts PromptListPromptVersions",
-	"reads scores, spans or media":                      "ScoreGet ScoreList ScoreSources ScoreListDefinitions ListSpans ListTraces GetMedia",
+	"reads scores, spans or media":                      "ScoreGet ScoreList ScoreSources ScoreListDefinitions ListSpans ListTraces GetMedia ListMedia",
 	"compares what GetContext returns":                  "PromptCacheGetDiagnosis PromptCacheGetReport PromptCacheDiffContexts",
 	"reads or lifts a source quarantine":                "QuarantineGet QuarantineList QuarantineCheck QuarantineDelete",
 	"removes a definition, or a label from totals":      "ScoreDeleteDefinition ScoreFoldLabel",

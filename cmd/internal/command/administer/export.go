@@ -55,6 +55,7 @@ whole export.
 
 --format markdown writes the conversations, memories and scores of a --user, --subject or --session as text that
 a person can read. It has no system prompts, tools, spans or calls of judges, and cannot be imported.
+With -o NAME.md, the photos, documents and audio of the messages are saved in a new directory, NAME-files.
 For a --user or --subject it leaves out each session with several users, names it, and exits with 1.
 
 --table writes one row for each call, trace, span or score, as Parquet, CSV or JSON Lines by the file extension. It

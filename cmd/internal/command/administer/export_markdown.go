@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/transcript"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 // Values of the flag --format.
@@ -37,7 +38,9 @@ func (f ExportFlags) checkFormat(table string) error {
 // writeMarkdown writes an export as a transcript.
 func (f ExportFlags) writeMarkdown(ctx context.Context, c *cli.Call, req *pb.ExportRequest, w io.Writer) (done exportTotals, err error) {
 	dir := ""
+	files := &exportedFiles{traces: graphgrpc.NewTraceServiceClient(c.Conn), byID: map[string]*pb.Media{}}
 	if f.hasFile() {
+		files.dir = filesDirectory(f.file)
 		dir = filepath.Dir(f.file)
 	}
 	spool, remove, err := temporaryFile(dir, ".memory-graph-session-*")
@@ -46,6 +49,7 @@ func (f ExportFlags) writeMarkdown(ctx context.Context, c *cli.Call, req *pb.Exp
 	}
 	defer func() { err = errors.Join(err, remove()) }()
 	text := transcript.New(w, spool, "Data of "+cmp.Or(f.user, f.subject, "the selected sessions"))
+	text.FilesOf = func(nodeID string) ([]transcript.File, error) { return files.list(ctx, nodeID) }
 	done, err = receiveExport(ctx, c, req, func(m *pb.ExportResponse, _ string) error { return text.Add(m.Nodes, m.SharedSessionIds) })
 	if err != nil {
 		return done, err
@@ -62,5 +66,14 @@ func (f ExportFlags) writeMarkdown(ctx context.Context, c *cli.Call, req *pb.Exp
 	}
 	done.summary = fmt.Sprintf("%s, %d %s, %s", plural.Count(text.Conversations, "conversation"),
 		text.Memories, plural.Choose(text.Memories, "memory", "memories"), plural.Count(text.Scores, "score"))
+	count := plural.Count(len(files.byID), "file")
+	switch {
+	case len(files.byID) == 0:
+	case files.dir == "":
+		fmt.Fprintf(c.Stderr, "omitted: %s of messages; with -o FILE they are saved beside it\n", count)
+	default:
+		done.summary += fmt.Sprintf(", and %s in %s", count, files.dir)
+		return done, files.save(ctx)
+	}
 	return done, nil
 }

@@ -1,5 +1,5 @@
 // Package investigate holds the commands that show what was recorded: session, calls, tool-calls, traces, trace,
-// context, why, replay, search, usage and cache.
+// context, files, why, replay, search, usage and cache.
 package investigate
 
 import (
@@ -17,6 +17,7 @@ func Commands(p *cli.Program) []*cobra.Command {
 		newTracesCommand(p),
 		newTraceCommand(p),
 		newContextCommand(p),
+		newFilesCommand(p),
 		newWhyCommand(p),
 		newReplayCommand(p),
 		newSearchCommand(p),

@@ -86,6 +86,7 @@ func (p *contextPage) read(first int) (reply *pb.GetContextResponse, next int, e
 		if isOutput {
 			reply.Output = m
 		} else {
+			reply.Complete = reply.Complete && !lacksUpload(p.view, item.Parts)
 			reply.Messages = append(reply.Messages, m)
 			reply.NodeIds = append(reply.NodeIds, item.NodeID)
 		}

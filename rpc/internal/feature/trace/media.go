@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // PutMedia stores a file, or, if the request has no data, copies the stored file with the same SHA-256.
@@ -66,13 +67,21 @@ func (s *Service) GetMedia(ctx context.Context, req *pb.GetMediaRequest) (*pb.Me
 	if n := len(req.GetMediaId()); n == 0 || n > graph.MaxNameBytes {
 		return nil, graph.Invalidf("media_id", "is %d bytes, must be 1 to %d", n, graph.MaxNameBytes)
 	}
+	if err := checkIDLength("node_id", req.NodeId); err != nil {
+		return nil, err
+	}
 	defer s.Graph.TimeRead()()
 	st, err := s.Graph.BeginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
-	m, err := readMedia(ctx, st, req.MediaId)
+	var m *pb.Media
+	if req.NodeId == "" {
+		m, err = readMedia(ctx, st, req.MediaId)
+	} else {
+		m, err = readNodeFile(ctx, st.Graph, req.NodeId, req.MediaId)
+	}
 	if err == nil && req.WithoutData {
 		m.Data = nil
 	}
@@ -84,5 +93,6 @@ func readMedia(ctx context.Context, st *txn.Snapshot, id string) (*pb.Media, err
 	if err != nil {
 		return nil, err
 	}
+	m.Filename = message.Part{Kind: message.File}.SafeName(m.ContentType)
 	return m, txn.CallOf(ctx).ReserveReply(len(m.Data))
 }

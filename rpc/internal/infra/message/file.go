@@ -15,6 +15,8 @@ import (
 	"errors"
 	"regexp"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // ErrNoFile means that the record lacks the bytes of a part: it has only a URL or a provider's file id, or it refers to an
@@ -39,6 +41,15 @@ func (p Part) IsFile() bool { return p.Kind == Image || p.Kind == Audio || p.Kin
 
 // UploadID returns the id of the upload that the part refers to, or "". It is the stored.MediaID of the file's SHA-256.
 func (p Part) UploadID() string { return UploadID(cmp.Or(p.Data, p.URL)) }
+
+// Reference returns the URL, the provider's file id or the upload that the part names, cut to 2 KiB, or "".
+func (p Part) Reference() string {
+	const maxBytes = 2 << 10
+	if p.UploadID() != "" {
+		return truncate.Bytes(cmp.Or(p.Data, p.URL), maxBytes)
+	}
+	return truncate.Bytes(cmp.Or(p.URL, p.FileID), maxBytes)
+}
 
 // Bytes returns the file that the part itself holds. ok is false if it only refers to one.
 func (p Part) Bytes() (data []byte, ok bool) {

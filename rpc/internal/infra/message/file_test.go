@@ -46,3 +46,40 @@ func TestEveryFormOfAFileGivesTheSameBytes(t *testing.T) {
 		}
 	}
 }
+
+func TestFilesAreFoundInValuesButNotInDataThatLooksLikeThem(t *testing.T) {
+	const upload = "@@@langfuseMedia:type=audio/wav|id=0123456789012345678901|source=bytes@@@"
+	for text, want := range map[string]Kind{
+		`{"args": [{"photo": "data:image/png;base64,AAAA"}]}`:                       Image,
+		`{"content": [{"type": "image", "mimeType": "image/png", "data": "AAAA"}]}`: Image,
+		`{"type": "image_generation_call", "result": "AAAA"}`:                       Image,
+		`{"type": "input_audio", "audio": "AAAA"}`:                                  Audio,
+		`{"voice": "` + upload + `", "cut off`:                                      Audio,
+		`{"type": "file", "content": "import mimetypes"}`:                           "",
+		`{"type": "image", "mimeType": "image/png", "url": "https://a.invalid"}`:    "",
+		`write data:image/png;base64,AAAA in your page`:                             "",
+	} {
+		var got Kind
+		for _, p := range FilesIn(text) {
+			got += p.Kind
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestASavedFileHasAPlainName(t *testing.T) {
+	for want, p := range map[string]Part{
+		"passwd.pdf":         {Filename: "../../etc/passwd"},
+		"report_fdp.exe":     {Filename: "C:\\tmp\\report\u202efdp.exe"},
+		"bashrc.pdf":         {Filename: ".bashrc.pdf"},
+		"فاتورة.PDF":         {Filename: "فاتورة.PDF"},
+		"Q1_Q2 at a.com.pdf": {Title: "Q1/Q2 at a.com"},
+		"file.pdf":           {Kind: File, Filename: ".."},
+	} {
+		if got := p.SafeName("application/pdf"); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

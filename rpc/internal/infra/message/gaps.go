@@ -31,8 +31,8 @@ func GapsOf(messages []Message) (g Gaps) {
 	for _, m := range messages {
 		_, isKnown := ParseRole(string(m.Role))
 		g.HasUnknownRole = g.HasUnknownRole || !isKnown
-		g.HasPlaceholder = g.HasPlaceholder || m.HasPlaceholder()
 		g.HasAudio = g.HasAudio || m.HasRecording()
+		g.HasPlaceholder = g.HasPlaceholder || m.LacksContent()
 		for _, c := range m.ToolCalls {
 			g.hasCalls = true
 			open[c.ID]++

@@ -110,6 +110,15 @@ func (m Message) HasPlaceholder() bool {
 	})
 }
 
+// LacksContent is HasPlaceholder, but takes an uploaded file for content, because the server keeps that too.
+func (m Message) LacksContent() bool {
+	isUpload := func(p Part) bool { return p.UploadID() != "" }
+	if slices.ContainsFunc(m.Parts, isUpload) {
+		m.Parts = slices.DeleteFunc(slices.Clone(m.Parts), isUpload)
+	}
+	return m.HasPlaceholder()
+}
+
 // Referenced returns the member of a request that names input which the provider keeps, or "".
 func Referenced(request map[string]any) string {
 	o := object(request)

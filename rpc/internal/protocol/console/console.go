@@ -28,7 +28,7 @@ const Path = "/ui/"
 const (
 	// Recorded text cannot run or load anything: there is no inline script or style, and no other origin.
 	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; " +
-		"connect-src 'self'; form-action 'self'; base-uri 'self'; frame-ancestors 'none'"
+		"media-src 'self' data:; connect-src 'self'; form-action 'self'; base-uri 'self'; frame-ancestors 'none'"
 	// maxRendering bounds the pages that are built at once, and so their memory. Further requests wait.
 	maxRendering = 16
 )
@@ -74,6 +74,7 @@ type console struct {
 	cfg Config
 	*site
 	rendering   chan struct{}
+	fileReads   chan struct{}
 	largeForms  chan struct{}
 	transfers   chan struct{}
 	signIn      *signIn
@@ -103,6 +104,7 @@ func New(cfg Config) (http.Handler, error) {
 		provenance: graphgrpc.NewProvenanceServiceClient(cfg.Conn), traces: graphgrpc.NewTraceServiceClient(cfg.Conn),
 		memories:   graphgrpc.NewMemoryServiceClient(cfg.Conn),
 		largeForms: make(chan struct{}, maxLargeForms), transfers: make(chan struct{}, maxTransfers),
+		fileReads:   make(chan struct{}, maxFileReads),
 		submissions: submissionList{byID: map[string]*submission{}},
 	}
 	routes := http.NewCrossOriginProtection().Handler(c.routes())
@@ -232,6 +234,9 @@ func (c *console) routes() *http.ServeMux {
 		method, rest, _ := strings.Cut(pattern, " ")
 		mux.Handle(method+" "+Path+rest, c.serve(c.signIn.require(page)))
 		mux.Handle(method+" "+Path+"t/{tenant}/"+rest, c.serve(c.signIn.require(page)))
+	}
+	for _, base := range []string{Path, Path + "t/{tenant}/"} {
+		mux.Handle("GET "+base+"files/{id}", c.serveWithin(c.fileReads, c.signIn.require(c.sendMedia)))
 	}
 	mux.Handle("GET "+Path, c.serve(c.signIn.require(func(*visit) error {
 		return &pageError{http.StatusNotFound, "There is no page at this address."}

@@ -74,12 +74,12 @@ func parseOutput(value string) message.Message {
 
 // messageText returns the text and the tool calls of a message, or else the kind of its first part.
 func messageText(m message.Message) string {
-	lines := nonEmpty([]string{m.Text()})
+	lines := nonEmpty([]string{m.Words()})
 	for _, call := range m.ToolCalls {
 		lines = append(lines, call.Name+"("+readableJSON(call.Arguments)+")")
 	}
 	if len(lines) == 0 && len(m.Parts) > 0 && m.Parts[0].Kind != message.Text {
-		return newMedia(m.Parts[0]).Label
+		return mediaLabel(m.Parts[0])
 	}
 	return strings.Join(lines, "\n")
 }
@@ -129,8 +129,8 @@ func (b *builder) messageEntry(m message.Message, anchor string) *entry {
 	case message.Tool:
 		e.Kind = kindTool
 	}
-	b.setBody(e, m.Text())
-	b.addParts(e, m.Parts)
+	b.setBody(e, m.Words())
+	b.addParts(e, b.itemNodeID, m.Parts)
 	if m.IsError {
 		e.Status = "failed"
 	}

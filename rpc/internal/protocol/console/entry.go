@@ -23,14 +23,15 @@ const (
 	kindSystem    = "system"
 )
 
-// limits bound what a page shows of its nodes: bytes of each text, and chunks of one attachment and of all.
-type limits struct{ textBytes, chunksEach, chunkBytes int }
+// limits bound what a page shows of its nodes: bytes of each text, and bytes of the attachments that it reads.
+type limits struct{ textBytes, chunkBytes int }
 
 const previewBytes = 16 << 10
 
 var (
-	previewLimits = limits{textBytes: previewBytes, chunksEach: 2, chunkBytes: 6 << 20}
-	wholeLimits   = limits{textBytes: 32 << 20, chunksEach: 32, chunkBytes: 32 << 20}
+	// A preview reads the files of its messages to name them, and keeps none. Its limit allows for 60 photos of a phone.
+	previewLimits = limits{textBytes: previewBytes, chunkBytes: 256 << 20}
+	wholeLimits   = limits{textBytes: 32 << 20, chunkBytes: 32 << 20}
 )
 
 // An entry is a node as the template "entry" shows it. What the caller did not state is left empty.
@@ -84,20 +85,6 @@ type entry struct {
 // A reference is a link to another node.
 type reference struct{ ID, Label, Detail string }
 
-// A media is a part of a message that is not text. Image is set only for an image that was recorded inline.
-type media struct {
-	Image template.URL
-	Label string
-}
-
-func newMedia(p message.Part) media {
-	m := media{Label: strings.TrimSpace(string(p.ShownKind()) + " " + excerpt(cmp.Or(p.Filename, p.URL, p.FileID, p.MediaType, p.Text), 200))}
-	if p.Data != "" && slices.Contains([]string{"image/png", "image/jpeg", "image/gif", "image/webp"}, p.MediaType) {
-		m.Image = template.URL("data:" + p.MediaType + ";base64," + p.Data) // #nosec G203 -- a raster type, used only in <img>
-	}
-	return m
-}
-
 func anchor(id string) string { return "n-" + id }
 
 // timeOf returns the timestamp of a prompt, response or tool invocation, and nil for other nodes.
@@ -146,7 +133,9 @@ type builder struct {
 	nodes map[string]*pb.Node
 	// originals maps each omitted message to the id of the message that it repeats.
 	originals map[string]string
-	err       error
+	// itemNodeID is the node of the dataset item whose values the page shows, if it shows only one.
+	itemNodeID string
+	err        error
 }
 
 func (c *console) newBuilder(v *visit, l limits) *builder {
@@ -158,9 +147,8 @@ func (b *builder) note(err error) { b.err = cmp.Or(b.err, err) }
 // attachment returns the text of a node's attachment, or "" if there is none or it exceeds the limits.
 func (b *builder) attachment(e *entry, n *pb.Node, field string) string {
 	chunks := len(stored.ChunkIDs(n, field))
-	exceedsChunks := chunks > b.chunksEach || b.chunkBytes <= 0
 	exceedsText := field != stored.PartsField && b.textBytes <= previewBytes
-	if chunks > 0 && (exceedsChunks || exceedsText) {
+	if chunks > 0 && (b.chunkBytes <= 0 || exceedsText) {
 		e.Clipped = true
 		return ""
 	}
@@ -174,7 +162,9 @@ func (b *builder) attachment(e *entry, n *pb.Node, field string) string {
 
 // text returns a field of a node, completed from its attachment and cut to the limit.
 func (b *builder) text(e *entry, n *pb.Node, field, stored string) string {
-	text, clipped := clip(cmp.Or(b.attachment(e, n, field), stored), b.textBytes)
+	whole := cmp.Or(b.attachment(e, n, field), stored)
+	e.Media = appendMedia(e.Media, e.ID, message.FilesIn(whole)...)
+	text, clipped := clip(whole, b.textBytes)
 	e.Clipped = e.Clipped || clipped
 	return text
 }
@@ -219,7 +209,7 @@ func (b *builder) entry(n *pb.Node) *entry {
 	}
 	var layout struct{ Parts []message.Part }
 	if json.Unmarshal([]byte(b.attachment(e, n, "parts")), &layout) == nil {
-		b.addParts(e, layout.Parts)
+		b.addParts(e, e.ID, layout.Parts)
 	}
 	return e
 }
@@ -278,19 +268,25 @@ func describeResponse(e *entry, r *pb.ResponseNode, recording *pb.Recording) {
 	}
 }
 
-// addParts adds the reasoning and the media of a message.
-func (b *builder) addParts(e *entry, parts []message.Part) {
+// addParts adds the reasoning and the media of a message. nodeID names the node that has its files, if any.
+func (b *builder) addParts(e *entry, nodeID string, parts []message.Part) {
+	var others []message.Part
 	for _, p := range parts {
 		text, clipped := clip(p.Text, b.textBytes)
 		e.Clipped = e.Clipped || clipped
 		switch p.Kind {
 		case message.Text: // it is in the body
+			others = append(others, message.FilesIn(p.Text)...)
+			if p.Title != "" { // a document of plain text
+				others = append(others, message.Part{Kind: message.File, Title: p.Title})
+			}
 		case message.Reasoning:
 			e.Reasoning = append(e.Reasoning, b.prose(text))
 		case message.Refusal:
 			e.Error = "The model refused: " + text
 		default:
-			e.Media = append(e.Media, newMedia(p))
+			others = append(others, p)
 		}
 	}
+	e.Media = appendMedia(e.Media, nodeID, others...)
 }

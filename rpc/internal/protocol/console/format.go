@@ -24,6 +24,7 @@ func templateFuncs() template.FuncMap {
 		"bytes": humanize.IBytes, "readable": readableJSON, "link": link, "enum": enumName, "join": strings.Join,
 		"percent": func(share float64) string { return strconv.FormatFloat(share*100, 'f', 3, 64) + "%" },
 		"share":   share, "linkInSession": linkInSession, "linkToSpan": linkToSpan,
+		"direction": directionOf, "exactText": exactText,
 		"excerpt": excerpt, "namespaceLink": namespaceLink, "last": func(s []string) string { return s[len(s)-1] },
 		"lower": strings.ToLower, "isCutShort": isCutShort, "disagreementLinks": disagreementLinks,
 		"duration": func(d time.Duration) string { return millis(float64(d.Milliseconds())) },

@@ -58,7 +58,7 @@ func newFormatter() *formatter {
 		goldmark.WithParser(parser.NewParser(parser.WithBlockParsers(blocks...), parser.WithInlineParsers(
 			util.Prioritized(parser.NewCodeSpanParser(), 100), util.Prioritized(parser.NewLinkParser(), 200),
 			util.Prioritized(parser.NewEmphasisParser(), 500),
-		))),
+		), parser.WithASTTransformers(util.Prioritized(directedBlocks{}, 0)))),
 		goldmark.WithExtensions(extension.NewTable(extension.WithTableCellAlignMethod(extension.TableCellAlignAttribute))),
 		goldmark.WithRendererOptions(goldhtml.WithHardWraps(), renderer.WithNodeRenderers(util.Prioritized(f, 0))),
 	)
@@ -90,8 +90,11 @@ func (f *formatter) plain(text string) template.HTML {
 	case isJSON(text):
 		return f.data(text)
 	}
-	return trusted(`<div class="plain">` + html.EscapeString(text) + `</div>`)
+	return trusted(`<div class="plain">` + directedLines(text) + `</div>`)
 }
+
+// exactText renders a text verbatim.
+func exactText(text string) template.HTML { return trusted(directedLines(text)) }
 
 // expands reports whether a text may grow quadratically as Markdown: the short rows of a table are padded to the width
 // of its header, and every line is matched against each open list or quotation.

@@ -61,18 +61,16 @@ func newContextPart(m *structpb.Struct, nodeID string) *contextPart {
 	fields := m.GetFields()
 	p := &contextPart{NodeID: nodeID, Role: fields["role"].GetStringValue(), Name: fields["name"].GetStringValue()}
 	texts := []string{fields["reasoning_content"].GetStringValue(), fields["content"].GetStringValue(), fields["refusal"].GetStringValue()}
+	others := message.FilesIn(fields["content"].GetStringValue())
 	for _, part := range fields["content"].GetListValue().GetValues() {
-		f := part.GetStructValue().GetFields()
-		switch url := f["image_url"].GetStructValue().GetFields()["url"].GetStringValue(); {
-		case f["type"].GetStringValue() == "text":
+		if f := part.GetStructValue().GetFields(); f["type"].GetStringValue() == "text" {
 			texts = append(texts, f["text"].GetStringValue())
-		case strings.HasPrefix(url, "data:"):
-			mediaType, data, _ := strings.Cut(strings.TrimPrefix(url, "data:"), ";base64,")
-			p.Media = append(p.Media, newMedia(message.Part{Kind: message.Image, MediaType: mediaType, Data: data}))
-		default:
-			p.Media = append(p.Media, newMedia(message.Part{Kind: message.Kind(f["type"].GetStringValue()), URL: url}))
+		} else {
+			texts = append(texts, f["transcript"].GetStringValue())
+			others = append(others, message.ParsePart(part.GetStructValue().AsMap()))
 		}
 	}
+	p.Media = appendMedia(nil, nodeID, others...)
 	for _, call := range fields["tool_calls"].GetListValue().GetValues() {
 		f := call.GetStructValue().GetFields()["function"].GetStructValue().GetFields()
 		texts = append(texts, f["name"].GetStringValue()+"("+f["arguments"].GetStringValue()+")")
@@ -103,14 +101,8 @@ type callContext struct {
 
 // readContext reads a whole context. It keeps the texts and media of one page of parts, from position start.
 func (c *console) readContext(v *visit, id string, start int) (*callContext, error) {
-	all, mediaBytes := &callContext{}, 0
+	all := &callContext{}
 	add := func(p *contextPart) {
-		for i, m := range p.Media {
-			mediaBytes += len(m.Image)
-			if mediaBytes > previewLimits.chunkBytes {
-				p.Media[i].Image, p.Clipped = "", true
-			}
-		}
 		if at := len(all.parts); at < start || at >= start+partsPerPage {
 			p.Text, p.Media = "", nil
 		}

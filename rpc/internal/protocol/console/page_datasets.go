@@ -99,6 +99,7 @@ func (c *console) datasetItemPage(v *visit) error {
 		return err
 	}
 	b := c.newBuilder(v, wholeLimits)
+	b.itemNodeID = stored.ItemNodeID(item.Id)
 	in := parseInput(item.Json.GetInput())
 	view := itemView{DatasetItem: item, Turn: b.inputTurn(in)}
 	view.Turn.Answered = b.expectedOutput("expected", item.Json.GetExpectedOutput())

@@ -31,6 +31,7 @@ type spanContent struct {
 	Label string
 	Body  template.HTML
 	Open  bool
+	Media []media
 }
 
 // step reads a span with its messages. Its content is shortened unless the address names it.
@@ -54,11 +55,15 @@ func (b *builder) step(traceID, spanID string) (*stepView, error) {
 		}
 	}
 	add := func(label, text string, open bool) {
+		var files []media
+		if len(s.Messages) == 0 { // otherwise the messages have them
+			files = appendMedia(nil, "", message.FilesIn(text)...)
+		}
 		if b.v.Param("span") == "" && len(text) > previewBytes {
 			text, s.Clipped = clip(text, previewBytes)
 		}
 		if text != "" {
-			s.Content = append(s.Content, spanContent{Label: label, Body: b.data(text), Open: open})
+			s.Content = append(s.Content, spanContent{Label: label, Body: b.data(text), Open: open, Media: files})
 		}
 	}
 	if s.SpanId != s.ResponseId { // the content of a derived span is among its messages

@@ -18,7 +18,7 @@ func (f *formatter) chatEntry(value any) *entry {
 	e := &entry{Kind: string(m.Role)}
 	f.setBody(e, m.Text())
 	b := builder{formatter: f, limits: wholeLimits}
-	b.addParts(e, m.Parts)
+	b.addParts(e, "", m.Parts)
 	for _, call := range m.ToolCalls {
 		e.Tools = append(e.Tools, &entry{Name: call.Name, Summary: excerpt(call.Arguments, 160), Arguments: f.data(call.Arguments)})
 	}

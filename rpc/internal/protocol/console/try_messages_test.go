@@ -41,7 +41,7 @@ func TestTryPreviewsToolCallsAndImages(t *testing.T) {
 		{"role":"user","content":"Thanks."}]`)
 	messages = append(messages, editedMessage{Role: jsonChoice, Content: "{"})
 	addPreviews(messages)
-	if got := messages[0].Preview.Media[0].Image; got != "data:image/png;base64,AAAA" {
+	if got := messages[0].Preview.Media[0].URL; got != "data:image/png;base64,AAAA" {
 		t.Errorf("got the image %q", got)
 	}
 	if got := messages[1].Preview.Tools[0].Name; got != "lookup" {

@@ -7,6 +7,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // The limits of a turn.
@@ -104,6 +105,9 @@ func (b *builder) setText(e *entry, text string) {
 	e.Branch = nil
 	if text == "" {
 		return
+	}
+	if len(e.Media) == 0 {
+		e.Media = appendMedia(nil, "", message.FilesIn(text)...)
 	}
 	text, clipped := clip(text, previewBytes)
 	b.setBody(e, text)

@@ -114,6 +114,11 @@ func problem(err error) string {
 
 // serve runs a page function, which either calls [visit.show], or answers by itself, or returns an error.
 func (c *console) serve(page func(*visit) error) http.HandlerFunc {
+	return c.serveWithin(c.rendering, page)
+}
+
+// serveWithin is serve for a page that waits for one of the given slots.
+func (c *console) serveWithin(slots chan struct{}, page func(*visit) error) http.HandlerFunc {
 	return c.withForm(func(w http.ResponseWriter, r *http.Request, formErr error) {
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 		defer cancel()
@@ -125,7 +130,7 @@ func (c *console) serve(page func(*visit) error) http.HandlerFunc {
 		v.ctx = paging.WithoutBudget(context.WithValue(v.ctx, warningsKey{}, &v.warnings))
 		v.definitions = newDefinitionReader(v, c.cfg)
 		v.ownJudges = sync.OnceValue(func() []*pb.Prompt { return c.readOwnJudges(v) })
-		body, err := c.render(v, func(v *visit) error {
+		body, err := c.render(v, slots, func(v *visit) error {
 			if formErr != nil {
 				return formErr
 			}
@@ -142,10 +147,10 @@ func (c *console) serve(page func(*visit) error) http.HandlerFunc {
 	})
 }
 
-func (c *console) render(v *visit, page func(*visit) error) ([]byte, error) {
+func (c *console) render(v *visit, slots chan struct{}, page func(*visit) error) ([]byte, error) {
 	select {
-	case c.rendering <- struct{}{}:
-		defer func() { <-c.rendering }()
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
 	case <-v.ctx.Done():
 		return nil, v.ctx.Err()
 	}

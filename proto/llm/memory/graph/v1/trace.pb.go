@@ -2168,9 +2168,11 @@ func (x *AliasNames) GetNames() []string {
 }
 
 type GetMediaRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	MediaId       string                 `protobuf:"bytes,1,opt,name=media_id,json=mediaId,proto3" json:"media_id,omitempty"`
-	WithoutData   bool                   `protobuf:"varint,2,opt,name=without_data,json=withoutData,proto3" json:"without_data,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	MediaId     string                 `protobuf:"bytes,1,opt,name=media_id,json=mediaId,proto3" json:"media_id,omitempty"`
+	WithoutData bool                   `protobuf:"varint,2,opt,name=without_data,json=withoutData,proto3" json:"without_data,omitempty"`
+	// The node that has the file, as ListMedia returns it. Only an upload is found without it.
+	NodeId        string `protobuf:"bytes,100,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2219,23 +2221,139 @@ func (x *GetMediaRequest) GetWithoutData() bool {
 	return false
 }
 
+func (x *GetMediaRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+// ListMediaRequest has one of its fields.
+type ListMediaRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A message, a tool invocation or a dataset item.
+	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The id of a response, or the call_id that it was recorded with, for the input and the output of that call.
+	ResponseId    string `protobuf:"bytes,2,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListMediaRequest) Reset() {
+	*x = ListMediaRequest{}
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListMediaRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListMediaRequest) ProtoMessage() {}
+
+func (x *ListMediaRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListMediaRequest.ProtoReflect.Descriptor instead.
+func (*ListMediaRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ListMediaRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ListMediaRequest) GetResponseId() string {
+	if x != nil {
+		return x.ResponseId
+	}
+	return ""
+}
+
+type ListMediaResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of the messages, each file once. INVALID_ARGUMENT if there are more than 1,000.
+	Media         []*Media `protobuf:"bytes,1,rep,name=media,proto3" json:"media,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListMediaResponse) Reset() {
+	*x = ListMediaResponse{}
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListMediaResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListMediaResponse) ProtoMessage() {}
+
+func (x *ListMediaResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListMediaResponse.ProtoReflect.Descriptor instead.
+func (*ListMediaResponse) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ListMediaResponse) GetMedia() []*Media {
+	if x != nil {
+		return x.Media
+	}
+	return nil
+}
+
 type Media struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The first 22 characters of the SHA-256 of the file as it was sent, in URL-safe base64.
+	// The first 22 characters of the SHA-256 of the file as it was sent, in URL-safe base64. For an inline file it is that
+	// of the stored bytes. It is empty if the file is not stored.
 	MediaId     string `protobuf:"bytes,1,opt,name=media_id,json=mediaId,proto3" json:"media_id,omitempty"`
 	ContentType string `protobuf:"bytes,2,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	// In bytes, as it is stored: plugins may change a text file.
 	Size      int64                  `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
 	CreatedAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	// Only from GetMedia.
-	Data          []byte `protobuf:"bytes,5,opt,name=data,proto3" json:"data,omitempty"`
+	Data []byte `protobuf:"bytes,5,opt,name=data,proto3" json:"data,omitempty"`
+	// The first node that has the file. Empty for an upload that was read without a node.
+	NodeId string `protobuf:"bytes,100,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// A name to save it under: the sender's without a directory and unsafe characters, or else its kind. It has an extension.
+	Filename string `protobuf:"bytes,101,opt,name=filename,proto3" json:"filename,omitempty"`
+	// If the file is not stored: the URL, the provider's file id or the missing upload that the message names, cut at 2 KiB.
+	Reference string `protobuf:"bytes,102,opt,name=reference,proto3" json:"reference,omitempty"`
+	// The session of the node, if it has one.
+	SessionId     string `protobuf:"bytes,103,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Media) Reset() {
 	*x = Media{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[16]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2247,7 +2365,7 @@ func (x *Media) String() string {
 func (*Media) ProtoMessage() {}
 
 func (x *Media) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[16]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2260,7 +2378,7 @@ func (x *Media) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Media.ProtoReflect.Descriptor instead.
 func (*Media) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{16}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Media) GetMediaId() string {
@@ -2296,6 +2414,34 @@ func (x *Media) GetData() []byte {
 		return x.Data
 	}
 	return nil
+}
+
+func (x *Media) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *Media) GetFilename() string {
+	if x != nil {
+		return x.Filename
+	}
+	return ""
+}
+
+func (x *Media) GetReference() string {
+	if x != nil {
+		return x.Reference
+	}
+	return ""
+}
+
+func (x *Media) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
 }
 
 var File_llm_memory_graph_v1_trace_proto protoreflect.FileDescriptor
@@ -2581,24 +2727,37 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"not_a_call\x18\x82\x05 \x01(\v2\x1f.llm.memory.graph.v1.AliasNamesR\bnotACall\"\"\n" +
 	"\n" +
 	"AliasNames\x12\x14\n" +
-	"\x05names\x18\x01 \x03(\tR\x05names\"O\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"h\n" +
 	"\x0fGetMediaRequest\x12\x19\n" +
 	"\bmedia_id\x18\x01 \x01(\tR\amediaId\x12!\n" +
-	"\fwithout_data\x18\x02 \x01(\bR\vwithoutData\"\xa8\x01\n" +
+	"\fwithout_data\x18\x02 \x01(\bR\vwithoutData\x12\x17\n" +
+	"\anode_id\x18d \x01(\tR\x06nodeId\"L\n" +
+	"\x10ListMediaRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1f\n" +
+	"\vresponse_id\x18\x02 \x01(\tR\n" +
+	"responseId\"E\n" +
+	"\x11ListMediaResponse\x120\n" +
+	"\x05media\x18\x01 \x03(\v2\x1a.llm.memory.graph.v1.MediaR\x05media\"\x9a\x02\n" +
 	"\x05Media\x12\x19\n" +
 	"\bmedia_id\x18\x01 \x01(\tR\amediaId\x12!\n" +
 	"\fcontent_type\x18\x02 \x01(\tR\vcontentType\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x03R\x04size\x129\n" +
 	"\n" +
 	"created_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12\x12\n" +
-	"\x04data\x18\x05 \x01(\fR\x04data2\xd1\x04\n" +
+	"\x04data\x18\x05 \x01(\fR\x04data\x12\x17\n" +
+	"\anode_id\x18d \x01(\tR\x06nodeId\x12\x1a\n" +
+	"\bfilename\x18e \x01(\tR\bfilename\x12\x1c\n" +
+	"\treference\x18f \x01(\tR\treference\x12\x1d\n" +
+	"\n" +
+	"session_id\x18g \x01(\tR\tsessionId2\xad\x05\n" +
 	"\fTraceService\x12]\n" +
 	"\n" +
 	"ListTraces\x12&.llm.memory.graph.v1.ListTracesRequest\x1a'.llm.memory.graph.v1.ListTracesResponse\x12L\n" +
 	"\bGetTrace\x12$.llm.memory.graph.v1.GetTraceRequest\x1a\x1a.llm.memory.graph.v1.Trace\x12Z\n" +
 	"\tListSpans\x12%.llm.memory.graph.v1.ListSpansRequest\x1a&.llm.memory.graph.v1.ListSpansResponse\x12L\n" +
 	"\bPutMedia\x12$.llm.memory.graph.v1.PutMediaRequest\x1a\x1a.llm.memory.graph.v1.Media\x12L\n" +
-	"\bGetMedia\x12$.llm.memory.graph.v1.GetMediaRequest\x1a\x1a.llm.memory.graph.v1.Media\x12R\n" +
+	"\bGetMedia\x12$.llm.memory.graph.v1.GetMediaRequest\x1a\x1a.llm.memory.graph.v1.Media\x12Z\n" +
+	"\tListMedia\x12%.llm.memory.graph.v1.ListMediaRequest\x1a&.llm.memory.graph.v1.ListMediaResponse\x12R\n" +
 	"\n" +
 	"GetAliases\x12&.llm.memory.graph.v1.GetAliasesRequest\x1a\x1c.llm.memory.graph.v1.Aliases\x12H\n" +
 	"\n" +
@@ -2616,7 +2775,7 @@ func file_llm_memory_graph_v1_trace_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_trace_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_trace_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_llm_memory_graph_v1_trace_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_llm_memory_graph_v1_trace_proto_goTypes = []any{
 	(*ListTracesRequest)(nil),     // 0: llm.memory.graph.v1.ListTracesRequest
 	(*ListTracesResponse)(nil),    // 1: llm.memory.graph.v1.ListTracesResponse
@@ -2634,70 +2793,75 @@ var file_llm_memory_graph_v1_trace_proto_goTypes = []any{
 	(*Aliases)(nil),               // 13: llm.memory.graph.v1.Aliases
 	(*AliasNames)(nil),            // 14: llm.memory.graph.v1.AliasNames
 	(*GetMediaRequest)(nil),       // 15: llm.memory.graph.v1.GetMediaRequest
-	(*Media)(nil),                 // 16: llm.memory.graph.v1.Media
-	nil,                           // 17: llm.memory.graph.v1.ListTracesRequest.MetadataEntry
-	nil,                           // 18: llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
-	nil,                           // 19: llm.memory.graph.v1.ListSpansRequest.MetadataEntry
-	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
-	(*UsageRow)(nil),              // 21: llm.memory.graph.v1.UsageRow
-	(*structpb.Struct)(nil),       // 22: google.protobuf.Struct
-	(ContentForm)(0),              // 23: llm.memory.graph.v1.ContentForm
-	(*Labels)(nil),                // 24: llm.memory.graph.v1.Labels
-	(*TokenUsage)(nil),            // 25: llm.memory.graph.v1.TokenUsage
+	(*ListMediaRequest)(nil),      // 16: llm.memory.graph.v1.ListMediaRequest
+	(*ListMediaResponse)(nil),     // 17: llm.memory.graph.v1.ListMediaResponse
+	(*Media)(nil),                 // 18: llm.memory.graph.v1.Media
+	nil,                           // 19: llm.memory.graph.v1.ListTracesRequest.MetadataEntry
+	nil,                           // 20: llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
+	nil,                           // 21: llm.memory.graph.v1.ListSpansRequest.MetadataEntry
+	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
+	(*UsageRow)(nil),              // 23: llm.memory.graph.v1.UsageRow
+	(*structpb.Struct)(nil),       // 24: google.protobuf.Struct
+	(ContentForm)(0),              // 25: llm.memory.graph.v1.ContentForm
+	(*Labels)(nil),                // 26: llm.memory.graph.v1.Labels
+	(*TokenUsage)(nil),            // 27: llm.memory.graph.v1.TokenUsage
 }
 var file_llm_memory_graph_v1_trace_proto_depIdxs = []int32{
-	20, // 0: llm.memory.graph.v1.ListTracesRequest.after:type_name -> google.protobuf.Timestamp
-	20, // 1: llm.memory.graph.v1.ListTracesRequest.before:type_name -> google.protobuf.Timestamp
-	17, // 2: llm.memory.graph.v1.ListTracesRequest.metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.MetadataEntry
-	18, // 3: llm.memory.graph.v1.ListTracesRequest.call_metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
-	20, // 4: llm.memory.graph.v1.ListTracesRequest.arrived_after:type_name -> google.protobuf.Timestamp
-	20, // 5: llm.memory.graph.v1.ListTracesRequest.arrived_before:type_name -> google.protobuf.Timestamp
+	22, // 0: llm.memory.graph.v1.ListTracesRequest.after:type_name -> google.protobuf.Timestamp
+	22, // 1: llm.memory.graph.v1.ListTracesRequest.before:type_name -> google.protobuf.Timestamp
+	19, // 2: llm.memory.graph.v1.ListTracesRequest.metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.MetadataEntry
+	20, // 3: llm.memory.graph.v1.ListTracesRequest.call_metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
+	22, // 4: llm.memory.graph.v1.ListTracesRequest.arrived_after:type_name -> google.protobuf.Timestamp
+	22, // 5: llm.memory.graph.v1.ListTracesRequest.arrived_before:type_name -> google.protobuf.Timestamp
 	4,  // 6: llm.memory.graph.v1.ListTracesResponse.traces:type_name -> llm.memory.graph.v1.TraceSummary
 	2,  // 7: llm.memory.graph.v1.ListTracesResponse.graph:type_name -> llm.memory.graph.v1.AgentGraph
 	3,  // 8: llm.memory.graph.v1.AgentGraph.edges:type_name -> llm.memory.graph.v1.AgentEdge
-	20, // 9: llm.memory.graph.v1.AgentGraph.after:type_name -> google.protobuf.Timestamp
-	20, // 10: llm.memory.graph.v1.TraceSummary.start_time:type_name -> google.protobuf.Timestamp
-	21, // 11: llm.memory.graph.v1.TraceSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
-	20, // 12: llm.memory.graph.v1.TraceSummary.arrived_at:type_name -> google.protobuf.Timestamp
+	22, // 9: llm.memory.graph.v1.AgentGraph.after:type_name -> google.protobuf.Timestamp
+	22, // 10: llm.memory.graph.v1.TraceSummary.start_time:type_name -> google.protobuf.Timestamp
+	23, // 11: llm.memory.graph.v1.TraceSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
+	22, // 12: llm.memory.graph.v1.TraceSummary.arrived_at:type_name -> google.protobuf.Timestamp
 	5,  // 13: llm.memory.graph.v1.TraceSummary.turns:type_name -> llm.memory.graph.v1.TraceTurn
 	8,  // 14: llm.memory.graph.v1.Trace.spans:type_name -> llm.memory.graph.v1.Span
-	20, // 15: llm.memory.graph.v1.Span.start_time:type_name -> google.protobuf.Timestamp
-	20, // 16: llm.memory.graph.v1.Span.end_time:type_name -> google.protobuf.Timestamp
-	22, // 17: llm.memory.graph.v1.Span.attributes:type_name -> google.protobuf.Struct
-	23, // 18: llm.memory.graph.v1.Span.input_form:type_name -> llm.memory.graph.v1.ContentForm
-	23, // 19: llm.memory.graph.v1.Span.output_form:type_name -> llm.memory.graph.v1.ContentForm
-	24, // 20: llm.memory.graph.v1.Span.labels:type_name -> llm.memory.graph.v1.Labels
-	25, // 21: llm.memory.graph.v1.Span.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	20, // 22: llm.memory.graph.v1.Span.arrived_at:type_name -> google.protobuf.Timestamp
-	20, // 23: llm.memory.graph.v1.ListSpansRequest.after:type_name -> google.protobuf.Timestamp
-	20, // 24: llm.memory.graph.v1.ListSpansRequest.before:type_name -> google.protobuf.Timestamp
-	19, // 25: llm.memory.graph.v1.ListSpansRequest.metadata:type_name -> llm.memory.graph.v1.ListSpansRequest.MetadataEntry
-	20, // 26: llm.memory.graph.v1.ListSpansRequest.arrived_after:type_name -> google.protobuf.Timestamp
-	20, // 27: llm.memory.graph.v1.ListSpansRequest.arrived_before:type_name -> google.protobuf.Timestamp
+	22, // 15: llm.memory.graph.v1.Span.start_time:type_name -> google.protobuf.Timestamp
+	22, // 16: llm.memory.graph.v1.Span.end_time:type_name -> google.protobuf.Timestamp
+	24, // 17: llm.memory.graph.v1.Span.attributes:type_name -> google.protobuf.Struct
+	25, // 18: llm.memory.graph.v1.Span.input_form:type_name -> llm.memory.graph.v1.ContentForm
+	25, // 19: llm.memory.graph.v1.Span.output_form:type_name -> llm.memory.graph.v1.ContentForm
+	26, // 20: llm.memory.graph.v1.Span.labels:type_name -> llm.memory.graph.v1.Labels
+	27, // 21: llm.memory.graph.v1.Span.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	22, // 22: llm.memory.graph.v1.Span.arrived_at:type_name -> google.protobuf.Timestamp
+	22, // 23: llm.memory.graph.v1.ListSpansRequest.after:type_name -> google.protobuf.Timestamp
+	22, // 24: llm.memory.graph.v1.ListSpansRequest.before:type_name -> google.protobuf.Timestamp
+	21, // 25: llm.memory.graph.v1.ListSpansRequest.metadata:type_name -> llm.memory.graph.v1.ListSpansRequest.MetadataEntry
+	22, // 26: llm.memory.graph.v1.ListSpansRequest.arrived_after:type_name -> google.protobuf.Timestamp
+	22, // 27: llm.memory.graph.v1.ListSpansRequest.arrived_before:type_name -> google.protobuf.Timestamp
 	8,  // 28: llm.memory.graph.v1.ListSpansResponse.spans:type_name -> llm.memory.graph.v1.Span
 	14, // 29: llm.memory.graph.v1.Aliases.model:type_name -> llm.memory.graph.v1.AliasNames
 	14, // 30: llm.memory.graph.v1.Aliases.cost:type_name -> llm.memory.graph.v1.AliasNames
 	14, // 31: llm.memory.graph.v1.Aliases.not_a_call:type_name -> llm.memory.graph.v1.AliasNames
-	20, // 32: llm.memory.graph.v1.Media.created_at:type_name -> google.protobuf.Timestamp
-	0,  // 33: llm.memory.graph.v1.TraceService.ListTraces:input_type -> llm.memory.graph.v1.ListTracesRequest
-	6,  // 34: llm.memory.graph.v1.TraceService.GetTrace:input_type -> llm.memory.graph.v1.GetTraceRequest
-	9,  // 35: llm.memory.graph.v1.TraceService.ListSpans:input_type -> llm.memory.graph.v1.ListSpansRequest
-	11, // 36: llm.memory.graph.v1.TraceService.PutMedia:input_type -> llm.memory.graph.v1.PutMediaRequest
-	15, // 37: llm.memory.graph.v1.TraceService.GetMedia:input_type -> llm.memory.graph.v1.GetMediaRequest
-	12, // 38: llm.memory.graph.v1.TraceService.GetAliases:input_type -> llm.memory.graph.v1.GetAliasesRequest
-	13, // 39: llm.memory.graph.v1.TraceService.SetAliases:input_type -> llm.memory.graph.v1.Aliases
-	1,  // 40: llm.memory.graph.v1.TraceService.ListTraces:output_type -> llm.memory.graph.v1.ListTracesResponse
-	7,  // 41: llm.memory.graph.v1.TraceService.GetTrace:output_type -> llm.memory.graph.v1.Trace
-	10, // 42: llm.memory.graph.v1.TraceService.ListSpans:output_type -> llm.memory.graph.v1.ListSpansResponse
-	16, // 43: llm.memory.graph.v1.TraceService.PutMedia:output_type -> llm.memory.graph.v1.Media
-	16, // 44: llm.memory.graph.v1.TraceService.GetMedia:output_type -> llm.memory.graph.v1.Media
-	13, // 45: llm.memory.graph.v1.TraceService.GetAliases:output_type -> llm.memory.graph.v1.Aliases
-	13, // 46: llm.memory.graph.v1.TraceService.SetAliases:output_type -> llm.memory.graph.v1.Aliases
-	40, // [40:47] is the sub-list for method output_type
-	33, // [33:40] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	18, // 32: llm.memory.graph.v1.ListMediaResponse.media:type_name -> llm.memory.graph.v1.Media
+	22, // 33: llm.memory.graph.v1.Media.created_at:type_name -> google.protobuf.Timestamp
+	0,  // 34: llm.memory.graph.v1.TraceService.ListTraces:input_type -> llm.memory.graph.v1.ListTracesRequest
+	6,  // 35: llm.memory.graph.v1.TraceService.GetTrace:input_type -> llm.memory.graph.v1.GetTraceRequest
+	9,  // 36: llm.memory.graph.v1.TraceService.ListSpans:input_type -> llm.memory.graph.v1.ListSpansRequest
+	11, // 37: llm.memory.graph.v1.TraceService.PutMedia:input_type -> llm.memory.graph.v1.PutMediaRequest
+	15, // 38: llm.memory.graph.v1.TraceService.GetMedia:input_type -> llm.memory.graph.v1.GetMediaRequest
+	16, // 39: llm.memory.graph.v1.TraceService.ListMedia:input_type -> llm.memory.graph.v1.ListMediaRequest
+	12, // 40: llm.memory.graph.v1.TraceService.GetAliases:input_type -> llm.memory.graph.v1.GetAliasesRequest
+	13, // 41: llm.memory.graph.v1.TraceService.SetAliases:input_type -> llm.memory.graph.v1.Aliases
+	1,  // 42: llm.memory.graph.v1.TraceService.ListTraces:output_type -> llm.memory.graph.v1.ListTracesResponse
+	7,  // 43: llm.memory.graph.v1.TraceService.GetTrace:output_type -> llm.memory.graph.v1.Trace
+	10, // 44: llm.memory.graph.v1.TraceService.ListSpans:output_type -> llm.memory.graph.v1.ListSpansResponse
+	18, // 45: llm.memory.graph.v1.TraceService.PutMedia:output_type -> llm.memory.graph.v1.Media
+	18, // 46: llm.memory.graph.v1.TraceService.GetMedia:output_type -> llm.memory.graph.v1.Media
+	17, // 47: llm.memory.graph.v1.TraceService.ListMedia:output_type -> llm.memory.graph.v1.ListMediaResponse
+	13, // 48: llm.memory.graph.v1.TraceService.GetAliases:output_type -> llm.memory.graph.v1.Aliases
+	13, // 49: llm.memory.graph.v1.TraceService.SetAliases:output_type -> llm.memory.graph.v1.Aliases
+	42, // [42:50] is the sub-list for method output_type
+	34, // [34:42] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_trace_proto_init() }
@@ -2719,7 +2883,7 @@ func file_llm_memory_graph_v1_trace_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_trace_proto_rawDesc), len(file_llm_memory_graph_v1_trace_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -189,7 +189,7 @@ func (c *Call) describe(asked message.Billing, output message.Response, stated m
 	c.Reporter = RecordCallReporter
 	c.SharedSpan = c.SpanID != ""
 	c.Incomplete = cmp.Or(message.Referenced(c.Parameters), output.Referenced) != "" ||
-		slices.ContainsFunc(c.Input, message.Message.HasPlaceholder)
+		slices.ContainsFunc(c.Input, message.Message.LacksContent)
 	name, version := message.StoredPrompt(c.Parameters)
 	c.PromptName = truncate.Bytes(name, graph.MaxNameBytes)
 	c.PromptVersion = truncate.Bytes(version, graph.MaxNameBytes)

@@ -58,7 +58,13 @@ function replace(current, fresh) {
   const open = new Map([...current.querySelectorAll("details")].map((d) => [d.id, d.open]));
   const { scrollLeft = 0, scrollTop = 0 } = current.querySelector(".timeline, #members") ?? {};
   for (const details of fresh.querySelectorAll("details")) details.open = open.get(details.id) ?? details.open;
+  // A loaded photo is not requested again, and audio goes on playing.
+  const files = new Map([...current.querySelectorAll(".media [src]")].map((file) => [file.getAttribute("src"), file]));
   current.replaceWith(fresh);
+  for (const file of fresh.querySelectorAll(".media [src]")) {
+    file.replaceWith(files.get(file.getAttribute("src")) ?? file);
+    files.delete(file.getAttribute("src"));
+  }
   fresh.querySelector(".timeline, #members")?.scrollTo(scrollLeft, scrollTop);
   const again = owner && document.getElementById(owner.id);
   const target = again && (items(again)[position] ?? again);

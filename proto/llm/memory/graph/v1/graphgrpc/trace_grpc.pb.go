@@ -25,6 +25,7 @@ const (
 	TraceService_ListSpans_FullMethodName  = "/llm.memory.graph.v1.TraceService/ListSpans"
 	TraceService_PutMedia_FullMethodName   = "/llm.memory.graph.v1.TraceService/PutMedia"
 	TraceService_GetMedia_FullMethodName   = "/llm.memory.graph.v1.TraceService/GetMedia"
+	TraceService_ListMedia_FullMethodName  = "/llm.memory.graph.v1.TraceService/ListMedia"
 	TraceService_GetAliases_FullMethodName = "/llm.memory.graph.v1.TraceService/GetAliases"
 	TraceService_SetAliases_FullMethodName = "/llm.memory.graph.v1.TraceService/SetAliases"
 )
@@ -45,8 +46,10 @@ type TraceServiceClient interface {
 	ListSpans(ctx context.Context, in *v1.ListSpansRequest, opts ...grpc.CallOption) (*v1.ListSpansResponse, error)
 	// PutMedia stores a file in a session, unless that has it.
 	PutMedia(ctx context.Context, in *v1.PutMediaRequest, opts ...grpc.CallOption) (*v1.Media, error)
-	// GetMedia returns a file. NOT_FOUND if no session has it.
+	// GetMedia returns an uploaded file, or any file of a node. NOT_FOUND if it is not stored.
 	GetMedia(ctx context.Context, in *v1.GetMediaRequest, opts ...grpc.CallOption) (*v1.Media, error)
+	// ListMedia returns the files of a node or a call, inline or uploaded, without their data.
+	ListMedia(ctx context.Context, in *v1.ListMediaRequest, opts ...grpc.CallOption) (*v1.ListMediaResponse, error)
 	// GetAliases returns the tenant's own names for the span attributes that hold a user, a session key, a model or a cost,
 	// and the names of spans that are no model call.
 	GetAliases(ctx context.Context, in *v1.GetAliasesRequest, opts ...grpc.CallOption) (*v1.Aliases, error)
@@ -113,6 +116,16 @@ func (c *traceServiceClient) GetMedia(ctx context.Context, in *v1.GetMediaReques
 	return out, nil
 }
 
+func (c *traceServiceClient) ListMedia(ctx context.Context, in *v1.ListMediaRequest, opts ...grpc.CallOption) (*v1.ListMediaResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.ListMediaResponse)
+	err := c.cc.Invoke(ctx, TraceService_ListMedia_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *traceServiceClient) GetAliases(ctx context.Context, in *v1.GetAliasesRequest, opts ...grpc.CallOption) (*v1.Aliases, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(v1.Aliases)
@@ -149,8 +162,10 @@ type TraceServiceServer interface {
 	ListSpans(context.Context, *v1.ListSpansRequest) (*v1.ListSpansResponse, error)
 	// PutMedia stores a file in a session, unless that has it.
 	PutMedia(context.Context, *v1.PutMediaRequest) (*v1.Media, error)
-	// GetMedia returns a file. NOT_FOUND if no session has it.
+	// GetMedia returns an uploaded file, or any file of a node. NOT_FOUND if it is not stored.
 	GetMedia(context.Context, *v1.GetMediaRequest) (*v1.Media, error)
+	// ListMedia returns the files of a node or a call, inline or uploaded, without their data.
+	ListMedia(context.Context, *v1.ListMediaRequest) (*v1.ListMediaResponse, error)
 	// GetAliases returns the tenant's own names for the span attributes that hold a user, a session key, a model or a cost,
 	// and the names of spans that are no model call.
 	GetAliases(context.Context, *v1.GetAliasesRequest) (*v1.Aliases, error)
@@ -181,6 +196,9 @@ func (UnimplementedTraceServiceServer) PutMedia(context.Context, *v1.PutMediaReq
 }
 func (UnimplementedTraceServiceServer) GetMedia(context.Context, *v1.GetMediaRequest) (*v1.Media, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetMedia not implemented")
+}
+func (UnimplementedTraceServiceServer) ListMedia(context.Context, *v1.ListMediaRequest) (*v1.ListMediaResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListMedia not implemented")
 }
 func (UnimplementedTraceServiceServer) GetAliases(context.Context, *v1.GetAliasesRequest) (*v1.Aliases, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetAliases not implemented")
@@ -299,6 +317,24 @@ func _TraceService_GetMedia_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TraceService_ListMedia_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ListMediaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TraceServiceServer).ListMedia(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TraceService_ListMedia_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TraceServiceServer).ListMedia(ctx, req.(*v1.ListMediaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _TraceService_GetAliases_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(v1.GetAliasesRequest)
 	if err := dec(in); err != nil {
@@ -361,6 +397,10 @@ var TraceService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetMedia",
 			Handler:    _TraceService_GetMedia_Handler,
+		},
+		{
+			MethodName: "ListMedia",
+			Handler:    _TraceService_ListMedia_Handler,
 		},
 		{
 			MethodName: "GetAliases",
