@@ -140,6 +140,15 @@ func TestMediaWithoutAPriceIsNeverPricedAsText(t *testing.T) {
 	}
 }
 
+func TestASenderOfSpeechLacksNoTokens(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	r.record(speechCall("tts-1", "null"))
+	r.record(speechCall("gpt-4o-mini-tts", "null"))
+	r.record(transcriptionCall("whisper-1", "null"))
+	r.wantSenders("/RecordCall 3 3 without_user=3 without_tokens=1 without_price=1")
+}
+
 func TestAudioThatTheUsageDoesNotCountIsUnpricedIfItCostsMoreThanText(t *testing.T) {
 	t.Parallel()
 	r := start(t)

@@ -82,11 +82,13 @@ func (r *reporter) check(n *pb.Node) []string {
 		outcomes = append(outcomes, withoutUser)
 	}
 	hasTokens := cmp.Or(n.GetResponse().GetTokenUsage(), stored.Span(n).GetTokenUsage()).GetTotalTokens() > 0
+	media := stored.Call(n).GetMedia()
+	hasCounts := hasTokens || media.GetAudioMs()+media.GetCharacters()+media.GetImages() > 0
 	failed := stored.Call(n).GetFailed() || stored.Span(n).GetFailed() || stored.Interruption(n) != ""
-	if !hasTokens && !failed {
+	if !hasCounts && !failed {
 		outcomes = append(outcomes, withoutTokens)
 	}
-	if hasTokens && r.prices.Cost(n) == nil {
+	if hasCounts && r.prices.Cost(n) == nil {
 		outcomes = append(outcomes, withoutPrice)
 	}
 	if !failed && r.lacksContent(n) {

@@ -33,10 +33,11 @@ MAKERS = {
     "x-ai": (["xai"], r"grok-"),
 }
 # Usage does not count what these models are billed for, such as video or the length of a connection.
-UNCOUNTED = r"gpt-live-\d|realtime-translate|duplex|imagine|voice|sonic|omni|multimodal|beta|experimental|:free|\.ft-"
+UNCOUNTED = r"gpt-live-\d|realtime-translate|duplex|imagine|voice|sonic|omni|multimodal"
+PROVISIONAL = r"beta|experimental|:free|\.ft-"
 # Such a model is listed only with the prices of its audio or images.
 MEDIA_MODEL = r"audio|realtime|tts|transcribe|whisper|image|banana|live"
-# Each field of MediaPrices: its key in LiteLLM and in genai-prices, and the index of the text price that its tiers follow.
+# Each field of MediaPrices: its keys in LiteLLM and genai-prices, and the text price that its tiers follow.
 MEDIA_KEYS = {
     "audio_input": ("input_cost_per_audio_token", "input_audio_mtok", 0),
     "cached_audio_input": ("cache_read_input_audio_token_cost", "cache_audio_read_mtok", 2),
@@ -279,7 +280,7 @@ date {today}
         table: dict[str, tuple[Sheets, dict[str, Media]]] = {}
         text += f"\n# {provider.name}\n"
         for name, entry in sorted(entries.items()):
-            if not re.match(pattern, name) or re.search(UNCOUNTED, name) or name in IMPLAUSIBLE:
+            if not re.match(pattern, name) or re.search(f"{UNCOUNTED}|{PROVISIONAL}", name) or name in IMPLAUSIBLE:
                 continue
             model = provider.find_model(name)
             known = listed.get(name, {})
