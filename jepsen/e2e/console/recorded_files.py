@@ -115,3 +115,4 @@ def open_files_with_scripts(tour: Tour) -> None:
     for address in addresses:
         page.goto(address)
         assert page.evaluate("[document.contentType, origin, document.scripts.length]") == ["image/png", "null", 0]
+    page.goto("/ui/sessions")
