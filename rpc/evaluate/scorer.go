@@ -129,6 +129,7 @@ func (s *scorer) readCase(ctx context.Context, trace *pb.TraceSummary) (judge.Ca
 		}
 		judged.AddQuestionFiles(asked.Messages, questionIn(asked))
 	}
+	judged.AddFilesOfText()
 	err = s.judge.ReadUploads(&judged, uploads.From(ctx, s.conn))
 	return judged, err
 }

@@ -167,7 +167,7 @@ func (t *tenant) say(c *chat, p *person, m *text) {
 	}
 	sent, kept := message("user", u.question+pasted), message("user", u.question)
 	if m != nil && c.sender == recordCall && pasted == "" && t.chance(20) {
-		sent["content"] = []object{{"type": "text", "text": u.question}, t.photo(u)}
+		sent["content"] = []object{{"type": "text", "text": u.question}, t.photo(u), logo}
 		kept = sent
 	}
 	if c.keepsPasted {
@@ -265,7 +265,17 @@ func (t *tenant) photo(u *turn) object {
 	x.marker = base64.StdEncoding.EncodeToString([]byte("pixels" + t.newID(18)))
 	x.body = x.marker
 	t.note("with a photo")
-	return object{"type": "image_url", "image_url": object{"url": "data:image/png;base64," + x.marker}}
+	return image(x.marker + photoEnd)
+}
+
+// photoEnd ends each photo. The two alphabets of Base64 write it differently.
+const photoEnd, urlSafePhotoEnd = "+/+/", "-_-_"
+
+// logo is an image that many people send.
+var logo = image(base64.StdEncoding.EncodeToString([]byte("pixels of the logo of the shop")))
+
+func image(encoded string) object {
+	return object{"type": "image_url", "image_url": object{"url": "data:image/png;base64," + encoded}}
 }
 
 // drawSideCalls may give a turn a tool that calls a model, or a step of a workflow. Both send a stranger's statement.

@@ -138,12 +138,15 @@ func (t *tenant) decide(e *erasure, decision object, list []listedRecord) func(l
 	return hasHerWords
 }
 
-// partsOf returns the nodes of a listed record: a session's members, a call's prompt and answer, or one node.
+// partsOf returns the nodes of a listed record: a session's members, a call's prompt, files and answer, or one node.
 func (t *tenant) partsOf(r listedRecord) []node {
 	parts := filter(t.nodes, func(n node) bool { return n.Id == r.ID || n.SessionId == r.ID })
 	if len(parts) == 1 {
 		promptID := parts[0].GetResponse().GetPromptId()
 		parts = append(parts, filter(t.nodes, func(n node) bool { return n.Id == promptID })...)
+		for _, a := range parts[len(parts)-1].GetRecording().GetAttachments() {
+			parts = append(parts, filter(t.nodes, func(n node) bool { return slices.Contains(a.ChunkIds, n.Id) })...)
+		}
 	}
 	return parts
 }

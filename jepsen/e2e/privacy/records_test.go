@@ -71,6 +71,33 @@ func writeTitle(t *tenant, p *person) bool {
 	return true
 }
 
+// checkPhoto sends a photo of a user to a model without a word of hers. The name of the file has the call's
+// marker, because the file is stored apart from the text.
+func checkPhoto(t *tenant, p *person) bool {
+	photos := t.textsWhere(func(x *text) bool {
+		return x.kind == kindPhoto && x.owner == p && x.erasure == nil && !x.mayBeGone && !x.call.chat.isShared()
+	})
+	if len(photos) == 0 {
+		return false
+	}
+	photo := pick(t.random, photos)
+	c := t.workerChat()
+	if t.chance(50) {
+		c = t.addChat(t.newKey(), t.service)
+	}
+	x := t.write(kindSideCall, t.service, "Flag an unsafe photo (job %s)")
+	x.call = &call{chat: c, answer: x, at: t.now(), isUnmarked: true}
+	c.calls = append(c.calls, x.call)
+	file := image(photo.marker + pick(t.random, []string{photoEnd, urlSafePhotoEnd}))
+	file["filename"] = x.marker
+	t.note("[%s in %q has %s]", x.marker, c.key, photo.marker)
+	t.send("/v1/calls", object{
+		"session_key": c.key, "model": "small", "output": x.marker,
+		"input": []object{message("user", []object{{"type": "text", "text": x.body}, file})},
+	})
+	return true
+}
+
 // moderate sends the latest message of each person in one call.
 func moderate(t *tenant, _ *person) bool {
 	var batch []*text

@@ -259,6 +259,7 @@ func importAgain(t *tenant, _ *person) bool {
 }
 
 // openShop makes the stock question and its answer common: several visitors have had them, live or in a file.
+// The live ones also make the logo common.
 func openShop(t *tenant, _ *person) bool {
 	const visitors = 5
 	t.send("/v1/datasets", object{"name": "regressions"})
@@ -271,9 +272,10 @@ func openShop(t *tenant, _ *person) bool {
 		t.importChatFile(f)
 		return true
 	}
+	question := message("user", []object{{"type": "text", "text": t.language.stockQuestion}, logo})
 	for i := range visitors {
 		t.send("/v1/calls", object{
-			"session_key": t.newKey(), "input": t.language.stockQuestion, "output": t.language.stockAnswer,
+			"session_key": t.newKey(), "input": []object{question}, "output": t.language.stockAnswer,
 			"start_time": t.now().Add(-time.Duration(7+i) * time.Hour),
 		})
 	}

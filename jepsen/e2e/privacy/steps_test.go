@@ -22,6 +22,7 @@ var steps = []step{
 	{"has chats imported", 2, importChats},
 	{"gets a title", 7, writeTitle},
 	{"is moderated", 2, moderate},
+	{"has a photo checked", 4, checkPhoto},
 	{"is judged", 3, judge},
 	{"is reviewed", 4, review},
 	{"has a call collected", 2, collect},

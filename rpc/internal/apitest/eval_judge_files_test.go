@@ -120,6 +120,16 @@ func TestAnEarlierPhotoIsNoFileOfTheQuestion(t *testing.T) {
 	}
 }
 
+func TestAJudgeSkipsAFileInTheInputOfARootSpan(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	input := `{"photo": "data:image/png;base64,` + recording + `"}`
+	r.ingest(spans(testSpan(1, 1, 0, obj{"openinference.span.kind": "CHAIN", "input.value": input, "output.value": "A glass."})))
+	if got, skipped := r.judgeWith("own", "Does {{answer}} address {{question}}?", ""); !strings.Contains(skipped, "whole question") {
+		t.Errorf("got %s, and skipped for %q", got, skipped)
+	}
+}
+
 func TestAJudgeReadsTranscripts(t *testing.T) {
 	t.Parallel()
 	r := start(t)

@@ -50,6 +50,13 @@ func (c *Case) AddQuestionFiles(messages []*structpb.Struct, last int) {
 	}
 }
 
+// AddFilesOfText adds the files within the text of a question that has no others, such as the input of a root span.
+func (c *Case) AddFilesOfText() {
+	if len(c.files) == 0 {
+		c.files = message.FilesIn(c.Question)
+	}
+}
+
 // ReadUploads replaces the references among the files of a case with their content, if the judge takes files. It leaves
 // those that are missing or beyond the limit, which Check then reports.
 func (j *Judge) ReadUploads(c *Case, uploads message.Uploads) error {

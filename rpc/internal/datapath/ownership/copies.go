@@ -43,7 +43,7 @@ func (f *finder) addCopies() {
 			continue
 		}
 		scoreFinder{f}.addAsides(s)
-		scoreFinder{f}.addAttached(s)
+		scoreFinder{f}.addAttached(s, f.copies[s.id])
 		nodes, err := record.Exclusive(f.st, id, f.copies[id])
 		f.ok(err)
 		for _, n := range nodes {

@@ -89,6 +89,8 @@ type quoteScan struct {
 	hasWords map[pb.NodeType]bool
 	text     letters
 	records  int
+	// sampledChunks has the sessions of the chunks that may hold a file of a subject, by the ids of the chunks.
+	sampledChunks map[string]*session
 	// quotesBytes is the memory of the subjects' quotes. isFull is true once it has no room for more.
 	quotesBytes, maxQuotesBytes int
 	isFull, isLate              bool
@@ -101,7 +103,7 @@ func newQuoteScan(s QuoteSearch, st *txn.Snapshot, maxQuotesBytes int) *quoteSca
 	}
 	return &quoteScan{
 		QuoteSearch: s, reader: newFinder(st, Subject{}), sessions: map[graph.Position]*session{},
-		hasWords: hasWords, maxQuotesBytes: maxQuotesBytes,
+		hasWords: hasWords, maxQuotesBytes: maxQuotesBytes, sampledChunks: map[string]*session{},
 	}
 }
 
@@ -113,8 +115,9 @@ func (s *quoteScan) run(ctx context.Context, subjects []*Findings, sizes []int, 
 	}
 	defer release()
 	for i, f := range subjects {
-		s.subjects = append(s.subjects, &quoteFinder{finder: f.finder, words: f.finder.readWords(sizes[i])})
+		s.subjects = append(s.subjects, &quoteFinder{finder: f.finder, words: f.finder.readWords(sizes[i]), files: fileReader{f.finder}.readFiles()})
 	}
+	s.hasWords[stored.MediaType] = s.hasFiles()
 	s.filter = newPhraseFilter(max(phrases, minFilterPhrases))
 	s.fillFilter()
 	if phrases > 0 {
@@ -123,6 +126,7 @@ func (s *quoteScan) run(ctx context.Context, subjects []*Findings, sizes []int, 
 		s.reader.ok(s.reader.st.Graph.EachNode(func(rec graph.NodeRecord, t pb.NodeType) bool {
 			return first[rec.Position] || s.readRecord(ctx, rec, t)
 		}))
+		s.readSampledChunks()
 	}
 	for _, q := range s.subjects {
 		q.list()
@@ -153,6 +157,9 @@ func (s *quoteScan) fillFilter() {
 			if p := &q.phrases[i]; !p.isCommon {
 				s.filter.add(p.hash())
 			}
+		}
+		for hash := range q.files.bySample {
+			s.filter.add(hash)
 		}
 	}
 }
@@ -206,9 +213,12 @@ func (s *quoteScan) readRecord(ctx context.Context, rec graph.NodeRecord, t pb.N
 	if !s.hasWords[t] {
 		return true
 	}
-	subjects := s.subjectsIn(rec.Wire)
+	var subjects []*quoteFinder
+	if t != stored.MediaType { // an upload is known by its id
+		subjects = s.subjectsIn(rec.Wire)
+	}
 	isDuplicate := t == stored.ResponseType && bytes.Contains(rec.Wire, []byte(recorded.DuplicateMetadata))
-	if len(subjects) == 0 && !isDuplicate {
+	if len(subjects) == 0 && !isDuplicate && t != stored.MediaType {
 		return true
 	}
 	rec.Wire = bytes.Clone(rec.Wire)
@@ -220,6 +230,11 @@ func (s *quoteScan) readRecord(ctx context.Context, rec graph.NodeRecord, t pb.N
 	sent := sync.OnceValue(func() map[uint64]bool { return s.inputOf(n) })
 	wasSent := func(hash uint64) bool { return sent()[hash] }
 	s.compare(candidate{Node: n, session: in, position: rec.Position, wasSent: wasSent}, subjects)
+	if n.Type == stored.SpanType && s.mayHaveFile() { // a file may begin in the text that it copies from another span
+		_, err := s.reader.st.Draft().SpanTexts().Unshare(n)
+		s.reader.ok(err)
+	}
+	s.readFilesOf(n, in)
 	if n.Type == stored.SpanType {
 		s.readSharers(n.Id, in)
 	}
@@ -252,6 +267,7 @@ func (s *quoteScan) readSharers(baseID string, in *session) {
 	for n := range s.reader.each(stored.Lookup(s.reader.st.Graph, graph.SharersKey(baseID))) {
 		if _, err := d.SpanTexts().Unshare(n.Node); s.reader.ok(err) && n.SessionId == in.id {
 			s.compare(candidate{Node: n.Node, session: in}, s.subjectsIn(graph.Encode(n.Node)))
+			s.readFilesOf(n.Node, in)
 			s.readSharers(n.Id, in)
 		}
 	}
@@ -288,7 +304,9 @@ func (s *quoteScan) readArchive(state *logpb.ArchiveState, in *session, readers 
 	}
 	c := candidate{session: in, wasSent: func(hash uint64) bool { return sent[hash] }}
 	var answers []*pb.Node
+	compareFiles := withChunks(func(n *pb.Node, read stored.Source) { s.compareFiles(n, in, read, readers) })
 	err := s.ReadArchive(state, func(member *pb.Node) {
+		compareFiles(member)
 		subjects := readersIn(member)
 		if isAnswer(member) && len(subjects) > 0 {
 			answers = append(answers, member)
@@ -320,13 +338,15 @@ func (s *quoteScan) readersOf(n stored.Node) (readers []*quoteFinder) {
 	return readers
 }
 
-// subjectsIn sets s.text, and returns the subjects that have a rare phrase in an encoded node.
+// subjectsIn sets s.text, and returns the subjects that have a rare phrase or a sample of a file in an encoded node.
 func (s *quoteScan) subjectsIn(wire []byte) (subjects []*quoteFinder) {
 	s.text = s.text.read(wire)
 	for at := s.filter.next(s.text, 0); at < s.text.phraseCount() && len(subjects) < len(s.subjects); at = s.filter.next(s.text, at+1) {
 		hash := s.text.hashAt(at)
 		for _, q := range s.subjects {
-			if p := q.find(hash); p != nil && !p.isCommon && !slices.Contains(subjects, q) {
+			p := q.find(hash)
+			isRare := p != nil && !p.isCommon || q.files.hasSample(hash)
+			if isRare && !slices.Contains(subjects, q) {
 				subjects = append(subjects, q)
 			}
 		}
@@ -351,13 +371,16 @@ func (s *quoteScan) compare(c candidate, subjects []*quoteFinder) {
 	}
 }
 
-// keepQuote keeps a record if it quotes a subject. When the quotes fill their memory, they are decided by the records so far,
-// which can only list more. When the decided ones fill it too, further quotes count as unsearched.
+// keepQuote keeps a record if it quotes a subject.
 func (s *quoteScan) keepQuote(q *quoteFinder, c candidate, text letters, isSameCall bool) {
-	found, isQuote := q.read(c, text, isSameCall)
-	if !isQuote {
-		return
+	if found, isQuote := q.read(c, text, isSameCall); isQuote {
+		s.keep(q, found)
 	}
+}
+
+// keep adds a quote. When the quotes fill their memory, they are decided by the records so far, which can only list more.
+// When the decided ones fill it too, further quotes count as unsearched.
+func (s *quoteScan) keep(q *quoteFinder, found quote) {
 	if s.isFull {
 		q.Unsearched++
 		return

@@ -25,7 +25,7 @@ const besideQuoteReason = QuoteReason + " elsewhere in its trace"
 // A record quotes the subject if it has:
 //   - within nearTime, a whole message, minRun distinctive phrases in a row, or a whole part with a distinctive one;
 //   - at any time, two whole distinctive messages, or a mark as the duplicate of a call of the subject that is not all common;
-//   - if it names no user, a whole message of minRun phrases within sameDay, or of minLateRun distinctive ones later.
+//   - if it names no user, a whole message of minRun phrases within sameDay, or of minLateRun distinctive ones later, or a rare [file].
 //
 // If the record or the message is undated, they are not within nearTime. They count as within sameDay only if the record
 // adds words of its own, as a request for a title does: a visitor who typed the same question adds none.
@@ -87,6 +87,7 @@ type quote struct {
 	// isWhole is true if it has a whole message or call of the subject.
 	isWhole bool
 	runs    []run
+	files   []*file
 	// exchange has the phrases of the prompt and the answer of a duplicate, if all of them are the subject's.
 	exchange run
 	// isCertain is true for any other duplicate, and if it had to be decided before all records were read.
@@ -94,7 +95,7 @@ type quote struct {
 }
 
 func (found quote) bytes() int {
-	bytes := quoteBytes + runBytes*len(found.exchange)
+	bytes := quoteBytes + runBytes*(len(found.exchange)+len(found.files))
 	for _, r := range found.runs {
 		bytes += runBytes * len(r)
 	}
@@ -105,14 +106,20 @@ func (found quote) bytes() int {
 type quoteFinder struct {
 	*finder
 	words
+	files  fileSet
 	quotes []quote
 	// archivesRead counts the archives of others that were read for this subject.
 	archivesRead int
 }
 
+// owns reports whether the erasure takes a record anyway, or its session names the subject.
+func (q *quoteFinder) owns(c candidate) bool {
+	return q.erases(c.Id) || q.erases(c.session.id) || q.isNamed(c.session.metadata, c.session.digests...)
+}
+
 // read notes what a record with some letters shows about the subject's phrases, and reports whether it is a quote so far.
 func (q *quoteFinder) read(c candidate, text letters, isSameCall bool) (quote, bool) {
-	if q.erases(c.Id) || q.erases(c.session.id) || q.isNamed(c.session.metadata, c.session.digests...) {
+	if q.owns(c) {
 		return quote{}, false
 	}
 	found := quote{id: c.Id, sessionID: c.session.id, kind: c.Type, moment: c.moment, hasUser: c.hasUser}
@@ -189,11 +196,7 @@ func (q *quoteFinder) countUse(p *phrase, c candidate) {
 	if p.isCommon || !isNewSpeaker || !c.isSpeakerOf(p, said) {
 		return
 	}
-	free := slices.Index(p.speakers[:], 0)
-	p.isCommon = free < 0
-	if !p.isCommon {
-		p.speakers[free] = c.speaker
-	}
+	p.isCommon = !p.speakers.add(c.speaker)
 }
 
 // mayBeQuote reports whether a run in a record with a text is long enough. Two prompts that only begin alike have the same
@@ -279,7 +282,7 @@ func (q *quoteFinder) isQuote(found quote) bool {
 		}
 	}
 	rareInExchange, _, _ := q.count(found.exchange, found.moment)
-	return len(whole) > 1 || rareInExchange > 0 || found.isCertain
+	return len(whole) > 1 || rareInExchange > 0 || found.isCertain || slices.ContainsFunc(found.files, isRare)
 }
 
 // decideQuotes drops the records that are no quotes any more, and the runs of the others.
@@ -287,6 +290,7 @@ func (q *quoteFinder) decideQuotes() {
 	q.quotes = slices.DeleteFunc(q.quotes, func(found quote) bool { return !q.isQuote(found) })
 	for i := range q.quotes {
 		q.quotes[i].runs = nil
+		q.quotes[i].files = nil
 		q.quotes[i].exchange = nil
 		q.quotes[i].isCertain = true
 	}
@@ -338,6 +342,9 @@ func (q *quoteFinder) listMembers(s *session, quotes map[string]bool, listsTrace
 	q.ok(err)
 	for _, n := range removed {
 		delete(quotes, n.Id)
+	}
+	if len(quotes) > 0 {
+		q.dropUploadsOf(s, ids, quotes)
 	}
 	if len(quotes) > 0 || s.archive.GetArchiveId() != "" {
 		q.review(s, QuoteReason)

@@ -35,12 +35,11 @@ func (f scoreFinder) addAsides(s *session) {
 
 // addAttached adds to the copies in a session their scores and files: those of a response or a span, and those of a trace or a
 // turn of which nothing stays.
-func (f scoreFinder) addAttached(s *session) {
+func (f scoreFinder) addAttached(s *session, copies map[string]bool) {
 	if seeded.ScoreOutlivesCall {
 		return
 	}
 	type target struct{ trace, span string }
-	copies := f.copies[s.id]
 	stays := map[target]bool{}
 	for n := range f.members(s, stored.ResponseType, stored.SpanType) {
 		if n.Recording.GetInferred() {

@@ -67,12 +67,23 @@ type message struct {
 // The order of the fields keeps it at 16 bytes.
 type phrase struct {
 	// message is the first that has it.
-	message  int32
-	hashHigh uint32
-	hashLow  uint16
-	// speakers has the numbers of the first others who said it.
-	speakers        [commonSpeakers - 1]uint16
+	message         int32
+	hashHigh        uint32
+	hashLow         uint16
+	speakers        speakers
 	isCommon, isOld bool
+}
+
+// speakers has the numbers of the first others who said a phrase or sent a file.
+type speakers [commonSpeakers - 1]uint16
+
+// add reports false if a speaker is new and makes the phrase or the file common.
+func (s *speakers) add(speaker uint16) bool {
+	at := slices.IndexFunc(s[:], func(known uint16) bool { return known == speaker || known == 0 })
+	if at >= 0 {
+		s[at] = speaker
+	}
+	return at >= 0
 }
 
 func (p *phrase) hash() uint64 { return uint64(p.hashHigh)<<16 | uint64(p.hashLow) }

@@ -8,6 +8,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // maxTraceTurns bounds the turns of one trace. maxTraceTurnBytes bounds their texts, so that a page can hold the trace.
@@ -70,9 +71,14 @@ func (x *Exchange) fileKinds(n *pb.Node) (kinds []string) {
 		return nil
 	}
 	for _, p := range l.Parts {
-		kind := string(p.ShownKind())
-		if p.IsShownAsFile() && !p.sharesText() && !slices.Contains(kinds, kind) {
-			kinds = append(kinds, kind)
+		files := p.Files()
+		if p.IsShownAsFile() { // also without data
+			files = []message.Part{p.Part}
+		}
+		for _, file := range files {
+			if kind := string(file.ShownKind()); !p.sharesText() && !slices.Contains(kinds, kind) {
+				kinds = append(kinds, kind)
+			}
 		}
 	}
 	return kinds

@@ -14,12 +14,30 @@ import (
 )
 
 // FileParts returns the files of a message, a tool invocation or a dataset item. One may occur several times.
-func FileParts(r *stored.Cache, n *pb.Node) (files []message.Part) {
+func FileParts(r *stored.Cache, n *pb.Node) []message.Part {
+	files, err := FilePartsFrom(stored.In(r.View), n)
+	r.OK(err)
+	return files
+}
+
+// FilePartsFrom is FileParts for a node whose chunks are in any source, such as an archive.
+func FilePartsFrom(read stored.Source, n *pb.Node) (files []message.Part, _ error) {
+	layout, err := read.Attachment(n, stored.PartsField)
+	if err != nil {
+		return nil, err
+	}
 	var parts []message.Part
-	if l := readLayout(r, n); l != nil {
+	if l := decodeLayout(layout); l != nil {
 		parts = l.parts("")
 	}
-	texts := []string{r.Text(n, stored.ContentField), r.Text(n, stored.ParametersField), r.Text(n, stored.ResultField)}
+	var texts []string
+	for _, field := range graph.TextFields() {
+		text, err := read.Text(n, field)
+		if err != nil {
+			return nil, err
+		}
+		texts = append(texts, text)
+	}
 	if item := n.GetRecording().GetDatasetItem(); item != nil {
 		input, _ := message.ParseRequest(json.RawMessage(item.Input)) // it need not be a conversation
 		output, _ := message.Parse(json.RawMessage(item.ExpectedOutput), "")
@@ -35,7 +53,7 @@ func FileParts(r *stored.Cache, n *pb.Node) (files []message.Part) {
 	for _, text := range texts {
 		files = append(files, message.FilesIn(text)...)
 	}
-	return files
+	return files, nil
 }
 
 // ReadFile returns the file of a part of a node. It has no id and no data if the record lacks its bytes.

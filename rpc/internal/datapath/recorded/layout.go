@@ -104,9 +104,15 @@ func (l *Layout) parts(text string) []message.Part {
 
 // readLayout returns the layout of a stored node, or nil.
 func readLayout(r *stored.Cache, n *pb.Node) *Layout {
-	l := &Layout{}
 	text, err := stored.In(r.View).Attachment(n, stored.PartsField)
-	if !r.OK(err) || text == "" || json.Unmarshal([]byte(text), l) != nil {
+	r.OK(err)
+	return decodeLayout(text)
+}
+
+// decodeLayout returns nil unless the text is the attachment of a layout.
+func decodeLayout(text string) *Layout {
+	l := &Layout{}
+	if text == "" || json.Unmarshal([]byte(text), l) != nil {
 		return nil
 	}
 	return l
