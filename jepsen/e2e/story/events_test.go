@@ -91,6 +91,7 @@ func (w *world) importIntoNewNode(export string) {
 	w.extracted = 0
 	w.alertID = ""
 	w.twin = chain{}
+	w.hasPhotos = false
 	w.startNode(w.tempDir())
 	w.command("import", "--strict", "--without-plugins", w.tempFile("export.jsonl", export))
 	w.setPrices()

@@ -28,13 +28,14 @@ func (w *world) sendPhotos() {
 
 // readPhotos checks that the API lists both photos, and that the console serves their bytes.
 func readPhotos(w *world) {
-	if w.steps == 1 {
+	if !w.hasPhotos {
 		w.post("/v1/tenants", object{"name": photosTenant})
 	}
 	w.tenant = photosTenant
 	defer func() { w.tenant = "" }()
-	if w.steps == 1 {
+	if !w.hasPhotos {
 		w.sendPhotos()
+		w.hasPhotos = true
 	}
 	files := w.get("/v1/media?response_id=" + photosCall).list("media")
 	w.fields(nil, "photos", photosCall, object{"files": len(files)}, object{"files": len(photos)})

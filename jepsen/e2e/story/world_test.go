@@ -33,6 +33,8 @@ type world struct {
 	sharing
 	chatFiles
 	chains
+	// hasPhotos is true if the cluster has the call of files_test.go.
+	hasPhotos bool
 }
 
 // session is a modelled session with the ids that the server gave it.
