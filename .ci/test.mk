@@ -59,8 +59,10 @@ endif
 
 # RUN is a regular expression, so neither make nor the shell may expand it. A test that it names runs even if it is slow.
 unexport RUN
-test-one: export TEST_PATTERN = $(value RUN)
-test-one: ## run one test, or without RUN a package's quick tests (PKG=./cluster RUN=TestName; ARGS are flags of go test)
+# FILES=erasure selects the tests of the package's files erasure*_test.go.
+TESTS_OF_FILES = ^($(shell sed -nE 's/^func (Test\w+).*/\1/p' $(PKG)/$(FILES)*_test.go </dev/null | paste -sd '|'))$$
+test-one: export TEST_PATTERN = $(if $(FILES),$(TESTS_OF_FILES),$(value RUN))
+test-one: ## run one test, or without RUN a package's quick tests (PKG=./cluster RUN=TestName, or FILES=prefix; ARGS are flags of go test)
 	$(if $(PKG),,$(error PKG must name a package, as in: make test-one PKG=./cluster RUN=TestName))
 	@mkdir -p $(BIN) && rm -f $(FAILED)
 	@if $(GO) list $(PKG) | $(call only,$(E2E) $(UNCACHED)) -q; then $(MAKE) --no-print-directory build; fi

@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/durable"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
@@ -130,12 +130,7 @@ func syncDirectories(root string) error {
 		if err != nil || !entry.IsDir() {
 			return err
 		}
-		// #nosec G122 -- only the server writes to its data directory, and the file is opened only to sync it
-		dir, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		return errors.Join(dir.Sync(), dir.Close())
+		return durable.SyncDir(path)
 	})
 }
 

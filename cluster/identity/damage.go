@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/durable"
 )
 
 // Names and limits for the corruption marker and for corrupt stores that were moved aside.
@@ -28,7 +30,7 @@ func (f Folder) NoteDamage(text string) error {
 	if err := writeSynced(f.note(), []byte(text+"\n")); err != nil {
 		return fmt.Errorf("write corruption marker: %w", err)
 	}
-	return syncFolder(string(f))
+	return durable.SyncDir(string(f))
 }
 
 // Damage returns the text of the corruption marker, or "" if there is none.
@@ -52,7 +54,7 @@ func (f Folder) ClearDamage() error {
 	if err := os.Remove(f.note()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("corruption marker: %w", err)
 	}
-	return syncFolder(string(f))
+	return durable.SyncDir(string(f))
 }
 
 func (f Folder) note() string { return filepath.Join(string(f), damageName) }

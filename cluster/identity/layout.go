@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/durable"
 )
 
 // LockName is the name of the data directory's lock file.
@@ -62,17 +64,5 @@ func (f Folder) Make() error {
 			return fmt.Errorf("data directory: %w", err)
 		}
 	}
-	return syncFolder(string(f))
-}
-
-func syncFolder(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return fmt.Errorf("sync directory: %w", err)
-	}
-	defer d.Close()
-	if err := d.Sync(); err != nil {
-		return fmt.Errorf("sync directory %s: %w", path, err)
-	}
-	return nil
+	return durable.SyncDir(string(f))
 }

@@ -10,6 +10,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/durable"
 )
 
 // Format is the version of meta.json and of a data directory in plaintext.
@@ -151,7 +153,7 @@ func Save(f Folder, m Meta) error {
 	if err := os.Rename(temp, f.Meta()); err != nil {
 		return fmt.Errorf("save identity: %w", err)
 	}
-	return syncFolder(string(f))
+	return durable.SyncDir(string(f))
 }
 
 func writeSynced(path string, text []byte) error {

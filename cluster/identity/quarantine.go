@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/durable"
 )
 
 // quarantineName is the marker file of a directory whose state is known to be wrong.
@@ -21,7 +23,7 @@ func (f Folder) NoteQuarantine(text string) error {
 	if err := writeSynced(f.quarantine(), []byte(text+"\n")); err != nil {
 		return fmt.Errorf("quarantine marker: %w", err)
 	}
-	return syncFolder(string(f))
+	return durable.SyncDir(string(f))
 }
 
 // Quarantine returns the text of the quarantine marker, or "" if there is none.

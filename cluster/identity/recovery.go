@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/durable"
 )
 
 // Names of the files that a recovery leaves behind: its record, and the previous Raft log.
@@ -56,7 +58,7 @@ func (f Folder) SaveRecovery(name string, text []byte) error {
 	if err := os.Rename(path+".tmp", path); err != nil {
 		return fmt.Errorf("recovery record: %w", err)
 	}
-	return syncFolder(string(f))
+	return durable.SyncDir(string(f))
 }
 
 // RescuedRaft returns the path at which the given recovery keeps the previous Raft log.

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/durable"
 )
 
 // removedName is the file with the ids of nodes that operators have removed.
@@ -40,7 +42,7 @@ func (f Folder) replaceFile(path string, content []byte) error {
 	if err := os.Rename(path+".tmp", path); err != nil {
 		return err
 	}
-	return syncFolder(string(f))
+	return durable.SyncDir(string(f))
 }
 
 func (f Folder) removed() string { return filepath.Join(string(f), removedName) }

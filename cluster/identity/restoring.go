@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/durable"
 )
 
 // restoringName is the marker file of a restore. If it exists without meta.json, the restore has not finished.
@@ -47,7 +49,7 @@ func BeginRestore(f Folder) error {
 	if err := writeSynced(filepath.Join(string(f), restoringName), []byte("a backup is being restored into this folder\n")); err != nil {
 		return fmt.Errorf("data directory: %w", err)
 	}
-	return syncFolder(string(f))
+	return durable.SyncDir(string(f))
 }
 
 // EndRestore removes the restore marker. Call it once meta.json is saved.
@@ -55,7 +57,7 @@ func EndRestore(f Folder) error {
 	if err := os.Remove(filepath.Join(string(f), restoringName)); err != nil {
 		return fmt.Errorf("data directory: %w", err)
 	}
-	return syncFolder(string(f))
+	return durable.SyncDir(string(f))
 }
 
 // AbandonRestore removes the restored files and the marker, and keeps the lock file.

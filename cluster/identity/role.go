@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/durable"
 )
 
 // roleName is the file that holds the role assigned by an operator.
@@ -43,7 +45,7 @@ func (f Folder) SetRole(role string) error {
 	if err := os.Rename(temp, f.role()); err != nil {
 		return fmt.Errorf("role: %w", err)
 	}
-	return syncFolder(string(f))
+	return durable.SyncDir(string(f))
 }
 
 func (f Folder) role() string { return filepath.Join(string(f), roleName) }

@@ -20,6 +20,8 @@ type Duty struct {
 	Run func(context.Context)
 	// Describe returns its state in words, without blocking. It may be nil.
 	Describe func() string
+	// LacksSettings is true if this node is not configured for it.
+	LacksSettings bool
 }
 
 // ArchiveDeletion is the duty that deletes archives from the vault. It starts paused after a restore, because the

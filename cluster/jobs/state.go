@@ -30,6 +30,8 @@ type Status struct {
 	Duty bool
 	// Detail is what a duty reports about itself, or empty.
 	Detail string
+	// LacksSettings is that of a duty.
+	LacksSettings bool
 	// After is the cursor up to which all events are delivered. Behind counts the pending events. Since is the commit
 	// timestamp of the oldest one in Unix nanoseconds, or 0 if unknown.
 	After  store.EventKey
@@ -51,7 +53,7 @@ func (r *Runner) Status() ([]Status, error) {
 	term, _ := r.config.LeadingTerm()
 	all := make([]Status, 0, len(states))
 	for _, d := range r.config.Duties {
-		s := Status{Name: d.Name, Mode: logpb.JobMode_JOB_MODE_RUNNING, Configured: true, Duty: true}
+		s := Status{Name: d.Name, Mode: logpb.JobMode_JOB_MODE_RUNNING, Configured: true, Duty: true, LacksSettings: d.LacksSettings}
 		if at := slices.IndexFunc(states, func(j *logpb.JobState) bool { return j.Name == d.Name }); at >= 0 {
 			s.Mode = states[at].Mode
 		}

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/durable"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 )
 
@@ -46,7 +47,7 @@ func CreateBolt(folder string, onFault func(error)) (*Logs, *Stable, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := syncFolder(folder); err != nil {
+	if err := durable.SyncDir(folder); err != nil {
 		return nil, nil, errors.Join(err, logs.Close(), stable.Close())
 	}
 	return logs, stable, nil
@@ -167,18 +168,6 @@ func refuseUsed(path string) error {
 	}
 	if _, err := store.Get([]byte("CurrentTerm")); last > 0 || !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return fmt.Errorf("raft file %s is already in use: %w", path, fs.ErrExist)
-	}
-	return nil
-}
-
-func syncFolder(folder string) error {
-	f, err := os.Open(folder)
-	if err != nil {
-		return fmt.Errorf("sync directory: %w", err)
-	}
-	defer f.Close()
-	if err := f.Sync(); err != nil {
-		return fmt.Errorf("sync directory %s: %w", folder, err)
 	}
 	return nil
 }

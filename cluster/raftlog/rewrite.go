@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/durable"
 )
 
 // draftSuffix marks an incomplete log file. It is never used as the log, and the next rewrite starts it over.
@@ -87,7 +89,7 @@ func (b *boltLog) renew() error {
 	if c, ok := old.(*boltFile); ok {
 		err = c.Close()
 	}
-	return errors.Join(err, os.Remove(oldPath), syncFolder(b.folder))
+	return errors.Join(err, os.Remove(oldPath), durable.SyncDir(b.folder))
 }
 
 // catchUp updates draft to match the log, starting at from or at the lowest changed index, whichever is lower.
@@ -159,7 +161,7 @@ func (b *boltLog) moveTo(next *boltFile, draft, path string) (old raft.LogStore,
 	b.logs.inner = next
 	b.logs.options.File = path
 	b.logs.guard.file = path
-	if err := syncFolder(b.folder); err != nil {
+	if err := durable.SyncDir(b.folder); err != nil {
 		return nil, b.logs.report(err)
 	}
 	return old, nil

@@ -263,7 +263,7 @@ func (a *localAdmin) pausableJobs() (all []*pb.ClusterJob, err error) {
 	}
 	for _, s := range states {
 		// The two enums of job modes have the same numbers.
-		j := &pb.ClusterJob{Name: s.Name, Mode: pb.ClusterJob_Mode(s.Mode), Behind: s.Behind}
+		j := &pb.ClusterJob{Name: s.Name, Mode: pb.ClusterJob_Mode(s.Mode), Behind: s.Behind, LacksSettings: s.LacksSettings}
 		if s.Configured {
 			j.NodeId = a.node.Identity().NodeID
 		}

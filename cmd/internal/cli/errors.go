@@ -131,6 +131,23 @@ func isAbout(s *status.Status, resourceType string) bool {
 	})
 }
 
+// blamesField reports whether the status names that field of the request as invalid.
+func blamesField(s *status.Status, field string) bool {
+	return slices.ContainsFunc(s.Details(), func(d any) bool {
+		bad, ok := d.(*errdetails.BadRequest)
+		return ok && len(bad.FieldViolations) > 0 && bad.FieldViolations[0].Field == field
+	})
+}
+
+// sessionNotFound returns the error that the server has for an unknown session.
+func sessionNotFound(format string, args ...any) error {
+	s, err := status.Newf(codes.NotFound, format, args...).WithDetails(&errdetails.ResourceInfo{ResourceType: SessionKind})
+	if err != nil {
+		return err
+	}
+	return s.Err()
+}
+
 // exhausted returns the next step for RESOURCE_EXHAUSTED, or "" if none fits the reason.
 func exhausted(reason string) string {
 	switch reason {
@@ -297,12 +314,9 @@ func advice(s *status.Status) string {
 				return next
 			}
 		}
-		if strings.HasPrefix(s.Message(), "no session ") { // a search by key or metadata names no resource
-			return listNodesAdvice
-		}
 		return ""
 	case codes.InvalidArgument:
-		if strings.HasPrefix(s.Message(), "session_id: ") && strings.HasSuffix(s.Message(), " is not a UUID") {
+		if blamesField(s, "session_id") {
 			return "this command needs the session's full id; find it with: memory-graph session list --session KEY_OR_PREFIX"
 		}
 		return ""

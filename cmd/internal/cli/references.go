@@ -106,9 +106,9 @@ func (c *Call) resolveSessions(ctx context.Context, ref string) (resolution, err
 	case err != nil || len(r.matches) > 0:
 		return r, err
 	case uuidPrefix.MatchString(strings.ToLower(ref)):
-		return r, status.Errorf(codes.NotFound, "no session id starts with %s, and no session has that session_key", ref)
+		return r, sessionNotFound("no session id starts with %s, and no session has that session_key", ref)
 	}
-	return r, status.Errorf(codes.NotFound, "no session has the session_key %q, or that id", ref)
+	return r, sessionNotFound("no session has the session_key %q, or that id", ref)
 }
 
 // SelectSessions translates an id, a unique prefix or a key into either the session_id or the session_key of a request.

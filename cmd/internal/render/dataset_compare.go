@@ -19,8 +19,6 @@ const FormatMarkdown Format = "markdown"
 const (
 	maxMarkdownItems = 50
 	maxMarkdownRunes = 120
-	// editedReason is how the server begins the reason of a pair whose item was edited.
-	editedReason = "the item was edited"
 )
 
 // worseFirst returns pairs in the order of the values of DatasetRunPair.change.
@@ -30,9 +28,6 @@ func worseFirst(pairs []*pb.DatasetRunPair) []*pb.DatasetRunPair {
 		return slices.Index(order, a.Change) - slices.Index(order, b.Change)
 	})
 }
-
-// isEdited reports whether the runs tested different versions of a pair's item.
-func isEdited(pair *pb.DatasetRunPair) bool { return strings.HasPrefix(pair.Reason, editedReason) }
 
 func pairsSheet(reply *pb.CompareDatasetRunsResponse) Sheet {
 	var items [][]*pb.DatasetRunItem
@@ -47,7 +42,7 @@ func pairsSheet(reply *pb.CompareDatasetRunsResponse) Sheet {
 	if slices.ContainsFunc(reply.Pairs, isEdited) {
 		s.heading = append(s.heading, "edited")
 		for i, pair := range reply.Pairs {
-			s.rows[i] = append(s.rows[i], fmt.Sprint(isEdited(pair)))
+			s.rows[i] = append(s.rows[i], fmt.Sprint(pair.Edited))
 		}
 	}
 	return s
@@ -133,7 +128,7 @@ func comparedItems(reply *pb.CompareDatasetRunsResponse) Sheet {
 	s := Sheet{heading: []string{"item", "change", "scores", "baseline", "candidate"}}
 	for _, p := range worseFirst(reply.Pairs) {
 		change := p.Change
-		if isEdited(p) {
+		if p.Edited {
 			change += " (edited)"
 		}
 		s.rows = append(s.rows, []string{
@@ -183,7 +178,7 @@ func RunComparisonMarkdown(reply *pb.CompareDatasetRunsResponse, notes []string)
 	listed := int(v.Worse + v.Crashed + v.Missing + v.Changed)
 	for _, p := range worseFirst(reply.Pairs)[:min(listed, len(reply.Pairs), maxMarkdownItems)] {
 		reason := cmp.Or(p.Reason, p.Candidate.GetError())
-		if p.Reason == editedReason && p.Candidate.GetError() != "" {
+		if p.Edited && p.Candidate.GetError() != "" {
 			reason += "; " + p.Candidate.GetError()
 		}
 		items.rows = append(items.rows, []string{

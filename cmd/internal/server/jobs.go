@@ -182,7 +182,7 @@ func (j *leaderJobs) optional(d jobs.Duty) jobs.Duty {
 	if missing == "" {
 		return d
 	}
-	return jobs.Duty{Name: d.Name, Describe: func() string { return missing }}
+	return jobs.Duty{Name: d.Name, Describe: func() string { return missing }, LacksSettings: true}
 }
 
 // openStorage opens the vault and the backup repository. The caller must call closeStorage, also after an error.

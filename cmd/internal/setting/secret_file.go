@@ -7,7 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/durable"
 )
 
 // EnsureSecretFile writes 256 random bits, as hexadecimal digits, to a file that only its owner can read. It never
@@ -49,13 +50,9 @@ func writeNewSecret(path string) (err error) {
 	if err := errors.Join(err, temp.Sync(), temp.Close()); err != nil {
 		return err
 	}
-	// Unlike a rename, a link never replaces a file. Windows cannot sync a directory.
-	if err := os.Link(temp.Name(), path); err != nil || runtime.GOOS == "windows" {
+	// Unlike a rename, a link never replaces a file.
+	if err := os.Link(temp.Name(), path); err != nil {
 		return err
 	}
-	d, err := os.Open(filepath.Clean(dir))
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return durable.SyncDir(dir)
 }

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/durable"
 )
 
 // directory stores files in a directory that several processes may share. It never creates the directory, so that an
@@ -64,13 +66,7 @@ func (d directory) put(_ context.Context, name string, body io.Reader, _ int64) 
 }
 
 // sync makes the directory's entries durable.
-func (d directory) sync() error {
-	dir, err := os.Open(string(d))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
-}
+func (d directory) sync() error { return durable.SyncDir(string(d)) }
 
 func (d directory) open(_ context.Context, name string) (io.ReadCloser, error) {
 	return os.Open(d.path(name))

@@ -6,7 +6,6 @@ package facts
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -124,7 +123,10 @@ func decode(at graph.Position, f *pb.ArchivedFacts, keys Keys) (*block, error) {
 	}
 	var records pb.ExportResponse
 	wire, err := d.DecodeAll(data[size:], nil)
-	if err := cmp.Or(err, proto.Unmarshal(wire, &records)); err != nil {
+	if err == nil {
+		err = proto.Unmarshal(wire, &records)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("archived facts at position %d: %w: %w", at, err, store.ErrDamaged)
 	}
 	b := &block{

@@ -71,7 +71,7 @@ func eraseRacing(t *txn.Txn, results []Result) error {
 		}
 		return d.Err
 	})
-	for _, r := range racing {
+	for _, r := range racing { // each is tried, even after a failure
 		err = cmp.Or(err, r.EraseEarlierReport(t))
 	}
 	return err

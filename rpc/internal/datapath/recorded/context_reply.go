@@ -142,7 +142,10 @@ func (p *contextPage) readSettings(reply *pb.GetContextResponse) error {
 	if parameters != nil {
 		reply.Parameters, err = structpb.NewStruct(parameters)
 	}
-	err = cmp.Or(err, p.readRequest(reply))
+	if err != nil {
+		return err
+	}
+	err = p.readRequest(reply)
 	p.bytes = proto.Size(reply)
 	return err
 }

@@ -82,7 +82,10 @@ func (e *Engine) CheckUnscreenedImport(ctx context.Context, nodes []*pb.Node, ve
 			continue
 		}
 		s, err := st.sessionOfImported(n, sent)
-		if err = cmp.Or(err, refuseUnscreened(policies, s, what)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := refuseUnscreened(policies, s, what); err != nil {
 			return err
 		}
 	}

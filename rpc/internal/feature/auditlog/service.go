@@ -45,7 +45,10 @@ func (s *Service) beginRead(ctx context.Context) (*txn.Snapshot, error) {
 
 func (s *Service) List(ctx context.Context, req *pb.ListAuditRecordsRequest) (*pb.ListAuditRecordsResponse, error) {
 	limit, err := txn.Limit(req.Limit)
-	if err := cmp.Or(err, s.checkList(req)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := s.checkList(req); err != nil {
 		return nil, err
 	}
 	matches, err := newFilter(txn.CallOf(ctx), req)

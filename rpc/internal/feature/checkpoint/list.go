@@ -40,7 +40,10 @@ func list(snap *txn.Snapshot, rows *derived.Tx, req *pb.ListCheckpointsRequest) 
 	pages := snap.PageTokens(&pb.ListCheckpointsRequest{}) // a cursor is valid under any filter
 	if req.PageToken != "" {
 		text, err := pages.VerifyBytes(req.PageToken)
-		if err = cmp.Or(err, json.Unmarshal(text, &after)); err != nil {
+		if err != nil {
+			return nil, err
+		}
+		if err := json.Unmarshal(text, &after); err != nil {
 			return nil, err
 		}
 	}

@@ -191,10 +191,12 @@ func (r *reader) showPair(c *comparison, p *pair) *pb.DatasetRunPair {
 		return change == p.change
 	}
 	reason := p.reason
-	if r.wasEdited(p) {
+	wasEdited := r.wasEdited(p)
+	if wasEdited {
 		reason = strings.TrimSuffix(editedReason+"; "+reason, "; ")
 	}
 	return &pb.DatasetRunPair{
+		Edited:    wasEdited,
 		Baseline:  r.showExample(c, p.baseline, p.candidate, func(o *outcome) bool { return showsChange(o, p.item.after) }),
 		Candidate: r.showExample(c, p.candidate, p.baseline, func(o *outcome) bool { return showsChange(p.item.before, o) }),
 		Change:    p.change.String(), Reason: reason,

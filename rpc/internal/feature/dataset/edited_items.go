@@ -17,7 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// editedReason begins the reason of such a pair. The command line looks for it.
+// editedReason begins the reason of such a pair.
 const editedReason = "the item was edited"
 
 // A contentDigest identifies what a result was tested against. It is zero if that is unknown.

@@ -117,7 +117,7 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, s ownership.Subject, key, val
 		return err
 	}
 	tenant := cmp.Or(p.TenantName, graph.DefaultTenantName)
-	refusal := &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("no session of tenant %q has this metadata", tenant)}
+	refusal := &graph.Error{Kind: graph.NotFound, ResourceType: "session", Message: fmt.Sprintf("no session of tenant %q has this metadata", tenant)}
 	if s.Matcher.Unmatched > 0 {
 		p.draft.Unmatched = receipt.NewUnmatched(strings.Join(subject.Keys(key), " or "), s.Matcher.Unmatched)
 		refusal.Reason, refusal.Message = "SUBJECT_MASKED", "nothing matches, but "+p.draft.Unmatched.Warning

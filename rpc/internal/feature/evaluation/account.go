@@ -1,7 +1,6 @@
 package evaluation
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -131,10 +130,16 @@ func (a *Account) charge(decide func(budget.Counter) (budget.Charge, error)) err
 	}
 	defer unlock()
 	_, err = t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
-		counter, readErr := budget.Read(st, budget.Evaluation)
-		change, refusal := decide(counter)
+		counter, err := budget.Read(st, budget.Evaluation)
+		if err != nil {
+			return nil, err
+		}
+		change, err := decide(counter)
+		if err != nil {
+			return nil, err
+		}
 		plan := &txn.Plan{Atomic: true}
-		return plan, cmp.Or(readErr, refusal, counter.Add(st, plan, change))
+		return plan, counter.Add(st, plan, change)
 	})
 	return err
 }

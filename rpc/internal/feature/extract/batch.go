@@ -138,7 +138,10 @@ type batch struct {
 func (r *run) nextBatch(t *txn.Txn, st *txn.Snapshot, s *session) (*batch, error) {
 	r.prompts = recorded.NewPrompts(st.Graph)
 	p, err := readProgress(st.Graph, s.Record.Position)
-	if err = cmp.Or(err, r.readRoles(st, s)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := r.readRoles(st, s); err != nil {
 		return nil, err
 	}
 	var retry, abandoned []stored.Node

@@ -3,7 +3,6 @@ package extract
 // This file makes one model call for a batch: it claims the batch, calls the model and records the call.
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -103,8 +102,17 @@ func (a *attempt) claim(tokens int64) error {
 		plan := &txn.Plan{Atomic: true}
 		state.LeasedUntil = timestamppb.New(st.Now.Add(a.config.Timeout + commitTime))
 		b, err := budget.Read(st, budget.Extraction)
+		if err != nil {
+			return nil, err
+		}
 		a.correction.Day = b.Day
-		return plan, cmp.Or(err, a.write(st, plan, state), checkBudget(b, limit), b.Add(st, plan, budget.Charge{Day: b.Day, Tokens: tokens}))
+		if err := a.write(st, plan, state); err != nil {
+			return nil, err
+		}
+		if err := checkBudget(b, limit); err != nil {
+			return nil, err
+		}
+		return plan, b.Add(st, plan, budget.Charge{Day: b.Day, Tokens: tokens})
 	})
 	if err == nil {
 		a.Extraction, a.claimed = state, true

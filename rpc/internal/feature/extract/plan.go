@@ -105,10 +105,9 @@ func (a *attempt) planFacts(st *txn.Snapshot, proposals []proposal) (o outcome, 
 	}
 	a.planNextPage(&o, plan)
 	for _, put := range o.puts {
-		err = cmp.Or(err, plan.WatchKey(st, graph.MemoryValueKey(put.Memory)))
-	}
-	if err != nil {
-		return o, plan, err
+		if err := plan.WatchKey(st, graph.MemoryValueKey(put.Memory)); err != nil {
+			return o, plan, err
+		}
 	}
 	err = a.rereadRestatements(st, plan, &o, withdrawals)
 	return o, plan, err

@@ -337,7 +337,13 @@ func (a *attempt) settle(st *txn.Snapshot, plan *txn.Plan, done, failed bool) er
 		state.Failures--
 	}
 	b, err := budget.Read(st, budget.Extraction)
-	return cmp.Or(err, a.write(st, plan, state), b.Add(st, plan, a.correction))
+	if err != nil {
+		return err
+	}
+	if err := a.write(st, plan, state); err != nil {
+		return err
+	}
+	return b.Add(st, plan, a.correction)
 }
 
 // commit stores the facts that pass the checks, and marks the batch as done, in one command.

@@ -117,7 +117,10 @@ func (c *console) callFilter(v *visit) (*pb.UsageRequest, error) {
 	req.Score = v.scoreFilters()
 	req.WithSessionScores = len(req.Score) > 0
 	req.CallMetadata, err = v.filterEntries("call_metadata")
-	return req, cmp.Or(err, v.readFilters(req))
+	if err != nil {
+		return nil, err
+	}
+	return req, v.readFilters(req)
 }
 
 // listOrder returns the order of a list. The form keeps an order of groups when its grouping is cleared.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/panics"
@@ -69,10 +68,9 @@ func (c *console) askLeader(ctx context.Context, view *clusterView) {
 	}
 }
 
-// StateOf returns the state of a job in a word. The API gives a job that is not configured the mode running, and either no
-// node or a detail that names the missing flag.
+// StateOf returns the state of a job in a word. The API gives a job that is not configured the mode running.
 func (*clusterView) StateOf(job *pb.ClusterJob) string {
-	lacksSettings := job.NodeId == "" || strings.Contains(job.Detail, "; set --")
+	lacksSettings := job.NodeId == "" || job.LacksSettings
 	switch {
 	case job.Failure != "":
 		return "failing"

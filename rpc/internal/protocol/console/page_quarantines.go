@@ -66,12 +66,18 @@ func (c *console) quarantinesPage(v *visit) error {
 	v.Section = "quarantines"
 	if v.Param("node_id")+v.Param("source") == "" {
 		list, err := c.quarantines().List(v.ctx, &emptypb.Empty{})
-		return cmp.Or(err, v.show("quarantines", "Source quarantines", list))
+		if err != nil {
+			return err
+		}
+		return v.show("quarantines", "Source quarantines", list)
 	}
 	preview, err := c.quarantines().Create(v.ctx, &pb.CreateQuarantineRequest{
 		NodeId: v.Param("node_id"), Source: v.Param("source"), DryRun: true, Limit: affectedPerPage, PageToken: v.Param("page"),
 	})
-	return cmp.Or(err, c.showQuarantine(v, "What this source has reached", preview))
+	if err != nil {
+		return err
+	}
+	return c.showQuarantine(v, "What this source has reached", preview)
 }
 
 func (c *console) showQuarantine(v *visit, title string, q *pb.Quarantine) error {
@@ -86,7 +92,10 @@ func (c *console) quarantinePage(v *visit) error {
 	v.Section = "quarantines"
 	req := &pb.GetQuarantineRequest{Id: v.r.PathValue("id"), Limit: affectedPerPage, PageToken: v.Param("page")}
 	q, err := c.quarantines().Get(v.ctx, req)
-	return cmp.Or(err, c.showQuarantine(v, "Source quarantine", q))
+	if err != nil {
+		return err
+	}
+	return c.showQuarantine(v, "Source quarantine", q)
 }
 
 func (c *console) addQuarantine(v *visit) (string, error) {

@@ -1,8 +1,6 @@
 package console
 
 import (
-	"cmp"
-
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -21,5 +19,8 @@ func (c *console) senders(v *visit) (sendersView, error) {
 func (c *console) sendersPage(v *visit) error {
 	v.Section = "senders"
 	view, err := c.senders(v)
-	return cmp.Or(err, v.show("senders", "Senders", view))
+	if err != nil {
+		return err
+	}
+	return v.show("senders", "Senders", view)
 }

@@ -247,7 +247,10 @@ func (c *console) showTrace(v *visit, id string, place tracePlace) error {
 			return badRequest("only=step needs the parameter span.")
 		}
 		step, err := b.step(id, v.Param("span"))
-		return cmp.Or(err, v.show("trace", "Step", &traceView{Step: step, Problem: problem(b.err)}))
+		if err != nil {
+			return err
+		}
+		return v.show("trace", "Step", &traceView{Step: step, Problem: problem(b.err)})
 	}
 	onlyProblems := v.Param("only") == "problems"
 	view, err := c.readTrace(v, id, onlyProblems || v.Param("all") != "" || start >= defaultTraceSpans)

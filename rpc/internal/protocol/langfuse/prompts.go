@@ -157,7 +157,10 @@ func (a *API) addPromptID(r *request, o object) error {
 func (a *API) labelPrompt(r *request) (any, error) {
 	var body struct{ NewLabels []string }
 	req, err := selectPrompt(r.path("name"), url.Values{"version": {r.path("version")}})
-	if err := cmp.Or(err, r.decode(&body)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := r.decode(&body); err != nil {
 		return nil, err
 	}
 	p, err := a.prompts().LabelPrompt(r.ctx, &pb.LabelPromptRequest{Name: req.Name, Version: req.GetVersion(), Labels: body.NewLabels})

@@ -4,7 +4,6 @@ package mcp
 // id of its own, MEMORY#DIGEST, so that forget deletes no more than the agent saw.
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +79,10 @@ func (c *Client) forget(ctx context.Context, in forgetInput) (out outcome, err e
 	kind, owner := recorded.GraphKind(m.Namespace)
 	if _, ok := entityOf(m); ok && kind == entities && m.SupersededBy == "" {
 		_, err = (&Client{Conn: c.Conn, Namespace: owner, Metadata: c.Metadata}).deleteEntities(ctx, entityNames{[]string{m.Key}})
-		err = cmp.Or(err, c.deleteAll(ctx, []*pb.MemoryRef{{Id: id}})) // a connection without a scope may name a user's entity
+		if err != nil {
+			return out, err
+		}
+		err = c.deleteAll(ctx, []*pb.MemoryRef{{Id: id}}) // a connection without a scope may name a user's entity
 		return deleted("Entity, with its observations and relations,"), err
 	}
 	_, err = c.memories().Delete(ctx, &pb.MemoryRef{Id: in.ID})

@@ -256,7 +256,10 @@ func (c *Client) deleteObservations(ctx context.Context, in deletionList) (outco
 		for _, d := range in.Deletions {
 			e, ok := t.entity(d.EntityName)
 			others, err := t.additionsTo(d.EntityName)
-			if err := cmp.Or(err, e.with(others).checkUnmasked(d.Observations)); err != nil {
+			if err != nil {
+				return err
+			}
+			if err := e.with(others).checkUnmasked(d.Observations); err != nil {
 				return err
 			}
 			before := len(e.with(others).Observations)

@@ -1,7 +1,6 @@
 package mcp
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -93,6 +92,8 @@ func (c *Client) readQuery(raw string) error {
 	for element := range strings.FieldsFuncSeq(strings.Join(query["namespace"], "/"), func(r rune) bool { return r == '/' }) {
 		c.Namespace = append(c.Namespace, element)
 	}
-	_, err = c.toolSets()
-	return cmp.Or(err, c.CheckUser())
+	if _, err := c.toolSets(); err != nil {
+		return err
+	}
+	return c.CheckUser()
 }

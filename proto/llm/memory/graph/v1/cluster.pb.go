@@ -1973,8 +1973,10 @@ type ClusterJob struct {
 	FailingSince *timestamppb.Timestamp `protobuf:"bytes,101,opt,name=failing_since,json=failingSince,proto3" json:"failing_since,omitempty"`
 	// The failure code of each tenant for which the last try failed, by name. Empty if the job failed as a whole.
 	TenantFailureCodes map[string]string `protobuf:"bytes,102,rep,name=tenant_failure_codes,json=tenantFailureCodes,proto3" json:"tenant_failure_codes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The leader lacks a setting that the job needs, which `detail` names.
+	LacksSettings bool `protobuf:"varint,103,opt,name=lacks_settings,json=lacksSettings,proto3" json:"lacks_settings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterJob) Reset() {
@@ -2089,6 +2091,13 @@ func (x *ClusterJob) GetTenantFailureCodes() map[string]string {
 		return x.TenantFailureCodes
 	}
 	return nil
+}
+
+func (x *ClusterJob) GetLacksSettings() bool {
+	if x != nil {
+		return x.LacksSettings
+	}
+	return false
 }
 
 type ClusterSetJobRequest struct {
@@ -2318,7 +2327,7 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\x12ClusterJobsRequest\x12%\n" +
 	"\x0elocal_failures\x18d \x01(\bR\rlocalFailures\"J\n" +
 	"\x13ClusterJobsResponse\x123\n" +
-	"\x04jobs\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.ClusterJobR\x04jobs\"\x89\x05\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.ClusterJobR\x04jobs\"\xb0\x05\n" +
 	"\n" +
 	"ClusterJob\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
@@ -2332,7 +2341,8 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\x05tries\x18\t \x01(\rR\x05tries\x12!\n" +
 	"\ffailure_code\x18d \x01(\tR\vfailureCode\x12?\n" +
 	"\rfailing_since\x18e \x01(\v2\x1a.google.protobuf.TimestampR\ffailingSince\x12i\n" +
-	"\x14tenant_failure_codes\x18f \x03(\v27.llm.memory.graph.v1.ClusterJob.TenantFailureCodesEntryR\x12tenantFailureCodes\x1aE\n" +
+	"\x14tenant_failure_codes\x18f \x03(\v27.llm.memory.graph.v1.ClusterJob.TenantFailureCodesEntryR\x12tenantFailureCodes\x12%\n" +
+	"\x0elacks_settings\x18g \x01(\bR\rlacksSettings\x1aE\n" +
 	"\x17TenantFailureCodesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +

@@ -2410,7 +2410,9 @@ type DatasetRunPair struct {
 	// differs), better, same, or unpaired (the item is new, or was archived).
 	Change string `protobuf:"bytes,100,opt,name=change,proto3" json:"change,omitempty"`
 	// The scores that caused the change, such as `correct: 1 → 0`.
-	Reason        string `protobuf:"bytes,101,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,101,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The runs tested different versions of the item. The reason says so too.
+	Edited        bool `protobuf:"varint,102,opt,name=edited,proto3" json:"edited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2471,6 +2473,13 @@ func (x *DatasetRunPair) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *DatasetRunPair) GetEdited() bool {
+	if x != nil {
+		return x.Edited
+	}
+	return false
 }
 
 type DeleteDatasetRunRequest struct {
@@ -2794,12 +2803,13 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\r_interval_lowB\x10\n" +
 	"\x0e_interval_highB\x12\n" +
 	"\x10_detectable_dropB\x10\n" +
-	"\x0e_possible_drop\"\xc4\x01\n" +
+	"\x0e_possible_drop\"\xdc\x01\n" +
 	"\x0eDatasetRunPair\x12?\n" +
 	"\bbaseline\x18\x01 \x01(\v2#.llm.memory.graph.v1.DatasetRunItemR\bbaseline\x12A\n" +
 	"\tcandidate\x18\x02 \x01(\v2#.llm.memory.graph.v1.DatasetRunItemR\tcandidate\x12\x16\n" +
 	"\x06change\x18d \x01(\tR\x06change\x12\x16\n" +
-	"\x06reason\x18e \x01(\tR\x06reason\"E\n" +
+	"\x06reason\x18e \x01(\tR\x06reason\x12\x16\n" +
+	"\x06edited\x18f \x01(\bR\x06edited\"E\n" +
 	"\x17DeleteDatasetRunRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x18\n" +
 	"\adataset\x18\x02 \x01(\tR\adataset2\x89\n" +

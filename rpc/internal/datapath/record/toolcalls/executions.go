@@ -43,9 +43,15 @@ func ResponsesOf(d *txn.Draft, id string) iter.Seq[*pb.Node] {
 func (w Writer) Execution(e *request.Execution) (*pb.Node, error) {
 	v := request.Validator{Now: w.draft.Snap.Now}
 	v.Execution("", e)
+	if v.Err != nil {
+		return nil, v.Err
+	}
 	keys := w.draft.Digests().SessionKeys(e.SessionKey)
 	date := stored.FirstTime(e.Start, e.End)
-	if err := cmp.Or(v.Err, erased.CheckKey(w.draft, keys, date), erased.CheckDeleted(w.draft, e.TraceID, "", date)); err != nil {
+	if err := erased.CheckKey(w.draft, keys, date); err != nil {
+		return nil, err
+	}
+	if err := erased.CheckDeleted(w.draft, e.TraceID, "", date); err != nil {
 		return nil, err
 	}
 	c := &request.Prepared{Call: &request.Call{SessionKey: e.SessionKey, TraceID: e.TraceID}, SessionKeys: keys}
