@@ -39,7 +39,7 @@ func pairsSheet(reply *pb.CompareDatasetRunsResponse) Sheet {
 	for i, pair := range reply.Pairs {
 		s.rows[i] = append(s.rows[i], pair.Change)
 	}
-	if slices.ContainsFunc(reply.Pairs, isEdited) {
+	if slices.ContainsFunc(reply.Pairs, (*pb.DatasetRunPair).GetEdited) {
 		s.heading = append(s.heading, "edited")
 		for i, pair := range reply.Pairs {
 			s.rows[i] = append(s.rows[i], fmt.Sprint(pair.Edited))
