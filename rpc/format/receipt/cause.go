@@ -38,3 +38,14 @@ func (r KeptRecord) cause() Cause {
 		return ""
 	}
 }
+
+// JoinReasons returns the reasons of two entries about one record. Either may be empty, or be joined already.
+func JoinReasons(first, second string) string {
+	switch {
+	case strings.Contains(first, second):
+		return first
+	case strings.Contains(second, first):
+		return second
+	}
+	return first + "; also " + second
+}

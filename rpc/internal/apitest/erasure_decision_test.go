@@ -255,3 +255,22 @@ func TestTheCopyOfAnAnswerIsWithheldWhenADecisionErasesItsOriginal(t *testing.T)
 		t.Errorf("his erasure has left %v", left)
 	}
 }
+
+func TestANearMissThatAlsoQuotesHerHasBothReasons(t *testing.T) {
+	t.Parallel()
+	q := startQuoted(t)
+	both := q.record(obj{"session_metadata": obj{"customer": "ada"}, "input": "Forward: " + quotedQuestion, "output": "Sent."}).SessionId
+	q.archiveNow(both) // so that the session is listed for the quote, and not its call
+	id := q.eraseNow(eraseUser("ada")).Erasure
+	listed := q.listed(id)
+	if got, want := listed[both].GetReason(), listed[q.nearMiss].Reason+"; also "+receipt.QuoteReason; got != want {
+		t.Errorf("got the reason %q, want %q", got, want)
+	}
+	q.eraseNow(eraseUnnamed(id))
+	q.wantState(id, "done", 0)
+	kept := q.web(nil).page("erasures/" + id + "/kept")
+	if reason := kept.matches(both + `</small></td><td class="wrap">([^<]*)`); len(reason) != 1 ||
+		!strings.Contains(reason[0], receipt.QuoteReason) || !strings.Contains(reason[0], "customer") {
+		t.Errorf("it is shown as kept for the reasons %q", reason)
+	}
+}

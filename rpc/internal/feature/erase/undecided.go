@@ -8,6 +8,8 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -26,11 +28,23 @@ type list map[string]*pb.UndecidedRecord
 // isGap reports whether an entry stands for records that the erasure could not examine.
 func isGap(r *pb.UndecidedRecord) bool { return r.Kind == receipt.GapKind }
 
-// add adds an entry. A near miss replaces another entry about the same record, because erase_unnamed keeps it.
-func (l list) add(r *pb.UndecidedRecord) {
-	if l[r.Id] == nil || r.NearMiss {
-		l[r.Id] = r
+func (l list) add(r *pb.UndecidedRecord) { l[r.Id] = merged(l[r.Id], r) }
+
+// merged returns the one entry about a record, of which known may be nil. A near miss that is also listed for review, as
+// when it quotes the subject, has both reasons. It stays a near miss, which erase_unnamed keeps.
+func merged(known, added *pb.UndecidedRecord) *pb.UndecidedRecord {
+	switch {
+	case known == nil:
+		return added
+	case !known.NearMiss && !added.NearMiss:
+		return known
+	case !known.NearMiss:
+		known, added = added, known
 	}
+	both := proto.CloneOf(known)
+	both.Shared = known.Shared || added.Shared
+	both.Reason = receipt.JoinReasons(known.Reason, added.Reason)
+	return both
 }
 
 // addKept adds those entries of a receipt's list that need a decision.
@@ -115,7 +129,7 @@ func (a remover) storeList(ctx context.Context, p *erasurePlan, l list) error {
 	}
 	known := listIn(lists[p.Name])
 	missing := slices.DeleteFunc(l.sorted(), func(r *pb.UndecidedRecord) bool {
-		return known[r.Id] != nil && (known[r.Id].NearMiss || !r.NearMiss)
+		return proto.Equal(known[r.Id], merged(known[r.Id], r))
 	})
 	for some := range slices.Chunk(missing, entriesPerNode) {
 		part := &pb.UndecidedList{ErasureId: p.Name, Records: some}

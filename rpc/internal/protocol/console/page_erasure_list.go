@@ -162,11 +162,12 @@ func (c *console) keptPage(v *visit) error {
 		}
 		unnamed += r.KeptCount - int64(len(r.Kept))
 		for _, record := range slices.Concat(r.ToReview, r.NearMisses, r.Gaps) {
-			listed[record.ID] = record
 			neededNoDecision := record.OtherUser || r.Undecided == 0
 			if neededNoDecision {
 				records = append(records, record)
 			}
+			record.Reason = receipt.JoinReasons(listed[record.ID].Reason, record.Reason)
+			listed[record.ID] = record
 		}
 		if r.Undecided == 0 {
 			unnamed += r.ToReviewCount + r.NearMissCount - int64(len(r.ToReview)+len(r.NearMisses))
