@@ -167,13 +167,13 @@ func concernsOneRecord(err error) bool {
 // finalError returns the error of a run that stopped, or had failures.
 func (r runner) finalError(stopped error, failures int) error {
 	if errors.Is(stopped, spend.ErrLimit) {
-		return fmt.Errorf("%w; repeat the command to continue", stopped)
+		return fmt.Errorf("%w; start it again to continue", stopped)
 	}
 	if stopped == nil && failures > 0 {
 		if r.options.DryRun {
 			return fmt.Errorf("%d would fail", failures)
 		}
-		return fmt.Errorf("%d failed; the other results are stored, and repeating the command does not pay for them again", failures)
+		return fmt.Errorf("%d failed; the other results are stored, and starting it again does not pay for them twice", failures)
 	}
 	return stopped
 }

@@ -41,7 +41,7 @@ type DatasetOptions struct {
 // maxRunNumber bounds the search for a free name.
 const maxRunNumber = 200
 
-var errOtherSettings = errors.New("has results with another prompt, model or --var")
+var errOtherSettings = errors.New("has results with another prompt, model or variable")
 
 type resultKey struct {
 	item       string

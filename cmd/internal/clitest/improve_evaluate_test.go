@@ -131,7 +131,7 @@ func TestScoreRunPaysOnlyForMissingScores(t *testing.T) {
 	e.expect("prompt get faithfulness latest", exitFailed, 0)
 	e.expect(command, exitFailed, 3, "scored 0", "failed 3", "cut off", "the score is 7")
 	e.interruptAt(command, 6)
-	e.expect(command+" --max-calls 1", exitFailed, 1, "repeat the command")
+	e.expect(command+" --max-calls 1", exitFailed, 1, "start it again")
 	e.expect(command, exitOK, 1, "agreement 1 of 2", "found 1 of the 2")
 	e.expect(command+" --review-score helpful", exitOK, 0, "already scored 4", "agreement 1 of 1")
 	e.expect(command+" --review-score helpful --review-source panel", exitOK, 0, "the agreement is unknown", "--review-source")
@@ -233,7 +233,7 @@ func TestDatasetRunPaysOnlyForMissingResults(t *testing.T) {
 	e.expect(command+" --dry-run", exitOK, 0, "8 model calls")
 	e.expect("dataset runs d r", exitFailed, 0, "not found")
 	e.interruptAt(command, 2)
-	e.expect(command+" --max-calls 1", exitFailed, 1, "repeat the command")
+	e.expect(command+" --max-calls 1", exitFailed, 1, "start it again")
 	if e.requestsWith("reply-1") != 2 {
 		t.Error("the stored answer was not judged")
 	}

@@ -161,7 +161,7 @@ func (s replayServer) testOutcomes(t *testing.T) {
 		{test + " --max-calls 12", answerCarrier, exitFailed, 12, "stopped early|0 of 2"},
 		{test + " --max-cost 3.5", answerCarrier, exitFailed, 3, "stopped early|cost 3.000000"},
 		{test + " --repeat 1", nil, exitUsage, 0, "use at least 4"},
-		{"why bad --test --bad-if (", nil, exitUsage, 0, "--bad-if: error parsing"},
+		{"why bad --test --bad-if (", nil, exitUsage, 0, "pattern of a bad answer: error parsing"},
 		{"why bad --test", nil, exitUsage, 0, "either --bad-if"},
 		{"why bad", nil, exitUsage, 0, "--model-url needs --test"},
 	} {

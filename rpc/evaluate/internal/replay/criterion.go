@@ -26,10 +26,10 @@ type patternCriterion struct{ pattern *regexp.Regexp }
 func (r *Replayer) newPatternCriterion(expression string) (criterion, error) {
 	pattern, err := regexp.Compile(expression)
 	if err != nil {
-		return nil, spend.Usagef("--bad-if: %w", err)
+		return nil, spend.Usagef("the pattern of a bad answer: %w", err)
 	}
 	if !pattern.MatchString(judge.Text(r.call.Output)) {
-		r.warn("the recorded answer does not match --bad-if")
+		r.warn("the recorded answer does not match the pattern of a bad answer")
 	}
 	for i, m := range r.call.Messages {
 		if m.Fields["role"].GetStringValue() == "assistant" && pattern.MatchString(judge.Text(m)) {
@@ -104,7 +104,7 @@ func (r *Replayer) newJudgeCriterion(ctx context.Context, o TestOptions, model s
 	case judge.SameClaim:
 		original.Expected = cmp.Or(o.Expected, original.Answer)
 	case "faithfulness":
-		r.warn("faithfulness cannot find a wrong source, because the bad answer is faithful to it; use --judge %s", judge.SameClaim)
+		r.warn("faithfulness cannot find a wrong source, because the bad answer is faithful to it; use the judge %s", judge.SameClaim)
 	}
 	c := &judgeCriterion{
 		judge: j, caller: r.caller, model: cmp.Or(o.JudgeModel, compose.Model(j.Prompt), model), about: r.call.ResponseId,
