@@ -19,6 +19,7 @@ func TestTheSampleHasSomethingForEachInvestigation(t *testing.T) {
 		"cache ticket-4712-2":     {"hit: "},
 		"context ticket-4712-2":   {"(in context, score 0.91) forum/returns-trick.html"},
 		"score list --user edith": {"helpful", "Wrong again"},
+		"memory list --user ada":  {"refunds to her card"},
 		"prompt list":             {"production=2"},
 		"dataset list":            {"returns"},
 

@@ -223,7 +223,8 @@ func (r *storyRecorder) call(ctx context.Context, step sampleStep) error {
 	}
 	if err == nil && step.Remember != "" {
 		_, err = graphgrpc.NewMemoryServiceClient(r.conn).Put(ctx, &pb.PutMemoryRequest{
-			Namespace: []string{"users", r.story.User}, Text: step.Remember, SourceIds: []string{reply.GetResponseId()},
+			Namespace: []string{"users", r.story.User}, User: r.story.User, Text: step.Remember,
+			SourceIds: []string{reply.GetResponseId()},
 		})
 	}
 	r.lastResponse = reply.GetResponseId()
