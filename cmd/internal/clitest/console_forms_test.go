@@ -248,7 +248,7 @@ func TestConsoleFormsEraseOnlyWhatTheDryRunShowed(t *testing.T) {
 	u.submit("erasures", "subject", "").want(400)
 	keyed := u.api("calls", `{"session_key":"chat-7","input":"q","output":"a"}`).want(200).find(`"session_id":"(.*?)"`)
 	u.submit("erasures", "kind", "session", "subject", "chat-7").want(200, keyed)
-	u.submit("erasures", "kind", "session", "subject", "unknown").want(400, "No session has")
+	u.submit("erasures", "kind", "session", "subject", "unknown").want(404, "No session has")
 	u.submit("erasures", "subject", "ada", "confirmation", "ada").want(409)
 	plan := u.submit("erasures", "subject", "ada").want(200, session).find(planField)
 	u.submit("erasures", "subject", "ada", "plan", plan, "confirmation", "Ada").want(400, "differs")

@@ -203,6 +203,9 @@ func TestConsoleTriesAnAgentsCallUntilItIsErased(t *testing.T) {
 	if sent[0] != sent[1] {
 		t.Errorf("the unedited form sent\n%s\nand replay\n%s", sent[0], sent[1])
 	}
+	s.command("prompt", "create", "filled", "--text", "Help. {{tone}}")
+	result.press("save=1&name=filled").want(400, "has the variable {{tone}}")
+	result.press("save=1&name=filled&role=system&members=&content=Assist. {{tone}}").want(200, "Version 2", "Assist. {{tone}}")
 	result.press("save=1").want(400, "Name the prompt").press("save=1&name=agent").want(200, "Be kind.").without("Ada")
 	result.open(result.path).want(200, "I am Ada.", "FedEx it is.")
 	s.command("erase", "subject", "user=ada")

@@ -1,4 +1,4 @@
-"""What only a browser shows of the daily pages: the question before a review is lost, and the filters on a phone."""
+"""What only a browser shows of the daily pages: the questions before a loss, the filters on a phone, the period."""
 
 from playwright.sync_api import expect
 from tour import VIEWS, Tour
@@ -13,6 +13,8 @@ def use_the_daily_pages(tour: Tour) -> None:
     keep_a_typed_correction(tour)
     keep_a_refused_review(tour)
     fold_the_filters(tour)
+    keep_the_period(tour)
+    remove_a_label(tour)
 
 
 def keep_a_typed_correction(tour: Tour) -> None:
@@ -67,3 +69,21 @@ def fold_the_filters(tour: Tour) -> None:
     page.goto("/ui/traces")
     expect(model).to_be_visible()
     expect(toggle).to_be_hidden()
+
+
+def keep_the_period(tour: Tour) -> None:
+    tour.open("Health")
+    tour.click("90 days")
+    for report in ("Usage", "Cache", "Health"):
+        tour.click(report)
+        expect(tour.page.get_by_label("Range").locator("[aria-current]")).to_have_text("90 days")
+
+
+def remove_a_label(tour: Tour) -> None:
+    page = tour.page
+    tour.site.post("/v1/prompts", {"name": "retired", "text": "Hello", "labels": ["production"]})
+    page.goto("/ui/prompt?name=retired")
+    page.get_by_text("Remove production").click()
+    tour.inspect("prompt-remove-label", "Remove this label?")
+    tour.press("Remove the label")
+    expect(page.get_by_text("Remove production")).to_have_count(0)

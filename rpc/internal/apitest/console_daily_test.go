@@ -132,9 +132,9 @@ func TestConsoleScoresShowTheirQuestions(t *testing.T) {
 	w.recordChat("chat", "second", "<i>first|A1|second|A2")
 	w.record(obj{"trace_id": "own", "input": "third", "output": "A3"})
 	for source, c := range map[string]struct{ field, target, want string }{
-		"answer":  {"call_id", "second", "<bdi>second</bdi></a><small>Answer<"},
-		"trace":   {"trace_id", "own", "<bdi>third</bdi></a><small>Trace<"},
-		"session": {"session_key", "chat", "<bdi>&lt;i&gt;first</bdi></a><small>Session<"},
+		"answer":  {"call_id", "second", `<bdi dir="auto">second</bdi></a><small>Answer<`},
+		"trace":   {"trace_id", "own", `<bdi dir="auto">third</bdi></a><small>Trace<`},
+		"session": {"session_key", "chat", `<bdi dir="auto">&lt;i&gt;first</bdi></a><small>Session<`},
 		"early":   {"trace_id", "later", `later <span class="tag warn">not recorded yet`},
 	} {
 		w.postJSON("/v1/scores", obj{"name": "good", "value": 1, "source": source, c.field: c.target})

@@ -80,7 +80,7 @@ func TestConsoleFormThatIsSentTwiceWritesOnce(t *testing.T) {
 	}
 
 	memory := w.send(w.page("memories").form("Add memory", "text", "Has a cat", "user", "ada", "metadata", "cues=litter\nteam=sales"))
-	w.send(memory.form("Save correction", "text", " \r\n")).want(400, "only white space")
+	w.send(memory.form("Save correction", "text", " \r\n")).want(400, "needs a new value")
 	correction := memory.form("Save correction", "text", "Rows")
 	for range 2 {
 		w.send(correction).want(200, "1 earlier version", "<dd>ada</dd>", "<dd>sales</dd>").without("litter")

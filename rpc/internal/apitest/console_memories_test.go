@@ -44,6 +44,7 @@ func TestConsoleAddsCorrectsPinsAndDeletesAMemory(t *testing.T) {
 	w := r.browser()
 	w.submit("memories", "text", "forbidden "+hostile).want(400, "not allowed", "forbidden &lt;/textarea").without("<x-evil")
 	w.submit("memories", "text", "kept", "metadata", "user").want(400, "key=value", "kept</textarea>")
+	w.submit("memories", "text", "").want(400, "needs a text")
 	w.submit("memories", "text", "\xff").want(400, "UTF-8")
 	old, version := w.submit("memories", "text", "Lives in\r\nBerlin", "path", "users/a%2Fb", "key", "home", "metadata", "user = "+dave+"\r\n\r\n").want(200).shownMemory()
 	w.submit("memories", "text", "other", "path", "users/a%2Fb", "key", "home").want(409, "has a memory with this key")
@@ -53,6 +54,7 @@ func TestConsoleAddsCorrectsPinsAndDeletesAMemory(t *testing.T) {
 
 	w.submit("memories/"+old+"/pin", "version", version, "pinned", "1").want(200, "Unpin", "Try Kreuzberg.")
 	w.submit("memories/"+old+"/correct", "version", "1", "text", "typed").want(409, "has changed", "typed</textarea>")
+	w.submit("memories/"+old+"/correct", "version", version, "text", " ").want(400, "needs a new value")
 	page := w.submit("memories/"+old+"/correct", "version", version, "text", "Lives in Lisbon "+hostile).want(200, "Lives in Berlin", "Unpin", "1 earlier version")
 	page.without("<x-evil", "Kreuzberg")
 	r.wantMemories(own, "Lives in Lisbon "+hostile)

@@ -67,3 +67,25 @@ func TestConsoleFoldsTheInternalCallsOfASession(t *testing.T) {
 	w.page("sessions/ada").wantNuts("walnut")
 	w.page("sessions/bob").wantNuts("almond pecan")
 }
+
+func TestConsoleSetsRecordedTextFromRightToLeftOnEveryPage(t *testing.T) {
+	t.Parallel()
+	const text = "iPhone 15 مشمول بالضمان"
+	w := startNow(t).browser()
+	call := w.record(obj{"input": text, "output": text, "session_metadata": obj{"user": "ada"}})
+	w.postJSON("/v1/scores", obj{"response_id": call.ResponseId, "name": "good", "value": 0, "comment": text})
+	item := w.submit("datasets?call="+call.ResponseId, "dataset", "cases", "expected", text).want(200).Request.URL.Path
+	for _, page := range []string{
+		"health", "traces", "traces/" + call.ResponseId, "review", "sessions", "sessions/" + call.SessionId, "sessions/" + call.SessionId + "/graph",
+		"calls", "scores", "context/" + call.ResponseId, "why/" + call.ResponseId, "quarantines?node_id=" + call.PromptId,
+		"datasets/cases", strings.TrimPrefix(item, "/ui/"), strings.TrimPrefix(item, "/ui/") + "/edit",
+	} {
+		main := w.page(page, text)
+		_, main.text, _ = strings.Cut(main.text, "<main")
+		for _, tags := range main.matches(`((?:<[^<>]*>)+)\s*` + text) {
+			if !strings.Contains(tags, `dir="rtl"`) {
+				t.Errorf("%s has it in %s", page, tags)
+			}
+		}
+	}
+}

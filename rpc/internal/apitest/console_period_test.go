@@ -97,3 +97,17 @@ func TestExtractionIsNoPartOfAConversation(t *testing.T) {
 		}
 	}
 }
+
+func TestConsoleShowsAJudgesResultOnceTheBrowserHasReportedItsZone(t *testing.T) {
+	t.Parallel()
+	w := start(t).browser()
+	w.recordOn("2018-01-10", "old", "walnut")
+	w.recordOn("2018-11-10", "new", "pecan")
+	w.submit("new-judge", "name", "short", "max_length", "10", "check", "1").want(200)
+	form := w.page("judge?model=new&judge=short").form("Start judging", "start", "1", "judge", "short")
+	if !strings.Contains(form.action, "since=") {
+		t.Fatalf("the address %s has no time", form.action)
+	}
+	w.call("POST /ui/"+form.action, form.fields.Encode(),
+		"Content-Type", "application/x-www-form-urlencoded", "Cookie", "memory_graph_zone=Asia/Tokyo").want(200, `id="updates"`)
+}

@@ -156,3 +156,41 @@ func TestConsoleAddressWithTimesSelectsTheSameInAnotherZone(t *testing.T) {
 		t.Errorf("an address without times became %s", got)
 	}
 }
+
+func TestConsoleKeepsThePeriodFromReportToReport(t *testing.T) {
+	t.Parallel()
+	w := startNow(t).browser()
+	const links = `<a href="((?:health|usage|cache|traces)[^"]*)"[^>]*><svg`
+	for _, page := range []string{"health", "usage", "cache"} {
+		w.page(page+"?days=90", `aria-current="true">90 days`).wantMatches(links, "health?days=90", "usage?days=90", "cache?days=90", "traces")
+	}
+	w.page("usage?days=all").wantMatches(links, "health", "usage?days=all", "cache?days=all", "traces")
+	w.page("traces?days=90").wantMatches(links, "health", "usage", "cache", "traces")
+	w.call("GET /ui/usage?days=x", "").want(400).wantMatches(links, "health", "usage", "cache", "traces")
+}
+
+func TestConsoleRanksTheDearestModelFirst(t *testing.T) {
+	t.Parallel()
+	w := startNow(t).browser()
+	w.spendAs("ada", "walnut", 1000, nil)
+	w.spendAs("ada", "almond", 2000, obj{"model": "gpt-4o-mini"})
+	w.page("usage").wantMatches(`data-item>(gpt[^<]*)`, "gpt-4o", "gpt-4o-mini")
+	w.page("usage?metric=tokens").wantMatches(`data-item>(gpt[^<]*)`, "gpt-4o-mini", "gpt-4o")
+}
+
+func TestConsoleNamesTheUserOfEachRow(t *testing.T) {
+	t.Parallel()
+	w := start(t).browser()
+	w.recordOn("2018-11-10", "m", "pecan")
+	w.record(obj{"input": "anonymous", "output": "a"})
+	for _, page := range []string{"traces", "calls", "tool-calls"} {
+		w.page(page).wantMatches(`user <bdi>([^<]*)`, "ada")
+	}
+}
+
+func TestConsoleHasNoFirstRunGuideAfterARestart(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	r.record(obj{"input": "q", "output": "a"})
+	startOn(t, r.log).browser().page("senders", "since the last start", "<summary><b>Connect another").without("Nothing has arrived")
+}

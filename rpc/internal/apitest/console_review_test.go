@@ -62,3 +62,26 @@ func TestConsoleEditsAChatPromptAsMessages(t *testing.T) {
 	form["content"][2] = "{"
 	save().want(400, "Message 3 is not valid JSON", "{{question}}</textarea>")
 }
+
+func TestConsoleTakesAScaleInAnyCase(t *testing.T) {
+	t.Parallel()
+	w := start(t).browser()
+	w.record(obj{"input": "q", "output": "a"})
+	w.page("review?criteria="+url.QueryEscape("q: Yes/No\nr: TRUE / False\ns: Number\ntone: Höflich, Grob"),
+		`name="score.q" value="1"`, `name="score.r" value="true"`, `step="any" name="score.s"`, `value="Höflich"`)
+}
+
+func TestConsoleRestoresTheItemOfAPickedTrace(t *testing.T) {
+	t.Parallel()
+	w := start(t).browser()
+	w.record(obj{"input": "walnut", "output": "a"})
+	add := func() webReply { return w.saveReview(w.page("review"), "dataset", "cases") }
+	add().want(200, "Added 1 item")
+	add().want(200, "Already there: 1").without("Restored")
+	item := w.page("datasets/cases").matches(`href="(dataset-items/[^"]*)"`)[0]
+	w.submit(item + "/archive").want(200)
+	w.submit("traces", "dataset", "cases").want(200, "Already there: 1", "only if you tick")
+	w.page("datasets/cases").without("walnut")
+	add().want(200, "Restored 1 archived item").without("Already there")
+	w.page("datasets/cases", "walnut")
+}

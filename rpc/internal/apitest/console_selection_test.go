@@ -127,6 +127,10 @@ func TestConsolePathsTakeKeysAndOwnIDs(t *testing.T) {
 	w.page("sessions/"+sessions[0][:34], "Timeline").wantNuts("walnut")
 	w.page("sessions/ticket", "<h1>Sessions").wantNuts("walnut almond")
 	w.page("nodes/call-1").wantNuts("almond")
+	for _, page := range []string{"sessions/unknown", "sessions/unknown/graph"} {
+		w.call("GET /ui/"+page, "").want(404, "has the id or key").without("UUID")
+	}
+	w.submit("erasures", "kind", "session", "subject", "unknown").want(404, "No session has", `value="unknown"`)
 }
 
 func TestConsoleSaysThatScoresAreCut(t *testing.T) {

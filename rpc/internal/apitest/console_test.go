@@ -196,7 +196,7 @@ func TestConsoleShowsRecordedTextAsText(t *testing.T) {
 		}
 	}
 	w.call("GET /ui/nodes/"+url.PathEscape(hostile+"unknown"), "").want(404).without("<x-evil")
-	for _, page := range []string{"?from=recently", "?page=x", "?model=%ff", "usage?days=-1", "search?q=a&type=x", "why/a?direction=up", "sessions/x"} {
+	for _, page := range []string{"?from=recently", "?page=x", "?model=%ff", "usage?days=-1", "search?q=a&type=x", "why/a?direction=up"} {
 		w.call("GET /ui/"+page, "").want(400)
 	}
 }

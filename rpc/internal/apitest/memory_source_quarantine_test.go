@@ -158,7 +158,8 @@ func TestConsoleQuarantinesMarksAndLifts(t *testing.T) {
 	w.page("quarantines?source=bad.md", "Refunds need a zebra")
 	w.submit("quarantines?source=bad.md", "reason", "").want(400, "reason")
 	page := w.submit("quarantines?source=bad.md", "reason", "<x-evil>").want(200, "&lt;x-evil").without("<x-evil")
-	w.page("quarantines", "bad.md")
+	w.submit("quarantines?source=bad.md", "reason", "second").want(409, "already quarantined", "&lt;x-evil", `value="second"`)
+	w.page("quarantines", "bad.md").without("second")
 	marked := []string{"sessions/" + call.SessionId, "nodes/" + call.ResponseId, "memories", "memories/" + fact.Id, "why/" + fact.Id}
 	marked = append(marked, "sessions/"+call.SessionId+"/graph")
 	for _, address := range marked {

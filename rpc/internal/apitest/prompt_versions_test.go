@@ -15,7 +15,7 @@ func TestConsoleRevisesAndReleasesAPrompt(t *testing.T) {
 	w.submit("prompts", "name", name, "text", "Hello\r\nold").want(200, "Version 1")
 	w.submit(page, "text", "typed", "config", "{").want(400, "must be JSON", "typed</textarea>")
 	w.submit(page, "text", "Hello\r\n<x-evil>", "message", "<x-evil>").want(200, "<del>- old", "&lt;x-evil&gt;</ins>").without("<x-evil")
-	w.submit(page+"&version=1", "label", "production").want(200, "Remove production", "none → 1")
+	w.submit(page+"&version=1", "label", "production").want(200, "<summary>Remove production</summary><form", "none → 1")
 	r.record(obj{"call_id": "c", "input": "Hello", "output": "Hi", "template": obj{"name": name, "version": "2"}})
 	r.record(obj{"input": "Plain", "output": "Hi", "template": obj{"name": "plain", "text": "Plain"}})
 	w.call("POST /v1/scores", `{"name": "helpful", "value": 0.25, "call_id": "c"}`).want(200)

@@ -116,7 +116,7 @@ func (s *Service) selectCalls(ctx context.Context, req *pb.AddDatasetItemsReques
 func (p *planner) addCall(req *pb.AddDatasetItemsRequest, id string, seen map[string]bool, cases caseSet, reply *pb.AddDatasetItemsResponse) {
 	before := *p.plan
 	response := p.selectedCall(req, id)
-	itemID := copiedItemID(reply.DatasetId, response.GetId())
+	itemID := CopiedItemID(reply.DatasetId, response.GetId())
 	old := p.node(stored.ItemNodeID(itemID), stored.ItemType).Node
 	var isDuplicate, isUpdated bool
 	if p.err == nil && !seen[itemID] && p.awaitsExpectedOutput(old, response) {

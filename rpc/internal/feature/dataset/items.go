@@ -26,8 +26,8 @@ func itemOf(n *pb.Node) *pb.StoredDatasetItem {
 	return cmp.Or(n.GetRecording().GetDatasetItem(), &pb.StoredDatasetItem{})
 }
 
-// copiedItemID returns the default id of the item that is a copy of a call.
-func copiedItemID(datasetID, responseID string) string {
+// CopiedItemID returns the default id of the item that is a copy of a call.
+func CopiedItemID(datasetID, responseID string) string {
 	return stored.DerivedID("copied call", datasetID, responseID)
 }
 
@@ -123,7 +123,7 @@ func (p *planner) putItem(req *pb.DatasetItem) *pb.StoredDatasetItem {
 	source := p.source(req, values.Input != "")
 	id := req.Id
 	if id == "" && source != nil && values.Input == "" {
-		id = copiedItemID(dataset, source.Response.Id)
+		id = CopiedItemID(dataset, source.Response.Id)
 	}
 	id = cmp.Or(id, txn.NewID())
 	old, n := p.edit(stored.ItemNodeID(id), stored.ItemType)

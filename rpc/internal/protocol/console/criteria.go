@@ -52,7 +52,9 @@ type choice struct {
 }
 
 var (
-	wholeRange = regexp.MustCompile(`^(-?\d{1,6}) ?- ?(\d{1,6})$`)
+	// namedScales may be typed in any case, and with spaces.
+	namedScales = []string{"yes/no", "true/false", "number", definedScale}
+	wholeRange  = regexp.MustCompile(`^(-?\d{1,6}) ?- ?(\d{1,6})$`)
 	// scaleInName matches a line that has a scale, but no colon before it.
 	scaleInName = regexp.MustCompile(`\s.*(\d\D{1,4}\d|[/,]|\bnumber$)`)
 )
@@ -70,6 +72,9 @@ func parseCriteria(text string, defined scoreDefinitions) (all []criterion, err 
 			name, scale = strings.TrimSpace(name[:at]), strings.TrimSpace(name[at+1:])
 		} else if scaleInName.MatchString(name) {
 			return nil, badRequest("The criterion %.60q needs a colon between its name and its scale, as in accuracy: 1-5.", name)
+		}
+		if folded := strings.ToLower(strings.Join(strings.Fields(scale), "")); slices.Contains(namedScales, folded) {
+			scale = folded
 		}
 		next := criterion{Name: name, Scale: scale, Choices: choicesOf(scale)}
 		hasScale := scale == "number" || len(next.Choices) >= 2 && len(next.Choices) <= maxChoices

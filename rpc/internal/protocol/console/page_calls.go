@@ -27,6 +27,8 @@ type callsView struct {
 	NextPage  string
 	// Order is that of the groups, and empty for periods.
 	Order string
+	// Users has the user of each row's session, by the id of that.
+	Users map[string]string
 }
 
 type callGroup struct {
@@ -67,6 +69,7 @@ func (c *console) callsPage(v *visit) error {
 		v.StoppedEarly = reply.GetStoppedEarly()
 		v.readLocally()
 		for _, call := range view.Calls {
+			c.addUser(v, view, call.SessionId)
 			if call.Kind == "chat" && call.Error == "" {
 				call.Output = c.answerText(v, call.ResponseId, call.Output)
 			}
@@ -83,8 +86,19 @@ func (c *console) toolCallsPage(v *visit) error {
 		view.Tools = reply.GetToolInvocations()
 		view.NextPage = reply.GetNextPageToken()
 		v.StoppedEarly = reply.GetStoppedEarly()
+		v.readLocally()
+		for _, tool := range view.Tools {
+			c.addUser(v, view, tool.SessionId)
+		}
 		return err
 	})
+}
+
+func (c *console) addUser(v *visit, view *callsView, sessionID string) {
+	if _, isRead := view.Users[sessionID]; !isRead {
+		session, _ := c.graph.GetSession(v.ctx, &pb.GetSessionRequest{SessionId: sessionID}) // it may have been deleted since
+		view.Users[sessionID] = userIn(session.GetMetadata())
+	}
 }
 
 func (c *console) showCalls(v *visit, page, title string, list func(*callsView, *pb.UsageRequest) error) error {
@@ -93,7 +107,7 @@ func (c *console) showCalls(v *visit, page, title string, list func(*callsView, 
 	if err != nil {
 		return err
 	}
-	view := &callsView{Page: page}
+	view := &callsView{Page: page, Users: map[string]string{}}
 	if v.Param("group_by") == "" {
 		err = list(view, filters)
 	} else {

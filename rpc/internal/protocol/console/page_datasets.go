@@ -43,7 +43,7 @@ func (c *console) addToDataset(v *visit) (string, error) {
 	if err != nil || v.Param("call") == "" {
 		return link("datasets", d.GetId()), err
 	}
-	item := &pb.DatasetItem{Dataset: d.Name, SourceResponseId: v.Param("call")}
+	item := &pb.DatasetItem{Dataset: d.Name, SourceResponseId: v.Param("call"), Archived: new(false)}
 	if expected := v.field("expected"); strings.TrimSpace(expected) != "" {
 		item.ExpectedOutput = structpb.NewStringValue(expected)
 	} else {

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"encoding/json"
 	"net/http"
 	"net/url"
 	"slices"
@@ -101,6 +102,9 @@ func namespacePath(elements []string) string {
 }
 
 func (c *console) addMemory(v *visit) (string, error) {
+	if v.trimmed("text") == "" {
+		return "", badRequest("A memory needs a text.")
+	}
 	put := &pb.PutMemoryRequest{Text: v.field("text"), Key: v.field("key"), User: v.trimmed("user"), Metadata: map[string]string{}}
 	for escaped := range strings.FieldsFuncSeq(v.field("path"), func(r rune) bool { return r == '/' }) {
 		element, err := url.PathUnescape(escaped)
@@ -151,6 +155,12 @@ func (c *console) correctMemory(v *visit) (string, error) {
 	old, ref, err := c.shownMemory(v)
 	if err != nil {
 		return "", err
+	}
+	if v.trimmed("text") == "" {
+		return "", badRequest("A correction needs a new value. To remove the memory, use Delete.")
+	}
+	if old.Json != "" && !json.Valid([]byte(v.field("text"))) {
+		return "", badRequest("This memory holds JSON, so its new value must be valid JSON.")
 	}
 	put := &pb.PutMemoryRequest{
 		Namespace: old.Namespace, Text: v.field("text"), Supersedes: old.Id, SourceIds: []string{old.Id}, TtlSeconds: old.TtlSeconds,

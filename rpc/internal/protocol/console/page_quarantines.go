@@ -2,6 +2,9 @@ package console
 
 import (
 	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -98,10 +101,23 @@ func (c *console) quarantinePage(v *visit) error {
 	return c.showQuarantine(v, "Source quarantine", q)
 }
 
+// addQuarantine refuses a source that has a quarantine, because Create returns that one and ignores the new reason.
 func (c *console) addQuarantine(v *visit) (string, error) {
+	earlier, err := c.quarantines().List(v.ctx, &emptypb.Empty{})
+	if err != nil {
+		return "", err
+	}
 	req := &pb.CreateQuarantineRequest{NodeId: v.Param("node_id"), Source: v.Param("source"), Reason: v.field("reason"), Limit: 1}
 	q, err := c.quarantines().Create(v.ctx, req)
-	return link("quarantines", q.GetId()), err
+	if err != nil {
+		return "", err
+	}
+	if slices.ContainsFunc(earlier.Quarantines, func(other *pb.Quarantine) bool { return other.Id == q.Id }) {
+		const format = "This source is already quarantined, with the reason %.200q. Your reason was not saved. " +
+			"To replace it, lift that quarantine first."
+		return "", &pageError{http.StatusConflict, fmt.Sprintf(format, q.Reason)}
+	}
+	return link("quarantines", q.Id), nil
 }
 
 func (c *console) liftQuarantine(v *visit) (string, error) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"hash/fnv"
+	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/dataset"
 )
 
 const (
@@ -20,6 +22,8 @@ const (
 	// maxRowScores bounds the scores in a row, and maxDatasetNames the names that the form suggests.
 	maxRowScores    = 6
 	maxDatasetNames = 100
+	// maxCallsOfTrace bounds the calls that are searched for an archived item.
+	maxCallsOfTrace = 1000
 )
 
 type traceRow struct {
@@ -192,14 +196,27 @@ func (c *console) addTraces(v *visit, ids []string) error {
 	if err != nil {
 		return err
 	}
+	var restored int32
+	if reply.Existing > 0 {
+		restored, err = c.restoreItems(v, d.Id, ids)
+		if err != nil {
+			return err
+		}
+	}
 	text := "Added " + plural(reply.Added, "item") + "."
 	if expects {
 		text += " Each expects its recorded answer, unless that has a correction or failed."
 	} else {
 		text += " Only a correction becomes an expected output."
 	}
-	if reply.Existing > 0 {
-		text += fmt.Sprintf(" Already there: %s.", count(reply.Existing))
+	if restored > 0 {
+		text += fmt.Sprintf(" Restored %s.", plural(restored, "archived item"))
+	}
+	if reply.Existing > restored {
+		text += fmt.Sprintf(" Already there: %s.", count(reply.Existing-restored))
+	}
+	if reply.Existing > 0 && len(ids) == 0 {
+		text += " An archived item is restored only if you tick its trace."
 	}
 	if reply.Updated > 0 {
 		text += fmt.Sprintf(" Expected outputs updated: %s.", count(reply.Updated))
@@ -214,4 +231,26 @@ func (c *console) addTraces(v *visit, ids []string) error {
 	}
 	v.Notice = &reference{link("datasets", d.Id), "Open " + d.Name, text}
 	return nil
+}
+
+// restoreItems makes the archived items of some traces active, and counts them. It is for traces that the user has picked: adding
+// a whole filter again must not undo the archiving.
+func (c *console) restoreItems(v *visit, datasetID string, traceIDs []string) (restored int32, _ error) {
+	for _, id := range traceIDs {
+		list, err := c.usage.ListCalls(v.quietCtx(), &pb.ListCallsRequest{TraceId: id, Limit: maxCallsOfTrace})
+		if err != nil {
+			return 0, err
+		}
+		for _, call := range list.Calls {
+			item, err := c.datasets().GetItem(v.ctx, &pb.DatasetItemRequest{Id: dataset.CopiedItemID(datasetID, call.ResponseId)})
+			if item.GetArchived() {
+				restored++
+				_, err = c.datasets().PutItem(v.ctx, &pb.DatasetItem{Id: item.Id, Dataset: datasetID, Archived: new(false)})
+			}
+			if err != nil && !hasStatus(err, http.StatusNotFound) {
+				return 0, err
+			}
+		}
+	}
+	return restored, nil
 }

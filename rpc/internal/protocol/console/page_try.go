@@ -305,6 +305,9 @@ func (c *console) saveTried(v *visit) (string, error) {
 	if err != nil && !hasStatus(err, http.StatusNotFound) {
 		return "", err
 	}
+	if err := checkKeepsVariables(latest, version); err != nil {
+		return "", err
+	}
 	version.ConfigJson = withModel(cmp.Or(version.ConfigJson, latest.GetConfigJson()), v.field("model"), c.models())
 	isOneText := len(instructions) == 1 && instructions[0].Role != jsonChoice
 	if latest.GetType() == "text" && isOneText {
@@ -313,4 +316,17 @@ func (c *console) saveTried(v *visit) (string, error) {
 	}
 	version, err = c.prompts().CreatePrompt(v.ctx, version)
 	return promptLink(version), err
+}
+
+// checkKeepsVariables refuses recorded messages as the next version of a prompt whose variables they lack. They have one
+// call's values in those places, which every later call would get. latest is nil for a new prompt.
+func checkKeepsVariables(latest, next *pb.Prompt) error {
+	kept := prompt.Variables(next.Text)
+	for _, name := range prompt.Variables(latest.GetText()) {
+		if !slices.Contains(kept, name) {
+			return badRequest("Nothing was saved: the prompt %.64q has the variable {{%.80s}}, and this version would lose it. "+
+				"Write it in place of this call's value, or edit the prompt itself.", next.Name, name)
+		}
+	}
+	return nil
 }

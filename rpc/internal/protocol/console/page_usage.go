@@ -40,6 +40,17 @@ func metricNamed(name string) metric {
 	return metric{"tokens", "total_tokens", func(u *pb.UsageRow) float64 { return float64(u.GetTotalTokens()) }, whole}
 }
 
+// defaultMetric returns the first of cost, tokens and calls that a total has.
+func defaultMetric(total *pb.UsageRow) string {
+	switch {
+	case total.GetCost() > 0:
+		return "cost"
+	case total.GetTotalTokens() > 0:
+		return "tokens"
+	}
+	return "calls"
+}
+
 // A breakdown is usage by one dimension.
 type breakdown struct {
 	// Metric names what the shares of the rows measure.
@@ -174,7 +185,6 @@ func (c *console) usagePage(v *visit) error {
 	if err != nil {
 		return err
 	}
-	view.Metric = metricNamed(v.Param("metric"))
 	ask := func(orderBy string, limit int32, groupBy ...string) (*pb.UsageResponse, error) {
 		return c.usage.Usage(v.ctx, selection.Copy(&pb.UsageRequest{GroupBy: groupBy, OrderBy: orderBy, Limit: limit}, view.selected))
 	}
@@ -191,9 +201,7 @@ func (c *console) usagePage(v *visit) error {
 	if overTime.GetTruncated() {
 		v.noteCut("The chart is incomplete. Filter, or shorten the time range.")
 	}
-	if v.Param("metric") == "" && view.Total.GetTotalTokens() == 0 {
-		view.Metric = metricNamed("calls")
-	}
+	view.Metric = metricNamed(cmp.Or(v.Param("metric"), defaultMetric(view.Total)))
 	for _, by := range append([]string{"model", "requested_model", "agent", "prompt", "tool"}, labelDimensions...) {
 		m := view.Metric
 		if by == "tool" {
@@ -229,13 +237,9 @@ func (c *console) usagePage(v *visit) error {
 	return v.show("usage", "Usage", view)
 }
 
-// addUsers ranks the users by cost, or by the page's metric if no call has a cost. A tenant may have more users than
-// Usage can group, which does not fail the page.
+// addUsers ranks the users. A tenant may have more users than Usage can group, which does not fail the page.
 func (c *console) addUsers(view *usageView) {
 	m := view.Metric
-	if view.Total.GetCost() > 0 {
-		m = metricNamed("cost")
-	}
 	req := &pb.UsageRequest{GroupBy: []string{"user"}, OrderBy: m.orderBy, Limit: rowsPerBreakdown}
 	reply, err := c.usage.Usage(view.v.ctx, selection.Copy(req, view.selected))
 	if err != nil {

@@ -33,12 +33,26 @@ var (
 	groupsWithoutRollups = []string{"session", "minute"}
 	// sectionsWithDays have pages that take the parameter `days`.
 	sectionsWithDays = []string{"traces", "graph", "review", "sessions", "calls", "health", "usage", "cache"}
+	// reportPages count `days` back from now, unlike the lists, so the links between them keep that parameter.
+	reportPages = []string{"health", "usage", "cache"}
 )
 
 // lastDays returns the period of a report: so many times 24 hours, up to the end of this minute.
 func lastDays(days int) (start, end time.Time) {
 	end = time.Now().Truncate(time.Minute).Add(time.Minute)
 	return end.Add(-time.Duration(days) * 24 * time.Hour), end
+}
+
+// keepsDays reports whether a link from this page to another keeps the chosen period.
+func (v *visit) keepsDays(page string) bool {
+	if !slices.Contains(reportPages, v.Section) || !slices.Contains(reportPages, page) {
+		return false
+	}
+	if v.Param("days") == allDays {
+		return page != "health" // it compares with the period before
+	}
+	days, err := v.number("days", 0)
+	return err == nil && days >= 1 && days <= maxHealthDays
 }
 
 // A listPeriod is the data of the template "list-period".

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -53,11 +54,15 @@ func (c *console) oneSession(v *visit, ref string) (string, error) {
 	case len(matches) == 0 && uuid.Validate(ref) == nil:
 		return ref, nil
 	case len(matches) == 0:
-		return "", badRequest("No session has the id or key %.40q.", ref)
+		return "", sessionNotFound(ref)
 	case len(matches) > 1:
 		return "", badRequest("%.40q names several sessions, such as %s and %s. Use an id.", ref, matches[0].Id, matches[1].Id)
 	}
 	return matches[0].Id, nil
+}
+
+func sessionNotFound(ref string) error {
+	return &pageError{http.StatusNotFound, fmt.Sprintf("No session has the id or key %.40q.", ref)}
 }
 
 // resolving lets the path of a page name its record by anything that Resolve takes. An id costs no further call. A key with
@@ -69,8 +74,10 @@ func (c *console) resolving(kind string, page func(*visit) error) func(*visit) e
 			return err
 		}
 		ref := v.r.PathValue("id")
-		matches, _ := c.resolve(v, kind, ref) // without a match, the page's own error is shown
+		matches, resolveErr := c.resolve(v, kind, ref)
 		switch {
+		case len(matches) == 0 && resolveErr == nil && kind == "session": // the page's own error would ask for a UUID
+			return sessionNotFound(ref)
 		case len(matches) == 0 || matches[0].Id == ref:
 			return err
 		case len(matches) == 1:

@@ -230,6 +230,9 @@ func (v *visit) To(page string, pairs ...string) string {
 	if slices.Contains(selectionPages, page) {
 		maps.Copy(query, v.selected)
 	}
+	if v.keepsDays(page) {
+		query.Set("days", v.Param("days"))
+	}
 	for pair := range slices.Chunk(pairs, 2) {
 		if pair[0] == "after" {
 			maps.DeleteFunc(query, func(name string, _ []string) bool { return slices.Contains(timeParameters, name) })

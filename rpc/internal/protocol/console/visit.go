@@ -354,11 +354,11 @@ func zoneOf(r *http.Request) *time.Location {
 }
 
 // lacksZone reports whether the address has times that only this browser's cookie puts into a zone. Such an address
-// would select something else if it were shared.
+// would select something else if it were shared. That of a work must stay as it is, because it identifies the work.
 func (v *visit) lacksZone() bool {
 	hasTimes := hasValue(v.query, timeParameters...) || hasValue(v.query, "since")
 	takesBrowsersZone := v.Param("time_zone") == "" && cookieValue(v.r, zoneCookie) != ""
-	return v.r.Method == http.MethodGet && hasTimes && takesBrowsersZone
+	return v.r.Method == http.MethodGet && hasTimes && takesBrowsersZone && !v.query.Has("work")
 }
 
 // overrideZone replaces the browser's time zone by the parameter time_zone, if that is set.
