@@ -65,7 +65,7 @@ def visit_pages(tour: Tour) -> None:
     tour.inspect("branch", "Branch: continues after")
     expect(page.locator(":target")).to_contain_text("asyncio")
     tour.click("Memories")
-    page.get_by_role("combobox", name="User", exact=True).fill("ada")
+    page.locator("#filters [name=user]").fill("ada")
     tour.press("Filter")
     tour.inspect("memories", "refunds to her card")
     tour.click("Clear")
