@@ -104,6 +104,9 @@ func TestMTBenchTextsAreByteIdentical(t *testing.T) {
 		for _, a := range decodeLines[line](t, "mt-bench", set, "reference_answer", "gpt-4.jsonl") {
 			for i, text := range a.Choices[0].Turns {
 				want = append(want, exchange(a.ID.String(), a.Model, turns[a.ID][i], text))
+				if i > 0 { // it also follows the first turn alone
+					want = append(want, exchange(a.ID.String(), "", turns[a.ID][i], ""))
+				}
 			}
 		}
 	}
@@ -187,7 +190,7 @@ func TestBFCLTextsAreByteIdentical(t *testing.T) {
 	for _, n := range nodes {
 		if p := n.GetPrompt(); p != nil {
 			got.Prompts = append(got.Prompts, p.Content)
-			if len(p.Metadata.ToolsAvailable) == 0 {
+			if len(p.Metadata.ToolsAvailable) == 0 && !n.Recording.Inferred { // such a prompt ends no call
 				t.Errorf("prompt %s knows no tools", n.Id)
 			}
 		}

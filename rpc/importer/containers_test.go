@@ -20,9 +20,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 type obj = map[string]any
@@ -264,9 +264,12 @@ func importedOutline(t *testing.T, path string) (lines []string) {
 	r := &reader{source: sources[0], problem: func(where, format string, args ...any) { lines = append(lines, where+fmt.Sprintf(format, args...)) }}
 	err = r.each(t.Context(), func(g Graph) error {
 		texts, follows := map[string]string{}, map[string]string{}
-		for _, e := range g.Edges {
-			if e.Type == pb.EdgeType_EDGE_TYPE_FOLLOWS {
-				follows[e.FromNodeId] = e.ToNodeId
+		for _, turn := range g.chat.Turns {
+			for before := turn.Parent; turn.Role == message.User && before != nil; before = before.Parent {
+				if before.Prompt != nil {
+					follows[turn.Prompt.Id] = before.Prompt.Id
+					break
+				}
 			}
 		}
 		for _, n := range g.Nodes {

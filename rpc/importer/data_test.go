@@ -20,9 +20,9 @@ func TestRealDataCounts(t *testing.T) {
 		want Summary
 	}{
 		{"tau-bench", Summary{Sessions: 200, Prompts: 1490, Responses: 2454, ToolInvocations: 1164, FailedToolInvocations: 73,
-			Templates: 1, Edges: (1490 + 2454 + 1164) + (1490 - 200) + 2454 + 1164 + 200, Files: 1}},
-		{"swe-agent", Summary{Sessions: 10, Prompts: 10, Responses: 105, ToolInvocations: 105, Templates: 9, Agents: 2,
-			Edges: (10 + 105 + 105) + 105 + 105 + 10 + (10 + 105), Files: 10}},
+			Edges: (1490 + 2454 + 1164) + (1490 - 200) + 2454 + 1164, Files: 1}},
+		{"swe-agent", Summary{Sessions: 10, Prompts: 10, Responses: 105, ToolInvocations: 105, Agents: 2,
+			Edges: (10 + 105 + 105) + 105 + 105 + 105, Files: 10}},
 		{"kdconv-zh", Summary{Sessions: 150, Prompts: 1346, Responses: 1345, Edges: (1346 + 1345) + (1346 - 150) + 1345, Files: 1}},
 	}
 	for _, tt := range tests {
@@ -123,11 +123,11 @@ func importedTexts(t *testing.T, path string) []texts {
 	}
 	var all []texts
 	r := &reader{source: s, problem: func(where, format string, args ...any) { t.Errorf(where+": "+format, args...) }}
-	err = r.each(t.Context(), func(g Graph) error {
+	err = r.eachStored(t, func(g Graph) error {
 		var one texts
 		for _, n := range g.Shared {
-			if n.GetTemplate() != nil {
-				one.System = append(one.System, n.GetTemplate().TemplateText)
+			if n.GetRecording().GetRole() == "system" {
+				one.System = append(one.System, n.Recording.Text)
 			}
 		}
 		for _, n := range g.Nodes {

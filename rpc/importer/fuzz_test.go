@@ -12,6 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
@@ -69,17 +70,7 @@ func besideItself(name, text string) Source {
 func checkedRead(t *testing.T, s Source) []proto.Message {
 	t.Helper()
 	var all []proto.Message
-	seen, keyed := make(map[string]bool), make(map[string]proto.Message)
-	again := func(id string, told proto.Message, g Graph) bool {
-		old, twice := keyed[id]
-		if twice && !proto.Equal(old, told) {
-			t.Errorf("two records have one id:\n%s", cmp.Diff(old, told, protocmp.Transform()))
-		}
-		if g.Keyed {
-			keyed[id] = told
-		}
-		return twice
-	}
+	seen := make(map[string]bool)
 	ignore := func(string, string, ...any) {}
 	r := &reader{source: s, problem: ignore}
 	err := r.each(t.Context(), func(g Graph) error {
@@ -92,25 +83,17 @@ func checkedRead(t *testing.T, s Source) []proto.Message {
 			all = append(all, n)
 		}
 		for _, n := range g.Nodes {
-			if again(n.Id, n, g) {
-				continue
-			}
-			if seen[n.Id] || n.SessionId != "" && !seen[n.SessionId] {
-				t.Errorf("node %v comes twice or before its session", n)
-			}
-			seen[n.Id] = true
 			checkNode(t, n)
 			all = append(all, n)
 		}
 		for _, e := range g.Edges {
-			if again(e.Id, e, g) {
-				continue
+			if !seen[e.FromNodeId] || !seen[e.ToNodeId] {
+				t.Errorf("edge %v comes before its ends", e)
 			}
-			if seen[e.Id] || !seen[e.FromNodeId] || !seen[e.ToNodeId] {
-				t.Errorf("edge %v comes twice or before its ends", e)
-			}
-			seen[e.Id] = true
 			all = append(all, e)
+		}
+		if g.chat != nil {
+			checkCalls(t, g)
 		}
 		return nil
 	})
@@ -118,6 +101,18 @@ func checkedRead(t *testing.T, s Source) []proto.Message {
 		t.Logf("read: %v", err)
 	}
 	return all
+}
+
+// checkCalls checks that each call of a chat continues an earlier one, and that none has the id of another.
+func checkCalls(t *testing.T, g Graph) {
+	t.Helper()
+	seen := map[string]bool{"": true}
+	for _, e := range conversation.AsCalls(g.chat, preferredKey(g.chat), g.Where) {
+		if !seen[e.ChatCall().PreviousCallId] || e.Turn != nil && seen[e.Answer.Id] {
+			t.Errorf("%v comes twice or before the answer that it follows", e.Answer)
+		}
+		seen[e.Answer.Id] = true
+	}
 }
 
 // checkVerbatim asks the graph's own rules for what is to be written as it stands: order and ids are those of the file.

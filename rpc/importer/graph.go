@@ -5,23 +5,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
-// Graph is what one session, or a list of templates, says as records, in an order in which each refers only to earlier
-// ones.
+// Graph is what a file says about one session or a list of templates, or a part of an export.
 type Graph struct {
-	// Shared are agents and templates, which belong to no session: other sessions name the same ones.
+	// Shared are templates, which belong to no session.
 	Shared []*pb.Node
-	// Nodes are the session and, in order, its members.
+	// Nodes are the session and, in order, its members. Those of a chat are not sent, but recorded as calls.
 	Nodes []*pb.Node
 	Edges []*pb.Edge
-	// Keyed is true if the session is identified by a key, so that other files may describe it too.
-	Keyed bool
 	// Where is the position in the file, for people; Lines are those of the nodes and then of the edges, when every record
 	// has a line of its own.
 	Where string
 	Lines []int
-	// grownTo is set if the session is stored under the identity of a shorter version of its file.
-	grownTo string
-	// events are sent in place of the records, unless an earlier import has stored the session.
+	// events are sent in place of the chat, unless an earlier import has stored that.
 	events       []records.Event
 	conversation records.Conversation
 	chat         *records.Chat
@@ -29,15 +24,15 @@ type Graph struct {
 
 func graphOf(b records.Batch) Graph {
 	return Graph{
-		Shared: b.Shared, Nodes: b.Nodes, Edges: b.Edges, Keyed: b.Keyed,
-		Where: b.Where, Lines: b.Lines, grownTo: b.GrownTo, events: b.Events, conversation: b.Conversation, chat: b.Chat,
+		Shared: b.Shared, Nodes: b.Nodes, Edges: b.Edges, Where: b.Where, Lines: b.Lines,
+		events: b.Events, conversation: b.Conversation, chat: b.Chat,
 	}
 }
 
-// sessionID is empty for templates without a session, and for the records of an export, which the server compares.
-func (g Graph) sessionID() string {
-	if len(g.Nodes) == 0 || len(g.Lines) > 0 {
-		return ""
+// origin is the position of the record with an index among the nodes and then the edges.
+func (g sourcedGraph) origin(i int) origin {
+	if i < len(g.Lines) {
+		return origin{source: g.source, line: g.Lines[i]}
 	}
-	return g.Nodes[0].GetSession().GetId()
+	return origin{source: g.source, where: g.Where}
 }

@@ -60,13 +60,13 @@ func (f *fakeTransfer) Import(stream grpc.ClientStreamingServer[pb.ImportRequest
 		if f.refuse != nil {
 			return f.refuse
 		}
+		f.chunks++
 		if chunk.Traffic != nil {
 			if err := f.record(chunk, answer); err != nil {
 				return err
 			}
 			continue
 		}
-		f.chunks++
 		if n := len(chunk.Nodes) + len(chunk.Edges); n > graph.MaxImportRecords || proto.Size(chunk) > maxChunkBytes+16<<10 {
 			f.t.Errorf("chunk of %d records and %d bytes", n, proto.Size(chunk))
 		}
@@ -86,6 +86,14 @@ func (f *fakeTransfer) record(chunk *pb.ImportRequest, answer *pb.ImportResponse
 	for _, session := range sessionsOf(f.t, f.engine) {
 		for _, n := range session.Nodes {
 			f.nodes[n.Id] = n
+		}
+		for _, n := range session.Shared {
+			if n.GetAgent() != nil {
+				f.nodes[n.Id] = n
+			}
+		}
+		for _, e := range session.Edges {
+			f.edges[e.Id] = e
 		}
 	}
 	return err
@@ -220,9 +228,9 @@ func TestImportTwiceChangesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := Summary{Sessions: 2, Prompts: 5, Responses: 6, ToolInvocations: 4, FailedToolInvocations: 1, Templates: 2, Agents: 2,
-		// BELONGS_TO, RESPONDS_TO, FOLLOWS, INVOKES, INSTANTIATES, HANDLED_BY
-		Edges: 15 + 6 + 3 + 4 + 2 + 6, Files: 2}
+	want := Summary{Sessions: 2, Prompts: 5, Responses: 6, ToolInvocations: 4, FailedToolInvocations: 1, Agents: 2,
+		// BELONGS_TO, RESPONDS_TO, FOLLOWS, INVOKES, HANDLED_BY
+		Edges: 15 + 6 + 3 + 4 + 3, Files: 2}
 	want.Created = int64(len(fake.nodes) + len(fake.edges))
 	if diff := cmp.Diff(want, first); diff != "" {
 		t.Errorf("first import (-want +got):\n%s", diff)
@@ -266,7 +274,7 @@ func TestLargeImportIsCutIntoChunks(t *testing.T) {
 	fake, client := serve(t)
 	var b strings.Builder
 	fmt.Fprintf(&b, `[{"role":"user","content":"%s"}`, strings.Repeat("a", graph.MaxContentBytes))
-	for i := range 3000 {
+	for i := range 1500 {
 		fmt.Fprintf(&b, `,{"role":"assistant","content":"answer %d"}`, i)
 	}
 	for range 3 {
@@ -277,11 +285,11 @@ func TestLargeImportIsCutIntoChunks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.Responses != 3003 || got.Skipped != 0 || got.Created != int64(len(fake.nodes)+len(fake.edges)) {
+	if got.Responses != 1503 || got.Skipped != 0 || got.Created != int64(len(fake.nodes)+len(fake.edges)) {
 		t.Errorf("got %+v", got)
 	}
-	if fake.chunks < 10 {
-		t.Errorf("%d chunks, want 10 or more for 9000 records", fake.chunks)
+	if fake.chunks < 4 {
+		t.Errorf("%d messages, want 4 or more for 1503 answers and 4 MB", fake.chunks)
 	}
 }
 

@@ -1,7 +1,7 @@
 // Package importer reads conversations out of chat files and writes them into a graph through GraphTransferService.
 //
-// A splitter cuts a file into values, and a format translates each into records, or into spans and calls that the server
-// records like live ones. Memory does not grow with the size of a file, what cannot be read is reported and counted, and
+// A splitter cuts a file into values, and a format translates each into spans and calls that the server
+// records like live ones, or into the records of an export. Memory does not grow with the size of a file, what cannot be read is reported and counted, and
 // a second import of a file changes nothing. See DESIGN.md.
 package importer
 
@@ -10,13 +10,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/text/encoding"
 	"google.golang.org/grpc"
 
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
@@ -41,6 +41,8 @@ type Kind string
 const (
 	// KindErased is a problem that [Options.IncludeErased] avoids.
 	KindErased Kind = "erased"
+	// KindExpired is a chat, or a part of one, whose retention period has ended.
+	KindExpired Kind = "expired"
 	// KindCredentials is a note on values that look like credentials.
 	KindCredentials Kind = "credentials"
 	// KindColumns is a note on a table that needs [Options.Meanings].
@@ -74,8 +76,8 @@ type Options struct {
 	DateOrder string
 	// Meanings say what columns with unusual names hold. Each is NAME=MEANING, such as "Customer No=user".
 	Meanings []string
-	// AsCalls records each answer of a chat as a model call, with the conversation's id as its session key. Later calls of
-	// the application then continue the session.
+	// AsCalls says that the files are the application's own history, so that a chat joins the session whose key is its id
+	// even if that begins differently.
 	AsCalls bool
 	// DryRun reads and counts, and sends nothing; the client may then be nil.
 	DryRun bool
@@ -85,9 +87,8 @@ type Options struct {
 	WithoutPlugins bool
 	// IncludeErased also stores what an erasure or the deletion of a memory has removed.
 	IncludeErased bool
-	// Graph is a client of the server that the import writes to. With it, the import compares each session with the stored
-	// one: it completes the tool calls and responses of a log that has grown, and recognizes what release 0.1.0 imported.
-	// Without it, both may be stored a second time.
+	// Graph is a client of the server that the import writes to. With it, the import compares each chat with the stored
+	// sessions. Without it, a chat joins the session of its id, and what an earlier release imported is stored again.
 	Graph graphgrpc.MemoryGraphServiceClient
 	// Problem, when set, is called for each problem, never at the same time.
 	Problem func(Problem)
@@ -100,7 +101,7 @@ type Options struct {
 	// element such as {user_id} stands for that entry of the memory's metadata.
 	Memories  grpc.ClientConnInterface
 	Namespace []string
-	// Session, when set, is called with the id of each session that was read, in order.
+	// Session, when set, is called with the id of each session that was read, in order. A dry run has no real ids.
 	Session func(id string)
 	// Item, when set, is called for each item that a format reads, with the name of the file.
 	Item func(source string, f Format)
@@ -142,8 +143,7 @@ type Summary struct {
 	// Created and Unchanged count nodes and edges as the server answered; both are 0 on a dry run.
 	Created   int64 `json:"created"`
 	Unchanged int64 `json:"unchanged"`
-	// Updated counts stored tool invocations and responses that a grown log has completed, and entities that gained
-	// observations.
+	// Updated counts stored responses that a grown log has completed, and entities that gained observations.
 	Updated int64 `json:"updated,omitempty"`
 	// FilesAlreadyImported are those of Files that were not read because release 0.1.0 imported them.
 	FilesAlreadyImported int64 `json:"files_already_imported,omitempty"`
@@ -151,6 +151,8 @@ type Summary struct {
 	SkippedMemories int64 `json:"memories_skipped,omitempty"`
 	// SkippedErased are those of Skipped that Options.IncludeErased would store.
 	SkippedErased int64 `json:"skipped_erased,omitempty"`
+	// SkippedExpired are those of Skipped whose retention period has ended.
+	SkippedExpired int64 `json:"skipped_expired,omitempty"`
 }
 
 // Stopped is the error of an import under Options.Strict.
@@ -170,9 +172,6 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	charset, err := input.ParseEncoding(o.Encoding)
 	order, orderErr := records.ParseDateOrder(o.DateOrder)
 	columns, columnsErr := input.ParseColumns(o.Meanings, meanings())
-	if columns.HasTarget(input.CostColumn) && !o.AsCalls {
-		columnsErr = errors.New("a column with the meaning cost needs --as-calls, because only a call stores a cost")
-	}
 	if err := errors.Join(err, orderErr, columnsErr); err != nil {
 		return Summary{}, fmt.Errorf("import: %w", err)
 	}
@@ -184,15 +183,14 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	})
 	defer run.sender.abort()
 	run.sender.withoutPlugins = o.WithoutPlugins
-	run.merger = &merger{sender: run.sender, problem: run.problem, note: run.note, sessions: run.sessions, chatNoteOf: map[[2]string]*chatNote{}}
-	run.merger.follows = o.follows
-	run.merger.uncount = func(g Graph) { run.summary.add(g, -1, &run.uncounted) }
 	if o.Graph != nil && !o.DryRun {
-		run.merger.stored = &records.StoredGraph{Ctx: ctx, Graph: o.Graph, Transfer: client}
+		run.stored = &records.StoredGraph{Ctx: ctx, Graph: o.Graph, Transfer: client}
 	}
 	run.recorder = &recorder{ctx: ctx, run: run, client: client, preview: preview{run: run}}
+	run.chats = &chatRecorder{ctx: ctx, run: run}
+	run.counter.summary = &run.summary
 	err = run.sendAll(ctx, sources)
-	run.merger.reportChatNotes()
+	run.chats.notes.report(run.note)
 	err = cmp.Or(err, run.recorder.preview.close(ctx))
 	done := run.sender.abort()
 	if !o.DryRun {
@@ -202,10 +200,8 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 			done.unchanged += run.recorder.preview.records - created
 		}
 	}
-	run.summary.Created = done.created
-	run.summary.Unchanged = done.unchanged + run.merger.unchanged
-	run.summary.Updated = run.merger.updated
-	run.summary.Created += run.othersCreated
+	run.summary.Created += done.created
+	run.summary.Unchanged += done.unchanged
 	if stopped, ok := errors.AsType[*Stopped](context.Cause(ctx)); ok {
 		err = stopped
 	}
@@ -220,9 +216,6 @@ func (r *importRun) sendAll(ctx context.Context, sources []Source) error {
 	if err := r.sources(ctx, sources); err != nil {
 		return err
 	}
-	if err := r.merger.flush(); err != nil {
-		return err
-	}
 	return r.sender.finish()
 }
 
@@ -235,14 +228,12 @@ type importRun struct {
 	encoding encoding.Encoding
 	columns  *input.Columns
 	undated  undatedFiles
-	merger   *merger
+	// stored is nil without a server.
+	stored   *records.StoredGraph
+	chats    *chatRecorder
 	recorder *recorder
-	// counted are the agents, templates and records of keyed sessions, which count once. uncounted were left out later.
-	counted, uncounted records.IDSet
-	stop               context.CancelCauseFunc
-
-	// othersCreated counts memories and scores.
-	othersCreated int64
+	counter  counter
+	stop     context.CancelCauseFunc
 
 	problems sync.Mutex // guards summary.Skipped and the calls of options.Problem and options.Note
 }
@@ -254,6 +245,9 @@ func (r *importRun) problem(p Problem) {
 	r.summary.Skipped++
 	if p.Kind == KindErased {
 		r.summary.SkippedErased++
+	}
+	if p.Kind == KindExpired {
+		r.summary.SkippedExpired++
 	}
 	r.options.problem(p)
 	if r.options.Strict {
@@ -302,7 +296,7 @@ func (r *importRun) sources(ctx context.Context, sources []Source) error {
 		}
 		r.problem(Problem{Source: s.Name, Reason: unreadable.Error()})
 	}
-	if err := cmp.Or(ctx.Err(), r.recorder.finish()); err != nil {
+	if err := r.finish(ctx); err != nil {
 		return err
 	}
 	r.noteColumns()
@@ -310,6 +304,17 @@ func (r *importRun) sources(ctx context.Context, sources []Source) error {
 		return first
 	}
 	return nil
+}
+
+// finish sends the chats, spans and calls that still wait.
+func (r *importRun) finish(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if err := r.chats.flush(); err != nil {
+		return err
+	}
+	return r.recorder.finish()
 }
 
 // source reads one source. It distinguishes a fault of the source from an error that ends the import.
@@ -345,7 +350,7 @@ func (r *importRun) source(ctx context.Context, s Source) (unreadable, err error
 }
 
 func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) {
-	read := &reader{source: s, stored: r.merger.stored, format: r.options.Format, clock: r.clock, progress: r.options.Progress}
+	read := &reader{source: s, stored: r.stored, format: r.options.Format, clock: r.clock, progress: r.options.Progress}
 	if s.converted {
 		read.progress = nil // its text has another size than the file
 	}
@@ -360,7 +365,6 @@ func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) 
 	}
 	read.noteFile = func(kind Kind, reason string) { r.note(Note{Source: s.Name, Reason: reason, Kind: kind}) }
 	read.strict = r.options.Strict
-	read.asCalls = r.options.AsCalls
 	read.warn = func(where, reason string) { r.warn(Problem{Source: s.Name, Where: where, Reason: reason}) }
 	read.memories = memoryWriter{sends: !r.options.DryRun, conn: r.options.Memories, namespace: r.options.Namespace}
 	read.memories.refused = func(where string, kind Kind, reason string) {
@@ -371,9 +375,9 @@ func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) 
 		r.summary.EmptyItems += read.emptyItems
 		r.summary.Memories += read.memories.read
 		r.summary.SkippedMemories += read.memories.skipped
-		r.merger.updated += read.memories.extended
-		r.merger.unchanged += read.memories.unchanged
-		r.othersCreated += read.memories.created
+		r.summary.Updated += read.memories.extended
+		r.summary.Unchanged += read.memories.unchanged
+		r.summary.Created += read.memories.created
 	}()
 	if s.cursor != nil {
 		read.cursor = *s.cursor
@@ -400,22 +404,41 @@ func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) 
 	return unreadable, nil
 }
 
-// graph counts the records of one session and passes them on. Agents, templates and the records of a session that
-// several files describe count once.
-func (r *importRun) graph(g Graph, source string) error {
-	r.summary.add(g, 1, &r.counted)
-	if r.options.DryRun {
-		r.sessions(g)
-		return nil
+// route passes on what was read.
+func (r *importRun) route(g sourcedGraph) error {
+	switch {
+	case g.chat != nil:
+		return r.chats.add(g)
+	case g.events != nil:
+		return r.recorder.add(g.Graph, g.source)
 	}
-	return r.merger.add(g, source)
+	return r.sendRecords(g)
 }
 
-// sessions reports the ids of the sessions in a graph.
-func (r *importRun) sessions(g Graph) {
-	for _, n := range g.Nodes {
-		if n.Type == pb.NodeType_NODE_TYPE_SESSION && r.options.Session != nil {
+// sendRecords sends templates, or a part of an export, as they are. The server compares them with what it has.
+func (r *importRun) sendRecords(g sourcedGraph) error {
+	isNew := func(id string) bool { return g.Lines != nil || r.counter.seen.Add(id) } // equal templates are one
+	nodes := slices.Concat(g.Shared, g.Nodes)
+	for i, n := range nodes {
+		if !isNew(n.Id) {
+			continue
+		}
+		r.summary.count(n)
+		if n.GetSession() != nil && r.options.Session != nil {
 			r.options.Session(n.Id)
 		}
+		if err := r.sender.node(n, g.origin(i)); err != nil {
+			return err
+		}
 	}
+	for i, e := range g.Edges {
+		if !isNew(e.Id) {
+			continue
+		}
+		r.summary.Edges++
+		if err := r.sender.edge(e, g.origin(len(nodes)+i)); err != nil {
+			return err
+		}
+	}
+	return nil
 }

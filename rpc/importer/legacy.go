@@ -114,29 +114,28 @@ func (p *legacyProbe) flush() error {
 	return err
 }
 
-// earlierSessions returns the sessions that earlier releases made of the events of some graphs. s may be nil.
+// earlierSessions returns the sessions that earlier releases made of the spans of some graphs. s may be nil.
 func earlierSessions(s *records.StoredGraph, graphs []Graph) (map[string]*records.StoredSession, error) {
 	if s == nil {
 		return nil, nil
 	}
-	isTraced := map[string]bool{}
+	wanted := map[string]bool{}
 	all := map[string]*records.StoredSession{}
 	for _, g := range graphs {
 		for _, e := range g.events {
 			for _, id := range e.Earlier {
-				isTraced[id] = e.Call == nil
+				wanted[id] = true
 			}
 		}
 	}
-	for ids := range slices.Chunk(slices.Collect(maps.Keys(isTraced)), mergeSessions) {
+	for ids := range slices.Chunk(slices.Collect(maps.Keys(wanted)), batchChats) {
 		found, err := s.Sessions(ids)
-		maps.Copy(all, found)
-		maps.DeleteFunc(found, func(id string, _ *records.StoredSession) bool { return !isTraced[id] })
-		if err := cmp.Or(err, s.Load(found)); err != nil {
+		if err != nil {
 			return nil, err
 		}
+		maps.Copy(all, found)
 	}
-	return all, nil
+	return all, s.Load(all)
 }
 
 // splitImported separates the events of the traces that earlier sessions have. It calls found for each such session.

@@ -2,7 +2,6 @@ package importer
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
 	"io"
 	"os"
@@ -11,10 +10,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/samples"
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // jsonLines decodes the lines of a file.
@@ -99,40 +96,6 @@ func TestClaudeCodeTextsAreByteIdentical(t *testing.T) {
 			}
 		}
 		sameTexts(t, path, []texts{want})
-	}
-}
-
-// TestClaudeCodeLogsThatGrow reads a log before and after more was written to it. What was said before keeps its ids, and
-// no id stands for two different records, which the server would refuse.
-func TestClaudeCodeLogsThatGrow(t *testing.T) {
-	raw, err := os.ReadFile(filepath.Join("testdata", "shapes", "claude.jsonl"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	known := make(map[string]*pb.Node)
-	for cut := range bytes.Count(raw, []byte("\n")) {
-		lines := bytes.SplitAfter(raw, []byte("\n"))[:cut+1]
-		r := &reader{source: textSource("log.jsonl", string(bytes.Join(lines, nil))), problem: func(string, string, ...any) {}}
-		err := r.each(t.Context(), func(g Graph) error {
-			if !g.Keyed {
-				return nil
-			}
-			for _, n := range g.Nodes {
-				if before := known[n.Id]; before != nil {
-					if diff := cmp.Diff(before, n, protocmp.Transform()); diff != "" {
-						t.Errorf("with %d lines, %s is another record (-before +now):\n%s", cut+1, n.Id, diff)
-					}
-				}
-				known[n.Id] = n
-			}
-			return nil
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	if len(known) == 0 {
-		t.Error("no session is known by its id")
 	}
 }
 

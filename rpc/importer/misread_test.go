@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 // synopsis reads a text and returns its sessions, separated by "|", and its problems ("!") and notes ("~").
@@ -26,6 +25,8 @@ func synopsis(t *testing.T, name, text string) (sessions, reports string) {
 		prompts := map[string]string{}
 		for _, n := range append(g.Shared, g.Nodes...) {
 			switch d := n.NodeData.(type) {
+			case nil:
+				words = append(words, n.Recording.Text)
 			case *pb.Node_Agent:
 				words = append(words, "agent:"+d.Agent.Name)
 			case *pb.Node_Template:
@@ -46,7 +47,7 @@ func synopsis(t *testing.T, name, text string) (sessions, reports string) {
 				words = append(words, v.ToolName+":"+v.Status+"="+v.GetResult()+v.GetError())
 			}
 		}
-		all = append(all, strings.ReplaceAll(strings.Join(words, " "), records.StartText, "start"))
+		all = append(all, strings.Join(words, " "))
 		return nil
 	})
 	if err != nil {
@@ -75,7 +76,7 @@ func TestFilesThatAreEasyToMisread(t *testing.T) {
 		{"rows-order-by-time-desc.csv", "", twoTurns, "~times without a zone"},
 		{"ties-without-ids.csv", "role,content,time\nuser,Q2" + late + "assistant,A2" + late + "user,Q1" + early + "assistant,A1" + early, twoTurns, "~has rows with equal times"},
 		{"ties-in-any-order.csv", "role,content,time\nuser,Q1" + early + "assistant,A1" + early + "assistant,A2" + late + "user,Q2" + late, twoTurns, "~has rows with equal times"},
-		{"no-order.csv", "role,content\nassistant,A1\nuser,Q1\n", "start start>A1 Q1", "~begins with an answer"},
+		{"no-order.csv", "role,content\nassistant,A1\nuser,Q1\n", ">A1 Q1", "~begins with an answer"},
 		{"random-ids.csv", "id,role,content\n9,user,Q1\n2,assistant,A1\n", "Q1 Q1>A1", "~has rows whose ids are not in order"},
 		{"n8n.json", "", twoTurns, "~has rows whose times give no order"},
 		{"wrapped.json", `{"data":[{"id":2,"role":"assistant","content":"A1"},{"id":1,"role":"user","content":"Q1"}]}`, "Q1 Q1>A1", "~has rows whose times give no order"},
@@ -86,9 +87,9 @@ func TestFilesThatAreEasyToMisread(t *testing.T) {
 		{"halves-in-a-session.jsonl", `{"session_id":"s","request_id":1,"model":"m","prompt":"Q1"}` + "\n" + `{"session_id":"s","request_id":2,"model":"m","prompt":"Q2"}
 {"request_id":2,"delta":"A"}` + "\n" + `{"request_id":1,"delta":"A1"}` + "\n" + `{"request_id":2,"delta":"2"}`, twoTurns, ""},
 		{"langgraph-history.json", "", "Q1 Q1> wx:failed=R1 Q1>A1[100+20]", ""},
-		{"langgraph-updates.jsonl", "", "start start> wx:failed=R1 start>A1[100+20]", ""},
+		{"langgraph-updates.jsonl", "", "> wx:failed=R1 >A1[100+20]", ""},
 		{"responses-chain-text.jsonl", "", "Q1 Q1>A1[100+20] Q2 Q2>A2[100+20]", ""},
-		{"responses-chain.jsonl", "", "Q1 Q1>[100+20] wx:success=R1 Q1>A1[100+20]", ""},
+		{"responses-chain.jsonl", "", "SYS Q1 Q1>[100+20] wx:success=R1 Q1>A1[100+20]", ""},
 		{"chains-newest-first.jsonl", call("b", "a", "2") + call("c", "", "3") + call("a", "", "1"), twoTurns + " | Q3 Q3>A3", ""},
 		{"chain-without-start.jsonl", call("b", "a", "2"), "Q2 Q2>A2", `~continues response "a"`},
 		{"chain-in-a-cycle.jsonl", call("a", "a", "1"), "Q1 Q1>A1", `~continues response "a"`},
@@ -105,9 +106,9 @@ func TestFilesThatAreEasyToMisread(t *testing.T) {
 		{"named.csv", "speaker,text\nAlice,Q1\nAssistant,A1\n", "Q1 Q1>A1", "~speakers with a name"},
 		{"named-only.csv", "speaker,text\nAlice,Q1\nBob,A1\n", "", "!has only speakers with names"},
 		{"named-beside-user.csv", "speaker,text\nuser,Q1\nbot,A1\nBob,Q2\nbot,A2\n", "Q1 Q1>A1 (unreadable message) (unreadable message)>A2", `!role "Bob"`},
-		{"batch-out.jsonl", "", "start start>A1[100+20] | start start>EXPIRED", "~is the result of a batch"},
+		{"batch-out.jsonl", "", ">A1[100+20] | >EXPIRED", "~is the result of a batch"},
 		{"compact-time.csv", "role,content,timestamp\nuser,Q2,20250301100001\nuser,Q1,20250301100000\n", "Q1 Q2", "~times without a zone"},
-		{"handoff.jsonl", span("1", "", transfer) + span("2", ","+transfer+`,{"role":"tool","tool_call_id":"c","content":"ok"}`, `{"role":"assistant","content":"A1"}`), "agent:billing Q1 Q1> Q1>A1", ""},
+		{"handoff.jsonl", span("1", "", transfer) + span("2", ","+transfer+`,{"role":"tool","tool_call_id":"c","content":"ok"}`, `{"role":"assistant","content":"A1"}`), "agent:billing ok Q1 Q1> Q1>A1", ""},
 		{"pandas-repr.csv", "", "Q1 Q1>A1", ""},
 		{"numpy.csv", "id,messages\n1,\"[{'role': 'user', 'content': 'Q1', 'x': nan}\n {'role': 'assistant', 'content': 'A1'}]\"\n", "Q1 Q1>A1", ""},
 		{"sillytavern.jsonl", "", "agent:Sera Q1 Q1>A1", "!is of no known format"},

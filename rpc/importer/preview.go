@@ -68,7 +68,7 @@ func (p *preview) add(
 	p.bytes = p.bytes + proto.Size(req)
 	p.events += len(events)
 	for _, e := range events {
-		if e.Call == nil && e.Answer == nil {
+		if e.Call == nil {
 			p.sources[e.Trace] = cmp.Or(p.sources[e.Trace], source)
 		}
 	}
@@ -103,7 +103,7 @@ func (p *preview) close(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		summary.count(n.Node, 1)
+		summary.count(n.Node)
 		isCountedTool := n.GetToolInvocation() != nil && !n.GetRecording().GetInferred()
 		if id := n.GetRecording().GetToolCallId(); isCountedTool && len(id) >= records.MinUniqueIDBytes {
 			toolCalls[n.SessionId+id]++

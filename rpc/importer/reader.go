@@ -25,7 +25,6 @@ var errParquet = errors.New(`is a Parquet file; convert it first: duckdb -c "COP
 type reader struct {
 	source  Source
 	format  Format
-	asCalls bool
 	problem func(where, format string, args ...any)
 	// note, when set, receives what was omitted by design.
 	note func(where, format string, args ...any)
@@ -140,7 +139,6 @@ func (r *reader) prepare(yield func(Graph) error) (l input.Layout, err error) {
 	r.limit = cmp.Or(r.limit, MaxConversationBytes)
 	r.out = records.NewBuilder(r.source.input(), r.problem, func(b records.Batch) error { return yield(graphOf(b)) })
 	r.out.Noted = r.note
-	r.out.AsCalls = r.asCalls
 	r.out.Clock = cmp.Or(r.clock, &records.Clock{})
 	r.out.Index = r.cursor.index
 	r.out.Identities.Stored = r.stored

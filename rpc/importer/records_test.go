@@ -2,7 +2,6 @@ package importer
 
 import (
 	"encoding/json"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,13 +13,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/samples"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 )
 
 func nodesIn(t *testing.T, s Source) (nodes []*pb.Node) {
 	t.Helper()
 	r := &reader{source: s, problem: func(string, string, ...any) {}}
-	if err := r.each(t.Context(), func(g Graph) error { nodes = slices.Concat(nodes, g.Nodes, g.Shared); return nil }); err != nil {
+	if err := r.eachStored(t, func(g Graph) error { nodes = slices.Concat(nodes, g.Nodes, g.Shared); return nil }); err != nil {
 		t.Fatal(err)
 	}
 	return nodes
@@ -28,8 +28,8 @@ func nodesIn(t *testing.T, s Source) (nodes []*pb.Node) {
 
 func TestDefaultsAreMarkedUnstated(t *testing.T) {
 	for text, want := range map[string][][]string{
-		`{"prompt":"q","response":"a"}`: {{"model", "temperature"}, {"model", "finish_reason", "token_usage", "latency_ms"}},
-		`{"prompt":"q","response":"a","model":"m","temperature":0.7,"finish_reason":"stop","input_tokens":"3","latency_ms":5}`: {nil, nil},
+		`{"prompt":"q","response":"a"}`: {{"model", "temperature"}, {"model", "finish_reason", "token_usage", "latency_ms", "input"}},
+		`{"prompt":"q","response":"a","model":"m","temperature":0.7,"finish_reason":"stop","input_tokens":"3","latency_ms":5}`: {nil, {"input"}},
 	} {
 		nodes := nodesIn(t, textSource("a.json", text))
 		if diff := cmp.Diff(want, [][]string{nodes[1].Recording.GetUnstated(), nodes[2].Recording.GetUnstated()}); diff != "" {
@@ -72,33 +72,25 @@ func TestTimezone(t *testing.T) {
 
 func TestLongTextsStayWhole(t *testing.T) {
 	long := strings.Repeat("x", graph.MaxContentBytes+1)
-	nodes := nodesIn(t, textSource("a.json", jsonOf([]obj{
+	fake, client := serve(t)
+	file := textSource("a.json", jsonOf([]obj{
 		{"role": "user", "content": long}, {"role": "assistant", "function_call": obj{"name": "f"}}, {"role": "tool", "content": long},
-	})))
-	if len(nodes) != 4 || nodes[1].GetPrompt().Content != long || nodes[3].GetToolInvocation().GetResult() != long || nodes[3].Recording == nil {
-		t.Errorf("%d nodes, or a text is not whole", len(nodes))
+	}))
+	if _, err := Import(t.Context(), client, []Source{file}, Options{Strict: true}); err != nil {
+		t.Fatal(err)
 	}
-}
-
-func TestIdsOfAGrowingLogStay(t *testing.T) {
-	for _, name := range []string{"codex.jsonl", "gemini-cli.jsonl"} {
-		raw, err := os.ReadFile(filepath.Join("testdata", "shapes", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		var text string
-		var before []string
-		for line := range strings.Lines(string(raw)) {
-			text += line
-			var ids []string
-			for _, n := range nodesIn(t, textSource(name, text)) {
-				ids = append(ids, n.Id)
+	st := txntest.Must(fake.engine.BeginRead(t.Context()))(t)
+	defer st.Close()
+	var whole []string
+	for _, n := range fake.nodes {
+		for _, field := range []string{stored.ContentField, stored.ResultField} {
+			if graph.TextField(n, field) != nil && st.Draft().Text(n, field) == long {
+				whole = append(whole, field)
 			}
-			if slices.ContainsFunc(before, func(id string) bool { return !slices.Contains(ids, id) }) {
-				t.Errorf("%s: an id is gone after %s", name, line)
-			}
-			before = ids
 		}
+	}
+	if len(whole) != 2 {
+		t.Errorf("only %q are whole", whole)
 	}
 }
 
@@ -148,7 +140,7 @@ func TestCases(t *testing.T) {
 				}
 			}
 			for _, n := range fake.nodes {
-				stored += n.String() + n.GetPrompt().GetTimestamp().AsTime().Format(records.TimeLayout) + n.GetResponse().GetTimestamp().AsTime().Format(records.TimeLayout)
+				stored += n.String() + n.GetPrompt().GetTimestamp().AsTime().Format(time.RFC3339Nano) + n.GetResponse().GetTimestamp().AsTime().Format(time.RFC3339Nano)
 			}
 			for _, want := range c.Contains {
 				if !strings.Contains(stored, want) {

@@ -13,7 +13,6 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
 // isRefusal reports whether the server refused one record and would accept others: the record breaks a rule, refers to a
@@ -95,20 +94,12 @@ func missingIn(err error) (id, why string) {
 // isolate bisects a refused chunk to remove the records that the server refuses. A record counts as refused only if it
 // was sent alone: the last one that remains after others are removed has not been tested yet.
 func (d *delivery) isolate(c *chunk, refusal error) error {
-	missing, why := missingIn(refusal)
-	if !c.needsSystemPrompt(missing) {
-		d.lose(missing, why)
-	}
+	d.lose(missingIn(refusal))
 	judged := c.records()
-	if hasReason(refusal, recorded.ReasonErased) {
-		c.dropSystemPrompts()
-	}
 	d.drop(c)
 	switch left := c.records(); {
 	case left == 0:
 		return nil
-	case left == 1 && c.needsSystemPrompt(missing):
-		return d.sendWithSystemPrompt(c)
 	case left == 1 && judged == 1:
 		d.refuse(c, refusal)
 		return nil
@@ -130,7 +121,7 @@ func (d *delivery) isolate(c *chunk, refusal error) error {
 
 // sendPart sends a part of a chunk, and removes from it the records that the server refuses.
 func (d *delivery) sendPart(c *chunk) error {
-	answer, err := sendOne(d.ctx, d.client, &c.req)
+	answer, err := records.SendOne(d.ctx, d.client, &c.req)
 	d.count(answer)
 	if err != nil && isRefusal(err) {
 		return d.isolate(c, err)
@@ -142,14 +133,6 @@ func (d *delivery) sendPart(c *chunk) error {
 func (d *delivery) refuse(c *chunk, refusal error) {
 	message := status.Convert(refusal).Message()
 	for i, n := range c.req.Nodes {
-		// A session that is identified by its content differs only in the file that it was first read from.
-		// Any other may have been stored without its user.
-		metadata := n.GetSession().GetMetadata()
-		mayDiffer := metadata[records.IndexKey] != "" || subject.HasUserKey(metadata)
-		if status.Code(refusal) == codes.AlreadyExists && c.nodesOf[i].line == 0 && mayDiffer {
-			d.sum.unchanged++
-			continue
-		}
 		if head := n.GetRecording().GetPromptHead(); head != nil && status.Code(refusal) == codes.AlreadyExists {
 			message = fmt.Sprintf("the prompt %q already exists and differs from the imported one, so its labels did not move, "+
 				"and its version numbers keep their texts; to add a version, post it to /v1/prompts", head.Name)

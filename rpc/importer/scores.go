@@ -41,7 +41,7 @@ func (r *recorder) sendScore(s *pb.Score) (refusal string, err error) {
 	client := graphgrpc.NewScoreServiceClient(r.run.options.Memories)
 	_, err = client.Get(r.ctx, &pb.ScoreRequest{Id: s.Id})
 	if err == nil {
-		r.run.merger.unchanged++
+		r.run.summary.Unchanged++
 	}
 	if status.Code(err) != codes.NotFound {
 		return "", err
@@ -51,7 +51,7 @@ func (r *recorder) sendScore(s *pb.Score) (refusal string, err error) {
 		if result.Error != "" {
 			return result.Error, nil
 		}
-		r.run.othersCreated++
+		r.run.summary.Created++
 	}
 	return "", err
 }

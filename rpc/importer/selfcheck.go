@@ -218,8 +218,12 @@ func (v *inventory) addRecords(g Graph) {
 	messages := 0
 	hasOtherContent := map[string]bool{}
 	pending := map[[3]string]bool{}
-	if g.chat != nil && (len(g.events) > 0 || g.chat.AsCalls) { // a call keeps parts of every kind
+	if g.chat != nil { // its nodes lack system messages, and parts of other kinds
 		for _, t := range g.chat.Turns {
+			if t.Role.IsInstruction() {
+				texts = append(texts, t.Text())
+			}
+			v.addCalls(t.Calls, pending)
 			for _, p := range t.Parts {
 				if p.Kind == message.Other {
 					texts = append(texts, p.Text)
@@ -259,18 +263,24 @@ func (v *inventory) addRecords(g Graph) {
 			texts = append(texts, t.Parameters, t.GetResult(), t.GetError())
 			hasOtherContent[t.ResponseId] = true
 			v.calls++
-			if id := t.Metadata["tool_call_id"]; len(id) >= records.MinUniqueIDBytes {
-				call := [3]string{id, t.ToolName, t.Parameters}
-				isPending := t.Status == records.StatusPending
-				if other, seen := pending[call]; seen && other != isPending {
-					v.repeated = id
-				}
-				pending[call] = isPending
-			}
 		}
 	}
 	v.usable += messages
 	v.markTexts(texts, 0)
+}
+
+// addCalls notes a tool call that a chat has both with and without its result. pending has the calls so far.
+func (v *inventory) addCalls(calls []*records.CallRef, pending map[[3]string]bool) {
+	for _, c := range calls {
+		if len(c.CallID) < records.MinUniqueIDBytes {
+			continue
+		}
+		call := [3]string{c.CallID, c.Node.ToolName, c.Node.Parameters}
+		if other, seen := pending[call]; seen && other == c.Settled {
+			v.repeated = c.CallID
+		}
+		pending[call] = !c.Settled
+	}
 }
 
 func (v *inventory) markTexts(texts []string, depth int) {

@@ -32,8 +32,6 @@ const (
 type origin struct {
 	source, where string
 	line          int // when where is empty
-	// systemPrompt is the record itself or the end of its edge, if that is a chat's system prompt.
-	systemPrompt *pb.Node
 }
 
 func (o origin) position() string {
@@ -48,8 +46,6 @@ type chunk struct {
 	req              pb.ImportRequest
 	size             int
 	nodesOf, edgesOf []origin
-	// synced, if set, makes the chunk a barrier without records. It is closed when all chunks before it are committed.
-	synced chan struct{}
 }
 
 func (c *chunk) records() int { return len(c.req.Nodes) + len(c.req.Edges) }
@@ -90,6 +86,9 @@ func newSender(ctx context.Context, client graphgrpc.GraphTransferServiceClient,
 }
 
 func (s *sender) node(n *pb.Node, o origin) error {
+	if s.dry {
+		return nil
+	}
 	size := proto.Size(n)
 	if stored.HasLongText(n) { // the server takes such a node only by itself
 		size = max(size, maxChunkBytes)
@@ -103,6 +102,9 @@ func (s *sender) node(n *pb.Node, o origin) error {
 }
 
 func (s *sender) edge(e *pb.Edge, o origin) error {
+	if s.dry {
+		return nil
+	}
 	if err := s.reserve(proto.Size(e)); err != nil {
 		return err
 	}
@@ -114,21 +116,15 @@ func (s *sender) edge(e *pb.Edge, o origin) error {
 // reserve makes space for a record, in a new chunk if the current one is full.
 func (s *sender) reserve(size int) error {
 	size += recordOverhead
-	if err := s.keepTogether(1, size); err != nil {
-		return err
+	if s.now != nil && (s.now.size+size > maxChunkBytes || s.now.records() == graph.MaxImportRecords) {
+		if err := s.pass(); err != nil {
+			return err
+		}
 	}
 	if s.now == nil {
 		s.now = &chunk{req: pb.ImportRequest{WithoutPlugins: s.withoutPlugins}}
 	}
 	s.now.size += size
-	return nil
-}
-
-// keepTogether ends the current chunk unless the next records, which have a total size, all fit into it.
-func (s *sender) keepTogether(records, size int) error {
-	if s.now != nil && (s.now.size+size > maxChunkBytes || s.now.records()+records > graph.MaxImportRecords) {
-		return s.pass()
-	}
 	return nil
 }
 
@@ -143,26 +139,6 @@ func (s *sender) pass() error {
 		if s.err == nil {
 			return errors.New("sending has stopped")
 		}
-		return s.err
-	}
-}
-
-// sync waits until the server has committed the records so far.
-func (s *sender) sync() error {
-	if s.now != nil {
-		if err := s.pass(); err != nil {
-			return err
-		}
-	}
-	synced := make(chan struct{})
-	s.now = &chunk{synced: synced}
-	if err := s.pass(); err != nil {
-		return err
-	}
-	select {
-	case <-synced:
-		return nil
-	case <-s.done:
 		return s.err
 	}
 }
@@ -217,12 +193,6 @@ type delivery struct {
 
 func (d *delivery) run(queue <-chan *chunk) error {
 	for c := range queue {
-		if c.synced != nil {
-			if err := d.closeStream(); err != nil {
-				return err
-			}
-			close(c.synced)
-		}
 		if err := d.send(c); err != nil {
 			return err
 		}
@@ -286,16 +256,4 @@ func (d *delivery) closeStream() error {
 func (d *delivery) count(r *pb.ImportResponse) {
 	d.sum.created += r.GetNodesCreated() + r.GetEdgesCreated()
 	d.sum.unchanged += r.GetNodesUnchanged() + r.GetEdgesUnchanged()
-}
-
-// sendOne sends a message on a stream of its own.
-func sendOne(ctx context.Context, client graphgrpc.GraphTransferServiceClient, req *pb.ImportRequest) (*pb.ImportResponse, error) {
-	stream, err := client.Import(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if err := stream.Send(req); err != nil && !errors.Is(err, io.EOF) { // after io.EOF the reply has the cause
-		return nil, err
-	}
-	return stream.CloseAndRecv()
 }

@@ -98,6 +98,10 @@ func tell(b *strings.Builder, g Graph) {
 		if names[n.Id] != "" {
 			continue
 		}
+		if role := n.GetRecording().GetRole(); role != "" {
+			fmt.Fprintf(b, "%s %q\n", role, n.Recording.Text)
+			continue
+		}
 		if n.Type == pb.NodeType_NODE_TYPE_AGENT {
 			names[n.Id] = "agent:" + n.GetAgent().Name
 			continue

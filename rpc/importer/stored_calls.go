@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
@@ -18,20 +20,29 @@ import (
 // A storedCall is the response of a call that was recorded live, or imported from a chat.
 type storedCall struct {
 	*records.NodeFacts
-	id, question, sessionKey string
-	isLive, isUsed           bool
+	id, question   string
+	tools          []*records.NodeFacts
+	isLive, isUsed bool
+	// isLast is set for the newest response of its sessions.
+	isLast bool
 }
 
-// An answer is an event of a chat, and its stored call, if any.
+// An answer is an event of a chat, and its stored call, if any. Its Turn is nil if it is an unanswered input.
 type answer struct {
 	records.Event
 	text, question string
 	// offset is what --timezone has subtracted from its time.
-	offset   time.Duration
-	previous *answer
+	offset time.Duration
+	// hasOwnTime is false if its time is missing, or is only that of its chat.
+	hasOwnTime bool
+	previous   *answer
 	// candidates may have its id, its text or its question.
 	candidates [][]*storedCall
 	call       *storedCall
+	// isFollowed is set if another event continues it.
+	isFollowed bool
+	// An event is sent unless it isStored with all its values, or isRefused with a problem.
+	isStored, isRefused bool
 }
 
 // An answer below minDistinctBytes, such as "OK", recurs. A live call without its question must be within shortAnswerDelay of it.
@@ -45,62 +56,78 @@ const unreadableText = "\x00"
 
 func indexKey(text string) string { return text[:min(len(text), comparedBytes)] }
 
-// indexCalls returns the calls of sessions under their lookup keys, texts and questions.
-func indexCalls(sessions []*records.StoredSession) map[string][]*storedCall {
+// textKey returns the index key of the text of a response.
+func textKey(n *records.NodeFacts) string {
+	if n.Evicted || mask.In(n.Text) {
+		return unreadableText
+	}
+	return indexKey(strings.TrimSpace(n.Text))
+}
+
+// indexCalls returns the stored calls under their lookup keys, texts and questions.
+func indexCalls(m storedMessages) map[string][]*storedCall {
+	questions := map[string]string{}
+	for _, p := range m.prompts {
+		questions[p.ID] = strings.TrimSpace(p.Text)
+	}
 	index := map[string][]*storedCall{}
-	for _, s := range sessions {
-		texts := map[string]string{}
-		for _, n := range s.Nodes {
-			texts[n.ID] = strings.TrimSpace(n.Content)
-			if n.Call == nil {
-				continue
-			}
-			c := &storedCall{
-				NodeFacts: n, id: stored.Call(n.Call).CallId, question: texts[n.Parent],
-				sessionKey: s.Metadata[recorded.SessionKeyMetadata], isLive: !recorded.IsFromChat(n.Call),
-			}
-			keys := []string{indexKey(texts[n.ID]), indexKey(c.question)}
-			if n.Evicted || mask.In(n.Text) {
-				keys[0] = unreadableText
-			}
-			for _, key := range n.Call.Recording.Keys {
-				keys = append(keys, string(key))
-			}
-			for _, key := range keys {
-				index[key] = append(index[key], c)
-			}
+	for i, n := range m.responses {
+		if n.Call == nil {
+			continue
+		}
+		c := &storedCall{
+			NodeFacts: n, id: stored.Call(n.Call).CallId, question: questions[n.Parent], tools: m.below[n.ID],
+			isLive: !recorded.IsFromChat(n.Call), isLast: i == len(m.responses)-1,
+		}
+		keys := []string{textKey(n), indexKey(c.question)}
+		for _, key := range n.Call.Recording.Keys {
+			keys = append(keys, string(key))
+		}
+		for _, key := range keys {
+			index[key] = append(index[key], c)
 		}
 	}
 	return index
 }
 
-// pairAnswers gives each event of a chat at most one call of the sessions, and uses each call once.
-func pairAnswers(chat *records.Chat, events []records.Event, sessions []*records.StoredSession) (answers []*answer) {
-	index := indexCalls(sessions)
+// pairAnswers gives each answer of a chat at most one stored call, and uses each call once.
+func pairAnswers(g Graph, events []records.Event, calls storedMessages) (answers []*answer) {
+	chat := g.chat
+	index := indexCalls(calls)
 	byID := map[string]*answer{}
 	for _, e := range events {
-		a := &answer{Event: e, text: strings.TrimSpace(e.Turn.Text()), offset: chat.OffsetOf(e.Turn), previous: byID[e.Answer.Call.PreviousCallId]}
-		if e.Turn.Prompt.Metadata.Custom["synthetic"] != "true" {
+		a := &answer{Event: e, previous: byID[e.ChatCall().PreviousCallId]}
+		answers = append(answers, a)
+		if a.previous != nil {
+			a.previous.isFollowed = true
+		}
+		if e.Turn == nil {
+			continue
+		}
+		byID[e.Answer.Id] = a
+		a.text = strings.TrimSpace(e.Turn.Text())
+		a.offset = chat.OffsetOf(e.Turn)
+		a.hasOwnTime = e.Time != nil && !chat.HasOneTime
+		if e.Turn.Prompt.Metadata.Custom[records.SyntheticKey] != "true" {
 			a.question = strings.TrimSpace(e.Turn.Prompt.Content)
+		}
+		if len(index) == 0 {
+			continue
 		}
 		a.candidates = [][]*storedCall{index[indexKey(a.text)], index[unreadableText], index[indexKey(a.question)]}
 		for _, c := range index[string(recorded.CallKey(e.Answer.Id, 0))] {
 			a.use(c)
 		}
-		byID[e.Answer.Id] = a
-		answers = append(answers, a)
 	}
-	strongestFirst := []func(*answer, *storedCall) bool{(*answer).hasID, (*answer).hasPlace, (*answer).hasOtherTime}
+	isKeyedByText := chat.ID == "" && !chat.HasOwnID
+	hasGrown := chat.GrownTo != "" || isKeyedByText || g.isLog()
+	isOtherState := func(a *answer, c *storedCall) bool { return a.isOtherStateOf(c, hasGrown) }
+	strongestFirst := []func(*answer, *storedCall) bool{(*answer).hasID, (*answer).hasPlace, (*answer).hasOtherTime, isOtherState}
 	for _, rule := range strongestFirst {
 		for _, a := range answers {
 			if c := a.find(func(c *storedCall) bool { return rule(a, c) }); c != nil {
 				a.use(c)
 			}
-		}
-	}
-	if records.IsCounter(chat.ID) && !slices.ContainsFunc(answers, (*answer).identifiesSession) {
-		for _, a := range answers {
-			a.call = nil
 		}
 	}
 	return answers
@@ -134,8 +161,10 @@ func (a *answer) hasID(c *storedCall) bool {
 // hasPlace reports whether a call answers the same question at the same time or, without times, after the same answers.
 func (a *answer) hasPlace(c *storedCall) bool {
 	switch {
+	case c.Evicted:
+		return !c.isLive && a.bothDated(c) && isTimeOf(c.NodeFacts, a.Time.AsTime(), a.offset) && dedup.HasModel(c.Call, a.Answer.Call.Model)
 	case c.isLive:
-		isNear := a.Time == nil || a.distance(c).Abs() <= dedup.MaxSaveDelay
+		isNear := !a.hasOwnTime || a.distance(c).Abs() <= dedup.MaxSaveDelay
 		return isNear && a.hasQuestion(c) && a.agrees(c)
 	case a.bothDated(c):
 		return a.distance(c) == 0 && a.agrees(c)
@@ -165,7 +194,7 @@ func (a *answer) agrees(c *storedCall) bool {
 	if c.isLive {
 		return !dedup.IsClaimed(c.Call, stored.TimeOrZero(a.Time))
 	}
-	return !differ(a.question, c.question) && !differ(statedID(a.Answer.Call.CallId), statedID(c.id))
+	return a.hasTools(c) && len(a.Turn.Calls) <= len(c.tools) && !differ(a.question, c.question) && !differ(statedID(a.Answer.Call.CallId), statedID(c.id))
 }
 
 // statedID returns the id that a file gave an answer, or "".
@@ -189,43 +218,88 @@ func (a *answer) hasQuestion(c *storedCall) bool {
 }
 
 func (a *answer) bothDated(c *storedCall) bool {
-	return a.Time != nil && (c.isLive || stored.Call(c.Call).StartTime != nil)
+	return a.hasOwnTime && (c.isLive || stored.Call(c.Call).StartTime != nil)
 }
 
 func (a *answer) distance(c *storedCall) time.Duration {
 	return time.Unix(0, c.Time).Sub(a.Time.AsTime())
 }
 
-// identifiesSession reports whether the answer shares more with its call than a greeting of an unrelated chat would.
-func (a *answer) identifiesSession() bool {
-	if a.call == nil {
-		return false
-	}
-	return a.hasID(a.call) || a.bothDated(a.call) || a.hasQuestion(a.call)
-}
-
-// otherVersion returns a new answer and a call that resembles it, or nil.
-func otherVersion(answers []*answer) (*answer, *storedCall) {
-	const maxZoneDistance = 26 * time.Hour
-	allNew := !slices.ContainsFunc(answers, func(a *answer) bool { return a.call != nil })
-	for _, a := range answers {
-		other := a.find(func(c *storedCall) bool {
-			var resembles bool
-			if a.bothDated(c) && a.distance(c).Abs() > maxZoneDistance {
-				resembles = allNew && a.hasQuestion(c) && a.hasText(c)
-			} else {
-				resembles = c.Evicted || a.hasQuestion(c) || a.hasTextInSession(c)
-			}
-			return resembles && dedup.MaySameModel(c.Model, a.Answer.Call.Model)
-		})
-		if other != nil {
-			return a, other
+// hasTools reports whether the answer and a call agree in the tool calls that both have.
+func (a *answer) hasTools(c *storedCall) bool {
+	for i, call := range a.Turn.Calls[:min(len(a.Turn.Calls), len(c.tools))] {
+		if !sameText(records.ToolText(call.Node), c.tools[i].Text) {
+			return false
 		}
 	}
-	return nil, nil
+	return true
 }
 
-// hasTextInSession reports whether a call has the text and the session key of the answer.
-func (a *answer) hasTextInSession(c *storedCall) bool {
-	return a.hasText(c) && c.sessionKey == a.Answer.Call.SessionKey
+// hasOtherResult reports whether a tool call of the answer has another result than that of its imported call.
+func (a *answer) hasOtherResult() bool {
+	if a.call == nil || a.call.isLive {
+		return false
+	}
+	for i, call := range a.Turn.Calls[:min(len(a.Turn.Calls), len(a.call.tools))] {
+		if differ(call.Node.GetResult()+call.Node.GetError(), a.call.tools[i].Result) {
+			return true
+		}
+	}
+	return false
+}
+
+// isOtherStateOf reports whether one of the answer and a call was read while its log was being written. The texts alone do
+// not show that: "4" begins "42". hasGrown says that the file is known to extend the one that was imported.
+func (a *answer) isOtherStateOf(c *storedCall, hasGrown bool) bool {
+	id := statedID(a.Answer.Call.CallId)
+	contradicts := differ(a.question, c.question) || differ(id, statedID(c.id)) || !dedup.HasModel(c.Call, a.Answer.Call.Model)
+	if c.isLive || c.Evicted || contradicts || !a.hasTools(c) || !a.extends(c) && !a.isCutFrom(c) {
+		return false
+	}
+	hasSameTime := a.Time != nil && a.distance(c) == 0
+	if id != "" && id == statedID(c.id) && (hasSameTime || !a.hasText(c)) {
+		return true
+	}
+	if a.bothDated(c) {
+		return hasSameTime && (!a.hasText(c) || len(a.Turn.Calls) != len(c.tools))
+	}
+	followsStored := a.previous == nil || a.previous.call != nil
+	wasInterrupted := c.isLast && a.isFollowed && c.Response.GetTokenUsage().GetTotalTokens() == 0
+	hasOtherTools := a.hasText(c) && len(a.Turn.Calls) != len(c.tools) && a.text != ""
+	return followsStored && (hasGrown || hasOtherTools || wasInterrupted && a.extends(c))
+}
+
+// extends reports whether the answer has all that a call has, and more text, tool calls or tokens.
+func (a *answer) extends(c *storedCall) bool {
+	if !beginsWith(a.text, strings.TrimSpace(c.Text)) || len(a.Turn.Calls) < len(c.tools) {
+		return false
+	}
+	hasMoreTokens := a.Turn.Response.TokenUsage.GetTotalTokens() > c.Response.GetTokenUsage().GetTotalTokens()
+	return !a.hasText(c) || len(a.Turn.Calls) > len(c.tools) || hasMoreTokens
+}
+
+// isCutFrom reports whether a call has all the text and the tool calls of the answer.
+func (a *answer) isCutFrom(c *storedCall) bool {
+	return (a.hasText(c) || isBeginningOf(a.text, c.Text)) && len(a.Turn.Calls) <= len(c.tools)
+}
+
+// hasOtherValues reports whether the answer states something that its call lacks, or has differently.
+func (a *answer) hasOtherValues() bool {
+	c := a.call
+	given, kept := recorded.TopLevelTokens(a.Turn.Response), recorded.TopLevelTokens(c.Response)
+	latency := a.Turn.Response.Metadata.LatencyMs
+	switch {
+	case given.GetTotalTokens() > 0 && !proto.Equal(given, kept),
+		latency > 0 && latency != c.Response.GetMetadata().GetLatencyMs(),
+		a.Turn.Spec.Cost != nil && *a.Turn.Spec.Cost != stored.Call(c.Call).GetCost(),
+		a.Answer.Call.Model != "" && c.Model == "",
+		len(a.Turn.Transfers) > 0:
+		return true
+	}
+	for i, call := range a.Turn.Calls {
+		if i >= len(c.tools) || call.Settled && !c.tools[i].Settled {
+			return true
+		}
+	}
+	return false
 }

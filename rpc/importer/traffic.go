@@ -54,7 +54,7 @@ type recorder struct {
 }
 
 func (r *recorder) add(g Graph, source string) error {
-	if source != r.source || len(r.queue) >= mergeSessions || r.bytes >= mergeBytes {
+	if source != r.source || len(r.queue) >= batchChats || r.bytes >= batchBytes {
 		if err := r.flush(); err != nil {
 			return err
 		}
@@ -71,22 +71,12 @@ func (r *recorder) add(g Graph, source string) error {
 func (r *recorder) flush() error {
 	queue := r.queue
 	r.queue, r.bytes = nil, 0
-	earlier, err := earlierSessions(r.run.merger.stored, queue)
+	earlier, err := earlierSessions(r.run.stored, queue)
 	if err != nil {
 		return err
 	}
-	fresh, known, err := r.splitAnswers(queue)
-	if err != nil {
-		return err
-	}
-	for _, g := range slices.DeleteFunc(queue, Graph.hasAnswers) {
-		if earlier[g.sessionID()] != nil { // a request log continues in the form in which it is stored
-			g.events = nil
-			if err := r.run.graph(g, r.source); err != nil {
-				return err
-			}
-			continue
-		}
+	var fresh, known []records.Event
+	for _, g := range queue {
 		added, old := splitImported(g.events, earlier, func(session string) {
 			r.session(session)
 			if r.reported.Add(r.source + legacyNote) {
@@ -151,7 +141,7 @@ func (r *recorder) record(events []records.Event, source string, isNew bool) err
 	for len(events) > 0 {
 		n, size := nextBatch(events)
 		if size > maxEventBytes {
-			r.run.problem(Problem{Source: source, Where: events[0].Where, Reason: fmt.Sprintf("has %d bytes, at most %d", size, maxEventBytes)})
+			r.run.problem(tooLarge(events[0], source, size))
 		} else if err := r.batch(events[:n], source, isNew); err != nil {
 			return err
 		}
@@ -160,12 +150,16 @@ func (r *recorder) record(events []records.Event, source string, isNew bool) err
 	return nil
 }
 
+func tooLarge(e records.Event, source string, size int) Problem {
+	return Problem{Source: source, Where: e.Where, Reason: fmt.Sprintf("has %d bytes, at most %d", size, maxEventBytes)}
+}
+
 // nextBatch returns the number and the size of the first events that fit one message, at least one.
 func nextBatch(events []records.Event) (n, size int) {
 	for _, e := range events {
 		grown := size + eventSize(e)
 		full := n == maxBatchEvents || grown > maxChunkBytes
-		isOtherKind := e.Request != events[0].Request || (e.Answer == nil) != (events[0].Answer == nil)
+		isOtherKind := e.Request != events[0].Request
 		if n > 0 && (isOtherKind || full) {
 			break
 		}
@@ -183,7 +177,7 @@ func (r *recorder) batch(events []records.Event, source string, isNew bool) erro
 	req := &pb.ImportRequest{Traffic: traffic, WithoutPlugins: r.run.options.WithoutPlugins}
 	var reply *pb.ImportResponse
 	if isNew && !r.run.options.DryRun {
-		reply, err = sendOne(r.ctx, r.client, req)
+		reply, err = records.SendOne(r.ctx, r.client, req)
 		if err != nil {
 			return err
 		}
@@ -209,10 +203,7 @@ func (r *recorder) batch(events []records.Event, source string, isNew bool) erro
 		if w.Call != nil && *w.Call >= 0 && int(*w.Call) < len(positions) {
 			p.Where = positions[*w.Call]
 		}
-		isRepeated := len(traffic.Answers) > 0 && !r.reported.Add(p.String()) // each answer has the position of its chat
-		if !isRepeated {
-			r.report(p, w)
-		}
+		r.report(p, w)
 	}
 	return nil
 }
@@ -255,9 +246,6 @@ func encodeEvents(events []records.Event) (t *pb.ImportTraffic, positions []stri
 		switch {
 		case e.Call != nil:
 			t.Calls = append(t.Calls, e.Call)
-			positions = append(positions, e.Where)
-		case e.Answer != nil:
-			t.Answers = append(t.Answers, e.Answer)
 			positions = append(positions, e.Where)
 		case e.Logs != nil:
 			logs.ResourceLogs = append(logs.ResourceLogs, e.Logs)

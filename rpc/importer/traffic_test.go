@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
@@ -31,7 +32,7 @@ func ingestInto(t *testing.T, g *txntest.Graph, req *pb.ImportRequest, reply *pb
 }
 
 // sessionsOf returns the listed records of a graph by session, in the order of their creation and without the times that
-// a clock gave them.
+// a clock gave them. Shared has the messages that are no prompt or response, such as system prompts.
 func sessionsOf(t *testing.T, g *txntest.Graph) (sessions []Graph) {
 	st := txntest.Must(g.BeginRead(t.Context()))(t)
 	defer st.Close()
@@ -41,10 +42,18 @@ func sessionsOf(t *testing.T, g *txntest.Graph) (sessions []Graph) {
 	}
 	slices.SortFunc(nodes, func(a, b stored.Node) int { return cmp.Compare(a.Record.Position, b.Record.Position) })
 	index := map[string]int{}
+	byID := map[string]*pb.Node{}
+	for _, n := range nodes {
+		byID[n.Id] = n.Node
+	}
 	for _, n := range nodes {
 		if n.GetSession() != nil {
 			n.GetSession().CreatedAt, n.SessionId = nil, n.Id
 			index[n.Id], sessions = len(sessions), append(sessions, Graph{})
+		}
+		if r := n.GetRecording(); n.Type == stored.MessageType && r.Role != string(keyed.ToolsRole) && r.Role != string(keyed.ParametersRole) {
+			s := &sessions[index[n.SessionId]]
+			s.Shared = append(s.Shared, n.Node)
 		}
 		if n.SessionId == "" || graph.Hidden(n.Type) {
 			continue
@@ -61,7 +70,7 @@ func sessionsOf(t *testing.T, g *txntest.Graph) (sessions []Graph) {
 				continue
 			}
 			s.Edges = append(s.Edges, e)
-			if to := txntest.Must(stored.In(st.Graph)(e.ToNodeId))(t); to.GetAgent() != nil || to.GetTemplate() != nil {
+			if to := byID[e.ToNodeId]; to.GetAgent() != nil || to.GetTemplate() != nil {
 				s.Shared = append(s.Shared, to)
 			}
 		}
@@ -69,25 +78,48 @@ func sessionsOf(t *testing.T, g *txntest.Graph) (sessions []Graph) {
 	return sessions
 }
 
-// eachStored is each, but yields spans and calls at the end, as the sessions that a server makes of them.
+// eachStored is each, but yields chats, spans and calls at the end, as the sessions that a server makes of them.
 func (r *reader) eachStored(t *testing.T, yield func(Graph) error) error {
+	return eachStored(t, []*reader{r}, yield)
+}
+
+// eachStored imports the files of some readers into one graph.
+func eachStored(t *testing.T, readers []*reader, yield func(Graph) error) (err error) {
 	var events []records.Event
-	err := r.each(t.Context(), func(g Graph) error {
-		if g.events == nil {
+	chats := &chatRecorder{run: &importRun{}}
+	answers := &pb.ImportTraffic{}
+	collect := func(g Graph) error {
+		switch {
+		case g.events != nil:
+			events = append(events, g.events...)
+		case g.chat == nil:
 			return yield(g)
+		default:
+			for _, a := range chats.translate(sourcedGraph{Graph: g}, storedConversation{}).answers {
+				answers.Answers = append(answers.Answers, a.Answer)
+			}
 		}
-		events = append(events, g.events...)
 		return nil
-	})
-	if err != nil || events == nil {
+	}
+	for _, r := range readers {
+		err = cmp.Or(err, r.each(t.Context(), collect))
+	}
+	if err != nil || len(events)+len(answers.Answers) == 0 {
 		return err
 	}
-	g, reply := newEngine(t), &pb.ImportResponse{}
+	g := newEngine(t)
 	traffic, _, err := encodeEvents(events)
-	err = cmp.Or(err, ingestInto(t, g, &pb.ImportRequest{Traffic: traffic}, reply))
-	for _, w := range reply.Traffic.GetWarnings() {
-		if w.Refused {
-			r.problem("", "%s", w.Message)
+	requests := []*pb.ImportTraffic{traffic}
+	for some := range slices.Chunk(answers.Answers, maxBatchEvents) {
+		requests = append(requests, &pb.ImportTraffic{Answers: some})
+	}
+	for _, traffic := range requests {
+		reply := &pb.ImportResponse{}
+		err = cmp.Or(err, ingestInto(t, g, &pb.ImportRequest{Traffic: traffic}, reply))
+		for _, w := range reply.Traffic.GetWarnings() {
+			if w.Refused {
+				readers[0].problem("", "%s", w.Message)
+			}
 		}
 	}
 	for _, session := range sessionsOf(t, g) {

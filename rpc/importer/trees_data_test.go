@@ -12,6 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/samples"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 // readAll are all records of a file or folder of a data set, which must give no problem.
@@ -23,26 +24,22 @@ func readAll(t *testing.T, path ...string) (nodes []*pb.Node, edges []*pb.Edge) 
 	}
 	defer func() { _ = done() }()
 	seen := make(map[string]bool)
+	var readers []*reader
 	for _, s := range sources {
-		r := &reader{source: s, problem: func(where, format string, args ...any) { t.Errorf(where+": "+format, args...) }}
-		err := r.each(t.Context(), func(g Graph) error {
-			for _, n := range append(g.Shared, g.Nodes...) {
-				if !seen[n.Id] {
-					seen[n.Id] = true
-					nodes = append(nodes, n)
-				}
+		readers = append(readers, &reader{source: s, problem: func(where, format string, args ...any) { t.Errorf(where+": "+format, args...) }})
+	}
+	err = eachStored(t, readers, func(g Graph) error {
+		for _, n := range append(g.Shared, g.Nodes...) {
+			if !seen[n.Id] {
+				seen[n.Id] = true
+				nodes = append(nodes, n)
 			}
-			for _, e := range g.Edges {
-				if !seen[e.Id] {
-					seen[e.Id] = true
-					edges = append(edges, e)
-				}
-			}
-			return nil
-		})
-		if err != nil {
-			t.Fatal(err)
 		}
+		edges = append(edges, g.Edges...)
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 	return nodes, edges
 }
@@ -71,10 +68,8 @@ func TestOASSTTreesKeepIdsTextsAndBranches(t *testing.T) {
 	nodes, edges := readAll(t, "oasst")
 	byID := make(map[string]*pb.Node)
 	for _, n := range nodes {
-		byID[n.Id] = n
-		if id := n.GetPrompt().GetMetadata().GetCustom()["message_id"]; id != "" {
-			byID["prompt "+id] = n // of the root, whose id the session has
-		}
+		byID[n.GetPrompt().GetMetadata().GetCustom()["message_id"]+stored.Call(n).GetCallId()] = n
+		byID["session "+n.GetSession().GetMetadata()["session_key"]] = n
 	}
 	above := make(map[string]string)
 	for _, e := range edges {
@@ -84,11 +79,8 @@ func TestOASSTTreesKeepIdsTextsAndBranches(t *testing.T) {
 	}
 	var look func(m oasstMessage, prompt string)
 	look = func(m oasstMessage, prompt string) {
-		n := byID["prompt "+m.ID]
-		if n == nil {
-			n = byID[m.ID]
-		}
-		text, model := n.GetPrompt().GetContent(), n.GetPrompt().GetMetadata().GetModel()
+		n := byID[m.ID]
+		text, model := n.GetPrompt().GetContent(), n.GetPrompt().GetMetadata().GetCustom()["model_name"]
 		if m.Role == "assistant" {
 			text, model = n.GetResponse().GetContent(), n.GetResponse().GetMetadata().GetModel()
 		}
@@ -110,7 +102,7 @@ func TestOASSTTreesKeepIdsTextsAndBranches(t *testing.T) {
 		if err := json.Unmarshal([]byte(line), &tree); err != nil {
 			t.Fatal(err)
 		}
-		if byID[tree.ID].GetSession() == nil {
+		if byID["session "+tree.ID].GetSession() == nil {
 			t.Errorf("session %s is not there", tree.ID)
 		}
 		look(tree.Prompt, "")
@@ -248,7 +240,7 @@ func TestInterCodeTextsAreByteIdentical(t *testing.T) {
 }
 
 func TestTaskmasterTextsAreByteIdentical(t *testing.T) {
-	nodes, edges := readAll(t, "taskmaster-4")
+	nodes, _ := readAll(t, "taskmaster-4")
 	var want said
 	instructions := make(map[string]string)
 	for _, name := range []string{"data_06.json", "data_07.json"} {
@@ -297,8 +289,5 @@ func TestTaskmasterTextsAreByteIdentical(t *testing.T) {
 		if text := m["instructions"] + m["instructions.2"]; text != instructions[m["conversation_id"]] {
 			t.Errorf("session %s: instructions of %d bytes, want %d", n.Id, len(text), len(instructions[m["conversation_id"]]))
 		}
-	}
-	if got := countEdges(edges, pb.EdgeType_EDGE_TYPE_REFERENCES); got < 1000 {
-		t.Errorf("%d REFERENCES edges between calls, want a thousand and more", got)
 	}
 }

@@ -4,11 +4,10 @@ package importer
 
 import (
 	"fmt"
-	"slices"
 	"strings"
+	"time"
 
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
 )
 
 const (
@@ -16,6 +15,8 @@ const (
 		"run `memory-graph session delete` on the imported session, and import only the right file. The other version is in session %s"
 	unstoredNote = "chats whose stated times, latencies, tokens or models were not stored, because the earlier import stays: %d. " +
 		"To store them, run `memory-graph session delete`, which also deletes live calls, and import again. See session %s"
+	secondSessionNote = "chats that an earlier release imported and that have grown: %d. Their new messages are in a second session. " +
+		"The first is session %s"
 	maxNotedSessions = 5
 )
 
@@ -26,13 +27,23 @@ type chatNote struct {
 	sessions       []string
 }
 
-func (m *merger) noteChat(source, format, session string) {
+// chatNotes are reported at the end of an import.
+type chatNotes struct {
+	list []*chatNote
+	// byKind has each note by its source and format.
+	byKind map[[2]string]*chatNote
+}
+
+func (notes *chatNotes) add(source, format, session string) {
 	key := [2]string{source, format}
-	n := m.chatNoteOf[key]
+	if notes.byKind == nil {
+		notes.byKind = map[[2]string]*chatNote{}
+	}
+	n := notes.byKind[key]
 	if n == nil {
 		n = &chatNote{source: source, format: format}
-		m.chatNoteOf[key] = n
-		m.chatNotes = append(m.chatNotes, n)
+		notes.byKind[key] = n
+		notes.list = append(notes.list, n)
 	}
 	n.chats++
 	if n.chats <= maxNotedSessions {
@@ -40,69 +51,47 @@ func (m *merger) noteChat(source, format, session string) {
 	}
 }
 
-func (m *merger) reportChatNotes() {
-	for _, n := range m.chatNotes {
+func (notes *chatNotes) report(note func(Note)) {
+	for _, n := range notes.list {
 		sessions := strings.Join(n.sessions, ", ")
 		if n.chats > maxNotedSessions {
 			sessions += " and others"
 		}
-		m.note(Note{Source: n.source, Reason: fmt.Sprintf(n.format, n.chats, sessions)})
+		note(Note{Source: n.source, Reason: fmt.Sprintf(n.format, n.chats, sessions)})
 	}
 }
 
-// noteOtherChat notes a new conversation if one of the chains may be another version of it.
-func (m *merger) noteOtherChat(g sourcedGraph, chains []*chain) {
-	if i := slices.IndexFunc(chains, func(c *chain) bool { return c.mayBeVersionOf(g.Graph) }); i >= 0 {
-		m.noteChat(g.source, twoVersionsNote, chains[i].origin())
-	}
-}
-
-// mayBeVersionOf reports whether the chain has the first question or the first answer of a graph, or is archived.
-func (c *chain) mayBeVersionOf(g Graph) bool {
-	given := inOrder(g.facts())
-	if records.IsCounter(g.conversation.ID) { // unrelated test cases share such an id, and often the answer
-		given = slices.DeleteFunc(given, func(n *records.NodeFacts) bool { return n.Kind != pb.NodeType_NODE_TYPE_PROMPT })
-	}
-	for _, n := range given[:min(len(given), 2)] {
-		if slices.ContainsFunc(c.nodes(), func(s *records.NodeFacts) bool { return s.Evicted || sameText(n.Content, s.Content) }) {
-			return true
+// otherVersion returns a stored call that resembles a new answer of the chat, or nil.
+func (c *translatedChat) otherVersion() *storedCall {
+	for _, under := range append([]*translatedChat{c}, c.others...) {
+		allNew := under.countPaired() == 0
+		for i, a := range under.answers {
+			own := c.answers[i]
+			if own.Turn == nil || own.call != nil || own.isStored || own.isRefused {
+				continue
+			}
+			other := a.find(func(call *storedCall) bool { return a.resembles(call, allNew, under == c) })
+			if a.call != nil && !a.Turn.IsGreeting() {
+				other = a.call
+			}
+			isReportedByServer := other != nil && under == c && other.id == own.Answer.Call.CallId
+			if other != nil && !isReportedByServer {
+				return other
+			}
 		}
 	}
-	return false
+	return nil
 }
 
-// isRepeatedBy reports whether a graph is appended to the chain although it begins with a stored question and its answer.
-func (c *chain) isRepeatedBy(g Graph, pairs pairing) bool {
-	if pairs == nil || len(pairs) > 1 { // see appendTo
+// resembles reports whether a call may be another version of an answer. allNew says that no answer of its chat is paired with
+// the call's sessions, and isUnderKey that those have the key of the chat.
+func (a *answer) resembles(c *storedCall, allNew, isUnderKey bool) bool {
+	const maxZoneDistance = 26 * time.Hour
+	if !dedup.MaySameModel(c.Model, a.Answer.Call.Model) {
 		return false
 	}
-	given, stored := inOrder(g.facts()), inOrder(c.nodes())
-	for i := 1; i < len(stored) && len(given) > 1; i++ {
-		if sameText(given[0].Content, stored[i-1].Content) && sameText(given[1].Content, stored[i].Content) {
-			return true
-		}
+	if a.bothDated(c) && a.distance(c).Abs() > maxZoneDistance {
+		return allNew && a.hasQuestion(c) && a.hasText(c)
 	}
-	return false
-}
-
-// losesValues reports whether an action leaves a stored response without values that the file states.
-func losesValues(given, stored *records.NodeFacts, a action) bool {
-	if given.Response == nil || stored.Response == nil {
-		return false
-	}
-	hasOtherTime := differentTimes(turn{NodeFacts: given, ownTime: given.Dated}, turn{NodeFacts: stored, ownTime: true})
-	hasMore := addsCounts(given, stored) || given.Model != "" && stored.Model == ""
-	hasOtherLatency := latencyOf(given) > 0 && latencyOf(given) != latencyOf(stored)
-	hasOtherDetails := hasMore || hasOtherLatency
-	return hasOtherTime || hasOtherDetails && a != actionUpdate
-}
-
-func latencyOf(n *records.NodeFacts) int64 { return n.Response.GetMetadata().GetLatencyMs() }
-
-// addsCounts reports whether a response states a token count that the stored one lacks.
-func addsCounts(given, stored *records.NodeFacts) bool {
-	a, b := given.Response.GetTokenUsage(), stored.Response.GetTokenUsage()
-	adds := func(count func(*pb.TokenUsage) int64) bool { return count(a) > 0 && count(b) == 0 }
-	return adds((*pb.TokenUsage).GetPromptTokens) || adds((*pb.TokenUsage).GetCompletionTokens) ||
-		adds((*pb.TokenUsage).GetCachedTokens) || adds((*pb.TokenUsage).GetReasoningTokens)
+	return c.Evicted || a.hasQuestion(c) || isUnderKey && a.hasText(c)
 }

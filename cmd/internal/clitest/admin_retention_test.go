@@ -14,11 +14,10 @@ func TestPolicySetAnnouncesWhatItDeletes(t *testing.T) {
 	var chats strings.Builder
 	at := time.Now().AddDate(0, 0, -500).Format(time.RFC3339)
 	for i := range 103 { // more than one page
-		fmt.Fprintf(&chats, `{"id":"chat-%d","messages":[{"role":"user","content":"question %[1]d","timestamp":%[2]q},`+
-			`{"role":"assistant","content":"answer","timestamp":%[2]q}]}`+"\n", i, at)
+		fmt.Fprintf(&chats, `{"node":{"id":"00000000-0000-4000-8000-%012d","created_at":%[2]q,"session":{"updated_at":%[2]q}}}`+"\n", i, at)
 	}
 	file := filepath.Join(t.TempDir(), "chats.jsonl")
-	writeFile(t, file, chats.String())
+	writeFile(t, file, `{"memory_graph_export":{"version":1}}`+"\n"+chats.String()+`{"end":{"nodes":103}}`+"\n")
 	s.must(t, "import", file)
 	set := func(args string) result {
 		t.Helper()

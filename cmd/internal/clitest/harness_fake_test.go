@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -473,6 +474,13 @@ func (f *fakeServer) Import(stream grpc.ClientStreamingServer[pb.ImportRequest, 
 func (f *fakeServer) take(chunk *pb.ImportRequest, answer *pb.ImportResponse) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	for range chunk.Conversations {
+		answer.Conversations = append(answer.Conversations, &pb.ImportConversationResult{})
+	}
+	if chunk.Traffic != nil { // it is not recorded
+		f.sessions = append(f.sessions, &pb.Session{Id: uuid.NewString()})
+		answer.Traffic = &pb.ImportTrafficResult{SessionIds: []string{f.sessions[len(f.sessions)-1].Id}}
+	}
 	for _, n := range chunk.Nodes {
 		if f.node(n.Id) != nil {
 			answer.NodesUnchanged++

@@ -33,13 +33,15 @@ func TestImportedCallsKeepACompaction(t *testing.T) {
 	}
 }
 
-func TestAChatReportsTheCompactionThatItLacks(t *testing.T) {
+func TestAChatOfAnyUsersKeepsACompaction(t *testing.T) {
 	chat := compactionFile(t, "chat")
 	const twoUsers = `{"role":"user","user_id":"ada","content":"Hi"},{"role":"user","user_id":"bob",`
 	ofTwoUsers := strings.Replace(chat, `{"role":"user",`, twoUsers, 1)
-	for file, flag := range map[string]string{chat: "--as-calls=false", ofTwoUsers: "--as-calls"} {
-		if r := execute(t, file, "import", "-", "--dry-run", flag); !strings.Contains(r.err, "a part of unknown kind is in no record") {
-			t.Errorf("%s: got %+v", file, r)
+	for _, file := range []string{chat, ofTwoUsers} {
+		s := startDev(t, on(t.TempDir(), "--in-memory")...)
+		importText(t, s.api, file, "--strict")
+		if export := mustAt(t, s.api, "export"); !strings.Contains(export, compactionSummary) {
+			t.Errorf("the summary is not in\n%s", export)
 		}
 	}
 }

@@ -22,7 +22,7 @@ func TestAnImportedChatComesBackFromADataset(t *testing.T) {
 	run := startWithImport(t, chat)
 	run("dataset collect d --expect-answers")
 	for command, want := range map[string]string{
-		"dataset export d --format chat": chat, "dataset items d -o json": `"inferred": true`, "cache -o json": "unknown for 4 of 4 calls",
+		"dataset export d --format chat": chat, "dataset items d -o json": `"inferred": true`, "cache -o json": `"cause": "first_call"`,
 	} {
 		if got := run(command); !strings.Contains(got, want) {
 			t.Errorf("%s lacks %s:\n%s", command, want, got)

@@ -121,8 +121,8 @@ func TestImportKeepsDifferentResultsOfOneToolCall(t *testing.T) {
 	s := startDev(t, on(t.TempDir(), "--in-memory")...)
 	const file = `{"thread_id":"t","user_id":"ada","messages":[{"role":"user","content":"Weather?"},
 		{"role":"assistant","tool_calls":[{"id":"c","function":{"name":"look","arguments":"{}"}}]},{"role":"tool","tool_call_id":"c","content":%q}]}`
-	for _, result := range []string{"rain", "sun", "rain", "sun"} {
+	for _, result := range []string{"rain", "sun", "snow", "rain", "sun", "snow"} {
 		importText(t, s.api, fmt.Sprintf(file, result), "--strict")
 	}
-	wantOfUser(t, s.api, "ada", 2, 2)
+	wantOfUser(t, s.api, "ada", 3, 3)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 // chatRows returns the messages from first up to end of a user's conversation, as a table.
@@ -69,7 +70,7 @@ func TestImportSkipsWhatPredatesAnErasure(t *testing.T) {
 	for _, file := range files {
 		importText(t, s.api, file)
 	}
-	const later = "ticket-7,ada,user,Back,2200-01-01\nticket-7,ada,assistant,Hello,2200-01-02\n"
+	later := fmt.Sprintf("ticket-7,ada,user,Back,%s\nticket-7,ada,assistant,Hello,%[1]s\n", time.Now().Add(4*time.Minute).Format(time.RFC3339))
 	files = append(files, mustAt(t, s.api, "export"), chatRows("ada", 0, 2)+later)
 	mustAt(t, s.api, "erase", "--user", "ada")
 	for _, file := range files {

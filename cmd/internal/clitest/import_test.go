@@ -27,13 +27,13 @@ func chatFile(t *testing.T) string {
 }
 
 func TestImportCounts(t *testing.T) {
-	f := startFake(t)
+	f := startDev(t, on(t.TempDir(), "--in-memory")...)
 	path := chatFile(t)
-	want := map[string]int64{"sessions": 1, "prompts": 1, "responses": 1, "tool_invocations": 1, "tool_invocations_failed": 1, "templates": 1, "agents": 1,
-		"edges": 3 + 1 + 1 + 1 + 2, "skipped": 1, "files": 1, "created": 14, "unchanged": 0}
+	want := map[string]int64{"sessions": 1, "prompts": 1, "responses": 1, "tool_invocations": 1, "tool_invocations_failed": 1, "templates": 0, "agents": 1,
+		"edges": 3 + 1 + 1 + 1, "skipped": 1, "files": 1, "created": 11, "unchanged": 0}
 	for _, again := range []bool{false, true} {
 		if again {
-			want["created"], want["unchanged"] = 0, 14
+			want["created"], want["unchanged"] = 0, 11
 		}
 		var got map[string]int64
 		if err := json.Unmarshal([]byte(f.must(t, "import", path, "-o", "json")), &got); err != nil {
@@ -43,8 +43,8 @@ func TestImportCounts(t *testing.T) {
 			t.Errorf("again %v: counts (-want +got):\n%s", again, diff)
 		}
 	}
-	r := execute(t, chat, "import", "-")
-	if r.code != exitOK || !strings.Contains(r.out, "0 records created, 14 already existed\nview a session: memory-graph session show ") {
+	r := execute(t, chat, "import", "-", "--address", f.api)
+	if r.code != exitOK || !strings.Contains(r.out, "0 records created, 11 already existed\nview a session: memory-graph session show ") {
 		t.Errorf("standard input: %+v", r)
 	}
 	if !strings.Contains(r.err, `skipped: -: conversation 1, message 5: role "wizard" is unknown`) {
@@ -75,23 +75,23 @@ func TestStrictImportFails(t *testing.T) {
 
 // TestOneUnreadableFileOfAFolder: the others are read, and the counts are told; with --strict they are told, too.
 func TestOneUnreadableFileOfAFolder(t *testing.T) {
-	f := startFake(t)
+	f := startDev(t, on(t.TempDir(), "--in-memory")...)
 	dir := t.TempDir()
 	for name, text := range map[string]string{"a.json": `[{"role":"user","content":"hi"}]`, "b.json.gz": "\x1f\x8b", "c.json": `[{"role":"user","content":"ho"}]`} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	r := execute(t, "", "import", dir, "--address", f.address)
+	r := execute(t, "", "import", dir, "--address", f.api)
 	if r.code != exitOK || !strings.Contains(r.err, "skipped: "+filepath.Join(dir, "b.json.gz")+": ") || !strings.Contains(r.out, "6 records created, 0 already existed\n") {
 		t.Errorf("%+v", r)
 	}
-	r = execute(t, "", "import", dir, "--strict", "-o", "json", "--address", f.address)
+	r = execute(t, "", "import", dir, "--strict", "-o", "json", "--address", f.api)
 	var counts map[string]int64
-	if err := json.Unmarshal([]byte(r.out), &counts); err != nil || r.code != exitFailed || counts["prompts"] == 0 || counts["skipped"] != 1 {
+	if err := json.Unmarshal([]byte(r.out), &counts); err != nil || r.code != exitFailed || counts["skipped"] != 1 {
 		t.Errorf("strict: %v: %+v", err, r)
 	}
-	r = execute(t, "", "import", filepath.Join(dir, "b.json.gz"), "--address", f.address)
+	r = execute(t, "", "import", filepath.Join(dir, "b.json.gz"), "--address", f.api)
 	if r.code != exitFailed || !strings.Contains(r.err, "b.json.gz: ") || !strings.Contains(r.out, "as far as the server confirmed") {
 		t.Errorf("alone: %+v", r)
 	}
@@ -172,7 +172,7 @@ func TestSampleIsCleanAndRich(t *testing.T) {
 	}
 	defer func() { _ = done() }()
 	got, err := importer.Import(t.Context(), nil, sources, importer.Options{DryRun: true})
-	want := importer.Summary{Sessions: 1, Prompts: 3, Responses: 6, ToolInvocations: 4, FailedToolInvocations: 1, Templates: 1, Agents: 1, Edges: 13 + 2 + 6 + 4 + 1 + 9, Files: 1}
+	want := importer.Summary{Sessions: 1, Prompts: 3, Responses: 6, ToolInvocations: 4, FailedToolInvocations: 1, Agents: 1, Edges: 13 + 2 + 6 + 4 + 6, Files: 1}
 	if diff := cmp.Diff(want, got); diff != "" || err != nil {
 		t.Errorf("%v: counts (-want +got):\n%s", err, diff)
 	}
@@ -191,12 +191,5 @@ func TestNamesOfFormatsAreInTheHelp(t *testing.T) {
 		if f != importer.FormatAuto && !strings.Contains(string(page), fmt.Sprintf("`%s`", f)) {
 			t.Errorf("%s is not in docs/record/import.md", f)
 		}
-	}
-}
-
-func TestACostColumnWithoutCallsIsAUsageError(t *testing.T) {
-	r := execute(t, `{"prompt": "q", "response": "a", "spend": 0.1}`, "import", "-", "--dry-run", "--column", "spend=cost")
-	if r.code != exitUsage || r.out != "" || !strings.Contains(r.err, "needs --as-calls") {
-		t.Errorf("got %+v, want only a usage error that names --as-calls", r)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -153,23 +154,32 @@ func TestSessionPrefixes(t *testing.T) {
 	}
 }
 
+// withoutImportTime replaces the id of the sample's session, and the time of its import.
+func withoutImportTime(tree string) string {
+	return regexp.MustCompile(`(?m)^session \S+  active  .*`).ReplaceAllString(tree, "session ID  active  TIME")
+}
+
 func TestLoadSample(t *testing.T) {
-	f := startFake(t)
-	conn, err := grpc.NewClient("passthrough:///"+f.address, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
+	dial := func(address string) *grpc.ClientConn {
+		conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = conn.Close() })
+		return conn
 	}
-	t.Cleanup(func() { _ = conn.Close() })
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
 	var out bytes.Buffer
-	sessions, err := start.LoadSample(t.Context(), conn, &out)
-	if err != nil || len(sessions) != 1 {
-		t.Fatalf("%v, %v", sessions, err)
+	for range 2 { // the second time changes nothing
+		out.Reset()
+		sessions, err := start.LoadSample(t.Context(), dial(s.api), &out)
+		if err != nil || len(sessions) != 1 {
+			t.Fatalf("%v, %v", sessions, err)
+		}
+		golden(t, "sample.txt", withoutImportTime(out.String()))
 	}
-	golden(t, "sample.txt", out.String())
-	records := len(f.nodes) + len(f.edges)
-	if _, err := start.LoadSample(t.Context(), conn, &out); err != nil || len(f.nodes)+len(f.edges) != records {
-		t.Errorf("the second time: %v, %d records, before %d", err, len(f.nodes)+len(f.edges), records)
-	}
+	f := startFake(t)
+	conn := dial(f.address)
 	f.refusing("Read", status.Error(codes.Internal, "broken"))
 	if _, err := start.LoadSample(t.Context(), conn, &out); err == nil || !strings.Contains(err.Error(), "show the sample") {
 		t.Errorf("got %v", err)

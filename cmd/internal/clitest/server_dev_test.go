@@ -93,7 +93,7 @@ func TestSampleIsLoadedIntoAnEmptyGraphOnly(t *testing.T) {
 	}
 	s := startDev(t, on(folder, "--sample")...)
 	before, after, _ := strings.Cut(s.out.String(), "ready ")
-	if before != string(tree) {
+	if withoutImportTime(before) != string(tree) {
 		t.Errorf("before the ready line:\n%s\nwant\n%s", before, tree)
 	}
 	for _, want := range []string{

@@ -66,6 +66,7 @@ func TestTheSamplePromotesItsPromptWhenTheScoresFall(t *testing.T) {
 
 func TestTheSampleIsEasyToReadAtFirst(t *testing.T) {
 	s := startDev(t, on(t.TempDir(), "--in-memory", "--sample")...)
+	importText(t, s.api, "act,prompt\nsystem-9e525548,Be brief.\n") // as an earlier release named the system prompt of a chat
 	_, page := get(t, s.api, "/ui/prompts")
 	table, folded, _ := strings.Cut(page, "Imported system prompts")
 	if !strings.Contains(table, ">support<") || strings.Contains(table, ">system-") || !strings.Contains(folded, ">system-") {

@@ -293,6 +293,8 @@ func appendAny(b []byte, m any) ([]byte, bool) {
 		return appendImportTraffic(b, m), true
 	case *v1.ImportAnswer:
 		return appendImportAnswer(b, m), true
+	case *v1.ImportDetails:
+		return appendImportDetails(b, m), true
 	case *v1.ImportConversation:
 		return appendImportConversation(b, m), true
 	case *v1.ImportSessionUser:
@@ -4925,6 +4927,45 @@ func appendImportAnswer(b []byte, m *v1.ImportAnswer) []byte {
 	if v := m.ResponseId; len(v) > 0 {
 		b = putString(putVarint(b, 34), v)
 	}
+	if v := m.Completes; v {
+		b = putBool(putVarint(b, 40), v)
+	}
+	if v := m.Unanswered; v != nil {
+		b = putMessage(putVarint(b, 50), v, appendRecordCallRequest)
+	}
+	for _, v := range m.Prompts {
+		b = putMessage(putVarint(b, 58), v, appendImportDetails)
+	}
+	for _, v := range m.ToolCalls {
+		b = putMessage(putVarint(b, 66), v, appendImportDetails)
+	}
+	for _, v := range m.TransfersTo {
+		b = putString(putVarint(b, 74), v)
+	}
+	for _, v := range m.OtherUsers {
+		b = putString(putVarint(b, 82), v)
+	}
+	if v := m.TotalTokens; v != 0 {
+		b = putVarint(putVarint(b, 88), v)
+	}
+	return b
+}
+
+func appendImportDetails(b []byte, m *v1.ImportDetails) []byte {
+	if m == nil {
+		return b
+	}
+	if v := m.Time; v != nil {
+		b = putMessage(putVarint(b, 10), v, appendTimestamp)
+	}
+	for _, k := range sortedStringKeys(make([]string, 0, stackKeys), m.Metadata) {
+		v := m.Metadata[k]
+		b = reserveLength(putVarint(b, 18))
+		start := len(b)
+		b = putString(putVarint(b, 10), k)
+		b = putString(putVarint(b, 18), v)
+		b = setLength(b, start)
+	}
 	return b
 }
 
@@ -4946,6 +4987,17 @@ func appendImportConversation(b []byte, m *v1.ImportConversation) []byte {
 	}
 	for _, v := range m.AnswerIds {
 		b = putString(putVarint(b, 42), v)
+	}
+	if v := m.SessionKey; len(v) > 0 {
+		b = putString(putVarint(b, 50), v)
+	}
+	for _, k := range sortedStringKeys(make([]string, 0, stackKeys), m.Metadata) {
+		v := m.Metadata[k]
+		b = reserveLength(putVarint(b, 58))
+		start := len(b)
+		b = putString(putVarint(b, 10), k)
+		b = putString(putVarint(b, 18), v)
+		b = setLength(b, start)
 	}
 	return b
 }

@@ -195,7 +195,11 @@ func continueImports(t *testing.T, client program, f fixture) {
 		for i, file := range []string{f.chatFile(user), grown} {
 			client.run(t, slices.Concat([]string{"import", "--strict", file}, flags)...)
 			export, turns := encode(t, client.read(t, "export --user "+user)), 2+i
-			for text, want := range map[string]int{" of " + user: turns, " for " + user: turns, `"session":{`: 1} {
+			sessions := 1
+			if strings.Contains(export, "import_version") { // a chat of a release before 0.11.0 continues in a second session
+				sessions += i
+			}
+			for text, want := range map[string]int{" of " + user: turns, " for " + user: turns, `"session":{`: sessions} {
 				if got := strings.Count(export, text); got != want {
 					t.Errorf("the export of %s has %s %d times, want %d", user, text, got, want)
 				}

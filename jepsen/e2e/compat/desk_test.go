@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/google/uuid"
 )
 
 // This file holds what the shop's help desk stores from feature level 4 on, and how it continues.
@@ -30,10 +32,25 @@ func expireSession(t *testing.T, client program, answer string) {
 	awaitExpiry(t, client, "m-expired")
 }
 
+// importOldChat imports an export, because only that keeps the time at which a retention period began.
 func importOldChat(t *testing.T, client program, model, answer, policy string) {
-	chat := fmt.Sprintf(`{"retention_policy": %[4]q, "messages": [{"role": "user", "content": "When?", "timestamp": %[1]q},
-		{"role": "assistant", "content": %[2]q, "model": %[3]q, "timestamp": %[1]q}]}`, "2025-03-01T09:00:00Z", answer, model, policy)
-	client.run(t, "import", writeFile(t, filepath.Join(t.TempDir(), "chat.json"), chat))
+	ids := make([]string, 6)
+	for i := range ids {
+		ids[i] = uuid.NewSHA1(uuid.NameSpaceOID, fmt.Append(nil, model, answer, i)).String()
+	}
+	export := strings.NewReplacer(
+		"SESSION", ids[0], "PROMPT", ids[1], "RESPONSE", ids[2], "EDGE1", ids[3], "EDGE2", ids[4], "EDGE3", ids[5],
+		"TIME", "2025-03-01T09:00:00Z", "POLICY", policy, "ANSWER", answer, "MODEL", model,
+	).Replace(`{"memory_graph_export":{"version":1}}
+{"node":{"id":"SESSION","created_at":"TIME","session":{"updated_at":"TIME","is_active":true,"metadata":{"import_format":"openai","retention_policy":"POLICY"}}}}
+{"node":{"id":"PROMPT","created_at":"TIME","prompt":{"session_id":"SESSION","content":"When?","timestamp":"TIME","metadata":{"model":"MODEL"}}}}
+{"node":{"id":"RESPONSE","session_id":"SESSION","created_at":"TIME","response":{"prompt_id":"PROMPT","content":"ANSWER","token_usage":{},"timestamp":"TIME","metadata":{"model":"MODEL"}}}}
+{"edge":{"id":"EDGE1","from_node_id":"PROMPT","to_node_id":"SESSION","type":"EDGE_TYPE_BELONGS_TO","created_at":"TIME"}}
+{"edge":{"id":"EDGE2","from_node_id":"RESPONSE","to_node_id":"SESSION","type":"EDGE_TYPE_BELONGS_TO","created_at":"TIME"}}
+{"edge":{"id":"EDGE3","from_node_id":"RESPONSE","to_node_id":"PROMPT","type":"EDGE_TYPE_RESPONDS_TO","created_at":"TIME"}}
+{"end":{"nodes":3,"edges":3}}
+`)
+	client.run(t, "import", "--strict", writeFile(t, filepath.Join(t.TempDir(), "chat.jsonl"), export))
 }
 
 func awaitExpiry(t *testing.T, client program, model string) {

@@ -31,7 +31,7 @@ var waysIn = []wayIn{
 	{"span-file", spanFile, Features{Split}},
 	{"request-log", requestLog, Features{FailedTool, ToolTime, Retrieval, FailedRetrieval, Labels, Split, Check, Approval, Disconnect}},
 	{"chat-file", chatFile, Features{
-		FailedTool, ToolTime, Retrieval, FailedRetrieval, Stream, Retry, Parallel, Labels, Key, Latency, Check, Cancel, Approval, Disconnect,
+		FailedTool, ToolTime, Retrieval, FailedRetrieval, Stream, Retry, Parallel, Labels, Latency, Check, Cancel, Approval, Disconnect,
 	}},
 	{"two-instrumentations", twoInstrumentations, Features{FailedRetrieval}},
 	{"record-call-and-otlp", recordCallsAndOTLP, Features{FailedRetrieval}},

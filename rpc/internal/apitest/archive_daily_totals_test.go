@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -122,14 +123,15 @@ func TestAnExpiredChatWithoutAnIDCountsOnceAfterItHasGrown(t *testing.T) {
 	}
 	for _, archived := range []bool{false, true} {
 		a := startArchiveRigAt(t, fsm.FeatureLevel)
-		a.importSystemChats(chat("ada", 1))
+		chatRig{a.rig}.importChats(chat("ada", 1), importer.Options{})
 		if archived {
 			a.archiveEverySession()
 		}
 		a.expireEverySession()
-		a.importSystemChats(chat("ada", 2))
+		a.policy(&pb.RetentionPolicy{Name: "short", Days: 1, IsDefault: true}) // one that deletes would keep the chats out
+		chatRig{a.rig}.importChats(chat("ada", 2), importer.Options{})
 		a.wantCountedCalls("grown", 2)
-		a.importSystemChats(chat("bob", 3))
+		chatRig{a.rig}.importChats(chat("bob", 3), importer.Options{})
 		a.wantCountedCalls("of another user", 5)
 	}
 }

@@ -2,7 +2,6 @@ package apitest
 
 import (
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -32,12 +31,35 @@ func chatWithSystem(user string, marker int) string {
 		`{"role": "user", "content": "Hi"}, {"role": "assistant", "content": "Yes."}]}`+"\n", user, marker, user, systemText(marker))
 }
 
-// importSystemChats returns the ids of the sessions, and ignores refused records.
-func (r *rig) importSystemChats(chats ...string) (ids []string) {
-	open := func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(strings.Join(chats, ""))), nil }
-	options := importer.Options{Graph: graphgrpc.NewMemoryGraphServiceClient(r.conn), Session: func(id string) { ids = append(ids, id) }}
-	sources := []importer.Source{{Name: "chats.jsonl", Open: open}}
-	must[importer.Summary](r.t)(importer.Import(r.ctx(), graphgrpc.NewGraphTransferServiceClient(r.conn), sources, options))
+// earlierChat returns chatWithSystem as releases before 0.11.0 imported it: its system prompt is a template.
+func earlierChat(user string, marker int) *pb.ImportRequest {
+	session := &pb.Session{Id: txn.NewID(), IsActive: true, Metadata: map[string]string{
+		"import_format": "openai", "import_version": "2", "conversation_id": fmt.Sprintf("chat-%.2s-%d", user, marker),
+	}}
+	if user != "" {
+		session.Metadata["user_id"] = user
+	}
+	template := recorded.SystemPrompt(systemText(marker))
+	prompt := &pb.PromptNode{Id: txn.NewID(), SessionId: session.Id, Content: "Hi", Metadata: &pb.PromptMetadata{Model: "unknown"}}
+	edge := func(kind pb.EdgeType, to string) *pb.Edge {
+		return &pb.Edge{Id: txn.NewID(), Type: kind, FromNodeId: prompt.Id, ToNodeId: to}
+	}
+	return &pb.ImportRequest{
+		Nodes: []*pb.Node{
+			{Id: session.Id, Type: stored.SessionType, NodeData: &pb.Node_Session{Session: session}},
+			{Id: template.Id, Type: stored.TemplateType, NodeData: &pb.Node_Template{Template: template}},
+			{Id: prompt.Id, Type: stored.PromptType, SessionId: session.Id, NodeData: &pb.Node_Prompt{Prompt: prompt}},
+		},
+		Edges: []*pb.Edge{edge(pb.EdgeType_EDGE_TYPE_BELONGS_TO, session.Id), edge(pb.EdgeType_EDGE_TYPE_INSTANTIATES, template.Id)},
+	}
+}
+
+// storeSystemChats returns the ids of the sessions.
+func (r *rig) storeSystemChats(chats ...*pb.ImportRequest) (ids []string) {
+	for _, chat := range chats {
+		must[*pb.ImportResponse](r.t)(r.importChunks(chat))
+		ids = append(ids, chat.Nodes[0].Id)
+	}
 	return ids
 }
 
@@ -70,11 +92,11 @@ func TestASystemPromptIsErasedOnlyIfUneditedAndUnshared(t *testing.T) {
 			f.usePlugins(maskingHost(t))
 		}
 		for _, marker := range []int{own, shared, anonymous, held, archived, edited} {
-			f.importSystemChats(chatWithSystem(erasedUser, marker))
+			f.storeSystemChats(earlierChat(erasedUser, marker))
 		}
-		f.archiveNow(f.importSystemChats(chatWithSystem(erasedUser, ownArchived))[0])
-		others := f.importSystemChats(chatWithSystem(otherUser, held), chatWithSystem(otherUser, archived),
-			chatWithSystem(otherUser, shared), chatWithSystem("", anonymous))
+		f.archiveNow(f.storeSystemChats(earlierChat(erasedUser, ownArchived))[0])
+		others := f.storeSystemChats(earlierChat(otherUser, held), earlierChat(otherUser, archived),
+			earlierChat(otherUser, shared), earlierChat("", anonymous))
 		f.hold(others[0], "case 7")
 		f.archiveNow(others[1])
 		template := f.nodeByID(systemID(edited))
@@ -94,7 +116,7 @@ func TestASystemPromptIsErasedOnlyIfUneditedAndUnshared(t *testing.T) {
 func TestASystemPromptGoesWithItsLastUserAlsoInABackup(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
-	ids := f.importSystemChats(chatWithSystem(erasedUser, 1), chatWithSystem(otherUser, 1))
+	ids := f.storeSystemChats(earlierChat(erasedUser, 1), earlierChat(otherUser, 1))
 	file := f.backUp()
 	receipts := []receipt.Receipt{f.eraseNow(&pb.EraseRequest{User: erasedUser}), f.eraseNow(&pb.EraseRequest{SessionId: ids[1]})}
 	f.wantExport("")
@@ -106,9 +128,9 @@ func TestARefusedChatDoesNotBringItsSystemPromptBack(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
 	erased := chatWithSystem(erasedUser, 1) + chatWithSystem(erasedUser, 2)
-	f.importSystemChats(erased)
+	f.importText(erased, importer.Options{})
 	f.wantErasure()
-	f.importSystemChats(erased, chatWithSystem(otherUser, 2), chatWithSystem(otherUser, 3))
+	f.importText(erased+chatWithSystem(otherUser, 2)+chatWithSystem(otherUser, 3), importer.Options{})
 	f.wantExport("", 2, 3)
 	f.wantExport(otherUser, 2, 3)
 }
@@ -130,7 +152,7 @@ func (r *rig) commitBefore(matches func(*logpb.Command) bool, racing *logpb.Comm
 func TestASystemPromptThatIsLinkedJustBeforeItsDeletionStays(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
-	f.importSystemChats(chatWithSystem(erasedUser, 1))
+	f.storeSystemChats(earlierChat(erasedUser, 1))
 	edge := &pb.Edge{Id: txn.NewID(), Type: pb.EdgeType_EDGE_TYPE_INSTANTIATES, FromNodeId: f.prompt(f.session().Id, "Hi").Id, ToNodeId: systemID(1)}
 	f.commitBefore(func(c *logpb.Command) bool {
 		return slices.ContainsFunc(c.GetWriteRecords().GetWrites(), func(w *logpb.RecordWrite) bool { return w.GetDelete() == systemID(1) })
@@ -140,24 +162,10 @@ func TestASystemPromptThatIsLinkedJustBeforeItsDeletionStays(t *testing.T) {
 }
 
 //test:norace
-func TestAnImportResendsASystemPromptThatWasDeletedBeforeItsEdge(t *testing.T) {
-	t.Parallel()
-	f := startForgetful(t)
-	longTalk := strings.Repeat(`{"role": "user", "content": "Go on"}, {"role": "assistant", "content": "No."}, `, graph.MaxImportRecords/2)
-	f.commitBefore(func(c *logpb.Command) bool { return len(c.GetImport().GetEdges()) > 0 },
-		txn.WriteRecords(&logpb.WriteRecords{Writes: []*logpb.RecordWrite{txn.Delete(systemID(1))}}))
-	summary := f.importFile(strings.Replace(chatWithSystem(otherUser, 1), `{"role": "user"`, longTalk+`{"role": "user"`, 1), false)
-	if summary.Created != summary.Records()+1 {
-		t.Errorf("got %+v, want the system prompt created twice", summary)
-	}
-	f.wantExport(otherUser, 1)
-}
-
-//test:norace
 func TestASystemPromptIsANearMissIfItsUsesCannotBeChecked(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)
-	a.importSystemChats(chatWithSystem(erasedUser, 1), chatWithSystem(otherUser, 2))
+	a.storeSystemChats(earlierChat(erasedUser, 1), earlierChat(otherUser, 2))
 	a.storeWithout(func() { a.archiveEverySession() }, "SetArchive.facts")
 	preview := a.previewUser(erasedUser)
 	if len(preview.Records) != 1 || !strings.Contains(fmt.Sprint(preview.NearMisses), "without facts") {
@@ -168,7 +176,7 @@ func TestASystemPromptIsANearMissIfItsUsesCannotBeChecked(t *testing.T) {
 func TestTheReplayOnABackupOfLevel5ErasesOnlyListedSystemPrompts(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
-	f.importSystemChats(chatWithSystem(erasedUser, 1))
+	f.storeSystemChats(earlierChat(erasedUser, 1))
 	f.overwriteLevel(5)
 	file := f.backUp()
 	f.overwriteLevel(fsm.FeatureLevel)
@@ -213,15 +221,15 @@ func TestAnErasureListsTheSystemPromptsOfDeletedChats(t *testing.T) {
 	t.Parallel()
 	const own, ofOther, anonymous, unmarked, inUse, expired = 1, 2, 3, 4, 5, 6
 	f := startForgetful(t)
-	f.deleteSessionNow(f.importSystemChats(chatWithSystem(otherUser, unmarked))[0])
+	f.deleteSessionNow(f.storeSystemChats(earlierChat(otherUser, unmarked))[0])
 	f.dropNodes(stored.MarksType) // as below feature level 8
-	f.importSystemChats(chatWithSystem(erasedUser, expired))
+	f.storeSystemChats(earlierChat(erasedUser, expired))
 	f.archiveEverySession()
 	f.expireEverySession()
-	for _, id := range f.importSystemChats(chatWithSystem(erasedUser, own), chatWithSystem(otherUser, ofOther), chatWithSystem("", anonymous)) {
+	for _, id := range f.storeSystemChats(earlierChat(erasedUser, own), earlierChat(otherUser, ofOther), earlierChat("", anonymous)) {
 		f.deleteSessionNow(id)
 	}
-	f.importSystemChats(chatWithSystem(otherUser, inUse))
+	f.storeSystemChats(earlierChat(otherUser, inUse))
 
 	first := f.eraseNow(&pb.EraseRequest{User: erasedUser, DeletedBefore: true})
 	wantListed(t, first, nil, systemID(own), systemID(expired), systemID(anonymous), systemID(unmarked))

@@ -72,7 +72,6 @@ func (c deskChat) counts() (calls, outputTokens int) {
 const (
 	twoVersions = "beside another version"
 	notStored   = "were not stored"
-	asCalls     = "note: is already stored as calls"
 )
 
 func TestImportAgain(t *testing.T) {
@@ -98,11 +97,11 @@ func TestImportAgain(t *testing.T) {
 		{"calls", "calls zone later", 6, 0, twoVersions, true},
 		{"calls", "calls zone offset", 6, 0, twoVersions, true},
 		{"calls zone", "calls", 6, 0, twoVersions, true},
-		{"calls", "", 3, 0, asCalls, false},
-		{"calls", "zone column strict", 3, 0, asCalls, false},
+		{"calls", "", 3, 0, "", false},
+		{"calls", "zone column strict", 3, 15, notStored, false},
 		{"live", "calls zone", 3, 15, "", true},
 		{"live", "calls undated", 3, 15, "", true},
-		{"live", "zone", 3, 15, asCalls, true},
+		{"live", "zone", 3, 15, "", true},
 		{"live", "calls", 6, 15, twoVersions, true},
 	}
 	for i, tt := range tests {
@@ -123,7 +122,7 @@ func TestImportAgain(t *testing.T) {
 			if calls, tokens := c.counts(); calls != tt.calls || tokens != tt.tokens {
 				t.Errorf("%+v with the id %q: got %d calls and %d tokens", tt, id, calls, tokens)
 			}
-			for _, report := range []string{twoVersions, notStored, asCalls, "skipped:"} {
+			for _, report := range []string{twoVersions, notStored, "skipped:"} {
 				if strings.Contains(reports, report) != (report == tt.report) {
 					t.Errorf("%+v with the id %q: got the reports %q", tt, id, reports)
 				}
@@ -144,8 +143,8 @@ func TestImportAgainUsesALiveCallOnce(t *testing.T) {
 	const repeated = "conversation_id,question,answer,created_at,model\ndesk,Question 2,OK,2025-03-01T12:02:10Z,small\n"
 	c.importChats(repeated, importer.Options{AsCalls: true})
 	reports := c.load(0, 4, "")
-	if calls, _ := c.counts(); calls != 3 || !strings.Contains(reports, "without 2 of its answers") {
-		t.Errorf("got %d calls and %q, want 3 calls and a problem", calls, reports)
+	if calls, _ := c.counts(); calls != 5 || strings.Contains(reports, "skipped:") {
+		t.Errorf("got %d calls and %q, want the 4 of the file and the repeated answer", calls, reports)
 	}
 }
 

@@ -158,6 +158,10 @@ func TestAsCallsBesideStoredData(t *testing.T) {
 	day := func(n int) string {
 		return fmt.Sprintf("c,user,Ready?,2025-03-0%dT09:00:00Z\nc,assistant,No.,2025-03-0%[1]dT09:00:05Z\n", n)
 	}
+	const longID = "0f0c9b8a-0000-4000-8000-000000000001"
+	bye := with("]", `,{"role":"user","content":"Bye"}]`)
+	stranger := strings.NewReplacer("When", "Who", "Noon", "Me", "a1", "z9").Replace(live)
+	ofAda := func(n int) string { return "plain user_id," + header + strings.ReplaceAll(day(n), "c,", "ada,c,") }
 	one := chatCounts{sessions: 1, prompts: 1, answers: 1, tokens: 5}
 	grown := chatCounts{sessions: 1, prompts: 2, answers: 2, tokens: 5}
 	both := chatCounts{sessions: 1, prompts: 1, answers: 2, tokens: 10}
@@ -180,12 +184,21 @@ func TestAsCallsBesideStoredData(t *testing.T) {
 		{"another model", []string{chat, with(`"m"`, `"n"`)}, one, `skipped: answer "a1" is stored with another model`},
 		{"another model without ids", []string{with(`"id":"a1",`, ""), with(`"id":"a1",`, "", `"m"`, `"n"`)}, both, ""},
 		{"another text", []string{chat, with("Noon", "Later")}, both, "note: the call probably counts twice"},
-		{"unanswered", []string{with("]", `,{"role":"user","content":"Bye"}]`)}, one, "skipped: messages after the last answer"},
-		{"stored as a chat", []string{"plain " + chat, with("]", more)}, one, "skipped: is already stored as a chat, without 1 of its answers"},
-		{"the same chat", []string{"plain " + chat, chat}, one, "note: is already stored as a chat"},
-		{"a chat of another model", []string{"plain " + chat, with(`"m"`, `"n"`)}, one, "skipped: its id is stored as a chat with other answers"},
-		{"a chat with another text", []string{"plain " + chat, with("Noon", "Later")}, one, "skipped: its id is stored as a chat with other answers"},
-		{"without the flag", []string{"plain " + chat}, one, "--as-calls"},
+		{"unanswered", []string{bye, bye}, chatCounts{sessions: 1, prompts: 2, answers: 1, tokens: 5}, ""},
+		{"answered later", []string{with("]", `,{"role":"user","content":"Where?"}]`), with("]", more)}, grown, ""},
+		{"without the flag first", []string{"plain " + chat, with("]", more)}, grown, ""},
+		{"without the flag later", []string{chat, "plain " + with("]", more)}, grown, ""},
+		{"plain, grown", []string{"plain " + chat, "plain " + with("]", more)}, grown, ""},
+		{"plain, another user", []string{"plain " + chat, "plain " + with("ada", "bob"), "plain " + with("ada", "bob")}, apart, ""},
+		{"plain, another model", []string{"plain " + chat, "plain " + with(`"m"`, `"n"`), "plain " + with(`"m"`, `"n"`)}, apart, ""},
+		{"plain, one long id of two models", []string{"plain " + with("a1", longID), "plain " + with("a1", longID, `"m"`, `"n"`)}, apart, ""},
+		{"plain, another text", []string{"plain " + chat, "plain " + with("Noon", "Later", "a1", "b1")}, apart, "note: chats stored beside"},
+		{"plain, another question", []string{"plain " + chat, "plain " + with("When", "Wann", "Noon", "Mittags")}, apart, ""},
+		{"plain, a live stranger", []string{stranger, "plain " + chat}, apart, ""},
+		{"plain, live first", []string{live, "plain " + with("]", more)}, grown, ""},
+		{"plain, overlapping tables", []string{"plain " + header + day(1) + day(2), "plain " + header + day(2) + day(3)}, chatCounts{sessions: 1, prompts: 3, answers: 3}, ""},
+		{"plain, tables without a user", []string{"plain " + header + day(1), "plain " + header + day(5)}, chatCounts{sessions: 2, prompts: 2, answers: 2}, "note: chats stored beside"},
+		{"plain, a user's tables", []string{ofAda(1), ofAda(5), ofAda(5)}, chatCounts{sessions: 1, prompts: 2, answers: 2}, ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -182,9 +182,13 @@ func TestEarlierImportIsNotDoubled(t *testing.T) {
 		}
 	}
 	before, text := r.summarize().Counts["responses"], read("traffic.jsonl")
-	r.importFile(text+strings.NewReplacer("a1a1", "b2b2", "First", "Second").Replace(text), false)
-	if got, want := r.summarize().Counts["responses"]-before, strings.Count(text, "\n"); got != want {
+	grown := text + strings.NewReplacer("a1a1", "b2b2", "First", "Second").Replace(text)
+	_, reports := chatRig{r}.importChats(grown, importer.Options{})
+	if got, want := r.summarize().Counts["responses"]-before, strings.Count(text, "\n")-1; got != want {
 		t.Errorf("the grown file added %d responses, want %d", got, want)
+	}
+	if strings.Count(reports, "skipped:") != 1 || !strings.Contains(reports, "without 1 message that is not dated") {
+		t.Errorf("got %q, want a problem with the undated request of the stored session", reports)
 	}
 }
 

@@ -96,10 +96,6 @@ func TestBilledUsageCountsOnceOrIsReported(t *testing.T) {
 			"an attempt with output":    {declined(1000), 0.375, false},
 			"an attempt without output": {declined(0), 0.125, true},
 		} {
-			if sender == "a chat" && c.cost == 0.375 { // its answers are no calls
-				c.cost = 0.125
-				c.warned = true
-			}
 			t.Run(sender+" with "+name, func(t *testing.T) {
 				r := start(t)
 				if got := send(r, c.usage); strings.Contains(got, "iterations") != c.warned {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -75,8 +74,9 @@ What was erased, and a memory that was deleted, is skipped unless the file dates
 			cmd.Flags().StringVar(&f.timezone, "timezone", "", "time zone for times without one: Europe/Berlin, Local or +01:00 (default UTC)")
 			cmd.Flags().StringArrayVar(&f.columns, "column", nil,
 				"NAME=MEANING: read a column as user, time, conversation, role, text, prompt, answer, model, latency_s, latency_ms, "+
-					"cost (USD, with --as-calls) or memory; may be repeated")
-			cmd.Flags().BoolVar(&f.asCalls, "as-calls", false, "record each answer of a chat as a model call, so that live calls continue its session")
+					"cost (USD) or memory; may be repeated")
+			cmd.Flags().BoolVar(&f.asCalls, "as-calls", false,
+				"the files are your application's own history: a chat joins the session whose key is its id, even if that begins differently")
 			cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "parse and count the records without sending them")
 			cmd.Flags().BoolVar(&f.follow, "follow", false, "keep importing new and growing files until interrupted")
 			cmd.Flags().BoolVar(&f.strict, "strict", false, "fail at the first record that is unreadable or refused, and at the first warning")
@@ -97,10 +97,6 @@ func importPaths(ctx context.Context, c *cli.Call, f importFlags, paths []string
 	zone, err := parseTimezone(f.timezone)
 	if err := cmp.Or(err, importer.CheckMeanings(f.columns)); err != nil {
 		return cli.UsageError{Err: err}
-	}
-	namesCost := slices.ContainsFunc(f.columns, func(column string) bool { return strings.HasSuffix(column, "=cost") })
-	if namesCost && !f.asCalls {
-		return cli.Usagef("--column NAME=cost needs --as-calls, because only a call stores a cost")
 	}
 	options := importer.Options{
 		Format: format, Timezone: zone, Encoding: f.encoding, DateOrder: f.dateOrder,
@@ -192,7 +188,7 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 
 // checkFound fails if an import has read nothing usable. namesColumn says that a note has advised --column.
 func checkFound(s importer.Summary, items int64, namesColumn bool) error {
-	hasNoRecords := s.Records()+s.FilesAlreadyImported+s.SkippedErased == 0
+	hasNoRecords := s.Records()+s.FilesAlreadyImported+s.SkippedErased+s.SkippedExpired == 0
 	switch {
 	case hasNoRecords && namesColumn:
 		return errors.New("nothing found; name its columns with --column")

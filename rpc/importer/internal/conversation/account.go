@@ -11,7 +11,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
@@ -24,19 +23,6 @@ const (
 	// maxUnaccounted is how many texts of one item are reported one by one.
 	maxUnaccounted = 5
 )
-
-// accountParts reports the parts of an unknown kind that have text.
-func accountParts(s *records.Builder, where string, m message.Message) {
-	for _, p := range m.Parts {
-		if p.Kind != message.Other {
-			continue
-		}
-		f := jsonvalue.FieldsIn(p.Text)
-		if text := proseIn(f, 0); text != "" {
-			s.Problem(where, "a part of unknown kind is in no record%s: %q", KeysSeen(f), records.CutLong(text))
-		}
-	}
-}
 
 // proseIn returns a string of an object that has several words, or whose key is a usual name for content.
 func proseIn(f jsonvalue.Fields, depth int) string {
@@ -145,13 +131,10 @@ func HasText(s *records.Builder, text string) bool {
 	if one.Texts == nil {
 		one.Texts = map[string]bool{}
 	}
-	for _, n := range slices.Concat(one.Graph.Nodes[one.Indexed[0]:], one.Graph.Shared[one.Indexed[1]:]) {
-		t := n.GetToolInvocation()
-		for _, known := range []string{n.GetPrompt().GetContent(), n.GetResponse().GetContent(), n.GetTemplate().GetTemplateText(), t.GetResult(), t.GetError()} {
-			one.Texts[firstLine(known)] = true
-		}
+	for _, t := range slices.Concat(one.Graph.Chat.Turns[one.Indexed:], one.Graph.Chat.Waiting) {
+		one.Texts[firstLine(t.Text())] = true
 	}
-	one.Indexed = [2]int{len(one.Graph.Nodes), len(one.Graph.Shared)}
+	one.Indexed = len(one.Graph.Chat.Turns)
 	return one.Texts[firstLine(text)]
 }
 

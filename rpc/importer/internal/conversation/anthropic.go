@@ -5,6 +5,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // isAnthropic recognizes a message by its blocks.
@@ -35,6 +36,7 @@ func anthropicKeys() []string {
 func AnthropicResponse(where string, f jsonvalue.Fields, b *Blocks, spec records.ResponseSpec) records.ResponseSpec {
 	spec.Where = where
 	spec.Text = b.Text()
+	spec.Message = b.Message(message.Assistant)
 	spec.Model = f.FirstText("model")
 	spec.FinishReason = f.FirstText("stop_reason")
 	spec.Usage = records.ReadUsage(f.Object("usage"))

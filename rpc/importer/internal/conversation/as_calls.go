@@ -4,8 +4,10 @@ package conversation
 
 import (
 	"cmp"
-	"encoding/json"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
+	"hash"
 	"maps"
 	"slices"
 	"strings"
@@ -15,9 +17,10 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/retention"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -28,36 +31,35 @@ import (
 // A callChain translates one chat.
 type callChain struct {
 	*records.Chat
-	// key is the session key. suffix makes a counter unique, and scope identifies the conversation even without a key.
-	key, suffix, scope string
+	// key is the session key, and suffix makes a counter unique within it.
+	key, suffix string
+	settings    *pb.RecordCallRequest
+	// laterMetadata is the session metadata of the calls after the first.
+	laterMetadata map[string]string
 	// ids has the derived id of each answer so far, and occurrences counts the equal ones.
 	ids         map[*records.Turn]string
 	occurrences map[string]int
-	// sent has the turns that are in some input.
-	sent map[*records.Turn]bool
+	contents    contentDigests
 }
 
-func newCallChain(chat *records.Chat) *callChain {
-	c := &callChain{Chat: chat, ids: map[*records.Turn]string{}, occurrences: map[string]int{}, sent: map[*records.Turn]bool{}}
-	c.chooseKey()
-	return c
+func newCallChain(chat *records.Chat, key string) *callChain {
+	return &callChain{
+		Chat: chat, key: key, suffix: "@" + records.DeriveID("1", "counter", key),
+		ids: map[*records.Turn]string{}, occurrences: map[string]int{},
+	}
 }
 
-// FirstAnswerIDs returns the id of a chat's first answer, and the ids that an import without --column or --timezone may
+// FirstAnswerIDs returns the id of the first answer of a chat without an id, and the ids that an import without --column or --timezone may
 // have given it.
 func FirstAnswerIDs(chat *records.Chat) (ids []string) {
 	at := slices.IndexFunc(chat.Turns, func(t *records.Turn) bool { return t.Response != nil })
 	if at < 0 {
 		return nil
 	}
-	c := newCallChain(chat)
+	c := newCallChain(chat, chat.Session.Id)
 	first := *chat.Turns[at]
 	turns, _ := inputOf(&first)
-	var messages []message.Message
-	for _, in := range turns {
-		messages = append(messages, in.Message)
-	}
-	input := chatForm(messages)
+	input := messagesIn(turns)
 	for _, r := range readingsOf(first.Response, chat.OffsetOf(&first)) {
 		first.Response = r
 		id, _ := c.identify(&first, nil, input)
@@ -67,7 +69,7 @@ func FirstAnswerIDs(chat *records.Chat) (ids []string) {
 }
 
 // readingsOf returns the versions of a response that other import options may have produced, at most 16. They have only
-// the fields that contentOf reads, with and without each token count, the model, and the time zone or else the time.
+// the fields that contentDigests reads, with and without each token count, the model, and the time zone or else the time.
 func readingsOf(r *pb.ResponseNode, offset time.Duration) (all []*pb.ResponseNode) {
 	times := []*timestamppb.Timestamp{r.Timestamp, nil}
 	if offset != 0 {
@@ -88,86 +90,106 @@ func readingsOf(r *pb.ResponseNode, offset time.Duration) (all []*pb.ResponseNod
 	return all
 }
 
-// AsCalls returns an event for each answer of a chat, and the number of user messages that lead to no answer. agents has the
-// name of each response's agent.
-func AsCalls(chat *records.Chat, where string, agents map[string]string) (events []records.Event, unanswered int) {
-	c := newCallChain(chat)
-	settings := chatSettings(chat.Settings)
+// AsCalls returns an event for each answer of a chat, and then one for each branch that ends without an answer.
+func AsCalls(chat *records.Chat, key, where string) (events []records.Event) {
+	c := newCallChain(chat, key)
+	c.settings = chatSettings(chat.Settings)
+	c.laterMetadata = c.sessionMetadata(false)
+	isFollowed := map[*records.Turn]bool{}
 	for _, t := range chat.Turns {
-		if t.Response == nil {
+		isFollowed[t.Parent] = true
+		if t.Response != nil {
+			events = append(events, c.answer(t, where))
+		}
+	}
+	for _, t := range chat.Turns {
+		if t.Response != nil || isFollowed[t] {
 			continue
 		}
-		a := c.answer(t)
-		a.Call.Agent = agents[t.Response.Id]
-		a.Call.Tools = settings.Tools
-		a.Call.Parameters = settings.Parameters
-		a.Call.OrderJson = settings.OrderJson
-		c.label(a.Call, t)
-		events = append(events, records.Event{Where: where, Answer: a, Time: t.Response.Timestamp, Turn: t})
-	}
-	for _, t := range chat.Turns {
-		if t.Role == message.User && !c.sent[t] {
-			unanswered++
+		before, previous := inputOf(t)
+		if input := append(before, t); slices.ContainsFunc(input, needsInput) {
+			events = append(events, c.unanswered(input, previous, where))
 		}
 	}
-	return events, unanswered
+	return events
+}
+
+// Question returns the input of a call that is one user message.
+func Question(text string) *structpb.Value {
+	return chatValue([]message.Message{message.NewText(message.User, text)})
+}
+
+// needsInput reports whether a message is stored only as a part of an input. The text of a tool's result goes with its call.
+func needsInput(t *records.Turn) bool {
+	return t.Role != message.Tool || slices.ContainsFunc(t.Parts, func(p message.Part) bool { return p.Kind != message.Text && p.Kind != "" })
+}
+
+func messagesIn(turns []*records.Turn) []message.Message {
+	messages := make([]message.Message, len(turns))
+	for i, t := range turns {
+		messages[i] = t.Message
+	}
+	return messages
 }
 
 // inputOf returns the turns between an answer and the previous answer of its branch, and that previous answer or nil.
 func inputOf(answer *records.Turn) (input []*records.Turn, previous *records.Turn) {
 	for previous = answer.Parent; previous != nil && previous.Response == nil; previous = previous.Parent {
-		input = append(input, previous)
+		if !previous.Removed {
+			input = append(input, previous)
+		}
 	}
 	slices.Reverse(input)
 	return input, previous
 }
 
-func (c *callChain) chooseKey() {
-	first := slices.DeleteFunc(slices.Clone(c.Turns), func(t *records.Turn) bool {
-		if t.Response == nil {
-			return true
-		}
-		_, previous := inputOf(t)
-		return previous != nil
-	})
-	c.key = c.ID
-	if c.key == "" && len(first) > 1 { // only a key joins branches that have no answer in common
-		c.key = c.Session.Id
+// SuffixedKey returns the session key of a chat whose id is not enough. It depends on the user and on the first exchange,
+// which stays when the chat grows.
+func SuffixedKey(chat *records.Chat) string {
+	var content string
+	if answer := chat.FirstAnswer(); answer != nil {
+		content = new(contentDigests).of(answer)
+	} else if question := chat.FirstQuestion(); question != nil {
+		content = records.Sum([]byte(question.Prompt.Content))
 	}
-	if records.IsCounter(c.key) && len(first) > 0 {
-		// The first question and its answer stay when the chat grows. A greeting before them is the same in many chats.
-		at := slices.IndexFunc(c.Turns, func(t *records.Turn) bool { return t.Response != nil && t.Prompt.Content != records.StartText })
-		t := first[0]
-		if at >= 0 {
-			t = c.Turns[at]
-		}
-		user := c.Session.Metadata[subject.UserKeyIn(c.Session.Metadata)]
-		c.key += "@" + records.DeriveID("1", "counter", user, contentOf(t))
-	}
-	c.scope = cmp.Or(c.key, c.Session.Id)
-	c.suffix = "@" + records.DeriveID("1", "counter", c.scope)
+	user := chat.Session.Metadata[subject.UserKeyIn(chat.Session.Metadata)]
+	return chat.ID + "@" + records.DeriveID("1", "counter", user, content)
 }
 
-// contentOf returns a digest of what distinguishes an answer from others. Stored ids depend on it.
-func contentOf(t *records.Turn) string {
+// contentDigests hashes answers with their prompts. It hashes a prompt once for all the answers of an agent's run.
+type contentDigests struct {
+	prompt      *pb.PromptNode
+	afterPrompt hash.Cloner
+}
+
+// of returns a digest of what distinguishes an answer from others. It is records.Sum of a JSON list that begins with the
+// prompt, and stored ids depend on it.
+func (d *contentDigests) of(t *records.Turn) string {
+	if d.prompt != t.Prompt {
+		d.prompt = t.Prompt
+		d.afterPrompt = sha256.New().(hash.Cloner)
+		d.afterPrompt.Write([]byte(strings.TrimSuffix(message.JSONText([]any{t.Prompt.Content}), "]") + ","))
+	}
 	r := t.Response
-	fields := []any{t.Prompt.Content, r.Content, r.Metadata.Model, r.Timestamp.AsTime().UnixNano(), recorded.TopLevelTokens(r).TotalTokens}
+	fields := []any{r.Content, r.Metadata.Model, r.Timestamp.AsTime().UnixNano(), recorded.TopLevelTokens(r).TotalTokens}
 	for _, call := range t.Calls {
 		fields = append(fields, call.CallID, call.Node.ToolName, call.Node.Parameters)
 	}
-	return records.Sum([]byte(message.JSONText(fields)))
+	sum, _ := d.afterPrompt.Clone() // SHA-256 always clones
+	sum.Write([]byte(strings.TrimPrefix(message.JSONText(fields), "[") + "\x00"))
+	return hex.EncodeToString(sum.Sum(nil)[:16])
 }
 
 // identify returns the derived id of an answer and its call id. A dated answer has the same ids in an excerpt of its chat.
-func (c *callChain) identify(t, previous *records.Turn, input []byte) (derived, callID string) {
+func (c *callChain) identify(t, previous *records.Turn, input []message.Message) (derived, callID string) {
 	names := []string{"response_id", "call_id", "response_metadata.id", "id", "message_id", "messageId", "uuid", "_id"}
 	for _, name := range names {
 		callID = cmp.Or(callID, t.Response.Metadata.Custom[name])
 	}
 	callID = cmp.Or(callID, t.Spec.ID)
-	content := records.Sum([]byte(c.scope), []byte(callID), []byte(contentOf(t)))
+	content := records.Sum([]byte(c.key), []byte(callID), []byte(c.contents.of(t)))
 	if t.Response.Timestamp == nil {
-		content = records.Sum([]byte(content), []byte(c.ids[previous]), input)
+		content = records.Sum([]byte(content), []byte(c.ids[previous]), chatForm(input))
 	}
 	c.occurrences[content]++
 	derived = fmt.Sprint(recorded.DerivedCallPrefix, content, "-", c.occurrences[content])
@@ -181,15 +203,67 @@ func (c *callChain) identify(t, previous *records.Turn, input []byte) (derived, 
 	return derived, callID
 }
 
-func (c *callChain) answer(t *records.Turn) *pb.ImportAnswer {
-	turns, previous := inputOf(t)
-	described := t.Response.Metadata
+// request returns the part of a call that depends on its input. previous is the answer before that, or nil.
+func (c *callChain) request(input []message.Message, previous *records.Turn) (*pb.RecordCallRequest, *pb.ImportAnswer) {
 	call := &pb.RecordCallRequest{
-		SessionKey: c.key, PreviousCallId: c.ids[previous], SessionMetadata: c.sessionMetadata(previous == nil),
-		FinishReason: truncate.Bytes(t.Spec.FinishReason, graph.MaxNameBytes),
-		Usage:        withCost(usageValue(t.Spec.Usage), t.Spec.Cost), ServiceTier: t.Spec.Usage.SpecialTier(),
-		Host: truncate.Bytes(t.Spec.Provider, graph.MaxNameBytes),
+		SessionKey: c.key, PreviousCallId: c.ids[previous], SessionMetadata: maps.Clone(c.laterMetadata), Input: chatValue(input),
 	}
+	if previous == nil && !c.Turns[0].Removed {
+		call.SessionMetadata = c.sessionMetadata(true)
+	}
+	return call, &pb.ImportAnswer{OtherUsers: c.Users[min(1, len(c.Users)):]}
+}
+
+func (c *callChain) unanswered(turns []*records.Turn, previous *records.Turn, where string) records.Event {
+	input := messagesIn(turns)
+	call, a := c.request(input, previous)
+	a.Unanswered = call
+	a.Id = recorded.DerivedCallPrefix + records.Sum([]byte(c.key), []byte(c.ids[previous]), chatForm(input))
+	a.Prompts = promptDetails(turns, nil)
+	if previous != nil {
+		call.StartTime = previous.Response.Timestamp
+	}
+	for _, t := range turns {
+		call.StartTime = cmp.Or(t.Prompt.GetTimestamp(), call.StartTime)
+	}
+	return records.Event{Where: where, Answer: a, Time: call.StartTime, Input: turns}
+}
+
+func (c *callChain) answer(t *records.Turn, where string) records.Event {
+	turns, previous := inputOf(t)
+	input := messagesIn(turns)
+	call, a := c.request(input, previous)
+	a.Call = call
+	a.Id, call.CallId = c.identify(t, previous, input)
+	a.TransfersTo = t.Transfers[:min(len(t.Transfers), request.MaxChatNames)]
+	a.Prompts = promptDetails(turns, t.Prompt)
+	a.ToolCalls = toolDetails(t.Calls)
+	if u := t.Spec.Usage; u.Steps == nil && u.Total > u.Prompt+u.Completion {
+		a.TotalTokens = u.Total
+	}
+	describe(call, t)
+	setOutput(call, t)
+	c.label(call, t)
+	c.setSettings(call, t)
+
+	custom := t.Response.Metadata.Custom
+	metadata := pairsOf(custom, "thinking")
+	if slices.ContainsFunc(turns, func(in *records.Turn) bool { return in.Prompt == t.Prompt }) {
+		a.PromptTime = t.Prompt.Timestamp
+		own := slices.DeleteFunc(pairsOf(t.Prompt.Metadata.Custom), func(p records.Pair) bool { return custom[p.Key] == p.Value })
+		metadata = append(metadata, records.Prefixed("prompt.", own)...)
+	}
+	call.Metadata = callMetadata(metadata)
+	return records.Event{Where: where, Answer: a, Time: t.Response.Timestamp, Input: turns, Turn: t}
+}
+
+// describe gives a call the model, the usage, the outcome and the times of its answer.
+func describe(call *pb.RecordCallRequest, t *records.Turn) {
+	described := t.Response.Metadata
+	call.FinishReason = truncate.Bytes(t.Spec.FinishReason, graph.MaxNameBytes)
+	call.Usage = withCost(usageValue(t.Spec.Usage), t.Spec.Cost)
+	call.ServiceTier = t.Spec.Usage.SpecialTier()
+	call.Host = truncate.Bytes(t.Spec.Provider, graph.MaxNameBytes)
 	if described.FinishReason == "error" {
 		call.Error = cmp.Or(described.Custom["error"], "error")
 	}
@@ -200,25 +274,38 @@ func (c *callChain) answer(t *records.Turn) *pb.ImportAnswer {
 	if call.EndTime != nil {
 		markUndated(call, t.Response.Timestamp)
 	}
-	setOutput(call, t)
+}
 
-	a := &pb.ImportAnswer{Call: call}
-	metadata := pairsOf(described.Custom, "thinking")
-	var messages []message.Message
-	for _, in := range turns {
-		c.sent[in] = true
-		messages = append(messages, in.Message)
-		if in.Prompt == t.Prompt {
-			a.PromptTime = in.Prompt.Timestamp
-			own := slices.DeleteFunc(pairsOf(in.Prompt.Metadata.Custom), func(p records.Pair) bool { return described.Custom[p.Key] == p.Value })
-			metadata = append(metadata, records.Prefixed("prompt.", own)...)
+// promptDetails returns the time and the metadata of each user message, or nil if there are none. The call has the time of
+// its own question, which may be nil.
+func promptDetails(turns []*records.Turn, question *pb.PromptNode) (all []*pb.ImportDetails) {
+	isNeeded := false
+	for _, t := range turns {
+		if t.Role != message.User {
+			continue
 		}
+		details := &pb.ImportDetails{Metadata: callMetadata(pairsOf(t.Prompt.Metadata.Custom))}
+		if t.Prompt != question {
+			details.Time = t.Prompt.Timestamp
+		}
+		isNeeded = isNeeded || details.Time != nil || len(details.Metadata) > 0
+		all = append(all, details)
 	}
-	input := chatForm(messages)
-	call.Input = jsonValue(input)
-	call.Metadata = callMetadata(metadata)
-	a.Id, call.CallId = c.identify(t, previous, input)
-	return a
+	if !isNeeded {
+		return nil
+	}
+	return all
+}
+
+// toolDetails returns the metadata of each tool call, or nil if none has any.
+func toolDetails(calls []*records.CallRef) (all []*pb.ImportDetails) {
+	if !slices.ContainsFunc(calls, func(c *records.CallRef) bool { return len(c.Node.Metadata) > 0 }) {
+		return nil
+	}
+	for _, c := range calls {
+		all = append(all, &pb.ImportDetails{Metadata: callMetadata(pairsOf(c.Node.Metadata))})
+	}
+	return all
 }
 
 // setOutput sets the answer of a call, and the outcomes of its tool calls. The outcomes go with the call because the
@@ -236,13 +323,15 @@ func setOutput(call *pb.RecordCallRequest, t *records.Turn) {
 			continue
 		}
 		run := &pb.ToolExecution{
-			ToolCallId: ref.CallID, Name: tool.ToolName, Arguments: tool.Parameters,
-			Result: cmp.Or(tool.Result, tool.Error), Failed: tool.Status == records.StatusFailed,
+			ToolCallId: ref.CallID, Name: tool.ToolName, Result: cmp.Or(tool.Result, tool.Error), Failed: tool.Status == records.StatusFailed,
+		}
+		if len(t.Calls) > 1 { // they may have equal ids, or none
+			run.Arguments = tool.Parameters
 		}
 		run.StartTime, run.EndTime = interval(tool.Timestamp, tool.DurationMs)
 		call.ToolExecutions = append(call.ToolExecutions, run)
 	}
-	call.Output = jsonValue(chatForm([]message.Message{output}))
+	call.Output = chatValue([]message.Message{output})
 }
 
 // interval returns the period between a time and some milliseconds after or before it. Without a time, it ends now.
@@ -265,19 +354,33 @@ func markUndated(call *pb.RecordCallRequest, given *timestamppb.Timestamp) {
 	}
 }
 
-// sessionMetadata returns the session metadata of a call. Calls after the first get only the user, the format and
-// a private mark, so that they do not bring back the title of a conversation whose beginning was erased.
+// sessionMetadata returns the session metadata of a call. Calls after the first get only what finds and protects the
+// session, so that they do not bring back the title of a conversation whose beginning was erased.
 func (c *callChain) sessionMetadata(isFirst bool) map[string]string {
 	all := c.Session.Metadata
-	required := append(subject.UserKeys(), records.FormatKey)
+	required := append(subject.UserKeys(), records.FormatKey, retention.MetadataKey, c.idKey())
 	if stored.HasPrivateMark(all) {
 		required = append(required, stored.MemoryMetadata)
 	}
-	pairs := slices.DeleteFunc(pairsOf(all), func(p records.Pair) bool { return !slices.Contains(required, p.Key) })
+	var pairs []records.Pair
+	for _, key := range required {
+		if all[key] != "" {
+			pairs = append(pairs, records.Entry(key, all[key]))
+		}
+	}
+	if c.ID != "" && all[c.idKey()] == "" {
+		pairs = append(pairs, records.Entry(c.idKey(), c.ID))
+	}
 	if isFirst {
-		pairs = append(pairs, pairsOf(all, append(required, records.VersionKey, records.IndexKey, records.SourceKey)...)...)
+		pairs = append(pairs, pairsOf(all, required...)...)
 	}
 	return callMetadata(pairs)
+}
+
+// idKey returns the metadata key under which the session has the id of its conversation, or gets it.
+func (c *callChain) idKey() string {
+	keys := recorded.ConversationKeys()
+	return keys[max(0, slices.IndexFunc(keys, func(key string) bool { return c.ID != "" && c.Session.Metadata[key] == c.ID }))]
 }
 
 // pairsOf returns metadata without some keys. The short values come first, because a call keeps less than a record.
@@ -289,56 +392,4 @@ func pairsOf(metadata map[string]string, without ...string) (pairs []records.Pai
 	}
 	slices.SortStableFunc(pairs, func(a, b records.Pair) int { return cmp.Compare(len(a.Value), len(b.Value)) })
 	return pairs
-}
-
-// label gives a call the labels and sampling parameters of its answer, or else of its prompt or its chat.
-func (c *callChain) label(call *pb.RecordCallRequest, t *records.Turn) {
-	value := func(key string) (found string) {
-		for _, m := range []map[string]string{t.Response.Metadata.Custom, t.Prompt.Metadata.Custom, c.Session.Metadata} {
-			found = cmp.Or(found, m[key], m["metadata."+key], jsonvalue.FieldsIn(m["metadata"]).Value(key))
-		}
-		return found
-	}
-	name := func(text string) string { return truncate.Bytes(strings.TrimSpace(text), graph.MaxNameBytes) }
-	call.Environment = name(value("environment"))
-	call.Release = name(value("release"))
-	call.Service = name(value("service"))
-	call.Agent = cmp.Or(call.Agent, name(value("agent")))
-	var tags []string
-	if text := value("tags"); json.Unmarshal([]byte(text), &tags) != nil && !strings.ContainsAny(text, "[{") {
-		tags = strings.Split(text, ",")
-	}
-	for _, tag := range tags[:min(len(tags), recorded.MaxTags)] {
-		if name(tag) != "" {
-			call.Tags = append(call.Tags, name(tag))
-		}
-	}
-	parameters := map[string]*structpb.Value{}
-	maps.Copy(parameters, call.Parameters.GetFields())
-	for _, key := range []string{"temperature", "top_p", "max_tokens"} {
-		var number float64
-		if text := value(key); text != "null" && json.Unmarshal([]byte(text), &number) == nil {
-			parameters[key] = structpb.NewNumberValue(number)
-		}
-	}
-	call.Parameters = &structpb.Struct{Fields: parameters}
-}
-
-// chatSettings returns a request with only the tool definitions and the parameters among the members beside a chat's messages.
-func chatSettings(f jsonvalue.Fields) *pb.RecordCallRequest {
-	body := withoutDropped(configOf(f)).Without(SystemKeys...).Without("role", "type")
-	for _, key := range []string{"parameters", "settings"} {
-		maps.Copy(body, f.Object(key))
-	}
-	body = body.With("tools", body.Object("toolConfig")["tools"]).With("tools", jsonvalue.Embedded(body["tools"]))
-	parsed, _ := message.ParseRequest(body.With("messages", json.RawMessage(`[{"role":"user","content":""}]`)).Encode()) // valid messages
-	settings := &pb.RecordCallRequest{
-		Tools:      jsonValue(json.RawMessage(message.JSONText(parsed.Tools))).GetListValue(),
-		Parameters: jsonValue(json.RawMessage(message.JSONText(parsed.Parameters))).GetStructValue(),
-	}
-	schemas := string(body.Only("tools", "functions", "response_format").Encode())
-	if strings.Contains(schemas, `"properties"`) {
-		settings.OrderJson = strings.ToValidUTF8(schemas, "\uFFFD")
-	}
-	return settings
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -21,8 +20,9 @@ import (
 type Blocks struct {
 	Texts    []string
 	Thoughts []string
-	// other lists the blocks that are none of these, as "2:image".
+	// other lists the blocks that are none of these, as "2:image", and parts has them.
 	other   []string
+	parts   []message.Part
 	Calls   []CallBlock
 	Results []ResultBlock
 	// Faults describe the blocks that cannot be read.
@@ -32,9 +32,7 @@ type Blocks struct {
 // A CallBlock is a tool call in a message.
 type CallBlock struct {
 	ID, Name, Parameters string
-	// Result is the digest of its result, which is part of its node id. It may be empty.
-	Result string
-	// Repeated marks a copy of an earlier call. It is not stored, but keeps its index, which is part of the ids after it.
+	// Repeated marks a copy of an earlier call. It is not stored.
 	Repeated bool
 }
 
@@ -43,10 +41,36 @@ type ResultBlock struct {
 	ID, Name, Text string
 	Failed         bool
 	Metadata       []records.Pair
+	// Message is set if the result has more than text.
+	Message message.Message
 }
 
 // Text returns the texts, joined by line breaks.
 func (b *Blocks) Text() string { return strings.Join(b.Texts, "\n") }
+
+// Message returns the reasoning, the text and the other parts as one message.
+func (b *Blocks) Message(role message.Role) message.Message {
+	if len(b.Thoughts)+len(b.parts) == 0 {
+		return message.Message{} // the text is all
+	}
+	m := message.NewText(role, b.Text())
+	if thoughts := strings.Join(b.Thoughts, "\n"); thoughts != "" {
+		m.Parts = slices.Insert(m.Parts, 0, message.Part{Kind: message.Reasoning, Text: thoughts})
+	}
+	m.Parts = append(m.Parts, b.parts...)
+	return m
+}
+
+// ToolResult returns the blocks as the result of a tool call.
+func (b *Blocks) ToolResult(id, name string) ResultBlock {
+	r := ResultBlock{ID: id, Name: name, Text: b.Text()}
+	if b.parts != nil {
+		r.Message = b.Message(message.Tool)
+		r.Message.ToolCallID = id
+		r.Message.Name = name
+	}
+	return r
+}
 
 // Says is false for content that holds nothing but tool results.
 func (b *Blocks) Says() bool {
@@ -110,9 +134,8 @@ func (b *Blocks) element(i int, raw json.RawMessage) {
 
 func (b *Blocks) addResult(m message.Message, block jsonvalue.Fields) {
 	r := ResultBlock{ID: m.ToolCallID, Name: m.Name, Text: m.Text(), Failed: m.IsError}
-	if labels := partLabels(block["content"], nil); labels != "" && r.Text == "" {
-		r.Text = block.Value("content") // only media
-	} else if labels != "" && len(m.Parts) > 1 {
+	if labels := partLabels(block["content"], nil); labels != "" {
+		r.Message = m
 		r.Metadata = []records.Pair{records.Entry("content_parts", labels)}
 	}
 	b.Results = append(b.Results, r)
@@ -129,10 +152,7 @@ func (b *Blocks) addPart(i int, p message.Part, block jsonvalue.Fields) {
 		keys := slices.DeleteFunc(block.Keys(), func(key string) bool { return !block.Present(key) })
 		kind := records.CutLong(cmp.Or(block.FirstText("type"), cmp.Or(keys...)))
 		b.other = append(b.other, fmt.Sprintf("%d:%s", i, kind))
-		if text := proseIn(block, 0); text != "" && p.Kind == message.Other {
-			b.Faults = append(b.Faults, fmt.Sprintf("content[%d], of the unknown kind %q, is in no record: %q", i, kind,
-				records.CutLong(text)))
-		}
+		b.parts = append(b.parts, p)
 	}
 }
 
@@ -145,8 +165,7 @@ const maxLookBack = 1000
 // ErrNoCall is the error for a tool result that matches no call.
 var ErrNoCall = errors.New("answers no tool call of this conversation")
 
-// AddCalls writes the calls of a response, in order. The key of each call is spec.Key, followed by the call's index and
-// the digest of its result.
+// AddCalls writes the calls of a response, in order.
 func (o *OpenCalls) AddCalls(
 	s *records.Session, of *records.ResponseRef, calls []CallBlock, spec records.CallSpec,
 ) []*records.CallRef {
@@ -160,9 +179,6 @@ func (o *OpenCalls) AddCalls(
 		one.CallID = c.ID
 		one.Name = c.Name
 		one.Parameters = c.Parameters
-		if spec.Key != nil {
-			one.Key = append(slices.Clone(spec.Key), strconv.Itoa(i), c.Result)
-		}
 		if added := s.Call(of, one); added.OK {
 			made = append(made, added)
 		}
@@ -214,7 +230,7 @@ func (o *OpenCalls) AddResults(s *records.Session, where string, results []Resul
 			s.Problem(s.Position(where), "tool call %q: %v", records.CutLong(cmp.Or(r.ID, r.Name)), ErrNoCall)
 			continue
 		}
-		s.Result(call, records.ResultSpec{Where: where, Text: r.Text, Failed: r.Failed, Time: time, Metadata: r.Metadata})
+		s.Result(call, records.ResultSpec{Where: where, Text: r.Text, Failed: r.Failed, Time: time, Metadata: r.Metadata, Message: r.Message})
 	}
 }
 
@@ -238,6 +254,7 @@ func (b *Blocks) Add(more *Blocks) {
 	b.Texts = append(b.Texts, more.Texts...)
 	b.Thoughts = append(b.Thoughts, more.Thoughts...)
 	b.other = append(b.other, more.other...)
+	b.parts = append(b.parts, more.parts...)
 	b.Calls = append(b.Calls, more.Calls...)
 	b.Results = append(b.Results, more.Results...)
 }

@@ -100,7 +100,7 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 		req.StartTime = cmp.Or(call.start, timestamppb.New(time.Now().Add(-latency)))
 		req.EndTime = timestamppb.New(req.StartTime.AsTime().Add(latency))
 	}
-	s.Graph.Events = append(s.Graph.Events, records.Event{Where: where, Call: req, Earlier: []string{s.Record.Id}})
+	s.Graph.Events = append(s.Graph.Events, records.Event{Where: where, Call: req})
 	return req
 }
 
@@ -109,11 +109,14 @@ func usageValue(u records.Usage) *structpb.Struct {
 	if u.Prompt+u.Completion <= 0 && u.Steps == nil {
 		return nil
 	}
-	counts, _ := structpb.NewStruct(map[string]any{ // numbers always convert
-		"prompt_tokens": u.Prompt, "completion_tokens": u.Completion,
-		"prompt_tokens_details":     map[string]any{"cached_tokens": u.Cached, "cache_write_tokens": u.CacheCreation},
-		"completion_tokens_details": map[string]any{"reasoning_tokens": u.Reasoning},
-	})
+	tokens := map[string]any{"prompt_tokens": u.Prompt, "completion_tokens": u.Completion}
+	if u.Cached+u.CacheCreation > 0 {
+		tokens["prompt_tokens_details"] = map[string]any{"cached_tokens": u.Cached, "cache_write_tokens": u.CacheCreation}
+	}
+	if u.Reasoning > 0 {
+		tokens["completion_tokens_details"] = map[string]any{"reasoning_tokens": u.Reasoning}
+	}
+	counts, _ := structpb.NewStruct(tokens) // numbers always convert
 	if u.HourWrites > 0 {
 		counts.Fields["ephemeral_1h_input_tokens"] = structpb.NewNumberValue(float64(u.HourWrites))
 	}
@@ -203,6 +206,19 @@ func textOfAll(messages []message.Message) string {
 }
 
 func chatForm(list []message.Message) json.RawMessage {
+	return json.RawMessage(message.JSONText(chatMessages(list)))
+}
+
+// chatValue is jsonValue of chatForm, mostly without the detour through JSON text.
+func chatValue(list []message.Message) *structpb.Value {
+	mayHaveNumbers := slices.ContainsFunc(list, func(m message.Message) bool { return m.Has(message.Other) })
+	if value, err := structpb.NewValue(chatMessages(list)); err == nil && !mayHaveNumbers {
+		return value
+	}
+	return jsonValue(chatForm(list))
+}
+
+func chatMessages(list []message.Message) []any {
 	messages := []any{}
 	for _, m := range list {
 		m.Parts = slices.DeleteFunc(slices.Clone(m.Parts), func(p message.Part) bool { return p.Kind == "" })
@@ -213,7 +229,7 @@ func chatForm(list []message.Message) json.RawMessage {
 		}
 		messages = append(messages, m.Chat())
 	}
-	return json.RawMessage(message.JSONText(messages))
+	return messages
 }
 
 // jsonValue converts JSON as the HTTP gateway does: an integer that a float64 cannot hold becomes a string.

@@ -155,9 +155,6 @@ func (Format) Read(it *input.Item, out *records.Builder) error {
 	t.Graph.Chat.Settings = c.rest
 	t.countsKeys = out.FormatName == dialectGemini
 	t.adoptsResults = out.FormatName == dialectChatGPT || call.previous != ""
-	if out.FormatName == dialectAnthropic {
-		t.callSuffix = []string{""}
-	}
 	if isLoggedCall(out, c, call) {
 		logCall(t.Session, name, c, call, t.Record.Id+c.answerID)
 	}

@@ -189,7 +189,6 @@ func readGroups(s *records.Builder, groups []rowGroup) {
 		steps := readSteps(s, g.rows, name)
 		spec := records.SessionSpec{Where: name, Created: steps[0].time}
 		spec.Conversation = records.Conversation{ID: g.id, Users: usersOf(s, g.rows), Excerpt: IDIn(g.rows[0].fields) != ""}
-		spec.Conversation.UndatedStart = steps[0].time == nil
 		if g.rows[0].call != nil {
 			spec.Content = g.rows[0].raw
 		}

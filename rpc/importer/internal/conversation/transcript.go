@@ -29,9 +29,8 @@ type Transcript struct {
 	last *answered
 	// adoptsResults makes a result without a call a tool invocation of its own, instead of a problem.
 	adoptsResults bool
-	// countsKeys and callSuffix keep the node ids of formats whose first readers derived them differently.
+	// countsKeys keeps the node ids of a format whose first reader derived them differently.
 	countsKeys bool
-	callSuffix []string
 	keys       map[string]int
 	written
 }
@@ -89,9 +88,6 @@ func (t *Transcript) Add(m *Message) {
 		case message.Tool:
 			t.addResult(m, p, t.Find(p.ToolCallID, p.Name))
 		}
-		if len(t.Graph.Events) == 0 && !t.Graph.Chat.AsCalls { // a call keeps parts of every kind
-			accountParts(t.Session.Builder, m.Where, p)
-		}
 	}
 }
 
@@ -122,9 +118,7 @@ func (t *Transcript) addPrompt(m *Message, p message.Message) {
 	spec.Time = m.Time
 	spec.Root = t.at == nil
 	spec.Custom = append(m.customFor(p), spec.Custom...)
-	if t.at != nil {
-		spec.Follows = []*records.PromptRef{t.at}
-	}
+	spec.Follows = t.at
 	t.at = t.Prompt(spec)
 	t.lost = false
 }
@@ -149,21 +143,15 @@ func (t *Transcript) addResponse(m *Message, p message.Message) {
 		spec.Custom = append([]records.Pair{records.Entry("error", m.failure)}, slices.DeleteFunc(spec.Custom, func(p records.Pair) bool { return p.Key == "error" })...)
 	}
 	t.last = &answered{ResponseRef: t.Response(t.at, spec), prompt: t.at}
-	if a := t.Agent(records.AgentSpec{Name: m.agent}); a.OK {
-		t.HandledBy(t.at.Ref, a)
-		t.HandledBy(t.last.Ref, a)
-	}
+	t.last.HandledBy(m.agent)
 	for i, c := range p.ToolCalls {
 		spec := records.CallSpec{Where: fmt.Sprintf("%s, tool call %d", m.Where, i+1), CallID: c.ID, Name: c.Name,
 			Parameters: c.Arguments, Time: m.Time}
-		if key != nil {
-			spec.Key = slices.Concat(key, []string{strconv.Itoa(i)}, t.callSuffix)
-		}
 		if call := t.Call(t.last.ResponseRef, spec); call.OK {
 			t.last.calls = append(t.last.calls, call)
 		}
 		if c.Name == "transfer_to_agent" {
-			t.TransfersTo(t.last.ResponseRef, t.Agent(records.AgentSpec{Name: jsonvalue.FieldsIn(c.Arguments).FirstText("agent_name", "agentName")}), records.Handoff{Reason: c.Name})
+			t.last.TransfersTo(jsonvalue.FieldsIn(c.Arguments).FirstText("agent_name", "agentName"))
 		}
 	}
 	if len(t.last.calls) > 0 {
@@ -204,7 +192,6 @@ func (t *Transcript) extraCall(m *Message, spec records.CallSpec) *records.CallR
 			custom: []records.Pair{records.Entry("synthetic", "true")}, Details: Details{Time: m.Time}}, message.Message{})
 	}
 	spec.Where = m.Where
-	spec.Key = t.key(m)
 	spec.Time = m.Time
 	return t.Call(t.last.ResponseRef, spec)
 }

@@ -1,4 +1,4 @@
-// Package records builds the sessions, nodes and edges of an import. Every record is valid and has a deterministic id.
+// Package records builds the chats and the templates of an import. Every message is valid and has a deterministic id.
 // The package looks up stored sessions to recognize a file that has grown, but writes nothing to the server and depends
 // on no format reader.
 package records
@@ -20,18 +20,16 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
-// A Batch holds the records of one session, or a list of templates. Each record refers only to earlier ones.
+// A Batch holds one chat, some events, a list of templates, or a part of an export.
 type Batch struct {
-	Shared       []*pb.Node // agents and templates
-	Nodes        []*pb.Node // the session, then its members
-	Edges        []*pb.Edge
-	Keyed        bool    // other files may describe the same session
-	Where        string  // the position in the file
-	Lines        []int   // of the nodes and then the edges, if each has its own line
-	GrownTo      string  // the digest of the file, if the session is stored under that of a shorter version
-	Events       []Event // sent in place of the records, unless an earlier import has stored the session
+	Shared       []*pb.Node // templates
+	Nodes        []*pb.Node // the session and then the messages of Chat, or the nodes of an export
+	Edges        []*pb.Edge // of templates or an export
+	Where        string     // the position in the file
+	Lines        []int      // of the nodes and then the edges of an export
+	Events       []Event    // sent in place of Chat, unless an earlier import has stored that
 	Conversation Conversation
-	Chat         *Chat // nil unless the records are those of a session that was built message by message
+	Chat         *Chat
 }
 
 // A Conversation identifies the stored session that the records may continue.
@@ -42,8 +40,6 @@ type Conversation struct {
 	Users []string
 	// Excerpt is set if the file may lack earlier messages, as a table of one day does.
 	Excerpt bool
-	// UndatedStart is set if the first row has no time of its own.
-	UndatedStart bool
 }
 
 // User returns the user of the session, or "".
@@ -61,9 +57,6 @@ type Builder struct {
 	report func(where, format string, args ...any)
 	yield  func(Batch) error
 	Noted  func(where, format string, args ...any) // may be nil
-
-	// AsCalls is set if the chats of one user are sent as calls.
-	AsCalls bool
 
 	Clock *Clock
 	// ColumnOrder, if set, returns the order of day and month in a column of the file.
@@ -84,7 +77,7 @@ type Builder struct {
 	Identities Identifier
 	Index      int // counts the sessions of the file that have no key
 	Sessions   []*Session
-	// loose are templates and agents that no session uses.
+	// loose has the templates.
 	loose Batch
 	// Given are the ids of the file that were kept, so that each is used once.
 	Given map[string]bool
@@ -217,7 +210,7 @@ type SessionSpec struct {
 	// format reads, and every file must give the same record of it. Without ID and Key, a session is identified by its
 	// content: see Identifier.
 	Key []string
-	// ExportID is the application's id of a conversation whose records are not matched by Conversation.ID.
+	// ExportID is the id of a conversation in the export of a chat application.
 	ExportID string
 	// Content identifies a session without a key within an item that is the whole file: for example, its first row.
 	Content []byte
@@ -226,7 +219,7 @@ type SessionSpec struct {
 	Created      *timestamppb.Timestamp
 	// Metadata is added as far as it fits, in order; see Flatten.
 	Metadata []Pair
-	// Model, Temperature (nil is 0.7) and Tools are what prompts and responses that name none have.
+	// Model, Temperature and Tools are what prompts and responses that name none have.
 	Model       string
 	Temperature *float64
 	Tools       []string
@@ -236,45 +229,42 @@ type SessionSpec struct {
 type Session struct {
 	*Builder
 	Spec     SessionSpec
-	ordinal  int // among the sessions of the builder
 	identity []string
-	Record   *pb.Session
-	Graph    Batch
-	edges    map[string]bool
-	Last     *PromptRef
-	start    *PromptRef
-	counts   map[string]int
-	waiting  []*TemplateRef // system texts that no prompt has instantiated yet
-	// Texts has the first lines of the texts of the first indexed nodes and shared nodes; see conversation.HasText.
+	// keyed is set if other files may describe the same session.
+	keyed  bool
+	Record *pb.Session
+	Graph  Batch
+	Last   *PromptRef
+	start  *PromptRef
+	counts map[string]int
+	// Texts has the first lines of the first Indexed turns; see conversation.HasText.
 	Texts   map[string]bool
-	Indexed [2]int
+	Indexed int
 }
 
 // NewSession begins a session. Several may be open at the same time.
 func (s *Builder) NewSession(spec SessionSpec) *Session {
-	one := &Session{
-		Builder: s, Spec: spec, ordinal: len(s.Sessions), edges: make(map[string]bool), counts: make(map[string]int),
-	}
-	one.Record = &pb.Session{IsActive: true, CreatedAt: spec.Created,
-		Metadata: map[string]string{FormatKey: s.FormatName, VersionKey: importerVersion}}
+	one := &Session{Builder: s, Spec: spec, counts: make(map[string]int)}
+	one.Record = &pb.Session{IsActive: true, CreatedAt: spec.Created, Metadata: map[string]string{FormatKey: s.FormatName}}
+	chat := &Chat{Session: one.Record}
 	if lower, ok := UUIDText(spec.ID); ok && len(spec.Key) == 0 {
 		one.Spec.Key = []string{"id", lower}
 	}
-	one.Graph.Keyed = len(one.Spec.Key) > 0
-	if one.Graph.Keyed {
+	one.keyed = len(one.Spec.Key) > 0
+	if one.keyed {
 		one.identity = append([]string{"key"}, one.Spec.Key...)
 	} else {
 		if s.Err == nil {
-			one.identity, one.Graph.GrownTo, s.Err = s.Identities.Next(s.Mapping, spec.Content)
+			one.identity, chat.GrownTo, s.Err = s.Identities.Next(s.Mapping, spec.Content)
 		}
-		one.Record.Metadata[IndexKey] = strconv.Itoa(s.Index)
-		one.Record.Metadata[SourceKey] = s.FileDigest()[:min(16, len(s.FileDigest()))]
 		s.Index++
 	}
 	one.Record.Id = s.id(spec.ID, "session", one.identity...)
 	one.nameUser()
-	one.Graph.Chat = &Chat{ID: cmp.Or(one.Graph.Conversation.ID, spec.ExportID, spec.ID), Session: one.Record}
-	one.Graph.Chat.AsCalls = s.AsCalls && len(one.Graph.Conversation.Users) <= 1
+	chat.ID = cmp.Or(one.Graph.Conversation.ID, spec.ExportID, spec.ID)
+	chat.HasOwnID = one.keyed && one.Graph.Conversation.ID == ""
+	chat.Users = one.Graph.Conversation.Users
+	one.Graph.Chat = chat
 	AddMetadata(one.Record.Metadata, WithPrivateMark(one.Spec.Metadata))
 	one.Graph.Nodes = []*pb.Node{{Id: one.Record.Id, Type: pb.NodeType_NODE_TYPE_SESSION,
 		NodeData: &pb.Node_Session{Session: one.Record}}}
@@ -282,20 +272,34 @@ func (s *Builder) NewSession(spec SessionSpec) *Session {
 	return one
 }
 
-// close returns the records. Templates that no prompt came for are instantiated from the last one.
 func (s *Session) close() Batch {
-	s.InstantiateWaiting(s.Last)
+	s.Graph.Chat.close()
 	s.fillTimes()
 	s.Graph.Chat.Offsets = s.offsets
+	s.Graph.Chat.HasOneTime = s.hasOneTime()
 	s.Graph.Where = s.Position("")
 	return s.Graph
+}
+
+// hasOneTime reports whether several answers and all other messages have the time of the session, which is no table.
+func (s *Session) hasOneTime() bool {
+	answers := 0
+	for _, t := range s.Graph.Chat.Turns {
+		if t.Prompt != nil && CompareTimes(t.Time(), s.Record.CreatedAt) != 0 {
+			return false
+		}
+		if t.Response != nil {
+			answers++
+		}
+	}
+	return answers > 1 && s.Record.CreatedAt != nil && !s.Graph.Conversation.Excerpt
 }
 
 // fillTimes gives each undated node the preceding time, or else the first time. Otherwise the server would use the time
 // of the import.
 func (s *Session) fillTimes() {
 	now := s.Record.CreatedAt
-	if now == nil && s.Graph.Keyed {
+	if now == nil && s.keyed {
 		return // other files give the same nodes, beside other times
 	}
 	var undated []**timestamppb.Timestamp
@@ -362,10 +366,10 @@ func Check(n *pb.Node, texts ...string) error {
 	return graph.CheckNode("", n)
 }
 
-// MaxSessionNodes bounds the nodes of one session in one file. With its edges, a node takes about 2 KB of memory.
+// MaxSessionNodes bounds the nodes of one session in one file. A node takes about 2 KB of memory.
 const MaxSessionNodes = 100_000
 
-// add appends a node of the session, with its BELONGS_TO edge, unless it breaks a rule or its id is taken.
+// add appends a node of the session, unless it breaks a rule.
 func (s *Session) add(where string, n *pb.Node, texts ...string) Ref {
 	if len(s.Graph.Nodes) > MaxSessionNodes {
 		s.tooLong = s
@@ -374,20 +378,18 @@ func (s *Session) add(where string, n *pb.Node, texts ...string) Ref {
 		return Ref{}
 	}
 	n.SessionId = s.Record.Id
+	n.Recording = &pb.Recording{}
 	if err := Check(n, texts...); err != nil {
 		s.Problem(s.Position(where), "%v", err)
 		return Ref{}
 	}
 	s.Graph.Nodes = append(s.Graph.Nodes, n)
-	r := Ref{ID: n.Id, session: s, OK: true}
-	s.link(EdgeSpec{Kind: pb.EdgeType_EDGE_TYPE_BELONGS_TO, From: r, To: Ref{ID: s.Record.Id, session: s, OK: true}})
-	return r
+	return Ref{ID: n.Id, OK: true}
 }
 
 // A Ref names a record that was written.
 type Ref struct {
-	ID      string
-	session *Session // nil for agents and templates
-	// OK is false when the record was left out; edges to it are left out, too.
+	ID string
+	// OK is false when the record was left out.
 	OK bool
 }

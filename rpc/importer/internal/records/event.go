@@ -1,6 +1,8 @@
 package records
 
 import (
+	"cmp"
+
 	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
 	resourcepb "go.opentelemetry.io/proto/otlp/resource/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
@@ -19,8 +21,11 @@ type Event struct {
 	Logs     *logspb.ResourceLogs
 	// Time is that of Answer, if the file states it.
 	Time *timestamppb.Timestamp
-	// Turn is the message of Answer.
-	Turn *Turn
+	// Input has the messages that Answer adds before Turn, which is nil if they are unanswered.
+	Input []*Turn
+	Turn  *Turn
+	// Source is the file of Answer.
+	Source string
 	// Scope is the name of the instrumentation that made Span, if the file has it.
 	Scope string
 	Trace string
@@ -35,6 +40,9 @@ type Event struct {
 	// Placeholder marks the model call that stands for a trace without observations. Observation marks any of those.
 	Placeholder, Observation bool
 }
+
+// ChatCall returns the call of Answer, or what is in its place.
+func (e Event) ChatCall() *pb.RecordCallRequest { return cmp.Or(e.Answer.Call, e.Answer.Unanswered) }
 
 // Emit yields events that have no session in the record builder.
 func (s *Builder) Emit(events []Event) error {

@@ -18,16 +18,11 @@ import (
 // Metadata that an import adds.
 const (
 	FormatKey = recorded.ImportFormatMetadata
-	IndexKey  = "import_index"
-	// SourceKey is, on a session, the digest of the file that it was first read from. On a prompt or response it is the
-	// digest of the longer file that added the node to its session.
+	// SourceKey is, on a prompt or response, the digest of the longer file that added it to its session. On a session of a
+	// release before 0.11.0, it is the digest of the file that the session was first read from.
 	SourceKey = "import_source"
-	// OriginKey is, on a successor, the id of the first session of its conversation. PartKey counts the successors from 1.
-	OriginKey = recorded.ImportOriginMetadata
-	PartKey   = "import_part"
-	// VersionKey distinguishes the sessions of this importer from those of release 0.1.0, which lack it.
-	VersionKey      = "import_version"
-	importerVersion = "2"
+	// VersionKey distinguishes the chats of releases 0.2.0 to 0.10.0 from those of release 0.1.0, which lack it.
+	VersionKey = "import_version"
 )
 
 const (
@@ -163,7 +158,7 @@ func (i *Identifier) adopt(
 		for n, d := range batch {
 			ids[n] = DeriveID(mapping, "session", ContentIdentity(d, repeat, ordinal)...)
 		}
-		found, err := i.Stored.Sessions(ids)
+		found, err := i.Stored.SessionsOrKeys(ids)
 		if err != nil {
 			return nil, "", err
 		}

@@ -11,10 +11,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
-// sharedMapping is the mapping version of records that are identified by content in every format: agents that have only a
-// name, and edges, which are identified by their ends.
-const sharedMapping = "1"
-
 var namespace = recorded.ImportNamespace()
 
 // DeriveID returns the UUIDv5 of something that is known by its kind and the parts that identify it, under one version of

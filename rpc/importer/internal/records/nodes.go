@@ -3,7 +3,7 @@ package records
 import (
 	"cmp"
 	"slices"
-	"strconv"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -24,7 +24,8 @@ const (
 	Unknown        = "unknown"
 )
 
-const defaultTemperature = 0.7
+// SyntheticKey marks the metadata of a message that stands for a missing one.
+const SyntheticKey = "synthetic"
 
 // A PromptSpec describes a prompt. An empty text becomes "(no text)" with custom synthetic=true.
 type PromptSpec struct {
@@ -41,10 +42,9 @@ type PromptSpec struct {
 	MaxTokens   int64
 	Tools       []string
 	Custom      []Pair
-	synthetic   bool
-	// Follows are the prompts that it follows, at any earlier position: a branch. nil is the prompt added before; one that
+	// Follows is the prompt that it follows, at any earlier position: a branch. nil is the prompt added before; one that
 	// follows nothing has Root set.
-	Follows []*PromptRef
+	Follows *PromptRef
 	Root    bool
 	// Message has all parts of the message, if the reader has them. The specs of responses and results have the same.
 	Message message.Message
@@ -53,71 +53,78 @@ type PromptSpec struct {
 // A PromptRef is a prompt that was added.
 type PromptRef struct {
 	Ref
-	Node *pb.PromptNode
+	Node     *pb.PromptNode
+	settings Sampling
 	// Tip is the turn that the next answer to the prompt, or the next prompt, follows.
 	Tip *Turn
 }
 
-// Prompt adds a prompt, with its FOLLOWS edges, and INSTANTIATES edges to the system texts that were added before.
+// Prompt adds a user message.
 func (s *Session) Prompt(spec PromptSpec) *PromptRef {
 	custom := make(map[string]string)
 	if spec.Text == "" {
-		spec.Text = EmptyText
-		spec.synthetic = true
-	}
-	if spec.synthetic {
-		custom["synthetic"] = "true"
+		custom[SyntheticKey] = "true"
 	}
 	AddMetadata(custom, spec.Custom)
-	meta := &pb.PromptMetadata{Model: modelName(spec.Model, s.Spec.Model),
-		Temperature: temperature(spec.Temperature, s.Spec.Temperature), Custom: custom}
-	meta.ToolsAvailable = toolNames(spec.Tools)
-	if spec.Tools == nil {
-		meta.ToolsAvailable = toolNames(s.Spec.Tools)
+	text := s.bounded(spec.Where, cmp.Or(spec.Text, EmptyText), MaxTextBytes)
+	added := s.addPrompt(spec, &pb.PromptNode{
+		Id: s.nodeID(spec.ID, "prompt", spec.Key), Content: text, Timestamp: spec.Time, Metadata: &pb.PromptMetadata{Custom: custom},
+	})
+	if added.OK {
+		added.Tip = s.Graph.Chat.add(newTurn(message.User, text, spec.Text, spec.Message), added.Tip)
+		added.Tip.Prompt = added.Node
 	}
-	if spec.MaxTokens > 0 && spec.MaxTokens == int64(int32(spec.MaxTokens)) {
-		meta.MaxTokens = proto.Int32(int32(spec.MaxTokens))
-	}
-	p := &pb.PromptNode{SessionId: s.Record.Id, Content: s.bounded(spec.Where, spec.Text, MaxTextBytes),
-		Timestamp: spec.Time, Metadata: meta}
-	p.Id = s.nodeID(spec.ID, "prompt", spec.Key)
-	return s.addPrompt(spec, p)
+	return added
 }
 
 func (s *Session) addPrompt(spec PromptSpec, p *pb.PromptNode) *PromptRef {
+	p.SessionId = s.Record.Id
+	p.Metadata.Model = modelName(spec.Model, s.Spec.Model)
 	added := &PromptRef{Node: p}
-	stated := slices.ContainsFunc([]*float64{spec.Temperature, s.Spec.Temperature}, func(t *float64) bool { return t != nil && *t == p.Metadata.Temperature })
-	n := &pb.Node{Id: p.Id, Type: pb.NodeType_NODE_TYPE_PROMPT, NodeData: &pb.Node_Prompt{Prompt: p},
-		Recording: recording(len(p.Content) > graph.MaxContentBytes, unless(p.Metadata.Model != Unknown, "model"),
-			unless(stated, "temperature"))}
-	added.Ref = s.add(spec.Where, n, p.Content)
+	added.settings = Sampling{Temperature: cmp.Or(spec.Temperature, s.Spec.Temperature), MaxTokens: spec.MaxTokens, Tools: spec.Tools}
+	if spec.Tools == nil {
+		added.settings.Tools = s.Spec.Tools
+	}
+	added.Ref = s.add(spec.Where, &pb.Node{Id: p.Id, Type: pb.NodeType_NODE_TYPE_PROMPT, NodeData: &pb.Node_Prompt{Prompt: p}}, p.Content)
 	if !added.OK {
 		return added
 	}
 	before := spec.Follows
-	if before == nil && !spec.Root && s.Last != nil {
-		before = []*PromptRef{s.Last}
+	if before == nil && !spec.Root {
+		before = s.Last
 	}
-	for _, b := range before {
-		s.follows(added, b)
+	if before != nil {
+		added.Tip = before.Tip
 	}
-	s.Graph.Chat.addPrompt(added, spec, before)
 	s.Last = added
-	s.InstantiateWaiting(added)
 	return added
 }
 
-// Opening is the prompt "(conversation start)" for responses that come before any prompt. It is added once.
+// Opening stands for the prompt of responses that come before any. It is no message of the chat.
 func (s *Session) Opening() *PromptRef {
 	if s.start == nil {
-		p := &pb.PromptNode{Id: s.id("", "start", s.identity...), SessionId: s.Record.Id, Content: StartText, Metadata: &pb.PromptMetadata{
-			Model: modelName("", s.Spec.Model), Temperature: temperature(nil, s.Spec.Temperature),
-			ToolsAvailable: toolNames(s.Spec.Tools),
-			Custom:         map[string]string{"synthetic": "true"},
-		}}
-		s.start = s.addPrompt(PromptSpec{}, p)
+		s.start = s.addPrompt(PromptSpec{}, &pb.PromptNode{
+			Id: s.id("", "start", s.identity...), Content: StartText,
+			Metadata: &pb.PromptMetadata{Custom: map[string]string{SyntheticKey: "true"}},
+		})
 	}
 	return s.start
+}
+
+// System adds a system prompt, before the next message.
+func (s *Session) System(where, text string) {
+	s.Instruction(where, message.NewText(message.System, text))
+}
+
+// Instruction is System for a system or developer message.
+func (s *Session) Instruction(where string, m message.Message) {
+	switch text := m.Text(); {
+	case text == "":
+	case !utf8.ValidString(text):
+		s.Problem(s.Position(where), "is not valid UTF-8")
+	default:
+		s.Graph.Chat.addSystem(newTurn(m.Role, s.bounded(where, text, MaxTextBytes), text, m))
+	}
 }
 
 // LastOrOpening is the prompt added last, or the opening.
@@ -139,7 +146,7 @@ type ResponseSpec struct {
 	Provider     string // goes to custom
 	Usage        Usage
 	LatencyMs    int64
-	Cost         *float64 // in USD; only a call stores it
+	Cost         *float64 // in USD
 	FinishReason string   // empty is stop
 	Custom       []Pair
 	Message      message.Message
@@ -148,11 +155,30 @@ type ResponseSpec struct {
 // A ResponseRef is a response that was added.
 type ResponseRef struct {
 	Ref
-	Node      *pb.ResponseNode
-	recording *pb.Recording
-	calls     int
-	prompt    *PromptRef
-	turn      *Turn
+	Node   *pb.ResponseNode
+	prompt *PromptRef
+	turn   *Turn
+}
+
+// HandledBy names the agent that gave the response. A name that the graph does not take is no agent.
+func (r *ResponseRef) HandledBy(agent string) {
+	if r.isWritten() && isAgentName(agent) {
+		r.turn.Agent = agent
+	}
+}
+
+// TransfersTo records that the response handed the conversation over to an agent.
+func (r *ResponseRef) TransfersTo(agent string) {
+	if r.isWritten() && isAgentName(agent) && !slices.Contains(r.turn.Transfers, agent) {
+		r.turn.Transfers = append(r.turn.Transfers, agent)
+	}
+}
+
+// isWritten reports whether the response, which may be nil, is in its chat.
+func (r *ResponseRef) isWritten() bool { return r != nil && r.OK }
+
+func isAgentName(name string) bool {
+	return name != "" && len(name) <= graph.MaxNameBytes && utf8.ValidString(name)
 }
 
 // SetUsage adds token counts to a response that was written without them.
@@ -161,19 +187,13 @@ func (r *ResponseRef) SetUsage(u Usage) {
 	if r.turn != nil {
 		r.turn.Spec.Usage = u
 	}
-	if u.Stated() && r.recording != nil {
-		r.recording.Unstated = slices.DeleteFunc(r.recording.Unstated, func(field string) bool { return field == "token_usage" })
-	}
 }
 
-// Response adds a response to a prompt, with its RESPONDS_TO edge.
+// Response adds a response to a prompt.
 func (s *Session) Response(to *PromptRef, spec ResponseSpec) *ResponseRef {
 	if to == nil || !to.OK {
 		s.Problem(s.Position(spec.Where), "is left out with the prompt that it answers")
 		return &ResponseRef{}
-	}
-	if len(s.Graph.Events) == 0 && !s.Graph.Chat.AsCalls { // only a call has steps of other models
-		spec.Usage.Steps = spec.Usage.Steps.WithoutOthers()
 	}
 	if problem := spec.Usage.Steps.Problem(); problem != "" {
 		s.NoteOnce("usage steps", s.Position(spec.Where), "%s; such responses have the metadata usage_warning", problem)
@@ -195,34 +215,23 @@ func (s *Session) Response(to *PromptRef, spec ResponseSpec) *ResponseRef {
 	r := &pb.ResponseNode{PromptId: to.ID, Content: s.bounded(spec.Where, spec.Text, MaxTextBytes),
 		Timestamp: spec.Time, TokenUsage: spec.Usage.record(), Metadata: meta}
 	r.Id = s.nodeID(spec.ID, "response", spec.Key)
-	u := spec.Usage
-	added := &ResponseRef{Node: r, recording: recording(len(r.Content) > graph.MaxContentBytes ||
-		u.Cached+u.CacheCreation+u.Reasoning > 0,
-		unless(meta.Model != Unknown, "model"), unless(meta.FinishReason == spec.FinishReason, "finish_reason"),
-		unless(u.Stated(), "token_usage"), unless(spec.LatencyMs > 0, "latency_ms"))}
-	added.Ref = s.add(spec.Where, &pb.Node{Id: r.Id, Type: pb.NodeType_NODE_TYPE_RESPONSE,
-		NodeData: &pb.Node_Response{Response: r}, Recording: added.recording}, r.Content)
+	added := &ResponseRef{Node: r}
+	added.Ref = s.add(spec.Where, &pb.Node{Id: r.Id, Type: pb.NodeType_NODE_TYPE_RESPONSE, NodeData: &pb.Node_Response{Response: r}}, r.Content)
 	if added.OK {
 		added.prompt = to
 		added.turn = s.Graph.Chat.addAnswer(to, r, spec)
 	}
-	s.link(EdgeSpec{Kind: pb.EdgeType_EDGE_TYPE_RESPONDS_TO, From: added.Ref, To: to.Ref, properties: map[string]string{
-		"latency_ms": strconv.FormatInt(meta.LatencyMs, 10), "model": meta.Model,
-	}})
 	return added
 }
 
 // A CallSpec describes a tool call.
 type CallSpec struct {
 	Where string
-	id    string
-	Key   []string
-	// CallID is the id that the provider gave the call; it goes to metadata as tool_call_id.
+	// CallID is the id that the provider gave the call.
 	CallID     string
 	Name       string
 	Parameters string
 	Time       *timestamppb.Timestamp
-	Retry      int
 	Metadata   []Pair
 }
 
@@ -231,13 +240,11 @@ type CallRef struct {
 	Ref
 	CallID  string
 	Node    *pb.ToolInvocationNode
-	whole   *pb.Node
-	edge    *pb.Edge
 	prompt  *PromptRef
 	Settled bool
 }
 
-// Call adds a tool call of a response, with its INVOKES edge.
+// Call adds a tool call of a response.
 func (s *Session) Call(of *ResponseRef, spec CallSpec) *CallRef {
 	if of == nil || !of.OK {
 		s.Problem(s.Position(spec.Where), "is left out with the response that made it")
@@ -245,25 +252,14 @@ func (s *Session) Call(of *ResponseRef, spec CallSpec) *CallRef {
 	}
 	t := &pb.ToolInvocationNode{ResponseId: of.ID, ToolName: spec.Name,
 		Parameters: s.bounded(spec.Where, spec.Parameters, maxParametersBytes), Status: StatusPending,
-		Timestamp: spec.Time, RetryCount: int32(max(0, spec.Retry)), Metadata: make(map[string]string)}
-	if spec.CallID != "" {
-		AddMetadata(t.Metadata, []Pair{Entry("tool_call_id", spec.CallID)})
-	}
+		Timestamp: spec.Time, Metadata: make(map[string]string)}
 	AddMetadata(t.Metadata, spec.Metadata)
-	t.Id = s.nodeID(spec.id, "tool", spec.Key)
 	added := &CallRef{Node: t, CallID: spec.CallID, prompt: of.prompt}
-	added.whole = &pb.Node{Id: t.Id, Type: pb.NodeType_NODE_TYPE_TOOL_INVOCATION, NodeData: &pb.Node_ToolInvocation{ToolInvocation: t},
-		Recording: recording(len(t.Parameters) > graph.MaxContentBytes)}
-	added.Ref = s.add(spec.Where, added.whole, t.Parameters, t.ToolName)
-	if !added.OK {
-		of.calls++
-		return added
+	n := &pb.Node{Type: pb.NodeType_NODE_TYPE_TOOL_INVOCATION, NodeData: &pb.Node_ToolInvocation{ToolInvocation: t}}
+	added.Ref = s.add(spec.Where, n, t.Parameters, t.ToolName)
+	if added.OK {
+		of.turn.Calls = append(of.turn.Calls, added)
 	}
-	of.turn.Calls = append(of.turn.Calls, added)
-	added.edge = s.link(EdgeSpec{Kind: pb.EdgeType_EDGE_TYPE_INVOKES, From: of.Ref, To: added.Ref, properties: map[string]string{
-		"invocation_order": strconv.Itoa(of.calls), "success": "false",
-	}})
-	of.calls++
 	return added
 }
 
@@ -285,12 +281,10 @@ func (s *Session) Result(of *CallRef, spec ResultSpec) {
 		s.Problem(s.Position(spec.Where), "is left out with the tool call that it answers")
 		return
 	}
-	spec.Text = s.bounded(spec.Where, spec.Text, MaxTextBytes)
-	if len(spec.Text) > graph.MaxContentBytes {
-		of.whole.Recording = &pb.Recording{}
-	}
+	whole := spec.Text
+	spec.Text = s.bounded(spec.Where, whole, MaxTextBytes)
 	if !of.Settled {
-		s.Graph.Chat.addResult(of, spec)
+		s.Graph.Chat.addResult(of, newTurn(message.Tool, spec.Text, whole, spec.Message), spec.Message.Role == message.Tool && whole == spec.Text)
 	}
 	of.Settled = true
 	switch {
@@ -309,7 +303,6 @@ func (s *Session) Result(of *CallRef, spec ResultSpec) {
 	of.Node.Status = statusSuccess
 	of.Node.Result = proto.String(spec.Text)
 	of.Node.Error = nil
-	of.edge.Properties["success"] = "true"
 }
 
 // MaxTextBytes bounds a text. The server keeps one above graph.MaxContentBytes in chunks. A tool call's parameters and result
@@ -328,24 +321,6 @@ func (s *Session) bounded(where, text string, limit int) string {
 	return truncate.Bytes(text, limit)
 }
 
-// recording returns the recording of a node: the fields that hold a default although the file does not state them. It is
-// nil if there is nothing to record, and no text or count needs feature level 2.
-func recording(needed bool, unstated ...string) *pb.Recording {
-	unstated = slices.DeleteFunc(unstated, func(field string) bool { return field == "" })
-	if len(unstated) == 0 && !needed {
-		return nil
-	}
-	return &pb.Recording{Unstated: unstated}
-}
-
-// unless returns the name of a field, or "" if it is stated.
-func unless(stated bool, field string) string {
-	if stated {
-		return ""
-	}
-	return field
-}
-
 // modelName is the first name that the graph takes.
 func modelName(names ...string) string {
 	for _, name := range names {
@@ -354,27 +329,6 @@ func modelName(names ...string) string {
 		}
 	}
 	return Unknown
-}
-
-// temperature returns the first valid value, or else the server's default for a prompt.
-func temperature(given ...*float64) float64 {
-	for _, t := range given {
-		if t != nil && *t >= 0 && *t <= graph.MaxTemperature {
-			return *t
-		}
-	}
-	return defaultTemperature
-}
-
-// toolNames are the names that the graph takes.
-func toolNames(names []string) []string {
-	var taken []string
-	for _, name := range names {
-		if name != "" && len(name) <= graph.MaxNameBytes && len(taken) < graph.MaxToolsAvailable {
-			taken = append(taken, name)
-		}
-	}
-	return taken
 }
 
 // Elapsed is the time between two known instants in milliseconds, 0 when one is unknown or they run backwards.

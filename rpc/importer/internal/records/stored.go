@@ -7,14 +7,12 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strconv"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
@@ -47,42 +45,18 @@ type StoredSession struct {
 	Source string
 	// Legacy is true if release 0.1.0 imported it.
 	Legacy bool
-	// Origin is the first session of its conversation, and Part is 0 for that one.
-	Origin string
-	Part   int
 	// Archived is true if the session is archived, and so accepts no more nodes.
 	Archived bool
 	Metadata map[string]string
-	// Nodes and edges are set by Load.
+	// Nodes is set by Load.
 	Nodes []*NodeFacts
-	edges map[edgeEnds]bool
 }
 
-type edgeEnds struct {
-	kind     pb.EdgeType
-	from, to string
-}
-
-// HasEdge reports whether an edge of the same type and ends is stored.
-func (s *StoredSession) HasEdge(e *pb.Edge) bool {
-	return s.edges[edgeEnds{e.Type, e.FromNodeId, e.ToNodeId}]
-}
-
-// AddEdge notes an edge that is being sent.
-func (s *StoredSession) AddEdge(e *pb.Edge) {
-	if s.edges == nil {
-		s.edges = map[edgeEnds]bool{}
-	}
-	s.edges[edgeEnds{e.Type, e.FromNodeId, e.ToNodeId}] = true
-}
-
-// SessionOf describes the node of a session, without its members.
-func SessionOf(n *pb.Node) *StoredSession {
+func sessionOf(n *pb.Node) *StoredSession {
 	m := n.GetSession().GetMetadata()
-	part, _ := strconv.Atoi(m[PartKey])
 	return &StoredSession{
-		ID: n.Id, Source: m[SourceKey], Legacy: m[VersionKey] == "", Origin: cmp.Or(m[OriginKey], n.Id), Part: part,
-		Archived: m[graph.ArchiveKey] != "" && !n.GetSession().GetIsActive(), Metadata: m,
+		ID: n.Id, Source: m[SourceKey], Legacy: m[VersionKey] == "", Metadata: m,
+		Archived: m[graph.ArchiveKey] != "" && !n.GetSession().GetIsActive(),
 	}
 }
 
@@ -90,56 +64,46 @@ func SessionOf(n *pb.Node) *StoredSession {
 type NodeFacts struct {
 	ID, Parent string
 	Kind       pb.NodeType
-	Time       int64 // in nanoseconds; 0 if the file has none
-	// Digest covers a prompt's text, or a call's name and parameters. Text is the text of a response.
-	Digest, Text string
-	// Origin is the producer's id of the message or tool call.
-	Origin string
+	Time       int64 // in nanoseconds
+	// Dated is false if Time is that of the import.
+	Dated bool
+	// Text is the text, or a call's name and parameters. An evicted node has none.
+	Text    string
+	Evicted bool
 	// source is the value of SourceKey.
 	source string
 	// Mark is the id of the observation or trace that an earlier release read the node from.
-	Mark   string
-	Tokens int64
+	Mark string
 	// Response is nil for other nodes. Model is its model, if that is stated.
 	Response *pb.ResponseNode
 	Model    string
 	// Call is the node of a response that counts as a call, or nil.
 	Call *pb.Node
-	// Updated is true if the stored node was changed after its import.
-	Updated  bool
-	revision uint64
-	// Result is the digest of a call's result; empty while it has none. Output is its text.
-	Result, Output string
-	// Content is the text, or a call's name and parameters. An evicted node has none.
-	Content string
-	Evicted bool
-	// Dated is false if Time is 0 or that of the import.
-	Dated bool
-	// Synthetic marks the placeholder for a missing, empty or unreadable prompt.
-	Synthetic bool
-	Session   string
+	// Settled is true for a tool invocation that has ended, with Result.
+	Settled bool
+	Result  string
+	Session string
 }
+
+// ToolText returns the Text of a tool invocation.
+func ToolText(t *pb.ToolInvocationNode) string { return t.ToolName + " " + t.Parameters }
 
 // FactsOf returns nil for other types of node.
 func FactsOf(n *pb.Node) *NodeFacts {
-	f := &NodeFacts{ID: n.Id, Kind: n.Type, Session: n.SessionId, Evicted: stored.IsArchived(n), revision: n.Revision}
+	f := &NodeFacts{ID: n.Id, Kind: n.Type, Session: n.SessionId, Evicted: stored.IsArchived(n)}
 	var at *timestamppb.Timestamp
 	var custom map[string]string
 	switch d := n.NodeData.(type) {
 	case *pb.Node_Prompt:
 		at = d.Prompt.Timestamp
 		custom = d.Prompt.Metadata.GetCustom()
-		f.Digest = Sum([]byte(d.Prompt.Content))
-		f.Content = d.Prompt.Content
-		f.Synthetic = custom["synthetic"] == "true"
+		f.Text = d.Prompt.Content
 	case *pb.Node_Response:
 		r := d.Response
-		f.Content = r.Content
 		at = r.Timestamp
 		custom = r.Metadata.GetCustom()
 		f.Parent = r.PromptId
 		f.Text = r.Content
-		f.Tokens = recorded.TopLevelTokens(r).GetTotalTokens()
 		f.Response = r
 		if stored.Call(n) != nil && !n.Recording.Inferred {
 			f.Call = n
@@ -149,15 +113,11 @@ func FactsOf(n *pb.Node) *NodeFacts {
 		}
 	case *pb.Node_ToolInvocation:
 		t := d.ToolInvocation
-		f.Content = t.ToolName + " " + t.Parameters
 		at = t.Timestamp
 		f.Parent = t.ResponseId
-		f.Origin = t.Metadata["tool_call_id"]
-		f.Digest = Sum([]byte(t.ToolName), []byte(t.Parameters))
-		if t.Status != StatusPending && t.Status != statusRunning {
-			f.Result = Sum([]byte(t.GetResult()), []byte(t.GetError()))
-			f.Output = t.GetResult() + t.GetError()
-		}
+		f.Text = ToolText(t)
+		f.Result = t.GetResult() + t.GetError()
+		f.Settled = t.Status != StatusPending && t.Status != statusRunning
 	default:
 		return nil
 	}
@@ -165,7 +125,6 @@ func FactsOf(n *pb.Node) *NodeFacts {
 		f.Time = at.AsTime().UnixNano()
 		f.Dated = CompareTimes(at, n.CreatedAt) != 0
 	}
-	f.Origin = cmp.Or(f.Origin, custom["uuid"], custom["id"])
 	f.source = custom[SourceKey]
 	f.Mark = cmp.Or(custom["observation_id"], custom["trace_id"])
 	return f
@@ -184,45 +143,79 @@ func (s *StoredGraph) Sessions(ids []string) (map[string]*StoredSession, error) 
 		}
 		for _, n := range page.Nodes {
 			if n.GetSession().GetMetadata()[FormatKey] != "" {
-				found[n.Id] = SessionOf(n)
+				found[n.Id] = sessionOf(n)
 			}
 		}
 	}
 	return found, nil
 }
 
-// Load reads the nodes and edges of sessions.
+// SessionsOrKeys is Sessions, and also returns the sessions that have one of the ids as their key.
+func (s *StoredGraph) SessionsOrKeys(ids []string) (map[string]*StoredSession, error) {
+	found, err := s.Sessions(ids)
+	if err != nil {
+		return nil, err
+	}
+	var list []*pb.ImportConversation
+	for _, id := range ids {
+		list = append(list, &pb.ImportConversation{SessionKey: id})
+	}
+	results, err := s.Conversations(list)
+	for i, result := range results {
+		if sessions := result.CallSessionIds; len(sessions) > 0 {
+			found[ids[i]] = &StoredSession{ID: sessions[len(sessions)-1]}
+		}
+	}
+	return found, err
+}
+
+// Conversations returns what the server has of each of at most LookupBatch conversations.
+func (s *StoredGraph) Conversations(list []*pb.ImportConversation) ([]*pb.ImportConversationResult, error) {
+	reply, err := SendOne(s.Ctx, s.Transfer, &pb.ImportRequest{Conversations: list})
+	if err != nil {
+		return nil, ServerError{Err: err}
+	}
+	if len(reply.Conversations) != len(list) {
+		return nil, ServerError{Err: errors.New("the server cannot look up conversations; upgrade it")}
+	}
+	return reply.Conversations, nil
+}
+
+// SendOne sends a message on a stream of its own.
+func SendOne(ctx context.Context, client graphgrpc.GraphTransferServiceClient, req *pb.ImportRequest) (*pb.ImportResponse, error) {
+	stream, err := client.Import(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := stream.Send(req); err != nil && !errors.Is(err, io.EOF) { // after io.EOF the reply has the cause
+		return nil, err
+	}
+	return stream.CloseAndRecv()
+}
+
+// Load reads the messages and tool calls of sessions, by their ids.
 func (s *StoredGraph) Load(sessions map[string]*StoredSession) error {
-	if len(sessions) == 0 {
-		return nil
-	}
-	stream, err := s.Transfer.Export(s.Ctx, &pb.ExportRequest{SessionIds: slices.Collect(maps.Keys(sessions)), ArchivedFacts: true})
-	edges := make(map[edgeEnds]bool) // shared, because an edge may join two of the sessions
-	for _, one := range sessions {
-		one.edges = edges
-	}
-	byID := make(map[string]*NodeFacts)
-	for err == nil {
-		var part *pb.ExportResponse
-		part, err = stream.Recv()
-		for _, n := range part.GetNodes() {
-			if one := sessions[n.Id]; one != nil && one.Metadata == nil {
-				one.Metadata = n.GetSession().GetMetadata()
-			}
-			if one, f := sessions[n.SessionId], FactsOf(n); one != nil && f != nil {
-				one.Nodes = append(one.Nodes, f)
-				byID[f.ID] = f
+	for ids := range slices.Chunk(slices.Collect(maps.Keys(sessions)), LookupBatch) {
+		stream, err := s.Transfer.Export(s.Ctx, &pb.ExportRequest{SessionIds: ids, ArchivedFacts: true})
+		for err == nil {
+			var part *pb.ExportResponse
+			part, err = stream.Recv()
+			for _, n := range part.GetNodes() {
+				addNode(sessions, n)
 			}
 		}
-		for _, e := range part.GetEdges() {
-			edges[edgeEnds{e.Type, e.FromNodeId, e.ToNodeId}] = true
-			if f := byID[e.FromNodeId]; f != nil && e.Type == pb.EdgeType_EDGE_TYPE_BELONGS_TO {
-				f.Updated = !f.Evicted && f.revision > e.Revision
-			}
+		if !errors.Is(err, io.EOF) {
+			return ServerError{Err: err}
 		}
 	}
-	if errors.Is(err, io.EOF) {
-		return nil
+	return nil
+}
+
+func addNode(sessions map[string]*StoredSession, n *pb.Node) {
+	if one := sessions[n.Id]; one != nil && one.Metadata == nil {
+		*one = *sessionOf(n)
 	}
-	return ServerError{Err: err}
+	if one, f := sessions[n.SessionId], FactsOf(n); one != nil && f != nil {
+		one.Nodes = append(one.Nodes, f)
+	}
 }

@@ -51,6 +51,11 @@ func (p *planner) call(reported *request.Call, result *Result) error {
 		tools:    toolcalls.NewWriter(d, &result.Notes),
 		settings: p.settings,
 	}
+	if c.IsUnanswered() {
+		result.SessionID = session.ID
+		w.writeUnanswered(c)
+		return nil
+	}
 	first := len(d.Steps)
 	response, err := w.write(c, replies, executions)
 	if err != nil {
@@ -137,7 +142,10 @@ func (p *planner) locate(c *request.Prepared, result *Result) (*txn.Session, *de
 	}
 	route, err := routing.Call(d, &result.Notes, c, named, report.Known)
 	result.Merge = route.Merge
-	return route.Session, report, err
+	if err != nil {
+		return nil, nil, err
+	}
+	return route.Session, report, addOtherUsers(d, route.Session, c)
 }
 
 // describe fills in the result from a call's response and report.

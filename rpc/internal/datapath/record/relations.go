@@ -71,7 +71,7 @@ func (w *callWriter) linkTemplate(response *pb.Node, c *request.Prepared, addsIn
 	if modelCall.PromptName != "" {
 		version, err := stored.PromptVersion(w.draft.Snap.Graph, modelCall.PromptName, modelCall.PromptVersion)
 		if w.draft.OK(err) && version.Node != nil {
-			if !instantiates(w.draft, prompt, version.Record.Position) {
+			if !hasEdge(w.draft, prompt.Id, pb.EdgeType_EDGE_TYPE_INSTANTIATES, version.Record.Position) {
 				w.instantiate(prompt, modelCall, &request.Template{ID: version.Id, Variables: cmp.Or(c.Template, &request.Template{}).Variables})
 			}
 			return
@@ -82,14 +82,14 @@ func (w *callWriter) linkTemplate(response *pb.Node, c *request.Prepared, addsIn
 	}
 }
 
-// instantiates reports whether a stored edge joins a prompt and a template.
-func instantiates(d *txn.Draft, prompt *pb.Node, template graph.Position) bool {
-	rec, found, err := d.View.NodeByID(prompt.Id)
+// hasEdge reports whether a stored edge of a type leads from one node to another.
+func hasEdge(d *txn.Draft, fromID string, t pb.EdgeType, to graph.Position) bool {
+	rec, found, err := d.View.NodeByID(fromID)
 	if !d.OK(err) || !found {
 		return false
 	}
-	for e, err := range d.View.Edges(graph.EdgeWalk{Node: rec.Position, Type: pb.EdgeType_EDGE_TYPE_INSTANTIATES}) {
-		if !d.OK(err) || e.To == template {
+	for e, err := range d.View.Edges(graph.EdgeWalk{Node: rec.Position, Type: t}) {
+		if !d.OK(err) || e.To == to {
 			return true
 		}
 	}

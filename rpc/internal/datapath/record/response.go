@@ -116,7 +116,9 @@ func (w *callWriter) reconcile(n *pb.Node, c *request.Prepared) *request.Prepare
 	if c.Update != nil && n.Recording.Call.GetSpanId() == c.SpanID { // not a generation around the call
 		clearUpdated(w.draft, n, c)
 	}
-	if c.IsFromChat() {
+	if dedup.Completes(c, n) {
+		clearEarlierState(w.draft, n)
+	} else if c.IsFromChat() {
 		dedup.Claim(n, stored.FirstTime(c.End, c.Start))
 		addLatency(n, c)
 		c = withoutStated(c, n)
@@ -350,6 +352,10 @@ func describeResponse(n *pb.Node, c *request.Prepared, outcome string) {
 		t.CacheCreationTokens = max(t.CacheCreationTokens, u.CacheCreation)
 		t.ReasoningTokens = max(t.ReasoningTokens, u.Reasoning)
 		t.TotalTokens = max(t.TotalTokens, t.PromptTokens+t.CompletionTokens)
+	}
+	if total := c.Chat.GetTotalTokens(); total > r.TokenUsage.TotalTokens && recorded.IsFromChat(n) {
+		recorded.MarkStated(n, recorded.UsageField)
+		r.TokenUsage.TotalTokens = total
 	}
 }
 

@@ -80,7 +80,9 @@ func (b Batch) order() []int {
 	for i := range order {
 		order[i] = i
 	}
-	slices.SortStableFunc(order[:len(b.Calls)], func(i, j int) int { return compareCalls(b.Calls[i], b.Calls[j]) })
+	if !slices.ContainsFunc(b.Calls, (*request.Call).IsFromChat) { // a chat has its order, whatever its times say
+		slices.SortStableFunc(order[:len(b.Calls)], func(i, j int) int { return compareCalls(b.Calls[i], b.Calls[j]) })
+	}
 	innerSpansFirst(b.Calls, order[:len(b.Calls)])
 	slices.SortStableFunc(order[len(b.Calls):len(b.Calls)+len(b.Executions)], func(i, j int) int {
 		return b.Executions[i-len(b.Calls)].Start.Compare(b.Executions[j-len(b.Calls)].Start)

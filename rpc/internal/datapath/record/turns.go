@@ -104,7 +104,8 @@ func (w *callWriter) storePrompt(c *request.Prepared, i int, t *matching.Cursor,
 	n.Recording.Inferred = true
 	n.Recording.Unstated = []string{recorded.ModelField, recorded.TemperatureField}
 	n.GetPrompt().Timestamp = w.dateTurn(n, w.originalOf(c, i, t))
-	if i == len(c.Turns)-1 {
+	addDetails(n.GetPrompt(), c.Turns[i].Details, stored.FirstTime(c.End, c.Start))
+	if i == len(c.Turns)-1 && !c.IsUnanswered() {
 		describePrompt(n, c)
 	}
 	if !w.plugins.Node(n, l, field) {
@@ -174,7 +175,7 @@ func describePrompt(n *pb.Node, c *request.Prepared) {
 // revisit completes the node of a turn that is stored already with what this call knows about it.
 func (w *callWriter) revisit(c *request.Prepared, i int) {
 	in := c.Turns[i]
-	isLastPrompt := in.Role.IsPrompt() && i == len(c.Turns)-1
+	isLastPrompt := in.Role.IsPrompt() && i == len(c.Turns)-1 && !c.IsUnanswered()
 	isDetailedReply := in.IsReply() && (in.Name != "" || in.Has(message.Reasoning))
 	if !isLastPrompt && !isDetailedReply {
 		return

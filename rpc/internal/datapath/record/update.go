@@ -136,17 +136,22 @@ func clearUpdated(d *txn.Draft, n *pb.Node, c *request.Prepared) {
 	}
 	maps.DeleteFunc(r.Metadata.Custom, func(key, _ string) bool { return c.Metadata[key] != "" && wins("metadata."+key) })
 	if wins("output") && dedup.Differ(modelCall.OutputDigest, c.OutputDigest) {
-		for _, id := range n.Recording.ToolInvocationIds {
-			if d.Node(id) != nil {
-				d.Delete(id)
-			}
-		}
-		modelCall.OutputDigest = nil
-		n.Recording.ToolInvocationIds = nil
-		n.Recording.Refused = false
-		stored.DropAttachment(n, stored.PartsField)
+		clearOutput(d, n)
 		recorded.MarkChanged(n, stored.ContentField) // a later call may have seen the earlier text
 	}
+}
+
+// clearOutput makes a response take another output, and plans the deletion of its invocations.
+func clearOutput(d *txn.Draft, n *pb.Node) {
+	for _, id := range n.Recording.ToolInvocationIds {
+		if d.Node(id) != nil {
+			d.Delete(id)
+		}
+	}
+	n.Recording.Call.OutputDigest = nil
+	n.Recording.ToolInvocationIds = nil
+	n.Recording.Refused = false
+	stored.DropAttachment(n, stored.PartsField)
 }
 
 // Limits of a span after its updates.

@@ -52,10 +52,21 @@ func (w *callWriter) write(c *request.Prepared, replies []message.Message, execu
 	linkRecalled(d, w.session, c, w.newMessages)
 	routing.ShareSubjects(d, w.session.ID)
 	w.tools.Reclaim(d.Node(id))
-	for _, e := range executions {
-		w.tools.Execute(e, toolcalls.ResponsesOf(d, id))
-	}
+	w.execute(c, id, executions)
+	w.addToolDetails(d.Node(id), c.Chat.GetToolCalls())
+	w.linkTransfers(id, c.Chat.GetTransfersTo())
 	dedup.DiscountIfArchived(d, w.notes, d.Node(id))
 	w.storeOtherModels(d.Node(id), c)
 	return d.Node(id), nil
+}
+
+// execute completes the invocations of a response and of those before it with the executions of its call.
+func (w *callWriter) execute(c *request.Prepared, responseID string, executions []*request.Execution) {
+	if c.IsFromChat() {
+		w.tools.ExecuteOwn(executions, w.draft.Node(responseID))
+		return
+	}
+	for _, e := range executions {
+		w.tools.Execute(e, toolcalls.ResponsesOf(w.draft, responseID))
+	}
 }

@@ -1,10 +1,13 @@
 package recorded
 
 import (
+	"bytes"
+
 	"github.com/google/uuid"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
 // ImportFormatMetadata marks a session that was made of a file.
@@ -37,6 +40,23 @@ func ConversationMarks(d subject.Digester, metadata map[string]string) [][]byte 
 		}
 	}
 	return nil
+}
+
+// NamedConversationMark returns the mark which shows that a [ConversationMark] with an id has a user.
+func NamedConversationMark(d subject.Digester, id string) []byte {
+	return d.Sum("erased conversation of a user", id)[:MarkBytes]
+}
+
+// NamedConversationMarks returns the [NamedConversationMark] of an imported session whose key is the id of its conversation,
+// and whose user is readable.
+func NamedConversationMarks(d subject.Digester, metadata map[string]string) [][]byte {
+	key := metadata[SessionKeyMetadata]
+	user := metadata[subject.UserKeyIn(metadata)]
+	marks := ConversationMarks(d, metadata)
+	if user == "" || mask.In(user) || marks == nil || !bytes.Equal(marks[0], ConversationMark(d, key, user)) {
+		return nil
+	}
+	return [][]byte{NamedConversationMark(d, key)}
 }
 
 // ImportNamespace returns the namespace of the ids that the importer derives.

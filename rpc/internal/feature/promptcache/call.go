@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -18,9 +19,11 @@ import (
 type call struct {
 	recorded  *pb.ModelCall
 	id, model string
-	session   graph.Position
-	place     graph.Place
-	start     time.Time
+	// isFromChat is set if its input is inferred from an imported chat.
+	isFromChat bool
+	session    graph.Position
+	place      graph.Place
+	start      time.Time
 
 	promptTokens, cachedTokens, writtenTokens int64
 
@@ -44,7 +47,7 @@ type run struct {
 func (a *Analyzer) newCall(session, at graph.Position, n *pb.Node) *call {
 	usage := n.GetResponse().GetTokenUsage()
 	c := &call{
-		recorded: stored.Call(n), id: n.GetId(), model: stored.Model(n),
+		recorded: stored.Call(n), id: n.GetId(), model: stored.Model(n), isFromChat: recorded.IsFromChat(n),
 		session: session, place: graph.Place{Time: graph.Time(n), Position: at}, start: time.Unix(0, graph.Time(n)),
 		promptTokens: usage.GetPromptTokens(), cachedTokens: usage.GetCachedTokens(), writtenTokens: usage.GetCacheCreationTokens(),
 	}

@@ -108,6 +108,8 @@ func (a *Analyzer) compare(c *call, m *match) (cause string, lostTokens int64) {
 		return systemChanged, lostTokens
 	case turnsReformatted(was, is):
 		return messagesChanged, lostTokens
+	case c.isFromChat && m.earlier.cachedTokens+m.earlier.writtenTokens > 0: // its file does not show what changed
+		return unknown, lostTokens
 	}
 	return unknown, 0
 }

@@ -11,9 +11,11 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/retention"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/erased"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -36,6 +38,7 @@ func (s *Service) findConversations(ctx context.Context, list []*pb.ImportConver
 	for i, c := range list {
 		err = cmp.Or(err, txn.AtMost(txn.At("conversations", i)+".id_keys", len(c.IdKeys), maxIDKeys))
 		err = cmp.Or(err, txn.AtMost(txn.At("conversations", i)+".answer_ids", len(c.AnswerIds), maxAnswerIDs))
+		err = cmp.Or(err, graph.CheckMetadata(txn.At("conversations", i)+".metadata", c.Metadata))
 	}
 	if err != nil {
 		return nil, err
@@ -59,6 +62,11 @@ func conversationResult(d *txn.Draft, c *pb.ImportConversation, sessionsWithID [
 		result.ErasedAt = timestamppb.New(at)
 	}
 	result.DeletedAt = stored.Timestamp(deletedAt(d, c))
+	result.KeyTaken = routing.ByKey(d, d.Digests().SessionKeys(c.SessionKey)) != nil || erased.HadOtherUser(d, c)
+	if p := retention.Of(d.Policies(), c.Metadata); p.GetAutoDelete() {
+		result.ExpiredBefore = timestamppb.New(d.Snap.Now.AddDate(0, 0, -int(p.Days)))
+		result.ExpiresByMessage = p.PerCall || p.Level == retention.GDPR
+	}
 	for _, s := range slices.Backward(sessionsWithID) {
 		if s.isChat && len(result.SessionIds) < maxContinued && s.mayBelongTo(d.Snap.Digester(), c.User) {
 			result.SessionIds = append(result.SessionIds, s.id)
@@ -92,12 +100,12 @@ func callSessions(d *txn.Draft, c *pb.ImportConversation, sessionsWithID []impor
 	for _, id := range c.AnswerIds {
 		add(d.Newest(recorded.CallKey(id, 0)).GetSessionId())
 	}
-	for _, key := range d.Digests().SessionKeys(c.Id) {
+	for _, key := range d.Digests().SessionKeys(cmp.Or(c.Id, c.SessionKey)) {
 		for n := range d.Lookup(key, maxContinued) {
 			add(n.Id)
 		}
 	}
-	// If the id of a conversation is a mere counter, the importer adds a suffix to the session key to make it unique.
+	// If the id of a conversation is a mere counter, or is taken, the importer adds a suffix to the session key.
 	// The lookup by key misses such a session, but its metadata has the plain id.
 	for _, s := range slices.Backward(sessionsWithID) {
 		if !s.isChat {

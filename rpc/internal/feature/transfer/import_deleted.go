@@ -51,8 +51,6 @@ func deletedAt(d *txn.Draft, c *pb.ImportConversation) time.Time {
 		return time.Time{}
 	}
 	marks := [][]byte{recorded.NodeMark(c.SessionId), recorded.ConversationMark(d.Snap.Digester(), c.Id, c.User)}
-	if c.Id != "" { // it is the session key of a chat that was imported as calls
-		marks = append(marks, d.Digests().SessionKeys(c.Id)...)
-	}
+	marks = append(marks, d.Digests().SessionKeys(cmp.Or(c.SessionKey, c.Id))...)
 	return lasting.Deleted.At(d, marks...)
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/erased"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -56,8 +55,7 @@ func (s *Service) addUsers(ctx context.Context, users []*pb.ImportSessionUser) e
 			if u.User == "" || session == nil || !session.Guarded {
 				continue
 			}
-			call := &request.Call{SessionMetadata: map[string]string{recorded.UserMetadata: u.User}}
-			d.OK(routing.Annotate(d, session, &request.Notes{}, &request.Prepared{Call: call}, false))
+			d.OK(routing.AddUser(d, session, u.User))
 		}
 	})
 }

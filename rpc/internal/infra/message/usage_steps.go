@@ -47,18 +47,6 @@ func (s Step) isBilled() bool {
 // maxOtherSteps bounds [Steps.Others].
 const maxOtherSteps = 32
 
-// WithoutOthers returns the steps for a record that has only one model. s may be nil.
-func (s *Steps) WithoutOthers() *Steps {
-	if s == nil {
-		return nil
-	}
-	own := &Steps{List: s.List, Billed: s.Billed, leftOut: slices.Clone(s.leftOut)}
-	for _, step := range s.Others {
-		own.leftOut = append(own.leftOut, step.String())
-	}
-	return own
-}
-
 // maxNamedSteps bounds the steps that a warning names.
 const maxNamedSteps = 3
 

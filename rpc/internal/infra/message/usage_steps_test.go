@@ -40,7 +40,11 @@ func TestStepsOfTheAnsweringModelAreBilledAndOthersReported(t *testing.T) {
 		if err != nil || got.Steps.Billed != c.billed || got.HourWrites != c.hourWrites {
 			t.Errorf("%s: got %+v, %d one-hour writes and %v, want %+v and %d", name, got.Steps, got.HourWrites, err, c.billed, c.hourWrites)
 		}
-		if problem := got.Steps.WithoutOthers().Problem(); !strings.Contains(problem, c.leftOut) || c.leftOut == "" && problem != "" {
+		problem := got.Steps.Problem()
+		for _, step := range got.Steps.Others {
+			problem += step.String()
+		}
+		if !strings.Contains(problem, c.leftOut) || c.leftOut == "" && problem != "" {
 			t.Errorf("%s: got the problem %q, want %q", name, problem, c.leftOut)
 		}
 		if c.counts == topLevel && *got.Usage != own {

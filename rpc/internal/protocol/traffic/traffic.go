@@ -125,7 +125,7 @@ func (r recorder) telemetry(ctx context.Context, traffic *pb.ImportTraffic, o ot
 func (r recorder) calls(ctx context.Context, traffic *pb.ImportTraffic) error {
 	requests := slices.Clone(traffic.Calls)
 	for _, a := range traffic.Answers {
-		requests = append(requests, cmp.Or(a.Call, &pb.RecordCallRequest{}))
+		requests = append(requests, cmp.Or(a.Call, a.Unanswered, &pb.RecordCallRequest{}))
 	}
 	refuse := func(i int, err error) {
 		call := int32(i) // #nosec G115 -- at most 1000
@@ -134,12 +134,9 @@ func (r recorder) calls(ctx context.Context, traffic *pb.ImportTraffic) error {
 	var batch record.Batch
 	var indexes []int
 	for i, req := range requests {
-		call, err := r.recognizer.Call(ctx, req)
+		call, err := r.read(ctx, traffic, i)
 		if req.InputJson+req.ToolsJson != "" || req.Continuation != nil || req.Embedding {
 			err = graph.Invalidf("call", "must have no input_json, tools_json, continuation or embedding in an import")
-		}
-		if err == nil && i >= len(traffic.Calls) {
-			err = call.SetAnswer(traffic.Answers[i-len(traffic.Calls)])
 		}
 		if err != nil {
 			refuse(i, err)
@@ -175,6 +172,14 @@ func (r recorder) calls(ctx context.Context, traffic *pb.ImportTraffic) error {
 		}
 	}
 	return err
+}
+
+// read translates the call with an index, which counts through the calls and then the answers.
+func (r recorder) read(ctx context.Context, traffic *pb.ImportTraffic, i int) (*request.Call, error) {
+	if i < len(traffic.Calls) {
+		return r.recognizer.Call(ctx, traffic.Calls[i])
+	}
+	return request.FromAnswer(traffic.Answers[i-len(traffic.Calls)])
 }
 
 // listSessions lists the sessions of the traffic, without those that were merged into another.

@@ -139,7 +139,11 @@ type ImportConversation struct {
 	// Empty if the file names none.
 	User string `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
 	// Up to 16 values that ImportAnswer.id of its first answer may have had in an earlier import.
-	AnswerIds     []string `protobuf:"bytes,5,rep,name=answer_ids,json=answerIds,proto3" json:"answer_ids,omitempty"`
+	AnswerIds []string `protobuf:"bytes,5,rep,name=answer_ids,json=answerIds,proto3" json:"answer_ids,omitempty"`
+	// The session key that its calls get if that is free. It may differ from `id`.
+	SessionKey string `protobuf:"bytes,6,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
+	// That of its session, which may name its retention policy and its subjects.
+	Metadata      map[string]string `protobuf:"bytes,7,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -209,19 +213,39 @@ func (x *ImportConversation) GetAnswerIds() []string {
 	return nil
 }
 
+func (x *ImportConversation) GetSessionKey() string {
+	if x != nil {
+		return x.SessionKey
+	}
+	return ""
+}
+
+func (x *ImportConversation) GetMetadata() map[string]string {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
 // What the server has of a conversation in a file.
 type ImportConversationResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The imported sessions that have its id and no other user, and the successors of session_id: the newest 100 of each.
 	SessionIds []string `protobuf:"bytes,1,rep,name=session_ids,json=sessionIds,proto3" json:"session_ids,omitempty"`
-	// Set if its user or its session was erased: the time of the latest erasure.
+	// Set if its session or one of its subjects was erased: the time of the latest erasure.
 	ErasedAt *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=erased_at,json=erasedAt,proto3" json:"erased_at,omitempty"`
 	// Up to 100 sessions that may have its answers as calls, imported or recorded live.
 	CallSessionIds []string `protobuf:"bytes,3,rep,name=call_session_ids,json=callSessionIds,proto3" json:"call_session_ids,omitempty"`
 	// Set if a session that was imported from it was deleted or has expired: the latest time of that.
-	DeletedAt     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=deleted_at,json=deletedAt,proto3" json:"deleted_at,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DeletedAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=deleted_at,json=deletedAt,proto3" json:"deleted_at,omitempty"`
+	// A session of any user has its session_key, or an erased conversation of another user had it.
+	KeyTaken bool `protobuf:"varint,5,opt,name=key_taken,json=keyTaken,proto3" json:"key_taken,omitempty"`
+	// Set if its retention policy deletes: the period of what was said before this time has ended.
+	ExpiredBefore *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expired_before,json=expiredBefore,proto3" json:"expired_before,omitempty"`
+	// Under that policy a later message does not extend the period of the earlier ones.
+	ExpiresByMessage bool `protobuf:"varint,7,opt,name=expires_by_message,json=expiresByMessage,proto3" json:"expires_by_message,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ImportConversationResult) Reset() {
@@ -280,6 +304,27 @@ func (x *ImportConversationResult) GetDeletedAt() *timestamppb.Timestamp {
 		return x.DeletedAt
 	}
 	return nil
+}
+
+func (x *ImportConversationResult) GetKeyTaken() bool {
+	if x != nil {
+		return x.KeyTaken
+	}
+	return false
+}
+
+func (x *ImportConversationResult) GetExpiredBefore() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExpiredBefore
+	}
+	return nil
+}
+
+func (x *ImportConversationResult) GetExpiresByMessage() bool {
+	if x != nil {
+		return x.ExpiresByMessage
+	}
+	return false
 }
 
 // A user of a session that is stored.
@@ -407,8 +452,8 @@ func (x *ImportTraffic) GetAnswers() []*ImportAnswer {
 	return nil
 }
 
-// An answer in a chat, as a call whose context is inferred. It is refused if its session has another user, or if its call_id is
-// stored with another model.
+// An answer in a chat, as a call whose context is inferred. It is refused if its session has another user, or has its call_id
+// with another model.
 type ImportAnswer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Identifies the answer in every import, even if its call_id is missing or not unique. 1 to 256 bytes.
@@ -419,7 +464,22 @@ type ImportAnswer struct {
 	PromptTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=prompt_time,json=promptTime,proto3" json:"prompt_time,omitempty"`
 	// A stored response of the conversation that the importer takes for this answer. It is used if neither an id nor the position
 	// identifies one.
-	ResponseId    string `protobuf:"bytes,4,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
+	ResponseId string `protobuf:"bytes,4,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
+	// response_id is an earlier state of this answer, from a log that has grown since. Its output is replaced.
+	Completes bool `protobuf:"varint,5,opt,name=completes,proto3" json:"completes,omitempty"`
+	// In place of `call`: messages that no answer follows. They are stored like a resent history, count as no call, and become
+	// the input of an answer that arrives later. It has no output.
+	Unanswered *RecordCallRequest `protobuf:"bytes,6,opt,name=unanswered,proto3" json:"unanswered,omitempty"`
+	// None, or one for each user message of the input.
+	Prompts []*ImportDetails `protobuf:"bytes,7,rep,name=prompts,proto3" json:"prompts,omitempty"`
+	// None, or one for each tool call of the output. Their times are not used.
+	ToolCalls []*ImportDetails `protobuf:"bytes,8,rep,name=tool_calls,json=toolCalls,proto3" json:"tool_calls,omitempty"`
+	// Up to 32 agents to which the answer hands the conversation over. Its tool calls stay invocations.
+	TransfersTo []string `protobuf:"bytes,9,rep,name=transfers_to,json=transfersTo,proto3" json:"transfers_to,omitempty"`
+	// Up to 32 users who share the conversation with that of the session. The erasure of any of them covers it.
+	OtherUsers []string `protobuf:"bytes,10,rep,name=other_users,json=otherUsers,proto3" json:"other_users,omitempty"`
+	// The file's total, if that is more than the input and output tokens of the call.
+	TotalTokens   int64 `protobuf:"varint,11,opt,name=total_tokens,json=totalTokens,proto3" json:"total_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -482,6 +542,109 @@ func (x *ImportAnswer) GetResponseId() string {
 	return ""
 }
 
+func (x *ImportAnswer) GetCompletes() bool {
+	if x != nil {
+		return x.Completes
+	}
+	return false
+}
+
+func (x *ImportAnswer) GetUnanswered() *RecordCallRequest {
+	if x != nil {
+		return x.Unanswered
+	}
+	return nil
+}
+
+func (x *ImportAnswer) GetPrompts() []*ImportDetails {
+	if x != nil {
+		return x.Prompts
+	}
+	return nil
+}
+
+func (x *ImportAnswer) GetToolCalls() []*ImportDetails {
+	if x != nil {
+		return x.ToolCalls
+	}
+	return nil
+}
+
+func (x *ImportAnswer) GetTransfersTo() []string {
+	if x != nil {
+		return x.TransfersTo
+	}
+	return nil
+}
+
+func (x *ImportAnswer) GetOtherUsers() []string {
+	if x != nil {
+		return x.OtherUsers
+	}
+	return nil
+}
+
+func (x *ImportAnswer) GetTotalTokens() int64 {
+	if x != nil {
+		return x.TotalTokens
+	}
+	return 0
+}
+
+// What a file says about a message or a tool call, and a provider's form cannot hold.
+type ImportDetails struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Time  *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	// With the limits of a call's metadata.
+	Metadata      map[string]string `protobuf:"bytes,2,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportDetails) Reset() {
+	*x = ImportDetails{}
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportDetails) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportDetails) ProtoMessage() {}
+
+func (x *ImportDetails) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportDetails.ProtoReflect.Descriptor instead.
+func (*ImportDetails) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ImportDetails) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *ImportDetails) GetMetadata() map[string]string {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
 // What became of the traffic of one message.
 type ImportTrafficResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -495,7 +658,7 @@ type ImportTrafficResult struct {
 
 func (x *ImportTrafficResult) Reset() {
 	*x = ImportTrafficResult{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -507,7 +670,7 @@ func (x *ImportTrafficResult) String() string {
 func (*ImportTrafficResult) ProtoMessage() {}
 
 func (x *ImportTrafficResult) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -520,7 +683,7 @@ func (x *ImportTrafficResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTrafficResult.ProtoReflect.Descriptor instead.
 func (*ImportTrafficResult) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{6}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ImportTrafficResult) GetSessionIds() []string {
@@ -555,7 +718,7 @@ type ImportWarning struct {
 
 func (x *ImportWarning) Reset() {
 	*x = ImportWarning{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -567,7 +730,7 @@ func (x *ImportWarning) String() string {
 func (*ImportWarning) ProtoMessage() {}
 
 func (x *ImportWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -580,7 +743,7 @@ func (x *ImportWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportWarning.ProtoReflect.Descriptor instead.
 func (*ImportWarning) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{7}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ImportWarning) GetMessage() string {
@@ -636,7 +799,7 @@ type ImportResponse struct {
 
 func (x *ImportResponse) Reset() {
 	*x = ImportResponse{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -648,7 +811,7 @@ func (x *ImportResponse) String() string {
 func (*ImportResponse) ProtoMessage() {}
 
 func (x *ImportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -661,7 +824,7 @@ func (x *ImportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportResponse.ProtoReflect.Descriptor instead.
 func (*ImportResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{8}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ImportResponse) GetNodesCreated() int64 {
@@ -738,7 +901,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -750,7 +913,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -763,7 +926,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{9}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ExportRequest) GetSessionIds() []string {
@@ -844,7 +1007,7 @@ type ExportResponse struct {
 
 func (x *ExportResponse) Reset() {
 	*x = ExportResponse{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -856,7 +1019,7 @@ func (x *ExportResponse) String() string {
 func (*ExportResponse) ProtoMessage() {}
 
 func (x *ExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -869,7 +1032,7 @@ func (x *ExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse.ProtoReflect.Descriptor instead.
 func (*ExportResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{10}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ExportResponse) GetNodes() []*Node {
@@ -933,7 +1096,7 @@ const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
 	"\x0fwithout_plugins\x18\x04 \x01(\bR\x0ewithoutPlugins\x12<\n" +
 	"\atraffic\x18\x05 \x01(\v2\".llm.memory.graph.v1.ImportTrafficR\atraffic\x12M\n" +
 	"\rconversations\x18\x06 \x03(\v2'.llm.memory.graph.v1.ImportConversationR\rconversations\x12K\n" +
-	"\rsession_users\x18\a \x03(\v2&.llm.memory.graph.v1.ImportSessionUserR\fsessionUsers\"\x8f\x01\n" +
+	"\rsession_users\x18\a \x03(\v2&.llm.memory.graph.v1.ImportSessionUserR\fsessionUsers\"\xc0\x02\n" +
 	"\x12ImportConversation\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x0e\n" +
@@ -941,14 +1104,23 @@ const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
 	"\aid_keys\x18\x03 \x03(\tR\x06idKeys\x12\x12\n" +
 	"\x04user\x18\x04 \x01(\tR\x04user\x12\x1d\n" +
 	"\n" +
-	"answer_ids\x18\x05 \x03(\tR\tanswerIds\"\xd9\x01\n" +
+	"answer_ids\x18\x05 \x03(\tR\tanswerIds\x12\x1f\n" +
+	"\vsession_key\x18\x06 \x01(\tR\n" +
+	"sessionKey\x12Q\n" +
+	"\bmetadata\x18\a \x03(\v25.llm.memory.graph.v1.ImportConversation.MetadataEntryR\bmetadata\x1a;\n" +
+	"\rMetadataEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe7\x02\n" +
 	"\x18ImportConversationResult\x12\x1f\n" +
 	"\vsession_ids\x18\x01 \x03(\tR\n" +
 	"sessionIds\x127\n" +
 	"\terased_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\berasedAt\x12(\n" +
 	"\x10call_session_ids\x18\x03 \x03(\tR\x0ecallSessionIds\x129\n" +
 	"\n" +
-	"deleted_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tdeletedAt\"F\n" +
+	"deleted_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tdeletedAt\x12\x1b\n" +
+	"\tkey_taken\x18\x05 \x01(\bR\bkeyTaken\x12A\n" +
+	"\x0eexpired_before\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\rexpiredBefore\x12,\n" +
+	"\x12expires_by_message\x18\a \x01(\bR\x10expiresByMessage\"F\n" +
 	"\x11ImportSessionUser\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x12\n" +
@@ -957,14 +1129,32 @@ const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
 	"\x06traces\x18\x01 \x01(\fR\x06traces\x12\x12\n" +
 	"\x04logs\x18\x02 \x01(\fR\x04logs\x12<\n" +
 	"\x05calls\x18\x03 \x03(\v2&.llm.memory.graph.v1.RecordCallRequestR\x05calls\x12;\n" +
-	"\aanswers\x18\x04 \x03(\v2!.llm.memory.graph.v1.ImportAnswerR\aanswers\"\xb8\x01\n" +
+	"\aanswers\x18\x04 \x03(\v2!.llm.memory.graph.v1.ImportAnswerR\aanswers\"\x86\x04\n" +
 	"\fImportAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12:\n" +
 	"\x04call\x18\x02 \x01(\v2&.llm.memory.graph.v1.RecordCallRequestR\x04call\x12;\n" +
 	"\vprompt_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"promptTime\x12\x1f\n" +
 	"\vresponse_id\x18\x04 \x01(\tR\n" +
-	"responseId\"v\n" +
+	"responseId\x12\x1c\n" +
+	"\tcompletes\x18\x05 \x01(\bR\tcompletes\x12F\n" +
+	"\n" +
+	"unanswered\x18\x06 \x01(\v2&.llm.memory.graph.v1.RecordCallRequestR\n" +
+	"unanswered\x12<\n" +
+	"\aprompts\x18\a \x03(\v2\".llm.memory.graph.v1.ImportDetailsR\aprompts\x12A\n" +
+	"\n" +
+	"tool_calls\x18\b \x03(\v2\".llm.memory.graph.v1.ImportDetailsR\ttoolCalls\x12!\n" +
+	"\ftransfers_to\x18\t \x03(\tR\vtransfersTo\x12\x1f\n" +
+	"\vother_users\x18\n" +
+	" \x03(\tR\n" +
+	"otherUsers\x12!\n" +
+	"\ftotal_tokens\x18\v \x01(\x03R\vtotalTokens\"\xca\x01\n" +
+	"\rImportDetails\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12L\n" +
+	"\bmetadata\x18\x02 \x03(\v20.llm.memory.graph.v1.ImportDetails.MetadataEntryR\bmetadata\x1a;\n" +
+	"\rMetadataEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"v\n" +
 	"\x13ImportTrafficResult\x12\x1f\n" +
 	"\vsession_ids\x18\x01 \x03(\tR\n" +
 	"sessionIds\x12>\n" +
@@ -1018,7 +1208,7 @@ func file_llm_memory_graph_v1_transfer_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_transfer_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_transfer_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_llm_memory_graph_v1_transfer_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_llm_memory_graph_v1_transfer_proto_goTypes = []any{
 	(*ImportRequest)(nil),            // 0: llm.memory.graph.v1.ImportRequest
 	(*ImportConversation)(nil),       // 1: llm.memory.graph.v1.ImportConversation
@@ -1026,43 +1216,53 @@ var file_llm_memory_graph_v1_transfer_proto_goTypes = []any{
 	(*ImportSessionUser)(nil),        // 3: llm.memory.graph.v1.ImportSessionUser
 	(*ImportTraffic)(nil),            // 4: llm.memory.graph.v1.ImportTraffic
 	(*ImportAnswer)(nil),             // 5: llm.memory.graph.v1.ImportAnswer
-	(*ImportTrafficResult)(nil),      // 6: llm.memory.graph.v1.ImportTrafficResult
-	(*ImportWarning)(nil),            // 7: llm.memory.graph.v1.ImportWarning
-	(*ImportResponse)(nil),           // 8: llm.memory.graph.v1.ImportResponse
-	(*ExportRequest)(nil),            // 9: llm.memory.graph.v1.ExportRequest
-	(*ExportResponse)(nil),           // 10: llm.memory.graph.v1.ExportResponse
-	(*Node)(nil),                     // 11: llm.memory.graph.v1.Node
-	(*Edge)(nil),                     // 12: llm.memory.graph.v1.Edge
-	(*timestamppb.Timestamp)(nil),    // 13: google.protobuf.Timestamp
-	(*RecordCallRequest)(nil),        // 14: llm.memory.graph.v1.RecordCallRequest
+	(*ImportDetails)(nil),            // 6: llm.memory.graph.v1.ImportDetails
+	(*ImportTrafficResult)(nil),      // 7: llm.memory.graph.v1.ImportTrafficResult
+	(*ImportWarning)(nil),            // 8: llm.memory.graph.v1.ImportWarning
+	(*ImportResponse)(nil),           // 9: llm.memory.graph.v1.ImportResponse
+	(*ExportRequest)(nil),            // 10: llm.memory.graph.v1.ExportRequest
+	(*ExportResponse)(nil),           // 11: llm.memory.graph.v1.ExportResponse
+	nil,                              // 12: llm.memory.graph.v1.ImportConversation.MetadataEntry
+	nil,                              // 13: llm.memory.graph.v1.ImportDetails.MetadataEntry
+	(*Node)(nil),                     // 14: llm.memory.graph.v1.Node
+	(*Edge)(nil),                     // 15: llm.memory.graph.v1.Edge
+	(*timestamppb.Timestamp)(nil),    // 16: google.protobuf.Timestamp
+	(*RecordCallRequest)(nil),        // 17: llm.memory.graph.v1.RecordCallRequest
 }
 var file_llm_memory_graph_v1_transfer_proto_depIdxs = []int32{
-	11, // 0: llm.memory.graph.v1.ImportRequest.nodes:type_name -> llm.memory.graph.v1.Node
-	12, // 1: llm.memory.graph.v1.ImportRequest.edges:type_name -> llm.memory.graph.v1.Edge
+	14, // 0: llm.memory.graph.v1.ImportRequest.nodes:type_name -> llm.memory.graph.v1.Node
+	15, // 1: llm.memory.graph.v1.ImportRequest.edges:type_name -> llm.memory.graph.v1.Edge
 	4,  // 2: llm.memory.graph.v1.ImportRequest.traffic:type_name -> llm.memory.graph.v1.ImportTraffic
 	1,  // 3: llm.memory.graph.v1.ImportRequest.conversations:type_name -> llm.memory.graph.v1.ImportConversation
 	3,  // 4: llm.memory.graph.v1.ImportRequest.session_users:type_name -> llm.memory.graph.v1.ImportSessionUser
-	13, // 5: llm.memory.graph.v1.ImportConversationResult.erased_at:type_name -> google.protobuf.Timestamp
-	13, // 6: llm.memory.graph.v1.ImportConversationResult.deleted_at:type_name -> google.protobuf.Timestamp
-	14, // 7: llm.memory.graph.v1.ImportTraffic.calls:type_name -> llm.memory.graph.v1.RecordCallRequest
-	5,  // 8: llm.memory.graph.v1.ImportTraffic.answers:type_name -> llm.memory.graph.v1.ImportAnswer
-	14, // 9: llm.memory.graph.v1.ImportAnswer.call:type_name -> llm.memory.graph.v1.RecordCallRequest
-	13, // 10: llm.memory.graph.v1.ImportAnswer.prompt_time:type_name -> google.protobuf.Timestamp
-	7,  // 11: llm.memory.graph.v1.ImportTrafficResult.warnings:type_name -> llm.memory.graph.v1.ImportWarning
-	6,  // 12: llm.memory.graph.v1.ImportResponse.traffic:type_name -> llm.memory.graph.v1.ImportTrafficResult
-	2,  // 13: llm.memory.graph.v1.ImportResponse.conversations:type_name -> llm.memory.graph.v1.ImportConversationResult
-	13, // 14: llm.memory.graph.v1.ExportRequest.updated_since:type_name -> google.protobuf.Timestamp
-	11, // 15: llm.memory.graph.v1.ExportResponse.nodes:type_name -> llm.memory.graph.v1.Node
-	12, // 16: llm.memory.graph.v1.ExportResponse.edges:type_name -> llm.memory.graph.v1.Edge
-	0,  // 17: llm.memory.graph.v1.GraphTransferService.Import:input_type -> llm.memory.graph.v1.ImportRequest
-	9,  // 18: llm.memory.graph.v1.GraphTransferService.Export:input_type -> llm.memory.graph.v1.ExportRequest
-	8,  // 19: llm.memory.graph.v1.GraphTransferService.Import:output_type -> llm.memory.graph.v1.ImportResponse
-	10, // 20: llm.memory.graph.v1.GraphTransferService.Export:output_type -> llm.memory.graph.v1.ExportResponse
-	19, // [19:21] is the sub-list for method output_type
-	17, // [17:19] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	12, // 5: llm.memory.graph.v1.ImportConversation.metadata:type_name -> llm.memory.graph.v1.ImportConversation.MetadataEntry
+	16, // 6: llm.memory.graph.v1.ImportConversationResult.erased_at:type_name -> google.protobuf.Timestamp
+	16, // 7: llm.memory.graph.v1.ImportConversationResult.deleted_at:type_name -> google.protobuf.Timestamp
+	16, // 8: llm.memory.graph.v1.ImportConversationResult.expired_before:type_name -> google.protobuf.Timestamp
+	17, // 9: llm.memory.graph.v1.ImportTraffic.calls:type_name -> llm.memory.graph.v1.RecordCallRequest
+	5,  // 10: llm.memory.graph.v1.ImportTraffic.answers:type_name -> llm.memory.graph.v1.ImportAnswer
+	17, // 11: llm.memory.graph.v1.ImportAnswer.call:type_name -> llm.memory.graph.v1.RecordCallRequest
+	16, // 12: llm.memory.graph.v1.ImportAnswer.prompt_time:type_name -> google.protobuf.Timestamp
+	17, // 13: llm.memory.graph.v1.ImportAnswer.unanswered:type_name -> llm.memory.graph.v1.RecordCallRequest
+	6,  // 14: llm.memory.graph.v1.ImportAnswer.prompts:type_name -> llm.memory.graph.v1.ImportDetails
+	6,  // 15: llm.memory.graph.v1.ImportAnswer.tool_calls:type_name -> llm.memory.graph.v1.ImportDetails
+	16, // 16: llm.memory.graph.v1.ImportDetails.time:type_name -> google.protobuf.Timestamp
+	13, // 17: llm.memory.graph.v1.ImportDetails.metadata:type_name -> llm.memory.graph.v1.ImportDetails.MetadataEntry
+	8,  // 18: llm.memory.graph.v1.ImportTrafficResult.warnings:type_name -> llm.memory.graph.v1.ImportWarning
+	7,  // 19: llm.memory.graph.v1.ImportResponse.traffic:type_name -> llm.memory.graph.v1.ImportTrafficResult
+	2,  // 20: llm.memory.graph.v1.ImportResponse.conversations:type_name -> llm.memory.graph.v1.ImportConversationResult
+	16, // 21: llm.memory.graph.v1.ExportRequest.updated_since:type_name -> google.protobuf.Timestamp
+	14, // 22: llm.memory.graph.v1.ExportResponse.nodes:type_name -> llm.memory.graph.v1.Node
+	15, // 23: llm.memory.graph.v1.ExportResponse.edges:type_name -> llm.memory.graph.v1.Edge
+	0,  // 24: llm.memory.graph.v1.GraphTransferService.Import:input_type -> llm.memory.graph.v1.ImportRequest
+	10, // 25: llm.memory.graph.v1.GraphTransferService.Export:input_type -> llm.memory.graph.v1.ExportRequest
+	9,  // 26: llm.memory.graph.v1.GraphTransferService.Import:output_type -> llm.memory.graph.v1.ImportResponse
+	11, // 27: llm.memory.graph.v1.GraphTransferService.Export:output_type -> llm.memory.graph.v1.ExportResponse
+	26, // [26:28] is the sub-list for method output_type
+	24, // [24:26] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_transfer_proto_init() }
@@ -1072,14 +1272,14 @@ func file_llm_memory_graph_v1_transfer_proto_init() {
 	}
 	file_llm_memory_graph_v1_call_proto_init()
 	file_llm_memory_graph_v1_memory_graph_proto_init()
-	file_llm_memory_graph_v1_transfer_proto_msgTypes[7].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_transfer_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_transfer_proto_rawDesc), len(file_llm_memory_graph_v1_transfer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // ADKSession reads sessions of Google's Agent Development Kit: events with an author, a content of parts, and actions.
@@ -75,13 +76,13 @@ func (t *adkWriter) event(where string, e jsonvalue.Fields) {
 	// Any author but the user is an agent, unless the content is in the user's role and is not a tool result.
 	answers := author != "user" && (content.FirstText("role") != "user" || len(readContent(content).Results) > 0)
 	if answers {
-		a.agent = t.Agent(records.AgentSpec{Name: author})
+		a.agent = author
 	}
 	if r := t.content(where, content, answers, a); r != nil {
 		t.answer = r
 	}
 	if to := actions.EitherText("transferToAgent"); to != "" && t.answer != nil {
-		t.TransfersTo(t.answer, t.Agent(records.AgentSpec{Name: to}), records.Handoff{Reason: "transfer_to_agent"})
+		t.answer.TransfersTo(to)
 	}
 }
 
@@ -140,6 +141,7 @@ func (t *googleWriter) evalTurn(where string, turn jsonvalue.Fields) {
 	conversation.ReportFaults(t.Session.Builder, where+", answer", b)
 	r := t.Response(t.LastOrOpening(), records.ResponseSpec{
 		Where: where + ", answer", Text: b.Text(), Time: time, Custom: append(b.Custom(), a.custom...),
+		Message: b.Message(message.Assistant),
 	})
 	t.expected(where, r, append(calls, b.Calls...), time)
 }
@@ -151,7 +153,7 @@ func (t *googleWriter) intermediate(where string, raw json.RawMessage, a answerS
 		t.Problem(where, "is no pair of an author and parts")
 		return
 	}
-	a.agent = t.Agent(records.AgentSpec{Name: jsonvalue.Fields{"author": pair[0]}.FirstText("author")})
+	a.agent = jsonvalue.Fields{"author": pair[0]}.FirstText("author")
 	t.content(where, jsonvalue.Fields{"parts": pair[1]}, true, a)
 }
 
@@ -172,7 +174,7 @@ func (t *googleWriter) expected(
 	t.AddCalls(t.Session, r, calls, records.CallSpec{Where: where, Time: time})
 	for _, c := range calls {
 		if to := jsonvalue.FieldsIn(c.Parameters); to != nil && c.Name == "transfer_to_agent" {
-			t.TransfersTo(r, t.Agent(records.AgentSpec{Name: to.FirstText("agent_name")}), records.Handoff{Reason: c.Name})
+			r.TransfersTo(to.FirstText("agent_name"))
 		}
 	}
 }

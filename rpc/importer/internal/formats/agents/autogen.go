@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -41,22 +42,7 @@ type autogenWriter struct {
 	conversation.OpenCalls
 	prompts  map[string]*records.PromptRef // by text, the latest
 	answered map[[2]string]bool            // by prompt and text
-	recall   []recalled
 }
-
-// recalled is an answer that later questions may quote.
-type recalled struct {
-	text string
-	node records.Ref
-}
-
-const (
-	// minRecalled is the minimum length, in bytes, of an answer that is matched by its text: "None" and "1" recur by
-	// chance.
-	minRecalled = 40
-	// maxRecalled is how many of the latest answers are searched for in a question.
-	maxRecalled = 256
-)
 
 // Read writes the records of the item to the builder.
 func (AutoGen) Read(it *input.Item, out *records.Builder) error {
@@ -122,16 +108,10 @@ func (t *autogenWriter) ask(
 	spec := records.PromptSpec{
 		Where: where, Text: b.Text(), Custom: append(b.Custom(), records.Flatten(m.Without("type", "content"))...),
 	}
-	if before != nil {
-		spec.Follows = []*records.PromptRef{before}
-	}
+	spec.Follows = before
+	spec.Message = b.Message(message.User)
 	p := t.Prompt(spec)
 	t.prompts[b.Text()] = p
-	for _, r := range t.recall {
-		if strings.Contains(b.Text(), r.text) {
-			t.References(p.Ref, r.node, records.Reference{Kind: "memory"})
-		}
-	}
 	return p
 }
 
@@ -178,6 +158,7 @@ func (t *autogenWriter) answer(
 	}
 	t.answered[key] = true
 	spec.Where, spec.Text = where, b.Text()
+	spec.Message = b.Message(message.Assistant)
 	if thought := m.FirstText("thought"); thought != "" {
 		spec.Custom = append(spec.Custom, records.Entry("thinking", thought))
 	}
@@ -187,22 +168,7 @@ func (t *autogenWriter) answer(
 	for _, c := range b.Calls {
 		t.answered[[2]string{"call", c.ID}] = true
 	}
-	if a := m.FirstText("source"); a != "" {
-		t.HandledBy(r.Ref, t.Agent(records.AgentSpec{Name: a}))
-	}
-	if len(spec.Text) < minRecalled {
-		return
-	}
-	for i, old := range t.recall {
-		if old.text == spec.Text {
-			t.recall[i].node = r.Ref
-			return
-		}
-	}
-	if len(t.recall) == maxRecalled {
-		t.recall = t.recall[1:]
-	}
-	t.recall = append(t.recall, recalled{spec.Text, r.Ref})
+	r.HandledBy(m.FirstText("source"))
 }
 
 // autogenBlocks reads a content whose blocks have no type.

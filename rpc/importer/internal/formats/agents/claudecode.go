@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // ClaudeCode reads session logs of Claude Code: a line for each message, with uuid, parentUuid and sessionId. The lines
@@ -87,8 +88,8 @@ type claudeLog struct {
 	lines []*claudeLine
 	// parts are the lines of each response, by session and id of the message.
 	parts map[[2]string][]*claudeLine
-	// results are the lines with the results of each call, by session and id, in order.
-	results   map[[2]string][]*claudeLine
+	// results counts the results of each call, by session and id.
+	results   map[[2]string]int
 	summaries map[string]string // by the line that they end with
 	added     map[string]bool   // summaries that have their line
 	seen      map[string]bool   // digests of the lines
@@ -101,7 +102,7 @@ type claudeSession struct {
 	conversation.OpenCalls
 	// prompts are the prompts that lines belong to; agents the agents of their chains.
 	prompts map[string]*records.PromptRef
-	agents  map[string]*records.AgentRef
+	agents  map[string]string
 	main    *records.PromptRef // the latest of the main chain
 	answer  *records.ResponseRef
 	tasks   []claudeTask
@@ -109,13 +110,13 @@ type claudeSession struct {
 
 // A claudeTask is a call that gave a task to a sub-agent.
 type claudeTask struct {
-	prompt, agent, summary string
-	by                     *records.ResponseRef
+	prompt, agent string
+	by            *records.ResponseRef
 }
 
 // Read writes the records of the item to the builder.
 func (ClaudeCode) Read(it *input.Item, out *records.Builder) error {
-	log := &claudeLog{Builder: out, parts: make(map[[2]string][]*claudeLine), results: make(map[[2]string][]*claudeLine),
+	log := &claudeLog{Builder: out, parts: make(map[[2]string][]*claudeLine), results: make(map[[2]string]int),
 		summaries: make(map[string]string), added: make(map[string]bool), seen: make(map[string]bool), sessions: make(map[string]*claudeSession)}
 	if err := log.load(it); err != nil {
 		return err
@@ -193,7 +194,7 @@ func (l *claudeLog) line(it *input.Item, kind string) {
 	}
 	for _, r := range line.content.Results {
 		key := [2]string{line.session, r.ID}
-		l.results[key] = append(l.results[key], line)
+		l.results[key]++
 	}
 	if key := line.answerKey(); kind == "assistant" {
 		l.parts[key] = append(l.parts[key], line)
@@ -258,7 +259,7 @@ func (l *claudeLog) session(line *claudeLine) *claudeSession {
 		spec.Created = line.time
 	}
 	s := &claudeSession{Session: l.Builder.NewSession(spec), prompts: make(map[string]*records.PromptRef),
-		agents: make(map[string]*records.AgentRef)}
+		agents: make(map[string]string)}
 	l.sessions[line.session] = s
 	return s
 }
@@ -288,9 +289,8 @@ func (s *claudeSession) writePrompt(l *claudeLog, line *claudeLine, custom []rec
 		Where: line.where, Text: line.content.Text(), Time: line.time, Custom: custom, Root: before == nil,
 	}
 	spec.Key = []string{l.key(line), before.Identity()}
-	if before != nil {
-		spec.Follows = []*records.PromptRef{before}
-	}
+	spec.Follows = before
+	spec.Message = line.content.Message(message.User)
 	p := s.Prompt(spec)
 	s.prompts[line.uuid] = p
 	if !line.sidechain {
@@ -298,15 +298,14 @@ func (s *claudeSession) writePrompt(l *claudeLog, line *claudeLine, custom []rec
 		return
 	}
 	agent := s.agents[line.parent]
-	if agent == nil {
+	if agent == "" {
 		agent = s.transfer(line)
 	}
 	s.agents[line.uuid] = agent
-	s.HandledBy(p.Ref, agent)
 }
 
 // transfer returns the sub-agent of a side chain, from the call that assigned its task if any, and records the handoff.
-func (s *claudeSession) transfer(line *claudeLine) *records.AgentRef {
+func (s *claudeSession) transfer(line *claudeLine) string {
 	task := claudeTask{agent: line.agent(), by: s.answer}
 	for _, t := range slices.Backward(s.tasks) {
 		if t.prompt == line.content.Text() {
@@ -315,11 +314,8 @@ func (s *claudeSession) transfer(line *claudeLine) *records.AgentRef {
 			break
 		}
 	}
-	agent := s.Agent(records.AgentSpec{Name: task.agent})
-	if task.by != nil {
-		s.TransfersTo(task.by, agent, records.Handoff{Reason: "sidechain", Summary: task.summary})
-	}
-	return agent
+	task.by.TransfersTo(task.agent)
+	return task.agent
 }
 
 func (s *claudeSession) writeResults(line *claudeLine, custom []records.Pair) {
@@ -364,22 +360,19 @@ func (s *claudeSession) writeAnswer(l *claudeLog, line *claudeLine) {
 		s.answer = r
 		return
 	}
-	agent := s.agents[line.parent]
-	if agent == nil {
-		agent = s.Agent(records.AgentSpec{Name: line.agent()})
-	}
+	agent := cmp.Or(s.agents[line.parent], line.agent())
 	for _, part := range lines {
 		s.agents[part.uuid] = agent
 	}
-	s.HandledBy(r.Ref, agent)
+	r.HandledBy(agent)
 }
 
-// writeTools writes the tool calls of a response. The id of a call also depends on its result.
+// writeTools writes the tool calls of a response.
 func (s *claudeSession) writeTools(l *claudeLog, line *claudeLine, r *records.ResponseRef, b *conversation.Blocks) {
 	for i, c := range b.Calls {
 		key := [2]string{line.session, c.ID}
-		if waiting := l.results[key]; len(waiting) > 0 {
-			b.Calls[i].Result, l.results[key] = l.key(waiting[0]), waiting[1:]
+		if l.results[key] > 0 {
+			l.results[key]--
 		} else if len(c.ID) >= records.MinUniqueIDBytes { // iFlow repeats a call in the next message
 			b.Calls[i].Repeated = s.LookBack(func(earlier *records.CallRef) bool {
 				return earlier.CallID == c.ID && earlier.Node.ToolName == c.Name && earlier.Node.Parameters == c.Parameters
@@ -387,11 +380,11 @@ func (s *claudeSession) writeTools(l *claudeLog, line *claudeLine, r *records.Re
 		}
 		if f := jsonvalue.FieldsIn(c.Parameters); f != nil && f.FirstText("prompt") != "" {
 			s.tasks = append(s.tasks, claudeTask{
-				prompt: f.FirstText("prompt"), agent: f.FirstText("subagent_type"), summary: f.FirstText("description"), by: r,
+				prompt: f.FirstText("prompt"), agent: f.FirstText("subagent_type"), by: r,
 			})
 		}
 	}
-	s.AddCalls(s.Session, r, b.Calls, records.CallSpec{Where: line.where, Time: line.time, Key: []string{r.ID}})
+	s.AddCalls(s.Session, r, b.Calls, records.CallSpec{Where: line.where, Time: line.time})
 	s.AddResults(s.Session, line.where, b.Results, line.time)
 }
 

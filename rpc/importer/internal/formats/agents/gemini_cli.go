@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -117,14 +117,16 @@ func (t *googleWriter) cliMessage(where, key string, m jsonvalue.Fields) {
 	switch kind := m.FirstText("type"); kind {
 	case "user":
 		if b.Says() { // else it repeats the results that the tool calls have
-			t.Prompt(records.PromptSpec{Where: where, Key: []string{key}, Text: b.Text(), Time: at, Custom: custom})
+			t.Prompt(records.PromptSpec{
+				Where: where, Key: []string{key}, Text: b.Text(), Time: at, Custom: custom, Message: b.Message(message.User),
+			})
 		}
 	case "gemini":
 		r := t.Response(t.LastOrOpening(), records.ResponseSpec{Where: where, Key: []string{key}, Text: b.Text(),
 			Time: at, Model: m.FirstText("model"), Provider: "google",
-			Usage: records.ReadUsage(m.Object("tokens")), Custom: custom})
+			Usage: records.ReadUsage(m.Object("tokens")), Custom: custom, Message: b.Message(message.Assistant)})
 		for i, raw := range jsonvalue.Elements(m["toolCalls"]) {
-			t.cliCall(fmt.Sprintf("%s, tool call %d", where, i+1), []string{key, strconv.Itoa(i)}, r, raw)
+			t.cliCall(fmt.Sprintf("%s, tool call %d", where, i+1), r, raw)
 		}
 	default: // what the program said itself
 		t.Note(where, "a message of type %q is no part of the conversation", records.CutLong(kind))
@@ -132,13 +134,13 @@ func (t *googleWriter) cliMessage(where, key string, m jsonvalue.Fields) {
 }
 
 // cliCall writes a call with the result that it contains.
-func (t *googleWriter) cliCall(where string, key []string, by *records.ResponseRef, raw []byte) {
+func (t *googleWriter) cliCall(where string, by *records.ResponseRef, raw []byte) {
 	f, err := jsonvalue.ParseFields(raw)
 	if err != nil {
 		t.Problem(where, "%v", err)
 		return
 	}
-	c := t.Call(by, records.CallSpec{Where: where, Key: key, CallID: f.FirstText("id"), Name: f.FirstText("name"),
+	c := t.Call(by, records.CallSpec{Where: where, CallID: f.FirstText("id"), Name: f.FirstText("name"),
 		Parameters: f.Value("args"), Time: t.Time(f, "timestamp")})
 	state := f.FirstText("status")
 	failed := state == "error" || state == "cancelled"

@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // readContent reads a content of the API.
@@ -23,7 +24,7 @@ type googleWriter struct {
 type answerSpec struct {
 	time   *timestamppb.Timestamp
 	custom []records.Pair
-	agent  *records.AgentRef
+	agent  string
 	// answer has the model, the usage and the finish reason, or is empty.
 	answer jsonvalue.Fields
 }
@@ -38,26 +39,22 @@ func (t *googleWriter) content(where string, f jsonvalue.Fields, answers bool, a
 	}
 	custom := append(b.Custom(), a.custom...)
 	if !answers {
-		t.Prompt(records.PromptSpec{Where: where, Text: b.Text(), Time: a.time, Custom: custom})
+		t.Prompt(records.PromptSpec{Where: where, Text: b.Text(), Time: a.time, Custom: custom, Message: b.Message(message.User)})
 		return nil
 	}
 	to := t.LastOrOpening()
 	spec := records.ResponseSpec{Where: where, Text: b.Text(), Time: a.time, Model: a.answer.EitherText("modelVersion"),
 		Usage:        records.ReadUsage(a.answer.EitherObject("usageMetadata")),
-		FinishReason: a.answer.EitherText("finishReason"), Custom: custom}
+		FinishReason: a.answer.EitherText("finishReason"), Custom: custom, Message: b.Message(message.Assistant)}
 	if a.answer != nil {
 		spec.Provider = "google"
 	}
 	r := t.Response(to, spec)
-	if a.agent != nil {
-		t.HandledBy(to.Ref, a.agent)
-		t.HandledBy(r.Ref, a.agent)
-	}
+	r.HandledBy(a.agent)
 	t.AddCalls(t.Session, r, b.Calls, records.CallSpec{Where: where, Time: a.time})
 	for _, c := range b.Calls {
 		if to := jsonvalue.FieldsIn(c.Parameters); to != nil && strings.Contains(c.Name, "transfer_to_agent") {
-			t.TransfersTo(r, t.Agent(records.AgentSpec{Name: to.FirstText("agent_name", "agentName")}),
-				records.Handoff{Reason: c.Name})
+			r.TransfersTo(to.FirstText("agent_name", "agentName"))
 		}
 	}
 	return r

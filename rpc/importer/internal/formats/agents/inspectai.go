@@ -86,7 +86,7 @@ func (t *sampleWriter) event(where string, e jsonvalue.Fields) {
 	case "span_begin":
 		t.spans[e.FirstText("id")] = e
 		if name := e.FirstText("name"); e.FirstText("type") == "agent" && t.answer != nil {
-			t.TransfersTo(t.answer, t.Agent(records.AgentSpec{Name: name}), records.Handoff{Reason: "span"})
+			t.answer.TransfersTo(name)
 		}
 	case "model":
 		t.model(where, e)
@@ -97,20 +97,20 @@ func (t *sampleWriter) event(where string, e jsonvalue.Fields) {
 	}
 }
 
-// speaker is the agent whose span contains an event, or nil.
-func (t *sampleWriter) speaker(e jsonvalue.Fields) *records.AgentRef {
+// speaker is the agent whose span contains an event, or "".
+func (t *sampleWriter) speaker(e jsonvalue.Fields) string {
 	id := e.FirstText("span_id")
 	for range maxNestedSpans {
 		span := t.spans[id]
 		if span == nil {
-			return nil
+			return ""
 		}
 		if span.FirstText("type") == "agent" {
-			return t.Agent(records.AgentSpec{Name: span.FirstText("name")})
+			return span.FirstText("name")
 		}
 		id = span.FirstText("parent_id")
 	}
-	return nil
+	return ""
 }
 
 // maxNestedSpans is how many ancestor spans are searched for an agent.
@@ -134,10 +134,7 @@ func (t *sampleWriter) model(where string, e jsonvalue.Fields) {
 	custom = append(custom, records.Flatten(output.Pick("error"))...)
 	t.respond(to, t.answerOf(where, m, output, records.ResponseSpec{Time: t.Time(e, "timestamp"),
 		FinishReason: choice.FirstText("stop_reason"), Custom: custom}), m)
-	if a := t.speaker(e); a != nil {
-		t.HandledBy(to.Ref, a)
-		t.HandledBy(t.answer.Ref, a)
-	}
+	t.answer.HandledBy(t.speaker(e))
 }
 
 // answerOf completes spec from an assistant message and the model's output.
@@ -146,6 +143,7 @@ func (t *sampleWriter) answerOf(where string, m, output jsonvalue.Fields, spec r
 	t.others[messageID(m)] = true
 	spec.Where = where
 	spec.Text = b.Text()
+	spec.Message = b.Message(message.Assistant)
 	spec.Model = output.FirstText("model")
 	spec.Usage = records.ReadUsage(output.Object("usage"))
 	spec.LatencyMs = output.Seconds("time")
@@ -211,9 +209,8 @@ func (t *sampleWriter) message(
 			Model: t.now.FirstText("model"), Temperature: config.Number("temperature"),
 			MaxTokens: config.Whole("max_tokens"), Tools: conversation.ToolsIn(t.now["tools"]), Root: last == nil,
 			Custom: append(b.Custom(), records.Flatten(m.Without("role", "content"))...)}
-		if last != nil {
-			spec.Follows = []*records.PromptRef{last}
-		}
+		spec.Follows = last
+		spec.Message = b.Message(message.User)
 		last = t.Prompt(spec)
 		t.prompts[id] = last
 	case role == message.Assistant:
@@ -304,6 +301,6 @@ func (t *sampleWriter) tool(where string, e jsonvalue.Fields) {
 		string(e["failed"]) == "true", Time: t.Time(e, "completed"),
 		DurationMs: e.Seconds("working_time"), Metadata: records.Flatten(e.Pick("span_id", "agent", "truncated"))})
 	if name := e.FirstText("agent"); name != "" && t.answer != nil {
-		t.TransfersTo(t.answer, t.Agent(records.AgentSpec{Name: name}), records.Handoff{Reason: e.Value("function")})
+		t.answer.TransfersTo(name)
 	}
 }

@@ -38,7 +38,7 @@ func isEvent(f jsonvalue.Fields) bool {
 type run struct {
 	*records.Session
 	name      string
-	agentOf   *records.AgentRef
+	agent     string
 	latencies map[string]int64 // of the model's responses, by id, in milliseconds
 	responses map[string]*records.ResponseRef
 	calls     map[string]*records.CallRef // by the id of the event
@@ -69,10 +69,7 @@ func (OpenHands) Read(it *input.Item, out *records.Builder) error {
 	r.Session = out.NewSession(records.SessionSpec{Where: r.name, Model: config.FirstText("model"),
 		Temperature: config.Number("temperature"),
 		Metadata:    records.Flatten(it.Fields.Without("history", "metrics", "instruction"))})
-	if name := meta.FirstText("agent_class"); name != "" {
-		r.agentOf = r.Agent(records.AgentSpec{Name: name,
-			Metadata: []records.Pair{records.Entry("model", config.FirstText("model"))}})
-	}
+	r.agent = meta.FirstText("agent_class")
 	for _, raw := range jsonvalue.Elements(it.Fields.Object("metrics")["response_latencies"]) {
 		if f, err := jsonvalue.ParseFields(raw); err == nil {
 			r.latencies[f.FirstText("response_id")] = f.Seconds("latency")
@@ -112,9 +109,8 @@ func (r *run) event(where string, f jsonvalue.Fields) {
 	case action == "message" && source == "user":
 		text := args.Value("content")
 		r.asked[text] = true
-		p := r.Prompt(records.PromptSpec{Where: where, Text: text, Time: r.Time(f, "timestamp"),
+		r.Prompt(records.PromptSpec{Where: where, Text: text, Time: r.Time(f, "timestamp"),
 			Custom: records.Flatten(args.Without("content"))})
-		r.handle(p.Ref)
 	case action == "message" && source == "agent" && !made:
 		r.answer(where, f)
 	case action == "":
@@ -137,12 +133,6 @@ func (r *run) note(f jsonvalue.Fields) {
 		panic(err) // it was decoded from JSON
 	}
 	r.notes = append(r.notes, records.Entry("event."+f.Value("id"), string(raw)))
-}
-
-func (r *run) handle(node records.Ref) {
-	if r.agentOf != nil {
-		r.HandledBy(node, r.agentOf)
-	}
 }
 
 // made returns the model response that requested an action.
@@ -173,7 +163,7 @@ func (r *run) answer(where string, f jsonvalue.Fields) *records.ResponseRef {
 		Usage: records.UsageIn(made), LatencyMs: r.latencies[id], FinishReason: choice.FirstText("finish_reason"),
 		Custom: custom})
 	r.responses[id] = added
-	r.handle(added.Ref)
+	added.HandledBy(r.agent)
 	for _, a := range r.early {
 		call := r.act(a.where, added, a.event)
 		r.calls[a.event.Value("id")] = call
@@ -201,8 +191,7 @@ func (r *run) act(where string, of *records.ResponseRef, f jsonvalue.Fields) *re
 		}
 	}
 	if args := f.Object("args"); f.FirstText("action") == "delegate" {
-		r.TransfersTo(of, r.Agent(records.AgentSpec{Name: args.FirstText("agent")}),
-			records.Handoff{Reason: "delegate", Summary: args.Value("inputs")})
+		of.TransfersTo(args.FirstText("agent"))
 	}
 	return r.Call(of, spec)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // PiMono reads session logs of the pi coding agent: a line with the session, then one for each message and each change of
@@ -31,8 +32,6 @@ type piLog struct {
 	answer   *records.ResponseRef
 	// changes are those that no message has followed yet.
 	changes []records.Pair
-	// results are the lines with the results of each call, in order, for ids.
-	results map[string][]json.RawMessage
 	seen    map[string]int
 	// prompts are the prompts that entries with ids belong to.
 	prompts map[string]*records.PromptRef
@@ -40,8 +39,8 @@ type piLog struct {
 
 // A piLine is an unparsed line of a log.
 type piLine struct {
-	where, kind, callID string
-	raw                 json.RawMessage
+	where, kind string
+	raw         json.RawMessage
 }
 
 // Read writes the records of the item to the builder.
@@ -51,11 +50,7 @@ func (PiMono) Read(it *input.Item, out *records.Builder) error {
 		if err != nil {
 			return err
 		}
-		one := piLine{where: line.Where, raw: line.Raw, kind: line.Fields.FirstText("type")}
-		if m := line.Fields.Object("message"); m.FirstText("role") == "toolResult" {
-			one.callID = m.FirstText("toolCallId")
-		}
-		lines = append(lines, one)
+		lines = append(lines, piLine{where: line.Where, raw: line.Raw, kind: line.Fields.FirstText("type")})
 	}
 	for len(lines) > 0 {
 		end := slices.IndexFunc(lines[1:], func(one piLine) bool { return one.kind == "session" })
@@ -80,18 +75,13 @@ func writePi(out *records.Builder, lines []piLine) error {
 		}
 		head = first
 	}
-	l := &piLog{results: make(map[string][]json.RawMessage), seen: make(map[string]int),
+	l := &piLog{seen: make(map[string]int),
 		prompts: make(map[string]*records.PromptRef), provider: head.FirstText("provider")}
 	l.Session = out.NewSession(records.SessionSpec{Where: lines[0].where,
 		ID: conversation.Fresh(out, head.FirstText("id")), Created: out.Time(head, "timestamp"), Model: head.FirstText("modelId"),
 		Metadata: records.Flatten(head.Without("type", "timestamp"))})
 	if head != nil {
 		lines = lines[1:]
-	}
-	for _, line := range lines {
-		if line.callID != "" {
-			l.results[line.callID] = append(l.results[line.callID], line.raw)
-		}
 	}
 	for _, line := range lines {
 		it, err := input.NewItem(line.raw, line.where, out.Source)
@@ -137,8 +127,7 @@ func (l *piLog) changeProvider(f jsonvalue.Fields) {
 	}
 	l.provider = provider
 	if l.answer != nil {
-		l.TransfersTo(l.answer, l.Agent(records.AgentSpec{Name: provider}),
-			records.Handoff{Reason: "model_change", Summary: f.FirstText("modelId")})
+		l.answer.TransfersTo(provider)
 	}
 }
 
@@ -178,18 +167,16 @@ func (l *piLog) message(it *input.Item, m jsonvalue.Fields) {
 	case "user":
 		spec := records.PromptSpec{Where: it.Where, Text: b.Text(), Time: time, Custom: append(b.Custom(), l.pending()...)}
 		spec.Custom = append(spec.Custom, piRest(f, m)...)
-		if before != nil {
-			spec.Follows = []*records.PromptRef{before}
-		}
+		spec.Follows = before
+		spec.Message = b.Message(message.User)
 		spec.Key = l.key("prompt", it.Raw, before.Identity(), spec.Custom)
 		before = l.Prompt(spec)
 	case "assistant":
 		l.writeAnswer(it, m, b, time)
 	case "toolResult":
-		r := conversation.ResultBlock{ID: m.FirstText("toolCallId"), Name: m.FirstText("toolName"), Text: b.Text(),
-			Failed: string(m["isError"]) == "true",
-			Metadata: append(b.Custom(), records.Flatten(m.Without("role", "content", "toolCallId", "toolName", "isError",
-				"timestamp"))...)}
+		r := b.ToolResult(m.FirstText("toolCallId"), m.FirstText("toolName"))
+		r.Failed = string(m["isError"]) == "true"
+		r.Metadata = append(b.Custom(), records.Flatten(m.Without("role", "content", "toolCallId", "toolName", "isError", "timestamp"))...)
 		if len(b.Faults) == 0 {
 			l.AddResults(l.Session, it.Where, []conversation.ResultBlock{r}, time)
 		}
@@ -228,11 +215,7 @@ func (l *piLog) writeAnswer(it *input.Item, m jsonvalue.Fields, b *conversation.
 	spec.Custom = append(spec.Custom, piRest(it.Fields, m)...)
 	spec.Key = l.key("response", it.Raw, to.ID, slices.Concat(spec.Custom,
 		records.Prefixed("usage.", records.Flatten(spec.Usage.Details))))
+	spec.Message = b.Message(message.Assistant)
 	l.answer = l.Response(to, spec)
-	for i, c := range b.Calls {
-		if lines := l.results[c.ID]; len(lines) > 0 {
-			b.Calls[i].Result, l.results[c.ID] = records.Sum(lines[0]), lines[1:]
-		}
-	}
-	l.AddCalls(l.Session, l.answer, b.Calls, records.CallSpec{Where: it.Where, Key: []string{l.answer.ID}, Time: time})
+	l.AddCalls(l.Session, l.answer, b.Calls, records.CallSpec{Where: it.Where, Time: time})
 }

@@ -270,7 +270,7 @@ func (t *bfclTask) expect(where string, turn int, raw json.RawMessage) {
 		Custom: []records.Pair{records.Entry("synthetic", "true"), records.Entry("expected", "true")}})
 	for i, raw := range calls {
 		where := fmt.Sprintf("%s, call %d", where, i+1)
-		spec := records.CallSpec{Where: where, Key: []string{key, strconv.Itoa(i)}}
+		spec := records.CallSpec{Where: where}
 		if text, ok := (jsonvalue.Fields{"": raw}).Text(""); ok {
 			t.parse(&spec, text)
 			t.Call(r, spec)
@@ -311,7 +311,6 @@ func (t *bfclTask) callsIn(r *records.ResponseRef, spec records.CallSpec, raw js
 		one := spec
 		one.Name = name
 		one.Parameters = string(f[name])
-		one.Key = append(slices.Clone(spec.Key), name)
 		t.Call(r, one)
 	}
 }

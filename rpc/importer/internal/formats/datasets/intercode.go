@@ -113,7 +113,7 @@ func (t *interCodeTask) action(i int) {
 	name := cmp.Or(t.environment, records.Unknown)
 	thought, _ := said.TextOrRaw("thoughts")
 	r := t.Response(t.query, records.ResponseSpec{Where: where, Text: thought, FinishReason: "tool_calls"})
-	c := t.Call(r, records.CallSpec{Where: where, Name: name, Parameters: action, Retry: i,
+	c := t.Call(r, records.CallSpec{Where: where, Name: name, Parameters: action,
 		Metadata: records.Flatten(said.Without("actions", "observations", "thoughts"))})
 	if observation, ok := said.TextOrRaw("observations"); ok && c.OK {
 		t.Result(c, records.ResultSpec{Where: where, Text: observation, Failed: string(said["valid_action"]) == "false"})

@@ -41,7 +41,7 @@ func writeTree(where string, rest jsonvalue.Fields, root *jsonvalue.Branch, out 
 	}
 	t := &oasstTree{Session: out.NewSession(spec), tree: where}
 	if root != nil {
-		t.message(root, nil, nil)
+		t.message(root, nil)
 	}
 }
 
@@ -57,56 +57,40 @@ func (t *oasstTree) report(where, format string, args ...any) {
 	t.Problem(t.at(where), format, args...)
 }
 
-// message writes a message and its descendants. asked is the latest prompt of the branch; answered is the parent message
-// if that is an assistant's.
-func (t *oasstTree) message(b *jsonvalue.Branch, asked *records.PromptRef, answered *records.ResponseRef) {
+// message writes a message and its descendants. asked is the latest prompt of the branch.
+func (t *oasstTree) message(b *jsonvalue.Branch, asked *records.PromptRef) {
 	switch role := b.Fields.FirstText("role"); role {
 	case "prompter":
-		asked, answered = t.prompter(b, asked, answered), nil
+		asked = t.prompter(b, asked)
 	case "assistant":
 		if asked == nil {
 			asked = t.Opening()
 		}
-		answered = t.assistant(b, asked)
+		t.assistant(b, asked)
 	default:
 		t.report(b.Where, "role %q is unknown; it is left out with the %s below it", records.CutLong(role),
 			plural.Count(b.Size()-1, "message"))
 		return
 	}
 	for _, one := range b.Below {
-		t.message(one, asked, answered)
+		t.message(one, asked)
 	}
 }
 
-func (t *oasstTree) prompter(
-	b *jsonvalue.Branch, asked *records.PromptRef, answered *records.ResponseRef,
-) *records.PromptRef {
+func (t *oasstTree) prompter(b *jsonvalue.Branch, asked *records.PromptRef) *records.PromptRef {
 	spec := records.PromptSpec{Where: t.at(b.Where), ID: b.Fields.FirstText("message_id"), Key: []string{b.Where},
 		Text: t.text(b),
 		Time: records.TimeIn(b.Fields, "created_date"), Model: b.Fields.FirstText("model_name"),
 		Custom: oasstCustom(b.Fields), Root: asked == nil}
-	if asked != nil {
-		spec.Follows = []*records.PromptRef{asked}
-	}
-	p := t.Prompt(spec)
-	if p.ID != spec.ID {
-		records.AddMetadata(p.Node.Metadata.Custom, records.Flatten(jsonvalue.Fields{"message_id": b.Fields["message_id"]}))
-	}
-	if answered != nil {
-		t.References(p.Ref, answered.Ref, records.Reference{Kind: "memory"})
-	}
-	return p
+	spec.Follows = asked
+	return t.Prompt(spec)
 }
 
-func (t *oasstTree) assistant(b *jsonvalue.Branch, asked *records.PromptRef) *records.ResponseRef {
+func (t *oasstTree) assistant(b *jsonvalue.Branch, asked *records.PromptRef) {
 	spec := records.ResponseSpec{Where: t.at(b.Where), ID: b.Fields.FirstText("message_id"), Key: []string{b.Where},
 		Text: t.text(b),
 		Time: records.TimeIn(b.Fields, "created_date"), Model: b.Fields.FirstText("model_name"), Custom: oasstCustom(b.Fields)}
-	r := t.Response(asked, spec)
-	if r.OK && r.ID != spec.ID {
-		records.AddMetadata(r.Node.Metadata.Custom, records.Flatten(jsonvalue.Fields{"message_id": b.Fields["message_id"]}))
-	}
-	return r
+	t.Response(asked, spec)
 }
 
 // text returns the text of a message. A message without text is reported but still written, since it may have children.
@@ -121,7 +105,7 @@ func (t *oasstTree) text(b *jsonvalue.Branch) string {
 // oasstCustom returns the remaining fields of a message. The data set's flag "synthetic" (written by a model) is renamed,
 // because the importer uses that key for placeholder texts.
 func oasstCustom(f jsonvalue.Fields) []records.Pair {
-	pairs := records.Flatten(f.Without("message_id", "text", "role", "model_name", "created_date"))
+	pairs := records.Flatten(f.Without("text", "role", "created_date"))
 	for i := range pairs {
 		if pairs[i].Key == "synthetic" {
 			pairs[i].Key = "model_written"

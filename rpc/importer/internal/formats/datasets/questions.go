@@ -38,7 +38,7 @@ const (
 
 // A benchmark classifies the lines of one layout, and reads its answers. Benchmarks keep their questions in one file and
 // each model's answers in others, which refer to questions by id. A question becomes a session, identified by its entire
-// content, with a prompt for each turn. An answer adds responses to that session, whichever file it is in. An answer
+// content, with its turns as messages. An answer adds a branch to that session, whichever file it is in. An answer
 // whose question is in no neighboring file becomes a session of its own.
 type benchmark interface {
 	kind(jsonvalue.Fields) lineKind
@@ -123,7 +123,11 @@ func (b *benchmarkFile) line(line *input.Item) error {
 			b.Problem(line.Where, "%v", err)
 			return nil
 		}
-		b.ask(line.Where, q)
+		s := b.sessionOf(line.Where, q)
+		var before *records.PromptRef
+		for i, text := range q.turns {
+			before = ask(s, i, text, before)
+		}
 	case lineAnswer:
 		return b.reply(line)
 	case lineTemplate:
@@ -168,21 +172,17 @@ func turnText(raw json.RawMessage) (string, jsonvalue.Fields) {
 	return text, f.Without("content")
 }
 
-// ask writes the session of a question. The records are the same for every file that refers to the question.
-func (b *benchmarkFile) ask(where string, q question) (*records.Session, []*records.PromptRef) {
-	s := b.NewSession(records.SessionSpec{Where: where, Key: []string{records.Sum(q.raw)}, Metadata: records.Flatten(q.rest)})
-	return s, promptsOf(s, q.turns)
+// sessionOf begins the session of a question, which is the same for every file that refers to the question.
+func (b *benchmarkFile) sessionOf(where string, q question) *records.Session {
+	return b.NewSession(records.SessionSpec{Where: where, Key: []string{records.Sum(q.raw)}, Metadata: records.Flatten(q.rest)})
 }
 
-func promptsOf(s *records.Session, turns []string) []*records.PromptRef {
-	var prompts []*records.PromptRef
-	for i, text := range turns {
-		prompts = append(prompts, s.Prompt(records.PromptSpec{Key: []string{"turn", strconv.Itoa(i)}, Text: text}))
-	}
-	return prompts
+// ask writes a turn of a question after the one before it, which is nil for the first.
+func ask(s *records.Session, turn int, text string, before *records.PromptRef) *records.PromptRef {
+	return s.Prompt(records.PromptSpec{Key: []string{"turn", strconv.Itoa(turn)}, Text: text, Follows: before, Root: before == nil})
 }
 
-// reply writes an answer: the session of its question again, and then the responses.
+// reply writes an answer with the turns of its question.
 func (b *benchmarkFile) reply(line *input.Item) error {
 	a := b.answer(line.Fields)
 	for _, fault := range a.faults {
@@ -201,12 +201,12 @@ func (b *benchmarkFile) reply(line *input.Item) error {
 		return err
 	}
 	var s *records.Session
-	var prompts []*records.PromptRef
+	turns := a.asked
 	switch {
 	case q != nil && (a.asked == nil || equalTurns(a.asked, q.turns)):
-		s, prompts = b.ask(line.Where, *q)
+		s = b.sessionOf(line.Where, *q)
+		turns = q.turns
 	default:
-		turns := a.asked
 		for _, r := range a.replies {
 			for len(turns) <= r.turn {
 				turns = append(turns, "")
@@ -215,15 +215,22 @@ func (b *benchmarkFile) reply(line *input.Item) error {
 		id, _ := line.Fields.TextOrRaw(b.idKey())
 		s = b.NewSession(records.SessionSpec{Where: line.Where, Key: []string{"alone", records.Sum(line.Raw)},
 			Metadata: []records.Pair{records.Entry(b.idKey(), id)}})
-		prompts = promptsOf(s, turns)
 	}
 	s.System(line.Where, a.system)
-	s.InstantiateWaiting(prompts[0])
 	known := records.Flatten(jsonvalue.Fields{"model": model}.Object("model").Without("model_id"))
+	var prompts []*records.PromptRef // of the current choice
 	for i, r := range a.replies {
-		if r.turn >= len(prompts) {
-			b.Problem(line.Where, "answers turn %d, and the question has %d", r.turn+1, len(prompts))
+		if r.turn >= len(turns) {
+			b.Problem(line.Where, "answers turn %d, and the question has %d", r.turn+1, len(turns))
 			continue
+		}
+		prompts = prompts[:min(len(prompts), r.turn)]
+		for turn := len(prompts); turn <= r.turn; turn++ {
+			var before *records.PromptRef
+			if turn > 0 {
+				before = prompts[turn-1]
+			}
+			prompts = append(prompts, ask(s, turn, turns[turn], before))
 		}
 		custom := append(append(records.Flatten(a.rest), records.Flatten(r.rest)...), known...)
 		s.Response(prompts[r.turn], records.ResponseSpec{Key: []string{"answer", records.Sum(line.Raw, model),

@@ -3,8 +3,6 @@ package datasets
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -21,8 +19,7 @@ import (
 //
 // The annotations of a user's utterance are the calls that the assistant made before it answered. Annotations whose
 // contexts end in the same number, such as api_call_3 and api_response_3, form one call. The calls belong to the next
-// response or, if there is none, to a response without text. A call whose request has an id that an earlier call returned
-// references that call.
+// response or, if there is none, to a response without text.
 type Taskmaster struct{}
 
 // Claims reports whether the head begins an item of this format.
@@ -44,7 +41,7 @@ func (Taskmaster) Read(it *input.Item, out *records.Builder) error {
 	if given, ok := records.UUIDText(strings.TrimPrefix(id, "dlg-")); ok && !out.Given[given] {
 		spec.ID = given
 	}
-	d := &dialog{Session: out.NewSession(spec), where: where, producers: make(map[string]*records.CallRef)}
+	d := &dialog{Session: out.NewSession(spec), where: where}
 	if jsonvalue.Elements(it.Fields["utterances"]) == nil {
 		out.Problem(where, "has no utterances")
 	}
@@ -77,8 +74,6 @@ type dialog struct {
 	*records.Session
 	where string
 	made  []*apiCall // calls that wait for the response that made them
-	// producers maps the name and value of an id to the call whose result contained it.
-	producers map[string]*records.CallRef
 }
 
 // An apiCall collects the annotations that share one number.
@@ -159,59 +154,9 @@ func (d *dialog) answer(spec records.ResponseSpec) {
 		c := d.Call(r, records.CallSpec{
 			Where: where, CallID: "api_call_" + made.number, Name: made.name, Parameters: made.request, Metadata: made.other,
 		})
-		if c.OK {
-			d.linkToProducers(c, made)
-		}
 		if c.OK && made.response != nil {
 			d.Result(c, records.ResultSpec{Where: where, Text: *made.response})
 		}
 	}
 	d.made = nil
-}
-
-// maxProducers bounds the ids of a dialog that are remembered.
-const maxProducers = 10_000
-
-// linkToProducers links a call to the calls that returned the ids in its request, and remembers the ids in its result.
-func (d *dialog) linkToProducers(c *records.CallRef, made *apiCall) {
-	eachID(made.request, func(id string) {
-		if from := d.producers[id]; from != nil {
-			_, value, _ := strings.Cut(id, "=")
-			d.References(c.Ref, from.Ref, records.Reference{Kind: "database", Chunk: value})
-		}
-	})
-	if made.response == nil {
-		return
-	}
-	eachID(*made.response, func(id string) {
-		if len(d.producers) < maxProducers {
-			d.producers[id] = c
-		}
-	})
-}
-
-// eachID calls visit for each id in a JSON text, in the form "order_id=69260". Invalid JSON has no ids.
-func eachID(text string, visit func(id string)) {
-	var value any
-	if json.Unmarshal([]byte(text), &value) == nil {
-		walkIDs(value, visit)
-	}
-}
-
-func walkIDs(value any, visit func(id string)) {
-	switch v := value.(type) {
-	case []any:
-		for _, one := range v {
-			walkIDs(one, visit)
-		}
-	case map[string]any:
-		for _, key := range []string{"order_id", "menu_item_id", "order_item_id"} {
-			if id, ok := v[key].(string); ok && id != "" {
-				visit(key + "=" + id)
-			}
-		}
-		for _, key := range slices.Sorted(maps.Keys(v)) {
-			walkIDs(v[key], visit)
-		}
-	}
 }

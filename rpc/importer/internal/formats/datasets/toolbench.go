@@ -14,7 +14,7 @@ import (
 // ToolBench reads ToolBench's answers: the search tree of a model over tools. Its nodes are thoughts, which become
 // responses to the query; actions, which name a tool; and, below each action, its input with the result. A call belongs
 // to the nearest thought above it or, if there is none, to a placeholder response. tree_path keeps each node's position
-// in the tree. A thought references the call whose result it evaluates.
+// in the tree. The context of a thought is its branch.
 type ToolBench struct{}
 
 // Claims reports whether the head begins an item of this format.
@@ -39,7 +39,7 @@ func (ToolBench) Read(it *input.Item, out *records.Builder) error {
 		s.report("0", "%v", err)
 		return nil
 	}
-	s.step(root, nil, 0, place{})
+	s.step(root, nil, place{tip: s.query.Tip})
 	if s.latest != nil {
 		s.latest.SetUsage(records.Usage{Total: answer.Whole("total_tokens")})
 	}
@@ -49,10 +49,11 @@ func (ToolBench) Read(it *input.Item, out *records.Builder) error {
 // A toolSearch is a search tree that is being read.
 type toolSearch struct {
 	*records.Session
-	file   string // for reports
-	query  *records.PromptRef
-	before *records.ResponseRef // the response for calls above any thought
-	latest *records.ResponseRef
+	file      string // for reports
+	query     *records.PromptRef
+	before    *records.ResponseRef // the response for calls above any thought
+	beforeTip *records.Turn
+	latest    *records.ResponseRef
 }
 
 func (s *toolSearch) report(where, format string, args ...any) {
@@ -64,13 +65,11 @@ func (s *toolSearch) at(where string) string { return fmt.Sprintf("%s, node %s",
 // A place is the position of a node in the tree.
 type place struct {
 	thought *records.ResponseRef // the nearest thought above
-	call    *records.CallRef     // the nearest call above
-	retry   int                  // how many siblings came before what this node belongs to
+	tip     *records.Turn        // the message that the node follows
 }
 
-// step writes a node and its descendants. action is the parent if that is an action; nth is the index among siblings.
-func (s *toolSearch) step(b, action *jsonvalue.Branch, nth int, at place) {
-	at.retry += nth
+// step writes a node and its descendants. action is the parent if that is an action.
+func (s *toolSearch) step(b, action *jsonvalue.Branch, at place) {
 	switch kind := b.Fields.FirstText("node_type"); kind {
 	case "Thought":
 		s.think(b, &at)
@@ -87,14 +86,14 @@ func (s *toolSearch) step(b, action *jsonvalue.Branch, nth int, at place) {
 		case b.Where != "0":
 			s.report(b.Where, "is the input of no action")
 		}
-		action, at.retry = nil, 0
+		action = nil
 	default:
 		s.report(b.Where, "node_type %q is unknown; it is left out with the %s below it", records.CutLong(kind),
 			plural.Count(b.Size()-1, "node"))
 		return
 	}
-	for i, one := range b.Below {
-		s.step(one, action, i, at)
+	for _, one := range b.Below {
+		s.step(one, action, at)
 	}
 }
 
@@ -103,34 +102,37 @@ func (s *toolSearch) think(b *jsonvalue.Branch, at *place) {
 	if !ok {
 		s.report(b.Where, "has no description")
 	}
+	s.query.Tip = at.tip
 	at.thought = s.Response(s.query, records.ResponseSpec{
 		Where: s.at(b.Where), Key: []string{b.Where}, Text: text, Custom: treeCustom(b),
 	})
 	s.latest = at.thought
-	if at.call != nil {
-		s.References(at.thought.Ref, at.call.Ref, records.Reference{Kind: "memory"})
-	}
+	at.tip = s.query.Tip
 }
 
 // run writes an action and its input as one tool call.
 func (s *toolSearch) run(action, input *jsonvalue.Branch, at *place) {
 	if at.thought == nil {
 		if s.before == nil {
+			s.query.Tip = at.tip
 			s.before = s.Response(s.query, records.ResponseSpec{Key: []string{"before"}, FinishReason: "tool_calls",
 				Custom: []records.Pair{records.Entry("synthetic", "true")}})
 			s.latest = s.before
+			s.beforeTip = s.query.Tip
 		}
 		at.thought = s.before
+		at.tip = s.beforeTip
 	}
 	parameters, _ := input.Fields.TextOrRaw("description")
-	c := s.Call(at.thought, records.CallSpec{Where: s.at(input.Where), Key: []string{input.Where},
+	c := s.Call(at.thought, records.CallSpec{Where: s.at(input.Where), CallID: records.Sum([]byte(input.Where)),
 		Name:       action.Fields.FirstText("description"),
-		Parameters: parameters, Retry: at.retry, Metadata: treeCustom(input)})
+		Parameters: parameters, Metadata: treeCustom(input)})
 	if observation, ok := input.Fields.TextOrRaw("observation"); ok && c.OK {
 		failed := input.Fields.Present("observation_code") && string(input.Fields["observation_code"]) != "0"
+		s.query.Tip = at.tip
 		s.Result(c, records.ResultSpec{Where: s.at(input.Where), Text: observation, Failed: failed})
+		at.tip = s.query.Tip
 	}
-	at.call = c
 }
 
 // treeCustom returns the custom metadata of a node, its position in the tree first.

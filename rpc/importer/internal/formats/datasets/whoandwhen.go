@@ -5,13 +5,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // WhoAndWhen reads the data set Who&When: logs of agents that discuss a question, with the mistake labelled. The name of
@@ -33,7 +31,6 @@ const Terminal = "Computer_terminal"
 // A groupWriter writes the records of one conversation between agents.
 type groupWriter struct {
 	*records.Session
-	agents  map[string]*records.AgentRef
 	prompts jsonvalue.Fields // the system texts of the agents
 	speaker string
 	answer  *records.ResponseRef
@@ -44,7 +41,7 @@ type groupWriter struct {
 func (WhoAndWhen) Read(it *input.Item, out *records.Builder) error {
 	f := it.Fields
 	name := fmt.Sprintf("conversation %d", out.Index+1)
-	t := &groupWriter{agents: make(map[string]*records.AgentRef), prompts: f.Object("system_prompt")}
+	t := &groupWriter{prompts: f.Object("system_prompt")}
 	t.Session = out.NewSession(records.SessionSpec{
 		Where: name, Metadata: records.Flatten(f.Without("history", "system_prompt", "question")),
 	})
@@ -101,40 +98,13 @@ func (t *groupWriter) message(where string, p *records.PromptRef, m jsonvalue.Fi
 			Where: where, Text: text, Failed: strings.HasPrefix(text, "exitcode: ") && !strings.HasPrefix(text, "exitcode: 0"),
 		})
 	default:
-		a := t.who(name)
 		if t.speaker != "" && t.speaker != name {
-			t.TransfersTo(t.answer, a, records.Handoff{})
+			t.answer.TransfersTo(name)
 		}
 		t.answer = t.Response(p, records.ResponseSpec{Where: where, Text: b.Text(), Custom: append(custom, b.Custom()...)})
-		t.HandledBy(p.Ref, a)
-		t.HandledBy(t.answer.Ref, a)
+		t.answer.HandledBy(name)
 		t.speaker, t.said = name, b.Text()
 	}
-}
-
-// who returns the agent with that name. Its role comes from its system prompt.
-func (t *groupWriter) who(name string) *records.AgentRef {
-	if a := t.agents[name]; a != nil {
-		return a
-	}
-	spec := records.AgentSpec{Name: name}
-	if text := t.prompts.Value(name); text != "" {
-		spec.Role = roleIn(text)
-		spec.Metadata = []records.Pair{records.Entry("system_prompt", text)}
-	}
-	t.agents[name] = t.Agent(spec)
-	return t.agents[name]
-}
-
-// roleIn returns the first line of a system prompt that is not a heading.
-func roleIn(text string) string {
-	for line := range strings.Lines(text) {
-		line = strings.TrimSpace(line)
-		if line != "" && !strings.HasPrefix(line, "#") {
-			return truncate.Bytes(line, graph.MaxNameBytes)
-		}
-	}
-	return ""
 }
 
 // codeBlocks are the blocks of code in a text, joined by line breaks; empty when it has none.

@@ -36,6 +36,9 @@ func findAnswer(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 	if n := d.Newest(recorded.CallKey(c.AnswerID, c.Choice)); mayShare(n) {
 		return n
 	}
+	if n := d.Node(c.ResponseID); mayShare(n) && Completes(c, n) {
+		return n
+	}
 	for _, n := range withCallID(d, c) {
 		isLive := !recorded.IsFromChat(n)
 		sameAnswer := HasModel(n, c.Model) && hasOutput(d, n, c)
@@ -58,6 +61,12 @@ func findAnswer(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 		return proposed
 	}
 	return nil
+}
+
+// Completes reports whether a response is an earlier state of an answer. The importer has compared their texts.
+func Completes(c *request.Prepared, n *pb.Node) bool {
+	isProposed := c.Chat.GetCompletes() && n.GetId() == c.ResponseID
+	return isProposed && recorded.IsFromChat(n) && HasModel(n, c.Model) && !stored.HasKey(n, recorded.CallKey(c.AnswerID, c.Choice))
 }
 
 // fitsProposal checks the response that the importer proposes. The importer has compared the times, but sees no unmasked text.
@@ -183,7 +192,7 @@ func HasModel(response *pb.Node, given string) bool {
 // hasTimeAndTokens reports whether a response and an answer agree in the time and the token counts that both state.
 func hasTimeAndTokens(d *txn.Draft, response *pb.Node, c *request.Prepared) bool {
 	tokens := recorded.TopLevelTokens(response.GetResponse()).GetTotalTokens()
-	if c.Usage != nil && tokens > 0 && tokens != c.Usage.Prompt+c.Usage.Completion {
+	if c.Usage != nil && tokens > 0 && tokens != c.Usage.Prompt+c.Usage.Completion && tokens != c.Chat.GetTotalTokens() {
 		return false
 	}
 	at := stored.FirstTime(c.End, c.Start)
@@ -203,15 +212,16 @@ func (r *Report) CheckAnswer(d *txn.Draft, own *txn.Session) error {
 	if own != nil && routing.NamesOtherUser(d, own.ID, c) {
 		return &graph.Error{Kind: graph.Precondition, Message: "the id of the conversation belongs to another user, in session " + own.ID}
 	}
-	if r.Known != nil {
+	if r.Known != nil || c.IsUnanswered() {
 		return nil
 	}
 	for _, n := range withCallID(d, c) {
-		if !HasModel(n, c.Model) {
+		if HasModel(n, c.Model) {
+			r.LikelyDuplicateOf = n.Id
+		} else if routing.MayShare(d, c, own, n.SessionId) { // two models' results for one test set share their ids
 			message := fmt.Sprintf("answer %q is stored with another model, %s", c.CallID, stored.Model(n))
 			return &graph.Error{Kind: graph.Precondition, Message: message}
 		}
-		r.LikelyDuplicateOf = n.Id
 	}
 	return nil
 }

@@ -80,6 +80,11 @@ func CheckTrace(d *txn.Draft, traceID string, date time.Time) error {
 
 // CheckSubject refuses a call that is dated before the erasure of a subject in its session metadata.
 func CheckSubject(d *txn.Draft, c *request.Prepared, date time.Time) error {
+	for _, user := range c.Chat.GetOtherUsers() {
+		if err := checkSubjects(d, map[string]string{recorded.UserMetadata: user}, date, "other_users", "a user of the session"); err != nil {
+			return err
+		}
+	}
 	return checkSubjects(d, c.SessionMetadata, date, "session_metadata", "a subject of the session")
 }
 

@@ -64,7 +64,7 @@ func CheckEntries(d *txn.Draft, metadata map[string]string, date time.Time) erro
 	return checkSubjects(d, metadata, date, "metadata", "a subject of the record")
 }
 
-// ConversationAt returns when a conversation of a file or its user was last erased, or the zero time.
+// ConversationAt returns when a conversation of a file or one of its subjects was last erased, or the zero time.
 func ConversationAt(d *txn.Draft, c *pb.ImportConversation) (last time.Time) {
 	if !HasMarks(d) {
 		return last
@@ -76,10 +76,26 @@ func ConversationAt(d *txn.Draft, c *pb.ImportConversation) (last time.Time) {
 			marks = append(marks, recorded.SubjectMark(digester, key, c.User))
 		}
 	}
+	for key, value := range c.Metadata {
+		marks = append(marks, recorded.SubjectMark(digester, key, value))
+	}
+	if !HadOtherUser(d, c) {
+		marks = append(marks, d.Digests().SessionKeys(c.SessionKey)...)
+	}
 	for _, mark := range marks {
 		if at := timeOf(d, mark); at.After(last) {
 			last = at
 		}
 	}
 	return last
+}
+
+// HadOtherUser reports whether the id of a conversation was erased with the imported session of another user. The mark of
+// that session's key then says nothing about this conversation.
+func HadOtherUser(d *txn.Draft, c *pb.ImportConversation) bool {
+	if c.Id == "" || c.User == "" {
+		return false
+	}
+	digester := d.Snap.Digester()
+	return isErased(d, recorded.NamedConversationMark(digester, c.Id)) && !isErased(d, recorded.ConversationMark(digester, c.Id, c.User))
 }

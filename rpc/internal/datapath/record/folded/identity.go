@@ -79,9 +79,10 @@ func (i *identity) addNodeID(n *pb.Node, summary, text string) {
 	}
 }
 
-// addChatAnswer identifies an answer of a chat file by its conversation, because its node id changes when the file grows.
+// addChatAnswer identifies an answer of a chat file by its conversation, because its ids change when the file grows.
+// They also depend on its session key, and releases before 0.11.0 stored it without a call.
 func (i *identity) addChatAnswer(n *pb.Node) {
-	if stored.Call(n) != nil {
+	if stored.Call(n) != nil && !recorded.IsFromChat(n) {
 		return
 	}
 	session := i.draft.Node(n.SessionId).GetSession()
@@ -93,14 +94,19 @@ func (i *identity) addChatAnswer(n *pb.Node) {
 	metadata := session.GetMetadata()
 	marks := recorded.ConversationMarks(i.draft.Snap.Digester(), metadata)
 	user := metadata[subject.UserKeyIn(metadata)]
-	hasOwnTime := at != "" && !r.Timestamp.AsTime().Equal(session.GetCreatedAt().AsTime())
+	prompt := i.draft.Node(r.GetPromptId()).GetPrompt()
+	inherited := session.GetCreatedAt()
+	if recorded.IsFromChat(n) { // its session begins with the import
+		inherited = prompt.GetTimestamp()
+	}
+	hasOwnTime := at != "" && !r.Timestamp.AsTime().Equal(inherited.AsTime())
 	if marks == nil && at != "" && metadata[recorded.ImportFormatMetadata] != "" { // the user and the time stand in for an id
 		marks = [][]byte{recorded.ConversationMark(i.draft.Snap.Digester(), "", user)}
 		hasOwnTime = hasOwnTime && user != "" && !mask.In(user)
 	}
 	for _, mark := range marks {
 		if !stored.IsArchived(n) {
-			i.keepAndSeek("chat texts", string(mark), at, i.draft.Node(r.GetPromptId()).GetPrompt().GetContent(), r.GetContent())
+			i.keepAndSeek("chat texts", string(mark), at, prompt.GetContent(), r.GetContent())
 		}
 		if hasOwnTime {
 			i.keepAndSeek("chat time", string(mark), at, strconv.FormatInt(r.TokenUsage.GetTotalTokens(), 10))

@@ -86,10 +86,12 @@ type Call struct {
 	RawStream bool
 	// Incomplete marks an input that lacks something that the model saw.
 	Incomplete bool
-	// AnswerID is set if the call is an answer in an imported chat. It, ResponseID and PromptTime are as in ImportAnswer.
+	// AnswerID is set if the call is a part of an imported chat. It, ResponseID and PromptTime are as in ImportAnswer, and
+	// Chat has the other fields of that.
 	AnswerID   string
 	ResponseID string
 	PromptTime time.Time
+	Chat       *pb.ImportAnswer
 
 	// Of several reports, the first value of each field below is kept.
 	Labels    recorded.Labels
@@ -136,6 +138,9 @@ func (c *Call) BilledMedia() *pb.MediaUsage {
 	}
 	return c.Media
 }
+
+// IsUnanswered reports whether the input is the end of an imported chat, and no model was called with it.
+func (c *Call) IsUnanswered() bool { return c.Chat.GetUnanswered() != nil }
 
 // AddsSteps reports whether the call is billed for more tokens than its top-level counts.
 func (c *Call) AddsSteps() bool { return c.Usage != nil && *c.Steps.Raise(c.Usage) != *c.Usage }

@@ -38,6 +38,8 @@ type Message struct {
 	Resent bool
 	// Reasoning is true if the message has reasoning, and Named if it is a reply that names its speaker.
 	Reasoning, Named bool
+	// Details is nil unless the message is a prompt of an imported chat.
+	Details *pb.ImportDetails
 }
 
 func isNamedReply(m message.Message) bool { return m.Role == message.Assistant && m.Name != "" }
@@ -70,6 +72,7 @@ func withDigests(d *keyed.Digester, c *Call) *Prepared {
 			prepared.Turns = append(prepared.Turns, &input[i])
 		}
 	}
+	addPromptDetails(prepared.Turns, c.Chat.GetPrompts())
 	if len(input) > 0 {
 		prepared.InputDigest = d.Input(digests)
 	}

@@ -161,29 +161,6 @@ func (c *Call) removeUserOfMetadata() {
 	}
 }
 
-// SetAnswer marks a call as an answer in an imported chat.
-func (c *Call) SetAnswer(a *pb.ImportAnswer) error {
-	v := &Validator{}
-	if a.Id == "" {
-		v.fail("id", "is required")
-	}
-	v.Name("id", a.Id)
-	if a.ResponseId != "" {
-		v.Err = cmp.Or(v.Err, graph.CheckID("response_id", a.ResponseId))
-	}
-	c.ResponseID = a.ResponseId
-	c.AnswerID = a.Id
-	c.removeUserOfMetadata() // the metadata of a message may name its speaker
-	asked := v.time("prompt_time", a.PromptTime)
-	if asked.Unix() > 0 && asked.Before(cmp.Or(c.End, c.Start)) {
-		c.PromptTime = asked
-	}
-	for _, e := range c.Executions {
-		e.Echo = true
-	}
-	return v.Err
-}
-
 // describe adds the details that the bodies of a request have about the call. stated is the request's own usage.
 func (c *Call) describe(asked message.Billing, output message.Response, stated message.Counts) {
 	c.Reporter = RecordCallReporter

@@ -2,6 +2,7 @@ package routing
 
 import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -21,6 +22,12 @@ func KeyHasNamedUser(snap *txn.Snapshot, key string) (bool, error) {
 	s := ByKey(d, d.Digests().SessionKeys(key))
 	isNamed := s != nil && d.HasNamedUser(s.ID)
 	return isNamed, d.Err
+}
+
+// AddUser gives a session a user, or a further one by whose erasure it is found.
+func AddUser(d *txn.Draft, session *txn.Session, user string) error {
+	call := &request.Call{SessionMetadata: map[string]string{recorded.UserMetadata: user}}
+	return Annotate(d, session, &request.Notes{}, &request.Prepared{Call: call}, false)
 }
 
 // HaveOtherUsers reports whether two sessions name different users.

@@ -222,6 +222,21 @@ func (w Writer) Execute(e *request.Execution, responses iter.Seq[*pb.Node]) *pb.
 	return w.completeStored(best.tool, e)
 }
 
+// ExecuteOwn completes another invocation of a response with each execution, so that equal runs are no repeats of one.
+func (w Writer) ExecuteOwn(executions []*request.Execution, response *pb.Node) {
+	if len(executions) == 0 {
+		return
+	}
+	open := &pb.Node{
+		Id: response.Id, Type: response.Type, NodeData: response.NodeData, CreatedAt: response.CreatedAt,
+		Recording: &pb.Recording{ToolInvocationIds: slices.Clone(response.Recording.ToolInvocationIds), Unstated: response.Recording.Unstated},
+	}
+	for _, e := range executions {
+		tool := w.Execute(e, slices.Values([]*pb.Node{open}))
+		open.Recording.ToolInvocationIds = slices.DeleteFunc(open.Recording.ToolInvocationIds, func(id string) bool { return id == tool.GetId() })
+	}
+}
+
 // completeStored completes an invocation unless its session is gone or held, and returns it.
 func (w Writer) completeStored(tool *pb.Node, e *request.Execution) *pb.Node {
 	if w.draft.Session(tool.SessionId) == nil {

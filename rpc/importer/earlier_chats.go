@@ -1,0 +1,168 @@
+package importer
+
+// This file keeps an import from doubling the chats that releases before 0.11.0 stored as nodes and edges. Such a session
+// stays as it is. If its file has grown by an answer that is dated after its last message, that answer begins a second
+// session. Any other answer that it lacks cannot be placed, and is reported.
+
+import (
+	"cmp"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+)
+
+// An earlierChat is the comparison of a chat with the sessions that an earlier release made of one conversation.
+type earlierChat struct {
+	storedMessages
+	of *translatedChat
+	// has are the answers of the chat that are stored, of all its answers.
+	has     map[*answer]*records.NodeFacts
+	answers int
+}
+
+func compareWithEarlier(c *translatedChat, m storedMessages) earlierChat {
+	e := earlierChat{storedMessages: m, of: c, has: map[*answer]*records.NodeFacts{}}
+	byText := map[string][]*records.NodeFacts{}
+	for _, n := range m.responses {
+		key := textKey(n)
+		byText[key] = append(byText[key], n)
+	}
+	for _, a := range c.answers {
+		if a.Turn == nil {
+			continue
+		}
+		e.answers++
+		for _, key := range []string{indexKey(a.text), unreadableText} {
+			if i := slices.IndexFunc(byText[key], a.isEarlier); i >= 0 {
+				e.has[a] = byText[key][i]
+				byText[key] = slices.Delete(byText[key], i, i+1)
+				break
+			}
+		}
+	}
+	return e
+}
+
+// isEarlier reports whether an answer may be a response of an earlier release.
+func (a *answer) isEarlier(n *records.NodeFacts) bool {
+	textFits := n.Evicted || sameText(a.Turn.Response.Content, n.Text)
+	timeFits := !a.hasOwnTime || !n.Dated || isTimeOf(n, a.Time.AsTime(), a.offset) || !n.Evicted && n.ID == a.Turn.Response.Id
+	tokensFit := dedup.TokensAgree(recorded.TopLevelTokens(a.Turn.Response), recorded.TopLevelTokens(n.Response))
+	return textFits && timeFits && !differ(a.Answer.Call.Model, n.Model) && (tokensFit || !n.Evicted)
+}
+
+// isOwn reports whether the first session has the id that the chat derives. Rows of a table derive it from the first of them.
+func (e earlierChat) isOwn() bool { return e.name == e.of.chat.Session.Id }
+
+// isSame reports whether the sessions are of the chat's conversation, and not only of one with the same id.
+func (e earlierChat) isSame() bool {
+	chat := e.of.chat
+	first := chat.FirstAnswer()
+	if first == nil || len(e.responses) == 0 {
+		return e.isOwn() || e.beginsLike(chat) || e.isUnknown()
+	}
+	model := first.Response.Metadata.Model
+	mayHaveModel := model == records.Unknown || slices.ContainsFunc(e.responses, func(n *records.NodeFacts) bool { return !differ(model, n.Model) })
+	if e.isOwn() && (e.sessions[0].Legacy || mayHaveModel && !e.of.conversation.Excerpt) {
+		return true
+	}
+	diverges := len(e.has) < e.answers && len(e.has) < len(e.responses)
+	for a, n := range e.has {
+		isDated := a.hasOwnTime && n.Dated && !a.Turn.IsGreeting()
+		if isDated || a.Turn == first && !diverges {
+			return true
+		}
+	}
+	return false
+}
+
+// isUnknown reports whether a session is archived, and the server has no facts of its messages.
+func (e earlierChat) isUnknown() bool {
+	return slices.ContainsFunc(e.sessions, func(s *records.StoredSession) bool { return s.Archived && len(s.Nodes) == 0 })
+}
+
+// hasAll reports whether all answers are stored although some differ, because they were edited or were read differently then.
+func (e earlierChat) hasAll() bool {
+	isSameText := !e.of.conversation.Excerpt && !e.of.chat.HasOwnID && e.of.chat.GrownTo == ""
+	return e.isOwn() && (e.sessions[0].Legacy || isSameText) && (len(e.responses) >= e.answers || e.isUnknown())
+}
+
+// leaveEarlierChat marks the events of a chat that an earlier release has stored, and refuses those that cannot follow them.
+func (r *chatRecorder) leaveEarlierChat(c *translatedChat, sessions []*records.StoredSession) {
+	var best *earlierChat
+	groups := groupBy(sessions, func(s *records.StoredSession) string { return cmp.Or(s.Metadata[recorded.ImportOriginMetadata], s.ID) })
+	for _, m := range groups {
+		e := compareWithEarlier(c, m)
+		if e.isSame() && (best == nil || len(e.has) > len(best.has)) {
+			best = &e
+		}
+	}
+	if best == nil {
+		return
+	}
+	first := best.sessions[0].ID
+	r.run.recorder.session(first)
+	r.addUsers(c, best.sessions)
+	added, refused := best.markEvents()
+	if refused > 0 {
+		r.run.problem(c.problem("%s in session %s, without %s not dated after its last one; to import it anew, first delete that session",
+			legacyNote, first, plural.Choose(refused, "1 message that is", plural.Count(refused, "message")+" that are")))
+	}
+	if added > 0 {
+		r.notes.add(c.source, secondSessionNote, first)
+	}
+}
+
+// markEvents marks the events that are stored or refused, and counts the new and the refused ones.
+func (e earlierChat) markEvents() (added, refused int) {
+	hasOnlyQuestions := len(e.responses) == 0 && !e.isUnknown()
+	for _, a := range e.of.answers {
+		question := lastQuestion(a.Input)
+		isStoredEnd := a.Turn == nil && (question == nil || e.hasPrompt(e.of.chat, question))
+		switch {
+		case e.has[a] != nil, isStoredEnd, e.hasAll() && !e.precedes(stored.TimeOrZero(a.Time)):
+			a.isStored = true
+		case a.call != nil: // it is in the second session
+		case hasOnlyQuestions, e.precedes(stored.TimeOrZero(a.Time)):
+			added++
+		default:
+			a.isRefused = true
+			refused++
+		}
+	}
+	return added, refused
+}
+
+// addUsers notes the user of a chat for the sessions that lack one, so that an erasure finds them.
+func (r *chatRecorder) addUsers(c *translatedChat, sessions []*records.StoredSession) {
+	for _, s := range sessions {
+		if subject.HasUserKey(s.Metadata) {
+			continue
+		}
+		for _, user := range c.chat.Users {
+			r.users = append(r.users, &pb.ImportSessionUser{SessionId: s.ID, User: user})
+		}
+	}
+}
+
+func (r *chatRecorder) sendUsers() error {
+	for users := range slices.Chunk(r.users, batchChats) {
+		_, err := records.SendOne(r.ctx, r.run.recorder.client, &pb.ImportRequest{SessionUsers: users})
+		if isRefusal(err) || status.Code(err) == codes.FailedPrecondition {
+			r.run.note(Note{Source: "session " + users[0].SessionId, Reason: "its user was not added: " + status.Convert(err).Message()})
+		} else if err != nil {
+			return records.ServerError{Err: err}
+		}
+	}
+	r.users = nil
+	return nil
+}
