@@ -16,6 +16,10 @@ var (
 	teamsPath      = regexp.MustCompile(`/workflows/[^/]+/triggers/manual/paths/invoke/?$`)
 )
 
+// oldDiscordPath matches a webhook, also its form for Slack's body, at a version whose Retry-After counts milliseconds.
+// No version means 6: https://discord.com/developers/docs/reference#api-versioning.
+var oldDiscordPath = regexp.MustCompile(`^/api(?:/v[67])?(/webhooks/\d+/[^/]+(?:/slack)?/?)$`)
+
 // The most UTF-16 code units in a text. Google Chat allows 32,000 bytes, and JSON takes up to six for a unit.
 const (
 	maxDiscordUnits    = 2000
@@ -29,6 +33,7 @@ type object = map[string]any
 
 // receiverAt returns the URL to post to, and the function that gives a message the body which that URL expects.
 func receiverAt(u url.URL) (target string, body func(*message) any) {
+	u.Path = oldDiscordPath.ReplaceAllString(u.Path, "/api/v10$1")
 	switch {
 	case discordPath.MatchString(u.Path):
 		if !u.Query().Has("wait") { // without it, Discord also accepts a message that it does not save

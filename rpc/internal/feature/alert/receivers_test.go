@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	discordTarget    = "/api/webhooks/1234/token"
+	discordTarget    = "/api/v10/webhooks/1234/token"
 	googleChatTarget = "/v1/spaces/AAAA/messages?key=k&token=t%3D"
 	teamsTarget      = "/powerautomate/automations/direct/workflows/1234/triggers/manual/paths/invoke?api-version=1&sp=%2Ftriggers"
 	healthLink       = "https://graph.example/ui/t/default/health"
@@ -86,6 +86,20 @@ func TestThePathChoosesTheBody(t *testing.T) {
 		members := strings.Join(slices.Sorted(maps.Keys(body)), " ")
 		if requested != c.target+c.added || members != c.members {
 			t.Errorf("%s: posted %s to %s, want %s", c.target, members, requested, c.members)
+		}
+	}
+}
+
+func TestDiscordIsAskedAtAVersionThatPausesInSeconds(t *testing.T) {
+	for target, want := range map[string]string{
+		"/api/webhooks/1/token?thread_id=5": "/api/v10/webhooks/1/token?thread_id=5&wait=true",
+		"/api/v6/webhooks/1/token":          "/api/v10/webhooks/1/token?wait=true",
+		"/api/webhooks/1/token/slack":       "/api/v10/webhooks/1/token/slack",
+		"/api/v9/webhooks/1/token":          "/api/v9/webhooks/1/token?wait=true",
+		"/api/webhooks/team/token":          "/api/webhooks/team/token",
+	} {
+		if got, _ := posted(t, target, "A text."); got != want {
+			t.Errorf("%s: posted to %s, want %s", target, got, want)
 		}
 	}
 }
