@@ -133,7 +133,8 @@ func (c *Client) embed(ctx context.Context, via *outbound.Client, texts ...strin
 			Embedding []float64 `json:"embedding"`
 		} `json:"data"`
 	}
-	request := map[string]any{"model": c.Model, "input": texts, "encoding_format": "float"}
+	// The request has no encoding_format: "float" is the default, and Voyage AI refuses that value.
+	request := map[string]any{"model": c.Model, "input": texts}
 	if err := via.JSON(ctx, outbound.Request{Operation: "embed", Method: http.MethodPost, Path: c.path}, request, &reply); err != nil {
 		// A refusal may quote the request, and errors are logged.
 		if status, ok := errors.AsType[*outbound.StatusError](err); ok && (len(texts) > 1 || texts[0] != probeText) {
