@@ -84,7 +84,7 @@ func resolve(roots *x509.CertPool) (s3.Access, source) {
 	if err != nil {
 		return a, failing(err)
 	}
-	a.Endpoint = cmp.Or(a.Endpoint, aws.ToString(cfg.BaseEndpoint))
+	a.Endpoint = cmp.Or(a.Endpoint, servicesEndpoint(cfg), aws.ToString(cfg.BaseEndpoint))
 	a.Region = cfg.Region
 	if usesInstanceRole(cfg) && !allowsInstanceRole(a.Endpoint) {
 		return a, static("", "", "")
@@ -93,6 +93,17 @@ func resolve(roots *x509.CertPool) (s3.Access, source) {
 		fetch:    func(ctx context.Context) (credentials.Value, error) { return fetch(ctx, roots, a.Endpoint) },
 		optional: usesInstanceRole(cfg) && os.Getenv(metadataVariable) == "",
 	}
+}
+
+// servicesEndpoint returns the endpoint of S3 in the profile's services section, or "".
+func servicesEndpoint(cfg aws.Config) string {
+	isIgnored, _, _ := config.GetIgnoreConfiguredEndpoints(context.Background(), cfg.ConfigSources) // no source fails
+	for _, source := range cfg.ConfigSources {
+		if profile, ok := source.(config.SharedConfig); ok && !isIgnored {
+			return profile.Services.ServiceValues["s3"]["endpoint_url"]
+		}
+	}
+	return ""
 }
 
 // fetch loads the configuration anew, because the SDK would keep a profile's keys forever, and others until they expire.

@@ -80,6 +80,18 @@ source_profile = cycle
 role_arn = r
 source_profile = named
 mfa_serial = 1
+[profile general]
+endpoint_url = http://127.0.0.1/general
+services = others
+[profile specific]
+endpoint_url = http://127.0.0.1/general
+services = storage
+[services others]
+sqs =
+  endpoint_url = http://127.0.0.1/sqs
+[services storage]
+s3 =
+  endpoint_url = http://127.0.0.1/specific
 `,
 }
 
@@ -145,6 +157,21 @@ func TestSourcesAndTheirPrecedence(t *testing.T) {
 		isolate(t, c.settings)
 		if got, err := put(t); err != nil || !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, %v; want %s", c.settings, got, err, c.want)
+		}
+	}
+}
+
+// The function under test only decides; it sends nothing.
+func TestEndpointsAndTheirPrecedence(t *testing.T) {
+	for settings, want := range map[string]string{
+		"AWS_PROFILE=general":  "http://127.0.0.1/general",
+		"AWS_PROFILE=specific": "http://127.0.0.1/specific",
+		"AWS_PROFILE=specific AWS_ENDPOINT_URL=http://127.0.0.1/env":    "http://127.0.0.1/env",
+		"AWS_PROFILE=specific AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=true": "",
+	} {
+		isolate(t, "AWS_ENDPOINT_URL= AWS_IGNORE_CONFIGURED_ENDPOINT_URLS= "+settings)
+		if access, _ := resolve(nil); access.Endpoint != want {
+			t.Errorf("%s: got %q, want %q", settings, access.Endpoint, want)
 		}
 	}
 }
