@@ -4,6 +4,7 @@ package callcost_test
 
 import (
 	"encoding/hex"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -112,21 +113,64 @@ func TestAFirstPageReadsNoOlderHistory(t *testing.T) {
 	}
 }
 
+// A judge of conversations reads the turns in this way.
+func TestTheTurnsOfAChatWithToolsTakeLinearReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t, t.TempDir())
+		defer n.stop()
+		rowsPerTurn := func(turns int) float64 {
+			session := n.recordChatWithTool(turns)
+			awaitIdle()
+			before := n.rowsRead()
+			n.get("/v1/traces?limit=1000&oldest_first=true&with_turns=true&without_content=true&session_id="+session, "Answer 9")
+			return float64(n.rowsRead()-before) / float64(turns)
+		}
+		if short, long := rowsPerTurn(20), rowsPerTurn(120); long > 1.1*short {
+			t.Errorf("a turn takes %.0f rows in a short chat, and %.0f in a long one", short, long)
+		}
+	})
+}
+
+// recordChatWithTool records a chat whose first turn calls a tool, and returns its session's id.
+func (n *node) recordChatWithTool(turns int) (session string) {
+	var history []any
+	for turn := range turns {
+		history = append(history, map[string]any{"role": "user", "content": fmt.Sprint("Question ", turn)})
+		input, err := structpb.NewValue(history)
+		must(n.t, err)
+		answer := map[string]any{"role": "assistant", "content": fmt.Sprint("Answer ", turn)}
+		if turn == 0 {
+			answer["tool_calls"] = []any{map[string]any{"id": "1", "function": map[string]any{"name": "find", "arguments": "{}"}}}
+		}
+		output, err := structpb.NewValue(answer)
+		must(n.t, err)
+		time.Sleep(time.Millisecond)
+		reply, err := graphgrpc.NewCallServiceClient(n.conn).RecordCall(n.t.Context(), &pb.RecordCallRequest{
+			SessionKey: fmt.Sprint("chat-", turns), Input: input, Output: output,
+		})
+		must(n.t, err)
+		history = append(history, answer)
+		session = reply.SessionId
+	}
+	return session
+}
+
+func (n *node) rowsRead() uint64 {
+	synctest.Wait()
+	c := n.counters().store
+	return c.PointReads + c.Seeks + c.Steps
+}
+
 // readLists returns the rows that each request of the table reads.
 func (n *node) readLists() map[string]uint64 {
 	awaitIdle()
-	rowsRead := func() uint64 {
-		synctest.Wait()
-		c := n.counters().store
-		return c.PointReads + c.Seeks + c.Steps
-	}
 	rows := map[string]uint64{}
 	for _, list := range lists {
 		for _, filter := range list.filters {
 			url := strings.TrimSuffix(list.path+"&"+filter, "&")
-			before := rowsRead()
+			before := n.rowsRead()
 			n.get(url, list.text)
-			rows[url] = rowsRead() - before
+			rows[url] = n.rowsRead() - before
 		}
 	}
 	return rows

@@ -19,8 +19,10 @@ const (
 
 // Turns returns the trace's question and answer, after the earlier turns that the question continues within the trace.
 // withHistory adds those that are known only from its resent history. A nested call, an experiment and an aside have none.
-func (x *Exchange) Turns(root *pb.Node, withHistory bool) (turns []*pb.TraceTurn) {
+// The traces of a session should share the cache, or each reads back to the beginning of the conversation.
+func (x *Exchange) Turns(root *pb.Node, withHistory bool, cache EarlierTurns) (turns []*pb.TraceTurn) {
 	prompts := NewPrompts(x.View)
+	prompts.EarlierTurns = cache
 	prompts.keepsSteps = true
 	defer func() { x.OK(prompts.Err) }()
 	asked := x.Asked()

@@ -20,15 +20,27 @@ const maxEarlierTools = 256
 // Prompts tells who sent the prompts of one snapshot, and when. Check Err after using it.
 type Prompts struct {
 	*stored.Cache
-	// The maps are caches. The keys of runs are tool invocations, and those of the others are prompts.
+	EarlierTurns
+	// The maps are caches, whose keys are prompts or traces.
 	nested   map[string]bool
 	answers  map[graph.Position][]stored.Node
 	sendings map[graph.Position]sending
-	firsts   map[graph.Position]graph.Position
-	runs     map[graph.Position]toolRun
 	traces   map[tracePart]*callers
 	// keepsSteps counts the steps of a workflow as the user's, for a reader that has chosen a trace's answer itself.
 	keepsSteps bool
+}
+
+// EarlierTurns caches what the rule reads before a prompt, which is the same for most prompts of a session. Readers of one
+// snapshot can share it.
+type EarlierTurns struct {
+	// firsts has the first prompt of each prompt's conversation. The keys of runs are tool invocations.
+	firsts map[graph.Position]graph.Position
+	runs   map[graph.Position]toolRun
+}
+
+// NewEarlierTurns returns an empty cache.
+func NewEarlierTurns() EarlierTurns {
+	return EarlierTurns{firsts: map[graph.Position]graph.Position{}, runs: map[graph.Position]toolRun{}}
 }
 
 // A tracePart is the calls of one trace in one session.
@@ -50,8 +62,7 @@ type callers struct {
 func NewPrompts(v graph.View) *Prompts {
 	return &Prompts{
 		Cache: stored.NewCache(v), nested: map[string]bool{}, answers: map[graph.Position][]stored.Node{},
-		sendings: map[graph.Position]sending{}, firsts: map[graph.Position]graph.Position{}, runs: map[graph.Position]toolRun{},
-		traces: map[tracePart]*callers{},
+		sendings: map[graph.Position]sending{}, traces: map[tracePart]*callers{}, EarlierTurns: NewEarlierTurns(),
 	}
 }
 

@@ -108,6 +108,7 @@ func (l *traceListing) reply() (reply *pb.ListTracesResponse, err error) {
 		return nil, err
 	}
 	l.hasIncomplete = mark != nil
+	l.earlierTurns = recorded.NewEarlierTurns()
 	reply.Traces, reply.NextPageToken, err = tracePage(&l.traceSearch, kindTraceTime, l.describe)
 	if err != nil {
 		return nil, err
@@ -141,6 +142,8 @@ type traceListing struct {
 	neighbors *neighbors
 	// hasTurns is true once a trace of this page has turns.
 	hasTurns bool
+	// earlierTurns serves the turns of all traces on this page.
+	earlierTurns recorded.EarlierTurns
 	// hasIncomplete is false if no trace of the tenant is incomplete, which saves a lookup for each.
 	hasIncomplete bool
 }
@@ -345,7 +348,7 @@ func (l *traceListing) turnsOf(trace recorded.Trace, session graph.Position, roo
 		root = nil
 	}
 	exchange := trace.Exchange(session)
-	turns := exchange.Turns(root, l.cursor == nil && !l.hasTurns)
+	turns := exchange.Turns(root, l.cursor == nil && !l.hasTurns, l.earlierTurns)
 	l.hasTurns = l.hasTurns || len(turns) > 0
 	return turns, exchange.Err
 }
