@@ -45,6 +45,7 @@ func TestDataset(t *testing.T) {
 	run("", "dataset items d -o csv", "f,'=SUM(A1),'@x", "9007199254740993")
 	run("", "dataset list -o csv", "'=1+1")
 
+	run(`{"id": "f", "input": "=SUM(A1)", "expected_output": "@x", "metadata": {"topic": "sums"}}`, "dataset import d -")
 	for i, name := range []string{"=v1", "v2"} {
 		body := fmt.Sprintf(`{"run": {"dataset": "d", "name": %q}, "items": [{"item_id": "f", "output": "+y", "scores": {"ok": %d}}]}`, name, i)
 		reply, err := http.Post("http://"+s.api+"/v1/dataset-runs", "application/json", strings.NewReader(body))
@@ -56,6 +57,8 @@ func TestDataset(t *testing.T) {
 	run("", "dataset compare d =v1 v2 -o csv", "'=v1 ok,v2 output", "f,'@x,'+y,,0,'+y,,1")
 	run("", "dataset runs d -o csv", "d,v2,1,0,0,,USD,0,1")
 	run("", "dataset runs d v2", "+y")
+	run(`{"id": "f", "input": "later", "metadata": {"topic": "later"}}`, "dataset import d -")
+	run("", "dataset runs d v2 -o csv", "ok,input,metadata", `1,'=SUM(A1),"{""topic"":""sums""}"`)
 	run("", "dataset delete d --item=", "is required")
 	run("", "dataset delete copy --item f", `is in dataset "d"`)
 	run("", "dataset delete d --item f", "deleted item f")

@@ -222,7 +222,7 @@ func resultScoreCell(result *pb.DatasetRunItem, name string) string {
 	return valueCell(result.GetScores()[name])
 }
 
-// RunResults lists the results of a run.
+// RunResults lists the results of a run. Only its CSV has each item's input and metadata.
 func RunResults(reply *pb.DatasetRunResponse) Sheet {
 	s := resultsSheet(slices.Collect(slices.Chunk(reply.Items, 1)), reply.Run)
 	if slices.ContainsFunc(reply.Items, func(result *pb.DatasetRunItem) bool { return result.Repetition > 0 }) {
@@ -232,5 +232,9 @@ func RunResults(reply *pb.DatasetRunResponse) Sheet {
 		}
 	}
 	s.text = paragraphs(runsWithCoverage(reply.Run).String(), s.String())
+	s.heading = append(s.heading, "input", "metadata")
+	for i, result := range reply.Items {
+		s.rows[i] = append(s.rows[i], valueCell(result.Input), valueCell(result.ItemMetadata))
+	}
 	return s
 }

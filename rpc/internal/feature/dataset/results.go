@@ -175,6 +175,7 @@ func (r *reader) showResult(n *pb.Node) *pb.DatasetRunItem {
 	if id := stored.ItemNodeID(t.ItemId); slices.Contains(graph.OriginOf(n).GetSourceIds(), id) {
 		it := itemOf(r.asOf(r.node(id, stored.ItemType).Node, cmp.Or(t.ItemAsOf, t.CreatedAt)))
 		t.Input, t.ExpectedOutput = valueOf(it.Input), valueOf(it.ExpectedOutput)
+		t.ItemMetadata = valueOf(it.Metadata)
 	}
 	if t.root != nil {
 		text, _, err := (&stored.SpanReader{Read: stored.In(r.withFacts)}).Text(t.root)

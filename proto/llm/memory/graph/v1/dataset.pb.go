@@ -1275,7 +1275,9 @@ type DatasetRunItem struct {
 	AveragedRepetitions int32 `protobuf:"varint,271,opt,name=averaged_repetitions,json=averagedRepetitions,proto3" json:"averaged_repetitions,omitempty"`
 	// Set by the client: the reason for each of the scores that it sends, by name, in at most 16,000 bytes. A score that is
 	// sent again loses its earlier reason.
-	ScoreReasons  map[string]string `protobuf:"bytes,400,rep,name=score_reasons,json=scoreReasons,proto3" json:"score_reasons,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	ScoreReasons map[string]string `protobuf:"bytes,400,rep,name=score_reasons,json=scoreReasons,proto3" json:"score_reasons,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Set by the server: the metadata of the item, as the task saw it.
+	ItemMetadata  *structpb.Value `protobuf:"bytes,401,opt,name=item_metadata,json=itemMetadata,proto3" json:"item_metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1446,6 +1448,13 @@ func (x *DatasetRunItem) GetAveragedRepetitions() int32 {
 func (x *DatasetRunItem) GetScoreReasons() map[string]string {
 	if x != nil {
 		return x.ScoreReasons
+	}
+	return nil
+}
+
+func (x *DatasetRunItem) GetItemMetadata() *structpb.Value {
+	if x != nil {
+		return x.ItemMetadata
 	}
 	return nil
 }
@@ -2676,7 +2685,7 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x127\n" +
 	"\x05value\x18\x02 \x01(\v2!.llm.memory.graph.v1.ScoreSummaryR\x05value:\x028\x01B\a\n" +
 	"\x05_costB\x12\n" +
-	"\x10_mean_latency_ms\"\xf7\a\n" +
+	"\x10_mean_latency_ms\"\xb5\b\n" +
 	"\x0eDatasetRunItem\x12\x17\n" +
 	"\aitem_id\x18\x01 \x01(\tR\x06itemId\x12.\n" +
 	"\x06output\x18\x02 \x01(\v2\x16.google.protobuf.ValueR\x06output\x12\x14\n" +
@@ -2704,7 +2713,8 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"repetition\x18\x8e\x02 \x01(\x05R\n" +
 	"repetition\x122\n" +
 	"\x14averaged_repetitions\x18\x8f\x02 \x01(\x05R\x13averagedRepetitions\x12[\n" +
-	"\rscore_reasons\x18\x90\x03 \x03(\v25.llm.memory.graph.v1.DatasetRunItem.ScoreReasonsEntryR\fscoreReasons\x1aQ\n" +
+	"\rscore_reasons\x18\x90\x03 \x03(\v25.llm.memory.graph.v1.DatasetRunItem.ScoreReasonsEntryR\fscoreReasons\x12<\n" +
+	"\ritem_metadata\x18\x91\x03 \x01(\v2\x16.google.protobuf.ValueR\fitemMetadata\x1aQ\n" +
 	"\vScoresEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
 	"\x05value\x18\x02 \x01(\v2\x16.google.protobuf.ValueR\x05value:\x028\x01\x1a?\n" +
@@ -2919,55 +2929,56 @@ var file_llm_memory_graph_v1_dataset_proto_depIdxs = []int32{
 	30, // 30: llm.memory.graph.v1.DatasetRunItem.input:type_name -> google.protobuf.Value
 	30, // 31: llm.memory.graph.v1.DatasetRunItem.expected_output:type_name -> google.protobuf.Value
 	29, // 32: llm.memory.graph.v1.DatasetRunItem.score_reasons:type_name -> llm.memory.graph.v1.DatasetRunItem.ScoreReasonsEntry
-	11, // 33: llm.memory.graph.v1.PutDatasetRunRequest.run:type_name -> llm.memory.graph.v1.DatasetRun
-	13, // 34: llm.memory.graph.v1.PutDatasetRunRequest.items:type_name -> llm.memory.graph.v1.DatasetRunItem
-	11, // 35: llm.memory.graph.v1.DatasetRunResponse.run:type_name -> llm.memory.graph.v1.DatasetRun
-	13, // 36: llm.memory.graph.v1.DatasetRunResponse.items:type_name -> llm.memory.graph.v1.DatasetRunItem
-	11, // 37: llm.memory.graph.v1.ListDatasetRunsResponse.runs:type_name -> llm.memory.graph.v1.DatasetRun
-	11, // 38: llm.memory.graph.v1.CompareDatasetRunsResponse.baseline:type_name -> llm.memory.graph.v1.DatasetRun
-	11, // 39: llm.memory.graph.v1.CompareDatasetRunsResponse.candidate:type_name -> llm.memory.graph.v1.DatasetRun
-	24, // 40: llm.memory.graph.v1.CompareDatasetRunsResponse.pairs:type_name -> llm.memory.graph.v1.DatasetRunPair
-	21, // 41: llm.memory.graph.v1.CompareDatasetRunsResponse.verdict:type_name -> llm.memory.graph.v1.DatasetVerdict
-	23, // 42: llm.memory.graph.v1.DatasetVerdict.scores:type_name -> llm.memory.graph.v1.ScoreComparison
-	22, // 43: llm.memory.graph.v1.DatasetVerdict.missing_evidence:type_name -> llm.memory.graph.v1.EvidenceGap
-	13, // 44: llm.memory.graph.v1.DatasetRunPair.baseline:type_name -> llm.memory.graph.v1.DatasetRunItem
-	13, // 45: llm.memory.graph.v1.DatasetRunPair.candidate:type_name -> llm.memory.graph.v1.DatasetRunItem
-	35, // 46: llm.memory.graph.v1.DatasetRunSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	35, // 47: llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	30, // 48: llm.memory.graph.v1.DatasetRunItem.ScoresEntry.value:type_name -> google.protobuf.Value
-	0,  // 49: llm.memory.graph.v1.DatasetService.PutDataset:input_type -> llm.memory.graph.v1.Dataset
-	1,  // 50: llm.memory.graph.v1.DatasetService.GetDataset:input_type -> llm.memory.graph.v1.DatasetRequest
-	2,  // 51: llm.memory.graph.v1.DatasetService.ListDatasets:input_type -> llm.memory.graph.v1.ListDatasetsRequest
-	1,  // 52: llm.memory.graph.v1.DatasetService.DeleteDataset:input_type -> llm.memory.graph.v1.DatasetRequest
-	4,  // 53: llm.memory.graph.v1.DatasetService.PutItem:input_type -> llm.memory.graph.v1.DatasetItem
-	6,  // 54: llm.memory.graph.v1.DatasetService.AddItems:input_type -> llm.memory.graph.v1.AddDatasetItemsRequest
-	8,  // 55: llm.memory.graph.v1.DatasetService.GetItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
-	9,  // 56: llm.memory.graph.v1.DatasetService.ListItems:input_type -> llm.memory.graph.v1.ListDatasetItemsRequest
-	8,  // 57: llm.memory.graph.v1.DatasetService.DeleteItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
-	14, // 58: llm.memory.graph.v1.DatasetService.PutRun:input_type -> llm.memory.graph.v1.PutDatasetRunRequest
-	15, // 59: llm.memory.graph.v1.DatasetService.GetRun:input_type -> llm.memory.graph.v1.GetDatasetRunRequest
-	17, // 60: llm.memory.graph.v1.DatasetService.ListRuns:input_type -> llm.memory.graph.v1.ListDatasetRunsRequest
-	19, // 61: llm.memory.graph.v1.DatasetService.CompareRuns:input_type -> llm.memory.graph.v1.CompareDatasetRunsRequest
-	25, // 62: llm.memory.graph.v1.DatasetService.DeleteRun:input_type -> llm.memory.graph.v1.DeleteDatasetRunRequest
-	0,  // 63: llm.memory.graph.v1.DatasetService.PutDataset:output_type -> llm.memory.graph.v1.Dataset
-	0,  // 64: llm.memory.graph.v1.DatasetService.GetDataset:output_type -> llm.memory.graph.v1.Dataset
-	3,  // 65: llm.memory.graph.v1.DatasetService.ListDatasets:output_type -> llm.memory.graph.v1.ListDatasetsResponse
-	36, // 66: llm.memory.graph.v1.DatasetService.DeleteDataset:output_type -> google.protobuf.Empty
-	4,  // 67: llm.memory.graph.v1.DatasetService.PutItem:output_type -> llm.memory.graph.v1.DatasetItem
-	7,  // 68: llm.memory.graph.v1.DatasetService.AddItems:output_type -> llm.memory.graph.v1.AddDatasetItemsResponse
-	4,  // 69: llm.memory.graph.v1.DatasetService.GetItem:output_type -> llm.memory.graph.v1.DatasetItem
-	10, // 70: llm.memory.graph.v1.DatasetService.ListItems:output_type -> llm.memory.graph.v1.ListDatasetItemsResponse
-	36, // 71: llm.memory.graph.v1.DatasetService.DeleteItem:output_type -> google.protobuf.Empty
-	16, // 72: llm.memory.graph.v1.DatasetService.PutRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
-	16, // 73: llm.memory.graph.v1.DatasetService.GetRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
-	18, // 74: llm.memory.graph.v1.DatasetService.ListRuns:output_type -> llm.memory.graph.v1.ListDatasetRunsResponse
-	20, // 75: llm.memory.graph.v1.DatasetService.CompareRuns:output_type -> llm.memory.graph.v1.CompareDatasetRunsResponse
-	36, // 76: llm.memory.graph.v1.DatasetService.DeleteRun:output_type -> google.protobuf.Empty
-	63, // [63:77] is the sub-list for method output_type
-	49, // [49:63] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	30, // 33: llm.memory.graph.v1.DatasetRunItem.item_metadata:type_name -> google.protobuf.Value
+	11, // 34: llm.memory.graph.v1.PutDatasetRunRequest.run:type_name -> llm.memory.graph.v1.DatasetRun
+	13, // 35: llm.memory.graph.v1.PutDatasetRunRequest.items:type_name -> llm.memory.graph.v1.DatasetRunItem
+	11, // 36: llm.memory.graph.v1.DatasetRunResponse.run:type_name -> llm.memory.graph.v1.DatasetRun
+	13, // 37: llm.memory.graph.v1.DatasetRunResponse.items:type_name -> llm.memory.graph.v1.DatasetRunItem
+	11, // 38: llm.memory.graph.v1.ListDatasetRunsResponse.runs:type_name -> llm.memory.graph.v1.DatasetRun
+	11, // 39: llm.memory.graph.v1.CompareDatasetRunsResponse.baseline:type_name -> llm.memory.graph.v1.DatasetRun
+	11, // 40: llm.memory.graph.v1.CompareDatasetRunsResponse.candidate:type_name -> llm.memory.graph.v1.DatasetRun
+	24, // 41: llm.memory.graph.v1.CompareDatasetRunsResponse.pairs:type_name -> llm.memory.graph.v1.DatasetRunPair
+	21, // 42: llm.memory.graph.v1.CompareDatasetRunsResponse.verdict:type_name -> llm.memory.graph.v1.DatasetVerdict
+	23, // 43: llm.memory.graph.v1.DatasetVerdict.scores:type_name -> llm.memory.graph.v1.ScoreComparison
+	22, // 44: llm.memory.graph.v1.DatasetVerdict.missing_evidence:type_name -> llm.memory.graph.v1.EvidenceGap
+	13, // 45: llm.memory.graph.v1.DatasetRunPair.baseline:type_name -> llm.memory.graph.v1.DatasetRunItem
+	13, // 46: llm.memory.graph.v1.DatasetRunPair.candidate:type_name -> llm.memory.graph.v1.DatasetRunItem
+	35, // 47: llm.memory.graph.v1.DatasetRunSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	35, // 48: llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	30, // 49: llm.memory.graph.v1.DatasetRunItem.ScoresEntry.value:type_name -> google.protobuf.Value
+	0,  // 50: llm.memory.graph.v1.DatasetService.PutDataset:input_type -> llm.memory.graph.v1.Dataset
+	1,  // 51: llm.memory.graph.v1.DatasetService.GetDataset:input_type -> llm.memory.graph.v1.DatasetRequest
+	2,  // 52: llm.memory.graph.v1.DatasetService.ListDatasets:input_type -> llm.memory.graph.v1.ListDatasetsRequest
+	1,  // 53: llm.memory.graph.v1.DatasetService.DeleteDataset:input_type -> llm.memory.graph.v1.DatasetRequest
+	4,  // 54: llm.memory.graph.v1.DatasetService.PutItem:input_type -> llm.memory.graph.v1.DatasetItem
+	6,  // 55: llm.memory.graph.v1.DatasetService.AddItems:input_type -> llm.memory.graph.v1.AddDatasetItemsRequest
+	8,  // 56: llm.memory.graph.v1.DatasetService.GetItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
+	9,  // 57: llm.memory.graph.v1.DatasetService.ListItems:input_type -> llm.memory.graph.v1.ListDatasetItemsRequest
+	8,  // 58: llm.memory.graph.v1.DatasetService.DeleteItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
+	14, // 59: llm.memory.graph.v1.DatasetService.PutRun:input_type -> llm.memory.graph.v1.PutDatasetRunRequest
+	15, // 60: llm.memory.graph.v1.DatasetService.GetRun:input_type -> llm.memory.graph.v1.GetDatasetRunRequest
+	17, // 61: llm.memory.graph.v1.DatasetService.ListRuns:input_type -> llm.memory.graph.v1.ListDatasetRunsRequest
+	19, // 62: llm.memory.graph.v1.DatasetService.CompareRuns:input_type -> llm.memory.graph.v1.CompareDatasetRunsRequest
+	25, // 63: llm.memory.graph.v1.DatasetService.DeleteRun:input_type -> llm.memory.graph.v1.DeleteDatasetRunRequest
+	0,  // 64: llm.memory.graph.v1.DatasetService.PutDataset:output_type -> llm.memory.graph.v1.Dataset
+	0,  // 65: llm.memory.graph.v1.DatasetService.GetDataset:output_type -> llm.memory.graph.v1.Dataset
+	3,  // 66: llm.memory.graph.v1.DatasetService.ListDatasets:output_type -> llm.memory.graph.v1.ListDatasetsResponse
+	36, // 67: llm.memory.graph.v1.DatasetService.DeleteDataset:output_type -> google.protobuf.Empty
+	4,  // 68: llm.memory.graph.v1.DatasetService.PutItem:output_type -> llm.memory.graph.v1.DatasetItem
+	7,  // 69: llm.memory.graph.v1.DatasetService.AddItems:output_type -> llm.memory.graph.v1.AddDatasetItemsResponse
+	4,  // 70: llm.memory.graph.v1.DatasetService.GetItem:output_type -> llm.memory.graph.v1.DatasetItem
+	10, // 71: llm.memory.graph.v1.DatasetService.ListItems:output_type -> llm.memory.graph.v1.ListDatasetItemsResponse
+	36, // 72: llm.memory.graph.v1.DatasetService.DeleteItem:output_type -> google.protobuf.Empty
+	16, // 73: llm.memory.graph.v1.DatasetService.PutRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
+	16, // 74: llm.memory.graph.v1.DatasetService.GetRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
+	18, // 75: llm.memory.graph.v1.DatasetService.ListRuns:output_type -> llm.memory.graph.v1.ListDatasetRunsResponse
+	20, // 76: llm.memory.graph.v1.DatasetService.CompareRuns:output_type -> llm.memory.graph.v1.CompareDatasetRunsResponse
+	36, // 77: llm.memory.graph.v1.DatasetService.DeleteRun:output_type -> google.protobuf.Empty
+	64, // [64:78] is the sub-list for method output_type
+	50, // [50:64] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_dataset_proto_init() }
