@@ -27,8 +27,12 @@ const (
 	maxQueuedBytes = 128 << 20
 	maxBatchCalls  = 100
 	maxBatchBytes  = 2 << 20
-	// recordTimeout is how long a batch is retried while the cluster is unavailable.
-	recordTimeout = 10 * time.Minute
+	// maxQueuedAge is how long an erasure refuses the earlier calls of its user. An older call could bring her data back.
+	maxQueuedAge = 24 * time.Hour
+	// An outage looks like a call that always times out. After probeInterval, the recorder tells them apart with another
+	// call. If the cluster takes that, the first is retried for lastRetry, because the outage may just have ended.
+	probeInterval = 10 * time.Minute
+	lastRetry     = time.Minute
 	closeTimeout  = 5 * time.Second
 	logInterval   = 10 * time.Second
 )
@@ -52,7 +56,7 @@ type recorder struct {
 
 	mu sync.Mutex
 	// A call stays in the queue until it is recorded or dropped.
-	queue  []queuedCall
+	queue  []*queuedCall
 	bytes  int
 	closed bool
 	// logged is when each message was last logged.
@@ -62,7 +66,15 @@ type recorder struct {
 type queuedCall struct {
 	*modelcall.Exchange
 	done chan struct{}
+	// expires has no monotonic reading, because that clock stops while the machine is suspended.
+	expires time.Time
+	// translate is Translate, which runs once.
+	translate func() (warning string, err error)
+	// wasTried is true if the call has had its turn, or an answer ahead of it. Only the recorder's goroutine uses it.
+	wasTried bool
 }
+
+func (c *queuedCall) hasExpired() bool { return !time.Now().Before(c.expires) }
 
 func newRecorder(calls graphgrpc.CallServiceClient) *recorder {
 	ctx, stop := context.WithCancel(context.Background())
@@ -70,6 +82,8 @@ func newRecorder(calls graphgrpc.CallServiceClient) *recorder {
 }
 
 var errQueueFull = fmt.Errorf("the queue is full: its limits are %d calls and %d MiB", maxQueuedCalls, maxQueuedBytes>>20)
+
+var errExpired = errors.New("they have been in the queue for 24 hours")
 
 func (r *recorder) enqueue(e *modelcall.Exchange) {
 	if err := r.tryEnqueue(e); err != nil {
@@ -88,7 +102,9 @@ func (r *recorder) tryEnqueue(e *modelcall.Exchange) error {
 	case len(r.queue) == maxQueuedCalls, r.bytes+e.Size() > maxQueuedBytes:
 		return errQueueFull
 	}
-	r.queue = append(r.queue, queuedCall{e, make(chan struct{})})
+	r.queue = append(r.queue, &queuedCall{
+		Exchange: e, done: make(chan struct{}), expires: time.Now().Add(maxQueuedAge).Round(0), translate: sync.OnceValues(e.Translate),
+	})
 	r.bytes += e.Size()
 	if len(r.queue) == 1 {
 		r.workers.Go(r.run)
@@ -107,7 +123,7 @@ func (r *recorder) run() {
 }
 
 // nextBatch removes the calls of the previous batch from the queue, and returns the next ones.
-func (r *recorder) nextBatch(previous int) (batch []*modelcall.Exchange) {
+func (r *recorder) nextBatch(previous int) (batch []*queuedCall) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, call := range r.queue[:previous] {
@@ -121,19 +137,19 @@ func (r *recorder) nextBatch(previous int) (batch []*modelcall.Exchange) {
 		if size > maxBatchBytes && len(batch) > 0 {
 			break
 		}
-		batch = append(batch, call.Exchange)
+		batch = append(batch, call)
 	}
 	return batch
 }
 
-func (r *recorder) translate(batch []*modelcall.Exchange) (calls []*pb.RecordCallRequest) {
-	for _, e := range batch {
-		warning, err := e.Translate()
+func (r *recorder) translate(batch []*queuedCall) (calls []*queuedCall) {
+	for _, call := range batch {
+		warning, err := call.translate()
 		if warning != "" {
 			r.warn(warning)
 		}
 		if err == nil {
-			calls = append(calls, e.Call)
+			calls = append(calls, call)
 		} else if !errors.Is(err, modelcall.ErrNotACall) {
 			r.drop(1, "a body cannot be read", err)
 		}
@@ -141,7 +157,7 @@ func (r *recorder) translate(batch []*modelcall.Exchange) (calls []*pb.RecordCal
 	return calls
 }
 
-func (r *recorder) send(calls []*pb.RecordCallRequest) {
+func (r *recorder) send(calls []*queuedCall) {
 	if len(calls) == 0 {
 		return
 	}
@@ -151,7 +167,7 @@ func (r *recorder) send(calls []*pb.RecordCallRequest) {
 		for i, result := range reply.Results[:min(len(reply.Results), len(calls))] {
 			r.handleResult(calls[i], result) // #nosec G602 -- the range ends at len(calls)
 		}
-	case len(calls) == 1, isTransient(err), r.ctx.Err() != nil:
+	case len(calls) == 1, r.ctx.Err() != nil:
 		r.drop(len(calls), "they cannot be sent", err)
 	default: // one call may be the cause
 		for one := range slices.Chunk(calls, 1) {
@@ -160,13 +176,25 @@ func (r *recorder) send(calls []*pb.RecordCallRequest) {
 	}
 }
 
-// deliver retries a batch during an outage. The server recognizes a repeated call by its id or its times.
-func (r *recorder) deliver(calls []*pb.RecordCallRequest) (*pb.RecordCallsResponse, error) {
-	deadline := time.Now().Add(recordTimeout)
-	for {
-		reply, err := r.calls.RecordCalls(r.ctx, &pb.RecordCallsRequest{Calls: calls})
-		if err == nil || !isTransient(err) || time.Now().After(deadline) {
+// deliver retries a batch for probeInterval. It retries a single call until that expires, or the cluster takes another
+// call but not this one.
+func (r *recorder) deliver(calls []*queuedCall) (*pb.RecordCallsResponse, error) {
+	probeAt := time.Now().Add(probeInterval)
+	giveUp := probeAt
+	if len(calls) == 1 {
+		calls[0].wasTried = true
+		giveUp = calls[0].expires
+	}
+	for !calls[0].hasExpired() {
+		reply, err := r.request(calls...)
+		if err == nil || !isTransient(err) || time.Now().After(giveUp) {
 			return reply, err
+		}
+		if time.Now().After(probeAt) {
+			if r.clusterTakesAnother() {
+				giveUp = time.Now().Add(lastRetry)
+			}
+			probeAt = time.Now().Add(probeInterval)
 		}
 		r.warn("cannot record model calls yet", "error", err)
 		select {
@@ -175,6 +203,35 @@ func (r *recorder) deliver(calls []*pb.RecordCallRequest) (*pb.RecordCallsRespon
 		case <-time.After(lastPause):
 		}
 	}
+	return nil, errExpired
+}
+
+// request sends calls. The server recognizes a repeated call by its id or its times.
+func (r *recorder) request(calls ...*queuedCall) (*pb.RecordCallsResponse, error) {
+	req := &pb.RecordCallsRequest{}
+	for _, call := range calls {
+		req.Calls = append(req.Calls, call.Call)
+	}
+	return r.calls.RecordCalls(r.ctx, req)
+}
+
+// clusterTakesAnother sends the smallest call that has not had its turn. That call stays in the queue. A refusal proves
+// nothing, because a node without a leader also refuses invalid calls.
+func (r *recorder) clusterTakesAnother() bool {
+	r.mu.Lock()
+	others := slices.DeleteFunc(slices.Clone(r.queue), func(c *queuedCall) bool { return c.wasTried || c.hasExpired() })
+	r.mu.Unlock()
+	if len(others) == 0 {
+		return false
+	}
+	other := slices.MinFunc(others, func(a, b *queuedCall) int { return cmp.Compare(a.Size(), b.Size()) })
+	if _, err := other.translate(); err != nil { // it is reported in its turn
+		other.wasTried = true
+		return false
+	}
+	reply, err := r.request(other)
+	other.wasTried = !isTransient(err)
+	return len(reply.GetResults()) > 0 && reply.Results[0].Error == nil
 }
 
 func isTransient(err error) bool {
@@ -183,7 +240,9 @@ func isTransient(err error) bool {
 	return hasDelay || s.Code() == codes.Unavailable || s.Code() == codes.DeadlineExceeded
 }
 
-func (r *recorder) handleResult(call *pb.RecordCallRequest, result *pb.RecordCallResult) {
+func (r *recorder) handleResult(queued *queuedCall, result *pb.RecordCallResult) {
+	queued.wasTried = true
+	call := queued.Call
 	for _, part := range result.GetCall().GetRefused() {
 		r.warn("a plugin refused a part of a model call", "field", part.Field, "reason", part.Reason)
 	}
@@ -198,7 +257,7 @@ func (r *recorder) handleResult(call *pb.RecordCallRequest, result *pb.RecordCal
 			call.Usage = cmp.Or(body["usage"], body["usageMetadata"]).GetStructValue()
 		}
 		call.Output = structpb.NewStringValue("")
-		r.send([]*pb.RecordCallRequest{call})
+		r.send([]*queuedCall{queued})
 	default:
 		r.drop(1, "the server refused them", errors.New(refusal.Message))
 	}

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
@@ -34,7 +36,7 @@ const (
 )
 
 // A recording is a client of a fake node, with the calls that it has sent. The session "refused" is refused, and so is
-// the output in the session "odd".
+// the output in the session "odd". A request with the session "slow" times out.
 type recording struct {
 	*client.Client
 	node  *fakeNode
@@ -65,6 +67,8 @@ func (r *recording) intercept(ctx context.Context, method string, req, reply any
 	for _, call := range batch.Calls {
 		result := &pb.RecordCallResult{}
 		switch {
+		case call.SessionKey == "slow":
+			return status.Error(codes.DeadlineExceeded, "too slow")
 		case call.SessionKey == "refused":
 			result.Error = &pb.RecordCallError{Field: "input"}
 		case call.SessionKey == "odd" && call.Output.GetStructValue() != nil:
@@ -265,7 +269,7 @@ func TestTransportOutlastsAnOutageAndDropsOnlyBadCalls(t *testing.T) {
 			ctx := client.WithSession(t.Context(), client.Session{Key: key})
 			roundTrip(t, r.Transport(replying(chatReply)), modelRequest(ctx, chatPath, chatRequest))
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), 45*time.Minute)
 		defer cancel()
 		if err := r.Flush(ctx); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Flush returned %v", err)
@@ -275,6 +279,48 @@ func TestTransportOutlastsAnOutageAndDropsOnlyBadCalls(t *testing.T) {
 		if r.Dropped() != 2 {
 			t.Errorf("dropped %d calls, want 2", r.Dropped())
 		}
+	})
+}
+
+func (r *recording) callIn(t *testing.T, key string) {
+	ctx := client.WithSession(t.Context(), client.Session{Key: key})
+	roundTrip(t, r.Transport(replying(chatReply)), modelRequest(ctx, chatPath, chatRequest))
+}
+
+func TestTransportGivesACallUpIfTheClusterTakesOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRecording(t)
+		r.callIn(t, "slow")
+		r.callIn(t, "refused")
+		time.Sleep(time.Hour)
+		if r.Dropped() != 0 {
+			t.Errorf("dropped %d calls before the cluster took any", r.Dropped())
+		}
+		r.callIn(t, "next")
+		start := time.Now()
+		r.expect(t, 2, `"next"`) // ahead of its turn, and in it
+		if r.Dropped() != 2 || time.Since(start) > 15*time.Minute {
+			t.Errorf("dropped %d calls after %v", r.Dropped(), time.Since(start))
+		}
+	})
+}
+
+//test:norace
+func TestTransportSendsNoCallThatAnErasureMayHaveForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRecording(t)
+		r.node.kill()
+		synctest.Wait()
+		r.callIn(t, "old")
+		r.callIn(t, "old")
+		time.Sleep(23 * time.Hour)
+		r.callIn(t, "new")
+		if r.Dropped() != 0 {
+			t.Errorf("dropped %d calls within a day", r.Dropped())
+		}
+		time.Sleep(time.Hour + 2*time.Minute)
+		r.node.start()
+		r.expect(t, 1, `"new"`)
 	})
 }
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from memory_graph import Client, MemoryGraphError, Recorder, ResourceExhausted, _recorder
+from memory_graph import Client, MemoryGraphError, Recorder, ResourceExhausted, Unavailable, _queue, _recorder
 from memory_graph._queue import Entry
 from memory_graph._trail import Trail
 
@@ -77,6 +77,54 @@ def test_a_refused_batch_shrinks(url: str, key: str, retry_after: float, monkeyp
     monkeypatch.setattr(_recorder, "time", SimpleNamespace(monotonic=time.monotonic, sleep=pauses.append))
     assert send(spy, turns(key, 8)).recorded == 8
     assert spy.sizes() == [8, 1, 4, 3] and pauses == ([retry_after] if retry_after else [])
+
+
+class Outage(Client):
+    """It has the recorder's clock, on which a pause takes a minute. `fails` says which calls find no server."""
+
+    def __init__(self, url: str, monkeypatch: pytest.MonkeyPatch, fails: Callable[[float, dict], bool]) -> None:
+        super().__init__(url, timeout=120)
+        self.hours, self.fails = 0.0, fails
+        clock = SimpleNamespace(
+            monotonic=lambda: self.hours * 3600, time=lambda: time.time() + self.hours * 3600, sleep=self.sleep
+        )
+        monkeypatch.setattr(_recorder, "time", clock)
+        monkeypatch.setattr(_queue, "time", clock)
+
+    def sleep(self, _: float) -> None:
+        self.hours += 1 / 60
+
+    def _send(self, request: Any, reply: Any) -> Any:
+        calls = request.body.get("calls", [request.body])
+        if any(self.fails(self.hours, call) for call in calls if len(call.get("model", "")) < 300):
+            raise Unavailable("no leader")
+        return super()._send(request, reply)
+
+
+def test_an_outage_drops_no_valid_call(url: str, graph: Client, key: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    calls = [call | {"input": call["call_id"]} for call in turns(key, 4)]
+    calls[1]["model"] = "x" * 300  # it is refused even during the outage
+    recorder = send(Outage(url, monkeypatch, lambda hours, _: hours < 23), calls)
+    assert (recorder.recorded, recorder.dropped, sorted(stored(graph, key))) == (3, 1, [0, 2, 3])
+
+
+def test_a_call_that_fails_alone_is_dropped(url: str, graph: Client, key: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    client = Outage(url, monkeypatch, lambda _, call: call["call_id"] in (f"{key}-0", f"{key}-1"))
+    recorder = Recorder(client)
+    for call, size in zip(turns(key, 4), [9, 9, 1, 1], strict=True):
+        recorder._submit(Entry("test", size, call.copy))
+    recorder._start()
+    assert recorder.flush(120) and client.hours < 0.5
+    assert (recorder.recorded, recorder.dropped, stored(graph, key)) == (2, 2, [2, 3])
+
+
+def test_no_call_is_sent_after_a_day(url: str, graph: Client, key: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    recorder = Recorder(Outage(url, monkeypatch, lambda hours, _: hours < 24))
+    for call, delay in zip(turns(key, 4), [0, 0, 0, 3600], strict=True):
+        recorder._submit(Entry("test", 1, call.copy, queued_at=time.time() + delay))
+    recorder._start()
+    assert recorder.flush(120)
+    assert (recorder.recorded, recorder.dropped, stored(graph, key)) == (1, 3, [3])
 
 
 def test_a_tool_run_waits_for_the_reply_to_its_call(url: str, key: str) -> None:

@@ -29,10 +29,21 @@ interface Entry {
   onRecorded?(call: Call, reply: Schemas["RecordCallResponse"]): void;
 }
 
+interface Queued extends Entry {
+  /** By the wall clock, because the monotonic one stops while the machine is suspended. */
+  queuedAt: number;
+  /** The server has stored or refused it ahead of its turn. */
+  wasAnswered?: boolean;
+}
+
 type Built = Entry & { call: Call };
 
-/** How long one call is retried while the server is unavailable. */
-const retryTimeoutMs = 600_000;
+/** For this long, an erasure refuses the earlier calls of its user. An older call could bring her data back. */
+const maxAgeMs = 24 * 3_600_000;
+/** An outage looks like a call that always times out. After this long, the queue tells them apart with another call. */
+const probeMs = 600_000;
+/** How long a call is retried once the server has taken that other one, because the outage may just have ended. */
+const lastRetryMs = 60_000;
 /** An attempt keeps the process alive, and the pause after it does not. So an attempt is short, unless it is large. */
 const firstAttemptMs = 2000;
 const maxAttemptMs = 8000;
@@ -55,7 +66,7 @@ let watchesSignals = false;
 export class Queue {
   recorded = 0;
   dropped = 0;
-  readonly #entries: Entry[] = []; // an entry stays until it is sent or dropped
+  readonly #entries: Queued[] = []; // an entry stays until it is sent or dropped
   #bytes = 0;
   readonly #continuations = new Continuations();
   readonly #warned = new Map<string, number>();
@@ -108,7 +119,7 @@ export class Queue {
     active.add(this);
     this.#bytes += entry.bytes;
     // The timer lets the application's call return before anything is parsed.
-    if (this.#entries.push(entry) === 1) setTimeout(() => void this.#run());
+    if (this.#entries.push({ ...entry, queuedAt: Date.now() }) === 1) setTimeout(() => void this.#run());
   }
 
   drop(label: string, cause: string, detail = cause): void {
@@ -161,7 +172,7 @@ export class Queue {
     let bytes = 0;
     for (const entry of this.#entries.slice(0, this.#batchLimit)) {
       bytes += entry.bytes;
-      if (bytes > maxBatchBytes) break;
+      if (bytes > maxBatchBytes || hasExpired(entry)) break;
       try {
         entry.call ??= entry.build();
       } catch {
@@ -209,7 +220,7 @@ export class Queue {
     }
   }
 
-  async #deliver(entry: Entry): Promise<void> {
+  async #deliver(entry: Queued): Promise<void> {
     entry.call ??= entry.build();
     const { call } = entry;
     const prepared = await this.#continuations.prepare(call);
@@ -237,22 +248,49 @@ export class Queue {
     }
   }
 
-  /** Sends a request until it is answered. A call has its times, so the server recognizes a repeat. */
-  async #send(entry: Entry, body: Call): Promise<Schemas["RecordCallResponse"]> {
-    const giveUp = performance.now() + retryTimeoutMs;
+  /** Sends a request until it is answered, its entry expires, or the server takes another call but not this one. */
+  async #send(entry: Queued, body: Call): Promise<Schemas["RecordCallResponse"]> {
+    let probeAt = performance.now() + probeMs;
+    let giveUp = Infinity;
     let attemptMs = firstAttemptMs;
-    for (let round = 0; ; round++) {
-      this.#attempt = new AbortController();
-      const timeoutMs = attemptMs + Math.floor(entry.bytes / minBytesPerMs);
+    for (let round = 0; !hasExpired(entry); round++) {
       try {
-        return await this.client.post("/v1/calls", { body, timeoutMs, signal: this.#attempt.signal });
+        return await this.#post(entry, body, attemptMs);
       } catch (error) {
         if (!(error instanceof MemoryGraphError) || !isTransient(error) || performance.now() > giveUp) throw error;
         if (error.status === "DEADLINE_EXCEEDED") attemptMs = Math.min(2 * attemptMs, maxAttemptMs);
+        if (entry === this.#entries[0] && performance.now() > probeAt) {
+          if (await this.#serverTakesAnother()) giveUp = performance.now() + lastRetryMs;
+          probeAt = performance.now() + probeMs;
+        }
         await this.#pause(error, round);
         if (entry !== this.#entries[0]) throw error;
       }
     }
+    throw new Error("it could not be sent within 24 hours");
+  }
+
+  /** A call has its times, so the server recognizes a repeat. */
+  #post(entry: Entry, body: Call, attemptMs: number): Promise<Schemas["RecordCallResponse"]> {
+    this.#attempt = new AbortController();
+    const timeoutMs = attemptMs + Math.floor(entry.bytes / minBytesPerMs);
+    return this.client.post("/v1/calls", { body, timeoutMs, signal: this.#attempt.signal });
+  }
+
+  /** Sends the smallest other call, which stays in the queue. */
+  async #serverTakesAnother(): Promise<boolean> {
+    const others = this.#entries.slice(1).filter((entry) => !entry.isAmendment && !entry.wasAnswered && !hasExpired(entry));
+    const [other] = others.sort((a, b) => a.bytes - b.bytes);
+    if (!other) return false;
+    try {
+      other.call ??= other.build();
+      await this.#post(other, other.call, maxAttemptMs);
+    } catch (error) {
+      other.wasAnswered = !(error instanceof MemoryGraphError && isTransient(error));
+      return false; // a refusal proves nothing: a node without a leader also refuses invalid calls
+    }
+    other.wasAnswered = true;
+    return true;
   }
 
   async #pause(error: MemoryGraphError, round: number): Promise<void> {
@@ -282,6 +320,7 @@ export class Queue {
     const batches: Call[][] = [];
     let bytes = Infinity;
     for (const entry of this.#entries) {
+      if (hasExpired(entry)) continue;
       if (bytes + entry.bytes > maxBatchBytes || batches.at(-1)?.length === maxBatchCalls) {
         batches.push([]);
         bytes = 0;
@@ -315,6 +354,10 @@ export class Queue {
       // Recording must not fail the application, even through its logger.
     }
   }
+}
+
+function hasExpired(entry: Queued): boolean {
+  return Date.now() - entry.queuedAt >= maxAgeMs;
 }
 
 function isTransient(error: MemoryGraphError): boolean {

@@ -1,9 +1,9 @@
 // A recorder sends its backlog in batches.
-/* global Headers, Response, setTimeout */
+/* global Headers, Response, performance, setTimeout */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import OpenAI from "openai";
-import { Client, Recorder, session, wrap } from "llm-memory-graph";
+import { Client, MemoryGraphError, Recorder, session, wrap } from "llm-memory-graph";
 import { apiKey, startModel, startServer } from "./servers.mjs";
 
 let server, url, model;
@@ -67,6 +67,57 @@ test("an overloaded server gets its pause", async (t) => {
   const { warnings } = await backlog("busy", 3, { sendBatch: () => Response.json(refusal, { status: 429 }) });
   assert.match(warnings[0], /cannot record yet/);
   assert.ok(timers.mock.calls.some((call) => call.arguments[1] === 77_000));
+});
+
+/**
+ * Queues a call in each session, and returns the sessions that get one. Each failed request takes two minutes.
+ * `fails` gets the hours so far and a session key.
+ */
+async function outage(t, keys, fails) {
+  let hours = 0;
+  const warnings = [];
+  const { promise: queued, resolve: release } = Promise.withResolvers();
+  const [graph, failing] = [new Client(url, { apiKey }), new Client(url, { apiKey })];
+  failing.post = async (path, { body }) => {
+    await queued;
+    if (!(body.calls ?? [body]).some((call) => fails(hours, call.session_key))) return graph.post(path, { body, timeoutMs: 120_000 });
+    hours += 1 / 30;
+    throw new MemoryGraphError("UNAVAILABLE", "no leader");
+  };
+  const recorder = new Recorder(failing, { warn: (text) => warnings.push(text) });
+  const client = wrap(new OpenAI({ baseURL: model.url + "/v1", apiKey: "mock" }), recorder);
+  for (const key of keys) await session(key, () => client.chat.completions.create({ model: "m", messages: [{ role: "user", content: key }] }));
+  const flushed = recorder.flush(120_000);
+  const [realTimeout, realNow, realDate] = [setTimeout, performance.now.bind(performance), Date.now];
+  t.mock.method(globalThis, "setTimeout", (run, ms, ...rest) => realTimeout(run, ms <= 2000 && hours > 0 ? 0 : ms, ...rest));
+  t.mock.method(performance, "now", () => realNow() + hours * 3_600_000);
+  t.mock.method(Date, "now", () => realDate() + hours * 3_600_000);
+  release();
+  assert.ok(await flushed);
+  t.mock.restoreAll();
+  const stored = [];
+  for (const key of keys) {
+    const { sessions } = await graph.get("/v1/session-summaries", { query: { session_key: key } });
+    if (sessions.length > 0) stored.push(key);
+  }
+  assert.deepEqual([recorder.recorded, recorder.dropped], [stored.length, keys.length - stored.length]);
+  return { stored, hours, warnings };
+}
+
+test("an outage drops no call", async (t) => {
+  const { stored, hours } = await outage(t, ["a", "b", "c"], (hours) => hours < 23);
+  assert.deepEqual([stored, hours >= 23], [["a", "b", "c"], true]);
+});
+
+test("a call that fails alone is dropped", async (t) => {
+  const { stored, hours } = await outage(t, ["slow 1", "slow 2", "d", "e"], (_, key) => key.startsWith("slow"));
+  assert.deepEqual([stored, hours < 1], [["d", "e"], true]);
+});
+
+test("no call is sent after a day", async (t) => {
+  const { stored, warnings } = await outage(t, ["f", "g", "h"], (hours) => hours < 24);
+  assert.deepEqual(stored, []);
+  assert.match(warnings.join(), /within 24 hours/);
 });
 
 test("a warning of the server is logged", async () => {

@@ -1,9 +1,7 @@
 """Takes the first entries of a recorder's queue, and sends them in one request."""
 
 import inspect
-from collections import deque
 from contextlib import suppress
-from itertools import islice
 
 from ._client import Client
 from ._continuation import Continuations, Conversation
@@ -21,8 +19,6 @@ class Batcher:
 
     def __init__(self, continuations: Continuations) -> None:
         self._continuations = continuations
-        # The fields of the first entries of the queue. Building an entry again would give it other ids.
-        self.built: deque[Fields] = deque()
         # It shrinks after a failure, because a proxy or a deadline may not allow a full batch.
         self.limit = MAX_CALLS
 
@@ -31,20 +27,14 @@ class Batcher:
         overridden = getattr(client.record_call, "__func__", None) is not _RECORD_CALL  # it must see every call
         if overridden:
             return []
-        count = size = 0
-        for entry in entries:
-            size += entry.size
-            if size > MAX_BYTES or count == len(self.built) and not self._build(entry):
-                break
-            count += 1
-        return list(islice(self.built, count))
-
-    def _build(self, entry: Entry) -> bool:
-        with suppress(Exception):  # the recorder reports it when the entry is the first
-            if entry.ready() and (call := entry.build()) is not None:
-                self.built.append(call)
-                return True
-        return False
+        calls, size = [], 0
+        with suppress(Exception):  # the recorder reports a failed build when that entry is the first
+            for entry in entries:
+                size += entry.size
+                if size > MAX_BYTES or entry.has_expired() or not entry.ready() or entry.fields is None:
+                    break
+                calls.append(entry.fields)
+        return calls
 
     def send(self, client: Client, calls: list[Fields]) -> list[RecordedCall]:
         """Return the replies to the calls before the first one that is refused. The others are not stored."""

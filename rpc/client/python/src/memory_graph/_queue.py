@@ -3,13 +3,17 @@
 import time
 import weakref
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any, Protocol
 
 from ._scope import Fields
 
+# For this long, an erasure refuses the earlier calls of its user. An older call could bring her data back.
+MAX_AGE_SECONDS = 24 * 3600
 
-@dataclass(frozen=True)
+
+@dataclass
 class Entry:
     """A queued report. `build` returns its fields, or None if there is nothing to send."""
 
@@ -22,6 +26,17 @@ class Entry:
     is_call: bool = True  # otherwise it completes an earlier call
     # False while `build` needs the reply to an earlier entry. The two then go in separate requests.
     ready: Callable[[], bool] = lambda: True
+    # By the wall clock, because the monotonic one stops while the machine is suspended.
+    queued_at: float = field(default_factory=time.time)
+    was_answered: bool = False  # the server has stored or refused it ahead of its turn
+
+    @cached_property
+    def fields(self) -> Fields | None:
+        """The result of `build`, which would give other ids if it ran again."""
+        return self.build()
+
+    def has_expired(self) -> bool:
+        return time.time() - self.queued_at >= MAX_AGE_SECONDS
 
 
 class Queue(Protocol):

@@ -2,6 +2,7 @@
 
 import atexit
 import logging
+import math
 import os
 import sys
 import threading
@@ -23,7 +24,9 @@ from .types import RecordedCall
 log = logging.getLogger("memory_graph")
 
 EXIT_SECONDS = 5.0
-RETRY_TIMEOUT_SECONDS = 600.0  # for one call while the server is unavailable
+# An outage looks like a call that always times out. After this long, the recorder tells them apart with another call.
+PROBE_SECONDS = 600.0
+LAST_RETRY_SECONDS = 60.0  # once the server has taken that other call, because the outage may just have ended
 IDLE_SECONDS = 60.0
 # The thread polls, because waking it would take the processor and the interpreter lock from a call that is returning.
 POLL_SECONDS = 0.05
@@ -167,7 +170,7 @@ class Recorder:
     def _record(self, entry: Entry, reply: RecordedCall | None = None) -> None:
         """Complete the first entry. It is sent unless it has a reply from a batch."""
         try:
-            call = self._batcher.built.popleft() if self._batcher.built else entry.build()
+            call = entry.fields
             if call is None:
                 return
             reply = reply or self._send(entry.label, call)
@@ -207,8 +210,9 @@ class Recorder:
                 self._warn(refused, "dropped the %s of a call (%s): %s", refused, label, error)
 
     def _deliver(self, call: Fields) -> RecordedCall:
-        give_up = time.monotonic() + RETRY_TIMEOUT_SECONDS
-        while True:
+        """Retry the first entry until it expires, or the server takes another call but not this one."""
+        probe_at, give_up = time.monotonic() + PROBE_SECONDS, math.inf
+        while not self._queue[0].has_expired():
             try:
                 reply = self.client.record_call(**call)  # it has its times, so the server recognizes a repeat
                 self._failing = False
@@ -218,6 +222,27 @@ class Recorder:
                 if not self._failing or time.monotonic() > give_up:
                     raise
                 self._pause(error)
+            if time.monotonic() > probe_at:
+                if self._server_takes_another():
+                    give_up = time.monotonic() + LAST_RETRY_SECONDS
+                probe_at = time.monotonic() + PROBE_SECONDS
+        raise TimeoutError("it could not be sent within 24 hours")
+
+    def _server_takes_another(self) -> bool:
+        """Send the smallest other call. It stays in the queue, and the server recognizes its repeat."""
+        with self._changed:
+            _, *later = self._queue.copy()
+        others = [entry for entry in later if entry.is_call and not entry.was_answered and not entry.has_expired()]
+        if not others:
+            return False
+        other = min(others, key=lambda entry: entry.size)
+        try:
+            self.client.record_call(**other.fields or {})
+        except Exception as error:  # a refusal proves nothing: a node without a leader also refuses invalid calls
+            other.was_answered = not (isinstance(error, MemoryGraphError) and _is_transient(error))
+            return False
+        other.was_answered = True
+        return True
 
     def _pause(self, error: MemoryGraphError) -> None:
         self._warn("retry", "cannot record yet, %d calls are queued: %s", len(self._queue), error)
