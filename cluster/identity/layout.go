@@ -11,6 +11,9 @@ import (
 // LockName is the name of the data directory's lock file.
 const LockName = "LOCK"
 
+// OperatorKeyName is the name of the file with the API key that a single server generates in its data directory.
+const OperatorKeyName = "operator.key"
+
 // Names of the entries in a data directory.
 const (
 	metaName = "meta.json"

@@ -16,7 +16,8 @@ const restoringName = "restoring"
 // ErrRestoring means that a restore into the directory started but did not finish.
 var ErrRestoring = errors.New("a restore into this directory did not finish: run the restore again")
 
-// CheckEmpty returns an error unless the directory is missing, empty or left over from an interrupted restore.
+// CheckEmpty returns an error unless the directory is missing, empty or left over from an interrupted restore. It may
+// hold an operator key, which a restore keeps.
 func CheckEmpty(f Folder) error {
 	entries, err := os.ReadDir(string(f))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -30,7 +31,7 @@ func CheckEmpty(f Folder) error {
 		return err
 	}
 	for _, e := range entries {
-		if name := e.Name(); name != LockName && name != "lost+found" && !begun {
+		if name := e.Name(); name != LockName && name != OperatorKeyName && name != "lost+found" && !begun {
 			return fmt.Errorf("%s is not empty (it contains %s): choose an empty directory", f, name)
 		}
 	}

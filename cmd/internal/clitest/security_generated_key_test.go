@@ -53,6 +53,44 @@ func TestAServerBeyondLoopbackGeneratesItsKeyOnce(t *testing.T) {
 	}
 }
 
+func TestAGeneratedKeyOutlastsOtherSettings(t *testing.T) {
+	dir := t.TempDir()
+	writeFile(t, config.OperatorKeyFile(dir), goodSecret)
+	const issuer = "--oidc-issuer http://127.0.0.1:1 --oidc-audience graph"
+	for _, c := range []struct{ flags, accepted string }{
+		{"", "generated"},
+		{"--api-key-required=true", "generated"},
+		{issuer, "generated"},
+		{issuer + " --api-key-required=false", "generated none"},
+		{"--api-key-required=false", "generated none own"},
+		{"--api-keys-file " + filepath.Join(dir, "own.key"), "own"},
+	} {
+		writeFile(t, filepath.Join(dir, "own.key"), "a-key-of-our-own-choice")
+		s := startDev(t, on(dir, strings.Fields(c.flags)...)...)
+		for name, key := range map[string]string{"generated": goodSecret, "own": "a-key-of-our-own-choice", "none": ""} {
+			r := runWith(t, map[string]string{cli.APIKeyVariable: key}, []string{"session", "list", "--address", s.api})
+			if (r.code == exitOK) != strings.Contains(c.accepted, name) {
+				t.Errorf("%q with the key %s: got %+v, want only these accepted: %s", c.flags, name, r, c.accepted)
+			}
+		}
+		s.stop(t)
+	}
+}
+
+func TestACopyOfADataDirectoryKeepsTheGeneratedKey(t *testing.T) {
+	dir, backup := t.TempDir(), filepath.Join(t.TempDir(), "full.mgb")
+	s := startDev(t, on(dir)...)
+	mustAt(t, s.api, "backup", "create", "-o", backup)
+	s.stop(t)
+	wantAll(t, execute(t, "", "backup", "restore", backup, "--data-dir", t.TempDir()).out, "a generated one is not restored")
+
+	restored, salvaged := t.TempDir(), t.TempDir()
+	writeFile(t, config.OperatorKeyFile(restored), goodSecret)
+	wantAll(t, execute(t, "", "backup", "restore", backup, "--data-dir", restored).out, "kept: operator.key")
+	wantAll(t, execute(t, "", "check", "--data-dir", restored, "--salvage", salvaged).out, "copied")
+	wantAll(t, execute(t, "", "key", "show", "--data-dir", salvaged).out, goodSecret)
+}
+
 func TestTheSampleLoadsBehindAGeneratedKey(t *testing.T) {
 	dir := t.TempDir()
 	s := startDev(t, on(dir, "--grpc-host", "0.0.0.0", "--sample")...)

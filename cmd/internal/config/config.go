@@ -258,7 +258,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 	cfg.SpanContentOff = !c.spanContent
 	c.limits.apply(&cfg)
 	cfg.Credentials = c.credentials.api(c.TLS.ClientCAFile != "")
-	cfg.Credentials.Required = cfg.Credentials.Required || c.isExposed()
+	cfg.Credentials.Required = cfg.Credentials.Required || c.requiresGeneratedKey()
 	cfg.EncryptedAtRest = c.Encryption.Keys.Encrypts()
 	cfg.BackupKeys = c.Encryption.Keys
 	cfg.IsOnePersons = c.IsOnePersons

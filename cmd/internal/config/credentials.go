@@ -31,7 +31,8 @@ func (c *Credentials) addFlags(cmd *cobra.Command) {
 	f.StringVar(&c.keysFile, "api-keys-file", "", "file with static operator keys, one per line; reloaded when it changes "+
 		"(API_KEYS_FILE, or set the keys in "+APIKeysVariable+")")
 	f.VarPF(&c.required, "api-key-required", "", "refuse callers without a credential: true, false, or auto for true if "+
-		"static keys, an OIDC issuer or a client CA is configured, or the API listens beyond loopback (API_KEY_REQUIRED)").NoOptDefVal = "true"
+		"static keys, an OIDC issuer or a client CA is configured, the API listens beyond loopback, or a single server "+
+		"has a generated key (API_KEY_REQUIRED)").NoOptDefVal = "true"
 	f.StringVar(&c.oidc.OIDCIssuer, "oidc-issuer", "", "accept the tokens of this OpenID Connect issuer (OIDC_ISSUER)")
 	f.StringVar(&c.oidc.OIDCAudience, "oidc-audience", "", "audience that a token must name; required with an issuer (OIDC_AUDIENCE)")
 	f.StringVar(&c.oidc.OIDCTenantClaim, "oidc-tenant-claim", "", "claim in which every token must name its tenant; "+
@@ -46,6 +47,9 @@ func (c *Credentials) addFlags(cmd *cobra.Command) {
 }
 
 func (c *Credentials) hasStaticKeys() bool { return c.keysFile != "" || c.keysFromEnv != "" }
+
+// isOptional reports whether API_KEY_REQUIRED is false.
+func (c *Credentials) isOptional() bool { return c.required.given && !c.required.value }
 
 // hasSource reports whether a source of credentials is configured. clientCA says whether client certificates are verified.
 func (c *Credentials) hasSource(clientCA bool) bool {

@@ -1,18 +1,27 @@
 package config
 
-// This file keeps an API that listens beyond loopback from being open by default.
+// This file keeps an API that listens beyond loopback from being open by default. The key that a server generates for
+// that stays in force when other settings change: behind a proxy on loopback, the same callers still reach the server.
 
 import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"path/filepath"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 )
 
 // OperatorKeyFile returns the path of the key that a server generates in its data directory.
-func OperatorKeyFile(dataDir string) string { return filepath.Join(dataDir, "operator.key") }
+func OperatorKeyFile(dataDir string) string { return filepath.Join(dataDir, identity.OperatorKeyName) }
+
+// HasOperatorKey reports whether a data directory has the file of OperatorKeyFile.
+func HasOperatorKey(dataDir string) bool {
+	_, err := os.Lstat(OperatorKeyFile(dataDir))
+	return err == nil
+}
 
 // IsLoopbackHost reports whether only this machine can reach a host. Any name but localhost may resolve to more.
 func IsLoopbackHost(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
@@ -23,12 +32,26 @@ func (c *Config) isExposed() bool {
 	return !isDecided && c.GRPCHost != "" && !IsLoopbackHost(c.GRPCHost)
 }
 
-// GeneratedKeyFile returns the path of the operator key that the server generates, or "" if it generates none.
+// isOpenedOnPurpose reports whether API_KEY_REQUIRED=false is the only credential setting. Such a server accepts any
+// authorization header, which a key would make it check.
+func (c *Config) isOpenedOnPurpose() bool {
+	return c.credentials.isOptional() && !c.credentials.hasSource(c.TLS.ClientCAFile != "")
+}
+
+// GeneratedKeyFile returns the path of the operator key that the server generates or has generated, or "" if it uses none.
 func (c *Config) GeneratedKeyFile() string {
-	if !c.isExposed() || c.InMemory || c.Peers.Enabled() {
+	if c.InMemory || c.Peers.Enabled() || c.credentials.hasStaticKeys() || c.isOpenedOnPurpose() {
+		return ""
+	}
+	if !c.isExposed() && !HasOperatorKey(c.DataDir) {
 		return ""
 	}
 	return OperatorKeyFile(c.DataDir)
+}
+
+// requiresGeneratedKey reports whether the server refuses callers without a credential even if no setting says so.
+func (c *Config) requiresGeneratedKey() bool {
+	return c.isExposed() || c.GeneratedKeyFile() != "" && !c.credentials.isOptional()
 }
 
 // validateExposure refuses an exposed server that cannot generate a key.
@@ -45,7 +68,7 @@ func (c *Config) validateExposure() error {
 }
 
 // UseGeneratedKey creates the file of GeneratedKeyFile unless it exists, and makes it the file of static keys. path is
-// "" if the server generates no key. The caller must hold the lock of the data directory.
+// "" if the server uses no such key. The caller must hold the lock of the data directory.
 func (c *Config) UseGeneratedKey() (path string, created bool, err error) {
 	path = c.GeneratedKeyFile()
 	if path == "" {

@@ -151,7 +151,7 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	return serving{server: server, node: node, ports: ports, peers: peers}.run(ctx, opts, failed)
 }
 
-// useGeneratedKey gives an exposed server its operator key, and logs where to find it.
+// useGeneratedKey gives a server its generated operator key, if any, and logs where to find it.
 func useGeneratedKey(cfg *config.Config, opts Options) error {
 	path, created, err := cfg.UseGeneratedKey()
 	if path == "" {
@@ -165,7 +165,7 @@ func useGeneratedKey(cfg *config.Config, opts Options) error {
 	if created {
 		level = hclog.Warn // callers without a key are refused from now on
 	}
-	opts.Logger.Log(level, "the API listens beyond loopback, so it requires the generated operator key; API_KEY_REQUIRED=false opts out",
+	opts.Logger.Log(level, "the API accepts the generated operator key, and requires a credential unless API_KEY_REQUIRED=false",
 		"path", config.OperatorKeyFile(dir), "print_with", render.ShellQuote(opts.Program)+" key show --data-dir "+render.ShellQuote(dir))
 	return nil
 }

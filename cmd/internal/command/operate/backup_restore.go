@@ -20,6 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/backups"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
@@ -64,6 +65,7 @@ receipts that --receipts names and those stored with the backup. Without any rec
 
 A backup holds the retention policies, but no archives. The command names each policy that deletes sessions.
 With --pause-retention, none expires until you run cluster jobs resume retention.
+A backup holds no generated operator key either. To keep the key, copy operator.key into the directory.
 
 Records, ids, timestamps, counters and idempotency records are those of the backup. The cluster id and the
 lineage (the cluster epoch) are new, and revisions start above all revisions of the source, so old page tokens
@@ -77,7 +79,7 @@ interrupted, no server starts on the directory, and running the command again st
   memory-graph backup restore full.mgb --follow ./backups --until 1234 --data-dir ./restored`,
 		Args: cobra.MaximumNArgs(1),
 	}
-	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "data directory to create; must be empty or missing; required")
+	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "data directory to create; must be missing, or empty except for operator.key; required")
 	cmd.Flags().StringVar(&f.follow, "follow", "", "backup directory written by backup follow")
 	cmd.Flags().StringVar(&f.until, "until", "", "stop at a revision or a time: RFC 3339, a date, or a duration ago such as 90m or 7d")
 	cmd.Flags().StringVar(&f.node, "node-id", "", "prefix of the node id: 1 to 63 of a-z, 0-9 and hyphens (default node)")
@@ -179,6 +181,8 @@ type RestoreResult struct {
 	Revision  uint64 `json:"revision"`
 	// Key is the id of the key that the new directory is encrypted with.
 	Key string `json:"encryption_key,omitempty"`
+	// KeptOperatorKey is true if the directory already had a generated operator key.
+	KeptOperatorKey bool `json:"kept_operator_key"`
 	// Source identifies the restored state in its original cluster.
 	Source struct {
 		ClusterID string `json:"cluster_id"`
@@ -234,6 +238,7 @@ func restore(ctx context.Context, p *cli.Program, r backups.Restore, f restoreFl
 	if f.keys.Encrypts() {
 		result.Key = f.keys.Active().String()
 	}
+	result.KeptOperatorKey = config.HasOperatorKey(f.dataDir)
 	result.BackupTo = f.from
 	result.Receipts = receipts.used
 	result.ErasedSessions = receipts.replay.Sessions
@@ -292,12 +297,18 @@ func RestoredText(r RestoreResult) string {
 		production = "add --backup-to " + render.QuoteValue(r.BackupTo) + " only if this replaces the original cluster. " +
 			"Never give it to a test copy: later restores would apply that copy's erasures"
 	}
+	operatorKey := "a generated one is not restored: copy operator.key into the directory, " +
+		"or the server generates another, and on loopback requires none"
+	if r.KeptOperatorKey {
+		operatorKey = "kept: operator.key was in the directory"
+	}
 	return render.Fields(
 		"directory", r.Folder,
 		"node", r.NodeID,
 		"cluster", r.ClusterID,
 		"lineage", r.Lineage,
 		"encryption key", r.Key,
+		"operator key", operatorKey,
 		"starts at", "revision "+strconv.FormatUint(r.Revision, 10),
 		"restored", fmt.Sprintf("revision %d at %s", r.Source.Revision, r.Source.Instant),
 		"source cluster", r.Source.ClusterID,

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/inspect"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
@@ -41,6 +43,9 @@ func salvage(p *cli.Program, cmd *cobra.Command, f checkFlags, out *render.Print
 	result := SalvageResult{Salvaged: done}
 	result.Records = append([]store.Loss{}, done.Records...) // JSON has empty lists instead of null
 	result.Warnings = append([]string{}, done.Warnings...)
+	if err := copyOperatorKey(f.dataDir, f.salvage); err != nil {
+		result.Warnings = append(result.Warnings, "the generated operator key is not copied: "+err.Error())
+	}
 	progress, finish := checkProgress(p, cmd)
 	result.Copy, err = inspect.Folder(f.salvage, inspect.Options{
 		Keys: f.keys, Progress: progress, Report: func(store.Finding) { result.Findings++ },
@@ -54,6 +59,18 @@ func salvage(p *cli.Program, cmd *cobra.Command, f checkFlags, out *render.Print
 			plural.Count(result.Findings, "finding"), render.QuoteValue(f.salvage))
 	}
 	return nil
+}
+
+// copyOperatorKey gives a data directory the generated key of another, unless it has one.
+func copyOperatorKey(from, to string) error {
+	if !config.HasOperatorKey(from) || config.HasOperatorKey(to) {
+		return nil
+	}
+	key, err := os.ReadFile(config.OperatorKeyFile(from))
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(config.OperatorKeyFile(to), key, 0o600)
 }
 
 func salvageText(r SalvageResult, f checkFlags) string {

@@ -18,7 +18,9 @@ their sources, and exits. In the container image, the defaults are /data and the
 
 If the API listens beyond loopback without credential settings, a single server generates the file operator.key
 in its data directory, and requires that key; memory-graph key show prints it. An in-memory server or a cluster
-node refuses to start so. API_KEY_REQUIRED=false makes every caller an operator instead.`
+node refuses to start so. API_KEY_REQUIRED=false makes every caller an operator instead. While the file
+exists and no static key is set, a single server also requires a credential on loopback, and accepts that key
+beside single sign-on.`
 
 // RunAsServer makes a command run a server, with the configuration from its flags.
 func RunAsServer(p *cli.Program, cmd *cobra.Command, cfg *config.Config) {
