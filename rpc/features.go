@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/names"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
@@ -117,7 +118,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterMemoryServiceServer(services, memoryService{s.memories, s.extractor})
 	graphgrpc.RegisterSearchServiceServer(services, searches)
 	graphgrpc.RegisterProvenanceServiceServer(services, &provenance.Service{Graph: e, Memory: s.admission.HeavyWork()})
-	graphgrpc.RegisterPromptServiceServer(services, &prompt.Service{Graph: e})
+	graphgrpc.RegisterPromptServiceServer(services, &prompt.Service{Graph: e, ValidateCheck: evaluate.ValidateCheck})
 	totals := &usage.Service{Graph: e, MetadataKeys: s.cfg.UsageMetadataKeys}
 	remembered := &erase.Remembered{Erasures: s.erasures.Graph()}
 	graphgrpc.RegisterDatasetServiceServer(services, &dataset.Service{Graph: e, Lists: totals, Erasures: remembered})

@@ -106,6 +106,8 @@ var layers = map[string]layer{
 			// Text and files.
 			"github.com/yuin/goldmark", "github.com/alecthomas/chroma/v2", "github.com/dustin/go-humanize",
 			"github.com/blevesearch/snowballstem", udiff, parquet, excelize,
+			// Checks of answers.
+			"github.com/santhosh-tekuri/jsonschema/v6", "github.com/dlclark/regexp2/v2",
 			// Plugins and outside services.
 			wazero, minioS3, tink, bbolt, breaker,
 			// The packages that hold helpers for tests.

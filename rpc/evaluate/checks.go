@@ -14,6 +14,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/judge"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 const (
@@ -150,12 +151,32 @@ func (s *scorer) readAhead(ctx context.Context, batch []*candidate) {
 	}
 }
 
+// hasAnswer counts the empty answer of a call that succeeded, but not an answer that was never recorded.
+func (s *scorer) hasAnswer(ctx context.Context, trace *pb.TraceSummary) (bool, error) {
+	if trace.Answer != "" {
+		return true, nil
+	}
+	call, err := s.readContext(ctx, trace.ResponseId)
+	isEmpty := slices.ContainsFunc(call.GetWarnings(), func(w *pb.Warning) bool { return w.Reason == message.EmptyAnswerReason })
+	return isEmpty && call.GetError() == "", err
+}
+
 // test adds the verdict of a check to the batch.
-func (s *scorer) test(c *candidate, trace *pb.TraceSummary, found traceScores) (_ Outcome, err error) {
+func (s *scorer) test(ctx context.Context, c *candidate, trace *pb.TraceSummary, found traceScores) (Outcome, error) {
+	if hasAnswer, err := s.hasAnswer(ctx, trace); !hasAnswer || err != nil {
+		return Unanswered, err
+	}
 	if s.options.DryRun {
 		return Planned, nil
 	}
-	verdict := s.judge.Test(trace.Answer)
+	verdict, err := s.judge.Test(ctx, trace.Answer)
+	if ctx.Err() != nil {
+		return "", ctx.Err()
+	}
+	if err != nil {
+		s.report.addSkipReason(err.Error())
+		return Skipped, nil
+	}
 	found.own, err = s.newScore(c, trace.ResponseId, verdict, nil)
 	if err != nil {
 		return "", err

@@ -57,6 +57,11 @@ type (
 	Conditions = judge.Conditions
 )
 
+// ValidateCheck returns an error if the text and the config of a prompt are those of a check that cannot run.
+func ValidateCheck(ctx context.Context, name, text, config string) error {
+	return judge.ValidateCheck(ctx, name, text, config)
+}
+
 // A Kind says what a judge reads, and whether it needs a model.
 type Kind int
 

@@ -97,7 +97,12 @@ func (e *experiment) score(ctx context.Context, t *task, j modelJudge, result *p
 		return nil
 	}
 	if j.IsCheck() {
-		return e.storeVerdict(ctx, j, result, j.Test(judged.Answer))
+		verdict, err := j.Test(ctx, judged.Answer)
+		if err != nil {
+			e.skip(t.item, err)
+			return ctx.Err()
+		}
+		return e.storeVerdict(ctx, j, result, verdict)
 	}
 	call, err := j.Call(j.model, cmp.Or(t.item.SourceResponseId, t.item.SourceTraceId), judged)
 	if err != nil {

@@ -96,11 +96,11 @@ func (s *scorer) score(ctx context.Context, c *candidate) (Outcome, error) {
 	if isRunning, err := s.isRunning(ctx, trace); isRunning || err != nil {
 		return Running, err
 	}
+	if s.judge.IsCheck() {
+		return s.test(ctx, c, trace, found)
+	}
 	if trace.Answer == "" {
 		return Unanswered, nil
-	}
-	if s.judge.IsCheck() {
-		return s.test(c, trace, found)
 	}
 	judged, err := s.readCase(ctx, trace)
 	if err != nil {

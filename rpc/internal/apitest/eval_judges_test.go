@@ -174,6 +174,62 @@ func TestACheckLeavesOtherScoresAndReplacesItsOwnOnRequest(t *testing.T) {
 }
 
 //test:norace
+func TestACheckFailsAnEmptyAnswerButNotAnUnrecordedOne(t *testing.T) {
+	t.Parallel()
+	call := func(fields obj) func(*rig) {
+		fields["input"] = "q"
+		return func(r *rig) { r.record(fields) }
+	}
+	span := func(attributes obj) func(*rig) {
+		attributes["gen_ai.operation.name"] = "chat"
+		attributes["gen_ai.input.messages"] = `[{"role": "user", "parts": [{"type": "text", "content": "q"}]}]`
+		attributes["gen_ai.usage.output_tokens"] = 9
+		return func(r *rig) { r.ingest(eachSpan(testSpan(1, 1, 0, attributes))...) }
+	}
+	reply := func(fields string) obj {
+		return obj{"gen_ai.output.messages": `[{"role": "assistant", ` + fields + `}]`}
+	}
+	const flattened = "llm.output_messages.0.message."
+	for name, c := range map[string]struct {
+		record func(*rig)
+		bad    int
+	}{
+		"an empty text":       {call(obj{"output": ""}), 1},
+		"only reasoning":      {call(obj{"output": obj{"role": "assistant", "content": nil, "reasoning_content": "Hm."}}), 1},
+		"no output":           {call(obj{"finish_reason": "stop"}), 0},
+		"a failure":           {call(obj{"output": "", "error": "timeout"}), 0},
+		"a cancellation":      {call(obj{"output": "", "finish_reason": "cancelled"}), 0},
+		"an empty span":       {span(reply(`"parts": [], "finish_reason": "length"`)), 1},
+		"a flattened span":    {span(obj{flattened + "role": "assistant"}), 1},
+		"a hidden text":       {span(obj{flattened + "role": "assistant", flattened + "content": message.Redacted}), 0},
+		"lost tool calls":     {span(reply(`"parts": [], "finish_reason": "tool_calls"`)), 0},
+		"an uncaptured reply": {span(obj{"gen_ai.response.finish_reasons": "stop"}), 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := start(t)
+			must[*pb.Prompt](t)(graphgrpc.NewPromptServiceClient(r.conn).CreatePrompt(r.ctx(), validJSON))
+			c.record(r)
+			got := r.scoreTraces(evaluate.Options{}, allTraces("valid-json"))
+			if got.Bad != c.bad || got.Traces[evaluate.Unanswered] != 1-c.bad {
+				t.Errorf("got %+v, want %d bad", got, c.bad)
+			}
+		})
+	}
+}
+
+//test:norace
+func TestACheckThatCannotRunIsNotSaved(t *testing.T) {
+	t.Parallel()
+	w := start(t).browser()
+	const config = `"config": {"check": {"json_schema": {"type": "objekt"}}}`
+	w.call("POST /v1/prompts", `{"name": "c", "text": "{{check}}", `+config+`}`).want(400, "cannot run")
+	w.call("POST /v1/prompts", `{"name": "c", "messages": [{"role": "user", "content": "{{check}}"}], `+config+`}`).want(400, "cannot run")
+	w.call("POST /api/public/v2/prompts", `{"name": "c", "prompt": "{{check}}", `+config+`}`).want(400, "cannot run")
+	w.call("POST /v1/prompts", `{"name": "c", "text": "Cash the {{check}}."}`).want(200)
+}
+
+//test:norace
 func TestOnlyARuleWithACheckNeedsNoModel(t *testing.T) {
 	t.Parallel()
 	r := start(t, withScoreRules(t))

@@ -4,16 +4,19 @@ package judge
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"unicode/utf8"
 
-	"github.com/google/jsonschema-go/jsonschema"
+	"github.com/santhosh-tekuri/jsonschema/v6"
 
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/evaluate/internal/compose"
 )
 
@@ -36,7 +39,11 @@ type Conditions struct {
 type check struct {
 	Conditions
 	required, forbidden *regexp.Regexp
-	schema              *jsonschema.Resolved
+	schema              *jsonschema.Schema
+
+	mu sync.Mutex
+	// meter is known to the compiled schema.
+	meter meter
 }
 
 var errNoConditions = errors.New(`give at least one of matches, not_matches, json_schema and max_length, ` +
@@ -81,46 +88,93 @@ func (c Conditions) compile() (*check, error) {
 	if err != nil {
 		return nil, fmt.Errorf("not_matches: %w", err)
 	}
-	schema, err := compileSchema(c.JSONSchema)
+	compiled := &check{Conditions: c, required: required, forbidden: forbidden}
+	compiled.schema, err = compileSchema(c.JSONSchema, &compiled.meter)
 	if err != nil {
 		return nil, fmt.Errorf("json_schema: %w", err)
 	}
-	return &check{Conditions: c, required: required, forbidden: forbidden, schema: schema}, nil
+	return compiled, nil
 }
 
-// fault returns the first condition that an answer fails, or "". It quotes nothing of the answer, because a score's
-// comment outlives the masking of that text.
-func (c *check) fault(answer string) string {
+// test returns the first condition that an answer fails, or "". The error says why there is no verdict.
+func (c *check) test(ctx context.Context, answer string) (string, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ctx, cancel := context.WithTimeoutCause(ctx, maxTestDuration, errTooCostly)
+	defer cancel()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	c.meter = meter{ctx: ctx, stop: stop}
+	fault, err := c.faultLocked(answer)
+	if ctx.Err() != nil {
+		return "", context.Cause(ctx)
+	}
+	return fault, err
+}
+
+// faultLocked quotes nothing of the answer, because a score's comment outlives the masking of that text.
+func (c *check) faultLocked(answer string) (string, error) {
 	if length := utf8.RuneCountInString(answer); c.MaxLength != nil && length > *c.MaxLength {
-		return fmt.Sprintf("The answer has %d characters, at most %d are allowed.", length, *c.MaxLength)
+		return fmt.Sprintf("The answer has %d characters, at most %d are allowed.", length, *c.MaxLength), nil
 	}
-	if !c.required.MatchString(answer) {
-		return fmt.Sprintf("The answer does not match %.*s", maxQuotedCharacters, c.Matches)
+	if !c.meter.matches(c.required, answer) {
+		return fmt.Sprintf("The answer does not match %.*s", maxQuotedCharacters, c.Matches), nil
 	}
-	if c.NotMatches != "" && c.forbidden.MatchString(answer) {
-		return fmt.Sprintf("The answer matches %.*s", maxQuotedCharacters, c.NotMatches)
+	if c.NotMatches != "" && c.meter.matches(c.forbidden, answer) {
+		return fmt.Sprintf("The answer matches %.*s", maxQuotedCharacters, c.NotMatches), nil
 	}
 	if c.schema == nil {
-		return ""
+		return "", nil
 	}
-	var value any
-	if err := json.Unmarshal([]byte(answer), &value); err != nil {
-		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-			return fmt.Sprintf("The answer is not JSON: it has a syntax error near byte %d.", syntax.Offset)
-		}
-		return "The answer is not JSON: a number is out of range."
+	value, err := decodeJSON([]byte(answer))
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+		return fmt.Sprintf("The answer is not JSON: it has a syntax error near byte %d.", syntax.Offset), nil
 	}
-	if err := c.schema.Validate(value); err != nil {
-		return fmt.Sprintf("The answer does not satisfy the schema: %.*s", maxQuotedCharacters, violation(err))
+	if errors.Is(err, errTooDeep) {
+		return "", errTooDeep
 	}
-	return ""
+	if err != nil {
+		return "The answer is not JSON: a number is out of range.", nil
+	}
+	failure, isInvalid := errors.AsType[*jsonschema.ValidationError](c.schema.Validate(value))
+	if !isInvalid {
+		return "", nil
+	}
+	reason, err := violation(failure)
+	return fmt.Sprintf("The answer does not satisfy the schema: %.*s", maxQuotedCharacters, reason), err
 }
 
 // IsCheck reports whether the judge needs no model. [Judge.Test] then takes the place of Call and Verdict.
 func (j *Judge) IsCheck() bool { return j.check != nil }
 
-// Test returns the verdict of a check. Only a bad one has a reason.
-func (j *Judge) Test(answer string) Verdict {
-	fault := j.check.fault(answer)
-	return Verdict{Value: j.value(fault == ""), Reason: fault, Bad: fault != ""}
+// Test returns the verdict of a check. Only a bad one has a reason. Unless ctx has ended, an error is the reason to skip the answer.
+func (j *Judge) Test(ctx context.Context, answer string) (Verdict, error) {
+	fault, err := j.check.test(ctx, answer)
+	if err != nil {
+		return Verdict{}, fmt.Errorf("the check %s has no verdict: %w", j.Name, err)
+	}
+	return Verdict{Value: j.value(fault == ""), Reason: fault, Bad: fault != ""}, nil
+}
+
+// ValidateCheck returns an error if a prompt is a check that cannot run. An application's prompt may have a variable or a member
+// of its config with the same name, so a check needs both, or no other text.
+func ValidateCheck(ctx context.Context, name, text, config string) error {
+	isUsed := false
+	otherText := compose.Substitute(text, func(variable string) string {
+		if variable != CheckVariable {
+			return variable
+		}
+		isUsed = true
+		return ""
+	})
+	hasMember := len(compose.Members(string(compose.Members(config)[CheckVariable]))) > 0
+	if !isUsed || !hasMember && strings.TrimSpace(otherText) != "" {
+		return nil
+	}
+	j, err := newJudge(&pb.Prompt{Name: name, Text: text, ConfigJson: config}, nil)
+	if err != nil {
+		return err
+	}
+	_, err = j.Test(ctx, "null") // finds the references that never end
+	return err
 }

@@ -1,7 +1,10 @@
 package judge
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -37,12 +40,24 @@ func TestACheckPassesOnlyWhatMeetsAllConditions(t *testing.T) {
 		{`{"json_schema": {"anyOf": [{"const": 1}, {"pattern": "x"}]}}`, `"secret"`, `"anyOf" fails at the top level`},
 		{`{"json_schema": {}}`, `[1, secret]`, "is not JSON: it has a syntax error near byte "},
 		{`{"json_schema": {}}`, `1e999`, "is not JSON: a number is out of range."},
+		{`{"json_schema": {"minimum": 0}}`, `1e-99999999`, ""},
+		{`{"json_schema": {}}`, ``, "is not JSON"},
+		{`{"json_schema": {"not": {"type": "string"}}}`, `"secret"`, `"not" fails at the top level`},
+		{`{"json_schema": {"properties": {"é": false}}}`, `{"é": "secret"}`, `"false" fails at /properties/é`},
+		{`{"json_schema": {"items": {"$ref": "#"}, "type": "array"}}`, `[[["secret"]]]`, `"type" fails at /items`},
+		{`{"json_schema": {"allOf": [{"properties": {"a": {"const": 1}}}], "unevaluatedProperties": false}}`, `{"a": 1}`, ""},
+		{`{"json_schema": {"allOf": [{"properties": {"a": {}}}], "unevaluatedProperties": false}}`, `{"secret": 1}`, "/unevaluatedProperties"},
+		{`{"json_schema": {"$schema": "https://json-schema.org/draft-07/schema#", "format": "date", "pattern": "(?i)^\\pL$"}}`, `"é"`, ""},
+		{`{"json_schema": {"pattern": "^\\Q\\w[\\E\\w$"}}`, `"\\w[é"`, ""},
 	} {
 		j, err := newCheck(c.conditions, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		v := j.Test(c.answer)
+		v, err := j.Test(t.Context(), c.answer)
+		if err != nil {
+			t.Fatal(err)
+		}
 		isBad := c.reason != ""
 		if v.Bad != isBad || (v.Value.GetNumberValue() == 0) != isBad || v.Value == nil {
 			t.Errorf("%s on %.40q: got %v", c.conditions, c.answer, v)
@@ -58,23 +73,33 @@ func TestACheckThatCannotRunIsRefused(t *testing.T) {
 	for i := range 40 {
 		doubling += fmt.Sprintf(`, "d%d": {"allOf": [{"$ref": "#/$defs/d%[2]d"}, {"$ref": "#/$defs/d%[2]d"}]}`, i+1, i)
 	}
+	deep := strings.Repeat(`{"not": `, maxLevels+1) + "{}" + strings.Repeat("}", maxLevels+1)
+	file, err := filepath.Abs("testdata/zod.jsonl")
+	if err != nil {
+		t.Fatal(err)
+	}
 	for conditions, want := range map[string]string{
 		`{}`:                              "at least one",
 		`{"max_length": 5, "match": "a"}`: "unknown field",
 		`{"max_length": 0}`:               "positive",
 		`{"matches": "("}`:                "matches: error parsing",
 		`{"not_matches": "(?=a)"}`:        "not_matches: error parsing",
-		`{"json_schema": null}`:           "not a JSON object",
-		`{"json_schema": {"type": 5}}`:    "json_schema",
-		`{"json_schema": {"properties": {"a": {"type": ["string", "objekt"]}}}}`:  `type "objekt" is unknown`,
-		`{"json_schema": {"anyOf": [{"items": {"requird": ["id"]}}]}}`:            `keyword "requird" is unknown`,
-		`{"json_schema": {"$ref": "https://schemas.invalid/a.json"}}`:             "nothing is fetched",
-		`{"json_schema": {"$ref": "other.json#/a"}}`:                              "nothing is fetched",
-		`{"json_schema": {"items": {"$ref": "#"}}}`:                               "recursive",
-		`{"json_schema": {"$defs": {` + doubling + `}}}`:                          "more than 5000",
-		`{"json_schema": {"$schema": "http://json-schema.org/draft-04/schema#"}}`: "$schema must be",
+		`{"json_schema": {"anyOf": [` + strings.Repeat("{},true,", 5000) + `{}]}}`: "more than 10000",
+		`{"json_schema": null}`:        "not a JSON object",
+		`{"json_schema": {"type": 5}}`: "json_schema",
+		`{"json_schema": {"properties": {"a": {"type": ["string", "objekt"]}}}}`: `at '/properties/a/type'`,
+		`{"json_schema": {"anyOf": [{"items": {"requird": ["id"]}}]}}`:           `keyword "requird" is unknown`,
+		`{"json_schema": {"$ref": "https://schemas.invalid/a.json"}}`:            "nothing is fetched",
+		`{"json_schema": {"$ref": "other.json#/a"}}`:                             "nothing is fetched",
+		`{"json_schema": {"$ref": "#"}}`:                                         "leads back to itself",
+		`{"json_schema": {"$ref": "#/$defs/absent"}}`:                            "not found",
+		`{"json_schema": {"$ref": "file://` + file + `"}}`:                       "nothing is fetched",
+		`{"json_schema": {"pattern": "("}}`:                                      "missing closing",
+		`{"json_schema": ` + deep + `}`:                                          "more than 200 levels",
+		`{"json_schema": {"$ref": "#/$defs/d40", "$defs": {` + doubling + `}}}`:  "simplify the conditions",
+		`{"json_schema": {"$schema": "https://schemas.invalid/draft"}}`:          "nothing is fetched",
 	} {
-		if _, err := newCheck(conditions, nil); !strings.Contains(fmt.Sprint(err), want) {
+		if err := ValidateCheck(t.Context(), "c", "{{check}}", `{"check": `+conditions+`}`); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%.80s: got %v, want %q", conditions, err, want)
 		}
 	}
@@ -88,6 +113,52 @@ func TestACheckThatCannotRunIsRefused(t *testing.T) {
 	}
 	if j, err := newJudge(&pb.Prompt{Text: "Rate.", ConfigJson: `{"check": {"owner": "qa"}}`}, nil); err != nil || j.IsCheck() {
 		t.Errorf("an application's own member of the config makes a check: %v", err)
+	}
+}
+
+func TestOnlyACheckIsValidated(t *testing.T) {
+	for _, c := range []struct {
+		text, config string
+		isRefused    bool
+	}{
+		{"{{ check }}\n", "", true},
+		{"Prüfung: {{check}}", `{"check": {"match": "a"}}`, true},
+		{"{{check}} {{answer}}", `{"check": {"max_length": 5}}`, true},
+		{"Prüfung: {{check}}", `{"check": {"matches": "a"}}`, false},
+		{"Cash {{check}}.", `{"check": true}`, false},
+		{"{{check}} {{amount}}", "", false},
+		{"Be brief.", `{"check": {"max_length": 0}}`, false},
+	} {
+		if err := ValidateCheck(t.Context(), "c", c.text, c.config); (err != nil) != c.isRefused {
+			t.Errorf("%v: got %v", c, err)
+		}
+	}
+}
+
+func TestACostlyAnswerGetsNoVerdict(t *testing.T) {
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	numbers := "[" + strings.Repeat("1,", 100_000) + "1]"
+	for _, c := range []struct {
+		ctx                context.Context
+		conditions, answer string
+		want               error
+	}{
+		{t.Context(), `{"json_schema": {"items": {"anyOf": [` + strings.Repeat(`{"const": "a"},`, 250) + `{}]}}}`, numbers, errTooCostly},
+		{t.Context(), `{"json_schema": {"not": {"pattern": "^(?=a)(a|ab)*$"}}}`, `"` + strings.Repeat("ab", 100_000) + `"`, errTooCostly},
+		{t.Context(), `{"json_schema": {}}`, strings.Repeat("[", 300) + strings.Repeat("]", 300), errTooDeep},
+		{stopped, `{"not_matches": "(.?){1000}x"}`, strings.Repeat("a", 1_000_000), context.Canceled},
+	} {
+		j, err := newCheck(c.conditions, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := j.Test(c.ctx, c.answer); !errors.Is(err, c.want) {
+			t.Errorf("%.60s: got %v, want %v", c.conditions, err, c.want)
+		}
+		if v, err := j.Test(t.Context(), `"b"`); err != nil || v.Bad {
+			t.Errorf("%.60s: the next answer gets %v, %v", c.conditions, v, err)
+		}
 	}
 }
 

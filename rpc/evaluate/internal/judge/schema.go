@@ -1,166 +1,225 @@
 package judge
 
+// This file tests an answer against a JSON Schema, within the limits of a meter.
+//
+// The validator cannot be interrupted, and a small schema can take long: 40 definitions that each refer twice to the next
+// make 2^40 visits. So each compiled schema is replaced by a step, which asks the meter before it validates.
+
 import (
 	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"maps"
 	"net/url"
-	"reflect"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/google/jsonschema-go/jsonschema"
+	"github.com/santhosh-tekuri/jsonschema/v6"
+	"github.com/santhosh-tekuri/jsonschema/v6/kind"
 )
 
-// maxSchemaObjects bounds a schema whose references are replaced by their targets. A validation cannot be interrupted, and
-// references can make its time exponential.
-const maxSchemaObjects = 5000
+const (
+	// schemaURL is the base of a schema without $id. Nothing is read from it.
+	schemaURL = "check:///schema"
+	// maxLevels bounds the nesting of a schema and of an answer.
+	maxLevels = 200
+	// maxSubschemas bounds the compilation, whose time grows with its square.
+	maxSubschemas = 10_000
+)
 
-// drafts are the values of $schema that the library validates.
-var drafts = []string{
-	"", "https://json-schema.org/draft/2020-12/schema", "http://json-schema.org/draft-07/schema#", "https://json-schema.org/draft-07/schema#",
-}
+var errTooDeep = fmt.Errorf("the JSON has more than %d levels", maxLevels)
 
-// compileSchema returns nil for no schema. It has no loader, so nothing is fetched.
-func compileSchema(text json.RawMessage) (*jsonschema.Resolved, error) {
+// keywords lacks $dynamicAnchor and $recursiveRef, which a step would hide from the validator. Pydantic writes
+// discriminator beside a oneOf, which decides the same.
+var keywords = strings.Fields(`$schema $id $ref $dynamicRef $anchor $defs $comment $vocabulary definitions
+	type enum const allOf anyOf oneOf not if then else discriminator
+	properties patternProperties additionalProperties unevaluatedProperties propertyNames required minProperties maxProperties
+	dependencies dependentRequired dependentSchemas
+	items prefixItems additionalItems unevaluatedItems contains minContains maxContains minItems maxItems uniqueItems
+	minLength maxLength pattern format contentEncoding contentMediaType contentSchema
+	minimum maximum exclusiveMinimum exclusiveMaximum multipleOf
+	title description default examples deprecated readOnly writeOnly`)
+
+// compileSchema returns nil for no schema.
+func compileSchema(text json.RawMessage, m *meter) (*jsonschema.Schema, error) {
 	if len(text) == 0 {
 		return nil, nil
 	}
-	var root map[string]any
-	if json.Unmarshal(text, &root) != nil || root == nil {
+	document, err := decodeJSON(text)
+	if errors.Is(err, errTooDeep) {
+		return nil, errTooDeep
+	}
+	root, isObject := document.(map[string]any)
+	if err != nil || !isObject {
 		return nil, fmt.Errorf("%.80q is not a JSON object", text)
 	}
-	var schema jsonschema.Schema
-	if err := json.Unmarshal(text, &schema); err != nil {
+	if countSubschemas(root) > maxSubschemas {
+		return nil, fmt.Errorf("it has more than %d objects and booleans", maxSubschemas)
+	}
+	compiler := jsonschema.NewCompiler()
+	compiler.DefaultDraft(jsonschema.Draft2020)
+	compiler.UseLoader(nil)
+	compiler.UseRegexpEngine(func(source string) (jsonschema.Regexp, error) {
+		return compilePattern(source, root["$schema"] != nil, m)
+	})
+	var all []*jsonschema.Schema
+	compiler.AssertVocabs()
+	compiler.RegisterVocabulary(&jsonschema.Vocabulary{
+		URL: "check:///each-object",
+		Compile: func(c *jsonschema.CompilerContext, object map[string]any) (jsonschema.SchemaExt, error) {
+			all = append(all, c.Enqueue(nil))
+			return nil, checkSpelling(object)
+		},
+	})
+	if err := compiler.AddResource(schemaURL, root); err != nil {
 		return nil, err
 	}
-	if !slices.Contains(drafts, schema.Schema) {
-		return nil, fmt.Errorf("$schema must be absent, %s or %s", drafts[1], drafts[2])
+	schema, err := compiler.Compile(schemaURL)
+	if err != nil {
+		return nil, compileError(err)
 	}
-	delete(root, "$id")
-	if err := (&expansion{root: root}).visit(root); err != nil {
-		return nil, err
-	}
-	if err := checkSpelling(&schema); err != nil {
-		return nil, err
-	}
-	return schema.Resolve(nil)
+	addSteps(all, m)
+	return schema, nil
 }
 
-var leadingWord = regexp.MustCompile(`^[A-Za-z]*`)
-
-// violation returns the keyword that a validation failed and its place in the schema, without any text of the instance.
-// The library's errors have no fields: each schema wraps its cause in "validating PLACE: ", and the last cause begins with
-// the keyword.
-func violation(err error) string {
-	var places []string // several if the way leads through references
-	for cause := errors.Unwrap(err); cause != nil; err, cause = cause, errors.Unwrap(cause) {
-		place := strings.TrimPrefix(strings.TrimSuffix(err.Error(), ": "+cause.Error()), "validating ")
-		if strings.HasPrefix(place, "/") { // the root has a name instead
-			places = slices.DeleteFunc(places, func(outer string) bool { return strings.HasPrefix(place, outer+"/") })
-			places = append(places, place)
+// decodeJSON reads numbers as Python does: an integer is exact, and any other is a double. Exact arithmetic on 1e-999999
+// would be slow.
+func decodeJSON(text []byte) (value any, err error) {
+	readNumber := func(d *jsontext.Decoder, into *any) error {
+		if d.StackDepth() > maxLevels {
+			return errTooDeep
 		}
+		if d.PeekKind() != '0' {
+			return errors.ErrUnsupported
+		}
+		literal, err := d.ReadValue()
+		if err != nil {
+			return err
+		}
+		*into, err = strconv.ParseFloat(string(literal), 64)
+		if !strings.ContainsAny(string(literal), ".eE") {
+			*into = json.Number(literal)
+		}
+		return err
 	}
-	where := " fails at " + cmp.Or(strings.Join(places, " -> "), "the top level")
-	switch keyword := leadingWord.FindString(err.Error()); keyword {
-	case "unexpected":
-		return `"additionalProperties"` + where
-	case "required": // the missing names are the schema's
-		return `"required"` + where + strings.TrimPrefix(err.Error(), keyword)
-	default:
-		return strconv.Quote(keyword) + where
-	}
+	err = jsonv2.Unmarshal(text, &value, json.DefaultOptionsV1(), jsonv2.WithUnmarshalers(jsonv2.UnmarshalFromFunc(readNumber)))
+	return value, err
 }
 
-var jsonTypes = []string{"array", "boolean", "integer", "null", "number", "object", "string"}
+// countSubschemas counts the values that may be schemas.
+func countSubschemas(value any) (count int) {
+	children, _ := value.([]any)
+	switch value := value.(type) {
+	case bool:
+		count++
+	case map[string]any:
+		count++
+		children = slices.Collect(maps.Values(value))
+	}
+	for _, child := range children {
+		count += countSubschemas(child)
+	}
+	return count
+}
 
-// checkSpelling refuses an unknown keyword, which every answer would pass, and an unknown type, which none would.
-func checkSpelling(s *jsonschema.Schema) error {
-	for _, keyword := range slices.Sorted(maps.Keys(s.Extra)) {
-		if !strings.HasPrefix(keyword, "x-") {
+// checkSpelling refuses an unknown keyword, which every answer would pass.
+func checkSpelling(object map[string]any) error {
+	for _, keyword := range slices.Sorted(maps.Keys(object)) {
+		if !slices.Contains(keywords, keyword) && !strings.HasPrefix(keyword, "x-") {
 			return fmt.Errorf("the keyword %.80q is unknown and would test nothing: correct it, or begin it with x-", keyword)
 		}
 	}
-	for _, name := range append([]string{s.Type}, s.Types...) {
-		if name != "" && !slices.Contains(jsonTypes, name) {
-			return fmt.Errorf("the type %.80q is unknown: use %s", name, strings.Join(jsonTypes, ", "))
-		}
-	}
-	for _, sub := range subschemas(s) {
-		if err := checkSpelling(sub); err != nil {
-			return err
-		}
-	}
 	return nil
 }
 
-// subschemas returns the schemas directly within a schema, which the library does not list.
-func subschemas(s *jsonschema.Schema) (all []*jsonschema.Schema) {
-	for _, field := range reflect.ValueOf(*s).Fields() {
-		switch value := field.Interface().(type) {
-		case *jsonschema.Schema:
-			all = append(all, value)
-		case []*jsonschema.Schema:
-			all = append(all, value...)
-		case map[string]*jsonschema.Schema:
-			all = slices.AppendSeq(all, maps.Values(value))
+// compileError returns one line for the validator's error, which may be a tree.
+func compileError(err error) error {
+	if load, ok := errors.AsType[*jsonschema.LoadURLError](err); ok {
+		return fmt.Errorf("%.80q is outside this schema, and nothing is fetched", strings.TrimPrefix(load.URL, "check:///"))
+	}
+	if invalid, ok := errors.AsType[*jsonschema.SchemaValidationError](err); ok {
+		cause, _ := errors.AsType[*jsonschema.ValidationError](invalid.Err)
+		for cause != nil {
+			err = cause
+			cause = cmp.Or(cause.Causes...)
 		}
 	}
-	return slices.DeleteFunc(all, func(sub *jsonschema.Schema) bool { return sub == nil })
+	return fmt.Errorf("%.*s", maxQuotedCharacters, strings.ReplaceAll(err.Error(), schemaURL, ""))
 }
 
-// An expansion counts the objects of a schema, and follows each reference.
-type expansion struct {
-	root    any
-	objects int
+// A step validates a value against one schema, if the meter allows that.
+type step struct {
+	meter  *meter
+	schema jsonschema.Schema
+	// tags are the properties with fixed values.
+	tags []string
 }
 
-func (e *expansion) visit(value any) error {
-	children, _ := value.([]any)
-	object, isObject := value.(map[string]any)
-	if isObject {
-		e.objects++
-	}
-	if e.objects > maxSchemaObjects {
-		return fmt.Errorf("it is recursive, or has more than %d objects once its references are replaced", maxSchemaObjects)
-	}
-	for name, member := range object {
-		text, isText := member.(string)
-		if isText && slices.Contains([]string{"$ref", "$dynamicRef", "$id"}, name) {
-			member = e.target(text)
-			if member == nil {
-				return fmt.Errorf("%s %.80q must point into this schema, as #/$defs/NAME does; nothing is fetched", name, text)
+func addSteps(all []*jsonschema.Schema, m *meter) {
+	steps := map[*jsonschema.Schema]*step{}
+	for _, s := range all {
+		s.Format = nil // the older drafts would test it
+		steps[s] = &step{meter: m, schema: *s}
+		for _, name := range slices.Sorted(maps.Keys(s.Properties)) {
+			if property := s.Properties[name]; property.Const != nil || property.Enum != nil {
+				steps[s].tags = append(steps[s].tags, name)
 			}
 		}
-		children = append(children, member)
 	}
-	for _, child := range children {
-		if err := e.visit(child); err != nil {
-			return err
-		}
+	for s, step := range steps {
+		*s = jsonschema.Schema{Location: s.Location, Extensions: []jsonschema.SchemaExt{step}}
 	}
-	return nil
 }
 
-// target returns the value at a JSON Pointer in a URI fragment (RFC 6901), or nil.
-func (e *expansion) target(reference string) any {
-	pointer, err := url.PathUnescape(reference)
-	tokens := strings.Split(pointer, "/")
-	if err != nil || tokens[0] != "#" {
-		return nil
+// Validate tests the tags first. Otherwise each member of a recursive tagged union would visit all children, on each level.
+func (s *step) Validate(c *jsonschema.ValidatorContext, value any) {
+	defer s.meter.leave()
+	if !s.meter.enter() {
+		return
 	}
-	value := e.root
-	for _, token := range tokens[1:] {
-		list, _ := value.([]any)
-		object, _ := value.(map[string]any)
-		value = object[strings.ReplaceAll(strings.ReplaceAll(token, "~1", "/"), "~0", "~")]
-		if i, err := strconv.ParseUint(token, 10, 32); err == nil && i < uint64(len(list)) {
-			value = list[i]
+	object, _ := value.(map[string]any)
+	for _, name := range s.tags {
+		tag, isPresent := object[name]
+		if !isPresent {
+			continue
+		}
+		if err := c.Validate(s.schema.Properties[name], tag, []string{name}); err != nil {
+			c.AddErr(err)
+			return
 		}
 	}
-	return value
+	if failure, ok := errors.AsType[*jsonschema.ValidationError](c.Validate(&s.schema, value, nil)); ok {
+		s.meter.work += len(failure.Causes) // the schema false has no step
+		c.AddErr(failure)
+	}
+}
+
+// violation returns a keyword that a validation failed and its place in the schema, without any text of the answer.
+func violation(e *jsonschema.ValidationError) (string, error) {
+	var places []string // several if the way leads through references
+	for {
+		_, fragment, _ := strings.Cut(e.SchemaURL, "#")
+		place, _ := url.PathUnescape(fragment) // the validator has escaped it
+		if place != "" && !slices.Contains(places, place) {
+			places = slices.DeleteFunc(places, func(outer string) bool { return strings.HasPrefix(place, outer+"/") })
+			places = append(places, place)
+		}
+		where := " fails at " + cmp.Or(strings.Join(places, " -> "), "the top level")
+		switch k := e.ErrorKind.(type) {
+		case *kind.Schema, *kind.Group, *kind.Reference, *kind.AllOf, *kind.PropertyNames:
+			e = slices.MinFunc(e.Causes, func(a, b *jsonschema.ValidationError) int { return cmp.Compare(a.SchemaURL, b.SchemaURL) })
+		case *kind.RefCycle:
+			return "", errors.New("a $ref of the schema leads back to itself for the same value")
+		case *kind.Required: // the names are the schema's
+			return fmt.Sprintf(`"required"%s: missing properties: %q`, where, k.Missing), nil
+		case *kind.Not:
+			return `"not"` + where, nil
+		default:
+			return strconv.Quote(cmp.Or(cmp.Or(k.KeywordPath()...), "false")) + where, nil
+		}
+	}
 }

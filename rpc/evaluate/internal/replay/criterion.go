@@ -54,11 +54,15 @@ func (patternCriterion) plan(context.Context, int) error { return nil }
 
 type checkCriterion struct{ judge *judge.Judge }
 
-func (c checkCriterion) decide(_ context.Context, text string, cutOff bool) (sample, error) {
+func (c checkCriterion) decide(ctx context.Context, text string, cutOff bool) (sample, error) {
 	if cutOff {
 		return sample{Verdict: undecided, Text: text, Reason: cutOffReason}, nil
 	}
-	return judgedSample(text, c.judge.Test(text)), nil
+	verdict, err := c.judge.Test(ctx, text)
+	if err != nil {
+		return sample{Verdict: undecided, Text: text, Reason: err.Error()}, ctx.Err()
+	}
+	return judgedSample(text, verdict), nil
 }
 
 func (checkCriterion) plan(context.Context, int) error { return nil }
@@ -89,7 +93,7 @@ func (r *Replayer) newJudgeCriterion(ctx context.Context, o TestOptions, model s
 		return nil, spend.Usagef("%w", err)
 	}
 	if j.IsCheck() {
-		if !j.Test(judge.Text(r.call.Output)).Bad {
+		if verdict, err := j.Test(ctx, judge.Text(r.call.Output)); err == nil && !verdict.Bad {
 			r.warn("the recorded answer passes the check %s", j.Name)
 		}
 		return checkCriterion{judge: j}, nil

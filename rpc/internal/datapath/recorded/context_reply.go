@@ -85,6 +85,9 @@ func (p *contextPage) read(first int) (reply *pb.GetContextResponse, next int, e
 		}
 		if isOutput {
 			reply.Output = m
+			if stored.Call(n).GetOutputDigest() != nil && isEmpty(item) {
+				reply.Warnings = append(reply.Warnings, &pb.Warning{Reason: message.EmptyAnswerReason, Message: message.EmptyAnswerMessage})
+			}
 		} else {
 			reply.Complete = reply.Complete && !lacksUpload(p.view, item.Parts)
 			reply.Messages = append(reply.Messages, m)
@@ -108,6 +111,12 @@ func (p *contextPage) message(i int) (item Item, m *structpb.Struct, next int, e
 	}
 	m, err = structpb.NewStruct(item.Chat())
 	return item, m, next, err
+}
+
+// isEmpty reports whether a message was recorded with nothing but reasoning.
+func isEmpty(it Item) bool {
+	hasParts := slices.ContainsFunc(it.Parts, func(p message.Part) bool { return p.Kind != message.Reasoning })
+	return !hasParts && len(it.ToolCalls) == 0 && !it.Deleted && !it.Refused && !it.Changed
 }
 
 // readTrace adds the documents of the call, and its span.

@@ -33,6 +33,8 @@ type Graph interface {
 type Service struct {
 	graphgrpc.UnimplementedPromptServiceServer
 	Graph Graph
+	// ValidateCheck returns an error if a new version is a check that cannot run. It may be nil.
+	ValidateCheck func(ctx context.Context, name, text, config string) error
 }
 
 // CreatePrompt adds the next version of a prompt.
@@ -40,6 +42,12 @@ func (s *Service) CreatePrompt(ctx context.Context, req *pb.Prompt) (*pb.Prompt,
 	draft, err := newVersion(req)
 	if err != nil {
 		return nil, err
+	}
+	if s.ValidateCheck != nil {
+		err := s.ValidateCheck(ctx, req.Name, draft.GetTemplate().TemplateText, draft.Recording.PromptVersion.Config)
+		if err != nil {
+			return nil, graph.Invalidf("config", "has a check that cannot run: %v", err)
+		}
 	}
 	return s.write(ctx, req, func(e *edit) error {
 		n := proto.CloneOf(draft)

@@ -2,6 +2,7 @@ package senders
 
 import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 )
 
@@ -54,6 +55,7 @@ var remedies = []struct{ reason, text string }{
 	{withoutPrice, "report the model's name, and set its price with memory-graph price set; if another attribute has the model or " +
 		"the cost, name it with memory-graph alias set --model or --cost"},
 	{"no_answer", "enable the capture of outputs in the instrumentation, and read each stream to its end"},
+	{message.EmptyAnswerReason, "the model returned no text; if the finish reason is length, raise the limit of output tokens"},
 	{"cut_by_sender", "raise the SDK's limits, such as OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT and OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT"},
 	{"cut_by_server", "a value exceeded a limit of this server; send a shorter one"},
 	{"incomplete", "the model saw more than the span has; let the instrumentation capture all content"},

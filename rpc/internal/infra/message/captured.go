@@ -7,6 +7,12 @@ import (
 // Redacted is what OpenInference sends in place of content that it is configured to hide.
 const Redacted = "__REDACTED__"
 
+// The reason and the message of the warning that tells a captured, empty answer from one that was not captured.
+const (
+	EmptyAnswerReason  = "empty_answer"
+	EmptyAnswerMessage = "the model's answer is empty"
+)
+
 // HasSubstance reports whether a message has content or tool calls.
 func HasSubstance(m Message) bool { return HasContent(m) || len(m.ToolCalls) > 0 }
 

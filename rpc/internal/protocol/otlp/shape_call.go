@@ -169,7 +169,22 @@ func (s *span) checkAnswer(c *request.Call) {
 		s.note(noAnswer, ingest.NoReplyWarning)
 	default:
 		s.note(noAnswer, "the span has no output; the call takes the answer of the parent span, if that has one")
+		if s.hasEmptyReply(c) {
+			s.note(message.EmptyAnswerReason, message.EmptyAnswerMessage)
+		}
 	}
+}
+
+// hasEmptyReply reports whether a span without an output has captured a reply, which is then empty.
+func (s *span) hasEmptyReply(c *request.Call) bool {
+	if s.truncated || len(s.warnings) > len(s.notes) { // the text may be lost
+		return false
+	}
+	body := readReply(s.body(keysOf[rawReply]...), s.attributes).messages
+	replies := slices.Concat(s.choices(c.CallID), s.parse("the output", body, message.Assistant),
+		s.flattened("llm.output_messages.", "gen_ai.completion.", message.Assistant))
+	isEmpty := func(m message.Message) bool { return len(m.Parts) == 0 && m.FinishReason != "tool_calls" }
+	return slices.ContainsFunc(replies, isEmpty) || s.attributes["ai.response.text"] == ""
 }
 
 // checkSearch warns if the search by shape reached a limit before it found all of a call. c is nil if it found none.

@@ -9,6 +9,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
@@ -38,7 +39,7 @@ func Reasons() []string {
 		unreadable, cutBySender, cutByServer, tokens, incomplete, refused, credential, noAnswer,
 		recorded.ImportedReason,
 		recorded.DuplicateReason, recorded.HeldReason, recorded.OtherSessionReason, recorded.SecondUserReason, recorded.ArchivedReason,
-		recorded.AwaitsRestoreReason, recorded.OtherLabelReason,
+		recorded.AwaitsRestoreReason, recorded.OtherLabelReason, message.EmptyAnswerReason,
 	}
 }
 
