@@ -116,6 +116,10 @@ func expectFields(t *testing.T, export string, names []string) {
 	}
 }
 
+// expiredChat is the file from which 0.10.0 and earlier releases imported the session that then expired.
+const expiredChat = `{"retention_policy": "brief", "messages": [{"role": "user", "content": "When?", "timestamp": "2025-03-01T09:00:00Z"},
+	{"role": "assistant", "content": "At noon.", "model": "m-expired", "timestamp": "2025-03-01T09:00:00Z"}]}`
+
 // continueLab builds on the level 5 records. The release left ada's in the store, and bob's only in the log.
 func continueLab(t *testing.T, f fixture) {
 	node := current.startNode(t, f.dir+"/node", vaultArgs(f.dir)...)
@@ -123,8 +127,8 @@ func continueLab(t *testing.T, f fixture) {
 	for _, user := range []string{"ada", "bob"} {
 		shop{t, a, user}.continueLab()
 	}
-	importOldChat(t, current.at(a.address), "m-expired", "At noon.", "brief")
-	expectJSON(t, "the usage after an expired call is resent", a.get(t, expiredUsage), `{"rows": [{"calls": "1"}]}`)
+	current.at(a.address).run(t, "import", writeFile(t, t.TempDir()+"/chat.json", expiredChat))
+	expectJSON(t, "the usage after an expired chat is imported again", a.get(t, expiredUsage), `{"rows": [{"calls": "1"}]}`)
 	must(t, node.Stop(t.Context()))
 	current.run(t, "check", "--data-dir", f.dir+"/node")
 }
