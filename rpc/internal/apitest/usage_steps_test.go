@@ -242,3 +242,20 @@ func TestUsageWarnsOfATierUntilItHasAPrice(t *testing.T) {
 		t.Errorf("got the warnings %q, want none", got)
 	}
 }
+
+func TestTheLargestStepDecidesTheSizeTier(t *testing.T) {
+	t.Parallel()
+	tier := &pb.PriceTier{AboveInputTokens: 200_000, Input: new(2.0), Output: new(0.0)}
+	price := &pb.ModelPrice{Model: "claude-opus-5", Input: new(1.0), Output: new(0.0), Tiers: []*pb.PriceTier{tier}}
+	for sender, send := range usageSenders() {
+		for compacted, want := range map[int]float64{190_000: 0.21, 210_000: 0.46} {
+			t.Run(fmt.Sprint(sender, " ", compacted), func(t *testing.T) {
+				r := start(t)
+				r.setPrices(&pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{price}})
+				compaction := obj{"type": "compaction", "input_tokens": compacted, "output_tokens": 2000}
+				send(r, topLevelUsage(obj{"iterations": []obj{compaction, topLevelUsage(obj{"type": "message"})}}))
+				r.wantCost(want)
+			})
+		}
+	}
+}

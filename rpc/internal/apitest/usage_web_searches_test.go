@@ -26,7 +26,11 @@ func searchingReplies() map[string]int64 {
 		{"type":"message","role":"assistant","content":[{"type":"output_text","text":"a"}]}]}`
 	const gemini = `{"modelVersion":%q,"usageMetadata":{"promptTokenCount":9,"candidatesTokenCount":1},"candidates":[{"finishReason":"STOP",
 		"content":{"role":"model","parts":[{"text":"a"}]},"groundingMetadata":{"webSearchQueries":["x","","y","x"]}}]}`
+	const chat = `{"model":%q,"choices":[{"message":{"role":"assistant","content":"a"}}]}`
 	return map[string]int64{
+		fmt.Sprintf(chat, "gpt-5-search-api"):                      1,
+		fmt.Sprintf(chat, "gpt-4o-mini-search-preview-2025-03-11"): 1,
+		fmt.Sprintf(chat, "ft:gpt-4o:shop:product-search-v2"):      0,
 		searchingClaude:         3,
 		fmt.Sprintf(openAI, ""): 2,
 		fmt.Sprintf(openAI, `"tool_usage":{"web_search":{"num_requests":5}},`): 5,
@@ -87,4 +91,43 @@ func TestAWebSearchCostsItsOwnPriceOrItsListPrice(t *testing.T) {
 	r.setPrices(&pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{price}})
 	r.wantCost(3.01)
 	r.checkState()
+}
+
+func TestAFailedCallOfASearchModelPaysForNoSearch(t *testing.T) {
+	t.Parallel()
+	r := startForgetful(t)
+	r.record(obj{"model": "gpt-5-search-api", "input": "q", "error": "overloaded"})
+	if got := stored.Call(r.nodesOf(stored.ResponseType)[0]).GetWebSearches(); got != 0 {
+		t.Errorf("got %d searches, want none", got)
+	}
+}
+
+func TestWhatGeminisSearchRetrievesIsFree(t *testing.T) {
+	t.Parallel()
+	const gemini = `{"modelVersion":"gemini-3-pro-preview","candidates":[{"finishReason":"STOP","content":{"role":"model","parts":[{"text":"a"}]}%s}],` +
+		`"usageMetadata":{"promptTokenCount":1000,"candidatesTokenCount":1000,"toolUsePromptTokenCount":300000,"totalTokenCount":302000}}`
+	searched := fmt.Sprintf(gemini, `,"groundingMetadata":{"webSearchQueries":["x"]}`)
+	span := func(r *forgetful, reply string) {
+		r.ingest(spans(testSpan(1, 1, 0, obj{"openinference.span.kind": "LLM", "input.value": "q", "output.value": reply})))
+	}
+	log := func(r *forgetful, reply string) {
+		r.importText(`{"request":{"contents":[{"role":"user","parts":[{"text":"q"}]}]},"response":`+reply+"}", importer.Options{})
+	}
+	for name, send := range map[string]func(r *forgetful, reply string){
+		"a call":             func(r *forgetful, reply string) { r.record(obj{"input": "q", "output": json.RawMessage(reply)}) },
+		"a span":             span,
+		"a log":              log,
+		"a span of a stream": func(r *forgetful, reply string) { span(r, "["+reply+","+`{"candidates":[]}]`) },
+		"a log of a stream":  func(r *forgetful, reply string) { log(r, "["+reply+","+`{"candidates":[]}]`) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			// Without a search, the input is priced, and is in the tier above 200,000 tokens.
+			for reply, want := range map[string]float64{searched: 0.028, fmt.Sprintf(gemini, ""): 1.222} {
+				r := startForgetful(t)
+				send(r, reply)
+				send(r, reply)
+				r.wantCost(want)
+			}
+		})
+	}
 }

@@ -100,28 +100,12 @@ func readStream(events []any) (r reply) {
 	}
 	r.complete = r.complete || finished
 	r.failure = cmp.Or(r.failure, whole.Error)
-	usage := usageOf(events)
+	usage := message.StreamUsage(events)
 	if whole.WebSearches != nil { // Gemini lists them outside its usage
 		usage["web_search_requests"] = *whole.WebSearches
 	}
 	r.body = object{"id": whole.ID, "model": whole.Model, "service_tier": whole.ServiceTier, "choices": choices, "usage": usage}
 	return r
-}
-
-// usageOf returns the counts in the provider's own form, which also has a gateway's cost and the lifetimes of caches.
-func usageOf(events []any) object {
-	usage := object{}
-	paths := [][]string{{"usage"}, {"usageMetadata"}, {"message", "usage"}, {"response", "usage"}, {"metadata", "total_usage"}, {"interaction", "usage"}}
-	for _, event := range events {
-		for _, path := range paths {
-			for name, count := range member[object](event, path...) {
-				if count != nil {
-					usage[name] = count
-				}
-			}
-		}
-	}
-	return usage
 }
 
 // contentBlocks assembles each block of an Anthropic stream separately. That keeps the blocks of hosted tools, so that the

@@ -5,11 +5,13 @@ from collections.abc import Iterator
 from typing import Any
 
 import anthropic
+import httpx
 import httpx2
 import openai
 import pytest
 import servers
 from anthropic.types.beta import BetaUsage
+from google import genai
 from google.genai.types import GenerateContentResponseUsageMetadata
 from openai.types.responses import ResponseUsage
 
@@ -34,7 +36,7 @@ def provider(sdk: Any, graph: Client, body: dict[str, Any], events: list[dict[st
     def respond(request: httpx2.Request) -> httpx2.Response:
         if not json.loads(request.content).get("stream"):
             return httpx2.Response(200, json=body)
-        text = "".join(f"event: {event['type']}\ndata: {json.dumps(event)}\n\n" for event in events)
+        text = "".join(f"event: {event.get('type', '')}\ndata: {json.dumps(event)}\n\n" for event in events)
         return httpx2.Response(200, text=text, headers={"content-type": "text/event-stream"})
 
     http = httpx2.Client(transport=httpx2.MockTransport(respond))
@@ -102,3 +104,34 @@ def test_gemini(traffic: str, want: float, graph: Client, key: str) -> None:
     call = {"model": "gemini-3.8-flash", "usage": usage, "end_time": "2027-01-02T12:00:00Z"}
     graph.record_call(input=key, output=key, session_key=key, session_metadata={"user_id": key}, **call)
     assert cost(graph, key) == want
+
+
+@pytest.mark.parametrize("host", ["Kimi", "Groq"])
+def test_usage_elsewhere_in_a_stream(host: str, graph: Client, key: str) -> None:
+    usage = {"usage": {"prompt_tokens": 100_000, "completion_tokens": 1000, "total_tokens": 101_000}}
+    choice = {"index": 0, "delta": {"content": key}, "finish_reason": "stop"}
+    last = {"choices": [choice | usage]} if host == "Kimi" else {"choices": [choice], "x_groq": usage}
+    create = provider(openai.OpenAI, graph, {}, [{"id": key, "model": "gpt-4o", **last}]).chat.completions.create
+    with session(key, metadata={"user_id": key}):
+        list(create(model="gpt-4o", messages=[{"role": "user", "content": key}], stream=True))
+    assert cost(graph, key) == 0.26
+
+
+def test_a_function_that_raises_under_googles_sdk_is_a_failure(graph: Client, key: str) -> None:
+    def track(parcel: int) -> str:
+        """Finds a parcel."""
+        raise TimeoutError
+
+    parts = iter([{"functionCall": {"name": "track", "args": {"parcel": 7}}}, {"text": "Sorry."}])
+
+    def respond(_: httpx.Request) -> httpx.Response:
+        content = {"role": "model", "parts": [next(parts)]}
+        return httpx.Response(200, json={"candidates": [{"content": content, "finishReason": "STOP"}]})
+
+    options = {"base_url": "http://127.0.0.1:1", "client_args": {"transport": httpx.MockTransport(respond)}}
+    client = wrap(genai.Client(api_key="none", http_options=options), graph)
+    with session(key, metadata={"user_id": key}):
+        client.chats.create(model="gemini-2.5-flash", config={"tools": [track]}).send_message(key)
+    memory_graph.flush()
+    total = graph.usage(user=key)["total"]
+    assert (total["tool_calls"], total["tool_failures"]) == (1, 1)

@@ -71,7 +71,11 @@ function chat(events: Json[]): Assembled {
   const choices = new Map<number, { message: Json & { tool_calls?: Json[] }; finish_reason?: unknown }>();
   const openCalls = new Map<string, Json>();
   for (const event of events) {
-    for (const name of ["id", "model", "usage", "service_tier"]) if (event[name]) body[name] = event[name];
+    for (const name of ["id", "model", "service_tier"]) if (event[name]) body[name] = event[name];
+    // Kimi puts the usage into a choice, and Groq into x_groq.
+    for (const holder of [...objects(event.choices), object(event.x_groq), event]) {
+      if (holder.usage) body.usage = holder.usage;
+    }
     for (const part of objects(event.choices)) {
       const index = Number(part.index ?? 0);
       const choice = choices.get(index) ?? { message: { role: "assistant" } };

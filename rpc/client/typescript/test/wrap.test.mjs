@@ -290,6 +290,19 @@ test("a WebSocket is logged only if its client is wrapped", async () => {
   assert.match(logged.join(), /wrap does not record WebSocket calls/);
 });
 
+test("a stream has its tokens where Kimi and Groq put them", async () => {
+  const usage = { prompt_tokens: 100000, completion_tokens: 1000, total_tokens: 101000 };
+  const choice = { index: 0, delta: { content: "Hello." }, finish_reason: "stop" };
+  const chunks = { kimi: { choices: [{ ...choice, usage }] }, groq: { choices: [choice], x_groq: { usage } } };
+  for (const [key, chunk] of Object.entries(chunks)) {
+    const text = `data: ${JSON.stringify({ id: key, model: "gpt-4o", ...chunk })}\n\ndata: [DONE]\n\n`;
+    const fetch = async () => new globalThis.Response(text, { headers: { "content-type": "text/event-stream" } });
+    const client = wrap(new OpenAI({ baseURL: model.url, apiKey: "mock", fetch }), graph);
+    await session(key, () => drain(client.chat.completions.create({ model: "gpt-4o", messages, stream: true })));
+    assert.equal((await summary(key)).usage.cost, 0.26);
+  }
+});
+
 test("a streamed compaction in fast mode costs what Anthropic bills", async () => {
   const counts = { input_tokens: 20000, output_tokens: 1000 };
   const iterations = [{ type: "compaction", input_tokens: 160000, output_tokens: 2000 }, { type: "message", ...counts }];

@@ -94,6 +94,7 @@ func readAnswer(s *records.Builder, raw json.RawMessage, where string, depth int
 		usage.Tier = r.ServiceTier
 		usage.Steps = r.Steps
 		usage.WebSearches = r.WebSearches
+		usage.ToolInput = r.ToolInput
 		usage.Media = r.Media
 		return withDetails(list, Details{Model: r.Model, Usage: usage, failure: r.Error,
 			Time: s.Time(jsonvalue.FirstFields(raw), "created", "created_at")}, where)

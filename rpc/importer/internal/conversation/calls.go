@@ -123,6 +123,10 @@ func usageValue(u records.Usage) *structpb.Struct {
 	if u.WebSearches != nil {
 		counts.Fields["web_search_requests"] = structpb.NewNumberValue(float64(*u.WebSearches))
 	}
+	if u.ToolInput > 0 { // the total says that the input includes it
+		counts.Fields["total_tokens"] = structpb.NewNumberValue(float64(u.Prompt + u.Completion))
+		counts.Fields["total_tool_use_tokens"] = structpb.NewNumberValue(float64(u.ToolInput))
+	}
 	if u.Media != nil {
 		counts.Fields["details"] = jsonValue(json.RawMessage(message.JSONText(message.MediaDetails(u.Media))))
 	}

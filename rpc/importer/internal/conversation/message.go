@@ -435,10 +435,6 @@ func answerAll(parsed []message.Message, f jsonvalue.Fields, role message.Role) 
 				r.ToolCallID = "" // the id is the message's own
 			}
 		}
-		if f.Present("parts") && !hasFlag { // Gemini has no flag
-			answer := jsonvalue.FieldsIn(r.Text())
-			r.IsError = r.IsError || answer.Present("error") || answer.FirstText("status") == "error"
-		}
 	}
 	ids := jsonvalue.Elements(f["tool_call_ids"])
 	isOneResult := len(parsed) == 1 && parsed[0].Role == message.Tool

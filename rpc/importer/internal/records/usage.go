@@ -18,12 +18,13 @@ type Usage struct {
 	// Total is the file's own; the record has the sum if that is larger.
 	Prompt, Completion, Total        int64
 	Cached, CacheCreation, Reasoning int64
-	// HourWrites, NoLongWrites, Tier, Steps, WebSearches and Media are those of [message.Counts].
+	// HourWrites, NoLongWrites, Tier, Steps, WebSearches, ToolInput and Media are those of [message.Counts].
 	HourWrites   int64
 	NoLongWrites bool
 	Tier         string
 	Steps        *message.Steps
 	WebSearches  *int64
+	ToolInput    int64
 	Media        *pb.MediaUsage
 	// Details has the file's other counts, for custom metadata.
 	Details jsonvalue.Fields
@@ -74,6 +75,7 @@ func ReadUsage(f jsonvalue.Fields) Usage {
 	u.Tier = parsed.Tier
 	u.Steps = parsed.Steps
 	u.WebSearches = parsed.WebSearches
+	u.ToolInput = parsed.ToolInput
 	u.Media = parsed.Media
 	u.Total = cmp.Or(f.Whole("total_tokens"), f.Whole("totalTokens"), f.Whole("total"), f.Whole("totalTokenCount"),
 		f.Whole("total_token_count"))
@@ -124,6 +126,7 @@ func (u Usage) Or(other Usage) Usage {
 	if u.Prompt == other.Prompt && u.Completion == other.Completion {
 		u.Steps = cmp.Or(u.Steps, other.Steps)
 		u.WebSearches = cmp.Or(u.WebSearches, other.WebSearches)
+		u.ToolInput = cmp.Or(u.ToolInput, other.ToolInput)
 		u.Media = message.HighestMedia(u.Media, other.Media)
 		if other.Tier == message.FastTier {
 			u.Tier = other.Tier

@@ -290,6 +290,9 @@ func (w *callWriter) putResponse(n *pb.Node, c *request.Prepared, withOutput boo
 	if c.AddsSteps() && c.Choice == 0 {
 		recorded.AddCustom(n, recorded.TopLevelMetadata(request.TokenUsage(c.Usage)))
 	}
+	if c.Usage != nil && c.Choice == 0 && w.draft.HasLevel(txn.Level9) {
+		recorded.AddCustom(n, recorded.PricingMetadata(message.SearchInput(c.ToolInput, c.WebSearches, c.Tools), c.Steps))
+	}
 	if c.UsageProblem != "" && c.Choice == 0 {
 		recorded.AddCustom(n, map[string]string{recorded.UsageWarningMetadata: truncate.Bytes(c.UsageProblem, recorded.MaxErrorBytes/8)})
 	}
@@ -434,7 +437,7 @@ func (w *callWriter) describeCall(modelCall *pb.ModelCall, c *request.Prepared) 
 	modelCall.ServiceTier = cmp.Or(modelCall.ServiceTier, c.ServiceTier)
 	modelCall.Host = message.Host(modelCall.Host, c.Host)
 	modelCall.HourCacheTokens = max(modelCall.HourCacheTokens, c.HourWrites)
-	modelCall.WebSearches = max(modelCall.WebSearches, message.BilledSearches(c.Model, c.WebSearches, c.Reply))
+	modelCall.WebSearches = max(modelCall.WebSearches, message.BilledSearches(c.Model, c.WebSearches, c.Reply, c.Usage))
 	if w.draft.HasLevel(txn.Level9) {
 		modelCall.Media = message.HighestMedia(modelCall.Media, c.BilledMedia())
 	}

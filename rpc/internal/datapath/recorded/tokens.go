@@ -3,6 +3,7 @@ package recorded
 import (
 	"cmp"
 	"encoding/json"
+	"strconv"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -13,6 +14,41 @@ const UsageWarningMetadata = "usage_warning"
 
 // topLevelMetadata is the custom metadata in which a response whose tokens include [message.Steps] has its other counts.
 const topLevelMetadata = "usage_top_level"
+
+// The custom metadata in which a response has the counts that [PricedInput] needs.
+const (
+	searchInputMetadata = "usage_search_input"
+	largestStepMetadata = "usage_largest_step"
+)
+
+// PricingMetadata returns the custom metadata for a response whose price does not follow from its whole input. searchInput
+// is that of [message.SearchInput], and steps may be nil.
+func PricingMetadata(searchInput int64, steps *message.Steps) map[string]string {
+	if searchInput > 0 {
+		return map[string]string{searchInputMetadata: strconv.FormatInt(searchInput, 10)}
+	}
+	if steps != nil && steps.LargestInput < steps.Billed.Prompt {
+		return map[string]string{largestStepMetadata: strconv.FormatInt(steps.LargestInput, 10)}
+	}
+	return nil
+}
+
+// PricedInput returns how many of a response's input tokens are free, and the input that decides its size tier. Anthropic
+// compares each step with the threshold, and not their sum.
+func PricedInput(input int64, custom map[string]string) (free, size int64) {
+	count := func(key string, otherwise int64) int64 {
+		if custom[key] == "" {
+			return otherwise
+		}
+		n, err := strconv.ParseInt(custom[key], 10, 64)
+		if err != nil || n < 0 || n > input { // a plugin or a later report has changed the response
+			return otherwise
+		}
+		return n
+	}
+	free = count(searchInputMetadata, 0)
+	return free, count(largestStepMetadata, input-free)
+}
 
 // TopLevelMetadata returns the custom metadata for a response whose billed tokens exceed its top-level counts, which may be nil.
 func TopLevelMetadata(topLevel *pb.TokenUsage) map[string]string {

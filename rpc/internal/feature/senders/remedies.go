@@ -38,6 +38,7 @@ var remedies = []struct{ reason, text string }{
 	{noCalls, "this service sent spans but no model call; instrument its model client, " +
 		"or set gen_ai.operation.name, gen_ai.input.messages and gen_ai.output.messages on its model spans"},
 	{tally.Rejected, "invalid, refused by a plugin, or of an erased session; the reply that the sender got names the cause"},
+	{"shared_span", "LiteLLM writes each call over the last one on your own span, so calls are lost; set USE_OTEL_LITELLM_REQUEST_SPAN=true"},
 	{tally.NotUnderstood, "the example names what was not read; send the messages as gen_ai.input.messages and gen_ai.output.messages, " +
 		"or as the provider's own request and reply in JSON" + notACall},
 	{tally.LikelyDuplicate, recorded.DuplicateRemedy + notACall},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/promptcache"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
@@ -166,6 +167,9 @@ func (f *fact) setChatCall(n *pb.Node) {
 	f.totals = single(call.GetFailed() || metadata.GetFinishReason() == "error", metadata.GetLatencyMs(),
 		call != nil && !stored.Unstated(n, "latency_ms"))
 	f.setTokens(n.GetResponse().GetTokenUsage())
+	free, size := recorded.PricedInput(f.counters[promptTokens], metadata.GetCustom())
+	f.counters[uncachedTokens] = max(0, f.counters[uncachedTokens]-free)
+	f.size = prices.TierSize(size)
 	f.setBilling(call, metadata.GetCustom())
 	if call == nil {
 		return

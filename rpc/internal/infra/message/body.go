@@ -69,10 +69,11 @@ type Response struct {
 	// UsageProblem describes the counts that Usage does not account for.
 	UsageProblem string
 	ServiceTier  string
-	// HourWrites, NoLongWrites and Steps are those of [Counts].
+	// HourWrites, NoLongWrites, Steps and ToolInput are those of [Counts].
 	HourWrites   int64
 	NoLongWrites bool
 	Steps        *Steps
+	ToolInput    int64
 	// WebSearches is nil if the body does not state them.
 	WebSearches *int64
 	// Media is that of [Counts], and ImageTool that of [ImageToolIn].
@@ -140,6 +141,7 @@ func (r *Response) addUsage(o object) error {
 	r.HourWrites = counts.HourWrites
 	r.NoLongWrites = counts.NoLongWrites
 	r.Steps = counts.Steps
+	r.ToolInput = counts.ToolInput
 	r.Media = counts.Media
 	r.ImageTool = ImageToolIn(o)
 	r.WebSearches = cmp.Or(counts.WebSearches, WebSearchesIn(o))

@@ -145,11 +145,12 @@ func StoredPrompt(request map[string]any) (id, version string) {
 }
 
 // ServiceTier returns the first of the tiers that is not left to the provider's choice, in lower case.
+// Vertex AI's ON_DEMAND_FLEX is flex.
 func ServiceTier(tiers ...string) string {
 	for _, tier := range tiers {
 		isLeftOpen := tier == "" || tier == "auto" || tier == "unspecified"
 		if !isLeftOpen && len(tier) <= maxNameBytes {
-			return strings.ToLower(tier)
+			return strings.TrimPrefix(strings.ToLower(tier), "on_demand_")
 		}
 	}
 	return ""

@@ -165,3 +165,25 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestAResponseWithAnErrorIsAFailure(t *testing.T) {
+	for members, want := range map[string]bool{
+		`"response":{"error":"配送業者が応答しません"}`:                   true,
+		`"response":{"error":""}`:                              true,
+		`"response":{"error":{"code":503},"output":null}`:      true,
+		`"response":{"status":"error","error_message":"down"}`: true,
+		`"response":{"result":"Error: in a quoted log"}`:       false,
+		`"response":{"result":{"error":"of a measurement"}}`:   false,
+		`"response":{"result":"in Ghent","error":null}`:        false,
+		`"response":{"result":"in Ghent","error":""}`:          false,
+		`"response":{"error":false}`:                           false,
+		`"response":{"error":"expected"},"is_error":false`:     false,
+	} {
+		for _, part := range []string{`{"functionResponse":{"name":"f",` + members + `}}`, `{"type":"tool_call_response",` + members + `}`} {
+			got, err := Parse(decode(t, `{"role":"user","parts":[`+part+`]}`), User)
+			if err != nil || len(got) != 1 || got[0].IsError != want {
+				t.Errorf("%s: got %+v, %v, want a failure: %t", part, got, err, want)
+			}
+		}
+	}
+}

@@ -155,7 +155,7 @@ func toolResult(o object) Message {
 	m := Message{
 		Role: Tool, Name: cmp.Or(o.text(toolNameMembers...), call.text(toolNameMembers...)),
 		ToolCallID: cmp.Or(o.text("tool_use_id", "call_id", "toolCallId", "toolUseId", "tool_call_id", "id", "ref"), call.text("id")),
-		IsError:    o.isTrue("is_error", "isError", "error") || o["status"] == "error",
+		IsError:    o.isTrue("is_error", "isError", "error") || o["status"] == "error" || respondsWithError(o),
 	}
 	value := o.value(valueMembers...)
 	// The Vercel AI SDK wraps the value: {"type": "error-text", "value": …}.
@@ -170,6 +170,17 @@ func toolResult(o object) Message {
 		m.noteOmitted(part)
 	}
 	return m
+}
+
+// respondsWithError reports whether a result without a flag has a failure in its response. Gemini's API reserves the member
+// "error" for that, and Google's ADK the status "error". For an exception without a message, the SDK sends {"error": ""}.
+func respondsWithError(result object) bool {
+	if result.value("is_error", "isError") != nil {
+		return false
+	}
+	response := result.object("response")
+	hasOnlyEmptyError := len(response) == 1 && response["error"] == ""
+	return !isZero(response["error"]) || hasOnlyEmptyError || response["status"] == "error"
 }
 
 // resultParts reads the value of a tool result: a list of text and media parts, or else any JSON, which becomes text.

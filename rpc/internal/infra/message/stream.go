@@ -32,7 +32,7 @@ func Assemble(events []any) (r Response, ok bool) {
 		whole, err := parseInteraction(assembleInteraction(events))
 		return whole, err == nil
 	}
-	s := &stream{choices: map[float64]*streamedChoice{}, usage: object{}}
+	s := &stream{choices: map[float64]*streamedChoice{}, usage: StreamUsage(events)}
 	for _, v := range events {
 		o, _ := asObject(v)
 		isPartialReply := len(events) > 1 && o.value("candidates", "choices") != nil
@@ -52,10 +52,29 @@ func Assemble(events []any) (r Response, ok bool) {
 	s.HourWrites = counts.HourWrites
 	s.NoLongWrites = counts.NoLongWrites
 	s.Steps = counts.Steps
+	s.ToolInput = counts.ToolInput
 	s.Media = counts.Media
 	s.WebSearches = cmp.Or(counts.WebSearches, s.WebSearches)
 	s.ServiceTier = ServiceTier(s.ServiceTier, counts.Tier)
 	return s.Response, ok
+}
+
+// StreamUsage returns the usage of a streamed response in the provider's own form, with the latest value of each member.
+// Kimi puts it into a choice, and Groq into x_groq.
+func StreamUsage(events []any) map[string]any {
+	usage := map[string]any{}
+	for _, v := range events {
+		o, _ := asObject(v)
+		holders := append(o.objects("choices"), o.object("x_groq"), o, o.object("message", "response", "interaction", "metadata"))
+		for _, holder := range holders {
+			for key, count := range holder.object("usage", "usageMetadata", "total_usage") {
+				if count != nil {
+					usage[key] = count
+				}
+			}
+		}
+	}
+	return usage
 }
 
 // AddCompactions adds the compaction blocks of an Anthropic stream to the reply that Assemble made of it. They do not
@@ -115,11 +134,6 @@ func (s *stream) add(o object) {
 		s.ID = cmp.Or(s.ID, from.text("id", "responseId"))
 		s.Model = cmp.Or(s.Model, from.text("model", "modelVersion"))
 		s.ServiceTier = ServiceTier(from.text("service_tier"), s.ServiceTier)
-		for key, count := range from.object("usage", "usageMetadata") {
-			if count != nil {
-				s.usage[key] = count
-			}
-		}
 		if from["error"] != nil {
 			s.Error = cmp.Or(from.object("error").text("message"), JSONText(from["error"]))
 		}

@@ -49,6 +49,8 @@ type Counts struct {
 	Steps *Steps
 	// WebSearches is nil if the object does not count them.
 	WebSearches *int64
+	// ToolInput is the share of the input that Gemini's own tools supplied.
+	ToolInput int64
 	// Media is nil if the object does not tell audio and images from text.
 	Media *pb.MediaUsage
 }
@@ -151,7 +153,7 @@ var usageFields = func() map[string]meaning {
 			audio.input_tokens audio.output_tokens`,
 		{field: extraField, beside: true}: `tool_use_prompt_token_count tool total_tool_use_tokens`,
 		{field: shareField}: `prompt_cache_miss_tokens accepted_prediction_tokens rejected_prediction_tokens text_tokens
-			image_tokens initial_input_tokens`,
+			image_tokens initial_input_tokens cache_creation_input_tokens_above_1hr`,
 	} {
 		for i, name := range strings.Fields(names) {
 			m.rank = i
@@ -271,6 +273,9 @@ func (t *tally) add(path string, v any) {
 		return
 	}
 	t.addMedia(name, n)
+	if usageFields[name].field == extraField {
+		t.ToolInput = max(t.ToolInput, n)
+	}
 	t.Tier = cmp.Or(t.Tier, tier)
 	t.tierNamed = t.tierNamed || tier != ""
 	isLongLived := strings.Contains(name, "_1h") || strings.Contains(name, "_12h")

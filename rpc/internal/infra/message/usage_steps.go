@@ -20,6 +20,8 @@ type Steps struct {
 	List []any
 	// Billed is the top-level counts, with the steps of the call's own model that they leave out.
 	Billed Usage
+	// LargestInput is the input of the largest step of the call's own model.
+	LargestInput int64
 	// Others are the billed steps of other models, which have their own prices.
 	Others []Step
 	// leftOut describes the remaining steps, which may not be billed or cannot be read.
@@ -99,6 +101,12 @@ func (t *tally) addSteps(list []any) {
 		if isOwn {
 			hourWrites = min(hourWrites+c.HourWrites, MaxTokens)
 		}
+		if isOwn && c.Usage != nil {
+			t.Steps.LargestInput = max(t.Steps.LargestInput, c.Usage.Prompt)
+		}
+	}
+	if messages == (Usage{}) { // the top-level counts stand for the step that the list lacks
+		t.Steps.LargestInput = max(t.Steps.LargestInput, t.Usage.Prompt)
 	}
 	compactions.add(cmp.Or(messages, *t.Usage))
 	t.Steps.Billed = t.Usage.highest(compactions) // a gateway such as LiteLLM has already summed the steps

@@ -96,3 +96,31 @@ func TestChoicesStayApart(t *testing.T) {
 		t.Errorf("got %+v, %v", r, err)
 	}
 }
+
+func TestAStreamHasItsUsageWhereverTheProviderPutsIt(t *testing.T) {
+	const usage = `"usage":{"prompt_tokens":9,"completion_tokens":2,"total_tokens":11,"queue_time":0.02}`
+	for name, last := range map[string]string{
+		"OpenAI": `{"choices":[],` + usage + `}`,
+		"Kimi":   `{"choices":[{"delta":{},"finish_reason":"stop",` + usage + `}],"usage":null}`,
+		"Groq":   `{"choices":[{"delta":{},"finish_reason":"stop"}],"x_groq":{"id":"req",` + usage + `}}`,
+		"twice":  `{"choices":[{"delta":{},"usage":{"prompt_tokens":9,"completion_tokens":1}}],` + usage + `}`,
+	} {
+		r, _ := Assemble([]any{decode(t, `{"choices":[{"delta":{"content":"你好"}}],"x_groq":{"id":"req"}}`), decode(t, last)})
+		if r.Usage == nil || *r.Usage != (Usage{Prompt: 9, Completion: 2}) {
+			t.Errorf("%s: got %v, want 9 input and 2 output tokens", name, r.Usage)
+		}
+	}
+}
+
+func TestSearchInputIsFreeUnlessAnotherToolMayHaveSuppliedIt(t *testing.T) {
+	for tools, want := range map[string]int64{
+		`[]`: 70,
+		`[{"google_search":{},"url_context":null},{"functionDeclarations":[{"name":"url_context"}]}]`: 70,
+		`[{"googleSearch":{}},{"urlContext":{}}]`:                                                     0,
+		`[{"type":"google_search"},{"type":"code_execution"}]`:                                        0,
+	} {
+		if got := SearchInput(70, new(int64(1)), decode(t, tools).([]any)); got != want {
+			t.Errorf("%s: got %d, want %d", tools, got, want)
+		}
+	}
+}

@@ -53,11 +53,17 @@ func isWebSearch(o object, run HostedRun) bool {
 // billsByPrompt matches the models that bill one search for a call, however many queries it has.
 var billsByPrompt = regexp.MustCompile(`(?i)gemini-[12]\.`)
 
+// alwaysSearches matches OpenAI's search models, whose replies do not mention the search.
+var alwaysSearches = regexp.MustCompile(`(?i)gpt-[\w.-]+-search\b`)
+
 // BilledSearches returns the web searches that a call of a model pays for: those that it states, or else those in its reply
-// that did not fail. stated and reply may be nil.
-func BilledSearches(model string, stated *int64, reply *Message) (n int64) {
+// that did not fail. stated, reply and u may be nil.
+func BilledSearches(model string, stated *int64, reply *Message, u *Usage) (n int64) {
+	hasAnswered := reply != nil && reply.Size() > 0 || u != nil && u.Completion > 0
 	if stated != nil {
 		n = *stated
+	} else if hasAnswered && alwaysSearches.MatchString(model) {
+		n = 1
 	} else if reply != nil && reply.Has(Other) {
 		for _, run := range reply.HostedRuns() {
 			if run.IsWebSearch && !run.Failed {
@@ -69,4 +75,27 @@ func BilledSearches(model string, stated *int64, reply *Message) (n int64) {
 		return 1
 	}
 	return n
+}
+
+// billedInputTools are Gemini's tools whose results are billed as input.
+var billedInputTools = []string{"url_context", "code_execution", "file_search"}
+
+// SearchInput returns the input tokens that Gemini's search retrieved, which Google does not bill. toolInput is that of
+// [Counts]. It is one count for all tools, so the result is 0 if the request offers a tool whose results are billed.
+func SearchInput(toolInput int64, searches *int64, tools []any) int64 {
+	if toolInput == 0 || searches == nil || *searches == 0 {
+		return 0
+	}
+	for _, v := range tools {
+		tool, _ := asObject(v)
+		for key, value := range tool {
+			if key == "type" { // the Interactions API
+				key = tool.text(key)
+			}
+			if value != nil && slices.Contains(billedInputTools, snakeCase(key)) {
+				return 0
+			}
+		}
+	}
+	return toolInput
 }

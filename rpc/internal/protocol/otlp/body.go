@@ -152,6 +152,8 @@ type reply struct {
 	messages, instructions any
 	// providerUsage is the provider's own object, where usage is a framework's.
 	usage, providerUsage object
+	// isProviders: the body is in the form of a provider, so usage is the provider's own.
+	isProviders bool
 	// referenced is the member that names input which the provider keeps.
 	tier, referenced string
 	// webSearches is that of [message.WebSearchesIn].
@@ -207,6 +209,7 @@ func readReply(v any, a object) reply {
 	default: // the model's own text, which may be JSON
 		return reply{messages: a.value(textReplyKeys...)}
 	}
+	r.isProviders = o.object("content")["parts"] == nil // Google's ADK converts every provider's reply into that form
 	r.id = o.name("id", "response_id", "responseId")
 	r.model = o.name("model", "model_version", "modelVersion")
 	r.previousID = o.name("previous_response_id")

@@ -63,6 +63,7 @@ func (s *span) call() *request.Call {
 	}
 	c.Steps = s.steps
 	c.WebSearches = cmp.Or(s.webSearches, reply.webSearches, c.WebSearches)
+	c.ToolInput = s.toolInput
 	c.Media = s.media
 	c.ImageTool = cmp.Or(reply.imageTool, c.ImageTool)
 	describeRequest(s, c, asked)

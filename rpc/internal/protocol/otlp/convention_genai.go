@@ -31,7 +31,7 @@ var genAI = convention{
 		providerName:  {"gen_ai.provider.name", "gen_ai.system"},
 		messageList:   {"gen_ai.input.messages"},
 		toolList:      {"gen_ai.tool.definitions"},
-		usageObject:   {"gen_ai.usage.raw"},
+		usageObject:   {rawUsageKey},
 		promptName:    {"gen_ai.prompt.name"},
 		promptVersion: {"gen_ai.prompt.version"},
 		toolName:      {"gen_ai.tool.name"},

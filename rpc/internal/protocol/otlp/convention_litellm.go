@@ -44,6 +44,19 @@ func (s *span) isLiteLLMDetail() bool {
 	return (isService || isRepeat) && a["gen_ai.operation.name"] == nil
 }
 
+// checkLiteLLMSpan warns if the callback otel has written a call onto a span that it did not start, as it does by default below
+// an open span. Its tracer can be renamed, so the name of the span counts too.
+func (s *span) checkLiteLLMSpan(instrumentation string) {
+	a := s.attributes
+	if a.value("litellm.call_id", "metadata.usage_object") == nil {
+		return
+	}
+	isNamedByLiteLLM := s.name == "litellm_request" || strings.HasPrefix(s.name, a.text("gen_ai.operation.name")+" ")
+	if instrumentation != "" && instrumentation != "litellm" && !isNamedByLiteLLM {
+		s.warn(sharedSpan, "LiteLLM wrote this call onto an enclosing span, which keeps only its last call; set USE_OTEL_LITELLM_REQUEST_SPAN=true")
+	}
+}
+
 // liteLLMKeyOwner returns the owner of the proxy's key, or "". langfuse_otel sends the owner as user.id if the body of a
 // request has no user.
 func (s *span) liteLLMKeyOwner() string {

@@ -12,6 +12,7 @@ import (
 	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -28,7 +29,9 @@ func readCapture(t *testing.T, file string) (all []reading) {
 	for _, resource := range req.ResourceSpans {
 		for _, scope := range resource.ScopeSpans {
 			for _, raw := range scope.Spans {
-				all = append(all, (&Request{}).read(raw, nil))
+				r := &Request{}
+				r.counter.sender = senderOf(nil, scope.Scope)
+				all = append(all, r.read(raw, nil))
 			}
 		}
 	}
@@ -94,6 +97,26 @@ func TestLiteLLMsCallbacksAgree(t *testing.T) {
 		}
 		if diff := gocmp.Diff(want, calls); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", callback, diff)
+		}
+	}
+}
+
+func TestLiteLLMsCallOnAnEnclosingSpanHasAWarning(t *testing.T) {
+	for _, c := range []struct {
+		instrumentation, name string
+		warned                bool
+	}{
+		{"shop", "turn", true},
+		{"litellm", "Received Proxy Server Request", false},
+		{"renamed", "litellm_request", false},
+		{"renamed", "chat gpt-4o", false},
+	} {
+		raw := spanOf(chatting("q", "a", 1) + "\nlitellm.call_id=c")
+		raw.Name = c.name
+		r := &Request{}
+		r.counter.sender.Instrumentation = c.instrumentation
+		if got := r.read(raw, nil).span.warnings; ingest.HasReason(got, sharedSpan) != c.warned {
+			t.Errorf("%+v: got the warnings %v", c, got)
 		}
 	}
 }

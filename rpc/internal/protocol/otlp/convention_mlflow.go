@@ -2,6 +2,8 @@ package otlp
 
 import "strings"
 
+const mlflowUsageKey = "mlflow.chat.tokenUsage"
+
 // mlflow is the default export of MLflow Tracing.
 var mlflow = convention{
 	kinds: []kindAttribute{{
@@ -15,7 +17,7 @@ var mlflow = convention{
 		rawRequest:    {"mlflow.spanInputs"},
 		rawReply:      {"mlflow.spanOutputs"},
 		toolList:      {"mlflow.chat.tools"},
-		usageObject:   {"mlflow.chat.tokenUsage"},
+		usageObject:   {mlflowUsageKey},
 		spanInput:     {"mlflow.spanInputs"},
 		spanOutput:    {"mlflow.spanOutputs"},
 		toolArguments: {"mlflow.spanInputs"},

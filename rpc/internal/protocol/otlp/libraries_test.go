@@ -139,6 +139,19 @@ var libraries = map[string]struct{ span, want string }{
 		langfuse.observation.cost_details={"input":0.25,"output":0.5}
 		gen_ai.response.time_to_first_chunk=0.25
 		openai.response.service_tier=flex`, "metadata=map[n:1 team:blue] first=250ms prompt=desk@3 cost=0.75 tier=flex"},
+	"the provider's own usage": {`llm.token_count.prompt=19
+		llm.token_count.completion=3
+		output.value={"choices":[{"message":{"content":"A"}}],"usage":{"prompt_tokens":10,"completion_tokens":2}}`, ">assistant:A usage=&{10 2 0 0 0}"},
+	"a part of the provider's usage": {`llm.token_count.prompt=19
+		output.value={"role":"assistant","content":"A","usage":{"output_tokens":2}}`, ">assistant:A usage=&{19 2 0 0 0}"},
+	"MLflow's cache": {`mlflow.chat.tokenUsage={"input_tokens":10,"output_tokens":1,"total_tokens":11,"cache_read_input_tokens":6,` +
+		`"cache_creation_input_tokens":3,"cache_creation_input_tokens_above_1hr":3}`, "usage=&{10 1 6 3 0}"},
+	"a downgraded call":   {"gen_ai.request.service_tier=priority\ngen_ai.response.service_tier=default", "tier=default"},
+	"a tier of Vertex AI": {"gen_ai.response.service_tier=ON_DEMAND_FLEX", "tier=flex"},
+	"a failed function without an id": {`llm.input_messages.0.message.role=tool
+		llm.input_messages.0.message.content={"error": "down"}
+		input.value={"contents":[{"role":"user","parts":[{"function_response":{"name":"f","response":{"error":"down"}}}]}]}`,
+		`tool:{"error": "down"}! complete=false warning=incomplete`},
 	"long metadata": {`metadata={"a":"b","c":"` + strings.Repeat("x", maxMetadataEntryBytes) + `"}`, "metadata=map[a:b] warning=cut_by_server"},
 }
 

@@ -41,6 +41,7 @@ func (s *span) withRaw(messages []message.Message, body any, fallback message.Ro
 		return slices.Concat(messages[:len(messages)-len(own)], raw), true
 	}
 	for i := range own {
+		own[i].IsError = own[i].IsError || raw[i].IsError // Gemini's results may have no id
 		if hasMore(raw[i:i+1], own[i:i+1]) {
 			own[i].Parts = raw[i].Parts
 			own[i].ToolCalls = raw[i].ToolCalls
@@ -58,7 +59,7 @@ func withoutInstructions(messages []message.Message) []message.Message {
 	return messages
 }
 
-// copyErrors marks the tool results that are errors in the raw messages.
+// copyErrors marks the tool results that have the id of an error in the raw messages.
 func copyErrors(messages, raw []message.Message) {
 	failed := map[string]bool{}
 	for _, m := range raw {

@@ -211,6 +211,7 @@ func (r *Request) translate(s *span, raw *tracepb.Span) reading {
 		l.Scope = l.Or(s.own)
 		s.checkSearch(c)
 		s.checkAnswer(c)
+		s.checkLiteLLMSpan(r.counter.sender.Instrumentation)
 		l.SetOutcome(s.warnings)
 	case suspectSpan:
 		s.checkSearch(nil)

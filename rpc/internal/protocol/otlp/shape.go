@@ -322,6 +322,10 @@ func (e *evidence) addStream(list []any, at position) bool {
 			"cached_tokens": u.Cached, "cache_creation_tokens": u.CacheCreation, "ephemeral_1h_input_tokens": whole.HourWrites,
 		}
 		r.usage["details"] = message.MediaDetails(whole.Media)
+		if whole.ToolInput > 0 { // the total says that the input includes it
+			r.usage["total_tokens"] = u.Prompt + u.Completion
+			r.usage["total_tool_use_tokens"] = whole.ToolInput
+		}
 		if whole.NoLongWrites {
 			r.usage["ttl_12h_tokens"] = 0
 		}

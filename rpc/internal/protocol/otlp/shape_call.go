@@ -100,6 +100,7 @@ func (s *span) addFoundFacts(c *request.Call) {
 	}
 	counts, _ := message.ReadUsage(e.usage, false) // usage reports an error
 	c.WebSearches = cmp.Or(counts.WebSearches, e.reply.webSearches)
+	c.ToolInput = max(c.ToolInput, counts.ToolInput)
 	s.media = message.HighestMedia(s.media, counts.Media)
 	c.Media = s.media
 	c.ImageTool = e.reply.imageTool

@@ -38,9 +38,11 @@ type span struct {
 	// firstChunk is the time of the first event of a stream, and tier the service tier that the token counts name.
 	firstChunk time.Time
 	tier       string
-	// hourWrites, noLongWrites, steps, webSearches and media are those of [message.Counts], and speed is the one that a usage object names.
+	// hourWrites, noLongWrites, steps, webSearches, toolInput and media are those of [message.Counts], and speed is the one that
+	// a usage object names.
 	hourWrites   int64
 	webSearches  *int64
+	toolInput    int64
 	media        *pb.MediaUsage
 	noLongWrites bool
 	steps        *message.Steps

@@ -18,9 +18,23 @@ import (
 // [message.ReadUsage] knows.
 var usagePrefixes = []string{"llm.usage.", "ai.usage.", "llm.token_count.", "gen_ai.usage."}
 
-// usage returns the token counts of a span, or nil. Libraries copy only some of a provider's counts into attributes, so
-// it reads every object that has them, and keeps the highest of each.
-func (s *span) usage(r reply) *message.Usage {
+// rawUsageKey has the provider's own usage object.
+const rawUsageKey = "gen_ai.usage.raw"
+
+// A usageSource is one set of counts in a span.
+type usageSource struct {
+	message.Counts
+	// isProviders: the provider wrote it, and no library has converted it.
+	isProviders bool
+}
+
+// decides reports whether only this source counts. The usage in one event of a stream may lack the input or the output.
+func (u usageSource) decides() bool {
+	return u.isProviders && u.Usage != nil && u.Usage.Prompt > 0 && u.Usage.Completion > 0
+}
+
+// usageSources reads the attributes and every object that has token counts.
+func (s *span) usageSources(r reply) []usageSource {
 	a := s.attributes
 	own := map[string]any{}
 	for _, prefix := range usagePrefixes {
@@ -31,28 +45,37 @@ func (s *span) usage(r reply) *message.Usage {
 		own["input_tokens"] = firstValue(own["input_tokens"], own["tokens"])
 		delete(own, "tokens")
 	}
-	all := []message.Counts{s.readUsage(own, true)}
+	all := []usageSource{{Counts: s.readUsage(own, true)}}
 	for _, key := range keysOf[usageObject] {
 		o := a.object(key)
 		if o != nil && s.isLiteLLM() {
 			o = withWholeInput(o)
 		}
 		if o != nil {
-			all = append(all, s.readUsage(o, false))
+			included := key == mlflowUsageKey // it has Anthropic's names, but its input includes the cache
+			all = append(all, usageSource{Counts: s.readUsage(o, included), isProviders: key == rawUsageKey})
 		}
 	}
-	if o := s.liteLLMUsage(); o != nil {
-		all = append(all, s.readUsage(o, false))
-	}
-	for _, o := range []object{r.usage, r.providerUsage, s.providerUsage(all[0])} {
-		all = append(all, s.readUsage(o, false))
-	}
+	return append(all,
+		usageSource{Counts: s.readUsage(s.liteLLMUsage(), false), isProviders: true},
+		usageSource{Counts: s.readUsage(r.usage, false), isProviders: r.isProviders},
+		usageSource{Counts: s.readUsage(r.providerUsage, false), isProviders: true},
+		// For a stream, this may be the usage of the first event.
+		usageSource{Counts: s.readUsage(s.providerUsage(all[0].Counts), false)},
+	)
+}
+
+// usage returns the token counts of a span, or nil. Libraries rename a provider's counts and copy only some, so the
+// provider's own object decides. Without one, it keeps the highest of each count.
+func (s *span) usage(r reply) *message.Usage {
+	all := s.usageSources(r)
+	hasProviders := slices.ContainsFunc(all, usageSource.decides)
 	var u *message.Usage
 	for i := range all {
-		if all[i].Unbalanced && message.IsGemini(cmp.Or(a.text(modelKeys...), r.model)) {
+		if all[i].Unbalanced && message.IsGemini(cmp.Or(s.attributes.text(modelKeys...), r.model)) {
 			all[i].CountThinking()
 		}
-		if v := all[i].Usage; v != nil {
+		if v := all[i].Usage; v != nil && (!hasProviders || all[i].decides()) {
 			u = cmp.Or(u, &message.Usage{})
 			u.Prompt = max(u.Prompt, v.Prompt)
 			u.Completion = max(u.Completion, v.Completion)
@@ -75,6 +98,7 @@ func (s *span) usage(r reply) *message.Usage {
 		s.noLongWrites = s.noLongWrites || c.NoLongWrites
 		s.steps = cmp.Or(s.steps, c.Steps)
 		s.webSearches = cmp.Or(s.webSearches, c.WebSearches)
+		s.toolInput = max(s.toolInput, c.ToolInput)
 		s.media = message.HighestMedia(s.media, c.Media)
 	}
 	return u
@@ -150,9 +174,9 @@ func (s *span) serviceTier(r reply, parameters object) string {
 	}
 	a := s.attributes
 	_, metadata := s.providerMetadata()
-	return message.ServiceTier(a.text("openai.response.service_tier", "gen_ai.openai.response.service_tier"), r.tier, s.tier,
-		metadata.text("serviceTier"), a.text("openai.request.service_tier", "gen_ai.openai.request.service_tier"),
-		parameters.text("service_tier"))
+	served := a.text("gen_ai.response.service_tier", "openai.response.service_tier", "gen_ai.openai.response.service_tier")
+	asked := a.text("gen_ai.request.service_tier", "openai.request.service_tier", "gen_ai.openai.request.service_tier")
+	return message.ServiceTier(served, r.tier, s.tier, metadata.text("serviceTier"), asked, parameters.text("service_tier"))
 }
 
 // host returns who served a call, or "". parameters may be nil.

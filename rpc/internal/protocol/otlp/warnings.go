@@ -31,12 +31,14 @@ const (
 	credential = "credential"
 	// noAnswer: a call succeeded, and its span has the input but not the output.
 	noAnswer = ingest.NoAnswerReason
+	// sharedSpan: a library wrote its call onto the application's span, where each call replaces the one before.
+	sharedSpan = "shared_span"
 )
 
 // Reasons lists the reasons of warnings.
 func Reasons() []string {
 	return []string{
-		unreadable, cutBySender, cutByServer, tokens, incomplete, refused, credential, noAnswer,
+		unreadable, cutBySender, cutByServer, tokens, incomplete, refused, credential, noAnswer, sharedSpan,
 		recorded.ImportedReason,
 		recorded.DuplicateReason, recorded.HeldReason, recorded.OtherSessionReason, recorded.SecondUserReason, recorded.ArchivedReason,
 		recorded.AwaitsRestoreReason, recorded.OtherLabelReason, message.EmptyAnswerReason,

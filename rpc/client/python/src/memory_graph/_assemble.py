@@ -55,7 +55,11 @@ def _chat(events: list[Json]) -> tuple[Json, bool]:
     choices: dict[int, Json] = {}
     open_calls: dict[tuple[int, int], Json] = {}
     for event in events:
-        body |= {name: event[name] for name in ("id", "model", "usage", "service_tier") if event.get(name)}
+        body |= {name: event[name] for name in ("id", "model", "service_tier") if event.get(name)}
+        # Kimi puts the usage into a choice, and Groq into x_groq.
+        for holder in (*(event.get("choices") or []), event.get("x_groq") or {}, event):
+            if holder.get("usage"):
+                body["usage"] = holder["usage"]
         for part in event.get("choices") or []:
             index = part.get("index") or 0
             choice = choices.setdefault(index, {"index": index, "message": {"role": "assistant"}})

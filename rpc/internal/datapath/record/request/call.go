@@ -110,6 +110,8 @@ type Call struct {
 	HourWrites int64
 	// WebSearches is nil if the call does not state them. See [message.BilledSearches].
 	WebSearches *int64
+	// ToolInput is that of [message.Counts].
+	ToolInput int64
 	// Media and ImageTool are as in [message.Response].
 	Media     *pb.MediaUsage
 	ImageTool *message.Step

@@ -182,6 +182,7 @@ func (c *Call) describe(asked message.Billing, output message.Response, stated m
 	}
 	c.Steps = stated.Steps
 	c.WebSearches = cmp.Or(stated.WebSearches, output.WebSearches)
+	c.ToolInput = cmp.Or(stated.ToolInput, output.ToolInput)
 	c.Media = message.HighestMedia(stated.Media, output.Media)
 	c.ImageTool = output.ImageTool
 	c.UsageProblem = output.UsageProblem
