@@ -137,7 +137,8 @@ func TestAnOnsetComesFirstAndFailsOnlyItsOwnCheck(t *testing.T) {
 		}
 	}
 	for flags, code := range map[string]int{
-		"-o json": exitFailed, "-o yaml": exitFailed, "--before 2025-03-14": exitOK, "--tenant acme": exitOK, "--after 2025-03-14": exitUsage,
+		"-o json": exitFailed, "-o yaml": exitFailed, "--before 2025-03-14": exitOK, "--tenant acme": exitOK,
+		"--after 2025-03-14 -o json": exitFailed,
 	} {
 		if r := run("--check-onsets " + flags); r.code != code || strings.Contains(r.out, "since") != (code == exitFailed) {
 			t.Errorf("%q: got %d, want %d:\n%s%s", flags, r.code, code, r.out, r.err)

@@ -117,8 +117,7 @@ func TestTheSampleHasOnlyItsTwoFaultsAtAnyTimeOfDay(t *testing.T) {
 			for _, o := range reply.Onsets {
 				onsets = append(onsets, fmt.Sprint(o.Score, slices.Concat(o.Causes, o.NewVersions)))
 			}
-			isWeek := end.Equal(later) // a shorter period may lack onsets
-			if got := fmt.Sprint(onsets); got != wantOnsets && (isWeek || len(onsets) > 0) {
+			if got := fmt.Sprint(onsets); got != wantOnsets {
 				t.Errorf("%v: got the onsets %s, want %s", period, got, wantOnsets)
 			}
 		}

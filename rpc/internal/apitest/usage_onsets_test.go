@@ -43,7 +43,7 @@ func (r *rig) onsetsOf(period time.Duration) string {
 		if want := changeTime.Add(-12 * time.Hour); f.Kind != "onset" || !f.Since.AsTime().Equal(want) {
 			r.t.Errorf("got %v, want an onset at %v", f, want)
 		}
-		texts = append(texts, f.Title+". "+f.Detail)
+		texts = append(texts, strings.TrimSpace(f.Title+". "+f.Detail+" "+f.CommonestError))
 	}
 	return strings.Join(texts, "\n")
 }
@@ -57,7 +57,7 @@ func TestOnsetsSayWhatIsWorseAndSinceWhen(t *testing.T) {
 		want string
 	}{
 		"failures": {fails, "More failures. " + since + "12 of 12 traces (100%), against 0 of 188 traces (0%) before. " +
-			"Most began at the model gpt-4o. The commonest error is: status 503 for *"},
+			"The last failure was at about 2025-03-08 23:20 UTC. Most began at the model gpt-4o. status 503 for *"},
 		"the failures of one user": {func(call, score obj) {
 			fails(call, score)
 			call["session_metadata"] = obj{"user": "angry@example.com"}
@@ -75,11 +75,10 @@ func TestOnsetsSayWhatIsWorseAndSinceWhen(t *testing.T) {
 			t.Parallel()
 			r := start(t).redact() // all users mask alike
 			r.browser().recordOnset(c.edit)
-			if got := r.onsetsOf(7 * 24 * time.Hour); got != c.want {
-				t.Errorf("got %q, want %q", got, c.want)
-			}
-			if got := r.onsetsOf(6 * 24 * time.Hour); got != "" {
-				t.Errorf("got %q for six days, want no onset", got)
+			for _, days := range []time.Duration{1, 7, 30} {
+				if got := r.onsetsOf(days * 24 * time.Hour); got != c.want {
+					t.Errorf("%d days: got %q, want %q", days, got, c.want)
+				}
 			}
 		})
 	}

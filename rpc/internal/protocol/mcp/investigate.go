@@ -47,7 +47,7 @@ var investigationReads = []read{{
 		`as score, such as ["helpful<0.5"], and its cause as source, model, release, service, tool, or template and template_version ` +
 		"for a prompt, or requested_model if it is marked as requested. For a score of whole sessions, set with_session_scores. " +
 		"Repeat the filters and the before that you gave to changes. For an onset, pass its since as after, " +
-		"and its until as before.",
+		"and its until as before, and its tool also as failed_step.",
 }, {
 	name: "trace", method: graphgrpc.TraceService_GetTrace_FullMethodName,
 	request: &pb.GetTraceRequest{PageSize: 30}, reply: &pb.Trace{},

@@ -78,7 +78,7 @@ func (search *onsetSearch) recovery(f *fault, hour int) string {
 	if later.Clusters < minTraces || stats.Higher(during, later) > significance {
 		return ""
 	}
-	return " Then " + search.text(search.finding("", search.rows, sideOf).Current) + "."
+	return " Then " + search.text(search.finding("", search.rowsJudging(f.factor), sideOf).Current) + "."
 }
 
 // withdrawal returns a sentence if a group has had no trace up to an hour, although its share predicts minTraces sessions.

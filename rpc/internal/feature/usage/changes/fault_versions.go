@@ -1,6 +1,7 @@
 package changes
 
-// This file names the versions that began with a fault of all traces. A version with most of the traces has no test of its own.
+// This file names the versions that began with a fault of all traces or of a tool. A version with most of the traces has no
+// test of its own.
 
 import (
 	"cmp"
@@ -16,7 +17,7 @@ const maxEarlierShare = 0.1
 // newVersions returns the prompt versions and releases that most of a fault's first traces have, and few had before. It
 // leaves out one that already had most traces of the day before. Later releases do not change the result.
 func (f *fault) newVersions() (versions []*pb.RiseCause) {
-	if f.factor != nil {
+	if f.factor != nil && !f.factor.isTool() {
 		return nil
 	}
 	rows, first := f.timeline(), f.countBefore(f.since)
