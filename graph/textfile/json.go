@@ -13,11 +13,7 @@ func QuoteLargeIntegers(data []byte) []byte {
 	for i := 0; i < len(data); i++ {
 		switch c := data[i]; {
 		case c == '"':
-			for i++; i < len(data) && data[i] != '"'; i++ {
-				if data[i] == '\\' {
-					i++
-				}
-			}
+			i += StringLength(data[i:], bytes.IndexByte) - 1
 		case c == '-' || c >= '0' && c <= '9':
 			end := len(data) - len(bytes.TrimLeft(data[i:], "0123456789+-.eE"))
 			if isLargeInteger(bytes.TrimPrefix(data[i:end], []byte("-"))) {
@@ -31,6 +27,25 @@ func QuoteLargeIntegers(data []byte) []byte {
 		return data
 	}
 	return append(quoted, data[copied:]...)
+}
+
+// StringLength returns the length of the JSON string with which a text begins, or of the text if the string does not end.
+// indexByte is that of the package bytes or strings, which passes over an embedded file much faster than a loop does.
+func StringLength[T string | []byte](text T, indexByte func(T, byte) int) int {
+	for end := 1; ; end++ {
+		quote := indexByte(text[end:], '"')
+		if quote < 0 {
+			return len(text)
+		}
+		end += quote
+		escapes := 0
+		for text[end-1-escapes] == '\\' {
+			escapes++
+		}
+		if escapes%2 == 0 {
+			return end + 1
+		}
+	}
 }
 
 func isLargeInteger(digits []byte) bool {

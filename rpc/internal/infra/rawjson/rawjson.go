@@ -9,6 +9,8 @@ import (
 	"encoding/json"
 	"iter"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 )
 
 // Members yields the members of an object in their order. It yields nothing for any other value.
@@ -138,19 +140,4 @@ func valueLength(text []byte) int {
 	return len(text)
 }
 
-func stringLength(text []byte) int {
-	for end := 1; ; end++ {
-		quote := bytes.IndexByte(text[end:], '"')
-		if quote < 0 {
-			return len(text)
-		}
-		end += quote
-		escapes := 0
-		for text[end-1-escapes] == '\\' {
-			escapes++
-		}
-		if escapes%2 == 0 {
-			return end + 1
-		}
-	}
-}
+func stringLength(text []byte) int { return textfile.StringLength(text, bytes.IndexByte) }

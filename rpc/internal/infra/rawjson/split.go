@@ -3,7 +3,12 @@ package rawjson
 // This file splits text that has not been validated. It checks the punctuation of one level, so the text is valid if
 // each of its values is.
 
-import "bytes"
+import (
+	"bytes"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
+)
 
 // A Member is a member of an object.
 type Member struct {
@@ -114,7 +119,18 @@ func skipSpace(text []byte) []byte {
 
 // JoinArray is the inverse of SplitArray.
 func JoinArray(elements [][]byte) []byte {
-	return append(append([]byte{'['}, bytes.Join(elements, []byte{','})...), ']')
+	size := len("[]")
+	for _, element := range elements {
+		size += len(element) + len(",")
+	}
+	text := append(make([]byte, 0, size), '[')
+	for i, element := range elements {
+		if i > 0 {
+			text = append(text, ',')
+		}
+		text = append(text, element...)
+	}
+	return append(text, ']')
 }
 
 // JoinObject is the inverse of SplitObject. It leaves out the members whose Value is nil.
@@ -133,16 +149,12 @@ func JoinObject(members []Member) []byte {
 }
 
 // Shape returns how deeply a text is nested and about how many values it has, which bounds the cost of decoding it.
-func Shape[T string | []byte](text T) (deepest, values int) {
+func Shape(text string) (deepest, values int) {
 	depth := 0
-	inString := false
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case c == '"':
-			inString = !inString
-		case inString && c == '\\':
-			i++
-		case inString:
+			i += textfile.StringLength(text[i:], strings.IndexByte) - 1
 		case c == '{' || c == '[':
 			depth++
 			values++
