@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"crypto/rand"
 	"crypto/sha256"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -263,4 +264,22 @@ func (s benchServer) post(b *testing.B, path string, body []byte, headers ...str
 		err = fmt.Errorf("POST %s: %s: %.200s", path, reply.Status, text)
 	}
 	return err
+}
+
+// BenchmarkReplayCallsWithPhotos posts calls that each have another photo of 3 MB. The floor decodes and hashes a request.
+func BenchmarkReplayCallsWithPhotos(b *testing.B) {
+	const calls, photoBytes = 40, 3_000_000
+	const format = `{"session_key": "chat-%d", "model": "gpt-4o", "output": "A cat.", "input": [{"role": "user", "content": [
+		{"type": "text", "text": "What is it?"}, {"type": "image_url", "image_url": {"url": "data:image/jpeg;base64,%s"}}]}]}`
+	var requests [][]byte
+	for i := range calls {
+		photo := make([]byte, photoBytes)
+		must[int](b)(rand.Read(photo))
+		requests = append(requests, fmt.Appendf(nil, format, i, base64.StdEncoding.EncodeToString(photo)))
+	}
+	compare(b, startCompared(b), calls, calls, func(s benchServer, round int) {
+		check(b, s.post(b, "/v1/calls", requests[round], "Content-Type", "application/json"))
+	})
+	overHTTP := protocol{decode: func(request []byte) error { return json.Unmarshal(request, new(any)) }}
+	b.ReportMetric(overHTTP.floor(b, requests, calls), "floor-ms/call")
 }
