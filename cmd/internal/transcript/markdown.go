@@ -23,17 +23,21 @@ func (w *Writer) writeHeading(s *pb.Session) {
 }
 
 // writeTurn reports whether it wrote the turn. A response without a text or a file, such as a tool call, is left out.
-func (w *Writer) writeTurn(n *pb.Node) bool {
+func (w *Writer) writeTurn(n *pb.Node, isApplications bool) bool {
+	asker, answerer := "User", "Assistant"
+	if isApplications {
+		asker, answerer = "Request of the application", "Result for the application"
+	}
 	text := w.content(n)
 	files := w.files(n, text)
 	isEmpty := strings.TrimSpace(text) == "" && len(files) == 0
 	switch {
 	case n.GetPrompt() != nil:
-		w.printf("\n**User**, %s\n", timeText(n.GetPrompt().Timestamp))
+		w.printf("\n**%s**, %s\n", asker, timeText(n.GetPrompt().Timestamp))
 	case isEmpty:
 		return false
 	default:
-		w.printf("\n**Assistant**, %s\n", timeText(n.GetResponse().Timestamp))
+		w.printf("\n**%s**, %s\n", answerer, timeText(n.GetResponse().Timestamp))
 	}
 	if isEmpty {
 		w.printf("\nThis message has no stored text.\n")

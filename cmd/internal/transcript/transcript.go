@@ -72,6 +72,8 @@ type entry struct {
 	// span and isAside describe the call of a response.
 	span    spanID
 	isAside bool
+	// isApplications marks a call that the application made for itself, such as a transcription.
+	isApplications bool
 }
 
 type spanID struct{ trace, span string }
@@ -154,6 +156,7 @@ func (w *Writer) storeResponse(n *pb.Node) entry {
 	environment := call.GetLabels().GetEnvironment()
 	isExperiment := environment == experimentEnvironment || environment == langfuseEnvironment
 	e.isAside = render.IsAside(call) || isExperiment
+	e.isApplications = n.GetResponse().GetMetadata().GetCustom()["memory_graph.role"] == "application"
 	return e
 }
 
@@ -196,21 +199,21 @@ func (g *group) isWithinJudge(id spanID) bool {
 	return false
 }
 
-// omittedTurns returns the ids of the responses that are no part of the conversation, and of the prompts that have no others.
-func (g *group) omittedTurns() map[string]bool {
-	omitted := map[string]bool{}
-	for _, e := range g.turns {
-		if e.isAside || g.isWithinJudge(e.span) {
-			omitted[e.id] = true
-			omitted[e.parent] = true
+// turnsOfCalls returns the ids of the responses that match, and of the prompts that have no others.
+func turnsOfCalls(turns []entry, matches func(entry) bool) map[string]bool {
+	ids := map[string]bool{}
+	for _, e := range turns {
+		if matches(e) {
+			ids[e.id] = true
+			ids[e.parent] = true
 		}
 	}
-	for _, e := range g.turns {
-		if !omitted[e.id] {
-			delete(omitted, e.parent)
+	for _, e := range turns {
+		if !ids[e.id] {
+			delete(ids, e.parent)
 		}
 	}
-	return omitted
+	return ids
 }
 
 func (w *Writer) writeGroup() {
@@ -238,7 +241,7 @@ func (w *Writer) writeGroup() {
 // writeSession writes the messages of a session. Each score follows its answer, or else the last message.
 func (w *Writer) writeSession() {
 	g := &w.group
-	omitted := g.omittedTurns()
+	omitted := turnsOfCalls(g.turns, func(e entry) bool { return e.isAside || g.isWithinJudge(e.span) })
 	turns := slices.DeleteFunc(g.turns, func(e entry) bool { return omitted[e.id] })
 	if len(turns)+len(g.scores) == 0 {
 		if g.session.Metadata[graph.ArchiveKey] == "" {
@@ -254,8 +257,9 @@ func (w *Writer) writeSession() {
 	for _, e := range g.scores {
 		scoresOf[e.parent] = append(scoresOf[e.parent], e)
 	}
+	ofApplication := turnsOfCalls(turns, func(e entry) bool { return e.isApplications })
 	for _, e := range turns {
-		if w.writeTurn(w.load(e)) {
+		if w.writeTurn(w.load(e), ofApplication[e.id]) {
 			w.writeScores(scoresOf[e.id])
 			delete(scoresOf, e.id)
 		}

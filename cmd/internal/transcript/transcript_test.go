@@ -3,6 +3,7 @@ package transcript
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -57,6 +58,15 @@ func TestStoredTextStaysText(t *testing.T) {
 		if got, _ := transcriptOf(t, session(), prompt("p", text)); !strings.HasSuffix(got, "\n\n"+want+"\n") {
 			t.Errorf("%q: got\n%s\nwant the end\n%s", text, got, want)
 		}
+	}
+}
+
+func TestACallOfTheApplicationIsNeitherHersNorTheAssistants(t *testing.T) {
+	transcription := response("p1", "my parrot is ill", &pb.ModelCall{})
+	transcription.GetResponse().Metadata = &pb.ResponseMetadata{Custom: map[string]string{"memory_graph.role": "application"}}
+	got, _ := transcriptOf(t, session(), prompt("p1", "[audio]"), transcription, prompt("p2", "Help"), response("p2", "Yes", &pb.ModelCall{}))
+	if want := `(?s)Request of the application.*audio.*Result for the application.*parrot.*User.*Help.*Assistant.*Yes`; !regexp.MustCompile(want).MatchString(got) {
+		t.Errorf("got\n%s", got)
 	}
 }
 

@@ -107,6 +107,20 @@ func TestAnErasureListsHerFileOutsideAMessage(t *testing.T) {
 	f.wantListedFor("ada", f.nodesOf(stored.SpanType)[0].Id, memory.Id, read.ResponseId)
 }
 
+func TestAnErasureListsTheURLAndTheIDOfHerFile(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	const address = "https://files.example.com/uploads/8f3a1c/passport.jpg?size=2&page="
+	byID := obj{"type": "file", "file": obj{"file_id": "file-9Xk2LmQ7vRt4ZpWc8HbN3a"}}
+	f.sendFile("ada", "her photo", imageAt(address+"1"))
+	f.sendFile("ada", "her document", byID)
+	photo := f.sendFile("", "photo", imageAt(address+"1"))
+	document := f.sendFile("", "document", byID)
+	f.sendFile("", "another photo", imageAt(address+"12"))
+	memory := f.remember("scans/1", "Scanned from "+address+"1 today")
+	f.wantListedFor("ada", photo.ResponseId, document.ResponseId, memory.Id)
+}
+
 func TestAFileThatManyUsersSentListsNothing(t *testing.T) {
 	t.Parallel()
 	logo := newPhoto(3000)

@@ -104,6 +104,15 @@ func TestSearchFindsTheNameAndTheTitleOfAFile(t *testing.T) {
 	}
 }
 
+func TestSearchFindsATranscriptionByTheNameOfItsFile(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	r.record(obj{"operation": "transcription", "input": obj{"model": "whisper-1", "file": "Nachricht.wav"}, "output": obj{"text": "Hallo"}})
+	if got := r.searchedFields("Nachricht"); !slices.Equal(got, []string{"file_names"}) {
+		t.Errorf("it is found in %q", got)
+	}
+}
+
 func TestTitlesAndTranscriptsAreNoPartOfADigest(t *testing.T) {
 	t.Parallel()
 	r := start(t)

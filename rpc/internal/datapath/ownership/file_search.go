@@ -104,7 +104,7 @@ func (f *file) countUse(c candidate) {
 }
 
 // fileIDs returns the ids of the files of a record. A span, a memory or a tool may hold one in any form, so each word in
-// the characters of base64 counts as a file, and as the id of an upload.
+// the characters of base64 counts as a file, and as the id of an upload. Any word may be a URL.
 func fileIDs(read stored.Source, n *pb.Node) (map[string]bool, error) {
 	ids := map[string]bool{}
 	if piece := n.GetRecording().GetMedia(); piece != nil {
@@ -117,6 +117,9 @@ func fileIDs(read stored.Source, n *pb.Node) (map[string]bool, error) {
 	}
 	texts, err := textsOf(read, n)
 	for _, text := range texts {
+		for word := range strings.FieldsFuncSeq(text, isOutsideURL) {
+			ids[word] = true
+		}
 		for word := range strings.FieldsFuncSeq(text, isOutsideBase64) {
 			if len(word) >= phraseLength {
 				ids[word] = true
@@ -127,10 +130,14 @@ func fileIDs(read stored.Source, n *pb.Node) (map[string]bool, error) {
 	for _, p := range parts {
 		if data, isInline := p.Bytes(); isInline || p.UploadID() != "" {
 			ids[stored.FileID(p, data)] = true
+		} else {
+			ids[p.Reference()] = true
 		}
 	}
 	return ids, err
 }
+
+func isOutsideURL(r rune) bool { return r <= ' ' || strings.ContainsRune(`"'<>\`, r) }
 
 func isOutsideBase64(r rune) bool {
 	isAlphanumeric := r < rune(len(asciiLetters)) && asciiLetters[r] != '_'

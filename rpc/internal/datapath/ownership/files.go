@@ -1,13 +1,14 @@
 package ownership
 
 // This file holds the files of a subject for the time of a search. Ada sends a photo of her passport, and the application
-// passes it to a moderation call that names no user. That call has none of her words, but the same bytes.
+// passes it to a moderation call that names no user. That call has none of her words, but the same bytes or URL.
 
 import (
 	"cmp"
 	"encoding/base64"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -89,11 +90,14 @@ func (f fileReader) addFiles(set fileSet, n *pb.Node, in *session, read stored.S
 		}
 		if len(data) > 0 || p.UploadID() != "" {
 			add(stored.FileID(p, data), data)
+		} else if reference := p.Reference(); reference != "" {
+			add(reference, nil)
 		}
 	}
 }
 
-// add reports false if the set is full. data is the file or its beginning, or nil for an upload that is missing.
+// add reports false if the set is full. data is the file or its beginning. It is nil for an upload that is missing, and for
+// a file whose id is its URL or a provider's id.
 func (set fileSet) add(id string, data []byte, use file) bool {
 	known := set.byID[id]
 	if known == nil && len(set.byID) == maxFiles {
@@ -107,10 +111,15 @@ func (set fileSet) add(id string, data []byte, use file) bool {
 	if use.sent.time < known.sent.time {
 		known.sent = use.sent
 	}
-	for _, text := range append(samplesOf(data), id) {
+	plainID, _, _ := strings.Cut(id, "&") // JSON may escape that character with letters
+	for _, text := range append(samplesOf(data), plainID) {
 		sample := lettersOf(text)
-		if sample.phraseCount() > 0 && !slices.Contains(set.bySample[sample.hashAt(0)], known) {
-			set.bySample[sample.hashAt(0)] = append(set.bySample[sample.hashAt(0)], known)
+		if sample.phraseCount() == 0 {
+			continue
+		}
+		hash := sample.hashAt(sample.phraseCount() - 1) // many URLs share their beginning
+		if !slices.Contains(set.bySample[hash], known) {
+			set.bySample[hash] = append(set.bySample[hash], known)
 		}
 	}
 	return true

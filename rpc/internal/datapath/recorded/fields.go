@@ -56,7 +56,7 @@ func AddFileNames(n *pb.Node, m message.Message) {
 	const maxBytes = 4096
 	names := ""
 	for _, p := range m.Parts {
-		for _, name := range []string{p.Filename, p.Title} {
+		for _, name := range []string{p.ShownFilename(), p.Title} {
 			if name != "" && len(names)+len(name) < maxBytes {
 				names += name + "\n"
 			}

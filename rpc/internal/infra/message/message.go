@@ -79,6 +79,14 @@ func (p Part) ShownKind() Kind {
 	return p.Kind
 }
 
+// ShownFilename is Filename, also for audio that was recorded without its data.
+func (p Part) ShownFilename() string {
+	if o := p.other(); isAudio(o) {
+		return o.text("filename")
+	}
+	return p.Filename
+}
+
 // Size returns the bytes of the part's largest field, with Data counted as decoded.
 func (p Part) Size() int {
 	decoded := len(strings.TrimRight(p.Data, "=")) * 3 / 4
