@@ -17,8 +17,6 @@ import (
 	"regexp"
 	"strings"
 	"time"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/durable"
 )
 
 // MaxName is the maximum length of a name, in bytes.
@@ -66,7 +64,7 @@ func open(root string, isAbandoned func(fs.FileInfo) bool) (*Shelf, error) {
 			return nil, err
 		}
 	}
-	return s, errors.Join(durable.SyncDir(filepath.Dir(root)), durable.SyncDir(root), durable.SyncDir(s.itemsDir()), s.cleanIncoming(isAbandoned))
+	return s, errors.Join(syncDir(filepath.Dir(root)), syncDir(root), syncDir(s.itemsDir()), s.cleanIncoming(isAbandoned))
 }
 
 // cleanIncoming deletes abandoned writes and the remaining files of removed items.
@@ -165,7 +163,7 @@ func (d *Draft) Put(name string, record []byte) error {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(d.body.Sync(), d.body.Close(), writeSynced(filepath.Join(d.dir, "record"), record), durable.SyncDir(d.dir))
+	err = errors.Join(d.body.Sync(), d.body.Close(), writeSynced(filepath.Join(d.dir, "record"), record), syncDir(d.dir))
 	d.body = nil
 	if err != nil {
 		return err
@@ -174,7 +172,7 @@ func (d *Draft) Put(name string, record []byte) error {
 		d.dir = ""
 	}
 	// Sync even if the name is taken: the process that stored that item may have crashed before its own sync.
-	return errors.Join(err, durable.SyncDir(filepath.Dir(itemDir)))
+	return errors.Join(err, syncDir(filepath.Dir(itemDir)))
 }
 
 // Close releases the draft, and deletes it unless it was committed.
@@ -213,7 +211,7 @@ func (s *Shelf) SetRecord(name string, record []byte) error {
 	if err := os.Rename(f.Name(), filepath.Join(itemDir, "record")); err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	return durable.SyncDir(itemDir)
+	return syncDir(itemDir)
 }
 
 // Body opens the body of an item.
@@ -241,7 +239,7 @@ func (s *Shelf) Remove(name string) error {
 		// The error leaves out the random target, because a caller that retries stores and reports each new text.
 		return &fs.PathError{Op: "remove", Path: itemDir, Err: errors.Unwrap(err)}
 	}
-	return errors.Join(durable.SyncDir(filepath.Dir(itemDir)), os.RemoveAll(dir))
+	return errors.Join(syncDir(filepath.Dir(itemDir)), os.RemoveAll(dir))
 }
 
 // Names iterates in a stable order over the names that follow after, or over all names if after is empty. Items that are
@@ -291,6 +289,15 @@ func writeSynced(path string, text []byte) error {
 	}
 	_, err = f.Write(text)
 	return errors.Join(err, f.Sync(), f.Close())
+}
+
+// syncDir makes the entries of a directory durable.
+func syncDir(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // SetOrPut replaces the record of an item, or creates the item with an empty body if it is missing.
