@@ -270,7 +270,7 @@ bench-security: build ## compare AddPrompt throughput with and without TLS, keys
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -run '^$$' -bench SecurityOverhead -benchtime 6x ./cmd/internal/clitest
 
 bench-onsets: SEEDS := 100
-bench-onsets: ## simulate hourly checks for onsets: the delays of their starts and ends, and false alarms (about 15 minutes; SEEDS=100, FIRST_SEED=1000)
+bench-onsets: ## simulate hourly checks for onsets: the delays of their starts and ends, and false alarms (over 15 minutes; SEEDS=100, FIRST_SEED=1000)
 	$(GO) test -timeout 2h -v -run HourlyChecks ./rpc/internal/feature/usage/changes -args -onset-seeds $(SEEDS) -first-onset-seed $(or $(FIRST_SEED),1000)
 
 bench-check: build ## measure the CPU and the memory of one check for changes and onsets (CALLS=250000)
