@@ -159,6 +159,9 @@ func at(ts interface {
 func attributes(m map[string]string) string {
 	var all []string
 	for k, v := range m {
+		if k == "likely_duplicate_of" { // a generated id
+			v = "ID"
+		}
 		if k != records.SourceKey && k != records.VersionKey {
 			all = append(all, fmt.Sprintf("%s=%q", k, v))
 		}

@@ -254,6 +254,7 @@ func withValues(route string, ids map[string]string) string {
 	query := map[string]string{
 		"/v1/search": "?q=peanuts", "/v1/resolve": "?ref=long", "/v1/prompt": "?name=r1", "/v1/prompt/versions": "?name=r1",
 		"/v1/dataset-items": "?dataset=set", "/v1/dataset-runs": "?dataset=set", "/v1/score-sources": "?name=good&below=1",
+		"/v1/media": "?response_id=" + ids["{response_id}"],
 	}
 	return pathVariable.ReplaceAllStringFunc(route, func(name string) string { return cmp.Or(ids[path], ids[name]) }) + query[path]
 }
