@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/formats/traces"
@@ -53,9 +52,6 @@ func (r *reader) value(it *input.Item, depth int) error {
 	if traces.IsByColumn(it.Fields) {
 		r.problem(it.Where, `holds traces column by column; save the data frame with to_json(orient="records")`)
 		return nil
-	}
-	if hasDigitInEachName(it.Fields) && isHistoryByID(it.Fields) {
-		return r.members(it, depth)
 	}
 	row, c := choose(r.valueRows, it)
 	mayBeMemory := c == input.ClaimNone && memoryKey(it.Fields) != "" && r.expectsMemories()
@@ -157,10 +153,11 @@ func (r *reader) members(it *input.Item, depth int) error {
 	before := r.inventory.sessions
 	namesAreIDs := isHistoryByID(it.Fields)
 	for key, raw := range rawjson.Members(it.Raw) {
+		inner := it.Child(raw, records.CutLong(key))
 		if namesAreIDs {
-			raw = jsonvalue.Fields{"conversation_id": jsonvalue.Quote(key), "messages": raw}.Encode()
+			inner.ConversationID = key
 		}
-		if inner := it.Child(raw, records.CutLong(key)); rest[key] != nil && holdsItems(inner, depth+1) {
+		if rest[key] != nil && holdsItems(inner, depth+1) {
 			if err := r.value(inner, depth+1); err != nil {
 				return err
 			}
@@ -202,16 +199,6 @@ func isHistoryByID(f jsonvalue.Fields) bool {
 		}
 	}
 	return len(f) > 0
-}
-
-// hasDigitInEachName distinguishes a history of one chat, {"chat-1": [messages]}, from a wrapper, {"data": [messages]}.
-func hasDigitInEachName(f jsonvalue.Fields) bool {
-	for name := range f {
-		if !strings.ContainsFunc(name, unicode.IsDigit) {
-			return false
-		}
-	}
-	return true
 }
 
 // maxParts is how many rows are held before they are read, at the next row that begins another conversation.

@@ -57,6 +57,18 @@ func TestTheChatsOfAnEarlierReleaseAreNotDoubled(t *testing.T) {
 	}
 }
 
+// 0.10.0 dropped the ids of such a history, so only its text finds its sessions.
+func TestAHistoryByIDOfAnEarlierReleaseIsNotDoubled(t *testing.T) {
+	t.Parallel()
+	read := func(name string) string {
+		return string(must[[]byte](t)(os.ReadFile("testdata/import/earlier-chats/" + name)))
+	}
+	r := chatRig{startNodes(t, 1)[0]}
+	r.importFile(read("by-id-export.jsonl"), false)
+	r.importChats(read("by-id.jsonl"), importer.Options{})
+	r.wantChatCounts(chatCounts{sessions: 3, prompts: 3, answers: 3})
+}
+
 func TestAnUnansweredMessageIsNoCallAndKeepsItsTime(t *testing.T) {
 	t.Parallel()
 	r := chatRig{startNodes(t, 1)[0]}
@@ -96,15 +108,18 @@ func TestAChatOfSeveralUsersIsErasedWithAnyOfThem(t *testing.T) {
 
 func TestAnErasedChatBlocksNoStrangerWithItsID(t *testing.T) {
 	t.Parallel()
-	f := startForgetful(t)
-	ofAda := chatOf("chat-17", "ada", said("user", "walnut", ""), said("assistant", "Yes.", ""))
-	f.importText(ofAda, importer.Options{})
-	f.eraseNow(&pb.EraseRequest{SessionId: f.nodesOf(stored.SessionType)[0].Id})
-	f.importText(chatOf("chat-17", "bob", said("user", "pear", ""), said("assistant", "No.", "")), importer.Options{})
-	f.wantStored("of another user", "pear", true)
-	for _, file := range []string{ofAda, strings.Replace(ofAda, `"ada"`, `""`, 1)} {
-		f.importText(file, importer.Options{})
-		f.wantStored("imported again", "walnut", false)
+	for ada, bob := range map[string]string{"ada": "bob", "ada@example.com": "bob@example.com"} { // the addresses are masked
+		f := startForgetful(t)
+		f.usePlugins(maskingHost(t))
+		ofAda := chatOf("chat-17", ada, said("user", "walnut", ""), said("assistant", "Yes.", ""))
+		f.importText(ofAda, importer.Options{})
+		f.eraseNow(&pb.EraseRequest{SessionId: f.nodesOf(stored.SessionType)[0].Id})
+		f.importText(chatOf("chat-17", bob, said("user", "pear", ""), said("assistant", "No.", "")), importer.Options{})
+		f.wantStored("of "+bob, "pear", true)
+		for _, file := range []string{ofAda, strings.Replace(ofAda, `"`+ada+`"`, `""`, 1)} {
+			f.importText(file, importer.Options{})
+			f.wantStored("imported again for "+ada, "walnut", false)
+		}
 	}
 }
 

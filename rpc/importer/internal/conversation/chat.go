@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -139,7 +140,7 @@ func (Format) Read(it *input.Item, out *records.Builder) error {
 		spec.ExportID = id
 		spec.Where = it.Where
 	} else {
-		spec.Conversation.ID = c.id()
+		spec.Conversation.ID = cmp.Or(c.id(), it.ConversationID, c.idOfOnlyChat())
 	}
 	if id := spec.Conversation.ID; id != "" && !slices.ContainsFunc(spec.Metadata, func(p records.Pair) bool { return p.Value == id }) {
 		spec.Metadata = append(spec.Metadata, records.Entry("conversation_id", id))
@@ -189,6 +190,20 @@ func (c *Conversation) id() string {
 		return ""
 	}
 	return cmp.Or(IDIn(c.rest), IDIn(c.messages[0]), c.rest.FirstValue("id", "uuid"))
+}
+
+// idOfOnlyChat returns the id in a history with one chat, {"chat-1": [messages]}, or "". A digit distinguishes it from the
+// name of a wrapper, such as "data".
+func (c *Conversation) idOfOnlyChat() string {
+	if len(c.answers) > 0 || !strings.ContainsFunc(c.key, unicode.IsDigit) {
+		return ""
+	}
+	for _, raw := range c.rest {
+		if string(raw) != "[]" {
+			return ""
+		}
+	}
+	return c.key
 }
 
 // exportID returns the id of a conversation that a chat application exported. A later export adds to its session.

@@ -21,6 +21,10 @@ type Item struct {
 	// List are its elements when it is an array, and the standalone messages; else nil.
 	List []json.RawMessage
 
+	// ConversationID is the name of the value in a history by id. It is not a part of Raw, whose digest finds what
+	// earlier releases have stored or erased.
+	ConversationID string
+
 	// Total is true if the value is a row of a table that begins with a word such as "Total".
 	Total bool
 

@@ -128,7 +128,11 @@ func (f *finder) addSession(s *session, reason, sourceID string) {
 	f.add(Finding{ID: s.id, Type: stored.SessionType, Action: Erase, Reason: reason, SourceID: sourceID, Mixed: s.holdsSharedSpans()})
 	f.nodeMarks = append(f.nodeMarks, recorded.NodeMark(s.id))
 	f.nodeMarks = append(f.nodeMarks, recorded.ConversationMarks(f.st.Digester(), s.metadata)...)
-	f.nodeMarks = append(f.nodeMarks, recorded.NamedConversationMarks(f.st.Digester(), s.metadata)...)
+	if s.metadata[recorded.ImportFormatMetadata] != "" {
+		resolved, err := f.st.Digester().Resolve(f.st.Graph, s.Node.Node)
+		f.ok(err)
+		f.nodeMarks = append(f.nodeMarks, recorded.NamedConversationMarks(f.st.Digester(), resolved)...)
+	}
 	f.nodeMarks = append(f.nodeMarks, recorded.KeyMarks(s.Node.Node)...)
 	f.eachMember(s, func(n stored.Node) {
 		if n.Type == stored.TemplateType {

@@ -48,15 +48,21 @@ func NamedConversationMark(d subject.Digester, id string) []byte {
 }
 
 // NamedConversationMarks returns the [NamedConversationMark] of an imported session whose key is the id of its conversation,
-// and whose user is readable.
-func NamedConversationMarks(d subject.Digester, metadata map[string]string) [][]byte {
+// and whose user is known. For a masked user, it adds a [ConversationMark] with her digest in place of her name.
+func NamedConversationMarks(d subject.Digester, metadata subject.Resolved) [][]byte {
 	key := metadata[SessionKeyMetadata]
-	user := metadata[subject.UserKeyIn(metadata)]
+	resolved := metadata[subject.UserKeyIn(metadata)]
+	user, digest, isMasked := subject.Split(resolved)
 	marks := ConversationMarks(d, metadata)
-	if user == "" || mask.In(user) || marks == nil || !bytes.Equal(marks[0], ConversationMark(d, key, user)) {
+	switch {
+	case user == "", marks == nil, !bytes.Equal(marks[0], ConversationMark(d, key, resolved)), mask.In(key):
+		return nil
+	case !isMasked && !mask.In(user):
+		return [][]byte{NamedConversationMark(d, key)}
+	case digest == "":
 		return nil
 	}
-	return [][]byte{NamedConversationMark(d, key)}
+	return [][]byte{NamedConversationMark(d, key), ConversationMark(d, key, digest)}
 }
 
 // ImportNamespace returns the namespace of the ids that the importer derives.

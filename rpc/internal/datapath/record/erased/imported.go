@@ -97,5 +97,13 @@ func HadOtherUser(d *txn.Draft, c *pb.ImportConversation) bool {
 		return false
 	}
 	digester := d.Snap.Digester()
-	return isErased(d, recorded.NamedConversationMark(digester, c.Id)) && !isErased(d, recorded.ConversationMark(digester, c.Id, c.User))
+	if !isErased(d, recorded.NamedConversationMark(digester, c.Id)) {
+		return false
+	}
+	for _, key := range subject.UserKeys() {
+		if isErased(d, recorded.ConversationMark(digester, c.Id, digester.Digest(key, c.User))) { // a plugin had masked the user
+			return false
+		}
+	}
+	return !isErased(d, recorded.ConversationMark(digester, c.Id, c.User))
 }
