@@ -239,6 +239,7 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".ImportSessionUser":               "part of an ImportRequest",
 	apiPackage + ".ImportTraffic":                   "spans and calls in an ImportRequest",
 	apiPackage + ".ImportAnswer":                    "part of an ImportTraffic",
+	apiPackage + ".ImportDetails":                   "part of an ImportAnswer",
 	apiPackage + ".ImportTrafficResult":             "part of an ImportResponse",
 	apiPackage + ".ImportWarning":                   "part of an ImportTrafficResult",
 	apiPackage + ".ImportResponse":                  "reply of GraphTransferService.Import",
