@@ -71,8 +71,15 @@ func (p *Program) ReadTextAtMost(name string, most int) ([]byte, error) {
 // TextOrInput is the value of a text flag; "-" reads it from standard input.
 func (p *Program) TextOrInput(value string) (string, error) {
 	if value == StandardInput {
-		text, err := p.ReadText(StandardInput)
-		return string(text), err
+		raw, err := p.ReadInput(StandardInput)
+		if err != nil {
+			return "", err
+		}
+		text, err := io.ReadAll(textfile.NewReader(bytes.NewReader(raw), nil)) // unlike a file of settings, it may have NUL
+		if err != nil || !utf8.Valid(text) {
+			return "", Usagef("standard input: is not valid UTF-8: save it as UTF-8")
+		}
+		return string(text), nil
 	}
 	if !utf8.ValidString(value) {
 		return "", Usagef("the text is not valid UTF-8")

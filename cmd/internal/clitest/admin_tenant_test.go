@@ -101,8 +101,9 @@ func TestMultiTenantIsolation(t *testing.T) {
 	operator := &tenantUser{t: t, key: operatorKey, addresses: c.addresses}
 	acme, globex := operator.newTenant("acme"), operator.newTenant("globex")
 
-	chat := writeChat(t)
-	shared := acme.importChat(chat)
+	shared := acme.importChat(writeChat(t))
+	chat := filepath.Join(t.TempDir(), "export.jsonl") // an export keeps its ids
+	acme.run(exitOK, "", "export", "-o", chat)
 	if other, third := globex.importChat(chat), operator.importChat(chat); other != shared || third != shared {
 		t.Fatalf("the same file gives the sessions %s, %s and %s", shared, other, third)
 	}

@@ -13,7 +13,7 @@ func TestHelpSections(t *testing.T) {
 	entry := regexp.MustCompile(`(?m)^ +(?:-\w, )?([^\s[]+)`)
 	for _, c := range []struct{ command, section, want string }{
 		{"--help", "Start", "dev record import mcp"},
-		{"--help", "Investigate", "session calls tool-calls traces trace context why replay search usage cache changes alerts senders"},
+		{"--help", "Investigate", "session calls tool-calls traces trace context files why replay search usage cache changes alerts senders"},
 		{"--help", "Improve", "memory recall quarantine score dataset prompt"},
 		{"help all", "Graph", "node edge template query events"},
 		{"help all", "Administer", "export erase archive audit key tenant price alias plugin"},

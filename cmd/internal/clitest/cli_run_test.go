@@ -111,6 +111,10 @@ func TestWrongUsage(t *testing.T) {
 }
 
 func TestErrorsSayWhatToDo(t *testing.T) {
+	unknownKey, err := status.New(codes.NotFound, "no session has that key").WithDetails(&errdetails.ResourceInfo{ResourceType: "session"})
+	if err != nil {
+		t.Fatal(err)
+	}
 	f := startFake(t)
 	t.Setenv("MEMORY_GRAPH_ADDRESS", f.address)
 	detailed, err := status.New(codes.InvalidArgument, "bad limit").WithDetails(
@@ -134,7 +138,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		{detailed.Err(), []string{"bad limit (InvalidArgument)", "limit: at most 10000", "reason: LIMIT", "retry after: 2s", "resource: Session s-1"}},
 		{prefixed.Err(), []string{"\n  limit: at most 10000"}},
 		{status.Error(codes.NotFound, "\x1b[31mgone"), []string{`\x1b[31mgone (NotFound)`}},
-		{status.Error(codes.NotFound, "no session has that key"), []string{"session list"}},
+		{unknownKey.Err(), []string{"session list"}},
 		{status.Error(codes.Aborted, "x"), []string{"repeat the change"}},
 		{status.Error(codes.ResourceExhausted, "x"), []string{"--limit"}},
 		{status.Error(codes.PermissionDenied, "x"), []string{"credentials"}},

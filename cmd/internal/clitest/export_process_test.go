@@ -45,9 +45,7 @@ func exportsMakeTheSameGraph(t *testing.T, binary string) {
 			mustAt(t, from.Address(), "session", "close", closed) // a closed session stays closed
 			want := exported(t, from.Address())
 			// The summary of spans and calls leaves out the hidden nodes that the server derives; that of an export has them.
-			for range regexp.MustCompile(`"type":"NODE_TYPE_(MESSAGE|CONTEXT_ENTRY|SPAN|DOCUMENT)"`).FindAll(want, -1) {
-				first["created"]++
-			}
+			first["created"] = int64(len(regexp.MustCompile(`(?m)^\{"(node|edge)":`).FindAll(want, -1)))
 
 			to := startProcess(t, server.Options{Binary: binary, DataDir: t.TempDir()})
 			file := filepath.Join(t.TempDir(), "graph.jsonl")

@@ -3,6 +3,7 @@
 package clitest
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"io"
@@ -17,6 +18,7 @@ import (
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/jsonl"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
 
@@ -35,10 +37,10 @@ type dataSet struct {
 
 func realConversations(t *testing.T, binary string) {
 	for _, set := range []dataSet{
-		{"tau-bench", map[string]int64{"sessions": 200, "prompts": 1490, "responses": 2454, "tool_invocations": 1164, "tool_invocations_failed": 73, "templates": 1}, readTauBench},
+		{"tau-bench", map[string]int64{"sessions": 200, "prompts": 1490, "responses": 2454, "tool_invocations": 1164, "tool_invocations_failed": 73}, readTauBench},
 		{"kdconv-zh", map[string]int64{"sessions": 150, "prompts": 1346, "responses": 1345, "tool_invocations": 0, "tool_invocations_failed": 0, "templates": 0}, readKdConv},
 		// The README counts prompts and results by message_type alone; rpc/importer shows how its 24 prompts arise.
-		{"swe-agent", map[string]int64{"sessions": 10, "prompts": 10, "responses": 105, "tool_invocations": 105, "templates": 9, "agents": 2}, readSWEAgent},
+		{"swe-agent", map[string]int64{"sessions": 10, "prompts": 10, "responses": 105, "tool_invocations": 105, "agents": 2}, readSWEAgent},
 	} {
 		t.Run(set.name, func(t *testing.T) {
 			if testing.Short() && set.want["sessions"] > 100 {
@@ -118,27 +120,37 @@ func (set dataSet) sameTexts(t *testing.T, address, folder string) (ids []string
 		all, texts := set.read(t, s.Name)
 		want, system = append(want, all...), append(system, texts...)
 	}
-	// A dry run tells the ids in the order of the files.
-	_, err = importer.Import(t.Context(), nil, sources, importer.Options{DryRun: true, Session: func(id string) { ids = append(ids, id) }})
+	// A dry run tells the session keys in the order of the files.
+	graph := graphgrpc.NewMemoryGraphServiceClient(connect(t, address))
+	byKey := map[string]string{}
+	for _, node := range queried(t, graph, &pb.QueryRequest{NodeType: pb.NodeType_NODE_TYPE_SESSION.Enum()}) {
+		byKey[node.GetSession().Metadata["session_key"]] = node.Id
+	}
+	_, err = importer.Import(t.Context(), nil, sources, importer.Options{DryRun: true, Session: func(key string) { ids = append(ids, byKey[key]) }})
 	if err := errors.Join(err, done()); err != nil {
 		t.Fatal(err)
 	}
 	if len(ids) != len(want) {
 		t.Fatalf("%d sessions, %d conversations", len(ids), len(want))
 	}
-	graph := graphgrpc.NewMemoryGraphServiceClient(connect(t, address))
 	for i, id := range ids {
 		if diff := cmp.Diff(want[i], conversation(t, graph, id)); diff != "" {
 			t.Errorf("session %s (-file +server):\n%s", id, diff)
 		}
 	}
 	var stored []string
-	for _, node := range queried(t, graph, &pb.QueryRequest{NodeType: pb.NodeType_NODE_TYPE_TEMPLATE.Enum()}) {
-		stored = append(stored, node.GetTemplate().GetTemplateText())
+	for line := range bytes.Lines(exported(t, address)) {
+		l, err := jsonl.Decode(bytes.TrimSpace(line))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r := l.Node.GetRecording(); r.GetRole() == "system" {
+			stored = append(stored, r.Text)
+		}
 	}
 	slices.Sort(stored)
 	slices.Sort(system)
-	if diff := cmp.Diff(slices.Compact(system), stored); diff != "" {
+	if diff := cmp.Diff(slices.Compact(system), slices.Compact(stored)); diff != "" {
 		t.Errorf("system messages (-file +server):\n%s", diff)
 	}
 	return ids

@@ -19,6 +19,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/start"
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/jsonl"
 )
 
@@ -40,6 +41,7 @@ func graphWithoutIDs(t *testing.T, address string) []string {
 		switch n, e := l.Node, l.Edge; {
 		case err != nil:
 			t.Fatal(err)
+		case n.GetType() == pb.NodeType_NODE_TYPE_CONTEXT_ENTRY: // each earlier state of a completed answer leaves one
 		case n != nil:
 			call := n.GetToolInvocation()
 			texts[n.Id] = fmt.Sprintf("%v(%.40s%s%s%s%.40s)", n.Type, n.GetPrompt().GetContent(), n.GetResponse().GetContent(),
@@ -141,7 +143,7 @@ func earlierImportsAreLeftAlone(t *testing.T, binary string) {
 		t.Fatal(files, err)
 	}
 	for _, file := range files {
-		if r := execute(t, "", "import", "--strict", file, "--address", address); r.code != exitOK || !strings.Contains(r.err, "imported by an earlier release") {
+		if r := execute(t, "", "import", "--strict", file, "--address", address); r.code != exitOK || !strings.Contains(r.out, "\n0 records created") {
 			t.Errorf("%s: %+v", file, r)
 		}
 	}
@@ -153,7 +155,7 @@ func earlierImportsAreLeftAlone(t *testing.T, binary string) {
 		created, updated int64
 	}{
 		"chats.jsonl":  {conversationLine("new"), 3, 0},      // a session, a prompt and an edge
-		"claude.jsonl": {strings.Join(lines[4:7], ""), 6, 1}, // a response and a prompt with two edges each, and a result
+		"claude.jsonl": {strings.Join(lines[4:7], ""), 5, 0}, // a second session, with a response, a prompt and their edges
 	} {
 		text, err := os.ReadFile(filepath.Join(dir, "files", name))
 		if err != nil {

@@ -104,7 +104,7 @@ func TestCapturesGiveTheSameTraceRowsInAnyOrder(t *testing.T) {
 			check := (*rig).checkTraces
 			// Ids are generated, and the graph keeps the latency of the first of several reports of a call.
 			options := cmp.Options{
-				protocmp.Transform(), protocmp.IgnoreFields(&pb.TraceSummary{}, "session_id", "prompt_id", "response_id"),
+				protocmp.Transform(), protocmp.IgnoreFields(&pb.TraceSummary{}, "session_id", "prompt_id", "response_id", "question_response_id"),
 				protocmp.IgnoreFields(&pb.UsageRow{}, "latency"), protocmp.IgnoreFields(&pb.TraceSummary{}, "arrived_at"),
 			}
 			if strings.Contains(path, "doubled") { // each call is in two traces, and counts in the first to arrive
