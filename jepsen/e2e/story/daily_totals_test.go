@@ -41,11 +41,10 @@ func (w *world) importSurvey() {
 
 func (w *world) surveyCalls() []object { return w.get("/v1/calls?model=" + surveyModel).list("calls") }
 
-// startSurvey precedes the retention policy.
+// startSurvey scores the imported survey, before the retention policy.
 func (w *world) startSurvey() {
 	w.command("score", "define", "survey", "--good-label", "defined")
 	w.command("score", "define", "helpful", "--direction", "higher", "--threshold", fmt.Sprint(helpfulThreshold))
-	w.importSurvey()
 	for i, call := range w.surveyCalls() {
 		w.post("/v1/scores", object{"id": fmt.Sprint("survey", i), "name": "survey", "value": surveyLabels[i], "response_id": call.text("response_id")})
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"strings"
+	"time"
 )
 
 // event changes the server, and makes the same change to the model.
@@ -104,9 +105,14 @@ func (w *world) importIntoNewNode(export string) {
 // in the story, by importing an export with earlier creation times.
 func expire(w *world) {
 	restoreArchives(w)
+	w.importSurvey()
 	var export strings.Builder
 	for line := range strings.Lines(w.command("export")) {
 		record := decode(line)
+		if strings.Contains(record.text("node.session.metadata.conversation_id")+record.text("node.session.metadata.session_key"), "survey") {
+			record["node"].(map[string]any)["created_at"] = w.epoch.Add(time.Hour)
+			line = encode(record) + "\n"
+		}
 		if s := w.owners[record.text("node.id")]; s != nil && record.at("node.session") != nil {
 			record["node"].(map[string]any)["created_at"] = s.Traces[0].Start
 			line = encode(record) + "\n"

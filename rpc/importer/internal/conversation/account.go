@@ -24,27 +24,6 @@ const (
 	maxUnaccounted = 5
 )
 
-// proseIn returns a string of an object that has several words, or whose key is a usual name for content.
-func proseIn(f jsonvalue.Fields, depth int) string {
-	for _, key := range f.Keys() {
-		text := f.FirstText(key)
-		isContentText := text != "" && slices.Contains(ContentKeys, key)
-		if key != "title" && (isContentText || strings.Contains(strings.TrimSpace(text), " ")) {
-			return text
-		}
-		if text := joinLines(jsonvalue.Elements(f[key])); strings.Contains(text, " ") {
-			return text
-		}
-		if inner, _ := jsonvalue.ParseFields(append(jsonvalue.Elements(f[key]), f[key])[0]); inner != nil &&
-			depth < MaxEnvelopes {
-			if text := proseIn(inner, depth+1); text != "" {
-				return text
-			}
-		}
-	}
-	return ""
-}
-
 // ReportUnused reports the messages and answers among the members of an item whose text is in no record of the sessions that
 // are being written. They may be in metadata, which does not count.
 func ReportUnused(s *records.Builder, where string, rest jsonvalue.Fields) {
