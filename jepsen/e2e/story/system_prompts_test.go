@@ -14,9 +14,9 @@ func (w *world) eraseBesideSystemPrompts(args []string) {
 	chats := chat("bees", w.story.Subject, personal) + chat("books", w.story.Subject, shared) + chat("maps", "visitor", shared)
 	w.command("import", "--strict", w.tempFile("prompts.jsonl", chats))
 	w.eraseBesideNearMiss(args)
-	templates := w.command("query", "--type", "template", "-o", "json")
-	w.count(nil, "system-prompt", personal, strings.Count(templates, personal), false)
-	w.count(nil, "system-prompt", shared, strings.Count(templates, shared), true)
+	export := w.command("export")
+	w.count(nil, "system-prompt", personal, strings.Count(export, personal), false)
+	w.count(nil, "system-prompt", shared, strings.Count(export, shared), true)
 	for _, s := range w.pages("/v1/sessions?", "sessions") {
 		if strings.Contains(encode(s["metadata"]), `"visitor"`) { // the model does not have it
 			w.call("DELETE", "/v1/sessions/"+s.text("id"), "")
