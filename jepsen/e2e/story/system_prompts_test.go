@@ -14,7 +14,7 @@ func (w *world) eraseBesideSystemPrompts(args []string) {
 	chats := chat("bees", w.story.Subject, personal) + chat("books", w.story.Subject, shared) + chat("maps", "visitor", shared)
 	w.command("import", "--strict", w.tempFile("prompts.jsonl", chats))
 	w.eraseBesideNearMiss(args)
-	export := w.command("export")
+	export := w.command("export", "--omit-archives")
 	w.count(nil, "system-prompt", personal, strings.Count(export, personal), false)
 	w.count(nil, "system-prompt", shared, strings.Count(export, shared), true)
 	for _, s := range w.pages("/v1/sessions?", "sessions") {
