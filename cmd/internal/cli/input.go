@@ -62,8 +62,12 @@ func (p *Program) ReadTextAtMost(name string, most int) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	if !utf8.Valid(text) {
-		return nil, Usagef("%s: is not valid UTF-8: save it as UTF-8", name)
+	number := 0
+	for line := range bytes.Lines(text) {
+		number++
+		if !utf8.Valid(line) {
+			return nil, fmt.Errorf("%s: line %d: is not valid UTF-8: save it as UTF-8", name, number)
+		}
 	}
 	return text, nil
 }

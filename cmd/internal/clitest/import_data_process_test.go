@@ -160,15 +160,20 @@ func (set dataSet) sameTexts(t *testing.T, address, folder string) (ids []string
 func conversation(t *testing.T, graph graphgrpc.MemoryGraphServiceClient, id string) (s said) {
 	t.Helper()
 	all := queried(t, graph, &pb.QueryRequest{SessionId: &id})
+	byID := map[string]*pb.Node{}
+	for _, node := range all {
+		byID[node.Id] = node
+	}
 	for _, node := range slices.Backward(all) { // the newest comes first
 		switch node.Type {
 		case pb.NodeType_NODE_TYPE_PROMPT:
 			s.Prompts = append(s.Prompts, node.GetPrompt().Content)
 		case pb.NodeType_NODE_TYPE_RESPONSE:
 			s.Responses = append(s.Responses, node.GetResponse().Content)
-		case pb.NodeType_NODE_TYPE_TOOL_INVOCATION:
-			v := node.GetToolInvocation()
-			s.Parameters, s.Results = append(s.Parameters, v.Parameters), append(s.Results, v.GetResult()+v.GetError())
+			for _, id := range node.Recording.ToolInvocationIds {
+				v := byID[id].GetToolInvocation()
+				s.Parameters, s.Results = append(s.Parameters, v.GetParameters()), append(s.Results, v.GetResult()+v.GetError())
+			}
 		}
 	}
 	return s

@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/samples"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -42,7 +43,27 @@ func (r reader) Send(chunk *pb.ImportRequest) error {
 	for _, n := range chunk.Nodes {
 		r.node(n)
 	}
+	for _, answer := range chunk.Traffic.GetAnswers() {
+		r.texts(answer.Call.Input)
+		r.texts(answer.Call.Output)
+		for _, run := range answer.Call.ToolExecutions {
+			r.texts(structpb.NewStringValue(run.GetResult()))
+		}
+	}
 	return nil
+}
+
+// texts passes each string of a chat's messages on as a prompt.
+func (r reader) texts(v *structpb.Value) {
+	if text := v.GetStringValue(); text != "" {
+		r.node(&pb.Node{Type: pb.NodeType_NODE_TYPE_PROMPT, NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{Content: text}}})
+	}
+	for _, element := range v.GetListValue().GetValues() {
+		r.texts(element)
+	}
+	for _, member := range v.GetStructValue().GetFields() {
+		r.texts(member)
+	}
 }
 
 func (r reader) CloseAndRecv() (*pb.ImportResponse, error) {
