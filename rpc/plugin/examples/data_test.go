@@ -1,6 +1,7 @@
 package examples_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -44,9 +45,10 @@ func (r reader) Send(chunk *pb.ImportRequest) error {
 		r.node(n)
 	}
 	for _, answer := range chunk.Traffic.GetAnswers() {
-		r.texts(answer.Call.Input)
-		r.texts(answer.Call.Output)
-		for _, run := range answer.Call.ToolExecutions {
+		call := cmp.Or(answer.Call, answer.Unanswered)
+		r.texts(call.Input)
+		r.texts(call.Output)
+		for _, run := range call.ToolExecutions {
 			r.texts(structpb.NewStringValue(run.GetResult()))
 		}
 	}
@@ -56,7 +58,9 @@ func (r reader) Send(chunk *pb.ImportRequest) error {
 // texts passes each string of a chat's messages on as a prompt.
 func (r reader) texts(v *structpb.Value) {
 	if text := v.GetStringValue(); text != "" {
-		r.node(&pb.Node{Type: pb.NodeType_NODE_TYPE_PROMPT, NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{Content: text}}})
+		const id = "01a2fb67-adeb-7d45-a37b-8cff47ded85d"
+		prompt := &pb.PromptNode{Id: id, SessionId: id, Content: text, Metadata: &pb.PromptMetadata{Model: "m"}}
+		r.node(&pb.Node{Id: id, Type: pb.NodeType_NODE_TYPE_PROMPT, NodeData: &pb.Node_Prompt{Prompt: prompt}})
 	}
 	for _, element := range v.GetListValue().GetValues() {
 		r.texts(element)
@@ -189,7 +193,7 @@ func runGuards(t *testing.T, root string) guardResults {
 		t.Fatal(err)
 	}
 	if len(refused) > 0 {
-		t.Errorf("refused: %v", refused)
+		t.Errorf("refused: %v\n%s", refused, out.String())
 	}
 	return guardResults{records, texts, changed, out.String()}
 }
