@@ -63,7 +63,7 @@ func TestEachTextOfTheSamplesIsStored(t *testing.T) {
 
 func TestEachTextOfTheDataSetsIsStored(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: it imports the published data sets; make test-long runs it")
 	}
 	sets, err := os.ReadDir(samples.Published(t))
 	if err != nil {

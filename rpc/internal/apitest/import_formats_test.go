@@ -91,7 +91,7 @@ func TestEverySampleIsImportedOnce(t *testing.T) {
 func TestEveryDataSetIsImportedOnce(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: it imports the published data sets; make test-long runs it")
 	}
 	for _, set := range must[[]os.DirEntry](t)(os.ReadDir(samples.Published(t))) {
 		if set.IsDir() {
@@ -138,7 +138,7 @@ func TestALogThatGrowsAddsOnlyItsNewMessages(t *testing.T) {
 func TestPublishedLogsThatGrowAddOnlyTheirNewMessages(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: it imports the published data sets; make test-long runs it")
 	}
 	for _, path := range must[[]string](t)(filepath.Glob(filepath.Join(samples.Published(t), "*", "*.jsonl"))) {
 		lines := bytes.Count(must[[]byte](t)(os.ReadFile(path)), []byte("\n"))
