@@ -31,7 +31,9 @@ func CheckEmpty(f Folder) error {
 		return err
 	}
 	for _, e := range entries {
-		if name := e.Name(); name != LockName && name != OperatorKeyName && name != "lost+found" && !begun {
+		name := e.Name()
+		isAllowed := name == LockName || name == OperatorKeyName || name == "lost+found"
+		if !isAllowed && !begun {
 			return fmt.Errorf("%s is not empty (it contains %s): choose an empty directory", f, name)
 		}
 	}

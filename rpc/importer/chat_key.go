@@ -167,7 +167,8 @@ func (c *translatedChat) continues() bool {
 	awaitsAnswer := slices.ContainsFunc(c.stored.prompts, func(p *records.NodeFacts) bool {
 		return len(c.stored.below[p.ID]) == 0 && !p.Evicted && isPrompt(c.chat, first.Prompt, p)
 	})
-	return awaitsAnswer || !c.stored.hasAnswers() && c.stored.beginsLike(c.chat) || c.isLaterExcerpt()
+	hasOnlyItsQuestions := !c.stored.hasAnswers() && c.stored.beginsLike(c.chat)
+	return awaitsAnswer || hasOnlyItsQuestions || c.isLaterExcerpt()
 }
 
 // isLaterExcerpt reports whether the chat is the next rows of a user's conversation, as in the table of another day.

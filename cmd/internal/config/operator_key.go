@@ -40,7 +40,8 @@ func (c *Config) isOpenedOnPurpose() bool {
 
 // GeneratedKeyFile returns the path of the operator key that the server generates or has generated, or "" if it uses none.
 func (c *Config) GeneratedKeyFile() string {
-	if c.InMemory || c.Peers.Enabled() || c.credentials.hasStaticKeys() || c.isOpenedOnPurpose() {
+	canKeepKey := !c.InMemory && !c.Peers.Enabled()
+	if !canKeepKey || c.credentials.hasStaticKeys() || c.isOpenedOnPurpose() {
 		return ""
 	}
 	if !c.isExposed() && !HasOperatorKey(c.DataDir) {

@@ -39,7 +39,8 @@ func asksOnlyForAudio(request object) bool {
 
 func (e *Exchange) translateOperation(sent []byte) error {
 	request, err := e.fields(sent)
-	if err != nil || request["model"] == nil && request["prompt"] == nil && request["images"] == nil {
+	isCall := request["model"] != nil || request["prompt"] != nil || request["images"] != nil
+	if err != nil || !isCall {
 		return ErrNotACall
 	}
 	received, err := e.Response.decompress()
@@ -99,7 +100,8 @@ func formFields(form *multipart.Reader) (object, error) {
 		if name == "file" {
 			fields[name] = part.FileName()
 		}
-		if name == "file" || name == "known_speaker_references" || part.FileName() != "" && !isImage { // these have audio
+		isOtherUpload := part.FileName() != "" && !isImage
+		if name == "file" || name == "known_speaker_references" || isOtherUpload { // these have audio
 			continue
 		}
 		data, err := io.ReadAll(part)

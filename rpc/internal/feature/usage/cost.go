@@ -101,7 +101,9 @@ func (f *fact) setMedia(m *pb.MediaUsage) {
 	}
 	c := &f.counters
 	var n [prices.NumUnits]int64
-	uncached, cached, output := c[uncachedTokens], c[cachedTokens], c[completionTokens]
+	uncached := c[uncachedTokens]
+	cached := c[cachedTokens]
+	output := c[completionTokens]
 	take := func(from *int64, wanted int64) int64 {
 		taken := min(*from, amount(wanted))
 		*from -= taken
