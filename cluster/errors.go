@@ -49,6 +49,9 @@ func (k Kind) Error() string {
 		"node is quarantined", "node was removed", "cluster id mismatch", "disk hangs"}[k]
 }
 
+// ErrLeaderWait is among the causes of an [Interrupted] call that was waiting for a leader.
+var ErrLeaderWait = errors.New("no leader")
+
 // Error is the error of a write or read that did not complete.
 type Error struct {
 	Kind Kind

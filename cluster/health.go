@@ -87,7 +87,7 @@ func (h *health) noLeaderError() error { return definite(NoLeader, h.space.Refus
 // leaderWaitError is like noLeaderError, for a caller whose context ended while it waited for a leader.
 func (h *health) leaderWaitError(ended error) error {
 	if full := h.space.Refusal(); full != nil {
-		return fmt.Errorf("no leader: %w: %w", full, ended)
+		return fmt.Errorf("%w: %w: %w", ErrLeaderWait, full, ended)
 	}
-	return fmt.Errorf("no leader: %w", ended)
+	return fmt.Errorf("%w: %w", ErrLeaderWait, ended)
 }

@@ -153,7 +153,7 @@ func TestReadersWaitForALeader(t *testing.T) {
 		defer cancel()
 		err := n.Barrier(ctx, 0)
 		wantError(t, "barrier", err, Interrupted, true)
-		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no leader") {
+		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrLeaderWait) {
 			t.Errorf("barrier: got %v, want deadline exceeded, nobody leads", err)
 		}
 		wantError(t, "ready", n.Ready(), NoLeader, true)

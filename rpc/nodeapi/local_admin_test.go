@@ -3,10 +3,12 @@ package nodeapi
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 func TestMemberErrorKeepsItsCause(t *testing.T) {
@@ -21,5 +23,14 @@ func TestMemberErrorKeepsItsCause(t *testing.T) {
 		if !strings.Contains(tt.err.Error(), tt.want) {
 			t.Errorf("%v, want %q", tt.err, tt.want)
 		}
+	}
+}
+
+func TestATimeoutWithoutALeaderSaysSoInItsMetadata(t *testing.T) {
+	cause := fmt.Errorf("%w: %w", cluster.ErrLeaderWait, context.DeadlineExceeded)
+	err := LogError(&cluster.Error{Kind: cluster.Interrupted, Err: cause})
+	extra, ok := errors.AsType[*txn.MetadataError](err)
+	if !ok || extra.Metadata["waiting_for"] != "leader" || !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("got %#v, want an exceeded deadline with waiting_for: leader", err)
 	}
 }

@@ -72,6 +72,9 @@ func LogError(err error) error {
 	if failed.Kind == cluster.Interrupted {
 		err = failed.Err // the cause says what the call was waiting for when its context ended
 	}
+	if errors.Is(err, cluster.ErrLeaderWait) {
+		err = &txn.MetadataError{Err: err, Metadata: map[string]string{"waiting_for": "leader"}}
+	}
 	return &rpc.LogError{Kind: logKind(failed.Kind), NotProposed: failed.NotProposed, RetryAfter: failed.RetryAfter, Err: err}
 }
 

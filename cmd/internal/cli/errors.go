@@ -114,13 +114,16 @@ func detail(d any, message string) string {
 }
 
 // ReasonOf returns the reason code of a status (docs/reference/errors.md), or "" if it has none.
-func ReasonOf(s *status.Status) string {
+func ReasonOf(s *status.Status) string { return errorInfo(s).GetReason() }
+
+// errorInfo returns nil if the status has none.
+func errorInfo(s *status.Status) *errdetails.ErrorInfo {
 	for _, d := range s.Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {
-			return info.GetReason()
+			return info
 		}
 	}
-	return ""
+	return nil
 }
 
 // isAbout reports whether the status names a resource of that type.
@@ -304,7 +307,7 @@ func advice(s *status.Status) string {
 	case codes.Unavailable:
 		return cmp.Or(tlsAdvice(s.Message()), "is the server running? start one with: memory-graph dev, or name another with --address")
 	case codes.DeadlineExceeded:
-		if strings.Contains(s.Message(), "no leader") { // the reason is DEADLINE_EXCEEDED either way
+		if errorInfo(s).GetMetadata()["waiting_for"] == "leader" {
 			return ReasonAdvice("NO_LEADER")
 		}
 		return "the call timed out; raise --timeout, or check the server with: memory-graph health"

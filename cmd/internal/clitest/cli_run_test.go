@@ -294,8 +294,13 @@ func TestAdviceFitsTheReason(t *testing.T) {
 }
 
 func TestATimeoutWithoutALeaderAdvisesClusterHealth(t *testing.T) {
-	for message, want := range map[string]string{"nothing has changed (no leader)": "cluster health", "nothing has changed": "raise --timeout"} {
-		wantAll(t, cli.Explain(status.Error(codes.DeadlineExceeded, message)), want)
+	for waitingFor, want := range map[string]string{"leader": "cluster health", "": "raise --timeout"} {
+		info := &errdetails.ErrorInfo{Reason: "DEADLINE_EXCEEDED", Metadata: map[string]string{"waiting_for": waitingFor}}
+		s, err := status.New(codes.DeadlineExceeded, "nothing has changed").WithDetails(info)
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantAll(t, cli.Explain(s.Err()), want)
 	}
 }
 
