@@ -50,6 +50,13 @@ func TestHelpSections(t *testing.T) {
 	wantAll(t, execute(t, "", "--help").out, "\n  Graph           node, edge, template, query, events\n")
 }
 
+func TestHelpShowsABooleanFlagWithoutAValue(t *testing.T) {
+	help := execute(t, "", "import", "--help").out
+	if !strings.Contains(help, "--dry-run  ") || strings.Contains(help, "[=true|false]") || strings.Contains(help, "(default false)") {
+		t.Errorf("got %s, want --dry-run without a value or a default", help)
+	}
+}
+
 func TestServerHelpIsGroupedAndFits(t *testing.T) {
 	t.Setenv("COLUMNS", "1000")
 	unwrapped := execute(t, "", "server", "--help").out

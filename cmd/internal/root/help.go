@@ -54,7 +54,7 @@ func usageText(cmd *cobra.Command, groups []Group, width int) string {
 	}
 	add(`More commands, which "memory-graph help all" describes`, wrapList(more.String(), commandEntry, width))
 	own, connection := SplitFlags(cmd)
-	addFlags := func(title string, flags *pflag.FlagSet) { add(title, wrapList(flags.FlagUsages(), flagEntry, width)) }
+	addFlags := func(title string, flags *pflag.FlagSet) { add(title, wrapList(flagList(flags), flagEntry, width)) }
 	if config.HasSettings(cmd) {
 		for _, group := range config.GroupFlags(own) {
 			addFlags(group.Title+" Flags", group.Flags)
@@ -100,6 +100,20 @@ func commandNames(commands []*cobra.Command) string {
 		}
 	}
 	return strings.Join(names, ", ")
+}
+
+// flagList is FlagUsages without the "[=true|false]" that pflag appends to each boolean flag.
+func flagList(flags *pflag.FlagSet) string {
+	listed := pflag.NewFlagSet("listed", pflag.ContinueOnError)
+	listed.SortFlags = flags.SortFlags
+	flags.VisitAll(func(f *pflag.Flag) {
+		plain := *f
+		if f.Value.Type() == "bool" {
+			plain.Value = struct{ pflag.Value }{f.Value} // hides IsBoolFlag, by which pflag decides
+		}
+		listed.AddFlag(&plain)
+	})
+	return listed.FlagUsages()
 }
 
 func isListed(c *cobra.Command) bool { return c.IsAvailableCommand() || c.Name() == "help" }
