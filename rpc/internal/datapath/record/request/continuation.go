@@ -42,8 +42,7 @@ func ErrContinuationUnknown() error {
 		Message: "the earlier call is not stored, or this call cannot continue it: send the whole request"}
 }
 
-// ReadContinuation translates a request that has a continuation. Its input may be in input_json instead, which no server
-// without continuations reads either.
+// ReadContinuation translates a request that has a continuation. Its input may be in input_json instead.
 func (r *Recognizer) ReadContinuation(ctx context.Context, req *pb.RecordCallRequest) (*Call, *pb.RecordCallRequest, error) {
 	next := req.Continuation
 	if _, isNull := req.Input.GetKind().(*structpb.Value_NullValue); req.Input != nil && !isNull {
