@@ -2,6 +2,9 @@
 //
 // It is for text that was validated once and is then inspected many times. On invalid text it stops early or yields
 // invalid values, and does not panic.
+//
+// It does not use encoding/json/jsontext, which validates every byte that it skips. That takes up to 20 times as long on
+// base64 and on Chinese text. It also finds nothing in a value that a sender has cut off, and fails a whole batch for one NaN.
 package rawjson
 
 import (

@@ -35,3 +35,17 @@ func FuzzAgreesWithEncodingJSON(f *testing.F) {
 		}
 	})
 }
+
+// Senders cut long values off and write NaN, and the masking of credentials decodes strings that are not quite JSON.
+func TestInvalidValuesAreStillRead(t *testing.T) {
+	members := maps.Collect(Members([]byte(`{"score": NaN, "messages": ["Where is it?", "It wa`)))
+	if got := slices.Collect(Elements(members["messages"])); len(got) != 2 || string(got[0]) != `"Where is it?"` {
+		t.Errorf("got the messages %s, want the whole one and the rest", got)
+	}
+	if got, ok := SplitArray([]byte(`[{"score": NaN}, {}]`)); !ok || len(got) != 2 {
+		t.Errorf("got the elements %s and %v, want both", got, ok)
+	}
+	if got, _ := String([]byte("\"a\n\xff\\u0041\"")); got != "a\n\xffA" {
+		t.Errorf("got %q, want the line break and the invalid byte as they are", got)
+	}
+}
