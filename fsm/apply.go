@@ -228,7 +228,7 @@ func setArchive(change *graph.Change, s *logpb.SetArchive) error {
 		return change.ForgetArchive(graph.Position(s.Position), s.State.GetChanged())
 	}
 	if len(s.Facts) > 0 {
-		return change.KeepFacts(s.State, s.Facts)
+		return change.KeepRemnants(s.State, s.Facts)
 	}
 	if s.Totals != nil {
 		if _, err := change.WriteRecords(s.Totals); err != nil {

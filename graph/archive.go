@@ -152,7 +152,7 @@ func (c *Change) SetArchive(a *logpb.ArchiveState) error {
 	case a.Step == restored:
 		err = c.finishRestore(s, next)
 	case a.Step == deleting:
-		err = c.dropFacts(s.id)
+		err = c.dropRemnants(s.id)
 	}
 	if err == nil {
 		c.Tx.PutArchive(s.rec.Position, next)
@@ -222,7 +222,7 @@ func (c *Change) checkSwept(s nodeRef) error {
 }
 
 // finishRestore checks that all nodes are back, restores the session's state and clears its tombstone, which makes all
-// members visible at once, in place of their facts.
+// members visible at once, in place of their remnants.
 func (c *Change) finishRestore(s nodeRef, a *logpb.ArchiveState) error {
 	at := s.rec.Position
 	all := c.Tx.Revealed(at)
@@ -247,7 +247,7 @@ func (c *Change) finishRestore(s nodeRef, a *logpb.ArchiveState) error {
 	c.Tx.ClearTombstone(Tombstone{Position: at, Session: true})
 	c.Tx.PutSession(state)
 	c.emitArchive(pb.EventType_EVENT_TYPE_SESSION_RESTORED, s, a)
-	return c.dropFacts(s.id)
+	return c.dropRemnants(s.id)
 }
 
 // missingEdges returns those ids for which no edge exists.

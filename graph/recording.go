@@ -112,7 +112,7 @@ func LookupKeys(n *pb.Node) (keys [][]byte, inSession bool) {
 		return [][]byte{EntryKey(e.Digest, e.ParentId)}, true
 	}
 	if f := r.GetArchivedFacts(); f != nil {
-		return factsKeys(f), false
+		return remnantsKeys(f), false
 	}
 	if f := r.GetFoldedDigests(); f != nil { // only the server writes them, and each once
 		return f.Keys, false

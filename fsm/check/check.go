@@ -266,7 +266,7 @@ func (r *rules) node(row store.NodeRow) {
 				r.fault(FaultRecord, key, "is a node of removal marks, which must have keys and removed_at, and no node_data")
 			}
 		} else if n.Type == pb.NodeType_NODE_TYPE_ARCHIVED_FACTS {
-			r.facts(key, row)
+			r.remnants(key, row)
 		} else if err := graph.VerifyNode(n); err != nil {
 			r.fault(FaultRecord, key, "%v", err)
 		}

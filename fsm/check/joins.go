@@ -183,8 +183,8 @@ func (r *rules) session(row store.SessionRow) {
 	}
 }
 
-// facts checks that a block of facts is of an evicted session, or under a tombstone.
-func (r *rules) facts(key []byte, row store.NodeRow) {
+// remnants checks that a block of remnants is of an evicted session, or under a tombstone.
+func (r *rules) remnants(key []byte, row store.NodeRow) {
 	v, id := r.sn.Whole(row.Tenant), row.Node.GetRecording().GetArchivedFacts().GetSessionId()
 	session, _, err := v.NodeByID(id)
 	if err != nil || r.tombstones[tombstoneKey{row.Tenant, row.Record.Position, false}] {

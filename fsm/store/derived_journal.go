@@ -147,14 +147,14 @@ func (d *DerivedBatch) Reflects(sn *Snapshot) (bool, error) {
 	return d.state.drained >= head, err
 }
 
-// factsWeight is how many bytes of ordinary nodes cost an index about as much as one byte of archived facts. A block of
-// facts packs the nodes and edges of a session without their texts, and the consumers write rows for each of them.
-const factsWeight = 16
+// remnantsWeight is how many bytes of ordinary nodes cost an index about as much as one byte of archived remnants. A block of
+// remnants packs the nodes and edges of a session without their texts, and the consumers write rows for each of them.
+const remnantsWeight = 16
 
 // indexingCost returns how much a row counts toward the byte limit of a step. n is the node in the row, or nil.
 func indexingCost(n *NodeVersion, value []byte) int {
 	if n != nil && n.Type == pb.NodeType_NODE_TYPE_ARCHIVED_FACTS {
-		return factsWeight * len(value)
+		return remnantsWeight * len(value)
 	}
 	return len(value)
 }

@@ -84,12 +84,12 @@ func (g *graphCopy) eachNode(wants func(pb.NodeType) bool, fn func(graph.NodeRec
 	})
 }
 
-func isSession(t pb.NodeType) bool { return t == pb.NodeType_NODE_TYPE_SESSION }
-func isFacts(t pb.NodeType) bool   { return t == pb.NodeType_NODE_TYPE_ARCHIVED_FACTS }
+func isSession(t pb.NodeType) bool  { return t == pb.NodeType_NODE_TYPE_SESSION }
+func isRemnants(t pb.NodeType) bool { return t == pb.NodeType_NODE_TYPE_ARCHIVED_FACTS }
 
-// nodes copies all nodes but the facts of archived sessions.
+// nodes copies all nodes but the remnants of archived sessions.
 func (g *graphCopy) nodes() error {
-	return g.eachNode(func(t pb.NodeType) bool { return !isFacts(t) }, func(rec graph.NodeRecord, n *pb.Node) error {
+	return g.eachNode(func(t pb.NodeType) bool { return !isRemnants(t) }, func(rec graph.NodeRecord, n *pb.Node) error {
 		g.metered(func(x *Tx) { x.PutNode(rec, n) })
 		return g.noteOrphan(rec.Session, &pb.Session{Id: n.SessionId, CreatedAt: n.CreatedAt})
 	})
@@ -109,7 +109,7 @@ func (g *graphCopy) noteOrphan(at graph.Position, s *pb.Session) error {
 
 // finish copies all that depends on the nodes, and reports the losses.
 func (g *graphCopy) finish() error {
-	for _, step := range []func() error{g.archives, g.replaceOrphans, g.facts, g.edges, g.tombstones, g.sessions} {
+	for _, step := range []func() error{g.archives, g.replaceOrphans, g.remnants, g.edges, g.tombstones, g.sessions} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -157,9 +157,9 @@ func isEvicted(a *logpb.ArchiveState) bool {
 	return a.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_REMOVED || a.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_RESTORING
 }
 
-// facts copies the facts of the sessions that are still known to be archived.
-func (g *graphCopy) facts() error {
-	return g.eachNode(isFacts, func(rec graph.NodeRecord, n *pb.Node) error {
+// remnants copies the remnants of the sessions that are still known to be archived.
+func (g *graphCopy) remnants() error {
+	return g.eachNode(isRemnants, func(rec graph.NodeRecord, n *pb.Node) error {
 		session, _, err := g.tx().NodeByID(n.GetRecording().GetArchivedFacts().GetSessionId())
 		if err != nil {
 			return err

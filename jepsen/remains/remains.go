@@ -126,7 +126,7 @@ func (s *search) file(ctx context.Context, path string) error {
 	}
 }
 
-// inRecords also searches the frames within a row or a log entry: the facts of an archived session are compressed twice.
+// inRecords also searches the frames within a row or a log entry: the remnants of an archived session are compressed twice.
 func (s *search) inRecords(content []byte) {
 	s.in(content)
 	if bytes.Contains(content, []byte(frameMagic)) {

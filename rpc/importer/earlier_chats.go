@@ -85,7 +85,7 @@ func (e earlierChat) isSame() bool {
 	return false
 }
 
-// isUnknown reports whether a session is archived, and the server has no facts of its messages.
+// isUnknown reports whether a session is archived, and the server has no remnants of its messages.
 func (e earlierChat) isUnknown() bool {
 	return slices.ContainsFunc(e.sessions, func(s *records.StoredSession) bool { return s.Archived && len(s.Nodes) == 0 })
 }

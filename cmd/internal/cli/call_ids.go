@@ -107,7 +107,7 @@ func (c *Call) RecordIDs(ctx context.Context, ref string) (ids []string) {
 	return ids
 }
 
-// nodeOrStub returns a node, or only its session id if it is archived. GetNode refuses such a node, but Provenance has its facts.
+// nodeOrStub returns a node, or only its session id if it is archived. GetNode refuses such a node, but Provenance has its remnants.
 func nodeOrStub(ctx context.Context, c *Call, id string) (*pb.Node, error) {
 	n, err := c.Graph.GetNode(ctx, &pb.GetNodeRequest{NodeId: id})
 	if ReasonOf(status.Convert(err)) != graph.ReasonSessionArchived {

@@ -219,7 +219,7 @@ func TestRestoringBothReportsFromBelowLevel4CountsTheLarger(t *testing.T) {
 	var ids []string
 	for _, tokens := range []int{10, 30} {
 		call := a.record(obj{"session_key": "k", "call_id": "c", "input": "q", "output": "a", "usage": obj{"prompt_tokens": tokens}})
-		a.archiveWithoutFacts(call.SessionId)
+		a.archiveWithoutRemnants(call.SessionId)
 		ids = append(ids, call.SessionId)
 	}
 	must[int](t)(0, errors.Join(archival.New(a.config).Backfill(t.Context())))

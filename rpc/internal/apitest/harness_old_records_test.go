@@ -61,8 +61,8 @@ func (r *rig) dropNodes(nodeType pb.NodeType) {
 	must[fsm.Result](r.t)(r.server.Engine.ProposeInternal(r.t.Context(), 1, txn.WriteRecords(&logpb.WriteRecords{Writes: writes})))
 }
 
-// archiveWithoutFacts archives a session as feature level 3 did.
-func (a *archiveRig) archiveWithoutFacts(id string) {
+// archiveWithoutRemnants archives a session as feature level 3 did.
+func (a *archiveRig) archiveWithoutRemnants(id string) {
 	a.t.Helper()
 	a.storeWithout(func() { a.archiveNow(id) }, "SetArchive.facts")
 }

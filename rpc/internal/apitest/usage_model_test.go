@@ -36,7 +36,7 @@ type usageItem struct {
 	ms     []int64 // empty if not stated
 }
 
-// newUsageModel takes the members of archived sessions from the model before, not from their stored facts.
+// newUsageModel takes the members of archived sessions from the model before, not from their stored remnants.
 func newUsageModel(t *testing.T, view graph.View, before *usageModel) *usageModel {
 	m := &usageModel{}
 	read := func(at graph.Position) *pb.Node {

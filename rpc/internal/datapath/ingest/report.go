@@ -147,7 +147,7 @@ func (r *round) reportParts(spanID string, result record.Result) {
 
 // warnOfArchivedCalls warns about each trace whose session key or user arrives after its calls were archived.
 func (b *Batch) warnOfArchivedCalls(snap *txn.Snapshot) error {
-	archived := recorded.WithFacts(snap.Graph)
+	archived := recorded.WithRemnants(snap.Graph)
 	for _, t := range b.order {
 		hasKey := slices.ContainsFunc(t.arrived.Links, func(l *Link) bool { return l.Session != "" })
 		hasUser := slices.ContainsFunc(t.arrived.Links, func(l *Link) bool { return l.NamedUser() != "" })

@@ -6,22 +6,22 @@ package ownership
 import (
 	"slices"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 // leftovers collects the members of the subject's traces whose sessions may need a review.
 type leftovers struct {
 	*finder
-	onlyArchived *facts.View
+	onlyArchived *remnants.View
 	noted        []recorded.Member
 	// historyKeys has the digests of the session keys of the subject's histories.
 	historyKeys []string
 }
 
 func newLeftovers(f *finder) *leftovers {
-	view := recorded.WithFacts(f.st.Graph)
+	view := recorded.WithRemnants(f.st.Graph)
 	view.OnlyArchived = true
 	return &leftovers{finder: f, onlyArchived: view}
 }

@@ -146,7 +146,7 @@ type Findings struct {
 
 	// linked counts the findings of [Find]. A [QuoteSearch] appends its own.
 	linked int
-	// archivedTemplates has the ids of the templates in the archives that were read, which may lack their facts.
+	// archivedTemplates has the ids of the templates in the archives that were read, which may lack their remnants.
 	archivedTemplates []string
 	// finder is the search that made the findings.
 	finder *finder

@@ -9,8 +9,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
@@ -22,11 +22,11 @@ const maxAnonymousUses = 16
 type templateFinder struct {
 	*finder
 	// view includes the edges of archived sessions.
-	view *facts.View
+	view *remnants.View
 }
 
 func newTemplateFinder(st *txn.Snapshot) templateFinder {
-	return templateFinder{finder: newFinder(st, Subject{}), view: recorded.WithFacts(st.Graph)}
+	return templateFinder{finder: newFinder(st, Subject{}), view: recorded.WithRemnants(st.Graph)}
 }
 
 // Templates decides about the templates that the erased sessions of some findings use, and those with known ids. The
@@ -37,7 +37,7 @@ func Templates(st *txn.Snapshot, found *Findings, known []string) (all []Finding
 	f.Findings = *found
 	ids := slices.Concat(known, f.archivedTemplates, f.usedTemplates())
 	slices.Sort(ids)
-	lacksFacts := sync.OnceValue(f.lacksFacts)
+	lacksRemnants := sync.OnceValue(f.lacksRemnants)
 	for _, id := range slices.Compact(ids) {
 		n := f.node(id)
 		if n.GetTemplate() == nil || n.Recording.GetPromptVersion() != nil {
@@ -51,7 +51,7 @@ func Templates(st *txn.Snapshot, found *Findings, known []string) (all []Finding
 			finding.Reason = "the subject's sessions use it, and so does a record that names no user"
 		case !isUneditedSystemPrompt(n):
 			finding.Reason = "only the subject's sessions use it, but it was edited or is not an imported system prompt"
-		case lacksFacts():
+		case lacksRemnants():
 			finding.Reason = "the subject's sessions use it, and an archived session without facts may too"
 		default:
 			finding.Action = Erase
@@ -108,13 +108,13 @@ func (f templateFinder) idAt(at graph.Position) string {
 	return n.GetId()
 }
 
-// lacksFacts reports whether the edges of a session that stays are only in its archive.
-func (f templateFinder) lacksFacts() bool {
+// lacksRemnants reports whether the edges of a session that stays are only in its archive.
+func (f templateFinder) lacksRemnants() bool {
 	for row, err := range f.st.Archives(f.st.Tenant, 0) {
 		if !f.ok(err) || !stored.IsEvicted(row.State) || f.erases(row.State.SessionId) {
 			continue
 		}
-		if complete, err := facts.Complete(f.st.Graph, row.State.SessionId); !f.ok(err) || !complete {
+		if complete, err := remnants.Complete(f.st.Graph, row.State.SessionId); !f.ok(err) || !complete {
 			return true
 		}
 	}

@@ -157,12 +157,12 @@ func (p *ScorePlanner) target(r *pb.Recording, sessionKeys [][]byte) (_ *txn.Ses
 }
 
 func (p *ScorePlanner) hasArchivedVersion(id string) bool {
-	n, err := recorded.ArchivedScore(recorded.FactsOf(p.draft), id)
+	n, err := recorded.ArchivedScore(recorded.RemnantsOf(p.draft), id)
 	return p.draft.OK(err) && n != nil
 }
 
 func (p *ScorePlanner) awaitedRestore(score *pb.Node) string {
-	id, err := recorded.AwaitedRestore(recorded.FactsOf(p.draft), score)
+	id, err := recorded.AwaitedRestore(recorded.RemnantsOf(p.draft), score)
 	p.draft.OK(err)
 	return id
 }

@@ -1,6 +1,6 @@
 package recorded
 
-// This file reads the facts of archived sessions.
+// This file reads the remnants of archived sessions.
 
 import (
 	"cmp"
@@ -11,23 +11,23 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// WithFacts returns a view in which archived sessions have their members, without texts.
-func WithFacts(v graph.View) *facts.View {
-	if already, ok := v.(*facts.View); ok {
+// WithRemnants returns a view in which archived sessions have their members, without texts.
+func WithRemnants(v graph.View) *remnants.View {
+	if already, ok := v.(*remnants.View); ok {
 		return already
 	}
-	return facts.Over(v, ImpliedKeys)
+	return remnants.Over(v, ImpliedKeys)
 }
 
 // ArchivedDocumentKey returns the lookup key of the archived documents that have a name as their source or their id.
 func ArchivedDocumentKey(name string) []byte { return stored.PlainKey("archived document", name) }
 
-// ImpliedKeys implements [facts.Keys]. Stored blocks are indexed by its results, so those must not change.
+// ImpliedKeys implements [remnants.Keys]. Stored blocks are indexed by its results, so those must not change.
 func ImpliedKeys(n *pb.Node) (keys [][]byte) {
 	addIf := func(wanted bool, key []byte) {
 		if wanted {
@@ -59,12 +59,12 @@ func ImpliedKeys(n *pb.Node) (keys [][]byte) {
 }
 
 // ArchivedScore returns the archived score with an id, or nil.
-func ArchivedScore(v *facts.View, id string) (*pb.Node, error) {
+func ArchivedScore(v *remnants.View, id string) (*pb.Node, error) {
 	return stored.First(stored.At(v, v.LookupArchived(ScoreKey("id", id))))
 }
 
 // AwaitedRestore returns the archived session that has the id or the target of a waiting score, or "".
-func AwaitedRestore(v *facts.View, score *pb.Node) (sessionID string, err error) {
+func AwaitedRestore(v *remnants.View, score *pb.Node) (sessionID string, err error) {
 	if ScoreExpiry(score) == nil || !v.Any() {
 		return "", nil
 	}
@@ -100,7 +100,7 @@ func AddRestoreHint(warnings []string, sessionID string) []string {
 // ExplainMissing returns the error for an id that was not found. If the id is archived, the error names its session;
 // otherwise it is missing itself. Its kind stays NotFound, which clients of earlier releases expect.
 func ExplainMissing(v graph.View, missing *graph.Error) *graph.Error {
-	archived := WithFacts(v)
+	archived := WithRemnants(v)
 	if !archived.Any() {
 		return missing
 	}
@@ -121,9 +121,9 @@ func ExplainMissing(v graph.View, missing *graph.Error) *graph.Error {
 	return &explained
 }
 
-// SpansWithFacts is [SpansByStart] for a trace that may have archived spans. Those have no index by start, so such a trace
+// SpansWithRemnants is [SpansByStart] for a trace that may have archived spans. Those have no index by start, so such a trace
 // is read whole.
-func SpansWithFacts(v *facts.View, live *store.View, traceID string, after *graph.Place) iter.Seq2[stored.Node, error] {
+func SpansWithRemnants(v *remnants.View, live *store.View, traceID string, after *graph.Place) iter.Seq2[stored.Node, error] {
 	if n, err := stored.First(stored.At(v, v.LookupArchived(TraceSpansKey(traceID)))); n == nil && err == nil {
 		return SpansByStart(live, traceID, after)
 	}
@@ -152,12 +152,12 @@ func SpansWithFacts(v *facts.View, live *store.View, traceID string, after *grap
 	})
 }
 
-// An Annotator adds to the facts of a node what a feature needs of its texts.
+// An Annotator adds to the remnants of a node what a feature needs of its texts.
 type Annotator func(whole stored.Node, kept *pb.Node) error
 
 // UnscopedArchivedSession returns the session of a trace's archived call if that session lacks a key or a user that has
 // now arrived, or else "".
-func UnscopedArchivedSession(snap *txn.Snapshot, v *facts.View, traceID string, hasKey, hasUser bool) (string, error) {
+func UnscopedArchivedSession(snap *txn.Snapshot, v *remnants.View, traceID string, hasKey, hasUser bool) (string, error) {
 	if !hasKey && !hasUser || !v.Any() {
 		return "", nil
 	}
@@ -173,9 +173,9 @@ func UnscopedArchivedSession(snap *txn.Snapshot, v *facts.View, traceID string, 
 	return "", d.Err
 }
 
-// FactsOf is [WithFacts] for the snapshot of a draft. All calls with one draft share the view's caches.
-func FactsOf(d *txn.Draft) *facts.View {
-	v := WithFacts(d.Facts)
-	d.Facts = v
+// RemnantsOf is [WithRemnants] for the snapshot of a draft. All calls with one draft share the view's caches.
+func RemnantsOf(d *txn.Draft) *remnants.View {
+	v := WithRemnants(d.Remnants)
+	d.Remnants = v
 	return v
 }

@@ -49,10 +49,10 @@ func only(entries map[string]string, keys ...string) map[string]string {
 
 func keptError(text string) string { return fmt.Sprintf("%.*s", keptErrorRunes, text) }
 
-// KeptDigest returns the part of a keyed digest that facts keep.
+// KeptDigest returns the part of a keyed digest that remnants keep.
 func KeptDigest(digest []byte) []byte { return digest[:min(len(digest), keptDigestBytes)] }
 
-// KeptNode returns the facts of a node, without lookup keys.
+// KeptNode returns the remnants of a node, without lookup keys.
 func KeptNode(n *pb.Node) *pb.Node {
 	r := cmp.Or(n.Recording, &pb.Recording{})
 	kept := &pb.Node{Id: n.Id, Type: n.Type, CreatedAt: n.CreatedAt, Recording: &pb.Recording{
@@ -105,7 +105,7 @@ func keptResponse(n *pb.Node) *pb.ResponseNode {
 	return kept
 }
 
-// KeptCall returns the facts of a call, which may be nil.
+// KeptCall returns the remnants of a call, which may be nil.
 func KeptCall(c *pb.ModelCall) *pb.ModelCall {
 	if c == nil {
 		return nil
@@ -157,7 +157,7 @@ func keptScore(s *pb.StoredScore) *pb.StoredScore {
 	return kept
 }
 
-// KeptEdge returns the facts of an edge.
+// KeptEdge returns the remnants of an edge.
 func KeptEdge(e *pb.Edge) *pb.Edge {
 	return &pb.Edge{Type: e.Type, FromNodeId: e.FromNodeId, ToNodeId: e.ToNodeId, Properties: only(e.Properties, keptProperties...)}
 }

@@ -84,7 +84,7 @@ type Copies struct {
 
 // NewCopies returns the reader for a snapshot.
 func NewCopies(v graph.View, d subject.Digester) *Copies {
-	return &Copies{Cache: stored.NewCache(WithFacts(v)), digester: d, originals: map[string][]*pb.Node{}, sources: map[string][]string{}}
+	return &Copies{Cache: stored.NewCache(WithRemnants(v)), digester: d, originals: map[string][]*pb.Node{}, sources: map[string][]string{}}
 }
 
 // Originals returns the recorded turns of which a turn may be a copy. None of them is a copy itself.

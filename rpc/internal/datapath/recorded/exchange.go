@@ -426,7 +426,7 @@ func (x *Exchange) kept(id func(*pb.ArchivedNode) string) stored.Node {
 }
 
 // KeepExchanges returns an [Annotator] that stores which calls asked and answered. The rule needs their texts, which the
-// facts lack.
+// remnants lack.
 func KeepExchanges(v graph.View) Annotator {
 	type result struct{ askedID, answerID string }
 	results := map[string]result{}

@@ -10,7 +10,7 @@ import (
 func IsHistory(n *pb.Node) bool { return n.GetRecording().GetInferred() && stored.Call(n) == nil }
 
 // IsUndated reports whether a turn is history from a previous session, and its timestamp is not when it was said. v has the
-// facts. Such a turn has no mark if it was stored below feature level 5, or before its session key arrived. It is then later
+// remnants. Such a turn has no mark if it was stored below feature level 5, or before its session key arrived. It is then later
 // than every response of the previous session.
 func IsUndated(v graph.View, turn stored.Node) (bool, error) {
 	if !IsHistory(turn.Node) {

@@ -75,7 +75,7 @@ func isNewestCopy(v graph.View, span stored.Node) (bool, error) {
 	return true, nil
 }
 
-// IsResentSpan reports whether a span is the copy of one that arrived earlier, and was archived at the time. v has the facts.
+// IsResentSpan reports whether a span is the copy of one that arrived earlier, and was archived at the time. v has the remnants.
 func IsResentSpan(v graph.View, span stored.Node) (bool, error) {
 	s := stored.Span(span.Node)
 	for at, err := range v.Lookup(0, SpanKey(s.GetTraceId(), s.GetSpanId())) {

@@ -42,7 +42,7 @@ func Resolve(ctx context.Context, graphs Snapshots, index Index, req *pb.Resolve
 		return nil, err
 	}
 	defer read.Close()
-	r.view = recorded.WithFacts(read.State.Graph)
+	r.view = recorded.WithRemnants(read.State.Graph)
 	r.keyed = read.Scope
 	for _, find := range []func() error{r.byNodeID, r.byTraceID, r.bySessionKey, r.byCallID, r.byName, r.byPrefix} {
 		if err := find(); err != nil {

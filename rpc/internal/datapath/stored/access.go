@@ -192,7 +192,7 @@ func Memory(n *pb.Node) *pb.Memory { return n.GetRecording().GetMemory() }
 // Checkpoint returns the checkpoint record of a node, or nil.
 func Checkpoint(n *pb.Node) *pb.CheckpointRecord { return n.GetRecording().GetCheckpoint() }
 
-// IsArchived reports whether a node is one of the facts of an archived session, and so lacks its texts.
+// IsArchived reports whether a node is one of the remnants of an archived session, and so lacks its texts.
 func IsArchived(n *pb.Node) bool { return n.GetRecording().GetArchived() != nil }
 
 // HasAnswer reports whether a response has a text, or had one before it was archived.

@@ -34,7 +34,7 @@ const (
 	ItemType       = pb.NodeType_NODE_TYPE_DATASET_ITEM
 	RunType        = pb.NodeType_NODE_TYPE_DATASET_RUN
 	RunItemType    = pb.NodeType_NODE_TYPE_DATASET_RUN_ITEM
-	FactsType      = pb.NodeType_NODE_TYPE_ARCHIVED_FACTS
+	RemnantsType   = pb.NodeType_NODE_TYPE_ARCHIVED_FACTS
 	DailyTotalType = pb.NodeType_NODE_TYPE_DAILY_TOTAL
 	FoldedType     = pb.NodeType_NODE_TYPE_FOLDED_DIGESTS
 	DefinitionType = pb.NodeType_NODE_TYPE_SCORE_DEFINITION
@@ -193,7 +193,7 @@ var kinds = []*Kind{{
 	Identifiers: paths("recording.quarantine.{node_id,quarantine_id,reached_ids}"),
 	Opaque:      paths("recording.keys recording.quarantine.document_digest"),
 }, {
-	Type: FactsType, Owner: Server, Subjects: OfSession, Screening: Whole,
+	Type: RemnantsType, Owner: Server, Subjects: OfSession, Screening: Whole,
 	Identifiers: paths("recording.archived_facts.session_id recording.archived.{cache_cause,in_context,altered,asked_id,answer_id}"),
 	Opaque:      paths("recording.archived_facts.data"),
 }, {

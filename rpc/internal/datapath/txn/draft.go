@@ -27,8 +27,8 @@ type Draft struct {
 	Steps []*Step
 	// Bytes estimates the size of the steps.
 	Bytes int
-	// Facts holds the view of recorded.FactsOf, which has its own caches.
-	Facts graph.View
+	// Remnants holds the view of recorded.RemnantsOf, which has its own caches.
+	Remnants graph.View
 
 	// puts has the create or replace of each node that has one. Later changes are folded into it.
 	puts map[string]*Step
@@ -58,7 +58,7 @@ func NewDraft(t *Txn, snap *Snapshot) *Draft {
 		Cache:       stored.NewCache(snap.Graph),
 		Txn:         t,
 		Snap:        snap,
-		Facts:       snap.Graph,
+		Remnants:    snap.Graph,
 		puts:        map[string]*Step{},
 		plannedKeys: map[keyGroup][]plannedKey{},
 		keys:        map[string]graph.Position{},

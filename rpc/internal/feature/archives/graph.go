@@ -243,7 +243,7 @@ func (g Graph) Step(ctx context.Context, s *logpb.SetArchive) error {
 	case err != nil:
 		return err
 	case evicts:
-		return g.storeFacts(ctx, s.State, nil)
+		return g.storeRemnants(ctx, s.State, nil)
 	case s.GetPolicy() != nil && step == logpb.ArchiveStep_ARCHIVE_STEP_DELETING:
 		return g.aroundDeletion(ctx, s.State.SessionId, func() error { return g.proposeExpiry(ctx, s.State.SessionId, command, &s.Totals) })
 	case step == logpb.ArchiveStep_ARCHIVE_STEP_DELETING, step == logpb.ArchiveStep_ARCHIVE_STEP_DELETED:
@@ -252,7 +252,7 @@ func (g Graph) Step(ctx context.Context, s *logpb.SetArchive) error {
 	return propose()
 }
 
-// aroundDeletion wraps a step of an archive's deletion. The first deletes the facts of an evicted session, and the last the
+// aroundDeletion wraps a step of an archive's deletion. The first deletes the remnants of an evicted session, and the last the
 // session itself.
 func (g Graph) aroundDeletion(ctx context.Context, sessionID string, remove func() error) error {
 	erasures, err := txn.ErasuresIn(g.engine.Machine.Store())

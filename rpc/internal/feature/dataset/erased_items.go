@@ -70,7 +70,7 @@ func (r *reader) hasLiveSource(req *pb.DatasetItem) bool {
 		return false
 	}
 	for _, traceID := range []string{req.SourceTraceId, strings.ToLower(req.SourceTraceId)} {
-		trace := recorded.Trace{View: r.withFacts, ID: traceID}
+		trace := recorded.Trace{View: r.withRemnants, ID: traceID}
 		for range r.each(trace.Spans(req.SourceSpanId)) {
 			return true
 		}

@@ -62,7 +62,7 @@ func (p *planner) deriveFromTrace(n *pb.Node, traceID string) {
 	}
 	p.refuseErased(recorded.TraceMark(traceID), "trace "+traceID)
 	originOf(n).TraceId = traceID
-	trace := recorded.Trace{View: p.withFacts, ID: traceID}
+	trace := recorded.Trace{View: p.withRemnants, ID: traceID}
 	for member := range p.each(trace.Responses()) {
 		p.deriveFrom(n, member.SessionId)
 	}

@@ -40,8 +40,8 @@ type reader struct {
 	*txn.Snapshot
 	ctx context.Context
 	err error
-	// withFacts is the graph with the facts of archived sessions.
-	withFacts graph.View
+	// withRemnants is the graph with the remnants of archived sessions.
+	withRemnants graph.View
 	// names caches the names of datasets by id.
 	names  map[string]string
 	pricer *usage.Pricer
@@ -54,7 +54,7 @@ type reader struct {
 
 func newReader(ctx context.Context, st *txn.Snapshot) *reader {
 	return &reader{
-		Snapshot: st, ctx: ctx, withFacts: recorded.WithFacts(st.Graph), names: map[string]string{}, budget: txn.NewPageBudget(ctx, true),
+		Snapshot: st, ctx: ctx, withRemnants: recorded.WithRemnants(st.Graph), names: map[string]string{}, budget: txn.NewPageBudget(ctx, true),
 	}
 }
 

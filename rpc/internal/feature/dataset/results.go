@@ -43,7 +43,7 @@ func reasonsOf(result *pb.StoredDatasetRunItem) map[string]string {
 
 // response returns the response with an id or a call id, or nil.
 func (r *reader) response(id string) *pb.Node {
-	n, err := recorded.FindNode(r.withFacts, id)
+	n, err := recorded.FindNode(r.withRemnants, id)
 	var refusal *graph.Error // the id of a trace without calls
 	if errors.As(err, &refusal) || !r.ok(err) || n.GetResponse() == nil {
 		return nil
@@ -97,7 +97,7 @@ func (r *reader) task(n *pb.Node) *task {
 		}
 	}
 	if t.last != nil && len(t.calls) > 1 {
-		answer, err := recorded.Trace{View: r.withFacts, ID: stored.TraceOrTurnID(t.last)}.Answer()
+		answer, err := recorded.Trace{View: r.withRemnants, ID: stored.TraceOrTurnID(t.last)}.Answer()
 		r.ok(err)
 		t.last = cmp.Or(t.calls[answer.GetId()], t.last)
 	}
@@ -119,7 +119,7 @@ func (r *reader) task(n *pb.Node) *task {
 
 // addTrace finds the spans and the calls of a task in its trace.
 func (r *reader) addTrace(t *task) {
-	trace := recorded.Trace{View: r.withFacts, ID: t.TraceId}
+	trace := recorded.Trace{View: r.withRemnants, ID: t.TraceId}
 	children := map[string][]string{}
 	var calls []*pb.Node
 	for n := range r.each(trace.Spans("")) {
@@ -178,7 +178,7 @@ func (r *reader) showResult(n *pb.Node) *pb.DatasetRunItem {
 		t.ItemMetadata = valueOf(it.Metadata)
 	}
 	if t.root != nil {
-		text, _, err := (&stored.SpanReader{Read: stored.In(r.withFacts)}).Text(t.root)
+		text, _, err := (&stored.SpanReader{Read: stored.In(r.withRemnants)}).Text(t.root)
 		r.ok(err)
 		t.Input, t.Output = cmp.Or(t.Input, valueOf(text.Input)), cmp.Or(t.Output, valueOf(text.Output))
 		t.ExpectedOutput = cmp.Or(t.ExpectedOutput, valueOf(stored.Span(t.root).GetAttributes()[expectedOutputKey]))

@@ -21,12 +21,12 @@ const maxLabels = 50
 func (r *reader) addScores(t *task) {
 	var all []*pb.StoredScore
 	if t.TraceId != "" {
-		found, err := score.OfTrace(r.withFacts, t.TraceId)
+		found, err := score.OfTrace(r.withRemnants, t.TraceId)
 		r.ok(err)
 		all = slices.DeleteFunc(found, func(s *pb.StoredScore) bool { return s.SpanId != "" && !t.covers(s.SpanId) })
 	}
 	for _, id := range slices.Sorted(maps.Keys(t.calls)) {
-		found, err := score.OfResponse(r.withFacts, id)
+		found, err := score.OfResponse(r.withRemnants, id)
 		r.ok(err)
 		all = append(all, found...)
 	}

@@ -80,7 +80,7 @@ func (c *Cleaner) Around(ctx context.Context, id string, expires bool, remove fu
 }
 
 // stateOf reports whether a session still exists, and whether it is gone or only waits for the deletion of its archive. The
-// latter has lost its facts, so its marks cannot wait.
+// latter has lost its remnants, so its marks cannot wait.
 func stateOf(st *txn.Snapshot, id string) (stays, isDoomed bool, _ error) {
 	rec, stays, err := st.Graph.NodeByID(id)
 	if err != nil || !stays {

@@ -35,7 +35,7 @@ func (v *verdict) describe(view graph.View) error {
 
 // countCalls counts the calls of a session, also of an archived one.
 func countCalls(view graph.View, session graph.Position) (count int64, _ error) {
-	for n, err := range stored.Walk(recorded.WithFacts(view), graph.Walk{Session: session, Type: stored.ResponseType}) {
+	for n, err := range stored.Walk(recorded.WithRemnants(view), graph.Walk{Session: session, Type: stored.ResponseType}) {
 		if err != nil {
 			return 0, err
 		}

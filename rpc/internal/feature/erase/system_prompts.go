@@ -11,8 +11,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
@@ -90,7 +90,7 @@ func (a remover) deleteUnused(ctx context.Context, st *txn.Snapshot, f ownership
 	}
 	// The condition requires that the newest block with archived edges of the template is still the newest. Lookup
 	// yields that block first.
-	archivedEdges := &logpb.KeyCondition{Key: facts.EdgesKey(f.ID)}
+	archivedEdges := &logpb.KeyCondition{Key: remnants.EdgesKey(f.ID)}
 	for at, err := range st.Graph.Lookup(0, archivedEdges.Key) {
 		if err != nil {
 			return err

@@ -92,9 +92,9 @@ type Recaller struct {
 	unrelated map[string]bool
 	// snippets has the snippets of the turns that the search has found.
 	snippets map[*pb.SearchHit]func() string
-	// archiveWarning is empty unless the scope has archived turns. withFacts shows them, without texts.
+	// archiveWarning is empty unless the scope has archived turns. withRemnants shows them, without texts.
 	archiveWarning string
-	withFacts      graph.View
+	withRemnants   graph.View
 }
 
 // A candidate is an item with the passage that replaces its text if that is too long.
@@ -112,7 +112,7 @@ func beginningOf(text string) func() string {
 // Recall answers a valid request.
 func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	r.unrelated = map[string]bool{}
-	r.withFacts = recorded.WithFacts(r.Run.State.Graph)
+	r.withRemnants = recorded.WithRemnants(r.Run.State.Graph)
 	limit := limitOf(req)
 	metadata := r.rule.metadata
 	scope, err := r.Run.SelectMemories(r.rule.memoryFilter())

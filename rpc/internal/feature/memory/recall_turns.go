@@ -148,7 +148,7 @@ func (r *Recaller) isUndated(turn stored.Node) (bool, error) {
 			return true, err
 		}
 	}
-	return recorded.IsUndated(r.withFacts, turn)
+	return recorded.IsUndated(r.withRemnants, turn)
 }
 
 // relevant returns the hits that reach the minimum relevance, in their order. A turn next to a match counts almost as

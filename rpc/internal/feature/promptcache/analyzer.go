@@ -75,7 +75,7 @@ func (a *Analyzer) Cause(session, at graph.Position, response *pb.Node) (cause s
 	return d.cause, d.lostTokens
 }
 
-// KeepCause stores the cause of a response in the facts that remain after archival, because those facts lack the texts
+// KeepCause stores the cause of a response in its remnants, because those lack the texts
 // from which the cause is derived.
 func (a *Analyzer) KeepCause(n stored.Node, kept *pb.Node) error {
 	if to := kept.Recording.Archived; n.GetResponse() != nil && !kept.Recording.Inferred {

@@ -30,7 +30,7 @@ func Extend(v graph.View, extensions []*Extension, changed []graph.Position) err
 		e.Replaced = map[string]bool{}
 	}
 	sessions := map[graph.Position]bool{}
-	r := newUnboundedReader(recorded.WithFacts(v))
+	r := newUnboundedReader(recorded.WithRemnants(v))
 	for _, at := range changed {
 		n := r.byPosition(at)
 		if n == nil {
@@ -39,7 +39,7 @@ func Extend(v graph.View, extensions []*Extension, changed []graph.Position) err
 		// Replace a reader whose cache is full, to bound memory. Do so only at the first changed node of a session,
 		// because the nodes of a session share cached reads, and never after an error, which would be lost.
 		if !sessions[n.session] && len(r.ids) > maxCachedNodes && r.err == nil {
-			r = newUnboundedReader(recorded.WithFacts(v))
+			r = newUnboundedReader(recorded.WithRemnants(v))
 		}
 		sessions[n.session] = true
 		if !HasContent(n.Type) {

@@ -145,7 +145,7 @@ func LookUpSource(st *txn.Snapshot, source string) (*SourceDocuments, error) {
 	if err != nil || !index.IsComplete() || strings.HasSuffix(source, truncate.Ellipsis) {
 		return nil, err
 	}
-	d := &SourceDocuments{view: recorded.WithFacts(st.Graph), positions: map[graph.Position]bool{}}
+	d := &SourceDocuments{view: recorded.WithRemnants(st.Graph), positions: map[graph.Position]bool{}}
 	for n, err := range index.UnkeyedDocuments(source) {
 		if err != nil || len(d.positions) == maxComparedDocuments {
 			return nil, err

@@ -8,8 +8,8 @@ import (
 	"iter"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -26,7 +26,7 @@ func (w *reacher) readersOfPasted(r *reader, n *node) iter.Seq[link] {
 		hasDocument := func(message *node) bool { return w.documents.AreIn(r.wholeText(message)) }
 		// An archived message has no text to show that it lacks the document.
 		mayHaveDocument := func(message *node) bool {
-			isInDoubt := message != nil && facts.IsArchived(message.at) && message.created <= w.since
+			isInDoubt := message != nil && remnants.IsArchived(message.at) && message.created <= w.since
 			return isInDoubt || hasDocument(message)
 		}
 		for at, err := range r.view.Lookup(0, graph.ReferenceKey(n.parentID)) {

@@ -101,7 +101,7 @@ func (b *Baseline) reachBeyond(v graph.View, seeds []Reached, known func(*node) 
 
 // reset drops the cached nodes.
 func (w *reacher) reset(v graph.View) {
-	w.reader = newUnboundedReader(recorded.WithFacts(v))
+	w.reader = newUnboundedReader(recorded.WithRemnants(v))
 	w.unwanted = func(n *node) bool { return w.reached[n.Id] != nil || w.known(n) }
 	w.uninferred, w.derived = map[graph.Position][]*node{}, map[graph.Position][]*node{}
 }

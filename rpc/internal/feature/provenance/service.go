@@ -46,7 +46,7 @@ func (s *Service) Provenance(ctx context.Context, req *pb.ProvenanceRequest) (*p
 		return nil, err
 	}
 	defer st.Close()
-	view := recorded.WithFacts(st.Graph)
+	view := recorded.WithRemnants(st.Graph)
 	start, err := recorded.FindNode(view, req.GetNodeId())
 	if err != nil {
 		return nil, err

@@ -55,7 +55,7 @@ func (s *Service) GetSessionGraph(ctx context.Context, req *pb.GetSessionGraphRe
 		return nil, err
 	}
 	defer st.Close()
-	r := newUnboundedReader(recorded.WithFacts(st.Graph))
+	r := newUnboundedReader(recorded.WithRemnants(st.Graph))
 	page := turnPage{reader: r, session: r.byID(id), turns: turns}
 	if page.session == nil || page.session.Type != sessionType {
 		return nil, cmp.Or(r.err, stored.NotFound("session", "Session", id))

@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -143,7 +143,7 @@ type Taint struct {
 
 // NewTaint returns a Taint for one view.
 func NewTaint(v graph.View, baselines []*Baseline) *Taint {
-	t := &Taint{reader: newUnboundedReader(recorded.WithFacts(v)), baselines: baselines, clean: map[*node]bool{}}
+	t := &Taint{reader: newUnboundedReader(recorded.WithRemnants(v)), baselines: baselines, clean: map[*node]bool{}}
 	for i, b := range baselines {
 		b.mu.RLock()
 		if i == 0 || b.Instant < t.instant {
@@ -195,7 +195,7 @@ func (t *Taint) covering(n *node) int {
 // askSession is set, because checking it for every message of a context would make the walk quadratic.
 func (t *Taint) mayHaveChanged(n *node, askSession bool) bool {
 	isStoredMemory := n.at != 0 && n.Type == memoryType
-	if facts.StoredAt(n.at) > t.position || isStoredMemory {
+	if remnants.StoredAt(n.at) > t.position || isStoredMemory {
 		return true
 	}
 	if !askSession || n.session == 0 {

@@ -77,11 +77,11 @@ func (c changeSet) addCreated(after graph.Position) error {
 	return nil
 }
 
-// addNode adds a node or, for a block of archived facts, the nodes in it.
+// addNode adds a node or, for a block of archived remnants, the nodes in it.
 func (c changeSet) addNode(n *store.NodeVersion) (err error) {
 	nodes := []*store.NodeVersion{n}
-	if n.Type == stored.FactsType {
-		_, nodes, err = recorded.WithFacts(c.st.Graph).Expand(n)
+	if n.Type == stored.RemnantsType {
+		_, nodes, err = recorded.WithRemnants(c.st.Graph).Expand(n)
 	}
 	for _, n := range nodes {
 		c.positions[n.Position] = true
@@ -134,7 +134,7 @@ func (c changeSet) addNamed(event []byte) error {
 }
 
 func (c changeSet) addWalk(w graph.Walk) error {
-	for e, err := range recorded.WithFacts(c.st.Graph).Walk(w) {
+	for e, err := range recorded.WithRemnants(c.st.Graph).Walk(w) {
 		if err != nil {
 			return err
 		}

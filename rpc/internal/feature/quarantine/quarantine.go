@@ -103,7 +103,7 @@ func newWalk(st *txn.Snapshot, n *pb.Node, more ...provenance.Reached) (*walk, e
 	if q.Source != "" {
 		w.DocumentKeys = append(w.DocumentKeys, recorded.ArchivedDocumentKey(q.Source))
 	}
-	sources, err := w.sources(recorded.WithFacts(st.Graph))
+	sources, err := w.sources(recorded.WithRemnants(st.Graph))
 	if err != nil {
 		return nil, err
 	}
@@ -260,7 +260,7 @@ func (w *walk) page(ctx context.Context, st *txn.Snapshot, limit int32, token st
 	if err != nil {
 		return nil, err
 	}
-	view := recorded.WithFacts(st.Graph)
+	view := recorded.WithRemnants(st.Graph)
 	for _, r := range inOrder(w.Reached) {
 		if from != nil && r.Position < from.Position {
 			continue

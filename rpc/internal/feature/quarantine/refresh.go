@@ -178,7 +178,7 @@ func documentsNamed(st *txn.Snapshot, sources ...string) (map[string][]provenanc
 		}
 	}
 	for _, name := range sources {
-		for document, err := range stored.Lookup(recorded.WithFacts(st.Graph), recorded.ArchivedDocumentKey(name)) {
+		for document, err := range stored.Lookup(recorded.WithRemnants(st.Graph), recorded.ArchivedDocumentKey(name)) {
 			if err != nil {
 				return nil, err
 			}

@@ -179,7 +179,7 @@ func firstWalk(st *txn.Snapshot, n *pb.Node, req *pb.CreateQuarantineRequest) (*
 		}
 		return newWalk(st, n, named[req.Source]...)
 	}
-	root, err := recorded.FindNode(recorded.WithFacts(st.Graph), req.NodeId)
+	root, err := recorded.FindNode(recorded.WithRemnants(st.Graph), req.NodeId)
 	switch {
 	case err != nil || root == nil:
 		return nil, cmp.Or(err, stored.NotFound("node", "Node", req.NodeId))

@@ -13,9 +13,9 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -25,8 +25,8 @@ import (
 // A filter is a request with its targets looked up in one snapshot. The caller closes it.
 type filter struct {
 	selection.Read
-	// view is the graph of the scope, with the facts of archived sessions.
-	view     *facts.View
+	// view is the graph of the scope, with the remnants of archived sessions.
+	view     *remnants.View
 	req      *pb.ListScoresRequest
 	selected *selection.Selection
 	// session is the session that a score must be in, or 0 for any. keys are the lookup keys that a score must have,
@@ -42,7 +42,7 @@ type filter struct {
 	// omittedSessions has the warnings about sessions that the selection cannot match.
 	omittedSessions []string
 	// cursor is zero unless the scores are listed by page token.
-	cursor facts.Cursor
+	cursor remnants.Cursor
 }
 
 func (s *Service) openFilter(ctx context.Context, req *pb.ListScoresRequest) (*filter, error) {
@@ -67,7 +67,7 @@ func (s *Service) openFilter(ctx context.Context, req *pb.ListScoresRequest) (*f
 		return nil, err
 	}
 	f := &filter{Read: read, req: req, selected: selected, traceAnswer: map[string]string{"": ""}}
-	f.view = recorded.WithFacts(read.State.Graph)
+	f.view = recorded.WithRemnants(read.State.Graph)
 	f.Scope.View = f.view
 	err = cmp.Or(f.resolveTargets(), f.resolveTrace(), f.resolveKey(), f.resolveSession())
 	if err == nil {

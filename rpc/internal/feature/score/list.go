@@ -6,9 +6,9 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -53,7 +53,7 @@ func (s *Service) Get(ctx context.Context, req *pb.ScoreRequest) (*pb.Score, err
 	if _, err := p.Plan(); err != nil {
 		return nil, err
 	}
-	view := recorded.WithFacts(st.Graph)
+	view := recorded.WithRemnants(st.Graph)
 	if len(versions) > 0 {
 		return presentWithKey(view, versions[0])
 	}
@@ -65,7 +65,7 @@ func (s *Service) Get(ctx context.Context, req *pb.ScoreRequest) (*pb.Score, err
 }
 
 // presentWithTarget is present, and adds the trace of the target and the restore that the score waits for.
-func presentWithTarget(v *facts.View, n *pb.Node) (shown *pb.Score, err error) {
+func presentWithTarget(v *remnants.View, n *pb.Node) (shown *pb.Score, err error) {
 	shown = present(n)
 	shown.ListedTraceId = shown.TraceId
 	shown.AwaitsRestoreOf, err = recorded.AwaitedRestore(v, n)
@@ -81,7 +81,7 @@ func presentWithTarget(v *facts.View, n *pb.Node) (shown *pb.Score, err error) {
 }
 
 // presentWithKey is presentWithTarget, and adds the session key to the score of a session.
-func presentWithKey(v *facts.View, n *pb.Node) (*pb.Score, error) {
+func presentWithKey(v *remnants.View, n *pb.Node) (*pb.Score, error) {
 	shown, err := presentWithTarget(v, n)
 	isOfSession := n.SessionId != "" && shown.ResponseId == "" && shown.TraceId == ""
 	if err != nil || !isOfSession {
@@ -110,7 +110,7 @@ func (s *Service) List(ctx context.Context, req *pb.ListScoresRequest) (*pb.List
 	if count := paging.CountOf(ctx); count != nil {
 		return f.count(ctx, count)
 	}
-	f.cursor, err = facts.ReadCursor(f.State.PageTokens(req), req.PageToken)
+	f.cursor, err = remnants.ReadCursor(f.State.PageTokens(req), req.PageToken)
 	if err != nil {
 		return nil, err
 	}

@@ -13,9 +13,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -119,7 +119,7 @@ func commit(t *txn.Txn, puts []*put) error {
 		done := 0
 		_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
 			planner, ids := record.NewScorePlanner(t, snap), map[string]bool{}
-			view := recorded.WithFacts(snap.Graph)
+			view := recorded.WithRemnants(snap.Graph)
 			for done = 0; done < len(puts) && !planner.Full() && !ids[puts[done].id]; done++ {
 				ids[puts[done].id] = true
 				if err := puts[done].plan(planner, snap, view, done); err != nil {
@@ -140,7 +140,7 @@ func commit(t *txn.Txn, puts []*put) error {
 
 // plan plans the score at an index within its commit. It adds index nanoseconds to the creation time, which keeps the
 // order; see order.go.
-func (p *put) plan(planner *record.ScorePlanner, snap *txn.Snapshot, view *facts.View, index int) (err error) {
+func (p *put) plan(planner *record.ScorePlanner, snap *txn.Snapshot, view *remnants.View, index int) (err error) {
 	planned := proto.CloneOf(p.node)
 	r := planned.Recording
 	r.SubjectDigests = snap.Digester().Dropped(p.subjects, r.Origin.Metadata)

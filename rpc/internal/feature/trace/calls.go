@@ -84,7 +84,7 @@ func mayBeDerived(st *txn.Snapshot, spanID string) bool {
 	if len(spanID) > graph.MaxIDBytes {
 		return false
 	}
-	_, found, err := recorded.WithFacts(st.Graph).NodeByID(spanID)
+	_, found, err := recorded.WithRemnants(st.Graph).NodeByID(spanID)
 	return found || err != nil || spanID == ""
 }
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -80,7 +80,7 @@ func checkList(req *pb.ListSpansRequest) (byTime bool, err error) {
 
 // findSpan returns the newest observation with an id, or else the derived span, or nil.
 func (s *Service) findSpan(ctx context.Context, st *txn.Snapshot, id string) (span *pb.Span, err error) {
-	for n, err := range stored.Lookup(recorded.WithFacts(st.Graph), recorded.ObservationKey(id)) {
+	for n, err := range stored.Lookup(recorded.WithRemnants(st.Graph), recorded.ObservationKey(id)) {
 		if err != nil {
 			return nil, err
 		}
@@ -103,7 +103,7 @@ func (s *Service) findSpan(ctx context.Context, st *txn.Snapshot, id string) (sp
 
 func listByArrival(ctx context.Context, st *txn.Snapshot, req *pb.ListSpansRequest) (*pb.ListSpansResponse, error) {
 	tokens := st.PageTokens(&pb.ListSpansRequest{SessionId: req.SessionId})
-	cursor, err := facts.ReadCursor(tokens, req.PageToken)
+	cursor, err := remnants.ReadCursor(tokens, req.PageToken)
 	var session graph.NodeRecord
 	if err == nil && req.SessionId != "" {
 		_, session, err = stored.GetSession(st.Graph, strings.ToLower(req.SessionId))

@@ -19,9 +19,9 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -91,7 +91,7 @@ func (s *Service) GetTrace(ctx context.Context, req *pb.GetTraceRequest) (*pb.Tr
 }
 
 func (p *page) storedSpans(traceID string, after *graph.Place) iter.Seq2[stored.Node, error] {
-	return recorded.SpansWithFacts(p.view(), p.state.Graph, traceID, after)
+	return recorded.SpansWithRemnants(p.view(), p.state.Graph, traceID, after)
 }
 
 // A spanSource yields the spans of a trace in order of start time. It begins behind the cursor after, or at the first
@@ -154,9 +154,9 @@ func find(v graph.View, traceID, spanID string) (*pb.Node, error) {
 type page struct {
 	ctx   context.Context
 	state *txn.Snapshot
-	// facts and prices are nil until a span needs them.
-	facts  *facts.View
-	prices *usage.Pricer
+	// remnants and prices are nil until a span needs them.
+	remnants *remnants.View
+	prices   *usage.Pricer
 	// isTable is set for a listing of spans, whose token counts clients add up. If several spans report one call, only
 	// the span that reported it first then has the tokens, so that the sum counts the call once.
 	isTable bool
@@ -172,11 +172,11 @@ type page struct {
 	hasCall bool
 }
 
-func (p *page) view() *facts.View {
-	if p.facts == nil {
-		p.facts = recorded.WithFacts(p.state.Graph)
+func (p *page) view() *remnants.View {
+	if p.remnants == nil {
+		p.remnants = recorded.WithRemnants(p.state.Graph)
 	}
-	return p.facts
+	return p.remnants
 }
 
 // read fills the page. The first page also gets the session and the labels.

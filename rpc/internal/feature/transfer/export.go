@@ -9,9 +9,9 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -52,7 +52,7 @@ func (s *Service) Export(req *pb.ExportRequest, stream grpc.ServerStreamingServe
 	ex.isSharedItem = ownership.SharedItems(st, filter.owned)
 	ex.spans = &stored.SpanReader{Read: stored.In(st.Graph)}
 	if req.GetArchivedFacts() {
-		ex.facts = recorded.WithFacts(st.Graph)
+		ex.remnants = recorded.WithRemnants(st.Graph)
 	}
 	if len(filter.ids) > 0 || filter.since != nil || filter.key != "" {
 		if err := ex.choose(filter.ids, filter.selectsSession); err != nil {
@@ -103,8 +103,8 @@ type export struct {
 	leftOut int64
 	// archived counts sessions whose members have been evicted.
 	archived int64
-	// facts is nil unless the messages of those sessions are sent too.
-	facts *facts.View
+	// remnants is nil unless the messages of those sessions are sent too.
+	remnants *remnants.View
 	// matcher, if not nil, counts the sessions and memories that were left out because they cannot be matched.
 	matcher *subject.Matcher
 	// crossing is true if there are edges between sessions, which come last.
@@ -213,8 +213,8 @@ func (ex *export) run() error {
 			return err
 		}
 		// An evicted session has no members, so its list has only the session itself.
-		if ex.facts != nil && len(all) == 1 {
-			if err := ex.archivedFacts(session); err != nil {
+		if ex.remnants != nil && len(all) == 1 {
+			if err := ex.sendRemnants(session); err != nil {
 				return err
 			}
 		}

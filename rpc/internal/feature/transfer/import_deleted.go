@@ -29,7 +29,7 @@ func DeletionMarks(st *txn.Snapshot, session stored.Node) (marks [][]byte, _ err
 		return nil, d.Err
 	}
 	for _, t := range []pb.NodeType{stored.ResponseType, stored.ToolType, stored.SpanType} {
-		for n, err := range stored.Walk(recorded.WithFacts(st.Graph), graph.Walk{Session: session.Record.Position, Type: t}) {
+		for n, err := range stored.Walk(recorded.WithRemnants(st.Graph), graph.Walk{Session: session.Record.Position, Type: t}) {
 			if err != nil {
 				return nil, err
 			}

@@ -83,7 +83,7 @@ func (f *flow) read(r *Reader, trace traceKey) error {
 		f.isCut = len(f.calls)+len(f.tools) == maxFlowSteps
 		d := decoder{rest: value}
 		at := d.traceStep()
-		if err := cmp.Or(d.err, r.getEntry(&e, kindFact, factKey(at.session, at.Position))); err != nil || f.isCut {
+		if err := cmp.Or(d.err, r.getEntry(&e, kindContribution, nodeKey(at.session, at.Position))); err != nil || f.isCut {
 			return false, err
 		}
 		agent, err := r.nameAt(e.agent)
@@ -96,7 +96,7 @@ func (f *flow) read(r *Reader, trace traceKey) error {
 			f.tools = append(f.tools, s)
 			return true, err
 		}
-		cost, priced := r.prices().lineOf(&e.fact).cost(&e.totals)
+		cost, priced := r.prices().lineOf(&e.contribution).cost(&e.totals)
 		s.cost = cost
 		s.isPriced = priced > 0
 		f.calls = append(f.calls, s)

@@ -95,7 +95,7 @@ func (r *Reader) sessionHasService(ctx context.Context, session graph.Position, 
 	if service == nil {
 		return true, nil
 	}
-	err = r.scanEntries(ctx, derived.Range{Kind: kindFact, Prefix: sessionKey(session)}, func(e *entry) (bool, error) {
+	err = r.scanEntries(ctx, derived.Range{Kind: kindContribution, Prefix: sessionKey(session)}, func(e *entry) (bool, error) {
 		if e.class() == scoreClass || e.class() == toolClass || e.isClientAside() {
 			return true, nil
 		}

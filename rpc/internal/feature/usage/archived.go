@@ -1,6 +1,6 @@
 package usage
 
-// This file counts the facts of archived sessions, and reports the sessions that have none.
+// This file counts the remnants of archived sessions, and reports the sessions that have none.
 
 import (
 	"cmp"
@@ -11,8 +11,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -21,12 +21,12 @@ import (
 // maxExpanded is the number of archived nodes after which a step ends.
 const maxExpanded = 10_000
 
-// applyWithFacts applies each block of facts as the changes of its nodes. Live and archived nodes get separate
+// applyWithRemnants applies each block of remnants as the changes of its nodes. Live and archived nodes get separate
 // steps and views, because a session has both while it is being swept, with the same ids.
-func applyWithFacts(tx *derived.Tx, changes []derived.Change, newStep func(graph.View) *step) error {
+func applyWithRemnants(tx *derived.Tx, changes []derived.Change, newStep func(graph.View) *step) error {
 	var live, blocks, expanded []derived.Change
 	for _, c := range changes {
-		if cmp.Or(c.New, c.Old).Type == stored.FactsType {
+		if cmp.Or(c.New, c.Old).Type == stored.RemnantsType {
 			blocks = append(blocks, c)
 		} else {
 			live = append(live, c)
@@ -35,7 +35,7 @@ func applyWithFacts(tx *derived.Tx, changes []derived.Change, newStep func(graph
 	if err := newStep(tx.View).run(live); err != nil {
 		return err
 	}
-	view := recorded.WithFacts(tx.View)
+	view := recorded.WithRemnants(tx.View)
 	view.OnlyArchived = true
 	headers := newStep(view)
 	for i, c := range blocks {
@@ -70,12 +70,14 @@ func applyWithFacts(tx *derived.Tx, changes []derived.Change, newStep func(graph
 }
 
 // isComplete reports whether a header exists, and was derived from all members of its session, live or archived.
-func (h *header) isComplete() bool { return len(h.terms) > 0 && !slices.Contains(h.terms, noFactsTerm) }
+func (h *header) isComplete() bool {
+	return len(h.terms) > 0 && !slices.Contains(h.terms, noRemnantsTerm)
+}
 
-// unlink rederives the archived facts that name a deleted agent or template, because no change reports the loss of an
+// unlink rederives the archived contributions that name a deleted agent or template, because no change reports the loss of an
 // archived edge. It rederives at most maxExpanded nodes. The cells of the others keep the position of the deleted node,
 // which resolves to no name.
-func (s *step) unlink(view *facts.View, deleted *store.NodeVersion) error {
+func (s *step) unlink(view *remnants.View, deleted *store.NodeVersion) error {
 	n, err := deleted.Node()
 	linked, otherErr := view.LinkedTo(n.GetId(), maxExpanded)
 	s.removed[deleted.Position] = true
@@ -85,9 +87,9 @@ func (s *step) unlink(view *facts.View, deleted *store.NodeVersion) error {
 	return cmp.Or(err, otherErr, s.run(nil))
 }
 
-// expand turns the creation or removal of a block of facts into the changes of its nodes. A block is never updated. The
+// expand turns the creation or removal of a block of remnants into the changes of its nodes. A block is never updated. The
 // first change is for the block's session, whose header depends on its blocks.
-func expand(view *facts.View, c derived.Change) ([]derived.Change, error) {
+func expand(view *remnants.View, c derived.Change) ([]derived.Change, error) {
 	at, nodes, err := view.Expand(cmp.Or(c.New, c.Old))
 	session := &store.NodeVersion{NodeRecord: graph.NodeRecord{Position: at, Session: at}, Type: sessionType}
 	changes := []derived.Change{{Position: at, Old: session, New: session}}
@@ -101,24 +103,24 @@ func expand(view *facts.View, c derived.Change) ([]derived.Change, error) {
 	return changes, err
 }
 
-// lacksFacts reports whether a session is archived, and not all of its facts are stored.
-func lacksFacts(v graph.View, at graph.Position, id string) (bool, error) {
+// lacksRemnants reports whether a session is archived, and not all of its remnants are stored.
+func lacksRemnants(v graph.View, at graph.Position, id string) (bool, error) {
 	if state, _, err := v.Session(at); err != nil || state.State != graph.SessionArchived {
 		return false, err
 	}
-	complete, err := facts.Complete(v, id)
+	complete, err := remnants.Complete(v, id)
 	return !complete, err
 }
 
-// maxLackingRead bounds the sessions without facts that one reply considers.
+// maxLackingRead bounds the sessions without remnants that one reply considers.
 const maxLackingRead = 100
 
 // warnings returns the warnings about masked or unlisted values. It adds another if the selection may cover archived
-// sessions that lack their facts.
+// sessions that lack their remnants.
 func (r *Reader) warnings(ctx context.Context, sessionID string, metadata selection.Metadata, from int64) ([]string, error) {
 	read, lacking := 0, 0
 	visit := func(place graph.Place, s *pb.Session) (bool, error) {
-		lacks, err := lacksFacts(r.View, place.Position, s.Id)
+		lacks, err := lacksRemnants(r.View, place.Position, s.Id)
 		archive, otherErr := r.View.Archive(place.Position)
 		if lacks && stored.IsEvicted(archive) && s.UpdatedAt.AsTime().UnixNano()+hour >= from { // a client's clock may be ahead
 			lacking++
@@ -130,7 +132,7 @@ func (r *Reader) warnings(ctx context.Context, sessionID string, metadata select
 	var err error
 	if sessionID == "" {
 		unlisted, err = r.unlistedWarnings(ctx, metadata, from, AllCauses)
-		filter := &SessionFilter{labels: []term{noFactsTerm}, metadata: metadata, started: allTime, active: allTime}
+		filter := &SessionFilter{labels: []term{noRemnantsTerm}, metadata: metadata, started: allTime, active: allTime}
 		err = cmp.Or(err, r.eachSession(ctx, filter, nil, visit))
 	} else if s, at, missing := r.sessionByID(sessionID); missing == nil {
 		_, err = visit(graph.Place{Position: at}, s)

@@ -197,7 +197,7 @@ func (s *callFilter) eachCandidate(ctx context.Context, classes []class, within 
 		return s.eachByTime(ctx, classes, within, visit)
 	}
 	for _, session := range s.scope {
-		err := s.scanEntries(ctx, derived.Range{Kind: kindFact, Prefix: sessionKey(session)}, func(e *entry) (_ bool, err error) {
+		err := s.scanEntries(ctx, derived.Range{Kind: kindContribution, Prefix: sessionKey(session)}, func(e *entry) (_ bool, err error) {
 			if slices.Contains(classes, e.class()) {
 				_, err = visit(e)
 			}

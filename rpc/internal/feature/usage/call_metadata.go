@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
-// Limits of the metadata that a fact holds.
+// Limits of the metadata that a contribution holds.
 const (
 	maxIndexedEntries    = 32
 	maxIndexedValueBytes = 64
@@ -69,7 +69,7 @@ func (m indexedMetadata) subset(keys []string) (subject.Resolved, bool) {
 	return found, true
 }
 
-// appendCallDay appends the prefix of the rows of a key on a day. The row with only that prefix counts the facts
+// appendCallDay appends the prefix of the rows of a key on a day. The row with only that prefix counts the contributions
 // whose value is not indexed.
 func appendCallDay(b []byte, key string, dayBucket int64) []byte {
 	return appendOrdered(appendText(b, key), dayBucket)
@@ -122,7 +122,7 @@ func (a *aggregation) readCallDays(ctx context.Context) (scanned bool, err error
 	return scanned, nil
 }
 
-// firstDay returns the first day with facts that a span touches, and its totals by encoded cell.
+// firstDay returns the first day with contributions that a span touches, and its totals by encoded cell.
 func (a *aggregation) firstDay(s span) (dayBucket int64, cells deltas, err error) {
 	prefix := slices.Clip(appendRollup(nil, wholeCells, ""))
 	rows := derived.Range{Kind: kindDay, From: appendOrdered(prefix, bucketOf(s.from, day)), To: appendOrdered(prefix, bucketOf(s.to-1, day)+1)}
@@ -145,7 +145,7 @@ func (a *aggregation) isIndexedOn(dayBucket int64) (bool, error) {
 	return ofKey == nil && ofAll == nil, cmp.Or(err, otherErr)
 }
 
-// readCallDay adds the rows of a day. The facts without the key have no rows: they are what remains of the day's cells.
+// readCallDay adds the rows of a day. The contributions without the key have no rows: they are what remains of the day's cells.
 func (a *aggregation) readCallDay(ctx context.Context, dayBucket int64, remaining deltas) error {
 	name := a.usedCallKeys[0]
 	wanted, filtered := a.req.CallMetadata[name]

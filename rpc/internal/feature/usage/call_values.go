@@ -40,7 +40,7 @@ func (u *Service) indexedCalls(st *txn.Snapshot, each func(*Reader, func(graph.P
 	if rows == nil && err == nil {
 		return stored.Walk(st.Graph, graph.Walk{Type: stored.ResponseType})
 	}
-	return stored.At(recorded.WithFacts(st.Graph), func(yield func(graph.Position, error) bool) {
+	return stored.At(recorded.WithRemnants(st.Graph), func(yield func(graph.Position, error) bool) {
 		if err == nil {
 			err = each(&Reader{Rows: rows}, func(at graph.Position) bool { return yield(at, nil) })
 		}

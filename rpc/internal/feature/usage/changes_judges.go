@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 )
 
 const (
@@ -48,7 +48,7 @@ func (u *judgeUse) addText(score *pb.StoredScore) {
 // judgeUses counts the ratings by judge. It reads every score from the graph, because the index lacks the judge, and a
 // judge may change and then change back.
 func (s *changeSearch) judgeUses(ratings []comparedRating) (map[recorded.JudgeVersion]judgeUse, error) {
-	// In this order, each block of archived facts is decoded once.
+	// In this order, each block of archived remnants is decoded once.
 	slices.SortFunc(ratings, func(a, b comparedRating) int { return cmp.Compare(a.node, b.node) })
 	uses := map[recorded.JudgeVersion]judgeUse{}
 	for _, r := range ratings {
@@ -71,7 +71,7 @@ func (s *changeSearch) judgeUses(ratings []comparedRating) (map[recorded.JudgeVe
 		} else {
 			use.previous++
 		}
-		if facts.IsArchived(r.node) {
+		if remnants.IsArchived(r.node) {
 			use.archived++
 		}
 		uses[judge] = use

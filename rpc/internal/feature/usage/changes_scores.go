@@ -28,7 +28,9 @@ type comparedRating struct {
 	call, node graph.Position
 }
 
-func (f *fact) isOfWholeSession() bool { return f.kind == sessionScore && f.trace == traceKey{} }
+func (f *contribution) isOfWholeSession() bool {
+	return f.kind == sessionScore && f.trace == traceKey{}
+}
 
 func (s *changeSearch) addRating(t *changes.Trace, e *entry) {
 	key := ratedName{name: e.score, ofSessions: e.isOfWholeSession()}

@@ -27,7 +27,7 @@ func (p *Pricer) Currency() string { return p.currency }
 // Cost returns what the call in a response, or in an embedding or reranking span, adds to the cost in Usage. It returns
 // nil if the node is no call or has no price.
 func (p *Pricer) Cost(n *pb.Node) *float64 {
-	f := billedFact(n)
+	f := billedContribution(n)
 	sum, priced := p.lineOf(f).cost(&f.totals)
 	return rounded(sum, priced > 0)
 }
@@ -37,7 +37,7 @@ func (p *Pricer) callCost(req *pb.ListPricesRequest, now time.Time) (*float64, e
 	if max(len(req.CallModel), len(req.CallHost), len(req.CallServiceTier)) > graph.MaxNameBytes {
 		return nil, graph.Invalidf("call_model", "the model, host and service tier have at most %d bytes each", graph.MaxNameBytes)
 	}
-	f := &fact{time: now.UnixNano()}
+	f := &contribution{time: now.UnixNano()}
 	f.model = statedModel(req.CallModel)
 	f.totals = single(false, 0, false)
 	f.setTokens(&pb.TokenUsage{
@@ -57,7 +57,7 @@ func (p *Pricer) callCost(req *pb.ListPricesRequest, now time.Time) (*float64, e
 // LostCost estimates what a response cost in addition because some of its input tokens missed the prompt cache. It
 // returns nil if the model has no price.
 func (*Service) LostCost(row *logpb.Prices, n *pb.Node, tokens int64) (cost *float64, currency string) {
-	p, f := NewPricer(row), billedFact(n)
+	p, f := NewPricer(row), billedContribution(n)
 	f.setLostTokens(tokens)
 	l := p.lineOf(f)
 	return rounded(l.lostCost(&f.totals), l.rate != nil), p.currency
@@ -92,10 +92,10 @@ func (p *Pricer) line(c cell, dayBucket int64) line {
 	return l
 }
 
-func (p *Pricer) lineOf(f *fact) line { return p.line(f.cell, bucketOf(f.time, day)) }
+func (p *Pricer) lineOf(f *contribution) line { return p.line(f.cell, bucketOf(f.time, day)) }
 
 // setMedia sets the media of a call whose tokens are set. m may be nil.
-func (f *fact) setMedia(m *pb.MediaUsage) {
+func (f *contribution) setMedia(m *pb.MediaUsage) {
 	if m == nil {
 		return
 	}
@@ -130,9 +130,9 @@ func (f *fact) setMedia(m *pb.MediaUsage) {
 	f.media = prices.MediaOf(n, m)
 }
 
-// billedFact returns the part of a node's fact that its price depends on.
-func billedFact(n *pb.Node) *fact {
-	f := &fact{time: graph.Time(n)}
+// billedContribution returns the part of a node's contribution that its price depends on.
+func billedContribution(n *pb.Node) *contribution {
+	f := &contribution{time: graph.Time(n)}
 	switch {
 	case n.GetResponse() != nil && stored.IsCall(n):
 		f.model = statedModel(n.GetResponse().GetMetadata().GetModel())

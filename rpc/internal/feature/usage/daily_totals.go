@@ -279,7 +279,7 @@ func (u *Service) Fold(ctx context.Context, sessionID string) (writes *logpb.Wri
 		}
 		f := r.newFold()
 		state, _, err := r.View.Session(at)
-		isUncounted, otherErr := lacksFacts(r.View, at, sessionID)
+		isUncounted, otherErr := lacksRemnants(r.View, at, sessionID)
 		if err := cmp.Or(err, otherErr, f.addSession(ctx, at, paged)); err != nil {
 			return err
 		}

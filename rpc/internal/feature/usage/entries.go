@@ -9,7 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
-// This file indexes single facts by time and by rank, and reads them.
+// This file indexes single contributions by time and by rank, and reads them.
 
 // A class is a part of the time index.
 type class byte
@@ -46,21 +46,21 @@ func rankKey(ranking string, dayBucket int64) []byte {
 	return appendOrdered(appendText(nil, ranking), dayBucket)
 }
 
-// An entry is a fact with its node.
+// An entry is a contribution with its node.
 type entry struct {
 	session, node graph.Position
-	fact
+	contribution
 }
 
 // latency returns the duration in milliseconds, or -1 if it was not stated.
-func (f *fact) latency() int64 {
+func (f *contribution) latency() int64 {
 	if len(f.durations) == 0 {
 		return -1
 	}
 	return f.counters[durationSum]
 }
 
-// indexEntry adds or removes the index rows of a fact. The key of each ends with the node.
+// indexEntry adds or removes the index rows of a contribution. The key of each ends with the node.
 func (s *step) indexEntry(e *entry, encoded []byte, add bool) {
 	put := func(kind byte, prefix, value []byte) {
 		if !add {
@@ -79,7 +79,7 @@ func (s *step) indexEntry(e *entry, encoded []byte, add bool) {
 	}
 	switch e.class() {
 	case scoreClass:
-		put(kindScore, factKey(e.session, e.call), encoded)
+		put(kindScore, nodeKey(e.session, e.call), encoded)
 		put(kindScoreTime, scoreTimeKey(e.score, TimeOfScore, e.given), withSession)
 		put(kindScoreTime, scoreTimeKey(e.score, TimeOfCall, e.time), withSession)
 		s.inputs.mark(e.session, e.call)
@@ -100,7 +100,7 @@ func lastPosition(key []byte) graph.Position {
 	return graph.Position(d.ordered())
 }
 
-// decodeEntry reads a row of kindTime, kindScoreTime, kindFact or kindScore.
+// decodeEntry reads a row of kindTime, kindScoreTime, kindContribution or kindScore.
 func (r *Reader) decodeEntry(e *entry, kind byte, key, value []byte) error {
 	d := decoder{rest: key}
 	if kind == kindTime || kind == kindScoreTime {
@@ -164,7 +164,7 @@ func (r *Reader) eachRanked(ctx context.Context, ranking string, s span, fn func
 func (r *Reader) eachInSession(ctx context.Context, session graph.Position, s span, visit visitor) error {
 	e := entry{session: session}
 	read := func(node graph.Position) (more bool, err error) {
-		value, err := r.Rows.Get(kindFact, factKey(session, node))
+		value, err := r.Rows.Get(kindContribution, nodeKey(session, node))
 		if err := cmp.Or(err, ctx.Err()); err != nil || value == nil {
 			return true, err
 		}
@@ -190,7 +190,7 @@ func (r *Reader) eachInSession(ctx context.Context, session graph.Position, s sp
 	return r.Rows.Scan(rows, func(key, _ []byte) (bool, error) { return read(lastPosition(key)) })
 }
 
-// hasCell reports whether any fact of the tenant meets a test of its kind, score or application. It reads daily rollups.
+// hasCell reports whether any contribution of the tenant meets a test of its kind, score or application. It reads daily rollups.
 func (r *Reader) hasCell(ctx context.Context, test func(*cell) bool) (found bool, err error) {
 	prefix := appendRollup(nil, withoutAgentsAndTemplates, "")
 	tested := map[string]bool{}

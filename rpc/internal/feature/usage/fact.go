@@ -41,22 +41,22 @@ const maxAmount = 1_000_000_000_000
 // maxStatedCost is the highest cost of one call that is taken as stated, in USD.
 const maxStatedCost = 1e6
 
-// hasFacts reports whether the nodes of a type can count.
-func hasFacts(typ pb.NodeType) bool {
+// hasContributions reports whether the nodes of a type can count.
+func hasContributions(typ pb.NodeType) bool {
 	return typ == responseType || typ == toolType || typ == spanType || typ == scoreType
 }
 
-// A fact is what one call, tool invocation or score adds to the rollups.
-type fact struct {
-	// time is the instant at which the fact counts. start is earlier for a call that states its latency, and otherwise
+// A contribution is what one call, tool invocation or score adds to the rollups.
+type contribution struct {
+	// time is the instant at which the contribution counts. start is earlier for a call that states its latency, and otherwise
 	// the same.
 	time, start int64
 	// arrived is when the server stored it.
 	arrived int64
-	// call is the node of the call that the fact describes or belongs to, or 0.
+	// call is the node of the call that the contribution describes or belongs to, or 0.
 	call  graph.Position
 	trace traceKey
-	// metadata is the metadata of that call. In a decoded fact it shares the memory of the row.
+	// metadata is the metadata of that call. In a decoded contribution it shares the memory of the row.
 	metadata indexedMetadata
 	// given is when a score was given, and number its exact value or NaN.
 	given  int64
@@ -65,7 +65,7 @@ type fact struct {
 	totals
 }
 
-func (f *fact) encode() []byte {
+func (f *contribution) encode() []byte {
 	b := appendNumber(appendNumber(appendOrdered(make([]byte, 0, 128), f.time), f.time-f.start), int64(f.call))
 	b = appendOrdered(b, f.arrived)
 	b = append(b, f.trace[:]...)
@@ -77,12 +77,12 @@ func (f *fact) encode() []byte {
 	return f.totals.append(b)
 }
 
-// A cellCache holds cells by their encoding, so that a scan allocates nothing for most facts.
+// A cellCache holds cells by their encoding, so that a scan allocates nothing for most contributions.
 type cellCache map[string]*cell
 
 const maxCachedCells = 4096
 
-func (f *fact) decode(value []byte, cells *cellCache) error {
+func (f *contribution) decode(value []byte, cells *cellCache) error {
 	d := decoder{rest: value}
 	f.time = d.ordered()
 	f.start, f.call = f.time-d.number(), graph.Position(d.number())
@@ -108,7 +108,7 @@ func (f *fact) decode(value []byte, cells *cellCache) error {
 
 // setStart sets the start of a call. If the stated start agrees with the latency, it supplies the fraction of a
 // millisecond.
-func (f *fact) setStart(stated *timestamppb.Timestamp) {
+func (f *contribution) setStart(stated *timestamppb.Timestamp) {
 	f.start = min(f.time, f.time-max(0, f.latency())*millisecond)
 	if at := stated.AsTime().UnixNano(); stated != nil && at <= f.time && max(at-f.start, f.start-at) <= millisecond {
 		f.start = at
@@ -162,7 +162,7 @@ func single(failed bool, ms int64, zeroIsStated bool) (t totals) {
 }
 
 // setChatCall sets the billing and the totals of a response.
-func (f *fact) setChatCall(n *pb.Node) {
+func (f *contribution) setChatCall(n *pb.Node) {
 	metadata, call := n.GetResponse().GetMetadata(), stored.Call(n)
 	f.totals = single(call.GetFailed() || metadata.GetFinishReason() == "error", metadata.GetLatencyMs(),
 		call != nil && !stored.Unstated(n, "latency_ms"))
@@ -193,7 +193,7 @@ func (f *fact) setChatCall(n *pb.Node) {
 
 // setBilling sets the host, the service tier and the one-hour cache writes of a call whose tokens are set. An imported
 // response has no call, and states them in its metadata.
-func (f *fact) setBilling(call *pb.ModelCall, custom map[string]string) {
+func (f *contribution) setBilling(call *pb.ModelCall, custom map[string]string) {
 	f.host = message.Host(call.GetHost(), custom["provider"])
 	f.serviceTier = prices.NormalServiceTier(call.GetServiceTier())
 	hourWrites, written := call.GetHourCacheTokens(), f.counters[cacheCreationTokens]
@@ -219,8 +219,8 @@ func isSpanCall(s *pb.StoredSpan) bool {
 	return spanCallKinds[s.GetKind()] != chatCall && s.GetTokenUsage() != nil
 }
 
-// setSpanCall sets the fact of an embedding or reranking call. Like a response, it counts at its end.
-func (f *fact) setSpanCall(s *pb.StoredSpan) {
+// setSpanCall sets the contribution of an embedding or reranking call. Like a response, it counts at its end.
+func (f *contribution) setSpanCall(s *pb.StoredSpan) {
 	if at := cmp.Or(s.EndTime, s.StartTime); at != nil && graph.CheckTime("", at) == nil {
 		f.time = at.AsTime().UnixNano()
 	}
@@ -240,8 +240,8 @@ func (f *fact) setSpanCall(s *pb.StoredSpan) {
 	f.setTokens(u)
 }
 
-// setLoneTool sets the fact of a span that counts as a tool's run. Like an invocation, it counts at its start.
-func (f *fact) setLoneTool(n *pb.Node) {
+// setLoneTool sets the contribution of a span that counts as a tool's run. Like an invocation, it counts at its start.
+func (f *contribution) setLoneTool(n *pb.Node) {
 	s := stored.Span(n)
 	if at := cmp.Or(s.StartTime, s.EndTime); at != nil && graph.CheckTime("", at) == nil {
 		f.time = at.AsTime().UnixNano()
@@ -253,7 +253,7 @@ func (f *fact) setLoneTool(n *pb.Node) {
 	f.setSpanLabels(s)
 }
 
-func (f *fact) setTokens(u *pb.TokenUsage) {
+func (f *contribution) setTokens(u *pb.TokenUsage) {
 	f.countOutOfRange(u.GetPromptTokens(), u.GetCompletionTokens(), u.GetTotalTokens(),
 		u.GetCachedTokens(), u.GetCacheCreationTokens(), u.GetReasoningTokens())
 	c := &f.counters
@@ -268,13 +268,13 @@ func (f *fact) setTokens(u *pb.TokenUsage) {
 	f.size = prices.TierSize(c[promptTokens])
 }
 
-func (f *fact) setLostTokens(n int64) {
+func (f *contribution) setLostTokens(n int64) {
 	c := &f.counters
 	c[lostTokens], c[rewrittenTokens] = amount(n), min(amount(n), c[cacheCreationTokens])
 	c[hourRewrittenTokens] = min(c[rewrittenTokens], c[hourCacheTokens])
 }
 
-// A deriver reads facts from the graph during one step of the indexer.
+// A deriver reads contributions from the graph during one step of the indexer.
 type deriver struct {
 	view graph.View
 	// removed holds the nodes that the step removes. The view still shows those that are only under a tombstone.
@@ -287,8 +287,8 @@ type deriver struct {
 	lastInvoker stored.Node
 	// Most tenants have no agents, templates or scores, which saves looking for them.
 	hasAgents, hasTemplates, hasScores bool
-	// targets caches the facts of the calls that scores count for.
-	targets  map[scoreTarget]*fact
+	// targets caches the contributions of the calls that scores count for.
+	targets  map[scoreTarget]*contribution
 	analyzer *promptcache.Analyzer
 	// err is the first error of the view.
 	err error
@@ -301,7 +301,7 @@ func newDeriver(view graph.View) *deriver {
 	removed := map[graph.Position]bool{}
 	return &deriver{
 		view: view, removed: removed, analyzer: promptcache.NewAnalyzer(view, removed),
-		cells: map[graph.Position]cell{}, targets: map[scoreTarget]*fact{}, metadata: map[graph.Position]indexedMetadata{},
+		cells: map[graph.Position]cell{}, targets: map[scoreTarget]*contribution{}, metadata: map[graph.Position]indexedMetadata{},
 		hasAgents: agents > 0, hasTemplates: templates > 0, hasScores: scores > 0, err: cmp.Or(err, otherErr, scoresErr),
 	}
 }
@@ -350,16 +350,16 @@ func otherEnd(e graph.EdgeRecord, w graph.EdgeWalk) graph.Position {
 	return e.To
 }
 
-// fact returns the encoded fact of a node in a session, or nil if it counts for nothing.
-func (d *deriver) fact(session, at graph.Position, n *pb.Node) []byte {
+// contribution returns the encoded contribution of a node in a session, or nil if it counts for nothing.
+func (d *deriver) contribution(session, at graph.Position, n *pb.Node) []byte {
 	if n.GetRecording().GetFolded() {
 		return nil
 	}
-	var f *fact
+	var f *contribution
 	if n.GetRecording().GetScore().GetName() != "" && session != 0 {
-		f = d.scoreFact(session, n)
+		f = d.scoreContribution(session, n)
 	} else {
-		f = d.callFact(session, at, n)
+		f = d.callContribution(session, at, n)
 	}
 	if f == nil {
 		return nil
@@ -368,9 +368,9 @@ func (d *deriver) fact(session, at graph.Position, n *pb.Node) []byte {
 	return f.encode()
 }
 
-// callFact returns the fact of a response, a tool invocation or a span, or nil.
-func (d *deriver) callFact(session, at graph.Position, n *pb.Node) *fact {
-	f := &fact{time: graph.Time(n), start: graph.Time(n), call: at}
+// callContribution returns the contribution of a response, a tool invocation or a span, or nil.
+func (d *deriver) callContribution(session, at graph.Position, n *pb.Node) *contribution {
+	f := &contribution{time: graph.Time(n), start: graph.Time(n), call: at}
 	switch tool := n.GetToolInvocation(); {
 	case tool != nil && !n.GetRecording().GetInferred():
 		f.call = d.neighbor(graph.EdgeWalk{Node: at, Type: invokes, Incoming: true})

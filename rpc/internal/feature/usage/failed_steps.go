@@ -18,8 +18,8 @@ func isOtherFailure(s *pb.StoredSpan) bool {
 	return s.GetFailed() && s.Kind != "llm" && s.Kind != "tool"
 }
 
-// setOtherFailure sets the fact of a span for which isOtherFailure is true. Like a call, the span counts at its end.
-func (f *fact) setOtherFailure(s *pb.StoredSpan) {
+// setOtherFailure sets the contribution of a span for which isOtherFailure is true. Like a call, the span counts at its end.
+func (f *contribution) setOtherFailure(s *pb.StoredSpan) {
 	if at := cmp.Or(s.EndTime, s.StartTime); at != nil && graph.CheckTime("", at) == nil {
 		f.time = at.AsTime().UnixNano()
 	}

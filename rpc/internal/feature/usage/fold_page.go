@@ -44,10 +44,10 @@ type hourRow struct{ key, value []byte }
 
 // A sessionVersion changes with each write to a session, except a replacement of a node that keeps the session's update time.
 type sessionVersion struct {
-	record       graph.SessionRecord
-	nodes, edges int64
-	archiveID    string
-	lacksFacts   bool
+	record        graph.SessionRecord
+	nodes, edges  int64
+	archiveID     string
+	lacksRemnants bool
 }
 
 type foldPageKey struct{}
@@ -80,7 +80,7 @@ func (u *Service) foldFromPage(ctx context.Context, sessionID string, plan func(
 		return err
 	}
 	defer st.Close()
-	r := &Reader{View: recorded.WithFacts(st.Graph), live: st.Graph, state: st}
+	r := &Reader{View: recorded.WithRemnants(st.Graph), live: st.Graph, state: st}
 	if err := r.checkUnchanged(sessionID, paged.version, page.revision); err != nil {
 		return err
 	}
@@ -132,9 +132,9 @@ func (r *Reader) versionOf(sessionID string) (v sessionVersion, err error) {
 	nodes, nodesErr := r.live.CountNodes(at, 0)
 	edges, edgesErr := r.live.CountSessionEdges(at)
 	archive, archiveErr := r.live.Archive(at)
-	lacks, factsErr := lacksFacts(r.View, at, sessionID)
-	v = sessionVersion{record: record, nodes: nodes, edges: edges, archiveID: archive.GetArchiveId(), lacksFacts: lacks}
-	return v, cmp.Or(recordErr, nodesErr, edgesErr, archiveErr, factsErr)
+	lacks, remnantsErr := lacksRemnants(r.View, at, sessionID)
+	v = sessionVersion{record: record, nodes: nodes, edges: edges, archiveID: archive.GetArchiveId(), lacksRemnants: lacks}
+	return v, cmp.Or(recordErr, nodesErr, edgesErr, archiveErr, remnantsErr)
 }
 
 // checkUnchanged returns errNeedsIndex unless a session still has a version, and none of its nodes is newer than a revision.

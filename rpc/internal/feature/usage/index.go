@@ -43,9 +43,9 @@ func Consumer(metadataKeys []string) derived.Consumer {
 	}
 	sum := sha256.Sum256(layout)
 	return derived.Consumer{
-		Name: Name, FirstKind: kindFact, LastKind: kindTraceHour, Version: binary.BigEndian.Uint64(sum[:]) | 1,
+		Name: Name, FirstKind: kindContribution, LastKind: kindTraceHour, Version: binary.BigEndian.Uint64(sum[:]) | 1,
 		Apply: func(tx *derived.Tx, changes []derived.Change) error {
-			return applyWithFacts(tx, changes, func(view graph.View) *step {
+			return applyWithRemnants(tx, changes, func(view graph.View) *step {
 				return &step{
 					deriver: newDeriver(view), tx: tx, keys: keys, changed: make(map[graph.Position]bool, len(changes)),
 					headers: map[graph.Position]*header{}, hours: deltas{}, rollups: deltas{}, stale: map[scoreTarget]bool{},
@@ -94,7 +94,7 @@ func (d deltas) at(key []byte) *totals {
 	return t
 }
 
-// A step applies one list of changes: facts change the hours of their sessions, and those change rollups and terms.
+// A step applies one list of changes: contributions change the hours of their sessions, and those change rollups and terms.
 // Errors collect in err, and discard the step.
 type step struct {
 	*deriver
@@ -228,9 +228,9 @@ func (s *step) deriveHeader(session graph.Position) *header {
 		return h
 	}
 	h.terms = []term{anySession}
-	members := recorded.WithFacts(s.tx.View) // live and archived, whichever this step applies
-	if lacks, err := lacksFacts(s.tx.View, session, n.Id); s.ok(err) && lacks {
-		h.terms = append(h.terms, noFactsTerm)
+	members := recorded.WithRemnants(s.tx.View) // live and archived, whichever this step applies
+	if lacks, err := lacksRemnants(s.tx.View, session, n.Id); s.ok(err) && lacks {
+		h.terms = append(h.terms, noRemnantsTerm)
 	}
 	started, err := startOf(members, session, n, s.removed)
 	s.ok(err)
@@ -271,36 +271,36 @@ func (s *step) setHeader(session graph.Position, h *header) {
 // applyMember applies an update or a removal.
 func (s *step) applyMember(c derived.Change) {
 	typ := c.Old.Type
-	if hasFacts(typ) {
+	if hasContributions(typ) {
 		if c.New == nil || c.New.Session != c.Old.Session {
-			s.setFact(c.Old.Session, c.Position, nil)
+			s.setContribution(c.Old.Session, c.Position, nil)
 		}
 		if c.New != nil {
 			if n, err := c.New.Node(); s.ok(err) {
-				s.setFact(c.New.Session, c.Position, s.fact(c.New.Session, c.Position, n))
+				s.setContribution(c.New.Session, c.Position, s.contribution(c.New.Session, c.Position, n))
 			}
 		}
 	}
 	s.refreshDependents(c.Position, typ)
 }
 
-// addMember is applyMember for a new node, which has no stored fact. No stored fact depends on it by an edge:
+// addMember is applyMember for a new node, which has no stored contribution. No stored contribution depends on it by an edge:
 // an older node that gains an edge to it gets a change of its own.
 func (s *step) addMember(v *store.NodeVersion) {
-	if !hasFacts(v.Type) {
+	if !hasContributions(v.Type) {
 		return
 	}
 	n, err := v.Node()
 	if !s.ok(err) {
 		return
 	}
-	if value := s.fact(v.Session, v.Position, n); value != nil {
-		s.countFact(v.Session, v.Position, value, 1)
-		s.tx.Insert(kindFact, factKey(v.Session, v.Position), value)
+	if value := s.contribution(v.Session, v.Position, n); value != nil {
+		s.countContribution(v.Session, v.Position, value, 1)
+		s.tx.Insert(kindContribution, nodeKey(v.Session, v.Position), value)
 	}
 }
 
-// refreshDependents rederives the facts that take a part of their cell from a node. It adds no fact: a node without one
+// refreshDependents rederives the contributions that take a part of their cell from a node. It adds no contribution: a node without one
 // gets its own change, or is under a tombstone.
 func (s *step) refreshDependents(at graph.Position, typ pb.NodeType) {
 	w := graph.EdgeWalk{Node: at, Type: invokes}
@@ -319,32 +319,32 @@ func (s *step) refreshDependents(at graph.Position, typ pb.NodeType) {
 	}
 }
 
-// refresh rederives the fact of a node, if it has one, and the facts of its dependents.
+// refresh rederives the contribution of a node, if it has one, and the contributions of its dependents.
 func (s *step) refresh(at graph.Position) {
 	n, session := s.node(at)
 	if n == nil {
 		return
 	}
-	if old, err := s.tx.Get(kindFact, factKey(session, at)); s.ok(err) && old != nil {
-		s.setFact(session, at, s.fact(session, at, n))
+	if old, err := s.tx.Get(kindContribution, nodeKey(session, at)); s.ok(err) && old != nil {
+		s.setContribution(session, at, s.contribution(session, at, n))
 	}
 	s.markScores(session, n)
 	s.refreshDependents(at, n.Type)
 }
 
-// setFact replaces the fact of a node; nil removes it.
-func (s *step) setFact(session, node graph.Position, value []byte) {
-	key := factKey(session, node)
-	old, err := s.tx.Get(kindFact, key)
+// setContribution replaces the contribution of a node; nil removes it.
+func (s *step) setContribution(session, node graph.Position, value []byte) {
+	key := nodeKey(session, node)
+	old, err := s.tx.Get(kindContribution, key)
 	if !s.ok(err) || bytes.Equal(old, value) {
 		return
 	}
-	s.countFact(session, node, old, -1)
-	s.countFact(session, node, value, 1)
-	s.put(kindFact, key, value)
+	s.countContribution(session, node, old, -1)
+	s.countContribution(session, node, value, 1)
+	s.put(kindContribution, key, value)
 }
 
-func (s *step) countFact(session, node graph.Position, value []byte, sign int64) {
+func (s *step) countContribution(session, node graph.Position, value []byte, sign int64) {
 	e := entry{session: session, node: node}
 	if value == nil || !s.ok(e.decode(value, &s.decoded)) {
 		return

@@ -12,7 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -29,7 +29,7 @@ type listRequest interface {
 type listing struct {
 	callFilter
 	top
-	resume facts.Cursor
+	resume remnants.Cursor
 	class  class
 	order  string
 	// accept applies the filters that Usage lacks.
@@ -104,7 +104,7 @@ func list[M proto.Message](ctx context.Context, u *Service, req listRequest, l *
 	err = u.ReadLocal(ctx, func(st *txn.Snapshot, r *Reader) (err error) {
 		l.Reader = r
 		r.startBudget(ctx)
-		l.resume, err = facts.ReadCursor(st.PageTokens(req), req.GetPageToken())
+		l.resume, err = remnants.ReadCursor(st.PageTokens(req), req.GetPageToken())
 		if err != nil {
 			return err
 		}
@@ -138,7 +138,7 @@ func readPage[M proto.Message](ctx context.Context, l *listing, describe func(co
 	return pageOf(ctx, &l.top, func(item ranked) (none M, err error) {
 		var e entry
 		n, _, err := nodeAt(l.View, item.Position)
-		if err := cmp.Or(err, l.getEntry(&e, kindFact, factKey(item.session, item.Position))); err != nil {
+		if err := cmp.Or(err, l.getEntry(&e, kindContribution, nodeKey(item.session, item.Position))); err != nil {
 			return none, err
 		}
 		return describe(ctx, &e, n)
@@ -255,18 +255,18 @@ func (l *listing) sortValue(e *entry) int64 {
 	case "lost_tokens":
 		return e.counters[lostTokens]
 	case "cost":
-		cost, priced := l.prices().lineOf(&e.fact).cost(&e.totals)
+		cost, priced := l.prices().lineOf(&e.contribution).cost(&e.totals)
 		return costRank(cost, priced > 0)
 	}
 	return e.start
 }
 
 // tokens returns the total token count. Some embedding calls state none; it is then the sum of input and output.
-func (f *fact) tokens() int64 {
+func (f *contribution) tokens() int64 {
 	return cmp.Or(f.counters[totalTokens], f.counters[promptTokens]+f.counters[completionTokens])
 }
 
-func (f *fact) statedLatency() *int64 {
+func (f *contribution) statedLatency() *int64 {
 	if f.latency() < 0 {
 		return nil
 	}

@@ -68,11 +68,11 @@ func (l *listing) invoked(e *entry, tool string) (bool, error) {
 func (l *listing) describeCall(ctx context.Context, e *entry, n *pb.Node) (*pb.CallSummary, error) {
 	var sum tally
 	add := func(e *entry) (bool, error) {
-		sum.of(l.prices().lineOf(&e.fact)).add(&e.totals, 1)
+		sum.of(l.prices().lineOf(&e.contribution)).add(&e.totals, 1)
 		return true, nil
 	}
-	sum.of(l.prices().lineOf(&e.fact)).add(&e.totals, 1)
-	err := l.scanEntries(ctx, derived.Range{Kind: kindScore, Prefix: factKey(e.session, e.node)}, add)
+	sum.of(l.prices().lineOf(&e.contribution)).add(&e.totals, 1)
+	err := l.scanEntries(ctx, derived.Range{Kind: kindScore, Prefix: nodeKey(e.session, e.node)}, add)
 	err = cmp.Or(err, l.readService(e))
 	agent, template, otherErr := l.namesOf(&e.cell)
 	row, call, c := sum.row(l.prices().currency), stored.Call(n), &e.counters

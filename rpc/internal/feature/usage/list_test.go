@@ -366,7 +366,7 @@ func TestListsAndScoresAgreeWithAModel(t *testing.T) {
 				}
 			})
 			readIndexed(t, indexer, func(r *Reader) {
-				for kind := byte(kindFact); kind <= Consumer(nil).LastKind; kind++ {
+				for kind := byte(kindContribution); kind <= Consumer(nil).LastKind; kind++ {
 					succeed(t, r.Rows.Scan(derived.Range{Kind: kind}, func(key, _ []byte) (bool, error) {
 						return false, fmt.Errorf("the row %x %q outlives its node", kind, key)
 					}))

@@ -26,7 +26,7 @@ func TestTheListPricesAreDatedAndHaveTiers(t *testing.T) {
 		{"gemini-3.7-flash", "2027-01-01", "batch", 1000, 0.00075}, {"gemini-3.8-flash", "2027-01-01", "priority", 1000, 0.0027},
 		{"gpt-6-astra", "2027-01-01", "ultrafast", 1000, 0.06}, {"claude-opus-5", "2027-01-01", "fast", 1000, 0.01},
 	} {
-		f, sum := fact{cell: cell{model: c.model}}, tally{}
+		f, sum := contribution{cell: cell{model: c.model}}, tally{}
 		f.setChatCall(&pb.Node{
 			NodeData:  &pb.Node_Response{Response: &pb.ResponseNode{TokenUsage: &pb.TokenUsage{PromptTokens: c.input}}},
 			Recording: &pb.Recording{Call: &pb.ModelCall{ServiceTier: c.serviceTier}},

@@ -40,7 +40,7 @@ type target struct {
 	// totalOnly marks a cell that counts only in the total, because it lacks a property of calls that the query groups
 	// by.
 	totalOnly bool
-	// isDeferred marks a cell whose facts are read later, for their service.
+	// isDeferred marks a cell whose contributions are read later, for their service.
 	isDeferred bool
 }
 
@@ -67,7 +67,7 @@ type aggregation struct {
 	users         userRows
 }
 
-// A level is a table of buckets. Below the finest level are the facts.
+// A level is a table of buckets. Below the finest level are the contributions.
 type level struct {
 	kind   byte
 	prefix []byte
@@ -156,7 +156,7 @@ func (a *aggregation) readRollups(ctx context.Context) error {
 // read adds the buckets of the first level that lie within s and within one period. It reads the others from the next level.
 func (a *aggregation) read(ctx context.Context, levels []level, s span) error {
 	if len(levels) == 0 {
-		return a.readFacts(ctx, s)
+		return a.readContributions(ctx, s)
 	}
 	// #nosec G602 -- levels is not empty here
 	for l := levels[0]; s.from < s.to; {
@@ -197,7 +197,7 @@ func (a *aggregation) readWholeBuckets(ctx context.Context, l level, s span) (sp
 	return split, err
 }
 
-func (a *aggregation) readFacts(ctx context.Context, s span) error {
+func (a *aggregation) readContributions(ctx context.Context, s span) error {
 	var key []byte
 	add := func(e *entry) (bool, error) {
 		key = e.cell.append(key[:0])

@@ -50,7 +50,7 @@ type Reader struct {
 
 // startBudget charges all further reads of rows and nodes to the budget of a call, which is then r.Rows.Budget.
 func (r *Reader) startBudget(ctx context.Context) {
-	view := recorded.WithFacts(r.View)
+	view := recorded.WithRemnants(r.View)
 	view.Budget = paging.NewBudget(ctx)
 	r.View = view
 	r.Rows.Budget = view.Budget

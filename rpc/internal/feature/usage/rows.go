@@ -24,16 +24,16 @@ const format = 12
 
 // The kinds of derived rows.
 const (
-	kindFact         = 0x20 // session, node → fact
+	kindContribution = 0x20 // session, node → contribution
 	kindSession      = 0x21 // session → header
 	kindSessionHour  = 0x22 // session, hour, cell → totals
 	kindHour         = 0x23 // projection, metadata key, hour, cell, metadata value → totals
 	kindDay          = 0x24 // the same by UTC day
 	kindTerm         = 0x25 // term, ^started, ^session → count
 	kindSpanTime     = 0x26 // session, time, node of a span or a score
-	kindTime         = 0x27 // class, time, node → session, fact
+	kindTime         = 0x27 // class, time, node → session, contribution
 	kindRank         = 0x28 // ranking, day, value, node → time
-	kindScore        = 0x29 // session, call or 0, score → fact
+	kindScore        = 0x29 // session, call or 0, score → contribution
 	kindScoreTarget  = 0x2a // session, digest of a response id or a trace id, score
 	kindTrace        = 0x2b // trace → row
 	kindTraceTime    = 0x2c // start, root node → row
@@ -44,7 +44,7 @@ const (
 	kindSessionTotal = 0x31 // session → ranks, and totals by rate
 	kindSessionRank  = 0x32 // digest of the prices, order, rank, session
 	kindCallDay      = 0x33 // key of call metadata, day, value, cell → totals
-	kindScoreTime    = 0x34 // name, clock, time, score → session, fact
+	kindScoreTime    = 0x34 // name, clock, time, score → session, contribution
 	kindInputs       = 0x35 // session, scored call → its id, documents and memories
 	kindPassages     = 0x36 // session, message with recalled passages
 	kindLate         = 0x3e // day of arrival, day of start → count
@@ -242,7 +242,7 @@ func appendOrdered(b []byte, n int64) []byte {
 
 func sessionKey(session graph.Position) []byte { return appendOrdered(nil, int64(session)) }
 
-func factKey(session, node graph.Position) []byte {
+func nodeKey(session, node graph.Position) []byte {
 	return appendOrdered(sessionKey(session), int64(node))
 }
 
@@ -260,7 +260,7 @@ type term string
 
 const (
 	anySession       term = "*"
-	noFactsTerm      term = "!"
+	noRemnantsTerm   term = "!"
 	continuesTerm    term = ">"
 	failureTerm      term = "f"
 	otherFailureTerm term = "F"

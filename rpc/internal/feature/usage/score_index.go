@@ -34,9 +34,9 @@ func (t scoreTarget) key() []byte {
 	return append(sessionKey(t.session), stored.PlainKey(t.responseID, t.traceID)...)
 }
 
-// scoreFact returns the fact of a score, with the time and the cell of its call if it has one.
-func (d *deriver) scoreFact(session graph.Position, n *pb.Node) *fact {
-	f, score := &fact{time: graph.Time(n)}, n.GetRecording().GetScore()
+// scoreContribution returns the contribution of a score, with the time and the cell of its call if it has one.
+func (d *deriver) scoreContribution(session graph.Position, n *pb.Node) *contribution {
+	f, score := &contribution{time: graph.Time(n)}, n.GetRecording().GetScore()
 	if at := score.Timestamp; at != nil && graph.CheckTime("", at) == nil {
 		f.time = at.AsTime().UnixNano()
 	}
@@ -66,7 +66,7 @@ func (d *deriver) scoreFact(session graph.Position, n *pb.Node) *fact {
 }
 
 // isExperimentInProduction reports whether a call is an experiment's, and production has answered its trace.
-func (d *deriver) isExperimentInProduction(session graph.Position, call *fact) bool {
+func (d *deriver) isExperimentInProduction(session graph.Position, call *contribution) bool {
 	if !stored.IsExperiment(call.environment) {
 		return false
 	}
@@ -75,18 +75,18 @@ func (d *deriver) isExperimentInProduction(session graph.Position, call *fact) b
 	return answer != nil && !stored.IsExperiment(answer.environment)
 }
 
-// callOf returns the fact of a target's response, or nil. If the response is not a call, the fact has only its time and
+// callOf returns the contribution of a target's response, or nil. If the response is not a call, the contribution has only its time and
 // its cell.
-func (d *deriver) callOf(t scoreTarget) *fact {
+func (d *deriver) callOf(t scoreTarget) *contribution {
 	f, known := d.targets[t]
 	if known {
 		return f
 	}
 	if n := d.responseOf(t); n.Node != nil {
 		at := n.Record.Position
-		f = d.callFact(t.session, at, n.Node)
+		f = d.callContribution(t.session, at, n.Node)
 		if f == nil {
-			f = &fact{time: graph.Time(n.Node), call: at, cell: d.cellOf(at, n.Node)}
+			f = &contribution{time: graph.Time(n.Node), call: at, cell: d.cellOf(at, n.Node)}
 		}
 	}
 	d.targets[t] = f

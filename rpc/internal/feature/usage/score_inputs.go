@@ -46,7 +46,7 @@ type staleInputs struct {
 func newStaleInputs() staleInputs { return staleInputs{map[string]bool{}, map[scoreTarget]bool{}} }
 
 func (i staleInputs) mark(session, call graph.Position) {
-	i.calls[string(factKey(session, call))] = true
+	i.calls[string(nodeKey(session, call))] = true
 }
 
 // trackInputs notes the calls whose inputs may depend on v, the old or the new version in a change.
@@ -61,7 +61,7 @@ func (s *step) trackInputs(c derived.Change, v *store.NodeVersion) {
 		}
 		return
 	}
-	if !hasFacts(v.Type) && v.Type != promptType && v.Type != stored.MessageType {
+	if !hasContributions(v.Type) && v.Type != promptType && v.Type != stored.MessageType {
 		return
 	}
 	n, err := v.Node()
@@ -81,9 +81,9 @@ func (s *step) trackInputs(c derived.Change, v *store.NodeVersion) {
 		s.inputs.targets[wholeSession] = true
 	}
 	if v == c.New {
-		s.tx.Set(kindPassages, factKey(v.Session, v.Position), []byte{1})
+		s.tx.Set(kindPassages, nodeKey(v.Session, v.Position), []byte{1})
 	} else {
-		s.tx.Delete(kindPassages, factKey(v.Session, v.Position))
+		s.tx.Delete(kindPassages, nodeKey(v.Session, v.Position))
 	}
 }
 
@@ -115,14 +115,14 @@ func (s *step) markTarget(t scoreTarget) {
 		return true, err
 	}))
 	for i, call := range calls {
-		s.tx.Delete(kindInputs, factKey(t.session, call))
+		s.tx.Delete(kindInputs, nodeKey(t.session, call))
 		if i < maxRederivedInputs {
 			s.inputs.mark(t.session, call)
 		}
 	}
 }
 
-// refreshInputs brings the rows in line with some changes, after the facts of their scores.
+// refreshInputs brings the rows in line with some changes, after the contributions of their scores.
 func (s *step) refreshInputs(changes []derived.Change) {
 	for _, c := range changes {
 		s.trackInputs(c, c.Old)
@@ -219,7 +219,7 @@ func (r *Reader) EachScore(ctx context.Context, s ScoreRange, visit func(Indexed
 
 // Inputs returns the id and the inputs of a scored call, as [provenance.InputReader.Resolve] does.
 func (r *Reader) Inputs(in *provenance.InputReader, c ScoredCall) (string, map[provenance.InputKey]*pb.ProvenanceNode, error) {
-	row, err := r.Rows.Get(kindInputs, factKey(c.Session, c.Position))
+	row, err := r.Rows.Get(kindInputs, nodeKey(c.Session, c.Position))
 	if err != nil {
 		return "", nil, err
 	}

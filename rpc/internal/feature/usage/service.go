@@ -69,7 +69,7 @@ func (u *Service) ReadLocal(ctx context.Context, fn func(*txn.Snapshot, *Reader)
 		return err
 	}
 	return fn(st, &Reader{
-		View: recorded.WithFacts(st.Graph), live: st.Graph, state: st, Rows: rows.WithContext(ctx), MetadataKeys: u.MetadataKeys, Prices: prices,
+		View: recorded.WithRemnants(st.Graph), live: st.Graph, state: st, Rows: rows.WithContext(ctx), MetadataKeys: u.MetadataKeys, Prices: prices,
 	})
 }
 

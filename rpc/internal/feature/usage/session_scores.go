@@ -68,7 +68,7 @@ func (s *callFilter) hasOwnScore(ctx context.Context, e *entry, f scoreFilter) (
 	if known && isCallInSpan {
 		return calls[call] != f.selectsUnscored(), nil
 	}
-	return s.hasScores(ctx, factKey(e.session, call), []scoreFilter{f})
+	return s.hasScores(ctx, nodeKey(e.session, call), []scoreFilter{f})
 }
 
 // matchesScores applies the conditions on scores to the call of an entry.
@@ -77,7 +77,7 @@ func (s *callFilter) matchesScores(ctx context.Context, e *entry) (bool, error) 
 		ok, err := s.hasOwnScore(ctx, e, f)
 		mayInherit := s.req.WithSessionScores && !f.selectsUnscored() && !e.isAside
 		if err == nil && !ok && mayInherit {
-			ok, err = s.inheritsScore(ctx, e.session, factKey(e.session, cmp.Or(e.call, e.node)), f)
+			ok, err = s.inheritsScore(ctx, e.session, nodeKey(e.session, cmp.Or(e.call, e.node)), f)
 		}
 		if err != nil || !ok {
 			return false, err
@@ -110,7 +110,7 @@ func (r *Reader) sessionMeets(ctx context.Context, session graph.Position, f sco
 	if r.metConditions == nil || len(r.metConditions) == maxCachedSessions {
 		r.metConditions = map[sessionCondition]bool{}
 	}
-	withoutCall := derived.Range{Kind: kindScore, Prefix: factKey(session, 0)}
+	withoutCall := derived.Range{Kind: kindScore, Prefix: nodeKey(session, 0)}
 	traces, err := r.matchingTraces(f, func(visit func(*entry) error) error {
 		return r.scanEntries(ctx, withoutCall, func(e *entry) (bool, error) { return true, visit(e) })
 	})

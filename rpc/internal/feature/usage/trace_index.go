@@ -44,7 +44,7 @@ func (d *deriver) traceID(at graph.Position, n *pb.Node) string {
 }
 
 // end returns when a call or a tool invocation ended. f.time is the end of a call, but the start of a tool invocation.
-func (f *fact) end() int64 {
+func (f *contribution) end() int64 {
 	if f.tool == "" {
 		return f.time
 	}
@@ -52,7 +52,7 @@ func (f *fact) end() int64 {
 }
 
 // isTimed reports whether a call states its latency or its time. Otherwise it has the time of its commit.
-func (f *fact) isTimed() bool { return f.latency() >= 0 || f.time != f.arrived }
+func (f *contribution) isTimed() bool { return f.latency() >= 0 || f.time != f.arrived }
 
 // A stepWriter adds the entries of a step if sign is 1, and removes them if it is -1.
 type stepWriter struct {
@@ -110,7 +110,7 @@ func (w *stepWriter) putFailure(end int64) {
 	w.put(kindTracePart, appendOrdered(appendFlag(w.prefix(partFailure), !w.isSpan), end), noValue)
 }
 
-// countInTrace adds a fact to its trace, or removes it.
+// countInTrace adds a contribution to its trace, or removes it.
 func (s *step) countInTrace(e *entry, sign int64) {
 	if e.trace == (traceKey{}) {
 		return
@@ -146,7 +146,7 @@ func (s *step) countInTrace(e *entry, sign int64) {
 }
 
 // spanKind returns the kind of the span that stands for a chat call or a tool invocation.
-func (f *fact) spanKind() string {
+func (f *contribution) spanKind() string {
 	if f.tool == "" {
 		return "llm"
 	}

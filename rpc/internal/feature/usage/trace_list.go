@@ -10,8 +10,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -220,7 +220,7 @@ func (l *traceListing) movedWarnings() (warnings []string, err error) {
 	err = l.Rows.Scan(earlier, func(_, value []byte) (bool, error) {
 		read++
 		row, err := decodeTraceRow(value)
-		hasNewRoot := err == nil && row.Position > l.newestBefore && !facts.IsArchived(row.Position)
+		hasNewRoot := err == nil && row.Position > l.newestBefore && !remnants.IsArchived(row.Position)
 		moved := hasNewRoot && max(row.Time, row.latest) >= l.cursor.Time
 		if moved {
 			moved, err = l.matches(&row)

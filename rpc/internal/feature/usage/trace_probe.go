@@ -139,7 +139,7 @@ func (p *traceProbe) hasSteps(trace traceKey, sessions []graph.Position) (bool, 
 			continue
 		}
 		p.readSessions[session] = true
-		if err := p.eachEntry(derived.Range{Kind: kindFact, Prefix: sessionKey(session)}, p.addStep); err != nil {
+		if err := p.eachEntry(derived.Range{Kind: kindContribution, Prefix: sessionKey(session)}, p.addStep); err != nil {
 			return false, err
 		}
 	}

@@ -18,8 +18,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -115,12 +115,12 @@ func (h *traceHistory) addScore(session int, target scoreTarget, given time.Time
 func (h *traceHistory) putMembers(tx graph.Tx, nodes []*pb.Node) {
 	at := putSession(tx, pick(h.Rand, "ada", "bob"))
 	isArchived := h.IntN(3) == 0
-	var members []facts.Member
+	var members []remnants.Member
 	for i, n := range nodes {
 		n.SessionId = fmt.Sprint(at)
 		if isArchived {
 			n.Recording.Archived = &pb.ArchivedNode{}
-			members = append(members, facts.Member{Node: n, Position: graph.Position(i)})
+			members = append(members, remnants.Member{Node: n, Position: graph.Position(i)})
 		} else {
 			tx.PutNode(graph.NodeRecord{Position: tx.NextPosition(), Session: at}, n)
 		}
@@ -130,11 +130,11 @@ func (h *traceHistory) putMembers(tx graph.Tx, nodes []*pb.Node) {
 	}
 	session, err := stored.Decode(tx.NodeAt(at))
 	succeed(h.t, err)
-	blocks, err := facts.Pack(session, members, recorded.ImpliedKeys)
+	blocks, err := remnants.Pack(session, members, recorded.ImpliedKeys)
 	succeed(h.t, err)
 	tx.PutSession(graph.SessionRecord{Position: at, State: graph.SessionArchived})
 	block := &pb.Recording{Kind: &pb.Recording_ArchivedFacts{ArchivedFacts: blocks[0]}}
-	tx.PutNode(graph.NodeRecord{Position: tx.NextPosition()}, &pb.Node{Id: fmt.Sprint("facts-", at), Type: stored.FactsType, Recording: block})
+	tx.PutNode(graph.NodeRecord{Position: tx.NextPosition()}, &pb.Node{Id: fmt.Sprint("facts-", at), Type: stored.RemnantsType, Recording: block})
 }
 
 func (h *traceHistory) TimeRead() func()                       { return func() {} }

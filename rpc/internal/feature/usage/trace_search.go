@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
@@ -296,8 +296,8 @@ func (s *traceSearch) crossedWarnings(kind byte) (warnings []string, err error) 
 		err := s.Rows.Scan(derived.Range{Kind: kind, From: from, To: to, Reverse: reverse}, func(key, _ []byte) (bool, error) {
 			d := decoder{rest: key}
 			row := graph.Place{Time: d.ordered(), Position: graph.Position(d.ordered())}
-			if facts.MayHaveCrossed(row, *s.cursor, s.newestBefore) {
-				warnings = []string{facts.CrossedWarning}
+			if remnants.MayHaveCrossed(row, *s.cursor, s.newestBefore) {
+				warnings = []string{remnants.CrossedWarning}
 			}
 			return false, d.err
 		})

@@ -226,11 +226,11 @@ func (r *Reader) spanAt(at graph.Position) (stored.Node, error) {
 	if err != nil || n.Node == nil || n.Type == spanType {
 		return n, err
 	}
-	value, err := r.Rows.Get(kindFact, factKey(n.Record.Session, at))
+	value, err := r.Rows.Get(kindContribution, nodeKey(n.Record.Session, at))
 	if err != nil || value == nil || n.Type == scoreType {
 		return stored.Node{}, err
 	}
-	var f fact
+	var f contribution
 	d := &deriver{view: r.View, err: f.decode(value, &r.cells)}
 	s := &pb.StoredSpan{
 		TraceId: d.traceID(at, n.Node), SpanId: n.Id, Name: cmp.Or(f.tool, f.model), Kind: f.spanKind(),

@@ -28,7 +28,7 @@ func TestCachedInputIsPricedOnceAndAFreeModelIsPriced(t *testing.T) {
 		p.Model = "m"
 		pricer := NewPricer(&logpb.Prices{Prices: []*pb.ModelPrice{p}})
 		for _, u := range []*pb.TokenUsage{used, {TotalTokens: 5}, {PromptTokens: math.MaxInt64}} {
-			f := fact{cell: cell{model: "m"}}
+			f := contribution{cell: cell{model: "m"}}
 			f.setChatCall(call(u))
 			sum.of(pricer.line(f.cell, 0)).add(&f.totals, 1)
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 // All blocks together are smaller than one step, but each stands for the nodes of a session.
-func TestAStepTakesFewBlocksOfArchivedFacts(t *testing.T) {
+func TestAStepTakesFewBlocksOfArchivedRemnants(t *testing.T) {
 	const blocks = 100
 	s := store.OpenMemory()
 	var total, largest int
@@ -43,11 +43,11 @@ func TestAStepTakesFewBlocksOfArchivedFacts(t *testing.T) {
 	}
 
 	changeAll("created", func(tx *store.Tx, at graph.Position) {
-		facts := &pb.ArchivedFacts{SessionId: fmt.Sprint("session-", at), Count: 1, Data: make([]byte, 1000)}
+		remnants := &pb.ArchivedFacts{SessionId: fmt.Sprint("session-", at), Count: 1, Data: make([]byte, 1000)}
 		tx.PutNode(graph.NodeRecord{Position: tx.NextPosition()}, &pb.Node{
 			Id:        fmt.Sprint(at),
 			Type:      pb.NodeType_NODE_TYPE_ARCHIVED_FACTS,
-			Recording: &pb.Recording{Kind: &pb.Recording_ArchivedFacts{ArchivedFacts: facts}},
+			Recording: &pb.Recording{Kind: &pb.Recording_ArchivedFacts{ArchivedFacts: remnants}},
 		})
 	})
 	changeAll("removed", func(tx *store.Tx, at graph.Position) {

@@ -45,8 +45,8 @@ func hasTrace(d *txn.Draft, id string) bool {
 	if !d.OK(err) || exists {
 		return exists
 	}
-	facts := recorded.FactsOf(d)
-	archived, err := stored.First(stored.At(facts, facts.LookupArchived(recorded.TraceKey(id))))
+	remnants := recorded.RemnantsOf(d)
+	archived, err := stored.First(stored.At(remnants, remnants.LookupArchived(recorded.TraceKey(id))))
 	return d.OK(err) && archived != nil
 }
 

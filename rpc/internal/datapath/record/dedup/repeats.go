@@ -130,13 +130,13 @@ func setInferred(d *txn.Draft, response *pb.Node, inferred bool) {
 	}
 }
 
-// DiscountIfArchived discounts a planned response whose call already counts in an archived session. Facts do not change, so
+// DiscountIfArchived discounts a planned response whose call already counts in an archived session. Remnants do not change, so
 // a report with more tokens keeps its tokens for [DiscountRepeats].
 func DiscountIfArchived(d *txn.Draft, notes *request.Notes, n *pb.Node) {
-	if !recorded.FactsOf(d).Any() {
+	if !recorded.RemnantsOf(d).Any() {
 		return
 	}
-	switch counted := CountedCopy(d, n, recorded.FactsOf(d).LookupArchived); {
+	switch counted := CountedCopy(d, n, recorded.RemnantsOf(d).LookupArchived); {
 	case counted == nil:
 	case recorded.TotalTokens(n) > recorded.TotalTokens(counted):
 		setInferred(d, n, true)
@@ -153,7 +153,7 @@ func DiscountIfArchived(d *txn.Draft, notes *request.Notes, n *pb.Node) {
 func CountedCopy(d *txn.Draft, n *pb.Node, lookup func(key []byte) iter.Seq2[graph.Position, error]) *pb.Node {
 	for _, key := range repeatKeys(n) {
 		seen := 0
-		for other, err := range stored.At(recorded.FactsOf(d), lookup(key)) {
+		for other, err := range stored.At(recorded.RemnantsOf(d), lookup(key)) {
 			seen++
 			if !d.OK(err) || seen > txn.MaxCandidates {
 				break
@@ -183,10 +183,10 @@ func differInUser(a, b *pb.Node) bool {
 func DiscountSpanIfArchived(d *txn.Draft, n *pb.Node) {
 	s := stored.Span(n)
 	countsInUsage := s.TokenUsage != nil || s.Failed
-	if !countsInUsage || !recorded.FactsOf(d).Any() {
+	if !countsInUsage || !recorded.RemnantsOf(d).Any() {
 		return
 	}
-	earlier, err := stored.First(stored.At(recorded.FactsOf(d), recorded.FactsOf(d).LookupArchived(recorded.SpanKey(s.TraceId, s.SpanId))))
+	earlier, err := stored.First(stored.At(recorded.RemnantsOf(d), recorded.RemnantsOf(d).LookupArchived(recorded.SpanKey(s.TraceId, s.SpanId))))
 	if d.OK(err) && earlier != nil {
 		s.TokenUsage = nil
 		n.Recording.Inferred = s.Failed && stored.Span(earlier).GetFailed()
@@ -206,10 +206,10 @@ func IsRepeatedTool(d *txn.Draft, response *pb.Node, c message.ToolCall) bool {
 	if !inferred || stored.Call(response) != nil {
 		return inferred
 	}
-	if c.ID == "" || !recorded.FactsOf(d).Any() {
+	if c.ID == "" || !recorded.RemnantsOf(d).Any() {
 		return false
 	}
-	other, err := stored.First(stored.At(recorded.FactsOf(d), recorded.FactsOf(d).LookupArchived(ToolCallKey(d, c.ID, c.Name, c.Arguments))))
+	other, err := stored.First(stored.At(recorded.RemnantsOf(d), recorded.RemnantsOf(d).LookupArchived(ToolCallKey(d, c.ID, c.Name, c.Arguments))))
 	return d.OK(err) && other != nil && mayRepeat(d, response.SessionId, other.SessionId)
 }
 
@@ -240,7 +240,7 @@ func RepeatsNested(d *txn.Draft, s *pb.StoredSpan) bool {
 		slices.ContainsFunc(slices.Collect(d.Lookup(recorded.BelowKey(s.TraceId, s.SpanId), txn.MaxCandidates)), same)
 }
 
-// sameKeptCall is sameCall for the facts of two responses. The digests of a session that was imported from another cluster
+// sameKeptCall is sameCall for the remnants of two responses. The digests of a session that was imported from another cluster
 // are under another key, so the time or the tokens of its call take their place.
 func sameKeptCall(d *txn.Draft, earlier, n *pb.Node) bool {
 	kept := recorded.KeptCall(stored.Call(earlier))

@@ -27,7 +27,7 @@ func Digests(snap *txn.Snapshot, session graph.Position) ([]*logpb.RecordWrite, 
 	d := snap.Draft()
 	var digests [][]byte
 	for _, t := range countedTypes {
-		for n, err := range stored.Walk(recorded.FactsOf(d), graph.Walk{Session: session, Type: t}) {
+		for n, err := range stored.Walk(recorded.RemnantsOf(d), graph.Walk{Session: session, Type: t}) {
 			if err != nil {
 				return nil, err
 			}

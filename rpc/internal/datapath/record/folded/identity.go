@@ -1,6 +1,6 @@
 package folded
 
-// This file defines the digests. They are stored, so none may change, and they must work with the facts of an archive.
+// This file defines the digests. They are stored, so none may change, and they must work with the remnants of an archive.
 
 import (
 	"bytes"

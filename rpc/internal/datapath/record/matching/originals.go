@@ -72,7 +72,7 @@ func readEarlier(d *txn.Draft, sessionID string, limit int) *earlierEntries {
 		if session.Node == nil || len(entries) == limit {
 			break
 		}
-		for n, err := range stored.Walk(recorded.FactsOf(d), graph.Walk{Session: session.Record.Position, Type: stored.EntryType}) {
+		for n, err := range stored.Walk(recorded.RemnantsOf(d), graph.Walk{Session: session.Record.Position, Type: stored.EntryType}) {
 			if !d.OK(err) || len(entries) == limit {
 				break
 			}
@@ -94,12 +94,12 @@ func (e *earlierEntries) node(id string) stored.Node {
 	if id == "" {
 		return stored.Node{}
 	}
-	n, err := stored.Decode(recorded.FactsOf(e.draft).NodeByID(id))
+	n, err := stored.Decode(recorded.RemnantsOf(e.draft).NodeByID(id))
 	e.draft.OK(err)
 	return n
 }
 
-// digestOf returns "" if the digest is unknown. The facts of release 0.4.0 keep a digest only for the output of a call
+// digestOf returns "" if the digest is unknown. The remnants of release 0.4.0 keep a digest only for the output of a call
 // that has an id.
 func (e *earlierEntries) digestOf(entry *pb.ContextEntry) string {
 	if len(entry.GetDigest()) > 0 {
@@ -130,6 +130,6 @@ func (e *earlierEntries) timeOf(entry *pb.ContextEntry) (_ time.Time, known bool
 	if n.GetPrompt() == nil && n.GetResponse() == nil {
 		return time.Time{}, false
 	}
-	undated, err := recorded.IsUndated(recorded.FactsOf(e.draft), n)
+	undated, err := recorded.IsUndated(recorded.RemnantsOf(e.draft), n)
 	return time.Unix(0, graph.Time(n.Node)), e.draft.OK(err) && !undated
 }

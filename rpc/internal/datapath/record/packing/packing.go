@@ -1,4 +1,4 @@
-// Package packing collects the facts that stay in the graph when a session is archived. It only reads.
+// Package packing collects the remnants that stay in the graph when a session is archived. It only reads.
 package packing
 
 import (
@@ -9,9 +9,9 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -32,22 +32,22 @@ type packer struct {
 	inSeries bool
 }
 
-// PackFacts returns the blocks of a session. source has its records: it is the snapshot's graph or, if the session is
+// PackRemnants returns the blocks of a session. source has its records: it is the snapshot's graph or, if the session is
 // evicted already, a copy of its archive.
-func PackFacts(snap *txn.Snapshot, source graph.View, sessionID string, annotators ...recorded.Annotator) ([]*pb.ArchivedFacts, error) {
+func PackRemnants(snap *txn.Snapshot, source graph.View, sessionID string, annotators ...recorded.Annotator) ([]*pb.ArchivedFacts, error) {
 	stub, err := stored.Decode(snap.Graph.NodeByID(sessionID))
 	session, otherErr := stored.Decode(source.NodeByID(sessionID))
 	if err := cmp.Or(err, otherErr); err != nil || stub.Node == nil || session.Node == nil {
 		return nil, cmp.Or(err, stored.NotFound("session", "Session", sessionID))
 	}
 	p := &packer{
-		draft: snap.Draft(), source: recorded.WithFacts(source), session: session, spanKeys: map[string]bool{}, repeated: map[string]bool{},
+		draft: snap.Draft(), source: recorded.WithRemnants(source), session: session, spanKeys: map[string]bool{}, repeated: map[string]bool{},
 	}
 	annotators = append(slices.Clip(annotators), recorded.KeepExchanges(p.source))
 	days, err := recorded.SeriesDays(snap.Graph, stub)
 	p.inSeries = p.draft.OK(err) && days != nil
-	members := []facts.Member{{Edges: p.edges(session)}}
-	for _, t := range facts.Types {
+	members := []remnants.Member{{Edges: p.edges(session)}}
+	for _, t := range remnants.Types {
 		for n, err := range stored.Walk(source, graph.Walk{Session: session.Record.Position, Type: t, OldestFirst: true}) {
 			if !p.draft.OK(err) {
 				return nil, p.draft.Err
@@ -59,16 +59,16 @@ func PackFacts(snap *txn.Snapshot, source graph.View, sessionID string, annotato
 			for _, annotate := range annotators {
 				p.draft.OK(annotate(n, kept))
 			}
-			members = append(members, facts.Member{Node: kept, Position: n.Record.Position, Edges: p.edges(n)})
+			members = append(members, remnants.Member{Node: kept, Position: n.Record.Position, Edges: p.edges(n)})
 		}
 	}
-	blocks, err := facts.Pack(stub, members, recorded.ImpliedKeys)
+	blocks, err := remnants.Pack(stub, members, recorded.ImpliedKeys)
 	return blocks, cmp.Or(p.draft.Err, err)
 }
 
-// noteRepeat finds out whether a call of an archive without facts was recorded twice, because it could not be recognized.
+// noteRepeat finds out whether a call of an archive without remnants was recorded twice, because it could not be recognized.
 func (p *packer) noteRepeat(n *pb.Node) {
-	lookup := func(key []byte) iter.Seq2[graph.Position, error] { return recorded.FactsOf(p.draft).Lookup(0, key) }
+	lookup := func(key []byte) iter.Seq2[graph.Position, error] { return recorded.RemnantsOf(p.draft).Lookup(0, key) }
 	other := dedup.CountedCopy(p.draft, n, lookup)
 	bothCount := other != nil && !n.Recording.Inferred
 	if bothCount && (p.arrivedAfter(other, n.SessionId) || p.arrivedAfter(n, other.SessionId)) {

@@ -40,8 +40,8 @@ type Graph interface {
 	Evicted(ctx context.Context, lately time.Duration, most int) ([]*logpb.ArchiveState, error)
 	// Forget removes the archival state of a deleted session whose archives have been deleted from the vault.
 	Forget(ctx context.Context, gone graph.Position, state *logpb.ArchiveState) error
-	// AddFacts stores the facts of an evicted session. It calls read only if the session lacks them.
-	AddFacts(ctx context.Context, state *logpb.ArchiveState, read func(RecordVisitor) error) error
+	// AddRemnants stores the remnants of an evicted session. It calls read only if the session lacks them.
+	AddRemnants(ctx context.Context, state *logpb.ArchiveState, read func(RecordVisitor) error) error
 	// CopiesFrom returns 0 if the graph was not restored from a backup. Otherwise it returns a revision above those of
 	// the graph and of its source, and below those of any graph that is restored from its own backups.
 	CopiesFrom() uint64

@@ -186,7 +186,7 @@ func (s *expirer) begin(ctx context.Context, d Due) {
 		s.count(ctx, d, errNoVault)
 		return
 	}
-	if err := asFailure(s.Archiver.addFacts(ctx, d.Archive)); err != nil { // an unreadable archive must still expire
+	if err := asFailure(s.Archiver.addRemnants(ctx, d.Archive)); err != nil { // an unreadable archive must still expire
 		s.Logger.Warn("the daily totals will lack an expired session", "session", d.SessionID, "error", err)
 	}
 	state, err := s.Archiver.beginDelete(ctx, d.Archive, d.Policy)

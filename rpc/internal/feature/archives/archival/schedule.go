@@ -19,7 +19,7 @@ const (
 	retryDelay = 10 * time.Minute
 )
 
-// Run garbage-collects the vault, backfills facts and archives the idle sessions of all tenants, shortly after it starts and
+// Run garbage-collects the vault, backfills remnants and archives the idle sessions of all tenants, shortly after it starts and
 // then once per interval, until ctx is done.
 func (a *Archiver) Run(ctx context.Context) {
 	loop := jobs.Loop{Interval: a.config.Interval, OnResult: a.config.OnResult, Logger: a.config.Logger, Message: "archival failed"}

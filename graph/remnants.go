@@ -1,6 +1,6 @@
 package graph
 
-// This file stores and removes the facts of archived sessions. Their content is opaque to apply.
+// This file stores and removes the remnants of archived sessions. Their content is opaque to apply.
 
 import (
 	"crypto/sha256"
@@ -11,29 +11,29 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// FactsKey returns the lookup key of the blocks of a session's facts.
-func FactsKey(sessionID string) []byte {
+// RemnantsKey returns the lookup key of the blocks of a session's remnants.
+func RemnantsKey(sessionID string) []byte {
 	sum := sha256.Sum256([]byte("facts of " + sessionID))
 	return sum[:LookupKeyBytes]
 }
 
-// FactsTermKey returns the lookup key of the blocks that have a term. The store compresses the common prefix away.
-func FactsTermKey(term uint32) []byte {
+// RemnantsTermKey returns the lookup key of the blocks that have a term. The store compresses the common prefix away.
+func RemnantsTermKey(term uint32) []byte {
 	return binary.BigEndian.AppendUint32([]byte("facts term: "), term)
 }
 
-func factsKeys(f *pb.ArchivedFacts) [][]byte {
-	keys := [][]byte{FactsKey(f.SessionId)}
+func remnantsKeys(f *pb.ArchivedFacts) [][]byte {
+	keys := [][]byte{RemnantsKey(f.SessionId)}
 	for _, term := range slices.Compact(slices.Sorted(slices.Values(f.Terms))) {
-		keys = append(keys, FactsTermKey(term))
+		keys = append(keys, RemnantsTermKey(term))
 	}
 	return keys
 }
 
-// eachFacts visits the blocks of a session, the last one first, until visit returns false.
-func (c *Change) eachFacts(sessionID string, visit func(NodeRecord, *pb.ArchivedFacts) bool) error {
+// eachRemnants visits the blocks of a session, the last one first, until visit returns false.
+func (c *Change) eachRemnants(sessionID string, visit func(NodeRecord, *pb.ArchivedFacts) bool) error {
 	var positions []Position
-	for at, err := range c.Tx.Lookup(0, FactsKey(sessionID)) {
+	for at, err := range c.Tx.Lookup(0, RemnantsKey(sessionID)) {
 		if err != nil {
 			return err
 		}
@@ -55,9 +55,9 @@ func (c *Change) eachFacts(sessionID string, visit func(NodeRecord, *pb.Archived
 	return nil
 }
 
-// KeepFacts stores blocks of the facts of a session. If the session is not evicted yet, it takes that step too, so that no
-// state lacks both the records and their facts. Otherwise the archival state stays as it is.
-func (c *Change) KeepFacts(a *logpb.ArchiveState, blocks []*pb.ArchivedFacts) error {
+// KeepRemnants stores blocks of the remnants of a session. If the session is not evicted yet, it takes that step too, so that no
+// state lacks both the records and their remnants. Otherwise the archival state stays as it is.
+func (c *Change) KeepRemnants(a *logpb.ArchiveState, blocks []*pb.ArchivedFacts) error {
 	if a.GetStep() != removed {
 		return invalid("facts", "need the step %v", removed)
 	}
@@ -74,22 +74,22 @@ func (c *Change) KeepFacts(a *logpb.ArchiveState, blocks []*pb.ArchivedFacts) er
 		err = archiveChanged(s)
 	}
 	for i := 0; i < len(blocks) && err == nil; i++ {
-		err = c.appendFacts(s, blocks[i])
+		err = c.appendRemnants(s, blocks[i])
 	}
 	return err
 }
 
-// appendFacts stores the next block of a session. A first block replaces what an interrupted attempt has left.
-func (c *Change) appendFacts(s nodeRef, f *pb.ArchivedFacts) error {
+// appendRemnants stores the next block of a session. A first block replaces what an interrupted attempt has left.
+func (c *Change) appendRemnants(s nodeRef, f *pb.ArchivedFacts) error {
 	if f.GetSessionId() != s.id || f.Index >= f.Count {
 		return invalid("facts", "must name the session, and have an index below their count")
 	}
 	var err error
 	follows := f.Index == 0
 	if follows {
-		err = c.dropFacts(s.id)
+		err = c.dropRemnants(s.id)
 	} else {
-		err = c.eachFacts(s.id, func(_ NodeRecord, last *pb.ArchivedFacts) bool {
+		err = c.eachRemnants(s.id, func(_ NodeRecord, last *pb.ArchivedFacts) bool {
 			follows = last.Checksum == f.Checksum && last.Index+1 == f.Index
 			return false
 		})
@@ -106,10 +106,10 @@ func (c *Change) appendFacts(s nodeRef, f *pb.ArchivedFacts) error {
 	return nil
 }
 
-// dropFacts removes the blocks of a session. Those beyond the budget of one command get tombstones.
-func (c *Change) dropFacts(sessionID string) error {
+// dropRemnants removes the blocks of a session. Those beyond the budget of one command get tombstones.
+func (c *Change) dropRemnants(sessionID string) error {
 	left := MaxRowsPerApply
-	return c.eachFacts(sessionID, func(rec NodeRecord, f *pb.ArchivedFacts) bool {
+	return c.eachRemnants(sessionID, func(rec NodeRecord, f *pb.ArchivedFacts) bool {
 		if left > 0 {
 			c.Tx.RemoveNode(rec)
 		} else {

@@ -1,8 +1,11 @@
-// Package facts stores the nodes and edges of an archived session, without their texts, in compressed blocks, and reads
-// them back as a view of the graph.
+// Package remnants keeps what an archived session leaves in the graph: its nodes and edges, without their texts.
 //
-// It does not decide what a node keeps; package record does. See DESIGN.md.
-package facts
+// March's costs must not change when March's sessions are archived. So a response loses its answer, and keeps its model,
+// tokens and time. [Pack] compresses such records into blocks, and a [View] reads them as members of their sessions.
+// The API, the stored format and the manual call remnants "archived facts"; a block is a [pb.ArchivedFacts].
+//
+// The package does not decide what a node keeps; package recorded does. See DESIGN.md.
+package remnants
 
 import (
 	"bytes"

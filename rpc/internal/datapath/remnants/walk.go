@@ -1,4 +1,4 @@
-package facts
+package remnants
 
 // This file lists and counts archived nodes.
 
@@ -47,7 +47,7 @@ func (v *View) readRanges(session graph.Position) (ranges []blockRange, err erro
 	if err != nil {
 		return nil, err
 	}
-	for n, err := range stored.Lookup(v.View, graph.FactsKey(stub.GetId())) {
+	for n, err := range stored.Lookup(v.View, graph.RemnantsKey(stub.GetId())) {
 		if err != nil {
 			return nil, err
 		}
@@ -219,7 +219,7 @@ func (m *merger) loadTerm() error {
 	}
 	from := m.term
 	last := timeTerm(m.Type, 0)
-	key := graph.FactsTermKey(from)
+	key := graph.RemnantsTermKey(from)
 	m.term = 0
 	err := m.view.eachBlockAt(index.LookupFrom(key[:len(key)-4], key), func(b *block) bool {
 		if i, _ := slices.BinarySearch(b.terms, from); b.terms[i] <= last {

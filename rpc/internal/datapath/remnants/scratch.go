@@ -1,4 +1,4 @@
-package facts
+package remnants
 
 import (
 	"slices"
@@ -9,7 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// A Scratch is a graph in memory with the records of one archive, from which their facts can be computed.
+// A Scratch is a graph in memory with the records of one archive, from which their remnants can be computed.
 type Scratch struct {
 	store     *store.Store
 	batch     *store.Batch

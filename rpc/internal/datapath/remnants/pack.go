@@ -1,6 +1,6 @@
-package facts
+package remnants
 
-// This file cuts the facts of a session into blocks.
+// This file cuts the remnants of a session into blocks.
 
 import (
 	"cmp"

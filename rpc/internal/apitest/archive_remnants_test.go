@@ -124,7 +124,7 @@ func TestALargeSessionCountsOnceWhileItIsSweptAndRestored(t *testing.T) {
 	id := a.recordScoredCalls("long", 300).SessionId
 	before := a.answers()
 	a.archiveNow(id)
-	if len(a.nodesOf(stored.FactsType)) < 2 {
+	if len(a.nodesOf(stored.RemnantsType)) < 2 {
 		t.Fatal("the session must need several blocks")
 	}
 	a.wantAnswers("under a tombstone", before)
@@ -138,7 +138,7 @@ func TestALargeSessionCountsOnceWhileItIsSweptAndRestored(t *testing.T) {
 }
 
 //test:norace
-func TestFactsThatExceedOneCommandAreStoredAndRemovedInSteps(t *testing.T) {
+func TestRemnantsThatExceedOneCommandAreStoredAndRemovedInSteps(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)
 	var id string
@@ -163,13 +163,13 @@ func TestFactsThatExceedOneCommandAreStoredAndRemovedInSteps(t *testing.T) {
 	a.wantUsageTotal("swept", total)
 }
 
-func TestFactsHaveNoTextAndAreErasedWithTheirSession(t *testing.T) {
+func TestRemnantsHaveNoTextAndAreErasedWithTheirSession(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
 	call := f.recordScoredCalls("k", 2)
 	f.archiveNow(call.SessionId)
 	snap := f.log.Machine.Store().Snapshot()
-	view := recorded.WithFacts(snap.View(graph.DefaultTenant))
+	view := recorded.WithRemnants(snap.View(graph.DefaultTenant))
 	session := must[stored.Node](t)(stored.Decode(view.NodeByID(call.SessionId)))
 	var kept string
 	for n, err := range stored.Walk(view, graph.Walk{Session: session.Record.Position}) {
@@ -193,7 +193,7 @@ func TestFactsHaveNoTextAndAreErasedWithTheirSession(t *testing.T) {
 	}
 	must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{User: "ada"}))
 	f.finishErasures()
-	left := slices.Concat(f.nodesOf(stored.FactsType), f.nodesOf(stored.DailyTotalType))
+	left := slices.Concat(f.nodesOf(stored.RemnantsType), f.nodesOf(stored.DailyTotalType))
 	if rows := f.remains("gpt-4o"); len(left)+len(rows) > 0 || f.usageOfTrace("").Calls != 0 {
 		t.Errorf("not erased: %v, %v", left, rows)
 	}
@@ -228,7 +228,7 @@ func TestScorePagesMergeLiveAndArchivedSessions(t *testing.T) {
 }
 
 //test:norace
-func TestEarlierArchivesGetTheirFactsFromTheVault(t *testing.T) {
+func TestEarlierArchivesGetTheirRemnantsFromTheVault(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRigAt(t, fsm.FeatureLevel)
 	a.conversation()
@@ -236,7 +236,7 @@ func TestEarlierArchivesGetTheirFactsFromTheVault(t *testing.T) {
 	before := a.answers()
 	a.storeWithout(func() { a.archiveEverySession() }, "SetArchive.facts")
 	archiver := archival.New(a.config)
-	if got := a.usageBy(""); len(a.nodesOf(stored.FactsType)) > 0 || !strings.Contains(fmt.Sprint(got.Warnings), "archived sessions (3)") {
+	if got := a.usageBy(""); len(a.nodesOf(stored.RemnantsType)) > 0 || !strings.Contains(fmt.Sprint(got.Warnings), "archived sessions (3)") {
 		t.Errorf("before the backfill: %v", got)
 	}
 	for range 2 {
@@ -250,7 +250,7 @@ func TestACallResentBeforeTheBackfillCountsOnce(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRigAt(t, fsm.FeatureLevel)
 	for range 2 {
-		a.archiveWithoutFacts(a.record(obj{"session_key": "k", "call_id": "c", "input": "q", "output": "a"}).SessionId)
+		a.archiveWithoutRemnants(a.record(obj{"session_key": "k", "call_id": "c", "input": "q", "output": "a"}).SessionId)
 	}
 	must[int](t)(0, errors.Join(archival.New(a.config).Backfill(t.Context())))
 	if got := a.usageOfTrace("").Calls; got != 1 {
@@ -278,14 +278,14 @@ func TestAQuarantineFindsAMaskedSourceInAnArchivedSession(t *testing.T) {
 	}
 }
 
-func TestAQuarantineReachesTheFactsThatABackfillAdds(t *testing.T) {
+func TestAQuarantineReachesTheRemnantsThatABackfillAdds(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRigAt(t, fsm.FeatureLevel)
 	recall := func() string {
 		return must[*pb.RecallResponse](t)(a.memories().Recall(a.ctx(), &pb.RecallRequest{Q: "zebra"})).Text
 	}
 	call, _ := a.poison("forum")
-	a.archiveWithoutFacts(call.SessionId)
+	a.archiveWithoutRemnants(call.SessionId)
 	a.quarantineSource("forum")
 	must[int](t)(0, a.server.Memories.Quarantines.Refresh(t.Context()))
 	if got := recall(); !strings.Contains(got, "zebra") {
@@ -314,7 +314,7 @@ func (a *archiveRig) expireEverySession() {
 func TestRetentionKeepsDailyTotalsThatNameNoUser(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRigAt(t, fsm.FeatureLevel)
-	a.archiveWithoutFacts(a.recordScoredCalls("without facts", 2).SessionId)
+	a.archiveWithoutRemnants(a.recordScoredCalls("without facts", 2).SessionId)
 	a.archiveNow(a.recordScoredCalls("archived", 2).SessionId)
 	twin := startArchiveRigAt(t, fsm.FeatureLevel)
 	twin.recordScoredCalls("without facts", 2)
@@ -349,7 +349,7 @@ func TestRetentionKeepsDailyTotalsThatNameNoUser(t *testing.T) {
 func TestAnUnreadableArchiveExpiresWithAWarning(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRigAt(t, fsm.FeatureLevel)
-	a.archiveWithoutFacts(a.recordScoredCalls("k", 1).SessionId)
+	a.archiveWithoutRemnants(a.recordScoredCalls("k", 1).SessionId)
 	a.vault.OnOpen = func(m archive.Manifest, payload []byte) (archive.Manifest, []byte) { return m, payload[1:] }
 	a.expireEverySession()
 	a.web(nil).call("GET /v1/usage", "").want(200, "expired without being added")

@@ -1,4 +1,4 @@
-package facts
+package remnants
 
 // Lists order rows with equal sort values by position, which an archival or a restore changes. This file detects when that
 // happens between two pages.

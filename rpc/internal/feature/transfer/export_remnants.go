@@ -5,21 +5,21 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// archivedFacts sends the prompts, responses and tool invocations of an evicted session, if all its facts are stored.
-func (ex *export) archivedFacts(at graph.Position) error {
+// sendRemnants sends the prompts, responses and tool invocations of an evicted session, if all its remnants are stored.
+func (ex *export) sendRemnants(at graph.Position) error {
 	session, err := stored.Decode(ex.view.NodeAt(at))
 	if err != nil {
 		return err
 	}
-	if complete, err := facts.Complete(ex.facts.View, session.GetId()); err != nil || !complete {
+	if complete, err := remnants.Complete(ex.remnants.View, session.GetId()); err != nil || !complete {
 		return err
 	}
 	var members []stored.Node
-	for n, err := range stored.Walk(ex.facts, graph.Walk{Session: at}) {
+	for n, err := range stored.Walk(ex.remnants, graph.Walk{Session: at}) {
 		if err != nil {
 			return err
 		}

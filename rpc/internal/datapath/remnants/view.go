@@ -1,4 +1,4 @@
-package facts
+package remnants
 
 // This file finds archived nodes and edges by position, id and lookup key.
 
@@ -40,7 +40,7 @@ func Over(v graph.View, keys Keys) *View { return &View{View: v, keys: keys} }
 // Any reports whether the tenant has blocks. After an error it reports true, so that the next read fails.
 func (v *View) Any() bool {
 	if v.hasBlocks == nil {
-		n, err := v.View.CountNodes(0, stored.FactsType)
+		n, err := v.View.CountNodes(0, stored.RemnantsType)
 		v.hasBlocks = new(n > 0 || err != nil)
 	}
 	return *v.hasBlocks
@@ -48,7 +48,7 @@ func (v *View) Any() bool {
 
 // Complete reports whether all blocks of a session are stored.
 func Complete(v graph.View, sessionID string) (bool, error) {
-	for n, err := range stored.Lookup(v, graph.FactsKey(sessionID)) {
+	for n, err := range stored.Lookup(v, graph.RemnantsKey(sessionID)) {
 		if f := n.GetRecording().GetArchivedFacts(); f != nil || err != nil {
 			return f.GetIndex()+1 == f.GetCount(), err
 		}
@@ -72,7 +72,7 @@ func (v *View) block(at graph.Position) (*block, error) {
 		return b, nil
 	}
 	n, err := stored.Decode(v.View.NodeAt(at))
-	if err != nil || n.GetType() != stored.FactsType {
+	if err != nil || n.GetType() != stored.RemnantsType {
 		return nil, err
 	}
 	b, err := decode(at, n.Recording.GetArchivedFacts(), v.keys)
@@ -88,7 +88,7 @@ func (v *View) eachBlock(term uint32, visit func(*block) bool) error {
 	if !v.Any() {
 		return nil
 	}
-	return v.eachBlockAt(v.View.Lookup(0, graph.FactsTermKey(term)), visit)
+	return v.eachBlockAt(v.View.Lookup(0, graph.RemnantsTermKey(term)), visit)
 }
 
 func (v *View) eachBlockAt(positions iter.Seq2[graph.Position, error], visit func(*block) bool) error {
@@ -220,7 +220,7 @@ func (v *View) LinkedTo(id string, limit int) (positions []graph.Position, err e
 }
 
 // EdgesKey returns the lookup key of the blocks that have an edge of a node outside sessions.
-func EdgesKey(id string) []byte { return graph.FactsTermKey(edgeTerm(id)) }
+func EdgesKey(id string) []byte { return graph.RemnantsTermKey(edgeTerm(id)) }
 
 // An edgeWalk yields the archived edges of a node whose other end exists.
 type edgeWalk struct {

@@ -7,9 +7,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/packing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/dataset"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/promptcache"
@@ -28,8 +28,8 @@ func (g Graph) evicts(ctx context.Context, next *logpb.ArchiveState) (bool, erro
 	return s.Archive.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_ARCHIVED, err
 }
 
-// packFacts returns the blocks of a session from a copy of its archive or, if that is nil, from the graph.
-func (g Graph) packFacts(ctx context.Context, sessionID string, source graph.View) ([]*pb.ArchivedFacts, error) {
+// packRemnants returns the blocks of a session from a copy of its archive or, if that is nil, from the graph.
+func (g Graph) packRemnants(ctx context.Context, sessionID string, source graph.View) ([]*pb.ArchivedFacts, error) {
 	st, err := g.beginRead(ctx)
 	if err != nil {
 		return nil, err
@@ -39,13 +39,13 @@ func (g Graph) packFacts(ctx context.Context, sessionID string, source graph.Vie
 	if source == nil {
 		source = st.Graph
 	}
-	return packing.PackFacts(st, source, sessionID,
+	return packing.PackRemnants(st, source, sessionID,
 		usage.ArchivedModel(source), promptcache.NewAnalyzer(source, nil).KeepCause, dataset.ArchivedResults(ctx, st, source))
 }
 
-// storeFacts stores the facts of a session. The first command also evicts it, unless that has happened.
-func (g Graph) storeFacts(ctx context.Context, state *logpb.ArchiveState, source graph.View) error {
-	blocks, err := g.packFacts(ctx, state.SessionId, source)
+// storeRemnants stores the remnants of a session. The first command also evicts it, unless that has happened.
+func (g Graph) storeRemnants(ctx context.Context, state *logpb.ArchiveState, source graph.View) error {
+	blocks, err := g.packRemnants(ctx, state.SessionId, source)
 	if err != nil {
 		return err
 	}
@@ -63,18 +63,18 @@ func (g Graph) storeFacts(ctx context.Context, state *logpb.ArchiveState, source
 	return nil
 }
 
-// AddFacts stores the facts of an evicted session that lacks them. read passes on the records of its archive.
-func (g Graph) AddFacts(ctx context.Context, state *logpb.ArchiveState, read func(archival.RecordVisitor) error) error {
+// AddRemnants stores the remnants of an evicted session that lacks them. read passes on the records of its archive.
+func (g Graph) AddRemnants(ctx context.Context, state *logpb.ArchiveState, read func(archival.RecordVisitor) error) error {
 	st, err := g.engine.OpenSnapshot(ctx)
 	if err != nil {
 		return err
 	}
-	complete, err := facts.Complete(st.Graph, state.SessionId)
+	complete, err := remnants.Complete(st.Graph, state.SessionId)
 	st.Close()
 	if err != nil || complete {
 		return err
 	}
-	scratch := facts.NewScratch(state.SessionId)
+	scratch := remnants.NewScratch(state.SessionId)
 	defer scratch.Close()
 	if err := read(scratch.Add); err != nil {
 		return err
@@ -83,7 +83,7 @@ func (g Graph) AddFacts(ctx context.Context, state *logpb.ArchiveState, read fun
 	if err != nil {
 		return err
 	}
-	return g.storeFacts(ctx, state, view)
+	return g.storeRemnants(ctx, state, view)
 }
 
 // ExplainMissing changes the error for an archived id to say that it is archived, whichever call was given the id.

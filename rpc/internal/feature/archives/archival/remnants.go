@@ -1,6 +1,6 @@
 package archival
 
-// This file gives the graph the facts of the sessions that were evicted without them.
+// This file gives the graph the remnants of the sessions that were evicted without them.
 
 import (
 	"cmp"
@@ -16,11 +16,11 @@ import (
 // A RecordVisitor receives the records of an archive in batches, the nodes first.
 type RecordVisitor func([]*pb.Node, []*pb.Edge) error
 
-func (a *Archiver) addFacts(ctx context.Context, state *logpb.ArchiveState) error {
+func (a *Archiver) addRemnants(ctx context.Context, state *logpb.ArchiveState) error {
 	if state.GetStep() != removed {
 		return nil
 	}
-	err := a.config.Graph.AddFacts(ctx, state, func(visit RecordVisitor) error {
+	err := a.config.Graph.AddRemnants(ctx, state, func(visit RecordVisitor) error {
 		return a.readArchive(ctx, state.SessionId, state.VaultId, &batch{restore: visit})
 	})
 	if err != nil {
@@ -29,12 +29,12 @@ func (a *Archiver) addFacts(ctx context.Context, state *logpb.ArchiveState) erro
 	return nil
 }
 
-// Backfill reads the archives of the evicted sessions that lack their facts. It returns why it stopped early, and the first
+// Backfill reads the archives of the evicted sessions that lack their remnants. It returns why it stopped early, and the first
 // failure of a single session.
 func (a *Archiver) Backfill(ctx context.Context) (stopped, ofSession error) {
 	consecutive := 0
 	stopped = a.forEachArchive(ctx, func(one Archived) error {
-		err := a.addFacts(ctx, one.State)
+		err := a.addRemnants(ctx, one.State)
 		ofSession = cmp.Or(ofSession, asFailure(err))
 		consecutive++
 		if err == nil || isSessionError(err) || errors.Is(err, archive.ErrKey) {
