@@ -83,7 +83,10 @@ func (f *flow) read(r *Reader, trace traceKey) error {
 		f.isCut = len(f.calls)+len(f.tools) == maxFlowSteps
 		d := decoder{rest: value}
 		at := d.traceStep()
-		if err := cmp.Or(d.err, r.getEntry(&e, kindContribution, nodeKey(at.session, at.Position))); err != nil || f.isCut {
+		if d.err != nil {
+			return false, d.err
+		}
+		if err := r.getEntry(&e, kindContribution, nodeKey(at.session, at.Position)); err != nil || f.isCut {
 			return false, err
 		}
 		agent, err := r.nameAt(e.agent)

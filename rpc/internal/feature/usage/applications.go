@@ -4,7 +4,6 @@ package usage
 // the rows of marked nodes have a service; the service of other nodes is read from the graph.
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -126,7 +125,7 @@ func (u *unmarkedRows) add(c *cell, dayBucket int64, t *totals) {
 }
 
 // readUnmarked adds the entries of the deferred rows.
-func (a *aggregation) readUnmarked(ctx context.Context) (err error) {
+func (a *aggregation) readUnmarked(ctx context.Context) error {
 	a.unmarked.isReading = true
 	clear(a.targets)
 	if a.selected.SessionID != "" || len(a.selected.Metadata) > 0 { // their entries are read by session, not by day
@@ -134,7 +133,9 @@ func (a *aggregation) readUnmarked(ctx context.Context) (err error) {
 	}
 	for dayBucket := range a.unmarked.days {
 		whole := span{bucketStart(dayBucket, day), bucketStart(dayBucket+1, day)}
-		err = cmp.Or(err, a.readEntries(ctx, whole.intersect(a.span)))
+		if err := a.readEntries(ctx, whole.intersect(a.span)); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }

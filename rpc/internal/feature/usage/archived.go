@@ -79,12 +79,18 @@ func (h *header) isComplete() bool {
 // which resolves to no name.
 func (s *step) unlink(view *remnants.View, deleted *store.NodeVersion) error {
 	n, err := deleted.Node()
-	linked, otherErr := view.LinkedTo(n.GetId(), maxExpanded)
+	if err != nil {
+		return err
+	}
+	linked, err := view.LinkedTo(n.GetId(), maxExpanded)
+	if err != nil {
+		return err
+	}
 	s.removed[deleted.Position] = true
 	for _, at := range linked {
 		s.refresh(at)
 	}
-	return cmp.Or(err, otherErr, s.run(nil))
+	return s.run(nil)
 }
 
 // expand turns the creation or removal of a block of remnants into the changes of its nodes. A block is never updated. The
@@ -132,8 +138,11 @@ func (r *Reader) warnings(ctx context.Context, sessionID string, metadata select
 	var err error
 	if sessionID == "" {
 		unlisted, err = r.unlistedWarnings(ctx, metadata, from, AllCauses)
+		if err != nil {
+			return nil, err
+		}
 		filter := &SessionFilter{labels: []term{noRemnantsTerm}, metadata: metadata, started: allTime, active: allTime}
-		err = cmp.Or(err, r.eachSession(ctx, filter, nil, visit))
+		err = r.eachSession(ctx, filter, nil, visit)
 	} else if s, at, missing := r.sessionByID(sessionID); missing == nil {
 		_, err = visit(graph.Place{Position: at}, s)
 	}

@@ -130,11 +130,11 @@ func (a *aggregation) firstDay(s span) (dayBucket int64, cells deltas, err error
 	err = a.Rows.Scan(rows, func(key, value []byte) (bool, error) {
 		d := decoder{rest: key[len(prefix):]}
 		bucket := d.ordered()
-		if len(cells) > 0 && bucket != dayBucket {
+		if d.err != nil || len(cells) > 0 && bucket != dayBucket {
 			return false, d.err
 		}
 		dayBucket = bucket
-		return true, cmp.Or(d.err, cells.at(d.rest).decode(value))
+		return true, cells.at(d.rest).decode(value)
 	})
 	return dayBucket, cells, err
 }
@@ -169,7 +169,10 @@ func (a *aggregation) readCallDay(ctx context.Context, dayBucket int64, remainin
 	err := a.Rows.Scan(rows, func(key, row []byte) (bool, error) {
 		d := decoder{rest: key[len(prefix):]}
 		value := d.text()
-		if err := cmp.Or(d.err, t.decode(row), ctx.Err()); err != nil {
+		if err := cmp.Or(d.err, ctx.Err()); err != nil {
+			return false, err
+		}
+		if err := t.decode(row); err != nil {
 			return false, err
 		}
 		remaining.at(d.rest).add(&t, -1)

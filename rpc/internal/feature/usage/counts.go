@@ -73,9 +73,11 @@ func (l *stepListing) takeTotal() (*int64, error) {
 	shared := map[traceKey]bool{}
 	from, to := l.from, l.to
 	countUntil := func(end graph.Place) error {
-		err := l.countByRow(uncounted, from, end)
+		if err := l.countByRow(uncounted, from, end); err != nil {
+			return err
+		}
 		from = end
-		return cmp.Or(err, l.countByTrace(uncounted, shared))
+		return l.countByTrace(uncounted, shared)
 	}
 	var previous traceStep
 	rows := derived.Range{Kind: kindStepTime, From: placeKey(l.from), To: placeKey(l.to)}

@@ -209,7 +209,10 @@ func (f *fold) addSession(ctx context.Context, at graph.Position, paged []hourRo
 		d := decoder{rest: row.key}
 		hourBucket := d.ordered()
 		c := d.cell()
-		if err := cmp.Or(d.err, t.decode(row.value)); err != nil {
+		if d.err != nil {
+			return false, d.err
+		}
+		if err := t.decode(row.value); err != nil {
 			return false, err
 		}
 		return true, f.addHour(ctx, hourBucket, c, &t)
@@ -279,8 +282,14 @@ func (u *Service) Fold(ctx context.Context, sessionID string) (writes *logpb.Wri
 		}
 		f := r.newFold()
 		state, _, err := r.View.Session(at)
-		isUncounted, otherErr := lacksRemnants(r.View, at, sessionID)
-		if err := cmp.Or(err, otherErr, f.addSession(ctx, at, paged)); err != nil {
+		if err != nil {
+			return err
+		}
+		isUncounted, err := lacksRemnants(r.View, at, sessionID)
+		if err != nil {
+			return err
+		}
+		if err := f.addSession(ctx, at, paged); err != nil {
 			return err
 		}
 		if proto.Size(f.writes) > maxFoldedBytes {

@@ -107,13 +107,19 @@ func (r *Reader) decodeEntry(e *entry, kind byte, key, value []byte) error {
 		d.rest, value = value, value[min(8, len(value)):]
 	}
 	e.session, e.node = graph.Position(d.ordered()), lastPosition(key)
-	return cmp.Or(d.err, e.decode(value, &r.cells))
+	if d.err != nil {
+		return d.err
+	}
+	return e.decode(value, &r.cells)
 }
 
 // getEntry reads and decodes a row of a kind that decodeEntry accepts. The row must exist.
 func (r *Reader) getEntry(e *entry, kind byte, key []byte) error {
 	value, err := r.Rows.Get(kind, key)
-	return cmp.Or(err, r.decodeEntry(e, kind, key, value))
+	if err != nil {
+		return err
+	}
+	return r.decodeEntry(e, kind, key, value)
 }
 
 func (r *Reader) scanEntries(ctx context.Context, rows derived.Range, visit visitor) error {

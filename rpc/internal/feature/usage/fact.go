@@ -103,7 +103,10 @@ func (f *contribution) decode(value []byte, cells *cellCache) error {
 		f.given = d.ordered()
 		f.number = math.Float64frombits(uint64(d.ordered()))
 	}
-	return cmp.Or(d.err, inner.err, f.totals.decode(d.rest))
+	if err := cmp.Or(d.err, inner.err); err != nil {
+		return err
+	}
+	return f.totals.decode(d.rest)
 }
 
 // setStart sets the start of a call. If the stated start agrees with the latency, it supplies the fraction of a

@@ -377,7 +377,7 @@ func (s *step) flush(pending deltas, changed func(key []byte, before, after *tot
 			continue
 		}
 		value, err := getRow(s.tx, kind, key)
-		if !s.ok(cmp.Or(err, before.decode(value))) {
+		if !s.ok(err) || !s.ok(before.decode(value)) {
 			return
 		}
 		after.add(&before, 1)

@@ -138,7 +138,10 @@ func readPage[M proto.Message](ctx context.Context, l *listing, describe func(co
 	return pageOf(ctx, &l.top, func(item ranked) (none M, err error) {
 		var e entry
 		n, _, err := nodeAt(l.View, item.Position)
-		if err := cmp.Or(err, l.getEntry(&e, kindContribution, nodeKey(item.session, item.Position))); err != nil {
+		if err != nil {
+			return none, err
+		}
+		if err := l.getEntry(&e, kindContribution, nodeKey(item.session, item.Position)); err != nil {
 			return none, err
 		}
 		return describe(ctx, &e, n)

@@ -72,9 +72,16 @@ func (l *listing) describeCall(ctx context.Context, e *entry, n *pb.Node) (*pb.C
 		return true, nil
 	}
 	sum.of(l.prices().lineOf(&e.contribution)).add(&e.totals, 1)
-	err := l.scanEntries(ctx, derived.Range{Kind: kindScore, Prefix: nodeKey(e.session, e.node)}, add)
-	err = cmp.Or(err, l.readService(e))
-	agent, template, otherErr := l.namesOf(&e.cell)
+	if err := l.scanEntries(ctx, derived.Range{Kind: kindScore, Prefix: nodeKey(e.session, e.node)}, add); err != nil {
+		return nil, err
+	}
+	if err := l.readService(e); err != nil {
+		return nil, err
+	}
+	agent, template, err := l.namesOf(&e.cell)
+	if err != nil {
+		return nil, err
+	}
 	row, call, c := sum.row(l.prices().currency), stored.Call(n), &e.counters
 	s := &pb.CallSummary{
 		ResponseId: n.GetId(), CallId: call.GetCallId(), SessionId: n.GetSessionId(), TraceId: stored.TraceID(n),
@@ -103,5 +110,5 @@ func (l *listing) describeCall(ctx context.Context, e *entry, n *pb.Node) (*pb.C
 		s.Error = truncate.Runes(errorOf(n), maxErrorRunes)
 		delete(s.CallMetadata, stored.ErrorMetadata)
 	}
-	return s, cmp.Or(err, otherErr)
+	return s, nil
 }

@@ -233,7 +233,8 @@ func listCalls(t testing.TB, r *Reader, req *pb.ListCallsRequest, cursor *graph.
 func (h *scoreHistory) compareGroups(r *Reader, req *pb.ListCallsRequest, calls []*listedCall) {
 	by := pick(h.Rand, "model", "error", "minute", "prompt_version", "call_metadata.route", "session", "service")
 	l, err := newCallListing(req)
-	succeed(h.t, cmp.Or(err, l.addDimension(by)))
+	succeed(h.t, err)
+	succeed(h.t, l.addDimension(by))
 	reply, err := r.Usage(h.t.Context(), l.Query)
 	succeed(h.t, err)
 	type sums struct{ calls, votes, quarters int64 }

@@ -189,7 +189,10 @@ func (a *aggregation) readWholeBuckets(ctx context.Context, l level, s span) (sp
 				return false, d.err
 			}
 		}
-		if err := cmp.Or(d.err, t.decode(value), ctx.Err()); err != nil {
+		if err := cmp.Or(d.err, ctx.Err()); err != nil {
+			return false, err
+		}
+		if err := t.decode(value); err != nil {
 			return false, err
 		}
 		return true, a.add(period, bucketOf(bucketStart(current, l.width), day), d.rest, &t)

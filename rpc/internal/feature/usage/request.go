@@ -130,10 +130,13 @@ func (q *Query) parseFilters() (err error) {
 	q.metadataKeys = slices.Collect(maps.Keys(q.selected.Metadata))
 	q.usedCallKeys = slices.Collect(maps.Keys(req.CallMetadata))
 	q.scores, err = parseScoreFilters("score", req.Score)
+	if err != nil {
+		return err
+	}
 	if req.GetError() != "" {
 		req.Error = new(errorGroup(*req.Error))
 	}
-	return cmp.Or(err, selection.CheckMetadata("call_metadata", req.CallMetadata))
+	return selection.CheckMetadata("call_metadata", req.CallMetadata)
 }
 
 func (q *Query) rowLimit() int { return cmp.Or(int(q.req.Limit), defaultRows) }

@@ -175,7 +175,9 @@ func (r *ranker) rank(session graph.Position, changes deltas, exists bool) error
 	}
 	if t.prices == r.prices {
 		for key, change := range changes {
-			err = cmp.Or(err, t.add(r.pricer, []byte(key), change))
+			if err := t.add(r.pricer, []byte(key), change); err != nil {
+				return err
+			}
 		}
 	} else {
 		t, err = r.sumHours(session)
@@ -218,10 +220,15 @@ func refreshRanks(tx *derived.Tx) (more bool, err error) {
 		return false, err
 	}
 	sessions, err := outdatedSessions(tx, r.prices, rowsPerRefresh)
-	for _, session := range sessions {
-		err = cmp.Or(err, r.rank(session, nil, true))
+	if err != nil {
+		return false, err
 	}
-	return len(sessions) >= rowsPerRefresh, err
+	for _, session := range sessions {
+		if err := r.rank(session, nil, true); err != nil {
+			return false, err
+		}
+	}
+	return len(sessions) >= rowsPerRefresh, nil
 }
 
 // A sessionVisitor receives sessions with their start until it returns false.

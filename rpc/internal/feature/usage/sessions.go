@@ -68,7 +68,10 @@ func (r *Reader) sessionPage(ctx context.Context, f *SessionFilter, found *top) 
 		start := named.StartedAt.AsTime().UnixNano()
 		f.started = span{max(f.started.from, start), min(f.started.to, start+1)}
 	}
-	if err := cmp.Or(r.addServiceTerm(ctx, f), r.findAnsweringModels(ctx, f)); err != nil {
+	if err := r.addServiceTerm(ctx, f); err != nil {
+		return nil, nil, err
+	}
+	if err := r.findAnsweringModels(ctx, f); err != nil {
 		return nil, nil, err
 	}
 	err := r.eachListed(ctx, f, found, func(place graph.Place, session *pb.Session) (bool, error) {
@@ -122,15 +125,29 @@ func (r *Reader) isActive(ctx context.Context, session graph.Position, s span) (
 
 func (r *Reader) summarize(ctx context.Context, at graph.Position, session *pb.Session, conversationOnly bool) (*pb.SessionSummary, error) {
 	state, _, err := r.View.Session(at)
-	turns, otherErr := r.View.CountNodes(at, promptType)
+	if err != nil {
+		return nil, err
+	}
+	turns, err := r.View.CountNodes(at, promptType)
+	if err != nil {
+		return nil, err
+	}
 	s := &pb.SessionSummary{
 		Id: session.Id, CreatedAt: session.CreatedAt, UpdatedAt: session.UpdatedAt, Metadata: session.Metadata, IsActive: session.IsActive,
 		WrittenBy: session.WrittenBy, StartedAt: session.CreatedAt, LastActivityAt: session.CreatedAt, Turns: turns,
 		State: map[graph.SessionState]string{graph.SessionActive: "active", graph.SessionClosed: "closed", graph.SessionArchived: "archived"}[state.State],
 	}
-	err = cmp.Or(err, otherErr, r.addBeginning(s, at), r.addUsage(ctx, s, at, false), r.addLastActivity(s, at))
-	if err != nil || !conversationOnly {
-		return s, err
+	if err := r.addBeginning(s, at); err != nil {
+		return nil, err
+	}
+	if err := r.addUsage(ctx, s, at, false); err != nil {
+		return nil, err
+	}
+	if err := r.addLastActivity(s, at); err != nil {
+		return nil, err
+	}
+	if !conversationOnly {
+		return s, nil
 	}
 	return r.withoutAsides(ctx, s, at)
 }
@@ -236,7 +253,10 @@ func (r *Reader) addUsage(ctx context.Context, s *pb.SessionSummary, at graph.Po
 		d := decoder{rest: key[len(prefix):]}
 		hourBucket, c := d.ordered(), d.cell()
 		agent, err := r.nameAt(c.agent)
-		if err := cmp.Or(err, d.err, t.decode(value), ctx.Err()); err != nil {
+		if err := cmp.Or(err, d.err, ctx.Err()); err != nil {
+			return false, err
+		}
+		if err := t.decode(value); err != nil {
 			return false, err
 		}
 		if skipsAsides && c.isClientAside() {

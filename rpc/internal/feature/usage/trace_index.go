@@ -208,9 +208,18 @@ func (s *step) refreshTraces() {
 	hours := deltas{}
 	for key := range s.staleTraces {
 		before, err := s.tx.Get(kindTrace, key[:])
-		old, decodeErr := decodeTraceRow(before)
-		row, deriveErr := deriveTrace(s.tx, key)
-		if after := row.encode(); s.ok(cmp.Or(err, decodeErr, deriveErr)) && !bytes.Equal(before, after) {
+		if !s.ok(err) {
+			return
+		}
+		old, err := decodeTraceRow(before)
+		if !s.ok(err) {
+			return
+		}
+		row, err := deriveTrace(s.tx, key)
+		if !s.ok(err) {
+			return
+		}
+		if after := row.encode(); !bytes.Equal(before, after) {
 			s.putTrace(&old, nil)
 			s.putTrace(row, after)
 			hours.countTrace(&old, -1)

@@ -338,7 +338,10 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 	if l.req.WithTurns {
 		t.Turns, err = l.turnsOf(trace, at, root, t.SessionId)
 	}
-	return t, cmp.Or(err, d.err, exchange.Err, l.addTraceUsage(t, row.trace))
+	if err := cmp.Or(err, d.err, exchange.Err); err != nil {
+		return nil, err
+	}
+	return t, l.addTraceUsage(t, row.trace)
 }
 
 // turnsOf reads only one session, because the others of a trace may be other users'. Only the first turns come with their resent

@@ -3,7 +3,6 @@ package usage
 // This file decides whether a search reads its traces one by one, or filters a time index.
 
 import (
-	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -31,8 +30,12 @@ func (s *traceSearch) findScope() error {
 		if err != nil {
 			return err
 		}
-		if ok, err := s.inScope(at); err != nil || !ok {
-			return cmp.Or(err, s.setSessions())
+		ok, err := s.inScope(at)
+		if err != nil {
+			return err
+		}
+		if !ok {
+			return s.setSessions()
 		}
 		return s.setSessions(at)
 	}

@@ -62,7 +62,10 @@ func (s *traceSearch) eachTrace(within span, visit func(*traceRow) error) error 
 	rows := derived.Range{Kind: kindTraceTime, From: placeKey(graph.Place{Time: within.from}), To: placeKey(graph.Place{Time: within.to})}
 	return s.Rows.Scan(rows, func(_, value []byte) (_ bool, err error) {
 		row, err = decodeTraceRow(value)
-		return true, cmp.Or(err, s.ctx.Err(), ifSelected(&row))
+		if err := cmp.Or(err, s.ctx.Err()); err != nil {
+			return false, err
+		}
+		return true, ifSelected(&row)
 	})
 }
 
@@ -101,7 +104,12 @@ func (s *traceSearch) sumTraces(bounds []int64, add func(interval int, of traceG
 		bucket := d.ordered()
 		labels := d.cell()
 		from, to := bucketStart(bucket, hour), bucketStart(bucket+1, hour)
-		err := cmp.Or(d.err, t.decode(value), s.ctx.Err())
+		if err := cmp.Or(d.err, s.ctx.Err()); err != nil {
+			return false, err
+		}
+		if err := t.decode(value); err != nil {
+			return false, err
+		}
 		switch {
 		case intervalOf(from) != intervalOf(to-1):
 			divided = append(divided, span{max(from, all.from), min(to, all.to)})
@@ -111,18 +119,26 @@ func (s *traceSearch) sumTraces(bounds []int64, add func(interval int, of traceG
 		case s.Labels.Service == nil || s.hasService(decodeServices(labels.service)):
 			add(intervalOf(from), traceGroup{from, labels.environment, labels.release, labels.service}, &t)
 		}
-		return true, err
+		return true, nil
 	})
+	if err != nil {
+		return err
+	}
 	for _, part := range slices.Compact(divided) {
-		err = cmp.Or(err, s.eachTrace(part, addRow))
+		if err := s.eachTrace(part, addRow); err != nil {
+			return err
+		}
+	}
+	addUnmarked := func(row *traceRow) error {
+		if row.services != "" {
+			return nil
+		}
+		return addRow(row)
 	}
 	for _, part := range slices.Compact(unmarked) {
-		err = cmp.Or(err, s.eachTrace(part, func(row *traceRow) error {
-			if row.services != "" {
-				return nil
-			}
-			return addRow(row)
-		}))
+		if err := s.eachTrace(part, addUnmarked); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
